@@ -112,7 +112,7 @@ func TestOperateUnderLoad(t *testing.T) {
 	testkit.Must(t, gone.Stop())
 	testkit.Must(t, gone.Start())
 	until(t, "the broker says why it is kept out", func(context.Context) error {
-		return printed(gone, "was decommissioned and is not let in again")
+		return printed(gone, "was decommissioned and cannot register again")
 	})
 	testkit.Must(t, gone.Stop())
 	c.Remove(gone)

@@ -1,5 +1,5 @@
-// Package controller is the Raft group that keeps the cluster's metadata: its first brokers vote, all others follow.
-// Every broker has the newest image it knows of in memory and can have a change made from anywhere.
+// Package controller is the Raft group that replicates the cluster's metadata. A few brokers are voters, and all others
+// are non-voting members. Every broker keeps its newest image in memory and can propose changes.
 package controller
 
 import (
@@ -39,7 +39,7 @@ type Controller struct {
 	raft      atomic.Pointer[raft.Raft]
 	leading   atomic.Bool
 	voteFloor atomic.Uint64          // see wipe.go; 0: none
-	clusterID atomic.Pointer[string] // what Bootstrap asked for
+	clusterID atomic.Pointer[string] // the ID passed to Bootstrap
 	features  atomic.Pointer[meta.FinalizeFeatures]
 
 	closed    chan struct{}
@@ -48,22 +48,22 @@ type Controller struct {
 	done      sync.WaitGroup
 
 	image atomic.Pointer[meta.Image]
-	mu    sync.Mutex
+	mu    sync.Mutex    // guards next
 	next  chan struct{} // closed when image is replaced
 
 	deleted deletions
-	decided chan struct{} // has one when a command was committed here since spread last looked
+	decided chan struct{} // wakes propagateCommits
 
 	failure        atomic.Pointer[error]
 	failedCh       chan struct{}
 	marked         atomic.Bool  // the member file names this member
-	membersMu      iolock.Mutex // one change of the group's members at a time
+	membersMu      iolock.Mutex // serializes membership changes, and guards absent and transferFailed
 	absent         map[raft.ServerID]time.Time
-	transferFailed map[Member]time.Time // when a hand-over to them failed
+	transferFailed map[Member]time.Time // time of the last failed leadership transfer to each member
 }
 
-// Open starts this broker's member. With an empty Dir it waits: for Bootstrap, or for a leader that adds it. A member
-// that is the only voter leads within milliseconds.
+// Open starts this broker's member. With an empty Dir it waits for Bootstrap, or for a leader to add it. A sole voter
+// becomes leader within milliseconds.
 func Open(o Options) (*Controller, error) {
 	o.Timing = o.Timing.withDefaults()
 	if o.Logger == nil {
@@ -88,11 +88,11 @@ func Open(o Options) (*Controller, error) {
 	return c, nil
 }
 
-// openDir opens what is on disk and checks that it fits together.
+// openDir opens the files and checks that they are consistent.
 func (c *Controller) openDir() (err error) {
 	dir := c.o.Dir
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return fmt.Errorf("make the controller's folder: %w", err)
+		return fmt.Errorf("make the controller's directory: %w", err)
 	}
 	if c.store, err = openStore(dir, cmp.Or(c.o.ReserveBytes, reserveBytes)); err != nil {
 		return err
@@ -123,7 +123,7 @@ func (c *Controller) openDir() (err error) {
 		return err
 	}
 	id := string(c.self.ServerID())
-	if member == "" && c.o.WasMember && !c.HasState() { // the file went with the log: the next generation is to find it
+	if member == "" && c.o.WasMember && !c.HasState() { // the member file was lost too; restore it for GenerationIn
 		if err := markMember(dir, id); err != nil {
 			return err
 		}
@@ -137,7 +137,7 @@ func (c *Controller) openDir() (err error) {
 		if member != "" && member != id {
 			return fmt.Errorf("%w: the log in %s belongs to %q, this is %s", ErrLost, dir, member, c.self)
 		}
-		if err := c.mark(); err != nil { // it stopped between the first entry and the mark
+		if err := c.mark(); err != nil { // in case of a crash between the first entry and the member file
 			return err
 		}
 	} else if member == "" {
@@ -148,7 +148,7 @@ func (c *Controller) openDir() (err error) {
 	return c.dropBelowSnapshot()
 }
 
-// mark notes that this member's log holds something, before raft tells anyone.
+// mark writes the member file. It must be durable before Raft acknowledges the first entry.
 func (c *Controller) mark() error {
 	if c.marked.Load() {
 		return nil
@@ -160,7 +160,7 @@ func (c *Controller) mark() error {
 	return nil
 }
 
-// dropBelowSnapshot finishes what raft does after it installed a snapshot ahead of the log: the log goes.
+// dropBelowSnapshot deletes a log that an installed snapshot has superseded, in case Raft stopped before doing so.
 func (c *Controller) dropBelowSnapshot() error {
 	s := c.snapshots.newest()
 	first, last := c.store.firstIndex.Load(), c.store.lastIndex.Load()
@@ -207,11 +207,12 @@ func (c *Controller) start() error {
 // timeoutNow makes this member a candidate without waiting for an election timeout.
 func (c *Controller) timeoutNow() {
 	if err := c.o.Mux.TimeoutNow(c.self.ReplicaID()); err != nil {
-		c.logger.Warn("the controller's member does not stand for election at once", "err", err)
+		c.logger.Warn("the controller's member could not start an election immediately", "err", err)
 	}
 }
 
-// stopRaft returns when raft's goroutines have ended. Some may wait for other brokers: the endpoint goes first.
+// stopRaft returns when Raft's goroutines have ended. It closes the endpoint first, because they may be waiting for
+// other brokers.
 func (c *Controller) stopRaft() error {
 	f := c.raft.Load().Shutdown()
 	return errors.Join(c.endpoint.Close(), f.Error())
@@ -224,17 +225,19 @@ func (c *Controller) raftConfig() *raft.Config {
 	conf.HeartbeatTimeout, conf.ElectionTimeout = t.Heartbeat, t.Heartbeat
 	conf.LeaderLeaseTimeout, conf.CommitTimeout = t.Lease, t.Commit
 	conf.SnapshotInterval, conf.SnapshotThreshold, conf.TrailingLogs = t.SnapshotInterval, t.SnapshotThreshold, t.TrailingLogs
-	conf.MaxAppendEntries = 256   // and no BatchApplyCh: what lies in that buffer when raft ends is never answered
+	conf.MaxAppendEntries = 256   // not BatchApplyCh: requests in that buffer are never answered at shutdown
 	conf.ShutdownOnRemove = false // a removed member may be added again, and its image stays readable
 	conf.NoLegacyTelemetry = true
 	conf.Logger = raftlog.New(loglevel.For(c.logger, loglevel.Raft))
 	return conf
 }
 
-// Bootstrap founds a cluster: these members vote, and the cluster's ID is the first command of the log. All members
-// call it with the same members, and the features that all of them support (nil: they are finalized later). Refused (ErrHasState) with any state. When it returns the members are on disk here; the
-// cluster ID is in the image soon after the first election. It may be another than clusterID ("": a new one): that of
-// the member that led. A member that stops before that goes on at its next start by itself.
+// Bootstrap creates a cluster with the given voters. All of them must call it with the same members and with the
+// feature levels that all support (nil to finalize them later). It returns ErrHasState if this member has any state.
+//
+// On return the configuration is on disk. The first leader then logs its own clusterID, or a new one if that is empty,
+// so the image may get a different ID from the one passed here. A member that stops before that continues at its next
+// start.
 func (c *Controller) Bootstrap(ctx context.Context, members []Member, clusterID string, features map[string]int16) error {
 	if c.HasState() {
 		return ErrHasState
@@ -253,7 +256,7 @@ func (c *Controller) Bootstrap(ctx context.Context, members []Member, clusterID 
 		conf.Servers = append(conf.Servers, raft.Server{Suffrage: raft.Voter, ID: m.ServerID(), Address: raft.ServerAddress(m.ServerID())})
 	}
 	if !slices.Contains(members, c.self) {
-		return fmt.Errorf("controller: member %s is not among those that found the cluster", c.self)
+		return fmt.Errorf("controller: member %s is not an initial member of the cluster", c.self)
 	}
 	if err := c.wait(ctx, c.raft.Load().BootstrapCluster(conf)); err != nil {
 		return fmt.Errorf("bootstrap the controller group: %w", err)
@@ -264,7 +267,7 @@ func (c *Controller) Bootstrap(ctx context.Context, members []Member, clusterID 
 	return nil
 }
 
-// HasState says whether this member's log or snapshots hold anything, or did: then it never bootstraps.
+// HasState reports whether this member has, or once had, log entries or a snapshot. Such a member never bootstraps.
 func (c *Controller) HasState() bool {
 	return c.store.lastIndex.Load() > 0 || c.snapshots.newest().Index > 0 || c.voteFloor.Load() > 0
 }
@@ -272,8 +275,8 @@ func (c *Controller) HasState() bool {
 // Image is the newest metadata that this broker has. Never nil.
 func (c *Controller) Image() *meta.Image { return c.image.Load() }
 
-// Changed is closed when a newer image than the one that Image gave before this call may be there: take the channel
-// first, then the image.
+// Changed returns a channel that is closed when a newer image may be available. Call it before Image, so that no change
+// is missed.
 func (c *Controller) Changed() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -317,14 +320,14 @@ func (c *Controller) Leader() (node int32, ok bool) {
 	return m.Node, err == nil
 }
 
-// RaftStatus is how this broker's member of the group stands.
+// RaftStatus is the Raft state of this broker's member.
 type RaftStatus struct {
 	State                                         string // leader, follower, candidate or shutdown
 	Term, FirstIndex, LastIndex, Commit, Snapshot uint64
 	Members                                       []MemberStatus
 }
 
-// Raft takes a look; the fields are not of one instant.
+// Raft returns the current status. The fields are not read atomically.
 func (c *Controller) Raft() RaftStatus {
 	r := c.raft.Load()
 	return RaftStatus{
@@ -333,14 +336,14 @@ func (c *Controller) Raft() RaftStatus {
 	}
 }
 
-// IsLeader says that this broker is the controller and has passed its Barrier: its image includes all that any
-// controller before it decided.
+// IsLeader reports whether this broker is the controller and has passed its barrier, so that its image includes all
+// earlier decisions.
 func (c *Controller) IsLeader() bool { return c.leading.Load() }
 
-// Failed is closed when this member had to stop; Err says why. The broker should stop too, and start again.
+// Failed returns a channel that is closed if this member had to stop. The broker should then restart.
 func (c *Controller) Failed() <-chan struct{} { return c.failedCh }
 
-// Err is why Failed is closed.
+// Err returns the reason why the member stopped, or nil.
 func (c *Controller) Err() error { return c.failed() }
 
 func (c *Controller) failed() error {
@@ -350,7 +353,7 @@ func (c *Controller) failed() error {
 	return nil
 }
 
-// fail stops the member: what it would do next could be wrong.
+// fail stops the member, because continuing would be unsafe.
 func (c *Controller) fail(err error) {
 	if !c.failure.CompareAndSwap(nil, &err) {
 		return
@@ -358,7 +361,7 @@ func (c *Controller) fail(err error) {
 	c.logger.Error("the controller's member stops", "err", err)
 	close(c.failedCh)
 	if r := c.raft.Load(); r != nil {
-		r.Shutdown() // nobody waits for its end: this may be raft's own goroutine, and one that met damage never ends
+		r.Shutdown() // not awaited: this may be Raft's own goroutine, and one that found damage never ends
 	}
 }
 
@@ -384,14 +387,14 @@ func (c *Controller) watchLeadership() {
 			return
 		}
 		if leader && !c.becomeLeader(r) {
-			continue // lost again meanwhile: the next event says so
+			continue // leadership was lost again, which the next event reports
 		}
 		tell(leader)
 	}
 }
 
-// propagateCommits has the other brokers apply at once what was decided here. Raft tells them that an entry is committed with the next one, or
-// after CommitTimeout: so another one follows.
+// propagateCommits makes followers apply new commands immediately. Raft sends the commit index only with the next entry
+// or after CommitTimeout, so it appends a barrier.
 func (c *Controller) propagateCommits() {
 	for {
 		select {
@@ -402,12 +405,12 @@ func (c *Controller) propagateCommits() {
 			return
 		}
 		if len(c.servers()) > 1 {
-			_ = c.wait(context.Background(), c.raft.Load().Barrier(proposeTimeout)) // else CommitTimeout does it
+			_ = c.wait(context.Background(), c.raft.Load().Barrier(proposeTimeout)) // on failure, CommitTimeout applies
 		}
 	}
 }
 
-// becomeLeader makes a new leader ready, again and again while raft leads: raft says only once that it does.
+// becomeLeader retries lead for as long as Raft is the leader, because Raft reports an election only once.
 func (c *Controller) becomeLeader(r *raft.Raft) bool {
 	if c.o.elected != nil {
 		c.o.elected()
@@ -421,17 +424,17 @@ func (c *Controller) becomeLeader(r *raft.Raft) bool {
 			return true
 		}
 		if r.State() != raft.Leader {
-			c.logger.Info("the controller was led for a moment only", "err", err)
+			c.logger.Info("the controller's leadership was lost before it was ready", "err", err)
 			return false
 		}
-		c.logger.Warn("the controller is not led yet", "err", err)
+		c.logger.Warn("the new controller is not ready yet", "err", err)
 		if c.pause(context.Background(), retryMax) != nil {
 			return false
 		}
 	}
 }
 
-// lead makes a new leader ready: all that was decided before is applied, and the cluster has its ID.
+// lead prepares a new leader: it waits until all earlier entries are applied, and logs the cluster ID if there is none.
 func (c *Controller) lead(r *raft.Raft) error {
 	if err := c.wait(context.Background(), r.Barrier(0)); err != nil {
 		return err
@@ -447,7 +450,7 @@ func (c *Controller) lead(r *raft.Raft) error {
 		made := NewClusterID()
 		id = &made
 	}
-	// The features come first: a broker that knows the cluster's ID knows what the cluster does.
+	// Log the features first, so that a broker that knows the cluster ID also knows them.
 	if f := c.features.Load(); f != nil {
 		if _, err := c.apply(context.Background(), encodeEntry(*f)); err != nil {
 			return err
@@ -457,14 +460,14 @@ func (c *Controller) lead(r *raft.Raft) error {
 	return err
 }
 
-// NewClusterID makes a cluster ID as Kafka's look: a UUID in 22 characters of base64.
+// NewClusterID returns a random cluster ID in Kafka's format: a UUID as 22 base64 characters.
 func NewClusterID() string {
 	u := uuid.New()
 	return base64.RawURLEncoding.EncodeToString(u[:])
 }
 
-// wait waits for a future of raft's. One that is committed and not yet applied when raft shuts down is never answered, and its goroutine
-// stays.
+// wait waits for a Raft future. A future that is committed but not applied when Raft shuts down never completes, and
+// leaks the goroutine.
 func (c *Controller) wait(ctx context.Context, f raft.Future) error {
 	done := make(chan error, 1)
 	go func() { done <- f.Error() }()
@@ -480,8 +483,8 @@ func (c *Controller) wait(ctx context.Context, f raft.Future) error {
 	}
 }
 
-// Campaign makes this member stand for election at once. Only when the leader is known to be gone: it deposes a healthy
-// one (safety rule 17).
+// Campaign starts an election immediately. Call it only when the leader is known to be down, because it deposes a
+// healthy one (safety rule 17).
 func (c *Controller) Campaign() error {
 	r := c.raft.Load()
 	if r.State() != raft.Follower || !c.mayVote() {

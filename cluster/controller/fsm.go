@@ -41,13 +41,13 @@ type applied struct {
 	err    error
 }
 
-// fsm feeds the image. raft calls it from one goroutine.
+// fsm applies the log to the image. Raft calls it from one goroutine.
 type fsm struct{ c *Controller }
 
 func (f fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch makes one image of all commands. An entry that cannot be read stops the member: skipping it would make its
-// image differ from the others' for ever.
+// ApplyBatch applies all commands and publishes one image. An entry that cannot be decoded stops the member, because
+// skipping it would make its image diverge permanently.
 func (f fsm) ApplyBatch(logs []*raft.Log) []any {
 	answers := make([]any, len(logs))
 	indexes := make([]uint64, 0, len(logs))

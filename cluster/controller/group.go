@@ -45,10 +45,10 @@ func (g group) Voter() raft.ServerID {
 	return ""
 }
 
-// Stalled implements transport.Group. The disk may be slow for some heartbeat timeouts, which are short here.
+// Stalled implements transport.Group. It allows several heartbeat timeouts, because this group's are short.
 func (g group) Stalled() bool { return g.c.store.storing.Longer(5 * g.c.o.Timing.Heartbeat) }
 
-// Verifying implements transport.Group. The heartbeats of this group are never so far apart that they wait.
+// Verifying implements transport.Group. This group's heartbeats are too frequent ever to be batched.
 func (g group) Verifying() bool { return false }
 
 // Leads implements transport.Group.

@@ -8,8 +8,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/transport"
 )
 
-// guarded is the transport of a member that may have to hold back: while it lacks what it once held it does not stand
-// for election (that it does not vote is the transport's own check, of Group.HasConfiguration).
+// guarded is a transport that keeps a wiped member from campaigning until it has caught up. The endpoint itself keeps
+// it from voting, by Group.HasConfiguration.
 type guarded struct {
 	*transport.Endpoint
 	mayVote func() bool

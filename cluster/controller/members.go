@@ -17,16 +17,18 @@ import (
 const (
 	// memberTimeout bounds one change of the configuration.
 	memberTimeout = 10 * time.Second
-	// absentGrace is how long a member that is not registered may be away before it is dropped.
+	// absentGrace is how long an unregistered member may be down before it is removed.
 	absentGrace = time.Minute
-	// maxVoterLag is how many entries a member may lack when it gets a vote: AddVoter counts it at once.
+	// maxVoterLag is how many entries a member may lag when it is promoted. A new voter counts towards the quorum
+	// immediately.
 	maxVoterLag = 256
-	// handOverPause is how long a voter that did not take over is left alone: Raft refuses every command meanwhile.
+	// handOverPause is the pause before another transfer to a voter that failed to take over. Raft rejects all commands
+	// during a transfer.
 	handOverPause = time.Minute
 )
 
 func (c *Controller) servers() []raft.Server {
-	f := c.raft.Load().GetConfiguration() // answered from a copy, at once
+	f := c.raft.Load().GetConfiguration() // served from a copy, without blocking
 	if f.Error() != nil {
 		return nil
 	}
@@ -54,32 +56,32 @@ func (c *Controller) Members() []MemberStatus {
 	return members
 }
 
-// AddVoter gives a member a vote. Leader only, as are the next three.
+// AddVoter makes a member a voter. Like AddNonvoter, Demote and Remove, it works only on the leader.
 func (c *Controller) AddVoter(ctx context.Context, m Member) error {
 	return c.change(ctx, "add voter", m, func(r *raft.Raft) raft.Future {
 		return r.AddVoter(m.ServerID(), raft.ServerAddress(m.ServerID()), 0, memberTimeout)
 	})
 }
 
-// AddNonvoter adds a member that follows.
+// AddNonvoter adds a non-voting member.
 func (c *Controller) AddNonvoter(ctx context.Context, m Member) error {
 	return c.change(ctx, "add", m, func(r *raft.Raft) raft.Future {
 		return r.AddNonvoter(m.ServerID(), raft.ServerAddress(m.ServerID()), 0, memberTimeout)
 	})
 }
 
-// Demote takes a member's vote.
+// Demote makes a voter a non-voting member.
 func (c *Controller) Demote(ctx context.Context, m Member) error {
 	return c.change(ctx, "demote", m, func(r *raft.Raft) raft.Future { return r.DemoteVoter(m.ServerID(), 0, memberTimeout) })
 }
 
-// Remove takes another member out.
+// Remove removes another member from the group.
 func (c *Controller) Remove(ctx context.Context, m Member) error {
 	return c.change(ctx, "remove", m, func(r *raft.Raft) raft.Future { return r.RemoveServer(m.ServerID(), 0, memberTimeout) })
 }
 
-// HandOver makes another voter the controller. Nothing happens if this one is none. The caller chooses the voter, as Raft itself may choose
-// one that is dead and wait for it.
+// HandOver transfers leadership to a voter. It does nothing unless this member leads. The caller chooses the target,
+// because Raft might choose a dead one and wait for it.
 func (c *Controller) HandOver(ctx context.Context, to Member) error {
 	r := c.raft.Load()
 	if r.State() != raft.Leader {
@@ -91,10 +93,11 @@ func (c *Controller) HandOver(ctx context.Context, to Member) error {
 	return nil
 }
 
-// Follows says whether a member has of late had all that this leader has. One whose disk hangs is alive, and would never take over.
+// Follows reports whether a member was recently caught up with this leader. A member whose disk hangs is alive, but
+// could not take over.
 func (c *Controller) Follows(m Member) bool {
 	_, last, ok := c.endpoint.Progress(m.ReplicaID())
-	return ok && time.Since(last) < 8*c.o.Timing.Heartbeat // an idle one says so every ten seconds only
+	return ok && time.Since(last) < 8*c.o.Timing.Heartbeat // an idle follower confirms only every ten seconds
 }
 
 func (c *Controller) change(ctx context.Context, what string, m Member, do func(*raft.Raft) raft.Future) error {
@@ -108,15 +111,13 @@ func (c *Controller) change(ctx context.Context, what string, m Member, do func(
 	return nil
 }
 
-// Reconcile moves the group's members one step towards what they should be; the node calls it on the leader, every
-// second or so and after each new image, with the brokers that gossip holds for alive. It returns whether it changed
-// something (then there may be more to do). On a follower it does nothing. Steps, the first that applies:
+// Reconcile makes one membership change, given the live brokers, and reports whether it made one. It does nothing on a
+// follower. It takes the first step that applies:
 //
-//  1. A member whose broker is registered with another incarnation goes: its disk is gone. So does one whose broker runs as
-//     a later member of the same disk: its log was damaged.
-//  2. A member whose broker is not registered and has been away for a minute goes.
-//  3. An alive registered broker that is no member becomes one without a vote.
-//  4. A vote is given or taken: nextVoter.
+//  1. Remove a member whose broker has a new disk, or runs a later generation because its log was damaged.
+//  2. Remove a member whose broker is unregistered and has been down for a minute.
+//  3. Add a live, registered broker as a non-voting member.
+//  4. Promote or demote a member (nextVoter).
 func (c *Controller) Reconcile(ctx context.Context, alive []Member) (changed bool, err error) {
 	if !c.IsLeader() {
 		return false, nil
@@ -147,15 +148,17 @@ func registered(img *meta.Image, m Member) bool {
 	return b != nil && m.OnDisk(b.Incarnation)
 }
 
-// replaced: the broker runs as a later member of the same disk, for this one's log was damaged. Gossip may still name an earlier one.
+// replaced reports whether the member's broker runs a later generation on the same disk. Gossip may still list an
+// earlier one, which is ignored.
 func replaced(m Member, disk uint64, alive []Member) bool {
 	return slices.ContainsFunc(alive, func(a Member) bool {
 		return a.Node == m.Node && a.OnDisk(disk) && a.generation(disk) > m.generation(disk)
 	})
 }
 
-// caughtUp are those candidates that hold nearly all of the log, in their order. They are asked together. One that has nothing knows no
-// configuration, and grants no vote: should the leader need it for a majority and fall out before it is filled, nobody would lead any more.
+// caughtUp queries the candidates concurrently, and returns those that have nearly the whole log, in their original
+// order. An empty member is excluded: it has no configuration and grants no votes, so if the leader failed before it
+// caught up, the group might never elect another.
 func (c *Controller) caughtUp(ctx context.Context, candidates []Member) []Member {
 	candidates = candidates[:min(len(candidates), 2*c.wantedVoters())]
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -187,7 +190,7 @@ func (c *Controller) handleStatus(context.Context, int32, []byte) ([]byte, error
 	return binary.BigEndian.AppendUint64(b, c.raft.Load().AppliedIndex()), nil
 }
 
-// noteAbsent remembers since when members are away, as far as this leader saw it.
+// noteAbsent records since when this leader has seen each member down.
 func (c *Controller) noteAbsent(members []MemberStatus, alive []Member) {
 	seen := map[raft.ServerID]bool{}
 	for _, m := range members {

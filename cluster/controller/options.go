@@ -14,33 +14,32 @@ import (
 
 // Options of a Controller. Zero values of the optional ones are replaced by what their comment says.
 type Options struct {
-	Dir         string // its own folder: raft.db, snapshots/, member
+	Dir         string // holds raft.db and snapshots/
 	Node        int32
 	Incarnation uint64 // of the data dir: 1 to 2^63-1
 	Mux         *transport.Mux
-	// WasMember: the disk knows its cluster, which it learned from this group's log. An empty one was lost.
+	// WasMember is set if the disk already has a cluster ID, so that an empty log means a lost one.
 	WasMember bool
 
 	Timing Timing
-	// Voters of the group once there are brokers enough: 3 (default) or 5; an even number counts as the one below.
-	// VoterTimeout is how long a voter's broker may be away before another gets its vote; default 1 min. Asked each time.
+	// Voters returns the target number of voters (default 3); an even number is rounded down. VoterTimeout returns how
+	// long a voter may be down before it is replaced (default 1 min). Both are called on each use.
 	Voters       func() int
 	VoterTimeout func() time.Duration
 	Logger       *slog.Logger // default: slog.Default
 
-	// ReserveBytes of disk are taken by the log at once; default 8 MiB.
+	// ReserveBytes is the disk space that the log preallocates. Default 8 MiB.
 	ReserveBytes int64
-	// OnStore, if set, is called before each write to the log: in simulations the disk is slow there.
+	// OnStore, if set, is called before each write to the log. Simulations use it to slow the disk.
 	OnStore func()
 
-	// Of tests: what runs between raft's election and the first command, and what becomes of the outcomes of that one and of a
-	// proposal that was forwarded.
+	// Test hooks. elected runs between an election and the first command. The others replace the result of that
+	// command, and of a forwarded proposal.
 	elected      func()
 	firstCommand func(error) error
 	forwarded    func(error) error
 
-	// Peers, if set, names brokers that may know the controller: asked by Propose while this broker, not yet a
-	// member, follows no leader.
+	// Peers, if set, returns brokers that may know the controller. Propose asks them while this broker knows no leader.
 	Peers func() []int32
 }
 
@@ -50,9 +49,9 @@ type Timing struct {
 	Lease     time.Duration // half the heartbeat timeout
 	Commit    time.Duration // 50 ms: how far the followers' images may lag when nothing else happens
 
-	SnapshotInterval  time.Duration // how often it is asked whether a snapshot is due: 2 min
-	SnapshotThreshold uint64        // commands since the last that make one due: 4096
-	TrailingLogs      uint64        // entries kept behind a snapshot: 4096
+	SnapshotInterval  time.Duration // how often to check whether a snapshot is due: 2 min
+	SnapshotThreshold uint64        // number of new entries that make a snapshot due: 4096
+	TrailingLogs      uint64        // entries kept before a snapshot: 4096
 }
 
 func (t Timing) withDefaults() Timing {
@@ -66,44 +65,43 @@ func (t Timing) withDefaults() Timing {
 }
 
 var (
-	// ErrClosed: the controller was closed.
+	// ErrClosed means that the controller was closed.
 	ErrClosed = errors.New("controller: closed")
-	// ErrNotLeader: the request can only be served by the controller's leader.
+	// ErrNotLeader means that only the leader can serve the request.
 	ErrNotLeader = errors.New("controller: not the leader")
-	// ErrHasState: a broker with any controller state never bootstraps a cluster.
+	// ErrHasState means that a member with existing state was asked to bootstrap.
 	ErrHasState = errors.New("controller: already has state")
-	// ErrLost: this broker was a member of the controller group and its log is gone. It must not vote as if it still
-	// held what it lost: it comes back with an empty data dir, as another incarnation.
+	// ErrLost means that this member's log is missing. It must not vote under its old identity.
 	ErrLost = errors.New("controller: the log of this member is lost")
 )
 
-// Member is one broker's part in the controller group: the broker and the disk. Another incarnation is another member.
+// Member identifies a member of the controller group by its broker and disk. A new incarnation is a new member.
 type Member struct {
 	Node        int32
 	Incarnation uint64
 }
 
-// Generations are the members that one disk can be, one after another: one whose log was damaged comes back as the next.
-// They differ from the disk's incarnation in the bits from generationBit on.
+// A disk whose controller log is damaged rejoins as a new member of the next generation. The generation is XORed into
+// the disk's incarnation, starting at generationBit.
 const (
 	Generations   = 1 << 8
 	generationBit = 54
 )
 
-// MemberOf is the member that a disk is in a generation; 0: the disk's incarnation itself.
+// MemberOf returns a disk's member in a generation. Generation 0 has the disk's own incarnation.
 func MemberOf(node int32, disk uint64, generation uint8) Member {
 	return Member{Node: node, Incarnation: disk ^ uint64(generation)<<generationBit}
 }
 
-// OnDisk says whether the member is one of a disk's, given the disk's incarnation.
+// OnDisk reports whether the member is any generation of the disk with the given incarnation.
 func (m Member) OnDisk(incarnation uint64) bool {
 	return (m.Incarnation^incarnation)&(1<<generationBit-1) == 0
 }
 
-// generation of a member of that disk.
+// generation returns the member's generation, given its disk's incarnation.
 func (m Member) generation(disk uint64) uint64 { return (m.Incarnation ^ disk) >> generationBit }
 
-// GenerationIn is the generation of a disk's member whose log is in dir; 0 when that is not known.
+// GenerationIn returns the generation of the member whose log is in dir, or 0 if it is unknown.
 func GenerationIn(dir string, disk uint64) uint8 {
 	id, err := wasMember(dir)
 	if err != nil {
@@ -115,7 +113,7 @@ func GenerationIn(dir string, disk uint64) uint8 {
 	return 0
 }
 
-// ReplicaID of the member.
+// ReplicaID returns the member's ID in the transport.
 func (m Member) ReplicaID() uint64 { return transport.ControllerBit | m.Incarnation }
 
 // ServerID is the member's name and address in Raft, "<node>/<replica id>".
@@ -133,7 +131,7 @@ func parseMember(id raft.ServerID) (Member, error) {
 	return Member{Node: node, Incarnation: replica &^ transport.ControllerBit}, nil
 }
 
-// MemberStatus is a member as the group's configuration has it.
+// MemberStatus is a member's entry in the Raft configuration.
 type MemberStatus struct {
 	Member
 	Voter bool

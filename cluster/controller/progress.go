@@ -7,14 +7,14 @@ import (
 	"time"
 )
 
-// Progress is how far a member has come with the group's log.
+// Progress is a member's position in the group's log.
 type Progress struct {
 	MemberStatus
-	Applied uint64    // the last entry that it has applied; 0: not known
-	At      time.Time // when it said so; zero: it did not answer
+	Applied uint64    // its last applied index; 0 if unknown
+	At      time.Time // when it responded; zero if it did not
 }
 
-// Progress asks all members, together, how far they are.
+// Progress queries all members concurrently.
 func (c *Controller) Progress(ctx context.Context) []Progress {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

@@ -27,10 +27,11 @@ const (
 	proposeTimeout = 10 * time.Second
 )
 
-// Propose has a command applied, from any broker, and returns its result when this broker's image includes it. A refusal
-// is a *meta.Error, and comes at once. While there is no leader, or an attempt ends without an answer, it is tried again until ctx ends:
-// a command may then be applied twice, and commands are made so that the second time changes nothing and succeeds
-// (AllocateProducerIDs wastes a block; ReplaceReplica is refused).
+// Propose commits a command from any broker, and returns its result once this broker's image includes it. A rejection
+// is returned immediately as a *meta.Error.
+//
+// Without a leader or a response, Propose retries until ctx ends, so a command may be applied twice. Commands are
+// therefore idempotent, except that AllocateProducerIDs wastes a block and ReplaceReplica is rejected.
 func (c *Controller) Propose(ctx context.Context, cmd meta.Command) (any, error) {
 	entry := encodeEntry(cmd)
 	if len(entry) > meta.MaxCommand {
@@ -60,12 +61,12 @@ func (c *Controller) Propose(ctx context.Context, cmd meta.Command) (any, error)
 				}
 			}
 			if a.refused != nil {
-				if ambiguous { // an attempt without an answer may have done it: the caller looks for that
+				if ambiguous { // an earlier attempt may have succeeded; let the caller see that
 					short, cancel := context.WithTimeout(ctx, time.Second)
 					_ = c.WaitVersion(short, a.version)
 					cancel()
 				}
-				return nil, a.refused // at once: a refused broker follows nobody
+				return nil, a.refused // no wait, because a rejected broker receives no metadata
 			}
 			if err := c.WaitVersion(ctx, a.version); err != nil {
 				return nil, err
@@ -82,12 +83,11 @@ func (c *Controller) Propose(ctx context.Context, cmd meta.Command) (any, error)
 	}
 }
 
-// maxProposals bounds the commands of one request that are under way together. Raft stores as many in one write.
+// maxProposals limits the concurrent commands of one ProposeAll. Raft stores up to that many in one write.
 const maxProposals = 256
 
-// ProposeAll has commands applied that do not depend on each other's order. The controller's leader stores those that arrive
-// while it writes together, so a hundred cost about two commits. Results and errors stand in the order of the commands; a nil command is
-// skipped.
+// ProposeAll concurrently proposes commands whose order does not matter. The leader batches them, so a hundred cost
+// about two commits. Results and errors are in the order of the commands. A nil command is skipped.
 func (c *Controller) ProposeAll(ctx context.Context, cmds []meta.Command) ([]any, []error) {
 	results, errs := make([]any, len(cmds)), make([]error, len(cmds))
 	var wg sync.WaitGroup
@@ -122,7 +122,8 @@ func (c *Controller) pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// target is the broker to ask: this one if it leads, the one hinted at, the leader it follows, or any peer in turn.
+// target returns the broker to send a proposal to: this one if it leads, else the hinted one, the known leader, or each
+// peer in turn.
 func (c *Controller) target(hint int32, hinted bool, peer int) (int32, bool) {
 	if c.raft.Load().State() == raft.Leader {
 		return c.self.Node, true
@@ -145,17 +146,18 @@ func (c *Controller) target(hint int32, hinted bool, peer int) (int32, bool) {
 	return -1, false
 }
 
-// answer to a proposal.
+// answer is the response to a proposal.
 type answer struct {
 	version uint64 // of the image that includes the command
 	result  any
 	refused error // a *meta.Error
-	leader  int32 // with ErrNotLeader: who leads, -1 unknown
+	leader  int32 // with ErrNotLeader: the leader, or -1 if unknown
 }
 
-// applyHere appends an entry as the leader. ErrNotLeader: it certainly was not; other errors leave that open.
+// applyHere appends an entry as the leader. After ErrNotLeader it was certainly not appended; after other errors that
+// is unknown.
 func (c *Controller) applyHere(ctx context.Context, cmd meta.Command, entry []byte) (answer, error) {
-	if !c.leading.Load() { // raft may lead already: the cluster's ID comes first
+	if !c.leading.Load() { // Raft may lead already, but lead must finish first
 		a := answer{leader: -1}
 		if node, ok := c.Leader(); ok && node != c.self.Node {
 			a.leader = node
@@ -174,11 +176,10 @@ func (c *Controller) applyHere(ctx context.Context, cmd meta.Command, entry []by
 	return c.apply(ctx, entry)
 }
 
-// deletions are the topics that were deleted last. A creation whose answer was lost is sent again, perhaps much later, and must not
-// bring the topic back. Each member has what it applied itself; in the image it would be a new format, which ends the way back
-// to older versions.
+// deletions remembers recently deleted topics, so that a late retry of CreateTopic does not recreate one. Each member
+// keeps its own list in memory, because adding it to the image would change the format and prevent downgrades.
 type deletions struct {
-	mu  sync.Mutex
+	mu  sync.Mutex // guards the fields below
 	ids []meta.TopicID
 }
 

@@ -7,14 +7,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// recent keeps the newest entries of the log in memory, as they were stored or checked: the leader looks at the last one
-// once per follower and CommitTimeout, and each member applies what it has just stored. From the file it would be read,
-// decoded and checked each time. At most recentEntries of recentBytes each.
+// recent caches the newest recentEntries log entries of up to recentBytes each. The leader reads the last entry once
+// per follower and CommitTimeout, and each member reads what it has just stored in order to apply it.
 //
-// Only who changes the log puts entries in, so that none can come back behind a truncation.
+// Only the log's writer adds entries, so that a truncated entry can never reappear.
 type recent struct {
-	mu   sync.RWMutex
-	logs [recentEntries]raft.Log // by index; Index 0: none
+	mu   sync.RWMutex            // guards the fields below
+	logs [recentEntries]raft.Log // by index modulo recentEntries; Index 0 marks an empty slot
 }
 
 const (
@@ -22,7 +21,7 @@ const (
 	recentBytes   = 8 << 10
 )
 
-// put keeps a copy of l, without its Extensions; nothing if it is large.
+// put caches a copy of l without its Extensions, unless it is too large.
 func (r *recent) put(l *raft.Log) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -32,10 +31,10 @@ func (r *recent) put(l *raft.Log) {
 		return
 	}
 	*at = *l
-	at.Data, at.Extensions = bytes.Clone(l.Data), nil // a received entry lies in a buffer of the transport's
+	at.Data, at.Extensions = bytes.Clone(l.Data), nil // the transport reuses the buffer of a received entry
 }
 
-// get copies an entry out; false when it is not here. Its Data is shared and not to be changed.
+// get copies a cached entry into l, and reports whether it was found. Its Data is shared and must not be modified.
 func (r *recent) get(index uint64, l *raft.Log) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()

@@ -22,20 +22,20 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// Going on without the majority of the group, by an operator's word (docs/design/metadata.md). The member does not run.
+// This file recovers a group that has lost its majority, from the files of a stopped member (docs/design/metadata.md).
 
-// Left is what a member that does not run has on its disk.
+// Survivor is the state on the disk of a stopped member.
 type Survivor struct {
-	Term                uint64 // the highest that it knows
+	Term                uint64 // the highest term that it knows
 	LastTerm, LastIndex uint64 // of its log
-	// Promised is not 0 when the member was being filled anew: what was decided up to that entry may be missing.
+	// Promised is not 0 if the member was being rebuilt after a wipe. Entries up to that index may be missing.
 	Promised uint64
 	Members  []MemberStatus // of the last configuration in its log
-	Image    *meta.Image    // all of the log applied, also what it does not know to be committed
+	Image    *meta.Image    // the whole log applied, including entries not known to be committed
 }
 
-// ReadSurvivor reads a member's folder, which nothing else may use. fs.ErrNotExist: there is no log. ErrDamaged and others: it cannot be
-// gone on from.
+// ReadSurvivor reads a member's directory, which must not be in use. It returns fs.ErrNotExist if there is no log.
+// After any error the directory cannot be used for a recovery.
 func ReadSurvivor(dir string, logger *slog.Logger) (*Survivor, error) {
 	if _, err := vfs.OS().Stat(filepath.Join(dir, "raft.db")); err != nil {
 		return nil, fmt.Errorf("read the controller's log: %w", err)
@@ -74,7 +74,7 @@ func readSurvivor(s *store, dir string, logger *slog.Logger) (*Survivor, error) 
 		return nil, fmt.Errorf("%w: the log begins at entry %d, the newest snapshot is of %d", votes.ErrDamaged, first, newest.Index)
 	}
 	if t, ok := s.termAt(newest.Index); newest.Index > 0 && first != newest.Index+1 && (!ok || t != newest.Term) {
-		last = 0 // the snapshot is ahead of it: see dropBelowSnapshot
+		last = 0 // the snapshot supersedes the log; see dropBelowSnapshot
 	}
 	for i := newest.Index + 1; i <= last; i++ {
 		var e raft.Log
@@ -112,15 +112,15 @@ func readSurvivor(s *store, dir string, logger *slog.Logger) (*Survivor, error) 
 	return l, nil
 }
 
-// termMargin is added to the term: one that was lost may have seen a higher one.
+// termMargin is added to the term, because a lost member may have seen a higher one.
 const termMargin = 1000
 
-// WriteRecovered makes, in a folder that is not there yet, the state of a group whose only voter is self, with all that left has, under
-// another cluster ID. It is one snapshot, at an index and in a term that the old group never had: whoever joins later begins with
-// it. Durable on return, but for the folder's name.
+// WriteRecovered creates a directory for a new group whose only voter is self, with the survivor's metadata under a new
+// cluster ID. The state is one snapshot, at an index and term that the old group never had, and later members start
+// from it. Everything is durable on return, except the directory's own name.
 func WriteRecovered(dir string, self Member, left *Survivor, clusterID string, logger *slog.Logger) (err error) {
 	if err := vfs.OS().MkdirAll(dir, 0o755); err != nil {
-		return fmt.Errorf("make the controller's folder: %w", err)
+		return fmt.Errorf("make the controller's directory: %w", err)
 	}
 	s, err := openStore(dir, reserveBytes)
 	if err != nil {
@@ -138,7 +138,7 @@ func WriteRecovered(dir string, self Member, left *Survivor, clusterID string, l
 	if err != nil {
 		return err
 	}
-	snaps.first = func() error { return nil } // the member file is the caller's
+	snaps.first = func() error { return nil } // the caller writes the member file
 	alone := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: self.ServerID(), Address: raft.ServerAddress(self.ServerID())}}}
 	sink, err := snaps.Create(1, index, term, alone, index, peerNames{})
 	if err != nil {
@@ -154,13 +154,13 @@ func WriteRecovered(dir string, self Member, left *Survivor, clusterID string, l
 	return syncDir(dir)
 }
 
-// peerNames is all that the snapshot store wants of a transport.
+// peerNames is the part of raft.Transport that the snapshot store uses.
 type peerNames struct{ raft.Transport }
 
 func (peerNames) EncodePeer(_ raft.ServerID, a raft.ServerAddress) []byte { return []byte(a) }
 
-// skips are what the counters of an image skip, see meta.Image.Recovered: beyond all that a lost majority may have given, and below
-// 2^50, so that ids stay exact where JSON's numbers are floats.
+// skips returns random increments for the ID counters (see meta.Image.Recovered). They exceed anything that the lost
+// majority can have allocated, and stay below 2^50, so that IDs remain exact as JSON floats.
 func skips() (replicas uint64, producerBlocks int64, err error) {
 	var b [16]byte
 	if _, err := rand.Read(b[:]); err != nil {
@@ -170,15 +170,16 @@ func skips() (replicas uint64, producerBlocks int64, err error) {
 	return replicas, int64(1<<32 + binary.BigEndian.Uint64(b[8:])%(1<<40-1<<32)), nil
 }
 
-// MarkMember says in the member file beside dir that its log is this member's.
+// MarkMember writes the member file next to dir.
 func MarkMember(dir string, m Member) error { return markMember(dir, string(m.ServerID())) }
 
-// SuccessorID makes the ID under which a cluster goes on without the majority of its controller group, from a log that ends with that
-// entry. It looks like any other. Whoever knows the old ID sees that it follows from it, and from where (RecoveredFrom):
+// SuccessorID returns the ID of a cluster that is recovered from a log ending at term and index. It looks random, but
+// given the old ID, RecoveredFrom can verify it and extract the position:
 //
 //	| random, 4 bytes | term, 3 bytes | index, 5 bytes | check, 4 bytes |
 //
-// Term and index are at most what fits, and masked; mask and check are SHA-256 of what stands before, and of the old ID.
+// Term and index saturate, and are masked. The mask and the check are the SHA-256 of the preceding bytes and the old
+// ID.
 func SuccessorID(old string, term, index uint64) (string, error) {
 	for {
 		b := make([]byte, 4, 16)
@@ -188,7 +189,7 @@ func SuccessorID(old string, term, index uint64) (string, error) {
 		end := min(term, maxTerm)<<40 | min(index, maxIndex)
 		b = binary.BigEndian.AppendUint64(b, end^binary.BigEndian.Uint64(digest(b, old)))
 		b = append(b, digest(b, old)[:4]...)
-		if id := base64.RawURLEncoding.EncodeToString(b); id[0] != '-' { // it is given to a flag
+		if id := base64.RawURLEncoding.EncodeToString(b); id[0] != '-' { // it is passed as the value of a flag
 			return id, nil
 		}
 	}
@@ -199,10 +200,10 @@ const (
 	maxIndex = 1<<40 - 1
 )
 
-// RecoveredFrom says whether a cluster ID was made by SuccessorID from the old one, and where the log ended from which that cluster went
-// on: MaxUint64 stands for more than an ID can say.
+// RecoveredFrom reports whether SuccessorID derived id from old, and returns the end of the log from which the cluster
+// was recovered. MaxUint64 means that the value was too large for the ID.
 func RecoveredFrom(id, old string) (term, index uint64, ok bool) {
-	b, err := base64.RawURLEncoding.Strict().DecodeString(id) // a typing error in the last letter is one, too
+	b, err := base64.RawURLEncoding.Strict().DecodeString(id) // strict, to detect a typo in the last character
 	if err != nil || len(b) != 16 || old == "" || string(b[12:]) != string(digest(b[:12], old)[:4]) {
 		return 0, 0, false
 	}

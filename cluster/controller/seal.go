@@ -11,10 +11,10 @@ import (
 	"github.com/balsa-broker/balsa/cluster/votes"
 )
 
-// What bbolt does not check, the values it keeps, is checked here: a bit that flips in an entry would be applied by this
-// member, or sent to the others.
+// bbolt has no checksums for values, so this file adds them. Otherwise a flipped bit in an entry would be applied or
+// replicated.
 
-// checkLog reads every entry. The log is short: snapshots are taken of it.
+// checkLog verifies every entry. Snapshots keep the log short.
 func (s *store) checkLog() error {
 	first, last := s.firstIndex.Load(), s.lastIndex.Load()
 	term := uint64(0)
@@ -38,8 +38,8 @@ func (s *store) checkLog() error {
 	return nil
 }
 
-// entrySum is what the store keeps with an entry, in its Extensions (which raft does not use here): the CRC-32C of all
-// that raft believes of it.
+// entrySum returns the CRC-32C of an entry's index, term, type and data. It is stored in Extensions, which is otherwise
+// unused.
 func entrySum(l *raft.Log) []byte {
 	b := binary.BigEndian.AppendUint64(nil, l.Index)
 	b = binary.BigEndian.AppendUint64(b, l.Term)
@@ -49,7 +49,7 @@ func entrySum(l *raft.Log) []byte {
 
 func checkEntry(index uint64, l *raft.Log) error {
 	if l.Index != index || !bytes.Equal(l.Extensions, entrySum(l)) {
-		return fmt.Errorf("%w: entry %d does not check", votes.ErrDamaged, index)
+		return fmt.Errorf("%w: entry %d has a bad checksum", votes.ErrDamaged, index)
 	}
 	return nil
 }
@@ -62,7 +62,7 @@ func seal(key string, v []byte) []byte {
 func unseal(key string, v []byte) ([]byte, error) {
 	n := len(v) - 4
 	if n < 0 || crc32.Update(crc32.Checksum([]byte(key), castagnoli), castagnoli, v[:n]) != binary.BigEndian.Uint32(v[n:]) {
-		return nil, fmt.Errorf("%w: %s does not check", votes.ErrDamaged, key)
+		return nil, fmt.Errorf("%w: %s has a bad checksum", votes.ErrDamaged, key)
 	}
 	return v[:n], nil
 }

@@ -20,12 +20,12 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// snapshots is raft's file snapshot store (which syncs), and knows the newest one.
+// snapshots wraps Raft's file snapshot store, and tracks the newest snapshot.
 type snapshots struct {
 	raft.SnapshotStore
 	dir   string
 	last  atomic.Pointer[raft.SnapshotMeta]
-	first func() error // called when a snapshot is complete, before anyone hears of it
+	first func() error // called when a snapshot is complete, before it is acknowledged
 	leads func() bool
 	stop  func(error) // see Open
 }
@@ -42,7 +42,7 @@ func openSnapshots(dir string, logger *slog.Logger) (*snapshots, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the controller's snapshots in %s: %w", dir, err)
 	}
-	for _, m := range list { // the state's own CRC
+	for _, m := range list { // Open verifies the CRC of the state
 		_, r, err := s.Open(m.ID)
 		if err != nil {
 			return nil, fmt.Errorf("%w: snapshot %s: %w", votes.ErrDamaged, m.ID, err)
@@ -57,7 +57,7 @@ func openSnapshots(dir string, logger *slog.Logger) (*snapshots, error) {
 	return w, nil
 }
 
-// newest is the meta of the newest complete snapshot, zero when there is none.
+// newest returns the metadata of the newest complete snapshot, which is zero if there is none.
 func (s *snapshots) newest() *raft.SnapshotMeta { return s.last.Load() }
 
 func (s *snapshots) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, t raft.Transport) (raft.SnapshotSink, error) {
@@ -68,8 +68,8 @@ func (s *snapshots) Create(version raft.SnapshotVersion, index, term uint64, c r
 	return &sinkDone{SnapshotSink: sink, s: s, meta: raft.SnapshotMeta{ID: sink.ID(), Index: index, Term: term}}, nil
 }
 
-// Open is how a leader reads what it sends, and a follower what it has received. The leader counts that as held from then on, and goes on
-// with the entries behind it: the member must not, without what is in the snapshot. Its next start reads it.
+// Open stops a follower that cannot read a received snapshot. The leader already counts the snapshot as installed and
+// sends the entries after it, which the member must not apply without it. The next start reads the snapshot again.
 func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	m, r, err := s.SnapshotStore.Open(id)
 	if err != nil && !s.leads() {
@@ -78,7 +78,8 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return m, r, err
 }
 
-// sinkDone completes a snapshot when it is closed. Both the state machine and Raft close it: what became of it the first time counts.
+// sinkDone completes a snapshot when it is closed. Both the state machine and Raft close it, and both get the first
+// result.
 type sinkDone struct {
 	raft.SnapshotSink
 	s      *snapshots
@@ -100,7 +101,7 @@ func (d *sinkDone) complete() error {
 	if err == nil {
 		err = d.s.first()
 	}
-	if err != nil { // raft's store would count it, and throw away a whole one for the next
+	if err != nil { // otherwise Raft's store would retain it and delete a complete one
 		at := filepath.Join(d.s.dir, "snapshots", d.ID())
 		return errors.Join(err, os.RemoveAll(at), os.RemoveAll(at+unfinished))
 	}
@@ -110,17 +111,17 @@ func (d *sinkDone) complete() error {
 	return nil
 }
 
-// raft's store has a CRC of the state, none of meta.json, which says of what index and term it is. Beside it stands, written
-// last,
+// Raft's store has a CRC of the state, but none of meta.json, which holds the index and term. So one more file is
+// written last:
 //
 //	meta.sum  | CRC-32C of meta.json, 4 bytes |
 //
-// A snapshot without it was never complete: nobody has counted on it.
+// A snapshot without it is incomplete, and was never acknowledged.
 const (
 	snapshotMeta = "meta.json"
 	snapshotSum  = "meta.sum"
 	maxSnapMeta  = 16 << 20
-	unfinished   = ".tmp" // at the end of a folder's name: raft's store was still writing
+	unfinished   = ".tmp" // suffix of a directory that Raft's store was still writing
 )
 
 func sealSnapshot(dir, id string) error {
@@ -135,7 +136,7 @@ func sealSnapshot(dir, id string) error {
 	return nil
 }
 
-// checkSnapshots removes incomplete snapshots. ErrDamaged: one is not what was written.
+// checkSnapshots removes incomplete snapshots, and returns ErrDamaged if one is corrupt.
 func checkSnapshots(dir string) error {
 	dir = filepath.Join(dir, "snapshots")
 	names, err := vfs.OS().ReadDir(dir)
@@ -162,13 +163,13 @@ func checkSnapshots(dir string) error {
 		}
 		b, err := vfs.ReadFile(vfs.OS(), filepath.Join(at, snapshotMeta), maxSnapMeta)
 		if err != nil || !bytes.Equal(seal(snapshotMeta, b)[len(b):], sum) {
-			return fmt.Errorf("%w: snapshot %s does not check (%w)", votes.ErrDamaged, d.Name(), errors.Join(err))
+			return fmt.Errorf("%w: snapshot %s has a bad checksum (%w)", votes.ErrDamaged, d.Name(), errors.Join(err))
 		}
 	}
 	return nil
 }
 
-// removeSnapshots deletes every snapshot; gone when it returns.
+// removeSnapshots durably deletes all snapshots.
 func removeSnapshots(dir string) error {
 	if err := os.RemoveAll(filepath.Join(dir, "snapshots")); err != nil {
 		return fmt.Errorf("remove the controller's snapshots: %w", err)

@@ -29,24 +29,24 @@ type store struct {
 	// write appends entries to bolt. A test may replace it.
 	write func([]*raft.Log) error
 
-	// first is called when the first entry was stored, before anyone hears of it.
+	// first is called after the first entry is stored, before it is acknowledged.
 	first func() error
-	// snapshot is the newest one's meta; nil until there is a snapshot store.
+	// snapshot returns the newest snapshot's metadata. It is nil until the snapshot store is open.
 	snapshot func() *raft.SnapshotMeta
 	// onStore, if set, is called before each write to the log.
 	onStore func()
 	// leads says whether raft leads with this store.
 	leads func() bool
-	// stop ends the member after an error that raft cannot live with (safety rule 7).
+	// stop stops the member after an error that Raft cannot handle (safety rule 7).
 	stop func(error)
 
-	writing               sync.Mutex // of the log: Raft compacts it beside its appends
+	writing               sync.Mutex // serializes appends and Raft's concurrent log compaction
 	truncated             bool       // a suffix was cut since the last append
 	firstIndex, lastIndex atomic.Uint64
 	recent                recent
-	storing               stopwatch.Watch // of StoreLogs
+	storing               stopwatch.Watch // times the current StoreLogs
 
-	mu       sync.Mutex // guards what follows; raft's vote and heartbeat paths may meet
+	mu       sync.Mutex // guards the fields below; Raft's vote and heartbeat paths run concurrently
 	term     uint64
 	hasTerm  bool
 	voteTerm uint64 // of the vote on disk
@@ -65,12 +65,13 @@ const (
 	keyWipe     = "Wipe"  // see wipe.go
 )
 
-// reserveBytes of disk are taken at once by default, so that the controller's log goes on while the disk is full (safety rule 14).
+// reserveBytes is the disk space preallocated by default, so that the log stays writable on a full disk (safety rule
+// 14).
 const reserveBytes = 8 << 20
 
 func openStore(dir string, reserve int64) (*store, error) {
 	path := filepath.Join(dir, "raft.db")
-	// bbolt makes a file that grows at least as large as its map: the two sizes are one.
+	// bbolt grows the file to at least the size of its memory map, so both use the same size.
 	options := &bbolt.Options{Timeout: time.Second, InitialMmapSize: int(reserve)}
 	buckets := []string{"conf", "logs"} // raft-boltdb's
 	if err := votes.Prepare(path, 0o600, options, buckets, func(*bbolt.Tx) error { return nil }); err != nil {
@@ -81,13 +82,13 @@ func openStore(dir string, reserve int64) (*store, error) {
 		return nil, fmt.Errorf("open the controller's log %s: %w", path, err)
 	}
 	s := &store{bolt: b, write: b.StoreLogs, stop: func(error) {}, leads: func() bool { return false }}
-	// A disk that is full already has no room for a reserve; what is there must be served all the same.
+	// A disk that is already full has no space for the reserve, but the broker must still start.
 	if err := votes.Reserve(path, reserve); err != nil && !errors.Is(err, syscall.ENOSPC) {
 		return nil, errors.Join(fmt.Errorf("reserve %d bytes for the controller's log %s: %w", reserve, path, err), b.Close())
 	}
-	// bbolt syncs the file, not its name, nor the folder's.
+	// bbolt syncs the file, but not the directory entries that lead to it.
 	if err := errors.Join(syncDir(dir), syncDir(filepath.Dir(dir))); err != nil {
-		return nil, errors.Join(fmt.Errorf("sync the controller's folder %s: %w", dir, err), b.Close())
+		return nil, errors.Join(fmt.Errorf("sync the controller's directory %s: %w", dir, err), b.Close())
 	}
 	if err := s.load(); err != nil {
 		return nil, errors.Join(fmt.Errorf("read the controller's log %s: %w", path, err), b.Close())
@@ -95,7 +96,7 @@ func openStore(dir string, reserve int64) (*store, error) {
 	return s, nil
 }
 
-// load reads what is there, all of it: ErrDamaged when an entry, the term or the vote is not what was written.
+// load reads and verifies the term, the vote and all entries. It returns ErrDamaged if one is corrupt.
 func (s *store) load() (err error) {
 	defer func() { // raft-boltdb panics on a key or a number of less than eight bytes
 		if r := recover(); r != nil {
@@ -122,7 +123,7 @@ func (s *store) load() (err error) {
 	return s.checkLog()
 }
 
-// bounds reads the first and the last index; between the writes, which raft does one at a time, they are constant.
+// bounds refreshes the cached first and last index.
 func (s *store) bounds() error {
 	first, err := s.bolt.FirstIndex()
 	if err != nil {
@@ -142,17 +143,17 @@ func (s *store) LastIndex() (uint64, error)  { return s.lastIndex.Load(), nil }
 
 func (s *store) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// GetLog also knows the term of the newest snapshot's last entry, without its data. Behind an installed snapshot the log
-// begins after it, and raft looks there for the entry before the first: without an answer it refuses every append
-// from there, is sent the same snapshot, and so on for ever. Nobody is sent such an entry: raft's leader first asks for
-// the one before it (there is one: S > 1), which is not there.
+// GetLog also returns a placeholder with the term of the newest snapshot's last entry. After a snapshot is installed,
+// Raft looks in the log for the entry before the first one; without it, it would reject every append and receive the
+// same snapshot forever. The placeholder is never replicated, because a leader first reads the entry before it, which
+// is missing.
 func (s *store) GetLog(index uint64, l *raft.Log) error {
 	if s.recent.get(index, l) {
 		return nil
 	}
 	err := s.bolt.GetLog(index, l)
 	if err == nil {
-		// Checked at the start: the disk changed it since. raft would panic over an error.
+		// The entry was valid at startup, so the disk has corrupted it. Raft would panic on an error.
 		if err := checkEntry(index, l); err != nil {
 			s.stop(err)
 			runtime.Goexit()
@@ -161,7 +162,7 @@ func (s *store) GetLog(index uint64, l *raft.Log) error {
 		return nil
 	}
 	if errors.Is(err, bolterrors.ErrDatabaseNotOpen) {
-		runtime.Goexit() // a member that failed is closed before its raft has ended, which would panic, too
+		runtime.Goexit() // a failed member is closed before Raft has ended, and Raft would panic
 	}
 	if errors.Is(err, raft.ErrLogNotFound) && index > 1 && s.snapshot != nil {
 		if m := s.snapshot(); m.Index == index {
@@ -211,13 +212,13 @@ func (s *store) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// unusableAfter says whether Raft cannot go on after logs were not stored, because it goes by another log than the one on disk.
+// unusableAfter reports whether a failure to store logs leaves Raft's state inconsistent with the disk.
 func (s *store) unusableAfter(logs []*raft.Log) bool {
 	if s.truncated {
 		return true // Raft believes that the entries that were cut are still there
 	}
 	if s.leads() && slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration }) {
-		return true // a leader's Raft goes by the new configuration all the same
+		return true // a leader applies the new configuration even if storing it failed
 	}
 	// If only bbolt's last sync failed, the entries are there. Later ones would overwrite a part of them.
 	last, err := s.bolt.LastIndex() // it fails only on a closed file
@@ -235,8 +236,7 @@ func (s *store) DeleteRange(first, last uint64) error {
 	return s.bounds()
 }
 
-// IsMonotonic makes raft empty the log after it installed a snapshot: the snapshot lies ahead of the log then, and what
-// was before it must not be read behind it.
+// IsMonotonic makes Raft empty the log after installing a snapshot, so that older entries are never read after the gap.
 func (s *store) IsMonotonic() bool { return true }
 
 // termAt is the term of a stored entry.
@@ -267,12 +267,12 @@ func (s *store) SetUint64(key []byte, v uint64) error {
 			return nil
 		}
 		if s.hasTerm && v < s.term {
-			// raft's heartbeat handler would have raced with a newer term, which the transport prevents (Endpoint.Stable). It panics,
-			// which the transport survives, and leaves the term as it is; raft's own goroutine never sets one back.
+			// Only a race of the heartbeat handler with a newer term could cause this, and Endpoint.Stable prevents it.
+			// The handler would panic, which the transport recovers from.
 			return fmt.Errorf("%w: the controller's, from %d to %d", votes.ErrTermBack, s.term, v)
 		}
 		if err := s.save(v, true, s.voteTerm, s.voteCand); err != nil {
-			// raft would panic, and take every partition of the broker down. No vote is given after this.
+			// Returning the error would make Raft panic and end the process. No vote is granted after this.
 			s.dead = fmt.Errorf("store the controller's term: %w", err)
 			s.stop(s.dead)
 			return nil
@@ -282,8 +282,8 @@ func (s *store) SetUint64(key []byte, v uint64) error {
 	return s.bolt.SetUint64(key, v)
 }
 
-// save writes term and vote as one value of one key, so no crash leaves a new term with an old candidate (safety rule 2),
-// and neither can be missing without the other. mu is held.
+// save writes the term and the vote as one value, so that no crash leaves a new term with an old candidate (safety rule
+// 2). The caller holds mu.
 //
 //	"State" -> | term 8 | 1: it was set | term of the vote 8 | candidate's server id | CRC-32C 4 |
 func (s *store) save(term uint64, hasTerm bool, voteTerm uint64, cand []byte) error {
@@ -326,7 +326,7 @@ func (s *store) Set(key, v []byte) error {
 	return nil
 }
 
-// Get answers what is on disk: a term that is held back is no vote.
+// Get returns durable values only. A vote term that is held back is not visible.
 func (s *store) Get(key []byte) ([]byte, error) {
 	if string(key) == keyVoteCand {
 		s.mu.Lock()
@@ -357,8 +357,8 @@ func (s *store) GetUint64(key []byte) (uint64, error) {
 	return s.bolt.GetUint64(key)
 }
 
-// forgetTerm undoes a bootstrap of which only the term was written: raft would refuse another. Nothing was stored,
-// voted or promised under it.
+// forgetTerm undoes a bootstrap that wrote only the term, which would make Raft reject another one. Nothing was stored
+// or voted in that term.
 func (s *store) forgetTerm() error {
 	if !s.hasTerm || s.term == 0 || s.lastIndex.Load() > 0 || len(s.voteCand) > 0 {
 		return nil
@@ -366,7 +366,7 @@ func (s *store) forgetTerm() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.save(0, true, s.voteTerm, s.voteCand); err != nil {
-		return fmt.Errorf("forget the term of half a bootstrap: %w", err)
+		return fmt.Errorf("reset the term of an incomplete bootstrap: %w", err)
 	}
 	return nil
 }

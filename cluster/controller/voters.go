@@ -9,41 +9,42 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// memberState is a member of the group as the choice of voters sees it.
+// memberState is the input of nextVoter for one member.
 type memberState struct {
 	Member
 	voter    bool
 	alive    bool
-	lost     time.Duration // beyond the timeout for so long: its vote is another's; 0: it is not
-	eligible bool          // its broker is registered with this disk: it may vote
-	unready  bool          // cannot take over now
-	drained  bool          // votes only for want of others
-	leaving  bool          // is to vote no more
+	lost     time.Duration // how long it has been down, once that exceeds the voter timeout; else 0
+	eligible bool          // its broker is registered with this disk
+	unready  bool          // cannot take over leadership now
+	drained  bool          // is a voter only if there are no others
+	leaving  bool          // must stop being a voter
 	rack     string
 }
 
 // voterStep is the next change of the voters. At most one field is set.
 type voterStep struct {
-	add      []Member // the first of them that has caught up gets a vote; from one voter to three: only if two have
-	pair     bool     // of add: two must have caught up
+	add      []Member // candidates; the first that has caught up is promoted
+	pair     bool     // promote only if two candidates have caught up
 	demote   *Member
-	handOver *Member // this leader is to go: hand over to it
+	handOver *Member // the target of a leadership transfer
 }
 
-// nextVoter decides, from what the leader sees, which vote is given or taken next. One at a time, and first giving, then
-// taking; a vote is taken only when a majority of the others is alive. The first that applies:
+// nextVoter returns the next change of the voters. It promotes before it demotes, and demotes only if a majority of the
+// remaining voters is alive. A healthy member is one that is not lost, drained or leaving. The first step that applies
+// is taken:
 //
-//  1. A leader that is drained or leaving hands over.
-//  2. Too many voters: the worst one goes.
-//  3. Too few good ones (of voters that are not lost, drained or leaving), or some that are not good: a good member gets a
-//     vote. For want of one, a drained member, where even those would be too few.
-//  4. A leaving voter goes, and of an even number one that is lost or drained: it helps nobody.
-//  5. Two voters in one rack, and a good member in a rack without: that one gets a vote.
+//  1. A leader that is drained or leaving transfers leadership.
+//  2. If there are too many voters, the worst one is demoted.
+//  3. If there are too few healthy voters, or an unhealthy one, a healthy member is promoted. If there is none and the
+//     voters are too few, a drained member is promoted.
+//  4. A leaving voter is demoted. So is a lost or drained one if the number of voters is even.
+//  5. If two voters share a rack, a healthy member in a rack without a voter is promoted.
 //
-// From one voter to three only when two can be had: two voters survive less than one. want is odd.
+// A single voter is extended only when two more are ready, because two voters are less available than one. want is odd.
 func nextVoter(self Member, want int, states []memberState) voterStep {
 	var voters, good, spare []memberState
-	usable, healthy := 0, 0 // voters that are not lost or leaving, and those of them that are not drained
+	usable, healthy := 0, 0 // voters that are not lost or leaving, and how many of them are not drained
 	for _, s := range states {
 		switch {
 		case s.voter:
@@ -97,8 +98,8 @@ func nextVoter(self Member, want int, states []memberState) voterStep {
 	return voterStep{}
 }
 
-// nextLeader is who takes the controller over from a leader that is drained or leaving; nil: nobody, or no need. A drained one
-// only from one that is leaving.
+// nextLeader returns the voter to which a drained or leaving leader should transfer leadership, or nil. It chooses a
+// drained voter only if the leader is leaving.
 func nextLeader(self Member, voters []memberState) *Member {
 	i := slices.IndexFunc(voters, func(s memberState) bool { return s.Member == self && (s.drained || s.leaving) })
 	if i < 0 {
@@ -114,7 +115,7 @@ func nextLeader(self Member, voters []memberState) *Member {
 	return nil
 }
 
-// How bad a voter is.
+// Penalties rank the voters for demotion.
 const (
 	penaltySameRack = 1 // its rack has another voter
 	penaltyDrained  = 2
@@ -139,7 +140,8 @@ func penalty(s memberState, voters []memberState) int {
 	return 0
 }
 
-// rank orders voters, the worst first; of equal ones the longest lost, one that is away, not the leader, the highest node.
+// rank sorts voters, worst first: by penalty, then longest lost, down before alive, followers before the leader, and
+// highest node ID.
 func rank(self Member, voters []memberState) []memberState {
 	return slices.SortedFunc(slices.Values(voters), func(a, b memberState) int {
 		return -cmp.Or(
@@ -159,8 +161,8 @@ func compareBool(a, b bool) int {
 	return -1
 }
 
-// demotion takes the vote of the worst of those at least so bad, without whom a majority of the others is alive. A leader never
-// takes its own.
+// demotion demotes the worst voter whose penalty is at least least, provided that a majority of the others is alive.
+// The leader never demotes itself.
 func demotion(self Member, ranked []memberState, least int) voterStep {
 	alive := 0
 	for _, s := range ranked {
@@ -180,7 +182,7 @@ func demotion(self Member, ranked []memberState, least int) voterStep {
 	return voterStep{}
 }
 
-// rankCandidates orders candidates: those in racks with fewest voters first, then by node.
+// rankCandidates sorts candidates by the number of healthy voters in their rack, and then by node ID.
 func rankCandidates(voters, candidates []memberState) []Member {
 	racks := map[string]int{}
 	for _, s := range voters {
@@ -199,7 +201,7 @@ func rankCandidates(voters, candidates []memberState) []Member {
 	return list
 }
 
-// states of the group, as this leader sees them.
+// states returns the state of each member as this leader sees it.
 func (c *Controller) states(img *meta.Image, members []MemberStatus, alive []Member) []memberState {
 	list := make([]memberState, 0, len(members))
 	for _, m := range members {
@@ -224,7 +226,7 @@ func (c *Controller) takeVoterStep(ctx context.Context, s voterStep) (changed bo
 			c.transferFailed[*s.handOver] = time.Now()
 			return false, err
 		}
-		c.logger.Info("this broker is drained: another one is the controller", "member", *s.handOver)
+		c.logger.Info("this broker is drained: it has transferred the controller's leadership", "member", *s.handOver)
 		return true, nil
 	case s.demote != nil:
 		return true, c.Demote(ctx, *s.demote)
@@ -245,7 +247,7 @@ func (c *Controller) voterTimeout() time.Duration {
 	return absentGrace
 }
 
-// wantedVoters is odd.
+// wantedVoters returns the configured number of voters, rounded down to an odd one.
 func (c *Controller) wantedVoters() int {
 	n := 3
 	if c.o.Voters != nil {

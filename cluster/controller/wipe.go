@@ -12,10 +12,9 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// A member whose log provably diverges from a snapshot that the leader sends (safety rule 6) is emptied and starts
-// again. raft keeps the last entry of its log in memory, so this takes a restart: the intent is written down and the
-// member stops; Open finishes the wipe. Until the member holds again what it had lost it neither votes nor stands for
-// election.
+// A member whose log provably diverges from the leader's snapshot (safety rule 6) is wiped. That takes a restart,
+// because Raft caches its last entry: the member records the intent and stops, and Open finishes the wipe. The member
+// then neither votes nor campaigns until it has applied the snapshot's index.
 //
 //	"Wipe" -> | index of the snapshot, 8 bytes big endian | 0: to be wiped, 1: wiped, waits for that index | CRC-32C 4 |
 const (
@@ -23,7 +22,7 @@ const (
 	wipeDone  = 1
 )
 
-var errWiped = errors.New("controller: the log of this member differs from the leader's snapshot; it is emptied at the next start and filled again by the leader")
+var errWiped = errors.New("controller: the log of this member differs from the leader's snapshot; it is emptied at the next start and copied from the leader")
 
 func (c *Controller) wipeForSnapshot(lastIndex, lastTerm uint64) error {
 	if t, ok := c.store.termAt(lastIndex); !ok || t == lastTerm {
@@ -75,7 +74,7 @@ func finishWipe(s *store, dir string) (floor uint64, err error) {
 	return floor, nil
 }
 
-// mayVote says whether the member has a configuration (safety rule 1), and all that it ever promised to hold.
+// mayVote reports whether the member has a configuration (safety rule 1) and has caught up after any wipe.
 func (c *Controller) mayVote() bool {
 	if c.store.lastIndex.Load() == 0 && c.snapshots.newest().Index == 0 {
 		return false
@@ -89,13 +88,14 @@ func (c *Controller) mayVote() bool {
 		return false
 	}
 	if err := c.store.bolt.Set([]byte(keyWipe), nil); err != nil {
-		return false // asked again at the next vote
+		return false // retried at the next vote
 	}
 	c.voteFloor.Store(0)
 	return true
 }
 
-// The member file says that this member's log has held something. With it, an empty log is a lost one.
+// memberFile returns the path of the file that records that this member's log has had entries. If it exists, an empty
+// log is a lost one.
 func memberFile(dir string) string { return filepath.Join(dir, "..", "controller.member") }
 
 // wasMember reads the member file.
@@ -110,7 +110,7 @@ func wasMember(dir string) (string, error) {
 	return string(b), nil
 }
 
-// markMember writes it; durable on return.
+// markMember durably writes the member file.
 func markMember(dir, id string) error {
 	name := memberFile(dir)
 	if err := vfs.WriteFile(vfs.OS(), filepath.Dir(name), name, []byte(id)); err != nil {

@@ -11,32 +11,32 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// Held is a data folder that Lock has taken for this process.
+// Held is a data directory that this process has locked.
 type Held struct {
 	dir  string
 	lock *os.File
 
 	mu     iolock.Mutex // held while the identity is written
-	format int          // the folder is known to have at least this one; guarded by mu
+	format int          // the directory has at least this format; guarded by mu
 }
 
-// MarkQueues gives the folder format 3, durably. It is called before the folder stores anything of a ledger (rule Q14): older versions
-// would skip the commands of ledgers without a word, and they refuse the folder instead. A folder that never had a queue keeps its format,
-// and can go back to them.
+// MarkQueues durably raises the directory to format 3. It must be called before any ledger data is stored (rule Q14),
+// so that older versions refuse the directory instead of silently skipping ledger commands. A directory that never had
+// a queue can still be downgraded.
 func (h *Held) MarkQueues(fsys vfs.FS) error { return h.mark(fsys, QueuesFormat) }
 
-// MarkShares gives the folder format 4, durably. It is called before the folder stores anything of a share group (rule S1): older versions
-// would take its commands and checkpoints for damage, and they refuse the folder instead.
+// MarkShares durably raises the directory to format 4. It must be called before any share group data is stored (rule
+// S1), so that older versions refuse the directory instead of mistaking that data for damage.
 func (h *Held) MarkShares(fsys vfs.FS) error { return h.mark(fsys, SharesFormat) }
 
-// mark raises the folder's format. It never lowers it.
+// mark raises the directory's format. It never lowers it.
 func (h *Held) mark(fsys vfs.FS, format int) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.format >= format {
 		return nil
 	}
-	id, err := Read(fsys, h.dir) // what this process has in memory may lack the cluster's ID
+	id, err := Read(fsys, h.dir) // the identity in memory may lack the cluster ID
 	if err != nil {
 		return err
 	}
@@ -48,11 +48,11 @@ func (h *Held) mark(fsys vfs.FS, format int) error {
 	return nil
 }
 
-// Check returns ErrGone if the folder was deleted, or replaced by another one such as a backup. A process goes on writing to deleted files
-// without an error, so it would acknowledge records that nobody can read after its end.
+// Check returns ErrGone if the directory was deleted, or replaced by another one such as a backup. Writes to deleted
+// files succeed, so the broker would otherwise acknowledge records that vanish when it exits.
 //
-// The folder is another one if its lock is not the file that this process holds. Without any lock the identity files decide: somebody may have
-// deleted the lock alone.
+// A lock file other than the one held means that the directory was replaced. A missing lock file alone is not enough;
+// the identity files must be missing too.
 func (h *Held) Check(fsys vfs.FS) error {
 	ours, err := h.lock.Stat()
 	if errors.Is(err, os.ErrClosed) {
@@ -63,7 +63,7 @@ func (h *Held) Check(fsys vfs.FS) error {
 	}
 	for _, name := range []string{MetaFile, MetaCopy} {
 		if _, err := fsys.Stat(filepath.Join(h.dir, name)); !errors.Is(err, fs.ErrNotExist) {
-			return nil // it is there, or the disk does not say
+			return nil // the file exists, or the error is inconclusive
 		}
 	}
 	return fmt.Errorf("%w: %s was deleted while the broker ran", ErrGone, h.dir)

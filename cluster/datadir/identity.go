@@ -1,5 +1,5 @@
-// Package datadir keeps what a data folder says of itself: which broker and which cluster it belongs to. It locks the folder for
-// one process, and recovers the controller group on the folder of a broker that is stopped.
+// Package datadir stores the identity of a data directory: the broker and the cluster to which it belongs. It also
+// locks the directory, and recovers the controller group from the directory of a stopped broker.
 package datadir
 
 import (
@@ -16,7 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// The data folder:
+// The layout of a data directory:
 //
 //	<data>/balsa.lock                              held by the running broker
 //	<data>/balsa.meta, balsa.meta.copy             the identity of this disk, twice
@@ -38,16 +38,16 @@ const (
 	incarnationMax = 1<<54 - 1
 )
 
-// The format of a whole data folder, as balsa.meta has it. Some changes look like damage to older versions. The format is
-// raised before the first such write, so that an older version refuses the folder at its start and says why (docs/upgrade.md).
-// A change that waits for an operator or for a feature level does not raise it.
+// Formats of a data directory, as stored in balsa.meta. The format is raised before the first write that an older
+// version would mistake for damage, so that this version refuses to start instead (docs/upgrade.md). A change that is
+// gated by an operator or a feature level does not raise it.
 //
-//	1  before transactions
-//	2  checkpoints of version 3, the log's state of version 2 (transactions, compaction); the journal
-//	3  ledgers: their commands in the logs, their state in checkpoints. Only folders with a replica of a queue have it (Held.MarkQueues)
-//	4  share groups: their commands in the logs, checkpoints of version 4. Only folders with a replica that one has read have it (Held.MarkShares)
+//	1  no transactions
+//	2  checkpoint version 3 and log state version 2 (transactions, compaction); the journal
+//	3  ledger commands and state; only once the directory has a queue replica (Held.MarkQueues)
+//	4  share group commands and checkpoint version 4; only once a share group has read a replica (Held.MarkShares)
 //
-// A folder on which Recover is at work has a format of its own, so that no version starts on it.
+// While Recover is at work, the directory has a special format on which no version starts.
 const (
 	FormatVersion = 2
 	QueuesFormat  = 3
@@ -55,33 +55,33 @@ const (
 	oldestFormat  = 1
 
 	formatRecovers = 1001 // Recover makes this disk's member the only voter of the controller group
-	formatJoins    = 1002 // Recover prepares this disk to join the cluster that went on
-	withQueues     = 2    // is added to these two if the folder has format 3
-	withShares     = 4    // or this, if it has format 4
+	formatJoins    = 1002 // Recover prepares this disk to join the recovered cluster
+	withQueues     = 2    // added to either if the directory has format 3
+	withShares     = 4    // added to either if it has format 4
 )
 
-// Errors of opening a data folder.
+// Errors of opening a data directory.
 var (
-	// ErrLocked: another process uses the data folder.
-	ErrLocked = errors.New("cluster: the data folder is used by another process")
-	// ErrWrongNode: the data folder belongs to another node id.
-	ErrWrongNode = errors.New("cluster: the data folder belongs to another node id")
-	// ErrWrongCluster: a peer, or the metadata, has another cluster ID than this disk.
+	// ErrLocked means that another process uses the data directory.
+	ErrLocked = errors.New("cluster: the data directory is used by another process")
+	// ErrWrongNode means that the data directory belongs to another node ID.
+	ErrWrongNode = errors.New("cluster: the data directory belongs to another node id")
+	// ErrWrongCluster means that a peer, or the metadata, has a different cluster ID from this disk.
 	ErrWrongCluster = errors.New("cluster: another cluster")
-	// ErrFormat: the data folder was written by a newer Balsa, or its identity file is damaged.
-	ErrFormat = errors.New("cluster: the data folder cannot be read by this version")
-	// ErrGone: somebody deleted or replaced the data folder of a running broker.
-	ErrGone = errors.New("cluster: the data folder is gone")
+	// ErrFormat means that a newer version wrote the data directory, or that its identity file is damaged.
+	ErrFormat = errors.New("cluster: the data directory cannot be read by this version")
+	// ErrGone means that the data directory of a running broker was deleted or replaced.
+	ErrGone = errors.New("cluster: the data directory is gone")
 )
 
-// Identity says which broker and which cluster a data folder belongs to. It is made once per folder. A wiped disk gets another
-// incarnation, so it never votes under the replica ids of the old one (safety rule 1).
+// Identity names the broker and the cluster to which a data directory belongs. A wiped disk gets a new incarnation, so
+// it never votes under the replica IDs of the old one (safety rule 1).
 type Identity struct {
 	Format      int    `json:"format"`
 	NodeID      int32  `json:"node_id"`
 	Incarnation uint64 `json:"incarnation"`
 	ClusterID   string `json:"cluster_id,omitempty"`
-	// Generation counts the members of the controller group that this disk has been. A damaged controller log starts the next one.
+	// Generation is incremented each time this disk must rejoin the controller group as a new member.
 	Generation uint8  `json:"controller_generation,omitempty"`
 	Check      string `json:"check"` // CRC-32C of the others, see sum
 }
@@ -93,8 +93,8 @@ func (id Identity) sum() string {
 	return fmt.Sprintf("%08x", crc32.Checksum([]byte(s), crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// recovery returns what Recover does on the folder, formatRecovers or formatJoins, and the format that the folder has afterwards. It
-// returns 0 and the present format if no recovery is under way.
+// recovery returns the recovery in progress (formatRecovers, formatJoins or 0), and the format that the directory has
+// after it.
 func (id Identity) recovery() (doing, then int) {
 	switch id.Format {
 	case formatRecovers, formatJoins:
@@ -112,8 +112,8 @@ func (id Identity) Member() controller.Member {
 	return controller.MemberOf(id.NodeID, id.Incarnation, id.Generation)
 }
 
-// Load reads the identity of a data folder. If the folder has none, Load makes one. It raises an older format to the present
-// one. On return both files hold the identity, durably.
+// Load reads the identity of a data directory, or creates one. It raises an older format to FormatVersion. On return
+// the identity is durable.
 func Load(fsys vfs.FS, dir string, node int32) (Identity, error) {
 	id, err := Read(fsys, dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -128,7 +128,7 @@ func Load(fsys vfs.FS, dir string, node int32) (Identity, error) {
 		return Identity{}, err
 	}
 	if doing, _ := id.recovery(); doing != 0 {
-		return Identity{}, fmt.Errorf("%w: `balsa cluster recover` was interrupted on %s: run it again, as it was, before the broker is started", ErrFormat, dir)
+		return Identity{}, fmt.Errorf("%w: `balsa cluster recover` was interrupted on %s: run it again with the same flags before the broker is started", ErrFormat, dir)
 	}
 	if id.NodeID != node {
 		return Identity{}, fmt.Errorf("%w: %s is node %d's, --node-id is %d", ErrWrongNode, dir, id.NodeID, node)
@@ -140,8 +140,8 @@ func Load(fsys vfs.FS, dir string, node int32) (Identity, error) {
 	return id, id.ensureCopy(fsys, dir)
 }
 
-// ensureCopy writes the identity again unless both files hold it. A save that was cut short may have left another one in the copy,
-// which must not be read later. If the copy cannot be written, as on a full disk, ensureCopy removes it.
+// ensureCopy rewrites the identity unless both files contain it, because an interrupted Save may have left a different
+// one in the copy. If the copy cannot be written, for example on a full disk, it is removed.
 func (id Identity) ensureCopy(fsys vfs.FS, dir string) error {
 	says := func(name string) bool {
 		kept, err := readIdentityFile(fsys, filepath.Join(dir, name))
@@ -161,8 +161,8 @@ func (id Identity) ensureCopy(fsys vfs.FS, dir string) error {
 	return fsys.SyncDir(dir)
 }
 
-// Read returns the identity of a data folder and changes nothing. It reads the copy if the first file is damaged or lost. The error
-// is fs.ErrNotExist if both are lost.
+// Read returns the identity of a data directory without changing anything. It falls back to the copy if the first file
+// is damaged or missing, and returns fs.ErrNotExist if both are missing.
 func Read(fsys vfs.FS, dir string) (Identity, error) {
 	name := filepath.Join(dir, MetaFile)
 	id, err := readIdentityFile(fsys, name)
@@ -175,7 +175,7 @@ func Read(fsys vfs.FS, dir string) (Identity, error) {
 		return Identity{}, err
 	}
 	if _, format := id.recovery(); format < oldestFormat || format > SharesFormat {
-		return Identity{}, fmt.Errorf("%w: %s has format %d, this version reads %d to %d; a newer one has written there: start that one again",
+		return Identity{}, fmt.Errorf("%w: %s has format %d, this version reads %d to %d; a newer version has written to it: start that version again",
 			ErrFormat, name, id.Format, oldestFormat, SharesFormat)
 	}
 	return id, nil
@@ -190,7 +190,7 @@ func readIdentityFile(fsys vfs.FS, name string) (Identity, error) {
 	var id Identity
 	if err := json.Unmarshal(buf, &id); err != nil || id.Incarnation == 0 || id.Check != id.sum() {
 		return Identity{}, fmt.Errorf("%w: %s is damaged: it says which broker this is and which cluster the data belongs to. "+
-			"Put the file back from a copy; or start the broker with an empty --data-dir, and its replicas are made anew from the other brokers (those with a replication factor of 1 are lost then)", ErrFormat, name)
+			"Restore the file from a backup, or start the broker with an empty --data-dir to rebuild its replicas from the other brokers (those with a replication factor of 1 are lost then)", ErrFormat, name)
 	}
 	id.Check = ""
 	return id, nil
@@ -214,8 +214,8 @@ func (id Identity) Save(fsys vfs.FS, dir string) error {
 	return nil
 }
 
-// newIncarnation returns a random number that is not 0. It has 54 bits: the generation of the controller's member stands above
-// them, and the controller's replica ids set the top bit.
+// newIncarnation returns a random, non-zero 54-bit number. The higher bits are for the generation and for
+// transport.ControllerBit.
 func newIncarnation() (uint64, error) {
 	var b [8]byte
 	for {
@@ -228,7 +228,7 @@ func newIncarnation() (uint64, error) {
 	}
 }
 
-// WrongCluster is the error for metadata of cluster got on a disk of cluster have.
+// WrongCluster returns the error for receiving metadata of the cluster got on a disk of the cluster have.
 func WrongCluster(dir, have, got string) error {
-	return fmt.Errorf("%w: the data folder %s belongs to cluster %s, the controller to cluster %s", ErrWrongCluster, dir, have, got)
+	return fmt.Errorf("%w: the data directory %s belongs to cluster %s, the controller to cluster %s", ErrWrongCluster, dir, have, got)
 }

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 )
 
-// Lock takes the data folder for this process. A crash may have left the lock file behind, so Lock removes it first. On Windows
+// Lock locks the data directory for this process. It first removes a lock file that a crash may have left. On Windows
 // that fails while another process has the file open.
 func Lock(dir string) (*Held, error) {
 	name := filepath.Join(dir, lockFile)
@@ -24,7 +24,7 @@ func Lock(dir string) (*Held, error) {
 	return &Held{dir: dir, lock: f}, nil
 }
 
-// Release lets other processes take the folder.
+// Release unlocks the directory.
 func (h *Held) Release() {
 	_ = h.lock.Close()
 	_ = os.Remove(h.lock.Name()) //nolint:forbidigo // as in Lock

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Lock takes the data folder for this process. The operating system releases it when the process ends.
+// Lock locks the data directory for this process. The operating system releases the lock when the process ends.
 func Lock(dir string) (*Held, error) {
 	name := filepath.Join(dir, lockFile)
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o644) //nolint:forbidigo // a lock is no data: it never goes through the seam
@@ -37,5 +37,5 @@ func Lock(dir string) (*Held, error) {
 	return &Held{dir: dir, lock: f}, nil
 }
 
-// Release lets other processes take the folder.
+// Release unlocks the directory.
 func (h *Held) Release() { _ = h.lock.Close() }

@@ -12,26 +12,28 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// If the majority of the controller group's voters is lost for good, an operator lets the cluster go on from one surviving disk, and
-// the other survivors join it. Recover prepares the data folders, while their brokers are stopped (docs/design/metadata.md).
+// If a majority of the controller's voters is lost permanently, an operator recovers the cluster from one surviving
+// disk, and the other survivors join it. Recover prepares the data directories while their brokers are stopped
+// (docs/design/metadata.md).
 //
-// The cluster gets another ID, so brokers that were not recovered cannot talk to it. If the lost majority comes back, it is another
-// cluster (safety rule 3). The disk's member of the controller group gets the next generation. So an old member that never learned
-// a cluster ID does not find it either.
+// The cluster gets a new ID, so the lost brokers cannot connect to it if they return (safety rule 3). The disk's
+// controller member also gets the next generation, so that an old member that never learned a cluster ID cannot reach
+// it either.
 
-// beforeSuffix marks the controller's folder as it was before. Only people read it.
+// beforeSuffix marks the controller's directory from before the recovery. It is kept for inspection only.
 const beforeSuffix = ".before-recovery"
 
-// Recovery is what Recover would do with a data folder, or did.
+// Recovery describes what Recover would do, or has done, to a data directory.
 type Recovery struct {
 	Node      int32  `json:"broker"`
-	ClusterID string `json:"cluster_id"` // the ID until now
-	// Next is the ID from now on. It is known once the recovery is done, or if the folder is to join.
+	ClusterID string `json:"cluster_id"` // the old cluster ID
+	// Next is the new cluster ID. It is known once the recovery is done, or if the directory joins a recovered cluster.
 	Next string `json:"next_cluster_id,omitempty"`
-	// LastTerm and LastIndex are the end of this disk's controller log. The survivor with the highest pair has most.
+	// LastTerm and LastIndex are the end of this disk's controller log. The survivor with the highest pair is the most
+	// up to date.
 	LastTerm   uint64  `json:"last_term"`
 	LastIndex  uint64  `json:"last_index"`
-	Promised   uint64  `json:"may_lack_up_to,omitempty"` // the log was being filled up to this entry
+	Promised   uint64  `json:"may_lack_up_to,omitempty"` // the log was being rebuilt, and may lack entries up to this one
 	Voters     []int32 `json:"voters"`                   // of the group, as this disk knows it
 	Brokers    int     `json:"brokers"`
 	Topics     int     `json:"topics"`
@@ -43,7 +45,7 @@ type Recovery struct {
 // RecoverOptions are the options of Recover.
 type RecoverOptions struct {
 	DataDir string
-	Join    string // ID of the cluster that went on and that this disk joins; empty: the cluster goes on from this disk
+	Join    string // ID of the recovered cluster to join; empty to recover from this disk
 	Accept  bool   // carry the plan out
 	Logger  *slog.Logger
 
@@ -51,7 +53,7 @@ type RecoverOptions struct {
 	BeforeStep func() error
 }
 
-// ErrRecovery means that this data folder cannot be recovered in this way. The text says why.
+// ErrRecovery means that the data directory cannot be recovered as requested. The wrapping error says why.
 var ErrRecovery = errors.New("cluster: not recovered")
 
 // Recover plans the recovery of a cluster whose controller group has lost its majority, and carries it out if Accept is set. It
@@ -66,7 +68,7 @@ func Recover(o RecoverOptions) (_ *Recovery, err error) {
 		o.BeforeStep = func() error { return nil }
 	}
 	if _, err := Read(fsys, o.DataDir); errors.Is(err, fs.ErrNotExist) { // before the lock makes a file there
-		return nil, fmt.Errorf("%w: %s is not the data folder of a broker: %w", ErrRecovery, o.DataDir, err)
+		return nil, fmt.Errorf("%w: %s is not the data directory of a broker: %w", ErrRecovery, o.DataDir, err)
 	}
 	folder, err := Lock(o.DataDir)
 	if err != nil {
@@ -97,12 +99,12 @@ type recoverer struct {
 	fs     vfs.FS
 	id     Identity
 	dir    string // of the controller
-	format int    // of the data folder during the recovery
+	format int    // the directory's format during the recovery
 	begun  bool   // an earlier attempt was interrupted
 	left   *controller.Survivor
 }
 
-// plan reads what there is and refuses what cannot be right.
+// plan reads the directory and checks that the requested recovery is valid.
 func (w *recoverer) plan() (*Recovery, error) {
 	join := w.o.Join
 	doing, _ := w.id.recovery()
@@ -119,8 +121,8 @@ func (w *recoverer) plan() (*Recovery, error) {
 	case join == w.id.ClusterID:
 		return nil, fmt.Errorf("%w: this broker belongs to cluster %s already: start it", ErrRecovery, join)
 	case !follows:
-		return nil, fmt.Errorf("%w: cluster %s did not go on from that of this disk, %q. If the ID is right (balsa cluster status says it), this disk was "+
-			"recovered by itself or is another cluster's: only with an empty data folder can the broker join", ErrRecovery, join, w.id.ClusterID)
+		return nil, fmt.Errorf("%w: cluster %s was not recovered from this disk's cluster, %q. If the ID is right (balsa cluster status shows it), this disk was "+
+			"recovered by itself or is another cluster's: only with an empty data directory can the broker join", ErrRecovery, join, w.id.ClusterID)
 	}
 	dir := w.dir
 	if w.begun && w.moved() {
@@ -130,15 +132,15 @@ func (w *recoverer) plan() (*Recovery, error) {
 	left, err := controller.ReadSurvivor(dir, w.o.Logger)
 	switch {
 	case err == nil:
-	case join != "": // its replicas are what counts
+	case join != "": // only its replicas are needed to join
 		w.o.Logger.Warn("The controller's log on this disk cannot be read", "err", err)
 		return p, nil
 	default:
-		return nil, fmt.Errorf("%w: this disk has no log of the controller from which the cluster could go on: choose another surviving broker (%w)", ErrRecovery, err)
+		return nil, fmt.Errorf("%w: this disk has no controller log from which the cluster could be recovered: choose another surviving broker (%w)", ErrRecovery, err)
 	}
 	if join != "" && !w.begun && (left.LastTerm > fromTerm || left.LastTerm == fromTerm && left.LastIndex > fromIndex) {
-		return nil, fmt.Errorf("%w: cluster %s went on from entry %d of term %d, this disk has entry %d of term %d: it has run in the old cluster since, or it has "+
-			"more than the one that was chosen. Only with an empty data folder can the broker join", ErrRecovery, join, fromIndex, fromTerm, left.LastIndex, left.LastTerm)
+		return nil, fmt.Errorf("%w: cluster %s was recovered from entry %d of term %d, this disk has entry %d of term %d: it has run in the old cluster since, or it has "+
+			"more than the one that was chosen. Only with an empty data directory can the broker join", ErrRecovery, join, fromIndex, fromTerm, left.LastIndex, left.LastTerm)
 	}
 	w.left = left
 	p.ClusterID, p.LastTerm, p.LastIndex, p.Promised = left.Image.ClusterID, left.LastTerm, left.LastIndex, left.Promised
@@ -156,7 +158,7 @@ func (w *recoverer) plan() (*Recovery, error) {
 	return p, nil
 }
 
-// moved says whether this recovery has put the old log aside. begin removes what an earlier recovery had left.
+// moved reports whether this recovery has renamed the old log. begin removes any left by an earlier recovery.
 func (w *recoverer) moved() bool {
 	_, err := w.fs.Stat(w.dir + beforeSuffix)
 	return err == nil
@@ -172,7 +174,7 @@ func (w *recoverer) run() error {
 			return err
 		}
 		if err := step(); err != nil {
-			return fmt.Errorf("%w: run the command again when this is put right: %w", ErrRecovery, err)
+			return fmt.Errorf("%w: run the command again when this is fixed: %w", ErrRecovery, err)
 		}
 	}
 	return nil
@@ -188,7 +190,7 @@ func (w *recoverer) begin() error {
 	}
 	next := w.id
 	if next.Generation++; next.Generation == 0 {
-		return fmt.Errorf("this disk was %d members of the controller group: use another one", controller.Generations)
+		return fmt.Errorf("this disk has used all %d controller generations: use another disk", controller.Generations)
 	}
 	next.Format, next.ClusterID = w.format, w.o.Join
 	switch w.id.Format {
@@ -247,14 +249,13 @@ func (w *recoverer) end() error {
 	return w.id.Save(w.fs, w.o.DataDir)
 }
 
-// forgetVotes has replicas without a log count as lost, as on a disk that lost its votes (safety rule 1). The cluster may have
-// gone on from old metadata, which still places a replica here that has moved away since. Its log and votes are deleted. If it were
-// made anew, it would vote as if it had promised nothing. Only replicas that this disk can have had are concerned: those that the
-// cluster made since have higher ids than this disk's own metadata knew.
+// forgetVotes makes replicas without a log count as lost (safety rule 1). The cluster may have been recovered from old
+// metadata that lists a replica whose log and votes this broker has since deleted. Recreated, that replica could vote
+// twice in a term. Only IDs that this disk's own metadata knew are affected; newer replicas have higher ones.
 func (w *recoverer) forgetVotes() error {
 	s, err := votes.Open(filepath.Join(w.o.DataDir, VotesFile), votes.Options{Logger: w.o.Logger, Lost: true})
 	if errors.Is(err, votes.ErrDamaged) {
-		return nil // the broker finds that at its start, and does the same
+		return nil // the broker detects this at startup, with the same effect
 	}
 	if err != nil {
 		return err

@@ -1,15 +1,15 @@
-// Package failover finds leaders for partitions that have none. It decides which replica stands for election, and when.
+// Package failover elects leaders for partitions that have none. It decides which replica starts an election, and when.
 package failover
 
 import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// A round asks the other voters of groups that lost their leader, and decides for each group whether this broker's replica stands for
-// election now (safety rule 17). The decision is a pure function. The same answers give the same verdict on every broker, so of two
-// survivors one stands and the other waits.
+// In a round, a broker queries the other voters of each group that has lost its leader, and decides whether its own
+// replica should start an election (safety rule 17). The same answers give the same verdict on every broker, so of two
+// survivors one campaigns and the other waits.
 
-// answer is what a broker says about one replica of a group.
+// answer is the state that a broker reports for one replica.
 type answer struct {
 	state     replicaState
 	voter     bool
@@ -17,32 +17,32 @@ type answer struct {
 	lastTerm  uint64
 	lastIndex uint64
 	leader    partition.Replica // as its Raft knows it; zero: none
-	lost      bool              // it knows no leader, or its broker holds the leader's for gone
+	lost      bool              // it knows no leader, or considers the leader's broker down
 }
 
 type replicaState uint8
 
 const (
-	stateUnknown replicaState = iota // no such replica here, or it is not open: no answer
+	stateUnknown replicaState = iota // the replica does not exist or is not open
 	stateFollower
 	stateCandidate
 	stateLeader
 )
 
-// verdict of a round for one group.
+// verdict is the result of a round for one group.
 type verdict uint8
 
 const (
 	verdictRetry     verdict = iota // too few answers: ask again
-	verdictCampaign                 // stand for election now
+	verdictCampaign                 // start an election now
 	verdictDefer                    // another replica is better: wait for it, then ask again
-	verdictLed                      // there is a leader
-	verdictRestart                  // this replica is a candidate that does not win: make it a follower again
-	verdictCandidate                // a replica is a candidate, and has time to win
+	verdictLed                      // the group has a leader
+	verdictRestart                  // this replica is a candidate that does not win: restart it if that persists
+	verdictCandidate                // an election is in progress: give it time
 )
 
-// decide returns the verdict for one group. voters has self among them, in the order that breaks ties. Voters that did not answer are
-// missing in answers. grace says that a candidate still has time to win.
+// decide returns the verdict for one group. voters includes self, and its order breaks ties. answers lacks the voters
+// that did not respond. grace is true while a candidate still has time to win.
 func decide(self partition.Replica, voters []partition.Replica, answers map[partition.Replica]answer, grace bool) verdict {
 	me, ok := answers[self]
 	if !ok || me.state == stateUnknown {
@@ -95,16 +95,17 @@ func decide(self partition.Replica, voters []partition.Replica, answers map[part
 	return verdictCampaign
 }
 
-// isGone says that the leader which a replica believes in does not lead: there is none, or it answered this round otherwise.
+// isGone reports whether a replica's known leader is void: there is none, or it reported in this round that it does not
+// lead.
 func isGone(leader partition.Replica, answers map[partition.Replica]answer) bool {
 	if leader == (partition.Replica{}) {
 		return true
 	}
 	a, ok := answers[leader]
-	return ok && a.state != stateLeader // a broker that answers without having the replica open does not lead either
+	return ok && a.state != stateLeader // includes a replica that is not open
 }
 
-// better says that a's log is ahead of b's.
+// better reports whether a's log is more up to date than b's.
 func better(a, b answer) bool {
 	if a.lastTerm != b.lastTerm {
 		return a.lastTerm > b.lastTerm

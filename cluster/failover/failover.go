@@ -14,11 +14,12 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// Driver finds leaders for groups that have none, without waiting for Raft's slow timers (safety rule 17). A group is an orphan if
-// it knows no leader, or if its leader's broker is gone. The driver takes orphans through rounds until they are led. A round calls
-// each peer once for all groups that it shares.
+// Driver triggers elections without waiting for Raft's slow timers (safety rule 17). A group is an orphan if it knows
+// no leader, or if its leader's broker is down. The driver runs rounds for orphans until they have a leader, with one
+// request per peer for all groups.
 //
-// The driver only decides when a replica stands for election. Raft decides who wins. So a wrong guess costs a term, never data.
+// The driver decides only when a replica campaigns, and Raft decides who wins. A wrong guess therefore costs a term,
+// never data.
 type Driver struct {
 	net      network
 	brokers  liveness
@@ -27,11 +28,11 @@ type Driver struct {
 	t        timing.Settings
 	self     int32
 
-	mu       sync.Mutex
+	mu       sync.Mutex // guards orphans, their fields, and promises
 	orphans  map[uint64]*orphan
 	promises map[uint64]promise
 
-	Elections atomic.Uint64 // elections that were started here
+	Elections atomic.Uint64 // elections started by this driver
 
 	wake chan struct{}
 	wg   sync.WaitGroup
@@ -43,10 +44,10 @@ type network interface {
 	TimeoutNow(replica uint64) error
 }
 
-// liveness says which brokers are alive.
+// liveness reports which brokers are alive.
 type liveness interface{ IsAlive(node int32) bool }
 
-// replicaTable are the local replicas.
+// replicaTable provides the local replicas.
 type replicaTable interface {
 	Get(id uint64) (*Replica, bool)
 	Open() []*Replica
@@ -56,22 +57,22 @@ type replicaTable interface {
 type orphan struct {
 	r         *Replica
 	next      time.Time
-	rounds    int       // since it was last found to be led
-	candidate time.Time // since when a replica has been a candidate
+	rounds    int       // since the group last had a leader
+	candidate time.Time // since when an election has been in progress
 	suspect   suspicion
 	busy      bool
 }
 
-// leaderGone is called when the broker of the leader that Raft here believes in is gone. The first round about this loss begins at once.
-// After it, its verdict says when the next one begins.
+// leaderGone is called when the known leader's broker is down. The first round starts immediately; after that, each
+// verdict schedules the next.
 func (o *orphan) leaderGone(now time.Time) {
 	if o.rounds == 0 {
 		o.next = now
 	}
 }
 
-// suspicion names a leader that may lead no more, though Raft here still believes in it: its broker restarted or lost the connection.
-// The suspicion ends with the term.
+// suspicion marks a known leader that may no longer lead, because its broker has reconnected or announced its
+// resignation. It lasts until the term changes.
 type suspicion struct {
 	leader partition.Replica
 	term   uint64
@@ -145,7 +146,7 @@ func (f *Driver) due(now time.Time) (batch []*orphan, wait time.Duration) {
 	return batch, wait
 }
 
-// scan looks at every local replica. Those without a leader become orphans. Those with one cease to be orphans.
+// scan checks every local replica, and updates the set of orphans.
 func (f *Driver) scan() {
 	now := time.Now()
 	for _, r := range f.replicas.Open() {
@@ -168,10 +169,11 @@ func (f *Driver) scan() {
 	f.Kick()
 }
 
-// NodeDown is called when a broker is gone. All groups that it led become orphans at once.
+// NodeDown is called when a broker is down. All groups that it led become orphans immediately.
 func (f *Driver) NodeDown() { f.scan() }
 
-// NodeUp is called when the connection to a broker is new. Its process may be new, too, so a round asks whether it still leads.
+// NodeUp is called when a connection to a broker is established. The broker may have restarted, so a round checks that
+// it still leads its groups.
 func (f *Driver) NodeUp(node int32) {
 	now := time.Now()
 	f.mu.Lock()
@@ -188,8 +190,8 @@ func (f *Driver) NodeUp(node int32) {
 	f.Kick()
 }
 
-// Resigned is called when a living broker says that it leads r's group no more. A hand-over ends soon. If Raft here still believes in the
-// old leader after that time, a round asks the others. A replica that stopped sends no heartbeats, and Raft would notice after seconds.
+// Resigned is called when a live broker announces that it no longer leads r's group. If no new leader appears within
+// the time that a transfer takes, a round starts. Raft itself would notice a stopped leader only after seconds.
 func (f *Driver) Resigned(r *Replica, node int32) {
 	ra := r.Raft()
 	if ra == nil {
@@ -216,7 +218,7 @@ func (f *Driver) suspectLocked(r *Replica, s suspicion, at time.Time) {
 	o.next, o.suspect = at, s
 }
 
-// isLed says that a replica still has the leader of the last look, and that the leader's broker is alive. It is cheap.
+// isLed is a cheap check that a replica has the same leader as at the last inspection, on a live broker.
 func (f *Driver) isLed(r *Replica) bool {
 	ra := r.Raft()
 	if ra == nil {
@@ -270,9 +272,9 @@ func (f *Driver) inspect(r *Replica, now time.Time) {
 	o = &orphan{r: r, next: now}
 	preferred, ordered := r.PreferredLeader()
 	switch {
-	case leader != (partition.Replica{}): // and gone
+	case leader != (partition.Replica{}): // the leader's broker is down
 	case r.HadLeader.Load():
-		o.next = now.Add(f.t.DeferFor) // an election that is under way ends within that
+		o.next = now.Add(f.t.DeferFor) // time for an election in progress to finish
 	case ordered && preferred == r.Self:
 		o.next = r.Opened.Add(f.t.ColdPreferred)
 	default:
@@ -281,7 +283,7 @@ func (f *Driver) inspect(r *Replica, now time.Time) {
 	f.orphans[r.Self.ID] = o
 }
 
-// Opened is called when a replica was opened. So a new topic does not wait for the next scan.
+// Opened is called when a replica has been opened, so that a new topic does not wait for the next scan.
 func (f *Driver) Opened(r *Replica) {
 	f.inspect(r, time.Now())
 	f.Kick()

@@ -7,7 +7,8 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// question asks about one replica. It tells the log position of the asking one, so that the asked one can promise to wait for a better one.
+// question asks for the state of one replica. It includes the asker's log position, so that the receiver can promise to
+// wait for a more up-to-date replica.
 type question struct {
 	group  uint64 // the asked replica's id
 	asker  partition.Replica
@@ -18,7 +19,7 @@ type question struct {
 
 type logPosition struct{ term, index uint64 }
 
-// Questions: a row of
+// A request is a sequence of questions:
 //
 //	asked replica 8 | asking node 4 | asking replica 8 | term 8 | last term 8 | last index 8 | flags 1 (bit 0: wins ties)
 const questionSize = 45
@@ -53,10 +54,10 @@ func decodeQuestions(b []byte) ([]question, error) {
 	return out, nil
 }
 
-// Answers, in the order of the questions: a row of
+// The response has one answer per question. The flags are voter (bit 0) and lost (bit 1); older brokers also set bit 2,
+// which is ignored.
 //
-//	state 1 | flags 1 (voter, lost; older brokers set the third, and nobody reads it) | term 8 | last term 8 | last index 8
-//	| leader node 4 | leader replica 8
+//	state 1 | flags 1 | term 8 | last term 8 | last index 8 | leader node 4 | leader replica 8
 const answerSize = 38
 
 func (s answer) encode(b []byte) []byte {

@@ -14,15 +14,15 @@ import (
 type Replica struct {
 	Self    partition.Replica
 	Running atomic.Pointer[partition.Partition] // nil while the replica is not open
-	Order   atomic.Pointer[[]partition.Replica] // the replicas in the order in which they are to lead
-	Opened  time.Time                           // set before p
+	Order   atomic.Pointer[[]partition.Replica] // the replicas in the order of leadership preference
+	Opened  time.Time                           // set before Running
 
 	HadLeader  atomic.Bool
 	lastLeader atomic.Pointer[seenLeader]
-	electing   atomic.Pointer[raft.Raft] // a TimeoutNow is on its way to this Raft
+	electing   atomic.Pointer[raft.Raft] // set while a TimeoutNow for this Raft instance is pending
 }
 
-// seenLeader is the leader that a replica had at the last look.
+// seenLeader is a replica's leader at the last inspection.
 type seenLeader struct {
 	id   raft.ServerID
 	node int32
@@ -45,8 +45,8 @@ func (r *Replica) PreferredLeader() (partition.Replica, bool) {
 	return partition.Replica{}, false
 }
 
-// Voters are the voters of the group as Raft has them, in the order of the metadata. The order is the same on every broker, and so
-// are the winners of ties.
+// Voters returns the voters of the Raft configuration in the order of the metadata. That order is the same on every
+// broker, so all break ties alike.
 func (r *Replica) Voters() []partition.Replica {
 	ra := r.Raft()
 	if ra == nil {
@@ -63,7 +63,7 @@ func (r *Replica) setLastLeader(leader partition.Replica) {
 	r.lastLeader.Store(&seenLeader{id: leader.ServerID(), node: leader.Node})
 }
 
-// OrderVoters sorts voters by their place in order. Those that order lacks come last.
+// OrderVoters sorts voters by their position in order. Those missing from order come last.
 func OrderVoters(voters []partition.Replica, order *[]partition.Replica) []partition.Replica {
 	if order == nil {
 		return voters

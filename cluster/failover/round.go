@@ -13,7 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// asked is one group of a round.
+// asked holds one group's answers in a round.
 type asked struct {
 	o       *orphan
 	voters  []partition.Replica
@@ -101,17 +101,17 @@ func (f *Driver) question(g *asked, node int32) question {
 	return q
 }
 
-// campaign has replicas stand for election, by a TimeoutNow in the inbox of each. It does not wait: Raft may be busy.
+// campaign sends each replica a TimeoutNow. It does not wait, because Raft may be busy.
 func (f *Driver) campaign(stand []*Replica) {
 	for _, r := range stand {
-		// One at a time: a second TimeoutNow that Raft takes after it has won with the first would depose it.
+		// Allow only one pending TimeoutNow: a second one would depose the replica after it has won.
 		ra := r.Raft()
 		was := r.electing.Load()
 		if ra == nil || was == ra || !r.electing.CompareAndSwap(was, ra) {
 			continue
 		}
 		over := func() { r.electing.CompareAndSwap(ra, nil) }
-		if ra.State() != raft.Follower { // looked at behind the swap: the one before may have won
+		if ra.State() != raft.Follower { // checked after the swap, because the previous election may have been won
 			over()
 			continue
 		}
@@ -119,7 +119,7 @@ func (f *Driver) campaign(stand []*Replica) {
 		f.wg.Go(func() {
 			err := f.net.TimeoutNow(r.Self.ID)
 			if err != nil {
-				f.log.Debug("Standing for election", "replica", r.Self.String(), "err", err)
+				f.log.Debug("Starting an election", "replica", r.Self.String(), "err", err)
 			}
 			if errors.Is(err, transport.ErrTimeout) {
 				time.AfterFunc(campaignTimeout, over) // it may still be in Raft's inbox
@@ -130,7 +130,7 @@ func (f *Driver) campaign(stand []*Replica) {
 	}
 }
 
-// conclude acts on the answers about one group. It returns true if the local replica is to stand for election now.
+// conclude acts on one group's answers, and reports whether the local replica should campaign now.
 func (f *Driver) conclude(g *asked) (stand bool) {
 	now := time.Now()
 	o := g.o
@@ -193,7 +193,7 @@ func (f *Driver) answerFor(r *Replica) (answer, bool) {
 	case raft.Follower:
 		s.state = stateFollower
 		if r.electing.Load() == ra {
-			s.state, s.leader = stateCandidate, partition.Replica{} // in a moment
+			s.state, s.leader = stateCandidate, partition.Replica{} // it is about to become a candidate
 		}
 	case raft.Candidate:
 		s.state = stateCandidate
@@ -209,8 +209,8 @@ func (f *Driver) answerFor(r *Replica) (answer, bool) {
 	return s, true
 }
 
-// Answer answers the questions of another broker's round. A follower that has lost its leader, too, promises a better replica to wait, so
-// that not both stand for election at once.
+// Answer responds to another broker's round. A follower that has also lost its leader promises to wait for a more
+// up-to-date asker, so that the two do not split the vote.
 func (f *Driver) Answer(payload []byte) ([]byte, error) {
 	qs, err := decodeQuestions(payload)
 	if err != nil {
@@ -223,7 +223,7 @@ func (f *Driver) Answer(payload []byte) ([]byte, error) {
 		if r, ok := f.replicas.Get(q.group); ok {
 			if s, ok = f.answerFor(r); ok && s.state != stateLeader {
 				if s.leader == q.asker {
-					s.lost = true // it would not ask if it led
+					s.lost = true // a leader would not ask
 				}
 				f.mu.Lock()
 				mine := answer{lastTerm: s.lastTerm, lastIndex: s.lastIndex}
@@ -244,7 +244,8 @@ func (f *Driver) promisedLocked(self partition.Replica, now time.Time) bool {
 	return ok && now.Before(p.until)
 }
 
-// promiseLocked makes a promise, unless there was one a moment ago. An asker that can never win must not hold this replica up for ever.
+// promiseLocked records a promise, unless the previous one has only just expired. An asker that can never win must not
+// block this replica forever.
 func (f *Driver) promiseLocked(group uint64, to partition.Replica, now time.Time) {
 	if p, ok := f.promises[group]; ok && now.Before(p.until.Add(f.t.DeferFor)) {
 		return
@@ -252,7 +253,7 @@ func (f *Driver) promiseLocked(group uint64, to partition.Replica, now time.Time
 	f.promises[group] = promise{to: to, until: now.Add(f.t.DeferFor)}
 }
 
-// promise is given to a better replica. The one that gave it does not stand for election before until.
+// promise keeps a replica from campaigning before until, in favor of a more up-to-date one.
 type promise struct {
 	to    partition.Replica
 	until time.Time

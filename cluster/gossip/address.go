@@ -24,8 +24,8 @@ func SplitHostPort(a string) (host string, port int, err error) {
 	return host, port, nil
 }
 
-// resolveIP waits a little for a name that is not there yet, as in a container network that is being made. Of several addresses one that
-// others can reach is preferred: a machine's own name often stands for 127.0.1.1, too.
+// resolveIP resolves a host name, retrying for up to ten seconds because a container network may still be starting. It
+// prefers an address that is not loopback, because a machine's own name often resolves to 127.0.1.1 too.
 func resolveIP(ctx context.Context, host string) (string, error) {
 	if ip := net.ParseIP(host); ip != nil {
 		return host, nil
@@ -53,7 +53,7 @@ func resolveIP(ctx context.Context, host string) (string, error) {
 	}
 }
 
-// onlyItself says whether every address that is to be joined leads to this broker and to no other.
+// onlyItself reports whether all targets resolve to this broker and no other.
 func (g *Membership) onlyItself(ctx context.Context, targets []string) bool {
 	local := g.serf.LocalMember()
 	own := []net.IP{local.Addr}
@@ -72,7 +72,8 @@ func (g *Membership) onlyItself(ctx context.Context, targets []string) bool {
 	return leadsOnlyTo(ctx, targets, own, int(local.Port), net.DefaultResolver.LookupIP)
 }
 
-// leadsOnlyTo says whether every address of targets stands for one of own with the same port. A name that cannot be looked up may be anybody's.
+// leadsOnlyTo reports whether all targets resolve only to addresses in own, with the given port. It is false if a name
+// cannot be resolved.
 func leadsOnlyTo(ctx context.Context, targets []string, own []net.IP, port int, lookup func(ctx context.Context, network, host string) ([]net.IP, error)) bool {
 	for _, target := range targets {
 		host, p, err := SplitHostPort(target)

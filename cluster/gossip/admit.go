@@ -12,7 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/datadir"
 )
 
-// NotifyMerge vets the members of a peer that is being joined, or joins.
+// NotifyMerge validates a peer's member list during a join.
 func (g *Membership) NotifyMerge(peers []*memberlist.Node) error {
 	for _, p := range peers {
 		if p.State == memberlist.StateDead || p.State == memberlist.StateLeft {
@@ -25,10 +25,10 @@ func (g *Membership) NotifyMerge(peers []*memberlist.Node) error {
 	return nil
 }
 
-// NotifyAlive vets one member that gossip tells of. Called with memberlist's lock held.
+// NotifyAlive validates a member that gossip reports as alive. memberlist calls it with its lock held.
 func (g *Membership) NotifyAlive(peer *memberlist.Node) error { return g.admit(peer) }
 
-// admit refuses a member of another cluster, and a second holder of a node id.
+// admit rejects a member of another cluster, and a duplicate node ID.
 func (g *Membership) admit(n *memberlist.Node) error {
 	if n.Name == g.name {
 		return nil
@@ -45,7 +45,7 @@ func (g *Membership) admit(n *memberlist.Node) error {
 		err = fmt.Errorf("%w: broker %d at %s belongs to cluster %s, this broker (%d at %s) to cluster %s",
 			datadir.ErrWrongCluster, m.Node, at, m.ClusterID, own.Node, g.Addr, cid)
 		if _, _, after := controller.RecoveredFrom(m.ClusterID, cid); after {
-			err = fmt.Errorf("%w. That one went on without this broker, see `balsa cluster recover --help`: --join %s takes it in", err, m.ClusterID)
+			err = fmt.Errorf("%w. That cluster went on without this broker after a recovery. To add it, use --join %s; see `balsa cluster recover --help`", err, m.ClusterID)
 		}
 	} else if m.Node == own.Node && m.Incarnation != own.Incarnation {
 		err = fmt.Errorf("node id %d is used twice: by the broker at %s (disk %x) and by this one at %s (disk %x)",

@@ -1,4 +1,4 @@
-// Package gossip knows which brokers there are, and which of them are gone.
+// Package gossip discovers brokers and detects their failure.
 package gossip
 
 import (
@@ -24,30 +24,31 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// Membership is this broker's membership in Serf. It finds the other brokers and notices when they fall silent. It keeps out brokers of
-// other clusters, and a second broker with a node id that is in use.
+// Membership is this broker's membership in Serf. It discovers the other brokers and detects when they fail. It rejects
+// brokers of other clusters and duplicate node IDs.
 //
-// A member's name is "<node>.<incarnation>.<run>", so each start of a process is another member. A broker that restarts under another
-// address does not compete with its former run for a name.
+// A member's name is "<node>.<incarnation>.<run>", so each process is a new member. A broker that restarts at another
+// address does not conflict with its previous process.
 type Membership struct {
-	// Asked is closed when every address of --join has answered or failed once, and those that answered are known. A broker that would
-	// found a cluster alone waits until another one has answered, if --join names any: the network may come up later than the broker.
+	// Asked is closed when every --join address has been tried once, and the brokers that responded are known. For a
+	// broker that would bootstrap a cluster alone, it stays open until another broker has responded, because the
+	// network may come up after the broker.
 	Asked chan struct{}
 
 	opt  Options
 	log  *slog.Logger
 	serf *serf.Serf
 	name string
-	Addr string // advertised, as others should join it
+	Addr string // the advertised address
 
-	mu      sync.Mutex
+	mu      sync.Mutex // guards the fields from tags to warned
 	tags    map[string]string
 	members map[string]Member
-	newest  map[int32]Member // of members, see known; nil: to be worked out
-	hints   map[int32]Hint   // last known addresses, also of brokers that are gone
+	newest  map[int32]Member // cached result of Known; nil if stale
+	hints   map[int32]Hint   // last known addresses, including those of brokers that are down
 	refused refusal
 	warned  map[string]time.Time
-	// mismatches are brokers whose gossip this one cannot read, or that cannot read its own.
+	// mismatches lists brokers whose gossip encryption is incompatible with this broker's.
 	mismatches refusals.List
 
 	events chan serf.Event
@@ -57,7 +58,7 @@ type Membership struct {
 
 // Options of Start.
 type Options struct {
-	Self      Member // this broker, as the others are told
+	Self      Member // this broker, as advertised
 	Listen    string
 	Advertise string // host:port; empty: the listener's
 	Join      []string
@@ -66,15 +67,15 @@ type Options struct {
 	Transport memberlist.Transport // nil: TCP and UDP on listen
 	Encryption
 	broadcast time.Duration // how long to wait until changed tags are sent; 0: a second
-	keysEvery time.Duration // how often the key file is compared; 0: keysEvery
-	// OnChange is called after a member appeared, changed or went; it must not block.
+	keysEvery time.Duration // how often the key file is checked; 0: keysEvery
+	// OnChange is called after a member has joined, changed or left. It must not block.
 	OnChange func(node int32)
-	// OnHints gets the known addresses when they changed.
+	// OnHints is called with the known addresses when they change.
 	OnHints func(map[int32]Hint)
 	Logger  *slog.Logger
 }
 
-// Start joins the gossip, or begins it. The membership lasts until Leave or Kill, whatever becomes of ctx.
+// Start starts gossip. The membership lasts until Leave or Kill, even if ctx ends.
 func Start(ctx context.Context, opt Options) (_ *Membership, err error) {
 	host, port, err := SplitHostPort(opt.Listen)
 	if err != nil {
@@ -94,7 +95,7 @@ func Start(ctx context.Context, opt Options) (_ *Membership, err error) {
 	maps.Copy(g.hints, opt.Hints)
 
 	ml := memberlist.DefaultLANConfig()
-	if host != "" && opt.Transport == nil { // memberlist takes a name for all interfaces, and tells the others an address that is none
+	if host != "" && opt.Transport == nil { // memberlist would bind a host name to all interfaces, and advertise an invalid address
 		if host, err = resolveIP(ctx, host); err != nil {
 			return nil, fmt.Errorf("cluster: gossip listener: %w", err)
 		}
@@ -120,7 +121,7 @@ func Start(ctx context.Context, opt Options) (_ *Membership, err error) {
 	ml.AwarenessMaxMultiplier = 4
 	ml.GossipInterval, ml.PushPullInterval = t.Gossip, t.GossipExchange
 	ml.TCPTimeout = 2 * time.Second
-	ml.EnableCompression = false // a probe is fifty bytes: packing it costs more than all else that gossip does
+	ml.EnableCompression = false // a probe has about fifty bytes, and compressing it would dominate the CPU cost
 	ml.Merge, ml.Alive = g, g
 	ml.GossipVerifyOutgoing, ml.GossipVerifyIncoming = opt.Send, opt.Require
 	var keys *keyring
@@ -141,7 +142,7 @@ func Start(ctx context.Context, opt Options) (_ *Membership, err error) {
 	cfg.BroadcastTimeout = cmp.Or(opt.broadcast, time.Second)
 	cfg.LeavePropagateDelay = 300 * time.Millisecond
 	cfg.ReconnectInterval = t.GossipReconnect
-	cfg.ReconnectTimeout = time.Minute // beyond it we look for the broker ourselves (joinLoop)
+	cfg.ReconnectTimeout = time.Minute // after that, joinLoop keeps trying
 	cfg.TombstoneTimeout = time.Minute
 	cfg.LogOutput = nil
 	cfg.Logger = stdlog.New(logFilter{g, raftlog.New(opt.Logger).StandardWriter(nil)}, "", 0)
@@ -215,8 +216,8 @@ func (g *Membership) setTags(change map[string]string) error {
 		return nil
 	}
 	if err := g.serf.SetTags(next); err != nil {
-		// They hold once they are this member's. That the others did not hear of them in time is no reason to fail:
-		// those that are alive do, with one of the next messages.
+		// The tags are in effect once the local member has them. A broadcast timeout is not an error, because later
+		// messages carry them too.
 		if maps.Equal(g.serf.LocalMember().Tags, next) {
 			g.log.Debug("Gossip of changed tags is slow", "err", err)
 			return nil
@@ -226,7 +227,8 @@ func (g *Membership) setTags(change map[string]string) error {
 	return nil
 }
 
-// Known returns the newest run of each broker, the living before the dead, without this broker. It is not to be changed.
+// Known returns one member for each other broker: the newest live process, or else the newest dead one. The map must
+// not be modified.
 func (g *Membership) Known() map[int32]Member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -313,7 +315,7 @@ func (g *Membership) apply(t serf.EventType, sm serf.Member) {
 		case serf.EventMemberJoin:
 			g.log.Info("Broker found", "node", m.Node, "address", m.ClusterAddr, "disk", strconv.FormatUint(m.Incarnation, 16))
 		case serf.EventMemberFailed:
-			if now, _ := g.Member(m.Node); !now.Alive { // else it was started again
+			if now, _ := g.Member(m.Node); !now.Alive { // otherwise the broker has restarted
 				g.log.Warn("Broker is silent", "node", m.Node, "address", m.ClusterAddr)
 			}
 		case serf.EventMemberLeave:
@@ -325,7 +327,7 @@ func (g *Membership) apply(t serf.EventType, sm serf.Member) {
 	}
 }
 
-// joinLoop looks for brokers that are not here, for ever: those of --join, and those seen before.
+// joinLoop keeps trying to join the addresses of --join and of previously seen brokers that are not members.
 func (g *Membership) joinLoop(ctx context.Context) {
 	pause := retry.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
 	last := ""
@@ -345,7 +347,7 @@ func (g *Membership) joinLoop(ctx context.Context) {
 		}
 		if !asked && (g.opt.Self.Expect != 1 || len(g.opt.Join) == 0 || len(g.serf.Members()) > 1 || g.onlyItself(ctx, targets)) {
 			asked = true
-			for g.eventsPending() { // the events are on their way
+			for g.eventsPending() { // wait until eventLoop has seen all members
 				if retry.Sleep(ctx, time.Millisecond) != nil {
 					return
 				}
@@ -358,7 +360,8 @@ func (g *Membership) joinLoop(ctx context.Context) {
 	}
 }
 
-// eventsPending says whether there are members whose event has not arrived. One that has failed since may know a cluster, too.
+// eventsPending reports whether Serf has members whose event has not been processed. Even one that has since failed may
+// reveal an existing cluster.
 func (g *Membership) eventsPending() bool {
 	members := g.serf.Members()
 	g.mu.Lock()
@@ -369,8 +372,8 @@ func (g *Membership) eventsPending() bool {
 	})
 }
 
-// Targets are the addresses of --join, and then those of former peers, at which no living member is known. They are tried one by one, and
-// former ones may be dead for good.
+// Targets returns the addresses at which no live member is known. Those of --join come first, because addresses are
+// tried in order and former peers may be gone permanently.
 func (g *Membership) Targets() []string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -400,8 +403,8 @@ func (g *Membership) Targets() []string {
 	return out
 }
 
-// Forget removes the addresses of brokers that are not alive and that gone names. Nobody looks for them any more. Their members stay until Serf
-// lets go of them: unheard compares the two.
+// Forget drops the addresses of dead brokers for which gone is true, so that joinLoop stops trying them. Their members
+// are kept until Serf reaps them, because eventsPending compares the two lists.
 func (g *Membership) Forget(gone func(node int32) bool) {
 	g.mu.Lock()
 	alive := make(map[int32]bool)
@@ -420,7 +423,7 @@ func (g *Membership) Forget(gone func(node int32) bool) {
 	}
 }
 
-// Leave says goodbye and stops.
+// Leave announces that this broker is leaving, and stops gossip.
 func (g *Membership) Leave() {
 	if err := g.serf.Leave(); err != nil {
 		g.log.Debug("Leaving gossip", "err", err)
@@ -428,7 +431,7 @@ func (g *Membership) Leave() {
 	g.Kill()
 }
 
-// Kill stops without a word.
+// Kill stops gossip without notifying the others.
 func (g *Membership) Kill() {
 	g.stop()
 	if g.serf != nil {

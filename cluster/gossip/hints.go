@@ -11,7 +11,7 @@ import (
 func LoadHints(fsys vfs.FS, dir string) map[int32]Hint {
 	hints := make(map[int32]Hint)
 	if b, err := vfs.ReadFile(fsys, filepath.Join(dir, datadir.PeersFile), maxHintsSize); err == nil {
-		_ = json.Unmarshal(b, &hints) // a hint: a damaged file is as good as none
+		_ = json.Unmarshal(b, &hints) // only hints, so a damaged file is ignored
 	}
 	return hints
 }
@@ -24,7 +24,7 @@ func SaveHints(fsys vfs.FS, dir string, hints map[int32]Hint) error {
 	return vfs.WriteFile(fsys, dir, filepath.Join(dir, datadir.PeersFile), b)
 }
 
-// Hint says where a broker was last seen. It is only ever used to try to reach it.
+// Hint holds a broker's last known addresses. They are used only to try to reach it.
 type Hint struct {
 	Gossip  string `json:"gossip"`
 	Cluster string `json:"cluster"`

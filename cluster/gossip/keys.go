@@ -18,23 +18,23 @@ import (
 
 // Encryption says how gossip is protected. The zero value stands for plain text.
 type Encryption struct {
-	KeyFile string // one key a line, in base64; the first encrypts, all decrypt
+	KeyFile string // one base64 key per line; the first encrypts, all decrypt
 	Send    bool   // encrypt what this broker sends
 	Require bool   // refuse what is not encrypted
 }
 
 const (
-	// keysEvery is how often the key file is compared. File watchers miss changes of mounted secrets.
+	// keysEvery is how often the key file is checked. File watchers miss changes of mounted secrets.
 	keysEvery    = 10 * time.Second
 	maxKeys      = 16 // every message may be tried with each of them
 	maxKeysBytes = 16 << 10
 )
 
-// keyring is memberlist's, and the file that it comes from.
+// keyring is memberlist's keyring together with its source file.
 type keyring struct {
 	*memberlist.Keyring
 	file string
-	last []byte // what the file held when it was last looked at
+	last []byte // the file's contents at the last check
 }
 
 func openKeyring(file string) (*keyring, error) {
@@ -70,7 +70,7 @@ func (k *keyring) read() ([][]byte, error) {
 	return keys, nil
 }
 
-// parseKeys reads one key a line. What follows a # is a comment. An error names the line, and never what it holds.
+// parseKeys reads one key per line; # starts a comment. Errors give the line number, never its contents.
 func parseKeys(b []byte) ([][]byte, error) {
 	b, err := text.Document(b)
 	if err != nil {
@@ -105,7 +105,7 @@ func holds(keys [][]byte, key []byte) bool {
 	return slices.ContainsFunc(keys, func(k []byte) bool { return bytes.Equal(k, key) })
 }
 
-// replace makes keys those of the ring while memberlist uses it.
+// replace sets the ring's keys while memberlist is using it.
 func (k *keyring) replace(keys [][]byte) error {
 	for _, key := range keys {
 		if err := k.AddKey(key); err != nil {
@@ -132,7 +132,7 @@ func (k *keyring) replace(keys [][]byte) error {
 	return nil
 }
 
-// followKeys takes changes of the key file over until ctx ends. The keys in use stay while the file has an error.
+// followKeys reloads the key file until ctx ends. If the file is invalid, the current keys stay in use.
 func (g *Membership) followKeys(ctx context.Context, k *keyring, every time.Duration) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
@@ -150,7 +150,7 @@ func (g *Membership) followKeys(ctx context.Context, k *keyring, every time.Dura
 			err = k.replace(keys)
 		}
 		if err != nil {
-			g.log.Error("The keys of gossip are not changed", "err", err)
+			g.log.Error("The gossip keys were not reloaded", "err", err)
 			continue
 		}
 		g.log.Info("The keys of gossip have changed", "keys", len(keys))

@@ -174,7 +174,7 @@ func TestStrangersStayOut(t *testing.T) {
 		},
 		{name: "no key", here: Encryption{right, true, true}, says: "it does not encrypt gossip", hears: "it encrypts gossip"},
 		{name: "require beside accept", here: Encryption{right, true, true}, there: Encryption{KeyFile: right}, says: "it does not encrypt gossip", hears: "it requires encrypted gossip"},
-		{name: "send beside plaintext", here: Encryption{}, there: Encryption{right, true, false}, says: "it encrypts gossip", hears: "does not take encrypted gossip"},
+		{name: "send beside plaintext", here: Encryption{}, there: Encryption{right, true, false}, says: "it encrypts gossip", hears: "does not accept encrypted gossip"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			a, here := secured(t, 1, c.here)

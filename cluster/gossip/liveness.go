@@ -8,17 +8,18 @@ import (
 	"time"
 )
 
-// Liveness says which brokers are alive. A broker is gone if its process refuses connections. It is also gone if gossip holds it for
-// failed AND it has sent no ping for a while. A slow broker still pings. A broker that only this one cannot reach is alive for gossip.
+// Liveness tracks which brokers are alive. A broker is down if it refuses connections, or if gossip considers it failed
+// and it has also sent no ping for a while. Both are required because a slow broker still sends pings, and a broker
+// that only this one cannot reach is still alive in gossip.
 type Liveness struct {
 	self    int32
 	silence time.Duration
 	alive   atomic.Pointer[map[int32]bool]
 
-	mu       sync.Mutex
+	mu       sync.Mutex // guards refused, quiet and lost
 	refused  map[int32]bool
-	quiet    map[int32]time.Duration // since a broker was heard, without the time for which this one itself stood still
-	lost     map[int32]time.Time     // since when those are gone that were alive
+	quiet    map[int32]time.Duration // time since the last contact, excluding pauses of this process
+	lost     map[int32]time.Time     // when each formerly live broker went down
 	gossip   func() map[int32]Member
 	onChange func(node int32, alive bool)
 }
@@ -35,7 +36,7 @@ func NewLiveness(self int32, silence time.Duration, gossip func() map[int32]Memb
 // IsAlive says whether a broker is alive. It takes no lock.
 func (l *Liveness) IsAlive(node int32) bool { return (*l.alive.Load())[node] }
 
-// DownSince says since when a broker is gone that was alive before.
+// DownSince returns when a broker that was alive before went down.
 func (l *Liveness) DownSince(node int32) (at time.Time, known bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -48,14 +49,14 @@ func (l *Liveness) Peers() []int32 {
 	return slices.DeleteFunc(l.List(), func(id int32) bool { return id == l.self })
 }
 
-// List returns the brokers that are alive, this one among them.
+// List returns the live brokers, including this one.
 func (l *Liveness) List() []int32 {
 	return slices.Collect(maps.Keys(*l.alive.Load()))
 }
 
-// Silent says that nothing is heard of a broker that still counts as alive, because gossip has not decided yet. It is true
-// earlier than any other sign of silence: a client that gives up on a broker asks again a moment later, and must not be sent
-// back there. If the silence lasts, the broker is alive and only this one does not hear it. Then Silent is false again.
+// Silent reports whether a broker has stopped sending pings but has not been declared down yet. This is the earliest
+// sign of failure, and keeps a client that has just given up on the broker from being sent back to it. If the silence
+// lasts, only the link to this broker has failed, and Silent becomes false again.
 func (l *Liveness) Silent(node int32) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -63,7 +64,7 @@ func (l *Liveness) Silent(node int32) bool {
 	return quiet >= l.silence*2/3 && quiet <= 3*l.silence
 }
 
-// Tick is called at a steady pace, each time when all brokers should have been heard again.
+// Tick advances the silence of all brokers by every. It is called once per ping interval.
 func (l *Liveness) Tick(every time.Duration) {
 	l.mu.Lock()
 	for id := range l.quiet {
@@ -98,7 +99,7 @@ func (l *Liveness) SetRefused(node int32, refused bool) {
 // Update finds out which brokers are alive, and reports changes.
 func (l *Liveness) Update() {
 	l.mu.Lock()
-	known := l.gossip() // under the lock: of two updates the later one knows more
+	known := l.gossip() // under the lock, so that a later update never uses older data
 	next := map[int32]bool{l.self: true}
 	for id, m := range known {
 		if m.Alive && !l.refused[id] {

@@ -8,17 +8,17 @@ import (
 	"time"
 )
 
-// memberlist tells only its log that it cannot read what another broker sends. logFilter reads the log's lines, says in words what is wrong, and
-// passes all others on.
+// logFilter intercepts memberlist's log, which is the only place where it reports encryption mismatches. It explains
+// those lines, and passes all others on.
 type logFilter struct {
 	g    *Membership
 	next io.Writer
 }
 
-// encryptionErrors are parts of memberlist's messages, and what they mean. The first one that fits counts.
+// encryptionErrors maps parts of memberlist's messages to explanations. The first match is used.
 var encryptionErrors = []struct{ line, means string }{
 	{"remote error: no installed keys", "it does not have the key with which this broker encrypts gossip: the first in balsa.gossip.keys.location"},
-	{"remote error: remote state is encrypted", "it does not take encrypted gossip: restart it with balsa.cluster.security=accept before others send"},
+	{"remote error: remote state is encrypted", "it does not accept encrypted gossip: restart it with balsa.cluster.security=accept before others send"},
 	{"remote error: encryption is configured", "it requires encrypted gossip: this broker needs balsa.cluster.security=send before others require"},
 	{"no installed keys", "its gossip is encrypted with a key that this broker does not have in balsa.gossip.keys.location"},
 	{"remote state is encrypted", "it encrypts gossip: this broker needs balsa.cluster.security=accept before others send"},
@@ -41,7 +41,7 @@ func (s logFilter) Write(p []byte) (int, error) {
 	return s.next.Write(p)
 }
 
-// sender finds whom a line of memberlist's log is about. The port of a stream that the other side opened says nothing.
+// sender extracts the peer's address from a line of memberlist's log. It drops the ephemeral port of an inbound stream.
 func sender(line string) (string, bool) {
 	if _, after, ok := strings.Cut(line, "failed to join "); ok {
 		address, _, _ := strings.Cut(after, ": ")
@@ -59,7 +59,7 @@ func sender(line string) (string, bool) {
 	return address, true
 }
 
-// recordMismatch notes that gossip with an address fails, and logs that once a minute.
+// recordMismatch records that gossip with an address fails, and logs it once a minute.
 func (g *Membership) recordMismatch(from, means string) {
 	err := fmt.Errorf("no gossip with the broker at %s: %s", from, means)
 	g.mu.Lock()
@@ -70,5 +70,5 @@ func (g *Membership) recordMismatch(from, means string) {
 	}
 }
 
-// Incompatible says with whom this broker could not gossip in the last seconds, and why.
+// Incompatible returns the brokers with which gossip recently failed because of encryption, with the reasons.
 func (g *Membership) Incompatible() map[string]string { return g.mismatches.Recent() }

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/go-msgpack/v2/codec"
 )
 
-// Tags, short: Serf has 512 bytes for all of them.
+// Tag names are short, because Serf allows 512 bytes for all tags.
 const (
 	tagNode        = "id"
 	tagIncarnation = "inc"
@@ -25,11 +25,11 @@ const (
 	tagSecurity    = "sec"
 )
 
-// Member is one run of one broker as gossip sees it.
+// Member is one process of one broker, as gossip sees it.
 type Member struct {
 	Node        int32
 	Incarnation uint64
-	Run         uint64 // start time in ms and a random part: the larger, the later
+	Run         uint64 // the process's start time in Unix milliseconds
 	ClusterAddr string
 	GossipAddr  string
 	Rack        string
@@ -38,7 +38,7 @@ type Member struct {
 	Expect      int    // --bootstrap-expect
 	HasState    bool   // has controller state, so will never bootstrap
 	Generation  uint8  // of its member of the controller group
-	Security    string // balsa.cluster.security; empty: plaintext, also of brokers that know no other
+	Security    string // balsa.cluster.security; empty for plaintext and older versions
 	Alive       bool
 }
 
@@ -92,7 +92,7 @@ func decodeMember(t map[string]string) (Member, error) {
 	}, nil
 }
 
-var metaHandle codec.MsgpackHandle // one for all: a handle learns types, which is dear
+var metaHandle codec.MsgpackHandle // shared, because a new handle is expensive
 
 // decodeMeta reads Serf's tags from a memberlist node: a magic byte and a msgpack map.
 func decodeMeta(meta []byte) map[string]string {

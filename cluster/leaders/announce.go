@@ -14,9 +14,9 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// Announcer tells the other brokers what this one leads, and learns what they lead. There are three ways, and each makes up for what the
-// one before missed: a batch within milliseconds of a change, a pull of the whole table at each new connection, and digests every few
-// seconds.
+// Announcer distributes partition leadership among the brokers in three ways, each of which repairs what the previous
+// one missed: a batch within milliseconds of a change, a pull of the whole table on each new connection, and digests
+// every few seconds.
 type Announcer struct {
 	net      caller
 	brokers  brokers
@@ -26,7 +26,7 @@ type Announcer struct {
 	resigned func(l *Leadership)
 	log      *slog.Logger
 
-	mu    sync.Mutex
+	mu    sync.Mutex // guards peers and their fields
 	peers map[int32]*announcePeer
 	ctx   context.Context
 	wg    sync.WaitGroup
@@ -51,12 +51,12 @@ type announcePeer struct {
 }
 
 const (
-	maxAnnounce  = 256 << 10 // bytes of a message, about
+	maxAnnounce  = 256 << 10 // approximate maximum size of a message
 	announceCall = 2 * time.Second
 )
 
-// NewAnnouncer makes an announcer that works until ctx ends. It calls resigned, which must not block, when another broker says that it
-// leads a partition no more.
+// NewAnnouncer returns an announcer that runs until ctx ends. It calls resigned, which must not block, when another
+// broker resigns as a partition's leader.
 func NewAnnouncer(ctx context.Context, net caller, alive brokers, table *Table, self int32, t timing.Settings, resigned func(*Leadership), logger *slog.Logger) *Announcer {
 	return &Announcer{
 		net: net, brokers: alive, table: table, self: self, t: t, resigned: resigned, log: logger, peers: make(map[int32]*announcePeer), ctx: ctx,
@@ -80,7 +80,7 @@ func (a *Announcer) Announce(l *Leadership) {
 	}
 }
 
-// Wait returns when no call is under way any more. The announcer's context must have ended.
+// Wait waits for all requests to finish. The announcer's context must have ended.
 func (a *Announcer) Wait() { a.wg.Wait() }
 
 func (a *Announcer) peerLocked(node int32) *announcePeer {
@@ -92,7 +92,8 @@ func (a *Announcer) peerLocked(node int32) *announcePeer {
 	return p
 }
 
-// send empties a peer's queue and ends. If the peer is gone, the rest is dropped: the peer pulls the table when it is back.
+// send runs until a peer's queue is empty. If the peer is down, it drops the queue, because the peer pulls the table
+// when it returns.
 func (a *Announcer) send(node int32) {
 	wait := a.t.Announce
 	for retry.Sleep(a.ctx, wait) == nil {
@@ -132,8 +133,8 @@ func (a *Announcer) send(node int32) {
 	}
 }
 
-// Receive takes announcements. The answer is empty. A claim of this very broker that is not in its table was made by a former run, and
-// holds no more.
+// Receive handles announcements, and returns an empty response. A new claim in this broker's own name comes from an
+// earlier process, so it announces a resignation.
 func (a *Announcer) Receive(payload []byte) ([]byte, error) {
 	ls, err := decodeLeaderships(payload)
 	for _, l := range ls {
@@ -148,9 +149,10 @@ func (a *Announcer) Receive(payload []byte) ([]byte, error) {
 	return nil, err
 }
 
-// AnswerPull returns the entries of some shards, from the one named on, and the shard to go on with.
+// AnswerPull returns the entries of as many shards as fit, starting at the requested one.
 //
-//	request: shard uvarint · answer: next shard uvarint | leaderships
+//	request:  shard uvarint
+//	response: next shard uvarint | leaderships
 func (a *Announcer) AnswerPull(payload []byte) ([]byte, error) {
 	r := wire.Reader{Rest: payload}
 	shard := r.Uvarint()
@@ -235,7 +237,7 @@ func (a *Announcer) Compare() {
 	a.wg.Go(func() {
 		calls.Wait()
 		if n := len(answered); n > 0 && n < len(peers) {
-			for range rand.IntN(n) { // any of them: the first one may be cut off in the same way
+			for range rand.IntN(n) { // a random one, because the first may be cut off too
 				<-answered
 			}
 			a.Pull(<-answered)

@@ -1,4 +1,4 @@
-// Package leaders knows who leads which partition. Leaders announce themselves to all brokers.
+// Package leaders tracks the leader of each partition. Leaders announce themselves to all brokers.
 package leaders
 
 import (
@@ -12,9 +12,9 @@ import (
 	"github.com/balsa-broker/balsa/cluster/wire"
 )
 
-// Table holds the newest announcement for each partition. Any goroutine may use it. It is only in memory: after a start the broker pulls
-// it from the others. The highest epoch wins. Within an epoch a resignation beats the claim, and of two claims the one with the higher
-// sequence number wins: it has a newer in-sync set.
+// Table holds the newest announcement for each partition, and is safe for concurrent use. It is not persisted; a
+// starting broker pulls it from the others. The highest epoch wins. Within an epoch a resignation wins, and otherwise
+// the higher sequence number, which has the newer in-sync set.
 type Table struct {
 	shards [leaderShards]leaderShard
 }
@@ -22,7 +22,7 @@ type Table struct {
 const leaderShards = 64
 
 type leaderShard struct {
-	mu sync.RWMutex
+	mu sync.RWMutex // guards the fields below
 	m  map[meta.PartitionKey]*Leadership
 }
 
@@ -117,7 +117,7 @@ func (t *Table) ledBy(node int32) (out []*Leadership) {
 	return out
 }
 
-// digest sums up what node leads. It is equal on two brokers if their tables agree about that.
+// digest returns a checksum of a broker's leaderships. It is equal on two brokers whose tables agree about them.
 func (t *Table) digest(node int32) (count, sum uint64) {
 	for _, l := range t.ledBy(node) {
 		h := uint64(14695981039346656037)

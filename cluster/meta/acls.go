@@ -15,19 +15,19 @@ import (
 // HardMaxACLs bounds the rules of a cluster.
 const HardMaxACLs = 100_000
 
-// ACLResource is what rules are about: a resource by its name, or all whose names begin with it.
+// ACLResource is the resource pattern of an ACL: a literal name, or a prefix.
 type ACLResource struct {
 	Type     kmsg.ACLResourceType
-	Name     string // "*" of a resource that is not Prefixed: every name
+	Name     string // a literal "*" matches every name
 	Prefixed bool
 }
 
-// ACLRule says whether somebody may do something. It is about one ACLResource.
+// ACLRule allows or denies a principal one operation on an ACLResource.
 type ACLRule struct {
-	Principal string // User:NAME, or User:* for everybody
+	Principal string // User:NAME, or User:* for all users
 	Host      string // an IP address, a CIDR range, or *
 	Operation kmsg.ACLOperation
-	Allow     bool // false: it is denied, whatever other rules allow
+	Allow     bool // false denies the operation, which overrides all allowing rules
 }
 
 // ACL is one rule with its resource.
@@ -48,11 +48,12 @@ func (a ACL) String() string {
 	return fmt.Sprintf("%s %s on %s %s%s for %s from %s", permission, OperationName(a.Operation), a.Type, a.Name, more, a.Principal, a.Host)
 }
 
-// ACLs are all rules. They are immutable: a change makes new ones, which share the lists of all resources that it does not touch.
+// ACLs holds all rules. It is immutable: a change creates a new value that shares the lists of unchanged resources.
 type ACLs struct {
 	ByResource map[ACLResource][]ACLRule // sorted by principal, never empty
 	Count      int
-	// Prefixes says how long the names of Prefixed resources are, so that those that apply to a name are found with a few looks into ByResource.
+	// Prefixes lists the lengths of all prefixes in use, so that a few lookups in ByResource find those that match a
+	// name.
 	Prefixes []PrefixLength
 }
 
@@ -62,7 +63,7 @@ type PrefixLength struct {
 	Length, Count int
 }
 
-// About lists the resources whose rules may count for a name: the name itself, "*", and those whose names it begins with.
+// About yields the resource patterns that can match a name: the name itself, "*", and its prefixes.
 func (a *ACLs) About(t kmsg.ACLResourceType, name string) iter.Seq[ACLResource] {
 	return func(yield func(ACLResource) bool) {
 		if a == nil || !yield(ACLResource{Type: t, Name: name}) || (name != "*" && !yield(ACLResource{Type: t, Name: "*"})) {
@@ -76,8 +77,8 @@ func (a *ACLs) About(t kmsg.ACLResourceType, name string) iter.Seq[ACLResource] 
 	}
 }
 
-// SetACLs removes rules, then adds others, all or none. A rule that is there already is added without effect, and one that is not there is removed
-// without effect.
+// SetACLs atomically removes rules and then adds others. Adding an existing rule or removing a missing one has no
+// effect.
 type SetACLs struct{ Remove, Add []ACL }
 
 func (SetACLs) kind() kind { return kindSetACLs }
@@ -145,7 +146,7 @@ func compareBool(a, b bool) int {
 	return -1
 }
 
-// note counts a resource that came (by 1) or went (by -1).
+// note updates Prefixes for a resource that was added (by is 1) or removed (by is -1).
 func (a *ACLs) note(s ACLResource, by int) {
 	if !s.Prefixed {
 		return
@@ -161,7 +162,7 @@ func (a *ACLs) note(s ACLResource, by int) {
 	}
 }
 
-// allACLs: resources in order, each with its rules in order.
+// allACLs writes the sorted resources, each with its sorted rules.
 func (w *writer) allACLs(a *ACLs) {
 	if a == nil {
 		w.uvarint(0)
@@ -223,7 +224,7 @@ func (c SetACLs) apply(e *edit) (any, error) {
 	if old := e.img.ACLs; old != nil {
 		next.ByResource, next.Count, next.Prefixes = maps.Clone(old.ByResource), old.Count, slices.Clone(old.Prefixes)
 	}
-	own := map[ACLResource]bool{} // whose lists are copies already
+	own := map[ACLResource]bool{} // resources whose lists have been copied
 	list := func(s ACLResource) []ACLRule {
 		if !own[s] {
 			own[s], next.ByResource[s] = true, slices.Clone(next.ByResource[s])

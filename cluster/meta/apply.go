@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// Hard limits, the same on every broker of every configuration: Apply is deterministic. The configured ones (Policy) are
-// lower, and checked where the request is decided.
+// Hard limits. They are not configurable, because Apply must give the same result on every broker. The configurable
+// limits (Policy) are lower, and are checked before a command is proposed.
 const (
 	HardMaxTopics             = 200_000
 	HardMaxPartitionsPerTopic = 100_000
@@ -22,8 +22,8 @@ const (
 	maxBrokers                = 10_000
 )
 
-// Apply makes the next image from one command of the log, whose index becomes the image's version. A command that the
-// metadata refuses gives a *Error, and an image in which only the version differs. img is not changed.
+// Apply returns the image that results from one command of the log. The command's index becomes the image's version. A
+// rejected command returns a *Error, and an image that differs only in its version. img is not modified.
 func Apply(img *Image, index uint64, c Command) (next *Image, result any, err error) {
 	e := newEdit(img)
 	result, err = e.apply(index, c)
@@ -40,20 +40,20 @@ func Batch(img *Image, indexes []uint64, cs []Command, done func(i int, result a
 	return e.img
 }
 
-// Draft is an image in which one request tries out its commands before they are proposed: each decision sees those before it.
-// It belongs to one goroutine.
+// Draft is a private image on which a request tries its commands before proposing them, so that each decision sees the
+// earlier ones. It is not safe for concurrent use.
 type Draft struct{ e *edit }
 
-// NewDraft begins with img, which stays as it is.
+// NewDraft returns a draft of img, which is not modified.
 func NewDraft(img *Image) Draft { return Draft{newEdit(img)} }
 
 // Image is valid until the next Apply.
 func (d Draft) Image() *Image { return d.e.img }
 
-// Apply is the function of that name, on the draft.
+// Apply applies a command to the draft.
 func (d Draft) Apply(c Command) (any, error) { return d.e.apply(d.e.img.Version+1, c) }
 
-// edit is an image in the making: its maps are the old image's until they are written to.
+// edit is an image under construction. It shares its maps with the old image, and copies each on the first write.
 type edit struct {
 	img                                 *Image
 	ownBrokers, ownTopics, ownConf      bool
@@ -83,7 +83,7 @@ func (e *edit) copyTopics() {
 	}
 }
 
-// putTopic adds or replaces a topic. The partition count is kept by those who change it.
+// putTopic adds or replaces a topic. The caller updates PartitionCount.
 func (e *edit) putTopic(t *Topic) {
 	e.copyTopics()
 	e.img.Topics[t.Name] = t
@@ -91,14 +91,14 @@ func (e *edit) putTopic(t *Topic) {
 	e.putQueue(t)
 }
 
-// newReplica takes the next replica id. The broker is registered: the caller has checked.
+// newReplica allocates the next replica ID. The broker must be registered.
 func (e *edit) newReplica(node int32) Replica {
 	r := Replica{Node: node, ID: e.img.NextReplicaID, Incarnation: e.img.Brokers[node].Incarnation}
 	e.img.NextReplicaID++
 	return r
 }
 
-// newPartition makes the creation record of a partition.
+// newPartition creates a partition with its initial replicas.
 func (e *edit) newPartition(id int32, nodes []int32) Partition {
 	rs := make([]Replica, len(nodes))
 	for i, n := range nodes {
@@ -107,7 +107,7 @@ func (e *edit) newPartition(id int32, nodes []int32) Partition {
 	return Partition{ID: id, Replicas: rs, Initial: rs, Created: true}
 }
 
-// checkNodes checks the brokers of one partition that has replicas on those named in has: no other one may be drained.
+// checkNodes validates the brokers of one partition. A drained broker is allowed only if it is listed in has.
 func (i *Image) checkNodes(nodes []int32, has ...int32) error {
 	if len(nodes) == 0 || len(nodes) > HardMaxReplicas {
 		return refuse(kerr.InvalidReplicaAssignment, "a partition has 1 to %d replicas, not %d", HardMaxReplicas, len(nodes))
@@ -151,7 +151,7 @@ func (c SetClusterID) apply(e *edit) (any, error) {
 func (c CreateTopic) apply(e *edit) (any, error) {
 	img := e.img
 	if t := img.TopicsByID[c.ID]; t != nil && t.Name == c.Name {
-		return t, nil // the same request again, after an answer that was lost
+		return t, nil // a retry after a lost response
 	}
 	if err := img.checkNewName(c.Name); err != nil {
 		return nil, err
@@ -174,7 +174,7 @@ func (c CreateTopic) apply(e *edit) (any, error) {
 		return nil, err
 	}
 	t := &Topic{ID: c.ID, Name: c.Name, Internal: c.Internal, Configs: c.Configs, Partitions: make([]Partition, len(c.Partitions))}
-	t.DefaultFactor = c.DefaultFactor && img.Feature(FeatureBalsa) > 0 // else not every broker could read the image
+	t.DefaultFactor = c.DefaultFactor && img.Feature(FeatureBalsa) > 0 // older brokers could not decode the flag
 	if t.Configs == nil {
 		t.Configs = map[string]string{}
 	}
@@ -189,7 +189,7 @@ func (c CreateTopic) apply(e *edit) (any, error) {
 	return t, nil
 }
 
-// checkGrowth checks that a topic of have partitions may get more.
+// checkGrowth checks the limits for adding more partitions to a topic that has the given number.
 func (i *Image) checkGrowth(name string, have, more, perTopic, perCluster int) error {
 	switch {
 	case more <= 0:
@@ -250,7 +250,7 @@ func (c CreatePartitions) apply(e *edit) (any, error) {
 	return &next, nil
 }
 
-// alreadyApplied says that this very request was applied before, and its answer lost.
+// alreadyApplied reports whether this command is a retry of one that has been applied.
 func (c CreatePartitions) alreadyApplied(t *Topic) bool {
 	if len(c.Partitions) == 0 || c.From < 0 || len(t.Partitions) != int(c.From)+len(c.Partitions) {
 		return false
@@ -277,7 +277,7 @@ func checkConfigs(m map[string]string) error {
 	if len(m) > MaxConfigs {
 		return refuse(kerr.InvalidConfig, "%d settings, the limit is %d", len(m), MaxConfigs)
 	}
-	// In the order of the keys: the message is part of a replicated result.
+	// Sorted, because the error message must be the same on every broker.
 	for _, k := range slices.Sorted(maps.Keys(m)) {
 		if k == "" || len(k) > maxStringLength || len(m[k]) > maxConfigLength {
 			return refuse(kerr.InvalidConfig, "setting %.100q: the name or the value is empty or too long", k)

@@ -19,11 +19,11 @@ func (c RegisterBroker) apply(e *edit) (any, error) {
 		return nil, err
 	}
 	if e.img.Features.Epoch == 0 {
-		b.Features = nil // nothing asks, and the image could not hold them
+		b.Features = nil // the image format has no place for them yet
 	}
 	if e.img.retired(b.ID, b.Incarnation) {
 		return nil, refuse(kerr.StaleBrokerEpoch,
-			"broker %d with incarnation %016x was decommissioned and is not let in again: what its data dir holds is of no use any more; with an empty data dir it may join as a new broker",
+			"broker %d with incarnation %016x was decommissioned and cannot register again: its data is obsolete; with an empty data directory it can join as a new broker",
 			b.ID, b.Incarnation)
 	}
 	old := e.img.Brokers[b.ID]
@@ -70,9 +70,10 @@ func checkBroker(b *Broker) error {
 	return nil
 }
 
-// replaceDisk gives every replica on the broker that was made for another disk a successor, which starts empty as a
-// learner. The disk may come back (it was not mounted, say): what its groups have not taken out meanwhile is taken back as it
-// is, and a partition that has its only log there goes on. In the order of topic names: replica ids are allocated.
+// replaceDisk replaces each of the broker's replicas that belongs to another disk with a new, empty one. If an earlier
+// disk returns, for example because it was only unmounted, its replicas that have not yet been removed from their
+// groups are reinstated, so a partition whose only log is there continues. Topics are processed in name order, so that
+// replica IDs are allocated deterministically.
 func (e *edit) replaceDisk(node int32) {
 	incarnation := e.img.Brokers[node].Incarnation
 	for _, name := range slices.Sorted(maps.Keys(e.img.Topics)) {
@@ -104,19 +105,19 @@ func (e *edit) replaceDisk(node int32) {
 	}
 }
 
-// replaceLost is the partition with a new replica in the place of one that is never taken back.
+// replaceLost returns the partition with a new replica in place of old, which can never be reinstated.
 func (e *edit) replaceLost(p Partition, old Replica) Partition {
 	p = e.replaceReplica(p, old, e.newReplica(old.Node))
 	p.Removing[len(p.Removing)-1].Incarnation = 0
 	return p
 }
 
-// replaceReplica is the partition with another replica in old's place, which goes.
+// replaceReplica returns the partition with successor in place of old, which moves to Removing.
 func (e *edit) replaceReplica(p Partition, old, successor Replica) Partition {
 	p.Replicas = slices.Clone(p.Replicas)
 	p.Replicas[slices.Index(p.Replicas, old)] = successor
 	if p.Recovery != nil && p.Recovery.Replica == old.ID {
-		p.Recovery = nil // gone before it was ready: to be chosen anew
+		p.Recovery = nil // the chosen replica is gone, so a log must be chosen again
 	}
 	if a := p.Reassign; a != nil && slices.Contains(a.Adding, old.ID) {
 		adding := slices.Clone(a.Adding)
@@ -129,13 +130,13 @@ func (e *edit) replaceReplica(p Partition, old, successor Replica) Partition {
 	return p
 }
 
-// sameBroker says whether a registration changes nothing of a broker.
+// sameBroker reports whether two registrations are equal.
 func sameBroker(a, b *Broker) bool {
 	return a != nil && a.ID == b.ID && a.Incarnation == b.Incarnation && a.Rack == b.Rack && a.Version == b.Version &&
 		a.ClusterAddr == b.ClusterAddr && a.Fenced == b.Fenced && a.Drained == b.Drained && a.Leaving == b.Leaving && slices.Equal(a.Listeners, b.Listeners) && maps.Equal(a.Features, b.Features)
 }
 
-// sameBroker finds the broker a fencing command is about.
+// sameBroker returns a registered broker if it has the given incarnation.
 func (i *Image) sameBroker(id int32, incarnation uint64) (*Broker, error) {
 	b := i.Brokers[id]
 	if b == nil {
@@ -192,7 +193,7 @@ func (c RemoveBroker) apply(e *edit) (any, error) {
 	return nil, nil
 }
 
-// putPartition replaces one partition of a topic. With the end of its reassignment its throttle ends.
+// putPartition replaces one partition of a topic. When its reassignment ends, so does its replication throttle.
 func (e *edit) putPartition(t *Topic, p Partition) {
 	next := *t
 	next.Partitions = slices.Clone(t.Partitions)
@@ -203,10 +204,10 @@ func (e *edit) putPartition(t *Topic, p Partition) {
 	e.putTopic(&next)
 }
 
-// throttledLists are the settings that name the replicas whose copying is throttled: lists of partition:broker, or "*".
+// throttledLists are the settings that list throttled replicas, as partition:broker pairs or "*".
 var throttledLists = []string{"leader.replication.throttled.replicas", "follower.replication.throttled.replicas"}
 
-// unthrottled takes what names a partition out of the lists of throttled replicas. configs stay as they are.
+// unthrottled returns configs without a partition's entries in throttledLists. configs is not modified.
 func unthrottled(configs map[string]string, part int32) map[string]string {
 	prefix := strconv.Itoa(int(part)) + ":"
 	next := configs
@@ -237,13 +238,13 @@ func (c RaiseFactor) apply(e *edit) (any, error) {
 	case !ok:
 		return nil, e.img.unknownPartition(c.Topic, c.Partition)
 	case !t.DefaultFactor || len(c.Nodes) <= len(p.Replicas):
-		return nil, refuse(kerr.InvalidReplicationFactor, "the replication factor of %s is not to be raised from %d to %d", t.Name, len(p.Replicas), len(c.Nodes))
+		return nil, refuse(kerr.InvalidReplicationFactor, "the replication factor of %s cannot be raised from %d to %d", t.Name, len(p.Replicas), len(c.Nodes))
 	}
 	return nil, e.setReplicas(SetReplicas(c), true)
 }
 
-// setReplicas sets a partition's target. Another number of replicas takes the topic's mark of a default factor away, unless it is
-// the controller that raises it.
+// setReplicas sets a partition's target replicas. Changing their number clears the topic's DefaultFactor, unless the
+// controller raised it.
 func (e *edit) setReplicas(c SetReplicas, raised bool) error {
 	t, p, ok := e.img.Lookup(c.Topic, c.Partition)
 	if !ok {
@@ -262,9 +263,9 @@ func (e *edit) setReplicas(c SetReplicas, raised bool) error {
 	next.Replicas = make([]Replica, 0, len(c.Nodes))
 	next.Reassign = p.reassignment(c.Nodes)
 	leaving := append(slices.Clone(p.Replicas), p.Removing...)
-	first := e.img.NextReplicaID // of those that are made now
+	first := e.img.NextReplicaID // the first ID that this command allocates
 	for _, node := range c.Nodes {
-		// A replica that is there, or on its way out, is kept; but not one that was lost.
+		// Reuse a replica that exists on the broker, even one that is being removed, unless it was lost.
 		i := slices.IndexFunc(leaving, func(r Replica) bool {
 			return r.Node == node && r.Incarnation == e.img.Brokers[node].Incarnation
 		})
@@ -281,7 +282,8 @@ func (e *edit) setReplicas(c SetReplicas, raised bool) error {
 			a.Adding = append(a.Adding, r.ID)
 		}
 	}
-	if next.Reassign == nil && e.img.NextReplicaID > first { // cancelled, when some had gone already: they are filled anew
+	// The reassignment is cancelled after some old replicas were removed, so these must be recreated.
+	if next.Reassign == nil && e.img.NextReplicaID > first {
 		next.Reassign = &Reassignment{Before: slices.Clone(c.Nodes)}
 		for _, r := range next.Replicas {
 			if r.ID >= first {
@@ -302,7 +304,8 @@ func (e *edit) setReplicas(c SetReplicas, raised bool) error {
 	return nil
 }
 
-// reassignment that a new target begins, or goes on with; nil when it goes back to where the one under way began.
+// reassignment returns the reassignment to a new target, or nil if the target is the replica set from before the
+// reassignment in progress.
 func (p *Partition) reassignment(nodes []int32) *Reassignment {
 	before := p.Nodes()
 	if p.Reassign != nil {
@@ -314,14 +317,15 @@ func (p *Partition) reassignment(nodes []int32) *Reassignment {
 	return &Reassignment{Before: before}
 }
 
-// endReassignment ends a reassignment whose new replicas vote and whose old ones have gone. Reassign is the caller's own.
+// endReassignment clears Reassign once all new replicas are voters and all old ones are removed. p must be a private
+// copy.
 func (p *Partition) endReassignment() {
 	if p.Reassign != nil && len(p.Reassign.Adding) == 0 && len(p.RemovingNodes()) == 0 {
 		p.Reassign = nil
 	}
 }
 
-// checkEpoch refuses what was decided from another epoch; -1: from any.
+// checkEpoch rejects a command that was decided in another partition epoch. An epoch of -1 matches any.
 func (p *Partition) checkEpoch(t *Topic, epoch int32) error {
 	if epoch >= 0 && epoch != p.Epoch {
 		return refuse(kerr.InvalidReplicaAssignment, "the replicas of %s-%d changed meanwhile (epoch %d, not %d)", t.Name, p.ID, p.Epoch, epoch)
@@ -329,7 +333,7 @@ func (p *Partition) checkEpoch(t *Topic, epoch int32) error {
 	return nil
 }
 
-// checkReport refuses a leader's report that is of another epoch; 0: it does not say.
+// checkReport rejects a leader's report from another partition epoch. An epoch of 0 means that the report has none.
 func (p *Partition) checkReport(t *Topic, epoch int32) error {
 	if epoch == 0 {
 		return nil

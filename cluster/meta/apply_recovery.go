@@ -15,11 +15,11 @@ func (c ChooseReplica) apply(e *edit) (any, error) {
 		return nil, refuse(kerr.InvalidReplicaAssignment, "%s-%d has no replica %d", t.Name, p.ID, c.ID)
 	}
 	if r := p.Recovery; r != nil && r.Replica == c.ID && r.Term == c.Term && r.Last == c.Last && r.Loss == c.Loss {
-		return nil, nil // the same request again, after an answer that was lost
+		return nil, nil // a retry after a lost response
 	}
 	if err := p.checkEpoch(t, max(c.Epoch, 0)); err != nil {
 		if p.Recovery == nil && p.Loss != nil && *p.Loss == c.Loss {
-			return nil, nil // the same, and it was carried out since
+			return nil, nil // a retry after the recovery has finished
 		}
 		return nil, err
 	}
@@ -30,8 +30,9 @@ func (c ChooseReplica) apply(e *edit) (any, error) {
 	return nil, nil
 }
 
-// OtherChosen is the replica from which a partition is to go on alone, if that is not the one with this id. leaving: it is on its way out, or
-// gone; below balsa.version 3 such a choice cannot be dropped, and counts as none.
+// OtherChosen returns the replica that was chosen for a partition's recovery, unless that is self. leaving is true if
+// the chosen replica is being removed or has been removed. Below balsa.version 3 such a choice cannot be cancelled, and
+// ok is false.
 func (i *Image) OtherChosen(p *Partition, self uint64) (r Replica, leaving, ok bool) {
 	if p.Recovery == nil || p.Recovery.Replica == self {
 		return Replica{}, false, false
@@ -47,7 +48,7 @@ func (c DropChoice) apply(e *edit) (any, error) {
 		return nil, e.img.unknownPartition(c.Topic, c.Partition)
 	}
 	if _, removing, ok := p.Find(c.ID); p.Recovery == nil || p.Recovery.Replica != c.ID || ok && !removing {
-		return nil, refuse(kerr.InvalidReplicaAssignment, "%s-%d is not to go on from a replica %d that leaves it", t.Name, p.ID, c.ID)
+		return nil, refuse(kerr.InvalidReplicaAssignment, "%s-%d is not being recovered from a replica %d that is being removed", t.Name, p.ID, c.ID)
 	}
 	if err := p.checkEpoch(t, c.Epoch); err != nil {
 		return nil, err
@@ -71,10 +72,10 @@ func (c FinishRecovery) apply(e *edit) (any, error) {
 		return nil, e.img.unknownPartition(c.Topic, c.Partition)
 	}
 	if p.Recovery == nil && p.Loss != nil && p.Loss.Replica == c.ID {
-		return nil, nil // the same request again, after an answer that was lost
+		return nil, nil // a retry after a lost response
 	}
 	if p.Recovery == nil || p.Recovery.Replica != c.ID || p.Recovery.Term != c.Term {
-		return nil, refuse(kerr.InvalidReplicaAssignment, "%s-%d does not go on from replica %d", t.Name, p.ID, c.ID)
+		return nil, refuse(kerr.InvalidReplicaAssignment, "%s-%d is not being recovered from replica %d", t.Name, p.ID, c.ID)
 	}
 	next := *p
 	loss := p.Recovery.Loss
@@ -84,7 +85,7 @@ func (c FinishRecovery) apply(e *edit) (any, error) {
 	next.Removing = slices.Clone(p.Removing)
 	for i := range next.Removing {
 		if next.Removing[i].ID != c.ID {
-			next.Removing[i].Incarnation = 0 // not in the group any more
+			next.Removing[i].Incarnation = 0 // no longer in the Raft group
 		}
 	}
 	for _, r := range p.Replicas {

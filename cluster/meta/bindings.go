@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Bindings is a sorted set of bindings. It is immutable: a change makes another set, which shares all parts but one. So a binding more costs
-// microseconds, however many an exchange has.
+// Bindings is an immutable sorted set of bindings, stored in parts. A change copies only one part, so adding a binding
+// takes microseconds however many the exchange has.
 type Bindings struct {
 	parts [][]*Binding // none is empty
 	count int
@@ -19,7 +19,7 @@ const maxPart = 512
 // Len is the number of bindings.
 func (s Bindings) Len() int { return s.count }
 
-// All yields the bindings, those of one target side by side.
+// All yields the bindings in order. Those with the same target are adjacent.
 func (s Bindings) All() iter.Seq[*Binding] {
 	return func(yield func(*Binding) bool) {
 		for _, part := range s.parts {
@@ -32,7 +32,7 @@ func (s Bindings) All() iter.Seq[*Binding] {
 	}
 }
 
-// find returns the place of b, or that of the first binding behind it. part may be len(s.parts).
+// find returns the position of b, or of the first binding after it. part may be len(s.parts).
 func (s Bindings) find(b *Binding) (part, at int, found bool) {
 	part, _ = slices.BinarySearchFunc(s.parts, b, func(p []*Binding, b *Binding) int { return compareBindings(p[len(p)-1], b) })
 	if part == len(s.parts) {
@@ -70,8 +70,8 @@ func (s Bindings) with(b *Binding) Bindings {
 	return next
 }
 
-// without returns the set without those bindings that goes is true for, and these. They stand side by side, the first one at from or
-// behind it.
+// without removes the run of adjacent bindings that starts at or after from and for which remove is true. It returns
+// the remaining set and the removed bindings.
 func (s Bindings) without(from *Binding, remove func(*Binding) bool) (rest Bindings, gone []*Binding) {
 	part, at, _ := s.find(from)
 	rest.parts = slices.Clone(s.parts[:part])
@@ -97,10 +97,10 @@ func (s Bindings) without(from *Binding, remove func(*Binding) bool) (rest Bindi
 	return rest, gone
 }
 
-// Changes returns what was added to an older set and removed from it. It returns false if that is more than limit. Where both sets share
-// parts nothing is compared.
+// Changes returns the bindings that were added to and removed from an older set. ok is false if there are more than
+// limit. Parts that both sets share are not compared.
 func (s Bindings) Changes(old Bindings, limit int) (added, removed []*Binding, ok bool) {
-	shared := make(map[**Binding]int, len(old.parts)) // the first place of a part -> its length
+	shared := make(map[**Binding]int, len(old.parts)) // address of a part's first element -> its length
 	for _, p := range old.parts {
 		shared[&p[0]] = len(p)
 	}
@@ -151,7 +151,7 @@ func (s Bindings) hasTarget(t target) bool {
 	return part < len(s.parts) && s.parts[part][at].target(t.exchange.VHost) == t
 }
 
-// Before says whether b stands before another binding in a set. The order is the same on all brokers.
+// Before reports whether b sorts before o. The order is the same on all brokers.
 func (b *Binding) Before(o *Binding) bool { return compareBindings(b, o) < 0 }
 
 func compareBindings(a, b *Binding) int {
@@ -167,7 +167,7 @@ func compareBindings(a, b *Binding) int {
 	return strings.Compare(a.Arguments, b.Arguments)
 }
 
-// target is what a binding leads to: an exchange with its vhost, or a topic.
+// target is the destination of a binding: an exchange with its vhost, or a topic.
 type target struct {
 	exchange QueueName
 	topic    TopicID
@@ -180,5 +180,5 @@ func (b *Binding) target(vhost string) target {
 	return target{topic: b.Topic}
 }
 
-// first stands before all bindings to a target, and behind all to others before it.
+// first returns a search key that sorts immediately before all bindings to the target.
 func (t target) first() *Binding { return &Binding{Exchange: t.exchange.Name, Topic: t.topic} }

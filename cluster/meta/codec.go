@@ -11,15 +11,14 @@ import (
 	"github.com/balsa-broker/balsa/internal/fields"
 )
 
-// ErrCorrupt is an encoding that cannot be read: cut short, too long, or with impossible counts.
+// ErrCorrupt means that an encoding is truncated, too long, or has impossible counts.
 var ErrCorrupt = errors.New("meta: corrupt encoding")
 
-// ErrTooNew is an encoding of a newer version of Balsa.
+// ErrTooNew means that a newer version of Balsa wrote the encoding.
 var ErrTooNew = errors.New("meta: written by a newer version")
 
-// Primitives. Integers are unsigned varints (signed ones zigzag), identities that are random are 8 bytes big endian,
-// strings and lists carry their length first; maps are written in the order of their keys, so that equal values have
-// equal encodings.
+// writer encodes values so that equal values have equal encodings. Integers are varints (zigzag if signed), random
+// identifiers are 8 bytes big-endian, strings and lists begin with their length, and maps are sorted by key.
 
 type writer struct{ b []byte }
 
@@ -76,10 +75,11 @@ func (w *writer) strings(m map[string]string) { writeMap(w, m, w.string) }
 
 func (w *writer) changes(m map[string]*string) { writeChanges(w, m, w.string) }
 
-// reader never panics and never allocates more than a small multiple of what it was given; the first error sticks.
+// reader decodes untrusted input. It never panics, allocates at most a small multiple of the input's size, and keeps
+// the first error.
 type reader struct {
 	fields.Reader
-	what string // the kind of field that was wrong, if one was
+	what string // the first invalid field, if any
 }
 
 func newReader(b []byte) *reader { return &reader{Reader: fields.Reader{Rest: b}} }
@@ -97,7 +97,7 @@ func (r *reader) bool() bool {
 	return v == 1
 }
 
-// uvarint takes the shortest form only, so that a value has one encoding.
+// uvarint accepts only the shortest form, so that a value has one encoding.
 func (r *reader) uvarint() uint64 {
 	b := r.Rest
 	v := r.Uvarint()
@@ -184,10 +184,10 @@ func (r *reader) strings() map[string]string { return readMap(r, 2, r.string) }
 
 func (r *reader) changes() map[string]*string { return readChanges(r, r.string) }
 
-// end refuses what is left over.
+// end returns the first error. Trailing bytes are an error too.
 func (r *reader) end() error {
 	if len(r.Rest) > 0 {
-		r.fail("bytes behind the end")
+		r.fail("trailing bytes")
 	}
 	if r.Bad {
 		return fmt.Errorf("%w: %s", ErrCorrupt, cmp.Or(r.what, "cut short"))

@@ -37,7 +37,7 @@ const (
 	exchangeInternal   = 4
 )
 
-// exchange: type, flags, arguments.
+// exchange writes the type, the flags and the arguments.
 func (w *writer) exchange(x *Exchange) {
 	w.string(x.Type)
 	w.flags(x.Durable, x.AutoDelete, x.Internal)
@@ -55,7 +55,7 @@ func (r *reader) exchange() Exchange {
 	return x
 }
 
-// binding: target exchange, topic id (16 bytes) if that is empty, key, arguments.
+// binding writes the target exchange, the topic ID (16 bytes) if that is empty, the key and the arguments.
 func (w *writer) binding(b *Binding) {
 	w.string(b.Exchange)
 	if b.Exchange == "" {

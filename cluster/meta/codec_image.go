@@ -10,7 +10,7 @@ import (
 
 const (
 	imageMagic   = "BMI"
-	imageVersion = 6 // of a cluster with runtime parameters. 5 may have users, 4 is with queues, 3 with drained or decommissioned brokers; without it is 2 (with features) or 1
+	imageVersion = 6 // the newest version; see EncodeImage
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -44,7 +44,7 @@ func EncodeImage(img *Image) []byte {
 	switch {
 	case img.Parameters != nil:
 		version = 6
-	case img.Feature(FeatureBalsa) >= SecurityLevel: // also without users: an older broker must not take part any more
+	case img.Feature(FeatureBalsa) >= SecurityLevel: // even without users, to keep older brokers out
 		version = 5
 	case img.Feature(FeatureBalsa) >= QueuesLevel: // likewise
 		version = 4
@@ -140,7 +140,7 @@ func DecodeImage(b []byte) (*Image, error) {
 	}
 	if version >= 2 {
 		if img.Features = (Features{Epoch: r.uvarint(), Levels: r.levels()}); img.Features.Epoch == 0 {
-			r.fail("features") // that is version 1
+			r.fail("features") // version 1 encodes this case
 		}
 		for _, id := range slices.Sorted(maps.Keys(img.Brokers)) {
 			img.Brokers[id].Features = r.ranges()
@@ -159,7 +159,7 @@ func DecodeImage(b []byte) (*Image, error) {
 			b.Drained, b.Leaving = m.drained, m.leaving
 		}
 		if img.Retired = r.retired(); version == 3 && len(marks)+len(img.Retired) == 0 {
-			r.fail("marks") // that is version 2
+			r.fail("marks") // version 2 encodes this case
 		}
 	}
 	if version >= 4 {
@@ -180,7 +180,8 @@ func DecodeImage(b []byte) (*Image, error) {
 	return img, nil
 }
 
-// broker: id, incarnation (8 bytes), rack, version, cluster address, listeners (name, host, port), fenced.
+// broker writes the ID, incarnation (8 bytes), rack, version, cluster address, listeners (name, host, port) and fenced
+// flag.
 func (w *writer) broker(b *Broker) {
 	w.varint(int64(b.ID))
 	w.fixed64(b.Incarnation)
@@ -206,13 +207,13 @@ func (r *reader) broker() *Broker {
 	return b
 }
 
-// Flags of a topic. The second one only stands where balsa.version is 1.
+// Flags of a topic. topicDefaultFactor needs balsa.version 1.
 const (
 	topicInternal      = 1
 	topicDefaultFactor = 2
 )
 
-// topic: id (16 bytes), name, flags, configs, partitions.
+// topic writes the ID (16 bytes), name, flags, configs and partitions.
 func (w *writer) topic(t *Topic) {
 	w.b = append(w.b, t.ID[:]...)
 	w.string(t.Name)
@@ -243,7 +244,7 @@ func (r *reader) topic() *Topic {
 	return t
 }
 
-// What follows in a partition's encoding.
+// Flags of a partition, which say what its encoding contains.
 const (
 	partCreated  = 1
 	partRecovery = 2
@@ -251,8 +252,8 @@ const (
 	partReassign = 8
 )
 
-// partition: epoch, flags, initial replicas, and unless created: replicas and those being removed; then the recovery
-// under way, the losses, and the reassignment under way. The id is the place in the list.
+// partition writes the epoch, the flags and the initial replicas. Unless Created is set, Replicas and Removing follow.
+// Then come the recovery, the losses and the reassignment, if present. The partition's ID is its position in the list.
 func (w *writer) partition(p *Partition) {
 	w.varint(int64(p.Epoch))
 	w.flags(p.Created, p.Recovery != nil, p.Loss != nil, p.Reassign != nil)
@@ -327,7 +328,6 @@ func (w *writer) logEnd(l LogEnd) {
 
 func (r *reader) logEnd() LogEnd { return LogEnd{Term: r.uvarint(), Index: r.uvarint()} }
 
-// loss: node, replica, time, log end, known, since, unheard.
 func (w *writer) loss(l *Loss) {
 	w.varint(int64(l.Node))
 	w.uvarint(l.Replica)
@@ -345,7 +345,7 @@ func (r *reader) loss() Loss {
 	}
 }
 
-// replicas: node, id, incarnation (8 bytes) each.
+// replicas writes the node, ID and incarnation (8 bytes) of each replica.
 func (w *writer) replicas(rs []Replica) {
 	w.uvarint(uint64(len(rs)))
 	for _, x := range rs {

@@ -2,8 +2,8 @@ package meta
 
 import "fmt"
 
-// Command is one change of the metadata, as the controller's log records it. The leader decides (placement, topic IDs,
-// who is alive) and the command carries the decision; applying it is pure.
+// Command is one metadata change in the controller's log. All decisions, such as placement, topic IDs and liveness, are
+// made before it is proposed, so applying it is deterministic.
 type Command interface {
 	kind() kind
 	encode(w *writer)
@@ -24,7 +24,7 @@ const (
 	kindDeleteTopic      kind = 7
 	kindCreatePartitions kind = 8
 	kindSetReplicas      kind = 9
-	// 10 was ReplaceReplica without an epoch
+	// 10 is reserved for an obsolete form of ReplaceReplica.
 	kindReplicasRemoved     kind = 11
 	kindSetTopicConfigs     kind = 12
 	kindSetBrokerConfigs    kind = 13
@@ -42,31 +42,32 @@ const (
 	kindRetireBroker        kind = 29
 	kindRaiseFactor         kind = 30
 	kindDropChoice          kind = 31
-	kindSetExchange         kind = 32 // this one and those below need balsa.version 5
+	kindSetExchange         kind = 32 // 32 to 37 need balsa.version 5
 	kindDeleteExchange      kind = 33
 	kindBind                kind = 34
 	kindUnbind              kind = 35
 	kindSetPolicy           kind = 36
 	kindSetVHost            kind = 37
-	kindSetUsers            kind = 38 // this one and the next need balsa.version 6
+	kindSetUsers            kind = 38 // 38 and 39 need balsa.version 6
 	kindSetACLs             kind = 39
 	kindSetParameters       kind = 40 // needs balsa.version 9
 )
 
 const commandVersion = 1
 
-// registerVersion is RegisterBroker's with the features that the broker supports. A cluster that has none finalized may have
-// brokers that cannot read it: it is written only when there are some.
+// registerVersion is the version of RegisterBroker that includes the supported features. It is written only once
+// features are finalized, because older brokers cannot decode it.
 const registerVersion = 2
 
-// Versions of CreateTopic. The second has the mark of a default replication factor; balsa.version 1 says that all can read it. The third
-// has that mark or not, and makes a queue or a stream: a broker before balsa.version 5 would take it for a plain topic.
+// Versions of CreateTopic. Version 2 implies DefaultFactor, and needs balsa.version 1. Version 3 creates a queue or
+// stream, which a broker below balsa.version 5 would mistake for a plain topic, and encodes DefaultFactor explicitly.
 const (
 	createVersion      = 2
 	createQueueVersion = 3
 )
 
-// reportVersion is that of ReplicasRemoved and ReplicasAdded with the partition's epoch; balsa.version 2 says that all can read it.
+// reportVersion is the version of ReplicasRemoved and ReplicasAdded that includes the partition epoch. It needs
+// balsa.version 2.
 const reportVersion = 2
 
 // MaxCommand bounds an encoded command.
@@ -75,9 +76,9 @@ const MaxCommand = 8 << 20
 // SetClusterID is the first command of a cluster's log.
 type SetClusterID struct{ ClusterID string }
 
-// RegisterBroker records a broker as alive. While the broker that holds the id is alive, another incarnation is
-// refused. A new incarnation is a new disk: every replica of the old one gets a successor with a new id (safety
-// rule 1). A broker that cannot do what the cluster does (Features) is refused with UNSUPPORTED_VERSION.
+// RegisterBroker records a broker as alive. Another incarnation of an unfenced broker is rejected. Otherwise a new
+// incarnation means a new disk, and every replica of the old disk is replaced under a new ID (safety rule 1). A broker
+// that does not support the finalized features is rejected with UNSUPPORTED_VERSION.
 type RegisterBroker struct{ Broker Broker }
 
 // FenceBroker records that a broker was found dead.
@@ -86,17 +87,17 @@ type FenceBroker struct {
 	Incarnation uint64
 }
 
-// UnfenceBroker records that it lives.
+// UnfenceBroker records that a fenced broker is alive again.
 type UnfenceBroker struct {
 	ID          int32
 	Incarnation uint64
 }
 
-// RemoveBroker forgets a broker that holds no replica.
+// RemoveBroker unregisters a broker that holds no replica.
 type RemoveBroker struct{ ID int32 }
 
-// CreateTopic makes a topic. Partitions lists the brokers of each, preferred leader first. Result: *Topic. DefaultFactor may
-// only be set where balsa.version is 1.
+// CreateTopic creates a topic. Partitions lists the brokers of each partition, preferred leader first. DefaultFactor
+// needs balsa.version 1. Result: *Topic.
 type CreateTopic struct {
 	ID            TopicID
 	Name          string
@@ -106,20 +107,22 @@ type CreateTopic struct {
 	DefaultFactor bool
 }
 
-// DeleteTopic deletes by ID. Result: the *Topic that was.
+// DeleteTopic deletes a topic by ID. Result: the deleted *Topic.
 type DeleteTopic struct{ ID TopicID }
 
-// CreatePartitions appends partitions; From is how many there are, otherwise it is refused. Result: *Topic.
+// CreatePartitions appends partitions to a topic. From must be its current number of partitions. Result: *Topic.
 type CreatePartitions struct {
 	Topic      TopicID
 	From       int32
 	Partitions [][]int32
 }
 
-// SetReplicas sets the target of a partition's replica set, preferred leader first. A broker that has a replica, or
-// one on the way out, keeps it. Epoch: the one it was decided from, -1 for any. What comes is a reassignment until every new
-// replica votes and every old one has gone; the set that a cancellation goes back to is that from before the first of several.
-// Another number of replicas is somebody's wish: the topic's is no longer the default one.
+// SetReplicas sets a partition's target replicas, preferred leader first. A broker keeps an existing replica, even one
+// that is being removed. Epoch is the partition epoch on which the decision is based, or -1 for any.
+//
+// The reassignment lasts until all new replicas are voters and all old ones are removed. If the target changes
+// meanwhile, a cancellation still returns to the original set. Changing the number of replicas clears the topic's
+// DefaultFactor.
 type SetReplicas struct {
 	Topic     TopicID
 	Partition int32
@@ -127,12 +130,13 @@ type SetReplicas struct {
 	Nodes     []int32
 }
 
-// RaiseFactor is SetReplicas with more replicas, by the controller: of a topic whose number is the default one, and stays so.
+// RaiseFactor is the controller's form of SetReplicas. It adds replicas to a topic with DefaultFactor, and keeps that
+// flag.
 type RaiseFactor SetReplicas
 
-// ReplaceReplica gives a lost replica (log or votes gone, safety rule 1) a successor on the same broker. Result: the
-// new Replica. Of a replica that already has gone: refused. Epoch: the one it was decided from, -1 for any: a replica
-// that was dispensable then may be the only one now.
+// ReplaceReplica replaces a replica whose log or votes are lost (safety rule 1) with a new one on the same broker. It
+// is rejected if the replica is already being removed. Epoch is the partition epoch on which the decision is based, or
+// -1 for any; a replica that was dispensable in an earlier epoch may be the only one now. Result: the new Replica.
 type ReplaceReplica struct {
 	Topic     TopicID
 	Partition int32
@@ -140,10 +144,10 @@ type ReplaceReplica struct {
 	ID        uint64
 }
 
-// ChooseReplica decides from which replica's log a partition goes on whose voters can elect nobody any more (safety
-// rule 13), decided from the partition's epoch: of two that decide, one is refused. Term is above all that were seen.
-// Last is where its log ended: one that ends before has lost more since, and does not begin.
-// Nothing of the others is touched before FinishRecovery; until then another choice may take this one's place.
+// ChooseReplica chooses the replica from whose log a partition is recovered when it cannot elect a leader (safety rule
+// 13). Epoch makes the second of two concurrent choices fail. Term is higher than every reported term. Last is the end
+// of the chosen log; if the log has shrunk since, the replica refuses the recovery. The other replicas are untouched
+// until FinishRecovery, and until then another choice may replace this one.
 type ChooseReplica struct {
 	Topic     TopicID
 	Partition int32
@@ -154,8 +158,8 @@ type ChooseReplica struct {
 	Loss      Loss
 }
 
-// FinishRecovery is the chosen replica's word that its log, durably, makes it the only voter. Every other replica gets a
-// successor, which starts empty. ID and Term are those of the choice; of another choice: refused.
+// FinishRecovery reports that the chosen replica has durably made itself the only voter. All other replicas are
+// replaced with empty ones. ID and Term must match the choice.
 type FinishRecovery struct {
 	Topic     TopicID
 	Partition int32
@@ -163,9 +167,9 @@ type FinishRecovery struct {
 	Term      uint64
 }
 
-// DropChoice undoes the choice of a replica that is on its way out, because the partition is led by others again; such a replica has no
-// successor with which the choice would fall. It is never taken back: its log may make it the only voter already. Only where
-// balsa.version is 3.
+// DropChoice cancels a recovery because the partition has a leader again. It is for a chosen replica that is being
+// removed, to which ReplaceReplica does not apply. The replica can never be reinstated, because its log may already
+// make it the only voter. It needs balsa.version 3.
 type DropChoice struct {
 	Topic     TopicID
 	Partition int32
@@ -173,9 +177,9 @@ type DropChoice struct {
 	ID        uint64
 }
 
-// ReplicasRemoved is the leader's word that these replicas are no longer in the Raft configuration. It holds for the partition's
-// epoch in which the leader saw that: it may come late, when the replicas were taken back and are about to go once more. 0: not
-// said, below balsa.version 2.
+// ReplicasRemoved is the leader's report that replicas have left the Raft configuration. It applies only in Epoch,
+// because it may arrive after the replicas were reinstated and scheduled for removal again. Epoch is 0 below
+// balsa.version 2.
 type ReplicasRemoved struct {
 	Topic     TopicID
 	Partition int32
@@ -183,7 +187,7 @@ type ReplicasRemoved struct {
 	Epoch     int32
 }
 
-// ReplicasAdded is the leader's word that these replicas of a reassignment vote. Epoch as above.
+// ReplicasAdded is the leader's report that new replicas of a reassignment are voters. Epoch is as in ReplicasRemoved.
 type ReplicasAdded struct {
 	Topic     TopicID
 	Partition int32
@@ -191,7 +195,7 @@ type ReplicasAdded struct {
 	Epoch     int32
 }
 
-// SetTopicConfigs changes a topic's overrides: nil removes. ReplaceAll: those not named go.
+// SetTopicConfigs changes a topic's overrides. A nil value removes a key, and ReplaceAll removes all keys not in Set.
 type SetTopicConfigs struct {
 	Topic      TopicID
 	Set        map[string]*string
@@ -205,10 +209,10 @@ type SetBrokerConfigs struct {
 	ReplaceAll bool
 }
 
-// ProducerIDBlock is how many producer ids are given out at a time.
+// ProducerIDBlock is how many producer IDs are allocated at a time.
 const ProducerIDBlock = 1000
 
-// AllocateProducerIDs takes the next block. Result: ProducerIDs.
+// AllocateProducerIDs allocates the next block of producer IDs. Result: ProducerIDs.
 type AllocateProducerIDs struct{ Node int32 }
 
 // ProducerIDs is a block of producer ids: [First, First+Count).
@@ -303,7 +307,7 @@ func (c CreateTopic) encode(w *writer) {
 	}
 }
 
-// declares says that the topic is a queue or a stream of AMQP clients.
+// declares reports whether the topic is a queue or stream that an AMQP client declared.
 func (c CreateTopic) declares() bool {
 	_, queue := c.Configs[QueueConfig]
 	_, stream := c.Configs[StreamConfig]
@@ -388,7 +392,7 @@ func (r *reader) report(version byte) ReplicasRemoved {
 	c := ReplicasRemoved{Topic: r.topicID(), Partition: r.int32(), IDs: r.ids()}
 	if version == reportVersion {
 		if c.Epoch = r.int32(); c.Epoch == 0 {
-			r.fail("epoch") // that is version 1
+			r.fail("epoch") // version 1 encodes this case
 		}
 	}
 	return c
@@ -436,7 +440,7 @@ func DecodeCommand(b []byte) (Command, error) {
 		b := r.broker()
 		if version == registerVersion {
 			if b.Features = r.ranges(); len(b.Features) == 0 {
-				r.fail("features") // that is version 1
+				r.fail("features") // version 1 encodes this case
 			}
 		}
 		c = RegisterBroker{Broker: *b}
@@ -552,7 +556,7 @@ func EncodeResult(result any) []byte {
 	return w.b
 }
 
-// DecodeResult is its inverse.
+// DecodeResult is the inverse of EncodeResult.
 func DecodeResult(b []byte) (any, error) {
 	r := newReader(b)
 	var result any

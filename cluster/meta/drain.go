@@ -7,28 +7,27 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// DrainBroker marks a broker as drained, or lifts the mark. The last one that is not drained is refused.
+// DrainBroker marks a broker as drained, or removes the mark. The last undrained broker cannot be drained.
 type DrainBroker struct {
 	ID      int32
 	Drained bool
 }
 
-// DecommissionBroker marks a broker as leaving: whoever is the controller moves its replicas away and, when none is left,
-// retires it. Cancel lifts the mark, and the moves under way that take a replica from it go back; what has moved stays
-// where it is.
+// DecommissionBroker marks a broker as leaving. The controller then moves its replicas away, and retires it when none
+// is left. Cancel removes the mark and reverts the moves in progress; completed moves are kept.
 type DecommissionBroker struct {
 	ID     int32
 	Cancel bool
 }
 
-// RetireBroker forgets a broker that was leaving and holds no replica, and keeps its disk out from then on.
+// RetireBroker unregisters a leaving broker that holds no replica, and bars its disk from registering again.
 type RetireBroker struct {
 	ID          int32
 	Incarnation uint64
 }
 
-// maxRetired bounds the disks that are kept out. One that was decommissioned before the last thousand would be let in again,
-// as an empty broker: its replica ids are gone all the same.
+// maxRetired limits the list of barred disks. A disk that has dropped off the list could register again, but only as an
+// empty broker, because its replica IDs no longer exist.
 const maxRetired = 1000
 
 func (DrainBroker) kind() kind        { return kindDrainBroker }
@@ -39,7 +38,7 @@ func (c DrainBroker) encode(w *writer)        { w.varint(int64(c.ID)); w.bool(c.
 func (c DecommissionBroker) encode(w *writer) { w.varint(int64(c.ID)); w.bool(c.Cancel) }
 func (c RetireBroker) encode(w *writer)       { w.varint(int64(c.ID)); w.fixed64(c.Incarnation) }
 
-// drainState is what a person calls it.
+// drainState describes the broker's state for error messages.
 func (b *Broker) drainState() string {
 	if b.Leaving {
 		return "being decommissioned"
@@ -47,17 +46,17 @@ func (b *Broker) drainState() string {
 	return "drained"
 }
 
-// checkDrainable checks that a broker may be marked; others must be left that are not drained.
+// checkDrainable checks that a broker may be drained or decommissioned. At least one undrained broker must remain.
 func (i *Image) checkDrainable(id int32) error {
 	if i.Features.Epoch == 0 {
-		return refuse(kerr.UnsupportedVersion, "Not every broker of the cluster knows how to drain and decommission brokers yet.")
+		return refuse(kerr.UnsupportedVersion, "Not every broker of the cluster supports draining and decommissioning yet.")
 	}
 	for _, b := range i.Brokers {
 		if b.ID != id && !b.draining() {
 			return nil
 		}
 	}
-	return refuse(kerr.InvalidRequest, "broker %d is the last one that is not drained: nobody would be left to take over", id)
+	return refuse(kerr.InvalidRequest, "broker %d is the last one that is not drained: no broker would be left to take over", id)
 }
 
 func (c DrainBroker) apply(e *edit) (any, error) {
@@ -101,8 +100,8 @@ func (c DecommissionBroker) apply(e *edit) (any, error) {
 	return nil, nil
 }
 
-// undoMovesFrom cancels the reassignments that take a replica from a broker. One that cannot go back (its brokers have
-// changed since) goes on.
+// undoMovesFrom cancels the reassignments that move a replica off a broker. A reassignment continues if its original
+// brokers are no longer valid.
 func (e *edit) undoMovesFrom(node int32) {
 	var back []SetReplicas
 	for _, name := range slices.Sorted(maps.Keys(e.img.Topics)) {
@@ -114,7 +113,7 @@ func (e *edit) undoMovesFrom(node int32) {
 		}
 	}
 	for _, c := range back {
-		_, _ = c.apply(e) // refused: nothing was changed
+		_, _ = c.apply(e) // a rejected command changes nothing
 	}
 }
 
@@ -122,7 +121,7 @@ func (c RetireBroker) apply(e *edit) (any, error) {
 	b, err := e.img.sameBroker(c.ID, c.Incarnation)
 	if err != nil {
 		if e.img.retired(c.ID, c.Incarnation) {
-			return nil, nil // the same request again
+			return nil, nil // a retry
 		}
 		return nil, err
 	}
@@ -145,7 +144,8 @@ func (i *Image) retired(node int32, incarnation uint64) bool {
 	return slices.Contains(i.Retired, Retired{node, incarnation})
 }
 
-// replicaHolders lists the brokers on which a partition has a replica, wanted or on its way out, that is not lost.
+// replicaHolders returns the brokers that have a usable replica of a partition, including replicas that are being
+// removed.
 func (i *Image) replicaHolders(p *Partition) []int32 {
 	var nodes []int32
 	for _, r := range slices.Concat(p.Replicas, p.Removing) {
@@ -156,7 +156,7 @@ func (i *Image) replicaHolders(p *Partition) []int32 {
 	return nodes
 }
 
-// brokerMark is how a broker's marks are encoded.
+// brokerMark is the encoded form of a broker's Drained and Leaving flags.
 type brokerMark struct {
 	id               int32
 	drained, leaving bool

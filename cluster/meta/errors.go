@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// Error is a request refused by the metadata: what a Kafka client gets as code and message.
+// Error is a rejection by the metadata, with the error code and message for a Kafka client.
 type Error struct {
 	Code    int16
 	Message string
@@ -24,7 +24,7 @@ func refuse(code *kerr.Error, format string, args ...any) *Error {
 	return &Error{Code: code.Code, Message: fmt.Sprintf(format, args...)}
 }
 
-// Sentinels to compare with errors.Is; the errors themselves say more.
+// Sentinels for errors.Is. The returned errors have more specific messages.
 var (
 	ErrTopicExists       = &Error{Code: kerr.TopicAlreadyExists.Code, Message: "topic exists"}
 	ErrUnknownTopic      = &Error{Code: kerr.UnknownTopicOrPartition.Code, Message: "unknown topic or partition"}

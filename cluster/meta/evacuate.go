@@ -7,12 +7,12 @@ import (
 
 // Evacuation is what is left to do until a broker holds no replicas.
 type Evacuation struct {
-	Replicas int           // partitions with a replica there, wanted or on its way out
-	Moving   []Waiting     // of these its replica is on its way out; no reasons
-	Next     []SetReplicas // moves that may begin, by topic and partition
-	Again    []SetReplicas // of Moving: to a broker that is lost, so to another one
-	Stuck    []Waiting     // moves that may not begin, and why
-	Nowhere  []Waiting     // of Stuck: no broker can take the replica
+	Replicas int           // partitions with a replica on the broker, including those being removed
+	Moving   []Waiting     // replicas that are being moved away; Reason is empty
+	Next     []SetReplicas // moves that can start, sorted by topic and partition
+	Again    []SetReplicas // new targets for moves whose target broker is lost
+	Stuck    []Waiting     // moves that cannot start, with the reason
+	Nowhere  []Waiting     // the part of Stuck for which no broker can take the replica
 }
 
 // Waiting names a partition and says what it waits for.
@@ -22,11 +22,13 @@ type Waiting struct {
 	Reason    string `json:"reason,omitempty"`
 }
 
-// Evacuate chooses where the replicas on a broker go, one by one. Each goes to a broker that is alive, not drained and has no
-// replica of the partition: into the rack with fewest of its other replicas, and there to the broker with fewest replicas,
-// those chosen before counted, then the lowest id. The replication factor stays, and the place in the order of
-// preference. What only is on its way to the broker goes elsewhere at once: it might never arrive. lost says which brokers are not waited for any more: a move to one of them gets another target. Deterministic;
-// O(replicas x brokers).
+// Evacuate chooses a new broker for each replica on a broker. The target is alive, undrained and has no replica of the
+// partition. Evacuate prefers the rack with the fewest of the partition's other replicas, then the broker with the
+// fewest replicas (counting earlier choices), then the lowest ID. The replication factor and the position in the
+// preferred order are kept.
+//
+// A replica that is still being added to the broker is redirected immediately, and so is a move to a broker for which
+// lost is true. The result is deterministic, and takes O(replicas x brokers) time.
 func Evacuate(img *Image, node int32, alive, lost func(int32) bool) Evacuation {
 	var out Evacuation
 	loads, _ := img.loads(alive)
@@ -56,7 +58,7 @@ func Evacuate(img *Image, node int32, alive, lost func(int32) bool) Evacuation {
 					}
 				}
 			case p.Recovery != nil:
-				stuck("it is being recovered after a loss of power")
+				stuck("it is being recovered after a power loss")
 			case p.Reassign != nil && !slices.Contains(p.Reassign.Adding, p.Replicas[at].ID):
 				stuck("another reassignment of it is under way")
 			default:
@@ -73,7 +75,7 @@ func Evacuate(img *Image, node int32, alive, lost func(int32) bool) Evacuation {
 	return out
 }
 
-// replaced is the command that moves the replica at a place to another broker, where it is counted.
+// replaced returns the command that moves the replica at an index to another broker, and adds it to that broker's load.
 func (p *Partition) replaced(t *Topic, at int, to *load) SetReplicas {
 	to.replicas++
 	nodes := p.Nodes()
@@ -81,7 +83,8 @@ func (p *Partition) replaced(t *Topic, at int, to *load) SetReplicas {
 	return SetReplicas{Topic: t.ID, Partition: p.ID, Epoch: p.Epoch, Nodes: nodes}
 }
 
-// pickTarget of the partition's replica on a broker, rather on one from which none is being taken; nil: there is none.
+// pickTarget chooses the broker that takes over the partition's replica on node, or returns nil. It prefers brokers
+// from which no replica of the partition is being removed.
 func (i *Image) pickTarget(loads []load, p *Partition, node int32) *load {
 	racks := map[string]int{}
 	for _, r := range p.Replicas {

@@ -15,26 +15,26 @@ const (
 	MaxBindings  = 1_000_000
 )
 
-// Exchange is an exchange with the bindings that begin at it. Immutable: a pointer that is the same stands for the same bindings, so what
-// is compiled from an exchange can be kept by its pointer.
+// Exchange is an exchange with the bindings whose source it is. It is immutable, so an unchanged pointer means
+// unchanged bindings.
 type Exchange struct {
 	Type                          string
-	Durable, AutoDelete, Internal bool   // all exchanges survive restarts; Durable is what the client said
-	Arguments                     string // an encoded table of AMQP
+	Durable, AutoDelete, Internal bool   // Durable is only reported; all exchanges survive restarts
+	Arguments                     string // an encoded AMQP table
 	Bindings                      Bindings
 
 	compiled *compiled
 }
 
-// compiled keeps what somebody has made of an exchange, for as long as the exchange is the same.
+// compiled caches the routing table of one version of an exchange.
 type compiled struct {
 	made   atomic.Value
-	mu     sync.Mutex // held by the one who makes it
-	before any        // what was made of the exchange when it had other bindings, or nil
+	mu     sync.Mutex // held while compiling
+	before any        // the result for an earlier version of the exchange, or nil
 }
 
-// Compiled returns what compile made of the exchange when this was first asked. compile also gets what it has made of an earlier state of
-// the exchange, or nil. Package queue/router asks for its tables.
+// Compiled calls compile once for this version of the exchange, and caches the result. compile also receives the result
+// for an earlier version, or nil. Package queue/router stores its routing tables here.
 func (x *Exchange) Compiled(compile func(x *Exchange, before any) any) any {
 	c := x.compiled
 	if made := c.made.Load(); made != nil {
@@ -50,7 +50,7 @@ func (x *Exchange) Compiled(compile func(x *Exchange, before any) any) any {
 	return made
 }
 
-// next is for the exchange with other bindings.
+// next returns an empty cache for the next version of the exchange.
 func (c *compiled) next() *compiled {
 	if made := c.made.Load(); made != nil {
 		return &compiled{before: made}
@@ -58,16 +58,16 @@ func (c *compiled) next() *compiled {
 	return &compiled{before: c.before}
 }
 
-// Binding leads from an exchange to another exchange, or to the topic of a queue or stream. Arguments are an encoded table of AMQP; two
-// bindings that differ only in them are two bindings. Immutable.
+// Binding routes from an exchange to another exchange, or to the topic of a queue or stream. Arguments is an encoded
+// AMQP table, and is part of the binding's identity. A Binding is immutable.
 type Binding struct {
 	Exchange  string  // the target, if it is an exchange
-	Topic     TopicID // otherwise
+	Topic     TopicID // the target, if Exchange is empty
 	Key       string
 	Arguments string
 }
 
-// predeclared are the exchanges that each vhost has from the start. They cannot be declared anew or deleted.
+// predeclared are the exchanges that exist in every vhost. They cannot be changed or deleted.
 var predeclared = map[string]*Exchange{
 	"":                   {Type: "direct", Durable: true, compiled: &compiled{}},
 	"amq.direct":         {Type: "direct", Durable: true, compiled: &compiled{}},
@@ -78,7 +78,7 @@ var predeclared = map[string]*Exchange{
 	"amq.rabbitmq.trace": {Type: "topic", Durable: true, compiled: &compiled{}, Internal: true},
 }
 
-// Exchange finds an exchange; nil: there is none.
+// Exchange returns an exchange, or nil if it does not exist.
 func (i *Image) Exchange(vhost, name string) *Exchange {
 	if x := i.Exchanges[QueueName{vhost, name}]; x != nil {
 		return x
@@ -89,7 +89,7 @@ func (i *Image) Exchange(vhost, name string) *Exchange {
 	return nil
 }
 
-// ExchangeNames lists the exchanges of a vhost in the order of their names, those that it has from the start among them.
+// ExchangeNames returns the sorted names of a vhost's exchanges, including the predeclared ones.
 func (i *Image) ExchangeNames(vhost string) []string {
 	if !i.HasVHost(vhost) {
 		return nil
@@ -104,25 +104,25 @@ func (i *Image) ExchangeNames(vhost string) []string {
 	return names
 }
 
-// SetExchange declares an exchange. One that exists must be the same, but for its bindings.
+// SetExchange declares an exchange. If it exists, its properties must match.
 type SetExchange struct {
 	Name     QueueName
 	Exchange Exchange // without bindings
 }
 
-// DeleteExchange deletes an exchange with the bindings from and to it. What does not exist counts as deleted.
+// DeleteExchange deletes an exchange with the bindings from and to it. Deleting a missing exchange succeeds.
 type DeleteExchange struct {
 	Name     QueueName
-	IfUnused bool // refused if bindings begin at it
+	IfUnused bool // fail if the exchange is the source of a binding
 }
 
-// Bind adds a binding, once.
+// Bind adds a binding, unless it exists.
 type Bind struct {
 	Source  QueueName
 	Binding Binding
 }
 
-// Unbind removes a binding. What does not exist counts as removed.
+// Unbind removes a binding. Removing a missing binding succeeds.
 type Unbind struct {
 	Source  QueueName
 	Binding Binding
@@ -207,7 +207,7 @@ func (i *Image) noExchange(x QueueName) error {
 	return refuse(kerr.ResourceNotFound, "no exchange '%s' in vhost '%s'", x.Name, x.VHost)
 }
 
-// noteSource notes the exchange from which a binding leads, so that its target finds it when it is deleted.
+// noteSource indexes a binding's source by its target, so that deleting the target can find the binding.
 func (e *edit) noteSource(source QueueName, b *Binding) {
 	to := b.target(source.VHost)
 	old := e.img.sources[to]
@@ -217,7 +217,7 @@ func (e *edit) noteSource(source QueueName, b *Binding) {
 	}
 }
 
-// forgetSource takes noteSource back when no binding leads from there to the same target any more.
+// forgetSource removes the entry of noteSource once the source has no more bindings to the target.
 func (e *edit) forgetSource(source QueueName, b *Binding) {
 	to := b.target(source.VHost)
 	if !slices.Contains(e.img.sources[to], source) {
@@ -257,7 +257,8 @@ func (e *edit) putExchange(name QueueName, x *Exchange) {
 	e.img.Exchanges[name] = x
 }
 
-// unbind removes bindings of an exchange (see Bindings.without). An auto-delete exchange goes with its last one.
+// unbind removes bindings of an exchange (see Bindings.without). An auto-delete exchange is deleted with its last
+// binding.
 func (e *edit) unbind(source QueueName, from *Binding, remove func(*Binding) bool) {
 	x := e.img.Exchanges[source]
 	if x == nil {
@@ -270,7 +271,7 @@ func (e *edit) unbind(source QueueName, from *Binding, remove func(*Binding) boo
 	}
 	e.img.BindingCount -= len(gone)
 	e.putExchange(source, &next)
-	e.forgetSource(source, gone[0]) // all led to the same target
+	e.forgetSource(source, gone[0]) // all have the same target
 	if next.AutoDelete && next.Bindings.Len() == 0 {
 		e.dropExchange(source)
 	}
@@ -287,7 +288,7 @@ func (e *edit) dropExchange(name QueueName) {
 	e.unbindTarget(target{exchange: name})
 }
 
-// unbindTarget removes all bindings to something that was deleted.
+// unbindTarget removes all bindings to a deleted target.
 func (e *edit) unbindTarget(to target) {
 	for _, source := range e.img.sources[to] {
 		e.unbind(source, to.first(), func(b *Binding) bool { return b.target(source.VHost) == to })

@@ -11,19 +11,24 @@ import (
 
 // Features that Balsa knows, with Kafka's names and levels.
 const (
-	// FeatureMetadata gates what may stand in the controller's log: a command that an older broker cannot read stops
-	// that broker. It is finalized at MetadataLevel or, before all brokers know it, not at all.
+	// FeatureMetadata gates the contents of the controller's log, because a command that an older broker cannot decode
+	// stops that broker. It is finalized at MetadataLevel once all brokers support it.
 	FeatureMetadata    = "metadata.version"
 	FeatureGroup       = "group.version"       // 1: consumer groups of KIP-848
 	FeatureTransaction = "transaction.version" // 2: KIP-890 in full
 	FeatureShare       = "share.version"
 	FeatureStreams     = "streams.version"
-	// FeatureBalsa gates, as metadata.version does, what stands in the log and has nothing to do with Kafka. 1: the mark of a
-	// default replication factor, and RaiseFactor. 2: the epoch in ReplicasRemoved and ReplicasAdded. 3: DropChoice.
-	// 4: topics with an empty cleanup.policy, or a retention.bytes below -1. 5: queues, exchanges, bindings, policies and vhosts.
-	// 6: users and ACLs. 7: queues with priorities, delayed messages, order by key, and priorities of consumers.
-	// 8: share groups, half messages, retries by a table, filters of queues, and delayed messages for plain topics.
-	// 9: see TrustLevel.
+	// FeatureBalsa gates the contents of the log that have no counterpart in Kafka. Its levels add:
+	//
+	//	1  Topic.DefaultFactor and RaiseFactor
+	//	2  the epoch in ReplicasRemoved and ReplicasAdded
+	//	3  DropChoice
+	//	4  an empty cleanup.policy, and retention.bytes below -1
+	//	5  queues, exchanges, bindings, policies and vhosts
+	//	6  users and ACLs
+	//	7  message and consumer priorities, delayed messages, and order by key
+	//	8  share groups, half messages, retry schedules, queue filters, and delayed messages for plain topics
+	//	9  see TrustLevel
 	FeatureBalsa = "balsa.version"
 )
 
@@ -34,11 +39,11 @@ const BalsaLevel = 9
 // arguments, policy keys and exchange types that older versions refused. Brokers that support it route under a metadata lease.
 const TrustLevel = 9
 
-// MetadataLevel is the metadata.version of this version of Balsa, by Kafka's count (29 is 4.2-IV1): features, client
-// quotas and group configurations in the image.
+// MetadataLevel is the metadata.version of this version of Balsa, in Kafka's numbering (29 is 4.2-IV1). It adds
+// features, client quotas and group configurations to the image.
 const MetadataLevel = 29
 
-// Level of an upgrade request, Kafka's numbers.
+// Upgrade types of an UpdateFeatures request, with Kafka's numbers.
 const (
 	Upgrade         int8 = 1
 	SafeDowngrade   int8 = 2
@@ -48,7 +53,7 @@ const (
 // maxFeatures bounds a registration and the finalized features.
 const maxFeatures = 64
 
-// FeatureRange is what a broker supports of a feature.
+// FeatureRange is the range of a feature's levels that a broker supports.
 type FeatureRange struct{ Min, Max int16 }
 
 func (r FeatureRange) String() string { return fmt.Sprintf("%d-%d", r.Min, r.Max) }
@@ -58,21 +63,21 @@ func FeatureNames() []string {
 	return []string{FeatureBalsa, FeatureGroup, FeatureMetadata, FeatureShare, FeatureStreams, FeatureTransaction}
 }
 
-// Features are the finalized features: what the whole cluster does, because every broker can.
+// Features are the finalized feature levels, which every broker supports and uses.
 type Features struct {
-	Epoch  uint64           // the image's version when they last changed; 0: nothing is finalized
-	Levels map[string]int16 // 0: decided, and off
+	Epoch  uint64           // the image version of the last change; 0 if nothing is finalized
+	Levels map[string]int16 // level 0 disables a feature
 }
 
 // Feature is the finalized level of a feature, 0 when it is off or unknown.
 func (i *Image) Feature(name string) int16 { return i.Features.Levels[name] }
 
-// FinalizeFeatures gives the features their first levels: what all the founders of a cluster support, or all the brokers
-// of one that is older than features. The second time it changes nothing.
+// FinalizeFeatures sets the initial feature levels: those that all initial members support, or all brokers of a cluster
+// that predates feature levels. It has no effect once features are finalized.
 type FinalizeFeatures struct{ Levels map[string]int16 }
 
-// UpdateFeatures changes levels, all or none. Every registered broker must support them, also one that is down: it
-// would not be let in again.
+// UpdateFeatures changes feature levels atomically. Every registered broker must support the new levels, even one that
+// is down, or it could not register again.
 type UpdateFeatures struct{ Updates []FeatureUpdate }
 
 // FeatureUpdate asks for a level; Type is Upgrade, SafeDowngrade or UnsafeDowngrade.
@@ -132,7 +137,7 @@ func (c FinalizeFeatures) apply(e *edit) (any, error) {
 		return nil, nil
 	}
 	if len(c.Levels) > maxFeatures || c.Levels[FeatureMetadata] != MetadataLevel {
-		return nil, refuse(kerr.InvalidRequest, "the first features name a metadata.version that this broker knows")
+		return nil, refuse(kerr.InvalidRequest, "the initial features must name a metadata.version that this broker supports")
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Levels)) {
 		if err := checkLevel(name, c.Levels[name]); err != nil {
@@ -153,7 +158,7 @@ func checkLevel(name string, level int16) error {
 func (c UpdateFeatures) apply(e *edit) (any, error) {
 	img := e.img
 	if img.Features.Epoch == 0 {
-		return nil, refuse(kerr.FeatureUpdateFailed, "Not every broker of the cluster knows features yet.")
+		return nil, refuse(kerr.FeatureUpdateFailed, "Not every broker of the cluster supports feature levels yet.")
 	}
 	levels := maps.Clone(img.Features.Levels)
 	for _, u := range c.Updates {
@@ -171,7 +176,7 @@ func (c UpdateFeatures) apply(e *edit) (any, error) {
 	return nil, nil
 }
 
-// checkUpdate says whether every broker can do what is asked for, in Kafka's words.
+// checkUpdate checks that every broker supports an update. The error messages are Kafka's.
 func (i *Image) checkUpdate(u FeatureUpdate) error {
 	no := func(format string, args ...any) error {
 		return refuse(kerr.InvalidUpdateVersion, "Invalid update version %d for feature %.100s. %s", u.Level, u.Name, fmt.Sprintf(format, args...))
@@ -194,7 +199,7 @@ func (i *Image) checkUpdate(u FeatureUpdate) error {
 	}
 	switch {
 	case u.Name == FeatureBalsa && u.Level < current:
-		return no("What stands in the metadata at %d could not be read below.", current)
+		return no("Metadata written at level %d cannot be read at a lower level.", current)
 	case u.Level < current && u.Type == Upgrade:
 		return no("Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade.")
 	case u.Level > current && u.Type != Upgrade:
@@ -203,7 +208,7 @@ func (i *Image) checkUpdate(u FeatureUpdate) error {
 	return nil
 }
 
-// checkSupport refuses a broker that cannot do what the cluster does.
+// checkSupport rejects a broker that does not support the finalized levels.
 func (i *Image) checkSupport(b *Broker) error {
 	for _, name := range slices.Sorted(maps.Keys(i.Features.Levels)) {
 		level := i.Features.Levels[name]
@@ -217,8 +222,8 @@ func (i *Image) checkSupport(b *Broker) error {
 	return nil
 }
 
-// FirstLevels are the levels to begin with when these are the brokers: the highest that all of them support. ok false: one
-// of them does not know features at all.
+// FirstLevels returns the highest levels that all the given brokers support. ok is false if one of them predates
+// feature levels.
 func FirstLevels(brokers []map[string]FeatureRange) (levels map[string]int16, ok bool) {
 	levels = make(map[string]int16)
 	for _, name := range FeatureNames() {

@@ -11,15 +11,16 @@ import (
 // HardMaxGroupConfigs bounds the groups that have settings of their own.
 const HardMaxGroupConfigs = 50_000
 
-// SetGroupConfigs changes a group's settings: nil removes. ReplaceAll: those not named go. The group need not exist.
+// SetGroupConfigs changes a group's settings. A nil value removes a key, and ReplaceAll removes all keys not in Set.
+// The group need not exist.
 type SetGroupConfigs struct {
 	Group      string
 	Set        map[string]*string
 	ReplaceAll bool
 }
 
-// clientMetrics begins the names under which the settings of client metrics are kept among those of groups. Every version can
-// read them there, and no client's group may have settings under such a name.
+// clientMetrics is the prefix under which client metrics subscriptions are stored among the group settings, where every
+// version can decode them. Clients may not configure a group with this prefix.
 const clientMetrics = "\x00client-metrics/"
 
 // ClientMetricsKey is the group under which the settings of a subscription to client metrics are kept.

@@ -20,17 +20,17 @@ func (t TopicID) String() string {
 // Broker is one registered broker. Addresses are those of its last registration.
 type Broker struct {
 	ID          int32
-	Incarnation uint64 // made with the data dir: another one is another disk
+	Incarnation uint64 // identifies the data directory; a new one means a new disk
 	Rack        string
 	Version     string
 	ClusterAddr string
 	Listeners   []Listener
-	Fenced      bool // registered, not alive (as the controller sees it)
-	// Drained and Leaving are an operator's word, not the broker's: no registration changes them. A drained broker leads
-	// nothing that another can lead and gets no new replicas; one that is leaving (decommissioned) also gives away those it
-	// has.
+	Fenced      bool // the controller considers the broker down
+	// Drained and Leaving are set by an operator, and a registration does not change them. A drained broker gets no new
+	// replicas, and leads only partitions that no other broker can lead. A leaving (decommissioning) broker also gives
+	// up its replicas.
 	Drained, Leaving bool
-	// Features that it supports; none: it registered before the cluster had features.
+	// Features lists what the broker supports. It is empty if the broker registered before features were finalized.
 	Features map[string]FeatureRange
 }
 
@@ -41,7 +41,8 @@ type Listener struct {
 	Port int32
 }
 
-// Replica is one replica of a partition: broker, id never given twice, and the disk it was made for.
+// Replica identifies one replica of a partition: its broker, an ID that is never reused, and the disk it was created
+// on.
 type Replica struct {
 	Node        int32
 	ID          uint64
@@ -51,66 +52,67 @@ type Replica struct {
 // String is the replica's Raft address, "<node>/<id>".
 func (r Replica) String() string { return fmt.Sprintf("%d/%d", r.Node, r.ID) }
 
-// Partition is the target of its replica set. Leadership is not here: leaders announce themselves.
+// Partition holds a partition's target replica set. Leadership is not part of the metadata; leaders announce
+// themselves.
 type Partition struct {
 	ID       int32
 	Replicas []Replica // preferred leader first
-	// Initial is the creation record: the group bootstraps with exactly these voters, on the disks named here, and a
-	// replica that is not among them starts as a learner (safety rule 1). It never changes. Shares Replicas' array
-	// while Created.
+	// Initial lists the voters, with their disks, with which the Raft group bootstraps. Any other replica starts as a
+	// learner (safety rule 1). Initial never changes, and shares its array with Replicas while Created is set.
 	Initial []Replica
-	Created bool // Replicas still are those of the creation record
-	// Removing are replicas that are no longer wanted but may still be in the group's Raft configuration. Only when the
-	// leader has taken one out (ReplicasRemoved) does it leave this list, and only then may its broker delete it: a
-	// replica that went earlier would still count for the majority. Incarnation 0: it was lost, and only waits to be
-	// taken out. That of another disk than its broker has now: it comes back with the disk.
+	Created bool // Replicas still equals Initial
+	// Removing lists replicas that are no longer wanted but may still be in the Raft configuration. A replica stays
+	// listed, and must not be deleted, until the leader reports its removal (ReplicasRemoved), because until then it
+	// counts towards the quorum. Incarnation 0 marks a lost replica. One with the incarnation of an earlier disk is
+	// reinstated if that disk returns.
 	Removing []Replica
-	Epoch    int32 // bumped with each change of Replicas, and by the choice of a replica
-	// Recovery is the choice of the replica from which the partition goes on alone (safety rule 13), while that one has
-	// not said that it is ready; nil: none. Losses counts the choices that were carried out, Loss is the last of them.
+	Epoch    int32 // incremented by each change of Replicas or Recovery
+	// Recovery is the recovery in progress (safety rule 13), or nil. Losses counts the completed recoveries, and Loss
+	// describes the last one.
 	Recovery *Recovery
 	Losses   int32
 	Loss     *Loss
-	// Reassign is the move to Replicas that is under way; nil: none is.
+	// Reassign is the reassignment in progress, or nil.
 	Reassign *Reassignment
 }
 
-// Reassignment is a change of a partition's replica set under way. Immutable.
+// Reassignment describes a change of a partition's replica set that is in progress. It is immutable.
 type Reassignment struct {
-	Before []int32  // the brokers that a cancellation goes back to, preferred leader first
-	Adding []uint64 // of Replicas: came with it, and the leader has not said that they vote
+	Before []int32  // the brokers to which a cancellation returns, preferred leader first
+	Adding []uint64 // IDs of the new replicas that are not yet reported as voters
 }
 
-// Recovery is a choice under way. Immutable.
+// Recovery names the replica from whose log a partition is being recovered. It is immutable.
 type Recovery struct {
 	Replica uint64
-	Term    uint64 // of the configuration that it writes: above all that were seen
-	Last    LogEnd // of its log when it was chosen
+	Term    uint64 // term of the new configuration, above every reported term
+	Last    LogEnd // the end of the log when it was chosen
 	Loss    Loss
 }
 
 // LogEnd is the term and index of a log's last entry.
 type LogEnd struct{ Term, Index uint64 }
 
-// Before says that another log reaches further.
+// Before reports whether l is less up to date than o.
 func (l LogEnd) Before(o LogEnd) bool {
 	return l.Term < o.Term || l.Term == o.Term && l.Index < o.Index
 }
 
-// Loss describes a data-loss event: what the partition went on without. Times are ms since 1970.
+// Loss describes the data that a recovery lost. Times are in Unix milliseconds.
 type Loss struct {
 	Node    int32 // of the chosen replica
 	Replica uint64
 	At      int64
-	LogEnd  int64 // what the chosen log lacks begins at this offset
-	Known   int64 // the highest offset that is known to have been acknowledged; records from LogEnd to it are lost. -1: none is known
-	// Since bounds what may be lost beyond Known: everything acknowledged before is in the chosen log. 0: not known.
+	LogEnd  int64 // the first offset that the chosen log lacks
+	Known   int64 // highest offset known to be acknowledged, or -1; records from LogEnd up to it are lost
+	// Since bounds the possible loss beyond Known: everything acknowledged before this time is in the chosen log. It is
+	// 0 if unknown.
 	Since int64
-	// Unheard is how many voters were not heard: an operator decided without them.
+	// Unheard is how many replicas did not respond when an operator forced the recovery.
 	Unheard int32
 }
 
-// InitialReplica says whether a replica is one the group is bootstrapped with.
+// InitialReplica reports whether a replica is in Initial.
 func (p *Partition) InitialReplica(id uint64) bool {
 	return slices.ContainsFunc(p.Initial, func(r Replica) bool { return r.ID == id })
 }
@@ -124,7 +126,7 @@ func (p *Partition) Nodes() []int32 {
 	return nodes
 }
 
-// Members are the brokers that hold a replica, or are to: those wanted, then those on their way out.
+// Members returns the brokers of Replicas, followed by those of Removing, without duplicates.
 func (p *Partition) Members() []int32 {
 	nodes := make([]int32, 0, len(p.Replicas)+len(p.Removing))
 	for _, set := range [2][]Replica{p.Replicas, p.Removing} {
@@ -137,7 +139,7 @@ func (p *Partition) Members() []int32 {
 	return nodes
 }
 
-// AddingNodes and RemovingNodes are the brokers that a reassignment brings and takes; both are empty when none is under way.
+// AddingNodes returns the brokers whose new replicas are not voters yet. It is empty without a reassignment.
 func (p *Partition) AddingNodes() []int32 {
 	var nodes []int32
 	if p.Reassign != nil {
@@ -150,7 +152,7 @@ func (p *Partition) AddingNodes() []int32 {
 	return nodes
 }
 
-// RemovingNodes: see AddingNodes.
+// RemovingNodes returns the brokers from which a reassignment removes the partition.
 func (p *Partition) RemovingNodes() []int32 {
 	var nodes []int32
 	if p.Reassign != nil {
@@ -173,7 +175,7 @@ func (p *Partition) OnNode(node int32) (Replica, bool) {
 	return Replica{}, false
 }
 
-// Find is the replica with this id, wanted or still being removed.
+// Find returns the replica with this ID from Replicas or Removing.
 func (p *Partition) Find(id uint64) (r Replica, removing, ok bool) {
 	for _, r := range p.Replicas {
 		if r.ID == id {
@@ -188,56 +190,56 @@ func (p *Partition) Find(id uint64) (r Replica, removing, ok bool) {
 	return Replica{}, false, false
 }
 
-// Topic with its partitions (index = id) and configuration overrides.
+// Topic is a topic with its configuration overrides and its partitions, which are indexed by ID.
 type Topic struct {
 	ID       TopicID
 	Name     string
 	Internal bool
-	// DefaultFactor: nobody said how many replicas it is to have. The controller adds some when there are more brokers
-	// (RaiseFactor); another number by hand takes the mark away.
+	// DefaultFactor is set if the topic was created with the default replication factor. The controller then adds
+	// replicas as the cluster grows (RaiseFactor). A manual change of the factor clears the flag.
 	DefaultFactor bool
 	Configs       map[string]string
 	Partitions    []Partition
-	// Queue is what Configs say of a queue or stream that AMQP clients declared; nil: they say nothing.
+	// Queue is parsed from Configs if an AMQP client declared the topic as a queue or stream. Otherwise it is nil.
 	Queue *Queue
 }
 
-// Image is one version of the metadata. Never changed after it was published: images share what did not change, so a
-// topic or broker whose pointer is the same is the same.
+// Image is one immutable version of the metadata. Images share what did not change, so a topic or broker with the same
+// pointer is unchanged.
 type Image struct {
-	Version        uint64 // index of the last command in the controller's log, also of a refused one
+	Version        uint64 // log index of the last command, even if it was rejected
 	ClusterID      string
 	Brokers        map[int32]*Broker
 	Topics         map[string]*Topic
 	TopicsByID     map[TopicID]*Topic
-	Queues         map[QueueName]*Topic        // those with Topic.Queue; nil: none. See Image.Queue
+	Queues         map[QueueName]*Topic        // topics with Topic.Queue; may be nil. See Image.Queue
 	ClusterConfig  map[string]string           // cluster-wide dynamic broker configs
 	BrokerConfig   map[int32]map[string]string // per broker
-	NextReplicaID  uint64                      // >= 1 and < 1<<63: above are the controller group's own
+	NextReplicaID  uint64                      // from 1 to below 1<<63; higher IDs belong to the controller group
 	NextProducerID int64
 	PartitionCount int // over all topics
 	Features       Features
 	ClientQuotas   *Quotas                      // nil: none
 	GroupConfig    map[string]map[string]string // by group
-	VHosts         map[string]struct{}          // but for DefaultVHost
-	Exchanges      map[QueueName]*Exchange      // without those predeclared ones that have no bindings: see Image.Exchange
+	VHosts         map[string]struct{}          // without DefaultVHost
+	Exchanges      map[QueueName]*Exchange      // omits predeclared exchanges without bindings; see Image.Exchange
 	BindingCount   int                          // over all exchanges
 	Policies       *Policies                    // nil: none
 	Users          *Users                       // nil: none
 	ACLs           *ACLs                        // nil: none
 	Parameters     *Parameters                  // nil: none
-	Retired        []Retired                    // the disks that were decommissioned, in that order; the last maxRetired
+	Retired        []Retired                    // the last maxRetired decommissioned disks, oldest first
 
-	sources map[target][]QueueName // exchanges from which bindings may lead to something
+	sources map[target][]QueueName // the exchanges that may have bindings to each target
 }
 
-// Retired is a disk that was decommissioned: a broker that holds it is not let in again.
+// Retired is a decommissioned disk. A broker cannot register with it again.
 type Retired struct {
 	Node        int32
 	Incarnation uint64
 }
 
-// Draining says that a broker is drained or decommissioned.
+// Draining reports whether a broker is drained or being decommissioned.
 func (i *Image) Draining(id int32) bool {
 	b := i.Brokers[id]
 	return b != nil && b.draining()
@@ -272,15 +274,15 @@ func (i *Image) Lookup(t TopicID, p int32) (*Topic, *Partition, bool) {
 	return topic, &topic.Partitions[p], true
 }
 
-// PartitionKey names a partition. Topic IDs are never given twice, so a key outlives its topic without naming another one.
+// PartitionKey identifies a partition. Topic IDs are never reused, so a key never refers to a recreated topic.
 type PartitionKey struct {
 	Topic     TopicID
 	Partition int32
 }
 
-// Recovered is the image from which a cluster goes on that lost the majority of its controller group, under another cluster ID. What the
-// lost ones may have decided is not known, replica and producer ids that they gave among it. Such an id must not be given again, so
-// the counters skip some. Both skips are to be random: the cluster may be recovered twice, from two members.
+// Recovered returns the image with which a cluster restarts, under a new cluster ID, after losing the majority of its
+// controller group. The lost members may have allocated replica and producer IDs that must never be reused, so both
+// counters skip ahead. The skips should be random, because the cluster may be recovered twice from different members.
 func (i *Image) Recovered(clusterID string, version, skipReplicas uint64, skipProducerBlocks int64) *Image {
 	next := *i
 	next.Version, next.ClusterID = version, clusterID

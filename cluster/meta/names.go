@@ -29,7 +29,7 @@ func ValidateName(name string) error {
 	return nil
 }
 
-// collision finds a topic whose name differs only in '.' for '_', or the other way round: metric names fold the two.
+// collision finds a topic whose name differs only in '.' versus '_', which metric names do not distinguish.
 func (i *Image) collision(name string) (string, bool) {
 	if !strings.ContainsAny(name, "._") {
 		return "", false
@@ -58,8 +58,7 @@ func sameFolded(a, b string) bool {
 	return true
 }
 
-// checkNewName is what CreateTopic asks of a name. Of several colliding names the smallest is named: the message is
-// part of a replicated result.
+// checkNewName checks that a name is valid, and neither exists nor collides with an existing one.
 func (i *Image) checkNewName(name string) error {
 	if err := ValidateName(name); err != nil {
 		return err

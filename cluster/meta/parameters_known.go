@@ -31,7 +31,7 @@ type VHostSettings struct {
 // VHostSettings returns the properties of a virtual host.
 func (i *Image) VHostSettings(vhost string) (s VHostSettings) {
 	if value := i.Parameters.Get(ParameterKey{Component: VHostMetadata, VHost: vhost}); value != "" {
-		_ = json.Unmarshal([]byte(value), &s) // what cannot be read has no effect
+		_ = json.Unmarshal([]byte(value), &s) // an invalid value has no effect
 	}
 	return s
 }

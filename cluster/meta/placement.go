@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// Policy is what the configuration of the deciding broker says about new topics; zero values are replaced by defaults.
+// Policy holds the configured defaults and limits for new topics. Zero values select the defaults shown.
 type Policy struct {
 	DefaultPartitions        int32 // 1
 	DefaultReplicationFactor int16 // 1
@@ -27,8 +27,8 @@ func (p Policy) withDefaults() Policy {
 	return p
 }
 
-// TopicSpec asks for a topic. Partitions or ReplicationFactor -1: the defaults. Assignment (partition to brokers), when
-// set, wins, and then both must be -1.
+// TopicSpec describes a topic to create. A Partitions or ReplicationFactor of -1 selects the default. If Assignment
+// (partition to brokers) is set, both must be -1.
 type TopicSpec struct {
 	Name              string
 	Partitions        int32
@@ -39,9 +39,8 @@ type TopicSpec struct {
 	Temporary bool
 }
 
-// ValidateCreate checks a request and decides on which brokers its replicas go, preferred leader first. alive says who
-// is alive (nil: the image's unfenced brokers). It changes nothing: for validate_only it is all there is to do.
-// Settings are not its business beyond their limits.
+// ValidateCreate checks a request and returns the brokers of each partition, preferred leader first. If alive is nil,
+// unfenced brokers count as alive. It changes nothing, and checks only the number and size of the settings.
 func ValidateCreate(img *Image, spec TopicSpec, alive func(int32) bool, policy Policy) ([][]int32, error) {
 	policy = policy.withDefaults()
 	if alive == nil {
@@ -88,9 +87,9 @@ func ValidateCreate(img *Image, spec TopicSpec, alive func(int32) bool, policy P
 	return parts, img.checkAssignment(parts, len(parts[0]), alive, spec.Temporary)
 }
 
-// ValidateReassign checks a request for another replica set of a partition, preferred leader first (nil: back to that from
-// before the reassignment under way), and makes the command of it (KIP-455). A replica that is there may stay on a broker
-// that is down; a new one does not come there. factorMayChange false refuses another number of replicas.
+// ValidateReassign checks a reassignment request (KIP-455) and returns its command. nodes lists the preferred leader
+// first; nil cancels the reassignment in progress. An existing replica may stay on a broker that is down, but a new one
+// cannot be placed there. Unless factorMayChange is set, the number of replicas must stay the same.
 func ValidateReassign(img *Image, topic string, part int32, nodes []int32, factorMayChange bool, alive func(int32) bool) (Command, error) {
 	t := img.Topics[topic]
 	if t == nil || part < 0 || int(part) >= len(t.Partitions) {
@@ -98,7 +97,7 @@ func ValidateReassign(img *Image, topic string, part int32, nodes []int32, facto
 	}
 	p := &t.Partitions[part]
 	if p.Recovery != nil {
-		return nil, refuse(kerr.InvalidReplicaAssignment, "%s-%d is being recovered after a loss of power", t.Name, p.ID)
+		return nil, refuse(kerr.InvalidReplicaAssignment, "%s-%d is being recovered after a power loss", t.Name, p.ID)
 	}
 	if t.Temporary() && nodes != nil && !slices.Equal(nodes, []int32{t.Queue.Broker}) {
 		return nil, refuse(kerr.InvalidReplicaAssignment, "queue '%s' is exclusive or not durable, so it stays on broker %d", t.Queue.Name, t.Queue.Broker)
@@ -129,7 +128,7 @@ func ValidateReassign(img *Image, topic string, part int32, nodes []int32, facto
 	return c, nil
 }
 
-// ValidateGrow does the same for new partitions of a topic: count is how many it is to have in the end.
+// ValidateGrow is like ValidateCreate for the new partitions of a topic. count is the new total.
 func ValidateGrow(img *Image, topic string, count int32, assignment [][]int32, alive func(int32) bool, policy Policy) ([][]int32, error) {
 	policy = policy.withDefaults()
 	if alive == nil {
@@ -142,7 +141,7 @@ func ValidateGrow(img *Image, topic string, count int32, assignment [][]int32, a
 	have := len(t.Partitions)
 	more := int(count) - have
 	switch {
-	case t.HasLedger(): // its consumers hold messages of those that there are
+	case t.HasLedger(): // consumers hold messages of the existing partitions
 		return nil, refuse(kerr.InvalidPartitions, "queue '%s' keeps the %d partition(s) that it was declared with: x-partitions", t.Queue.Name, have)
 	case more == 0:
 		return nil, refuse(kerr.InvalidPartitions, "Topic already has %d partition(s).", have)
@@ -166,7 +165,7 @@ func ValidateGrow(img *Image, topic string, count int32, assignment [][]int32, a
 	return parts, img.checkAssignment(parts, factor, alive, false)
 }
 
-// checkAssignment checks replicas that were chosen by hand.
+// checkAssignment validates a manual replica assignment.
 func (i *Image) checkAssignment(parts [][]int32, factor int, alive func(int32) bool, temporary bool) error {
 	for p, nodes := range parts {
 		var mayBeDrained []int32
@@ -192,7 +191,7 @@ func (i *Image) checkAssignment(parts [][]int32, factor int, alive func(int32) b
 	return nil
 }
 
-// load is what a broker carries while replicas are placed.
+// load counts a broker's replicas and preferred leaderships during placement.
 type load struct {
 	id       int32
 	rack     string
@@ -202,10 +201,10 @@ type load struct {
 	leaders  int
 }
 
-// Place chooses the brokers of count new partitions. Every partition is spread over as many racks as there are, then
-// replicas and leaders (a partition's first replica) go where there are fewest, existing ones counted. Brokers that are
-// not alive are taken only for want of others, never for a majority of a partition; those that are drained only if the others are too few, and those
-// that are being decommissioned not at all. Deterministic.
+// Place deterministically chooses the brokers of count new partitions. Each partition is spread over as many racks as
+// possible. Within that, replicas and preferred leaders go to the brokers that have the fewest. Dead brokers are used
+// only if there are no others, and never for a majority of a partition. Drained brokers are used only if the others are
+// too few, and leaving brokers never.
 func Place(img *Image, count, factor int, alive func(int32) bool) ([][]int32, error) {
 	if factor <= 0 || factor > HardMaxReplicas {
 		return nil, refuse(kerr.InvalidReplicationFactor, "Replication factor must be between 1 and %d.", HardMaxReplicas)
@@ -229,7 +228,7 @@ func Place(img *Image, count, factor int, alive func(int32) bool) ([][]int32, er
 	return parts, nil
 }
 
-// loads counts what every registered broker carries that is not drained, by id.
+// loads returns the load of every undrained broker, sorted by ID.
 func (i *Image) loads(alive func(int32) bool) (loads []load, living int) {
 	return i.loadsOf(alive, func(b *Broker) bool { return !b.draining() })
 }
@@ -262,9 +261,10 @@ func (i *Image) loadsOf(alive func(int32) bool, usable func(*Broker) bool) (load
 	return loads, living
 }
 
-// placeOne adds replicas to those that a partition has (nodes, and how many of them are in which racks) and counts them. The leader goes where there are fewest leaders, each
-// follower into the rack that has fewest replicas of this partition and there to the broker with fewest replicas. Ties go
-// round the ring of brokers from the one before, so that two brokers do not always share their partitions.
+// placeOne extends a partition's brokers (nodes) to factor, and updates loads and the partition's count per rack. The
+// leader goes to the broker with the fewest leaders. Each follower goes to the rack with the fewest replicas of this
+// partition, and there to the broker with the fewest replicas. Ties are broken round-robin from the previous choice, so
+// that the same brokers do not always share partitions.
 func placeOne(loads []load, nodes []int32, racks map[string]int, factor int) []int32 {
 	taken := make([]bool, len(loads))
 	last := len(loads) - 1

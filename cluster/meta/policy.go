@@ -20,17 +20,18 @@ const MaxPolicies = 10_000
 type QueuePolicy struct {
 	Pattern    string // a regular expression
 	ApplyTo    string // queues, classic_queues, quorum_queues, streams, exchanges or all
-	Priority   int32  // of several that match the highest counts
+	Priority   int32  // the highest matching priority applies
 	Definition string // a JSON object: names of arguments without "x-", and their values
 
-	matches *regexp.Regexp // nil: the pattern is none, and nothing matches
+	matches *regexp.Regexp // nil if the pattern is invalid; then nothing matches
 	values  map[string]any
 }
 
-// Values are those of the definition. They must not be changed.
+// Values returns the parsed definition, which must not be modified.
 func (p *QueuePolicy) Values() map[string]any { return p.values }
 
-// Policies are the policies of a cluster. Immutable: a pointer that is the same stands for the same policies. nil: there are none.
+// Policies holds the policies of a cluster, and is nil if there are none. It is immutable, so an unchanged pointer
+// means unchanged policies.
 type Policies struct {
 	byName  map[QueueName]*QueuePolicy
 	matched matchCache
@@ -69,13 +70,14 @@ func (p *Policies) with(name QueueName, policy *QueuePolicy) *Policies {
 	return next
 }
 
-// SetPolicy makes or replaces a policy. One without pattern and definition is deleted.
+// SetPolicy creates or replaces a policy. An empty pattern and definition delete it.
 type SetPolicy struct {
 	Name   QueueName
 	Policy QueuePolicy
 }
 
-// parsed fills in what follows from the texts. Check has judged them before they were logged.
+// parsed returns a copy with the pattern compiled and the definition decoded. Check validated both before they were
+// logged.
 func (p *QueuePolicy) parsed() *QueuePolicy {
 	q := *p
 	q.matches, _ = regexp.Compile(p.Pattern)
@@ -94,7 +96,7 @@ func definition(text string) (map[string]any, bool) {
 	return values, ok
 }
 
-// Check says whether the policy can be set. It is asked before the policy is logged; what is logged is never judged again.
+// Check validates a policy before it is proposed. Logged policies are never validated again.
 func (p *QueuePolicy) Check() error {
 	no := func(format string, args ...any) error { return refuse(kerr.InvalidConfig, format, args...) }
 	if _, err := pattern.CompileSearch(p.Pattern); err != nil {

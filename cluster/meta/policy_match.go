@@ -31,7 +31,7 @@ func (i *Image) matchOf(t *Topic) match {
 	return i.Policies.of(subject{t.Queue.Key(), "queues", kind})
 }
 
-// AlternateExchange returns the exchange that takes what another one cannot route, by the policy that matches its name; "": none.
+// AlternateExchange returns the alternate exchange that a policy sets for an exchange, or "".
 func (i *Image) AlternateExchange(x QueueName) string {
 	name, _ := i.Policies.of(subject{x, "exchanges", "exchanges"}).definition[AlternateArgument].(string)
 	return name

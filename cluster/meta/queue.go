@@ -17,8 +17,8 @@ const QueuesLevel = 5
 // PrioritiesLevel is the balsa.version at which the ledgers of queues may have priorities, delayed messages, keys, and priorities of consumers.
 const PrioritiesLevel = 7
 
-// ShareLevel is the balsa.version at which a cluster may have share groups, half messages, retries by a table, filters of queues, and delayed
-// messages for plain topics.
+// ShareLevel is the balsa.version at which a cluster may have share groups, half messages, retry schedules, queue
+// filters, and delayed messages for plain topics.
 const ShareLevel = 8
 
 // NeedsLevel refuses a feature while balsa.version is below level. what names the feature, in the plural.
@@ -29,7 +29,7 @@ func (i *Image) NeedsLevel(level int16, what string) error {
 	return refuse(kerr.UnsupportedVersion, "%s need balsa.version %d: `balsa feature upgrade` raises it when every broker has this version.", what, level)
 }
 
-// Settings of topics that AMQP clients declared. A topic gets one of them when it is created, or never, and none changes.
+// Settings of topics that AMQP clients declared. They can be set only when the topic is created.
 const (
 	QueueConfig  = "balsa.queue"  // the topic is a queue: it has a ledger
 	StreamConfig = "balsa.stream" // a plain topic that was declared with x-queue-type=stream
@@ -47,33 +47,34 @@ const (
 // QueueName names a queue or an exchange.
 type QueueName struct{ VHost, Name string }
 
-// Queue is what a queue or a stream was declared with: the value of balsa.queue or balsa.stream, which is JSON. Immutable.
+// Queue is the immutable declaration of a queue or stream. It is stored as JSON in the topic setting balsa.queue or
+// balsa.stream.
 type Queue struct {
-	Name       string `json:"name,omitempty"`  // empty in the setting: the topic's name
-	VHost      string `json:"vhost,omitempty"` // empty in the setting: DefaultVHost
+	Name       string `json:"name,omitempty"`  // defaults to the topic's name
+	VHost      string `json:"vhost,omitempty"` // defaults to DefaultVHost
 	Durable    bool   `json:"durable,omitempty"`
 	Exclusive  bool   `json:"exclusive,omitempty"`
 	AutoDelete bool   `json:"auto-delete,omitempty"`
-	// Owner is the connection to which an exclusive queue belongs. Broker and Run name the broker on which a queue was declared that
-	// is exclusive or not durable, and the run of its process: the queue goes with them.
+	// Owner is the connection that owns an exclusive queue. Broker and Run identify the broker process on which an
+	// exclusive or non-durable queue was declared. The queue is deleted when that process ends.
 	Owner  string `json:"owner,omitempty"`
 	Broker int32  `json:"broker,omitempty"`
 	Run    uint64 `json:"run,omitempty"`
 	// Arguments are string, bool, int64, float64, nil, []any and map[string]any.
 	Arguments map[string]any `json:"arguments,omitempty"`
-	// Stream is not part of the value: the setting is balsa.stream.
+	// Stream is not stored in the JSON. It is true if the setting is balsa.stream.
 	Stream bool `json:"-"`
 }
 
 // Key is the queue's name with its vhost.
 func (q *Queue) Key() QueueName { return QueueName{q.VHost, q.Name} }
 
-// Config returns the setting that says all of this. Equal queues give equal values.
+// Config returns the topic setting that stores the declaration. Equal queues give equal values.
 func (q *Queue) Config() (name, value string) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
-	if err := e.Encode(q); err != nil { // of values that no JSON has: CheckArguments refuses them
+	if err := e.Encode(q); err != nil { // only for arguments that JSON cannot represent
 		return q.configName(), ""
 	}
 	return q.configName(), strings.TrimSuffix(b.String(), "\n")
@@ -86,7 +87,8 @@ func (q *Queue) configName() string {
 	return QueueConfig
 }
 
-// ParseQueue reads what the settings of a topic say of its queue or stream. It returns nil for a topic that has neither.
+// ParseQueue parses the declaration in a topic's settings. It returns nil for a topic that is neither a queue nor a
+// declared stream.
 func ParseQueue(topic string, configs map[string]string) (*Queue, error) {
 	value, isQueue := configs[QueueConfig]
 	stream, isStream := configs[StreamConfig]
@@ -109,7 +111,7 @@ func ParseQueue(topic string, configs map[string]string) (*Queue, error) {
 	d.DisallowUnknownFields()
 	d.UseNumber()
 	if err := d.Decode(q); err != nil {
-		return no("it is no JSON of a queue, such as {\"durable\":true}") // json's own words may change: this text is replicated
+		return no("it is no JSON of a queue, such as {\"durable\":true}") // not err, whose text may differ between brokers
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
 		return no("something follows the JSON")
@@ -163,8 +165,8 @@ func plainJSON(v any) (any, bool) {
 	return v, true
 }
 
-// Queue finds the queue or stream that AMQP clients know by a name. A topic that no AMQP client declared is the stream of its own name in
-// the default vhost; another vhost sees those that begin with its name and a dot. It returns nil if there is none.
+// Queue returns the topic of a queue or stream by its AMQP name, or nil. A plain topic appears as a stream of the same
+// name in the default vhost. Another vhost sees the plain topics whose names begin with the vhost's name and a dot.
 func (i *Image) Queue(vhost, name string) *Topic {
 	if t := i.Queues[QueueName{vhost, name}]; t != nil {
 		return t
@@ -179,10 +181,10 @@ func (i *Image) Queue(vhost, name string) *Topic {
 	return nil
 }
 
-// HasLedger says that the topic is a queue. All others are plain topics, which AMQP clients see as streams.
+// HasLedger reports whether the topic is a queue. AMQP clients see all other topics as streams.
 func (t *Topic) HasLedger() bool { return t.Queue != nil && !t.Queue.Stream }
 
-// declare fills in Queue of a topic that is about to be created.
+// declare sets Queue of a topic that is being created.
 func (t *Topic) declare(img *Image) error {
 	q, err := ParseQueue(t.Name, t.Configs)
 	if q == nil {
@@ -198,11 +200,11 @@ func (t *Topic) declare(img *Image) error {
 	return nil
 }
 
-// NoQueues tells why a cluster has no queues yet, and what to do.
+// NoQueues is the error message for a cluster below QueuesLevel.
 const NoQueues = "this cluster has no queues yet: upgrade all brokers, then run `balsa feature upgrade`"
 
-// KeepQueue refuses a change of the settings that say what a topic is. next are the settings to come. Those that a full replacement does
-// not name stay.
+// KeepQueue rejects a change of balsa.queue or balsa.stream from was to next. If a full replacement omits them, it
+// copies them into next.
 func KeepQueue(was, next map[string]string, replaceAll bool) error {
 	for _, name := range []string{QueueConfig, StreamConfig} {
 		old, had := was[name]
@@ -216,7 +218,7 @@ func KeepQueue(was, next map[string]string, replaceAll bool) error {
 	return nil
 }
 
-// putQueue and dropQueue keep Queues as Topics is.
+// putQueue and dropQueue keep the Queues index consistent with Topics.
 func (e *edit) putQueue(t *Topic) {
 	if t.Queue != nil {
 		e.copyQueues()

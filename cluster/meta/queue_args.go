@@ -18,9 +18,9 @@ import (
 // argument is one `x-` argument that a queue, a stream or both may be declared with.
 type argument struct {
 	queue, stream bool
-	// policy: the same name without `x-` may stand in the definition of a policy.
+	// policy: a policy may set the argument, under its name without `x-`.
 	policy bool
-	// first: the argument matters when the queue is made, or never. Another value is no other queue.
+	// initial: the argument matters only at creation, so a redeclaration may give another value.
 	initial bool
 	// idle: the argument is checked and stored, but has no effect.
 	ignored bool
@@ -30,7 +30,7 @@ type argument struct {
 	forwarding bool
 	// level is the balsa.version that the argument needs.
 	level int16
-	// needs and excludes name another argument.
+	// needs names an argument that this one requires, and excludes one that it conflicts with.
 	needs, excludes string
 	check           func(v any) error
 }
@@ -92,7 +92,7 @@ var arguments = map[string]argument{
 	"x-queue-version":                 {queue: true, policy: true, initial: true, ignored: true, check: intRange(1, 2)},
 }
 
-// ArgumentStays says that a queue with another value of an argument is another queue.
+// ArgumentStays reports whether a redeclaration of a queue must repeat the argument's value.
 func ArgumentStays(name string) bool {
 	a, ok := arguments[name]
 	return ok && !a.initial && name != "x-queue-type"
@@ -170,8 +170,8 @@ func ParseAge(s string) (time.Duration, error) {
 	return 0, fmt.Errorf("expected is a number with one of the units Y, M, D, h, m, s, such as 7D")
 }
 
-// Check says whether a queue or stream may be declared so. It is asked before the declaration is logged; what is logged is never judged
-// again, so the rules may change. The error is a *Error.
+// Check validates a declaration before it is proposed, and returns a *Error. Logged declarations are never validated
+// again, so the rules may change between versions.
 func (q *Queue) Check() error {
 	kind := "queue"
 	if q.Stream {
@@ -204,7 +204,7 @@ func (q *Queue) Check() error {
 	return nil
 }
 
-// CheckDeclared checks what the settings of a new topic say of a queue or stream.
+// CheckDeclared validates the queue or stream declaration in the settings of a new topic, if there is one.
 func (i *Image) CheckDeclared(topic string, configs map[string]string) error {
 	q, err := ParseQueue(topic, configs)
 	if q == nil {
@@ -221,7 +221,7 @@ func (i *Image) CheckDeclared(topic string, configs map[string]string) error {
 	return CheckQueueTopic(configs)
 }
 
-// CheckQueueTopic says whether the settings of a topic suit its queue. Those of a plain topic always do.
+// CheckQueueTopic checks the topic settings that a queue requires. It accepts any plain topic.
 func CheckQueueTopic(configs map[string]string) error {
 	if _, ok := configs[QueueConfig]; !ok {
 		return nil

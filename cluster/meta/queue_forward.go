@@ -7,20 +7,21 @@ import (
 	"slices"
 )
 
-// Arguments of a queue that passes its messages on, and has no consumers.
+// Arguments of a forwarding queue, which has no consumers and republishes its messages.
 const (
 	ForwardExchange = "x-forward-exchange"
 	ForwardKey      = "x-forward-routing-key"
-	HalfCheck       = "x-half-check" // its messages are half messages. Questions about them go to the queue or stream of this name
+	HalfCheck       = "x-half-check" // holds half messages, and sends status checks to the named queue or stream
 )
 
-// Forwards says that the queue passes each message on when its time has come, or when it is committed.
+// Forwards reports whether the queue republishes each message when it is due or committed.
 func (q *Queue) Forwards() bool { return q != nil && q.Arguments[ForwardExchange] != nil }
 
 // Half says that the queue holds half messages.
 func (q *Queue) Half() bool { return q != nil && q.Arguments[HalfCheck] != nil }
 
-// checkCombination refuses arguments that do not go together. It returns the name of the one that is wrong.
+// checkCombination rejects arguments that conflict or lack a required one. It returns the name of the offending
+// argument.
 func (q *Queue) checkCombination() (name string, err error) {
 	for _, name := range slices.Sorted(maps.Keys(q.Arguments)) {
 		switch a := arguments[name]; {
@@ -44,8 +45,8 @@ func (q *Queue) checkCombination() (name string, err error) {
 	return "", nil
 }
 
-// ForwardingPolicy returns the part of a policy's definition that counts for a queue that forwards. A limit or a time to live would lose
-// messages that no consumer was ever offered.
+// ForwardingPolicy returns the part of a policy's definition that applies to a forwarding queue. Length limits and TTLs
+// do not, because they would drop messages that were never offered to a consumer.
 func ForwardingPolicy(definition map[string]any) map[string]any {
 	part := maps.Clone(definition)
 	maps.DeleteFunc(part, func(name string, _ any) bool { return !arguments["x-"+name].forwarding })

@@ -9,15 +9,15 @@ import (
 	"strings"
 )
 
-// maxQueueMessage is the largest batch of a queue's topic, and the size of its segments: small ones free the space of settled messages
-// early.
+// maxQueueMessage is the maximum batch size and the segment size of a queue's topic. Small segments free the space of
+// settled messages early.
 const maxQueueMessage = 16 << 20
 
 // MaxQueueBatch bounds a batch of a queue after decompression, whatever the settings of its topic say. The leader holds such a batch in memory, and
 // sends each of its messages to another broker in one frame.
 const MaxQueueBatch = 120 << 20
 
-// TopicConfigs returns the settings of a new topic for the queue or stream, but for the one that Config gives.
+// TopicConfigs returns the settings of a new topic for the queue or stream, except for the one that Config returns.
 func (q *Queue) TopicConfigs() map[string]string {
 	size := strconv.Itoa(maxQueueMessage)
 	if q.Stream {
@@ -55,7 +55,7 @@ func (q *Queue) Partitions() int32 {
 	return 1
 }
 
-// Factor is how many replicas the queue is declared with, of so many brokers; -1: the default.
+// Factor returns the declared replication factor, limited to the number of brokers, or -1 for the default.
 func (q *Queue) Factor(brokers int) int16 {
 	for _, arg := range []string{"x-quorum-initial-group-size", "x-initial-cluster-size"} {
 		if n, ok := q.Arguments[arg].(int64); ok {
@@ -76,8 +76,8 @@ func (q *Queue) Type() string {
 	return "classic"
 }
 
-// Resource is the name under which ACLs have a queue or an exchange. They are resources of the type Topic. The name of a vhost other than the default
-// one stands before theirs, so a rule for a prefix can be about all of a vhost.
+// Resource returns the name of a queue or exchange in ACLs, where both have the resource type Topic. Outside the
+// default vhost, the name is prefixed with the vhost and a dot, so that a prefixed ACL can cover a whole vhost.
 func (q QueueName) Resource() string {
 	if q.VHost == DefaultVHost {
 		return q.Name
@@ -85,11 +85,11 @@ func (q QueueName) Resource() string {
 	return q.VHost + "." + q.Name
 }
 
-// NewTopicName returns a free name for the topic of a new queue. It is the queue's own name, behind that of a vhost other than the default
-// one and a dot. If Kafka does not allow that, or another topic has it, the name is cleaned and gets a hash.
+// NewTopicName returns an unused name for the topic of a new queue. It is the queue's Resource name if that is valid
+// and free. Otherwise invalid characters are replaced and a hash is appended.
 func (i *Image) NewTopicName(q QueueName) string {
 	name := q.Resource()
-	if !strings.HasPrefix(name, "__") && i.checkNewName(name) == nil { // brokers may need names that begin so for themselves
+	if !strings.HasPrefix(name, "__") && i.checkNewName(name) == nil { // this prefix is reserved for internal topics
 		return name
 	}
 	sum := sha256.Sum256([]byte(q.VHost + "\x00" + q.Name))

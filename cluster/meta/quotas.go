@@ -12,10 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// QuotaName is one component of a quota's entity: absent, a name, or the default of all that have none of their own.
+// QuotaName is one component of a quota entity: absent, a name, or the default.
 type QuotaName struct {
 	Kind QuotaNameKind
-	Name string // of a Named one
+	Name string // set if Kind is Named
 }
 
 // QuotaNameKind says what a component is.
@@ -27,10 +27,10 @@ const (
 	DefaultName
 )
 
-// QuotaEntity is whom a quota is for: a user, a client id, both, or an IP address.
+// QuotaEntity is the subject of a quota: a user, a client ID, both, or an IP address.
 type QuotaEntity struct{ User, ClientID, IP QuotaName }
 
-// Quota keys, Kafka's.
+// Quota keys, as in Kafka.
 const (
 	QuotaProducerRate   = "producer_byte_rate"       // bytes per second
 	QuotaConsumerRate   = "consumer_byte_rate"       // bytes per second
@@ -42,12 +42,12 @@ const (
 // HardMaxQuotas bounds the entities that have quotas.
 const HardMaxQuotas = 50_000
 
-// Quotas are the values by entity and key. Immutable: another pointer is another set.
+// Quotas holds the quota values by entity and key. It is immutable.
 type Quotas struct {
 	Values map[QuotaEntity]map[string]float64
 }
 
-// SetClientQuotas changes the quotas of one entity: nil removes.
+// SetClientQuotas changes the quotas of one entity. A nil value removes a key.
 type SetClientQuotas struct {
 	Entity QuotaEntity
 	Set    map[string]*float64
@@ -67,7 +67,7 @@ func (r *reader) setClientQuotas() SetClientQuotas {
 func (w *writer) float64(v float64) { w.fixed64(math.Float64bits(v)) }
 func (r *reader) float64() float64  { return math.Float64frombits(r.Uint64()) }
 
-// entity: user, client id, IP; each its kind, and a name if it is a named one.
+// entity writes the user, client ID and IP address, each as its kind followed by the name if it is Named.
 func (w *writer) entity(e QuotaEntity) {
 	for _, n := range []QuotaName{e.User, e.ClientID, e.IP} {
 		w.byte(byte(n.Kind))
@@ -163,12 +163,12 @@ func (c SetClientQuotas) apply(e *edit) (any, error) {
 // needsMetadataLevel refuses what an older broker could not read.
 func (i *Image) needsMetadataLevel() error {
 	if i.Feature(FeatureMetadata) < MetadataLevel {
-		return refuse(kerr.UnsupportedVersion, "Not every broker of the cluster knows this yet: it needs metadata.version %d.", MetadataLevel)
+		return refuse(kerr.UnsupportedVersion, "Not every broker of the cluster supports this yet: it needs metadata.version %d.", MetadataLevel)
 	}
 	return nil
 }
 
-// check judges the entity, the keys and the values, as Kafka does.
+// check validates the entity, the keys and the values as Kafka does.
 func (c SetClientQuotas) check() error {
 	e := c.Entity
 	if e == (QuotaEntity{}) {

@@ -6,12 +6,12 @@ import (
 	"strings"
 )
 
-// Raise decides which topics get more replicas now that there are more brokers: those whose number nobody chose
-// (Topic.DefaultFactor), up to factor, as far as brokers are alive and not drained, and short of it only to odd numbers: an even one
-// survives no more failures than the odd one below, and needs more brokers to do anything at all. Internal topics come first, then by name; as many
-// partitions as bring those that are being copied to limit. New replicas go where Place would put them, and of a partition's brokers
-// the one that is the preferred leader least often becomes its preferred leader if that evens them. A partition that nobody leads
-// waits: it could not be copied. Deterministic.
+// Raise deterministically plans additional replicas for topics with DefaultFactor, up to factor, on live undrained
+// brokers. Below factor it raises only to odd numbers, because an even number tolerates no more failures and needs a
+// larger quorum.
+//
+// Internal topics come first, then the others by name, until limit partitions are being copied. Partitions without a
+// leader are skipped. Replicas are placed as by Place, and the preferred leader changes if that balances leadership.
 func Raise(img *Image, factor, limit int, alive func(int32) bool, led func(TopicID, int32) bool) []RaiseFactor {
 	factor = min(factor, HardMaxReplicas)
 	var topics []*Topic
@@ -23,7 +23,7 @@ func Raise(img *Image, factor, limit int, alive func(int32) bool, led func(Topic
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			adding := p.AddingNodes()
-			waits := slices.ContainsFunc(adding, func(id int32) bool { return !alive(id) }) // for a broker that may never come
+			waits := slices.ContainsFunc(adding, func(id int32) bool { return !alive(id) }) // for a broker that may never return
 			if len(adding) > 0 && !waits && led(t.ID, p.ID) {
 				limit--
 			}
@@ -35,7 +35,7 @@ func Raise(img *Image, factor, limit int, alive func(int32) bool, led func(Topic
 	slices.SortFunc(topics, func(a, b *Topic) int {
 		return cmp.Or(compareBool(b.Internal, a.Internal), strings.Compare(a.Name, b.Name))
 	})
-	var loads []load // counted when something is to be done
+	var loads []load // computed on first use
 	var out []RaiseFactor
 	for _, t := range topics {
 		for i := range t.Partitions {
@@ -59,7 +59,7 @@ func Raise(img *Image, factor, limit int, alive func(int32) bool, led func(Topic
 	return out
 }
 
-// raised is a partition's brokers with more of those in loads, which counts them.
+// raised returns the partition's brokers extended with brokers from loads, which it updates.
 func (p *Partition) raised(img *Image, loads []load, factor int) []int32 {
 	nodes := make([]int32, 0, factor)
 	racks := map[string]int{}
@@ -79,7 +79,8 @@ func (p *Partition) raised(img *Image, loads []load, factor int) []int32 {
 		return nodes
 	}
 	nodes = placeOne(loads, nodes, racks, reach)
-	first, least := -1, -1 // in loads: who is preferred, and the one of them that is least often
+	// Indexes in loads of the preferred leader, and of the replica's broker with the fewest preferred leaderships.
+	first, least := -1, -1
 	for n := range loads {
 		k := slices.Index(nodes, loads[n].id)
 		if k == 0 {

@@ -20,9 +20,9 @@ const (
 	ScramSHA512 int8 = 2
 )
 
-// PlainOnly takes the place of a mechanism in the credential of a user whose password the cluster has never seen: one
-// who was imported with RabbitMQ's password hash, or who has no password. SCRAM cannot use such a credential. A user
-// has either this credential or those of SCRAM. It needs TrustLevel.
+// PlainOnly replaces the mechanism for a user whose password the cluster has never seen: one imported with a RabbitMQ
+// password hash, or one without a password. SCRAM cannot use such a credential, and a user has either it or SCRAM
+// credentials. It needs TrustLevel.
 const PlainOnly int8 = 100
 
 // Limits of SCRAM's iterations, which are Kafka's.
@@ -40,21 +40,21 @@ type Credential struct {
 // User has a credential for each SCRAM mechanism that was set. It is immutable.
 type User map[int8]Credential
 
-// Users are all users. They are immutable: a change makes new ones.
+// Users holds all users. It is immutable.
 type Users struct {
 	ByName map[string]User
-	// Secret makes up the salts that clients see when they log in as a user who does not exist. The first change of users brings it.
+	// Secret is used to derive fake salts for unknown user names. The first SetUsers command sets it.
 	Secret string
 }
 
-// SetUsers changes credentials, all or none.
+// SetUsers changes credentials atomically.
 type SetUsers struct {
-	Secret  string // random bytes, which count if there is no secret yet
+	Secret  string // random; used only if the cluster has no secret yet
 	Changes []UserChange
 }
 
-// UserChange sets the credential of a user for one mechanism. Nil removes it, and has no effect if there is none: the command may come twice. A user
-// without any credential is gone.
+// UserChange sets a user's credential for one mechanism. A nil Credential removes it, and succeeds even if there is
+// none, because the command may be retried. A user without credentials is deleted.
 type UserChange struct {
 	Name       string
 	Mechanism  int8
@@ -99,7 +99,7 @@ func (r *reader) credential() Credential {
 	return Credential{Iterations: r.int32(), Salt: r.string(), StoredKey: r.string(), ServerKey: r.string()}
 }
 
-// users: the secret, then users by name, each with its credentials by mechanism.
+// users writes the secret, and then the users by name, each with its credentials by mechanism.
 func (w *writer) users(u *Users) {
 	if u == nil {
 		u = &Users{}
@@ -140,7 +140,7 @@ func (r *reader) users() *Users {
 	return u
 }
 
-// CheckUserName refuses names that rules and logs use for something else.
+// CheckUserName rejects names that are empty, too long, reserved in ACLs, or contain control characters.
 func CheckUserName(name string) error {
 	switch {
 	case name == "":
@@ -204,7 +204,7 @@ func (i *Image) CheckUserLevel(u UserChange) error {
 	return i.NeedsLevel(TrustLevel, "Users with a RabbitMQ password hash or without a password")
 }
 
-// Check refuses what no cluster takes.
+// Check validates a change independently of the cluster's state.
 func (u UserChange) Check() error {
 	if u.Mechanism != ScramSHA256 && u.Mechanism != ScramSHA512 && u.Mechanism != PlainOnly {
 		return refuse(kerr.UnsupportedSaslMechanism, "Unknown SCRAM mechanism.")
@@ -227,5 +227,5 @@ func (u UserChange) Check() error {
 	return nil
 }
 
-// NeedsSecurityLevel refuses what an older broker could not read.
+// NeedsSecurityLevel returns an error while the cluster is below SecurityLevel.
 func (i *Image) NeedsSecurityLevel() error { return i.NeedsLevel(SecurityLevel, "Users and ACLs") }

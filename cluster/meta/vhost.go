@@ -11,8 +11,8 @@ import (
 // MaxVHosts bounds the vhosts of a cluster.
 const MaxVHosts = 10_000
 
-// SetVHost makes a vhost, or deletes one with all that is in it: queues, declared streams, exchanges, bindings and policies. The second
-// time it changes nothing.
+// SetVHost creates a vhost, or deletes one with its queues, declared streams, exchanges, bindings and policies. It is
+// idempotent.
 type SetVHost struct {
 	Name   string
 	Exists bool
@@ -44,7 +44,7 @@ func (i *Image) VHostNames() []string {
 	return names
 }
 
-// checkQueuesAllowed refuses what only a cluster with queues has, and a vhost that does not exist.
+// checkQueuesAllowed returns an error if the cluster is below QueuesLevel or the vhost does not exist.
 func (i *Image) checkQueuesAllowed(vhost string) error {
 	if i.Feature(FeatureBalsa) < QueuesLevel {
 		return refuse(kerr.UnsupportedVersion, "%s", NoQueues)
@@ -83,7 +83,8 @@ func (c SetVHost) apply(e *edit) (any, error) {
 	return nil, nil
 }
 
-// emptyVHost deletes what is in a vhost. The order is that of the names: what auto-delete exchanges take with them must not depend on chance.
+// emptyVHost deletes the contents of a vhost. It proceeds in name order, so that cascading deletions of auto-delete
+// exchanges are deterministic.
 func (e *edit) emptyVHost(vhost string) {
 	byName := func(in map[QueueName]*Topic) (names []string) {
 		for q := range in {

@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// evenBytes swaps replicas between brokers while one of them holds too much or too little. Each swap brings the two nearer to each other by at
-// least a quarter of the tolerance, so it ends.
+// evenBytes swaps replicas while a broker's bytes are outside the tolerance. It terminates, because each swap narrows
+// the gap between two brokers by at least a quarter of the tolerance.
 func (s *state) evenBytes() {
-	useless := map[[2]int][2]int{} // pairs of brokers without a swap that helps, and their changes then
+	useless := map[[2]int][2]int{} // broker pairs without a useful swap -> their change counters at the time
 	for s.bytesStep(useless) {
 	}
 }
@@ -65,8 +65,8 @@ func (s *state) trySwap(useless map[[2]int][2]int, from, to int, want, gap, slac
 	return false
 }
 
-// swap moves about want bytes from one broker to another. gap is the difference of their bytes. It moves one replica if the numbers of replicas
-// allow that, and else exchanges one for a smaller one. It returns false if nothing helps.
+// swap moves about want bytes from one broker to another, whose bytes differ by gap. It moves one replica if the
+// replica counts allow it, and otherwise exchanges one for a smaller one. It returns false if no move helps.
 func (s *state) swap(from, to int, want, gap, slack int64) bool {
 	least := max(1, slack/4)
 	helps := func(moved int64) bool { return moved >= least && gap-moved >= least }

@@ -6,8 +6,7 @@ import (
 	"slices"
 )
 
-// countSole finds the partitions that only one broker can lead, mostly those with one replica, and the share of all partitions
-// that a broker is to lead.
+// countSole marks the partitions that only one broker can lead, and computes each broker's fair share of leaderships.
 func (s *state) countSole() {
 	led := 0
 	for i := range s.parts {
@@ -32,8 +31,8 @@ func (s *state) countSole() {
 // fair says whether a broker may get a partition without being the only possible leader of more partitions than its share.
 func (s *state) fair(i, to int) bool { return !s.parts[i].sole || s.brokers[to].sole < s.share }
 
-// evenSole swaps partitions that only one broker can lead for others of about the same size. It does so where a broker has more of them than its
-// share of all leaderships, because no order of replicas could make up for that.
+// evenSole relieves a broker that is the only possible leader of more partitions than its share, which no reordering
+// could fix. It swaps such partitions for others of similar size.
 func (s *state) evenSole() {
 	for _, from := range s.open {
 		for _, to := range s.open {
@@ -63,11 +62,12 @@ func (s *state) swapSole(from, to int) bool {
 	return false
 }
 
-// evenLeaders chooses which replica of each partition comes first, so that the open brokers are the first equally often, with as
-// few changes as chains of them need. Partitions whose first is down keep it: it takes over when it comes back.
+// evenLeaders reorders replicas so that all open brokers are the preferred leader equally often, with few changes. A
+// preferred leader that is down is kept, and takes over when it returns.
 func (s *state) evenLeaders() {
 	leads := make([]int, len(s.brokers))
-	can := make([][][]int, len(s.brokers)) // partitions led by one broker that another could lead; some are out of date
+	// can[a][b] lists the partitions led by a that b could lead. Entries may be stale.
+	can := make([][][]int, len(s.brokers))
 	for i := range can {
 		can[i] = make([][]int, len(s.brokers))
 	}
@@ -79,7 +79,7 @@ func (s *state) evenLeaders() {
 			}
 		}
 	}
-	var displaced []int // the first left, or is to be emptied
+	var displaced []int // partitions whose preferred leader has moved or is leaving
 	for i := range s.parts {
 		p := &s.parts[i]
 		p.arrange()
@@ -129,7 +129,7 @@ func (s *state) evenLeaders() {
 	}
 }
 
-// arrange puts replicas that stayed where they were in the list, and new ones in the places of those that left.
+// arrange keeps unmoved replicas at their positions in the list, and puts new ones in the vacated positions.
 func (p *part) arrange() {
 	came := slices.DeleteFunc(slices.Clone(p.now), func(b int) bool { return slices.Contains(p.home, b) })
 	next := slices.Clone(p.home)
@@ -150,7 +150,8 @@ func (s *state) lead(p *part, b int) {
 	}
 }
 
-// leaderChain returns the shortest chain of brokers along which a leadership gets to one with at least two fewer. Nil: there is none.
+// leaderChain returns the shortest chain of brokers along which a leadership can pass to one with at least two fewer,
+// or nil.
 func (s *state) leaderChain(leads []int, can [][][]int) []int {
 	order := slices.SortedFunc(slices.Values(s.open), func(a, b int) int {
 		return cmp.Or(cmp.Compare(leads[b], leads[a]), cmp.Compare(a, b))

@@ -1,5 +1,5 @@
-// Package plan decides which replicas move so that a cluster is even. It has no clock, no randomness and no I/O, so the same input gives the
-// same plan. The design is in docs/design/plan.md.
+// Package plan computes the replica moves that balance a cluster (docs/design/plan.md). It uses no clock, randomness or
+// I/O, so the same input gives the same plan.
 package plan
 
 import (
@@ -7,32 +7,32 @@ import (
 	"slices"
 )
 
-// Broker is a registered broker. Nothing is moved to or from a broker that is not alive, because it may come back. That means down, or drained
-// for work on its machine. A broker that is leaving is emptied, up or down, as far as the others have room.
+// Broker is a registered broker. Alive is false if it is down or drained; nothing is then moved to or from it, because
+// it may return. A leaving broker is emptied even if it is down, as far as other brokers can take its replicas.
 type Broker struct {
 	ID      int32
-	Rack    string // "": none, which is a rack like others
+	Rack    string // the empty name counts as a rack too
 	Alive   bool
 	Leaving bool
 }
 
-// Partition names the brokers with a partition's replicas, after any reassignment under way. They are distinct, the preferred leader first. A
-// broker that is not registered counts as down.
+// Partition lists the distinct brokers of a partition's replicas, preferred leader first, as they will be after any
+// reassignment in progress. An unregistered broker counts as down.
 type Partition struct {
 	Topic    string
 	ID       int32
 	Replicas []int32
 	Bytes    int64 // of one replica
-	Fixed    bool  // counts, but stays as it is
+	Fixed    bool  // counted, but never moved
 }
 
 // Options of a plan. The zero value means the defaults.
 type Options struct {
-	// Bytes of a broker may differ from the mean by this share of it (0: 0.2) or by SlackBytes (0: 1 GiB), whichever is
-	// more: less is not worth a copy.
+	// A broker's bytes may differ from the mean by the fraction Tolerance (default 0.2) or by SlackBytes (default 1
+	// GiB), whichever is more.
 	Tolerance  float64
 	SlackBytes int64
-	// EvenTopics also swaps replicas so that each heavy topic is even, where moves for other reasons do not bring that about.
+	// EvenTopics adds swaps that balance each heavy topic by itself.
 	EvenTopics bool
 }
 
@@ -40,12 +40,12 @@ type Options struct {
 type Reason string
 
 const (
-	Leaving  Reason = "leaving"  // a broker is to be emptied
-	Racks    Reason = "racks"    // replicas shared a rack, and need not
-	Replicas Reason = "replicas" // brokers had more replicas than others
-	Topics   Reason = "topics"   // or more of a heavy topic
-	Bytes    Reason = "bytes"    // or more bytes
-	Leaders  Reason = "leaders"  // or were the preferred leader more often: mostly, only the order changes
+	Leaving  Reason = "leaving"  // a broker is being emptied
+	Racks    Reason = "racks"    // replicas shared a rack unnecessarily
+	Replicas Reason = "replicas" // replica counts were imbalanced
+	Topics   Reason = "topics"   // a heavy topic was imbalanced
+	Bytes    Reason = "bytes"    // bytes were imbalanced
+	Leaders  Reason = "leaders"  // preferred leaderships were imbalanced; usually only the order changes
 )
 
 // Move gives a partition another replica set, preferred leader first. Added are the brokers that copy the partition, and Bytes is what they copy
@@ -68,24 +68,24 @@ type Load struct {
 	Bytes    int64 `json:"bytes"`
 }
 
-// Plan has the moves, by topic and partition, and the load of the registered brokers before and after them, by id.
+// Plan holds the moves, sorted by topic and partition, and the load of each registered broker before and after them.
 type Plan struct {
 	Moves  []Move `json:"moves"`
 	Before []Load `json:"before"`
 	After  []Load `json:"after"`
 }
 
-// Make plans, in this order, each step keeping what those before it reached:
+// Make computes a plan in these steps, each of which preserves the results of the earlier ones:
 //
-//  1. leaving brokers are emptied, and replicas of a partition spread over racks: as evenly as racks and brokers allow;
-//  2. every broker gets the same number of replicas, one more or less, or as near to that as factors and racks allow;
-//  3. partitions that only one broker can lead are swapped for others where a broker has more of them than its share of all;
-//  4. with EvenTopics, the same is done for the replicas of each heavy topic, as far as swaps of two replicas can do it;
-//  5. bytes come within the tolerance, if whole replicas can do it;
-//  6. every broker is the preferred leader as often as the others, by reordering sets, which copies nothing; with EvenTopics also of each
-//     heavy topic.
+//  1. Empty the leaving brokers, and spread each partition's replicas over racks as evenly as possible.
+//  2. Balance the replica counts to within one, as far as replication factors and racks allow.
+//  3. Limit the partitions that only one broker can lead to that broker's share of all leaderships.
+//  4. With EvenTopics, balance the replicas of each heavy topic, as far as swaps can.
+//  5. Bring the bytes within the tolerance, as far as whole replicas allow.
+//  6. Balance the preferred leaders by reordering replicas, which copies nothing. With EvenTopics, do so for each
+//     heavy topic too.
 //
-// The factor of a partition never changes. What is even stays as it is: planning on the outcome gives no moves.
+// Replication factors never change. Planning again on the result gives no moves.
 func Make(brokers []Broker, partitions []Partition, o Options) Plan {
 	o.Tolerance = cmp.Or(o.Tolerance, 0.2)
 	o.SlackBytes = cmp.Or(o.SlackBytes, 1<<30)

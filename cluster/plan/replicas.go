@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// release removes replicas from leaving brokers, as far as the open ones can take them, and from racks that hold more of a partition than
-// necessary.
+// release removes replicas from leaving brokers, as far as open brokers can take them, and from racks that have more
+// replicas of a partition than necessary.
 func (s *state) release() {
 	room := make([]int, s.racks)
 	for _, b := range s.open {
@@ -54,8 +54,8 @@ func (s *state) free(i, from int, why Reason) {
 	s.pending = append(s.pending, i)
 }
 
-// place puts the replicas that release removed on other brokers, the largest first. It takes the broker with the fewest replicas, and of equal
-// ones that with the fewest bytes. There is always one, because cap was chosen so.
+// place assigns the released replicas, largest first, to the broker with the fewest replicas and then the fewest bytes.
+// The choice of cap guarantees that one is eligible.
 func (s *state) place() {
 	slices.SortStableFunc(s.pending, func(a, b int) int { return cmp.Compare(s.parts[b].Bytes, s.parts[a].Bytes) })
 	for _, i := range s.pending {
@@ -75,9 +75,8 @@ func (s *state) place() {
 	s.pending = nil
 }
 
-// evenReplicas moves replicas from brokers with many to brokers with few until no broker can give one to another that has
-// at least two fewer, not even over a chain of others: then the sum of the squares of their numbers is the least possible.
-// Without racks one move at a time does it, and none is wasted; racks may ask for chains.
+// evenReplicas moves replicas until no broker can pass one to a broker with at least two fewer, even through a chain of
+// others. That minimizes the sum of the squared counts. Chains are needed only with racks.
 func (s *state) evenReplicas() {
 	stuck := map[[2]int]bool{}
 	for s.evenStep(stuck) || s.evenChain(stuck) {
@@ -105,7 +104,7 @@ func (s *state) evenStep(stuck map[[2]int]bool) bool {
 	return false
 }
 
-// shift moves a replica to even out numbers. It removes the pairs from stuck between which this partition can move now.
+// shift moves a replica to balance the counts, and removes the broker pairs from stuck that the move has unblocked.
 func (s *state) shift(i, from, to int, stuck map[[2]int]bool) {
 	s.move(i, from, to, Replicas)
 	for _, b := range s.parts[i].now {
@@ -120,9 +119,9 @@ func (s *state) shift(i, from, to int, stuck map[[2]int]bool) {
 	}
 }
 
-// choose is the partition to move. It prefers one that moves anyhow, then one that lets leaders be even, then one of a heavy topic that
-// gets more even. Of these it takes the one of about the size with which both brokers come to the edge of what is even in bytes, which is
-// the least to copy. -1: there is none.
+// choose returns the partition to move between two brokers, or -1. It prefers one that the plan already moves, then one
+// that helps to balance leaders, then one that helps to balance a heavy topic. Among those it picks the size that just
+// brings both brokers' bytes within the tolerance, so that the least is copied.
 func (s *state) choose(from, to int) int {
 	mean, slack := s.mean()
 	replicas := 0
@@ -147,9 +146,9 @@ func (s *state) choose(from, to int) int {
 	return -1
 }
 
-// evenChain looks for the cheapest chain of moves that takes a replica from a broker to one with at least two fewer, and makes
-// it. A breadth-first search over brokers in which moving on what moves anyhow costs nothing. In a cheapest chain no two
-// moves stand in each other's way: what the second one could do, the first one could have done.
+// evenChain finds and applies the cheapest chain of moves that takes a replica to a broker with at least two fewer. It
+// is a breadth-first search over brokers, in which redirecting an already planned move is free. The moves of a cheapest
+// chain cannot conflict, or the chain could be shortened.
 func (s *state) evenChain(stuck map[[2]int]bool) bool {
 	type step struct{ from, part, cost int }
 	order := s.byLoad()

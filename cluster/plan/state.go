@@ -7,15 +7,15 @@ import (
 	"strings"
 )
 
-// state is an unfinished plan. Brokers and partitions are known by their place in the sorted lists.
+// state is a plan under construction. Brokers and partitions are identified by their index in the sorted lists.
 type state struct {
 	Options
 	brokers []broker
 	parts   []part
-	open    []int // the brokers that give and take
+	open    []int // the brokers that are alive and not leaving
 	racks   int
-	pending []int // partitions that lack a replica, as often as they lack one
-	share   int   // of the partitions that open brokers can lead, rounded up
+	pending []int // partitions with an unplaced replica, once per replica
+	share   int   // an open broker's fair number of leaderships, rounded up
 	heavy   []*spread
 }
 
@@ -24,22 +24,22 @@ type broker struct {
 	registered bool
 	rack       int  // -1: not known
 	open       bool // alive and not leaving
-	load       int  // replicas, also fixed ones
+	load       int  // number of replicas, including fixed ones
 	sole       int  // partitions that only this one can lead
 	bytes      int64
-	held       []int // partitions that may leave it, by bytes
-	moved      []int // those of held that came by this plan: moving one on costs nothing
-	changes    int   // moves of any partition that it has, or had
+	held       []int // its movable partitions, sorted by bytes
+	moved      []int // those of held that this plan moved here; moving them again is free
+	changes    int   // counts the moves of partitions that it has or had
 }
 
 type part struct {
 	Partition
-	home []int // where it began
-	now  []int // where it is to be, preferred leader first; -1 while a replica has no place
-	cap  int   // replicas in a rack, at most
-	sole bool  // one open broker has it
+	home []int // the original brokers
+	now  []int // the planned brokers, preferred leader first; -1 for an unplaced replica
+	cap  int   // maximum replicas per rack
+	sole bool  // only one open broker has a replica
 	why  []Reason
-	// spread is that of its topic; nil: the topic is not heavy.
+	// spread is the distribution of its topic, or nil if the topic is not heavy.
 	spread *spread
 }
 
@@ -106,8 +106,9 @@ func (s *state) inRack(p *part, rack int) (n int) {
 	return n
 }
 
-// capOf returns the least bound on replicas in one rack that leaves room for all replicas of a partition, on open brokers and where replicas
-// stay. The cache works because equal factors have equal bounds if no replica has to stay.
+// capOf returns the lowest limit of replicas per rack at which all replicas of a partition fit. room is the number of
+// open brokers per rack. The result is cached by replication factor if no replica is pinned to a broker that is not
+// open.
 func (s *state) capOf(p *part, room []int, cache map[int]int) int {
 	var stay []int
 	factor := len(p.now)
@@ -115,7 +116,7 @@ func (s *state) capOf(p *part, room []int, cache map[int]int) int {
 		switch {
 		case b < 0 || s.brokers[b].open:
 		case s.brokers[b].rack < 0:
-			factor-- // nobody knows where it is
+			factor-- // its rack is unknown
 		default:
 			stay = append(stay, s.brokers[b].rack)
 		}
@@ -152,7 +153,7 @@ func (s *state) may(i, from, to int) bool {
 	return from >= 0 && s.brokers[from].rack == rack || s.inRack(p, rack) < p.cap
 }
 
-// move takes a partition's replica from one broker to another; -1 is nowhere.
+// move moves a partition's replica between brokers. -1 means unplaced.
 func (s *state) move(i, from, to int, why Reason) {
 	p := &s.parts[i]
 	p.now[slices.Index(p.now, from)] = to
@@ -206,8 +207,8 @@ func (s *state) without(list []int, i int) []int {
 	return list
 }
 
-// nearest returns the partition whose size is nearest to size, of those that ok accepts, or -1. The list is sorted by bytes. It gives up when the
-// difference reaches within.
+// nearest returns the partition accepted by ok whose size is closest to size, or -1 if none differs by less than
+// within. list must be sorted by bytes.
 func (s *state) nearest(list []int, size, within int64, ok func(i int) bool) int {
 	up, _ := slices.BinarySearchFunc(list, size, func(i int, size int64) int { return cmp.Compare(s.parts[i].Bytes, size) })
 	down := up - 1
@@ -223,7 +224,7 @@ func (s *state) nearest(list []int, size, within int64, ok func(i int) bool) int
 			return -1
 		}
 		var i int
-		if below <= above { // the smaller one of two that are as near
+		if below <= above { // prefer the smaller one on a tie
 			i, down = list[down], down-1
 		} else {
 			i, up = list[up], up+1
@@ -242,7 +243,7 @@ func (s *state) byLoad() []int {
 	})
 }
 
-// mean returns the mean of the open brokers' bytes, and how far from it they may be.
+// mean returns the mean bytes of the open brokers, and the allowed deviation from it.
 func (s *state) mean() (mean, slack int64) {
 	for _, b := range s.open {
 		mean += s.brokers[b].bytes

@@ -5,11 +5,11 @@ import (
 	"slices"
 )
 
-// heavyShare is the share of all bytes from which on a topic is heavy: it is to be even by itself. That leaves at most a
-// hundred topics to look at, and idle ones stay where they are.
+// heavyShare is the fraction of all bytes from which a topic is heavy, and is balanced by itself. So there are at most
+// a hundred heavy topics, and idle ones are not moved.
 const heavyShare = 0.01
 
-// spread is where the replicas of one heavy topic are, and how many of its partitions each broker leads.
+// spread is the distribution of one heavy topic's replicas and leaders over the brokers.
 type spread struct {
 	parts           []int
 	replicas, leads []int // by broker
@@ -61,7 +61,8 @@ func (s *state) evens(i, from, to int) bool {
 	return t != nil && t.replicas[from]-t.replicas[to] >= 2
 }
 
-// unevenness is by how much the sum of the squares of a topic's replicas changes, halved, when one goes from a broker to another.
+// unevenness returns half the change in the sum of a topic's squared replica counts if one replica moves between two
+// brokers.
 func (s *state) unevenness(i, from, to int) int {
 	t := s.parts[i].spread
 	if t == nil {
@@ -70,7 +71,7 @@ func (s *state) unevenness(i, from, to int) int {
 	return t.replicas[to] - t.replicas[from] + 1
 }
 
-// keepsTopics says whether two partitions may change places as far as heavy topics are to stay even.
+// keepsTopics reports whether two partitions can swap brokers without unbalancing a heavy topic.
 func (s *state) keepsTopics(i, j, from, to int) bool {
 	return !s.EvenTopics || s.parts[i].spread == s.parts[j].spread || s.unevenness(i, from, to)+s.unevenness(j, to, from) <= 0
 }
@@ -105,7 +106,7 @@ func (s *state) topicStep(t *spread) bool {
 	return false
 }
 
-// swapTopic moves a replica of the topic, and takes one of another topic back where the numbers of the brokers ask for it.
+// swapTopic moves a replica of the topic, and moves one of another topic back if the replica counts require it.
 func (s *state) swapTopic(t *spread, from, to int) bool {
 	for _, i := range t.parts {
 		p := &s.parts[i]
@@ -130,7 +131,8 @@ func (s *state) swapTopic(t *spread, from, to int) bool {
 	return false
 }
 
-// evenTopicLeaders reorders replicas so that each heavy topic is led by all brokers alike. No broker leads more or less than before.
+// evenTopicLeaders reorders replicas to balance each heavy topic's preferred leaders. Each broker's total stays the
+// same.
 func (s *state) evenTopicLeaders() {
 	for _, t := range s.heavy {
 		clear(t.leads)
@@ -140,7 +142,7 @@ func (s *state) evenTopicLeaders() {
 			}
 		}
 	}
-	led := make([][]int, len(s.brokers)) // partitions whose leader may be another
+	led := make([][]int, len(s.brokers)) // by leader: the partitions whose leader can change
 	for i := range s.parts {
 		if p := &s.parts[i]; !p.Fixed && len(p.now) > 1 && s.brokers[p.now[0]].open {
 			led[p.now[0]] = append(led[p.now[0]], i)
@@ -160,7 +162,7 @@ func (s *state) evenTopicLeaders() {
 	}
 }
 
-// swapLeads has two partitions change their leaders, one of them of the topic.
+// swapLeads swaps the preferred leaders of two partitions, one of which belongs to the topic.
 func (s *state) swapLeads(t *spread, led [][]int, from, to int) bool {
 	can := func(list []int, other int, ok func(i int) bool) int {
 		return slices.IndexFunc(list, func(i int) bool { return slices.Contains(s.parts[i].now, other) && ok(i) })

@@ -1,4 +1,4 @@
-// Package timing has the table of a broker's time settings.
+// Package timing defines a broker's timeouts and intervals.
 package timing
 
 import (
@@ -9,69 +9,71 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// Settings are all time settings of a broker's part in the cluster (safety rule 18). A field that is zero gets its default.
-// docs/design/timing.md adds them up to the promised failover times.
+// Settings holds all timeouts and intervals of the cluster layer (safety rule 18). A zero field selects its default.
+// docs/design/timing.md derives the failover times from them.
 type Settings struct {
-	// Raft's of a partition group. Failure detection is not theirs: they are slow so that a thousand groups idle.
+	// Raft timeouts of a partition. They are long, so that thousands of idle groups cost little; the failover driver
+	// detects failures.
 	Heartbeat, Election, Lease, Commit time.Duration
 
-	// Repeat is how often an idle leader tells a follower that knows the commit index the same again; Gather the
-	// interval in which heartbeats and the like are gathered into one write to a broker.
+	// Repeat is how often an idle leader resends an unchanged commit index. Gather is the interval within which
+	// heartbeats are batched into one write per broker.
 	Repeat, Gather time.Duration
 
-	// Controller group: its own, faster, timers.
+	// Controller holds the shorter Raft timeouts of the controller group.
 	Controller controller.Timing
 
-	// Gossip: silence becomes "failed" after about a probe round, one interval and the suspicion.
+	// Gossip declares a broker failed after about one probe round, one more interval and the suspicion time.
 	GossipProbeInterval    time.Duration
 	GossipProbeTimeout     time.Duration
 	GossipSuspicionMult    int
 	GossipSuspicionMaxMult int
 
-	// Gossip is how often what is new is passed on, GossipExchange how often two brokers compare all that they know,
-	// GossipReconnect how often one that failed is tried again.
+	// Gossip is the interval of gossip messages, GossipExchange that of full state exchanges, and GossipReconnect that
+	// of attempts to reach a failed member.
 	Gossip, GossipExchange, GossipReconnect time.Duration
 
-	// ConnPing and ConnSilence: a connection between brokers on which nothing was heard for so long is given up.
+	// An inter-broker connection is pinged every ConnPing, and closed after ConnSilence without any data.
 	ConnPing, ConnSilence time.Duration
 
-	// Ping is how often each broker says on its connection to every other that it lives; Silence is how long none may
-	// come before gossip's "failed" is believed: a busy broker that gossip lost but that still talks is not gone.
+	// Ping is how often each broker pings every other. A broker that gossip considers failed is down only after Silence
+	// without a ping, so that a busy broker is not mistaken for a dead one.
 	Ping, Silence time.Duration
 
-	// The failover driver: a round's call is given up after RoundTimeout; a round that could not decide is repeated
-	// after RoundRetry; a candidate is left alone for CandidateGrace, and one that is still one after CandidateStuck is
-	// restarted (Raft's own timer would take 10 to 20 s); the second best waits DeferFor for the best.
+	// Failover driver: RoundTimeout limits a round's requests, and an undecided round is repeated after RoundRetry. A
+	// candidate has CandidateGrace to win, and is restarted after CandidateStuck (Raft's own timer would take 10 to 20
+	// s). A replica waits DeferFor for a more up-to-date one.
 	RoundTimeout, RoundRetry, CandidateGrace, CandidateStuck, DeferFor time.Duration
-	// ColdPreferred and ColdOther: how long after opening a replica that knows no leader asks for one, the preferred
-	// leader and the others. Scan is how often all local replicas are looked at.
+	// ColdPreferred and ColdOther are the delays from opening a leaderless replica to its first round, for the
+	// preferred leader and for the others. Scan is how often all local replicas are checked.
 	ColdPreferred, ColdOther, Scan time.Duration
 
-	// Announce batches leader announcements; ISRAnnounce is how often changed in-sync sets are told; AntiEntropy is how
-	// often the tables are compared.
+	// Announce is the batching delay of leader announcements. ISRAnnounce is how often changed in-sync sets are
+	// announced, and AntiEntropy how often the leader tables are compared.
 	Announce, ISRAnnounce, AntiEntropy time.Duration
 
-	// FenceAfter is how long a broker is silent before the controller marks it fenced; Duties is the controller's step.
+	// FenceAfter is how long a broker is down before the controller fences it. Duties is the interval of the
+	// controller's periodic work.
 	FenceAfter, Duties time.Duration
 
 	// MetadataLease is how long a broker may route and authorize after it has compared its metadata with the others', and LeaseRenewal how
 	// often it compares. After Isolation without a lease it sends its clients away. All brokers must have the same MetadataLease.
 	MetadataLease, LeaseRenewal, Isolation time.Duration
 
-	// Even is the step of evening brokers out by itself.
+	// Even is the interval of automatic replica rebalancing.
 	Even time.Duration
 
-	// Members is the step of membership changes of the groups led here.
+	// Members is the interval between membership changes of the partitions that this broker leads.
 	Members time.Duration
 
-	// Repair is the step of looking after replicas that stopped or do not open.
+	// Repair is how often failed replicas are handled.
 	Repair time.Duration
-	// Recovery is the step of bringing back partitions that lost power.
+	// Recovery is how often replicas that wait for recovery after a power loss are handled.
 	Recovery time.Duration
 
 	// ScrubDelay is the time from the start to the first pass of the scrub.
 	ScrubDelay time.Duration
-	// Clock is how often the peers' wall clocks are asked for; Disk how often the free space is looked at.
+	// Clock is how often the peers' wall clocks are measured, and Disk how often free space is checked.
 	Clock, Disk time.Duration
 
 	// Retention and Rebalance: log.retention.check.interval.ms and leader.imbalance.check.interval.seconds.
@@ -90,12 +92,12 @@ func (t Settings) WithDefaults() Settings {
 	def(&t.Commit, 2*time.Second)
 	def(&t.Repeat, 10*time.Second)
 	def(&t.Gather, 100*time.Millisecond)
-	// A busy disk or processor holds a controller up for a second now and then; a dead one is replaced by
-	// replaceController, not by this timer.
+	// A busy disk or CPU can stall a controller for a second. A dead one is replaced by replaceController, without
+	// waiting for this timer.
 	def(&t.Controller.Heartbeat, 2*time.Second)
 	def(&t.GossipProbeInterval, 500*time.Millisecond)
 	def(&t.GossipProbeTimeout, 250*time.Millisecond)
-	// A false alarm costs nothing by itself: silence on our own connections must say the same.
+	// A false suspicion is harmless, because a broker is down only if its pings stop too.
 	t.GossipSuspicionMult = cmp.Or(t.GossipSuspicionMult, 2)
 	t.GossipSuspicionMaxMult = cmp.Or(t.GossipSuspicionMaxMult, 2)
 	def(&t.Gossip, 100*time.Millisecond)

@@ -1,5 +1,5 @@
-// Package transport carries the Raft traffic of every group between two brokers over few connections, and stands
-// guard at each group's inbox (safety rules 1 and 4 to 7). The same connections carry the brokers' own requests.
+// Package transport carries the Raft traffic of all groups, and the brokers' own requests, over a few connections per
+// pair of brokers. It also validates every request before it reaches Raft (safety rules 1 and 4 to 7).
 package transport
 
 import (
@@ -10,74 +10,74 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Group is what the transport needs of one Raft group's log. Implemented by partition.Partition (entries live in
-// segment files and never pass through Raft) and by the controller group (entries carry their data).
-// All methods may be called concurrently with Raft's own, from Register on, and answer from memory (but for
-// EncodeEntries and WipeForSnapshot).
+// Group is the transport's view of one Raft group's log. partition.Partition and the controller group implement it.
+// From Register on, all methods may be called concurrently with Raft. They must answer from memory, except for
+// EncodeEntries and WipeForSnapshot.
 type Group interface {
-	// FirstIndex and LastIndex of the local log; 0, 0 when empty.
+	// FirstIndex and LastIndex bound the local log. Both are 0 if it is empty.
 	FirstIndex() uint64
 	LastIndex() uint64
-	// Term of a local entry, also of FirstIndex-1 when known (the checkpoint's), also when the log is empty.
+	// Term returns the term of a local entry. It also knows that of the checkpoint just before the log, even if the log
+	// is empty.
 	Term(index uint64) (term uint64, ok bool)
 	// Committed is the highest index known committed and held locally (applied, or kept high watermark).
 	Committed() uint64
-	// HasConfiguration says whether the log holds (or held) a configuration: without one no vote is granted (rule 1).
+	// HasConfiguration reports whether the log contains or has contained a configuration. Without one, no vote is
+	// granted (rule 1).
 	HasConfiguration() bool
-	// Voter is one of the voters by the configuration that Raft here has; "": none is known.
+	// Voter returns any voter of the local configuration, or "" if there is none.
 	Voter() raft.ServerID
-	// Stalled says that the log has been storing entries for so long that this replica must not lead: its disk hangs. Raft's own goroutine
-	// waits for that and looks at no lease meanwhile, while others go on telling the followers that the leader lives.
+	// Stalled reports whether a write has taken so long that the disk is considered hung and this replica must not
+	// lead. Raft's main goroutine is then blocked and does not check its lease, while its other goroutines would keep
+	// sending heartbeats.
 	Stalled() bool
-	// Verifying says that somebody waits for a majority to confirm the leader: its heartbeats are sent at once.
+	// Verifying reports whether a leadership verification is pending. Heartbeats are then sent without batching.
 	Verifying() bool
-	// Leads says whether this replica still leads in a term in which it has led.
+	// Leads reports whether this replica is still the leader of the given term.
 	Leads(term uint64) bool
-	// EncodeEntries appends the wire form of entries[0..n) to buf for the largest n such that it stays within
-	// maxBytes (n >= 1), and returns it with n. The entries are contiguous.
+	// EncodeEntries appends as many of the contiguous entries to buf as fit in maxBytes, and at least one. It returns
+	// the buffer and their number.
 	EncodeEntries(buf []byte, entries []*raft.Log, maxBytes int) (out []byte, n int, err error)
-	// DecodeEntries is its inverse. The logs may alias payload, which stays untouched until the RPC is answered and
-	// is reused then: what outlives Raft's answer must be copied.
-	// It checks all that the format allows (CRC, contiguity of indexes, epoch = term). count is how many entries the sender
-	// encoded, for a payload that does not say it: a frame may stand for more.
+	// DecodeEntries is the inverse of EncodeEntries, and checks the CRC, the indexes and that the epoch equals the
+	// term. count is the number of entries that the sender encoded, because one frame may represent several. The logs
+	// may alias payload, which is reused once Raft has responded.
 	DecodeEntries(first uint64, count int, payload []byte) ([]*raft.Log, error)
-	// WipeForSnapshot durably empties the log, because the leader's snapshot (lastIndex, lastTerm) proves that it
-	// diverged (rule 6), and has the group's Raft restarted on the empty log: Raft keeps its last index in memory
-	// and would neither take the entries behind the snapshot nor vote truthfully otherwise. Every earlier RPC of this
-	// group has been answered when it is called and none follows before it returns; the snapshot itself is refused
-	// with ErrWiped and comes again from the leader. Closing the endpoint must not be waited for inside this call.
+	// WipeForSnapshot durably empties a log that diverges from the leader's snapshot (rule 6), and restarts the group's
+	// Raft instance, which caches its last index. All earlier requests of the group have been answered, and no other is
+	// delivered until it returns. The snapshot is rejected with ErrWiped, and the leader resends it. WipeForSnapshot
+	// must not wait for the endpoint to close.
 	WipeForSnapshot(lastIndex, lastTerm uint64) error
 }
 
 var (
-	// ErrClosed: the Mux or the Endpoint was closed.
+	// ErrClosed means that the Mux or the Endpoint was closed.
 	ErrClosed = errors.New("transport: closed")
-	// ErrStalled: nothing is sent for a leader whose disk hangs (Group.Stalled).
+	// ErrStalled means that the leader's disk hangs (Group.Stalled), so nothing is sent.
 	ErrStalled = errors.New("transport: the leader's disk hangs")
-	// ErrUnreachable: there is no connection to the broker, and an attempt to make one has failed.
+	// ErrUnreachable means that there is no connection to the broker, and an attempt to connect has failed.
 	ErrUnreachable = errors.New("transport: broker unreachable")
 	errNoAddress   = fmt.Errorf("%w: no address", ErrUnreachable)
-	// ErrTimeout: the request was sent, or waited to be, and no answer came in time. It may have been carried out.
+	// ErrTimeout means that no response arrived in time. The request may have taken effect.
 	ErrTimeout = errors.New("transport: no answer in time")
-	// ErrDisconnected: the connection broke while the request was under way. It may have been carried out.
+	// ErrDisconnected means that the connection broke before the response. The request may have taken effect.
 	ErrDisconnected = errors.New("transport: connection lost")
-	// ErrUnknownReplica: the broker has no such replica (safety rule 1).
+	// ErrUnknownReplica means that the broker has no such replica (safety rule 1).
 	ErrUnknownReplica = errors.New("transport: unknown replica")
-	// ErrOverloaded: a queue of the receiver is full; nothing was done.
+	// ErrOverloaded means that a queue of the receiver is full. The request had no effect.
 	ErrOverloaded = errors.New("transport: overloaded")
-	// ErrNoConfiguration: a vote was asked of a replica without a configuration (safety rule 1).
+	// ErrNoConfiguration means that a replica without a configuration was asked to vote (safety rule 1).
 	ErrNoConfiguration = errors.New("transport: replica has no configuration, its vote is refused")
-	// ErrWiped: the follower's log diverged from the snapshot and was emptied; the snapshot is to come again (rule 6).
+	// ErrWiped means that the follower emptied its divergent log, and the snapshot must be resent (rule 6).
 	ErrWiped = errors.New("transport: log wiped, send the snapshot again")
-	// ErrNoHandler: the broker has no handler for this kind of call.
+	// ErrNoHandler means that the broker has no handler for this kind of call.
 	ErrNoHandler = errors.New("transport: no handler for this kind of call")
-	// ErrRefused: a handshake was refused: another cluster, a node id twice, no common version.
+	// ErrRefused means that a handshake was rejected: for another cluster, a duplicate node ID or no common version.
 	ErrRefused = errors.New("transport: handshake refused")
-	// ErrTooLarge: a payload is above its limit.
+	// ErrTooLarge means that a payload exceeds its limit.
 	ErrTooLarge = errors.New("transport: payload too large")
 )
 
-// errorCode says on the wire which error a refusal is.
+// errorCode identifies a sentinel error on the wire.
 type errorCode uint8
 
 const (
@@ -98,7 +98,7 @@ var codeErrors = map[errorCode]error{
 	codeWiped:           ErrWiped,
 	codeNoHandler:       ErrNoHandler,
 	codeClosed:          ErrClosed,
-	codeDeadline:        context.DeadlineExceeded, // the caller's, which travels with a call
+	codeDeadline:        context.DeadlineExceeded, // the caller's deadline, which is sent with a call
 }
 
 func codeOf(err error) errorCode {
@@ -110,7 +110,7 @@ func codeOf(err error) errorCode {
 	return codeOther
 }
 
-// RemoteError is what another broker answered instead of a result. errors.Is finds the sentinel that it was there.
+// RemoteError is an error returned by another broker. errors.Is matches the sentinel that it wrapped there.
 type RemoteError struct {
 	Node int32
 	Code uint8

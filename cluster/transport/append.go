@@ -9,14 +9,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// sendAppend encodes and queues an AppendEntries in one or more parts, waiting while too many bytes are in flight. done
-// is called once, from the connection's reader, unless an error is returned; it must not wait.
+// sendAppend encodes and queues an AppendEntries in one or more parts, and blocks while too many bytes are in flight.
+// Unless it returns an error, done is called once from the connection's reader, and must not block.
 func (e *Endpoint) sendAppend(c *conn, t *target, q *raft.AppendEntriesRequest, done func(raft.AppendEntriesResponse, error)) (uint64, error) {
 	f := t.follower
 	f.sent(q.Term, e.group.LastIndex(), time.Now())
 	pace := e.throttleAppend(c, t, q)
 	defer pace.close()
-	if err := pace.wait(pace.limit(e.estimate(len(q.Entries)))); err != nil { // before the time of the request begins
+	if err := pace.wait(pace.limit(e.estimate(len(q.Entries)))); err != nil { // before the request's timeout starts
 		return 0, err
 	}
 	end := q.PrevLogEntry + uint64(len(q.Entries))
@@ -43,7 +43,7 @@ func (e *Endpoint) sendAppend(c *conn, t *target, q *raft.AppendEntriesRequest, 
 	part := appendPart{route: t.route, term: q.Term, prevIndex: q.PrevLogEntry, prevTerm: q.PrevLogTerm, commit: q.LeaderCommitIndex}
 	h := header{typ: frameAppend, kind: uint8(q.ProtocolVersion), id: id}
 	if len(q.Entries) == 0 {
-		h.flags = flagLazy | flagLastPart // it carries a commit index, which may wait
+		h.flags = flagLazy | flagLastPart // only a commit index, which may be batched
 		var b [appendPartSize]byte
 		if err := c.send(h, appendAppendPart(b[:0], part)); err != nil {
 			return id, e.abort(c, id, err)
@@ -59,7 +59,7 @@ func (e *Endpoint) sendAppend(c *conn, t *target, q *raft.AppendEntriesRequest, 
 	}
 	for rest, first := q.Entries, true; len(rest) > 0; first = false {
 		abandon := func(err error) (uint64, error) {
-			c.forget(id) // before anything can answer it
+			c.forget(id) // before the final part can trigger a response
 			if !first {
 				_ = finish()
 			}
@@ -76,7 +76,7 @@ func (e *Endpoint) sendAppend(c *conn, t *target, q *raft.AppendEntriesRequest, 
 		}
 		pace.sent(len(buf.b))
 		err = e.sendPart(c, f, id, req, buf, last.Index)
-		if errors.Is(err, errRefused) { // the rest would be, too
+		if errors.Is(err, errRefused) { // the remaining parts would be rejected too
 			if err = finish(); err == nil {
 				return id, nil
 			}
@@ -89,21 +89,21 @@ func (e *Endpoint) sendAppend(c *conn, t *target, q *raft.AppendEntriesRequest, 
 	return id, nil
 }
 
-// abort takes the request back. When its done has been called already, with the connection's own error, the
-// caller of sendAppend still gets the error alone: done of a request that returned one is ignored by all callers.
+// abort unregisters a request and returns err. If the connection failed first, done has already been called; callers of
+// sendAppend ignore that call when they get an error.
 func (e *Endpoint) abort(c *conn, id uint64, err error) error {
 	c.forget(id)
 	return err
 }
 
-// pacedPart encodes a part, which may go then.
+// pacedPart encodes the next part, and waits until the throttle allows it to be sent.
 func (e *Endpoint) pacedPart(pace *throttledAppend, h header, part appendPart, entries []*raft.Log) (*buffer, int, error) {
 	if err := pace.wait(pace.limit(e.estimate(len(entries)))); err != nil {
 		return nil, 0, err
 	}
 	buf, n, err := e.encodePart(h, part, entries, pace.limit(e.m.o.MaxPartBytes))
 	if err == nil {
-		// The estimate can be too low, and an entry larger than a step.
+		// The estimate may have been too low, or a single entry may exceed the throttle's step.
 		if err = pace.wait(len(buf.b)); err != nil {
 			buf.free()
 		}
@@ -111,14 +111,14 @@ func (e *Endpoint) pacedPart(pace *throttledAppend, h header, part appendPart, e
 	return buf, n, err
 }
 
-// estimate is how many bytes n entries will probably take in a frame; a frame's worth at most.
+// estimate predicts the size of a frame with n entries, limited to one part.
 func (e *Endpoint) estimate(n int) int {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return min(e.entrySize*n*9/8, e.m.o.MaxPartBytes) + headerSize + appendPartSize + 64
 }
 
-// encodePart encodes entries of maxBytes, or one.
+// encodePart encodes up to maxBytes of entries, and at least one.
 func (e *Endpoint) encodePart(h header, part appendPart, entries []*raft.Log, maxBytes int) (*buffer, int, error) {
 	size := min(e.estimate(len(entries)), maxBytes+headerSize+appendPartSize+64)
 	buf := newBuffer(size)
@@ -147,12 +147,13 @@ func (e *Endpoint) encodePart(h header, part appendPart, entries []*raft.Log, ma
 	return buf, n, nil
 }
 
-// sendPart waits until the part, which ends with an index, may be in flight, and queues it. errRefused: one before it was refused.
+// sendPart waits for window space and queues a part whose last entry is end. It returns errRefused if an earlier part
+// was rejected.
 func (e *Endpoint) sendPart(c *conn, f *follower, id uint64, req *request, buf *buffer, end uint64) error {
 	n := min(int64(len(buf.b)), e.m.o.MaxFollowerBytes, e.m.o.MaxInFlightBytes)
 	part := sentPart{bytes: n, shared: n, end: end}
 	if f.probing.Load() {
-		part.bytes = e.m.o.MaxFollowerBytes // all that it may have
+		part.bytes = e.m.o.MaxFollowerBytes // the whole window, so that only one part is in flight
 	}
 	if err := f.inFlight.Acquire(e.ctx, part.bytes); err != nil {
 		buf.free()
@@ -185,25 +186,25 @@ func (e *Endpoint) sendPart(c *conn, f *follower, id uint64, req *request, buf *
 
 var errRefused = errors.New("transport: the follower refused entries")
 
-// errPipeline: one of the pipeline's requests failed; Raft falls back to single requests.
+// errPipeline means that a request of the pipeline failed. Raft then falls back to single requests.
 var errPipeline = errors.New("transport: pipeline broken")
 
-// errBehind: the follower is too far behind for a pipeline. Raft sends 256 entries at most per new entry of the leader, or
-// per CommitTimeout when there are none: a follower that was away would take minutes. Single requests go on until the
-// follower has everything.
+// errBehind makes Raft leave the pipeline for a follower that is far behind. In a pipeline, Raft sends at most 256
+// entries per new leader entry or CommitTimeout, so catching up would take minutes. Single requests continue until the
+// follower has caught up.
 var errBehind = errors.New("transport: the follower is too far behind for a pipeline")
 
-// behindEntries is how far; it is above the leader's in-flight bound, so that ordinary load stays in the pipeline.
+// behindEntries is the lag that causes errBehind. It exceeds the leader's in-flight limit, so normal load stays in the
+// pipeline.
 const behindEntries = 512
 
 // pipeline implements raft.AppendPipeline on one connection.
 //
-// Only real answers of the follower reach Consumer: Raft takes whatever arrives there for a sign of life of the
-// follower, and would extend the leader's lease by an error. After an error the next AppendEntries fails, and Raft
-// leaves the pipeline.
+// Only real responses reach Consumer, because Raft treats anything there as contact with the follower and extends the
+// leader's lease. After an error the next AppendEntries fails, and Raft leaves the pipeline.
 //
-// Raft sends an AppendEntries without entries after each CommitTimeout. One that would tell the follower nothing new is
-// dropped here, without an answer, but for one per Options.Repeat: that a follower lives is known from the heartbeats.
+// Raft sends an empty AppendEntries after each CommitTimeout. Those that carry no new information are dropped without a
+// response, except for one per Options.Repeat. Heartbeats already show that the follower is alive.
 type pipeline struct {
 	e     *Endpoint
 	c     *conn
@@ -211,16 +212,16 @@ type pipeline struct {
 	slots chan struct{} // one per request in flight
 	out   chan raft.AppendFuture
 
-	mu           sync.Mutex
+	mu           sync.Mutex // guards the fields below
 	err          error
 	followerView followerView
 	closed       chan struct{}
 }
 
-// followerView is what the follower is known to know: its log equals the leader's up to end, of which commit is committed.
+// followerView is what the follower has acknowledged: its log matches up to end, and it knows the commit index commit.
 type followerView struct {
 	end, commit uint64
-	at          time.Time // when the request that said so was sent
+	at          time.Time // when the acknowledged request was sent
 }
 
 // AppendEntriesPipeline implements raft.Transport.
@@ -263,7 +264,7 @@ func (p *pipeline) AppendEntries(q *raft.AppendEntriesRequest, resp *raft.Append
 			return nil, ErrClosed
 		}
 	}
-	// out has room for a window of answers in flight beside a window that Raft has not taken yet.
+	// out holds two windows: one of requests in flight, and one of responses that Raft has not consumed.
 	for len(p.out) >= p.e.m.o.Window && p.failed() == nil {
 		select {
 		case <-time.After(time.Millisecond):
@@ -287,7 +288,7 @@ func (p *pipeline) AppendEntries(q *raft.AppendEntriesRequest, resp *raft.Append
 	return f, nil
 }
 
-// nothingNew: the follower has answered a request that said the same, not long ago, and the pipeline is whole.
+// nothingNew reports whether the follower has recently acknowledged an equivalent request on this pipeline.
 func (p *pipeline) nothingNew(q *raft.AppendEntriesRequest) bool {
 	if len(q.Entries) > 0 || p.c.ctx.Err() != nil || p.e.ctx.Err() != nil {
 		return false
@@ -337,7 +338,7 @@ func (p *pipeline) finish(f *appendFuture, r raft.AppendEntriesResponse, err err
 
 func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.out }
 
-// Close lets the requests in flight go; their answers are dropped.
+// Close abandons the requests in flight. Their responses are dropped.
 func (p *pipeline) Close() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -357,8 +358,8 @@ type appendFuture struct {
 	err   error
 }
 
-// errDropped: the request was not sent, as it says nothing new. Raft does not look at a pipeline's future but when it
-// comes back from Consumer, and this one does not.
+// errDropped is the result of a request that was not sent because it carried nothing new. Raft never sees it, because
+// it reads only futures that arrive on Consumer.
 var errDropped = errors.New("transport: nothing new to tell")
 
 func droppedAppend(q *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) raft.AppendFuture {

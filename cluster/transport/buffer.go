@@ -5,13 +5,13 @@ import (
 	"sync"
 )
 
-// buffer is a byte slice that goes back to a pool. Its owner calls free once, or drops it for the collector when
-// somebody else may still hold it.
+// buffer is a pooled byte slice. Its owner calls free once, or leaves it to the garbage collector if it may still be
+// referenced.
 type buffer struct{ b []byte }
 
 const (
 	minBufferBits = 9  // 512 B
-	maxBufferBits = 21 // 2 MiB: a part of entries with its header; larger ones are not kept
+	maxBufferBits = 21 // 2 MiB, enough for one part with its header; larger buffers are not pooled
 )
 
 var bufferPools [maxBufferBits + 1]sync.Pool
@@ -30,7 +30,7 @@ func newBuffer(n int) *buffer {
 	return &buffer{b: make([]byte, 0, 1<<class)}
 }
 
-// free gives the buffer back. A nil buffer may be freed.
+// free returns the buffer to its pool. b may be nil.
 func (b *buffer) free() {
 	if b == nil {
 		return

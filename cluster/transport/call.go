@@ -8,21 +8,21 @@ import (
 	"time"
 )
 
-// A call's body begins with the time that its caller gives it, in milliseconds (4 bytes; 0: no limit); an answer and
-// a notification are the payload alone.
+// callSize is the size of the timeout that begins a call's body, in milliseconds (0 for none). Responses and
+// notifications contain only the payload.
 const callSize = 4
 
-// bigCall: requests and answers above this size travel on the data connection, so as not to delay heartbeats.
+// bigCall is the size above which requests and responses use the data connection, so that they do not delay heartbeats.
 const bigCall = 64 << 10
 
-// maxPendingNotifies per peer wait for the first attempt to dial it.
+// maxPendingNotifies limits the notifications that wait for the first attempt to dial a peer.
 const maxPendingNotifies = 256
 
-// maxQueuedNotifies per connection and kind wait for the handler on the receiving side.
+// maxQueuedNotifies limits the received notifications that wait for their handler, per connection and kind.
 const maxQueuedNotifies = 1024
 
-// Call asks another broker (or, with node this broker's, its own handler) and waits for the answer. Calls are not
-// ordered. With no connection it waits for one attempt to make it. The payload may be reused when Call returns.
+// Call sends a request to a broker, which may be this one, and waits for the response. Calls are not ordered. Without a
+// connection, Call waits for one attempt to connect. The payload may be reused when Call returns.
 func (m *Mux) Call(ctx context.Context, node int32, kind uint8, payload []byte) ([]byte, error) {
 	if len(payload) > m.o.MaxCallBytes {
 		return nil, fmt.Errorf("%w: call of %d bytes, the limit is %d", ErrTooLarge, len(payload), m.o.MaxCallBytes)
@@ -46,7 +46,7 @@ func (m *Mux) Call(ctx context.Context, node int32, kind uint8, payload []byte) 
 	if len(payload) > bigCall {
 		c, flags = l.data, 0
 	}
-	// The caller's deadline ends the call here; the request's own is for calls without one.
+	// The context enforces the caller's deadline. The request's own timeout is a fallback.
 	timeout, millis := 10*time.Minute, uint32(0)
 	if d, ok := ctx.Deadline(); ok {
 		left := time.Until(d)
@@ -75,8 +75,8 @@ func (m *Mux) Call(ctx context.Context, node int32, kind uint8, payload []byte) 
 	}
 }
 
-// Notify sends and forgets: what cannot be sent now or after the first attempt to connect is dropped, and so is what
-// the receiver has no room for. Notifications of one kind arrive in order.
+// Notify sends a message without waiting for a response. It is dropped if there is no connection after the first
+// attempt to connect, or if the receiver's queue is full. Notifications of one kind arrive in order.
 func (m *Mux) Notify(node int32, kind uint8, payload []byte) {
 	if len(payload) > m.o.MaxCallBytes {
 		m.log.Error("notification too large", "bytes", len(payload), "limit", m.o.MaxCallBytes)
@@ -154,7 +154,7 @@ func (m *Mux) serveCall(c *conn, h header, body []byte) error {
 			err = fmt.Errorf("%w: answer of %d bytes, the limit is %d", ErrTooLarge, len(out), m.o.MaxCallBytes)
 		}
 		if err != nil && c.ctx.Err() != nil {
-			return // the handler was told to stop; its caller learns that the connection ended
+			return // the connection has ended, which fails the call
 		}
 		if err != nil {
 			c.refuse(h, err)
@@ -191,7 +191,7 @@ func (m *Mux) serveNotify(c *conn, h header, body []byte) {
 	}
 }
 
-// result of a request, and a channel for one.
+// result is the outcome of a request. A waiter receives one.
 type result struct {
 	h    header
 	body []byte
@@ -200,7 +200,7 @@ type result struct {
 
 type waiter chan result
 
-// done keeps a copy of body: the reader goes on.
+// done copies body unless it owns buf, because the reader reuses it.
 func (w waiter) done(h header, body []byte, buf *buffer, err error) {
 	if buf == nil && len(body) > 0 {
 		body = append([]byte(nil), body...)

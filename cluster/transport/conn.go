@@ -16,44 +16,45 @@ import (
 
 const (
 	readBufferBytes = 64 << 10
-	// smallFrame: frames up to this size are gathered into chunks of chunkBytes; larger ones are written as they are.
+	// Frames of up to smallFrame bytes are copied into chunks of chunkBytes. Larger ones are written from their own
+	// buffers.
 	smallFrame = 4 << 10
 	chunkBytes = 32 << 10
-	// maxControlQueue bounds what waits to be written, beside entries (which MaxInFlightBytes bounds).
+	// maxControlQueue limits the queued bytes other than entries, which MaxInFlightBytes limits.
 	maxControlQueue = 64 << 20
 )
 
-// conn is one connection after its handshake. The dialler asks, the other side answers.
+// conn is one connection after its handshake. The side that dialed sends requests, and the other side responds.
 type conn struct {
 	m        *Mux
 	nc       net.Conn
 	class    connClass
 	outbound bool
-	control  *conn // of an outbound data connection: the other one of its link
+	control  *conn // on an outbound data connection: the control connection of its link
 	peer     hello
 	br       *bufio.Reader
 
-	wake     chan struct{} // capacity 1: there is something to write, now
+	wake     chan struct{} // capacity 1; wakes the writer
 	done     chan struct{} // closed by fail
 	ctx      context.Context
 	cancel   context.CancelFunc
 	lastRecv atomic.Int64 // unix nanoseconds
 	inFlight *semaphore.Weighted
 
-	mu        sync.Mutex
+	mu        sync.Mutex // guards the fields below
 	queue     []*buffer
 	queued    int
-	open      bool // the last buffer of queue takes more small frames
+	open      bool // more small frames may be appended to the last buffer of queue
 	lazyArmed bool
 	lazyTimer *time.Timer
 	lastFlush time.Time
-	closing   error // set: the writer closes when the queue is written
+	closing   error // if set, the writer closes the connection after flushing the queue
 	err       error // set by fail
 	nextID    uint64
 	pending   map[uint64]*request
 
-	// The reader's alone:
-	parts    map[uint64]*appendCall // AppendEntries of which the last part has not come
+	// Used only by the reader goroutine.
+	parts    map[uint64]*appendCall // AppendEntries whose last part has not arrived
 	notifies map[uint8]*serialQueue[[]byte]
 	sources  map[uint64][]byte
 }
@@ -78,7 +79,7 @@ func (c *conn) String() string {
 	return fmt.Sprintf("%s connection %s broker %d", c.class, dir, c.peer.node)
 }
 
-// fail ends the connection: every request under way fails with err, at once. Only the first call counts.
+// fail closes the connection and fails all pending requests with err. Only the first call has an effect.
 func (c *conn) fail(err error) {
 	c.mu.Lock()
 	if c.err != nil {
@@ -107,7 +108,7 @@ func (c *conn) fail(err error) {
 	}
 }
 
-// bye tells the other side why, and closes when that is written or 300 ms have passed.
+// bye sends the reason for closing, and closes the connection when it is written or after 300 ms.
 func (c *conn) bye(err error) {
 	text := err.Error()
 	text = text[:min(len(text), 1000)]
@@ -133,7 +134,7 @@ func (c *conn) signal() {
 	}
 }
 
-// send queues a small frame, copying body. With flagLazy it may wait for the others of its interval.
+// send queues a small frame, copying body. A frame with flagLazy may be delayed to be batched with others.
 func (c *conn) send(h header, body []byte) error {
 	h.length = uint32(len(body))
 	c.mu.Lock()
@@ -148,7 +149,7 @@ func (c *conn) send(h header, body []byte) error {
 	return nil
 }
 
-// sendBuffer queues a whole frame and takes the buffer over, also when it fails.
+// sendBuffer queues a complete frame. It takes ownership of the buffer, even on error.
 func (c *conn) sendBuffer(b *buffer) error {
 	setLength(b.b)
 	c.mu.Lock()
@@ -217,7 +218,7 @@ func (c *conn) queuedLocked(n int, lazy bool) {
 	}
 }
 
-// write is the writer's goroutine: whatever waits goes out in one call.
+// write is the writer goroutine. It writes everything that is queued in one system call.
 func (c *conn) write() {
 	var list []*buffer
 	var vec net.Buffers
@@ -315,7 +316,7 @@ func (c *conn) read() error {
 	}
 }
 
-// readBody reads a large body. Memory grows with what has come, not with what was promised.
+// readBody reads a large body. The buffer grows with the bytes received, not with the length that the header claims.
 func (c *conn) readBody(n int) (*buffer, error) {
 	buf := newBuffer(min(n, 1<<maxBufferBits))
 	for len(buf.b) < n {
@@ -341,8 +342,8 @@ type byeError struct{ text string }
 
 func (e *byeError) Error() string { return "closed by the other side: " + e.text }
 
-// dispatch handles one frame on the reader's goroutine: it must not wait. body is valid until it returns, unless
-// buf is set, which then belongs to the callee.
+// dispatch handles one frame on the reader goroutine, and must not block. body is valid only during the call, unless
+// buf is set; the callee then owns buf.
 func (c *conn) dispatch(h header, body []byte, buf *buffer) error {
 	switch h.typ {
 	case framePing:
@@ -368,23 +369,24 @@ func (c *conn) dispatch(h header, body []byte, buf *buffer) error {
 	return c.m.serve(c, h, body, buf)
 }
 
-// request is one that waits for its answer.
+// request is an outgoing request that awaits its response.
 type request struct {
 	expect   frameType
 	timeout  time.Duration
 	deadline int64      // unix nanoseconds
-	parts    []sentPart // those that Raft has not answered, oldest first
+	parts    []sentPart // unacknowledged parts, oldest first
 	follower *follower  // of an AppendEntries
 	term     uint64     // of an AppendEntries
-	refused  bool       // a part was refused, and with it the request
-	// done is called once, and never waits. body is valid until it returns, unless buf is set: then it belongs to done.
+	refused  bool       // a part was rejected, which fails the request
+	// done is called once and must not block. body is valid only during the call, unless buf is set; done then owns
+	// buf.
 	done func(h header, body []byte, buf *buffer, err error)
 }
 
 // sentPart is a part of an AppendEntries in flight.
 type sentPart struct {
-	bytes  int64  // of the follower's window
-	shared int64  // of the connection's
+	bytes  int64  // taken from the follower's window
+	shared int64  // taken from the connection's window
 	end    uint64 // index of its last entry
 }
 
@@ -393,7 +395,7 @@ func (p sentPart) release(c *conn, f *follower) {
 	f.inFlight.Release(p.bytes)
 }
 
-// release gives the in-flight bytes of the oldest part, or of all, back.
+// release returns the window space of the oldest part, or of all parts.
 func (r *request) release(c *conn, all bool) {
 	for len(r.parts) > 0 {
 		r.parts[0].release(c, r.follower)
@@ -404,7 +406,7 @@ func (r *request) release(c *conn, all bool) {
 	}
 }
 
-// register makes a request known and gives it its id.
+// register adds a pending request and returns its ID.
 func (c *conn) register(r *request) (uint64, error) {
 	r.deadline = time.Now().Add(r.timeout).UnixNano()
 	c.mu.Lock()
@@ -417,7 +419,7 @@ func (c *conn) register(r *request) (uint64, error) {
 	return c.nextID, nil
 }
 
-// extend gives a request whose parts wait to be sent its whole time again, unless some that were sent are not answered.
+// extend restarts the timeout of a request that is waiting for the throttle, unless it has unacknowledged parts.
 func (c *conn) extend(id uint64, r *request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -426,7 +428,7 @@ func (c *conn) extend(id uint64, r *request) {
 	}
 }
 
-// forget takes a request back; false when its done was or will be called.
+// forget removes a pending request. It returns false if its done function has been or will be called.
 func (c *conn) forget(id uint64) bool {
 	c.mu.Lock()
 	r, ok := c.pending[id]
@@ -440,7 +442,7 @@ func (c *conn) forget(id uint64) bool {
 
 func (c *conn) answer(h header, body []byte, buf *buffer) error {
 	if h.flags&flagViaData != 0 && c.control != nil {
-		c = c.control // it has the call
+		c = c.control // the call is registered there
 	}
 	c.mu.Lock()
 	r, ok := c.pending[h.id]
@@ -460,7 +462,7 @@ func (c *conn) answer(h header, body []byte, buf *buffer) error {
 	}
 	delete(c.pending, h.id)
 	c.mu.Unlock()
-	if !ok { // timed out or given up before
+	if !ok { // timed out or abandoned
 		buf.free()
 		return nil
 	}
@@ -479,7 +481,7 @@ func (c *conn) answer(h header, body []byte, buf *buffer) error {
 	return nil
 }
 
-// expire fails the requests whose time is over.
+// expire fails the requests that have timed out.
 func (c *conn) expire(now time.Time) {
 	var late []*request
 	c.mu.Lock()
@@ -510,4 +512,4 @@ func (c *conn) refuse(h header, err error) {
 		[]byte(text[:min(len(text), 2000)]))
 }
 
-var errSilence = errors.New("nothing heard for too long")
+var errSilence = errors.New("no data received for too long")

@@ -18,13 +18,14 @@ type encrypted struct {
 	socket net.Conn
 }
 
-// newEncrypted lets begin (tlsconn.Client or tlsconn.Server) make the connection. first are bytes that were read from nc already.
+// newEncrypted wraps nc with begin, which is tlsconn.Client or tlsconn.Server. first holds bytes that were already read
+// from nc.
 func newEncrypted(nc net.Conn, first io.Reader, config *tls.Config, begin func(net.Conn, *tls.Config) *tlsconn.Conn) *encrypted {
 	read := &buffered{Conn: nc, br: bufio.NewReaderSize(io.MultiReader(first, nc), readBufferBytes)}
 	return &encrypted{begin(read, config), nc}
 }
 
-// Close closes the socket at once. Closing the TLS session would tell the other side first, and wait for it.
+// Close closes the socket directly. Closing the TLS session would send an alert first, which can block.
 func (e *encrypted) Close() error { return e.socket.Close() }
 
 // writeAll writes several buffers. Small ones share a record.
@@ -55,7 +56,7 @@ func (e *encrypted) writeAll(list net.Buffers) (sent int64, err error) {
 	return sent, err
 }
 
-// buffered is the socket below TLS, which would read each record by itself.
+// buffered adds a read buffer below TLS, which would otherwise read each record with a separate system call.
 type buffered struct {
 	net.Conn
 	br *bufio.Reader

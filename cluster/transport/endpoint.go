@@ -16,15 +16,15 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// inboxSize is the capacity of the channel that Raft consumes. More wait in the endpoint's queue, which an idle group does without: the
-// channel takes 40 bytes for each place from the start.
+// inboxSize is the capacity of the channel that Raft consumes. It is small because each slot costs 40 bytes even in an
+// idle group. Further requests wait in the endpoint's queue.
 const inboxSize = 32
 
-// maxQueued is how many requests of a group wait for their turn before they reach that channel.
+// maxQueued limits the requests of a group that wait for Raft's channel.
 const maxQueued = 512
 
-// ControllerBit is set in the replica ids of the controller's group, so that they never meet a partition's. All other groups need that
-// one: its entries are apart from the limits that groups share, so that partitions whose disk hangs do not keep it waiting.
+// ControllerBit is set in the replica IDs of the controller group, so that they never collide with a partition's. That
+// group is exempt from the limits that groups share, so that partitions with a hung disk cannot block it.
 const ControllerBit = 1 << 63
 
 // Endpoint is one replica's raft.Transport.
@@ -39,9 +39,9 @@ type Endpoint struct {
 	cancel    context.CancelFunc
 	consumer  chan raft.RPC
 	heartbeat atomic.Pointer[func(raft.RPC)]
-	term      atomic.Uint64 // the term in which Raft's own goroutine last took an AppendEntries
+	term      atomic.Uint64 // term of the last AppendEntries that Raft's main goroutine accepted
 	beating   sync.Mutex    // held while the heartbeat handler runs
-	saved     atomic.Uint64 // the highest term that Raft gave to be saved; raised under beating
+	saved     atomic.Uint64 // the highest term that Raft has stored or is storing; raised under beating
 	requests  serialQueue[*inbound]
 	answers   serialQueue[*pendingAnswer]
 	received  atomic.Int64 // bytes of entries that wait for Raft
@@ -49,9 +49,9 @@ type Endpoint struct {
 	targets  sync.Map // raft.ServerAddress -> *target
 	throttle func(Copying) Throttle
 
-	mu        sync.Mutex
+	mu        sync.Mutex // guards the fields below
 	followers map[uint64]*follower
-	entrySize int // of late, on average: for the size of the next buffer
+	entrySize int // moving average, used to size the next buffer
 }
 
 var (
@@ -60,11 +60,11 @@ var (
 	_ raft.WithClose   = (*Endpoint)(nil)
 )
 
-// Register makes a replica reachable. Its raft.ServerID and ServerAddress must be Address(nodeID, replicaID). The group
-// must be able to answer from here on; requests wait for NewRaft.
+// Register makes a replica reachable. Its raft.ServerID and ServerAddress must be Address(nodeID, replicaID). The
+// group's methods may be called immediately; requests are queued until Raft starts.
 //
-// Raft closes the endpoint itself, but only after its goroutines have ended, and these may wait for a lost broker: to
-// stop a group at once call raft.Shutdown, then Endpoint.Close, then wait for the future of Shutdown.
+// Raft closes the endpoint only after its goroutines have ended, and these may be waiting for an unreachable broker. To
+// stop a group immediately, call raft.Shutdown, then Endpoint.Close, and then wait for the future of Shutdown.
 func (m *Mux) Register(nodeID int32, replicaID uint64, g Group) (*Endpoint, error) {
 	if nodeID != m.o.Node {
 		return nil, fmt.Errorf("transport: replica %d/%d does not belong to broker %d", nodeID, replicaID, m.o.Node)
@@ -93,7 +93,7 @@ func Address(node int32, replica uint64) raft.ServerAddress {
 	return raft.ServerAddress(strconv.FormatInt(int64(node), 10) + "/" + strconv.FormatUint(replica, 10))
 }
 
-// ParseAddress is its inverse.
+// ParseAddress is the inverse of Address.
 func ParseAddress(a raft.ServerAddress) (node int32, replica uint64, err error) {
 	n, r, ok := strings.Cut(string(a), "/")
 	n64, err1 := strconv.ParseInt(n, 10, 32)
@@ -104,7 +104,7 @@ func ParseAddress(a raft.ServerAddress) (node int32, replica uint64, err error) 
 	return int32(n64), replica, nil
 }
 
-// Close unregisters the replica and fails what is under way for it.
+// Close unregisters the replica and fails its pending requests.
 func (e *Endpoint) Close() error {
 	e.m.mu.Lock()
 	if e.m.endpoints[e.replica] == e {
@@ -115,8 +115,8 @@ func (e *Endpoint) Close() error {
 	return nil
 }
 
-// hold counts received entries, unless Raft has too many to take: of this group, whose leaders send MaxFollowerBytes each before they
-// wait, or of all. One part is never too many.
+// hold accounts for n bytes of received entries. It fails if too many are waiting for Raft, in this group or in total.
+// A single part is always accepted.
 func (e *Endpoint) hold(n int64) error {
 	if own := e.received.Add(n); own > 2*e.m.o.MaxFollowerBytes && own > n {
 		e.received.Add(-n)
@@ -141,21 +141,21 @@ func (e *Endpoint) DecodePeer(b []byte) raft.ServerAddress                  { re
 
 func (e *Endpoint) SetHeartbeatHandler(cb func(raft.RPC)) { e.heartbeat.Store(&cb) }
 
-// follower is what this replica, as a leader, knows of one other.
+// follower is a leader's replication state for one other replica.
 type follower struct {
 	inFlight *semaphore.Weighted
-	unknown  atomic.Pointer[time.Time] // since when its broker does not know it
-	probing  atomic.Bool               // it let entries time out or refused them: it gets one part at a time until a request succeeds
+	unknown  atomic.Pointer[time.Time] // since when its broker has responded with ErrUnknownReplica
+	probing  atomic.Bool               // after a timeout or rejection: send one part at a time until a request succeeds
 
-	mu       sync.Mutex
+	mu       sync.Mutex // guards the fields below
 	lastBeat time.Time
-	term     uint64 // progress is of this term
+	term     uint64 // the term to which the progress belongs
 	match    uint64
 	caughtUp time.Time
-	// When the follower matches markIndex it has had what was the leader's whole log at markTime.
+	// The leader's log ended at markIndex at markTime. Once the follower matches it, markTime becomes caughtUp.
 	markIndex uint64
 	markTime  time.Time
-	credit    int // bytes that a Throttle gave and that are not sent yet
+	credit    int // bytes granted by a Throttle and not sent yet
 }
 
 func (e *Endpoint) follower(replica uint64) *follower {
@@ -169,7 +169,7 @@ func (e *Endpoint) follower(replica uint64) *follower {
 	return f
 }
 
-// sent notes that an AppendEntries goes out while the leader's log ends at last.
+// sent records that an AppendEntries is sent while the leader's last index is last.
 func (f *follower) sent(term, last uint64, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -194,8 +194,9 @@ func (f *follower) matched(term, end uint64) {
 	}
 }
 
-// Progress tells how far a follower is in this leadership: match is the highest index known to equal the leader's; last
-// is when the follower had all that the leader's log held then (zero: never). ok is false when it has not answered yet.
+// Progress returns a follower's replication state in the current term. match is the highest index known to equal the
+// leader's. last is the latest time at which the follower had the leader's whole log, or zero. ok is false until the
+// follower has responded.
 func (e *Endpoint) Progress(target uint64) (match uint64, last time.Time, ok bool) {
 	e.mu.Lock()
 	f := e.followers[target]
@@ -208,14 +209,14 @@ func (e *Endpoint) Progress(target uint64) (match uint64, last time.Time, ok boo
 	return f.match, f.caughtUp, f.match > 0 || !f.caughtUp.IsZero()
 }
 
-// target is what an address that Raft names stands for.
+// target is a resolved Raft address.
 type target struct {
 	peer     *peer
 	route    route
 	follower *follower
 }
 
-// target resolves an address; the answer never changes.
+// target resolves an address and caches the result.
 func (e *Endpoint) target(a raft.ServerAddress) (*target, error) {
 	if t, ok := e.targets.Load(a); ok {
 		return t.(*target), nil
@@ -312,7 +313,7 @@ func (e *Endpoint) AppendEntries(_ raft.ServerID, a raft.ServerAddress, q *raft.
 	if e.group.Stalled() {
 		return ErrStalled
 	}
-	if !e.group.Leads(q.Term) { // Raft's heartbeats go on until awaitReplica returns
+	if !e.group.Leads(q.Term) { // Raft's heartbeats continue until awaitReplica returns
 		return raft.ErrNotLeader
 	}
 	t, err := e.target(a)
@@ -339,9 +340,10 @@ const (
 	maxUnknownPause = 5 * time.Second
 )
 
-// awaitReplica waits up to ConnectWait until a broker has the replica that it did not know: most are just being opened, and Raft would
-// come back up to 10 s later. It asks by heartbeats, which one that opens believes: so only while this replica leads. Some replicas
-// never come, so the longer one is missing the longer are the pauses.
+// awaitReplica waits up to ConnectWait for a broker to open a replica that it reported as unknown. Most are just being
+// opened, and Raft would retry only after up to 10 s. It polls with heartbeats, which the replica will trust, and so
+// stops when this replica no longer leads. The pauses grow with the time that the replica has been missing, because
+// some never appear.
 func (e *Endpoint) awaitReplica(t *target, q *raft.AppendEntriesRequest) bool {
 	start := time.Now()
 	since := t.follower.unknown.Load()
@@ -392,8 +394,8 @@ func (e *Endpoint) appendOnce(t *target, q *raft.AppendEntriesRequest, resp *raf
 	}
 }
 
-// beat sends a heartbeat. One that comes at its regular interval may wait to be gathered with those of other groups;
-// one out of turn verifies the leadership, and somebody waits for it.
+// beat sends a heartbeat. A regular one may be batched with those of other groups. An early one verifies leadership for
+// a waiting caller, and is sent immediately.
 func (e *Endpoint) beat(t *target, q *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	h := header{typ: frameHeartbeat, kind: uint8(q.ProtocolVersion)}
 	if t.follower.regular(time.Now()) && !e.group.Verifying() {
@@ -408,11 +410,12 @@ func (e *Endpoint) beat(t *target, q *raft.AppendEntriesRequest, resp *raft.Appe
 	return parseAppendAnswer(b, resp)
 }
 
-// regularBeat: Raft's regular heartbeats are a tenth to a fifth of its heartbeat timeout apart, which is 10 s with many
-// groups. With a shorter one every heartbeat counts as urgent, which is right, if dearer.
+// regularBeat is the minimum gap before a heartbeat that counts as regular. Raft sends regular ones at a tenth to a
+// fifth of its heartbeat timeout, which defaults to 10 s. With a shorter timeout, all heartbeats are sent immediately,
+// which is correct but costs more.
 const regularBeat = 900 * time.Millisecond
 
-// regular says whether the last heartbeat was so long ago that this one is not out of turn.
+// regular records a heartbeat, and reports whether it comes at the regular interval.
 func (f *follower) regular(now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

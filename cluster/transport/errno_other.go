@@ -6,5 +6,5 @@ import "syscall"
 
 const errConnRefused = syscall.ECONNREFUSED
 
-// isRefusedByOS: the portable names say it all.
+// isRefusedByOS is always false here, because the portable error values cover all cases.
 func isRefusedByOS(error) bool { return false }

@@ -30,7 +30,7 @@ const (
 	frameBye // body: why the sender closes the connection
 	frameRefusal
 	frameAppend
-	framePartDone // an AppendEntries' part, not the last, was answered by Raft: its bytes are no longer in flight
+	framePartDone // Raft has processed a part other than the last, which frees its window space
 	frameAppendAnswer
 	frameHeartbeat
 	frameHeartbeatAnswer
@@ -46,16 +46,16 @@ const (
 	frameSnapshot
 	frameSnapshotGo // the follower wants the snapshot's bytes
 	frameSnapshotAnswer
-	frameTypes // their number
+	frameTypes // upper bound of the valid types
 )
 
 const (
 	flagLazy        = 1
 	flagLastPart    = 2
-	flagPartHeld    = 4 // of framePartDone: the follower's log equals the leader's up to the part's end
-	flagPartRefused = 8 // of framePartDone: the request has failed. Neither flag: a follower from before them
-	// flagViaData, of a call on the control connection: a large answer may come by the data connection, with this flag. Older versions
-	// ignore it, and answer on the control connection.
+	flagPartHeld    = 4 // framePartDone: the follower's log matches up to the part's end
+	flagPartRefused = 8 // framePartDone: the request has failed. Older followers set neither flag
+	// flagViaData on a call allows a large response on the data connection, and marks such a response. Older versions
+	// ignore it and respond on the control connection.
 	flagViaData = 16
 )
 

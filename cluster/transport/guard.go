@@ -8,8 +8,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/raftconf"
 )
 
-// decodeAppend makes one part, or a heartbeat, the AppendEntries that Raft may see: its entries are checked and the
-// rules for what enters Raft hold.
+// decodeAppend converts one part, or a heartbeat, to an AppendEntries for Raft. It validates the entries and applies
+// safety rules 4 and 5.
 func (e *Endpoint) decodeAppend(it *inbound) (*raft.AppendEntriesRequest, error) {
 	p := it.part
 	q := &raft.AppendEntriesRequest{
@@ -33,7 +33,7 @@ func (e *Endpoint) decodeAppend(it *inbound) (*raft.AppendEntriesRequest, error)
 	return q, nil
 }
 
-// checkEntries asserts what every leader's request fulfils.
+// checkEntries checks the invariants of any valid leader's request.
 func checkEntries(p appendPart, logs []*raft.Log) error {
 	if len(logs) != int(p.count) {
 		return fmt.Errorf("%w: %d entries decoded, %d announced", errMalformed, len(logs), p.count)
@@ -56,16 +56,16 @@ func checkEntries(p appendPart, logs []*raft.Log) error {
 	return nil
 }
 
-// clampCommit is safety rule 4: Raft would commit up to min(leader's commit, its LAST index), and so a divergent tail
-// behind a short or stepped-back request. What the request vouches for ends with its entries.
+// clampCommit implements safety rule 4: it limits the commit index to the last entry of the request. Raft limits it
+// only to the end of the local log, and so could commit a divergent tail beyond a short request.
 func clampCommit(q *raft.AppendEntriesRequest) {
 	q.LeaderCommitIndex = min(q.LeaderCommitIndex, q.PrevLogEntry+uint64(len(q.Entries)))
 }
 
-// belowLogStart is safety rule 5. Raft cannot check a previous entry below the local log start, and would refuse for
-// ever. All up to there is committed and local, hence in the log of every leader whose term still counts: that part
-// is dropped. When nothing is left, Raft gets the request bare, so that the term is checked (a deposed leader must not
-// take the answer for a replica of its own divergent entries) and its success is a true one.
+// belowLogStart implements safety rule 5. Raft cannot check a previous entry below the local log start, and would
+// reject the request forever. Those entries are committed, and thus in the log of every current leader, so they are
+// dropped from the request. If none remain, Raft still gets an empty request and checks its term: a deposed leader must
+// not take the response as an acknowledgement of its divergent entries.
 func belowLogStart(g Group, q *raft.AppendEntriesRequest) {
 	floor := logFloor(g)
 	if q.PrevLogEntry >= floor {
@@ -74,26 +74,26 @@ func belowLogStart(g Group, q *raft.AppendEntriesRequest) {
 	end := q.PrevLogEntry + uint64(len(q.Entries))
 	if end <= floor {
 		if end == 0 {
-			return // bare already
+			return // already empty
 		}
 		q.Entries, q.PrevLogEntry, q.PrevLogTerm, q.LeaderCommitIndex = nil, 0, 0, 0
 		return
 	}
 	term, ok := g.Term(floor)
 	if !ok {
-		return // Raft refuses it, and the leader tries otherwise
+		return // Raft rejects it, and the leader retries from another index
 	}
 	q.Entries = q.Entries[floor-q.PrevLogEntry:]
 	q.PrevLogEntry, q.PrevLogTerm = floor, term
 }
 
-// logFloor is the index below which the local log has no entries any more, all of which were committed here.
+// logFloor returns the last index before the local log. All entries up to it were committed here.
 func logFloor(g Group) uint64 {
 	if first := g.FirstIndex(); first > 0 {
 		return first - 1
 	}
 	if g.LastIndex() == 0 {
-		return g.Committed() // empty behind a checkpoint, or quite empty: 0
+		return g.Committed() // the checkpoint's index, or 0 if there is none
 	}
 	return 0
 }
@@ -102,14 +102,14 @@ func logFloor(g Group) uint64 {
 type snapshotVerdict int
 
 const (
-	snapshotInstall  snapshotVerdict = iota // hand it to Raft
-	snapshotHave                            // answer success, touch nothing
+	snapshotInstall  snapshotVerdict = iota // pass it to Raft
+	snapshotHave                            // respond with success and change nothing
 	snapshotWipe                            // the log diverged: empty it first
-	snapshotUnproven                        // the log reaches there, but what it holds is not known: refuse
+	snapshotUnproven                        // the log reaches the index, but its term there is unknown: reject
 )
 
-// decideSnapshot is safety rule 6. One failed append can step a leader's nextIndex below its first index, so healthy
-// logs are sent snapshots too; and Raft, given one, would discard them or loop.
+// decideSnapshot implements safety rule 6. One failed append can move a leader's nextIndex below its first index, so
+// healthy followers receive snapshots too. Raft would then discard their logs or loop.
 func decideSnapshot(g Group, index, term uint64) snapshotVerdict {
 	have, known := g.Term(index)
 	switch first, last := g.FirstIndex(), g.LastIndex(); {

@@ -57,7 +57,7 @@ func (c connClass) String() string {
 	}
 }
 
-// protocolVersion is the only one yet.
+// The range of supported protocol versions, and the sizes of a hello.
 const (
 	protocolLow  = 1
 	protocolHigh = 1
@@ -135,7 +135,7 @@ func (m *Mux) hello(class connClass, want int32) hello {
 	}
 }
 
-// dialHandshake is the dialler's side. It returns the other side's hello.
+// dialHandshake performs the dialing side of the handshake, and returns the peer's hello.
 func (m *Mux) dialHandshake(nc net.Conn, own hello) (hello, error) {
 	want := own.want
 	_ = nc.SetDeadline(time.Now().Add(m.o.HandshakeTimeout))
@@ -146,7 +146,7 @@ func (m *Mux) dialHandshake(nc net.Conn, own hello) (hello, error) {
 		h, err = readHello(nc)
 	}
 	if _, secure := nc.(*encrypted); secure && err != nil {
-		return hello{}, refusedTLS(err, "") // with TLS 1.3 the other side checks our certificate after our part of the handshake
+		return hello{}, refusedTLS(err, "") // in TLS 1.3, a rejected client certificate shows only on the first read
 	}
 	if err != nil {
 		return hello{}, fmt.Errorf("handshake: %w", err)
@@ -166,8 +166,8 @@ func (m *Mux) dialHandshake(nc net.Conn, own hello) (hello, error) {
 	return h, nil
 }
 
-// acceptHandshake is the other side's. The connection that it returns is encrypted if the dialler wants that. onward is called before the verdict if the dialler
-// asks for a relay.
+// acceptHandshake performs the accepting side of the handshake. The returned connection is encrypted if the peer began
+// with TLS. If the peer asks for a relay, onward is called before the response is sent.
 func (m *Mux) acceptHandshake(nc net.Conn, onward func(node int32) error) (net.Conn, hello, error) {
 	_ = nc.SetDeadline(time.Now().Add(m.o.HandshakeTimeout))
 	defer func() { _ = nc.SetDeadline(time.Time{}) }()
@@ -179,7 +179,7 @@ func (m *Mux) acceptHandshake(nc net.Conn, onward func(node int32) error) (net.C
 	if err != nil {
 		return nc, hello{node: -1}, fmt.Errorf("handshake: %w", err)
 	}
-	if err := m.authenticate(nc, h.node); err != nil { // it learns why, and nothing else of this broker
+	if err := m.authenticate(nc, h.node); err != nil { // send the reason, but no details of this broker
 		_, _ = nc.Write(appendHello(nil, hello{high: 1, class: h.class, node: m.o.Node, text: err.Error()}))
 		return nc, h, err
 	}

@@ -10,11 +10,11 @@ import (
 	"github.com/balsa-broker/balsa/internal/stopwatch"
 )
 
-// tryFastHeartbeat sends a heartbeat past Raft's channel to its heartbeat handler, so that a follower busy with its disk
-// still answers; false when it must go through the channel.
+// tryFastHeartbeat passes a heartbeat directly to Raft's heartbeat handler, so that a follower that is busy with its
+// disk still responds. It returns false if the heartbeat must go through Raft's channel.
 //
-// Only a heartbeat of the term that Raft's own goroutine has already taken an AppendEntries in may pass: the handler
-// runs beside that goroutine, and changing the term from two goroutines could set it back. See terms.
+// The handler runs concurrently with Raft's main goroutine, and if both changed the term it could go backwards. So the
+// fast path is used only in a term in which the main goroutine has accepted an AppendEntries. See terms.
 func (e *Endpoint) tryFastHeartbeat(it *inbound) bool {
 	if e.heartbeat.Load() == nil || it.part.term != e.term.Load() || it.part.term < e.saved.Load() {
 		it.call = &appendCall{}
@@ -32,19 +32,20 @@ type beat struct {
 	it *inbound
 }
 
-// terms keeps heartbeats and new terms apart. The handler also sets the term when it meets a candidate: to what it was, first in
-// the store and then in memory. A vote in a newer term between the two would be forgotten, and entries of the leader
-// that was voted out taken. So a newer term waits for the handler, and no heartbeat of an older one gets there after it.
+// terms serializes term changes with the heartbeat handler. On a candidate, the handler rewrites the current term,
+// first in the store and then in memory. A vote in a newer term between the two writes would be forgotten, and the
+// deposed leader's entries accepted. So a newer term waits for the handler, and no heartbeat of an older term reaches
+// the handler afterwards.
 type terms struct {
 	raft.StableStore
 	e *Endpoint
 }
 
-// Stable is what Raft has to be given for its stable store.
+// Stable wraps a stable store. Raft must be given the result.
 func (e *Endpoint) Stable(s raft.StableStore) raft.StableStore { return terms{s, e} }
 
 func (t terms) SetUint64(key []byte, v uint64) error {
-	if string(key) == "CurrentTerm" && v > t.e.saved.Load() { // so this is not the handler
+	if string(key) == "CurrentTerm" && v > t.e.saved.Load() { // the handler never raises the term
 		t.e.beating.Lock()
 		t.e.saved.Store(v)
 		t.e.beating.Unlock()
@@ -52,13 +53,13 @@ func (t terms) SetUint64(key []byte, v uint64) error {
 	return t.StableStore.SetUint64(key, v)
 }
 
-// workers run heartbeats off the connections' readers. One does for thousands of groups; others help when many wait, or
-// when a handler holds it up.
+// workers run heartbeat handlers outside the connections' readers. One worker is enough for thousands of groups. More
+// are started when the queue grows or a handler blocks.
 type workers struct {
 	m     *Mux
 	queue chan beat
 	slots chan struct{}   // one per worker beyond the first
-	beat  stopwatch.Watch // what the first worker does
+	beat  stopwatch.Watch // times the first worker's current heartbeat
 }
 
 const (
@@ -100,7 +101,7 @@ func (w *workers) submit(b beat) bool {
 	return true
 }
 
-// help empties the queue and ends.
+// help runs heartbeats until the queue is empty.
 func (w *workers) help() {
 	defer func() { <-w.slots }()
 	for {
@@ -130,8 +131,8 @@ func (b beat) run() {
 	}
 }
 
-// handle runs Raft's handler, unless there is a newer term. A panic is one of Raft's own when the store refuses a term: the
-// heartbeat is lost, no more.
+// handle runs Raft's handler, unless a newer term has been stored. Raft panics if the store rejects a term; that costs
+// only this heartbeat.
 func (b beat) handle(rpc raft.RPC) {
 	b.e.beating.Lock()
 	defer b.e.beating.Unlock()

@@ -8,11 +8,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// inbound is one request of another replica, as it came.
+// inbound is a request received from another replica.
 type inbound struct {
 	c       *conn
 	h       header
-	src     []byte // the source's address, as it stands in Raft's headers
+	src     []byte // the source's address, for Raft's RPC header
 	route   route
 	part    appendPart // of frameAppend and frameHeartbeat
 	entries []byte     // aliases buf
@@ -22,8 +22,8 @@ type inbound struct {
 	snap    *snapshotIn
 }
 
-// appendCall is one AppendEntries of the leader, in whatever number of parts. Its fields belong to the goroutine of
-// Endpoint.answers, but for refused, which belongs to the connection's reader.
+// appendCall is the state of one AppendEntries across its parts. The connection's reader owns refused, and the
+// goroutine of Endpoint.answers owns the other fields.
 type appendCall struct {
 	refused bool
 	failed  bool
@@ -31,16 +31,16 @@ type appendCall struct {
 	resp    raft.AppendEntriesResponse
 }
 
-// pendingAnswer is a request that was handed to Raft (resp) or ended before (result), in the order of arrival: Raft
-// answers in order, too.
+// pendingAnswer is a request that awaits Raft's response (resp) or already has a result. Responses are sent in the
+// order of arrival, which is also the order in which Raft responds.
 type pendingAnswer struct {
 	it     *inbound
 	resp   chan raft.RPCResponse
 	result raft.RPCResponse
-	after  func(raft.RPCResponse) // instead of an answer to another broker
+	after  func(raft.RPCResponse) // if set, receives the response instead of the peer
 }
 
-// serve handles a request on the connection's reader: it is checked, and put where another goroutine works on it.
+// serve parses a request on the connection's reader, and queues it for processing.
 func (m *Mux) serve(c *conn, h header, body []byte, buf *buffer) error {
 	it := &inbound{c: c, h: h}
 	switch h.typ {
@@ -59,7 +59,7 @@ func (m *Mux) serve(c *conn, h header, body []byte, buf *buffer) error {
 		}
 		it.part, it.route, it.entries, it.buf = p, p.route, entries, buf
 		if len(entries) > 0 && buf == nil {
-			return errMalformed // cannot be: read puts entries into buffers
+			return errMalformed // impossible: read always puts entries into a buffer
 		}
 		return m.serveAppend(c, it)
 	case frameHeartbeat:
@@ -98,7 +98,7 @@ func (m *Mux) serve(c *conn, h header, body []byte, buf *buffer) error {
 	return nil
 }
 
-// endpointFor finds the group by the target's replica id (safety rule 1: source and target are named and checked).
+// endpointFor returns the endpoint of a request's target replica (safety rule 1).
 func (m *Mux) endpointFor(c *conn, r route) (*Endpoint, error) {
 	if r.source == r.target {
 		return nil, fmt.Errorf("%w: replica %d of broker %d asks itself on broker %d", ErrUnknownReplica, r.source, c.peer.node, m.o.Node)
@@ -110,7 +110,7 @@ func (m *Mux) endpointFor(c *conn, r route) (*Endpoint, error) {
 	return e, nil
 }
 
-// source is the address of a replica of the other broker; its bytes are shared and never change.
+// source returns the cached address of a replica on the peer. The result must not be modified.
 func (c *conn) source(replica uint64) []byte {
 	a, ok := c.sources[replica]
 	if !ok {
@@ -123,11 +123,11 @@ func (c *conn) source(replica uint64) []byte {
 	return a
 }
 
-// inlineBytes: entries above this are decoded off the connection's reader.
+// inlineBytes is the largest part that may be decoded on the connection's reader.
 const inlineBytes = 64 << 10
 
-// enqueue gives a request its turn. Small ones are processed here and now when nothing of the group waits and Raft has
-// room, which saves two switches of goroutines.
+// enqueue queues a request for processing. A small one is processed inline if the group's queue is empty and Raft's
+// channel has room, which saves two goroutine switches.
 func (e *Endpoint) enqueue(it *inbound) bool {
 	if len(it.entries) <= inlineBytes && len(e.consumer) < cap(e.consumer)/2 {
 		return e.requests.runOrPush(it)
@@ -139,7 +139,7 @@ func (e *Endpoint) full() error {
 	return fmt.Errorf("%w: the inbox of replica %s is full", ErrOverloaded, e.addr)
 }
 
-// serveAppend keeps the parts of one AppendEntries together. A refused part refuses the whole.
+// serveAppend tracks the parts of one AppendEntries. Rejecting one part rejects the whole request.
 func (m *Mux) serveAppend(c *conn, it *inbound) error {
 	call, known := c.parts[it.h.id]
 	if !known {
@@ -180,8 +180,8 @@ func (m *Mux) serveAppend(c *conn, it *inbound) error {
 	return nil
 }
 
-// process hands one request to Raft, after the guards. It runs for one request of the group at a time, in order of
-// arrival, and may wait.
+// process validates one request and passes it to Raft. It handles a group's requests one at a time, in order, and may
+// block.
 func (e *Endpoint) process(it *inbound) {
 	if e.ctx.Err() != nil {
 		e.finish(it, raft.RPCResponse{Error: ErrClosed})
@@ -202,8 +202,9 @@ func (e *Endpoint) process(it *inbound) {
 			e.finish(it, raft.RPCResponse{Error: fmt.Errorf("%w: %s, asked by %s", ErrNoConfiguration, e.addr, it.from())})
 			return
 		}
-		// The configuration here may be older than the candidate's, and this vote be needed all the same: terms and logs alone
-		// decide. But Raft refuses an ID that is no voter here. A vote needs no ID, and a pre-vote gets that of a voter.
+		// The local configuration may be older than the candidate's, so only terms and logs may decide the vote. But
+		// Raft rejects a candidate ID that is not a voter here. So a vote is passed on without an ID, and a pre-vote,
+		// which needs one, with that of any voter.
 		v, from := it.vote, it.rpcHeader()
 		if it.h.typ == framePreVote {
 			if id := e.group.Voter(); id != "" {
@@ -231,7 +232,7 @@ func (e *Endpoint) process(it *inbound) {
 
 func (it *inbound) from() string { return string(it.src) }
 
-// rpcHeader names the source by the connection's node, not by what a frame could claim.
+// rpcHeader identifies the source by the node ID from the handshake, which a frame cannot override.
 func (it *inbound) rpcHeader() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersion(it.h.kind), ID: it.src, Addr: it.src}
 }
@@ -247,8 +248,8 @@ func (e *Endpoint) deliver(it *inbound, cmd any) {
 	}
 }
 
-// probe hands Raft an AppendEntries without content and waits for the answer, and so for all before it. It makes the
-// sender's term count: success says that Raft follows that leader in that term now.
+// probe sends Raft an empty AppendEntries in the sender's term, and waits for the response, and thus for all earlier
+// ones. Success means that Raft now follows that leader in that term.
 func (e *Endpoint) probe(it *inbound, term uint64) (*raft.AppendEntriesResponse, error) {
 	h := it.rpcHeader()
 	q := &raft.AppendEntriesRequest{RPCHeader: h, Term: term}
@@ -274,7 +275,7 @@ func (e *Endpoint) roundTrip(it *inbound, rpc raft.RPC) raft.RPCResponse {
 	}
 }
 
-// finish queues a result that Raft was not asked for, behind the answers that are awaited.
+// finish queues a result that does not come from Raft, after the pending responses.
 func (e *Endpoint) finish(it *inbound, r raft.RPCResponse) {
 	e.answers.push(&pendingAnswer{it: it, result: r})
 }
@@ -311,8 +312,7 @@ func (e *Endpoint) answer(a *pendingAnswer) {
 	it.reply(r)
 }
 
-// answerPart gathers the answers to the parts of one AppendEntries. It succeeded if all did; otherwise the first
-// failure is the answer.
+// answerPart combines the responses to the parts of one AppendEntries. The result is the first failure, or success.
 func (e *Endpoint) answerPart(it *inbound, r raft.RPCResponse) {
 	call := it.call
 	if !call.failed {
@@ -374,11 +374,11 @@ func (it *inbound) reply(r raft.RPCResponse) {
 	}
 }
 
-// errLocalTimeout: Raft did not take the TimeoutNow in time.
+// errLocalTimeout means that Raft did not process a TimeoutNow in time.
 var errLocalTimeout = errors.New("raft did not answer")
 
-// TimeoutNow makes a local replica stand for election at once, past pre-vote and stickiness. The caller has made sure
-// that this is right (safety rule 17).
+// TimeoutNow makes a local replica start an election immediately, bypassing pre-vote and leader stickiness. The caller
+// must have checked the conditions of safety rule 17.
 func (m *Mux) TimeoutNow(replicaID uint64) error {
 	m.mu.RLock()
 	e, ok := m.endpoints[replicaID]

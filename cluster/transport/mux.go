@@ -21,22 +21,22 @@ import (
 type Mux struct {
 	o       Options
 	log     *slog.Logger
-	session uint64 // of this process: tells a restarted broker from a second one
+	session uint64 // random per process, to distinguish processes with the same node ID
 	ctx     context.Context
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup // every goroutine
 
-	mu          sync.RWMutex
+	mu          sync.RWMutex // guards the fields from closed to handshaking
 	closed      bool
 	peers       map[int32]*peer
 	endpoints   map[uint64]*Endpoint
 	handlers    map[uint8]Handler
 	inbound     map[*conn]struct{}
-	accepted    int                    // connections, from accept to their end
-	handshaking map[net.Conn]time.Time // those of them whose handshake is not over, and since when they are there
+	accepted    int                    // number of open inbound connections
+	handshaking map[net.Conn]time.Time // those still in the handshake, with their accept times
 
-	insecure   struct{ from, to refusals.List } // connections that were refused
-	evicted    refusals.List                    // hosts whose connections made room for others
+	insecure   struct{ from, to refusals.List } // connections rejected because of TLS
+	evicted    refusals.List                    // hosts whose connections evictOldest closed
 	received   atomic.Int64                     // bytes of entries that wait for Raft
 	calls      chan struct{}
 	vitalCalls chan struct{} // see Options.VitalKinds
@@ -44,7 +44,7 @@ type Mux struct {
 	beats      workers
 }
 
-// Handler answers one kind of call. payload belongs to it; the result belongs to the Mux afterwards.
+// Handler handles one kind of call. It owns payload, and the Mux owns the result.
 type Handler func(ctx context.Context, from int32, payload []byte) ([]byte, error)
 
 // New starts to serve on o.Listener. Close ends it.
@@ -107,14 +107,14 @@ func (m *Mux) Connected(node int32) bool {
 	return p != nil && p.connected() != nil
 }
 
-// Connect begins to keep a connection to the broker, so that its loss is noticed. Any request does, too.
+// Connect starts maintaining a connection to a broker, so that its loss is detected. Any request does the same.
 func (m *Mux) Connect(node int32) {
 	if node != m.o.Node {
 		_, _ = m.peer(node)
 	}
 }
 
-// Handle sets the handler of one kind of call and notification, of which there can be only one.
+// Handle sets the handler of one kind of call or notification. It panics if the kind already has one.
 func (m *Mux) Handle(kind uint8, f func(ctx context.Context, from int32, payload []byte) ([]byte, error)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -179,8 +179,8 @@ func (m *Mux) accept() {
 	}
 }
 
-// evictOldest closes the connection that has been in its handshake for longest, in favour of a new one: whoever only holds connections keeps no broker
-// out. It returns false if there is none. The caller holds mu.
+// evictOldest closes the connection that has been in its handshake longest, so that idle connections cannot lock
+// brokers out. It returns false if there is none. The caller holds mu.
 func (m *Mux) evictOldest() bool {
 	var oldest net.Conn
 	for nc, since := range m.handshaking {
@@ -196,7 +196,8 @@ func (m *Mux) evictOldest() bool {
 	return true
 }
 
-// endHandshake says that the handshake of a connection is over. It returns false if displace has closed the connection.
+// endHandshake records that a connection's handshake is over. It returns false if evictOldest has closed the
+// connection.
 func (m *Mux) endHandshake(nc net.Conn) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -205,12 +206,12 @@ func (m *Mux) endHandshake(nc net.Conn) bool {
 	return there
 }
 
-// handle is the life of one connection from another broker.
+// handle serves one inbound connection until it ends.
 func (m *Mux) handle(nc net.Conn) {
 	noDelay(nc)
 	socket := nc
 	stop := context.AfterFunc(m.ctx, func() { _ = socket.Close() })
-	var target net.Conn // of a connection that this broker relays
+	var target net.Conn // set if this broker relays the connection
 	nc, h, err := m.acceptHandshake(nc, func(node int32) (err error) {
 		target, err = m.dialTarget(node)
 		return err
@@ -223,7 +224,7 @@ func (m *Mux) handle(nc net.Conn) {
 	}
 	if !m.endHandshake(socket) {
 		if host, _, _ := net.SplitHostPort(socket.RemoteAddr().String()); m.evicted.Add(host, "") {
-			m.log.Error("too many connections from brokers, so one that had not said who it is was closed", "limit", m.o.MaxConns, "from", host)
+			m.log.Error("too many connections from brokers, so one that was still in its handshake was closed", "limit", m.o.MaxConns, "from", host)
 		}
 		return
 	}
@@ -247,7 +248,7 @@ func (m *Mux) handle(nc net.Conn) {
 		return
 	}
 	defer m.leave(c)
-	// Who talks to us is somebody to watch.
+	// Dial back, so that this broker detects the peer's failure.
 	m.Connect(h.node)
 	if h.class == classSnapshot {
 		err := m.serveSnapshot(c)
@@ -268,7 +269,8 @@ func (m *Mux) handle(nc net.Conn) {
 	c.fail(err)
 }
 
-// refuse logs why a connection was refused. A broker without the right certificate comes again every second, and is told of once a minute.
+// refuse logs why a connection was rejected. TLS problems are logged once a minute, because the peer retries every
+// second.
 func (m *Mux) refuse(from net.Addr, h hello, err error) {
 	if e, ok := errors.AsType[*insecure](err); ok {
 		who := fmt.Sprintf("broker %d", h.node)
@@ -283,15 +285,16 @@ func (m *Mux) refuse(from net.Addr, h hello, err error) {
 	m.log.Warn("connection from broker refused", "from", from.String(), "error", err)
 }
 
-// Insecure returns the brokers with which there was no connection in the last seconds because of encryption or certificates, and why.
+// Insecure returns the brokers whose connections recently failed because of encryption or certificates, with the
+// reasons.
 func (m *Mux) Insecure() map[string]string {
 	out := m.insecure.from.Recent()
 	maps.Copy(out, m.insecure.to.Recent())
 	return out
 }
 
-// enter makes an inbound connection known. A newer connection of the same broker and class takes the older one's
-// place: the dialler knows best which one it still holds.
+// enter registers an inbound connection. It replaces an older one of the same broker and class, which the peer has
+// evidently abandoned.
 func (m *Mux) enter(c *conn) bool {
 	m.mu.Lock()
 	if m.closed {
@@ -330,8 +333,8 @@ func (m *Mux) leave(c *conn) {
 	m.mu.Unlock()
 }
 
-// checkDuplicate refuses a second process under one node id: one whose session differs from that of a connection on
-// which something was heard just now. A restarted broker is let in: its old connections have ended, or fall silent.
+// checkDuplicate rejects a second process with the same node ID, which it recognizes by a recently active connection of
+// another session. A restarted broker is accepted, because its old connections have closed or fallen silent.
 func (m *Mux) checkDuplicate(h hello) error {
 	fresh := time.Now().Add(-2 * m.o.PingInterval).UnixNano()
 	var other *conn
@@ -354,7 +357,7 @@ func (m *Mux) checkDuplicate(h hello) error {
 		ErrRefused, h.node, other.peer.incarnation, other.nc.RemoteAddr(), h.incarnation)
 }
 
-// tick sends pings, looks for silence, and expires requests.
+// tick sends pings, closes silent connections, and expires requests.
 func (m *Mux) tick() {
 	every := m.o.PingInterval / 4
 	t := time.NewTicker(every)
@@ -369,7 +372,7 @@ func (m *Mux) tick() {
 		}
 		now := time.Now()
 		if now.Sub(last) > every+m.o.SilenceTimeout/3 {
-			// This process stood still (stopped, or starved): what it did not hear is no sign of silence.
+			// This process was paused or starved, so the peers' silence proves nothing.
 			graceUntil = now.Add(m.o.SilenceTimeout)
 		}
 		last = now
@@ -416,7 +419,7 @@ func (m *Mux) tick() {
 				heard[c.peer.node] = true
 			}
 		}
-		for _, c := range snapshots { // no pings come there; Raft reads it, and can do nothing else meanwhile
+		for _, c := range snapshots { // they carry no pings, and Raft is blocked while it reads one
 			if !heard[c.peer.node] && silent(c, m.o.SilenceTimeout+2*m.o.PingInterval) {
 				c.fail(errSilence)
 			}

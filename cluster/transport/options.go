@@ -11,24 +11,24 @@ import (
 	"time"
 )
 
-// PeerEvent tells that a broker was reached or lost. Events of one broker come one at a time and in order. A Down
-// may be followed by another Down with Ended set, when a later attempt finds the process gone.
+// PeerEvent reports that a connection to a broker was established or lost. A broker's events are delivered one at a
+// time, in order. A loss may be followed by another event with Ended set, if a later dial finds the process gone.
 type PeerEvent struct {
 	Node int32
 	Up   bool
-	// Refused: the connection was reset or ended by the other side, or a dial was refused at once: the process is
-	// gone (or has closed). False: silence.
+	// Refused is set if the peer reset or closed the connection, or refused a dial. It is false after a timeout.
 	Refused bool
-	// Ended: a dial was refused, so nobody listens there any more. A reset alone may come from the network between two processes that live.
+	// Ended is set if a dial was refused, so that nothing listens at the address. A reset alone may come from the
+	// network.
 	Ended bool
-	Err   error // of a Down
+	Err   error // set unless Up
 }
 
 // Options of a Mux. Node, ClusterID, Listener and Resolve are needed; every other zero value stands for its default.
 type Options struct {
 	Node        int32
 	Incarnation uint64        // of the data dir
-	ClusterID   func() string // "" until known (before bootstrap): any peer's is accepted then
+	ClusterID   func() string // "" before bootstrap, which accepts any peer's cluster ID
 	Version     string        // of the software, for logs
 	Listener    net.Listener  // owned by the Mux from New on
 	// Resolve gives the current address of a peer; host names are looked up anew at each dial.
@@ -41,17 +41,18 @@ type Options struct {
 	// VitalKinds are calls that have a limit of MaxConcurrentCall to themselves, so that the load of clients cannot crowd them out.
 	VitalKinds []uint8
 
-	// ServerTLS and ClientTLS return how connections from and to other brokers are encrypted. They are asked for each connection, because certificates
-	// change. Both name the authorities that sign the brokers' certificates, and ServerTLS requires a certificate of the other side. Without ServerTLS
-	// this broker takes plain text only; without ClientTLS it connects with plain text. RequireTLS refuses connections without TLS.
+	// ServerTLS and ClientTLS return the TLS configuration for inbound and outbound connections. They are called for
+	// each connection, because certificates change. Both list the CAs that sign broker certificates, and ServerTLS
+	// requires a client certificate. If one is nil, that direction uses plaintext. RequireTLS rejects inbound
+	// plaintext.
 	ServerTLS, ClientTLS func() *tls.Config
 	RequireTLS           bool
 
-	// Heartbeat is the interval within which traffic that can wait (idle heartbeats and the empty AppendEntries that
-	// carry a commit index) is gathered into one write per connection. Default 25 ms.
+	// Heartbeat is the interval within which idle heartbeats and empty AppendEntries are batched into one write per
+	// connection. Default 25 ms.
 	Heartbeat time.Duration
-	// Repeat is how often a follower that knows all is told so again. In between, empty AppendEntries that say nothing
-	// new are not sent, so Progress is as old as that. Default 10 s.
+	// Repeat is how often an unchanged commit index is resent to a follower that is caught up. Progress may be this
+	// old. Default 10 s.
 	Repeat time.Duration
 	// RPCTimeout bounds heartbeats, votes and TimeoutNow. Default 5 s.
 	RPCTimeout time.Duration
@@ -60,8 +61,8 @@ type Options struct {
 	// ConnectWait is how long heartbeats and AppendEntries wait for a lost broker before they fail. Raft backs off up
 	// to 10 s after failures, but resumes at once when a waiting RPC gets through. Default 15 s.
 	ConnectWait time.Duration
-	// PingInterval and SilenceTimeout: a connection on which nothing was heard for SilenceTimeout is given up.
-	// Defaults 1 s and 3 s.
+	// A connection is pinged every PingInterval, and closed after SilenceTimeout without any data. Defaults 1 s and 3
+	// s.
 	PingInterval   time.Duration
 	SilenceTimeout time.Duration
 	// HandshakeTimeout bounds the handshake, DialTimeout the connect before it. Defaults 3 s and 2 s.
@@ -71,10 +72,10 @@ type Options struct {
 	MaxFrameBytes     int   // of one frame; default 128 MiB
 	MaxPartBytes      int   // of entries in one frame, unless a single entry is larger; default 1 MiB
 	MaxInFlightBytes  int64 // of unanswered entries per peer; default 64 MiB
-	MaxFollowerBytes  int64 // of unanswered entries per follower replica, which takes twice that at most; default 16 MiB
+	MaxFollowerBytes  int64 // of unacknowledged entries per follower, which buffers at most twice that; default 16 MiB
 	MaxReceivedBytes  int64 // of received entries that wait for Raft, all groups; more are refused; default 256 MiB
 	MaxCallBytes      int   // of a call's request or response; default 127 MiB, because a call carries a whole message of a queue
-	MaxConcurrentCall int   // calls from other brokers under way; more are refused; default 1024
+	MaxConcurrentCall int   // concurrent inbound calls; more are rejected; default 1024
 	MaxConns          int   // connections from other brokers; default 1024
 	Window            int   // AppendEntries in flight per follower; default 128
 }
@@ -127,14 +128,14 @@ func def[T comparable](v *T, d T) {
 	*v = cmp.Or(*v, d)
 }
 
-// keepAlive is a second line behind the pings.
+// keepAlive is a fallback for the pings.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 2 * time.Second, Interval: time.Second, Count: 3}
 
-// lookupTimeout is for finding the addresses of a name, and trying those behind the first: resolvers ask their second server only after
-// seconds.
+// lookupTimeout is the extra time for resolving a name and trying its further addresses. Resolvers fall back to their
+// second server only after seconds.
 const lookupTimeout = 20 * time.Second
 
-// dialTCP connects to a host, which may be a name with several addresses, of which some are stale: each has time of its own.
+// dialTCP returns a dialer that tries each address of a host with its own timeout, because some may be stale.
 func dialTCP(each time.Duration) func(ctx context.Context, addr string) (net.Conn, error) {
 	d := net.Dialer{KeepAliveConfig: keepAlive, Timeout: each}
 	return func(ctx context.Context, addr string) (net.Conn, error) {
@@ -142,7 +143,7 @@ func dialTCP(each time.Duration) func(ctx context.Context, addr string) (net.Con
 		if err != nil {
 			return nil, err
 		}
-		ips, err := net.DefaultResolver.LookupHost(ctx, host) // an address stands for itself
+		ips, err := net.DefaultResolver.LookupHost(ctx, host) // returns an IP address unchanged
 		if err != nil {
 			return nil, err
 		}

@@ -15,20 +15,19 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// peer is another broker as this one reaches it: a pair of connections that this side dialled, or the endeavour to
-// make them. Once known, a peer is dialled for ever (as long as Resolve knows it).
+// peer maintains the outbound link to another broker. Once created, it redials indefinitely.
 type peer struct {
 	m    *Mux
 	node int32
-	kick chan struct{} // capacity 1: somebody waits, shorten the pause between two attempts
+	kick chan struct{} // capacity 1; a waiting caller shortens the backoff
 
 	link atomic.Pointer[link]
 
-	mu       sync.Mutex
+	mu       sync.Mutex    // guards the fields below
 	changed  chan struct{} // closed and replaced when link, failures or lastErr change
-	failures uint64        // attempts that failed, ever
+	failures uint64        // total number of failed attempts
 	lastErr  error
-	notifies []pendingNotify // what came while the first attempt was under way
+	notifies []pendingNotify // queued during the first attempt
 }
 
 type pendingNotify struct {
@@ -36,7 +35,7 @@ type pendingNotify struct {
 	payload []byte
 }
 
-// link is the pair of connections. It is lost as one.
+// link is a pair of control and data connections. If one fails, both are closed.
 type link struct {
 	control, data *conn
 	via           int32         // the broker that relays both, or direct
@@ -95,8 +94,8 @@ func (p *peer) connected() *link {
 	return nil
 }
 
-// await returns the live link. Without one it waits until there is, at most for wait; with oneAttempt only until an
-// attempt to dial has failed after this call began.
+// await returns the live link, waiting up to wait for one. With oneAttempt, it gives up as soon as a dial fails after
+// the call began.
 func (p *peer) await(ctx context.Context, stop <-chan struct{}, wait time.Duration, oneAttempt bool) (*link, error) {
 	if l := p.connected(); l != nil {
 		return l, nil
@@ -146,11 +145,11 @@ func (p *peer) await(ctx context.Context, stop <-chan struct{}, wait time.Durati
 const (
 	minBackoff = 10 * time.Millisecond
 	maxBackoff = time.Second
-	// steady: a link that lived that long starts the backoff anew.
+	// steady is how long a link must last to reset the backoff.
 	steady = 2 * time.Second
 )
 
-// run dials, reports, and dials again. It alone calls OnPeer for this peer.
+// run dials the peer and redials after failures. It is the only caller of OnPeer for this peer.
 func (p *peer) run() {
 	var reported PeerEvent // the last event
 	backoff := time.Duration(0)
@@ -214,7 +213,7 @@ func (p *peer) run() {
 	}
 }
 
-// pause waits for d, or for somebody who wants the peer and the shortest pause.
+// pause waits for d. A kick shortens the wait, but not below minBackoff.
 func (p *peer) pause(d time.Duration) {
 	if retry.Sleep(p.m.ctx, minBackoff) != nil || d <= minBackoff {
 		return
@@ -228,7 +227,7 @@ func (p *peer) pause(d time.Duration) {
 	}
 }
 
-// publish makes a new link, or its loss (nil), known. Notifications that waited go out before any other.
+// publish stores a new link, or nil after its loss. Queued notifications are sent before any other.
 func (p *peer) publish(l *link) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -244,7 +243,7 @@ func (p *peer) publish(l *link) {
 	p.changed = make(chan struct{})
 }
 
-// failed notes a failed attempt; true when the reason is another than before.
+// failed records a failed dial, and reports whether the reason has changed.
 func (p *peer) failed(err error) (news bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -298,7 +297,7 @@ func (c *conn) reason() error {
 	return c.err
 }
 
-// cause prefers the reason for which this side closed the connection to the error that the reader got from it.
+// cause returns the reason why this side closed the connection, or else the reader's error.
 func cause(c *conn, err error) error {
 	if r := c.reason(); r != nil {
 		return r
@@ -315,7 +314,7 @@ func (m *Mux) dialConn(ctx context.Context, via, node int32, class connClass) (*
 	return m.newConn(nc, class, true, h), nil
 }
 
-// connect makes a connection to the broker that own wants, directly or through the broker via, and shakes hands on it.
+// connect dials the broker own.want, directly or through the broker via, and performs the handshake.
 func (m *Mux) connect(ctx context.Context, via int32, own hello) (nc net.Conn, h hello, err error) {
 	var addr string
 	if via == direct {
@@ -327,7 +326,7 @@ func (m *Mux) connect(ctx context.Context, via int32, own hello) (nc net.Conn, h
 	if err != nil {
 		return nil, h, err
 	}
-	// The handshake ends with the Mux, too.
+	// Abort the handshake when ctx ends.
 	socket := nc
 	stop := context.AfterFunc(ctx, func() { _ = socket.Close() })
 	if nc, err = m.secureTo(nc, addr); err == nil {

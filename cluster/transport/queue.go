@@ -2,20 +2,19 @@ package transport
 
 import "sync"
 
-// serialQueue runs f on each item, one after the other, on a goroutine that lives only while there are items: a
-// thousand idle groups hold no goroutine for it.
+// serialQueue runs f on each item in order. Its goroutine exists only while there are items, so idle groups cost none.
 type serialQueue[T any] struct {
 	f   func(T)
 	max int
 	wg  *sync.WaitGroup // counts the goroutine
 
-	mu      sync.Mutex
+	mu      sync.Mutex // guards the fields below
 	items   []T
 	spare   []T
 	running bool
 }
 
-// push appends x; false when max items wait already. The caller keeps wg from falling to zero meanwhile.
+// push appends x, or returns false if max items are waiting. The caller must keep wg above zero during the call.
 func (q *serialQueue[T]) push(x T) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -47,7 +46,7 @@ func (q *serialQueue[T]) runOrPush(x T) bool {
 		q.running = false
 		return true
 	}
-	q.wg.Add(1) // others came meanwhile
+	q.wg.Add(1) // items were pushed while f ran
 	go q.drain()
 	return true
 }
@@ -69,7 +68,7 @@ func (q *serialQueue[T]) drain() {
 			q.spare = batch[:0]
 		}
 	}
-	if cap(q.items) > 64 { // a burst is over: idle groups keep little
+	if cap(q.items) > 64 { // release the memory of a burst
 		q.items, q.spare = nil, nil
 	}
 	q.running = false

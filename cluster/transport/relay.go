@@ -22,7 +22,8 @@ import (
 // direct is the route of a link that passes through no other broker.
 const direct = -1
 
-// errRelayLost replaces the errors of a relayed connection: its end may be that of the relay, and says nothing about the target's process.
+// errRelayLost replaces the errors of a relayed connection, because the relay may have closed it while the target is
+// still running.
 var errRelayLost = errors.New("transport: the connection through another broker ended")
 
 // errDirectAgain ends a relayed link in favor of a direct one.

@@ -21,13 +21,13 @@ import (
 // tlsHandshake is the first byte of a connection with TLS. A hello begins with a length below 2^24, whose first byte is 0.
 const tlsHandshake = 0x16
 
-// addressPause is how often an accepting broker looks again for the address of one that has just started.
+// addressPause is how often an accepting broker retries looking up the address of a peer that has just started.
 const addressPause = 20 * time.Millisecond
 
-// lingerTime is how long a refused broker has to read why.
+// lingerTime is how long a rejected peer has to read the reason.
 const lingerTime = 300 * time.Millisecond
 
-// insecure is an ErrRefused because of encryption or a certificate.
+// insecure is an ErrRefused caused by encryption settings or a certificate.
 type insecure struct{ why string }
 
 func insecuref(format string, args ...any) error { return &insecure{fmt.Sprintf(format, args...)} }
@@ -35,7 +35,7 @@ func insecuref(format string, args ...any) error { return &insecure{fmt.Sprintf(
 func (e *insecure) Error() string { return ErrRefused.Error() + ": " + e.why }
 func (e *insecure) Unwrap() error { return ErrRefused }
 
-// secureTo is the dialler's side: it encrypts nc if this broker does, and checks that the certificate is for the host that was dialled.
+// secureTo starts TLS on an outbound connection if it is enabled, and verifies the certificate against the dialed host.
 func (m *Mux) secureTo(nc net.Conn, addr string) (net.Conn, error) {
 	if m.o.ClientTLS == nil {
 		return nc, nil
@@ -50,7 +50,8 @@ func (m *Mux) secureTo(nc net.Conn, addr string) (net.Conn, error) {
 	return e, m.handshakeTLS(e, config.ServerName)
 }
 
-// handshakeTLS makes the TLS handshake. host is what the other side's certificate must be for; empty: the hello will tell.
+// handshakeTLS performs the TLS handshake. host is the name that the peer's certificate must match, or empty on an
+// inbound connection.
 func (m *Mux) handshakeTLS(e *encrypted, host string) error {
 	ctx, cancel := context.WithTimeout(m.ctx, m.o.HandshakeTimeout)
 	defer cancel()
@@ -60,8 +61,8 @@ func (m *Mux) handshakeTLS(e *encrypted, host string) error {
 	return nil
 }
 
-// secureFrom is the other side. It reads the first byte of a connection, which tells TLS from plain text. rest has this byte again if the connection
-// is plain text: the hello is read from there.
+// secureFrom detects from its first byte whether an inbound connection uses TLS, and if so performs the handshake. The
+// hello must be read from rest, which includes that byte for plaintext.
 func (m *Mux) secureFrom(nc net.Conn) (_ net.Conn, rest io.Reader, err error) {
 	first := make([]byte, 1)
 	if _, err := io.ReadFull(nc, first); err != nil {
@@ -79,8 +80,9 @@ func (m *Mux) secureFrom(nc net.Conn) (_ net.Conn, rest io.Reader, err error) {
 	return e, e, m.handshakeTLS(e, "")
 }
 
-// authenticate checks what an accepted connection shows. A broker's certificate is for the host at which others reach that broker. A client's certificate
-// may come from the same authority, and is for no host. The address of a broker that has just started, or has moved, may still be on its way.
+// authenticate checks that an inbound peer's certificate matches the advertised host of its node ID. This excludes
+// client certificates from the same CA, which name no host. It waits briefly for gossip to deliver the address of a
+// broker that has just started or moved.
 func (m *Mux) authenticate(nc net.Conn, node int32) error {
 	e, ok := nc.(*encrypted)
 	if !ok {
@@ -93,7 +95,7 @@ func (m *Mux) authenticate(nc net.Conn, node int32) error {
 	if len(shown) == 0 {
 		return insecuref("broker %d shows no certificate", node)
 	}
-	end := time.NewTimer(m.o.HandshakeTimeout / 2) // the other side waits for an answer
+	end := time.NewTimer(m.o.HandshakeTimeout / 2) // the peer is waiting for the response
 	defer end.Stop()
 	for {
 		addr, known := m.o.Resolve(node)
@@ -115,8 +117,8 @@ func (m *Mux) authenticate(nc net.Conn, node int32) error {
 	}
 }
 
-// lingerClose closes a connection that was refused. The system would take back what the other side has not read yet, such as the reason, if bytes of that side
-// were left unread here.
+// lingerClose closes a rejected connection after draining it. Closing with unread data would send a reset, which could
+// discard the reason before the peer reads it.
 func lingerClose(nc net.Conn) {
 	if t, ok := nc.(*net.TCPConn); ok && t.CloseWrite() == nil {
 		_ = nc.SetReadDeadline(time.Now().Add(lingerTime))
@@ -125,7 +127,7 @@ func lingerClose(nc net.Conn) {
 	_ = nc.Close()
 }
 
-// hostsOf lists what a certificate is for.
+// hostsOf lists the host names and addresses in a certificate.
 func hostsOf(c *x509.Certificate) string {
 	hosts := c.DNSNames
 	for _, ip := range c.IPAddresses {
@@ -137,8 +139,8 @@ func hostsOf(c *x509.Certificate) string {
 	return strings.Join(hosts, ", ")
 }
 
-// refusedTLS says in words why a handshake failed. It is an ErrRefused: the other broker lives. The text is the same each time, so that it is logged
-// once. host is that of the other side; empty: it has dialled.
+// refusedTLS describes a failed TLS handshake as an ErrRefused, since the peer is alive. The text is stable, so that it
+// is logged only once. host is the dialed host, or empty on an inbound connection.
 func refusedTLS(err error, host string) error {
 	return &insecure{describeTLSError(err, host)}
 }

@@ -10,18 +10,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A snapshot travels on a connection of its own, so that it delays nothing and TCP itself holds back the sender:
+// A snapshot uses its own connection, so that it delays nothing else and TCP provides flow control:
 //
 //	leader                          follower
 //	handshake, class snapshot  -->
-//	frameSnapshot              -->  guards (safety rule 6)
+//	frameSnapshot              -->  checks (safety rule 6)
 //	                           <--  frameSnapshotAnswer or frameRefusal: the end
 //	                           <--  frameSnapshotGo: Raft wants it
 //	size bytes                 -->
 //	                           <--  frameSnapshotAnswer or frameRefusal
 //
-// Every single read and write must make progress within Options.AppendTimeout. A sender of which nothing at all is heard any more
-// is given up as on the other connections: the receiving Raft reads the snapshot, and neither votes nor follows meanwhile.
+// Each read and write must make progress within Options.AppendTimeout. The receiver also gives up when all connections
+// from the sender are silent, because Raft can neither vote nor follow while it reads a snapshot.
 
 // InstallSnapshot implements raft.Transport.
 func (e *Endpoint) InstallSnapshot(_ raft.ServerID, a raft.ServerAddress, q *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
@@ -42,7 +42,7 @@ func (e *Endpoint) InstallSnapshot(_ raft.ServerID, a raft.ServerAddress, q *raf
 	defer stop()
 	over := make(chan struct{})
 	defer close(over)
-	go func() { // a receiver whose machine is gone would be noticed here only minutes later
+	go func() { // otherwise a dead receiver would be detected only after minutes
 		select {
 		case <-l.down:
 			c.fail(l.err)
@@ -84,7 +84,7 @@ func (e *Endpoint) InstallSnapshot(_ raft.ServerID, a raft.ServerAddress, q *raf
 	return err
 }
 
-// readSnapshotFrame reads the follower's next word; a refusal is an error.
+// readSnapshotFrame reads the next frame of a snapshot connection. It returns a refusal as an error.
 func (c *conn) readSnapshotFrame() (frameType, []byte, error) {
 	r := progressReader{c}
 	b := make([]byte, headerSize)
@@ -105,14 +105,14 @@ func (c *conn) readSnapshotFrame() (frameType, []byte, error) {
 	if h.typ == frameRefusal {
 		return 0, nil, &RemoteError{Node: c.peer.node, Code: h.kind, Msg: string(body)}
 	}
-	if h.typ == frameSnapshot { // with what belongs to the header
+	if h.typ == frameSnapshot { // prepend the protocol version from the header
 		return h.typ, append([]byte{h.kind}, body...), nil
 	}
 	return h.typ, body, nil
 }
 
-// progressReader and progressWriter give each operation a deadline of its own. A snapshot may take Raft long to install:
-// the leader's wait for the answer is bounded by ten times that.
+// progressReader and progressWriter set a new deadline for each operation. The leader waits ten times as long for the
+// response, because installing a snapshot can be slow.
 type progressReader struct{ c *conn }
 
 func (r progressReader) Read(b []byte) (int, error) {
@@ -144,7 +144,7 @@ type snapshotIn struct {
 	done chan raft.RPCResponse // capacity 1
 }
 
-// serveSnapshot is the life of a snapshot connection.
+// serveSnapshot serves an inbound snapshot connection.
 func (m *Mux) serveSnapshot(c *conn) error {
 	stop := context.AfterFunc(m.ctx, func() { c.fail(ErrClosed) })
 	defer stop()
@@ -190,9 +190,8 @@ func (m *Mux) serveSnapshot(c *conn) error {
 	return err
 }
 
-// processSnapshot is the group's turn with a snapshot: nothing else of the group is handed to Raft meanwhile. The
-// probe first makes sure that the sender still leads (nothing is wiped for a deposed leader) and that Raft has
-// answered all that came before.
+// processSnapshot handles a snapshot, and blocks the group's other requests meanwhile. It first probes Raft, to ensure
+// that all earlier requests are answered and that the sender still leads. A log is never wiped for a deposed leader.
 func (e *Endpoint) processSnapshot(it *inbound) {
 	q := it.snap.req
 	resp, err := e.probe(it, q.Term)

@@ -10,7 +10,7 @@ type counts struct {
 
 // Stats of a Mux. Counters are since the start.
 type Stats struct {
-	Connected int // brokers with a live pair of direct connections that this side made
+	Connected int // brokers with a live, direct outbound link
 	// Sent and Received are bytes by class of connection: "control" (heartbeats, votes, calls), "data" (entries),
 	// "snapshot". Handshakes are not counted.
 	Sent, Received map[string]uint64
@@ -19,10 +19,10 @@ type Stats struct {
 	Timeouts       uint64 // requests to other brokers that had no answer in time
 	Overloads      uint64 // requests of other brokers that were refused because a queue or the memory for entries was full
 	WaitingBytes   int64  // of received entries that wait for Raft
-	Calls          int    // of other brokers that are being answered
+	Calls          int    // inbound calls in progress
 }
 
-// Stats takes a look; the fields are not of one instant.
+// Stats returns the current values. They are not read atomically.
 func (m *Mux) Stats() Stats {
 	s := Stats{
 		Sent: map[string]uint64{}, Received: map[string]uint64{}, Lost: m.counts.lost.Load(), DialFailures: m.counts.dialFailures.Load(),

@@ -10,26 +10,27 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// Throttle paces what goes to one replica that is not in sync. It belongs to one caller.
+// Throttle limits the replication rate to one out-of-sync replica. It is not safe for concurrent use.
 type Throttle interface {
-	// Step is how many bytes are to go at once, at most; above 0.
+	// Step returns the most bytes to send at once, which is above 0.
 	Step() int
-	// Take asks for n bytes, Step at most. They may go when wait is over; with ok false nothing was given, and Take is to be
-	// called again then. An error says that nothing is to be sent any more.
+	// Take requests n bytes, at most Step. If ok, they may be sent after wait. Otherwise the caller retries after wait.
+	// An error aborts the transfer.
 	Take(ctx context.Context, n int) (wait time.Duration, ok bool, err error)
 }
 
-// Copying is what a leader is about to send.
+// Copying describes a transfer that a leader is about to make.
 type Copying struct {
-	Node    int32 // of the replica that gets it
+	Node    int32 // the follower's broker
 	Replica uint64
 	Term    uint64 // of the leader
-	Next    uint64 // index of the first entry that the replica does not have, as far as is known
-	Lacks   uint64 // how many entries of the leader's log those from Next on are
+	Next    uint64 // the first index that the follower is believed to lack
+	Lacks   uint64 // number of entries from Next to the end of the leader's log
 }
 
-// SetThrottle sets what is asked before entries or a checkpoint go to another replica: nil says that they go at once. It must
-// be called before Raft begins. Heartbeats, votes and empty AppendEntries never wait.
+// SetThrottle sets a function that is called before entries or a snapshot are sent to a follower. If it returns nil,
+// they are not throttled. SetThrottle must be called before Raft starts. Heartbeats, votes and empty AppendEntries are
+// never throttled.
 func (e *Endpoint) SetThrottle(f func(Copying) Throttle) { e.throttle = f }
 
 func (e *Endpoint) throttleOf(t *target, term, prev uint64) Throttle {
@@ -43,8 +44,7 @@ func (e *Endpoint) throttleOf(t *target, term, prev uint64) Throttle {
 	return e.throttle(c)
 }
 
-// acquire waits until n bytes may go to the follower. What it has got and is not sent yet stays its own. waited is called from time
-// to time.
+// acquire waits until the follower has n bytes of credit. Unused credit is kept. waited is called after each wait.
 func (f *follower) acquire(ctx context.Context, th Throttle, n int, waited func()) error {
 	for {
 		f.mu.Lock()
@@ -70,14 +70,14 @@ func (f *follower) acquire(ctx context.Context, th Throttle, n int, waited func(
 	}
 }
 
-// spend says that n bytes go.
+// spend uses n bytes of credit.
 func (f *follower) spend(n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.credit = max(0, f.credit-n)
 }
 
-// sending is a context that ends with the connection or the endpoint.
+// sending returns a context that ends with the connection or the endpoint.
 func (e *Endpoint) sending(c *conn) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(c.ctx)
 	stop := context.AfterFunc(e.ctx, cancel)
@@ -90,7 +90,7 @@ type throttledAppend struct {
 	f    *follower
 	ctx  context.Context
 	end  context.CancelFunc
-	keep func() // the request is not late: it has been waiting
+	keep func() // restarts the request's timeout after a wait
 }
 
 func (e *Endpoint) throttleAppend(c *conn, t *target, q *raft.AppendEntriesRequest) *throttledAppend {
@@ -105,14 +105,14 @@ func (e *Endpoint) throttleAppend(c *conn, t *target, q *raft.AppendEntriesReque
 	return &throttledAppend{Throttle: th, f: t.follower, ctx: ctx, end: end, keep: func() {}}
 }
 
-// close ends it. Like the other methods, nothing on nil.
+// close releases the context. All methods accept a nil receiver, which means no throttling.
 func (a *throttledAppend) close() {
 	if a != nil {
 		a.end()
 	}
 }
 
-// limit is how many of max bytes a part may have.
+// limit caps a part's size at the throttle's step.
 func (a *throttledAppend) limit(limit int) int {
 	if a == nil {
 		return limit
@@ -120,7 +120,7 @@ func (a *throttledAppend) limit(limit int) int {
 	return min(limit, a.Step())
 }
 
-// wait until n bytes may go.
+// wait blocks until n bytes may be sent.
 func (a *throttledAppend) wait(n int) error {
 	if a == nil {
 		return nil
@@ -128,14 +128,15 @@ func (a *throttledAppend) wait(n int) error {
 	return a.f.acquire(a.ctx, a, n, a.keep)
 }
 
-// sent says that n bytes went.
+// sent records that n bytes were sent.
 func (a *throttledAppend) sent(n int) {
 	if a != nil {
 		a.f.spend(n)
 	}
 }
 
-// throttledWriter paces what is written. A connection of a snapshot must not be silent for long: then a byte goes.
+// throttledWriter throttles a snapshot. If no credit arrives for a while, it sends one byte so that the receiver does
+// not time out.
 type throttledWriter struct {
 	w  io.Writer
 	th Throttle

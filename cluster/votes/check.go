@@ -16,8 +16,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// ErrDamaged: the file does not hold what was written to it. Nobody votes on what it says: the replicas whose votes it
-// held are lost (safety rule 1).
+// ErrDamaged means that the file is corrupt. The replicas whose votes it held must not vote again, and count as lost
+// (safety rule 1).
 var ErrDamaged = errors.New("votes: the file is damaged")
 
 // What is checked of a bbolt file; numbers are the machine's own. A page begins with
@@ -51,11 +51,12 @@ const (
 	maxPages    = 1 << 20
 )
 
-// Prepare is to be called before bbolt opens the file at path, by the process that holds the data folder. A file that is
-// there is read page by page, as bbolt would: ErrDamaged where that would make bbolt panic, loop, read outside the file
-// or fall back to an older transaction, and where the buckets in it are others than these: whoever misses one would make
-// it anew, and all that was in it would be forgotten. A missing file is made with the buckets and what init puts into
-// them, under another name first: a file half made must not look like a damaged one. Its name is not durable on return.
+// Prepare must be called before bbolt opens the file at path. It verifies an existing file page by page. It returns
+// ErrDamaged if bbolt would panic, loop, read outside the file or fall back to an older transaction, or if the buckets
+// differ from the given ones, because a missing bucket would silently be recreated empty.
+//
+// A missing file is created with the buckets and the contents that init writes. It is built under a temporary name, so
+// that a partial file is not mistaken for a damaged one. The final name is not durable on return.
 func Prepare(path string, perm fs.FileMode, o *bolt.Options, buckets []string, init func(*bolt.Tx) error) error {
 	f, err := vfs.OS().OpenFile(path, os.O_RDONLY, 0)
 	if err == nil {
@@ -117,7 +118,8 @@ func checkFile(f io.ReaderAt, buckets []string) error {
 	if second.tx > m.tx {
 		m = second
 	}
-	// bbolt writes the two in turn and would take the older one when the newer is bad: a vote would be forgotten.
+	// bbolt alternates between the two meta pages. If the newer one were bad, it would use the older one and forget a
+	// vote.
 	if first.size != second.size || first.tx+second.tx != 2*m.tx-1 {
 		return fmt.Errorf("meta pages of transactions %d and %d", first.tx, second.tx)
 	}
@@ -153,7 +155,7 @@ func checkMeta(b []byte, id uint64) (m boltMeta, err error) {
 	}
 	if ne.Uint64(b) != id || ne.Uint16(b[8:]) != flagMeta || ne.Uint32(p) != boltMagic || ne.Uint32(p[4:]) != boltVersion ||
 		h.Sum64() != ne.Uint64(p[metaHead-8:]) || m.size < 512 || m.size > maxPage || m.size&(m.size-1) != 0 {
-		return m, fmt.Errorf("meta page %d does not check", id)
+		return m, fmt.Errorf("meta page %d is invalid", id)
 	}
 	return m, nil
 }
@@ -178,7 +180,7 @@ func (c *checker) page(id uint64) (b []byte, flags uint16, count int, err error)
 	return b[:(over+1)*c.size], ne.Uint16(b[8:]), int(ne.Uint16(b[10:])), nil
 }
 
-// tree checks the pages from id down, whose keys are to be in [lo, hi).
+// tree checks the subtree at page id, whose keys must be in [lo, hi).
 func (c *checker) tree(id uint64, lo, hi []byte, root bool) error {
 	b, flags, count, err := c.page(id)
 	if err != nil {
@@ -279,8 +281,8 @@ func (c *checker) bucket(v []byte) error {
 
 type keyValue struct{ key, value []byte }
 
-// element reads key and value i of a page whose elements have the position at pos and the key's size behind it; sizes:
-// 4 when only the key's size stands there, 8 with the value's.
+// element returns key and value i of a page. pos is the offset of the position field within an element. sizes is 4 if
+// only the key size follows it, and 8 if the value size does too.
 func element(b []byte, i, count, pos, sizes int) (e keyValue, err error) {
 	ne := binary.NativeEndian
 	if len(b) < pageHead+count*elemSize {
@@ -308,7 +310,7 @@ func (c *checker) freelist(id uint64) error {
 		return err
 	}
 	ids, n := b[pageHead:], uint64(count)
-	if count == 0xffff { // the number stands before the pages
+	if count == 0xffff { // the real count precedes the page IDs
 		n, ids = binary.NativeEndian.Uint64(ids), ids[8:]
 	}
 	if flags != flagFreelist || n > uint64(len(ids))/8 {
@@ -317,7 +319,7 @@ func (c *checker) freelist(id uint64) error {
 	for ; n > 0; n, ids = n-1, ids[8:] {
 		id := binary.NativeEndian.Uint64(ids)
 		if id < 2 || id >= c.pages || c.seen[id] {
-			return fmt.Errorf("page %d is free and is not", id)
+			return fmt.Errorf("page %d cannot be on the free list", id)
 		}
 		c.seen[id] = true
 	}

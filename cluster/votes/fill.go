@@ -2,7 +2,7 @@ package votes
 
 import "os"
 
-// fill writes zeros behind the end of the file, up to n bytes: the portable way to own the disk.
+// fill extends the file with zeros to n bytes, which is the portable way to allocate disk space.
 func fill(f *os.File, n int64) error {
 	info, err := f.Stat()
 	if err != nil {

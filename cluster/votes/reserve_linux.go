@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Reserve makes the file own its first n bytes of disk, whatever is written there already.
+// Reserve allocates disk space for the first n bytes of a file, keeping its contents.
 func Reserve(path string, n int64) error {
 	f, err := os.OpenFile(path, os.O_RDWR, 0) //nolint:forbidigo // bbolt's file, not one of the log's
 	if err != nil {

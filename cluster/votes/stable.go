@@ -16,18 +16,17 @@ const (
 	keyLastVoteCand = "LastVoteCand"
 )
 
-// Stable is one replica's raft.StableStore. What a setter has returned nil for is durable; with one exception: Raft
-// writes a vote as LastVoteTerm, then LastVoteCand, and a crash between the two would make the replica repeat an old
-// vote in a newer term. So LastVoteTerm is held back, and both become durable in one transaction when LastVoteCand is
-// set (safety rule 2).
+// Stable is one replica's raft.StableStore. A value is durable when its setter returns, except for LastVoteTerm. Raft
+// writes a vote as LastVoteTerm and then LastVoteCand, and a crash between them would repeat an old vote in a newer
+// term. So LastVoteTerm is held back, and written in one transaction with LastVoteCand (safety rule 2).
 type Stable struct {
 	s  *Store
 	id uint64
 
-	mu       sync.Mutex
+	mu       sync.Mutex        // guards the fields below
 	values   map[string][]byte // durable
 	heldTerm []byte            // LastVoteTerm without its LastVoteCand
-	highTerm uint64            // highest CurrentTerm accepted, durable or on its way
+	highTerm uint64            // highest CurrentTerm accepted, even if not yet durable
 	deleted  bool
 }
 
@@ -64,7 +63,7 @@ func (r *Stable) Set(key, val []byte) error {
 	r.mu.Lock()
 	if r.deleted {
 		r.mu.Unlock()
-		return ErrDeleted // a vote that could not be kept is not granted
+		return ErrDeleted // a vote that cannot be stored is not granted
 	}
 	if w.keys[0] == keyLastVoteCand && r.heldTerm != nil {
 		w.keys, w.values = append(w.keys, keyLastVoteTerm), append(w.values, r.heldTerm)
@@ -81,7 +80,7 @@ func (r *Stable) Set(key, val []byte) error {
 	return nil
 }
 
-// SetUint64 makes a number durable; LastVoteTerm with the LastVoteCand that follows.
+// SetUint64 stores a number durably. LastVoteTerm is stored only with the following LastVoteCand.
 func (r *Stable) SetUint64(key []byte, val uint64) error {
 	v := binary.BigEndian.AppendUint64(nil, val)
 	if string(key) == keyLastVoteTerm {
@@ -102,7 +101,7 @@ func (r *Stable) SetUint64(key []byte, val uint64) error {
 		r.s.terms.Add(1)
 	}
 	r.highTerm = val
-	if r.deleted { // its Raft is ending, and must not panic; it can no longer vote
+	if r.deleted { // Raft is shutting down and would panic on an error; it can no longer vote
 		r.mu.Unlock()
 		return nil
 	}
@@ -110,7 +109,7 @@ func (r *Stable) SetUint64(key []byte, val uint64) error {
 	return r.Set(key, v)
 }
 
-// holdsLocked: everything in w is durable already.
+// holdsLocked reports whether all values in w are already durable.
 func (r *Stable) holdsLocked(w *write) bool {
 	for i, k := range w.keys {
 		if v, ok := r.values[k]; !ok || !bytes.Equal(v, w.values[i]) {

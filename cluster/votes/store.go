@@ -1,10 +1,10 @@
-// Package votes keeps the terms and votes of all Raft groups of a broker in one bbolt file: cached in memory, written
-// only when they change, and with one transaction for all that wait.
+// Package votes stores the terms and votes of all Raft groups of a broker in one bbolt file. Values are cached in
+// memory and written only when they change. Concurrent writes share one transaction.
 //
 //	bucket "votes":  replica id (8, big-endian) + key  ->  value
 //	                 0 + "ForgottenBelow"              ->  see Options.Lost (8)
 //	                 "sum"                             ->  sum of the FNV-64a hashes of all other keys and values (8),
-//	                                                       transaction that wrote it (8), which is every one
+//	                                                       ID of the last transaction (8)
 package votes
 
 import (
@@ -30,47 +30,47 @@ import (
 )
 
 var (
-	// ErrNotFound is what Raft expects of a key that was never set: it compares the text.
+	// ErrNotFound is returned for a key that was never set. Raft compares its text.
 	ErrNotFound = errors.New("not found")
-	// ErrClosed: the store was closed.
+	// ErrClosed means that the store was closed.
 	ErrClosed = errors.New("votes: closed")
-	// ErrFailed: a write failed. Nothing more is written until the store is opened again: what the file holds is not
-	// known (safety rule 8).
+	// ErrFailed means that a write has failed. The file's contents are then unknown, so nothing more is written until
+	// it is reopened (safety rule 8).
 	ErrFailed = errors.New("votes: a write failed earlier")
-	// ErrDeleted: the replica's keys were deleted.
+	// ErrDeleted means that the replica's keys were deleted.
 	ErrDeleted = errors.New("votes: replica was deleted")
-	// ErrTermBack: Raft wanted to set a group's term back, which two of its goroutines can do together.
-	ErrTermBack = errors.New("votes: a term does not go back")
+	// ErrTermBack means that Raft tried to lower a term, which a race between two of its goroutines can cause.
+	ErrTermBack = errors.New("votes: a term must not decrease")
 )
 
 // Options of a Store. Zero values work.
 type Options struct {
 	Logger *slog.Logger // nil: none
-	// ReserveBytes of disk are taken at once, so that votes can be written on a full disk (safety rule 14). Default
-	// 16 MiB, enough for some 50,000 replicas; negative: none.
+	// ReserveBytes is the disk space to preallocate, so that votes can be written on a full disk (safety rule 14). The
+	// default of 16 MiB is enough for about 50,000 replicas. A negative value disables it.
 	ReserveBytes int64
-	// LockTimeout is how long to wait for another process to let go of the file. Default 1 s.
+	// LockTimeout is how long to wait for another process to release the file. Default 1 s.
 	LockTimeout time.Duration
 	// OnFailure is called once, when a write has failed; on a goroutine of its own.
 	OnFailure func(error)
-	// Lost: there was such a file before. If it has to be made anew nobody knows any more which replicas have voted; see
+	// Lost is set if the file should already exist. If it has to be created, any replica may have voted; see
 	// ForgottenBelow.
 	Lost bool
 	// Perm of the file. Default 0o600.
 	Perm fs.FileMode
 
-	beforeCommit func() error // tests: the disk
+	beforeCommit func() error // for tests, to simulate disk failures
 }
 
-// Store is the file. Its methods may overlap.
+// Store is an open votes file. It is safe for concurrent use.
 type Store struct {
 	o     Options
 	db    *bolt.DB
 	terms atomic.Uint64 // see TermChanges
 
-	mu       sync.Mutex
+	mu       sync.Mutex // guards replicas, waiting, closed and err
 	replicas map[uint64]*Stable
-	sum      uint64 // only the writer's, once open
+	sum      uint64 // used only by the writer goroutine after Open
 	waiting  []*write
 	wake     chan struct{} // capacity 1
 	closed   bool
@@ -78,8 +78,7 @@ type Store struct {
 	done     chan struct{}
 }
 
-// TermChanges counts how often a replica here entered a later term since the store was opened: each is an election that
-// somebody stood for.
+// TermChanges returns how often a local replica has entered a later term since the store was opened.
 func (s *Store) TermChanges() uint64 { return s.terms.Load() }
 
 // write is a set of keys of one replica that become durable together.
@@ -96,14 +95,14 @@ var (
 	sumKey     = []byte("sum")
 )
 
-// keyForgotten is a key of replica 0, which is none.
+// keyForgotten is stored under replica ID 0, which no replica has.
 const keyForgotten = "ForgottenBelow"
 
-// AllForgotten is ForgottenBelow while it is not known which replicas came after the loss.
+// AllForgotten is the value of ForgottenBelow until it is known which replicas were created after the loss.
 const AllForgotten uint64 = math.MaxUint64
 
-// hash of a key and its value. Their sum is kept beside them, with the transaction: together they tell a file in which a
-// bit has flipped, or older pages have come back, from what was written.
+// hash returns the hash of a key and its value. The sum of all hashes is stored with the transaction ID, which detects
+// flipped bits and stale pages.
 func hash(k, v []byte) uint64 {
 	h := fnv.New64a()
 	_, _ = h.Write(binary.BigEndian.AppendUint32(nil, uint32(len(k))))
@@ -112,8 +111,8 @@ func hash(k, v []byte) uint64 {
 	return h.Sum64()
 }
 
-// Open opens or creates the file at path, which its folder must exist for. One process at a time. ErrDamaged: the file is
-// not as it was written; nothing of it may be believed.
+// Open opens or creates the file at path, whose directory must exist. Only one process can open it at a time. Open
+// returns ErrDamaged if the file is corrupt.
 func Open(path string, o Options) (*Store, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -169,8 +168,8 @@ func (s *Store) load(path string) error {
 			return fmt.Errorf("votes: reserve %d bytes for %s: %w", s.o.ReserveBytes, path, err)
 		}
 	}
-	// A committed transaction at every start: whatever an earlier process wrote without a completed sync is synced
-	// before it counts (safety rule 8).
+	// Commit a transaction on every start, so that anything an earlier process wrote without a completed sync is synced
+	// before it is used (safety rule 8).
 	err := s.db.Update(func(tx *bolt.Tx) error {
 		b := tx.Bucket(bucketName)
 		b.FillPercent = 0.9
@@ -195,7 +194,7 @@ func (s *Store) load(path string) error {
 			return err
 		}
 		if len(sum) != 16 || binary.BigEndian.Uint64(sum) != s.sum || binary.BigEndian.Uint64(sum[8:]) != uint64(tx.ID())-1 {
-			return fmt.Errorf("%w: the sum of the keys and values is another", ErrDamaged)
+			return fmt.Errorf("%w: the checksum of the keys and values does not match", ErrDamaged)
 		}
 		return putSum(tx, b, s.sum)
 	})
@@ -204,7 +203,7 @@ func (s *Store) load(path string) error {
 	}
 	// bbolt syncs the file, not its name.
 	if err := vfs.OS().SyncDir(filepath.Dir(path)); err != nil {
-		return fmt.Errorf("votes: sync the folder of %s: %w", path, err)
+		return fmt.Errorf("votes: sync the directory of %s: %w", path, err)
 	}
 	return nil
 }
@@ -238,8 +237,8 @@ func (s *Store) Has(replicaID uint64) bool {
 	return len(r.values) > 0
 }
 
-// ForgottenBelow is the replica id below which a replica may have voted though nothing is known of it: the file was lost
-// since. 0: it never was. AllForgotten, until SetForgottenBelow: any replica.
+// ForgottenBelow returns the replica ID below which votes may have been lost with an earlier file. It is 0 if no file
+// was lost, and AllForgotten from a loss until SetForgottenBelow is called.
 func (s *Store) ForgottenBelow() uint64 {
 	id, err := s.Replica(0).GetUint64([]byte(keyForgotten))
 	if err != nil {
@@ -248,13 +247,13 @@ func (s *Store) ForgottenBelow() uint64 {
 	return id
 }
 
-// SetForgottenBelow says, durably, that no replica from id on existed when the file was lost.
+// SetForgottenBelow durably records that no replica with this ID or a higher one existed when the file was lost.
 func (s *Store) SetForgottenBelow(id uint64) error {
 	return s.Replica(0).SetUint64([]byte(keyForgotten), id)
 }
 
-// Delete durably removes all keys of a replica, which is never to come back: later writes through its Stable leave
-// nothing. The group should have been shut down.
+// Delete durably removes all keys of a replica whose group has been shut down. Later writes through its Stable store
+// nothing.
 func (s *Store) Delete(replicaID uint64) error {
 	r := s.Replica(replicaID)
 	r.mu.Lock()
@@ -293,7 +292,7 @@ func (s *Store) stateLocked() error {
 	return s.err
 }
 
-// writer commits what waits, in one transaction; what comes meanwhile waits for the next.
+// writer commits all waiting writes in one transaction, and repeats.
 func (s *Store) writer() {
 	defer close(s.done)
 	for range s.wake {
@@ -325,7 +324,7 @@ func (s *Store) writer() {
 	}
 }
 
-// refuseDeleted ends the writes of replicas that were deleted meanwhile.
+// refuseDeleted fails the writes of replicas that have been deleted, and returns the others.
 func refuseDeleted(batch []*write) []*write {
 	kept := batch[:0]
 	for _, w := range batch {

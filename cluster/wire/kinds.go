@@ -1,35 +1,35 @@
 // Package wire has what all messages between brokers share: their kinds, and a reader for their fields.
 package wire
 
-// Kind of a message between brokers. Numbers are part of the wire format: never reused. Below 32 are the
-// controller's.
+// Kind identifies a message between brokers. The numbers are part of the wire format, and are never reused. Those below
+// 32 belong to the controller.
 type Kind = uint8
 
 const (
-	KindPing      Kind = 32 // notice: this broker lives, and whether its disk is full; called, it answers its wall clock
-	KindRound     Kind = 33 // how do these replicas stand?
-	KindAnnounce  Kind = 34 // leaderships, new or changed
-	KindPull      Kind = 35 // all leaderships known, by shards
-	KindDigest    Kind = 36 // do our tables agree on what the sender leads?
-	KindBootstrap Kind = 37 // what do you know of a new cluster?
-	KindRecovery  Kind = 41 // how do these replicas stand after a loss of power?
-	KindConfirm   Kind = 38 // which partitions of these topics have a leader that you know?
-	KindDamaged   Kind = 39 // a replica of the sender's, in a group that the receiver leads, is damaged: replace it
-	KindDamages   Kind = 40 // notice: the replicas of the sender that are damaged
-	KindCleaned   Kind = 43 // how far are these replicas compacted?
-	KindKafka     Kind = 42 // a Kafka request to be run on the receiver
-	KindThrottle  Kind = 45 // may so many bytes go to replicas of the receiver that are not in sync?
-	KindOffsets   Kind = 56 // where do the logs of these partitions begin and end?
-	KindAppend    Kind = 46 // append this batch to the partition of a queue
-	KindLedger    Kind = 47 // commands and questions for the ledger of a queue
-	KindDeliver   Kind = 48 // what is new for the consumers at the sender?
-	KindStream    Kind = 49 // messages of a stream from an offset on
-	KindVersion   Kind = 50 // answer when your metadata has this version
-	KindReply     Kind = 51 // answers to requests of the receiver's clients, which are stored nowhere
-	KindGrant     Kind = 64 // does this share group read this partition, and from where?
-	KindShares    Kind = 65 // how does a share group stand in these partitions?
-	KindShareWant Kind = 66 // a fetch of this member of a share group waits at the sender: report when a record is ready for it
-	KindShareWake Kind = 67 // a record is ready at the sender for this member of a share group
-	KindRebuild   Kind = 44 // an operator wants a replica of a group that the receiver leads rebuilt
-	KindLookup    Kind = 60 // find messages in a partition, tell what happened to one, or let moved ones go
+	KindPing      Kind = 32 // the sender is alive, and whether its disk is full; a call returns the wall clock
+	KindRound     Kind = 33 // get the election state of replicas
+	KindAnnounce  Kind = 34 // announce new or changed leaderships
+	KindPull      Kind = 35 // get all known leaderships, by shard
+	KindDigest    Kind = 36 // compare a digest of the sender's leaderships
+	KindBootstrap Kind = 37 // get the receiver's view of a new cluster
+	KindRecovery  Kind = 41 // get the state of replicas for recovery after a power loss
+	KindConfirm   Kind = 38 // count the partitions of topics whose leader the receiver knows
+	KindDamaged   Kind = 39 // ask a partition's leader to replace a damaged replica
+	KindDamages   Kind = 40 // broadcast the sender's failed replicas
+	KindCleaned   Kind = 43 // get the offsets up to which replicas are compacted
+	KindKafka     Kind = 42 // run a Kafka request on the receiver
+	KindThrottle  Kind = 45 // request replication throttle tokens
+	KindOffsets   Kind = 56 // get the log start offsets and high watermarks of partitions
+	KindAppend    Kind = 46 // append a batch to the partition of a queue
+	KindLedger    Kind = 47 // run commands and queries on the ledger of a queue
+	KindDeliver   Kind = 48 // poll for deliveries to the sender's consumers
+	KindStream    Kind = 49 // read messages of a stream from an offset
+	KindVersion   Kind = 50 // respond when the metadata has reached a version
+	KindReply     Kind = 51 // deliver direct replies, which are not stored, to the receiver's clients
+	KindGrant     Kind = 64 // get whether a share group reads a partition, and from which offset
+	KindShares    Kind = 65 // get a share group's state in partitions
+	KindShareWant Kind = 66 // ask to be notified when a record is ready for a waiting share group member
+	KindShareWake Kind = 67 // a record is ready for a share group member that waits at the receiver
+	KindRebuild   Kind = 44 // ask a partition's leader to rebuild a replica
+	KindLookup    Kind = 60 // find or trace messages in a partition, or remove those that were moved
 )
