@@ -123,7 +123,8 @@ func (d *newTopicsDraft) renew(ctx context.Context) bool {
 		d.deadline = time.Now().Add(registrationGrace)
 	}
 	img := d.Image()
-	if !slices.ContainsFunc(d.n.alive.List(), func(id int32) bool { return !img.Unfenced(id) }) || time.Now().After(d.deadline) || retry.Sleep(ctx, 20*time.Millisecond) != nil {
+	if !slices.ContainsFunc(d.n.alive.List(), func(id int32) bool { return !img.Unfenced(id) }) ||
+		time.Now().After(d.deadline) || retry.Sleep(ctx, 20*time.Millisecond) != nil {
 		return false
 	}
 	d.Draft = meta.NewDraft(d.n.Image())
@@ -172,7 +173,8 @@ func (n *Node) awaitLeaders(ctx context.Context, topics []*meta.Topic) []error {
 	for pause := (retry.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond}); ; {
 		waiting = slices.DeleteFunc(slices.Clone(waiting), func(t *meta.Topic) bool {
 			// A topic that is missing from the image has been deleted in the meantime.
-			return n.countKnownLeaders(t.ID, len(t.Partitions)) == len(t.Partitions) || n.Image().TopicsByID[t.ID] == nil
+			return n.countKnownLeaders(t.ID, len(t.Partitions)) == len(t.Partitions) ||
+				n.Image().TopicsByID[t.ID] == nil
 		})
 		if len(waiting) == 0 {
 			break
@@ -209,7 +211,8 @@ func (n *Node) awaitLeaders(ctx context.Context, topics []*meta.Topic) []error {
 func (n *Node) missingLeadersAt(ctx context.Context, node int32, topics []*meta.Topic) []*meta.Topic {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	missing, err := queryLeaders(topics, func(question []byte) ([]byte, error) { return n.Call(ctx, node, wire.KindConfirm, question) })
+	missing, err := queryLeaders(topics,
+		func(question []byte) ([]byte, error) { return n.Call(ctx, node, wire.KindConfirm, question) })
 	if err != nil || !n.Alive(node) {
 		return nil
 	}
@@ -359,7 +362,8 @@ func (n *Node) AlterConfigs(ctx context.Context, resourceType int8, resource str
 		}
 		cmd = meta.SetGroupConfigs{Group: resource, Set: set, ReplaceAll: replaceAll}
 		if img.Features.Epoch == 0 {
-			_, _, err := meta.Apply(img, img.Version+1, cmd) // returns the error: older brokers could not decode the command
+			// Apply rejects the command, which older brokers could not decode.
+			_, _, err := meta.Apply(img, img.Version+1, cmd)
 			return err
 		}
 	default:

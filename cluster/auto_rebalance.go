@@ -43,7 +43,8 @@ func (pl *planner) autoRebalanceLoop(ctx context.Context) {
 				pl.log.Debug("Rebalancing replicas", "err", err)
 				break
 			}
-			pl.log.Info("Moving a partition to rebalance replicas", "topic", img.TopicsByID[c.Topic].Name, "partition", c.Partition, "brokers", c.Nodes)
+			pl.log.Info("Moving a partition to rebalance replicas",
+				"topic", img.TopicsByID[c.Topic].Name, "partition", c.Partition, "brokers", c.Nodes)
 		}
 	}
 }
@@ -53,7 +54,8 @@ func (pl *planner) autoRebalanceLoop(ctx context.Context) {
 func (pl *planner) rebalanceMoves(img *meta.Image) (next []meta.SetReplicas, left int, uneven bool) {
 	var brokers []plan.Broker
 	for id, b := range img.Brokers {
-		brokers = append(brokers, plan.Broker{ID: id, Rack: b.Rack, Alive: pl.node.placeable(img)(id) && !img.Draining(id)})
+		brokers = append(brokers,
+			plan.Broker{ID: id, Rack: b.Rack, Alive: pl.node.placeable(img)(id) && !img.Draining(id)})
 	}
 	var parts []plan.Partition
 	room := maxRebalanceMoves

@@ -32,7 +32,8 @@ type bootstrapView struct {
 	Expect    int    `json:"expect"`
 	// Features lists what the broker supports. It is empty for versions that predate feature levels.
 	Features map[string]meta.FeatureRange `json:"features,omitempty"`
-	Members  []controller.Member          `json:"founders"` // the sorted initial members: proposed, or written if HasState
+	// The sorted initial members: proposed, or written if HasState.
+	Members []controller.Member `json:"founders"`
 }
 
 type bootstrapper struct {
@@ -162,7 +163,8 @@ func (f *bootstrapper) conflicts(list []controller.Member, views map[int32]boots
 		return false
 	}
 	for _, v := range views {
-		if len(v.Members) > 0 && !slices.ContainsFunc(v.Members, func(m controller.Member) bool { return slices.Contains(list, m) }) {
+		if len(v.Members) > 0 &&
+			!slices.ContainsFunc(v.Members, func(m controller.Member) bool { return slices.Contains(list, m) }) {
 			return true
 		}
 	}
@@ -197,7 +199,10 @@ func (f *bootstrapper) agree(list []controller.Member, views map[int32]bootstrap
 
 // bootstrapView returns this broker's response to a bootstrap request.
 func (n *Node) bootstrapView() bootstrapView {
-	v := bootstrapView{HasState: n.ctl.HasState(), ClusterID: n.ClusterID(), Proposal: n.bootstrapper.proposal, Expect: n.bootstrapper.expect, Features: n.features}
+	v := bootstrapView{
+		HasState: n.ctl.HasState(), ClusterID: n.ClusterID(), Proposal: n.bootstrapper.proposal,
+		Expect: n.bootstrapper.expect, Features: n.features,
+	}
 	if v.HasState {
 		for _, m := range n.ctl.Members() {
 			v.Members = append(v.Members, m.Member)
@@ -227,14 +232,16 @@ func (n *Node) bootstrapLoop(ctx context.Context) {
 	for !n.ctl.HasState() && n.ClusterID() == "" {
 		if here, of := n.bootstrapProgress(); here != told && here < of {
 			told = here
-			n.log.Info("Waiting for other brokers to bootstrap the cluster", "here", here, "of", of, "looking_for", n.gossip.Targets())
+			n.log.Info("Waiting for other brokers to bootstrap the cluster",
+				"here", here, "of", of, "looking_for", n.gossip.Targets())
 		}
 		known := n.gossip.Known()
 		list, named := n.bootstrapper.list(known)
 		views := n.fetchViews(ctx, n.bootstrapper.others(known, list))
 		n.bootstrapper.follow(views)
 		if named {
-			if id, ok := n.bootstrapper.agree(list, views); ok && !n.bootstrapper.conflicts(list, views) && n.ClusterID() == "" && !n.ctl.HasState() {
+			if id, ok := n.bootstrapper.agree(list, views); ok && !n.bootstrapper.conflicts(list, views) &&
+				n.ClusterID() == "" && !n.ctl.HasState() {
 				n.log.Info("Bootstrapping a cluster", "cluster", id, "brokers", nodesOf(list))
 				if len(list) > 1 && list[0] == n.bootstrapper.self {
 					n.wg.Go(func() { n.electFirstController(ctx, list) })
@@ -297,7 +304,9 @@ func (n *Node) fetchViews(ctx context.Context, list []controller.Member) map[int
 const bootstrapCallTimeout = 2 * time.Second // per request
 
 // ask returns the views of the members of list that respond.
-func (f *bootstrapper) ask(ctx context.Context, list []controller.Member, call func(ctx context.Context, node int32) ([]byte, error)) map[int32]bootstrapView {
+func (f *bootstrapper) ask(
+	ctx context.Context, list []controller.Member, call func(ctx context.Context, node int32) ([]byte, error),
+) map[int32]bootstrapView {
 	views := make(map[int32]bootstrapView)
 	ctx, cancel := context.WithTimeout(ctx, bootstrapCallTimeout)
 	defer cancel()

@@ -128,7 +128,8 @@ func (c *cleaner) clean(ctx context.Context, r *replica, backoff time.Duration) 
 	if p != nil {
 		conf := c.node.Config()
 		done, err := p.Clean(partition.Cleaner{
-			BufferBytes: conf.CleanerBufferBytes() / int64(conf.CleanerThreads()), Load: conf.CleanerLoad(), Pace: c.pacer(ctx),
+			BufferBytes: conf.CleanerBufferBytes() / int64(conf.CleanerThreads()), Load: conf.CleanerLoad(),
+			Pace: c.pacer(ctx),
 		})
 		c.runs.Add(1)
 		c.reclaimed.Add(uint64(max(done.BytesBefore-done.BytesAfter, 0)))
@@ -136,9 +137,11 @@ func (c *cleaner) clean(ctx context.Context, r *replica, backoff time.Duration) 
 		case err != nil && ctx.Err() == nil && !errors.Is(err, partition.ErrClosed):
 			c.failures.Add(1)
 			wait = max(wait, cleanerRetry)
-			c.log.Warn("Compacting a replica", "topic", r.topic, "partition", r.key.Partition, "replica", r.Self.String(), "err", err)
+			c.log.Warn("Compacting a replica",
+				"topic", r.topic, "partition", r.key.Partition, "replica", r.Self.String(), "err", err)
 		case err == nil:
-			c.log.Debug("Compacted", "topic", r.topic, "partition", r.key.Partition, "before", done.BytesBefore, "after", done.BytesAfter,
+			c.log.Debug("Compacted",
+				"topic", r.topic, "partition", r.key.Partition, "before", done.BytesBefore, "after", done.BytesAfter,
 				"segments", done.SegmentsBefore, "now", done.SegmentsAfter, "passes", done.Passes, "took", time.Since(begin))
 		}
 	}
@@ -208,7 +211,8 @@ func (c *cleaner) maintain(ctx context.Context) {
 		if p == nil {
 			continue
 		}
-		pctx, cancel := context.WithTimeout(ctx, recoveryCallTimeout) // a partition without a quorum must not block the others
+		// A partition without a quorum must not block the others.
+		pctx, cancel := context.WithTimeout(ctx, recoveryCallTimeout)
 		err := p.Purge(pctx, func(r partition.Replica) (int64, bool) {
 			at, ok := cleaned[r]
 			return at, ok

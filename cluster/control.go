@@ -16,7 +16,8 @@ import (
 func (n *Node) startController() (*controller.Controller, error) {
 	return controller.Open(controller.Options{
 		Dir: filepath.Join(n.opt.DataDir, datadir.ControllerDir), Node: n.self, Incarnation: n.identity.Member().Incarnation, Mux: n.mux,
-		WasMember: n.ClusterID() != "", ReserveBytes: n.opt.ReserveBytes, OnStore: n.opt.ControllerStore, Timing: n.timing.Controller, Logger: n.log,
+		WasMember: n.ClusterID() != "", ReserveBytes: n.opt.ReserveBytes, OnStore: n.opt.ControllerStore,
+		Timing: n.timing.Controller, Logger: n.log,
 		Voters:       func() int { return n.Config().ControllerVoters() },
 		VoterTimeout: func() time.Duration { return n.Config().ControllerVoterTimeout() },
 		Peers: func() []int32 {
@@ -43,7 +44,8 @@ func (n *Node) HandOver(ctx context.Context) {
 	img := n.Image()
 	for _, drained := range []bool{false, true} {
 		for _, m := range n.ctl.Members() {
-			if !m.Voter || m.Node == n.self || !n.Alive(m.Node) || !n.ctl.Follows(m.Member) || img.Draining(m.Node) != drained {
+			if !m.Voter || m.Node == n.self || !n.Alive(m.Node) || !n.ctl.Follows(m.Member) ||
+				img.Draining(m.Node) != drained {
 				continue
 			}
 			ctx, cancel := context.WithTimeout(ctx, memberTimeout)
@@ -123,7 +125,8 @@ func (n *Node) controllerLoop(ctx context.Context) {
 			alive := n.aliveAs(id, b.Incarnation)
 			if alive {
 				delete(deadSince, id)
-			} else if lost, _ := n.alive.DownSince(id); deadSince[id].IsZero() || lost.After(deadSince[id]) { // it may have been up since the last iteration
+			} else if lost, _ := n.alive.DownSince(id); deadSince[id].IsZero() || lost.After(deadSince[id]) {
+				// It may have been up since the last iteration.
 				deadSince[id] = now
 			}
 			var cmd meta.Command

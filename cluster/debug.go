@@ -20,7 +20,8 @@ type RaftStatus struct {
 // RaftStatus returns the current values. They are not read atomically.
 func (n *Node) RaftStatus() RaftStatus {
 	return RaftStatus{
-		Controller: n.ctl.Raft(), Transport: n.mux.Stats(), Leaderless: n.failover.Leaderless(), Elections: n.failover.Elections.Load(),
-		Terms: n.store.votes.TermChanges(), Won: n.won.Load(), Lost: n.lost.Load(),
+		Controller: n.ctl.Raft(), Transport: n.mux.Stats(), Leaderless: n.failover.Leaderless(),
+		Elections: n.failover.Elections.Load(),
+		Terms:     n.store.votes.TermChanges(), Won: n.won.Load(), Lost: n.lost.Load(),
 	}
 }

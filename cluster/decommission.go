@@ -72,7 +72,8 @@ func (pl *planner) retire(ctx context.Context, b *meta.Broker) {
 		return
 	}
 	deleting, cancel := context.WithTimeout(ctx, 2*time.Second)
-	pl.node.DeleteTopics(deleting, pl.node.Image().TemporaryOn(b.ID)) // if one remains, the retirement is refused and tried again
+	// If a temporary queue remains, the retirement is refused and tried again.
+	pl.node.DeleteTopics(deleting, pl.node.Image().TemporaryOn(b.ID))
 	cancel()
 	if err := pl.node.propose(ctx, 2*time.Second, meta.RetireBroker{ID: b.ID, Incarnation: b.Incarnation}); err != nil {
 		if ctx.Err() == nil {

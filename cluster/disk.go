@@ -74,7 +74,8 @@ func (d *diskGuard) check() (full bool, free uint64, err error) {
 // behind records that are in flight.
 func (d *diskGuard) checkLocked() (full bool, free uint64, err error) {
 	defer func() {
-		d.reserved.Store(d.full.Load() && d.free.Load() < d.mark.Load()/2 && d.checkedAt.Load()-d.fullSince.Load() >= int64(reserveAfter))
+		d.reserved.Store(d.full.Load() && d.free.Load() < d.mark.Load()/2 &&
+			d.checkedAt.Load()-d.fullSince.Load() >= int64(reserveAfter))
 	}()
 	d.checkedAt.Store(time.Now().UnixNano())
 	if !d.full.Load() {
@@ -222,9 +223,11 @@ func (n *Node) diskLoop(ctx context.Context) {
 			failed = true
 			n.log.Warn("Free space is unknown", "folder", n.opt.DataDir, "err", err)
 		case full && !was:
-			n.log.Error("The data disk is nearly full: produce requests are rejected, and leadership moves to other brokers", "folder", n.opt.DataDir, "free_bytes", free)
+			n.log.Error("The data disk is nearly full: produce requests are rejected, and leadership moves to other brokers",
+				"folder", n.opt.DataDir, "free_bytes", free)
 		case !full && was:
-			n.log.Info("The data disk has free space again: produce requests are accepted", "folder", n.opt.DataDir, "free_bytes", free)
+			n.log.Info("The data disk has free space again: produce requests are accepted",
+				"folder", n.opt.DataDir, "free_bytes", free)
 		}
 		was = full
 		n.forgetRemoved()

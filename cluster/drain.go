@@ -128,7 +128,9 @@ func (b *Balancer) drainOnce(ctx context.Context, retryAt map[meta.PartitionKey]
 }
 
 // handOver transfers leaderships concurrently. target chooses each new leader, and is called from one goroutine.
-func (b *Balancer) handOver(ctx context.Context, target func(*replica, *partition.Partition) (partition.Replica, bool)) {
+func (b *Balancer) handOver(
+	ctx context.Context, target func(*replica, *partition.Partition) (partition.Replica, bool),
+) {
 	ctx, cancel := context.WithTimeout(ctx, closeAllTimeout)
 	defer cancel()
 	var transfers errgroup.Group

@@ -69,7 +69,8 @@ func (n *Node) leadersLoop(ctx context.Context) {
 			if !leading {
 				continue
 			}
-			nodes := inSyncNodes(r, slices.DeleteFunc(p.InSync(), func(x partition.Replica) bool { return n.unconfirmed(r, x) }))
+			nodes := inSyncNodes(r,
+				slices.DeleteFunc(p.InSync(), func(x partition.Replica) bool { return n.unconfirmed(r, x) }))
 			l, ok := n.leaders.Get(r.key)
 			if ok && l.Node == n.self && l.Epoch == epoch && slices.Equal(l.InSync, nodes) && !l.Resigned {
 				continue

@@ -75,7 +75,8 @@ func (n *Node) Isolated() (isolated bool, changed <-chan struct{}) {
 func usesLeases(img *meta.Image) bool {
 	for _, b := range img.Brokers {
 		if b.Features[meta.FeatureBalsa].Max < meta.TrustLevel {
-			return img.Feature(meta.FeatureBalsa) >= meta.TrustLevel // an initial member first registers without its features
+			// An initial member first registers without its features.
+			return img.Feature(meta.FeatureBalsa) >= meta.TrustLevel
 		}
 	}
 	return len(img.Brokers) > 0

@@ -42,7 +42,8 @@ func (c *clusterClock) update(clocks []clockRange, brokers int, limit time.Durat
 		return // this round cannot tell which clocks are right
 	case !slices.ContainsFunc(clocks, func(r clockRange) bool { return !r.overlaps(own, 0) }):
 		median = own // no clock differs measurably, and the local one is the most precise
-	case previous == nil && len(clocks) < brokers && !median.within(disagreement) && c.failedRounds < firstEstimateRounds:
+	case previous == nil && len(clocks) < brokers && !median.within(disagreement) &&
+		c.failedRounds < firstEstimateRounds:
 		c.failedRounds++
 		return
 	case previous != nil:

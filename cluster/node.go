@@ -242,7 +242,8 @@ func (n *Node) join(ctx context.Context) error {
 	g, err := gossip.Start(ctx, gossip.Options{
 		Self: gossip.Member{
 			Node: n.self, Incarnation: n.identity.Incarnation, Generation: n.identity.Generation, Run: gossip.NewRun(), ClusterAddr: n.registration.ClusterAddr,
-			Rack: n.opt.Rack, Version: n.opt.Version, ClusterID: n.ClusterID(), Expect: n.opt.BootstrapExpect, HasState: n.ctl.HasState(),
+			Rack: n.opt.Rack, Version: n.opt.Version, ClusterID: n.ClusterID(), Expect: n.opt.BootstrapExpect,
+			HasState: n.ctl.HasState(),
 			Security: securityTag(n.opt.Config),
 		},
 		Listen: n.opt.GossipListen, Advertise: n.opt.GossipAdvertise, Join: n.opt.Join, Hints: gossip.LoadHints(n.opt.FS, n.opt.DataDir),
@@ -340,7 +341,8 @@ func (n *Node) ElectPreferred(ctx context.Context, t *meta.Topic, part int32) er
 // Image returns the newest metadata that this broker has.
 func (n *Node) Image() *meta.Image { return n.ctl.Image() }
 
-var errOldMetadata = errors.New("this broker has not reached the controller since it started: try again, or use another broker")
+var errOldMetadata = errors.New("this broker has not reached the controller since it started: try again, or use " +
+	"another broker")
 
 // currentImage returns the newest image, or errOldMetadata until the broker has registered. Before the registration,
 // the image may be older than the start of this process.

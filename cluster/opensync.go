@@ -38,7 +38,8 @@ const (
 
 // begin returns the file system to open one replica with. The caller calls end when the replica is open.
 func (s *openSync) begin() (fsys vfs.FS, end func()) {
-	s.once.Do(func() { s.whole = vfs.OpenVolume(s.fs, s.dir) }) // before any write, because it reports only later failures
+	// Open the volume before any write, because it reports only later failures.
+	s.once.Do(func() { s.whole = vfs.OpenVolume(s.fs, s.dir) })
 	s.opening.Add(1)
 	o := &openFS{FS: s.fs, s: s}
 	o.gather.Store(true)

@@ -110,7 +110,9 @@ func (n *Node) Decommission(ctx context.Context, node int32, cancel bool) error 
 		if ev := meta.Evacuate(img, node, n.placeable(img), func(int32) bool { return false }); len(ev.Nowhere) > 0 {
 			w := ev.Nowhere[0]
 			return refused(kerr.InvalidReplicaAssignment,
-				"broker %d cannot be decommissioned: every broker that is alive and not drained already has a replica of %s-%d (%d partitions in all). Add a broker, or lower the number of replicas (balsa partition reassign)",
+				"broker %d cannot be decommissioned: every broker that is alive and not drained already has "+
+					"a replica of %s-%d (%d partitions in all). "+
+					"Add a broker, or lower the number of replicas (balsa partition reassign)",
 				node, w.Topic, w.Partition, len(ev.Nowhere))
 		}
 	}
@@ -159,7 +161,8 @@ func (n *Node) BrokerState(node int32) (*BrokerState, error) {
 		s.State = StateDecommissioning
 		n.whyNotEmpty(img, ev, wait)
 		if s.Replicas == 0 && s.Voter {
-			wait(meta.Waiting{Reason: "it is still a controller voter: a majority of the other voters is down, or they have not taken over yet"})
+			wait(meta.Waiting{Reason: "it is still a controller voter: a majority of the other voters is down, or " +
+				"they have not taken over yet"})
 		}
 	case b.Drained && s.Leads > 0:
 		s.State = StateDraining

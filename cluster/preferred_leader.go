@@ -47,7 +47,8 @@ func (b *Balancer) rebalance(ctx context.Context, limit int, wanted func(node in
 		err := p.TransferLeadership(tctx, to)
 		cancel()
 		if err != nil {
-			b.log.Debug("Transferring leadership to the preferred replica", "topic", r.topic, "partition", r.key.Partition, "to", to.Node, "err", err)
+			b.log.Debug("Transferring leadership to the preferred replica",
+				"topic", r.topic, "partition", r.key.Partition, "to", to.Node, "err", err)
 			if retry.Sleep(ctx, 50*time.Millisecond) != nil {
 				return moved
 			}

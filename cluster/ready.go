@@ -59,13 +59,15 @@ func (n *Node) Joined() error {
 			return fmt.Errorf("not registered: %w", refused)
 		}
 		if here, of := n.bootstrapProgress(); of > 1 {
-			return fmt.Errorf("no controller is known: %d of %d brokers needed to bootstrap the cluster are up; looking for %s", here, of, strings.Join(n.gossip.Targets(), ", "))
+			return fmt.Errorf("no controller is known: %d of %d brokers needed to bootstrap the cluster are up; "+
+				"looking for %s", here, of, strings.Join(n.gossip.Targets(), ", "))
 		}
 		select {
 		case <-n.gossip.Asked:
 			return errors.New("no controller is known")
 		default:
-			return errors.New("no controller is known, and no address in --join has answered: the broker does not bootstrap a cluster until one does")
+			return errors.New("no controller is known, and no address in --join has answered: the broker does not " +
+				"bootstrap a cluster until one does")
 		}
 	}
 	if b := n.Image().Brokers[n.self]; b == nil || b.Incarnation != n.identity.Incarnation || b.Fenced || !n.registered.Load() {

@@ -212,7 +212,8 @@ func caughtUp(r *replica, p *partition.Partition, learner partition.Replica) boo
 // nearlyCaughtUp applies the catch-up limits to a follower's match index. last is the leader's last index, and whole is
 // when the follower was last fully caught up.
 func nearlyCaughtUp(match, last uint64, whole time.Time, sizeFrom func(index uint64) (int64, error)) bool {
-	if !whole.IsZero() && time.Since(whole) <= catchUpTime { // on a busy partition the newest entries are always in flight
+	if !whole.IsZero() && time.Since(whole) <= catchUpTime {
+		// On a busy partition the newest entries are always in flight.
 		return true
 	}
 	if match+catchUpLag < last {
@@ -222,7 +223,9 @@ func nearlyCaughtUp(match, last uint64, whole time.Time, sizeFrom func(index uin
 	return err == nil && lacks <= catchUpBytes
 }
 
-func (m *reassigner) takeStep(ctx context.Context, r *replica, p *partition.Partition, s memberStep, index uint64) error {
+func (m *reassigner) takeStep(
+	ctx context.Context, r *replica, p *partition.Partition, s memberStep, index uint64,
+) error {
 	id, addr := s.replica.ServerID(), raft.ServerAddress(s.replica.String())
 	log := m.log.With("topic", r.topic, "partition", r.key.Partition)
 	runs := func(x partition.Replica) bool { return m.probe.isRunning(ctx, x) }
@@ -254,7 +257,8 @@ func (m *reassigner) takeStep(ctx context.Context, r *replica, p *partition.Part
 	case memberRemove:
 		// Not always the first: removing a live replica before the dead ones could lose the quorum.
 		status := p.Status()
-		i := slices.IndexFunc(s.leaving, func(x partition.Replica) bool { return !m.node.Alive(x.Node) || keepsMajority(status, x, runs) })
+		i := slices.IndexFunc(s.leaving,
+			func(x partition.Replica) bool { return !m.node.Alive(x.Node) || keepsMajority(status, x, runs) })
 		if i < 0 {
 			return errNoMajorityLeft
 		}
@@ -267,7 +271,8 @@ func (m *reassigner) takeStep(ctx context.Context, r *replica, p *partition.Part
 		if err := p.VerifyLeader(ctx); err != nil { // it may just have lost its quorum, which caused the recovery
 			return err
 		}
-		if !keepsMajority(p.Status(), s.replica, runs) { // the quorum needs the chosen replica, so the recovery continues
+		if !keepsMajority(p.Status(), s.replica, runs) {
+			// The quorum needs the chosen replica, so the recovery continues.
 			return errNoMajorityLeft
 		}
 		drop := meta.ReplaceReplica{Topic: r.key.Topic, Partition: r.key.Partition, Epoch: s.epoch, ID: s.replica.ID}
@@ -285,9 +290,11 @@ func (m *reassigner) takeStep(ctx context.Context, r *replica, p *partition.Part
 			s.epoch = 0 // older brokers could not decode it
 		}
 		if len(s.added) > 0 {
-			return m.node.propose(ctx, memberTimeout, meta.ReplicasAdded{Topic: r.key.Topic, Partition: r.key.Partition, IDs: s.added, Epoch: s.epoch})
+			return m.node.propose(ctx, memberTimeout,
+				meta.ReplicasAdded{Topic: r.key.Topic, Partition: r.key.Partition, IDs: s.added, Epoch: s.epoch})
 		}
-		return m.node.propose(ctx, memberTimeout, meta.ReplicasRemoved{Topic: r.key.Topic, Partition: r.key.Partition, IDs: s.removed, Epoch: s.epoch})
+		return m.node.propose(ctx, memberTimeout,
+			meta.ReplicasRemoved{Topic: r.key.Topic, Partition: r.key.Partition, IDs: s.removed, Epoch: s.epoch})
 	}
 	return nil
 }

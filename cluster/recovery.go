@@ -104,7 +104,8 @@ func (rc *Recoverer) ask(ctx context.Context, all []*recoveryQuery) {
 			questions[r.Node] = binary.AppendUvarint(questions[r.Node], r.ID)
 		}
 	}
-	askEach(questions, func(node int32, question []byte) ([]byte, error) { return rc.probe.fetchReports(ctx, node, question) }, func(node int32, answer []byte) {
+	fetch := func(node int32, question []byte) ([]byte, error) { return rc.probe.fetchReports(ctx, node, question) }
+	askEach(questions, fetch, func(node int32, answer []byte) {
 		reports, err := decodeReports(answer)
 		if err != nil || len(reports) != len(asks[node]) {
 			rc.log.Warn("Querying the state of replicas", "node", node, "err", err)
@@ -129,7 +130,8 @@ func (rc *Recoverer) proposeAll(ctx context.Context, asked []*recoveryQuery) {
 		}
 		proposals.Go(func() error {
 			if err := rc.node.propose(ctx, memberTimeout, cmd); err != nil && ctx.Err() == nil {
-				rc.log.Info("Proposing a recovery after a power loss", "topic", q.t.Name, "partition", q.p.ID, "err", err)
+				rc.log.Info("Proposing a recovery after a power loss",
+					"topic", q.t.Name, "partition", q.p.ID, "err", err)
 			}
 			return nil
 		})
@@ -148,7 +150,8 @@ func (q *recoveryQuery) chosenLogShrank() bool {
 // waiting for.
 func (rc *Recoverer) nextCommand(q *recoveryQuery, j recoveryDecision) (meta.Command, string) {
 	if c := q.p.Recovery; c != nil && !q.chosenLogShrank() {
-		return nil, fmt.Sprintf("the partition is being recovered from the log of broker %d, which is not ready", c.Loss.Node)
+		return nil, fmt.Sprintf("the partition is being recovered from the log of broker %d, which is not ready",
+			c.Loss.Node)
 	}
 	switch j.do {
 	case recoveryReplace:
@@ -163,7 +166,8 @@ func (rc *Recoverer) nextCommand(q *recoveryQuery, j recoveryDecision) (meta.Com
 		return nil, waitReason(rc.node.Image(), j)
 	}
 	if rc.node.topicConfig(q.t).Fsync && len(q.p.Replicas)+len(q.p.Removing) > 1 { // a single replica leaves no choice
-		return nil, "too few replicas are intact, and the topic is not `replicated`: an operator decides, see `balsa partition recover`"
+		return nil, "too few replicas are intact, and the topic is not `replicated`: an operator decides, see " +
+			"`balsa partition recover`"
 	}
 	for id, s := range q.heard { // only the unclean replica with the lowest ID proposes
 		if s.state == reportUnclean && id < q.r.Self.ID {
@@ -184,7 +188,8 @@ func waitReason(img *meta.Image, j recoveryDecision) string {
 			names[i] += " (on its previous disk: if that disk is lost, `balsa partition recover` recovers without it)"
 		}
 	}
-	return "too few replicas are intact, and the longest log may be on broker " + strings.Join(names, ", ") + ", which did not respond"
+	return "too few replicas are intact, and the longest log may be on broker " + strings.Join(names, ", ") +
+		", which did not respond"
 }
 
 // choice returns the command that recovers the partition from the best log.
@@ -211,7 +216,8 @@ func (rs *replicaTable) setRecoveryWait(r *replica, why string) {
 	}
 	rs.mu.Unlock()
 	if changed {
-		rs.log.Warn("Replica is waiting for recovery after a power loss", "topic", r.topic, "partition", r.key.Partition, "replica", r.Self.String(), "because", why)
+		rs.log.Warn("Replica is waiting for recovery after a power loss",
+			"topic", r.topic, "partition", r.key.Partition, "replica", r.Self.String(), "because", why)
 	}
 }
 
@@ -295,7 +301,8 @@ func (rc *Recoverer) recoverReplica(
 		return rc.node.recoverPartition(r, t, c, cfg)
 	}()
 	if err == nil {
-		rc.finishing <- struct{}{} // not a slot of the table, so that other replicas can open while there is no controller
+		// This holds no slot of the replica table, so that other replicas can open while there is no controller.
+		rc.finishing <- struct{}{}
 		// No timeout: if the command were applied after one, nothing would retry, and the replica would stay closed
 		// forever.
 		_, err = rc.ctl.Propose(ctx, meta.FinishRecovery{

@@ -57,7 +57,9 @@ func DescribeLoss(l *meta.Loss) RecoveryLoss {
 // replicas and plans a recovery from the log on node, or from the best log that was reported if node is -1. If accept
 // is set, the plan is carried out, and all other replicas start empty. It is refused while the partition has or can
 // elect a leader. A recovery in progress continues unless a different node is given.
-func (rc *Recoverer) RecoverPartition(ctx context.Context, topic string, part, node int32, accept bool) (*RecoveryPlan, error) {
+func (rc *Recoverer) RecoverPartition(
+	ctx context.Context, topic string, part, node int32, accept bool,
+) (*RecoveryPlan, error) {
 	img, err := rc.node.currentImage()
 	if err != nil {
 		return nil, err
@@ -151,7 +153,8 @@ func (rc *Recoverer) planRecovery(q *recoveryQuery, node int32) (*RecoveryPlan, 
 	for _, r := range q.present {
 		s := q.heard[r.ID]
 		plan.Replicas = append(plan.Replicas, RecoveryReplica{
-			Node: r.Node, ID: r.ID, State: rc.replicaState(r, s), LastTerm: s.LastTerm, LastIndex: s.LastIndex, LogEnd: s.LogEnd,
+			Node: r.Node, ID: r.ID, State: rc.replicaState(r, s),
+			LastTerm: s.LastTerm, LastIndex: s.LastIndex, LogEnd: s.LogEnd,
 		})
 	}
 	j := decideRecovery(q.present, q.heard)
@@ -188,14 +191,18 @@ func (rc *Recoverer) planRecovery(q *recoveryQuery, node int32) (*RecoveryPlan, 
 
 // chooseEmpty returns an empty, running replica to recover from when no reporting replica has a log. If a missing
 // replica may still have a log on a disk that was not replaced, the operator must name the broker explicitly.
-func (rc *Recoverer) chooseEmpty(q *recoveryQuery, missing []meta.Replica, node int32) (r meta.Replica, refused string) {
+func (rc *Recoverer) chooseEmpty(
+	q *recoveryQuery, missing []meta.Replica, node int32,
+) (r meta.Replica, refused string) {
 	i := slices.IndexFunc(q.p.Replicas, func(r meta.Replica) bool { return (node < 0 || node == r.Node) && q.heard[r.ID].clean() })
 	if i < 0 {
 		return r, "no broker reported a log of the partition"
 	}
 	r, img := q.p.Replicas[i], rc.node.Image()
-	if i := slices.IndexFunc(missing, func(m meta.Replica) bool { return !onReplacedDisk(img, m) }); i >= 0 && node < 0 {
-		return meta.Replica{}, fmt.Sprintf("no broker reported a log of the partition, and broker %d may have one: bring it back, or name broker %d to restart the partition empty there",
+	i = slices.IndexFunc(missing, func(m meta.Replica) bool { return !onReplacedDisk(img, m) })
+	if i >= 0 && node < 0 {
+		return meta.Replica{}, fmt.Sprintf("no broker reported a log of the partition, and broker %d may have one: "+
+			"bring it back, or name broker %d to restart the partition empty there",
 			missing[i].Node, r.Node)
 	}
 	return r, ""
@@ -207,6 +214,7 @@ func (rc *Recoverer) choose(ctx context.Context, q *recoveryQuery, j recoveryDec
 		return err
 	}
 	plan.Chosen = true
-	rc.log.Warn("An operator chose the log from which a partition is recovered", "topic", plan.Topic, "partition", plan.Partition, "node", plan.Choice)
+	rc.log.Warn("An operator chose the log from which a partition is recovered",
+		"topic", plan.Topic, "partition", plan.Partition, "node", plan.Choice)
 	return nil
 }

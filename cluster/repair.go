@@ -127,12 +127,14 @@ func (rp *Repairer) rebuildUnusableSource(ctx context.Context, r *replica) {
 	if _, stays := rp.stays(r); !stays {
 		return // it has been replaced already
 	}
-	b, err := rp.requestRebuild(ctx, rebuildRequest{Topic: r.key.Topic, Partition: r.key.Partition, Node: rp.self, Do: true})
+	b, err := rp.requestRebuild(ctx,
+		rebuildRequest{Topic: r.key.Topic, Partition: r.key.Partition, Node: rp.self, Do: true})
 	if err == nil && b.Refused != "" {
 		err = errors.New(b.Refused)
 	}
 	if err != nil {
-		rp.log.Debug("Replica that cannot be copied to others is not rebuilt yet", "topic", r.topic, "partition", r.key.Partition, "err", err)
+		rp.log.Debug("Replica that cannot be copied to others is not rebuilt yet",
+			"topic", r.topic, "partition", r.key.Partition, "err", err)
 	}
 }
 
@@ -250,7 +252,8 @@ func (rp *Repairer) replaceDamaged(ctx context.Context, from int32, d damageRepo
 	if err != nil {
 		return err
 	}
-	rp.log.Warn("Replacing a damaged replica", "topic", r.topic, "partition", d.Partition, "replica", old.String(), "reason", d.Reason)
+	rp.log.Warn("Replacing a damaged replica",
+		"topic", r.topic, "partition", d.Partition, "replica", old.String(), "reason", d.Reason)
 	return nil
 }
 
@@ -303,7 +306,9 @@ func (rp *Repairer) noteRebuilt() {
 		case ok && r.Self.ID != u.id && whole(r):
 			delete(rp.inProgress, k)
 			rp.rebuilt.Add(1)
-			rp.log.Info("Replica was rebuilt", "topic", r.topic, "partition", k.Partition, "replica", r.Self.String(), "after", time.Since(u.since).Round(time.Millisecond))
+			rp.log.Info("Replica was rebuilt",
+				"topic", r.topic, "partition", k.Partition, "replica", r.Self.String(),
+				"after", time.Since(u.since).Round(time.Millisecond))
 		}
 	}
 	rp.mu.Unlock()

@@ -135,7 +135,8 @@ func (rp *Repairer) rebuild(ctx context.Context, q rebuildRequest) (*Rebuild, er
 	}
 	ctx, cancel := context.WithTimeout(ctx, repairTimeout)
 	defer cancel()
-	result, err := rp.node.operate(ctx, meta.ReplaceReplica{Topic: q.Topic, Partition: q.Partition, ID: b.Replica, Epoch: mp.Epoch})
+	result, err := rp.node.operate(ctx,
+		meta.ReplaceReplica{Topic: q.Topic, Partition: q.Partition, ID: b.Replica, Epoch: mp.Epoch})
 	if _, refused := errors.AsType[*meta.Error](err); refused {
 		// An earlier attempt whose response was lost may have replaced the replica already.
 		if _, now, ok := rp.node.Image().Lookup(q.Topic, q.Partition); ok {
@@ -156,12 +157,15 @@ func (rp *Repairer) rebuild(ctx context.Context, q rebuildRequest) (*Rebuild, er
 		return nil, fmt.Errorf("cluster: the controller answered a replacement with %T", result)
 	}
 	b.Successor = successor.ID
-	rp.log.Warn("Replacing a working replica on request", "partition", q.Partition, "topic_id", q.Topic, "node", q.Node, "replica", b.Replica, "successor", b.Successor)
+	rp.log.Warn("Replacing a working replica on request",
+		"partition", q.Partition, "topic_id", q.Topic, "node", q.Node, "replica", b.Replica, "successor", b.Successor)
 	return b, nil
 }
 
 // checkRebuild fills in b, or returns the reason why the replica cannot be replaced now.
-func (rp *Repairer) checkRebuild(ctx context.Context, q rebuildRequest, b *Rebuild) (*partition.Partition, *meta.Partition, error) {
+func (rp *Repairer) checkRebuild(
+	ctx context.Context, q rebuildRequest, b *Rebuild,
+) (*partition.Partition, *meta.Partition, error) {
 	_, p, ok := rp.replicas.led(meta.PartitionKey{Topic: q.Topic, Partition: q.Partition})
 	if !ok {
 		return nil, nil, fmt.Errorf("broker %d is no longer the partition's leader: try again", rp.self)
@@ -177,7 +181,8 @@ func (rp *Repairer) checkRebuild(ctx context.Context, q rebuildRequest, b *Rebui
 	case mp.Recovery != nil:
 		return nil, nil, errors.New("the partition is being recovered after a power loss")
 	case len(mp.Removing) > 0:
-		return nil, nil, fmt.Errorf("replica %s is being removed: only one replica is rebuilt or moved at a time", mp.Removing[0])
+		return nil, nil, fmt.Errorf("replica %s is being removed: only one replica is rebuilt or moved at a time",
+			mp.Removing[0])
 	case len(mp.Replicas) == 1:
 		return nil, nil, errors.New(onlyReplica)
 	case old.Node != rp.self && !rp.node.Alive(old.Node):
@@ -189,7 +194,8 @@ func (rp *Repairer) checkRebuild(ctx context.Context, q rebuildRequest, b *Rebui
 		return nil, nil, err
 	}
 	if other, ok := notVoting(mp.Replicas, old.ID, f.Configuration().Servers); ok {
-		return nil, nil, fmt.Errorf("replica %s is not a voter yet: only one replica is rebuilt or moved at a time", other)
+		return nil, nil, fmt.Errorf("replica %s is not a voter yet: only one replica is rebuilt or moved at a time",
+			other)
 	}
 	inSync := p.InSync()
 	for _, x := range mp.Replicas {
@@ -207,7 +213,8 @@ func (rp *Repairer) checkRebuild(ctx context.Context, q rebuildRequest, b *Rebui
 		}
 	}
 	if 2*len(b.Others) <= len(mp.Replicas) {
-		return nil, nil, fmt.Errorf("%d of %d replicas would be left, which is not a majority", len(b.Others), len(mp.Replicas))
+		return nil, nil, fmt.Errorf("%d of %d replicas would be left, which is not a majority",
+			len(b.Others), len(mp.Replicas))
 	}
 	if err := p.VerifyLeader(ctx); err != nil {
 		return nil, nil, fmt.Errorf("no majority of the replicas answers: %w", err)

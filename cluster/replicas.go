@@ -77,11 +77,14 @@ func replicaDirName(topic string, part int32, id uint64) string {
 	return fmt.Sprintf("%s-%d-%d", topic, part, id)
 }
 
-func newReplicaTable(host replicaHost, fsys vfs.FS, dir string, self int32, inc uint64, logger *slog.Logger) (*replicaTable, error) {
+func newReplicaTable(
+	host replicaHost, fsys vfs.FS, dir string, self int32, inc uint64, logger *slog.Logger,
+) (*replicaTable, error) {
 	rs := &replicaTable{
 		host: host, fs: fsys, dir: dir, self: self, inc: inc, log: logger, byID: make(map[uint64]*replica),
-		byKey: make(map[meta.PartitionKey]*replica), onDisk: make(map[uint64]string), quarantined: make(map[string]string),
-		configs: make(map[meta.TopicID]*atomic.Pointer[config.Topic]), slots: make(chan struct{}, parallelOpens),
+		byKey: make(map[meta.PartitionKey]*replica), onDisk: make(map[uint64]string),
+		quarantined: make(map[string]string),
+		configs:     make(map[meta.TopicID]*atomic.Pointer[config.Topic]), slots: make(chan struct{}, parallelOpens),
 		again: make(chan struct{}, 1), deleting: make(chan struct{}, parallelDeletes),
 	}
 	if err := fsys.MkdirAll(dir, 0o755); err != nil {
@@ -243,7 +246,9 @@ func (rs *replicaTable) reconcile(img *meta.Image, current bool) {
 	}
 }
 
-func (rs *replicaTable) wantLocked(img *meta.Image, t *meta.Topic, p *meta.Partition, mr meta.Replica, now time.Time, current bool) {
+func (rs *replicaTable) wantLocked(
+	img *meta.Image, t *meta.Topic, p *meta.Partition, mr meta.Replica, now time.Time, current bool,
+) {
 	r := rs.byID[mr.ID]
 	if r == nil {
 		r = &replica{

@@ -132,7 +132,8 @@ func (r *replica) storeFailed(now time.Time) {
 // failedLocked records why a replica is not open.
 func (rs *replicaTable) failedLocked(r *replica, err error) {
 	if r.err == nil || r.err.Error() != err.Error() {
-		rs.log.Error("Replica failed", "topic", r.topic, "partition", r.key.Partition, "replica", r.Self.String(), "err", err)
+		rs.log.Error("Replica failed",
+			"topic", r.topic, "partition", r.key.Partition, "replica", r.Self.String(), "err", err)
 	}
 	r.err = err
 	if partition.IsDamage(err) && !r.damaged {

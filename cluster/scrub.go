@@ -51,7 +51,8 @@ func (s *scrubber) pass(ctx context.Context) error {
 	for _, r := range open {
 		if p := r.Partition(); p != nil {
 			if err := p.Scrub(pace); err != nil && ctx.Err() == nil && !errors.Is(err, partition.ErrClosed) {
-				s.log.Warn("Scrubbing a replica", "topic", r.topic, "partition", r.key.Partition, "replica", r.Self.String(), "err", err)
+				s.log.Warn("Scrubbing a replica",
+					"topic", r.topic, "partition", r.key.Partition, "replica", r.Self.String(), "err", err)
 			}
 		}
 		if ctx.Err() != nil {

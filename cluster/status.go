@@ -46,9 +46,11 @@ type ReplicaFailure struct {
 func (n *Node) Status() Status {
 	total, opening, damaged := n.replicas.state()
 	s := Status{
-		Node: n.self, ClusterID: n.ClusterID(), Incarnation: n.identity.Incarnation, Controller: n.Controller(), Alive: n.alive.List(),
+		Node: n.self, ClusterID: n.ClusterID(), Incarnation: n.identity.Incarnation, Controller: n.Controller(),
+		Alive:    n.alive.List(),
 		Replicas: total, Opening: opening, Leaderless: n.failover.Leaderless(), DiskFull: n.disk.isFull(),
-		Failed: n.replicas.failures(), Damaged: damaged, Rebuilt: n.Repair.rebuilt.Load(), FoundDamage: n.replicas.foundDamaged.Load(),
+		Failed: n.replicas.failures(), Damaged: damaged, Rebuilt: n.Repair.rebuilt.Load(),
+		FoundDamage: n.replicas.foundDamaged.Load(),
 	}
 	s.ClockOffset, s.ClockErr = n.Clock()
 	for _, f := range s.Failed {

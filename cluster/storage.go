@@ -51,7 +51,8 @@ func (st *storage) quarantine(name string) error {
 // damaged, any log may lack acknowledged entries; see markReplicasUnclean.
 func (st *storage) openJournal(bytes int64) (*segment.Journal, error) {
 	j, err := segment.OpenJournal(segment.JournalOptions{
-		FS: st.opt.FS, Dir: filepath.Join(st.opt.DataDir, datadir.JournalDir), Root: filepath.Join(st.opt.DataDir, datadir.TopicsDir), Bytes: bytes, Logger: st.log,
+		FS: st.opt.FS, Dir: filepath.Join(st.opt.DataDir, datadir.JournalDir),
+		Root: filepath.Join(st.opt.DataDir, datadir.TopicsDir), Bytes: bytes, Logger: st.log,
 		OnDamage: func(err error) error {
 			st.log.Error("The journal is damaged: the replicas of this broker that were written to since its last clean stop may lack entries", "err", err)
 			return st.markReplicasUnclean()

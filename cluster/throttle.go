@@ -155,7 +155,8 @@ func (t *throttle) behind() bool {
 	if p == nil {
 		return false
 	}
-	if _, last, ok := t.r.progress(to.ID); ok && !last.IsZero() && time.Since(last) <= t.node.Config().ReplicaLagTimeMax() {
+	if _, last, ok := t.r.progress(to.ID); ok && !last.IsZero() &&
+		time.Since(last) <= t.node.Config().ReplicaLagTimeMax() {
 		return false
 	}
 	s := p.Status()

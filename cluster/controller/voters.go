@@ -79,7 +79,8 @@ func nextVoter(self Member, want int, states []memberState) voterStep {
 	if healthy < reach || bad > penaltySameRack && len(good) > 0 {
 		return voterStep{add: rankCandidates(voters, good), pair: len(voters) == 1 && healthy == 1}
 	}
-	if reach = min(want, usable+len(good)+len(spare)); usable < reach && reach%2 == 1 && len(voters) > 1 && len(good) == 0 {
+	if reach = min(want, usable+len(good)+len(spare)); usable < reach && reach%2 == 1 && len(voters) > 1 &&
+		len(good) == 0 {
 		return voterStep{add: rankCandidates(voters, spare)}
 	}
 	least := penaltyLeaving
@@ -107,7 +108,8 @@ func nextLeader(self Member, voters []memberState) *Member {
 	}
 	for _, drained := range []bool{false, true} {
 		for _, s := range voters {
-			if s.alive && s.eligible && !s.unready && !s.leaving && s.drained == drained && (!drained || voters[i].leaving) {
+			if s.alive && s.eligible && !s.unready && !s.leaving && s.drained == drained &&
+				(!drained || voters[i].leaving) {
 				return &s.Member
 			}
 		}
@@ -205,7 +207,10 @@ func rankCandidates(voters, candidates []memberState) []Member {
 func (c *Controller) states(img *meta.Image, members []MemberStatus, alive []Member) []memberState {
 	list := make([]memberState, 0, len(members))
 	for _, m := range members {
-		s := memberState{Member: m.Member, voter: m.Voter, alive: m.Member == c.self || slices.Contains(alive, m.Member), eligible: registered(img, m.Member)}
+		s := memberState{
+			Member: m.Member, voter: m.Voter, eligible: registered(img, m.Member),
+			alive: m.Member == c.self || slices.Contains(alive, m.Member),
+		}
 		s.unready = !c.Follows(m.Member) || time.Since(c.transferFailed[m.Member]) < handOverPause
 		if b := img.Brokers[m.Node]; b != nil {
 			s.rack, s.drained, s.leaving = b.Rack, b.Drained, b.Leaving

@@ -22,7 +22,8 @@ const (
 	wipeDone  = 1
 )
 
-var errWiped = errors.New("controller: the log of this member differs from the leader's snapshot; it is emptied at the next start and copied from the leader")
+var errWiped = errors.New("controller: the log of this member differs from the leader's snapshot; it is emptied at " +
+	"the next start and copied from the leader")
 
 func (c *Controller) wipeForSnapshot(lastIndex, lastTerm uint64) error {
 	if t, ok := c.store.termAt(lastIndex); !ok || t == lastTerm {

@@ -128,7 +128,8 @@ func Load(fsys vfs.FS, dir string, node int32) (Identity, error) {
 		return Identity{}, err
 	}
 	if doing, _ := id.recovery(); doing != 0 {
-		return Identity{}, fmt.Errorf("%w: `balsa cluster recover` was interrupted on %s: run it again with the same flags before the broker is started", ErrFormat, dir)
+		return Identity{}, fmt.Errorf("%w: `balsa cluster recover` was interrupted on %s: run it again with the "+
+			"same flags before the broker is started", ErrFormat, dir)
 	}
 	if id.NodeID != node {
 		return Identity{}, fmt.Errorf("%w: %s is node %d's, --node-id is %d", ErrWrongNode, dir, id.NodeID, node)
@@ -175,7 +176,8 @@ func Read(fsys vfs.FS, dir string) (Identity, error) {
 		return Identity{}, err
 	}
 	if _, format := id.recovery(); format < oldestFormat || format > SharesFormat {
-		return Identity{}, fmt.Errorf("%w: %s has format %d, this version reads %d to %d; a newer version has written to it: start that version again",
+		return Identity{}, fmt.Errorf("%w: %s has format %d, this version reads %d to %d; a newer version has "+
+			"written to it: start that version again",
 			ErrFormat, name, id.Format, oldestFormat, SharesFormat)
 	}
 	return id, nil
@@ -190,7 +192,8 @@ func readIdentityFile(fsys vfs.FS, name string) (Identity, error) {
 	var id Identity
 	if err := json.Unmarshal(buf, &id); err != nil || id.Incarnation == 0 || id.Check != id.sum() {
 		return Identity{}, fmt.Errorf("%w: %s is damaged: it says which broker this is and which cluster the data belongs to. "+
-			"Restore the file from a backup, or start the broker with an empty --data-dir to rebuild its replicas from the other brokers (those with a replication factor of 1 are lost then)", ErrFormat, name)
+			"Restore the file from a backup, or start the broker with an empty --data-dir to rebuild its replicas "+
+			"from the other brokers (those with a replication factor of 1 are lost then)", ErrFormat, name)
 	}
 	id.Check = ""
 	return id, nil
@@ -230,5 +233,6 @@ func newIncarnation() (uint64, error) {
 
 // WrongCluster returns the error for receiving metadata of the cluster got on a disk of the cluster have.
 func WrongCluster(dir, have, got string) error {
-	return fmt.Errorf("%w: the data directory %s belongs to cluster %s, the controller to cluster %s", ErrWrongCluster, dir, have, got)
+	return fmt.Errorf("%w: the data directory %s belongs to cluster %s, the controller to cluster %s",
+		ErrWrongCluster, dir, have, got)
 }

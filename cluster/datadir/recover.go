@@ -31,10 +31,11 @@ type Recovery struct {
 	Next string `json:"next_cluster_id,omitempty"`
 	// LastTerm and LastIndex are the end of this disk's controller log. The survivor with the highest pair is the most
 	// up to date.
-	LastTerm   uint64  `json:"last_term"`
-	LastIndex  uint64  `json:"last_index"`
-	Promised   uint64  `json:"may_lack_up_to,omitempty"` // the log was being rebuilt, and may lack entries up to this one
-	Voters     []int32 `json:"voters"`                   // of the group, as this disk knows it
+	LastTerm  uint64 `json:"last_term"`
+	LastIndex uint64 `json:"last_index"`
+	// The log was being rebuilt, and may lack entries up to this one.
+	Promised   uint64  `json:"may_lack_up_to,omitempty"`
+	Voters     []int32 `json:"voters"` // of the group, as this disk knows it
 	Brokers    int     `json:"brokers"`
 	Topics     int     `json:"topics"`
 	Partitions int     `json:"partitions"`
@@ -121,8 +122,10 @@ func (w *recoverer) plan() (*Recovery, error) {
 	case join == w.id.ClusterID:
 		return nil, fmt.Errorf("%w: this broker belongs to cluster %s already: start it", ErrRecovery, join)
 	case !follows:
-		return nil, fmt.Errorf("%w: cluster %s was not recovered from this disk's cluster, %q. If the ID is right (balsa cluster status shows it), this disk was "+
-			"recovered by itself or is another cluster's: only with an empty data directory can the broker join", ErrRecovery, join, w.id.ClusterID)
+		return nil, fmt.Errorf("%w: cluster %s was not recovered from this disk's cluster, %q. If the ID is right "+
+			"(balsa cluster status shows it), this disk was "+
+			"recovered by itself or is another cluster's: only with an empty data directory can the broker join",
+			ErrRecovery, join, w.id.ClusterID)
 	}
 	dir := w.dir
 	if w.begun && w.moved() {
@@ -136,11 +139,14 @@ func (w *recoverer) plan() (*Recovery, error) {
 		w.o.Logger.Warn("The controller's log on this disk cannot be read", "err", err)
 		return p, nil
 	default:
-		return nil, fmt.Errorf("%w: this disk has no controller log from which the cluster could be recovered: choose another surviving broker (%w)", ErrRecovery, err)
+		return nil, fmt.Errorf("%w: this disk has no controller log from which the cluster could be recovered: "+
+			"choose another surviving broker (%w)", ErrRecovery, err)
 	}
 	if join != "" && !w.begun && (left.LastTerm > fromTerm || left.LastTerm == fromTerm && left.LastIndex > fromIndex) {
-		return nil, fmt.Errorf("%w: cluster %s was recovered from entry %d of term %d, this disk has entry %d of term %d: it has run in the old cluster since, or it has "+
-			"more than the one that was chosen. Only with an empty data directory can the broker join", ErrRecovery, join, fromIndex, fromTerm, left.LastIndex, left.LastTerm)
+		return nil, fmt.Errorf("%w: cluster %s was recovered from entry %d of term %d, this disk has entry %d of "+
+			"term %d: it has run in the old cluster since, or it has "+
+			"more than the one that was chosen. Only with an empty data directory can the broker join",
+			ErrRecovery, join, fromIndex, fromTerm, left.LastIndex, left.LastTerm)
 	}
 	w.left = left
 	p.ClusterID, p.LastTerm, p.LastIndex, p.Promised = left.Image.ClusterID, left.LastTerm, left.LastIndex, left.Promised

@@ -84,7 +84,9 @@ const (
 	campaignTimeout = 30 * time.Second
 )
 
-func New(net network, alive liveness, replicas replicaTable, self int32, t timing.Settings, logger *slog.Logger) *Driver {
+func New(
+	net network, alive liveness, replicas replicaTable, self int32, t timing.Settings, logger *slog.Logger,
+) *Driver {
 	return &Driver{
 		net: net, brokers: alive, replicas: replicas, log: logger, t: t, self: self, orphans: make(map[uint64]*orphan),
 		promises: make(map[uint64]promise), wake: make(chan struct{}, 1),

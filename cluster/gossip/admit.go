@@ -45,7 +45,8 @@ func (g *Membership) admit(n *memberlist.Node) error {
 		err = fmt.Errorf("%w: broker %d at %s belongs to cluster %s, this broker (%d at %s) to cluster %s",
 			datadir.ErrWrongCluster, m.Node, at, m.ClusterID, own.Node, g.Addr, cid)
 		if _, _, after := controller.RecoveredFrom(m.ClusterID, cid); after {
-			err = fmt.Errorf("%w. That cluster went on without this broker after a recovery. To add it, use --join %s; see `balsa cluster recover --help`", err, m.ClusterID)
+			err = fmt.Errorf("%w. That cluster went on without this broker after a recovery. To add it, use --join "+
+				"%s; see `balsa cluster recover --help`", err, m.ClusterID)
 		}
 	} else if m.Node == own.Node && m.Incarnation != own.Incarnation {
 		err = fmt.Errorf("node id %d is used twice: by the broker at %s (disk %x) and by this one at %s (disk %x)",

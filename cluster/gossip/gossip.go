@@ -95,7 +95,8 @@ func Start(ctx context.Context, opt Options) (_ *Membership, err error) {
 	maps.Copy(g.hints, opt.Hints)
 
 	ml := memberlist.DefaultLANConfig()
-	if host != "" && opt.Transport == nil { // memberlist would bind a host name to all interfaces, and advertise an invalid address
+	if host != "" && opt.Transport == nil {
+		// memberlist would bind a host name to all interfaces, and advertise an invalid address.
 		if host, err = resolveIP(ctx, host); err != nil {
 			return nil, fmt.Errorf("cluster: gossip listener: %w", err)
 		}

@@ -18,7 +18,8 @@ type logFilter struct {
 // encryptionErrors maps parts of memberlist's messages to explanations. The first match is used.
 var encryptionErrors = []struct{ line, means string }{
 	{"remote error: no installed keys", "it does not have the key with which this broker encrypts gossip: the first in balsa.gossip.keys.location"},
-	{"remote error: remote state is encrypted", "it does not accept encrypted gossip: restart it with balsa.cluster.security=accept before others send"},
+	{"remote error: remote state is encrypted", "it does not accept encrypted gossip: restart it with " +
+		"balsa.cluster.security=accept before others send"},
 	{"remote error: encryption is configured", "it requires encrypted gossip: this broker needs balsa.cluster.security=send before others require"},
 	{"no installed keys", "its gossip is encrypted with a key that this broker does not have in balsa.gossip.keys.location"},
 	{"remote state is encrypted", "it encrypts gossip: this broker needs balsa.cluster.security=accept before others send"},

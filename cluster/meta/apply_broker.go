@@ -23,7 +23,8 @@ func (c RegisterBroker) apply(e *edit) (any, error) {
 	}
 	if e.img.retired(b.ID, b.Incarnation) {
 		return nil, refuse(kerr.StaleBrokerEpoch,
-			"broker %d with incarnation %016x was decommissioned and cannot register again: its data is obsolete; with an empty data directory it can join as a new broker",
+			"broker %d with incarnation %016x was decommissioned and cannot register again: its data is obsolete; "+
+				"with an empty data directory it can join as a new broker",
 			b.ID, b.Incarnation)
 	}
 	old := e.img.Brokers[b.ID]
@@ -238,7 +239,8 @@ func (c RaiseFactor) apply(e *edit) (any, error) {
 	case !ok:
 		return nil, e.img.unknownPartition(c.Topic, c.Partition)
 	case !t.DefaultFactor || len(c.Nodes) <= len(p.Replicas):
-		return nil, refuse(kerr.InvalidReplicationFactor, "the replication factor of %s cannot be raised from %d to %d", t.Name, len(p.Replicas), len(c.Nodes))
+		return nil, refuse(kerr.InvalidReplicationFactor, "the replication factor of %s cannot be raised from %d to %d",
+			t.Name, len(p.Replicas), len(c.Nodes))
 	}
 	return nil, e.setReplicas(SetReplicas(c), true)
 }

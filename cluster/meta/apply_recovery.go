@@ -48,7 +48,8 @@ func (c DropChoice) apply(e *edit) (any, error) {
 		return nil, e.img.unknownPartition(c.Topic, c.Partition)
 	}
 	if _, removing, ok := p.Find(c.ID); p.Recovery == nil || p.Recovery.Replica != c.ID || ok && !removing {
-		return nil, refuse(kerr.InvalidReplicaAssignment, "%s-%d is not being recovered from a replica %d that is being removed", t.Name, p.ID, c.ID)
+		return nil, refuse(kerr.InvalidReplicaAssignment,
+			"%s-%d is not being recovered from a replica %d that is being removed", t.Name, p.ID, c.ID)
 	}
 	if err := p.checkEpoch(t, c.Epoch); err != nil {
 		return nil, err
@@ -75,7 +76,8 @@ func (c FinishRecovery) apply(e *edit) (any, error) {
 		return nil, nil // a retry after a lost response
 	}
 	if p.Recovery == nil || p.Recovery.Replica != c.ID || p.Recovery.Term != c.Term {
-		return nil, refuse(kerr.InvalidReplicaAssignment, "%s-%d is not being recovered from replica %d", t.Name, p.ID, c.ID)
+		return nil, refuse(kerr.InvalidReplicaAssignment, "%s-%d is not being recovered from replica %d",
+			t.Name, p.ID, c.ID)
 	}
 	next := *p
 	loss := p.Recovery.Loss

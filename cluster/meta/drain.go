@@ -49,14 +49,16 @@ func (b *Broker) drainState() string {
 // checkDrainable checks that a broker may be drained or decommissioned. At least one undrained broker must remain.
 func (i *Image) checkDrainable(id int32) error {
 	if i.Features.Epoch == 0 {
-		return refuse(kerr.UnsupportedVersion, "Not every broker of the cluster supports draining and decommissioning yet.")
+		return refuse(kerr.UnsupportedVersion,
+			"Not every broker of the cluster supports draining and decommissioning yet.")
 	}
 	for _, b := range i.Brokers {
 		if b.ID != id && !b.draining() {
 			return nil
 		}
 	}
-	return refuse(kerr.InvalidRequest, "broker %d is the last one that is not drained: no broker would be left to take over", id)
+	return refuse(kerr.InvalidRequest,
+		"broker %d is the last one that is not drained: no broker would be left to take over", id)
 }
 
 func (c DrainBroker) apply(e *edit) (any, error) {

@@ -137,7 +137,8 @@ func (c FinalizeFeatures) apply(e *edit) (any, error) {
 		return nil, nil
 	}
 	if len(c.Levels) > maxFeatures || c.Levels[FeatureMetadata] != MetadataLevel {
-		return nil, refuse(kerr.InvalidRequest, "the initial features must name a metadata.version that this broker supports")
+		return nil, refuse(kerr.InvalidRequest,
+			"the initial features must name a metadata.version that this broker supports")
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Levels)) {
 		if err := checkLevel(name, c.Levels[name]); err != nil {

@@ -111,7 +111,8 @@ func ParseQueue(topic string, configs map[string]string) (*Queue, error) {
 	d.DisallowUnknownFields()
 	d.UseNumber()
 	if err := d.Decode(q); err != nil {
-		return no("it is no JSON of a queue, such as {\"durable\":true}") // not err, whose text may differ between brokers
+		// The text of err is left out, because it may differ between brokers.
+		return no("it is no JSON of a queue, such as {\"durable\":true}")
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
 		return no("something follows the JSON")

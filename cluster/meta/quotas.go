@@ -163,7 +163,8 @@ func (c SetClientQuotas) apply(e *edit) (any, error) {
 // needsMetadataLevel refuses what an older broker could not read.
 func (i *Image) needsMetadataLevel() error {
 	if i.Feature(FeatureMetadata) < MetadataLevel {
-		return refuse(kerr.UnsupportedVersion, "Not every broker of the cluster supports this yet: it needs metadata.version %d.", MetadataLevel)
+		return refuse(kerr.UnsupportedVersion,
+			"Not every broker of the cluster supports this yet: it needs metadata.version %d.", MetadataLevel)
 	}
 	return nil
 }

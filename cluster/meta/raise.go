@@ -23,7 +23,8 @@ func Raise(img *Image, factor, limit int, alive func(int32) bool, led func(Topic
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			adding := p.AddingNodes()
-			waits := slices.ContainsFunc(adding, func(id int32) bool { return !alive(id) }) // for a broker that may never return
+			// A move that waits for a dead broker, possibly forever, does not count against the limit.
+			waits := slices.ContainsFunc(adding, func(id int32) bool { return !alive(id) })
 			if len(adding) > 0 && !waits && led(t.ID, p.ID) {
 				limit--
 			}

@@ -210,7 +210,8 @@ func (e *Endpoint) process(it *inbound) {
 			if id := e.group.Voter(); id != "" {
 				from.ID = []byte(id)
 			}
-			e.deliver(it, &raft.RequestPreVoteRequest{RPCHeader: from, Term: v.term, LastLogIndex: v.lastIndex, LastLogTerm: v.lastTerm})
+			e.deliver(it,
+				&raft.RequestPreVoteRequest{RPCHeader: from, Term: v.term, LastLogIndex: v.lastIndex, LastLogTerm: v.lastTerm})
 			return
 		}
 		from.ID = nil

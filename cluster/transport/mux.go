@@ -224,7 +224,8 @@ func (m *Mux) handle(nc net.Conn) {
 	}
 	if !m.endHandshake(socket) {
 		if host, _, _ := net.SplitHostPort(socket.RemoteAddr().String()); m.evicted.Add(host, "") {
-			m.log.Error("too many connections from brokers, so one that was still in its handshake was closed", "limit", m.o.MaxConns, "from", host)
+			m.log.Error("too many connections from brokers, so one that was still in its handshake was closed",
+				"limit", m.o.MaxConns, "from", host)
 		}
 		return
 	}
