@@ -15,7 +15,7 @@ import (
 
 const topic = kmsg.ACLResourceTypeTopic
 
-// rule reads "allow alice read orders*" or "deny * all orders from 10.0.0.1".
+// rule parses "allow alice read orders*" or "deny * all orders from 10.0.0.1".
 func rule(t testing.TB, text string) meta.ACL {
 	t.Helper()
 	text, host, from := strings.Cut(text, " from ")
@@ -59,7 +59,7 @@ func TestByRules(t *testing.T) {
 	}{
 		{"", "orders", "read", false},
 		{"allow alice read orders", "orders", "read", true},
-		{"allow alice read orders", "orders", "describe", true}, // reading includes it
+		{"allow alice read orders", "orders", "describe", true}, // Read implies Describe
 		{"allow alice read orders", "orders", "write", false},
 		{"allow alice read orders", "Orders", "read", false},
 		{"allow alice read orders", "orders2", "read", false},
@@ -77,7 +77,7 @@ func TestByRules(t *testing.T) {
 		{"allow alice read orders;deny alice read orders from 10.0.0.1", "orders", "read", false},
 		{"allow alice read orders from 10.0.0.2", "orders", "read", false},
 		{"allow alice read orders;deny alice describe orders", "orders", "describe", false},
-		{"allow alice read orders;deny alice read orders", "orders", "describe", true}, // DENY includes nothing
+		{"allow alice read orders;deny alice read orders", "orders", "describe", true}, // a deny rule implies nothing
 		{"allow alice read a*;allow alice write ab*;deny alice write abc*", "abcd", "write", false},
 		{"allow alice read a*;allow alice write ab*;deny alice write abc*", "abd", "write", true},
 	} {
@@ -117,7 +117,7 @@ func TestWithoutRules(t *testing.T) {
 	}
 }
 
-// The fast way finds what a plain walk through all rules finds.
+// The indexed lookup agrees with a linear scan of all rules.
 func TestByRulesAgreesWithAWalk(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	pick := func(of ...string) string { return of[random.IntN(len(of))] }
@@ -177,7 +177,8 @@ func TestAllowsSome(t *testing.T) {
 	}
 }
 
-// AllowsSome says yes if there is a name that a client may write to, among all short names. No rule has the letter z.
+// AllowsSome agrees with a search of all short names for one that the client may write to. No rule contains the letter
+// z.
 func TestAllowsSomeAgreesWithAWalk(t *testing.T) {
 	names := []string{""}
 	for first := 0; len(names[first]) < 4; first++ {
@@ -202,7 +203,8 @@ func TestAllowsSomeAgreesWithAWalk(t *testing.T) {
 	}
 }
 
-// A resource may be called "*". The literal rules for it are those for all names; a prefix "*" is only about names that begin with it.
+// A resource may be named "*". Its literal rules are the wildcard rules, but a prefix "*" matches only names that begin
+// with "*".
 func TestNamesWithStars(t *testing.T) {
 	prefix := rule(t, "allow alice write x")
 	prefix.Name, prefix.Prefixed = "*", true
@@ -231,7 +233,7 @@ func BenchmarkAllowed(b *testing.B) {
 	}
 }
 
-// In the dry run AllowsSome tells what the rules say, so that the refusal is logged by whoever asks Check next.
+// In a dry run, AllowsSome still reports the real decision, so that the following Check logs the denial.
 func TestAllowsSomeInTheDryRun(t *testing.T) {
 	g := guard(t, map[string]string{
 		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "balsa.authorizer.dry.run": "true",

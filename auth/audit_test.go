@@ -13,14 +13,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// A refusal is logged at once, and then counted: the number follows at the end of the minute, also if the client has stopped by then.
+// The first denial is logged immediately. Repeats are counted and logged at the end of the minute, even if the client
+// has stopped.
 func TestRefusalsAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out lines
 		g := guard(t, map[string]string{"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"})
 		g.log = slog.New(slog.NewTextHandler(&out, nil))
 		alice := Identity{Principal: "User:alice", Host: "10.0.0.1"}
-		frame := []byte("orders") // the name in a request, whose memory is used again
+		frame := []byte("orders") // a name in a request buffer, which is reused
 		for range 5 {
 			if g.Check(alice, "Fetch", kmsg.ACLOperationRead, topic, unsafe.String(&frame[0], len(frame))) {
 				t.Fatal("allowed")
@@ -44,7 +45,7 @@ func TestRefusalsAreCounted(t *testing.T) {
 	})
 }
 
-// Whoever invents names does not fill the memory or the log.
+// A client that invents names cannot fill the memory or the log.
 func TestRefusalsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out lines
@@ -65,7 +66,7 @@ func TestRefusalsAreBounded(t *testing.T) {
 	})
 }
 
-// A client without rights can send a path of many megabytes. The log, and the memory of refusals, get the beginning.
+// An unauthorized client can send a path of many megabytes. Only its beginning is logged and remembered.
 func TestLongPathsAreCut(t *testing.T) {
 	var out bytes.Buffer
 	g := guard(t, map[string]string{"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"})

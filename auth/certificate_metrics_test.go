@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// The metric has the end of the certificates that are in use, also after a change.
+// The metric reports when the current certificates expire, including after a rotation.
 func TestCertificateMetrics(t *testing.T) {
 	dir, ca := t.TempDir(), authority(t)
 	pub, _ := ca.PEM()

@@ -32,7 +32,7 @@ func authority(t testing.TB) *certs.Authority {
 	return a
 }
 
-// issue returns a file with a key and a certificate for 127.0.0.1 that ends after valid.
+// issue returns a file with a key and a certificate for 127.0.0.1 that expires after valid.
 func issue(t testing.TB, a *certs.Authority, name string, valid time.Duration) []byte {
 	t.Helper()
 	b, err := a.Issue(pkix.Name{CommonName: name}, []string{name, "127.0.0.1"}, time.Now().Add(-time.Hour), time.Now().Add(valid))
@@ -75,7 +75,7 @@ func (l *lines) String() string {
 	return l.b.String()
 }
 
-// encrypted is a guard of a broker with a listener SSL.
+// encrypted returns the guard of a broker with an SSL listener.
 func encrypted(t testing.TB, settings map[string]string) (*Guard, *lines) {
 	t.Helper()
 	settings["listeners"] = "SSL://127.0.0.1:1,PLAINTEXT://127.0.0.1:2"
@@ -88,7 +88,7 @@ func encrypted(t testing.TB, settings map[string]string) (*Guard, *lines) {
 	return New(Options{Config: func() *config.Broker { return c }, Image: func() *meta.Image { return img }, Logger: slog.New(slog.NewTextHandler(log, nil))}), log
 }
 
-// connect lets a client in by the listener SSL. It returns what both sides have seen: the broker's errors, and those of the client when it reads.
+// connect connects a client to the SSL listener. It returns the errors of the broker, and of the client's first read.
 func connect(t testing.TB, g *Guard, client *tls.Config) (id Identity, leaf *x509.Certificate, broker, atClient error) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -126,7 +126,8 @@ func connect(t testing.TB, g *Guard, client *tls.Config) (id Identity, leaf *x50
 	return id, leaf, broker, atClient
 }
 
-// trusting is a client that knows an authority, and shows the certificate in the PEM file own unless that is nil.
+// trusting configures a client that trusts an authority. Unless own is nil, it presents the certificate in that PEM
+// file.
 func trusting(t testing.TB, a *certs.Authority, own []byte) *tls.Config {
 	t.Helper()
 	c := &tls.Config{RootCAs: x509.NewCertPool()}
@@ -141,7 +142,7 @@ func trusting(t testing.TB, a *certs.Authority, own []byte) *tls.Config {
 	return c
 }
 
-// New files count for new connections. Files that are not valid change nothing.
+// New connections use changed certificate files. Invalid files are ignored.
 func TestCertificatesFollowTheirFiles(t *testing.T) {
 	dir, ca := t.TempDir(), authority(t)
 	store := write(t, dir, "store.pem", issue(t, ca, "first", time.Hour))
@@ -164,7 +165,7 @@ func TestCertificatesFollowTheirFiles(t *testing.T) {
 		g.compareCertificates()
 		serves("second")
 	}
-	if n := strings.Count(log.String(), "the old ones stay in use"); n != 2 { // the first two say the same
+	if n := strings.Count(log.String(), "the old ones stay in use"); n != 2 { // the first two errors are identical
 		t.Errorf("%d lines about files that are not valid:\n%s", n, log)
 	}
 	write(t, dir, "store.pem", issue(t, ca, "third", time.Hour))
@@ -239,7 +240,7 @@ func encodeAll(chain [][]byte) []byte {
 	return out
 }
 
-// What would keep all clients out is found at the start.
+// A configuration that would lock out all clients is detected at startup.
 func TestLoadCertificates(t *testing.T) {
 	dir, ca := t.TempDir(), authority(t)
 	good := write(t, dir, "good.pem", issue(t, ca, "broker-1", time.Hour))
@@ -268,7 +269,8 @@ func TestLoadCertificates(t *testing.T) {
 	}
 }
 
-// A file that is still being written may end within a certificate. Those before it are whole, but clients of the others must not be refused.
+// A file that is still being written may end within a certificate. Loading only the complete ones would lock out the
+// clients of the others.
 func TestTruststoreThatIsHalfWritten(t *testing.T) {
 	dir, first, second := t.TempDir(), authority(t), authority(t)
 	both := encodeAll([][]byte{first.Certificate.Raw, second.Certificate.Raw})

@@ -28,7 +28,7 @@ func TestParseUsers(t *testing.T) {
 	}
 }
 
-// What is read can be written, and is then the same.
+// Whatever parses survives a round trip.
 func FuzzParseUsers(f *testing.F) {
 	f.Add([]byte(lineOf("admin", meta.ScramSHA256, NewCredential(meta.ScramSHA256, "a"))))
 	f.Add([]byte("# a\n\nx:SCRAM-SHA-512:1:::"))

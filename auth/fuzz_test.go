@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// No message without a right password or token logs anybody in, in any mechanism.
+// No mechanism authenticates a client without the correct password or token.
 func FuzzLogin(f *testing.F) {
 	f.Add("PLAIN", []byte("\x00alice\x00wrong"), []byte{})
 	f.Add("SCRAM-SHA-256", []byte("n,,n=alice,r=nonce"), []byte("c=biws,r=nonce,p=AAAA"))

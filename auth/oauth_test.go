@@ -112,7 +112,7 @@ func TestToken(t *testing.T) {
 		}
 	}
 
-	// The same by SASL. The session ends with connections.max.reauth.ms, if the token holds longer.
+	// The same over SASL. connections.max.reauth.ms ends the session if the token is valid for longer.
 	for message, right := range map[string]bool{
 		"n,,\x01auth=Bearer " + us.sign(good) + "\x01\x01":                              true,
 		"n,a=alice,\x01host=x\x01auth=bearer " + us.sign(good) + "\x01\x01":             true,
@@ -146,7 +146,8 @@ func (f transport) RoundTrip(*http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// New keys are found when a token has one, and withdrawn keys are forgotten after a while, but not while the issuer cannot be reached.
+// A token with an unknown key triggers a fetch. Withdrawn keys expire eventually, but not while the issuer is
+// unreachable.
 func TestIssuersKeysChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		first, second := newIssuer(t, "1"), newIssuer(t, "2")
@@ -163,7 +164,7 @@ func TestIssuersKeysChange(t *testing.T) {
 			synctest.Wait()
 		}
 		check(first, true)
-		for range 100 { // nobody makes the broker ask again and again
+		for range 100 { // clients cannot force repeated fetches
 			check(second, false)
 		}
 		if fetches != 1 {
@@ -178,14 +179,14 @@ func TestIssuersKeysChange(t *testing.T) {
 		check(first, true)
 		published, problem = published[1:], nil
 		time.Sleep(fetchPause)
-		for range 3 { // also while the next fetch has to wait
+		for range 3 { // even while fetches are rate-limited
 			check(first, false)
 		}
 		check(second, true)
 	})
 }
 
-// An issuer that takes requests and does not answer holds up no login with a key that is known.
+// An issuer that accepts requests but never responds does not delay logins with a known key.
 func TestIssuerThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		i := newIssuer(t, "1")

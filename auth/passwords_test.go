@@ -62,7 +62,7 @@ func TestPassword(t *testing.T) {
 	var g *Guard
 	for _, c := range []struct{ name, password, reason string }{
 		{"alice", "first", ""},
-		{"alice", "first", ""}, // remembered
+		{"alice", "first", ""}, // cached
 		{"alice", "second", ""},
 		{"Zoë", "päss", ""},
 		{"alice", "First", errWrongPassword.Error()},
@@ -142,7 +142,7 @@ func TestFailedLoginTakesTime(t *testing.T) {
 	})
 }
 
-// A login waits for a core, but not longer than its client.
+// A login waits for a free core, but stops waiting when its client does.
 func TestPasswordsLeaveHalfOfTheCores(t *testing.T) {
 	u := newUsers(t)
 	u.set("alice", meta.ScramSHA256, "right")
@@ -163,7 +163,7 @@ func TestPasswordsLeaveHalfOfTheCores(t *testing.T) {
 	}
 }
 
-// An attempt costs the same for a user who exists and one who does not: both SCRAM mechanisms, with the same iterations.
+// An attempt costs the same whether or not the user exists: both SCRAM mechanisms, with the same iteration count.
 func TestMadeUpCredentials(t *testing.T) {
 	u := newUsers(t)
 	u.set("alice", meta.ScramSHA256, "right")

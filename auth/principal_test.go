@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// The names of certificates are those that Java gives to ACLs.
+// Distinguished names are formatted as Java formats them for ACLs.
 func TestDistinguishedName(t *testing.T) {
 	b, err := os.ReadFile("testdata/names.txt")
 	if err != nil {
@@ -48,7 +48,7 @@ func TestPrincipalRules(t *testing.T) {
 		{"RULE:^CN=(.*?),OU=Ops.*$/$1/U , DEFAULT", alice, "ALICE"},
 		{"RULE:^CN=(.*?),OU=Dev.*$/$1/L,DEFAULT", alice, alice},
 		{"RULE:^CN=(.*?),OU=Dev.*$/$1/L", alice, ""},
-		{"RULE:CN=(.*?)/$1/", "CN=bob,O=x", "bob,O=x"}, // the whole name has to fit
+		{"RULE:CN=(.*?)/$1/", "CN=bob,O=x", "bob,O=x"}, // the whole name must match
 		{"RULE:^CN=(.*?), ?OU=(.*?),.*$/$1@$2/L,DEFAULT", alice, "alice@ops"},
 		{"RULE:CN=(.*?),.*/$1@$4/", alice, "Alice@$4"},
 		{"RULE:CN=(.*?),.*/$12-$0x/", "CN=a,b", "a2-CN=a,bx"},

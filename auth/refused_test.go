@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// refusing returns a function that refuses a client of the host with the given number, and the log that this writes.
+// refusing returns a function that rejects a client from a numbered host, and the resulting log.
 func refusing(t *testing.T) (refuse func(host int, reason string), log *lines) {
 	log = &lines{}
 	g := guard(t, nil)
@@ -21,7 +21,8 @@ func refusing(t *testing.T) (refuse func(host int, reason string), log *lines) {
 	}, log
 }
 
-// Many clients share one address behind a NAT, or while a person tries configurations. The log names each of their mistakes once a minute.
+// Many clients share one address behind a NAT, and one client may try several configurations. Each distinct mistake is
+// logged once a minute.
 func TestEveryMistakeOfAnAddressIsLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const mistakes = 15
@@ -40,7 +41,7 @@ func TestEveryMistakeOfAnAddressIsLogged(t *testing.T) {
 	})
 }
 
-// Strangers who try everything do not fill the log. The log says that it leaves lines out.
+// A flood of rejected connections does not fill the log, and the log reports that it omits lines.
 func TestRefusedConnectionsDoNotFillTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		refuse, log := refusing(t)

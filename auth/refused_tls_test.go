@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Each mistake has words in the broker's log, and none gets a client in.
+// Each TLS mistake is rejected, and explained in the broker's log.
 func TestAcceptExplains(t *testing.T) {
 	dir, ca, other := t.TempDir(), authority(t), authority(t)
 	store := write(t, dir, "store.pem", issue(t, ca, "broker-1", time.Hour))
@@ -29,7 +29,7 @@ func TestAcceptExplains(t *testing.T) {
 		name, auth string
 		client     *tls.Config
 		principal  string
-		want       string // in the log; empty: the client gets in
+		want       string // in the log; empty if the client is accepted
 	}{
 		{"anonymous", "none", trusting(t, ca, nil), Anonymous, ""},
 		{"not asked", "none", trusting(t, ca, alice), Anonymous, ""},

@@ -36,7 +36,7 @@ func TestScramOfLibrdkafka(t *testing.T) {
 	}
 }
 
-// Another implementation of the client agrees with the server, also about the server's own proof, and with names that are escaped.
+// An independent client implementation agrees with the server, including on the server signature and escaped names.
 func TestScramAgreesWithItsClient(t *testing.T) {
 	for mechanism, hash := range hashes {
 		for _, name := range []string{"alice", "a=b,c", "Zoë"} {

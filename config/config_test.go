@@ -86,7 +86,7 @@ func TestResolveTopicPrecedence(t *testing.T) {
 			t.Errorf("%s: %+v, %v", name, got, err)
 		}
 	}
-	// What another version wrote is left out, and named; the rest counts.
+	// Values that another version stored and this one rejects are skipped and reported. The others apply.
 	got, err := ResolveTopic(map[string]string{"segment.bytes": "zero", "later.setting": "1", "retention.bytes": "7"}, Default())
 	if err == nil || !strings.Contains(err.Error(), "later.setting") || !strings.Contains(err.Error(), "segment.bytes") {
 		t.Error(err)
@@ -141,7 +141,7 @@ func TestValidateTopic(t *testing.T) {
 		{"max.decompressed.message.bytes", "0", "at least 1"},
 		{"cleanup.policy", "compact,shred", "must be one of"},
 		{"preallocate", "TRUE", ""},
-		{"remote.log.delete.on.disable", "true", ""}, // every topic has it whose tiered storage was switched off
+		{"remote.log.delete.on.disable", "true", ""}, // set on every topic whose tiered storage was disabled
 		{"remote.storage.enable", "true", "supports only false"},
 		{"unclean.leader.election.enable", "false", ""},
 		{"unclean.leader.election.enable", "true", "supports only false"},
@@ -340,7 +340,7 @@ func TestLoad(t *testing.T) {
 	}
 }
 
-// A file may have documents that are empty, and end with "...".
+// A file may contain empty YAML documents, and may end with "...".
 func TestLoadFindsTheOneDocument(t *testing.T) {
 	for _, file := range []string{"---\nnode.id: 3\n", "---\n# comment\n---\nnode.id: 3\n", "node.id: 3\n...\n", "node.id: 3\n---\n# end\n", "broker.id: 3", "broker.id: 3\nnode.id: 3"} {
 		got, err := Load([]byte(file), nil, nil)

@@ -57,7 +57,7 @@ func TestResolveGroup(t *testing.T) {
 		{Default(), nil, [2]time.Duration{45 * time.Second, 5 * time.Second}, ""},
 		{b, nil, [2]time.Duration{46 * time.Second, 7 * time.Second}, ""},
 		{b, map[string]string{"consumer.session.timeout.ms": " 50000 "}, [2]time.Duration{50 * time.Second, 7 * time.Second}, ""},
-		// The bounds were others when it was set.
+		// The value was set under different bounds.
 		{b, map[string]string{"consumer.session.timeout.ms": "70000", "consumer.heartbeat.interval.ms": "1"}, [2]time.Duration{60 * time.Second, 5 * time.Second}, ""},
 		{b, map[string]string{"consumer.session.timeout.ms": "soon", "later.ms": "1"}, [2]time.Duration{46 * time.Second, 7 * time.Second}, "later.ms"},
 	} {

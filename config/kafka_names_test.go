@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// Every name that Apache Kafka has is known: a tool that sets one, or a mirror that copies all of a topic's, is not refused.
+// Every Apache Kafka setting is recognized, so that tools can set them and mirrors can copy a topic's whole
+// configuration.
 func TestKnowsKafkasNames(t *testing.T) {
 	list, err := os.ReadFile("testdata/kafka-4.4-names.txt")
 	if err != nil {
@@ -32,7 +33,7 @@ func TestKnowsKafkasNames(t *testing.T) {
 			}
 		}
 	}
-	undocumented := []string{ // Kafka has them, and its list of settings has them not
+	undocumented := []string{ // in Kafka, but not in its documentation
 		"group.consumer.regex.refresh.interval.ms", "super.users", "allow.everyone.if.no.acl.found",
 	}
 	for scope, names := range named {

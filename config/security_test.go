@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// What no listener uses is not judged: older versions took it. What one uses must hold what it promises.
+// Security settings are validated only if a listener uses them, because older versions accepted any value.
 func TestCheckSecurity(t *testing.T) {
 	tls := map[string]string{"listeners": "SSL://127.0.0.1:1", "ssl.keystore.location": "k.pem"}
 	sasl := map[string]string{"listeners": "SASL_PLAINTEXT://127.0.0.1:1"}
@@ -82,7 +82,7 @@ func TestCheckSecurity(t *testing.T) {
 	}
 }
 
-// A setting with a listener's name in front counts for that listener alone.
+// A setting prefixed with a listener's name applies only to that listener.
 func TestSettingsOfOneListener(t *testing.T) {
 	static, err := Load([]byte("listeners: PLAINTEXT://127.0.0.1:1,Inside://127.0.0.1:2\n"), nil, []string{
 		"listener.name.INSIDE.sasl.enabled.mechanisms=plain", "connections.max.reauth.ms=7000", "listener.name.inside.sasl.oauthbearer.clock.skew.seconds=5",

@@ -26,7 +26,8 @@ func TestRefusesWhatCannotBeTogether(t *testing.T) {
 	}
 }
 
-// What an older version took does not stop a broker after an upgrade: the default counts, and it is named.
+// An invalid value that an older version accepted does not stop an upgraded broker. It is reported, and the default
+// applies.
 func TestIgnoresWhatOlderVersionsTook(t *testing.T) {
 	for _, c := range []struct {
 		name, value, beside, besideValue, left string
@@ -57,7 +58,7 @@ func TestIgnoresWhatOlderVersionsTook(t *testing.T) {
 			t.Errorf("%s is %q", c.beside, got)
 		}
 	}
-	// The same of settings that are stored in the metadata.
+	// The same applies to settings stored in the metadata.
 	b, err := Default().With(map[string]string{"log.retention.ms": "0", "max.connections.per.ip": "0", "log.segment.bytes": "2000000"}, nil)
 	if err == nil || !strings.Contains(err.Error(), "log.retention.ms") || !strings.Contains(err.Error(), "max.connections.per.ip") {
 		t.Error(err)
@@ -81,7 +82,7 @@ func TestValidateTogether(t *testing.T) {
 		{map[string]string{"log.cleaner.min.compaction.lag.ms": "100"}, nil, []string{"log.cleaner.min.compaction.lag.ms"}, true},
 		{map[string]string{"log.cleaner.min.compaction.lag.ms": "101", "log.segment.bytes": "2000000"}, nil, []string{"log.segment.bytes"}, true},
 		{nil, map[string]string{"max.connections.per.ip": "0"}, []string{"max.connections.per.ip"}, false},
-		{map[string]string{"max.connections.per.ip": "0"}, nil, []string{"max.connections.per.ip.overrides"}, false}, // they are taken away
+		{map[string]string{"max.connections.per.ip": "0"}, nil, []string{"max.connections.per.ip.overrides"}, false}, // they are removed
 		{map[string]string{"max.connections.per.ip": "0", "max.connections.per.ip.overrides": "::1:3"}, nil, []string{"max.connections.per.ip"}, true},
 		{map[string]string{"message.max.bytes": "200000000"}, nil, []string{"message.max.bytes"}, true},
 	} {

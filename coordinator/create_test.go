@@ -12,7 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/coordinator"
 )
 
-// slowNode has no topic, and takes its time to create one.
+// slowNode has no topics, and creates them slowly.
 type slowNode struct{ begun chan struct{} }
 
 func (slowNode) Self() int32                   { return 1 }
@@ -28,7 +28,7 @@ func (n slowNode) CreateTopics(ctx context.Context, _ []cluster.TopicSpec, _ boo
 	return []*meta.Topic{nil}, []error{ctx.Err()}
 }
 
-// While one call waits for the topic's creation, others do so no longer than their own time limit.
+// While one call waits for the topic to be created, other calls still respect their own deadlines.
 func TestFindEndsWithItsCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRuntime(coordinator.Options[*counters]{})

@@ -23,7 +23,7 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// counters is a State: a sum per key, and the sums of transactions that are not decided.
+// counters is a State with a sum per key, and the sums of open transactions.
 type counters struct {
 	sums    map[string]int64
 	pending map[int64]map[string]int64
@@ -104,7 +104,7 @@ func start(t *testing.T, dir string, r *runtime) *cluster.Node {
 	return n
 }
 
-// lead finds the coordinator of key, which makes the topic, and its leadership here.
+// lead finds the coordinator of key, which creates the topic, and returns the local leadership.
 func lead(t *testing.T, r *runtime, key string) *coordinator.Lead[*counters] {
 	t.Helper()
 	var l *coordinator.Lead[*counters]
@@ -146,7 +146,7 @@ func TestStateSurvivesARestart(t *testing.T) {
 	if !n.Image().Topics["__sums"].Internal {
 		t.Fatal("the topic is not internal")
 	}
-	// Many decisions at once: each sees all that was decided before it, and they share batches.
+	// Concurrent decisions share batches, and each sees all earlier ones.
 	const each, writers = 20, 16
 	var wg sync.WaitGroup
 	for range writers {
@@ -204,7 +204,7 @@ func TestStateSurvivesARestart(t *testing.T) {
 	})
 }
 
-// What replication could not carry is refused at once, and what comes after it is logged.
+// A decision too large to replicate is rejected immediately, and later ones are still logged.
 func TestDecisionTooLarge(t *testing.T) {
 	r := newRuntime(coordinator.Options[*counters]{})
 	start(t, t.TempDir(), r)
@@ -217,7 +217,7 @@ func TestDecisionTooLarge(t *testing.T) {
 	}
 }
 
-// A decision whose client has gone keeps its key until its fate is known.
+// A decision whose client has disconnected keeps its key locked until its outcome is known.
 func TestDecideKeepsTheKey(t *testing.T) {
 	r := newRuntime(coordinator.Options[*counters]{})
 	start(t, t.TempDir(), r)
@@ -246,7 +246,7 @@ func TestDecideKeepsTheKey(t *testing.T) {
 		t.Fatal("two decisions of one key at once")
 	case <-time.After(10 * time.Millisecond):
 	}
-	// One whose turn has not come when its client goes is not taken at all.
+	// A decision that is still queued when its client disconnects never runs.
 	gone, cancelGone := context.WithCancel(t.Context())
 	cancelGone()
 	late := make(chan struct{})
@@ -336,7 +336,8 @@ func TestForward(t *testing.T) {
 
 var _ coordinator.Node = (*cluster.Node)(nil)
 
-// A list that lacks a partition which moves has an error that clients repeat. Java's takes NOT_COORDINATOR for an answer.
+// A listing that misses a moving partition returns a retriable error. The Java client does not retry NOT_COORDINATOR
+// here.
 func TestListOfAMovingCoordinatorIsAskedForAgain(t *testing.T) {
 	if got := coordinator.ListCode(coordinator.ErrNotCoordinator); got != kerr.CoordinatorLoadInProgress.Code {
 		t.Errorf("code %d", got)

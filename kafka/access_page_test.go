@@ -11,7 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/docs"
 )
 
-// The manual has the table of rights.
+// The manual's table of permissions matches accessOf.
 func TestPageOfRights(t *testing.T) {
 	var rows []string
 	for key, rules := range accessOf {

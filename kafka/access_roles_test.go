@@ -17,7 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// Users with exactly the rights that their work needs can do it with an ordinary client, and nothing beside it.
+// Users with the minimal permissions for a role can do that work with an ordinary client, and nothing else.
 func TestRoles(t *testing.T) {
 	var r authtest.Rights
 	_, addr := groupServer(t, nil, withRights(t, &r))
@@ -112,7 +112,8 @@ func TestRoles(t *testing.T) {
 	})
 }
 
-// A pattern stands for the topics that the member may describe, and a change of the rights counts with the next change of the metadata.
+// A pattern matches only topics that the member may describe. A change of permissions applies at the next metadata
+// change.
 func TestPatternStandsForVisibleTopics(t *testing.T) {
 	var r authtest.Rights
 	s, addr := groupServer(t, nil, withRights(t, &r))
@@ -140,7 +141,7 @@ func TestPatternStandsForVisibleTopics(t *testing.T) {
 	}
 }
 
-// What lists and descriptions show of others' work depends on the rights, too.
+// Listings and descriptions also depend on the client's permissions.
 func TestAuthorizedOperationsAreThoseAllowed(t *testing.T) {
 	var r authtest.Rights
 	_, addr := groupServer(t, nil, withRights(t, &r))
@@ -158,7 +159,7 @@ func TestAuthorizedOperationsAreThoseAllowed(t *testing.T) {
 	}
 }
 
-// A fetch that waits gives no records once the right is gone.
+// A waiting fetch returns no records once its permission is revoked.
 func TestFetchLosesItsRight(t *testing.T) {
 	var r authtest.Rights
 	s, addr := groupServer(t, nil, withRights(t, &r))
@@ -186,7 +187,7 @@ func TestFetchLosesItsRight(t *testing.T) {
 	}
 }
 
-// A topic that is made because a client asks for it needs the right to create it, beside the one to see it.
+// Automatic topic creation needs Create in addition to Describe.
 func TestAutoCreateNeedsRights(t *testing.T) {
 	var r authtest.Rights
 	s, addr := groupServer(t, nil, withRights(t, &r))

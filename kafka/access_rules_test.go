@@ -12,7 +12,8 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// Settings that give rights need more than AlterConfigs. Otherwise whoever may change quotas or timeouts could become a super user.
+// Settings that grant permissions need more than AlterConfigs. Otherwise a user who may change quotas or timeouts could
+// become a super user.
 func TestSettingsThatGiveRights(t *testing.T) {
 	var r authtest.Rights
 	_, addr := groupServer(t, nil, withRights(t, &r))
@@ -54,7 +55,7 @@ func TestSettingsThatGiveRights(t *testing.T) {
 	}
 }
 
-// A Kafka client that creates a queue needs the rights that an AMQP client needs: for the name that it has there, and for where its dead letters go.
+// Creating a queue over Kafka needs the same permissions as over AMQP, on its AMQP name and its dead-letter target.
 func TestCreatingQueuesNeedsTheirRights(t *testing.T) {
 	var r authtest.Rights
 	_, addr := groupServer(t, nil, withRights(t, &r))
@@ -83,7 +84,7 @@ func TestCreatingQueuesNeedsTheirRights(t *testing.T) {
 	}
 }
 
-// Everybody may send an operator's request, and its path is logged. So its length has a limit.
+// Any client can send an operator request, and its path is logged, so the path's length is limited.
 func TestOperatorsPathIsBounded(t *testing.T) {
 	s := adminServer(t, newMetaNode(1), nil)
 	message := "POST /" + strings.Repeat("x", maxOperatorPath) + " HTTP/1.1\r\nHost: any\r\n\r\n"

@@ -17,22 +17,22 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// withRights has a server decide by the rights of a test.
+// withRights makes a server enforce the test's ACLs.
 func withRights(t *testing.T, r *authtest.Rights) func(*Options) {
 	return func(o *Options) { o.Guard = r.Guard(t) }
 }
 
-// secret is in the names of all that a stranger is not to hear of.
+// secret appears in every name that an unauthorized client must not learn.
 const secret = "secret-"
 
-// A stranger's request, and what comes back: an error, or empty lists (0).
+// strangersRequest is an unauthorized request and its expected error code. 0 means empty lists.
 type strangersRequest struct {
 	want  []int16
 	edit  func(kmsg.Request)
 	since int16 // the first version in which the request differs from the others
 }
 
-// strangersRequests has requests for every API. They name what exists: see ask.
+// strangersRequests has requests for every API. They name existing resources.
 var strangersRequests = func() map[int16][]strangersRequest {
 	topic, group, cluster, txn := protocol.TopicAuthorizationFailed, protocol.GroupAuthorizationFailed, protocol.ClusterAuthorizationFailed, protocol.TransactionalIDAuthorizationFailed
 	one := func(codes ...int16) []strangersRequest { return []strangersRequest{{want: codes}} }
@@ -126,7 +126,7 @@ func fill(v reflect.Value, topicID [16]byte) {
 	}
 }
 
-// told walks through an answer: the codes of the innermost entries that have one, and all names.
+// told returns the innermost error codes and all names in a response.
 func told(v reflect.Value) (codes []int16, names []string) {
 	own := int16(-1)
 	switch v.Kind() {
@@ -163,7 +163,8 @@ func told(v reflect.Value) (codes []int16, names []string) {
 	return codes, names
 }
 
-// A user without rights gets refusals and empty lists for every request in every version, hears of no name, and changes nothing.
+// For every request and version, a user without permissions gets errors or empty lists, learns no name, and changes
+// nothing.
 func TestStranger(t *testing.T) {
 	var r authtest.Rights
 	s, addr := groupServer(t, nil, withRights(t, &r))
@@ -237,7 +238,7 @@ func checkRefused(t *testing.T, what string, want []int16, req kmsg.Request, res
 	if len(want) > 0 && len(codes) == 0 {
 		t.Errorf("%s is not refused: %+v", what, resp)
 	}
-	// Clients find the entries of an answer by the names that they asked for. Java's fail on an entry without one.
+	// Clients match response entries by the requested names. The Java client fails on an entry without one.
 	for _, list := range []string{"Topics", "Groups", "Resources", "TransactionStates", "Coordinators"} {
 		entries := reflect.ValueOf(resp).Elem().FieldByName(list)
 		if !entries.IsValid() {
@@ -267,7 +268,7 @@ func namesSecret(req kmsg.Request) bool {
 	return true
 }
 
-// prepareSecrets makes what the stranger's requests name.
+// prepareSecrets creates the resources that the unauthorized requests name.
 func prepareSecrets(t *testing.T, addr string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)

@@ -13,8 +13,8 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// Without an authorizer and ACLs, all three requests are answered as by Kafka. Clients that go on after this answer also do so while the cluster may
-// have older brokers.
+// Without an authorizer or ACLs, all three requests get Kafka's response. Clients that tolerate it then also work while
+// the cluster may have older brokers.
 func TestACLsAreDisabled(t *testing.T) {
 	adm, _ := kadmClient(t)
 	acls := kadm.NewACLs().Topics("t").Allow("User:a").AllowHosts("*").Operations(kadm.OpRead)
@@ -78,7 +78,7 @@ func oneLine(r kmsg.DescribeACLsResponseResource, a kmsg.DescribeACLsResponseRes
 	return strings.ToLower(line)
 }
 
-// every fits all rules; change makes the filter narrower.
+// every returns a filter that matches all rules, narrowed by change.
 func every(change func(f *kmsg.DeleteACLsRequestFilter)) kmsg.DeleteACLsRequestFilter {
 	f := kmsg.NewDeleteACLsRequestFilter()
 	f.ResourceType, f.ResourcePatternType, f.Operation, f.PermissionType = 1, 1, 1, 1
@@ -161,7 +161,7 @@ func TestACLFilters(t *testing.T) {
 	}
 }
 
-// A rule that is wrong gets its error, and the others of the request are added.
+// An invalid rule gets its own error, and the request's other rules are added.
 func TestCreateACLsRefusesSingleRules(t *testing.T) {
 	s := adminServer(t, newMetaNode(1).secured(t), nil)
 	good := "allow alice read topic orders"
@@ -197,7 +197,7 @@ func TestCreateACLsRefusesSingleRules(t *testing.T) {
 	}
 }
 
-// A filter with an unknown value is refused, and so are filters that would each look at all rules, beyond a limit.
+// A filter with an unknown value is rejected. So are too many filters that each scan all rules.
 func TestACLFiltersAreBounded(t *testing.T) {
 	s := adminServer(t, newMetaNode(1).secured(t), nil)
 	createRules(t, s, "allow alice read topic orders")

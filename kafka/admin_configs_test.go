@@ -55,7 +55,7 @@ func incremental(t *testing.T, s *Server, validate bool, kind kmsg.ConfigResourc
 	return call[*kmsg.IncrementalAlterConfigsResponse](t, s, req, 1).Resources[0]
 }
 
-// A small request that names one resource over and over gets one answer, and takes the memory of one.
+// A resource that a request names many times is described once, and uses memory once.
 func TestDescribeConfigsOfRepeats(t *testing.T) {
 	s := adminServer(t, newMetaNode(1), nil)
 	req := kmsg.NewPtrDescribeConfigsRequest()
@@ -312,7 +312,7 @@ func TestClientMetrics(t *testing.T) {
 	}
 }
 
-// The requests with which kafka-reassign-partitions.sh sets a throttle, changes it, and takes it away (--verify).
+// The requests with which kafka-reassign-partitions.sh sets, changes and removes (--verify) a throttle.
 func TestReassignToolThrottles(t *testing.T) {
 	n := newMetaNode(1, 2)
 	s := adminServer(t, n, nil)

@@ -187,7 +187,7 @@ func TestKadmReassignments(t *testing.T) {
 	if list, err := adm.ListPartitionReassignments(ctx, some); err != nil || len(list) > 0 {
 		t.Fatalf("%+v, %v", list, err)
 	}
-	// The new replicas are still on their way out. kafka-reassign-partitions writes down what it reads now, to go back to.
+	// The new replicas are still being removed. kafka-reassign-partitions saves what it reads now for a rollback.
 	if m, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, cl); err != nil || fmt.Sprint(m.Topics[0].Partitions[1].Replicas) != "[2 3 1]" {
 		t.Fatalf("after the cancellation: %+v, %v", m, err)
 	}

@@ -19,7 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// realBroker is a whole single broker: node, replicas on disk and front door.
+// realBroker starts a complete single broker: the node, replicas on disk and the Kafka server.
 func realBroker(t *testing.T) *kgo.Client {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

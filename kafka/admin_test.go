@@ -23,7 +23,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// metaNode is the metadata without replicas: requests are decided and applied as the controller does it, at once.
+// metaNode has metadata but no replicas. It validates and applies requests like the controller, but synchronously.
 type metaNode struct {
 	mu     sync.Mutex
 	img    *meta.Image
@@ -50,7 +50,7 @@ func (n *metaNode) apply(c meta.Command) (any, error) {
 	return result, err
 }
 
-// put is apply beside a server that runs.
+// put is like apply, but safe while the server runs.
 func (n *metaNode) put(t *testing.T, c meta.Command) {
 	t.Helper()
 	n.mu.Lock()
@@ -264,7 +264,7 @@ func (n *metaNode) secured(t testing.TB) *metaNode {
 	return n
 }
 
-// adminServer is a server over a metaNode, whose configuration follows the metadata as cli wires it.
+// adminServer returns a server over a metaNode. Its configuration follows the metadata, as in a real broker.
 func adminServer(t *testing.T, n *metaNode, static map[string]string) *Server {
 	t.Helper()
 	b, err := config.NewBroker(static)
@@ -285,7 +285,7 @@ func adminServer(t *testing.T, n *metaNode, static map[string]string) *Server {
 	return s
 }
 
-// call sends a request through its encoding of that version, both ways, and the handler table.
+// call passes a request through the handler table, encoding it and its response in the given version.
 func call[R kmsg.Response](t *testing.T, s *Server, req kmsg.Request, version int16) R {
 	t.Helper()
 	h := handlers[req.Key()]

@@ -11,7 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// Requests that never arrive completely take none of the memory that other clients wait for, however much they claim.
+// Incomplete requests use none of the shared memory budget, whatever size they claim.
 func TestPartialRequestsHoldNobodyUp(t *testing.T) {
 	node, s, addr := startSolo(t, map[string]string{
 		"queued.max.request.bytes": "2097152", "socket.request.max.bytes": "2097152", "balsa.partial.input.max.bytes": "2097152",

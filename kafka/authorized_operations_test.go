@@ -9,7 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// Without an authorizer a client may do all, and hears so when it asks. The numbers are Kafka's.
+// Without an authorizer, all operations are reported as authorized. The bit masks are Kafka's.
 func TestAuthorizedOperations(t *testing.T) {
 	if topicOperations != 3576 || clusterOperations != 8096 || groupOperations != 3400 {
 		t.Fatal(topicOperations, clusterOperations, groupOperations)

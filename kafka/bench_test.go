@@ -37,7 +37,8 @@ func BenchmarkProduceFranz(b *testing.B) {
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "records/s")
 }
 
-// BenchmarkProduceRaw: batches of 1,000 records of 100 bytes, ready made, 32 requests in flight: the broker's share.
+// BenchmarkProduceRaw measures only the broker, with prebuilt batches of 1,000 records of 100 bytes and 32 requests in
+// flight.
 func BenchmarkProduceRaw(b *testing.B) {
 	node, _, addr := startSolo(b, nil)
 	node.topic("bench", 1, map[string]string{"flush.policy": "replicated"})

@@ -14,7 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// BenchmarkTLS compares connections with TLS and without. Client and broker share the processor: cpu-us/op is what both take.
+// BenchmarkTLS compares connections with and without TLS. cpu-us/op is the CPU time of both client and broker.
 func BenchmarkTLS(b *testing.B) {
 	plainNode, _, plain := startSolo(b, nil)
 	tlsNode, encrypted, client := encryptedSolo(b, nil)

@@ -12,7 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// settling knows who leads only when it has been asked some times, and the broker that it names then has just stepped down.
+// settling reports a leader only after several calls, and that leader has just stepped down.
 type settling struct {
 	*metaNode
 	unknown, moved int
@@ -34,7 +34,7 @@ func (n *settling) Forward(_ context.Context, _ int32, req kmsg.Request) (kmsg.R
 	return resp, nil
 }
 
-// An election that comes while the leadership moves waits for the end of that; where there is no leader it says so.
+// An election during a leadership change waits for it to finish. If there is no leader, it reports that.
 func TestElectionWaitsForALeader(t *testing.T) {
 	for _, x := range []struct {
 		unknown, moved int
@@ -54,7 +54,7 @@ func TestElectionWaitsForALeader(t *testing.T) {
 		req.TimeoutMillis = 60_000
 		req.Topics = []kmsg.ElectLeadersRequestTopic{{Topic: "t", Partitions: []int32{0}}}
 		var got kmsg.ElectLeadersResponseTopicPartition
-		for range 3 { // this machine may stand still for as long as an election waits
+		for range 3 { // the machine may stall for longer than an election waits
 			n.unknown, n.moved = x.unknown, x.moved
 			if got = call[*kmsg.ElectLeadersResponse](t, s, req, 2).Topics[0].Partitions[0]; got.ErrorCode == x.want {
 				break

@@ -47,14 +47,14 @@ func TestApiVersionsFeatures(t *testing.T) {
 	if epoch <= 0 {
 		t.Error(epoch)
 	}
-	// Version 3 does not name what begins at level 0.
+	// Version 3 omits features whose minimum level is 0.
 	if names := supported(ask(3)); !slices.Equal(names, []string{meta.FeatureMetadata}) {
 		t.Error(names)
 	}
 	if got := ask(2); len(got.SupportedFeatures) != 0 || got.FinalizedFeaturesEpoch != -1 {
 		t.Errorf("%+v", got)
 	}
-	// The epoch grows with every change, and only then; a level of 0 is not named.
+	// The epoch increases with every change, and only then. Features at level 0 are omitted.
 	if err := n.UpdateFeatures(t.Context(), []meta.FeatureUpdate{{Name: meta.FeatureGroup, Level: 0, Type: meta.SafeDowngrade}}, false); err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +62,7 @@ func TestApiVersionsFeatures(t *testing.T) {
 	if _, there := finalized(got)[meta.FeatureGroup]; there || got.FinalizedFeaturesEpoch <= epoch {
 		t.Errorf("%+v after epoch %d", got, epoch)
 	}
-	// What calls itself nonsense is refused.
+	// An invalid client software name is rejected.
 	req := apiVersionsRequest()
 	req.ClientSoftwareName = "-x"
 	if got := call[*kmsg.ApiVersionsResponse](t, s, req, 3); got.ErrorCode != protocol.InvalidRequest {
@@ -73,7 +73,7 @@ func TestApiVersionsFeatures(t *testing.T) {
 	}
 }
 
-// What is served decides what is supported.
+// The supported features follow from the served APIs.
 func TestSupportedFeatures(t *testing.T) {
 	serves := func(key kmsg.Key, version int16) bool {
 		h := handlers[key.Int16()]

@@ -114,7 +114,7 @@ func TestDecodeFetchAgainstKmsg(t *testing.T) {
 	}
 }
 
-// FuzzDecodeFetch: no panic; what we take, kmsg takes, and reads the same.
+// No input causes a panic, and kmsg decodes every accepted request identically.
 func FuzzDecodeFetch(f *testing.F) {
 	rng := rand.New(rand.NewPCG(2, 2))
 	for version := int16(4); version <= 18; version++ {
@@ -270,7 +270,7 @@ func tcpPair(t testing.TB) (server, client net.Conn) {
 	return server, client
 }
 
-// TestShortFile: a range that the file does not hold costs the connection, never a wrong answer.
+// A range beyond the end of the file closes the connection, and never yields a wrong response.
 func TestShortFile(t *testing.T) {
 	s, _ := startServer(t, newMetaNode(1), nil)
 	path := filepath.Join(t.TempDir(), "f.log")

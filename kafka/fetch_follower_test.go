@@ -25,7 +25,8 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// realBrokers are whole brokers in one process, one per rack, and a client of them. No leader changes when the machine stands still.
+// realBrokers starts one complete broker per rack in this process, and a client. Leaders do not change if the machine
+// stalls.
 func realBrokers(t *testing.T, racks []string, settings map[string]string) ([]*cluster.Node, *kgo.Client) {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
@@ -80,7 +81,7 @@ func realBrokers(t *testing.T, racks []string, settings map[string]string) ([]*c
 	return nodes, cl
 }
 
-// What a leader and a follower answer to a client with a rack, and to one without.
+// The responses of a leader and a follower to clients with and without a rack.
 func TestFetchFromFollower(t *testing.T) {
 	nodes, cl := realBrokers(t, []string{"a", "b", "c"}, map[string]string{"replica.selector.class": config.RackAwareSelector})
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -132,12 +133,13 @@ func TestFetchFromFollower(t *testing.T) {
 			t.Errorf("%s: error %d, preferred replica %d, %d bytes of records, high watermark %d", what, p.ErrorCode, p.PreferredReadReplica, len(p.RecordBatches), p.HighWatermark)
 		}
 	}
-	// The follower hears of the last commit within the commit timeout; the leader, a moment later, that both have everything.
+	// The follower learns of the last commit within the commit timeout. Shortly afterwards, the leader learns that both
+	// followers have caught up.
 	testkit.UntilOK(t, "the expected state", func() error {
 		if p, ok := nodes[follower-1].Partition(meta.TopicID(td.ID), 0); !ok || p.HighWatermark() != 10 {
 			return errors.New("the follower does not know all to be committed")
 		}
-		if !slices.Contains(nodes[follower-1].InSync(meta.TopicID(td.ID), 0), follower) { // told once a second
+		if !slices.Contains(nodes[follower-1].InSync(meta.TopicID(td.ID), 0), follower) { // updated once a second
 			return errors.New("the follower has not heard that it is in sync")
 		}
 		p, ok := nodes[leader-1].Partition(meta.TopicID(td.ID), 0)
@@ -183,9 +185,9 @@ func TestFetchFromFollower(t *testing.T) {
 	is("a follower, below the start", fetch(follower, racks[follower], 4, epoch), protocol.OffsetOutOfRange, -1, false)
 	is("a follower, at the start", fetch(follower, racks[follower], 5, epoch), 0, -1, true)
 
-	// In a session the leader's word is told also when nothing else is new.
+	// In a session, the preferred replica is returned even if nothing else has changed.
 	other := (leader+1)%3 + 1
-	if client, err = kgo.NewClient(cl.Opts()...); err != nil { // whom the leader has not sent away yet
+	if client, err = kgo.NewClient(cl.Opts()...); err != nil { // not yet redirected by the leader
 		t.Fatal(err)
 	}
 	defer client.Close()

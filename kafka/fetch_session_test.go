@@ -23,7 +23,7 @@ func TestFetchSessions(t *testing.T) {
 	if a == nil || a.id == 0 || a.epoch != 1 {
 		t.Fatalf("%+v", a)
 	}
-	// In use: another connection is turned away.
+	// A session in use is refused to another connection.
 	if _, code := c.use(&fetchRequest{sessionID: a.id, sessionEpoch: 1}, false, now); code != protocol.InvalidFetchSessionEpoch {
 		t.Fatal(code)
 	}
@@ -41,7 +41,7 @@ func TestFetchSessions(t *testing.T) {
 			t.Errorf("%+v: %d", x, code)
 		}
 	}
-	// Changes are taken over: one more, one other, one less.
+	// Changes are applied: one partition is added, one updated and one removed.
 	f := &fetchRequest{sessionID: a.id, sessionEpoch: 1, parts: []fetchPart{
 		{fetchKey: fetchKey{name: "new"}, offset: 5}, {fetchKey: fetchKey{name: "t1"}, offset: 99},
 	}, forgotten: []fetchKey{{name: "t0"}, {name: "never"}}}
@@ -57,7 +57,7 @@ func TestFetchSessions(t *testing.T) {
 	}
 	c.release(s)
 
-	// Full: no session, until one has been idle for long.
+	// A full cache creates no session until one has been idle for long enough.
 	b := c.create(sessionParts(1), true, now.Add(time.Minute))
 	c.release(b)
 	if c.create(sessionParts(1), true, now.Add(time.Minute)) != nil {
@@ -69,7 +69,7 @@ func TestFetchSessions(t *testing.T) {
 	}
 	c.release(d)
 
-	// A session with nothing left ends.
+	// A session without partitions is closed.
 	if s, code = c.use(&fetchRequest{sessionID: d.id, sessionEpoch: 1, forgotten: []fetchKey{{name: "t0"}}}, true, now); code != 0 || c.alive(s) {
 		t.Fatal(code)
 	}

@@ -67,7 +67,7 @@ func TestFetchVersions(t *testing.T) {
 		if err != nil || b.BaseOffset() != 2 || len(b) != len(p.RecordBatches) {
 			t.Fatalf("v%d: %v", v, err)
 		}
-		// From inside a batch the whole batch comes.
+		// An offset inside a batch returns the whole batch.
 		p = only(t, c.ask(fetchOf("t", topic.ID, 1, 0), v))
 		if b, err := record.Check(p.RecordBatches); err != nil || b.BaseOffset() != 0 {
 			t.Fatalf("v%d: %v", v, err)
@@ -106,7 +106,7 @@ func TestFetchErrors(t *testing.T) {
 			t.Errorf("%s: %s, want %s", name, protocol.ErrorName(p.ErrorCode), protocol.ErrorName(x.code))
 		}
 	}
-	// An error is answered at once, whatever the wait.
+	// An error is returned immediately, regardless of the maximum wait.
 	long := fetchOf("nope", meta.TopicID{}, 0, 0)
 	long.MaxWaitMillis = 600_000
 	only(t, c.ask(long, 12))
@@ -141,7 +141,7 @@ func TestFetchZstdOfOldClient(t *testing.T) {
 	}
 }
 
-// TestFetchLimits: at most max bytes, but a first batch that is larger; and partitions in the order asked.
+// A response stays within max bytes, except for an oversized first batch, and keeps the requested partition order.
 func TestFetchLimits(t *testing.T) {
 	node, _, addr := startSolo(t, nil)
 	topic := node.topic("t", 3, nil)
@@ -180,7 +180,7 @@ func TestFetchLimits(t *testing.T) {
 	}
 }
 
-// TestFetchWaits: a fetch waits for min bytes, wakes by a produce, ends at max wait, and holds nothing meanwhile.
+// A fetch waits for min bytes, is woken by a produce, ends at max wait, and holds no resources meanwhile.
 func TestFetchWaits(t *testing.T) {
 	node, s, addr := startSolo(t, nil)
 	for name, n := range map[string]int32{"few": 2, "many": 20} {
@@ -227,8 +227,8 @@ func TestFetchWaits(t *testing.T) {
 	}
 }
 
-// As in Kafka, a topic that is not there does not end the wait for the others: a client that keeps asking for one that was
-// deleted would spin.
+// As in Kafka, an unknown topic does not end the wait for the others. Otherwise a client that keeps fetching a deleted
+// topic would spin.
 func TestFetchWaitsBesideUnknownTopic(t *testing.T) {
 	node, _, addr := startSolo(t, nil)
 	topic := node.topic("there", 1, nil)
@@ -259,7 +259,7 @@ func TestFetchWaitsBesideUnknownTopic(t *testing.T) {
 				}
 			}
 		}
-		// Alone it is answered at once.
+		// On its own, the unknown topic is reported immediately.
 		req.Topics = req.Topics[1:]
 		consumer.ask(req, 13)
 	}
@@ -280,8 +280,8 @@ func TestFetchErrorsAreKnownToConsumers(t *testing.T) {
 	}
 }
 
-// fetch.min.bytes is often as large as max.partition.fetch.bytes. Whole batches do not fill that to the byte: a consumer
-// that is behind would wait its fetch.max.wait.ms for every answer.
+// fetch.min.bytes is often as large as max.partition.fetch.bytes, which whole batches rarely fill exactly. A lagging
+// consumer must not wait fetch.max.wait.ms for every response.
 func TestFetchDoesNotWaitWhenFull(t *testing.T) {
 	node, _, addr := startSolo(t, nil)
 	topic := node.topic("t", 2, nil)
@@ -302,7 +302,7 @@ func TestFetchDoesNotWaitWhenFull(t *testing.T) {
 			t.Errorf("%s: %d bytes", name, got)
 		}
 	}
-	// What there is fits: wait for more.
+	// All available data fits, so the fetch waits for more.
 	req := fetchOf("t", topic.ID, 1, 0)
 	req.MinBytes, req.MaxWaitMillis = 1000, 50
 	if begin := time.Now(); len(c.ask(req, 13).(*kmsg.FetchResponse).Topics) != 1 || time.Since(begin) < 50*time.Millisecond {
@@ -310,7 +310,7 @@ func TestFetchDoesNotWaitWhenFull(t *testing.T) {
 	}
 }
 
-// countedNode counts how often its last partition is looked at, which takes a while.
+// countedNode counts the lookups of its last partition, and makes them slow.
 type countedNode struct {
 	*soloNode
 	last  int32
@@ -325,7 +325,7 @@ func (n *countedNode) Partition(t meta.TopicID, p int32) (*partition.Partition, 
 	return n.soloNode.Partition(t, p)
 }
 
-// A consumer with a large fetch.min.bytes does not look at all its partitions after each append to one of them.
+// A fetch with a large fetch.min.bytes does not rescan all its partitions after every append.
 func TestFetchRestsBetweenLooks(t *testing.T) {
 	const partitions, appends = 10, 1000
 	node := &countedNode{soloNode: newSolo(t), last: partitions - 1}
@@ -380,7 +380,7 @@ func TestFetchSessionOnTheWire(t *testing.T) {
 	if r.ErrorCode != 0 || r.SessionID != resp.SessionID || len(r.Topics) != 1 || len(r.Topics[0].Partitions) != 1 || r.Topics[0].Partitions[0].Partition != 0 {
 		t.Fatalf("%+v", r)
 	}
-	// Move on: no news at all.
+	// After advancing the offset, the response is empty.
 	r = incremental(2, func(f *kmsg.FetchRequest) { f.Topics = fetchOf("t", topic.ID, 1, 0).Topics })
 	if r.ErrorCode != 0 || len(r.Topics) != 0 {
 		t.Fatalf("%+v", r)
@@ -389,7 +389,7 @@ func TestFetchSessionOnTheWire(t *testing.T) {
 	if r = incremental(3, nil); len(r.Topics) != 1 || r.Topics[0].Partitions[0].Partition != 2 {
 		t.Fatalf("%+v", r)
 	}
-	// A forgotten partition is not told of.
+	// A forgotten partition is omitted.
 	r = incremental(4, func(f *kmsg.FetchRequest) {
 		ft := kmsg.NewFetchRequestForgottenTopic()
 		ft.TopicID, ft.Partitions = topic.ID, []int32{2}
@@ -401,7 +401,7 @@ func TestFetchSessionOnTheWire(t *testing.T) {
 	if r = incremental(4, nil); r.ErrorCode != protocol.InvalidFetchSessionEpoch {
 		t.Fatalf("%+v", r)
 	}
-	// An end.
+	// Close the session.
 	req.SessionID, req.SessionEpoch = resp.SessionID, -1
 	if r := c.ask(req, 13).(*kmsg.FetchResponse); r.SessionID != 0 || s.sessions.len() != 0 {
 		t.Fatalf("%+v", r)
@@ -411,7 +411,7 @@ func TestFetchSessionOnTheWire(t *testing.T) {
 	}
 }
 
-// TestCloseAnswers: a stop answers what waits, and returns.
+// Close responds to waiting requests, and then returns.
 func TestCloseAnswers(t *testing.T) {
 	node, s, addr := startSolo(t, nil)
 	topic := node.topic("t", 1, nil)
@@ -447,7 +447,7 @@ func TestFetchWithoutSendfile(t *testing.T) {
 	topic := node.topic("t", 1, nil)
 	c := dialRaw(t, addr)
 	c.produce(topic, 0, strings.Repeat("a", 3*copyBelow), strings.Repeat("b", 3*copyBelow))
-	dir, err := os.Open(t.TempDir()) // sendfile says EINVAL of a folder too
+	dir, err := os.Open(t.TempDir()) // sendfile also returns EINVAL for a directory
 	if err != nil {
 		t.Fatal(err)
 	}

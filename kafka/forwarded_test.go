@@ -12,8 +12,8 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// A request that a broker forwards is answered from the same table as a client's; what is not in it, or not in that
-// version, is an error and not an empty answer.
+// Forwarded requests use the same handler table as client requests. An unsupported API or version yields an error, not
+// an empty response.
 func TestServeForwarded(t *testing.T) {
 	s, err := New(Options{Node: newSolo(t)})
 	if err != nil {
@@ -37,8 +37,8 @@ func TestServeForwarded(t *testing.T) {
 	}
 }
 
-// One partition that hangs does not keep from a coordinator that the other markers of its request are written: the answer comes while
-// it still waits. It would send them all again, together, and no transaction of the request would end before the partition is well.
+// If one partition hangs, the response still reports the other markers before the coordinator times out. Otherwise it
+// would resend them all, and none of the transactions could end until the partition recovers.
 func TestForwardedAnswersInTime(t *testing.T) {
 	node, s, _ := startSolo(t, nil)
 	node.topic("t", 2, nil)
@@ -50,7 +50,7 @@ func TestForwardedAnswersInTime(t *testing.T) {
 	req.Markers = []kmsg.WriteTxnMarkersRequestMarker{{
 		ProducerID: 7, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{0, 1}}},
 	}}
-	for limit := 2 * time.Second; ; limit *= 2 { // this machine may stand still for longer than the first
+	for limit := 2 * time.Second; ; limit *= 2 { // the machine may stall for longer than the first limit
 		ctx, cancel := context.WithTimeout(t.Context(), limit)
 		resp, err := s.ServeForwarded(ctx, 2, req)
 		late := ctx.Err()
@@ -71,8 +71,8 @@ func TestForwardedAnswersInTime(t *testing.T) {
 	}
 }
 
-// A marker of a request whose sender has gone is not written any more. The sender has sent it again; when that one ended the transaction
-// and the producer is in its next, which before KIP-890 has the same epoch, the late marker would end that too.
+// A marker is not written after its sender has given up. The resent marker may have ended the transaction, and before
+// KIP-890 the producer's next one has the same epoch, so the late marker would end that too.
 func TestMarkersOfWhoHasGone(t *testing.T) {
 	node, s, _ := startSolo(t, nil)
 	part, _ := node.Partition(node.topic("t", 1, nil).ID, 0)

@@ -31,7 +31,7 @@ import (
 	"github.com/balsa-broker/balsa/queue/share"
 )
 
-// groupBroker is a whole single broker with its coordinators; it gives its address.
+// groupBroker starts a complete single broker with its coordinators, and returns its address.
 func groupBroker(t *testing.T, settings map[string]string) string {
 	t.Helper()
 	_, addr := groupServer(t, settings)
@@ -117,7 +117,7 @@ func adminOf(cl *kgo.Client) *kadm.Client {
 	return adm
 }
 
-// owners are the partitions that members of a group have, as their client tells them.
+// owners records the partitions of each group member, as reported by its client.
 type owners struct {
 	mu   sync.Mutex
 	have map[string]map[int32]bool
@@ -143,7 +143,7 @@ func (o *owners) hooks(name string) []kgo.Opt {
 	return []kgo.Opt{kgo.OnPartitionsAssigned(note(true)), kgo.OnPartitionsRevoked(note(false)), kgo.OnPartitionsLost(note(false))}
 }
 
-// all is nil when each of n partitions has one owner among want members, who all have some.
+// all returns nil if each of n partitions has one owner, and each of want members has a partition.
 func (o *owners) all(n, want int) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -166,8 +166,7 @@ func (o *owners) all(n, want int) error {
 	return nil
 }
 
-// A group of franz-go's: two members share a topic, one leaves, the other goes on with what is left and from what was
-// committed.
+// Two franz-go members share a topic. When one leaves, the other takes over from the committed offsets.
 func TestGroupOfTwo(t *testing.T) {
 	for _, c := range []struct {
 		name     string
@@ -215,7 +214,7 @@ func TestGroupOfTwo(t *testing.T) {
 						if fs.IsClientClosed() || ctx.Err() != nil {
 							return
 						}
-						if err := cl.CommitUncommittedOffsets(ctx); err != nil { // before they count: then the member may go
+						if err := cl.CommitUncommittedOffsets(ctx); err != nil { // before counting lets the member leave
 							t.Log(name, err)
 						}
 						mu.Lock()
@@ -346,7 +345,7 @@ func checkDescribed(ctx context.Context, t *testing.T, adm *kadm.Client, next bo
 	}
 }
 
-// The topics of the coordinators are the brokers' own: clients see that, and may read them.
+// The coordinators' topics are marked as internal, and clients may read them.
 func TestInternalTopics(t *testing.T) {
 	addr := groupBroker(t, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -367,7 +366,7 @@ func TestInternalTopics(t *testing.T) {
 			t.Fatalf("%+v %v", resp, err)
 		}
 	}
-	// The first to look for a coordinator makes it.
+	// The first coordinator lookup creates the topic.
 	if err := adm.CommitAllOffsets(ctx, "g", kadm.Offsets{}); err != nil {
 		t.Fatal(err)
 	}
@@ -399,7 +398,7 @@ func TestInternalTopics(t *testing.T) {
 	}
 }
 
-// FindCoordinator in all its versions; what there is no coordinator of is refused.
+// Tests every version of FindCoordinator. Unsupported key types are rejected.
 func TestFindCoordinator(t *testing.T) {
 	addr := groupBroker(t, nil)
 	c := dialRaw(t, addr)
@@ -430,7 +429,7 @@ func TestFindCoordinator(t *testing.T) {
 	}
 }
 
-// While a group has no coordinator the answer waits for one, for a time.
+// While a group has no coordinator, FindCoordinator waits for one for a limited time.
 func TestFindCoordinatorWaits(t *testing.T) {
 	groups := group.New(group.Options{})
 	node, _, addr := startSolo(t, nil, func(o *Options) { o.Groups = groups })
@@ -442,7 +441,7 @@ func TestFindCoordinatorWaits(t *testing.T) {
 	testkit.UntilOK(t, "the expected state", func() error {
 		return kerr.ErrorForCode(c.ask(req, 2).(*kmsg.FindCoordinatorResponse).ErrorCode)
 	})
-	node.silent.Store(true) // of who leads elsewhere
+	node.silent.Store(true) // the remote leader is silent
 	node.away.Store(true)
 	start := time.Now()
 	for _, r := range c.ask(req, 6).(*kmsg.FindCoordinatorResponse).Coordinators {
@@ -450,7 +449,7 @@ func TestFindCoordinatorWaits(t *testing.T) {
 			t.Errorf("after %v: %+v", time.Since(start), r)
 		}
 	}
-	// The next one is there in time; how long a busy machine takes to notice is not the point.
+	// The next coordinator is available in time. How long a busy machine takes to notice does not matter.
 	testkit.UntilOK(t, "the expected state", func() error {
 		node.away.Store(true)
 		c.send(req, 2)
@@ -459,7 +458,7 @@ func TestFindCoordinatorWaits(t *testing.T) {
 	})
 }
 
-// A client that goes ends the wait of its JoinGroup; and while joins wait they hold none of the memory for requests.
+// A disconnect ends a JoinGroup's wait, and waiting joins use none of the request memory budget.
 func TestJoinsThatWait(t *testing.T) {
 	s, addr := groupServer(t, map[string]string{"group.initial.rebalance.delay.ms": "600000", "queued.max.request.bytes": "1100000", "socket.request.max.bytes": "1100000"})
 	find := dialRaw(t, addr)
@@ -500,7 +499,7 @@ func TestJoinsThatWait(t *testing.T) {
 		_ = c.Close()
 	}
 	wait(2)
-	// A broker that stops does not wait for the rest: it answers, and the clients look elsewhere.
+	// A stopping broker responds to the remaining joins, so that the clients look for another coordinator.
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -518,8 +517,8 @@ func TestJoinsThatWait(t *testing.T) {
 	<-done
 }
 
-// A group goes over to KIP-848 while a member of the classic protocol is at work, and back when the last of the new kind has
-// left: every record comes once, and each partition has one owner.
+// A group converts to KIP-848 while a classic member consumes, and back when the last KIP-848 member leaves. Every
+// record arrives once, and each partition has one owner.
 func TestGroupChangesItsProtocol(t *testing.T) {
 	addr := groupBroker(t, map[string]string{"group.consumer.min.heartbeat.interval.ms": "100", "group.consumer.heartbeat.interval.ms": "100"})
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -542,7 +541,7 @@ func TestGroupChangesItsProtocol(t *testing.T) {
 				if fs.IsClientClosed() || ctx.Err() != nil {
 					return
 				}
-				if err := cl.CommitUncommittedOffsets(ctx); err != nil { // before they count: then the member may go
+				if err := cl.CommitUncommittedOffsets(ctx); err != nil { // before counting lets the member leave
 					t.Log(name, err)
 				}
 				mu.Lock()
@@ -602,7 +601,7 @@ func TestGroupChangesItsProtocol(t *testing.T) {
 	}
 }
 
-// A partition that is named twice is answered once, and all that are named are.
+// Every requested partition appears exactly once in the response, even if it is named twice.
 func TestOffsetsAskedTwice(t *testing.T) {
 	addr := groupBroker(t, nil)
 	cl := groupClient(t, addr)
@@ -637,8 +636,8 @@ func TestOffsetsAskedTwice(t *testing.T) {
 	}
 }
 
-// A member that leaves and closes its connection without waiting for the answer, as Java's consumers do when they are interrupted, has left, and
-// what it committed before is there.
+// An interrupted Java consumer sends LeaveGroup and disconnects without waiting. The leave and its earlier commits must
+// take effect.
 func TestLastWords(t *testing.T) {
 	addr := groupBroker(t, nil)
 	adm := adminOf(groupClient(t, addr))

@@ -68,7 +68,7 @@ func TestHostileFrames(t *testing.T) {
 			c.closed()
 		})
 	}
-	// The neighbours did not notice.
+	// Other connections are unaffected.
 	c := dialRaw(t, addr)
 	if resp := c.ask(apiVersionsRequest(), 3).(*kmsg.ApiVersionsResponse); resp.ErrorCode != 0 {
 		t.Fatal(resp.ErrorCode)
@@ -97,7 +97,7 @@ func TestArrayBomb(t *testing.T) {
 	}
 }
 
-// Frames that claim megabytes and never come take nothing from other clients.
+// Frames that claim megabytes but never arrive do not affect other clients.
 func TestStalledFramesHoldNobodyUp(t *testing.T) {
 	_, addr := startServer(t, newMetaNode(1), nil)
 	b := binary.BigEndian.AppendUint32(nil, 4<<20)
@@ -146,7 +146,7 @@ func TestIdleConnectionIsClosed(t *testing.T) {
 	c.closed()
 }
 
-// TestBudget: requests beyond the bytes that the broker takes wait, and are answered.
+// Requests that exceed the memory budget wait, and are eventually served.
 func TestBudget(t *testing.T) {
 	_, addr := startServer(t, newMetaNode(1), map[string]string{
 		"queued.max.request.bytes": "100000", "socket.request.max.bytes": "1500", "message.max.bytes": "1000",
@@ -181,8 +181,8 @@ func TestBudget(t *testing.T) {
 	c.closed()
 }
 
-// TestProduceBombs: payloads that expand to gigabytes, from several clients at once, are refused; the broker's memory does
-// not follow them, and who comes by time to a large record that is legal does not hold it either.
+// Payloads from several clients that expand to gigabytes are rejected without using that memory. A timestamp lookup
+// that reaches a large valid record does not buffer it either.
 func TestProduceBombs(t *testing.T) {
 	node, _, addr := startSolo(t, nil)
 	topic := node.topic("t", 1, nil)
@@ -238,12 +238,11 @@ func TestProduceBombs(t *testing.T) {
 	}
 }
 
-// TestBudgetBehindALongPoll: what a connection sends behind a fetch, which waits for as long as its client says, takes nothing
-// from the others, and is answered in the end.
+// Requests queued behind a long-polling fetch use none of the other clients' budget, and are eventually served.
 func TestBudgetBehindALongPoll(t *testing.T) {
 	node, s, addr := startSolo(t, map[string]string{"queued.max.request.bytes": "4000000", "socket.request.max.bytes": "2000000"})
 	quiet, busy := node.topic("quiet", 1, nil), node.topic("busy", 1, nil)
-	metadata := kmsg.NewPtrMetadataRequest() // takes 64 times its bytes
+	metadata := kmsg.NewPtrMetadataRequest() // charged 64 times its size
 	for i := range 1000 {
 		rt := kmsg.NewMetadataRequestTopic()
 		rt.Topic = new(fmt.Sprintf("%040d", i))
@@ -269,7 +268,7 @@ func TestBudgetBehindALongPoll(t *testing.T) {
 		for inFlight(s) == 0 {
 			time.Sleep(time.Millisecond)
 		}
-		time.Sleep(50 * time.Millisecond) // it is read as far as it is
+		time.Sleep(50 * time.Millisecond) // let the server read what has arrived
 		_ = other.SetDeadline(time.Now().Add(20 * time.Second))
 		other.ask(apiVersionsRequest(), 3)
 		other.produce(busy, 0, "x")

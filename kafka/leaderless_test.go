@@ -11,7 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// electing is a cluster whose partition has no leader until it was asked for it a number of times.
+// electing is a cluster whose partition has no leader for a given number of lookups.
 type electing struct {
 	*metaNode
 	asked, until atomic.Int32
@@ -24,7 +24,8 @@ func (n *electing) Leader(meta.TopicID, int32) (cluster.Leader, bool) {
 	return cluster.Leader{Node: 3, Epoch: 7}, true
 }
 
-// Clients never read that a partition has no leader while one is elected: librdkafka would keep that for minutes.
+// Metadata does not report a partition as leaderless during an election, because librdkafka would cache that for
+// minutes.
 func TestMetadataWaitsForAnElection(t *testing.T) {
 	n := &electing{metaNode: newMetaNode(1, 2, 3)}
 	topic := &meta.Topic{Name: "t", ID: meta.TopicID{1}, Partitions: []meta.Partition{{Replicas: []meta.Replica{{Node: 1}, {Node: 2}, {Node: 3}}}}}
@@ -48,7 +49,7 @@ func TestMetadataWaitsForAnElection(t *testing.T) {
 			t.Errorf("%s: %s, leader %d in epoch %d", name, protocol.ErrorName(code), leader, epoch)
 		}
 	}
-	// One that does not come is waited for once.
+	// If no leader is elected, only one request waits.
 	n.asked.Store(0)
 	n.until.Store(1 << 30)
 	for range 2 {
@@ -57,7 +58,7 @@ func TestMetadataWaitsForAnElection(t *testing.T) {
 		}
 	}
 	before := n.asked.Load()
-	if ask["Metadata"](); n.asked.Load() != before+2 { // whether there is one again, and for the answer
+	if ask["Metadata"](); n.asked.Load() != before+2 { // one lookup to check for a leader, one for the response
 		t.Errorf("the leader was looked up %d times", n.asked.Load()-before)
 	}
 	n.until.Store(0)

@@ -26,7 +26,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// loginNode is a node with a user alice, whose password is right, and a user bob, whose password is other.
+// loginNode returns a node with two users: alice with the password "right", and bob with "other".
 type loginNode struct {
 	*metaNode
 	users atomic.Pointer[meta.Users]
@@ -51,7 +51,7 @@ func (n *loginNode) image() *meta.Image {
 	return &img
 }
 
-// startWithLogin serves n on a listener that asks for a login.
+// startWithLogin serves n on a listener that requires SASL.
 func startWithLogin(t testing.TB, n *loginNode, settings map[string]string) (*Server, string) {
 	t.Helper()
 	all := map[string]string{
@@ -144,7 +144,7 @@ func TestOrderOfALogin(t *testing.T) {
 	if resp := c.ask(authenticate("\x00alice\x00right"), 2).(*kmsg.SASLAuthenticateResponse); resp.ErrorCode != 0 || resp.SessionLifetimeMillis != 0 {
 		t.Errorf("%+v", resp)
 	}
-	// The session has no end, so nobody logs in again.
+	// The session does not expire, so re-authentication is rejected.
 	if resp := c.ask(handshake("PLAIN"), 1).(*kmsg.SASLHandshakeResponse); resp.ErrorCode != protocol.IllegalSaslState {
 		t.Error(resp.ErrorCode)
 	}
@@ -198,7 +198,7 @@ func TestLoginWithoutHeaders(t *testing.T) {
 	}
 }
 
-// Whatever stands behind a login is not looked at before the login is over, and never if it fails.
+// Requests pipelined behind a login are not processed until it succeeds, and never if it fails.
 func TestNothingBehindAFailedLoginIsCarriedOut(t *testing.T) {
 	n := newLoginNode(t)
 	s, addr := startWithLogin(t, n, nil)
@@ -268,7 +268,7 @@ func TestLoginAgain(t *testing.T) {
 	if resp := c.login("\x00alice\x00right"); resp.ErrorCode != 0 || resp.SessionLifetimeMillis < 1 || resp.SessionLifetimeMillis > 3_600_000 {
 		t.Fatalf("%+v", resp)
 	}
-	// In one packet with requests: all are answered in their order.
+	// If the login and requests share a packet, all are answered in order.
 	packet := slices.Concat(frameOf(kmsg.NewPtrMetadataRequest(), 9, 1), frameOf(handshake("PLAIN"), 1, 2), frameOf(authenticate("\x00alice\x00right"), 1, 3),
 		frameOf(kmsg.NewPtrMetadataRequest(), 9, 4))
 	if _, err := c.Write(packet); err != nil {
@@ -316,7 +316,7 @@ func TestExpiredSession(t *testing.T) {
 	}
 }
 
-// Only the connections of the user who is deleted end.
+// Deleting a user closes only that user's connections.
 func TestDeletedUser(t *testing.T) {
 	n := newLoginNode(t)
 	s, addr := startWithLogin(t, n, nil)
@@ -364,7 +364,7 @@ func mistakes(t testing.TB, s *Server) float64 {
 	return families[0].GetMetric()[0].GetCounter().GetValue()
 }
 
-// A fault in the code of the login ends one connection, and not the broker.
+// A panic during login closes one connection, and does not stop the broker.
 func TestPanicWithinALogin(t *testing.T) {
 	var broken atomic.Bool
 	n := newLoginNode(t)
@@ -400,7 +400,7 @@ func (c closeWatcher) Close() error {
 	return c.Conn.Close()
 }
 
-// A client that sees its connection end finds its mistake in the metrics.
+// A client's error is counted in the metrics before its connection is closed.
 func TestMistakeIsCountedBeforeTheClose(t *testing.T) {
 	s, _ := startWithLogin(t, newLoginNode(t), nil)
 	ours, theirs := net.Pipe()
@@ -412,7 +412,7 @@ func TestMistakeIsCountedBeforeTheClose(t *testing.T) {
 	}
 }
 
-// Load balancers look whether a port is open. That is no client's mistake.
+// A load balancer's port probe does not count as a client error.
 func TestLookingAtThePortIsNoMistake(t *testing.T) {
 	s, addr := startWithLogin(t, newLoginNode(t), nil)
 	c := dialRaw(t, addr)
@@ -428,7 +428,7 @@ func TestLookingAtThePortIsNoMistake(t *testing.T) {
 	}
 }
 
-// A request that the broker holds back is not carried out if the user is deleted meanwhile.
+// A throttled request is not processed if its user is deleted meanwhile.
 func TestRequestOfADeletedUser(t *testing.T) {
 	n := newLoginNode(t)
 	held := make(chan struct{}, 1)
@@ -458,7 +458,7 @@ func TestRequestOfADeletedUser(t *testing.T) {
 	}
 }
 
-// A request counts when it is there as a whole. Its first bytes do not keep a session open.
+// A request must arrive completely before the session expires. Its first bytes do not keep the session open.
 func TestRequestThatBeginsBeforeTheSessionEnds(t *testing.T) {
 	s, addr := startWithLogin(t, newLoginNode(t), map[string]string{"connections.max.reauth.ms": "300"})
 	c := dialRaw(t, addr)

@@ -184,7 +184,7 @@ func TestInitProducerID(t *testing.T) {
 	}
 }
 
-// noIDs is a node that does not reach the controller.
+// noIDs is a node that cannot reach the controller.
 type noIDs struct{ *soloNode }
 
 func (noIDs) ProducerIDs(context.Context) (int64, int, error) {
@@ -250,13 +250,13 @@ func TestMetadataOfTopics(t *testing.T) {
 	if all := c.ask(kmsg.NewPtrMetadataRequest(), 12).(*kmsg.MetadataResponse); len(all.Topics) != 1 || len(all.Brokers) != 2 {
 		t.Fatalf("%+v", all)
 	}
-	node.silent.Store(true) // the other broker, though gossip has not given it up
+	node.silent.Store(true) // the other broker is silent, but not yet declared dead
 	if all := c.ask(kmsg.NewPtrMetadataRequest(), 12).(*kmsg.MetadataResponse); len(all.Brokers) != 1 || all.Brokers[0].NodeID != 1 {
 		t.Fatalf("clients are told of a silent broker: %+v", all.Brokers)
 	}
 }
 
-// cutOff is a node that does not hear some of the other brokers: gossip has given up those with odd numbers.
+// cutOff is a node that cannot reach some brokers. Gossip has declared those with odd ids dead.
 type cutOff struct {
 	*metaNode
 	unheard []int32
@@ -268,7 +268,7 @@ func (n cutOff) Leader(meta.TopicID, int32) (cluster.Leader, bool) {
 	return cluster.Leader{Node: 2, Epoch: 1}, true
 }
 
-// Clients take their list of brokers from each answer: one of a broker that is cut off must not hide the others, which serve.
+// Clients replace their broker list with each response, so an isolated broker must not hide the healthy ones.
 func TestMetadataOfAMinority(t *testing.T) {
 	for _, c := range []struct {
 		brokers, unheard []int32
@@ -342,7 +342,7 @@ func TestDescribeTopicPartitions(t *testing.T) {
 	if resp := c.ask(req, 0).(*kmsg.DescribeTopicPartitionsResponse); resp.Topics[0].ErrorCode != protocol.UnknownTopicOrPartition {
 		t.Errorf("%+v", resp)
 	}
-	// The cursor is one of the topics asked for, and no partition before the first.
+	// The cursor must name a requested topic and a non-negative partition.
 	cur := kmsg.NewDescribeTopicPartitionsRequestCursor()
 	req.Cursor = &cur
 	for _, x := range []struct {

@@ -30,7 +30,7 @@ func (n *pairNode) Forward(ctx context.Context, node int32, req kmsg.Request) (k
 	return n.other.ServeForwarded(ctx, 1, req)
 }
 
-// An operator's request is answered by the broker that its host names, and by no other.
+// An operator request is served only by the broker that its host names.
 func TestOperatorRequests(t *testing.T) {
 	serving := func(name string) func(*Options) {
 		return func(o *Options) {
@@ -104,7 +104,8 @@ func operatorCall(t *testing.T, s *Server, message []byte) (status int, body str
 	return resp.StatusCode, string(text)
 }
 
-// The handler hears who sends a request, also when another broker forwards it. What a client says of itself does not count.
+// The handler receives the client's identity, even through a forwarding broker. An identity that a client claims itself
+// is ignored.
 func TestOperatorRequestsHaveAClient(t *testing.T) {
 	serving := func(o *Options) {
 		o.Operator = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, auth.IdentityOf(r.Context()).Principal) })

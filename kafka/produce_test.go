@@ -62,8 +62,7 @@ func TestProduceVersions(t *testing.T) {
 	}
 }
 
-// TestProduceRefuses has a case per rule. A refused batch leaves nothing behind.
-// The leader of a queue uncompresses a batch as a whole. A batch that it could not read would stop the queue.
+// A queue's leader decompresses each batch as a whole, so a batch that expands too far would stop the queue.
 func TestQueueRefusesBatchThatExpandsTooFar(t *testing.T) {
 	node, _, addr := startSolo(t, nil)
 	node.topic("plain", 1, nil)
@@ -172,8 +171,8 @@ func TestProduceRefuses(t *testing.T) {
 	}
 }
 
-// TestProduceOfAnUnknownProducer has a producer whose topic was made anew go on at its sequence number. Its batch is taken when it comes
-// again and nothing earlier came in between, on the same connection.
+// A producer continues at its old sequence number after its topic was recreated. Its batch is accepted when it is
+// resent on the same connection, if no earlier batch arrived in between.
 func TestProduceOfAnUnknownProducer(t *testing.T) {
 	node, _, addr := startSolo(t, nil)
 	topic := node.topic("t", 1, map[string]string{"max.message.bytes": "1000"})
@@ -197,7 +196,7 @@ func TestProduceOfAnUnknownProducer(t *testing.T) {
 		{one, 5, "a", 0},
 		{one, 6, "b", 0},
 		{one, 6, "b", 0}, // a duplicate
-		{other, 4, "z", protocol.OutOfOrderSequenceNumber}, // from before it began here
+		{other, 4, "z", protocol.OutOfOrderSequenceNumber}, // older than its first batch here
 		{other, 9, "d", protocol.OutOfOrderSequenceNumber},
 		{other, 7, "c", 0},
 	} {
@@ -235,19 +234,19 @@ func TestProduceWithoutAcks(t *testing.T) {
 	topic := node.topic("t", 1, nil)
 	c := dialRaw(t, addr)
 	c.send(produceRequest("t", topic.ID, 0, batchOf(0, "a")), 9)
-	// No answer to it: the next one is this request's.
+	// There is no response, so the next one belongs to this request.
 	c.ask(kmsg.NewPtrApiVersionsRequest(), 3)
 	part, _ := node.Partition(topic.ID, 0)
 	if part.HighWatermark() != 1 {
 		t.Error("not appended")
 	}
-	// An error costs the connection.
+	// An error closes the connection.
 	c.send(produceRequest("t", topic.ID, 0, batchOf(0, "a")[:70]), 9)
 	c.closed()
 }
 
-// Kafka looks at the timeout with acks=all only, and several clients leave it at zero otherwise. Here every produce waits for its
-// majority: it is not told that this failed while the record is on its way.
+// Kafka applies the timeout only with acks=all, so several clients otherwise leave it at zero. Balsa always waits for a
+// majority, and must not report a timeout while the record is being replicated.
 func TestProduceWithoutTimeout(t *testing.T) {
 	node, _, addr := startSolo(t, nil)
 	topic := node.topic("t", 1, nil)
@@ -307,7 +306,7 @@ func TestProduceIsPipelined(t *testing.T) {
 	}
 }
 
-// The clock of a queue's leader may be wrong. Its records get the cluster's time, and none is stored before that is known.
+// A queue leader's clock may be wrong. Records get the cluster's time, and none is stored until that is known.
 func TestQueueRecordsGetTheClustersTime(t *testing.T) {
 	var known atomic.Bool
 	median := time.Now().Add(time.Hour)
@@ -362,7 +361,7 @@ func TestLogAppendTimeAndCompressionType(t *testing.T) {
 	}
 }
 
-// TestBytesAreKept: what is fetched is what was sent, but for base offset and leader epoch.
+// Fetched batches are identical to the produced ones, except for the base offset and leader epoch.
 func TestBytesAreKept(t *testing.T) {
 	node, _, addr := startSolo(t, nil)
 	topic := node.topic("t", 1, nil)

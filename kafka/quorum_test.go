@@ -61,7 +61,7 @@ func TestUnregisterBroker(t *testing.T) {
 	}
 }
 
-// A client that reaches another broker or cluster than it believes begins with its bootstrap servers again (KIP-1242).
+// A client that reaches an unexpected broker or cluster is told to bootstrap again (KIP-1242).
 func TestMisroutedClients(t *testing.T) {
 	n := newMetaNode(1, 2)
 	_, addr := startServer(t, n, nil)

@@ -19,7 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// handClock stands still until it is moved.
+// handClock is a clock that only advances manually.
 type handClock struct {
 	mu     sync.Mutex
 	now    time.Time
@@ -47,7 +47,7 @@ func (c *handClock) After(d time.Duration) <-chan time.Time {
 	return t.ch
 }
 
-// waiting is how many wait.
+// waiting returns the number of pending timers.
 func (c *handClock) waiting() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -111,7 +111,7 @@ func throttles(t *testing.T, s *Server, kind string) float64 {
 	return 0
 }
 
-// answered reads what comes on the connection, so that a test can see what has not come.
+// answered reads responses in the background, so that a test can check that none has arrived.
 func answered(c *rawConn, req kmsg.Request, version int16) <-chan kmsg.Response {
 	ch := make(chan kmsg.Response, 1)
 	go func() {
@@ -133,7 +133,8 @@ func answered(c *rawConn, req kmsg.Request, version int16) <-chan kmsg.Response 
 	return ch
 }
 
-// A producer over its quota is told so and not read for that long: the answer comes at once, the next one later.
+// A producer over its quota gets an immediate response with the throttle time, and its connection is then muted for
+// that long.
 func TestProduceQuota(t *testing.T) {
 	n, s, addr, clock := quotaServer(t, map[meta.QuotaEntity]map[string]float64{entity("ANONYMOUS", "raw"): {meta.QuotaProducerRate: 100}})
 	topic := n.topic("t", 1, nil)
@@ -177,8 +178,8 @@ func TestProduceQuota(t *testing.T) {
 	}
 }
 
-// What a throttled producer had on its way is in the log: its answers do not wait, or they would hold their requests'
-// memory, of which all clients live, and the client would give up and send again.
+// A throttled producer's in-flight requests are already in the log, so their responses are not delayed. Otherwise they
+// would hold the shared request memory, and the client would time out and resend.
 func TestThrottledProducerHoldsNoMemory(t *testing.T) {
 	n, s, addr, _ := quotaServer(t, map[meta.QuotaEntity]map[string]float64{entity("", "raw"): {meta.QuotaProducerRate: 100}})
 	topic := n.topic("quota", 1, nil)
@@ -222,7 +223,8 @@ func TestThrottledProducerHoldsNoMemory(t *testing.T) {
 	})
 }
 
-// Produces that wait for a majority, or a disk, fill the memory that there is for them. Nobody else waits for that.
+// Produce requests that wait for a majority or a disk exhaust only their own memory budget, and block no other
+// requests.
 func TestStuckProducesHoldUpNobodyElse(t *testing.T) {
 	n, s, addr := startSolo(t, map[string]string{"queued.max.request.bytes": "200000", "socket.request.max.bytes": "100000", "message.max.bytes": "90000"})
 	topic := n.topic("stuck", 1, nil)
@@ -245,7 +247,7 @@ func TestStuckProducesHoldUpNobodyElse(t *testing.T) {
 	c.ask(kmsg.NewPtrMetadataRequest(), 4)
 }
 
-// A throttled connection does not delay the end of the server, nor does one that is held.
+// Neither a throttled nor a held connection delays the server's shutdown.
 func TestThrottledConnectionsEnd(t *testing.T) {
 	n, s, addr, clock := quotaServer(t, map[meta.QuotaEntity]map[string]float64{entity("*", ""): {meta.QuotaProducerRate: 1}})
 	topic := n.topic("t", 1, nil)
@@ -282,7 +284,7 @@ func TestConsumeQuota(t *testing.T) {
 	if got := d.read(kmsg.NewPtrFetchRequest(), 11).(*kmsg.FetchResponse); got.ThrottleMillis == 0 || len(got.Topics) != 0 || got.ErrorCode != 0 {
 		t.Fatalf("%+v", got)
 	}
-	// Clients take no session from an empty answer: none is kept.
+	// Clients ignore the session of an empty response, so none is kept.
 	full := fetchOf("t", topic.ID, 1, 0)
 	full.SessionEpoch = 0
 	e := dialRaw(t, addr)
@@ -351,7 +353,7 @@ func TestTopicsUnderAMutationQuota(t *testing.T) {
 	if n.img.Topics["c"] != nil || n.img.Topics["b"] == nil {
 		t.Error("what was refused was created")
 	}
-	if got := ask(5, "c"); got.Topics[0].ErrorCode != 0 { // an older client is only made to wait
+	if got := ask(5, "c"); got.Topics[0].ErrorCode != 0 { // an older client is only throttled
 		t.Errorf("%+v", got.Topics)
 	}
 	del := kmsg.NewPtrDeleteTopicsRequest()

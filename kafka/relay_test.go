@@ -23,7 +23,8 @@ func (n *relayNode) Forward(ctx context.Context, _ int32, req kmsg.Request) (kms
 	return n.other.ServeBroker(ctx, 1, req)
 }
 
-// A relayed request is carried out as its client's, by the broker that was named. A client that sends the same fields is not believed.
+// The named broker executes a relayed request with the original client's identity. The same fields from a client are
+// not trusted.
 func TestRelayKeepsTheIdentity(t *testing.T) {
 	whoami := func(name string) func(*Options) {
 		return func(o *Options) {

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 	// sarama leaves one goroutine for its metrics.
 	goleak.VerifyTestMain(m,
 		goleak.IgnoreAnyFunction("github.com/rcrowley/go-metrics.(*meterArbiter).tick"),
-		// Gossip that was shut down ends a probe when its time is over.
+		// After shutdown, gossip finishes a probe only when it times out.
 		goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
 }
 
@@ -82,7 +82,7 @@ func adopt(s *Server, nc net.Conn) *conn {
 	return newConn(s, s.listener.Adopt(nc, "IN", auth.IdentityFrom(nc.RemoteAddr())))
 }
 
-// rawConn speaks frames.
+// rawConn sends and receives raw frames.
 type rawConn struct {
 	t testing.TB
 	net.Conn
@@ -114,7 +114,7 @@ func (c *rawConn) send(req kmsg.Request, version int16) {
 	}
 }
 
-// frame reads one answer: correlation id and what follows it.
+// frame reads one response, and returns its correlation id and the rest.
 func (c *rawConn) frame() (int32, []byte) {
 	c.t.Helper()
 	var head [4]byte
@@ -149,7 +149,7 @@ func (c *rawConn) ask(req kmsg.Request, version int16) kmsg.Response {
 	return c.read(req, version)
 }
 
-// closed checks that the server closes the connection, after answers that are dropped.
+// closed discards any responses, and checks that the server closes the connection.
 func (c *rawConn) closed() {
 	c.t.Helper()
 	_ = c.SetReadDeadline(time.Now().Add(time.Minute))
@@ -180,14 +180,14 @@ func TestApiVersions(t *testing.T) {
 			}
 		}
 	}
-	// A version from the future is answered in version 0.
+	// An unknown future version gets a version 0 response.
 	req := apiVersionsRequest()
 	c.send(req, 9)
 	resp := c.read(req, 0).(*kmsg.ApiVersionsResponse)
 	if resp.ErrorCode != protocol.UnsupportedVersion || len(resp.ApiKeys) == 0 {
 		t.Fatalf("%+v", resp)
 	}
-	// And the connection goes on.
+	// The connection stays usable.
 	if resp := c.ask(req, 3).(*kmsg.ApiVersionsResponse); resp.ErrorCode != 0 {
 		t.Fatalf("%+v", resp)
 	}
@@ -215,7 +215,7 @@ func TestRepliesInOrder(t *testing.T) {
 	}
 }
 
-// What is asked twice is answered once: an answer is not larger than what there is.
+// Duplicates in a request are answered once, so a response is never larger than the data that exists.
 func TestAskedTwice(t *testing.T) {
 	node := newMetaNode(1)
 	_, addr := startServer(t, node, nil)

@@ -96,7 +96,7 @@ func (w *shareStage) produceN(n int) {
 	w.produce(records...)
 }
 
-// stands checks the start offset and the lag of the group in partition 0.
+// stands checks the group's start offset and lag in partition 0.
 func (w *shareStage) stands(start, lag int64) {
 	w.t.Helper()
 	resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{
@@ -117,7 +117,7 @@ func (w *shareStage) alter(offset int64) error {
 	return answers.Error()
 }
 
-// sharer speaks for one member of the group, on a connection of its own.
+// sharer acts as one member of the group, on its own connection.
 type sharer struct {
 	*shareStage
 	conn      *rawConn
@@ -126,7 +126,7 @@ type sharer struct {
 	partition int32
 }
 
-// stranger returns a client that is no member.
+// stranger returns a client that is not a member.
 func (w *shareStage) stranger(name string) *sharer {
 	return &sharer{shareStage: w, conn: dialRaw(w.t, w.addr), name: name}
 }
@@ -138,10 +138,10 @@ func (w *shareStage) join(name string) *sharer {
 	return m
 }
 
-// beat sends a heartbeat, again while there is no coordinator.
+// beat sends a heartbeat, and retries while there is no coordinator.
 func (m *sharer) beat(epoch int32, topics ...string) (resp *kmsg.ShareGroupHeartbeatResponse) {
 	m.t.Helper()
-	_, _ = m.s.groups.Find(m.ctx, "g") // it makes the coordinator's topic
+	_, _ = m.s.groups.Find(m.ctx, "g") // creates the coordinator's topic
 	testkit.UntilOK(m.t, "the expected state", func() error {
 		req := &kmsg.ShareGroupHeartbeatRequest{GroupID: "g", MemberID: m.name, MemberEpoch: epoch, SubscribedTopicNames: topics}
 		resp = m.conn.ask(req, 1).(*kmsg.ShareGroupHeartbeatResponse)
@@ -194,7 +194,8 @@ func (m *sharer) only(resp *kmsg.ShareFetchResponse) kmsg.ShareFetchResponseTopi
 	return resp.Topics[0].Partitions[0]
 }
 
-// brings checks an answer: its acquired records as "first-last/deliveries". It returns the offsets of the records that were sent.
+// brings checks a response's acquired records, written as "first-last/deliveries". It returns the offsets of the
+// records sent.
 func (m *sharer) brings(resp *kmsg.ShareFetchResponse, want string) (sent []int64) {
 	m.t.Helper()
 	p := m.only(resp)

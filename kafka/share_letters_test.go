@@ -2,7 +2,7 @@ package kafka
 
 import "testing"
 
-// The acknowledgements are stored, so the client must be told so, although the dead letter cannot be written yet.
+// Stored acknowledgements are reported as successful, even if the dead letter cannot be written yet.
 func TestShareCommitSucceedsWithoutItsDeadLetterTopic(t *testing.T) {
 	w := newShareStage(t, nil)
 	enabled := map[string]*string{"errors.deadletterqueue.group.enable": new("true")}

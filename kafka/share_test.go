@@ -131,7 +131,7 @@ func TestShareOffsetsAreAlteredAndDeleted(t *testing.T) {
 	w := newShareStage(t, nil)
 	w.produceN(10)
 	w.stands(-1, -1)
-	w.must(w.alter(4)) // it makes the group
+	w.must(w.alter(4)) // creates the group
 	w.stands(4, 6)
 	m := w.join("a")
 	m.gets("4-9/1")
@@ -238,7 +238,7 @@ func TestShareDeadLetters(t *testing.T) {
 	w.is(m.acknowledge(false, acks(0, 0, reject)), 0)
 	w.is(w.set("errors.deadletterqueue.copy.record.enable", "true"), 0)
 	m.gets("1-1/2", acks(1, 1, release))
-	m.gets("", acks(1, 5, release, reject, reject, reject, reject)) // more than one batch of the topic takes
+	m.gets("", acks(1, 5, release, reject, reject, reject, reject)) // more than fits in one batch of the topic
 	w.stands(6, 0)
 
 	var got []string
@@ -277,7 +277,7 @@ func TestShareDeadLetterTopicIsCreated(t *testing.T) {
 	}
 }
 
-// A right on the group is not enough, and one that is taken away counts for an open session.
+// Permission on the group is not enough, and revoking a topic permission affects an open session.
 func TestShareRightsOnTopics(t *testing.T) {
 	var r authtest.Rights
 	w := newShareStage(t, nil, withRights(t, &r))
@@ -341,7 +341,8 @@ func TestShareGroupsWaitForTheirFeature(t *testing.T) {
 	}
 }
 
-// A group's dead letters are written without a client. So who names their topic needs the rights to write it, and to create it.
+// The broker writes a group's dead letters without a client. The user who sets their topic therefore needs permission
+// to write to it and create it.
 func TestShareDeadLetterTopicNeedsRights(t *testing.T) {
 	var r authtest.Rights
 	w := newShareStage(t, map[string]string{"errors.deadletterqueue.auto.create.topics.enable": "true"}, withRights(t, &r))
@@ -368,7 +369,8 @@ func TestShareDeadLetterTopicNeedsRights(t *testing.T) {
 	w.is(w.set(setting, "dlq.new"), 0)
 }
 
-// A share group takes messages away from a queue. The rules under the queue's name apply, also if its topic has another name.
+// A share group removes messages from a queue, so the ACLs of the queue's name apply, even if its topic has another
+// name.
 func TestShareGroupNeedsTheRightOnAQueue(t *testing.T) {
 	var r authtest.Rights
 	w := newShareStage(t, nil, withRights(t, &r))
@@ -390,7 +392,7 @@ func TestShareGroupNeedsTheRightOnAQueue(t *testing.T) {
 	w.is(m.acknowledge(false, acks(0, 0, accept)), protocol.InvalidRecordState)
 }
 
-// A fetch that waits keeps all partitions that it has named, also those that it forgets at once.
+// A waiting fetch holds every partition that it names, including those that it forgets in the same request.
 func TestShareFetchNamesFewPartitions(t *testing.T) {
 	w := newShareStage(t, nil)
 	m := w.join("a")

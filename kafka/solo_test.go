@@ -42,9 +42,9 @@ type soloNode struct {
 	votes   map[fetchKey]raft.StableStore
 	nextID  byte
 	nextPID int64
-	// away: partitions that behave as if led elsewhere.
+	// away makes partitions behave as if another broker led them.
 	away atomic.Bool
-	// silent: other brokers are held for alive, and not heard.
+	// silent makes other brokers unresponsive, although they count as alive.
 	silent atomic.Bool
 }
 
@@ -235,7 +235,7 @@ func (n *soloNode) open(t *meta.Topic, p int32, bootstrap bool) error {
 	return part.Raft().ReloadConfig(rc)
 }
 
-// topic makes a topic.
+// topic creates a topic.
 func (n *soloNode) topic(name string, partitions int32, configs map[string]string) *meta.Topic {
 	n.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -247,12 +247,12 @@ func (n *soloNode) topic(name string, partitions int32, configs map[string]strin
 	return t
 }
 
-// faultyFS is the real file system, but for files of a folder that cannot be read, or whose writes hang.
+// faultyFS is the real file system, except that reads fail or writes hang for selected files.
 type faultyFS struct {
 	vfs.FS
 	bad   atomic.Pointer[string] // part of the names
 	hangs atomic.Pointer[hang]
-	// noSendfile: files are of a system that knows no sendfile. They are only read then.
+	// noSendfile simulates a file system without sendfile. Files can then only be read.
 	noSendfile atomic.Pointer[os.File]
 }
 
@@ -282,7 +282,7 @@ func (f *faultyFile) WriteAt(p []byte, off int64) (int, error) {
 	return f.File.WriteAt(p, off)
 }
 
-// OS is how several buffers are written at once, past WriteAt.
+// OS is used for vectored writes, which bypass WriteAt.
 func (f *faultyFile) OS() *os.File {
 	if f.fs.hangs.Load() != nil {
 		return nil

@@ -66,7 +66,8 @@ type tagged interface {
 	AppendTo(b []byte) []byte
 }
 
-// checkLayout: messages with tagged fields pass, to the last byte; one that claims more than there are bytes does not.
+// checkLayout checks that a message with tagged fields is consumed exactly, and that one claiming more tags than it has
+// bytes is rejected.
 func checkLayout(t *testing.T, rng *rand.Rand, name string, version int16, fresh func() tagged, check func(body []byte) error) {
 	t.Helper()
 	for range 200 {
@@ -110,7 +111,7 @@ func TestTagsOfEveryRequest(t *testing.T) {
 	}
 }
 
-// TestTagsOfAnswersBetweenBrokers: the same for what Forward is answered.
+// The same for the responses to forwarded requests.
 func TestTagsOfAnswersBetweenBrokers(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for _, key := range []int16{protocol.AddPartitionsToTxn, protocol.WriteTxnMarkers, protocol.ElectLeaders, protocol.DescribeCluster} {
@@ -127,7 +128,8 @@ func TestTagsOfAnswersBetweenBrokers(t *testing.T) {
 	}
 }
 
-// stretch makes every string and every field of bytes so long, in lists of one element; it says whether there is a string.
+// stretch sets every string and bytes field to the given length, with one element per list. It reports whether there is
+// a string.
 func stretch(v reflect.Value, text, data int) (found bool) {
 	switch v.Kind() {
 	case reflect.Struct:
@@ -153,8 +155,8 @@ func stretch(v reflect.Value, text, data int) (found bool) {
 	return found
 }
 
-// TestStringsAreBounded: no string is longer than those of Kafka's records can be. One that was made the key of a group's record could
-// not be read again, and the broker stopped.
+// Strings are limited to the length that Kafka's records can hold. A longer one in the key of a group record could not
+// be read back, which would stop the broker.
 func TestStringsAreBounded(t *testing.T) {
 	for key, h := range handlers {
 		if key == protocol.Produce || key == protocol.Fetch || !flexibleRequest(key, h.max) {
@@ -175,7 +177,7 @@ func TestStringsAreBounded(t *testing.T) {
 	}
 }
 
-// FuzzCheckTags: what passes is decoded at once, whatever it is.
+// Any input that passes the check decodes quickly.
 func FuzzCheckTags(f *testing.F) {
 	for key, h := range handlers {
 		if key != protocol.Produce && key != protocol.Fetch {
@@ -194,6 +196,6 @@ func FuzzCheckTags(f *testing.F) {
 		if protocol.CheckRequest(req, body) != nil {
 			return
 		}
-		_ = req.ReadFrom(body) // hangs where a number of tags slipped through
+		_ = req.ReadFrom(body) // hangs if a huge tag count was accepted
 	})
 }

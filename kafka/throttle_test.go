@@ -6,15 +6,15 @@ import (
 	"unsafe"
 )
 
-// setBack returns t as it is read after the wall clock was set back. The monotonic clock in it goes on, which no function of package time
-// can show.
+// setBack returns t as it would be read after the wall clock was set back, with its monotonic reading intact. Package
+// time cannot create such a value.
 func setBack(t time.Time, hours uint64) time.Time {
 	wall := (*uint64)(unsafe.Pointer(&t)) // the first field: a flag, 33 bits of seconds, 30 bits of nanoseconds
 	*wall -= hours * 3600 << 30
 	return t
 }
 
-// A throttled connection is held for the time of its throttle, whatever becomes of the wall clock.
+// A throttle's duration does not depend on the wall clock.
 func TestThrottleIsNotOfTheWallClock(t *testing.T) {
 	began := time.Now() // a bubble's clock has no monotonic part
 	if later := setBack(began, 1); later.Sub(began) != 0 || later.Unix() != began.Unix()-3600 {

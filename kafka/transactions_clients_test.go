@@ -19,13 +19,13 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// generations of franz-go's transactions: of KIP-890, and before.
+// txnGenerations configures franz-go's transactions with and without KIP-890.
 var txnGenerations = map[string][]kgo.Opt{
 	"with KIP-890":   nil,
 	"before KIP-890": {kgo.MaxVersions(kversion.V3_6_0())},
 }
 
-// committed reads what read_committed sees of topics, until n records are there, and then whether more come.
+// committed reads n records from topics with read_committed, and then checks for more.
 func committed(t *testing.T, addr string, n int, topics ...string) []string {
 	t.Helper()
 	cl := groupClient(t, addr, kgo.ConsumeTopics(topics...), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(100*time.Millisecond))
@@ -101,7 +101,7 @@ func TestFranzTransactions(t *testing.T) {
 	}
 }
 
-// A second producer with the same transactional id aborts what the first has open, and the first can do nothing any more.
+// A second producer with the same transactional id aborts the first one's transaction and fences it.
 func TestFranzFencing(t *testing.T) {
 	for name, opts := range txnGenerations {
 		t.Run(name, func(t *testing.T) {
@@ -136,7 +136,7 @@ func TestFranzFencing(t *testing.T) {
 	}
 }
 
-// A producer that goes away has its transaction aborted in time, and the readers go on.
+// An abandoned transaction is aborted at its timeout, and consumers continue.
 func TestTransactionTimesOut(t *testing.T) {
 	addr := groupBroker(t, map[string]string{"transaction.abort.timed.out.transaction.cleanup.interval.ms": "100"})
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -177,8 +177,8 @@ func TestTransactionTimesOut(t *testing.T) {
 	}
 }
 
-// Consume, transform, produce by a group session: each record once at the end, whatever was aborted between, and the
-// group's offsets with it.
+// In a consume-transform-produce loop, each record is output once despite aborts, and the group's offsets are committed
+// with it.
 func TestGroupTransactSession(t *testing.T) {
 	for name, opts := range txnGenerations {
 		t.Run(name, func(t *testing.T) {
@@ -314,7 +314,7 @@ func TestSaramaTransactions(t *testing.T) {
 	})
 }
 
-// A hanging transaction is found and ended by administration.
+// The admin APIs can find and abort a hanging transaction.
 func TestAbortByAdministration(t *testing.T) {
 	addr := groupBroker(t, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -366,7 +366,7 @@ func TestAbortByAdministration(t *testing.T) {
 	if got := committed(t, addr, 1, "t"); !slices.Equal(got, []string{"t:after"}) {
 		t.Fatalf("%v", got)
 	}
-	// The coordinator knows nothing of it, and the producer may end its transaction: there is nothing left to end.
+	// The coordinator is unaware of the abort. The producer can still end its transaction, which has no effect.
 	if err := cl.EndTransaction(ctx, kgo.TryAbort); err != nil {
 		t.Errorf("abort: %v", err)
 	}

@@ -11,8 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// askTxn sends requests to a broker that coordinates everything; InitProducerId and the others of a transaction go to the
-// coordinator that FindCoordinator names.
+// txnAsker sends transactional requests to a broker that coordinates everything.
 type txnAsker struct {
 	*rawConn
 	t  *testing.T
@@ -86,7 +85,7 @@ func (a *txnAsker) describe() kmsg.DescribeTransactionsResponseTransactionState 
 	return a.ask(req, 0).(*kmsg.DescribeTransactionsResponse).TransactionStates[0]
 }
 
-// Transactions by their requests: codes by version, and what administration sees of them.
+// Tests the transactional requests directly: their error codes by version, and what the admin APIs report.
 func TestTransactionRequests(t *testing.T) {
 	addr := groupBroker(t, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -212,8 +211,8 @@ func TestTransactionRequests(t *testing.T) {
 	}
 }
 
-// A member of a KIP-848 group is a step further than it knows, for the answer to its heartbeat is on the way: it commits in its
-// transaction what it keeps, by the epoch that it has, and not what it gave up.
+// A KIP-848 member's epoch is one behind, because its heartbeat response is in flight. With its old epoch, it can
+// commit transactional offsets for the partitions that it keeps, but not for revoked ones.
 func TestTransactionDuringRebalance(t *testing.T) {
 	addr := groupBroker(t, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

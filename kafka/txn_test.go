@@ -26,14 +26,14 @@ func txnBatchOf(producer int64, epoch int16, seq int32, values ...string) []byte
 	return b.Build()
 }
 
-// scriptedTxns answers for the coordinators.
+// scriptedTxns is a fake transaction coordinator.
 type scriptedTxns struct {
 	mu    sync.Mutex
 	code  int16
 	mute  bool   // answers for no partition
 	later *int16 // the code from the next answer on
 	asked []string
-	// If set, an answer waits for slow, after entered was told.
+	// If set, a call signals entered and then waits for slow.
 	slow, entered chan struct{}
 }
 
@@ -164,7 +164,7 @@ func TestProduceTransactional(t *testing.T) {
 	}
 }
 
-// What the coordinator answers becomes what Kafka tells a producer of that version.
+// The coordinator's errors are translated as Kafka does for each Produce version.
 func TestProduceTransactionalErrors(t *testing.T) {
 	node, x, addr := startTxns(t, nil)
 	topic := node.topic("t", 2, nil)
@@ -206,7 +206,7 @@ func TestProduceTransactionalErrors(t *testing.T) {
 			t.Errorf("two producers: %+v", p)
 		}
 	}
-	// Verification can be switched off; what is added is still asked for.
+	// Verification can be disabled, but adding a partition still calls the coordinator.
 	node, x, addr = startTxns(t, map[string]string{"transaction.partition.verification.enable": "false"})
 	topic = node.topic("t", 1, nil)
 	c = dialRaw(t, addr)
@@ -219,8 +219,8 @@ func TestProduceTransactionalErrors(t *testing.T) {
 	}
 }
 
-// The batches of a connection keep their order while the coordinator thinks about the first, and a marker meanwhile makes
-// the batch late.
+// A connection's batches keep their order while the first one is verified. A marker in the meantime makes that batch
+// late.
 func TestProduceTransactionalOrder(t *testing.T) {
 	node, x, addr := startTxns(t, nil)
 	topic := node.topic("t", 1, nil)
@@ -250,8 +250,8 @@ func TestProduceTransactionalOrder(t *testing.T) {
 	if got := consumeAll(t, addr, "t", true, 5); !slices.Equal(got, want) {
 		t.Errorf("%v", got)
 	}
-	// A marker while the coordinator is asked voids its answer: it is asked again, and what it says then counts.
-	// (Up to Produce 11 the next transaction may have the same epoch, so there it is not asked again.)
+	// A marker during verification invalidates the result, so the batch is verified again. Up to Produce 11 it is not,
+	// because the next transaction may have the same epoch.
 	for _, x2 := range []struct {
 		version, code, want int16
 		asked               int
@@ -288,7 +288,7 @@ func TestProduceTransactionalOrder(t *testing.T) {
 	}
 }
 
-// A transaction that waits for the end of the one before is added again for a while, from Produce 12 on.
+// From Produce 12 on, adding a partition is retried for a while if the previous transaction is still ending.
 func TestProduceConcurrentTransactions(t *testing.T) {
 	node, x, addr := startTxns(t, map[string]string{"add.partitions.to.txn.retry.backoff.max.ms": "60000", "add.partitions.to.txn.retry.backoff.ms": "1"})
 	topic := node.topic("t", 2, nil)
@@ -572,8 +572,8 @@ func TestWriteTxnMarkersAndDescribeProducers(t *testing.T) {
 	}
 }
 
-// Any client can send markers, as an administrator does for a transaction that hangs. What it says of epochs must not keep out the
-// markers of the real coordinator, nor the producer: readers of what is committed would wait there for good.
+// Any client can send markers, as an administrator does for a hanging transaction. Their epochs must not fence the real
+// coordinator or the producer, which would block read_committed consumers forever.
 func TestMarkersOfClientsRaiseNoEpoch(t *testing.T) {
 	node, s, addr := startSolo(t, nil, func(o *Options) { o.Transactions = &scriptedTxns{} })
 	topic := node.topic("t", 1, nil)
@@ -595,7 +595,7 @@ func TestMarkersOfClientsRaiseNoEpoch(t *testing.T) {
 			t.Errorf("%s: a transaction is open: %v", what, !open)
 		}
 	}
-	// coordinator is a marker of the coordinator, whose broker forwards it.
+	// coordinator sends a marker as the coordinator's broker would forward it.
 	coordinator := func(epoch int16, by int32) int16 {
 		t.Helper()
 		req := kmsg.NewPtrWriteTxnMarkersRequest()

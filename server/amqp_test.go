@@ -14,7 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// AMQP clients come in by the Kafka listener. A broker that stops tells them to go to another one.
+// AMQP clients can connect to the Kafka listener. A stopping broker tells them to reconnect elsewhere.
 func TestAMQPByTheKafkaListener(t *testing.T) {
 	address, s := launch(t, map[string]string{"balsa.amqp.listen": ""})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -59,7 +59,7 @@ func TestAMQPByTheKafkaListener(t *testing.T) {
 	}
 }
 
-// A client asks, and gets the answer without a queue of its own.
+// A client sends a request and receives the reply without its own queue.
 func TestDirectReplyTo(t *testing.T) {
 	address, s := launch(t, map[string]string{"balsa.amqp.listen": ""})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -118,7 +118,7 @@ func TestDirectReplyTo(t *testing.T) {
 	}
 }
 
-// A port that somebody asked for must be free. The default may be taken.
+// An explicitly configured port must be free, but the default port may be in use.
 func TestAMQPPortTaken(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -134,7 +134,7 @@ func TestAMQPPortTaken(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	list, asked := config.Default().AMQPListeners()
-	if taken, err := net.Listen("tcp", list[0].Address); err == nil { // else somebody has it already
+	if taken, err := net.Listen("tcp", list[0].Address); err == nil { // otherwise it is already in use
 		defer taken.Close()
 	}
 	s := &Server{o: Options{Config: config.Default(), Logger: slog.New(slog.DiscardHandler)}}

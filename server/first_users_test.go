@@ -13,7 +13,8 @@ import (
 	"github.com/balsa-broker/balsa/kafka"
 )
 
-// Brokers that are upgraded one by one start with the setting before the cluster can have users. They must serve their clients all the same.
+// In a rolling upgrade, brokers start with the setting before the cluster supports users. They must still serve their
+// clients.
 func TestFirstUsersWithinAnUpgrade(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

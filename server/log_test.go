@@ -8,7 +8,7 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// Every line of the log tells the broker, and an error has one name, in both formats.
+// In both formats, every log line identifies the broker, and errors use one key.
 func TestLogLines(t *testing.T) {
 	for format, want := range map[string]string{
 		"text": `level=WARN msg="replica stops" broker=7 topic=orders partition=3 term=12 err="no disk"`,

@@ -75,8 +75,8 @@ func readiness(t *testing.T, address string) (int, string) {
 	return resp.StatusCode, strings.TrimSpace(string(body))
 }
 
-// A broker that works is ready, and one that stops is not, from the moment on at which it was told to: also while it hands its
-// leaderships over and answers its last requests.
+// A broker stops being ready as soon as it is told to stop, including while it transfers leadership and serves its last
+// requests.
 func TestReadyEndsBeforeTheBrokerStops(t *testing.T) {
 	address, r := launch(t, map[string]string{"balsa.http.listen": "127.0.0.1:0"})
 	if err := r.WaitReady(t.Context()); err != nil {
@@ -114,7 +114,7 @@ func TestReadyEndsBeforeTheBrokerStops(t *testing.T) {
 	}
 }
 
-// A broker that waits for others is alive, not ready, says why, and takes no clients.
+// A broker that waits for its cluster is alive but not ready. It reports why, and accepts no clients.
 func TestNotReadyWithoutACluster(t *testing.T) {
 	address, r := launch(t, map[string]string{"balsa.http.listen": "127.0.0.1:0", "balsa.bootstrap.expect": "3", "balsa.join": "127.0.0.1:1"})
 	if code, body := readiness(t, r.HTTPAddress()); code != http.StatusServiceUnavailable || !strings.Contains(body, "no controller is known: 1 of 3 brokers needed to bootstrap the cluster are up; looking for 127.0.0.1:1") {
@@ -139,7 +139,7 @@ func TestNotReadyWithoutACluster(t *testing.T) {
 	}
 }
 
-// A drained broker is not to get new clients, though it serves those that it has.
+// A drained broker should get no new clients, although it serves its existing ones.
 func TestNotReadyWhileDrained(t *testing.T) {
 	var nodes []*Server
 	join := ""

@@ -18,8 +18,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// A copy of the data folder has no password in it, neither as it is nor as clients salt it: whoever has the salted one can log in. What a broker tells
-// over HTTP, which is also what a debug bundle collects, has not even the keys.
+// The data directory contains neither plain nor salted passwords, since a salted one is enough to log in. HTTP
+// responses, and thus debug bundles, do not even contain the keys.
 func TestNoPasswordIsStored(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	address, s := launch(t, map[string]string{"log.dirs": dir, "balsa.log.level": "debug"})
@@ -66,7 +66,7 @@ func TestNoPasswordIsStored(t *testing.T) {
 	}
 }
 
-// has finds a secret as it is and in the usual spellings.
+// has searches for a secret in raw form and in the usual encodings.
 func has(content []byte, secrets []string) bool {
 	for _, s := range secrets {
 		for _, spelling := range []string{s, base64.StdEncoding.EncodeToString([]byte(s)), base64.RawURLEncoding.EncodeToString([]byte(s)), hex.EncodeToString([]byte(s))} {

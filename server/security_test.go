@@ -43,7 +43,8 @@ func local(t *testing.T, dataDir string) *kadm.Client {
 	})))
 }
 
-// The first user logs in as soon as the broker is ready. An operator on the machine needs no password, and sees everything end when the user goes.
+// The first user can log in as soon as the broker is ready. A local operator needs no password, and deleting the user
+// ends its sessions.
 func TestFirstUserAndLocalSocket(t *testing.T) {
 	for name, folder := range map[string]string{"short": "data", "longer than a socket's path may be": strings.Repeat("long", 40)} {
 		t.Run(name, func(t *testing.T) {
@@ -51,7 +52,7 @@ func TestFirstUserAndLocalSocket(t *testing.T) {
 			if err := os.Mkdir(dir, 0o755); err != nil {
 				t.Fatal(err)
 			}
-			if err := os.WriteFile(filepath.Join(dir, LocalSocket), nil, 0o600); err != nil { // something that a dead process has left
+			if err := os.WriteFile(filepath.Join(dir, LocalSocket), nil, 0o600); err != nil { // a stale file from a dead process
 				t.Fatal(err)
 			}
 			address, s := launch(t, map[string]string{

@@ -17,14 +17,14 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The model of a classic group: consumers that come, leave and crash, under a coordinator that moves at any moment, over
-// a log that is slow and loses what was under way, or not. What holds at every step:
+// A model of a classic group. Consumers join, leave and crash, the coordinator can move at any time, and the log is
+// slow and may lose pending appends. These invariants hold at every step:
 //
-//   - a generation that a member was given its part of is not below one that any member had been given before it asked;
-//   - in a generation each partition belongs to one member at most;
-//   - a committed offset does not go back, and none is lost that was acknowledged;
+//   - An assignment's generation is not lower than any that a member had received before the request.
+//   - Within a generation, each partition has at most one owner.
+//   - Committed offsets never decrease, and no acknowledged commit is lost.
 //
-// and once it is quiet, the group is stable with those who live, and all partitions have an owner.
+// Once the faults stop, the group becomes stable with the live members, and every partition has an owner.
 
 const modelPartitions = 3
 
@@ -32,13 +32,13 @@ type modelStep struct {
 	kind  string
 	who   int
 	sleep time.Duration
-	keep  int // of a failover: appends under way that the log has
+	keep  int // in a failover, how many pending appends survive
 }
 
 // history is what the consumers saw.
 type history struct {
 	mu        sync.Mutex
-	given     int32                    // the highest generation of which a part was given
+	given     int32                    // the highest generation with a received assignment
 	owner     map[int32]map[int]string // generation -> partition -> member
 	committed map[int]int64            // the highest acknowledged
 	wrong     []string
@@ -62,8 +62,8 @@ func (h *history) acked(p int) int64 {
 	return h.committed[p]
 }
 
-// consumer is a client as they are: it joins, syncs, fetches offsets, and then sends heartbeats and commits until it is told
-// to join again.
+// consumer behaves like a real client. It joins, syncs, fetches offsets, and then sends heartbeats and commits until it
+// must rejoin.
 type consumer struct {
 	w      *stage
 	h      *history
@@ -72,7 +72,7 @@ type consumer struct {
 	cancel context.CancelFunc
 	done   chan struct{}
 	owns   []int
-	freeze atomic.Int64 // time to stand still, before the next commit
+	freeze atomic.Int64 // how long to pause before the next commit
 }
 
 func startConsumer(w *stage, h *history, instance string) *consumer {
@@ -95,14 +95,14 @@ func startConsumer(w *stage, h *history, instance string) *consumer {
 	return c
 }
 
-// refused begins anew where the client has to.
+// refused resets the client if the error requires it.
 func (c *consumer) refused(code int16) {
 	if code == kerr.UnknownMemberID.Code || code == kerr.FencedInstanceID.Code {
 		c.j.id = ""
 	}
 }
 
-// generation takes part in one, from joining to being told to join again; false: it was not let in.
+// generation takes part in one generation, from joining until the next rebalance. It returns false if the join failed.
 func (c *consumer) generation() bool {
 	join := func() *kmsg.JoinGroupResponse {
 		req := c.j.req
@@ -148,7 +148,7 @@ func (c *consumer) generation() bool {
 	return true
 }
 
-// given notes what the consumer was given, and by what name: a static member keeps what is its instance's.
+// given records the consumer's assignment. A static member's assignment is recorded under its instance id.
 func (c *consumer) given(before int32) {
 	name := c.j.id
 	if c.j.instance != nil {
@@ -172,7 +172,7 @@ func (c *consumer) given(before int32) {
 	}
 }
 
-// consume goes on from what is committed, until the group wants it to join again.
+// consume continues from the committed offsets until the group rebalances.
 func (c *consumer) consume() {
 	next := map[int]int64{}
 	for c.ctx.Err() == nil {
@@ -270,7 +270,7 @@ func TestClassicGroupModel(t *testing.T) {
 	})
 }
 
-// playModel runs the steps and then lets the group come to rest. Consumers 0 and 1 are static.
+// playModel runs the steps and then lets the group stabilize. Consumers 0 and 1 are static.
 func playModel(w *stage, h *history, steps []modelStep) {
 	w.create("t", 1)
 	alive := map[int]*consumer{}
@@ -338,7 +338,8 @@ func playModel(w *stage, h *history, steps []modelStep) {
 	h.neverBack(w.log)
 }
 
-// neverBack looks at every commit in the log: each consumer goes on from what it fetched, so none is below the one before.
+// neverBack checks that commits in the log never decrease, since each consumer continues from the offset that it
+// fetched.
 func (h *history) neverBack(l *testLog) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -366,7 +367,7 @@ func (h *history) look(w *stage) {
 	for p := range modelPartitions {
 		if o, ok := c.fetch(p); ok {
 			h.mu.Lock()
-			h.committed[p] = max(h.committed[p], o) // what was seen once stays
+			h.committed[p] = max(h.committed[p], o) // an observed offset must persist
 			h.mu.Unlock()
 		}
 	}

@@ -26,7 +26,7 @@ func TestMemberIDIsRequired(t *testing.T) {
 		w.code(j.send().ErrorCode, nil)
 		w.is("CompletingRebalance", 1)
 	})
-	// A static member joins without.
+	// A static member can join without a member id.
 	onStage(t, nil, func(w *stage) {
 		r := w.joiner(9).static("i").send()
 		w.code(r.ErrorCode, nil)
@@ -45,7 +45,7 @@ func TestVersionsBeforeFour(t *testing.T) {
 				t.Fatal("assignment")
 			}
 			want := time.Minute
-			if version == 0 { // there was one timeout for both
+			if version == 0 { // version 0 has one timeout for both
 				want = 10 * time.Second
 			}
 			if got := w.record().Members[0]; got.RebalanceTimeoutMillis != int32(want.Milliseconds()) || got.SessionTimeoutMillis != 10_000 {
@@ -72,7 +72,7 @@ func TestJoinErrors(t *testing.T) {
 			c.set(j)
 			w.code(j.send().ErrorCode, c.want)
 		}
-		w.is("Dead", 0) // no group came of it
+		w.is("Dead", 0) // no group was created
 		w.pair()
 		other := w.joiner(9)
 		other.req.ProtocolType = "connect"
@@ -113,7 +113,7 @@ func TestInitialDelayWaitsForMore(t *testing.T) {
 		}
 		w.is("CompletingRebalance", 3)
 	})
-	// Not beyond the time for a rebalance.
+	// The delay does not exceed the rebalance timeout.
 	onStage(t, map[string]string{"group.initial.rebalance.delay.ms": "3000"}, func(w *stage) {
 		start := time.Now()
 		first := w.joiner(9)
@@ -143,11 +143,11 @@ func TestRebalanceOfTwo(t *testing.T) {
 			c.Members[0].ClientID != "c" || c.Members[0].ClientHost != "/h" || c.StateTime <= 0 {
 			t.Fatalf("%+v", c)
 		}
-		// One that syncs again gets its assignment again.
+		// A member that syncs again receives the same assignment.
 		if s := b.sync(); s.ErrorCode != 0 || string(s.MemberAssignment) != "of "+b.id || *s.Protocol != "range" || *s.ProtocolType != "consumer" {
 			t.Fatalf("%+v", s)
 		}
-		// A follower that joins with what it brought before goes on; the leader wants to assign anew.
+		// A follower that rejoins with unchanged metadata causes no rebalance, but the leader does.
 		if r := b.send(); r.ErrorCode != 0 || r.Generation != 2 || len(r.Members) != 0 {
 			t.Fatalf("%+v", r)
 		}
@@ -164,7 +164,7 @@ func TestRebalanceOfTwo(t *testing.T) {
 		if len(r.Members) != 2 || r.Generation != 3 || *r.Protocol != "range" || *r.ProtocolType != "consumer" {
 			t.Fatalf("%+v", r)
 		}
-		// In the phase of syncing a repeated join gets the same answer.
+		// During CompletingRebalance, a repeated join receives the same response.
 		if r2 := a.send(); r2.Generation != 3 || len(r2.Members) != 2 {
 			t.Fatalf("%+v", r2)
 		}
@@ -177,7 +177,7 @@ func TestRebalanceOfTwo(t *testing.T) {
 		if s := <-waiting; string(s.MemberAssignment) != "of "+b.id {
 			t.Fatalf("%+v", s)
 		}
-		// Changed metadata makes a rebalance.
+		// Changed metadata triggers a rebalance.
 		b.req.Protocols[0].Metadata = append(slices.Clone(b.req.Protocols[0].Metadata), 1)
 		if !waits(later(b.send)) {
 			t.Fatal("no rebalance")
@@ -227,7 +227,7 @@ func TestSessionTimeout(t *testing.T) {
 		}
 		w.rebalance(a)
 		w.code(b.beat(), kerr.UnknownMemberID)
-		// The last one to go leaves an empty group of another generation.
+		// When the last member expires, the group is empty and has a new generation.
 		time.Sleep(11 * time.Second)
 		w.is("Empty", 0)
 		if c := w.record(); c.Generation != 4 || len(c.Members) != 0 || c.Protocol != "" || c.Leader != "" || c.ProtocolType != "consumer" {
@@ -237,7 +237,7 @@ func TestSessionTimeout(t *testing.T) {
 	})
 }
 
-// Who waits for the others need not be heard of.
+// A member that waits for a rebalance need not send heartbeats.
 func TestNoSessionWhileWaiting(t *testing.T) {
 	onStage(t, nil, func(w *stage) {
 		a, b := w.pair()
@@ -245,7 +245,7 @@ func TestNoSessionWhileWaiting(t *testing.T) {
 		if d, code := b.live(50 * time.Second); code != kerr.RebalanceInProgress.Code || d != time.Second {
 			t.Fatal(d, code)
 		}
-		for range 40 { // it lives, and takes its time
+		for range 40 { // alive, but slow to rejoin
 			time.Sleep(time.Second)
 			b.beat()
 		}
@@ -255,7 +255,7 @@ func TestNoSessionWhileWaiting(t *testing.T) {
 		b.send()
 		r := <-waiting
 		w.code(r.ErrorCode, nil)
-		// The leader takes its time too, while the other waits for its assignment.
+		// The leader is slow too, while the follower waits for its assignment.
 		w.code(a.beat(), nil)
 		sync := later(func() *kmsg.SyncGroupResponse { return b.sync() })
 		if _, code := a.live(30 * time.Second); code != 0 {
@@ -274,7 +274,7 @@ func TestRebalanceTimeout(t *testing.T) {
 		waiting := later(a.send)
 		for time.Since(start) < 59*time.Second {
 			time.Sleep(time.Second)
-			w.code(b.beat(), kerr.RebalanceInProgress) // it lives, but does not join
+			w.code(b.beat(), kerr.RebalanceInProgress) // alive, but does not rejoin
 		}
 		if !waits(waiting) {
 			t.Fatal("too early")
@@ -296,7 +296,7 @@ func TestSyncTimeout(t *testing.T) {
 		start := time.Now()
 		waiting := later(func() *kmsg.SyncGroupResponse { return a.sync(r.Members...) })
 		w.code((<-waiting).ErrorCode, nil)
-		// It is stable, but b has not asked for its part.
+		// The group is stable, but b has not requested its assignment.
 		for time.Since(start) < 59*time.Second {
 			time.Sleep(time.Second)
 			w.code(b.beat(), nil)
@@ -340,21 +340,21 @@ func TestLeave(t *testing.T) {
 		w.code(b.leave(), kerr.UnknownMemberID)
 		w.code(a.beat(), kerr.RebalanceInProgress)
 		w.rebalance(a)
-		// A member that waits is answered when it is taken out.
+		// A waiting member receives a response when it is removed.
 		c := w.joiner(9)
 		waiting := later(c.join)
 		synctest.Wait()
 		w.code(c.leave(), nil)
 		w.code((<-waiting).ErrorCode, kerr.UnknownMemberID)
 		w.rebalance(a)
-		// Up to version 2 the answer is the member's.
+		// Up to version 2, the top-level error is the member's.
 		req := kmsg.NewPtrLeaveGroupRequest()
 		req.Version, req.Group, req.MemberID = 2, "g", "nobody"
 		w.code(w.c.LeaveGroup(w.t.Context(), req).ErrorCode, kerr.UnknownMemberID)
 		req.MemberID = a.id
 		w.code(w.c.LeaveGroup(w.t.Context(), req).ErrorCode, nil)
 		w.is("Empty", 0)
-		// One that has not joined yet can go as well.
+		// A pending member can also leave.
 		d := w.joiner(9)
 		d.send()
 		w.code(d.leave(), nil)
@@ -367,7 +367,8 @@ func TestStaticMemberComesBack(t *testing.T) {
 		onStage(t, nil, func(w *stage) {
 			a, b := w.pairOf(w.joiner(version).static("a"), w.joiner(version).static("b"))
 			oldA, oldB := *a, *b
-			// A follower comes back without its id: the generation goes on, the log has the new id with the assignment.
+			// A follower returns without its member id. The generation continues, and the log has the new id with the
+			// assignment.
 			b.id = ""
 			r := b.send()
 			if r.ErrorCode != 0 || r.Generation != 2 || r.LeaderID != a.id || r.SkipAssignment || len(r.Members) != 0 || r.MemberID == oldB.id {
@@ -385,7 +386,8 @@ func TestStaticMemberComesBack(t *testing.T) {
 			w.code(oldB.send().ErrorCode, kerr.FencedInstanceID)
 			w.code(oldB.leave(), kerr.FencedInstanceID)
 			w.code(b.beat(), nil)
-			// The leader: from version 9 it is told that it leads and need not assign, before that another leads.
+			// When the leader returns, version 9 and later tell it to skip the assignment. Older versions name another
+			// leader.
 			a.id = ""
 			r = a.send()
 			if version >= 9 && (r.LeaderID != a.id || !r.SkipAssignment || len(r.Members) != 2) ||
@@ -403,12 +405,12 @@ func TestStaticMemberComesBack(t *testing.T) {
 func TestStaticMemberInARebalance(t *testing.T) {
 	onStage(t, nil, func(w *stage) {
 		a, b := w.pairOf(w.joiner(9).static("a"), w.joiner(9).static("b"))
-		// Another protocol: all must agree on one.
+		// A new protocol requires a rebalance.
 		a.req.Protocols = append(a.req.Protocols, kmsg.JoinGroupRequestProtocol{Name: "sticky", Metadata: []byte{}})
 		b.req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "sticky"}, {Name: "range"}}
 		b.id = ""
 		if !waits(later(func() *kmsg.JoinGroupResponse { c := *b; return c.send() })) {
-			// Its choice does not change what is chosen: range is all that a knows.
+			// The selected protocol stays the same, because a supports only range.
 			w.is("Stable", 2)
 		}
 	})
@@ -425,7 +427,7 @@ func TestStaticMemberInARebalance(t *testing.T) {
 		b.send()
 		r := <-waiting2
 		w.code(r.ErrorCode, nil)
-		// While the members sync: the leader may be assigning to the old id, so all join again.
+		// During CompletingRebalance the leader may be assigning to the old id, so all members rejoin.
 		sync := later(func() *kmsg.SyncGroupResponse { return b.sync() })
 		synctest.Wait()
 		twin2 := w.joiner(9).static("a")
@@ -439,7 +441,7 @@ func TestStaticMemberInARebalance(t *testing.T) {
 	})
 }
 
-// A static member that does not join again stays until its session ends; its place is kept.
+// A static member that does not rejoin keeps its place until its session expires.
 func TestStaticMemberIsKept(t *testing.T) {
 	onStage(t, nil, func(w *stage) {
 		ja, jb := w.joiner(9).static("a"), w.joiner(9).static("b")
@@ -451,14 +453,14 @@ func TestStaticMemberIsKept(t *testing.T) {
 			t.Fatalf("after %v: %+v", d, r.Members)
 		}
 		a.sync(r.Members...)
-		// It has not synced either: then it goes.
+		// It is removed if it does not sync either.
 		for range 61 {
 			time.Sleep(time.Second)
 			a.beat()
 		}
 		w.is("PreparingRebalance", 1)
 	})
-	// By instance id anybody may take it out.
+	// Any client can remove it by its instance id.
 	onStage(t, nil, func(w *stage) {
 		w.pairOf(w.joiner(9).static("a"), w.joiner(9).static("b"))
 		req := kmsg.NewPtrLeaveGroupRequest()
@@ -473,8 +475,8 @@ func TestStaticMemberIsKept(t *testing.T) {
 	})
 }
 
-// A static member may come back with a rebalance timeout of 0. A group that waits for it then must not do so in a loop without a pause: here,
-// where time passes only when everybody waits, that would be for ever.
+// A static member may return with a rebalance timeout of 0. The group must not wait for it in a busy loop, which would
+// never end under a fake clock.
 func TestStaticMemberWithoutPatience(t *testing.T) {
 	onStage(t, nil, func(w *stage) {
 		a := w.joiner(9).static("a")
@@ -496,7 +498,8 @@ func TestStaticMemberWithoutPatience(t *testing.T) {
 	})
 }
 
-// Who is given an id and does not come back takes room, in any phase, until its session would have ended.
+// A client that receives a member id and never returns counts against the group's size, in every state, until its
+// session would expire.
 func TestPendingMembersAreBounded(t *testing.T) {
 	onStage(t, map[string]string{"group.max.size": "3"}, func(w *stage) {
 		w.pair()
@@ -510,7 +513,7 @@ func TestPendingMembersAreBounded(t *testing.T) {
 	})
 }
 
-// After a failover members go on: the same generation, no rebalance, and each has its whole session.
+// After a failover, members continue in the same generation without a rebalance, each with a full session timeout.
 func TestFailoverKeepsTheGroup(t *testing.T) {
 	onStage(t, nil, func(w *stage) {
 		a, b := w.pair()
@@ -528,7 +531,7 @@ func TestFailoverKeepsTheGroup(t *testing.T) {
 		if _, code := a.live(9 * time.Second); code != 0 {
 			t.Fatal(code)
 		}
-		time.Sleep(1100 * time.Millisecond) // b is out
+		time.Sleep(1100 * time.Millisecond) // b has expired
 		w.code(a.beat(), kerr.RebalanceInProgress)
 		w.rebalance(a)
 		if a.gen != 3 {
@@ -537,7 +540,7 @@ func TestFailoverKeepsTheGroup(t *testing.T) {
 	})
 }
 
-// Whoever waits hears of the end of the leadership, and a generation that was not assigned is none.
+// Waiting members are notified when the leadership ends, and a generation without an assignment is discarded.
 func TestFailoverInARebalance(t *testing.T) {
 	onStage(t, nil, func(w *stage) {
 		a, b := w.pair()
@@ -556,7 +559,7 @@ func TestFailoverInARebalance(t *testing.T) {
 		w.end()
 		w.code((<-sync).ErrorCode, kerr.NotCoordinator)
 		w.begin()
-		// Generation 3 never was.
+		// Generation 3 was discarded.
 		w.code(a.sync(r.Members...).ErrorCode, kerr.IllegalGeneration)
 		w.code(a.beat(), kerr.IllegalGeneration)
 		w.rebalance(a, b)
@@ -586,7 +589,7 @@ func TestAssignmentsThatCannotBeLogged(t *testing.T) {
 		if a.gen != 4 {
 			t.Fatal(a.gen)
 		}
-		// And a static member's new id.
+		// The same for a static member's new id.
 		c := w.joiner(9).static("c")
 		w.rebalance(a, b, c)
 		old := *c
@@ -595,7 +598,7 @@ func TestAssignmentsThatCannotBeLogged(t *testing.T) {
 		w.code(c.send().ErrorCode, kerr.CoordinatorNotAvailable)
 		w.code(old.beat(), nil)
 		w.is("Stable", 3)
-		// And a new group.
+		// The same for a new group.
 		w.log.failNext(kerr.CoordinatorNotAvailable)
 		n := w.joiner(9)
 		n.req.Group = "new"
@@ -604,8 +607,8 @@ func TestAssignmentsThatCannotBeLogged(t *testing.T) {
 	})
 }
 
-// A client that goes while its JoinGroup waits: when it is new nobody waits for it, otherwise it has its session to come
-// again.
+// A client disconnects while its JoinGroup waits. A new member is removed, but an existing one has until its session
+// expires to return.
 func TestAbandonedJoin(t *testing.T) {
 	onStage(t, nil, func(w *stage) {
 		a, b := w.pair()
@@ -637,7 +640,7 @@ func TestAbandonedJoin(t *testing.T) {
 	})
 }
 
-// A member that joins a second time while its first JoinGroup waits has the second one answered with the generation.
+// If a member joins again while its first JoinGroup waits, the second request receives the generation.
 func TestJoinTwice(t *testing.T) {
 	onStage(t, nil, func(w *stage) {
 		a, b := w.pair()
@@ -690,8 +693,8 @@ func TestGroupLargerThanItsLimit(t *testing.T) {
 	})
 }
 
-// TestJoinOfOneWhoHasGone: a client that gave up while its JoinGroup was decided on, or waited for that, leaves no
-// member behind, for whom the others would wait.
+// A client that gives up while its JoinGroup is queued or being processed leaves no member behind for the others to
+// wait for.
 func TestJoinOfOneWhoHasGone(t *testing.T) {
 	impatient := func(w *stage) {
 		ctx, cancel := context.WithTimeout(w.t.Context(), time.Second)
@@ -711,21 +714,21 @@ func TestJoinOfOneWhoHasGone(t *testing.T) {
 	})
 	onStage(t, nil, func(w *stage) {
 		w.log.slow(4 * time.Second)
-		impatient(w) // the group is being made
+		impatient(w) // the group is being created
 		time.Sleep(4 * time.Second)
 		w.is("Empty", 0)
 	})
 }
 
-// Java's consumer ends when SyncGroup answers that the coordinator is loading. It joins again after REBALANCE_IN_PROGRESS.
+// The Java consumer fails if SyncGroup reports that the coordinator is loading. It rejoins after REBALANCE_IN_PROGRESS.
 func TestSyncErrorsAreKnownToClients(t *testing.T) {
 	if got := syncError(coordinator.ErrLoading).ErrorCode; got != kerr.RebalanceInProgress.Code {
 		t.Errorf("code %d", got)
 	}
 }
 
-// While an append takes longer than a session, the group answers nobody. Members whose heartbeats wait meanwhile stay: their sessions'
-// alarms stand before the heartbeats, and are not the first to be heard.
+// An append that takes longer than a session blocks the group. Members whose heartbeats are queued meanwhile must stay,
+// although their session timers are ahead in the queue.
 func TestHeartbeatsAreHeardAfterASlowAppend(t *testing.T) {
 	onStage(t, nil, func(w *stage) {
 		a, b := w.pair()
@@ -749,7 +752,7 @@ func TestHeartbeatsAreHeardAfterASlowAppend(t *testing.T) {
 	})
 }
 
-// ListGroups waits for the decisions under way, and no longer than listLimit for one that does not get into the log.
+// ListGroups waits for pending decisions, but no longer than listLimit.
 func TestListGroupsEndsWhileTheLogHangs(t *testing.T) {
 	onStage(t, nil, func(w *stage) {
 		a, b := w.pair()

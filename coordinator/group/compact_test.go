@@ -9,8 +9,8 @@ import (
 	"github.com/balsa-broker/balsa/coordinator/logtest"
 )
 
-// TestCompactedOffsets: offsets that groups commit, within transactions of several producers and outside, that are deleted one by
-// one and with their groups. What compaction leaves of the log adds up to the same state as the whole of it.
+// The compacted log replays to the same state as the full log. Groups commit offsets inside and outside of
+// transactions, and offsets are deleted singly and with their groups.
 func TestCompactedOffsets(t *testing.T) {
 	taken := 0
 	rapid.Check(t, func(t *rapid.T) {
@@ -46,7 +46,7 @@ func TestCompactedOffsets(t *testing.T) {
 	}
 }
 
-// sameState compares what follows from a state and is in no snapshot.
+// sameState compares the derived state that snapshots do not contain.
 func sameState(a, b *State) string {
 	if !reflect.DeepEqual(a.open, b.open) {
 		return "open transactions"

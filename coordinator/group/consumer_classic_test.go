@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// classicClient is a member of the classic protocol that shares partitions cooperatively.
+// classicClient is a classic-protocol member that uses cooperative rebalancing.
 type classicClient struct {
 	b          *consumerBench
 	id         string
@@ -29,7 +29,7 @@ func (c *classicClient) subscription() []byte {
 	return m.AppendTo(nil)
 }
 
-// begin sends a JoinGroup; its answer comes to the channel.
+// begin sends a JoinGroup and returns a channel for the response.
 func (c *classicClient) begin() chan *kmsg.JoinGroupResponse {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Version, req.Group, req.MemberID, req.InstanceID = 9, "g", c.id, c.instance
@@ -55,7 +55,7 @@ func (c *classicClient) join() *kmsg.JoinGroupResponse {
 	}
 }
 
-// sync gets the assignment; assign is what a leader divides.
+// sync fetches the assignment. A leader distributes assign.
 func (c *classicClient) sync(assign map[string][]int32) error {
 	req := kmsg.NewPtrSyncGroupRequest()
 	req.Version, req.Group, req.MemberID, req.InstanceID, req.Generation = 5, "g", c.id, c.instance, c.generation
@@ -111,7 +111,7 @@ func (c *classicClient) beat() error {
 	})
 }
 
-// rejoin goes through JoinGroup and SyncGroup of a group of KIP-848.
+// rejoin performs JoinGroup and SyncGroup in a KIP-848 group.
 func (c *classicClient) rejoin() {
 	c.b.Helper()
 	if resp := c.join(); resp.ErrorCode != 0 || resp.LeaderID != "" || *resp.Protocol != "cooperative-sticky" {
@@ -145,8 +145,8 @@ func classicPair(b *consumerBench) (one, two *classicClient) {
 	return one, two
 }
 
-// A classic group goes over to KIP-848 and back while its members go on: each joins once more per step, and nobody has what
-// another one still has.
+// A classic group converts to KIP-848 and back online. Each member rejoins once per step, and no partition has two
+// owners.
 func TestConsumerConversion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newConsumerBench(t, map[string]int{"a": 4})
@@ -168,7 +168,7 @@ func TestConsumerConversion(t *testing.T) {
 				t.Fatal("it is still a classic group too")
 			}
 		})
-		b.takeOver() // another coordinator finds it all in the log
+		b.takeOver() // a new coordinator restores it from the log
 		for _, m := range []*classicClient{one, two} {
 			if err := m.beat(); !errors.Is(err, kerr.RebalanceInProgress) {
 				t.Fatal(err)
@@ -187,7 +187,7 @@ func TestConsumerConversion(t *testing.T) {
 			if err := m.beat(); !errors.Is(err, kerr.RebalanceInProgress) {
 				t.Fatal(err)
 			}
-			m.rejoin() // what it gave up is no longer among what it has
+			m.rejoin() // it no longer reports the revoked partitions
 		}
 		if one.generation != generation+1 || two.generation != generation+1 || len(one.owned)+len(two.owned) != 3 {
 			t.Fatalf("%+v, %+v", one, two)
@@ -221,7 +221,7 @@ func TestConsumerConversion(t *testing.T) {
 	})
 }
 
-// Requests that wait in a classic group that goes over are answered to come again.
+// When a classic group is converted, waiting requests are told to retry.
 func TestConsumerUpgradeOfARebalance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newConsumerBench(t, map[string]int{"a": 4})
@@ -232,7 +232,7 @@ func TestConsumerUpgradeOfARebalance(t *testing.T) {
 			t.Fatalf("%+v", resp)
 		}
 		one.rejoin()
-		// One that is not heard of has its own session.
+		// A silent member expires by its own session timeout.
 		time.Sleep(11 * time.Second)
 		c := b.group()
 		if c.Members[two.id] != nil || c.Members["new"] == nil {
@@ -241,8 +241,8 @@ func TestConsumerUpgradeOfARebalance(t *testing.T) {
 	})
 }
 
-// In the middle of a rebalance the members of a classic group have no assignment, and read on what they own. Who joins then by KIP-848
-// gets nothing of it.
+// During a classic rebalance, members have no assignment but keep consuming the partitions that they own. A KIP-848
+// member that joins then receives none of those.
 func TestConsumerUpgradeKeepsWhatIsOwned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newConsumerBench(t, map[string]int{"a": 4})
@@ -267,7 +267,7 @@ func TestConsumerUpgradeKeepsWhatIsOwned(t *testing.T) {
 	})
 }
 
-// A topic gets partitions while a classic member's heartbeat comes first, or no member of KIP-848 is left: somebody reads them.
+// New partitions are assigned even if a classic member sends the next heartbeat, or no KIP-848 member is left.
 func TestConsumerTopicsChangeForClassicMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newConsumerBench(t, map[string]int{"a": 2}, "group.consumer.migration.policy", "upgrade")
@@ -299,13 +299,13 @@ func TestConsumerConversionRefused(t *testing.T) {
 		if b.group() != nil {
 			t.Fatal("it became one of both kinds")
 		}
-		time.Sleep(20 * time.Second) // both are out: an empty group may be of any kind
+		time.Sleep(20 * time.Second) // both expire; an empty group may have any type
 		b.must(join("new", "a"))
 		if c := b.group(); len(c.Members) != 1 {
 			t.Fatalf("%+v", c)
 		}
 		old := &classicClient{b: b}
-		old.rejoin() // beside a member of KIP-848, whatever the policy
+		old.rejoin() // allowed with a KIP-848 member, whatever the policy
 		b.must(beatOf("new", -1))
 		if c := b.group(); c == nil || len(c.Members) != 1 {
 			t.Fatal("it became a classic group")
@@ -324,7 +324,7 @@ func TestConsumerConversionRefused(t *testing.T) {
 		if leave[0].ErrorCode != 0 || leave[1].ErrorCode != kerr.UnknownMemberID.Code {
 			t.Fatalf("%+v", leave)
 		}
-		// Empty, it may be a classic group again.
+		// Once empty, it can become a classic group again.
 		resp := old.join()
 		if resp.ErrorCode != kerr.UnknownMemberID.Code {
 			t.Fatalf("%+v", resp)
@@ -347,7 +347,7 @@ func (b *consumerBench) leave(members ...kmsg.LeaveGroupRequestMember) (out []km
 	return out
 }
 
-// A static member changes its protocol by coming again: at once, since it is the same instance.
+// A static member changes its protocol by rejoining. That is immediate, because it is the same instance.
 func TestConsumerConversionOfStaticMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newConsumerBench(t, map[string]int{"a": 4})
@@ -367,7 +367,7 @@ func TestConsumerConversionOfStaticMembers(t *testing.T) {
 		if err := old.beat(); !errors.Is(err, kerr.FencedInstanceID) {
 			t.Fatal(err)
 		}
-		// And back: the group is a classic one at once.
+		// The conversion back to a classic group is also immediate.
 		again := &classicClient{b: b, instance: new("i")}
 		resp := again.join()
 		if resp.ErrorCode != 0 || resp.LeaderID != again.id || !slices.ContainsFunc(resp.Members, func(m kmsg.JoinGroupResponseMember) bool { return m.MemberID == again.id }) {
@@ -379,8 +379,8 @@ func TestConsumerConversionOfStaticMembers(t *testing.T) {
 	})
 }
 
-// The coordinator moves when it has logged that the group is a classic one again: the next one lets its members join, who
-// have not all partitions between them.
+// The coordinator moves just after logging a downgrade. The next one starts a rebalance, because some partitions are
+// unassigned.
 func TestConsumerDowngradeThenFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newConsumerBench(t, map[string]int{"a": 4})
@@ -407,7 +407,7 @@ func TestConsumerDowngradeThenFailover(t *testing.T) {
 		if err := old.sync(map[string][]int32{old.id: {0, 1, 2, 3}}); err != nil || len(old.owned) != 4 {
 			t.Fatalf("%v: %v", old.owned, err)
 		}
-		b.takeOver() // and another, that finds nothing to do
+		b.takeOver() // a third coordinator has nothing to do
 		if err := old.beat(); err != nil {
 			t.Fatal(err)
 		}

@@ -80,14 +80,14 @@ func join(member string, topics ...string) *kmsg.ConsumerGroupHeartbeatRequest {
 	return r
 }
 
-// beatOf is a heartbeat with nothing new.
+// beatOf returns a heartbeat without changes.
 func beatOf(member string, epoch int32) *kmsg.ConsumerGroupHeartbeatRequest {
 	r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	r.Version, r.Group, r.MemberID, r.MemberEpoch = 1, "g", member, epoch
 	return r
 }
 
-// owning adds to a heartbeat what the member has.
+// owning adds the member's owned partitions to a heartbeat.
 func owning(r *kmsg.ConsumerGroupHeartbeatRequest, a *kmsg.ConsumerGroupHeartbeatResponseAssignment) *kmsg.ConsumerGroupHeartbeatRequest {
 	r.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	for _, t := range a.Topics {
@@ -98,7 +98,7 @@ func owning(r *kmsg.ConsumerGroupHeartbeatRequest, a *kmsg.ConsumerGroupHeartbea
 	return r
 }
 
-// must is the answer to a heartbeat that has to succeed.
+// must sends a heartbeat that has to succeed, and returns the response.
 func (b *consumerBench) must(r *kmsg.ConsumerGroupHeartbeatRequest) *kmsg.ConsumerGroupHeartbeatResponse {
 	b.Helper()
 	resp, err := b.send(r)
@@ -137,7 +137,7 @@ func count(a *kmsg.ConsumerGroupHeartbeatResponseAssignment) (n int) {
 	return n
 }
 
-// Two members share a topic: the second waits until the first has given up its half.
+// Two members share a topic. The second waits until the first has revoked half of the partitions.
 func TestConsumerHandover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newConsumerBench(t, map[string]int{"a": 4})
@@ -220,9 +220,9 @@ func TestConsumerErrors(t *testing.T) {
 		if full.MemberEpoch != 2 || count(full.Assignment) != 2 {
 			t.Fatalf("%+v", full)
 		}
-		b.refused(beatOf(one, 1), kerr.FencedMemberEpoch)                                                             // it does not say what it has
-		b.must(owning(beatOf(one, 1), full.Assignment))                                                               // the answer was lost
-		b.refused(owning(beatOf(one, 1), b.must(join("two", "a")).Assignment), kerr.FencedMemberEpoch)                // it has what it must not
+		b.refused(beatOf(one, 1), kerr.FencedMemberEpoch)                                                             // it omits its owned partitions
+		b.must(owning(beatOf(one, 1), full.Assignment))                                                               // the response was lost
+		b.refused(owning(beatOf(one, 1), b.must(join("two", "a")).Assignment), kerr.FencedMemberEpoch)                // it owns partitions that are not assigned to it
 		b.must(beatOf(one, 2))                                                                                        //
 		b.must(join("five", "a"))                                                                                     // epoch 3
 		b.refused(owning(beatOf("two", 1), &kmsg.ConsumerGroupHeartbeatResponseAssignment{}), kerr.FencedMemberEpoch) // two behind
@@ -234,7 +234,7 @@ func TestConsumerErrors(t *testing.T) {
 	})
 }
 
-// A member that is not heard of is out when its session ends, and its partitions go to the others.
+// A silent member is removed when its session expires, and its partitions are reassigned.
 func TestConsumerSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newConsumerBench(t, map[string]int{"a": 4})
@@ -255,7 +255,7 @@ func TestConsumerSession(t *testing.T) {
 			t.Fatalf("%+v", r)
 		}
 		b.refused(beatOf("one", 1), kerr.UnknownMemberID)
-		// Another coordinator gives a session of its own.
+		// A new coordinator restarts the session timeout.
 		time.Sleep(40 * time.Second)
 		b.takeOver()
 		time.Sleep(40 * time.Second)
@@ -267,17 +267,17 @@ func TestConsumerSession(t *testing.T) {
 	})
 }
 
-// A member that does not give up its partitions within its rebalance timeout is out, also when the coordinator moved.
+// A member that does not revoke its partitions within its rebalance timeout is removed, even if the coordinator moved.
 func TestConsumerRebalanceTimeout(t *testing.T) {
 	for _, failover := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			b := newConsumerBench(t, map[string]int{"a": 4})
 			b.must(join("one", "a"))
 			b.must(join("two", "a"))
-			b.must(beatOf("one", 1)) // it is told to give up two
+			b.must(beatOf("one", 1)) // it is told to revoke two
 			if failover {
 				time.Sleep(20 * time.Second)
-				b.takeOver() // and the time begins anew
+				b.takeOver() // the timeout restarts
 			}
 			for range 5 {
 				time.Sleep(10 * time.Second)
@@ -293,7 +293,7 @@ func TestConsumerRebalanceTimeout(t *testing.T) {
 	}
 }
 
-// The broker stood still, and its timers go off long after their time: members whose heartbeats wait in its sockets stay.
+// After the broker was paused, its timers fire late. Members whose heartbeats are still in the sockets must stay.
 func TestLateTimersWait(t *testing.T) {
 	const late = -50 * time.Second
 	synctest.Test(t, func(t *testing.T) {
@@ -332,7 +332,7 @@ func TestLateTimersWait(t *testing.T) {
 	})
 }
 
-// A member that has given up partitions in time, and is then told to give up others, has its whole rebalance timeout for those.
+// A member that revokes partitions in time, and must then revoke others, gets a full rebalance timeout for those.
 func TestConsumerRebalanceTimeoutBeginsAnew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newConsumerBench(t, map[string]int{"a": 6})
@@ -360,7 +360,8 @@ func TestConsumerRebalanceTimeoutBeginsAnew(t *testing.T) {
 	})
 }
 
-// A static member that leaves for now keeps its partitions until its session ends; under another id it finds them.
+// A static member that leaves temporarily keeps its partitions until its session expires, and regains them under a new
+// id.
 func TestConsumerStatic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newConsumerBench(t, map[string]int{"a": 4})
@@ -392,7 +393,7 @@ func TestConsumerStatic(t *testing.T) {
 	})
 }
 
-// New partitions, new topics of an expression and a topic that goes away reach the members by their heartbeats.
+// Heartbeat responses reflect new partitions, new topics that match a pattern, and deleted topics.
 func TestConsumerTopicsChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newConsumerBench(t, map[string]int{"a": 2})
@@ -414,7 +415,7 @@ func TestConsumerTopicsChange(t *testing.T) {
 			if r.Assignment == nil || count(r.Assignment) != c.want {
 				t.Fatalf("%v: %+v", c.topics, r)
 			}
-			if r.MemberEpoch == epoch { // it has something to give up
+			if r.MemberEpoch == epoch { // it has partitions to revoke
 				r = b.must(owning(beatOf("m", epoch), r.Assignment))
 			}
 			epoch = r.MemberEpoch
@@ -434,7 +435,7 @@ func TestConsumerTopicsChange(t *testing.T) {
 	})
 }
 
-// A group of many that all join while the first one's records are on their way is divided a second time only.
+// If many members join while the first one's records are being appended, only one more assignment is computed.
 func TestConsumersTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newConsumerBench(t, map[string]int{"a": 400})
@@ -454,7 +455,7 @@ func TestConsumersTogether(t *testing.T) {
 	})
 }
 
-// What waits is decided in bounded portions, and nobody is forgotten.
+// Queued heartbeats are processed in bounded batches, and none is lost.
 func TestConsumersInPortions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newConsumerBench(t, map[string]int{"a": 10})
@@ -463,7 +464,7 @@ func TestConsumersInPortions(t *testing.T) {
 		for i := range 2*maxHeartbeatBatch + 10 {
 			wg.Go(func() { b.must(join(fmt.Sprintf("m%04d", i), "a")) })
 			if i == 0 {
-				synctest.Wait() // it is on its way to the log, and the others gather
+				synctest.Wait() // it is being appended, while the others queue up
 			}
 		}
 		wg.Wait()
@@ -489,7 +490,7 @@ func TestConsumerGroupsHaveALimit(t *testing.T) {
 	}
 }
 
-// What cannot be taken back is told only by one who leads: a coordinator that is none any more refuses.
+// A deposed coordinator refuses to give responses that cannot be taken back.
 func TestConsumerStaleLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newConsumerBench(t, map[string]int{"a": 1})
@@ -509,7 +510,8 @@ func TestConsumerStaleLeader(t *testing.T) {
 	})
 }
 
-// Who may commit: the member at its epoch; behind it, what it has had all the time; nobody else while there are members.
+// A member may commit at its current epoch, or at an older one for partitions that it has owned ever since. No other
+// client may commit while the group has members.
 func TestConsumerCommits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newConsumerBench(t, map[string]int{"a": 4})
@@ -541,15 +543,15 @@ func TestConsumerCommits(t *testing.T) {
 		check(kerr.StaleMemberEpoch, "one", 1)
 		check(kerr.StaleMemberEpoch, "one", 0, kept)
 		b.must(beatOf("two", 2))
-		check(kerr.StaleMemberEpoch, "two", 1, leaving) // it has it since epoch 2
+		check(kerr.StaleMemberEpoch, "two", 1, leaving) // it has owned it since epoch 2
 		b.must(beatOf("one", -1))
 		b.must(beatOf("two", -1))
 		check(nil, "", -1, kept)
 	})
 }
 
-// TestTransactionsOfNoMember: a producer that names a group and no member of it commits offsets in its transaction,
-// whichever protocol the group speaks. Outside of a transaction only members commit.
+// A producer that names a group but no member can commit offsets in a transaction, under either protocol. Outside of a
+// transaction, only members can commit.
 func TestTransactionsOfNoMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newConsumerBench(t, map[string]int{"a": 4})
@@ -572,7 +574,7 @@ func TestTransactionsOfNoMember(t *testing.T) {
 	})
 }
 
-// successor is a leadership that ends behind each look at the state: the next leader's records take the member m out.
+// successor is a leadership that ends after each read of the state. The next leader's records then remove the member m.
 type successor struct{ leadership }
 
 func (l successor) View(f func(*State)) {
@@ -584,7 +586,7 @@ func (l successor) View(f func(*State)) {
 	})
 }
 
-// Who decides on a heartbeat looks at the members while nobody changes them, and not again later: a new leader's records come any time.
+// A heartbeat reads the members once, under the lock, because a new leader's records can arrive at any time.
 func TestConsumerLooksAtMembersOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newConsumerBench(t, map[string]int{"a": 1})

@@ -18,10 +18,10 @@ import (
 	"github.com/balsa-broker/balsa/internal/pattern"
 )
 
-// testVersions has each image be newer than those before.
+// testVersions gives each image a higher version than the previous ones.
 var testVersions atomic.Uint64
 
-// testImage has topics with these numbers of partitions; the id of a topic follows from its name and generation.
+// testImage returns an image with these partition counts. A topic's id is derived from its name and generation.
 func testImage(topics map[string]int, generation map[string]byte) *meta.Image {
 	img := meta.NewImage()
 	img.Version = testVersions.Add(1)
@@ -33,8 +33,8 @@ func testImage(topics map[string]int, generation map[string]byte) *meta.Image {
 	return img
 }
 
-// consumerModel is a group of clients that play by the rules of KIP-848, a coordinator that may fail at any step, and
-// answers that may be lost.
+// consumerModel is a group of clients that follow KIP-848. The coordinator may fail at any step, and responses may be
+// lost.
 type consumerModel struct {
 	*rapid.T
 	st      *State
@@ -52,11 +52,11 @@ type modelClient struct {
 	epoch        int32
 	topics       []string
 	regex        string
-	told         assignor.Partitions // the last assignment that it heard of
-	using        assignor.Partitions // what it has not given up
-	sent         assignor.Partitions // what it last said to have
-	full         bool                // the next heartbeat tells all: the answer to the last one was lost
-	in           bool                // it means to be a member
+	told         assignor.Partitions // the last assignment received
+	using        assignor.Partitions // partitions not yet revoked
+	sent         assignor.Partitions // the partitions last reported as owned
+	full         bool                // the last response was lost, so send a full heartbeat
+	in           bool                // it intends to be a member
 	crashed      bool
 }
 
@@ -67,7 +67,7 @@ func (m *consumerModel) world() draftInput {
 	}
 }
 
-// decide makes a decision; when the log takes it the state is what the draft saw.
+// decide makes a decision. If the append succeeds, the state must equal the draft.
 func (m *consumerModel) decide(f func(*draft)) bool {
 	g := m.st.Group("g")
 	var c *ConsumerGroup
@@ -90,7 +90,7 @@ func (m *consumerModel) decide(f func(*draft)) bool {
 	return true
 }
 
-// failover: the next coordinator has what the log has, by a snapshot or not.
+// failover restores the next coordinator from the log, with or without a snapshot.
 func (m *consumerModel) failover() {
 	if rapid.Bool().Draw(m.T, "snapshot") {
 		was := m.st.Snapshot()
@@ -124,7 +124,7 @@ func (c *modelClient) request(full bool) *kmsg.ConsumerGroupHeartbeatRequest {
 	return r
 }
 
-// heartbeats sends those of some clients together; answers may be lost.
+// heartbeats sends the heartbeats of some clients as one batch. Responses may be lost.
 func (m *consumerModel) heartbeats(clients []*modelClient, lossy bool) (records int) {
 	var all []*heartbeat
 	for _, c := range clients {
@@ -142,7 +142,7 @@ func (m *consumerModel) heartbeats(clients []*modelClient, lossy bool) (records 
 			c.full = true
 		case h.err != nil:
 			switch name := h.err.(*apiError).code.Message; name { //nolint:errorlint // never wrapped
-			case "FENCED_MEMBER_EPOCH": // it comes again as what it is
+			case "FENCED_MEMBER_EPOCH": // it rejoins with the same identity
 				c.reset(c.id)
 			case "UNKNOWN_MEMBER_ID", "GROUP_ID_NOT_FOUND":
 				c.reset(m.name())
@@ -170,14 +170,14 @@ func (c *modelClient) hear(m *consumerModel, r *kmsg.ConsumerGroupHeartbeatRespo
 	c.told = assignor.Partitions{}
 	for _, t := range r.Assignment.Topics {
 		c.told[t.TopicID] = t.Partitions
-		// At once beside what it has not given up yet: the worst that a client may do.
+		// The worst case: the client uses its new partitions before revoking the old ones.
 		all := slices.Concat(c.using[t.TopicID], t.Partitions)
 		slices.Sort(all)
 		c.using[t.TopicID] = slices.Compact(all)
 	}
 }
 
-// revoke gives up what the client is no longer to have; its next heartbeats say so.
+// revoke releases the partitions that are no longer assigned. The next heartbeats report that.
 func (c *modelClient) revoke() {
 	c.using = maps.Clone(c.told)
 	if c.using == nil {
@@ -248,7 +248,7 @@ func (m *consumerModel) alive(in bool) (clients []*modelClient) {
 	return clients
 }
 
-// draw the topics that a client wants.
+// subscribe draws the topics that a client subscribes to.
 func (m *consumerModel) subscribe(c *modelClient) {
 	c.topics, c.regex = nil, ""
 	for _, name := range []string{"a", "b", "c"} {
@@ -260,8 +260,8 @@ func (m *consumerModel) subscribe(c *modelClient) {
 	c.full = true
 }
 
-// Whatever is lost and whoever fails, no partition is with two members, epochs only grow, and once it is quiet everybody
-// has the target assignment, of which nothing is left out.
+// Under any loss or failure, no partition has two owners and epochs only increase. Once the faults stop, every member
+// reaches the target assignment, which covers all partitions.
 func TestConsumerGroupModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := &consumerModel{T: t, st: NewState(), topics: map[string]int{"a": 3, "b": 2}, ids: map[string]byte{}}
@@ -375,7 +375,7 @@ func TestConsumerGroupModel(t *testing.T) {
 	})
 }
 
-// quiet: the crashed are out, the others go on undisturbed.
+// quiet removes the crashed members, and lets the others continue without faults.
 func (m *consumerModel) quiet() {
 	send := func() (records int) {
 		for _, c := range m.clients {
@@ -409,7 +409,7 @@ func (m *consumerModel) quiet() {
 		}
 		return records
 	}
-	// Static members that left for now, or whose client never came back, are out when their sessions end.
+	// Static members that left temporarily or never returned are removed when their sessions expire.
 	known := map[string]bool{}
 	for _, c := range m.clients {
 		known[c.id] = c.in && !c.crashed
@@ -479,8 +479,8 @@ func (m *consumerModel) consumer() *ConsumerGroup {
 	return nil
 }
 
-// One member joins a group of 200 on 400 partitions, and all take their steps until it is at rest: what the coordinator
-// itself takes for that.
+// Measures the coordinator's work from the moment that one member joins a group of 200 on 400 partitions until the
+// group is stable.
 func BenchmarkConsumerRebalance(b *testing.B) {
 	const members = 200
 	img := testImage(map[string]int{"a": 400}, map[string]byte{})

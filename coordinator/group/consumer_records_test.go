@@ -102,8 +102,7 @@ func TestConsumerRecordBytes(t *testing.T) {
 	}
 }
 
-// What was written before, or will be after us, is understood: no epochs of partitions, tags that nobody knows, the kind
-// that is no longer written.
+// Records of older and newer versions can be read: without partition epochs, with unknown tags, or of an obsolete type.
 func TestConsumerRecordsOfOthers(t *testing.T) {
 	s := NewState()
 	for _, r := range []Record{
@@ -127,7 +126,7 @@ func TestConsumerRecordsOfOthers(t *testing.T) {
 	if n := c.Members["n"]; !n.Assigned.equal(partitionEpochs{topicB: {{2, 9}}}) {
 		t.Fatalf("%+v", n)
 	}
-	for _, r := range []Record{ // a later version, a torn value, a key with too much
+	for _, r := range []Record{ // a later version, a truncated value, an overlong key
 		{Key: hexed("0003 0001 67"), Value: hexed("0001", "00000008", "00")},
 		{Key: hexed("0003 0001 67"), Value: hexed("0000", "0000")},
 		{Key: hexed("0003 0001 67 00"), Value: hexed("0000", "00000008", "00")},
@@ -140,7 +139,7 @@ func TestConsumerRecordsOfOthers(t *testing.T) {
 	}
 }
 
-// drawConsumerRecord is a random record of KIP-848 of few names, so that they meet.
+// drawConsumerRecord returns a random KIP-848 record. It uses few names, so that records collide.
 func drawConsumerRecord(t *rapid.T) Record {
 	member := rapid.SampledFrom([]string{"m", "n"}).Draw(t, "member")
 	kind := rapid.SampledFrom([]int16{3, 4, 5, 6, 7, 8, 16}).Draw(t, "kind")
@@ -197,8 +196,8 @@ func drawConsumerRecord(t *rapid.T) Record {
 	return Record{Key: consumerKey(kind, "g", ""), Value: []byte{0, 0, 0}}
 }
 
-// A replica that is restored goes on as one that replayed it all, and the group's own records and tombstones make it
-// again and take it away.
+// A replica restored from a snapshot behaves like one that replayed the log. A group's own records recreate it, and its
+// tombstones delete it.
 func TestConsumerSnapshots(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		all, late := NewState(), NewState()
@@ -237,7 +236,7 @@ func TestConsumerSnapshots(t *testing.T) {
 	})
 }
 
-// Whatever a decoder takes, it writes so that it takes the same again.
+// Whatever decodes survives a round trip.
 func FuzzConsumerRecord(f *testing.F) {
 	for _, c := range goldenConsumerRecords() {
 		f.Add(c.key, c.value)

@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// FuzzConsumerProtocol: what a client subscribes to and what its group's leader assigns are any bytes. The group takes them, and may
-// be turned into one of KIP-848 or not: nothing panics, and each record that comes of it can be read again (put sees to that).
+// Subscriptions and assignments are arbitrary bytes. Whether or not the group converts to KIP-848, nothing panics, and
+// every resulting record can be decoded, which put checks.
 func FuzzConsumerProtocol(f *testing.F) {
 	a := kmsg.NewConsumerMemberAssignment()
 	a.Topics = []kmsg.ConsumerMemberAssignmentTopic{{Topic: "orders", Partitions: []int32{0, 2}}}

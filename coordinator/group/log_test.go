@@ -14,7 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/coordinator/logtest"
 )
 
-// testLog is a partition of __consumer_offsets in memory, with a leader at a time.
+// testLog is an in-memory partition of __consumer_offsets, with one leader at a time.
 type testLog struct {
 	mu      sync.Mutex
 	state   *State
@@ -24,7 +24,7 @@ type testLog struct {
 	fail    error         // of the next append
 }
 
-// slow sets how long an append takes; failNext makes the next one fail. Beside appends, too.
+// slow sets how long an append takes, and failNext makes the next one fail. Both may be called during appends.
 func (l *testLog) slow(d time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -62,8 +62,7 @@ func (l *testLog) begin(t testing.TB) *testLead {
 	return d
 }
 
-// end ends the leadership. Of the appends under way the first n come to the log all the same: who waits for them does
-// not learn it.
+// end ends the leadership. The first n pending appends still reach the log, but their callers do not learn that.
 func (d *testLead) end(n int) {
 	d.log.mu.Lock()
 	left := d.pending
@@ -91,7 +90,7 @@ func (d *testLead) run() {
 	}
 }
 
-// one takes one append to the log; false: there is none.
+// one completes one pending append. It returns false if there is none.
 func (d *testLead) one() bool {
 	l := d.log
 	l.mu.Lock()
@@ -139,7 +138,7 @@ func (l *testLog) write(producer int64, records ...Record) {
 	}
 }
 
-// transact logs records in a transaction, and endTxn its marker: both come without the coordinator.
+// transact logs records in a transaction, and endTxn logs its marker. Both bypass the coordinator.
 func (l *testLog) transact(producer int64, records ...Record) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -195,8 +194,7 @@ func testOffset(n int64) Record {
 	return offsetRecord("g", Partition{"t", 0}, Offset{Offset: n, LeaderEpoch: -1, ExpireTime: -1})
 }
 
-// TestSharesAndDecisions: commits go side by side, in order in the log, and a decision sees all that was allowed before
-// it and nothing that comes after.
+// Commits run concurrently and are logged in order. A decision sees all commits admitted before it, and none after it.
 func TestSharesAndDecisions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := newTestLog()
@@ -212,7 +210,7 @@ func TestSharesAndDecisions(t *testing.T) {
 			})
 		}
 		synctest.Wait()
-		// Not after another: the log has all three, and gives them one each second.
+		// They do not wait for each other: all three are pending, and the log completes one per second.
 		wg.Go(func() {
 			err := s.decide(t.Context(), "g", func(*group) error {
 				log.mu.Lock()
@@ -243,7 +241,7 @@ func TestSharesAndDecisions(t *testing.T) {
 	})
 }
 
-// TestAbandonedDecision: who gave up is told at once, and the group stays taken until the fate of the records is known.
+// A caller that gives up returns immediately, but the group stays locked until the outcome of the append is known.
 func TestAbandonedDecision(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := newTestLog()

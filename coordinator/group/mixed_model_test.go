@@ -18,18 +18,18 @@ import (
 	"github.com/balsa-broker/balsa/coordinator/logtest"
 )
 
-// The model of a group whose members speak either protocol, so that it goes over from one to the other and back while they
-// join, leave, stand still and crash, under a coordinator that moves at any moment over a log that is slow or fails. What
-// holds at every step:
+// A model of a group whose members use either protocol, so that it converts back and forth while they join, leave,
+// pause and crash. The coordinator can move at any time, and the log is slow or fails. These invariants hold at every
+// step:
 //
-//   - no partition is used by two clients that are both members: of the generation that is, or at an epoch of theirs;
-//   - a committed offset does not go back, and none is lost that was acknowledged;
-//   - who is no member any more commits nothing;
+//   - No partition is used by two clients that are both members, in the current generation or at a valid epoch.
+//   - Committed offsets never decrease, and no acknowledged commit is lost.
+//   - A former member cannot commit.
 //
-// and once it is quiet the group is of the protocol that its members make it, all of them are in it, and every partition has
-// one of them. And what compaction leaves of the log adds up to the same state as the whole of it.
+// Once the faults stop, the group's type matches its members, all of them have joined, and every partition has an
+// owner. The compacted log replays to the same state as the full log.
 
-// mixedClient is a client of either protocol. Who it is and what it uses is written with mixed.h.mu held.
+// mixedClient is a client of either protocol. Its identity and partitions are written with mixed.h.mu held.
 type mixedClient struct {
 	m        *mixed
 	id       string
@@ -41,19 +41,19 @@ type mixedClient struct {
 	done     chan struct{}
 	freeze   atomic.Int64
 
-	uses []int         // partitions that it has not given up
-	next map[int]int64 // the offset that it commits next, of each that it uses
+	uses []int         // partitions not yet revoked
+	next map[int]int64 // the next offset to commit, for each partition in use
 
-	told []int // KIP-848: what it is to have
-	full bool  // its next heartbeat says all
+	told []int // KIP-848: the assignment
+	full bool  // the next heartbeat is a full one
 }
 
-// mixed is a group of them.
+// mixed is a group of mixedClients.
 type mixed struct {
 	w       *stage
 	h       *history
 	clients []*mixedClient
-	seen    map[string]int // what happened, to know that it did
+	seen    map[string]int // counts events, to verify that they occurred
 }
 
 func (m *mixed) start(modern bool, instance string) *mixedClient {
@@ -86,14 +86,14 @@ func (c *mixedClient) sleep(d time.Duration) {
 	}
 }
 
-// be says who the client is from here on: its member id, and the epoch or generation.
+// be sets the client's member id, and its epoch or generation.
 func (c *mixedClient) be(id string, epoch int32) {
 	c.m.h.mu.Lock()
 	defer c.m.h.mu.Unlock()
 	c.id, c.epoch = id, epoch
 }
 
-// use says what the client uses from here on.
+// use sets the partitions that the client uses.
 func (c *mixedClient) use(parts []int) {
 	c.m.h.mu.Lock()
 	c.uses = slices.Clone(parts)
@@ -128,7 +128,7 @@ func (m *mixed) alone() {
 	}
 }
 
-// member says whether the log has a member: of the generation, in a classic group.
+// member reports whether the log contains a member. In a classic group, it must be in the given generation.
 func (g *Group) member(id string, generation int32) bool {
 	switch {
 	case g == nil:
@@ -141,7 +141,7 @@ func (g *Group) member(id string, generation int32) bool {
 	return false
 }
 
-// The classic side: eager, so a client uses nothing while it joins.
+// generation runs the classic protocol eagerly, so the client uses no partitions while it joins.
 
 func (c *mixedClient) generation() bool {
 	c.use(nil)
@@ -216,7 +216,8 @@ func (c *mixedClient) refused(code int16) {
 	}
 }
 
-// The side of KIP-848: it uses what it is given at once, and gives up what it is to give up just before its next heartbeat.
+// heartbeat runs KIP-848. The client uses new partitions immediately, and revokes old ones just before its next
+// heartbeat.
 
 func (c *mixedClient) heartbeat() {
 	if c.id == "" {
@@ -265,7 +266,7 @@ func (c *mixedClient) heartbeat() {
 	}
 }
 
-// work goes on from what is committed for a while, or stands still.
+// work consumes from the committed offsets for a while, or pauses.
 func (c *mixedClient) work() {
 	if d := time.Duration(c.freeze.Swap(0)); d > 0 {
 		c.sleep(d)
@@ -311,7 +312,7 @@ func (c *mixedClient) commit(p int, offset int64) bool {
 	return true
 }
 
-// stop ends the client: without a word, or by leaving, a static member of KIP-848 for now.
+// stop ends the client, silently or by leaving. A static KIP-848 member leaves temporarily.
 func (c *mixedClient) stop(leave bool) {
 	c.cancel()
 	<-c.done
@@ -341,7 +342,7 @@ func (m *mixed) note(what string) {
 	m.seen[what]++
 }
 
-// mixedStep is one thing that happens.
+// mixedStep is one event.
 type mixedStep struct {
 	modelStep
 	modern, commit bool
@@ -386,7 +387,7 @@ func TestMixedGroupModel(t *testing.T) {
 			m.h.fault("%v", err)
 		}
 		if len(m.h.wrong) > 0 {
-			t.Log(strings.Join(m.h.wrong, "\n")) // members have random names: rapid may not see it again
+			t.Log(strings.Join(m.h.wrong, "\n")) // member ids are random, so rapid may not reproduce it
 			rt.Fatal(m.h.wrong[0])
 		}
 	})
@@ -404,7 +405,7 @@ func TestMixedGroupModel(t *testing.T) {
 	}
 }
 
-// play runs the steps and then lets the group come to rest. Clients 0 and 1 are static.
+// play runs the steps and then lets the group stabilize. Clients 0 and 1 are static.
 func (m *mixed) play(steps []mixedStep) {
 	w := m.w
 	w.create("t", 1)
@@ -453,7 +454,7 @@ func (m *mixed) play(steps []mixedStep) {
 				w.log.fail = kerr.CoordinatorNotAvailable
 			}
 			w.log.mu.Unlock()
-		// Other groups of the partition, whose offsets come and go in every way.
+		// Other groups in the partition commit and delete offsets in all possible ways.
 		case "commit":
 			id, p := other(s)
 			req := kmsg.NewPtrOffsetCommitRequest()
@@ -480,7 +481,7 @@ func (m *mixed) play(steps []mixedStep) {
 			id, _ := other(s)
 			req := kmsg.NewPtrDeleteGroupsRequest()
 			req.Groups = []string{id}
-			if s.who == 0 && len(alive) == 0 && s.commit { // the group itself: all begins anew
+			if s.who == 0 && len(alive) == 0 && s.commit { // the group itself, which starts over
 				req.Groups = []string{"g"}
 			}
 			if w.c.DeleteGroups(w.t.Context(), req).Groups[0].ErrorCode == 0 {
@@ -516,7 +517,7 @@ func (m *mixed) play(steps []mixedStep) {
 	}
 }
 
-// kind of the group, by its members; "" when it has none.
+// kind returns the group type that its members imply, or "" if it has none.
 func (m *mixed) kind() string {
 	m.w.log.mu.Lock()
 	defer m.w.log.mu.Unlock()
@@ -530,20 +531,20 @@ func (m *mixed) kind() string {
 	return ""
 }
 
-// forget what was committed: the group was deleted.
+// forget discards the committed offsets after the group was deleted.
 func (m *mixed) forget() {
 	m.h.mu.Lock()
 	defer m.h.mu.Unlock()
 	m.h.committed = map[int]int64{}
 }
 
-// rest: the group is of the kind that its members make it, all are in, and every partition has one.
+// rest checks that the group's type matches its members, all of them have joined, and every partition has an owner.
 func (m *mixed) rest(alive map[int]*mixedClient) {
 	m.h.look(m.w)
 	m.alone()
 	var have []int
 	modern := 0
-	_, classic := m.w.state() // not by the log, which may have failed to hear that the last member went
+	_, classic := m.w.state() // the log may have missed the last member's departure
 	m.w.log.mu.Lock()
 	g, members := m.w.log.state.Group("g"), 0
 	m.h.mu.Lock()

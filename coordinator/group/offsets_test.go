@@ -27,12 +27,12 @@ func (w *stage) commit(offset int64, set func(*kmsg.OffsetCommitRequest)) int16 
 	return resp.Topics[0].Partitions[0].ErrorCode
 }
 
-// by is a member that commits.
+// by makes a commit come from this member.
 func (j *joiner) by(req *kmsg.OffsetCommitRequest) {
 	req.MemberID, req.InstanceID, req.Generation = j.id, j.instance, j.gen
 }
 
-// fetched gives what the group has of a topic's partition 0, as version 8 has it.
+// fetched returns the group's offset for partition 0 of a topic, using version 8.
 func (w *stage) fetched(topic string) (int64, int16) {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Version, req.RequireStable = 8, true
@@ -84,7 +84,7 @@ func TestCommitsOfSimpleConsumers(t *testing.T) {
 			w.code(w.commit(8, c.set), c.want)
 		}
 		w.has("t", 7)
-		// Characters count as Java's do, not bytes: an emoji is two.
+		// Length is counted in UTF-16 units as in Java, so an emoji counts as two.
 		w.code(w.commit(8, func(r *kmsg.OffsetCommitRequest) { r.Topics[0].Partitions[0].Metadata = new("äöü😀") }), nil)
 		w.code(w.commit(9, func(r *kmsg.OffsetCommitRequest) { r.Topics[0].Partitions[0].Metadata = new("äöüé😀") }), kerr.OffsetMetadataTooLarge)
 		w.has("t", 8)
@@ -92,12 +92,12 @@ func TestCommitsOfSimpleConsumers(t *testing.T) {
 			r.Version, r.Topics[0].TopicID, r.Topics[0].Partitions[0].Metadata = 10, [16]byte{1}, nil
 		}), nil)
 		w.has("t", 6)
-		// The empty group id is one.
+		// The empty group id is valid.
 		w.code(w.commit(1, func(r *kmsg.OffsetCommitRequest) { r.Group = "" }), nil)
 		if n := len(w.shard.groups); n != 2 {
 			t.Fatalf("%d groups are kept", n)
 		}
-		// A good partition is committed beside a bad one.
+		// A valid partition is committed even if another one fails.
 		req := kmsg.NewPtrOffsetCommitRequest()
 		req.Version, req.Group = 9, "g"
 		for p := range int32(4) {
@@ -119,7 +119,7 @@ func TestCommitsOfSimpleConsumers(t *testing.T) {
 		w.has("t", 50)
 		w.log.failNext(kerr.CoordinatorNotAvailable)
 		w.code(w.commit(99, nil), kerr.CoordinatorNotAvailable)
-		w.log.slow(time.Minute) // longer than offsets.commit.timeout.ms: it is not known what becomes of it
+		w.log.slow(time.Minute) // exceeds offsets.commit.timeout.ms, so the outcome is unknown
 		w.code(w.commit(99, nil), kerr.CoordinatorNotAvailable)
 	})
 }
@@ -139,7 +139,7 @@ func TestCommitsOfMembers(t *testing.T) {
 		w.code(w.commit(3, set(func(r *kmsg.OffsetCommitRequest) { r.Generation = -1 })), kerr.IllegalGeneration)
 		w.code(w.commit(3, set(func(r *kmsg.OffsetCommitRequest) { r.MemberID = "x" })), kerr.FencedInstanceID)
 		w.code(w.commit(3, set(func(r *kmsg.OffsetCommitRequest) { r.InstanceID = new("x") })), kerr.UnknownMemberID)
-		// While others join it may still commit, and is taken for alive.
+		// A member may still commit while others join, which also counts as a heartbeat.
 		waiting := later(a.send)
 		synctest.Wait()
 		for range 4 {
@@ -148,7 +148,7 @@ func TestCommitsOfMembers(t *testing.T) {
 		}
 		b.send()
 		r := <-waiting
-		// In a generation that is not assigned yet there is nothing to commit.
+		// Commits fail in a generation that has no assignment yet.
 		w.code(w.commit(4, b.by), kerr.RebalanceInProgress)
 		a.sync(r.Members...)
 		w.code(w.commit(5, b.by), nil)
@@ -228,7 +228,7 @@ func TestFetchOffsets(t *testing.T) {
 		}
 		w.endTxn(1, true)
 		w.has("b", 7)
-		// All, in the old form; and each partition has the error in version 1.
+		// Fetch all offsets in the old format. In version 1, each partition carries the error.
 		req := kmsg.NewPtrOffsetFetchRequest()
 		req.Version, req.Group = 2, "g"
 		if resp := w.c.OffsetFetch(w.t.Context(), req); len(resp.Topics) != 2 || len(resp.Topics[1].Partitions) != 2 {
@@ -273,7 +273,7 @@ func TestDeleteGroups(t *testing.T) {
 		if n := w.log.state.Len(); n != 0 || len(w.shard.groups) != 0 {
 			t.Fatalf("%d groups are left, %d are kept", n, len(w.shard.groups))
 		}
-		// It may begin again.
+		// The group can be created again.
 		c := w.joiner(9)
 		if code, _ := c.enter(); code != 0 || c.gen != 1 {
 			t.Fatal(code, c.gen)
@@ -318,7 +318,7 @@ func TestOffsetDelete(t *testing.T) {
 		b.leave()
 		w.code(del("t").Topics[0].Partitions[0].ErrorCode, nil)
 		w.has("t", -1)
-		// What a broker cannot look into it lets nobody delete.
+		// Offsets cannot be deleted if the broker cannot parse the subscription.
 		c := w.joiner(9)
 		c.req.ProtocolType = "connect"
 		if code := c.join().ErrorCode; code != 0 {
@@ -378,7 +378,7 @@ func TestListGroups(t *testing.T) {
 
 func TestOffsetRetention(t *testing.T) {
 	const day = 24 * time.Hour
-	// A client without a group: from its commit on.
+	// A standalone consumer's offsets expire relative to their commit.
 	onStage(t, nil, func(w *stage) {
 		w.days()
 		w.code(w.commit(1, nil), nil)
@@ -399,7 +399,7 @@ func TestOffsetRetention(t *testing.T) {
 			t.Fatal("something is kept")
 		}
 	})
-	// A group: when its last member has gone; meanwhile topics that nobody consumes.
+	// A group's offsets expire after its last member leaves. Before that, only those of unsubscribed topics expire.
 	onStage(t, nil, func(w *stage) {
 		w.days()
 		a := w.joiner(9)
@@ -433,7 +433,7 @@ func TestOffsetRetention(t *testing.T) {
 		w.has("t", -1)
 		w.is("Dead", 0)
 	})
-	// The same of a group of KIP-848.
+	// The same for a KIP-848 group.
 	onStage(t, nil, func(w *stage) {
 		w.days()
 		beat := func(r *kmsg.ConsumerGroupHeartbeatRequest) int32 {
@@ -457,7 +457,7 @@ func TestOffsetRetention(t *testing.T) {
 		w.has("t", -1)
 		w.is("Dead", 0)
 	})
-	// An offset that an open transaction is about to replace stays; one with its own retention has that.
+	// An offset that an open transaction will replace is kept. An offset with its own retention time uses that.
 	onStage(t, nil, func(w *stage) {
 		w.days()
 		w.code(w.commit(1, nil), nil)
@@ -500,29 +500,29 @@ func TestOffsetsGoWithTheirTopic(t *testing.T) {
 		}), nil)
 		w.code(w.commit(2, func(r *kmsg.OffsetCommitRequest) { r.Topics[0].Topic = "u" }), nil)
 		time.Sleep(2 * time.Second)
-		w.create("t", 3) // another of the same name: nothing is inherited, from the first moment on
+		w.create("t", 3) // a new topic with the same name never inherits offsets
 		w.has("t", -1)
 		w.code(w.commit(9, nil), nil)
 		time.Sleep(2 * time.Second)
 		w.has("t", 9)
 		w.drop("u")
 		time.Sleep(2 * time.Second)
-		w.create("u", 2) // would be there again, were it not deleted
+		w.create("u", 2) // the offset would reappear if it had not been deleted
 		w.has("u", -1)
-		// One that was deleted while nobody led is found later.
+		// A topic that was deleted while there was no coordinator is detected later.
 		w.end()
 		w.drop("t")
 		w.begin()
 		time.Sleep(15 * time.Minute)
-		w.has("t", 9) // a broker may not have heard of a topic yet
+		w.has("t", 9) // the broker's metadata may lack a new topic
 		time.Sleep(10 * time.Minute)
 		w.has("t", -1)
 		w.is("Dead", 0)
 	})
 }
 
-// An open transaction has an offset of a topic that was made again under the name of a deleted one. Forgetting what was committed
-// of the old one does not touch it.
+// An open transaction has an offset for a recreated topic. Deleting the old topic's committed offsets does not affect
+// it.
 func TestOffsetInTransactionOfTopicMadeAgain(t *testing.T) {
 	onStage(t, nil, func(w *stage) {
 		w.create("t", 1)
@@ -532,7 +532,7 @@ func TestOffsetInTransactionOfTopicMadeAgain(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		w.endTxn(1, true)
 		w.has("t", 5)
-		// Of one that aborts the old offset is left; it is nobody's, and goes later.
+		// After an abort, the old topic's offset remains as an orphan and is deleted later.
 		w.create("t", 4)
 		w.txn("t", 6, 1)
 		time.Sleep(2 * time.Second)
@@ -543,7 +543,7 @@ func TestOffsetInTransactionOfTopicMadeAgain(t *testing.T) {
 	})
 }
 
-// A new leader that has not heard of a topic yet does not take its offsets for those of a deleted one.
+// A new coordinator whose metadata lacks a new topic does not treat the topic as deleted.
 func TestOffsetsOfATopicNotHeardOfYet(t *testing.T) {
 	onStage(t, nil, func(w *stage) {
 		w.create("t", 1)
@@ -551,14 +551,14 @@ func TestOffsetsOfATopicNotHeardOfYet(t *testing.T) {
 		w.end()
 		w.drop("t")
 		w.begin()
-		time.Sleep(12 * time.Minute) // one look
+		time.Sleep(12 * time.Minute) // one check
 		w.create("t", 1)
 		time.Sleep(time.Hour)
 		w.has("t", 1)
 	})
 }
 
-// Committed offsets survive what the records of any topic survive, also where topics are replicated without a sync by default.
+// Committed offsets are always synced, even if topics are replicated without a sync by default.
 func TestOffsetsAreSyncedWhateverTheDefault(t *testing.T) {
 	b, err := config.NewBroker(map[string]string{"balsa.flush.policy": "replicated"})
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/balsa-broker/balsa/coordinator"
 )
 
-// A broker that is coordinator no more and does not know it tells nobody anything that the next one may have changed: it
-// has all that its clients did before, and each answer is asked of a majority first (safety rule 16).
+// A deposed coordinator that has not noticed yet returns nothing that its successor may have changed. It confirms its
+// leadership with a majority before each response (safety rule 16).
 func TestRule16StaleCoordinatorIsSilent(t *testing.T) {
 	onStage(t, nil, func(w *stage) {
 		w.create("t", 1)
@@ -26,7 +26,7 @@ func TestRule16StaleCoordinatorIsSilent(t *testing.T) {
 		commit.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{rp}}}
 		w.code(w.c.OffsetCommit(w.t.Context(), commit).Topics[0].Partitions[0].ErrorCode, nil)
 
-		// Each reads, and gives the error and how much it tells.
+		// Each function reads, and returns the error code and the amount of data.
 		reads := map[string]func() (int16, int){
 			"OffsetFetch": func() (int16, int) {
 				r := kmsg.NewPtrOffsetFetchRequest()
@@ -73,7 +73,7 @@ func TestRule16StaleCoordinatorIsSilent(t *testing.T) {
 		for name, read := range reads {
 			verified = 0
 			want := kerr.NotCoordinator
-			if name == "ListGroups" { // the other groups here count, too: it is to be asked again
+			if name == "ListGroups" { // it covers other groups too, so it must be retried
 				want = kerr.CoordinatorLoadInProgress
 			}
 			if code, told := read(); code != want.Code || told != 0 || verified != 1 {
@@ -83,8 +83,8 @@ func TestRule16StaleCoordinatorIsSilent(t *testing.T) {
 	})
 }
 
-// The same for groups of KIP-848: what is described, and what members of the classic protocol in them are told, be it their
-// partitions or that they are none.
+// The same for KIP-848 groups: their descriptions, and the responses to their classic members, whether an assignment or
+// an unknown-member error.
 func TestRule16StaleConsumerCoordinatorIsSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newConsumerBench(t, map[string]int{"a": 4})
@@ -134,8 +134,8 @@ type verifyingLead struct {
 
 func (l verifyingLead) Verify(context.Context) error { return l.verify() }
 
-// A coordinator whose clock has jumped takes every offset for too old. It deletes none until a majority agrees with its clock
-// (safety rule 19).
+// To a coordinator whose clock has jumped, all offsets look expired. It deletes none until a majority agrees with its
+// clock (safety rule 19).
 func TestRule19JumpedClockKeepsOffsets(t *testing.T) {
 	onStage(t, nil, func(w *stage) {
 		w.days()
@@ -149,7 +149,7 @@ func TestRule19JumpedClockKeepsOffsets(t *testing.T) {
 	})
 }
 
-// What a coordinator logs while its clock is days behind is not too old once the clock is put right, or another broker coordinates.
+// Offsets logged while the clock is days behind do not expire when the clock is corrected or the coordinator moves.
 func TestRule19SlowClockKeepsOffsets(t *testing.T) {
 	const day = 24 * time.Hour
 	onStage(t, nil, func(w *stage) {
@@ -165,7 +165,7 @@ func TestRule19SlowClockKeepsOffsets(t *testing.T) {
 			w.code(a.beat(), nil)
 		}
 		w.setClock(-8*day, errors.New("the others say otherwise"))
-		w.code(a.leave(), nil) // from here on the time of "t" runs
+		w.code(a.leave(), nil) // the retention of "t" starts here
 		commit := func(group string, retention int64) {
 			w.code(w.commit(2, func(r *kmsg.OffsetCommitRequest) { r.Group, r.Version, r.RetentionTimeMillis = group, 3, retention }), nil)
 		}

@@ -17,7 +17,7 @@ func (w *stage) shareBeat(member string, epoch int32, topics ...string) *kmsg.Sh
 		&kmsg.ShareGroupHeartbeatRequest{GroupID: "g", MemberID: member, MemberEpoch: epoch, SubscribedTopicNames: topics})
 }
 
-// told checks an answer: its epoch, and of how many topics it tells; -1: it has no assignment.
+// told checks a response's epoch and number of assigned topics. -1 means no assignment.
 func (w *stage) told(resp *kmsg.ShareGroupHeartbeatResponse, epoch int32, topics int) {
 	w.t.Helper()
 	got := -1
@@ -79,7 +79,8 @@ func TestShareMembersFollowTheirTopics(t *testing.T) {
 	})
 }
 
-// A new coordinator has the members and the grants, and gives each member a whole session. The offsets of an empty group stay.
+// A new coordinator restores the members and assignments, and gives each member a full session. An empty group keeps
+// its offsets.
 func TestShareGroupOutlivesItsCoordinator(t *testing.T) {
 	onStage(t, map[string]string{"offsets.retention.minutes": "1"}, func(w *stage) {
 		w.create("a", 1)
@@ -120,7 +121,7 @@ func TestShareGroupOutlivesItsCoordinator(t *testing.T) {
 	})
 }
 
-// A name is that of a share group or of a consumer group, never of both.
+// A group id belongs to a share group or to a consumer group, never to both.
 func TestShareGroupHasItsNameAlone(t *testing.T) {
 	onStage(t, nil, func(w *stage) {
 		w.create("a", 1)

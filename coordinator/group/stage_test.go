@@ -18,7 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/coordinator"
 )
 
-// stage is a coordinator over a partition of __consumer_offsets in memory, with a leader at a time.
+// stage is a coordinator over an in-memory partition of __consumer_offsets, with one leader at a time.
 type stage struct {
 	t   *testing.T
 	c   *Coordinator
@@ -26,9 +26,9 @@ type stage struct {
 
 	mu    sync.Mutex
 	lead  *testLead
-	shard *shard // nil: nobody leads
+	shard *shard // nil if there is no leader
 	topic map[string]*meta.Topic
-	skew  time.Duration // of this broker's clock, which the others' do not have
+	skew  time.Duration // the offset of this broker's clock from the others
 	clock error         // why the clock is not to be trusted
 }
 
@@ -111,7 +111,7 @@ func (w *stage) now() time.Time {
 	return time.Now().Add(w.skew)
 }
 
-// setClock puts the broker's clock off, and says why it is not to be trusted.
+// setClock skews the broker's clock, and sets the reason why it is not trusted.
 func (w *stage) setClock(skew time.Duration, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -129,7 +129,7 @@ func (w *stage) Image() *meta.Image {
 	return img
 }
 
-// create makes a topic of three partitions, or makes it anew.
+// create creates or recreates a topic with three partitions.
 func (w *stage) create(name string, id byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -247,20 +247,20 @@ func (j *joiner) leave() int16 {
 	return resp.Members[0].ErrorCode
 }
 
-// later runs f beside the test.
+// later runs f concurrently.
 func later[T any](f func() T) <-chan T {
 	c := make(chan T, 1)
 	go func() { c <- f() }()
 	return c
 }
 
-// waits says whether nothing has come.
+// waits reports whether no result has arrived yet.
 func waits[T any](c <-chan T) bool {
 	synctest.Wait()
 	return len(c) == 0
 }
 
-// state of the group as DescribeGroups has it.
+// state returns the group as DescribeGroups reports it.
 func (w *stage) state() (string, int) {
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Version, req.Groups = 6, []string{"g"}
@@ -301,7 +301,8 @@ func (w *stage) pairOf(a, b *joiner) (*joiner, *joiner) {
 	return a, b
 }
 
-// rebalance lets all join again and sync: who is new first, then the leader, because others only begin nothing.
+// rebalance makes all members rejoin and sync. New members go first, then the leader, because a follower's join starts
+// no rebalance.
 func (w *stage) rebalance(all ...*joiner) {
 	w.t.Helper()
 	type entered struct {
@@ -331,7 +332,7 @@ func (w *stage) rebalance(all ...*joiner) {
 	w.is("Stable", len(all))
 }
 
-// record is what the log has of the group.
+// record returns the group's record in the log.
 func (w *stage) record() *Classic {
 	w.log.mu.Lock()
 	defer w.log.mu.Unlock()

@@ -62,7 +62,7 @@ func TestGroupIsGoneWithItsLastPart(t *testing.T) {
 	if s.Group("g") == nil || s.Group("g").Classic != nil {
 		t.Fatalf("%+v", s.Group("g"))
 	}
-	// The offset's tombstone ends what a transaction has pending for it too.
+	// An offset's tombstone also removes its pending transactional commits.
 	s.Replay(offsetTombstone("g", Partition{Topic: "a"}), Position{Offset: 4, ProducerID: -1})
 	if s.Len() != 0 || len(s.open) != 0 {
 		t.Fatalf("%d groups, open %v", s.Len(), s.open)
@@ -96,7 +96,7 @@ func TestUnknownRecordsChangeNothing(t *testing.T) {
 	}
 }
 
-// TestRecordsAgainstKmsg: what kmsg writes in every version we read, and what we write kmsg reads.
+// We can read every version that kmsg writes, and kmsg can read what we write.
 func TestRecordsAgainstKmsg(t *testing.T) {
 	instance, protocol, leader := "i", "range", "m"
 	for version := int16(0); version <= 4; version++ {
@@ -150,7 +150,7 @@ func TestRecordsAgainstKmsg(t *testing.T) {
 		if err := back.ReadFrom(classicRecord("g", c).Value); err != nil || back.Members[0].MemberID != "m" || *back.Protocol != protocol || back.Generation != 4 {
 			t.Errorf("v%d: %+v %v", version, back, err)
 		}
-		o.TopicID = [16]byte{1, 2} // beside an expiry of its own, too
+		o.TopicID = [16]byte{1, 2} // even with its own expiry
 		var backO kmsg.OffsetCommitValue
 		r := offsetRecord("g", Partition{"t", 9}, o)
 		if err := backO.ReadFrom(r.Value); err != nil || backO.Offset != 7 || backO.TopicID != o.TopicID || backO.Metadata != "meta" {
@@ -166,7 +166,7 @@ func TestRecordsAgainstKmsg(t *testing.T) {
 	}
 }
 
-// drawRecord is a random record of few names, so that they meet.
+// drawRecord returns a random record. It uses few names, so that records collide.
 func drawRecord(t *rapid.T) Record {
 	group := rapid.SampledFrom([]string{"", "g", "h"}).Draw(t, "group")
 	p := Partition{rapid.SampledFrom([]string{"a", "b"}).Draw(t, "topic"), rapid.Int32Range(0, 1).Draw(t, "partition")}
@@ -196,8 +196,7 @@ func drawRecord(t *rapid.T) Record {
 	}
 }
 
-// TestSnapshotIsTheState: a replica that is restored from a snapshot and goes on has what one that replayed all of it
-// has, to the byte.
+// A replica restored from a snapshot reaches exactly the same state as one that replayed the whole log.
 func TestSnapshotIsTheState(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		all, late := NewState(), NewState()

@@ -11,8 +11,8 @@ import (
 	"github.com/balsa-broker/balsa/coordinator/logtest"
 )
 
-// TestCompactedLog: transactions that begin, end, time out and are fenced, under faults, and ids that expire and come
-// again. What compaction leaves of the log adds up to the same state as the whole of it.
+// The compacted log replays to the same state as the full log. Transactions begin, end, time out and are fenced under
+// faults, and ids expire and are reused.
 func TestCompactedLog(t *testing.T) {
 	taken, tombstones := 0, 0
 	rapid.Check(t, func(rt *rapid.T) {
@@ -36,7 +36,7 @@ func TestCompactedLog(t *testing.T) {
 				tombstones++
 			}
 		}
-		// A part of it: in the end every transaction is complete.
+		// Use a prefix of the log, because at its end every transaction is complete.
 		l = l[:rapid.IntRange(0, len(l)).Draw(rt, "of the log")]
 		took, err := logtest.CheckCompaction(seed, l, 6, NewState, func(a, b *State) string {
 			if !reflect.DeepEqual(a, b) {

@@ -24,7 +24,7 @@ func at(s Status, epoch, last int16, parts ...TopicPartition) *Txn {
 
 var aZero = TopicPartition{"a", 0}
 
-// The table in Kafka's TransactionCoordinator, and what is not in it.
+// The cases in the table of Kafka's TransactionCoordinator, and those that it omits.
 func TestDecideEnd(t *testing.T) {
 	const (
 		none   = 0
@@ -38,10 +38,10 @@ func TestDecideEnd(t *testing.T) {
 		epoch        int16
 		commit, bump bool
 		code         int16
-		next         Status // with code none; Dead: nothing is written
+		next         Status // on success; Dead means that nothing is written
 		answer       int16
 	}{
-		// KIP-890: retry is the epoch before.
+		// KIP-890: a retry has the previous epoch.
 		{"empty, abort, retry", at(Empty, 5, 4), 4, false, true, fenced, Dead, -1},
 		{"empty, abort", at(Empty, 5, 4), 5, false, true, none, CompleteAbort, 6},
 		{"empty, commit, retry", at(Empty, 5, 4), 4, true, true, fenced, Dead, -1},
@@ -63,7 +63,7 @@ func TestDecideEnd(t *testing.T) {
 		{"preparing, the next epoch", at(PrepareCommit, 5, 4, aZero), 5, true, true, again, Dead, -1},
 		{"preparing, the next epoch aborts", at(PrepareCommit, 5, 4, aZero), 5, false, true, again, Dead, -1},
 		{"preparing, another epoch", at(PrepareCommit, 5, 4, aZero), 3, true, true, fenced, Dead, -1},
-		// The one that was fenced by another is not taken for one that repeats its request.
+		// A fenced producer is not mistaken for one that retries.
 		{"fenced, abort", at(CompleteAbort, 5, -1), 4, false, true, fenced, Dead, -1},
 		{"fenced, while aborting", at(PrepareAbort, 5, -1, aZero), 4, false, true, fenced, Dead, -1},
 		// Up to EndTxn 4 the epoch stays.
@@ -97,7 +97,7 @@ func TestDecideEnd(t *testing.T) {
 	}
 }
 
-// The last epoch of a producer id: its markers have the epoch above, the producer goes on with another id.
+// In a producer id's last epoch, the markers use the next epoch, and the producer continues with a new id.
 func TestEpochsRunOut(t *testing.T) {
 	who := Identity{7, lastEpoch}
 	ongoing := at(Ongoing, lastEpoch, lastEpoch-1, aZero)
@@ -140,8 +140,8 @@ func TestEpochsRunOut(t *testing.T) {
 	}
 }
 
-// A transaction of the last epoch times out, and its owner aborts: the epoch of the fence is above all that a client may have,
-// for there is none left for the markers of its next transaction.
+// A transaction in the last epoch times out, and its producer aborts. The fencing epoch is above any that a client may
+// use, because none would be left for the markers of its next transaction.
 func TestTimeoutInTheLastEpoch(t *testing.T) {
 	who := Identity{7, lastEpoch}
 	done := at(Ongoing, lastEpoch, lastEpoch-1, aZero).fence(100, true).complete(110)
@@ -220,7 +220,7 @@ func TestDecideInit(t *testing.T) {
 			t.Errorf("%s: %+v", c.name, d.next)
 		}
 	}
-	// The new id got lost on its way to a producer that had used up the old one.
+	// The response with the new id was lost, after the producer had exhausted the old id.
 	rotated := init(full, full.Producer).next
 	if d := init(rotated, full.Producer); d.code != 0 || d.answer != (Identity{9, 0}) {
 		t.Errorf("repeated rotation: %+v", d)
@@ -233,7 +233,7 @@ func TestDecideInit(t *testing.T) {
 func TestDecideAdd(t *testing.T) {
 	aOne, b := TopicPartition{"a", 1}, TopicPartition{"b", 0}
 	who := Identity{7, 5}
-	// The clock of the coordinator before was ahead: the transaction begins by that of the present one.
+	// The previous coordinator's clock was ahead. The transaction's start time uses the current coordinator's clock.
 	ahead := at(CompleteCommit, 5, 4)
 	ahead.Updated = 1_000_000
 	if d := decideAdd(ahead, who, []TopicPartition{b}, 8, 2, 100); d.next.Started != 100 {

@@ -21,8 +21,8 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// world is a cluster in memory around real Coordinators: brokers that coordinate in turn, over one log of which everything
-// else follows, and partitions that hold records and markers. Every step takes a random time and may fail.
+// world is an in-memory cluster around real Coordinators. Its brokers take turns coordinating one log, and its
+// partitions hold records and markers. Every step takes a random time and may fail.
 type world struct {
 	mu     sync.Mutex
 	rng    *rand.Rand
@@ -38,17 +38,17 @@ type world struct {
 
 	image *meta.Image
 	skew  time.Duration // of the brokers' clocks
-	ahead time.Duration // what the median of the clocks is ahead by
-	clock error         // why nothing may be forgotten by age
-	// held, when set, is what the markers of the broker holding wait for on their way.
+	ahead time.Duration // how far the median of the clocks is ahead
+	clock error         // why nothing may expire
+	// held, if set, blocks the markers that the broker holding sends.
 	held    chan struct{}
 	holding int32
 	parts   map[TopicPartition]*modelPartition
 	pid     int64
 
-	rank      map[Identity]int // in which order identities came to be, for epochs begin anew with a producer id
-	newest    map[string]int   // by transactional id: the rank of the last identity with which somebody took it over
-	prepared  map[string]int   // records by what they say, to see that the faults happen
+	rank      map[Identity]int // the order in which identities were created, since epochs restart with each producer id
+	newest    map[string]int   // by transactional id: the rank of the last identity that took it over
+	prepared  map[string]int   // counts records by content, to verify that faults occur
 	conflicts []string
 }
 
@@ -56,7 +56,7 @@ type modelBroker struct {
 	w    *world
 	self int32
 	c    *Coordinator
-	lead *Lead // nil: another leads
+	lead *Lead // nil if another broker leads
 	log  *modelLog
 }
 
@@ -74,7 +74,7 @@ type modelPartition struct {
 	epochs  map[int64]int16
 	pending map[int64][]string // by producer: the transactions whose records these are
 	coord   map[int64]int32
-	voids   int // markers so far: a verification that began before is void
+	voids   int // markers so far; each invalidates earlier verifications
 	decided map[string]map[bool]bool
 }
 
@@ -113,7 +113,7 @@ var modelConfig = func() *config.Broker {
 	return b
 }()
 
-// chance says whether something of so many per cent happens.
+// chance returns true with the given probability in percent.
 func (w *world) chance(percent int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -122,7 +122,7 @@ func (w *world) chance(percent int) bool {
 
 func (w *world) fault() bool { return w.chance(w.faults) }
 
-// pause lets the others go on for a while.
+// pause lets other goroutines run for a while.
 func (w *world) pause() {
 	if w.faults > 0 && time.Since(w.t0) > time.Hour {
 		panic("nothing ends")
@@ -133,7 +133,7 @@ func (w *world) pause() {
 	time.Sleep(d)
 }
 
-// failover makes another broker the coordinator: at once, whatever is under way.
+// failover immediately makes another broker the coordinator, whatever is in progress.
 func (w *world) failover() {
 	w.mu.Lock()
 	if w.leader >= 0 {
@@ -282,7 +282,7 @@ func (w *world) now() time.Time {
 	return time.Now().Add(w.skew)
 }
 
-// setClock puts the brokers' clocks off, and says why they are not to be trusted.
+// setClock skews the brokers' clocks, and sets the reason why they are not trusted.
 func (w *world) setClock(skew time.Duration, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -417,7 +417,8 @@ func (w *world) markOne(tp TopicPartition, m *kmsg.WriteTxnMarkersRequestMarker)
 	return 0
 }
 
-// write is a Produce of a transaction: verified with the coordinator, appended unless a marker came in between.
+// write models a transactional Produce. The batch is verified with the coordinator, and appended unless a marker
+// arrived meanwhile.
 func (w *world) write(via *Coordinator, id string, who Identity, p TopicPartition, tag string, add bool) int16 {
 	w.mu.Lock()
 	part := w.parts[p]
@@ -446,7 +447,7 @@ func (w *world) conflict(format string, args ...any) {
 	w.conflicts = append(w.conflicts, fmt.Sprintf(format, args...))
 }
 
-// client is one program that believes that the transactional id is its own.
+// client is a producer that believes it owns the transactional id.
 type client struct {
 	w    *world
 	name string
@@ -466,12 +467,12 @@ func (c *client) broker() *Coordinator {
 	return c.w.brokers[c.w.leader].c
 }
 
-// transientCode: try again.
+// transientCode reports whether a request should be retried.
 func transientCode(code int16) bool {
 	return transient(code) || code == protocol.ConcurrentTransactions || code == protocol.RequestTimedOut || code == protocol.UnknownServerError
 }
 
-// run does transactions until it is fenced for good or has done its number.
+// run performs transactions until it is permanently fenced or has done enough.
 func (c *client) run(transactions int) {
 	ctx := context.Background()
 	for again := true; again; {
@@ -496,7 +497,7 @@ func (c *client) run(transactions int) {
 	}
 }
 
-// try calls f, which must not succeed when the client had been fenced before.
+// try calls f, which must fail if the client was already fenced.
 func (c *client) try(what string, f func() int16) int16 {
 	c.w.mu.Lock()
 	newest, mine := c.w.newest[c.id], c.w.rank[c.who]
@@ -508,7 +509,7 @@ func (c *client) try(what string, f func() int16) int16 {
 	return code
 }
 
-// transaction does one; false: this client is fenced.
+// transaction performs one transaction. It returns false if the client is fenced.
 func (c *client) transaction() bool {
 	ctx := context.Background()
 	c.n++
@@ -568,8 +569,7 @@ func (c *client) transaction() bool {
 	}
 }
 
-// recover: after an error that does not pass the client asks for the next epoch of its own identity (KIP-360), or gets it by
-// aborting (KIP-890).
+// recover obtains the next epoch after a non-retriable error, by requesting it (KIP-360) or by aborting (KIP-890).
 func (c *client) recover() bool {
 	for c.bump && c.rng.IntN(2) == 0 {
 		next := None
@@ -600,7 +600,7 @@ func (c *client) recover() bool {
 	}
 }
 
-// inWorld runs f with a world, in time that passes by itself.
+// inWorld runs f with a world and a fake clock.
 func inWorld(t *testing.T, seed uint64, faults int, f func(w *world)) {
 	synctest.Test(t, func(*testing.T) {
 		w := newWorld(seed, faults)
@@ -614,9 +614,9 @@ func inWorld(t *testing.T, seed uint64, faults int, f func(w *world)) {
 	})
 }
 
-// play lets clients that share two transactional ids do some transactions each, and all come to its end.
+// play lets clients that share two transactional ids run some transactions each, and waits for all of them to complete.
 func (w *world) play(seed uint64, n, transactions int) (clients []*client) {
-	// The ids have been in use for long: the epochs of their producers run out soon.
+	// Start with high epochs, so that the producers soon exhaust them.
 	w.mu.Lock()
 	for i := range int64(2) {
 		t := Txn{
@@ -643,12 +643,12 @@ func (w *world) play(seed uint64, n, transactions int) (clients []*client) {
 	w.mu.Lock()
 	w.calm = true
 	w.mu.Unlock()
-	w.failover() // what is left is for the next coordinator alone
+	w.failover() // the next coordinator must finish the rest alone
 	time.Sleep(30 * time.Second)
 	return clients
 }
 
-// check looks for what must never be.
+// check verifies the invariants.
 func (w *world) check(clients []*client) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -685,13 +685,13 @@ func (w *world) check(clients []*client) {
 	}
 }
 
-// TestTransactionsUnderFaults: clients that fence one another, coordinators that lose their leadership between any two
-// steps, lost requests and answers, transactions that time out.
+// Clients fence each other, coordinators lose leadership between any two steps, requests and responses are lost, and
+// transactions time out. The invariants are:
 //
-//   - No transaction is committed in one partition and aborted in another, or both in one.
-//   - Who was fenced before a request does not succeed with it.
-//   - What a client was told is what its partitions say.
-//   - In the end every transaction has ended everywhere.
+//   - No transaction is both committed and aborted, in one partition or across several.
+//   - A request fails if its producer was fenced before sending it.
+//   - The outcome reported to a client matches its partitions.
+//   - Every transaction eventually ends in all partitions.
 func TestTransactionsUnderFaults(t *testing.T) {
 	seen := map[string]int{}
 	rapid.Check(t, func(rt *rapid.T) {

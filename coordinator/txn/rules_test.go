@@ -11,7 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// staleLog is the log of a coordinator that is none any more, and does not know it.
+// staleLog is the log of a deposed coordinator that has not noticed yet.
 type staleLog struct {
 	Log
 	asked int
@@ -22,8 +22,8 @@ func (l *staleLog) Verify(context.Context) error {
 	return coordinator.ErrNotCoordinator
 }
 
-// A coordinator of the past answers nothing for which nothing was logged: the next one may have decided otherwise (safety
-// rule 16).
+// A deposed coordinator gives no response that is not backed by a new record, because its successor may have decided
+// differently (safety rule 16).
 func TestRule16StaleCoordinatorIsSilent(t *testing.T) {
 	inCalm(t, func(t *testing.T, w *world, c *Coordinator) {
 		ctx := context.Background()
@@ -41,7 +41,7 @@ func TestRule16StaleCoordinatorIsSilent(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		all := func(*Txn) bool { return true }
-		// Each gives the code of an answer that no record says.
+		// Each function returns the code of a response that needs no record.
 		answers := []struct {
 			what string
 			want int16
@@ -81,7 +81,7 @@ func TestRule16StaleCoordinatorIsSilent(t *testing.T) {
 		for _, a := range answers {
 			stale.asked = 0
 			want := protocol.NotCoordinator
-			if a.what == "the list" { // it is to be asked for again
+			if a.what == "the list" { // it must be retried
 				want = protocol.CoordinatorLoadInProgress
 			}
 			if code := a.f(); code != want || stale.asked != 1 {
@@ -94,8 +94,8 @@ func TestRule16StaleCoordinatorIsSilent(t *testing.T) {
 	})
 }
 
-// A marker of a coordinator that was deposed comes late, when its successor has ended that transaction and the producer is in
-// its next one, with the same epoch (before KIP-890): the partition refuses it by the epoch of the coordinator that it carries.
+// A deposed coordinator's marker arrives after its successor has ended the transaction, and the producer has begun the
+// next one with the same epoch (before KIP-890). The partition rejects the marker by its coordinator epoch.
 func TestRule16MarkersCarryTheCoordinatorsEpoch(t *testing.T) {
 	inCalm(t, func(t *testing.T, w *world, c *Coordinator) {
 		ctx, p := context.Background(), TopicPartition{"t", 1}

@@ -33,7 +33,7 @@ func genTxn(id string) *rapid.Generator[*Txn] {
 	})
 }
 
-// What is written is read back, by a snapshot too, and equal states have equal snapshots whatever their histories.
+// Records can be read back, also through a snapshot. Equal states have equal snapshots, whatever their histories.
 func TestStateAgainstMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s, model := NewState(), map[string]*Txn{}
@@ -70,7 +70,7 @@ func TestStateAgainstMap(t *testing.T) {
 	})
 }
 
-// The records are Kafka's: kmsg, which knows nothing of Balsa, reads them.
+// The records use Kafka's format, so kmsg can read them.
 func TestRecordsAreKafkas(t *testing.T) {
 	x := &Txn{
 		ID: "orders", Producer: Identity{4000, 3}, Status: PrepareCommit, LastEpoch: 2, PrevProducerID: 4000, NextProducerID: 5000,
@@ -89,7 +89,7 @@ func TestRecordsAreKafkas(t *testing.T) {
 		v.StartTimestamp != 100 || v.PreviousProducerID != 4000 || v.NextProducerID != 5000 || v.ClientTransactionVersion != 2 {
 		t.Fatalf("%+v", v)
 	}
-	// And those of Kafka before tagged fields are read.
+	// Kafka's records from before tagged fields can also be read.
 	old := kmsg.NewTxnMetadataValue()
 	old.ProducerID, old.ProducerEpoch, old.State, old.StartTimestamp = 9, 1, Ongoing, 5
 	old.Topics = []kmsg.TxnMetadataValueTopic{{Topic: "z", Partitions: []int32{3}}}

@@ -13,7 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// inCalm runs f with a world in which nothing fails, in time that passes by itself.
+// inCalm runs f with a fault-free world and a fake clock.
 func inCalm(t *testing.T, f func(t *testing.T, w *world, c *Coordinator)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(1, 0)
@@ -36,8 +36,8 @@ func (w *world) status(id string) Status {
 	return Dead
 }
 
-// A transaction that is open for longer than its producer allowed is aborted, by the epoch after its own; the producer may
-// go on with that one, and nobody else's commit or abort of it counts.
+// A transaction that exceeds its timeout is aborted with the next epoch. The producer may continue with that epoch, and
+// no other commit or abort of the transaction has any effect.
 func TestTimeout(t *testing.T) {
 	inCalm(t, func(t *testing.T, w *world, c *Coordinator) {
 		ctx := context.Background()
@@ -90,8 +90,8 @@ func begin(t *testing.T, c *Coordinator) {
 	}
 }
 
-// No step of a clock ends a transaction before its time, or keeps it for longer: neither of the coordinator's own, nor of the median
-// of all, which jumps when a broker stops and the clocks of the others differ.
+// Clock steps neither shorten nor extend a transaction's timeout. That holds for the coordinator's clock and for the
+// cluster's median, which can jump when a broker stops.
 func TestTimeoutByASteppedClock(t *testing.T) {
 	for _, step := range []struct{ own, median time.Duration }{
 		{own: 30 * time.Second}, {own: -30 * time.Second}, {median: 30 * time.Second}, {median: -30 * time.Second},
@@ -106,7 +106,7 @@ func TestTimeoutByASteppedClock(t *testing.T) {
 	}
 }
 
-// timesOut checks that a transaction is open a second before its time has passed, and aborted three seconds after it.
+// timesOut checks that a transaction is open one second before its timeout, and aborted three seconds after it.
 func timesOut(t *testing.T, w *world, left time.Duration, what string) {
 	t.Helper()
 	time.Sleep(left - time.Second)
@@ -119,7 +119,8 @@ func timesOut(t *testing.T, w *world, left time.Duration, what string) {
 	}
 }
 
-// The next coordinator counts the time before it, too. A transaction that began by a clock that was ahead has all its time again.
+// A new coordinator counts the time that elapsed before the failover. If the start time is in the future, the timeout
+// restarts.
 func TestTimeoutAfterFailover(t *testing.T) {
 	for ahead, left := range map[time.Duration]time.Duration{0: 5 * time.Second, 48 * time.Hour: 10 * time.Second} {
 		inCalm(t, func(t *testing.T, w *world, c *Coordinator) {
@@ -134,8 +135,8 @@ func TestTimeoutAfterFailover(t *testing.T) {
 	}
 }
 
-// An id that nobody uses is forgotten after transactional.id.expiration.ms, unless its transaction is open or the clock is
-// not to be trusted.
+// An unused id expires after transactional.id.expiration.ms, unless its transaction is open or the clock is not
+// trusted.
 func TestExpiration(t *testing.T) {
 	inCalm(t, func(t *testing.T, w *world, c *Coordinator) {
 		ctx := context.Background()
@@ -168,7 +169,7 @@ func TestExpiration(t *testing.T) {
 	})
 }
 
-// An id that was used while the coordinator's clock was behind has its time from then on.
+// An id that was used while the coordinator's clock was behind still gets its full expiration time.
 func TestExpirationAfterASlowClock(t *testing.T) {
 	inCalm(t, func(t *testing.T, w *world, c *Coordinator) {
 		w.setClock(-2*time.Hour, errors.New("the clock is off"))
@@ -187,7 +188,7 @@ func TestExpirationAfterASlowClock(t *testing.T) {
 	})
 }
 
-// A topic that is deleted ends its part of a transaction; one that the coordinator has not heard of yet does not.
+// A deleted topic needs no marker, but a topic that is not yet in the coordinator's metadata does.
 func TestDeletedTopic(t *testing.T) {
 	inCalm(t, func(t *testing.T, w *world, c *Coordinator) {
 		ctx := context.Background()
@@ -202,7 +203,7 @@ func TestDeletedTopic(t *testing.T) {
 		}
 		w.mu.Lock()
 		there := w.image
-		w.image = &meta.Image{Version: there.Version - 1} // of before the topic was made
+		w.image = &meta.Image{Version: there.Version - 1} // from before the topic was created
 		w.mu.Unlock()
 		if _, code := c.End(ctx, "id", who, true, true); code != 0 {
 			t.Fatal(code)
@@ -223,8 +224,8 @@ func TestDeletedTopic(t *testing.T) {
 	})
 }
 
-// A topic is deleted and made again between AddPartitionsToTxn and the first batch, which a client before KIP-890 only has verified.
-// The new partition gets a marker, so it is not verified by metadata that does not have it, and not held for deleted later.
+// A topic is recreated between AddPartitionsToTxn and the first batch, which is only verified for clients before
+// KIP-890. The new partition needs a marker, so stale metadata must neither verify it nor later treat it as deleted.
 func TestVerifyOfTopicMadeAgain(t *testing.T) {
 	inCalm(t, func(t *testing.T, w *world, c *Coordinator) {
 		ctx, p := context.Background(), TopicPartition{"t", 1}
@@ -277,7 +278,7 @@ func TestVerifyOfTopicMadeAgain(t *testing.T) {
 	})
 }
 
-// A transaction that has as many partitions as its record takes can still end, though the record of its end is longer.
+// A transaction with the maximum number of partitions can still end, although its final record is longer.
 func TestLargestTransactionEnds(t *testing.T) {
 	inCalm(t, func(t *testing.T, w *world, c *Coordinator) {
 		ctx := context.Background()
@@ -325,8 +326,8 @@ func TestLargestTransactionEnds(t *testing.T) {
 	})
 }
 
-// One id whose decision hangs, with the disk below its partition, is trouble of that id alone: its clients come again, and the
-// transactions of others time out as ever.
+// A decision that hangs on its partition's disk affects only that id. Its clients retry, and other transactions still
+// time out.
 func TestOneDecisionHangs(t *testing.T) {
 	inCalm(t, func(t *testing.T, w *world, c *Coordinator) {
 		begin := func(id string) {

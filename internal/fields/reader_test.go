@@ -18,7 +18,7 @@ func TestReader(t *testing.T) {
 	}
 }
 
-// After a field that is not there everything is zero, also what the remaining bytes could give.
+// After a missing field, all reads return zero, even if enough bytes remain.
 func TestReaderStaysBad(t *testing.T) {
 	for name, read := range map[string]func(r *Reader){
 		"fixed": func(r *Reader) { r.Uint64() }, "bytes": func(r *Reader) { r.Bytes(4) }, "negative": func(r *Reader) { r.Bytes(-1) },

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Holders that wait let the bubble's clock run, and come one after the other in the order in which they asked.
+// Waiters acquire the mutex in FIFO order, and let the synctest clock advance.
 func TestMutex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var m Mutex
@@ -33,7 +33,7 @@ func TestMutex(t *testing.T) {
 			}
 		}
 		m.Lock()
-		order = nil // free again, and what it guards is ours
+		order = nil // the mutex is free, so order is safe to use
 		m.Unlock()
 		defer func() {
 			if recover() == nil {

@@ -28,7 +28,7 @@ func TestLevelsOfParts(t *testing.T) {
 	}
 	shows(raft, slog.LevelDebug, true)
 	shows(group, slog.LevelDebug, false)
-	// The others follow the root, and so does one that is reset.
+	// Loggers without their own level follow the root, including one that is reset.
 	levels.Set(Root, "WARN")
 	shows(raft, slog.LevelDebug, true)
 	shows(group, slog.LevelInfo, false)

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// What is kept is bounded by its bytes, the newest lines in the order in which they came.
+// The newest lines are kept in order, up to a limit in bytes.
 func TestKeepsTheNewestLines(t *testing.T) {
 	tail := &Tail{MaxBytes: 100}
 	for i := range 1000 {
@@ -30,7 +30,7 @@ func TestKeepsTheNewestLines(t *testing.T) {
 	}
 }
 
-// A line that is longer than all that may be kept does not stay whole.
+// A line longer than the limit is truncated.
 func TestLongLines(t *testing.T) {
 	tail := &Tail{}
 	if n, err := tail.Write(bytes.Repeat([]byte("x"), 1<<20)); n != 1<<20 || err != nil {

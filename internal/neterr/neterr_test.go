@@ -31,7 +31,7 @@ func TestCause(t *testing.T) {
 	}
 }
 
-// The words for alerts are Go's. If they change, this finds it.
+// Detects a change in Go's texts for TLS alerts, which this package matches.
 func TestAlertsAreGos(t *testing.T) {
 	known := map[string]bool{}
 	for code := range 256 {

@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// FuzzDecode: no bytes panic; what is accepted is read the same when Raft has written it.
+// No input causes a panic, and accepted input decodes identically after Raft has re-encoded it.
 func FuzzDecode(f *testing.F) {
 	f.Add(raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "1/2", Address: "1/2"}, {Suffrage: raft.Nonvoter, ID: "x"}}}))
 	f.Add([]byte("x"))
@@ -25,7 +25,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// A length that is claimed and not there takes no memory.
+// A length that exceeds the input allocates no memory.
 func TestClaimedLength(t *testing.T) {
 	b := []byte("\x81\xa7\x8d\x01r@@@@\x8dS\xca\xca\xf5\x14\x14\x14\x14\x14\x14\x14\x14\xc9\xff\xff\x00\xd4\xff\xff")
 	var before, after runtime.MemStats

@@ -63,7 +63,7 @@ func TestReader(t *testing.T) {
 	}
 }
 
-// A reader that gives one byte at a time splits marks and letters.
+// Reading one byte at a time splits byte order marks and characters.
 func TestReaderOfSmallPieces(t *testing.T) {
 	for _, in := range []string{sample, "\xEF\xBB\xBF" + sample, saved(t, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder())} {
 		r, err := NewReader(iotest.OneByteReader(strings.NewReader(in)), "")

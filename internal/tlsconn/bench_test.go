@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// BenchmarkWrite compares TCP, crypto/tls and this package. cpu-ns/op is what both sides take of the processor.
+// BenchmarkWrite compares TCP, crypto/tls and this package. cpu-ns/op is the CPU time of both sides.
 func BenchmarkWrite(b *testing.B) {
 	sc, cc := configs(b)
 	for _, kind := range []string{"plain", "crypto/tls", "tlsconn"} {

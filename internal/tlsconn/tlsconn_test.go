@@ -18,7 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/certs"
 )
 
-// configs are those of a server and of a client who knows it.
+// configs returns the configurations of a server and of a client that trusts it.
 func configs(t testing.TB) (server, client *tls.Config) {
 	t.Helper()
 	ca, err := certs.NewAuthority("CA", time.Now().Add(-time.Hour), time.Now().Add(2*time.Hour))
@@ -58,7 +58,7 @@ func sockets(t testing.TB) (server, client *net.TCPConn) {
 	return s.(*net.TCPConn), c.(*net.TCPConn)
 }
 
-// What one side writes, by several goroutines and in all sizes, the other side reads as it was.
+// Writes of all sizes from several goroutines arrive intact.
 func TestWrite(t *testing.T) {
 	sc, cc := configs(t)
 	s, c := sockets(t)
@@ -89,7 +89,7 @@ func TestWrite(t *testing.T) {
 		for _, b := range buf[:n] {
 			got[b]++
 		}
-		if errors.Is(err, io.EOF) { // and no other error: the end was announced
+		if errors.Is(err, io.EOF) { // any other error would mean an unclean close
 			break
 		}
 		if err != nil {
@@ -130,7 +130,7 @@ func TestWriteGathers(t *testing.T) {
 	}
 }
 
-// A client that reads nothing holds up neither Close nor, once a write has failed, anything else.
+// A client that does not read blocks neither Close nor, after a failed write, anything else.
 func TestCloseDoesNotWait(t *testing.T) {
 	sc, cc := configs(t)
 	s, c := sockets(t)
@@ -155,12 +155,12 @@ func TestCloseDoesNotWait(t *testing.T) {
 	}
 }
 
-// OpenSSL refuses a certificate by an alert that is not encrypted.
+// OpenSSL rejects a certificate with an unencrypted alert.
 func TestPlainAlert(t *testing.T) {
 	sc, _ := configs(t)
 	s, c := sockets(t)
 	go func() {
-		// crypto/tls makes the client's first message, and the answer to the server's is ours.
+		// crypto/tls produces the ClientHello, and the test writes the reply to the server's response.
 		first, second := net.Pipe()
 		defer second.Close()
 		go func() { _ = tls.Client(first, &tls.Config{ServerName: "server"}).Handshake() }()

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Free space is counted in fragments. A file system whose transfers are larger does not have more of it.
+// Free space is counted in fragments, not in the file system's transfer size.
 func TestBlockSize(t *testing.T) {
 	for _, c := range []struct {
 		bsize, frsize int64
@@ -26,7 +26,8 @@ func TestBlockSize(t *testing.T) {
 	}
 }
 
-// A large file is freed in steps. What sendfile has put into a socket refers to pages of the file: each of them stays as it is.
+// A large file is freed in steps. Data that sendfile has queued on a socket refers to the file's pages, which must stay
+// intact.
 func TestRemovedFileStaysWholeOnItsWay(t *testing.T) {
 	const page, size = 4096, 3*freeStep + 1000
 	name := filepath.Join(t.TempDir(), "large")

@@ -29,7 +29,7 @@ func TestOS(t *testing.T) {
 	}
 	var bufs [][]byte
 	var want []byte
-	for i := range 2500 { // more than one call takes
+	for i := range 2500 { // more than one system call accepts
 		b := bytes.Repeat([]byte{byte(i)}, i%7)
 		bufs = append(bufs, b)
 		want = append(want, b...)
@@ -78,7 +78,7 @@ func TestWriteFile(t *testing.T) {
 	}
 }
 
-// RemoveAll removes large files too, and leaves what has another name elsewhere as it is.
+// RemoveAll also removes large files, and leaves files with other hard links intact.
 func TestRemoveAll(t *testing.T) {
 	dir := t.TempDir()
 	gone, kept := filepath.Join(dir, "gone"), filepath.Join(dir, "kept")

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// A shell reads every quoted word as the text that it was.
+// A shell parses every quoted word back to the original text.
 func TestShellReadsWhatWasQuoted(t *testing.T) {
 	bash, err := exec.LookPath("bash")
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 
 func topic(n int) assignor.TopicID { return assignor.TopicID{15: byte(n + 1)} }
 
-// spec draws a group; same says that all members have one subscription.
+// spec generates a random group. If same is set, all members have the same subscription.
 func spec(t *rapid.T, same bool) assignor.Spec {
 	s := assignor.Spec{Topics: map[assignor.TopicID]int32{}}
 	topics := rapid.IntRange(1, 5).Draw(t, "topics")
@@ -44,7 +44,7 @@ func spec(t *rapid.T, same bool) assignor.Spec {
 	return s
 }
 
-// change draws what happens between two assignments, and keeps the one before as the current one.
+// change applies a random change between two assignments, and records the previous assignment as the current one.
 func change(t *rapid.T, s assignor.Spec, before assignor.Assignment, same bool) assignor.Spec {
 	next := spec(t, same)
 	for i, m := range next.Members {
@@ -56,7 +56,8 @@ func change(t *rapid.T, s assignor.Spec, before assignor.Assignment, same bool) 
 	return next
 }
 
-// check: every partition of a subscribed topic has one owner, which is subscribed; nobody is left out.
+// check verifies that every partition of a subscribed topic has exactly one owner, which subscribes to it, and that no
+// member is omitted.
 func check(t *rapid.T, s assignor.Spec, a assignor.Assignment) {
 	if len(a) != len(s.Members) {
 		t.Fatalf("%d members, %d assignments", len(s.Members), len(a))
@@ -102,7 +103,7 @@ func load(p assignor.Partitions) (n int) {
 	return n
 }
 
-// moved counts the partitions that had a valid owner and have another now.
+// moved counts the partitions that moved away from a valid owner.
 func moved(s assignor.Spec, a assignor.Assignment) (n int) {
 	for _, m := range s.Members {
 		for id, partitions := range m.Current {
@@ -134,7 +135,7 @@ func TestUniformSame(t *testing.T) {
 			if slices.Max(loads)-slices.Min(loads) > 1 {
 				t.Fatalf("loads %v", loads)
 			}
-			// The least that must move: what is above the share, with the extra ones where they are already.
+			// The minimum to move is each member's excess over its share, if the remainder stays in place.
 			share, extra, least := total/len(loads), total%len(loads), 0
 			for _, m := range s.Members {
 				have := 0
@@ -160,8 +161,8 @@ func TestUniformSame(t *testing.T) {
 	})
 }
 
-// improvable says whether a chain of hand-overs leads from a member to one with at least two fewer: the definition of
-// "not as even as it could be", over reachability and nothing else.
+// improvable reports whether a chain of transfers leads from a member to one with at least two partitions fewer. This
+// defines an unbalanced assignment, using only reachability.
 func improvable(s assignor.Spec, a assignor.Assignment) bool {
 	subscribers := func(id assignor.TopicID) (ids []string) {
 		for _, m := range s.Members {
@@ -215,7 +216,7 @@ func TestUniformMixed(t *testing.T) {
 	})
 }
 
-// A chain: what a has more of only b may take, and only c has room.
+// A chain: only b can take a's excess, and only c has capacity.
 func TestUniformChain(t *testing.T) {
 	s := assignor.Spec{
 		Topics: map[assignor.TopicID]int32{topic(0): 2, topic(1): 1},
@@ -273,7 +274,7 @@ func TestRange(t *testing.T) {
 	})
 }
 
-// As Apache Kafka documents it: seven partitions of two topics, three members.
+// The example from Apache Kafka's documentation: seven partitions of two topics, three members.
 func TestRangeFresh(t *testing.T) {
 	both := []assignor.TopicID{topic(0), topic(1)}
 	s := assignor.Spec{
@@ -296,7 +297,7 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// A group of 200 members on 400 partitions that loses a member, in the assignor alone.
+// Measures only the assignor, when a group of 200 members on 400 partitions loses a member.
 func BenchmarkAssign(b *testing.B) {
 	for _, mixed := range []bool{false, true} {
 		s := assignor.Spec{Topics: map[assignor.TopicID]int32{}}

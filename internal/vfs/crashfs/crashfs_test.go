@@ -33,8 +33,7 @@ func read(fsys vfs.FS, name string) []byte {
 	return b
 }
 
-// TestSyncedStays: bytes and names that were synced are there after every crash, others are sometimes and sometimes
-// not.
+// Synced data and names survive every crash. Unsynced ones survive only sometimes.
 func TestSyncedStays(t *testing.T) {
 	data := bytes.Repeat([]byte("x"), 3000)
 	lostName, keptName, torn := 0, 0, 0
@@ -81,7 +80,7 @@ func TestRenameIsWhole(t *testing.T) {
 		if err := vfs.WriteFile(fs, "/", "/f", []byte("old")); err != nil {
 			t.Fatal(err)
 		}
-		fs.CrashAt(2) // the folder's sync
+		fs.CrashAt(2) // the directory's sync
 		if err := vfs.WriteFile(fs, "/", "/f", []byte("new")); !errors.Is(err, crashfs.ErrCrashed) {
 			t.Fatal(err)
 		}
@@ -173,7 +172,7 @@ func TestSpace(t *testing.T) {
 	}
 }
 
-// TestLyingSync: a sync that lies succeeds, and the next loss of power may take what it was for.
+// A lying sync succeeds, but the next power loss may still lose its data.
 func TestLyingSync(t *testing.T) {
 	lost := 0
 	for seed := range uint64(50) {

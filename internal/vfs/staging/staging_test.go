@@ -12,7 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs/staging"
 )
 
-// fill makes what a new replica has: a file that replaces a temporary one, and one that stays open.
+// fill creates the files of a new replica: one that replaces a temporary file, and one that stays open.
 func fill(s *staging.Dir) (open vfs.File, err error) {
 	if err := s.MkdirAll("/logs/a", 0o755); err != nil {
 		return nil, err
@@ -45,7 +45,7 @@ func disk(t *testing.T, seed uint64) *crashfs.FS {
 	return d
 }
 
-// check says whether the folder is there, and fails unless it is whole or missing.
+// check reports whether the directory exists, and fails if it is incomplete.
 func check(t *testing.T, d vfs.FS) bool {
 	t.Helper()
 	if _, err := d.Stat("/logs/a"); errors.Is(err, fs.ErrNotExist) {
@@ -59,7 +59,7 @@ func check(t *testing.T, d vfs.FS) bool {
 	return true
 }
 
-// Power may go at any sync: the folder is whole or missing, and there once Commit has returned.
+// After a power loss at any sync, the directory is complete or missing. It exists once Commit has returned.
 func TestCrashAtEverySync(t *testing.T) {
 	for _, whole := range []bool{false, true} {
 		for at, committed := 1, false; !committed; at++ {
@@ -99,7 +99,8 @@ func syncEverything(d *crashfs.FS) error {
 	return errors.Join(err, d.SyncDir(dir), d.SyncDir("/logs"))
 }
 
-// A file that cannot be synced fails the folder, also when it was closed before: nothing of it is committed, and it can be made again.
+// A failed sync fails the commit, even if the file is already closed. Nothing is committed, and the directory can be
+// created again.
 func TestFailedSync(t *testing.T) {
 	d := disk(t, 1)
 	bad := errors.New("bad sector")
