@@ -13,7 +13,7 @@ import (
 // Operations is a set of ACL operations with bit 1<<op for each, like Kafka's authorized operations.
 type Operations uint32
 
-// Has says whether op is in the set.
+// Has reports whether op is in the set.
 func (o Operations) Has(op kmsg.ACLOperation) bool { return o&(1<<op) != 0 }
 
 // all is the set of all operations except ALL itself.

@@ -103,7 +103,7 @@ func (g *Guard) IsOwnHost(r *http.Request) bool {
 	})
 }
 
-// privateSuffixes end host names that nobody can register in the public DNS.
+// privateSuffixes are the host name suffixes that cannot be registered in the public DNS.
 var privateSuffixes = []string{".svc", ".local", ".internal", ".localhost", ".home.arpa", ".consul"}
 
 // mayBeWebPage reports whether a request could come from a script on a foreign web page. Browsers omit Origin and

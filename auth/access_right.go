@@ -21,13 +21,13 @@ type Right struct {
 
 	kind  kind
 	vhost string // of a queue or an exchange
-	// contents says that the operation applies to the records of a topic, so Delete on the cluster does not grant it.
+	// contents is set if the operation applies to the records of a topic, so Delete on the cluster does not grant it.
 	contents bool
-	// direct says that a message is published to the queue through the default exchange.
+	// direct is set if a message is published to the queue through the default exchange.
 	direct bool
 	// route is set if the request creates a route to the resource.
 	route *options.Route
-	// administrative says that an allow rule for Alter on the cluster grants the permission, too.
+	// administrative is set if an allow rule for Alter on the cluster grants the permission, too.
 	administrative bool
 }
 

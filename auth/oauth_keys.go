@@ -89,7 +89,7 @@ func (k *issuerKeys) verify(signed *jose.JSONWebSignature) ([]byte, error) {
 	return nil, errUnknownKey
 }
 
-// refresh fetches the keys, or joins a fetch that is under way. The fetch continues if ctx ends.
+// refresh fetches the keys, or joins a fetch in progress. The fetch continues if ctx ends.
 func (k *issuerKeys) refresh(ctx context.Context) error {
 	result := k.fetching.DoChan("", func() (any, error) {
 		keys, err := k.fetch(context.WithoutCancel(ctx))

@@ -9,7 +9,7 @@ import (
 	"slices"
 )
 
-// FileError says that a file with keys or certificates cannot be used.
+// FileError reports that a file with keys or certificates cannot be used.
 type FileError struct {
 	Setting string // the setting that names the file, if any
 	File    string

@@ -110,7 +110,7 @@ func explainRefusal(b *config.Broker, listener string, err error) string {
 	return text
 }
 
-// refusedCertificate says what is wrong with a client's certificate.
+// refusedCertificate describes what is wrong with a client's certificate.
 func refusedCertificate(err *tls.CertificateVerificationError) string {
 	if len(err.UnverifiedCertificates) == 0 {
 		return err.Error()

@@ -114,7 +114,7 @@ func (l *Login) scram(mechanism int8) func(context.Context, []byte) ([]byte, err
 	}
 }
 
-// missing says why there is no credential: the user may have one for the other mechanism only.
+// missing explains why there is no credential: the user may have one for the other mechanism only.
 func (l *Login) missing(name string) error {
 	if users := l.g.o.Image().Users; users != nil && len(users.ByName[name]) > 0 {
 		return errors.New("the user has no password for this mechanism")

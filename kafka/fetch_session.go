@@ -181,7 +181,7 @@ func (c *sessionCache) use(f *fetchRequest, byID bool, now time.Time) (*fetchSes
 // release unlocks a session after its fetch was answered.
 func (c *sessionCache) release(s *fetchSession) { s.mu.Unlock() }
 
-// alive says whether the session is still in the cache.
+// alive reports whether the session is still in the cache.
 func (c *sessionCache) alive(s *fetchSession) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

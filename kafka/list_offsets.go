@@ -61,7 +61,7 @@ func (s *Server) leaderOf(t *meta.Topic, p, epoch int32) (*partition.Partition, 
 	return local, current, nil
 }
 
-// knownPartition says whether a topic has a partition.
+// knownPartition reports whether a topic has a partition.
 func knownPartition(t *meta.Topic, p int32) bool {
 	return t != nil && p >= 0 && int(p) < len(t.Partitions)
 }

@@ -278,7 +278,7 @@ func (k *conn) loggedIn(login *auth.Login, id auth.Identity, until time.Time) er
 	return k.ctx.Err() // the user may have been deleted meanwhile
 }
 
-// step answers one SaslAuthenticate.
+// step handles one SaslAuthenticate request.
 func (k *conn) step(ctx context.Context, login *auth.Login) error {
 	l, err := k.readLogin()
 	if err != nil {

@@ -76,7 +76,7 @@ func (c *shareCall) admit(group, member *string) (shareMember, error) {
 	return shareMember{strings.Clone(*group), strings.Clone(*member)}, nil
 }
 
-// may says whether the client may read a group or a topic.
+// may reports whether the client may read a group or a topic.
 func (c *shareCall) may(t kmsg.ACLResourceType, name string) bool {
 	return !c.s.guard.Checks(c.r.identity) || c.s.guard.Check(c.r.identity, kmsg.NameForKey(c.r.header.Key), opRead, t, name)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/loglevel"
 )
 
-// newConsole makes the console of the HTTP port. It answers before the node has started.
+// newConsole creates the web console, which is available before the node has started.
 func (s *Server) newConsole(security admin.Security) *console.Console {
 	return console.New(console.Options{
 		Security: security, Config: s.config, Node: s.node.Load, Kafka: s.kafkaServer, Stopping: s.ctx,

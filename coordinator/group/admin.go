@@ -325,7 +325,7 @@ func (s *shard) deleteOffsets(g *group, req *kmsg.OffsetDeleteRequest, exists fu
 	return topics, s.appendAll(records)
 }
 
-// subscribed says whether members of the group may be consuming a topic.
+// subscribed reports whether members of the group may be consuming a topic.
 func (s *shard) subscribed(g *group, r *Group, topic string) bool {
 	if r.Consumer != nil && g.classic.idle() {
 		return r.Consumer.subscribes(topic)

@@ -21,7 +21,7 @@ func (s *shard) hasConsumers(g *group) (yes bool) {
 // memberCount returns the number of members. An empty group may become a classic one.
 func (c *ConsumerGroup) memberCount() int { return len(c.Members) }
 
-// subscribes says whether a member may be consuming the topic.
+// subscribes reports whether a member may be consuming the topic.
 func (c *ConsumerGroup) subscribes(topic string) bool {
 	for _, m := range c.Members {
 		if slices.Contains(c.subscription(m), topic) {

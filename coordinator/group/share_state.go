@@ -59,7 +59,7 @@ func (g *ShareGroup) stateName() string {
 	return phaseStable.String()
 }
 
-// grant says whether the group reads a partition, and from where.
+// grant reports whether the group reads a partition, and from where.
 func (g *ShareGroup) grant(key meta.PartitionKey) share.Grant {
 	t := g.Topics[key.Topic]
 	if t == nil {

@@ -80,7 +80,7 @@ func (t *Txn) preparing() bool { return t.Status == PrepareCommit || t.Status ==
 // Committed reports whether a prepared or completed transaction is a commit.
 func (t *Txn) Committed() bool { return t.Status == PrepareCommit || t.Status == CompleteCommit }
 
-// Has says whether a partition belongs to the transaction.
+// Has reports whether a partition belongs to the transaction.
 func (t *Txn) Has(p TopicPartition) bool {
 	_, ok := slices.BinarySearchFunc(t.Partitions, p, TopicPartition.compare)
 	return ok
