@@ -20,13 +20,13 @@ var floors = [][]string{
 	{"segment"},
 	{"partition"},
 	{"cluster/meta", "cluster/plan", "cluster/transport", "cluster/votes", "cluster/wire"},
+	{"api"}, // the types and the client of the HTTP API
 	{"cluster/controller"},
 	{"cluster/datadir", "cluster/timing"},
 	{"cluster/gossip"},
 	{"cluster/leaders"},
 	{"cluster/failover"},
 	{"cluster"}, // the replicas of this broker, and what happens to them
-	{"api"},     // the types and the client of the HTTP API
 	{"queue/ledger", "queue/message", "queue/refusal"},
 	{"queue/deadletter", "queue/host", "queue/router"},
 	{"queue/rpc"},
@@ -130,7 +130,7 @@ func refuse(from, imported string) string {
 		return imported + " stands on no floor"
 	case upper == 0 && to == "internal":
 		return "" // internal holds what everyone may use
-	case lower >= upper, from == "operations" && !slices.Contains(forClients, to):
+	case lower >= upper, (from == "api" || from == "operations") && !slices.Contains(forClients, to):
 		return "may not import " + imported
 	}
 	return ""
@@ -151,6 +151,7 @@ func TestFloorsRefuse(t *testing.T) {
 		{"operations", module + "/kafka", true},
 		{"operations", module + "/cluster", true},
 		{"operations", module + "/api", false},
+		{"api", module + "/partition", true},
 		{"cli", module + "/kafka", false},
 		{"cli/topic", module + "/cli/queue", true},
 		{"cli/base", module + "/cli/topic", true},

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
 // BrokerAction is an operation below /v1/brokers/{node}.
@@ -31,4 +33,37 @@ var BrokerRoutes = [...]struct{ Method, Suffix string }{
 func (c Client) Broker(ctx context.Context, id int32, action BrokerAction) (*BrokerState, error) {
 	route := BrokerRoutes[action]
 	return fetch[BrokerState](ctx, c, route.Method, fmt.Sprintf("/v1/brokers/%d%s", id, route.Suffix), BrokerHeader)
+}
+
+// The values of BrokerState.State.
+const (
+	StateActive          = "active"
+	StateDraining        = "draining" // the broker still leads partitions
+	StateDrained         = "drained"
+	StateDecommissioning = "decommissioning"
+	StateDecommissioned  = "decommissioned" // the broker is no longer registered
+)
+
+// BrokerState is the progress of a drain or decommission, as the responding broker sees it.
+type BrokerState struct {
+	Broker     int32  `json:"broker"`
+	State      string `json:"state"`
+	Alive      bool   `json:"alive"`
+	Leads      int    `json:"leads"`
+	Replicas   int    `json:"replicas"`         // the number of partitions with a replica on the broker
+	Moving     int    `json:"moving,omitempty"` // how many of those are being moved away
+	Voter      bool   `json:"controller_voter"`
+	Controller bool   `json:"controller"`
+	// Temporary counts the exclusive and non-durable queues on the broker. They cannot move, so Leads and Replicas omit
+	// them.
+	Temporary int `json:"temporary_queues,omitempty"`
+	// Waiting counts the steps that are blocked. Waits lists the first of them with their reasons.
+	Waiting int            `json:"waiting"`
+	Waits   []meta.Waiting `json:"waits,omitempty"`
+}
+
+// Done reports whether no drain or decommission is in progress. It may have finished, or another operator may have
+// canceled it.
+func (s *BrokerState) Done() bool {
+	return s.State == StateActive || s.State == StateDrained || s.State == StateDecommissioned
 }

@@ -70,6 +70,41 @@ type BrokerStatus struct {
 	Security
 }
 
+// The values of balsa.cluster.security, in the order in which a running cluster enables encryption. Two brokers can
+// communicate if their values are at most one step apart.
+const (
+	SecurityPlain   = "plaintext" // accepts and sends only plaintext
+	SecurityAccept  = "accept"    // accepts plaintext and TLS, sends plaintext
+	SecuritySend    = "send"      // accepts plaintext and TLS, sends TLS
+	SecurityRequire = "require"   // accepts and sends only TLS
+
+	// SecurityUnknown is reported in an encrypted cluster for a broker from which no gossip arrives.
+	SecurityUnknown = "unknown"
+)
+
+// Security describes how a broker encrypts its traffic with other brokers.
+type Security struct {
+	// Cluster is the broker's balsa.cluster.security, or SecurityUnknown. Empty means plaintext, as in older versions.
+	Cluster string `json:"cluster_security,omitempty"`
+	// Refused gives the reason for each peer with which a connection or gossip failed in the last seconds because of
+	// encryption or certificates. It is set only for the responding broker.
+	Refused map[string]string `json:"refused,omitempty"`
+}
+
+// ReplicaFailure describes a replica that could not be opened or has stopped.
+type ReplicaFailure struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Replica   uint64 `json:"replica"`
+	// Damaged is true if the replica must be rebuilt. Otherwise the broker keeps trying to reopen it.
+	Damaged bool   `json:"damaged"`
+	Reason  string `json:"reason"`
+	// NeedsRecovery is true if the replica lost power under flush.policy=replicated and stays out of service until it is
+	// recovered (docs/design/recovery.md).
+	NeedsRecovery bool   `json:"needs_recovery,omitempty"`
+	Waits         string `json:"waits,omitempty"` // why the replica has not been rebuilt yet
+}
+
 // AffectedPartitions counts the partitions that have some problem, and lists the first of them.
 type AffectedPartitions struct {
 	Count int             `json:"count"`

@@ -39,3 +39,45 @@ func postIf(apply bool) string {
 	}
 	return http.MethodGet
 }
+
+// Rebuild describes the rebuild of one replica, or why it is refused.
+type Rebuild struct {
+	Topic     string  `json:"topic"`
+	Partition int32   `json:"partition"`
+	Node      int32   `json:"broker"`
+	Replica   uint64  `json:"replica"`             // the replica that is replaced
+	Others    []int32 `json:"others"`              // the brokers of the other in-sync voters, the leader first
+	HandsOver bool    `json:"hands_over"`          // the replica is the leader, and transfers leadership first
+	Refused   string  `json:"refused,omitempty"`   // why the rebuild is not possible now
+	Successor uint64  `json:"successor,omitempty"` // the new replica, or 0 if nothing was changed
+}
+
+// RecoveryPlan describes the replicas of a partition, and what a recovery from one of their logs would lose.
+type RecoveryPlan struct {
+	Topic     string            `json:"topic"`
+	Partition int32             `json:"partition"`
+	Replicas  []RecoveryReplica `json:"replicas"`
+	Choice    int32             `json:"choice"`            // the broker whose log is used, or -1
+	Loss      *RecoveryLoss     `json:"loss,omitempty"`    // what this choice loses
+	Refused   string            `json:"refused,omitempty"` // why a recovery is impossible or unnecessary
+	Chosen    bool              `json:"chosen"`            // the choice is committed to the metadata
+}
+
+// RecoveryReplica is one replica in a RecoveryPlan.
+type RecoveryReplica struct {
+	Node int32  `json:"broker"`
+	ID   uint64 `json:"replica"`
+	// State is "not heard", "not open yet", "its disk was replaced", "damaged", "unclean", "clean" or "clean, leader".
+	State     string `json:"state"`
+	LastTerm  uint64 `json:"last_term"`
+	LastIndex uint64 `json:"last_index"`
+	LogEnd    int64  `json:"log_end"`
+}
+
+// RecoveryLoss describes the records that a recovery loses, as far as they are known.
+type RecoveryLoss struct {
+	FromOffset int64  `json:"from_offset"`
+	KnownLost  int64  `json:"known_lost"` // acknowledged records that are known to be lost
+	AtMost     string `json:"at_most"`
+	Unheard    int32  `json:"replicas_not_heard"`
+}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -159,17 +160,17 @@ func TestControllerGoesOnWithoutItsMajority(t *testing.T) {
 	}
 
 	// Partitions without a majority, by one word.
-	var plans []*RecoveryPlan
+	var plans []*api.RecoveryPlan
 	testkit.Until(t, "what is led is not to be recovered", func() bool {
 		plans, err = four.Recovery.RecoverPartitions(ctxFor(t), "", false)
-		return err == nil && !slices.ContainsFunc(plans, func(p *RecoveryPlan) bool { return p.Topic == "survives" || p.Topic == "alone" })
+		return err == nil && !slices.ContainsFunc(plans, func(p *api.RecoveryPlan) bool { return p.Topic == "survives" || p.Topic == "alone" })
 	})
-	if !slices.ContainsFunc(plans, func(p *RecoveryPlan) bool { return p.Topic == "falls" && p.Choice == 4 && !p.Chosen }) {
+	if !slices.ContainsFunc(plans, func(p *api.RecoveryPlan) bool { return p.Topic == "falls" && p.Choice == 4 && !p.Chosen }) {
 		t.Fatalf("%+v", plans)
 	}
 	testkit.Until(t, "all are chosen", func() bool { // a busy broker's answer may come too late
 		plans, err = four.Recovery.RecoverPartitions(ctxFor(t), "", true)
-		return err == nil && !slices.ContainsFunc(plans, func(p *RecoveryPlan) bool { return !p.Chosen && p.Choice >= 0 })
+		return err == nil && !slices.ContainsFunc(plans, func(p *api.RecoveryPlan) bool { return !p.Chosen && p.Choice >= 0 })
 	})
 	check(left, falls)
 

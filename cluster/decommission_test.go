@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -64,7 +65,7 @@ func TestDecommission(t *testing.T) {
 	rest := slices.DeleteFunc(slices.Clone(nodes), func(n *Node) bool { return n.self == id })
 	testkit.Until(t, "it is gone from the metadata", func() bool {
 		s, err := rest[0].BrokerState(id)
-		return err == nil && s.State == StateDecommissioned
+		return err == nil && s.State == api.StateDecommissioned
 	})
 	testkit.Until(t, "the others vote", func() bool {
 		return !slices.Contains(voters(rest[0]), id) && len(voters(rest[0])) == 3 && rest[0].Controller() != id
@@ -137,7 +138,7 @@ func TestDecommissionDead(t *testing.T) {
 	waitReady(t, rest...)
 	testkit.Until(t, "only what nobody else has is left", func() bool {
 		s, err := nodes[4].BrokerState(4)
-		return err == nil && s.State == StateDecommissioning && s.Replicas == 1 && s.Waiting == 1 && s.Waits[0].Topic == "alone" &&
+		return err == nil && s.State == api.StateDecommissioning && s.Replicas == 1 && s.Waiting == 1 && s.Waits[0].Topic == "alone" &&
 			strings.Contains(s.Waits[0].Reason, "no leader")
 	})
 	for _, n := range rest {
@@ -151,7 +152,7 @@ func TestDecommissionDead(t *testing.T) {
 	if err := nodes[4].Decommission(ctxFor(t), 4, true); err != nil {
 		t.Fatal(err)
 	}
-	if s, err := nodes[4].BrokerState(4); err != nil || s.State != StateActive {
+	if s, err := nodes[4].BrokerState(4); err != nil || s.State != api.StateActive {
 		t.Errorf("%+v %v", s, err)
 	}
 	if err := nodes[4].Decommission(ctxFor(t), 4, false); err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
@@ -43,7 +44,7 @@ func TestDrain(t *testing.T) {
 	})
 	testkit.Until(t, "the state says so", func() bool {
 		s, err := nodes[0].BrokerState(2)
-		return err == nil && s.State == StateDraining && s.Leads == 1 && s.Waiting == 1 && s.Waits[0].Topic == "alone" && s.Replicas == 7
+		return err == nil && s.State == api.StateDraining && s.Leads == 1 && s.Waiting == 1 && s.Waits[0].Topic == "alone" && s.Replicas == 7
 	})
 	if l, ok := nodes[0].Leader(alone.ID, 0); !ok || l.Node != 2 {
 		t.Error("the only replica must go on leading", l, ok)
@@ -86,7 +87,7 @@ func TestDrain(t *testing.T) {
 	}
 	testkit.Until(t, "broker 2 has got back what it prefers", func() bool {
 		s, err := nodes[2].BrokerState(2)
-		return err == nil && s.State == StateActive && leads(nodes[2], topic, 2) >= 2
+		return err == nil && s.State == api.StateActive && leads(nodes[2], topic, 2) >= 2
 	})
 	holds(t, nodes[1:], topic, 0, want)
 }

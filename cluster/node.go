@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/failover"
@@ -331,7 +332,7 @@ func (n *Node) release() error {
 func (n *Node) Self() int32 { return n.self }
 
 // Damaged is Repairer.Damaged, for the front ends.
-func (n *Node) Damaged(node int32) []ReplicaFailure { return n.Repair.Damaged(node) }
+func (n *Node) Damaged(node int32) []api.ReplicaFailure { return n.Repair.Damaged(node) }
 
 // ElectPreferred is Balancer.ElectPreferred, for the front ends.
 func (n *Node) ElectPreferred(ctx context.Context, t *meta.Topic, part int32) error {

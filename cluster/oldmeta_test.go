@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/timing"
@@ -41,7 +42,7 @@ func TestOldMetadataTellsNoBrokerState(t *testing.T) {
 		if err := one.Decommission(ctxFor(t), 3, false); err != nil {
 			t.Fatal(err)
 		}
-		if s, err := one.BrokerState(3); err != nil || s.State == StateActive {
+		if s, err := one.BrokerState(3); err != nil || s.State == api.StateActive {
 			t.Fatal(s, err)
 		}
 	})

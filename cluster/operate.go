@@ -10,44 +10,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
 // This file has the operator's commands for a broker: drain, undrain, decommission and cancel (docs/design/operate.md).
 // Each only sets a flag in the metadata. The brokers concerned then do the work, and resume it after any crash. The
 // commands are idempotent and may be sent to any broker. A rejected command returns a *meta.Error.
-
-// BrokerState is the progress of draining or decommissioning a broker, as seen by the broker that was asked.
-type BrokerState struct {
-	Broker int32 `json:"broker"`
-	// State is one of the State constants.
-	State      string `json:"state"`
-	Alive      bool   `json:"alive"`
-	Leads      int    `json:"leads"`
-	Replicas   int    `json:"replicas"`         // partitions with a replica on the broker
-	Moving     int    `json:"moving,omitempty"` // how many of Replicas are being moved away
-	Voter      bool   `json:"controller_voter"`
-	Controller bool   `json:"controller"`
-	// Temporary counts the exclusive and non-durable queues on the broker. They cannot move, so Leads and Replicas leave them out.
-	Temporary int `json:"temporary_queues,omitempty"`
-	// Waiting counts the obstacles to progress. Waits describes the first maxWaits of them.
-	Waiting int            `json:"waiting"`
-	Waits   []meta.Waiting `json:"waits,omitempty"`
-}
-
-// Done reports whether no drain or decommission is in progress. Another operator may have cancelled it.
-func (s *BrokerState) Done() bool {
-	return s.State == StateActive || s.State == StateDrained || s.State == StateDecommissioned
-}
-
-// States of a broker.
-const (
-	StateActive          = "active"
-	StateDraining        = "draining"
-	StateDrained         = "drained"
-	StateDecommissioning = "decommissioning"
-	StateDecommissioned  = "decommissioned"
-)
 
 const maxWaits = 100
 
@@ -126,7 +95,7 @@ func (n *Node) Decommission(ctx context.Context, node int32, cancel bool) error 
 // BrokerState returns the state of a registered or decommissioned broker. It requires current metadata. An image from
 // before the start may lack the broker's flag, so that an operator would consider the decommission finished and wipe
 // the disk.
-func (n *Node) BrokerState(node int32) (*BrokerState, error) {
+func (n *Node) BrokerState(node int32) (*api.BrokerState, error) {
 	img, err := n.currentImage()
 	if err != nil {
 		return nil, err
@@ -134,11 +103,11 @@ func (n *Node) BrokerState(node int32) (*BrokerState, error) {
 	b := img.Brokers[node]
 	if b == nil {
 		if wasRetired(img, node) {
-			return &BrokerState{Broker: node, State: StateDecommissioned, Alive: n.Alive(node)}, nil
+			return &api.BrokerState{Broker: node, State: api.StateDecommissioned, Alive: n.Alive(node)}, nil
 		}
 		return nil, refused(kerr.BrokerIDNotRegistered, "broker %d is not registered", node)
 	}
-	s := &BrokerState{Broker: node, State: StateActive, Alive: n.Alive(node), Controller: n.Controller() == node}
+	s := &api.BrokerState{Broker: node, State: api.StateActive, Alive: n.Alive(node), Controller: n.Controller() == node}
 	s.Voter = slices.Contains(n.Voters(), node)
 	wait := func(w meta.Waiting) {
 		if s.Waiting++; s.Waiting <= maxWaits {
@@ -158,16 +127,16 @@ func (n *Node) BrokerState(node int32) (*BrokerState, error) {
 	})
 	switch {
 	case b.Leaving:
-		s.State = StateDecommissioning
+		s.State = api.StateDecommissioning
 		n.whyNotEmpty(img, ev, wait)
 		if s.Replicas == 0 && s.Voter {
 			wait(meta.Waiting{Reason: "it is still a controller voter: a majority of the other voters is down, or " +
 				"they have not taken over yet"})
 		}
 	case b.Drained && s.Leads > 0:
-		s.State = StateDraining
+		s.State = api.StateDraining
 	case b.Drained:
-		s.State = StateDrained
+		s.State = api.StateDrained
 	}
 	return s, nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -34,7 +35,7 @@ type Recoverer struct {
 	probe     prober
 	ctl       *controller.Controller
 	leaders   *leaders.Table
-	failures  func(node int32) []ReplicaFailure
+	failures  func(node int32) []api.ReplicaFailure
 	now       func() time.Time
 	finishing chan struct{} // semaphore for FinishRecovery proposals
 }

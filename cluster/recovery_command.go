@@ -9,41 +9,13 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// RecoveryPlan describes the replicas of a partition, and what a recovery from one of them would lose.
-type RecoveryPlan struct {
-	Topic     string            `json:"topic"`
-	Partition int32             `json:"partition"`
-	Replicas  []RecoveryReplica `json:"replicas"`
-	Choice    int32             `json:"choice"`            // the broker whose log is used; -1 if there is none
-	Loss      *RecoveryLoss     `json:"loss,omitempty"`    // what the recovery loses
-	Refused   string            `json:"refused,omitempty"` // why a recovery is impossible or unnecessary
-	Chosen    bool              `json:"chosen"`            // the choice is recorded in the metadata
-}
-
-// RecoveryReplica is one replica of the partition.
-type RecoveryReplica struct {
-	Node      int32  `json:"broker"`
-	ID        uint64 `json:"replica"`
-	State     string `json:"state"` // see replicaState
-	LastTerm  uint64 `json:"last_term"`
-	LastIndex uint64 `json:"last_index"`
-	LogEnd    int64  `json:"log_end"`
-}
-
-// RecoveryLoss is the known extent of the data loss that a recovery causes.
-type RecoveryLoss struct {
-	FromOffset int64  `json:"from_offset"`
-	KnownLost  int64  `json:"known_lost"` // acknowledged records that are known to be lost
-	AtMost     string `json:"at_most"`
-	Unheard    int32  `json:"replicas_not_heard"`
-}
-
 // DescribeLoss converts a data-loss event for display.
-func DescribeLoss(l *meta.Loss) RecoveryLoss {
-	out := RecoveryLoss{FromOffset: l.LogEnd, KnownLost: max(0, l.Known-l.LogEnd), AtMost: "unknown", Unheard: l.Unheard}
+func DescribeLoss(l *meta.Loss) api.RecoveryLoss {
+	out := api.RecoveryLoss{FromOffset: l.LogEnd, KnownLost: max(0, l.Known-l.LogEnd), AtMost: "unknown", Unheard: l.Unheard}
 	switch {
 	case l.Since > 0:
 		out.AtMost = "what was acknowledged after " + time.UnixMilli(l.Since).UTC().Format(time.RFC3339Nano)
@@ -59,7 +31,7 @@ func DescribeLoss(l *meta.Loss) RecoveryLoss {
 // elect a leader. A recovery in progress continues unless a different node is given.
 func (rc *Recoverer) RecoverPartition(
 	ctx context.Context, topic string, part, node int32, accept bool,
-) (*RecoveryPlan, error) {
+) (*api.RecoveryPlan, error) {
 	img, err := rc.node.currentImage()
 	if err != nil {
 		return nil, err
@@ -80,7 +52,7 @@ func (rc *Recoverer) RecoverPartition(
 // RecoverPartitions calls RecoverPartition with the best log for each partition of a topic that cannot elect a leader,
 // and omits the other partitions. An empty topic selects all topics, including internal ones. A partition is refused if
 // a live broker has not opened its replica yet, because that log may be longer.
-func (rc *Recoverer) RecoverPartitions(ctx context.Context, topic string, accept bool) ([]*RecoveryPlan, error) {
+func (rc *Recoverer) RecoverPartitions(ctx context.Context, topic string, accept bool) ([]*api.RecoveryPlan, error) {
 	img, err := rc.node.currentImage()
 	if err != nil {
 		return nil, err
@@ -98,7 +70,7 @@ func (rc *Recoverer) RecoverPartitions(ctx context.Context, topic string, accept
 		}
 	}
 	rc.ask(ctx, asked)
-	plans := []*RecoveryPlan{}
+	plans := []*api.RecoveryPlan{}
 	var choices errgroup.Group
 	choices.SetLimit(maxProposals)
 	for _, q := range asked {
@@ -107,7 +79,7 @@ func (rc *Recoverer) RecoverPartitions(ctx context.Context, topic string, accept
 			continue
 		}
 		plans = append(plans, plan)
-		if i := slices.IndexFunc(plan.Replicas, func(r RecoveryReplica) bool { return r.State == stateNotOpen }); i >= 0 && !plan.Chosen {
+		if i := slices.IndexFunc(plan.Replicas, func(r api.RecoveryReplica) bool { return r.State == stateNotOpen }); i >= 0 && !plan.Chosen {
 			plan.Refused = fmt.Sprintf("broker %d is alive and has not opened its replica yet: try again, or name the partition", plan.Replicas[i].Node)
 		}
 		if !accept || plan.Refused != "" || plan.Chosen {
@@ -134,7 +106,7 @@ func (rc *Recoverer) replicaState(r meta.Replica, s replicaReport) string {
 	if onReplacedDisk(rc.node.Image(), r) {
 		return "its disk was replaced"
 	}
-	if slices.ContainsFunc(rc.failures(r.Node), func(f ReplicaFailure) bool { return f.Replica == r.ID && f.Damaged }) {
+	if slices.ContainsFunc(rc.failures(r.Node), func(f api.ReplicaFailure) bool { return f.Replica == r.ID && f.Damaged }) {
 		return "damaged"
 	}
 	return stateNotOpen
@@ -148,11 +120,11 @@ func (rc *Recoverer) choiceInProgress(q *recoveryQuery) bool {
 }
 
 // planRecovery decides from the replicas' reports which log a recovery would use, or is using.
-func (rc *Recoverer) planRecovery(q *recoveryQuery, node int32) (*RecoveryPlan, recoveryDecision) {
-	plan := &RecoveryPlan{Topic: q.t.Name, Partition: q.p.ID, Choice: -1}
+func (rc *Recoverer) planRecovery(q *recoveryQuery, node int32) (*api.RecoveryPlan, recoveryDecision) {
+	plan := &api.RecoveryPlan{Topic: q.t.Name, Partition: q.p.ID, Choice: -1}
 	for _, r := range q.present {
 		s := q.heard[r.ID]
-		plan.Replicas = append(plan.Replicas, RecoveryReplica{
+		plan.Replicas = append(plan.Replicas, api.RecoveryReplica{
 			Node: r.Node, ID: r.ID, State: rc.replicaState(r, s),
 			LastTerm: s.LastTerm, LastIndex: s.LastIndex, LogEnd: s.LogEnd,
 		})
@@ -209,7 +181,7 @@ func (rc *Recoverer) chooseEmpty(
 }
 
 // choose records the operator's choice in the metadata.
-func (rc *Recoverer) choose(ctx context.Context, q *recoveryQuery, j recoveryDecision, plan *RecoveryPlan) error {
+func (rc *Recoverer) choose(ctx context.Context, q *recoveryQuery, j recoveryDecision, plan *api.RecoveryPlan) error {
 	if _, err := rc.node.operate(ctx, rc.choice(q, j)); err != nil {
 		return err
 	}

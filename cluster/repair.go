@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/transport"
@@ -51,7 +52,7 @@ type rebuilding struct {
 }
 
 type failureList struct {
-	failures []ReplicaFailure
+	failures []api.ReplicaFailure
 	at       time.Time
 }
 
@@ -358,7 +359,7 @@ func (rp *Repairer) receiveFailures(from int32, payload []byte) ([]byte, error) 
 
 // Damaged returns the replicas on a broker that are damaged or failed to open. For another broker, this is the list
 // that it last broadcast.
-func (rp *Repairer) Damaged(node int32) []ReplicaFailure {
+func (rp *Repairer) Damaged(node int32) []api.ReplicaFailure {
 	if node == rp.self {
 		return rp.replicas.failures()
 	}

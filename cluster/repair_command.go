@@ -8,23 +8,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 )
-
-// Rebuild describes the rebuild of one replica, or why it was refused.
-type Rebuild struct {
-	Topic     string  `json:"topic"`
-	Partition int32   `json:"partition"`
-	Node      int32   `json:"broker"`
-	Replica   uint64  `json:"replica"`             // ID of the replica to replace
-	Others    []int32 `json:"others"`              // brokers of the other in-sync voters, leader first
-	HandsOver bool    `json:"hands_over"`          // the replica is the leader, so leadership is transferred first
-	Refused   string  `json:"refused,omitempty"`   // why the rebuild is not possible now
-	Successor uint64  `json:"successor,omitempty"` // ID of the replacement; 0 if nothing was changed
-}
 
 // rebuildRequest asks the leader of a partition to replace the replica on a broker.
 type rebuildRequest struct {
@@ -47,12 +36,12 @@ const (
 // The rebuild is refused unless the other replicas are running, in-sync voters that form a majority, because only then
 // do they have all acknowledged records. The old replica is deleted when its replacement becomes a voter. If it is the
 // leader, leadership is transferred first; ctx limits the wait for that.
-func (rp *Repairer) RebuildReplica(ctx context.Context, topic string, part, node int32, do bool) (*Rebuild, error) {
+func (rp *Repairer) RebuildReplica(ctx context.Context, topic string, part, node int32, do bool) (*api.Rebuild, error) {
 	t := rp.node.Image().Topics[topic]
 	if t == nil || part < 0 || int(part) >= len(t.Partitions) {
 		return nil, meta.ErrUnknownTopic
 	}
-	b, err := rebuildSteps(ctx, do, func() (*Rebuild, error) {
+	b, err := rebuildSteps(ctx, do, func() (*api.Rebuild, error) {
 		return rp.requestRebuild(ctx, rebuildRequest{Topic: t.ID, Partition: part, Node: node, Do: do})
 	})
 	if err != nil {
@@ -64,7 +53,7 @@ func (rp *Repairer) RebuildReplica(ctx context.Context, topic string, part, node
 
 // rebuildSteps repeats the request until the last step succeeds or is refused. For transferGrace after a leadership
 // transfer it retries refusals, because the transfer itself may be their cause.
-func rebuildSteps(ctx context.Context, do bool, ask func() (*Rebuild, error)) (*Rebuild, error) {
+func rebuildSteps(ctx context.Context, do bool, ask func() (*api.Rebuild, error)) (*api.Rebuild, error) {
 	var settled time.Time
 	for {
 		b, err := ask()
@@ -84,15 +73,15 @@ func rebuildSteps(ctx context.Context, do bool, ask func() (*Rebuild, error)) (*
 }
 
 // requestRebuild sends the request to the partition's leader, which may be this broker.
-func (rp *Repairer) requestRebuild(ctx context.Context, q rebuildRequest) (*Rebuild, error) {
+func (rp *Repairer) requestRebuild(ctx context.Context, q rebuildRequest) (*api.Rebuild, error) {
 	l, ok := rp.node.Leader(q.Topic, q.Partition)
 	switch {
 	case !ok:
-		return &Rebuild{Partition: q.Partition, Node: q.Node, Refused: noLeaderKnown}, nil
+		return &api.Rebuild{Partition: q.Partition, Node: q.Node, Refused: noLeaderKnown}, nil
 	case l.Node == rp.self:
 		return rp.rebuild(ctx, q)
 	}
-	b := &Rebuild{}
+	b := &api.Rebuild{}
 	if err := rp.callLeader(ctx, 2*repairTimeout, l.Node, wire.KindRebuild, q, b); err != nil {
 		return nil, err
 	}
@@ -116,8 +105,8 @@ func (rp *Repairer) answerRebuild(ctx context.Context, payload []byte) ([]byte, 
 
 // rebuild checks the request and, if q.Do is set, takes the next step: it transfers leadership or proposes the
 // replacement. An error means that the outcome is unknown.
-func (rp *Repairer) rebuild(ctx context.Context, q rebuildRequest) (*Rebuild, error) {
-	b := &Rebuild{Partition: q.Partition, Node: q.Node}
+func (rp *Repairer) rebuild(ctx context.Context, q rebuildRequest) (*api.Rebuild, error) {
+	b := &api.Rebuild{Partition: q.Partition, Node: q.Node}
 	p, mp, err := rp.checkRebuild(ctx, q, b)
 	if err != nil {
 		b.Refused = err.Error()
@@ -164,7 +153,7 @@ func (rp *Repairer) rebuild(ctx context.Context, q rebuildRequest) (*Rebuild, er
 
 // checkRebuild fills in b, or returns the reason why the replica cannot be replaced now.
 func (rp *Repairer) checkRebuild(
-	ctx context.Context, q rebuildRequest, b *Rebuild,
+	ctx context.Context, q rebuildRequest, b *api.Rebuild,
 ) (*partition.Partition, *meta.Partition, error) {
 	_, p, ok := rp.replicas.led(meta.PartitionKey{Topic: q.Topic, Partition: q.Partition})
 	if !ok {

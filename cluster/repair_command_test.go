@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/timing"
@@ -33,7 +34,7 @@ func TestRebuildByCommand(t *testing.T) {
 		_, before, _ := leader.Image().Lookup(topic.ID, 0)
 		old := replicaOn(before, node)
 		for _, asked := range nodes {
-			var b *Rebuild
+			var b *api.Rebuild
 			testkit.Until(t, "the same broker leads", func() bool { // a busy one may have lost its lease
 				if b = rebuildBy(t, asked, node, false); b.HandsOver == leads {
 					return true
@@ -70,17 +71,17 @@ func TestRebuildByCommand(t *testing.T) {
 // when that is over. A refusal that stays is told.
 func TestRebuildGoesOnAfterHandingOver(t *testing.T) {
 	for _, c := range []struct {
-		answers []Rebuild // the last one is repeated
-		want    Rebuild
+		answers []api.Rebuild // the last one is repeated
+		want    api.Rebuild
 	}{
-		{[]Rebuild{{HandsOver: true}, {Refused: noLeaderKnown}, {Refused: "not in sync"}, {Successor: 7}}, Rebuild{Successor: 7}},
-		{[]Rebuild{{HandsOver: true}, {Refused: noLeaderKnown}, {HandsOver: true}, {Refused: noLeaderKnown}, {Successor: 7}}, Rebuild{Successor: 7}},
-		{[]Rebuild{{HandsOver: true}, {Refused: "broker 2 is gone"}}, Rebuild{Refused: "broker 2 is gone"}},
-		{[]Rebuild{{Refused: noLeaderKnown}, {Successor: 7}}, Rebuild{Refused: noLeaderKnown}},
+		{[]api.Rebuild{{HandsOver: true}, {Refused: noLeaderKnown}, {Refused: "not in sync"}, {Successor: 7}}, api.Rebuild{Successor: 7}},
+		{[]api.Rebuild{{HandsOver: true}, {Refused: noLeaderKnown}, {HandsOver: true}, {Refused: noLeaderKnown}, {Successor: 7}}, api.Rebuild{Successor: 7}},
+		{[]api.Rebuild{{HandsOver: true}, {Refused: "broker 2 is gone"}}, api.Rebuild{Refused: "broker 2 is gone"}},
+		{[]api.Rebuild{{Refused: noLeaderKnown}, {Successor: 7}}, api.Rebuild{Refused: noLeaderKnown}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			asked := 0
-			b, err := rebuildSteps(t.Context(), true, func() (*Rebuild, error) {
+			b, err := rebuildSteps(t.Context(), true, func() (*api.Rebuild, error) {
 				b := c.answers[min(asked, len(c.answers)-1)]
 				asked++
 				return &b, nil
@@ -93,7 +94,7 @@ func TestRebuildGoesOnAfterHandingOver(t *testing.T) {
 }
 
 // rebuildBy has a broker rebuild a replica, once all that it needs for that answers.
-func rebuildBy(t *testing.T, asked *Node, node int32, accept bool) (b *Rebuild) {
+func rebuildBy(t *testing.T, asked *Node, node int32, accept bool) (b *api.Rebuild) {
 	t.Helper()
 	testkit.Until(t, "the others answer", func() (ok bool) {
 		var err error
@@ -195,7 +196,7 @@ func TestRebuildKeepsTheOldFolder(t *testing.T) {
 	sameFrames(t, nodes, topic, 0)
 	leader, _ := leaderOf(t, nodes, topic, 0)
 	node := leader.self%3 + 1
-	var b *Rebuild
+	var b *api.Rebuild
 	testkit.Until(t, "the others answer", func() bool {
 		var err error
 		b, err = leader.Repair.RebuildReplica(ctxFor(t), "t", 0, node, true)

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/timing"
@@ -505,7 +506,7 @@ func TestNothingIsRebuiltWithoutAMajority(t *testing.T) {
 		t.Fatalf("rebuilt without a majority: %+v, %v", b, err)
 	}
 	sound := topic.Partitions[0].Replicas[0].Node
-	var plan *RecoveryPlan
+	var plan *api.RecoveryPlan
 	testkit.Until(t, "an operator's word", func() bool { // a busy broker's answer may come too late
 		var err error
 		plan, err = nodes[damaged-1].Recovery.RecoverPartition(ctxFor(t), "orders", 0, -1, true)

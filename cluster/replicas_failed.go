@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -172,18 +173,18 @@ func (rs *replicaTable) errOf(r *replica) error {
 }
 
 // failures returns the replicas that are damaged or failed to open, sorted by topic and partition.
-func (rs *replicaTable) failures() []ReplicaFailure {
+func (rs *replicaTable) failures() []api.ReplicaFailure {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
-	var out []ReplicaFailure
+	var out []api.ReplicaFailure
 	for _, r := range rs.byID {
 		if r.err != nil {
-			out = append(out, ReplicaFailure{
+			out = append(out, api.ReplicaFailure{
 				Topic: r.topic, Partition: r.key.Partition, Replica: r.Self.ID, Damaged: r.damaged, NeedsRecovery: r.unclean != nil, Reason: r.err.Error(), Waits: r.waits,
 			})
 		}
 	}
-	slices.SortFunc(out, func(a, b ReplicaFailure) int {
+	slices.SortFunc(out, func(a, b api.ReplicaFailure) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Replica, b.Replica))
 	})
 	return out

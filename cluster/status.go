@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"time"
+
+	"github.com/balsa-broker/balsa/api"
 )
 
 // Status summarizes the state of this broker.
@@ -18,7 +20,7 @@ type Status struct {
 	LogBytes    int64
 	// Uncommitted entries of the partitions that this broker leads: the sum and the maximum.
 	Uncommitted, MaxUncommitted uint64
-	Failed                      []ReplicaFailure
+	Failed                      []api.ReplicaFailure
 	Damaged                     int // how many of Failed are damaged
 	// NeedsRecovery is how many of Failed are waiting for recovery after a power loss.
 	NeedsRecovery int
@@ -28,18 +30,6 @@ type Status struct {
 	// ClockOffset and ClockErr are the results of Node.Clock.
 	ClockOffset time.Duration
 	ClockErr    error
-}
-
-// ReplicaFailure describes a replica that has stopped or failed to open.
-type ReplicaFailure struct {
-	Topic     string `json:"topic"`
-	Partition int32  `json:"partition"`
-	Replica   uint64 `json:"replica"`
-	Damaged   bool   `json:"damaged"` // it must be rebuilt; otherwise it is reopened automatically
-	Reason    string `json:"reason"`
-	// NeedsRecovery is set if it lost power under flush.policy=replicated (docs/design/recovery.md).
-	NeedsRecovery bool   `json:"needs_recovery,omitempty"`
-	Waits         string `json:"waits,omitempty"` // why it has not been rebuilt or recovered yet
 }
 
 // Status returns the current state of this broker.

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue"
@@ -286,7 +287,7 @@ func TestQueuesAreDeclaredWhileABrokerIsDrained(t *testing.T) {
 			s.t.Errorf("the exclusive queue of broker %d has the replicas %v", drained.ID, replicas)
 		}
 		state, err := n.BrokerState(drained.ID)
-		if err != nil || state.State != cluster.StateDrained || state.Temporary != 1 {
+		if err != nil || state.State != api.StateDrained || state.Temporary != 1 {
 			s.t.Errorf("%+v, %v", state, err)
 		}
 	})

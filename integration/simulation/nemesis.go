@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
@@ -418,7 +419,7 @@ func (n *Nemesis) leave(b *Broker, f Fault, rng *rand.Rand, count func()) {
 			return errors.New("no broker runs")
 		}
 		s, err := node.BrokerState(id)
-		if err == nil && s.State != cluster.StateDecommissioned {
+		if err == nil && s.State != api.StateDecommissioned {
 			err = fmt.Errorf("%+v", *s)
 		}
 		return err
