@@ -77,11 +77,7 @@ func (c *checkpoint) encode() []byte {
 		version = 4
 	}
 	b = binary.BigEndian.AppendUint32(b, version)
-	b = binary.BigEndian.AppendUint64(b, c.index)
-	b = binary.BigEndian.AppendUint64(b, c.term)
-	b = binary.BigEndian.AppendUint64(b, uint64(c.next))
-	b = binary.BigEndian.AppendUint64(b, uint64(c.logStart))
-	b = binary.BigEndian.AppendUint64(b, c.confIndex)
+	b = appendInt64s(b, int64(c.index), int64(c.term), c.next, c.logStart, int64(c.confIndex))
 	b = appendBytes(b, c.conf)
 	count := len(b)
 	b = binary.BigEndian.AppendUint32(b, 0)
@@ -95,28 +91,21 @@ func (c *checkpoint) encode() []byte {
 		b = binary.BigEndian.AppendUint64(b, uint64(id))
 		b = binary.BigEndian.AppendUint16(b, uint16(p.epoch))
 		b = binary.BigEndian.AppendUint32(b, uint32(p.coordinator))
-		b = binary.BigEndian.AppendUint64(b, uint64(p.lastTime))
-		b = binary.BigEndian.AppendUint64(b, uint64(p.txnFirst))
+		b = appendInt64s(b, p.lastTime, p.txnFirst)
 		b = append(b, p.n)
 		for _, s := range p.batches[:p.n] {
 			b = binary.BigEndian.AppendUint32(b, uint32(s.first))
 			b = binary.BigEndian.AppendUint32(b, uint32(s.last))
-			b = binary.BigEndian.AppendUint64(b, uint64(s.offset))
-			b = binary.BigEndian.AppendUint64(b, uint64(s.appendTime))
+			b = appendInt64s(b, s.offset, s.appendTime)
 		}
 	}
 	binary.BigEndian.PutUint32(b[count:], uint32(n))
 	b = binary.BigEndian.AppendUint64(b, uint64(c.txns.floor))
 	b = binary.BigEndian.AppendUint32(b, uint32(len(c.txns.aborted)))
 	for _, a := range c.txns.aborted {
-		b = binary.BigEndian.AppendUint64(b, uint64(a.producerID))
-		b = binary.BigEndian.AppendUint64(b, uint64(a.first))
-		b = binary.BigEndian.AppendUint64(b, uint64(a.last))
-		b = binary.BigEndian.AppendUint64(b, uint64(a.stable))
+		b = appendInt64s(b, a.producerID, a.first, a.last, a.stable)
 	}
-	b = binary.BigEndian.AppendUint64(b, uint64(c.purge.horizon))
-	b = binary.BigEndian.AppendUint64(b, uint64(c.purge.pending))
-	b = binary.BigEndian.AppendUint64(b, uint64(c.purge.at))
+	b = appendInt64s(b, c.purge.horizon, c.purge.pending, c.purge.at)
 	b = appendBytes(b, c.machine)
 	if version == 4 {
 		b = appendBytes(b, c.shares)
@@ -140,6 +129,13 @@ func (s *txnState) decode(d *fields.Reader) error {
 		s.aborted[i], last = a, a.last
 	}
 	return nil
+}
+
+func appendInt64s(b []byte, values ...int64) []byte {
+	for _, v := range values {
+		b = binary.BigEndian.AppendUint64(b, uint64(v))
+	}
+	return b
 }
 
 func appendBytes(b, v []byte) []byte {

@@ -28,26 +28,18 @@ const (
 	cmdShares   = 5
 )
 
-func encodeLogStart(offset int64) []byte {
-	return binary.BigEndian.AppendUint64([]byte{cmdLogStart}, uint64(offset))
-}
+func encodeLogStart(offset int64) []byte { return appendInt64s([]byte{cmdLogStart}, offset) }
 
 func encodeExpire(ids []int64, decided int64) []byte {
 	b := binary.BigEndian.AppendUint32([]byte{cmdExpire}, uint32(len(ids)))
-	for _, id := range ids {
-		b = binary.BigEndian.AppendUint64(b, uint64(id))
-	}
-	return binary.BigEndian.AppendUint64(b, uint64(decided))
+	return appendInt64s(appendInt64s(b, ids...), decided)
 }
 
 func encodeHorizon(offset int64, at time.Time) []byte {
-	b := binary.BigEndian.AppendUint64([]byte{cmdHorizon}, uint64(offset))
-	return binary.BigEndian.AppendUint64(b, uint64(at.UnixMilli()))
+	return appendInt64s([]byte{cmdHorizon}, offset, at.UnixMilli())
 }
 
-func encodePurge(offset int64) []byte {
-	return binary.BigEndian.AppendUint64([]byte{cmdPurge}, uint64(offset))
-}
+func encodePurge(offset int64) []byte { return appendInt64s([]byte{cmdPurge}, offset) }
 
 // applyCommand applies one of the partition's own commands. The log start never passes needed (rule Q13). It returns
 // the markers that are missing from this replica's log, for the state machine. mu must be held.

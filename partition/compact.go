@@ -77,12 +77,8 @@ func (p *Partition) cleanable() cleanable {
 	r := cleanable{was: p.log.Cleaned(), last: -1}
 	r.Offset = r.was.Offset
 	now, stable, applied := p.o.Now(), p.LastStableOffset(), p.applied.Load()
-	var kept uint64
 	p.mu.Lock()
-	for i := range p.checkpoints.durable {
-		kept = max(kept, i)
-	}
-	horizon := p.state.purge.horizon
+	kept, horizon := p.checkpoints.newest(), p.state.purge.horizon
 	p.mu.Unlock()
 	limit := min(kept, applied)
 	oldest := now.Add(-c.MinCompactionLag).UnixMilli()

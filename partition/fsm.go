@@ -323,12 +323,9 @@ func (p *Partition) retrySave(now time.Time) {
 		return
 	}
 	p.checkpoints.unsaved = nil
-	for i := range p.checkpoints.durable {
-		if i >= u.index {
-			return
-		}
+	if p.checkpoints.newest() < u.index {
+		p.life.bg.Go(func() { p.saveOrDefer(u.index, u.body) })
 	}
-	p.life.bg.Go(func() { p.saveOrDefer(u.index, u.body) })
 }
 
 // saveCheckpoint writes a checkpoint durably and removes the obsolete ones.
@@ -359,10 +356,7 @@ func (p *Partition) prune() {
 	}
 	p.mu.Lock()
 	var drop []uint64
-	newest := uint64(0)
-	for i := range p.checkpoints.durable {
-		newest = max(newest, i)
-	}
+	newest := p.checkpoints.newest()
 	for i := range p.checkpoints.durable {
 		if i != newest && !needed[i] {
 			drop = append(drop, i)

@@ -94,11 +94,7 @@ func (m *hwFile) write(k hwMark, sync bool) error {
 		flags = 1
 	}
 	b = binary.BigEndian.AppendUint32(b, flags)
-	b = binary.BigEndian.AppendUint64(b, k.index)
-	b = binary.BigEndian.AppendUint64(b, k.term)
-	b = binary.BigEndian.AppendUint64(b, m.seq+1)
-	b = binary.BigEndian.AppendUint64(b, uint64(k.offset))
-	b = binary.BigEndian.AppendUint64(b, uint64(k.flushed))
+	b = appendInt64s(b, int64(k.index), int64(k.term), int64(m.seq+1), k.offset, k.flushed)
 	b = binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 	_, err = f.WriteAt(b, int64((m.seq+1)%2)*markStride)
 	if err == nil && sync {

@@ -81,17 +81,10 @@ func (i identity) encode() []byte {
 	b = append(b, "BREP"...)
 	b = binary.BigEndian.AppendUint16(b, 1)
 	flags := byte(0)
-	if i.emptyOK {
-		flags |= 1
-	}
-	if i.unclean {
-		flags |= 2
-	}
-	if i.chosen {
-		flags |= 4
-	}
-	if i.suspect {
-		flags |= 8
+	for bit, set := range []bool{i.emptyOK, i.unclean, i.chosen, i.suspect} {
+		if set {
+			flags |= 1 << bit
+		}
 	}
 	b = append(b, flags, 0)
 	b = append(b, i.topicID[:]...)

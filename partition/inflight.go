@@ -20,17 +20,15 @@ func (p *Partition) finishProposal(t ticket, e segment.Entry, resp any) (*propos
 		p.fenceApplied(t)
 		return nil, nil
 	}
-	var o *proposal
-	for i, x := range p.leader.inflight { // normally the first one, unless proposals were rejected
-		if x.ticket.epoch == t.epoch && x.ticket.n == t.n {
-			o = x
-			p.leader.inflight = slices.Delete(p.leader.inflight, i, i+1)
-			break
-		}
-	}
-	if o == nil {
+	// It is normally the first one, unless proposals were rejected.
+	i := slices.IndexFunc(p.leader.inflight, func(o *proposal) bool {
+		return o.ticket.epoch == t.epoch && o.ticket.n == t.n
+	})
+	if i < 0 {
 		return nil, nil // leadership was lost meanwhile, and the proposal has been answered
 	}
+	o := p.leader.inflight[i]
+	p.leader.inflight = slices.Delete(p.leader.inflight, i, i+1)
 	p.untrack(o)
 	o.index = e.Index
 	o.result = AppendResult{

@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -56,21 +57,15 @@ func (o *Options) setDefaults() {
 	if o.MaxProducers <= 0 {
 		o.MaxProducers = defMaxProducers
 	}
-	if o.Logger == nil {
-		o.Logger = slog.Default()
-	}
+	o.Logger = cmp.Or(o.Logger, slog.Default())
 	if o.Now == nil {
 		o.Now = time.Now
 	}
 	if o.DiskFull == nil {
 		o.DiskFull = func() error { return nil }
 	}
-	if o.DiskReserved == nil {
-		o.DiskReserved = new(atomic.Bool)
-	}
-	if o.Overruled == nil {
-		o.Overruled = new(atomic.Bool)
-	}
+	o.DiskReserved = cmp.Or(o.DiskReserved, new(atomic.Bool))
+	o.Overruled = cmp.Or(o.Overruled, new(atomic.Bool))
 	if o.DiskTight == nil {
 		o.DiskTight = func() bool { return false }
 	}

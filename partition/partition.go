@@ -228,6 +228,14 @@ type checkpointSet struct {
 	unsaved *unsavedCheckpoint
 }
 
+// newest returns the index of the newest durable checkpoint, or 0.
+func (c *checkpointSet) newest() (index uint64) {
+	for i := range c.durable {
+		index = max(index, i)
+	}
+	return index
+}
+
 // leaderState is the state of the current leadership and its proposals. It is guarded by Partition.mu.
 type leaderState struct {
 	term      uint64 // the term in which this replica leads; 0: it does not

@@ -106,17 +106,21 @@ func (p *Partition) ReplicaBacklogs() ([]ReplicaBacklog, error) {
 		if r == p.o.Self {
 			continue
 		}
-		match := uint64(0)
-		if p.o.ReplicaLag != nil {
-			_, match, _ = p.o.ReplicaLag(r)
-		}
-		bytes, err := p.log.SizeFrom(match + 1)
+		bytes, err := p.log.SizeFrom(p.matchIndex(r) + 1)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrStorage, err)
 		}
 		out = append(out, ReplicaBacklog{r, bytes})
 	}
 	return out, nil
+}
+
+// matchIndex returns the index up to which another replica's log is known to match this one.
+func (p *Partition) matchIndex(r Replica) (match uint64) {
+	if p.o.ReplicaLag != nil {
+		_, match, _ = p.o.ReplicaLag(r)
+	}
+	return match
 }
 
 // SizeFrom returns the size in bytes of this replica's entries from index on.

@@ -1,9 +1,11 @@
 package partition
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -165,31 +167,14 @@ func (p *Partition) awaitCaughtUp(ctx context.Context, target Replica, term uint
 // transferTarget checks that r is another voter. If r is zero, it chooses the voter with the highest match index.
 func (p *Partition) transferTarget(r Replica) (Replica, error) {
 	voters, _ := p.members()
-	var best Replica
-	var most uint64
-	for _, v := range voters {
-		if v == p.o.Self {
-			continue
-		}
-		if r != (Replica{}) {
-			if v == r {
-				return v, nil
-			}
-			continue
-		}
-		match := uint64(0)
-		if p.o.ReplicaLag != nil {
-			_, match, _ = p.o.ReplicaLag(v)
-		}
-		if best == (Replica{}) || match > most {
-			best, most = v, match
-		}
-	}
-	if best == (Replica{}) {
-		if r != (Replica{}) {
-			return Replica{}, fmt.Errorf("partition: cannot transfer the leadership to %s: it is not another voter", r)
-		}
+	voters = slices.DeleteFunc(voters, func(v Replica) bool { return v == p.o.Self })
+	switch {
+	case slices.Contains(voters, r):
+		return r, nil
+	case r != Replica{}:
+		return Replica{}, fmt.Errorf("partition: cannot transfer the leadership to %s: it is not another voter", r)
+	case len(voters) == 0:
 		return Replica{}, errors.New("partition: there is no other voter")
 	}
-	return best, nil
+	return slices.MaxFunc(voters, func(a, b Replica) int { return cmp.Compare(p.matchIndex(a), p.matchIndex(b)) }), nil
 }

@@ -171,9 +171,7 @@ func (r *Reader) Array(flexible bool, minBytes int) int {
 }
 
 // Tags skips tagged fields.
-func (r *Reader) Tags() {
-	r.TagsFunc(nil)
-}
+func (r *Reader) Tags() { r.TagsFunc(nil) }
 
 // TagsFunc calls f with each tagged field.
 func (r *Reader) TagsFunc(f func(tag uint32, b []byte)) {

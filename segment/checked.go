@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -48,12 +49,7 @@ func (k *checked) add(from, to int64, t time.Time) {
 		return
 	}
 	// Find the first span that ends at or after from.
-	i, _ := slices.BinarySearchFunc(k.now, from, func(s span, from int64) int {
-		if s.to < from {
-			return -1
-		}
-		return 1
-	})
+	i, _ := slices.BinarySearchFunc(k.now, from, func(s span, from int64) int { return cmp.Compare(s.to, from) })
 	j := i
 	for j < len(k.now) && k.now[j].from <= to {
 		from, to = min(from, k.now[j].from), max(to, k.now[j].to)

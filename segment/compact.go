@@ -545,17 +545,11 @@ func (l *Log) swap(old []*seg, w *rewriter) error {
 // position returns the index of the given closed segments in the log, or -1 if they are no longer there. wmu must be
 // held.
 func (l *Log) position(old []*seg) int {
-	for i := range l.segs {
-		if l.segs[i] == old[0] && i+len(old) < len(l.segs) {
-			for k := range old {
-				if l.segs[i+k] != old[k] {
-					return -1
-				}
-			}
-			return i
-		}
+	i := slices.Index(l.segs, old[0])
+	if i < 0 || i+len(old) >= len(l.segs) || !slices.Equal(l.segs[i:i+len(old)], old) {
+		return -1
 	}
-	return -1
+	return i
 }
 
 // swapped reports whether the segment with this ID may be part of the log, in which case its file must not be removed.
@@ -565,12 +559,7 @@ func (l *Log) swapped(id uint64) bool {
 	}
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	for _, s := range l.segs {
-		if s.id == id {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(l.segs, func(s *seg) bool { return s.id == id })
 }
 
 func (l *Log) failedNow() bool {

@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"log/slog"
@@ -154,10 +155,7 @@ func OpenJournal(o JournalOptions) (*Journal, error) {
 		o.Bytes = journalBytes
 	}
 	o.Bytes = aligned(o.Bytes)
-	if o.Logger == nil {
-		o.Logger = slog.Default()
-	}
-	o.Logger = loglevel.For(o.Logger, loglevel.Storage)
+	o.Logger = loglevel.For(cmp.Or(o.Logger, slog.Default()), loglevel.Storage)
 	// The generation is random, so that a producer cannot craft record data that looks like a batch.
 	j := &Journal{o: o, hurry: func() {}, gen: rand.Uint64() >> 16}
 	j.idle = sync.NewCond(&j.mu)

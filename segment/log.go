@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"os"
@@ -82,19 +83,14 @@ func (o Options) withDefaults() Options {
 	if o.Sync == nil {
 		o.Sync = NewSyncer(0)
 	}
-	if o.Logger == nil {
-		o.Logger = slog.Default()
-	}
-	o.Logger = loglevel.For(o.Logger, loglevel.Storage)
+	o.Logger = loglevel.For(cmp.Or(o.Logger, slog.Default()), loglevel.Storage)
 	if o.Now == nil {
 		o.Now = time.Now
 	}
 	if o.Config == nil {
 		o.Config = func() Config { return Config{Fsync: true} }
 	}
-	if o.BootID == "" {
-		o.BootID = bootID()
-	}
+	o.BootID = cmp.Or(o.BootID, bootID())
 	return o
 }
 
@@ -110,9 +106,7 @@ func (l *Log) config() Config {
 	if c.IndexIntervalBytes <= 0 {
 		c.IndexIntervalBytes = 4096
 	}
-	if c.FileDeleteDelay < 0 {
-		c.FileDeleteDelay = 0
-	}
+	c.FileDeleteDelay = max(c.FileDeleteDelay, 0)
 	return c
 }
 
@@ -179,10 +173,7 @@ func (l *Log) LastIndex() uint64 {
 }
 
 func (l *Log) lastIndex() uint64 {
-	if l.nextIndex == 0 {
-		return 0
-	}
-	return l.nextIndex - 1
+	return max(l.nextIndex, 1) - 1
 }
 
 // StartOffset returns the lowest offset that may be read.

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
-	"sort"
 	"strconv"
 	"strings"
 
@@ -227,7 +226,7 @@ func (l *Log) listFiles(st *state, stateErr error) ([]int64, error) {
 		})
 	}
 	for _, b := range indexes {
-		if i := sort.Search(len(bases), func(i int) bool { return bases[i] >= b }); i == len(bases) || bases[i] != b {
+		if _, found := slices.BinarySearch(bases, b); !found {
 			drop(segmentName(b) + indexSuffix)
 		}
 	}

@@ -235,14 +235,13 @@ func (l *Log) stateAt(c cursor, flags uint32) *state {
 			break
 		}
 		i := s.segInfo
-		if s == c.s {
-			if c.pos < i.size {
-				i.size, i.nextIndex, i.nextOffset, i.maxTS, i.maxTSOffset = c.pos, c.index, c.offset, c.maxTS, -1
-			}
-			st.segs = append(st.segs, i)
-			break
+		if s == c.s && c.pos < i.size {
+			i.size, i.nextIndex, i.nextOffset, i.maxTS, i.maxTSOffset = c.pos, c.index, c.offset, c.maxTS, -1
 		}
 		st.segs = append(st.segs, i)
+		if s == c.s {
+			break
+		}
 	}
 	for _, t := range l.terms {
 		if t.index < c.index {

@@ -332,32 +332,16 @@ func (p *parser) like(x node) node {
 	return n
 }
 
-func (p *parser) sum(depth int) node {
-	x := p.product(depth)
-	for {
-		switch {
-		case p.sign("+"):
-			x = arithmetic{'+', x, p.product(depth)}
-		case p.sign("-"):
-			x = arithmetic{'-', x, p.product(depth)}
-		default:
-			return x
-		}
-	}
-}
+func (p *parser) sum(depth int) node     { return p.chain(depth, p.product, "+", "-") }
+func (p *parser) product(depth int) node { return p.chain(depth, p.factor, "*", "/") }
 
-func (p *parser) product(depth int) node {
-	x := p.factor(depth)
-	for {
-		switch {
-		case p.sign("*"):
-			x = arithmetic{'*', x, p.factor(depth)}
-		case p.sign("/"):
-			x = arithmetic{'/', x, p.factor(depth)}
-		default:
-			return x
-		}
+// chain parses operands that are joined by the left-associative operators a and b.
+func (p *parser) chain(depth int, operand func(int) node, a, b string) node {
+	x := operand(depth)
+	for op := p.now.s; p.sign(a) || p.sign(b); op = p.now.s {
+		x = arithmetic{op[0], x, operand(depth)}
 	}
+	return x
 }
 
 // reserved words are property names only in double quotes.

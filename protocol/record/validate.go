@@ -124,9 +124,7 @@ func (v *validator) record(r *Record) bool {
 		v.fault(ErrInvalid, i, "offset delta is not the record's place in the batch")
 	}
 	ts := v.base + r.TimestampDelta
-	if ts > v.max {
-		v.max = ts
-	}
+	v.max = max(v.max, ts)
 	if ts != -1 { // -1 means no timestamp
 		if v.checkAfter && ts > v.after {
 			v.fault(ErrTimestamp, i, "timestamp is too far in the future (message.timestamp.after.max.ms)")

@@ -170,10 +170,7 @@ func (w *walker) run(f func(*Record) bool) error {
 	if w.r < w.n || w.more() {
 		return fmt.Errorf("%w: bytes after the last of %d records", ErrInvalid, w.batch.Count())
 	}
-	if w.srcErr != nil {
-		return w.srcErr
-	}
-	return nil
+	return w.srcErr
 }
 
 // next parses the next record.

@@ -325,13 +325,7 @@ func (e *encoder) append(b []byte, c *Command) []byte {
 	case Attach:
 		b = binary.AppendUvarint(append(b, itemAttach), c.Consumer)
 		b = binary.AppendUvarint(b, uint64(c.Prefetch))
-		flags := byte(0)
-		if c.Once {
-			flags |= flagOnce
-		}
-		if c.Exclusive {
-			flags |= flagExclusive
-		}
+		flags := flag(c.Once, flagOnce) | flag(c.Exclusive, flagExclusive)
 		if c.Priority != 0 {
 			return binary.AppendVarint(append(b, flags|flagPriority), int64(c.Priority))
 		}
@@ -400,10 +394,7 @@ func appendRanges(b []byte, ranges []Range) []byte {
 	before := uint64(0)
 	for i, r := range ranges {
 		b = binary.AppendVarint(b, int64(r.First-before))
-		more := uint64(0)
-		if i < len(ranges)-1 {
-			more = 1
-		}
+		more := uint64(flag(i < len(ranges)-1, 1))
 		b = binary.AppendUvarint(b, (r.Last-r.First)<<1|more)
 		before = r.Last
 	}

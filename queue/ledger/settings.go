@@ -112,12 +112,7 @@ func (l *Ledger) Setting(s Setting) int64 {
 	return 0
 }
 
-func number(b bool) int64 {
-	if b {
-		return 1
-	}
-	return 0
-}
+func number(b bool) int64 { return int64(flag(b, 1)) }
 
 func (l *Ledger) close(condition int64) {
 	switch {
