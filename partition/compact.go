@@ -462,7 +462,8 @@ func (f *compactionPass) filter(b record.Batch) (record.Batch, error) {
 	f.records += int64(b.Count())
 	left, n := int64(0), int32(0)
 	out, kept, err := record.Filter(b, anyRecord, func(r *record.Record) bool {
-		if n++; n == b.Count() && b.NextOffset() == f.r.last { // the last readable record is always kept
+		n++
+		if n == b.Count() && b.NextOffset() == f.r.last { // the last readable record is always kept
 			left++
 			return true
 		}

@@ -46,7 +46,8 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 					p.raiseApplied()
 				}
 				var o *proposal
-				if o, err = p.finishProposal(t, e, resp); o != nil {
+				o, err = p.finishProposal(t, e, resp)
+				if o != nil {
 					done = append(done, o)
 				}
 				kick = kick || t.kind == kindFence || (o != nil && o.minReplicas > 0)

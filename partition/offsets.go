@@ -65,7 +65,8 @@ func (p *Partition) OffsetForMaxTime(ctx context.Context) (offset, timestamp int
 // maxTime returns the largest timestamp of the records at or above start, and an offset from which to search for its
 // record. It returns -1, -1 if there are no records.
 func (p *Partition) maxTime(start int64) (ts, at int64, err error) {
-	if ts, at = p.log.MaxTimestamp(start); at < 0 || at >= start {
+	ts, at = p.log.MaxTimestamp(start)
+	if at < 0 || at >= start {
 		return ts, at, nil
 	}
 	// That batch contains the log start, so the record with the timestamp may be deleted.

@@ -81,7 +81,8 @@ type Summary struct {
 // Summary does not wait for Raft and does not allocate. The fields are not read atomically.
 func (p *Partition) Summary() Summary {
 	b := Summary{Size: p.log.Size()}
-	if _, b.Leading = p.Leading(); b.Leading {
+	_, b.Leading = p.Leading()
+	if b.Leading {
 		committed := p.Committed() // read first, because it only grows
 		b.Uncommitted = max(p.log.LastIndex(), committed) - committed
 	}

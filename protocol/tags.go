@@ -288,7 +288,8 @@ func closing(layout string, i int) int {
 		case '[', '(':
 			depth++
 		case ']', ')':
-			if depth--; depth == 0 {
+			depth--
+			if depth == 0 {
 				return i
 			}
 		}

@@ -117,7 +117,8 @@ func (l *Log) check(entries []NewEntry) (total int64, err error) {
 			return 0, fmt.Errorf("%w: entry %d: %d bytes", ErrInvalid, e.Index, size)
 		}
 		total += int64(size)
-		if term = e.Term; e.Type == Gap {
+		term = e.Term
+		if e.Type == Gap {
 			term = binary.BigEndian.Uint64(e.Data[16:])
 		}
 		index = last + 1

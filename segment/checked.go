@@ -144,7 +144,8 @@ func (l *Log) checkPosition(e Entry, c cursor) error {
 		return fmt.Errorf("%w: entry %d of term %d at offset %d, expected term %d at %d", errBadFrame, c.index, e.Term, e.BaseOffset, term, c.offset)
 	}
 	if last := e.Last(); last > c.index {
-		if term, ok = l.Term(last); !ok || term != e.EndTerm() {
+		term, ok = l.Term(last)
+		if !ok || term != e.EndTerm() {
 			return fmt.Errorf("%w: entry %d, the last of a gap, of term %d, expected %d", errBadFrame, last, e.EndTerm(), term)
 		}
 	}

@@ -248,7 +248,8 @@ func (j *Journal) add(kind byte, a *journalAppend) error {
 	r := j.next
 	if r == nil {
 		r = &journalRound{buf: j.spare, done: make(chan struct{})}
-		if j.spare = nil; r.buf == nil {
+		j.spare = nil
+		if r.buf == nil {
 			r.buf = make([]byte, journalHead, 16<<10)
 		}
 	}
@@ -298,7 +299,8 @@ func (j *Journal) write(r *journalRound) {
 	next := j.next
 	j.next = nil
 	j.spare = r.buf[:journalHead]
-	if j.writing = next != nil; !j.writing {
+	j.writing = next != nil
+	if !j.writing {
 		j.idle.Broadcast()
 	}
 	j.mu.Unlock()

@@ -254,7 +254,8 @@ func (l *Log) locateOffset(offset int64) (c cursor, err error) {
 			l.mu.RUnlock()
 			return fmt.Errorf("%w: offset %d", ErrNotFound, offset)
 		}
-		if c = l.recent.floorOffset(l.active(), offset); c.s != nil {
+		c = l.recent.floorOffset(l.active(), offset)
+		if c.s != nil {
 			l.mu.RUnlock()
 			return nil
 		}

@@ -231,7 +231,8 @@ func (l *Log) Type(index uint64) (t Type, payload []byte, ok bool) {
 	if i == 0 || index-l.runs[i-1].first >= uint64(l.runs[i-1].n) {
 		return Batch, nil, true
 	}
-	if t = l.runs[i-1].typ; t == Configuration {
+	t = l.runs[i-1].typ
+	if t == Configuration {
 		_, payload = l.configurationAt(index)
 	}
 	return t, payload, true

@@ -33,7 +33,8 @@ type (
 func (n every) eval(get func(string) Value) Value {
 	result := yes
 	for _, x := range n {
-		if result = min(result, x.eval(get).truth()); result == no {
+		result = min(result, x.eval(get).truth())
+		if result == no {
 			break
 		}
 	}
@@ -43,7 +44,8 @@ func (n every) eval(get func(string) Value) Value {
 func (n some) eval(get func(string) Value) Value {
 	result := no
 	for _, x := range n {
-		if result = max(result, x.eval(get).truth()); result == yes {
+		result = max(result, x.eval(get).truth())
+		if result == yes {
 			break
 		}
 	}

@@ -76,7 +76,8 @@ func (p *parser) advance() {
 		size = numberLength(rest)
 		p.now.kind = number
 	case nameStart(r):
-		if size = strings.IndexFunc(rest, func(r rune) bool { return !nameStart(r) && !unicode.IsDigit(r) && r != '.' }); size < 0 {
+		size = strings.IndexFunc(rest, func(r rune) bool { return !nameStart(r) && !unicode.IsDigit(r) && r != '.' })
+		if size < 0 {
 			size = len(rest)
 		}
 		p.now.kind = word
@@ -190,7 +191,8 @@ func (p *parser) conjunction(depth int) node {
 
 func (p *parser) negation(depth int) node {
 	if p.keyword("NOT") {
-		if depth++; depth > maxDepth {
+		depth++
+		if depth > maxDepth {
 			p.fail("more than %d nested parentheses, NOTs or signs", maxDepth)
 			return constant{}
 		}

@@ -348,7 +348,8 @@ func (w *walker) skipLarge(rec *Record, size int) error {
 	if !ok || count < 0 || count > int64(left)/2 {
 		return w.malformed("headers")
 	}
-	if w.headers += count; w.headers > maxHeaders {
+	w.headers += count
+	if w.headers > maxHeaders {
 		return fmt.Errorf("%w: %d headers", ErrTooLarge, w.headers)
 	}
 	if count > 0 {
@@ -489,7 +490,8 @@ func uvarint(b []byte, most int) (v uint64, n int) {
 			return uint64(b[0]&0x7f) | uint64(b[1])<<7, 2
 		}
 	}
-	if v, n = binary.Uvarint(b); n > most {
+	v, n = binary.Uvarint(b)
+	if n > most {
 		return 0, -n
 	}
 	return v, n

@@ -194,7 +194,8 @@ func (l *Ledger) attach(s *session, a *Command) {
 		return
 	}
 	c.until = 0
-	if c.prefetch = int(a.Prefetch); c.prefetch == 0 {
+	c.prefetch = int(a.Prefetch)
+	if c.prefetch == 0 {
 		c.prefetch = defaultPrefetch
 	}
 	if !c.links[attached].in {
@@ -240,7 +241,8 @@ func (l *Ledger) settle(c *consumer, s *Command) {
 		}
 		ended = ended[:0]
 	}
-	if l.ended = ended; cap(ended) > 4096 {
+	l.ended = ended
+	if cap(ended) > 4096 {
 		l.ended = nil
 	}
 	l.refresh(c)

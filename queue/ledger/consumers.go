@@ -130,7 +130,8 @@ func (r *ranked) drop(c *consumer) {
 		return
 	}
 	i, _ := r.find(c.priority)
-	if r.levels[i].drop(c); r.levels[i].first == nil {
+	r.levels[i].drop(c)
+	if r.levels[i].first == nil {
 		r.levels = slices.Delete(r.levels, i, i+1)
 	}
 }

@@ -266,7 +266,8 @@ func within(ranges []Range, n uint64) bool {
 func discards(c *Command, offset int64) bool {
 	behind := c.First
 	for _, a := range c.Admitted {
-		if behind += int64(a.N); offset < behind {
+		behind += int64(a.N)
+		if offset < behind {
 			return a.Discard && offset >= c.First
 		}
 	}

@@ -49,7 +49,8 @@ func (l *pendingList) sort() {
 			l.place(r)
 		}
 	}
-	if l.late = l.late[:0]; cap(l.late) > 4096 {
+	l.late = l.late[:0]
+	if cap(l.late) > 4096 {
 		l.late = nil
 	}
 }
@@ -135,7 +136,8 @@ func (l *pendingList) shift() record {
 	l.sort()
 	r := l.chunks[0][0].record
 	l.n--
-	if l.chunks[0] = l.chunks[0][1:]; len(l.chunks[0]) == 0 {
+	l.chunks[0] = l.chunks[0][1:]
+	if len(l.chunks[0]) == 0 {
 		l.chunks[0] = nil
 		l.chunks = l.chunks[1:]
 	}
@@ -188,7 +190,8 @@ func (l *pendingList) remove(due, offset int64) (r record, ok bool) {
 	}
 	r = l.chunks[k][i].record
 	l.n--
-	if l.chunks[k] = slices.Delete(l.chunks[k], i, i+1); len(l.chunks[k]) == 0 {
+	l.chunks[k] = slices.Delete(l.chunks[k], i, i+1)
+	if len(l.chunks[k]) == 0 {
 		l.chunks = slices.Delete(l.chunks, k, k+1)
 	}
 	return r, true

@@ -57,7 +57,8 @@ func (u *unsettled) remove(offset int64) {
 		rest := u.blocks[u.head:i]
 		i = u.head + sort.Search(len(rest), func(k int) bool { return rest[k].number >= number })
 	}
-	if u.blocks[i].bits &^= 1 << (offset % 64); u.blocks[i].bits == 0 {
+	u.blocks[i].bits &^= 1 << (offset % 64)
+	if u.blocks[i].bits == 0 {
 		u.compact()
 	}
 }

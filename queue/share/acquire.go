@@ -198,7 +198,8 @@ func (a *acquisition) takeMatches(want span, b *partition.Batch) error {
 	}
 	for _, m := range matches {
 		passed(m.first - 1)
-		if a.take(m, b); a.b.ledger.next <= m.last {
+		a.take(m, b)
+		if a.b.ledger.next <= m.last {
 			return nil
 		}
 	}

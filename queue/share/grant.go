@@ -133,7 +133,8 @@ func (l *leadership) offsets(ctx context.Context, group string) GroupOffsets {
 	st := GroupOffsets{Epoch: l.epoch}
 	if l.m.queue {
 		var leads bool
-		if st.Start, st.Lag, leads = l.s.queues.Backlog(l.m.key); !leads {
+		st.Start, st.Lag, leads = l.s.queues.Backlog(l.m.key)
+		if !leads {
 			return failedOffsets(ErrNotLeader)
 		}
 	} else {

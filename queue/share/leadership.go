@@ -145,7 +145,8 @@ func (l *leadership) logWaiting() {
 		l.waiting = l.waiting[1:]
 		l.grown += len(c.frame)
 		l.mu.Unlock()
-		if c.err = l.log.ProposeShares(l.epoch, c.frame, c.obsolete, commitTimeout).Result().Err; c.err != nil {
+		c.err = l.log.ProposeShares(l.epoch, c.frame, c.obsolete, commitTimeout).Result().Err
+		if c.err != nil {
 			l.end()
 			l.s.spawn(l.recover)
 		}

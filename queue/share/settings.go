@@ -101,7 +101,8 @@ func CheckSetting(name, value string, img *meta.Image, b *config.Broker) error {
 	switch value = strings.TrimSpace(value); name {
 	case config.FilterTags, config.FilterSQL:
 		var f *filter.Filter
-		if f, err = compile(name, value); f != nil {
+		f, err = compile(name, value)
+		if f != nil {
 			err = f.CheckCost()
 		}
 		if err == nil {
