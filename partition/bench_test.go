@@ -9,8 +9,8 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// BenchmarkAppend: one replica on the real file system, with the given batches in flight. fsync=false shows the cost of
-// all but the disk.
+// BenchmarkAppend appends to one replica on the real file system, with the given number of batches in flight.
+// fsync=false shows the cost without the disk.
 func BenchmarkAppend(b *testing.B) {
 	for _, fsync := range []bool{true, false} {
 		for _, size := range []int{100, 1 << 10, 16 << 10} {

@@ -16,7 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// watched is a state machine that tells when a checkpoint asks for its state.
+// watched is a state machine that reports when a checkpoint asks for its snapshot.
 type watched struct {
 	counter
 	asked func()
@@ -27,7 +27,7 @@ func (w *watched) Snapshot() []byte {
 	return w.counter.Snapshot()
 }
 
-// isFree says whether another could take the lock now.
+// isFree reports whether another goroutine could take the lock now.
 func isFree(m *iolock.Mutex) bool {
 	taken := make(chan struct{})
 	go func() {
@@ -38,13 +38,13 @@ func isFree(m *iolock.Mutex) bool {
 	select {
 	case <-taken:
 		return true
-	case <-time.After(time.Microsecond): // the bubble's clock moves only when everybody waits
+	case <-time.After(time.Microsecond): // synctest's clock advances only when all goroutines are blocked
 		return false
 	}
 }
 
-// The cleaner begins a checkpoint with applyMu held, and whoever waits for the checkpoints under way holds it too. So none begins
-// during the wait: neither when the replica closes nor when its group restarts.
+// The cleaner starts a checkpoint under applyMu, which is also held while waiting for running checkpoints. So none
+// starts during that wait, whether the replica closes or its group restarts.
 func TestNoCheckpointBeginsDuringTheWait(t *testing.T) {
 	for _, what := range []string{"close", "restart"} {
 		t.Run(what, func(t *testing.T) {
@@ -100,7 +100,8 @@ func TestNoCheckpointBeginsDuringTheWait(t *testing.T) {
 	}
 }
 
-// A wipe removes the checkpoints and then the log. The cleaner begins none until the wipe has ended: it would outlive the log.
+// A wipe removes the checkpoints and then the log. The cleaner must not start a checkpoint meanwhile, because it would
+// outlive the log.
 func TestNoCheckpointBeginsDuringAWipe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -136,7 +137,7 @@ func TestNoCheckpointBeginsDuringAWipe(t *testing.T) {
 	})
 }
 
-// The log start moves only to a segment whose checkpoint stays: while it moves nobody removes a checkpoint.
+// No checkpoint is removed while the log start moves, so the new first segment keeps its checkpoint.
 func TestLogStartHoldsTheCheckpoints(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -167,7 +168,7 @@ func TestLogStartHoldsTheCheckpoints(t *testing.T) {
 	})
 }
 
-// Compaction removes checkpoints whose state needs what it lets go. The log start does not move meanwhile.
+// The log start does not move while compaction removes the checkpoints that depend on purged records.
 func TestCompactionHoldsTheCheckpoints(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -194,7 +195,8 @@ func TestCompactionHoldsTheCheckpoints(t *testing.T) {
 	})
 }
 
-// A move of the log start that failed may not be on disk: the log begins where it did after a restart, and its checkpoint has to be there.
+// A failed move of the log start may not be on disk. After a restart the log may begin at its old start, so that
+// checkpoint must be kept.
 func TestFailedMoveKeepsTheCheckpoints(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)

@@ -98,7 +98,7 @@ func retain(t testing.TB, p *Partition) {
 	testkit.Must(t, err)
 }
 
-// fill writes n batches of a producer, each in a write of its own, so that small segments roll.
+// fill writes n batches of a producer, one per write, so that small segments roll.
 func (c *testCluster) fill(m *member, producer int64, from, n int) {
 	c.t.Helper()
 	for i := from; i < from+n; i++ {
@@ -115,8 +115,8 @@ func checkpointFiles(t *testing.T, dir string) []uint64 {
 	return out
 }
 
-// A checkpoint stands just below each segment, holds exactly the state of that entry, and the state after any restart is
-// what the whole log builds.
+// Each segment has a checkpoint with exactly the state before its first entry. After any restart, the state equals that
+// of a full replay.
 func TestCheckpointsAtSegmentBoundaries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -158,7 +158,7 @@ func TestCheckpointsAtSegmentBoundaries(t *testing.T) {
 		}
 		at := l.p.applied.Load()
 		c.stopAll()
-		// From each checkpoint alone the same state comes about. Not from none: the marker of a clean stop is one.
+		// Each checkpoint alone leads to the same state. The checkpoint of a clean stop counts as one of them.
 		for _, keep := range append(checkpointFiles(t, l.dir), 0) {
 			dir := filepath.Join(t.TempDir(), "copy")
 			if err := os.CopyFS(dir, os.DirFS(l.dir)); err != nil {
@@ -187,8 +187,8 @@ func TestCheckpointsAtSegmentBoundaries(t *testing.T) {
 	})
 }
 
-// Rule 19: the log start moves by a command, on every replica, after the checkpoint below it is durable; and a follower
-// that is empty, or lags behind it, gets the checkpoint and then every retained entry.
+// Rule 19: the log start moves by a command, on every replica, after the checkpoint below it is durable. A follower
+// that is empty or below the log start receives the checkpoint and then every retained entry.
 func TestRule19LogStartAndCatchUpFromEmpty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -236,7 +236,7 @@ func TestRule19LogStartAndCatchUpFromEmpty(t *testing.T) {
 		c.start(away) // lags behind the log start
 		c.converge()
 		c.sameState()
-		// A learner from nothing.
+		// An empty learner.
 		learner := &member{r: Replica{Node: 4, ID: 200}, dir: filepath.Join(t.TempDir(), "node-4", "topic-0"), votes: raft.NewInmemStore()}
 		c.members = append(c.members, learner)
 		c.start(learner)
@@ -322,7 +322,7 @@ func TestRetention(t *testing.T) {
 	})
 }
 
-// The record with the largest timestamp is among those that DeleteRecords left.
+// The largest timestamp is found among the records that DeleteRecords has left.
 func TestMaxTimeBehindDeletedRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -349,8 +349,7 @@ func TestMaxTimeBehindDeletedRecords(t *testing.T) {
 	})
 }
 
-// Records of a topic to which nothing is written any more go when their time is over, on every replica, though they are
-// in the active segment.
+// On an idle topic, expired records are deleted on every replica, even from the active segment.
 func TestRetentionOfAQuietLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -360,7 +359,7 @@ func TestRetentionOfAQuietLog(t *testing.T) {
 		now := record.Builder{}
 		now.Add(time.Now().UnixMilli(), nil, []byte("new"))
 		c.append(l, now.Build())
-		c.fill(l, 1, 0, 5) // of 1970
+		c.fill(l, 1, 0, 5) // timestamps from 1970
 		c.converge()
 		retain := func() {
 			for _, m := range c.members {
@@ -395,7 +394,7 @@ func TestRetentionOfAQuietLog(t *testing.T) {
 	})
 }
 
-// The checkpoint of a log that is quiet is written in the end, though the disk refused it at first, also when the replica stops then.
+// A checkpoint of an idle log that failed to be written is retried, at the latest when the replica stops.
 func TestRetentionAfterAFailedCheckpoint(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -404,7 +403,7 @@ func TestRetentionAfterAFailedCheckpoint(t *testing.T) {
 			disks := c.disks()
 			c.startAll()
 			l := c.leader()
-			c.fill(l, 1, 0, 5) // of 1970
+			c.fill(l, 1, 0, 5) // timestamps from 1970
 			var failed atomic.Bool
 			disks[l].SetHook(func(op crashfs.Op, name string) error {
 				if strings.Contains(name, checkpointSuffix) && op == crashfs.OpSync && !failed.Swap(true) {
@@ -427,7 +426,7 @@ func TestRetentionAfterAFailedCheckpoint(t *testing.T) {
 	}
 }
 
-// What a crash or a full disk leaves of checkpoints goes at the next start.
+// The next start removes the partial checkpoints that a crash or a full disk has left.
 func TestLeftoversOfCheckpoints(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -478,7 +477,8 @@ func TestLeftoversOfCheckpoints(t *testing.T) {
 	})
 }
 
-// A leader that was cut off had begun a segment with what nobody committed. Its records go as the others' do when it is back.
+// An isolated leader has begun a segment with uncommitted entries. After it rejoins, retention deletes its records like
+// those of the others.
 func TestRetentionAfterACutSegment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -511,8 +511,8 @@ func TestRetentionAfterACutSegment(t *testing.T) {
 	})
 }
 
-// Rule 6: a log that differs from the leader's snapshot is wiped and rebuilt, and does not vote before it reaches as far
-// as it once did.
+// Rule 6: a log that differs from the leader's snapshot is wiped and rebuilt. The replica does not vote until its log
+// reaches the previous index again.
 func TestRule6DivergentLogIsWiped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -521,7 +521,7 @@ func TestRule6DivergentLogIsWiped(t *testing.T) {
 		l := c.leader()
 		c.fill(l, 1, 0, 5)
 		c.converge()
-		// The leader alone goes on, in vain.
+		// The isolated leader appends entries that are never committed.
 		for _, m := range c.members {
 			c.net.setCut(l.r, m.r, true)
 		}
@@ -563,8 +563,8 @@ func TestRule6DivergentLogIsWiped(t *testing.T) {
 	})
 }
 
-// Rule 6: between the request to wipe and the wipe itself another leader may have put the log right. What was then
-// acknowledged is not thrown away.
+// Rule 6: another leader may repair the log between the request to wipe and the wipe. The entries acknowledged
+// meanwhile are kept.
 func TestRule6WipeOfALogPutRightMeanwhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -587,7 +587,7 @@ func TestRule6WipeOfALogPutRightMeanwhile(t *testing.T) {
 	})
 }
 
-// Rule 6: a crash in the midst of a wipe or an install is finished by the next start.
+// Rule 6: the next start finishes a wipe or an install that a crash has interrupted.
 func TestRule6CrashDuringWipeAndInstall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -616,7 +616,7 @@ func TestRule6CrashDuringWipeAndInstall(t *testing.T) {
 			t.Errorf("offset %d", got)
 		}
 		c.stop(l)
-		// A wipe that got no further than its mark.
+		// A wipe that stopped after writing its file.
 		if err := os.WriteFile(filepath.Join(l.dir, wipeName), []byte{0, 0, 0, 0, 0, 0, 0, 9, 1, 2, 3, 4}, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -685,7 +685,7 @@ func TestProducersExpireByLoggedDecision(t *testing.T) {
 	})
 }
 
-// The command that forgets a producer may wait for room in the log, and the producer write meanwhile: what it repeats is known still.
+// A producer writes while its expiry command waits to be logged. Its duplicates must still be detected.
 func TestProducerThatWroteIsNotForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -708,7 +708,7 @@ func TestProducerThatWroteIsNotForgotten(t *testing.T) {
 	})
 }
 
-// Where few producers are known none is forgotten for its silence.
+// While there are few producers, none expires for being idle.
 func TestQuietProducersStay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -728,8 +728,8 @@ func TestQuietProducersStay(t *testing.T) {
 	})
 }
 
-// A new leader has heard from nobody yet. When there are too many producers it forgets those that have been silent for longest, not the
-// one that is about to repeat what the old leader did not answer.
+// A new leader has seen no appends yet. With too many producers it expires those idle for longest, not the one that is
+// about to retry a batch that the old leader did not acknowledge.
 func TestNewLeaderKeepsTheLatestProducers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -770,7 +770,7 @@ func TestSequenceChecks(t *testing.T) {
 			offset int64
 			err    error
 		}{
-			{0, 1, 1, -1, ErrUnknownProducer}, // unknown, and nobody knows whether the client has sent an earlier one
+			{0, 1, 1, -1, ErrUnknownProducer}, // unknown, and an earlier batch may exist
 			{0, 0, 2, 0, nil},
 			{0, 2, 1, 2, nil},
 			{0, 0, 2, 0, nil}, // again
@@ -878,8 +878,9 @@ func TestBackPressure(t *testing.T) {
 	})
 }
 
-// A replica without the checkpoint below its first entry fills no other. It goes on all the same: it may be needed. A leader of whom a
-// checkpoint is wanted stops where the others are a majority without it; otherwise another leads.
+// A replica without the checkpoint below its first entry cannot send snapshots, but keeps running, because a majority
+// may need it. If it leads and a snapshot is needed, it stops if the others are a majority, and otherwise transfers the
+// leadership.
 func TestFirstCheckpointIsLost(t *testing.T) {
 	for name, replicas := range map[string]int{"leader": 3, "leader that is needed": 3, "at a start": 3, "scrub": 3, "single": 1} {
 		t.Run(name, func(t *testing.T) {
@@ -911,7 +912,7 @@ func TestFirstCheckpointIsLost(t *testing.T) {
 				switch name {
 				case "leader":
 					learner := &member{r: Replica{Node: 4, ID: 200}, dir: filepath.Join(t.TempDir(), "node-4", "topic-0"), votes: raft.NewInmemStore()}
-					testkit.Must(t, l.p.Raft().AddNonvoter(learner.r.ServerID(), raft.ServerAddress(learner.r.String()), 0, 0).Error()) // the leader stops when it is to fill it
+					testkit.Must(t, l.p.Raft().AddNonvoter(learner.r.ServerID(), raft.ServerAddress(learner.r.String()), 0, 0).Error()) // the leader stops when it must send a snapshot
 					lose(l)
 					c.members = append(c.members, learner)
 					c.start(learner)
@@ -968,8 +969,8 @@ func TestFirstCheckpointIsLost(t *testing.T) {
 	}
 }
 
-// A leader without its first checkpoint hands over again when nobody could take over the first time: the replica that needs the
-// checkpoint would wait for ever.
+// A leader without its first checkpoint retries a failed leadership transfer. Otherwise the replica that needs the
+// snapshot would wait forever.
 func TestFirstCheckpointIsLostAndNobodyLeads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -1004,7 +1005,7 @@ func TestFirstCheckpointIsLostAndNobodyLeads(t *testing.T) {
 	})
 }
 
-// Steady producers have a batch under way at any time. The largest timestamp is that of when it was asked for.
+// Under steady load there is always an uncommitted batch. The largest timestamp is the one at the time of the request.
 func TestMaxTimeWhileProducersNeverPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -1051,7 +1052,7 @@ func TestMaxTimeWhileProducersNeverPause(t *testing.T) {
 	})
 }
 
-// A log that is being replaced by a checkpoint, or wiped, has lost none.
+// A log that is being replaced or wiped does not count as having lost its first checkpoint.
 func TestReplacedLogLacksNoCheckpoint(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)

@@ -13,9 +13,10 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// TestCompactedStateLost: compaction let go of the marker of an aborted transaction, which the newest checkpoint still names. Then
-// the state file, which says how far the log is compacted, cannot be read once, and is written anew: by an append, or because the
-// same start fails at something else. What the producer committed since stays, for readers and for the next compaction.
+// Compaction has removed the marker of an aborted transaction that the newest checkpoint still lists. Then the state
+// file, which has the compacted offset, is unreadable once and is rewritten, either by an append or because the same
+// start fails for another reason. The producer's later committed records must stay visible, and survive the next
+// compaction.
 func TestCompactedStateLost(t *testing.T) {
 	for _, appends := range []bool{true, false} {
 		t.Run(fmt.Sprintf("appends=%v", appends), func(t *testing.T) {
@@ -52,7 +53,7 @@ func compactedStateLost(t *testing.T, appends bool) {
 		put(fmt.Sprint(i))
 	}
 	c.mark(m, Marker{ProducerID: 7, Commit: true})
-	// The last pass is too soon after the command that let the marker go: what is on the disk does not speak of that horizon yet.
+	// The last pass came too soon after the purge command, so the state on disk does not have that horizon yet.
 	for c.roll(m); m.p.log.Cleaned().Horizon <= marker; c.clean(m) {
 		time.Sleep(2 * time.Minute)
 		c.purge()

@@ -30,7 +30,7 @@ type keyed struct {
 	tombstone  bool
 }
 
-// keyModel is what was written, all of it, and what became of its transaction.
+// keyModel records everything that was written, and the outcome of each transaction.
 type keyModel struct {
 	records []keyed
 	aborted map[int64]bool // by offset
@@ -55,7 +55,7 @@ func (m *keyModel) at(offset int64) (keyed, bool) {
 	return m.records[i], true
 }
 
-// visible are the records that a read_committed reader of this replica gets, in order; holes must not stop it.
+// visible returns, in order, the records that a read_committed consumer gets from this replica. Gaps must not stop it.
 func visible(t *testing.T, p *Partition, stable int64) []keyed {
 	t.Helper()
 	var out []keyed
@@ -93,7 +93,7 @@ func visible(t *testing.T, p *Partition, stable int64) []keyed {
 	return out
 }
 
-// check compares what is left on a replica with the model. clean: of the compacted part every key has one record.
+// check compares a replica's remaining records with the model. In the compacted part, every key has one record.
 func (m *keyModel) check(t *testing.T, p *Partition) {
 	t.Helper()
 	end := p.LastStableOffset()
@@ -122,15 +122,15 @@ func (m *keyModel) check(t *testing.T, p *Partition) {
 	for key, want := range m.last(end) {
 		have, ok := left[key]
 		switch {
-		case want.tombstone && !ok: // it is gone, and all before it
+		case want.tombstone && !ok: // the tombstone and all earlier records are removed
 		case have != want:
 			t.Fatalf("%s: the last record of %q is %+v %v, want %+v", p.o.Self, key, have, ok, want)
 		}
 	}
 }
 
-// keyBatch makes a batch of some keys; txn: of a transaction. The other codecs have goroutines of their own, which do not
-// live in a bubble; record.TestFilter has all.
+// keyBatch builds a batch with some keys, transactional if txn is set. The other codecs start goroutines, which
+// synctest does not allow; record.TestFilter covers them.
 func keyBatch(rnd *rand.Rand, k *txnProducer, txn bool) (record.Batch, []keyed) {
 	b := record.Builder{Codec: int8(rnd.IntN(3)), Transactional: txn}
 	if k != nil {
@@ -165,7 +165,7 @@ func cleaner(bytes int64) Cleaner {
 func (c *testCluster) clean(m *member) Cleaned {
 	c.t.Helper()
 	m.p.captureIdle()
-	m.p.applyMu.Lock() // one that catches up begins checkpoints meanwhile, which a WaitGroup does not allow
+	m.p.applyMu.Lock() // a replica that catches up starts checkpoints, which must not race with Wait
 	m.p.life.bg.Wait()
 	m.p.applyMu.Unlock()
 	done, err := m.p.Clean(cleaner(1))
@@ -175,7 +175,7 @@ func (c *testCluster) clean(m *member) Cleaned {
 	return done
 }
 
-// purge does what the cleaner of the leader's broker does from time to time.
+// purge does the periodic work of the cleaner on the leader's broker.
 func (c *testCluster) purge() {
 	c.t.Helper()
 	p := c.leading()
@@ -210,8 +210,7 @@ func (c *testCluster) joinNew() *member {
 	return m
 }
 
-// stateOf is what the log built on a replica, without the index of aborted transactions, of which compaction leaves what is
-// to be seen.
+// stateOf returns a replica's applied state without the index of aborted transactions, which depends on compaction.
 func stateOf(t *testing.T, p *Partition) []byte {
 	t.Helper()
 	c, _, err := p.capture(p.applied.Load())
@@ -220,9 +219,9 @@ func stateOf(t *testing.T, p *Partition) []byte {
 	return c.encode()
 }
 
-// TestCompaction: random keys, tombstones and transactions; replicas that compact when they like, restart, lead, or join. On
-// each replica the last committed record of every key is there at its offset, no older one of a key comes back once it was
-// deleted, and what the replicas know of producers and transactions is the same.
+// Random keys, tombstones and transactions are written while replicas compact independently, restart, lead or join. On
+// each replica, the last committed record of every key is at its offset, no deleted key reappears, and the producer and
+// transaction state is the same.
 func TestCompaction(t *testing.T) {
 	seeds := uint64(4)
 	if testing.Short() {
@@ -288,8 +287,9 @@ func compactionOnce(t *testing.T, rnd *rand.Rand) {
 			m := c.members[rnd.IntN(len(c.members))]
 			hw := m.p.HighWatermark()
 			c.clean(m)
-			// One that lags has what the leader, which knows of newer records, has left of a stretch. Nobody reads there. And what was
-			// the end when it was compacted stays, though it may have caught up meanwhile.
+			// A lagging replica may have received a range that the leader compacted with knowledge of newer records,
+			// but no consumer reads there. A record that was last at the time of the compaction is kept, even if the
+			// replica has caught up since.
 			if hw == c.leader().p.HighWatermark() {
 				model.check(t, m.p)
 			}
@@ -320,7 +320,7 @@ func compactionOnce(t *testing.T, rnd *rand.Rand) {
 		end(k, true)
 	}
 	c.converge()
-	for range 4 { // to the end: all that can go goes
+	for range 4 { // until everything removable is removed
 		for _, m := range c.members {
 			c.clean(m)
 		}
@@ -362,7 +362,7 @@ func (c *testCluster) roll(m *member) {
 	testkit.Must(c.t, err)
 }
 
-// settleAll lets what was appended be compacted on these replicas, and the horizon move as far as it may.
+// settleAll compacts the appended records on these replicas, and advances the horizon as far as possible.
 func (c *testCluster) settleAll(members ...*member) {
 	for range 4 {
 		for _, m := range members {
@@ -383,7 +383,7 @@ func find(records []keyed, key string) (found []keyed) {
 	return found
 }
 
-// Rule 20: a replica that was away while a key was deleted has its value. The tombstone waits for it.
+// Rule 20: a replica that was offline when a key was deleted still has its value, so the tombstone is kept for it.
 func TestRule20TombstoneWaitsForALaggard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -424,7 +424,8 @@ func TestRule20TombstoneWaitsForALaggard(t *testing.T) {
 	})
 }
 
-// Rule 20: a replica that is not compacted may feed a new one the value, and a compacted leader go on behind the tombstone.
+// Rule 20: a new replica could get the value from an uncompacted replica, and the rest from a compacted leader without
+// the tombstone.
 func TestRule20TombstoneWaitsForAllToCompact(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -444,7 +445,7 @@ func TestRule20TombstoneWaitsForAllToCompact(t *testing.T) {
 	})
 }
 
-// Rule 20: what readers may still not see, or see differently, is not compacted: nothing at or above the last stable offset.
+// Rule 20: nothing at or above the last stable offset is compacted, because its visibility is not decided yet.
 func TestRule20NothingAboveTheLastStableOffset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -487,7 +488,7 @@ func TestCompactionEndsReadable(t *testing.T) {
 		if s := l.p.log.Segments(); len(s) > 2 {
 			t.Errorf("%d segments", len(s))
 		}
-		b := record.Builder{} // a last batch of which nearly nothing is wanted
+		b := record.Builder{} // a last batch that is almost entirely removable
 		for range 50 {
 			b.Add(1000, []byte("again"), []byte("v"))
 		}
@@ -499,7 +500,8 @@ func TestCompactionEndsReadable(t *testing.T) {
 	})
 }
 
-// An aborted batch just below the last stable offset, of which nothing is wanted, not even its producer's state: readers get past it.
+// An aborted batch directly below the last stable offset is not needed, not even for the producer state. Readers must
+// still get past it.
 func TestCompactionEndsReadableBelowATransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -522,7 +524,7 @@ func TestCompactionEndsReadableBelowATransaction(t *testing.T) {
 	})
 }
 
-// A disk that refuses a sync of what compaction writes has damaged nothing: the log is as it was, and is compacted later.
+// A failed sync of compaction's output is not corruption. The log is unchanged, and is compacted later.
 func TestCompactionAfterAFailedSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -553,14 +555,14 @@ func TestCompactionAfterAFailedSync(t *testing.T) {
 	})
 }
 
-// TestCompactionInPasses: keys that do not fit into the map take several passes, with the same end.
+// Keys that do not fit into the map need several passes, with the same result.
 func TestCompactionInPasses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
 		compactTopic(c)
 		c.startAll()
 		l := c.leader()
-		const keys = 2500 // the smallest map takes 921
+		const keys = 2500 // the smallest map holds 921
 		for round := range 2 {
 			for from := 0; from < keys; from += 50 {
 				b := record.Builder{}
@@ -598,7 +600,7 @@ func TestCompactionReadsWhatFits(t *testing.T) {
 		compactTopic(c)
 		c.startAll()
 		l := c.leader()
-		for from := 0; from < 5000; from += 50 { // the smallest map takes 921
+		for from := 0; from < 5000; from += 50 { // the smallest map holds 921
 			b := record.Builder{}
 			for i := from; i < from+50; i++ {
 				b.Add(1000, fmt.Append(nil, i), []byte("v"))
@@ -626,15 +628,15 @@ func TestCompactionReadsWhatFits(t *testing.T) {
 	})
 }
 
-// TestCompactionLags: min.compaction.lag.ms keeps records uncompacted, max.compaction.lag.ms closes a segment that nothing is
-// appended to, and makes a log due that is not dirty enough.
+// min.compaction.lag.ms keeps records uncompacted. max.compaction.lag.ms closes an idle segment, and makes a log due
+// even if it is not dirty enough.
 func TestCompactionLags(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
 		compactTopic(c)
 		c.topic.SegmentBytes = 1 << 20
 		c.topic.MinCompactionLag, c.topic.MaxCompactionLag, c.topic.MinCleanableRatio = time.Hour, 3*time.Hour, 1
-		var jump atomic.Int64 // of the clock, which the others' say is wrong then
+		var jump atomic.Int64 // a jump of the clock, which is then not trusted
 		c.mod = func(o *Options) {
 			o.Now = func() time.Time { return time.Now().Add(time.Duration(jump.Load())) }
 			o.ClockTrusted = func(time.Time) error {
@@ -692,7 +694,7 @@ func TestCompactionLags(t *testing.T) {
 	})
 }
 
-// A record that is larger than a compacted topic takes may be there from before the topic was compacted.
+// A record that is too large for a compacted topic may have been written before compaction was enabled.
 func TestCompactionOfALargeRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -748,8 +750,8 @@ func sameEntries(t *testing.T, members []*member) {
 	}
 }
 
-// copyLog gives to, a replica that was never started, the leader's entries up to last, as if another leader had begun
-// to feed it.
+// copyLog copies the leader's entries up to last to a replica that was never started, as if an earlier leader had
+// replicated them.
 func (c *testCluster) copyLog(from, to *member, last uint64) {
 	c.t.Helper()
 	p := c.start(to)
@@ -786,8 +788,8 @@ func (o *openTxns) Apply(_ segment.Entry, data []byte) any {
 func (o *openTxns) Snapshot() []byte     { return nil }
 func (o *openTxns) Restore([]byte) error { return nil }
 
-// Rule 20: a new replica gets a transaction's batch from one that has something left of it, and goes on with another
-// leader, which has let the marker go. The transaction is not open for ever.
+// Rule 20: a new replica gets a transaction's batch from one leader, and continues with another leader that has removed
+// the marker. The transaction must not stay open forever.
 func TestRule20MarkerGoneBehindItsBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 2)
@@ -829,8 +831,8 @@ func TestRule20MarkerGoneBehindItsBatch(t *testing.T) {
 	})
 }
 
-// TestCompactionBeyondTheIndexOfAborted: a tombstone counts although its producer aborted a transaction before, which
-// the index of aborted transactions, being full, does not know any more.
+// A tombstone takes effect although its producer earlier aborted a transaction that the full index of aborted
+// transactions has dropped.
 func TestCompactionBeyondTheIndexOfAborted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -863,7 +865,7 @@ func TestCompactionBeyondTheIndexOfAborted(t *testing.T) {
 	})
 }
 
-// TestPurgeByATrustedClock: delete.retention.ms is not counted from a time that a clock gave which nobody trusts.
+// delete.retention.ms is not counted from the time of an untrusted clock.
 func TestPurgeByATrustedClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -903,8 +905,8 @@ func TestPurgeByATrustedClock(t *testing.T) {
 	})
 }
 
-// A replica's newest checkpoint is lost, and less of its log may be compacted than is: that stays known. The markers of what was aborted
-// there have gone, and are not to be looked for.
+// After the newest checkpoint is lost, the cleanable range ends below the compacted offset. That offset must be kept,
+// because the markers of the aborted transactions below it are gone.
 func TestCompactionNeverForgetsItsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)

@@ -17,7 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// exhaustive says that `make crash` runs: every point, not a sample.
+// exhaustive reports that `make crash` is running, which tests every crash point instead of a sample.
 func exhaustive() bool { return os.Getenv("BALSA_CRASH") != "" }
 
 // A mishap is what happens to one of three replicas at one sync of its disk.
@@ -39,7 +39,7 @@ type crashRun struct {
 	boot   map[*member]int
 	victim *member
 	what   mishap
-	met    atomic.Bool // the point was reached
+	met    atomic.Bool // the sync point was reached
 	down   atomic.Bool // the victim is to be started again
 	acked  map[int]int64
 	sent   []string
@@ -105,7 +105,7 @@ func (r *crashRun) revive() {
 	r.start(m)
 }
 
-// put appends the next record at whoever leads among those that are asked for, until it is acknowledged.
+// put appends the next record on the leader among the given members, until it is acknowledged.
 func (r *crashRun) put(size int, among ...*member) {
 	i := len(r.sent)
 	value := fmt.Sprintf("%d %s", i, strings.Repeat("x", size))
@@ -251,12 +251,12 @@ func (r *crashRun) checkTxns(p *Partition) {
 	}
 }
 
-// check: every record that was acknowledged is on every replica where it was said to be, and nothing is there twice; no
-// transaction is open, and aborted are those that were.
+// check verifies that every acknowledged record is at its offset on every replica, that none is duplicated, that no
+// transaction is open, and that exactly the aborted ones are reported as aborted.
 func (r *crashRun) check() {
 	r.t.Helper()
 	if m := r.victim; r.what == lyingDisk && m.p != nil {
-		// It may notice only when it reads what is missing, and stops then.
+		// The replica may notice the loss only when it reads the missing data, and stops then.
 		r.until("the disk that lied to be noticed, or sound", func() bool {
 			l := r.leader()
 			return m.p.failed() != nil || m.p.applied.Load() >= l.p.LastIndex()
@@ -296,16 +296,16 @@ func (r *crashRun) check() {
 	}
 }
 
-// Rules 6, 8, 9, 12 and 19: power is cut, the process killed, a sync or a write fails at every sync point of the leader's
-// and of a follower's disk in turn, the replica is started again and acknowledges what it finds; then all three lose power. Of
-// what was acknowledged nothing is missing, and no replica comes up damaged.
+// Rules 6, 8, 9, 12 and 19: at every sync point of the leader's and of a follower's disk in turn, the power is cut, the
+// process is killed, or a sync or write fails. The replica restarts and acknowledges what it finds, and then all three
+// lose power. No acknowledged record is missing, and no replica is corrupt.
 //
-// A disk that lies about its syncs counts for none: what the other two hold survives it, and the test has them hold
-// everything. That an entry survives which only a liar and one other held is not promised.
+// A disk that lies about its syncs does not count as a copy. The test makes the other two hold everything, because an
+// entry that is only on the lying disk and one other may be lost.
 func TestCrashAtEverySyncOfThree(t *testing.T) {
 	step, rounds := 11, 1
 	if exhaustive() {
-		step, rounds = 1, 10 // of which each loses other sectors
+		step, rounds = 1, 10 // each round loses different sectors
 	} else if testing.Short() {
 		step = 37
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
-// A replica that is about to be deleted costs the disk nothing to stop. Should its folder stay, it is as after a kill -9.
+// Stopping a replica that is about to be deleted writes nothing. If its directory remains, it looks as after kill -9.
 func TestDiscardWritesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, disk := newTestCluster(t, 1), crashfs.New(1)

@@ -33,7 +33,7 @@ func (l *lines) with(text string) (found []string) {
 	return found
 }
 
-// Each step of retention tells what it deleted and why: a backfill with old timestamps looks like lost data.
+// Each retention step logs what it deleted and why, because a backfill with old timestamps would look like data loss.
 func TestRetentionIsLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)

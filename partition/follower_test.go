@@ -33,7 +33,7 @@ func readFollower(t *testing.T, p *Partition, offset int64, committed bool) (Rea
 	return res, out, err
 }
 
-// without are the members but some.
+// without returns the members except the given ones.
 func (c *testCluster) without(but ...*member) (out []*member) {
 	for _, m := range c.members {
 		if !slices.Contains(but, m) {
@@ -43,7 +43,8 @@ func (c *testCluster) without(but ...*member) (out []*member) {
 	return out
 }
 
-// What a follower holds and does not know to be committed is not read from it, even when its leader will never commit it.
+// A follower does not serve entries that it does not know to be committed, such as those that its leader will never
+// commit.
 func TestFollowerReadsWhatIsCommitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 5)
@@ -88,7 +89,7 @@ func TestFollowerReadsWhatIsCommitted(t *testing.T) {
 		if err := pending.Result().Err; err == nil {
 			t.Fatal("a minority committed")
 		}
-		// Its leader has given up: a follower that hears of nobody sends its readers away.
+		// Its leader has stepped down. A follower without a leader rejects reads.
 		c.until("it serves no more", func() bool { _, _, err := readFollower(t, f.p, 0, false); return errors.Is(err, ErrNotServing) })
 		for _, a := range []*member{l, f} {
 			for _, b := range rest {
@@ -99,7 +100,7 @@ func TestFollowerReadsWhatIsCommitted(t *testing.T) {
 		if _, got, err := readFollower(t, f.p, 10, false); err != nil || len(got) != 1 || !bytes.Contains(got[0], []byte("kept")) {
 			t.Fatalf("%q, %v", got, err)
 		}
-		// What lies below the log start is gone for good, also here.
+		// Offsets below the log start are out of range on a follower too.
 		if _, err := c.leader().p.DeleteRecords(t.Context(), 4); err != nil {
 			t.Fatal(err)
 		}
@@ -107,7 +108,7 @@ func TestFollowerReadsWhatIsCommitted(t *testing.T) {
 		if _, _, err := readFollower(t, f.p, 3, false); !errors.Is(err, ErrOffsetOutOfRange) {
 			t.Fatal(err)
 		}
-		// One whose log was emptied has to apply again all that it had applied.
+		// A follower whose log was wiped must first apply again everything that it had applied.
 		f.p.mu.Lock()
 		next := f.p.state.next
 		f.p.state.next--
@@ -122,9 +123,9 @@ func TestFollowerReadsWhatIsCommitted(t *testing.T) {
 	})
 }
 
-// Links are cut and healed, leaders come and go, transactions commit and abort; at every moment all replicas are read, of both
-// isolation levels. Nothing that was read ever differs from the log in the end, and read_committed never saw a record of a
-// transaction that was open or aborted without being told so.
+// Links are cut and restored, leaders change, and transactions commit and abort, while all replicas are read at both
+// isolation levels. Everything that was read matches the final log, and read_committed never sees an open transaction,
+// or an aborted one that is not reported.
 func TestFollowerReadsAreForEver(t *testing.T) {
 	for i := range 6 {
 		synctest.Test(t, func(t *testing.T) { followerReadsOnce(t, rand.New(rand.NewPCG(7, uint64(i)))) })
@@ -136,7 +137,7 @@ func followerReadsOnce(t *testing.T, rnd *rand.Rand) {
 	c.startAll()
 	c.leader()
 	seen := map[int64]record.Batch{} // by base offset
-	visible := map[int64]bool{}      // base offsets that read_committed saw, and was not told to leave out
+	visible := map[int64]bool{}      // base offsets that read_committed saw and did not have to skip
 	served := 0
 	look := func() {
 		for _, m := range c.members {

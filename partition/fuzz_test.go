@@ -18,7 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// sealed is b with its last four bytes made the CRC of the others, so that fuzzing gets behind the check.
+// sealed replaces the last four bytes of b with the CRC of the others, so that fuzzing gets past the checksum.
 func sealed(b []byte) []byte {
 	if len(b) < 4 {
 		return b
@@ -31,7 +31,7 @@ func testConfiguration() []byte {
 	return raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "1/1", Address: "1/1"}}})
 }
 
-// FuzzDecodeCheckpoint: what is accepted means the same when it is written and read again, and can be told to Raft.
+// An accepted checkpoint survives encoding and decoding, and can be passed to Raft.
 func FuzzDecodeCheckpoint(f *testing.F) {
 	open := newProducer()
 	open.enter(2)
@@ -93,7 +93,7 @@ func TestCheckpointVersion1(t *testing.T) {
 	}
 }
 
-// FuzzMark: any bytes are a mark or none; a mark written over them is the one that is read.
+// Any bytes are either a valid mark or none, and a mark written over them is read back.
 func FuzzMark(f *testing.F) {
 	fsys := crashfs.New(1)
 	m := &hwFile{fsys: fsys, dir: "/"}
@@ -140,8 +140,8 @@ func FuzzDecodeIdentity(f *testing.F) {
 	})
 }
 
-// FuzzApplyCommand: a committed command moves the log start forward at most to the end, and forgets producers, but none with
-// a transaction that began since the leader decided; or it is refused.
+// A command is either rejected or applied safely: the log start advances at most to the end, and no producer expires
+// whose transaction began after the leader decided.
 func FuzzApplyCommand(f *testing.F) {
 	f.Add(encodeLogStart(7))
 	f.Add(encodeExpire([]int64{1, 2, 3}, 9))
@@ -174,8 +174,8 @@ func put(t testing.TB, fsys vfs.FS, name string, b []byte) {
 	testkit.Must(t, f.Close())
 }
 
-// FuzzOpen: a sound log beside side files with any bytes opens with all its entries, or is refused, or is emptied by a
-// wipe mark that checks.
+// A valid log with arbitrary auxiliary files opens with all its entries, fails to open, or is emptied by a valid wipe
+// file.
 func FuzzOpen(f *testing.F) {
 	const dir = "/p"
 	self := Replica{Node: 1, ID: 1}

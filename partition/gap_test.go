@@ -45,8 +45,8 @@ func feed(t *testing.T, p *Partition, first uint64, count int, frames ...[]byte)
 	return logs
 }
 
-// TestGapStored: a follower stores the leader's gap whole with the first request that names an entry of it, in its own
-// terms when it has a part of the entries, and takes what follows.
+// A follower stores the leader's whole gap at the first request that covers it, without the entries that it already
+// has, and accepts the entries after it.
 func TestGapStored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		before, gap, after, g := leaderFrames()
@@ -98,7 +98,7 @@ func TestGapStored(t *testing.T) {
 	})
 }
 
-// TestGapFromAnother: a new leader whose log is not compacted sends the entries that the follower has as a gap; they are held.
+// A new leader with an uncompacted log sends entries that the follower has as a gap. They count as already stored.
 func TestGapFromAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		before, gap, _, _ := leaderFrames()

@@ -21,8 +21,8 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// network carries Raft's RPCs between the replicas of one process, entries as the frames that the wire would carry. It
-// keeps the rules for what enters Raft (safety rules 1 and 4 to 6) in their shortest form; cluster/transport has the real ones.
+// network carries Raft's RPCs between the replicas of one process, with entries encoded as frames. It enforces a
+// minimal form of safety rules 1 and 4 to 6, which cluster/transport implements in full.
 type network struct {
 	mu    sync.Mutex
 	nodes map[raft.ServerAddress]*endpoint
@@ -431,7 +431,7 @@ func (c *testCluster) until(what string, cond func() bool) {
 	}
 }
 
-// leader waits for a serving one, among those that are asked for.
+// leader waits for a serving leader among the given members.
 func (c *testCluster) leader(among ...*member) *member {
 	c.t.Helper()
 	if len(among) == 0 {
@@ -503,7 +503,7 @@ func (c *testCluster) append(m *member, b record.Batch) int64 {
 	return r.BaseOffset
 }
 
-// values reads every record of the replica's files below its high watermark, as a consumer would, but of any replica.
+// values reads every record below the high watermark from the files of any replica.
 func values(t *testing.T, p *Partition) []string {
 	t.Helper()
 	var out []string
@@ -540,7 +540,8 @@ func values(t *testing.T, p *Partition) []string {
 // converge waits until all running replicas have the leader's high watermark.
 func (c *testCluster) converge() {
 	c.t.Helper()
-	time.Sleep(5 * time.Millisecond) // the bubble's clock waits for what is under way, as the fence behind a hand-over that failed
+	// synctest's clock waits for running work, such as the fence after a failed transfer.
+	time.Sleep(5 * time.Millisecond)
 	c.until("the high watermarks to be equal", func() bool {
 		l := c.leader()
 		end := l.p.log.NextOffset()

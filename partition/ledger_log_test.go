@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// bulky is a tally whose state takes so many bytes more while records are not settled.
+// bulky is a tally whose snapshot is larger by the given size while records are unsettled.
 type bulky struct {
 	tally
 	bytes int
@@ -21,8 +21,8 @@ func (b *bulky) Snapshot() []byte {
 	return state
 }
 
-// Commands alone fill segments, too: each is closed, gets a checkpoint, and goes when what came before is settled. A start reads only the
-// last of them.
+// Segments that are full of commands are closed, checkpointed, and deleted once the earlier records are settled. A
+// restart reads only the last one.
 func TestCommandsFillSegments(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -62,8 +62,8 @@ func TestCommandsFillSegments(t *testing.T) {
 	})
 }
 
-// The checkpoints of a large ledger come when the log has grown by four times its size, and not with each segment. When it is small again
-// they come with each segment, and the log start follows.
+// A large ledger is checkpointed when the log has grown by four times its size. Once it is small again, every segment
+// gets a checkpoint, and the log start advances.
 func TestLargeLedgersAreKeptSeldom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)

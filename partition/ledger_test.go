@@ -17,14 +17,14 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// tally is a small ledger. A command of eight bytes says up to which offset all records are settled. It keeps a checksum of all that
-// it was told, so replicas that were told different things have different states.
+// tally is a small ledger. An eight-byte command gives the offset up to which all records are settled. It keeps a
+// checksum of all its input, so replicas with different input have different states.
 type tally struct {
 	mu         sync.Mutex
 	start, end int64
 	told       uint32
 	data       int // bytes of batches
-	recovered  int // how often it heard of a recovery
+	recovered  int // number of recovery commands
 }
 
 var _ Ledger = (*tally)(nil)
@@ -103,7 +103,8 @@ func (c *testCluster) settle(m *member, offset int64) {
 	}
 }
 
-// A ledger is told the same on the leader, on followers, after a restart and from a checkpoint, and never gets records.
+// A ledger gets the same input on the leader, on followers, after a restart and from a checkpoint, and never gets
+// records.
 func TestLedgerGetsHeadersOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -157,7 +158,7 @@ func TestRuleQ6CommandsBelongToTheirEpoch(t *testing.T) {
 	})
 }
 
-// Rule Q17: a full disk and batches in flight refuse no commands. They have places of their own, which are limited.
+// Rule Q17: neither a full disk nor in-flight batches block commands, which have a limited number of their own slots.
 func TestRuleQ17CommandsHaveRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)

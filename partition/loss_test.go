@@ -50,7 +50,7 @@ func TestRule1LogsAndVotesThatAreLost(t *testing.T) {
 				t.Errorf("a log without votes, creation record %v: %v", boot, err)
 			}
 		}
-		// The segments alone are gone: the kept high watermark tells.
+		// Only the segments are lost, which the persisted high watermark reveals.
 		dir := empty()
 		if err := os.CopyFS(dir, os.DirFS(m.dir)); err != nil {
 			t.Fatal(err)
@@ -68,7 +68,7 @@ func TestRule1LogsAndVotesThatAreLost(t *testing.T) {
 		if err := reopen(dir, m.votes, true); !errors.Is(err, ErrLost) {
 			t.Errorf("segments and high watermark lost: %v", err)
 		}
-		// The votes, too, are gone: nothing here tells that there was a replica, but that votes were lost.
+		// The votes are lost too. Only VotesLost indicates that a replica may have existed.
 		for _, boot := range []bool{true, false} {
 			for what, dir := range map[string]string{"folder": empty(), "log": dir} {
 				o := c.options(&member{r: m.r, dir: dir, votes: raft.NewInmemStore(), boot: boot})
@@ -81,7 +81,7 @@ func TestRule1LogsAndVotesThatAreLost(t *testing.T) {
 				}
 			}
 		}
-		// Another's folder.
+		// The directory of another replica.
 		o := c.options(&member{r: Replica{Node: 1, ID: 999}, dir: m.dir, votes: m.votes})
 		if _, err := Open(o); !errors.Is(err, ErrLost) {
 			t.Errorf("another replica's folder: %v", err)
@@ -94,7 +94,7 @@ func TestRule1LogsAndVotesThatAreLost(t *testing.T) {
 		if err := reopen(empty(), half, true); err != nil {
 			t.Errorf("half a creation: %v", err)
 		}
-		// A learner that has heard a leader and holds nothing yet is no loss.
+		// An empty learner that has had contact with a leader is not lost.
 		dir, votes := empty(), raft.NewInmemStore()
 		if err := reopen(dir, votes, false); err != nil {
 			t.Fatal(err)
@@ -111,7 +111,8 @@ func TestRule1LogsAndVotesThatAreLost(t *testing.T) {
 	})
 }
 
-// Rule 12: a log that ends below the kept high watermark, or has another term there, is damaged; it is not clamped away.
+// Rule 12: a log that ends below the persisted high watermark, or has another term there, is corrupt. The high
+// watermark is not simply lowered.
 func TestRule12LossIsNotClampedAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -146,8 +147,8 @@ func TestRule12LossIsNotClampedAway(t *testing.T) {
 	})
 }
 
-// Rule 12: what Raft is told at the start lies neither above what was committed nor above the last entry, and the high
-// watermark comes back.
+// Rule 12: the index that Raft starts from is at most the commit index and the last entry, and the high watermark is
+// restored.
 func TestRule12StartFromTheKeptHighWatermark(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -158,7 +159,7 @@ func TestRule12StartFromTheKeptHighWatermark(t *testing.T) {
 		for _, m := range c.members {
 			c.net.setCut(l.r, m.r, true)
 		}
-		for i := range 5 { // in the leader's log, committed by nobody
+		for i := range 5 { // in the leader's log, never committed
 			l.p.Append(batch(1, 2, 0, int32(i), "x"), -1, time.Millisecond)
 		}
 		c.until("the appends to be stored", func() bool { return l.p.log.NextOffset() == 10 })
@@ -230,8 +231,8 @@ func TestRule7StoreFailureStopsTheGroup(t *testing.T) {
 	}
 }
 
-// Rule 7: Raft's heartbeat path can set a term back that its main path has just raised. The newer term stays, and the group
-// starts again on it; the replica is not lost for that.
+// Rule 7: Raft's heartbeat path can lower a term that its main goroutine has just raised. The newer term is kept, and
+// the group restarts with it.
 func TestRule7TermDoesNotGoBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -269,8 +270,8 @@ func TestRule7TermDoesNotGoBack(t *testing.T) {
 	})
 }
 
-// Rule 8: what a failed fsync covered is not acknowledged, here for want of a majority that has it on disk. The replicas
-// stop; after a loss of power, which shows what the page cache hid, everything acknowledged is there and they go on.
+// Rule 8: entries covered by a failed fsync are not acknowledged, here because no majority has them on disk. The
+// replicas stop. After a power loss, which drops the page cache, they have everything acknowledged and continue.
 func TestRule8FailedSyncOfAMajority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -381,13 +382,13 @@ func TestRule7VotesFailureDoesNotPanic(t *testing.T) {
 	})
 }
 
-// Power is lost at random sync points, of one replica at a time and then of all: nothing acknowledged is missing, nothing
-// is there twice, and no replica comes up damaged.
+// Power is lost at random sync points, on one replica at a time and then on all. No acknowledged record is missing or
+// duplicated, and no replica is corrupt.
 func TestPowerLoss(t *testing.T) {
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				retention := seed >= 4 // segments go meanwhile, and replicas that lag get checkpoints
+				retention := seed >= 4 // segments are deleted meanwhile, so lagging replicas get snapshots
 				rnd := rand.New(rand.NewPCG(seed, 2))
 				c := newTestCluster(t, 3)
 				c.topic.SegmentBytes = 4000
@@ -510,9 +511,9 @@ func TestHighWatermarkNeverFalls(t *testing.T) {
 	})
 }
 
-// Rules 1, 8 and 12: the process is killed at each operation of the file system in turn, from the making of the replica
-// to its clean end; the next one goes on, and then power goes. The replica is never taken for a lost one, and has all that
-// it acknowledged.
+// Rules 1, 8 and 12: the process is killed at each file system operation in turn, from creating the replica to closing
+// it. The next process continues, and then loses power. The replica never counts as lost, and has everything that it
+// acknowledged.
 func TestRule8KillAtEveryOperation(t *testing.T) {
 	for n := 1; ; n++ {
 		done := false

@@ -9,7 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// Of two changes that were decided on one configuration of the members, Raft takes only the first.
+// Of two membership changes based on the same configuration, Raft accepts only the first.
 func TestChangeOfAnOlderConfigurationIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)

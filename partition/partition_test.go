@@ -84,7 +84,7 @@ func TestReadAndEpochs(t *testing.T) {
 		epoch, _ := l.p.Leading()
 		for i := range 10 {
 			c.append(l, batch(1, -1, 0, 0, fmt.Sprint(i)))
-			// Read your writes: who has the answer sees the record.
+			// Read your writes: an acknowledged record is visible.
 			r, err := l.p.Read(ReadRequest{Offset: int64(i), CurrentEpoch: epoch, LastFetchedEpoch: -1, MaxBytes: 1, MinOne: true})
 			if err != nil || len(r.Ranges) != 1 || r.HighWatermark != int64(i+1) {
 				t.Fatalf("read back %d: %+v, %v", i, r, err)
@@ -240,8 +240,8 @@ func TestMinInsyncReplicas(t *testing.T) {
 	})
 }
 
-// A coordinator's decision that is in the log has been taken, also when fewer replicas are in sync by then than
-// min.insync.replicas asks for: an error would say that nothing was logged.
+// A coordinator's committed write succeeds even if fewer than min.insync.replicas are in sync by then, because an error
+// would mean that nothing was logged.
 func TestDecisionStands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -316,7 +316,7 @@ func TestReaderAheadOfTheLeader(t *testing.T) {
 			return err
 		}
 		hw := l.p.HighWatermark()
-		l.p.hw.Store(hw - 2) // as if what applies stood still
+		l.p.hw.Store(hw - 2) // as if the FSM had stalled
 		if err := read(hw); err != nil {
 			t.Errorf("at what a follower has read: %v", err)
 		}
@@ -328,7 +328,7 @@ func TestReaderAheadOfTheLeader(t *testing.T) {
 	})
 }
 
-// Rule 16: a leader that was cut off gives no answer that cannot be taken back.
+// Rule 16: an isolated leader gives no irreversible answer.
 func TestRule16StaleLeaderIsSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -371,8 +371,8 @@ func TestRule16StaleLeaderIsSilent(t *testing.T) {
 	})
 }
 
-// An answer about a producer's sequence cannot be taken back either: the client takes it for loss, begins a new epoch
-// and sends again what a newer leader has.
+// A sequence error is irreversible too. The client treats it as data loss, starts a new epoch, and resends batches that
+// a newer leader already has.
 func TestRule16StaleLeaderJudgesNoProducer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -417,7 +417,8 @@ func TestRule16StaleLeaderJudgesNoProducer(t *testing.T) {
 	})
 }
 
-// Raft lets learners confirm a leader, and answers that were on their way. Neither is the word of those who elect another one.
+// Raft's VerifyLeader also counts learners, and responses that were already in transit. Neither proves that the voters
+// have not elected another leader.
 func TestRule16VotersConfirm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -484,15 +485,15 @@ func TestAppendInEpoch(t *testing.T) {
 	})
 }
 
-// A consumer that has read an epoch to its end goes on there, also when the epoch's records are gone: clients take an
-// unknown epoch for lost records, and begin anew where auto.offset.reset says.
+// A consumer that has read an epoch to its end continues there, even if the epoch's records are deleted. Clients treat
+// an unknown epoch as data loss, and fall back to auto.offset.reset.
 func TestEpochEndOfDeletedRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
 		c.topic.RetentionTime = time.Hour
 		c.startAll()
 		l := c.leader()
-		c.fill(l, 1, 0, 5) // of 1970
+		c.fill(l, 1, 0, 5) // timestamps from 1970
 		read, _ := l.p.Leading()
 		c.stopAll()
 		c.startAll()

@@ -9,7 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// Raft opens a partition with every setting that the configuration takes.
+// Raft accepts every timing that the configuration accepts.
 func TestRaftTakesWhatTheConfigurationTakes(t *testing.T) {
 	times := []int64{10, 50, 100, 200, 5000, 10_000, 20_000, 300_000, 600_000}
 	taken := 0

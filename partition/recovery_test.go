@@ -17,8 +17,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
-// Rule 12: a topic becomes `fsync` and power goes before its next append. What was appended before was never promised
-// to be on disk: its loss is no damage.
+// Rule 12: a topic switches to fsync, and the power fails before its next append. The earlier entries were never
+// promised to be durable, so losing them is not corruption.
 func TestRule12SwitchToFsyncIsNoDamage(t *testing.T) {
 	lost := 0
 	for seed := range uint64(12) {
@@ -45,7 +45,7 @@ func TestRule12SwitchToFsyncIsNoDamage(t *testing.T) {
 				}
 				return mf.last
 			}
-			m.p.wakeLoop() // by itself it looks within a second, after a flush
+			m.p.wakeLoop() // otherwise the loop runs within a second, after a flush
 			c.until("the mark to be written", func() bool { return kept().index == index })
 			f, err := disk.OpenFile(filepath.Join(m.dir, markName), os.O_RDWR, 0)
 			if err != nil {
@@ -58,7 +58,7 @@ func TestRule12SwitchToFsyncIsNoDamage(t *testing.T) {
 			if err := disk.SyncDir(m.dir); err != nil {
 				t.Fatal(err)
 			}
-			synctest.Wait() // nothing looks at the policy before the power goes
+			synctest.Wait() // the loop does not see the new policy before the power fails
 			c.mu.Lock()
 			c.topic.Fsync = true
 			c.mu.Unlock()
@@ -120,8 +120,8 @@ func (c *powered) equip(m *member, seed uint64) {
 	c.disks[m] = disk
 }
 
-// recoverKilled recovers a log and loses the power after that. Recover is killed before, then without power, at each of its operations in turn.
-// It returns how many there are.
+// recoverKilled recovers a log and then cuts the power. Before that, it interrupts Recover at each of its operations in
+// turn, by a kill followed by a power loss. It returns the number of operations.
 func (c *powered) recoverKilled(m *member, term uint64, top Standing) (operations int) {
 	c.t.Helper()
 	for n := 1; ; n++ {
@@ -140,7 +140,7 @@ func (c *powered) recoverKilled(m *member, term uint64, top Standing) (operation
 	return operations
 }
 
-// lose takes the power of machines at once (or, kill, only their processes). Their disks are what is left.
+// lose cuts the power of the machines at once, or with kill only ends their processes. Their disks remain.
 func (c *powered) lose(kill bool, ms ...*member) {
 	c.t.Helper()
 	next := map[*member]*crashfs.FS{}
@@ -178,8 +178,8 @@ func (c *powered) rests(m *member) Standing {
 	return u.Standing
 }
 
-// Rule 13: a replica that ran without sync through a loss of power does not start, also not when it is opened again and
-// again; one whose process alone was killed, or that had stopped, starts as ever.
+// Rule 13: a replica that lost power while running without sync does not start, however often it is reopened. One that
+// was only killed, or had stopped cleanly, starts normally.
 func TestRule13UncleanReplicaRests(t *testing.T) {
 	for _, fsync := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -226,8 +226,8 @@ func TestRule13UncleanReplicaRests(t *testing.T) {
 	}
 }
 
-// Rule 13: the journal of a broker is damaged. A replica whose log was written to since its last clean stop does not start, also not
-// when it is opened again; one that was not starts as ever.
+// Rule 13: after a corrupt journal, a replica that was written since its last clean stop does not start, even when
+// reopened. Other replicas start normally.
 func TestRule13DoubtedReplicaRests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newPowered(t, 3, 1, true)
@@ -252,9 +252,9 @@ func TestRule13DoubtedReplicaRests(t *testing.T) {
 	})
 }
 
-// Rule 13: all lose power under load. The replica with the best log goes on alone, through a crash at any operation of its
-// recovery; what it has is a prefix of what was written, and everything that was acknowledged before the time that the
-// standings prove is there. The others join anew.
+// Rule 13: all replicas lose power under load. The one with the best log continues alone, despite a crash at any
+// operation of its recovery. It has a prefix of the records, including all that were acknowledged before the reported
+// flush time. The others rejoin as new replicas.
 func TestRule13AllLosePower(t *testing.T) {
 	lost := 0
 	for seed := range uint64(24) {
@@ -319,8 +319,8 @@ func TestRule13AllLosePower(t *testing.T) {
 	}
 }
 
-// All lose power, and with it perhaps commands of the ledger that had been applied. The log that goes on says so to its ledger before
-// anything else, once, whatever happens to the recovery.
+// All replicas lose power, and possibly applied ledger commands. The chosen log has the recovery command exactly once
+// and before anything else, however the recovery is interrupted.
 func TestRuleQ12RecoveredStandsFirst(t *testing.T) {
 	for seed := range uint64(8) {
 		synctest.Test(t, func(t *testing.T) {
@@ -356,8 +356,8 @@ func TestRuleQ12RecoveredStandsFirst(t *testing.T) {
 	}
 }
 
-// All lose power right after a transaction's commit was acknowledged, which its coordinator does not send again. The end of
-// the producer's next transaction, which began before, says nothing of this one.
+// All replicas lose power right after a commit marker was acknowledged, which the coordinator does not resend. The
+// marker of the producer's next transaction must not decide this one.
 func TestMarkersAreSynced(t *testing.T) {
 	for seed := range uint64(40) {
 		synctest.Test(t, func(t *testing.T) {
@@ -392,8 +392,9 @@ func TestMarkersAreSynced(t *testing.T) {
 	}
 }
 
-// Rule 13: a replica that lost power is unclean whatever goes wrong when that is found out: its log is not closed as if nothing had
-// happened. It was clean when it was chosen and is no more what it was; or its identity cannot be written.
+// Rule 13: a replica that lost power stays unclean even if opening it fails for another reason, because its log is not
+// closed cleanly. The cases are a replica that was clean when chosen and has changed since, and an identity that cannot
+// be written.
 func TestRule13UncleanWhateverFails(t *testing.T) {
 	for _, chosen := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
@@ -429,8 +430,9 @@ func TestRule13UncleanWhateverFails(t *testing.T) {
 	}
 }
 
-// Rule 13: the chosen replica's broker dies before the metadata has the end of the recovery, and comes back with metadata from before
-// the choice. The replica does not lead before it is known that it may: the recovery could not be finished then.
+// Rule 13: the chosen replica's broker crashes before the recovery is recorded as finished, and restarts with metadata
+// from before the choice. The replica must not lead until current metadata allows it, or the recovery could never
+// finish.
 func TestRule13ChosenWaitsForMetadata(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newPowered(t, 3, 1, false)
@@ -478,14 +480,15 @@ func killAt(disk *crashfs.FS, n int) func(crashfs.Op, string) error {
 	}
 }
 
-// Rule 19: a clock that jumps by two days makes no leader forget its producers, whose next batches would be refused.
+// Rule 19: a clock jump of two days does not make the leader expire its producers, whose next batches would be
+// rejected.
 func TestRule19JumpedClockForgetsNoProducer(t *testing.T) {
 	for _, guarded := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newTestCluster(t, 1)
 			var jump atomic.Int64
 			c.mod = func(o *Options) {
-				o.MaxProducers = 5 // so few that none is kept for being one of the latest
+				o.MaxProducers = 5 // so few that none is exempt as one of the most recent
 				o.Now = func() time.Time { return time.Now().Add(time.Duration(jump.Load())) }
 				o.ClockTrusted = func(now time.Time) error {
 					if guarded && time.Until(now) > time.Hour {

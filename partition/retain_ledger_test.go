@@ -31,7 +31,7 @@ func TestRuleQ13UnsettledRecordsStay(t *testing.T) {
 		c := newTestCluster(t, 3)
 		c.topic.SegmentBytes, c.topic.RetentionTime, c.topic.RetentionBytes = 500, time.Hour, 0
 		l := c.startWithLedgers()
-		c.fill(l, 1, 0, 40) // of 1970
+		c.fill(l, 1, 0, 40) // timestamps from 1970
 		c.retainAll()
 		if at := l.p.LogStart(); at != 0 {
 			t.Errorf("the log begins at %d, and nothing is settled", at)
@@ -50,7 +50,7 @@ func TestRuleQ13UnsettledRecordsStay(t *testing.T) {
 		if at, err := l.p.DeleteRecords(t.Context(), 20); err != nil || at != 20 {
 			t.Errorf("delete settled records: %d, %v", at, err)
 		}
-		// A leader decides, and then a record below is made ready again.
+		// A record is requeued after the leader has decided to delete it.
 		c.settle(l, 35)
 		c.settle(l, 25)
 		if _, err := l.p.propose(t.Context(), encodeLogStart(35)); err != nil {
@@ -67,7 +67,7 @@ func TestRuleQ13UnsettledRecordsStay(t *testing.T) {
 	})
 }
 
-// retention.bytes keeps that much of what is settled, however much is not.
+// retention.bytes counts only settled records.
 func TestRetentionCountsSettledBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -93,8 +93,8 @@ func TestRetentionCountsSettledBytes(t *testing.T) {
 	})
 }
 
-// With retention.ms=0 a segment goes soon after its last record was settled, also by a clock that nobody trusts. It waits for a follower
-// that is in sync and does not have it yet.
+// With retention.ms=0, a segment is deleted soon after its last record is settled, even with an untrusted clock. It
+// waits for in-sync followers that do not have it yet.
 func TestSettledSegmentsGoAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -150,8 +150,8 @@ func TestSettledSegmentsGoAtOnce(t *testing.T) {
 	})
 }
 
-// Whatever leaders, restarts, retention and rewinds do in any order: the log start never passes a record that is needed, every such record
-// is there on every replica, and the states are equal.
+// Under any order of leader changes, restarts, retention and rewinds, the log start never passes a needed record, every
+// replica has those records, and the states are equal.
 func TestLedgerKeepsWhatItNeeds(t *testing.T) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -208,8 +208,8 @@ func TestLedgerKeepsWhatItNeeds(t *testing.T) {
 	}
 }
 
-// Rule Q15: a replica that begins with a checkpoint has the ledger that belongs to it, before anything that follows. When it leads,
-// nothing that was settled is ready again.
+// Rule Q15: a replica that starts from a checkpoint has the matching ledger before it applies later entries. When it
+// leads, no settled record is ready again.
 func TestRuleQ15LedgerTravelsWithTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -254,8 +254,8 @@ func TestRuleQ15LedgerTravelsWithTheLog(t *testing.T) {
 	})
 }
 
-// Power is lost at random sync points, of one replica at a time and then of all, while records are appended, settled and deleted: no
-// settlement that was answered is undone, no record is lost that was not settled, and no replica comes up damaged.
+// Power is lost at random sync points, on one replica at a time and then on all, while records are appended, settled
+// and deleted. No acknowledged settlement is undone, no unsettled record is lost, and no replica is corrupt.
 func TestLedgerPowerLoss(t *testing.T) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -334,8 +334,9 @@ func TestLedgerPowerLoss(t *testing.T) {
 	}
 }
 
-// Rule Q12: all lose power under flush policy replicated, and one replica goes on alone, through a crash at any operation of its recovery.
-// Its ledger learns of it once, before anything else is logged, and so do those of the replicas that join anew.
+// Rule Q12: all replicas lose power under flush.policy=replicated, and one continues alone, despite a crash at any
+// operation of its recovery. Its ledger gets the recovery command once, before any other entry, and so do those of the
+// rejoining replicas.
 func TestRuleQ12LedgerLearnsOfARecovery(t *testing.T) {
 	for seed := range uint64(6) {
 		synctest.Test(t, func(t *testing.T) {
@@ -385,8 +386,8 @@ func TestRuleQ12LedgerLearnsOfARecovery(t *testing.T) {
 	}
 }
 
-// A queue that was purged, or that is consumed as fast as it is filled, lets its segments go at once, not a step for each comparison of
-// the clocks.
+// A queue that was purged, or is consumed as fast as it is filled, deletes its segments promptly instead of one step
+// per clock check.
 func TestManySettledSegmentsGoSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// retention.bytes=0 keeps nothing: the active segment is closed and goes, however new its records are.
+// retention.bytes=0 keeps nothing: the active segment is closed and deleted, however new its records are.
 func TestRetentionOfNoBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -28,7 +28,7 @@ func TestRetentionOfNoBytes(t *testing.T) {
 	})
 }
 
-// Without a policy nothing goes by age or size, and DeleteRecords frees the space.
+// Without a cleanup policy nothing is deleted by age or size, but DeleteRecords frees the space.
 func TestNoCleanupPolicy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)

@@ -19,7 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// others are the members but m.
+// others returns the members except m.
 func (c *testCluster) others(m *member) []*member {
 	return slices.DeleteFunc(slices.Clone(c.members), func(x *member) bool { return x == m })
 }
@@ -31,7 +31,7 @@ func (c *testCluster) isolate(m *member, cut bool) {
 	}
 }
 
-// disks gives every member a crash double.
+// disks gives every member a crashfs file system.
 func (c *testCluster) disks() map[*member]*crashfs.FS {
 	disks := map[*member]*crashfs.FS{}
 	for i, m := range c.members {
@@ -42,8 +42,8 @@ func (c *testCluster) disks() map[*member]*crashfs.FS {
 	return disks
 }
 
-// Rule 7: Raft takes the entries that it had cut for entries that are still there when the store after the cut fails.
-// The group starts again on what the log holds, and catches up.
+// Rule 7: if the store after a truncation fails, Raft believes that the truncated entries still exist. The group
+// restarts from the actual log, and catches up.
 func TestRule7StoreFailureAfterTruncation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -53,7 +53,7 @@ func TestRule7StoreFailureAfterTruncation(t *testing.T) {
 		c.fill(l, 1, 0, 3)
 		c.converge()
 		c.isolate(l, true)
-		for i := range 5 { // in its log, committed by nobody
+		for i := range 5 { // in its log, never committed
 			l.p.Append(batch(1, 2, 0, int32(i), "y"), -1, time.Second)
 		}
 		n := c.leader(c.others(l)...)
@@ -86,7 +86,7 @@ func TestRule7StoreFailureAfterTruncation(t *testing.T) {
 	})
 }
 
-// Rule 13: a leader whose partition is to go on from another log takes nothing before that choice is dropped. It leads, and can be read.
+// Rule 13: while a recovery has chosen another log, the leader rejects appends. It still leads and serves reads.
 func TestRule13OverruledLeaderTakesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -112,8 +112,8 @@ func TestRule13OverruledLeaderTakesNothing(t *testing.T) {
 	})
 }
 
-// Rule 14: on a full disk appends are refused before they reach Raft; reads, leadership, the leader's own commands and the
-// decisions of coordinators go on: a transaction must be able to end, and a group to read.
+// Rule 14: on a full disk, appends are rejected before they reach Raft. Reads, leadership, the leader's commands and
+// coordinators' writes continue, so that transactions can end and groups can consume.
 func TestRule14FullDiskRefusesProduce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -146,8 +146,8 @@ func TestRule14FullDiskRefusesProduce(t *testing.T) {
 	})
 }
 
-// Rule 14: what room a follower has left is for commands. It stores no client's records, and is whole when it has
-// room. Until then a leader that needs it waits, without filling its own log.
+// Rule 14: a follower reserves its remaining space for commands. It rejects client records, and catches up when it has
+// space. A leader that needs it waits without filling its own log.
 func TestRule14FollowerKeepsRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -179,7 +179,7 @@ func TestRule14FollowerKeepsRoom(t *testing.T) {
 		if full.p.LastIndex() != had || full.p.Err() != nil || next.p.Raft().State() != raft.Leader {
 			t.Errorf("entries %d to %d, %v; the other is %s", had, full.p.LastIndex(), full.p.Err(), next.p.Raft().State())
 		}
-		if n := next.p.LastIndex() - last; n > 150 { // one each 200 ms were 3000
+		if n := next.p.LastIndex() - last; n > 150 { // one every 200 ms would be 3000
 			t.Errorf("the leader logged %d fences", n)
 		}
 		reserved.Store(false)
@@ -190,8 +190,7 @@ func TestRule14FollowerKeepsRoom(t *testing.T) {
 	})
 }
 
-// Rule 16: who has won an election does not serve before an entry of its own is applied: it may not know yet what is
-// committed.
+// Rule 16: an elected leader does not serve before its own entry is applied, because it may not know what is committed.
 func TestRule16NotServingBeforeTheBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -233,8 +232,8 @@ func TestRule16NotServingBeforeTheBarrier(t *testing.T) {
 	})
 }
 
-// Rule 16: a new leader serves from the moment its fence is applied. By then its high watermark covers all that was applied before,
-// though Raft hands over more in the same batch: "latest" and readers miss nothing that was acknowledged.
+// Rule 16: a new leader serves as soon as its fence is applied, even in the middle of one of Raft's batches. Its high
+// watermark must by then cover all earlier entries, so that readers miss nothing that was acknowledged.
 func TestRule16HighWatermarkBeforeServing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -288,7 +287,7 @@ func (m *lookingMachine) Apply(e segment.Entry, data []byte) any {
 	return m.counter.Apply(e, data)
 }
 
-// Rule 16: a round of VerifyLeader that was under way when the call came proves nothing to it.
+// Rule 16: a call of VerifyLeader does not use a round that had already begun.
 func TestRule16RoundsBeginAfterTheCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -320,7 +319,7 @@ func TestRule16RoundsBeginAfterTheCall(t *testing.T) {
 	})
 }
 
-// Rule 17: a replica that is cut off asks for pre-votes and gets none, so that its return deposes nobody.
+// Rule 17: an isolated replica asks for pre-votes and gets none, so it does not depose the leader when it returns.
 func TestRule17PreVoteIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -359,7 +358,7 @@ func TestRule19LogStartWaitsForTheCheckpoint(t *testing.T) {
 			return nil
 		})
 		c.fill(l, 1, 0, 120)
-		if n := len(l.p.log.Segments()); n < 20 { // more than go in one step
+		if n := len(l.p.log.Segments()); n < 20 { // more than one step deletes
 			t.Fatalf("%d segments", n)
 		}
 		if start, err := l.p.DeleteRecords(t.Context(), -1); err != nil || start != 120 {
@@ -377,7 +376,8 @@ func TestRule19LogStartWaitsForTheCheckpoint(t *testing.T) {
 	})
 }
 
-// Rule 19: what a follower lets go because its leader has is what it holds then, not what may come to lie at those offsets.
+// Rule 19: a follower that follows the leader's log start deletes only records that it has now, not those that later
+// get the same offsets.
 func TestRule19FollowedStartIsOfWhatIsThere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -398,7 +398,7 @@ func TestRule19FollowedStartIsOfWhatIsThere(t *testing.T) {
 	})
 }
 
-// Rule 19: what Raft would compact stays: the log start is retention's business.
+// Rule 19: Raft's own compaction deletes nothing. Only retention moves the log start.
 func TestRule19CompactionIsRetentionsBusiness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -426,14 +426,14 @@ func TestRule19LogStartDoesNotGoBack(t *testing.T) {
 	}
 }
 
-// Rule 19: one step of retention lets go a bounded number of segments, whatever the clock says.
+// Rule 19: one retention step deletes a limited number of segments, whatever the clock says.
 func TestRule19RetentionStepIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
 		c.topic.SegmentBytes, c.topic.RetentionTime = 300, time.Hour
 		c.startAll()
 		l := c.leader()
-		c.fill(l, 1, 0, 2*retainStep) // of 1970
+		c.fill(l, 1, 0, 2*retainStep) // timestamps from 1970
 		segments := l.p.log.Segments()
 		if len(segments) < retainStep+10 {
 			t.Fatalf("%d segments", len(segments))
@@ -448,8 +448,7 @@ func TestRule19RetentionStepIsBounded(t *testing.T) {
 	})
 }
 
-// Rule 6: a log is not wiped for a snapshot that differs from it below what is committed here, nor for one that is the
-// same.
+// Rule 6: a log is not wiped for a snapshot that matches it, or that differs at a committed index.
 func TestRule6CommittedEntriesStay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -468,8 +467,7 @@ func TestRule6CommittedEntriesStay(t *testing.T) {
 	})
 }
 
-// Rule 6: a replica whose log was wiped neither gives votes nor asks for any before it holds again what it had
-// acknowledged.
+// Rule 6: a replica whose log was wiped neither grants nor requests votes until it has its acknowledged entries again.
 func TestRule6NoVoteBelowTheFloor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -496,8 +494,8 @@ func TestRule6NoVoteBelowTheFloor(t *testing.T) {
 	})
 }
 
-// Rule 15: a leader whose store fails has let tickets in that are in no log. What follows of their epoch would stand
-// behind a hole: it is void, and appends go on in a new epoch.
+// Rule 15: after a failed store, the gate has admitted tickets that are not in the log. The rest of their epoch would
+// follow a hole, so it is void, and appends continue in a new epoch.
 func TestRule15FailedStoreVoidsTheEpoch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -534,7 +532,7 @@ func TestRule15FailedStoreVoidsTheEpoch(t *testing.T) {
 	})
 }
 
-// Rule 15: what comes out of turn, or in another term than its ticket's, takes an index and no offset.
+// Rule 15: an entry that is out of order, or stored in another term than its ticket's, gets an index but no offset.
 func TestRule15OutOfTurnIsVoid(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -572,7 +570,7 @@ func TestRule15OutOfTurnIsVoid(t *testing.T) {
 	})
 }
 
-// Rule 15: what comes late from an epoch that is over ends nothing of the present one, whose next ticket is given out already.
+// Rule 15: a late ticket of an old epoch does not break the current epoch, whose next ticket is already issued.
 func TestRule15LateTicketEndsNoEpoch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -623,7 +621,8 @@ func TestRule15TransferWaitsForAppends(t *testing.T) {
 	})
 }
 
-// A log start in the middle of a segment waits there for long. Each append looks whether files may go, and takes nothing for that.
+// A log start in the middle of a segment can last long. The check for deletable segments after each append must not
+// allocate.
 func TestLogStartWithinASegmentCostsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)

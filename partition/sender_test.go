@@ -14,20 +14,20 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// pipelined is an idempotent producer that stood at sequence number begin when its topic was made anew, or when it was
-// forgotten. Each batch has two records.
+// pipelined is an idempotent producer that was at sequence number begin when its topic was recreated or its state
+// expired. Each batch has two records.
 type pipelined struct {
 	id       int64
 	begin    int32
 	total    int
-	oneByOne bool // it sends a batch again only when the one before it is acknowledged, as Java does; else five at once, as librdkafka
+	oneByOne bool // resends one batch at a time, as Java does; otherwise five at once, as librdkafka does
 	acked    int
 	sent     int // batches that were sent once
 }
 
-// round sends what is due on one connection, and reads the answers. refused says which of the batches does not reach the
-// partition: this broker refuses it before. Of those that Java sends for the first time some are still on their way to the leader before,
-// and time out there.
+// round sends the due batches on one connection, and reads the responses. refused selects the batches that this broker
+// rejects before they reach the partition. Some batches that Java sends for the first time are still in transit to the
+// previous leader, and time out there.
 func (k *pipelined) round(t *testing.T, p *Partition, s *Sender, refused func() bool) {
 	n := rememberedBatches
 	if k.oneByOne && k.acked < k.sent {
@@ -66,8 +66,8 @@ func (k *pipelined) round(t *testing.T, p *Partition, s *Sender, refused func() 
 	}
 }
 
-// Rule 15: a producer that the partition does not know goes on at its sequence number. Whatever was refused before, here or
-// elsewhere, and however often the client connects, each batch is stored once and in order.
+// Rule 15: an unknown producer continues at its sequence number. Whatever was rejected before, and however often the
+// client reconnects, each batch is stored once and in order.
 func TestRule15UnknownProducerBeginsInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -87,7 +87,7 @@ func TestRule15UnknownProducerBeginsInOrder(t *testing.T) {
 			k := &pipelined{id: id, begin: []int32{0, 1, 1000, seqMask - 30}[rnd.IntN(4)], total: 12, oneByOne: rnd.IntN(2) == 0}
 			s := &Sender{}
 			for rounds := 0; k.acked < k.total; rounds++ {
-				trouble := rounds < 20 // then all goes well, and two rounds for a beginning are enough
+				trouble := rounds < 20 // after that nothing fails, and two rounds are enough to begin
 				if rounds > 40 {
 					t.Fatalf("producer %d does not get on: %d of %d, %v", k.id, k.acked, k.total, s.refused)
 				}
@@ -121,7 +121,7 @@ func TestRule15UnknownProducerBeginsInOrder(t *testing.T) {
 	})
 }
 
-// A Sender forgets rather than grows, and what it forgot is refused once more.
+// A Sender evicts entries instead of growing. An evicted producer is rejected once more.
 func TestSenderIsBounded(t *testing.T) {
 	s := &Sender{}
 	for id := range int64(3 * maxRefused) {
@@ -136,14 +136,14 @@ func TestSenderIsBounded(t *testing.T) {
 	if got := s.refused[k]; !slices.Equal(got, []int32{5, 6, 7, 8, 9}) {
 		t.Errorf("the newest has %v", got)
 	}
-	// Damaged records may be anybody's.
+	// Malformed records could belong to any producer.
 	s.Arrived([16]byte{}, 0, []byte("damaged"))
 	if s.repeats(k, 5) {
 		t.Error("a batch is taken for the first though another one was damaged")
 	}
 }
 
-// A client that begins anew in more partitions than a Sender remembers, and sends to them in turn, gets into all of them.
+// A client that writes round-robin to more partitions than a Sender remembers still gets into all of them.
 func TestSenderLetsManySeriesBegin(t *testing.T) {
 	s := &Sender{}
 	waiting := make([]producerKey, 2*maxRefused)
@@ -165,7 +165,7 @@ func TestSenderLetsManySeriesBegin(t *testing.T) {
 	}
 }
 
-// A late copy of a batch from before the beginning is no duplicate of what is in the log: the client would take it for stored.
+// A late batch from before the producer's first one here is not a duplicate, which the client would treat as stored.
 func TestBatchFromBeforeTheBeginning(t *testing.T) {
 	p := newProducer()
 	p.apply(0, seqBatch{first: 10, last: 14})

@@ -41,7 +41,7 @@ func proposeFrame(m *member, frame string, obsolete uint64) error {
 
 func framesOf(m *member) string { return string(m.p.Shares().Snapshot()) }
 
-// A partition that no share group reads keeps its checkpoints as they were, and never asks for another format.
+// A partition without share groups keeps the old checkpoint format, and never requests a new directory format.
 func TestNoSharesChangeNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -62,7 +62,7 @@ func TestNoSharesChangeNothing(t *testing.T) {
 	})
 }
 
-// Rule S1: no frame is stored before the folder is marked.
+// Rule S1: no frame is stored before the data directory is marked.
 func TestRuleS1FolderIsMarkedBeforeAFrame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -90,7 +90,8 @@ func TestRuleS1FolderIsMarkedBeforeAFrame(t *testing.T) {
 	})
 }
 
-// Rule S1: retention deletes frames. A new replica gets their state with the leader's checkpoint, and marks its folder for it.
+// Rule S1: retention deletes frames. A new replica gets their state from the leader's checkpoint, and marks its data
+// directory first.
 func TestRuleS1SharesTravelInCheckpoints(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -123,7 +124,8 @@ func TestRuleS1SharesTravelInCheckpoints(t *testing.T) {
 	})
 }
 
-// Rule S5: frames go only if one in a compacted segment says that they are obsolete. Readers get the records around those that stay.
+// Rule S5: frames are removed only if a frame in a compacted segment declares them obsolete. Readers get the records
+// around the remaining ones.
 func TestRuleS5OnlyObsoleteFramesGo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)

@@ -19,8 +19,8 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// Rule 15, the gate alone: whatever Raft drops, and in whichever term it stores the rest, what is let in of an epoch is a
-// beginning of it: 0, 1, 2, ... without a gap, in the term of the tickets.
+// Rule 15, for the gate alone: whatever Raft drops, and in whichever term it stores the rest, the admitted tickets of
+// an epoch are a prefix 0, 1, 2, ... in the tickets' term.
 func TestRule15GateLetsInABeginning(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var g ticketGate
@@ -76,7 +76,7 @@ func TestTicketEncoding(t *testing.T) {
 type client struct {
 	c     *testCluster
 	id    int64
-	begin int32 // its first sequence number here: above 0 the partition does not know it any more
+	begin int32 // its first sequence number; above 0, it is an unknown producer
 	total int
 	acked map[int]int64 // batch -> offset
 	// connections, one to each replica
@@ -137,8 +137,7 @@ func (k *client) run() error {
 	return nil
 }
 
-// checkProducers compares the log, not the answers: of each producer every batch once and in order, and each answer's
-// offset right.
+// checkProducers checks the log itself: it has each producer's batches once and in order, at the acknowledged offsets.
 func checkProducers(t *testing.T, p *Partition, clients []*client) {
 	t.Helper()
 	next := map[int64]int32{}
@@ -179,8 +178,8 @@ func checkProducers(t *testing.T, p *Partition, clients []*client) {
 	}
 }
 
-// Rule 15: Raft's own transfers that fail reject single applies and take later ones; elections and step-downs store what
-// was queued in another term. The log has no hole and no duplicate.
+// Rule 15: a failed Raft transfer rejects some entries and accepts later ones, and an election or step-down stores
+// queued entries in another term. The log must have no hole and no duplicate.
 func TestRule15TicketsUnderFailingTransfers(t *testing.T) {
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -244,7 +243,7 @@ func TestRule15TicketsUnderFailingTransfers(t *testing.T) {
 	}
 }
 
-// Rule 15: appends that Raft dropped and nothing follows are found by the fence, and answered long before their timeout.
+// Rule 15: if Raft drops the last appends, the fence detects that, and they fail long before their timeout.
 func TestRule15FenceFindsDroppedAppends(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -252,7 +251,7 @@ func TestRule15FenceFindsDroppedAppends(t *testing.T) {
 		l := c.leader()
 		p := l.p
 		c.append(l, batch(1, 1, 0, 0, "a"))
-		// Lose one on its way: give out a ticket and never hand it over.
+		// Simulate a dropped append: issue a ticket and never submit it.
 		o := &proposal{data: batch(1, 1, 0, 1, "b"), producerID: 1, seq: seqBatch{first: 1, last: 1}, since: time.Now(), deadline: time.Now().Add(time.Minute)}
 		w := &Pending{done: make(chan struct{})}
 		p.mu.Lock()
@@ -349,8 +348,8 @@ func TestTransferDrains(t *testing.T) {
 	})
 }
 
-// A replica whose disk hangs lives and never gets the last entries. A hand-over to it fails, and the leader goes on. Raft would wait for
-// that replica without an end, and refuse appends meanwhile.
+// A replica with a hanging disk is alive, but never gets the last entries. A transfer to it fails, and the leader
+// continues. Raft alone would wait for it forever, and reject appends meanwhile.
 func TestTransferToAHangingReplicaLeavesALeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -385,7 +384,7 @@ func TestTransferToAHangingReplicaLeavesALeader(t *testing.T) {
 	})
 }
 
-// noAnswer is a future of a Raft that ended: it is never answered.
+// noAnswer is a future of a stopped Raft, which never completes.
 type noAnswer struct {
 	raft.IndexFuture
 	end chan struct{}
@@ -393,7 +392,7 @@ type noAnswer struct {
 
 func (f noAnswer) Error() error { <-f.end; return nil }
 
-// A change of the members that was committed as its group ended has no answer. Who waits for one goes on.
+// Raft never answers a membership change that was committed as its group stopped. ChangeMembers still returns.
 func TestChangeMembersEndsWithTheGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -436,7 +435,7 @@ func (f hungFile) Sync() error {
 	return f.File.Sync()
 }
 
-// A disk hangs for minutes: appends are refused, none waits for it without end, and all goes on afterwards.
+// A disk hangs for minutes. Appends are rejected, none waits forever, and the partition recovers afterwards.
 func TestAppendsWhileTheDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)

@@ -25,7 +25,7 @@ func txnBatch(n int, producer int64, epoch int16, seq int32, value string) recor
 	return b.Build()
 }
 
-// put appends a batch of a transaction that the coordinator knows.
+// appendTxn appends a batch of a verified transaction.
 func (c *testCluster) appendTxn(m *member, b record.Batch) int64 {
 	c.t.Helper()
 	g := m.p.BeginTxnVerification(b.ProducerID(), b.ProducerEpoch())
@@ -45,10 +45,10 @@ func (c *testCluster) mark(m *member, x Marker) int64 {
 	return r.BaseOffset
 }
 
-// txnModel is the transactions of a partition, taken from the whole committed history by the simplest means: nothing is
-// forgotten, and every question walks over everything.
+// txnModel derives the transactions of a partition from the whole committed history. It drops nothing, and scans
+// everything for each query.
 type txnModel struct {
-	index   uint64 // taken in up to there
+	index   uint64 // the last index that it has processed
 	end     int64
 	all     []modelTxn
 	current map[int64]int // producer -> index in all
@@ -62,7 +62,7 @@ type modelTxn struct {
 
 func newTxnModel() *txnModel { return &txnModel{current: map[int64]int{}} }
 
-// follow takes in what p has applied.
+// follow processes the entries that p has applied.
 func (m *txnModel) follow(t *testing.T, p *Partition) {
 	t.Helper()
 	to := p.applied.Load()
@@ -83,7 +83,7 @@ func (m *txnModel) follow(t *testing.T, p *Partition) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			// The marker's layout, spelled out: the record's body begins behind its length.
+			// The marker is decoded by hand: the record's body follows its length.
 			key := full[record.HeaderSize+1+1+1+1+1:]
 			if open {
 				m.all[i].last, m.all[i].abort = e.BaseOffset, key[3] == 0
@@ -118,14 +118,14 @@ func (m *txnModel) aborted(from, to int64) map[AbortedTxn]bool {
 	return out
 }
 
-// visible is what a consumer with isolation read_committed is to see from the log start up to the last stable offset.
+// hidden reports whether the record belongs to an aborted transaction.
 func (m *txnModel) hidden(producer, offset int64) bool {
 	return slices.ContainsFunc(m.all, func(x modelTxn) bool {
 		return x.abort && x.producer == producer && x.first <= offset && offset < x.last
 	})
 }
 
-// compare asks a replica, which has applied exactly what the model has.
+// compare checks a replica that has applied exactly the same entries as the model.
 func (m *txnModel) compare(t *testing.T, p *Partition, rnd *rand.Rand) {
 	t.Helper()
 	if p.applied.Load() != m.index {
@@ -149,8 +149,8 @@ func (m *txnModel) compare(t *testing.T, p *Partition, rnd *rand.Rand) {
 			t.Errorf("below the log start: %v", err)
 		}
 	}
-	// A consumer that leaves out what the index says sees what the model shows. The first time from the index, then with an
-	// index that has forgotten half of it.
+	// A consumer that skips the reported transactions sees what the model shows, first with the full index and then
+	// with half of it dropped.
 	want := fmt.Sprint(m.committed(t, p))
 	if got := fmt.Sprint(readCommitted(t, p)); got != want {
 		t.Fatalf("a consumer sees %s, in the model %s", got, want)
@@ -278,7 +278,7 @@ func readCommitted(t *testing.T, p *Partition) []int64 {
 	return out
 }
 
-// txnProducer is a producer of the property test. What it knows is put right from the partition after an error.
+// txnProducer is a producer of the property test. After an error it resynchronizes from the partition.
 type txnProducer struct {
 	id    int64
 	epoch int16
@@ -302,9 +302,9 @@ func (k *txnProducer) resync(p *Partition) {
 	}
 }
 
-// TestTxnModel: random transactions of several producers over transfers of the leadership, leaders that are cut off with
-// appends in vain, restarts, replicas that come back behind the log start, and deleted records: on every replica the
-// last stable offset and the aborted transactions of any range are those of the model, and so is what a consumer sees.
+// Several producers run random transactions across leadership transfers, isolated leaders, restarts, snapshots and
+// deleted records. On every replica, the last stable offset, the aborted transactions of any range, and what a consumer
+// sees all match the model.
 func TestTxnModel(t *testing.T) {
 	seeds := uint64(12)
 	if testing.Short() {
@@ -366,7 +366,7 @@ func txnModelOnce(t *testing.T, rnd *rand.Rand) {
 			c.append(l, batch(n, -1, 0, 0, strings.Repeat("x", rnd.IntN(500))))
 		case 15:
 			_ = l.p.TransferLeadership(t.Context(), c.members[rnd.IntN(3)].r)
-		case 16: // appends in vain, cut off later
+		case 16: // appends that are truncated later
 			for _, m := range c.members {
 				c.net.setCut(l.r, m.r, true)
 			}
@@ -434,7 +434,7 @@ func txnModelOnce(t *testing.T, rnd *rand.Rand) {
 	c.stopAll()
 }
 
-// Offsets that were given up, with their transaction, do not get into the producer's next one behind its own.
+// A late offset commit of an abandoned transaction does not become part of the producer's next transaction.
 func TestLateOffsetsOfATransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -458,7 +458,7 @@ func TestLateOffsetsOfATransaction(t *testing.T) {
 	})
 }
 
-// The words of Kafka's rules, one after the other, on one replica.
+// Kafka's transaction rules, one after another, on one replica.
 func TestTxnRules(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
@@ -513,7 +513,7 @@ func TestTxnRules(t *testing.T) {
 		if r := read(2); r.Bytes != 0 || r.LastStableOffset != 2 || r.HighWatermark != 5 {
 			t.Errorf("an open transaction was read: %+v", r)
 		}
-		// The end of the transaction wakes who waits for it.
+		// The end of the transaction wakes the waiting readers.
 		changed := p.Changed()
 		is("abort", marker(Marker{ProducerID: 1, ProducerEpoch: 0, CoordinatorEpoch: 3}), nil)
 		select {
@@ -531,7 +531,7 @@ func TestTxnRules(t *testing.T) {
 		is("a newer coordinator", marker(Marker{ProducerID: 1, ProducerEpoch: 0, CoordinatorEpoch: 4}), nil)
 		offsets(7, 7)
 		is("a late batch", appendErr(txnBatch(1, 1, 0, 3, "late"), g), ErrInvalidTxnState)
-		// Transactions of version 1 go on in the epoch, and in its sequence numbers.
+		// With transaction version 1, the epoch and its sequence numbers continue.
 		is("the next", appendErr(txnBatch(1, 1, 0, 3, "b"), p.BeginTxnVerification(1, 0)), nil)
 		offsets(8, 7)
 		is("no epoch", marker(Marker{ProducerID: 1, ProducerEpoch: -1, CoordinatorEpoch: 4}), ErrCorrupt)
@@ -570,7 +570,8 @@ func TestTxnRules(t *testing.T) {
 		offsets(14, 9)
 		is("commit", marker(Marker{ProducerID: 9, Commit: true}), nil)
 		offsets(15, 9)
-		// Deleted records take their open transaction out of the way, but not its producer's.
+		// Deleting the records of an open transaction advances the last stable offset, but the producer's transaction
+		// stays open.
 		if _, err := p.DeleteRecords(t.Context(), 12); err != nil {
 			t.Fatal(err)
 		}
@@ -590,7 +591,8 @@ func TestTxnRules(t *testing.T) {
 	})
 }
 
-// A marker that is repeated while the first is in flight waits for that one, and of batches in flight the next knows.
+// A marker that is repeated while the first is in flight waits for that one. Each batch is checked against those in
+// flight.
 func TestTxnInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -630,7 +632,8 @@ func TestTxnInFlight(t *testing.T) {
 	})
 }
 
-// Rule 16: that a marker has nothing to do only a leader can say: a deposed one does not know what has begun since.
+// Rule 16: only a verified leader may answer that a marker is redundant. A deposed one does not know which transactions
+// have begun since.
 func TestRule16StaleLeaderSaysOfNoMarkerThatItIsDone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -666,11 +669,11 @@ func TestRule16StaleLeaderSaysOfNoMarkerThatItIsDone(t *testing.T) {
 	})
 }
 
-// Producers with an open transaction are not forgotten, neither for their age nor for their number.
+// Producers with an open transaction expire neither by age nor by number.
 func TestTxnProducersStay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)
-		c.mod = func(o *Options) { o.MaxProducers = 9 } // so few that none is kept for being one of the latest
+		c.mod = func(o *Options) { o.MaxProducers = 9 } // so few that none is exempt as one of the most recent
 		c.startAll()
 		l := c.leader()
 		for id := range int64(12) {
@@ -684,7 +687,7 @@ func TestTxnProducersStay(t *testing.T) {
 		if err != nil || len(states) != 12 || states[11].ID != 11 {
 			t.Fatalf("%d producers are known: %+v, %v", len(states), states, err)
 		}
-		// A guard from before its producer was forgotten is void if there was a marker.
+		// A guard that a marker has invalidated stays invalid after its producer has expired.
 		g := l.p.BeginTxnVerification(0, 0)
 		for id := range int64(12) {
 			c.mark(l, Marker{ProducerID: id})
@@ -700,7 +703,7 @@ func TestTxnProducersStay(t *testing.T) {
 	})
 }
 
-// The index is bounded, and what it forgot is found in the log.
+// The index is limited, and dropped entries are found in the log.
 func TestAbortedIndexIsBounded(t *testing.T) {
 	var s txnState
 	for i := range int64(3 * maxAborted) {
@@ -719,7 +722,7 @@ func TestAbortedIndexIsBounded(t *testing.T) {
 	}
 }
 
-// A verification does not outlive the leadership in which it began: who led meanwhile may have appended the marker.
+// A guard does not outlive its leadership, because another leader may have appended the marker meanwhile.
 func TestTxnGuardIsForOneTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)

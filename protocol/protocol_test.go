@@ -134,7 +134,7 @@ func TestFrameLimits(t *testing.T) {
 	}
 }
 
-// TestFrameMemory: a length that is only claimed costs no more than what arrived.
+// A claimed length allocates no more than the bytes that have arrived require.
 func TestFrameMemory(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -145,7 +145,7 @@ func TestFrameMemory(t *testing.T) {
 	if n := after.TotalAlloc - before.TotalAlloc; n > 4<<20 {
 		t.Errorf("%d bytes for a claim", n)
 	}
-	// And what arrives is what is read, over every growth.
+	// The frame's content is preserved across every growth of the buffer.
 	for _, n := range []int{8, 4096, 4097, GrowStep, GrowStep + 1, 3 * GrowStep, 20 * GrowStep} {
 		want := make([]byte, n)
 		for i := range want {
@@ -173,7 +173,8 @@ func TestFrameMemoryIsReused(t *testing.T) {
 		f.Release()
 	}
 	runtime.ReadMemStats(&after)
-	if n := after.TotalAlloc - before.TotalAlloc; n > frames*size { // it would be twice as much; the race detector has a pool drop some
+	// Without reuse it would be twice as much. Under the race detector, the pool drops some frames.
+	if n := after.TotalAlloc - before.TotalAlloc; n > frames*size {
 		t.Errorf("%d frames of %d bytes took %d bytes of fresh memory", frames, size, n)
 	}
 }

@@ -120,8 +120,8 @@ func BenchmarkReadOffsets(b *testing.B) {
 	})
 }
 
-// BenchmarkFetch sends 1 MiB ranges from file to a socket, as a fetch does: bytes that were checked lately, and bytes that
-// are checked first (checked.go). The ratio of the two is what the check costs a reader of old data in the page cache.
+// BenchmarkFetch sends 1 MiB ranges from a file to a socket, as a fetch does, with and without verifying them first
+// (checked.go). The ratio is the cost of the verification for old data in the page cache.
 func BenchmarkFetch(b *testing.B) {
 	for _, size := range []int{1 << 10, 16 << 10, 256 << 10} {
 		for _, known := range []bool{true, false} {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// What was checked lately is forgotten in time, also when the clock goes back meanwhile.
+// Verified ranges expire, even if the clock goes back.
 func TestCheckedIsForgotten(t *testing.T) {
 	start := time.Unix(1e9, 0)
 	for _, c := range []struct {

@@ -14,8 +14,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
-// TestFlippedBitsReachNoReader: whatever byte of a log flips after it was closed, a reader gets what was written or
-// ErrCorrupt, and a peer too. A flip of what this process wrote itself is met after checkedFor.
+// Whichever byte of a closed log is flipped, consumers and followers get either the original data or ErrCorrupt. A flip
+// in data that this process has written is detected after checkedFor.
 func TestFlippedBitsReachNoReader(t *testing.T) {
 	build := func() (*crashfs.FS, Options, *model) {
 		fs := crashfs.New(7)
@@ -90,7 +90,7 @@ func TestFlippedBitsReachNoReader(t *testing.T) {
 	}
 }
 
-// TestCheckedStretches: what counts as checked, and for how long.
+// Which ranges count as verified, and for how long.
 func TestCheckedStretches(t *testing.T) {
 	var k checked
 	now := time.Unix(1e9, 0)
@@ -132,7 +132,7 @@ func TestCheckedStretches(t *testing.T) {
 	}
 }
 
-// TestScrubOfALogInUse: appends, truncations, rolls and deletions meanwhile are no damage.
+// A scrub does not mistake concurrent appends, truncations, rolls and deletions for corruption.
 func TestScrubOfALogInUse(t *testing.T) {
 	fs := crashfs.New(3)
 	l, _, m := testLog(t, fs, Config{Fsync: true, SegmentBytes: 6000, IndexIntervalBytes: 100})

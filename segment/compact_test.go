@@ -18,8 +18,8 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// fate is what a round of compaction does with a batch: 0 keeps it, 1 cuts it, 2 empties it, 3 takes it out. Later rounds
-// take out more.
+// fate returns what a round of compaction does with a batch: 0 keeps it, 1 shortens it, 2 empties it, 3 removes it.
+// Later rounds remove more.
 func fate(index uint64, seed, round int) int {
 	h := (index*2654435761 + uint64(seed)*40503) >> 3 % 11
 	return min(3, int(h)%4*round)
@@ -40,7 +40,7 @@ func putLength(b []byte) {
 	b[8], b[9], b[10], b[11] = byte(n>>24), byte(n>>16), byte(n>>8), byte(n)
 }
 
-// rounds are the forms that a batch takes, round after round; nil: it is gone.
+// rounds returns the form of a batch after each round, or nil once it is removed.
 func rounds(index uint64, frame []byte, seed, n int) [][]byte {
 	out := [][]byte{frame}
 	for r := 1; r <= n; r++ {
@@ -209,8 +209,8 @@ func genCompacted(t *rapid.T, steps, n int) *compacted {
 	return m
 }
 
-// TestCompact: whatever is taken out, in whatever order with appends and restarts, indexes, terms and offsets stay, and
-// readers see what is left and nothing else.
+// Whatever is removed, in any order with appends and restarts, indexes, terms and offsets are preserved, and readers
+// see exactly the remaining batches.
 func TestCompact(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		m := genCompacted(rt, rapid.IntRange(1, 10).Draw(rt, "steps"), 3)
@@ -311,8 +311,8 @@ func crashRun(o Options, m *compacted, rolls int) (l *Log, appended, done int, e
 	return l, appended, done, nil
 }
 
-// TestCompactCrashAtEverySync: power goes at every sync of a compaction in turn, and of what comes before and after. Each
-// entry is then as one of the rounds left it, never older than a round that was finished; and all can be done again.
+// The power fails at every sync before, during and after a compaction in turn. Each entry is then in the form of some
+// round, never older than a finished round, and the compaction can be repeated.
 func TestCompactCrashAtEverySync(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		m := genCompacted(rt, rapid.IntRange(1, 2).Draw(rt, "steps"), 4)
@@ -358,7 +358,7 @@ func TestCompactKillAtEveryOperation(t *testing.T) {
 	})
 }
 
-// restart opens what a crash left, checks it, and goes on to the end.
+// restart opens the log after a crash, checks it, and finishes the workload.
 func (m *compacted) restart(t *rapid.T, o Options, appended, done, rolls int, where string) {
 	l, err := Open(o)
 	if err != nil {
@@ -378,7 +378,7 @@ func (m *compacted) restart(t *rapid.T, o Options, appended, done, rolls int, wh
 	part := compacted{frames: frames{es: m.es[:have], bytes: m.bytes[:have]}, seed: m.seed, forms: m.forms}
 	if have > 0 {
 		part.check(t, l, 0, 4)
-		if n := len(m.es) * done / rolls; n > 0 { // what a round was said to have done stays done
+		if n := len(m.es) * done / rolls; n > 0 { // the result of a finished round is durable
 			testkit.Must(t, l.Scan(1, func(e Entry) bool {
 				m.checkEntry(t, l, &e, e.Index, done, 4)
 				return e.Last() < m.es[n-1].Last()
@@ -408,8 +408,8 @@ func (m *compacted) restart(t *rapid.T, o Options, appended, done, rolls int, wh
 	testkit.Must(t, l.Close())
 }
 
-// TestCompactFailures: each call of the file system fails once, or finds the disk full. The log goes on or fails; what is
-// on disk is sound either way.
+// Each file system call fails once, or finds the disk full. Whether the log continues or fails, the data on disk is
+// valid.
 func TestCompactFailures(t *testing.T) {
 	m := &compacted{seed: 7}
 	mm := &model{}
@@ -467,7 +467,7 @@ func TestCompactFailures(t *testing.T) {
 	}
 }
 
-// TestCompactUnderReaders: readers who go on through the swaps miss nothing that stays, and see nothing twice.
+// Readers that continue across segment swaps miss no remaining batch, and see none twice.
 func TestCompactUnderReaders(t *testing.T) {
 	l, _, m := testLog(t, crashfs.New(1), Config{Fsync: true, SegmentBytes: 4000, IndexIntervalBytes: 150})
 	for range 60 {
@@ -541,9 +541,8 @@ func TestCompactFindsDamage(t *testing.T) {
 	}
 }
 
-// TestCompactBesideUnsynced: the process dies at each operation of a compaction in turn, while what follows the
-// segments that it merges is not synced yet (Config.Fsync is off). A merged segment's file that is still there is a
-// leftover.
+// The process is killed at each operation of a compaction in turn, while the entries after the merged segments are
+// unsynced (Config.Fsync is off). A remaining file of a merged segment is a leftover.
 func TestCompactBesideUnsynced(t *testing.T) {
 	for n := 1; ; n++ {
 		fs := crashfs.New(1)
@@ -577,7 +576,7 @@ func TestCompactBesideUnsynced(t *testing.T) {
 	}
 }
 
-// Segments that do not fit into one are rewritten one by one, with room for one more on the disk.
+// Segments that cannot be merged are rewritten one at a time, which needs disk space for only one more.
 func TestCompactionNeedsRoomForOneSegment(t *testing.T) {
 	fs := crashfs.New(1)
 	const segmentBytes = 20_000
@@ -606,8 +605,8 @@ func TestCompactionNeedsRoomForOneSegment(t *testing.T) {
 	}
 }
 
-// Retention chose the segment with which the log is to begin, and a compaction merged it meanwhile: the log start stays. The state below
-// the merged segment's first entry is not kept.
+// If a compaction merges the segment that retention has chosen as the new first one, the log start does not move. There
+// may be no checkpoint for the merged segment's first entry.
 func TestLogStartDoesNotMoveIntoAMergedSegment(t *testing.T) {
 	l, _, m := testLog(t, crashfs.New(1), Config{Fsync: true, SegmentBytes: 4000, IndexIntervalBytes: 150})
 	for range 20 {

@@ -56,7 +56,7 @@ func genSteps(t *rapid.T, kinds []string, n int) []step {
 	return steps
 }
 
-// run does the steps until one fails; it returns the number of those done.
+// runSteps runs the steps until one fails, and returns how many succeeded.
 func runSteps(l *Log, o Options, steps []step) (*Log, int, error) {
 	for i, s := range steps {
 		var err error
@@ -88,7 +88,7 @@ func runSteps(l *Log, o Options, steps []step) (*Log, int, error) {
 	return l, len(steps), nil
 }
 
-// outcome returns the model of what l may hold after a crash in the step between before and after: it fails when l is
+// outcome returns the model, before or after, that l matches after a crash during a step. It fails if l matches
 // neither.
 func outcome(t rapid.TB, l *Log, before, after *model, fsync bool) *model {
 	t.Helper()
@@ -124,14 +124,14 @@ func outcome(t rapid.TB, l *Log, before, after *model, fsync bool) *model {
 	return m
 }
 
-// TestCrashAtEverySync: power goes at every sync point of a workload in turn. Nothing acknowledged is missing,
-// nothing that was truncated is back, the log opens without complaint, and it takes and keeps new entries.
+// The power fails at every sync point of a workload in turn. No acknowledged entry is missing, no truncated entry
+// returns, and the log opens and stores new entries.
 func TestCrashAtEverySync(t *testing.T) {
 	kinds := []string{"append", "append", "append", "append", "truncate", "advance", "roll", "close", "reset"}
 	rapid.Check(t, func(rt *rapid.T) { crashEverywhere(rt, kinds, true, false) })
 }
 
-// TestCrashUnsynced: the same with Config.Fsync off: what is left is a prefix.
+// The same with Config.Fsync off: a prefix of the entries remains.
 func TestCrashUnsynced(t *testing.T) {
 	kinds := []string{"append", "append", "append", "append", "truncate", "advance", "roll", "close", "sync"}
 	rapid.Check(t, func(rt *rapid.T) { crashEverywhere(rt, kinds, false, false) })
@@ -179,8 +179,8 @@ func crashEverywhere(rt *rapid.T, kinds []string, fsync, journaled bool) {
 	}
 }
 
-// again starts on what a crash left, twice: the second time after a crash that follows at once, so that all that the
-// first start showed must have been made durable by it (safety rule 8).
+// again opens the log after a crash, crashes immediately, and opens it again. Everything that the first Open showed
+// must have been made durable (safety rule 8).
 func again(rt *rapid.T, o Options, disk *crashfs.FS, before, after *model, fsync, journaled bool, where string) {
 	o.FS, o.BootID = disk, "boot-2"
 	l, err := startLog(&o, journaled)
@@ -222,8 +222,8 @@ func again(rt *rapid.T, o Options, disk *crashfs.FS, before, after *model, fsync
 	verify(rt, l, m)
 }
 
-// TestKillThenPowerLoss is the schedule of safety rule 8: entries that a kill left in the page cache are counted by
-// the next start, so they must survive the loss of power right after it.
+// Safety rule 8: the next start accepts the entries that a kill left in the page cache, so they must survive a power
+// loss right after it.
 func TestKillThenPowerLoss(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		fs := crashfs.New(rapid.Uint64().Draw(rt, "seed"))
@@ -253,8 +253,8 @@ func TestKillThenPowerLoss(t *testing.T) {
 	})
 }
 
-// TestRule8KillAtEveryOperation: the process is killed at each operation of the file system in turn, starts again, and
-// goes on; then power goes. Names count like bytes: what the second process acknowledged is there.
+// The process is killed at each file system operation in turn, restarts, continues, and then loses power. Everything
+// that the second process acknowledged survives, including directory entries.
 func TestRule8KillAtEveryOperation(t *testing.T) {
 	for n := 1; ; n++ {
 		fs := crashfs.New(uint64(n))

@@ -19,7 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// testLog opens a log on a crash double, with a no-op of term 1 in it.
+// testLog opens a log on a crashfs file system, with a no-op of term 1 in it.
 func testLog(t testing.TB, fs *crashfs.FS, cfg Config) (*Log, Options, *model) {
 	t.Helper()
 	o := Options{FS: fs, Dir: "/log", Logger: quiet(), BootID: "boot-1", Config: func() Config { return cfg }, Sync: NewSyncer(0)}
@@ -46,8 +46,8 @@ func mustAppend(t testing.TB, l *Log, m *model, es []NewEntry) {
 	testkit.Must(t, l.Append(es))
 }
 
-// TestDiskFull: an append for which there is no room changes nothing, reads go on, and appends are taken again when
-// there is room (safety rule 14).
+// An append on a full disk changes nothing. Reads continue, and appends succeed again when there is space (safety rule
+// 14).
 func TestDiskFull(t *testing.T) {
 	for _, space := range []int64{64 << 10, 70_000, 100_000} {
 		fs := crashfs.New(1)
@@ -89,7 +89,7 @@ func TestDiskFullRetention(t *testing.T) {
 	if l.StartOffset() != to || l.FirstIndex() == 1 {
 		t.Fatalf("the log begins at offset %d, entry %d", l.StartOffset(), l.FirstIndex())
 	}
-	// Nothing has an index that could go: it stays as it was, and works.
+	// No segment has an index that could be deleted, so the log is unchanged and still works.
 	fs.SetSpace(-1)
 	mustAppend(t, l, m, batches(m, 3, 900))
 	for _, s := range l.Segments() {
@@ -108,8 +108,8 @@ func TestDiskFullRetention(t *testing.T) {
 	testkit.Must(t, err)
 }
 
-// TestFailedSync: after a failed sync nothing more is taken, what the sync covered is not there to be read, and the
-// next start finds all that was acknowledged (safety rules 7 and 8).
+// After a failed sync, appends are rejected, the affected entries are not readable, and the next start finds everything
+// acknowledged (safety rules 7 and 8).
 func TestFailedSync(t *testing.T) {
 	for seed := range uint64(20) {
 		fs := crashfs.New(seed)
@@ -145,8 +145,8 @@ func TestFailedSync(t *testing.T) {
 	}
 }
 
-// TestRule8FailedSyncThenKill: after a failed sync the page cache shows entries as clean that never reached the disk. The
-// next start of the process must not count them as they are: what it shows survives the loss of power.
+// After a failed sync, the page cache shows entries as clean that never reached the disk. The next start must rewrite
+// them, so that everything it shows survives a power loss.
 func TestRule8FailedSyncThenKill(t *testing.T) {
 	for seed := range uint64(30) {
 		for _, again := range []bool{false, true} { // the first start's own sync fails, too
@@ -189,8 +189,8 @@ func TestRule8FailedSyncThenKill(t *testing.T) {
 	}
 }
 
-// TestRule8WaitersOfAFailedSync: who joined while a sync ran that failed must not take the next one's success for his:
-// the kernel tells an error once.
+// A caller that joined during a failed sync must not rely on the success of the next one, because the kernel reports an
+// error only once.
 func TestRule8WaitersOfAFailedSync(t *testing.T) {
 	fs := crashfs.New(1)
 	f, err := fs.OpenFile("/f", os.O_RDWR|os.O_CREATE, 0o644)
@@ -282,7 +282,7 @@ func TestEveryErrorOnce(t *testing.T) {
 			o.FS = fs.Kill()
 			l, oerr := Open(o)
 			if oerr != nil && errno == syscall.EIO && errors.Is(oerr, ErrCorrupt) {
-				continue // a failed sync dropped pages: never believed, never silently cut
+				continue // a failed sync dropped pages, which are neither trusted nor silently truncated
 			}
 			testkit.Must(t, oerr)
 			verify(t, l, outcome(t, l, before, m, true))
@@ -297,8 +297,8 @@ func TestEveryErrorOnce(t *testing.T) {
 	}
 }
 
-// TestFlippedBits: one flipped byte anywhere in the frames of a file is seen by Dump, and recovery of a tail that
-// was durable either finds it or did not need to read it; it never cuts silently (rule 12).
+// Dump detects a flipped byte anywhere in a file's frames. Recovery of a durable tail either detects it or does not
+// read it, and never truncates silently (rule 12).
 func TestFlippedBits(t *testing.T) {
 	build := func() (*crashfs.FS, Options, *model) {
 		fs := crashfs.New(7)
@@ -331,7 +331,7 @@ func TestFlippedBits(t *testing.T) {
 			t.Fatalf("flip at %d: open says %v", pos, err)
 		}
 		if pos >= headerSize && pos < size-100 {
-			o.DurableIndex = 0 // still: sound frames stand behind, and the machine did not restart
+			o.DurableIndex = 0 // still corrupt: valid frames follow, and the machine did not reboot
 			if _, err := Open(o); !errors.Is(err, ErrCorrupt) {
 				t.Fatalf("flip at %d: open says %v", pos, err)
 			}
@@ -339,7 +339,7 @@ func TestFlippedBits(t *testing.T) {
 	}
 }
 
-// TestDamagedSideFiles: index and state files are worth nothing against the log itself: any byte of them may flip.
+// A flip in any byte of an index or state file does not affect the log's content.
 func TestDamagedSideFiles(t *testing.T) {
 	build := func(clean bool) (*crashfs.FS, Options, *model) {
 		fs := crashfs.New(7)
@@ -377,7 +377,7 @@ func TestDamagedSideFiles(t *testing.T) {
 	}
 }
 
-// TestMissingSegment: a file that is gone is corruption, not an end.
+// A missing segment file is corruption, not the end of the log.
 func TestMissingSegment(t *testing.T) {
 	for _, withState := range []bool{true, false} {
 		fs := crashfs.New(7)
@@ -445,7 +445,7 @@ func TestStamped(t *testing.T) {
 	verify(t, l, m)
 }
 
-// TestPreallocation: space is taken in chunks from 64 KiB on, and given back on roll and close.
+// Space is preallocated in chunks from 64 KiB up, and released on roll and close.
 func TestPreallocation(t *testing.T) {
 	dir := t.TempDir()
 	l, err := Open(Options{Dir: dir, Logger: quiet(), Config: func() Config { return Config{Fsync: true, SegmentBytes: 1 << 20} }})
@@ -504,7 +504,8 @@ func TestSyncerShares(t *testing.T) {
 	}
 	close(proceed)
 	wg.Wait()
-	// One for the first, and what came before or after the second started shares it or a third.
+	// One sync for the first request. The others share a second sync, or a third if they arrived after the second
+	// began.
 	if n := s.Stats().Syncs; n < 2 || n > 3 {
 		t.Fatalf("%d syncs for 10 requests", n)
 	}
@@ -541,8 +542,7 @@ func testReplicated(t *testing.T) {
 	}
 }
 
-// TestConcurrentReads: readers and one writer that appends, truncates its tail and rolls; what readers get below the
-// stable part is what was written there.
+// One writer appends, truncates its tail and rolls. Concurrent readers of the stable part get exactly what was written.
 func TestConcurrentReads(t *testing.T) {
 	o := Options{FS: vfs.OS(), Dir: t.TempDir(), Logger: quiet(), Config: func() Config {
 		return Config{SegmentBytes: 20_000, IndexIntervalBytes: 300}
@@ -607,7 +607,8 @@ func TestConcurrentReads(t *testing.T) {
 	testkit.Must(t, l.Close())
 }
 
-// An index that is lost, and after some appends the state: what the first loss took is not taken for never having been.
+// An index is lost, and after some appends the state file too. The entries that the lost index covered must still be
+// known.
 func TestIndexLostThenState(t *testing.T) {
 	o := Options{FS: vfs.OS(), Dir: t.TempDir(), Logger: quiet(), Config: smallConfig}
 	l, err := Open(o)
@@ -640,8 +641,8 @@ func TestIndexLostThenState(t *testing.T) {
 	testkit.Must(t, l.Close())
 }
 
-// TestEveryReadErrorOnce: each read of a start fails once in turn. Nothing that counted is taken for torn, and what could not be read
-// then is not believed later, when entries that it speaks of have been replaced.
+// Each read during Open fails once in turn. No acknowledged entry is mistaken for a torn write, and a file that was
+// unreadable is not trusted later, after the entries that it describes were replaced.
 func TestEveryReadErrorOnce(t *testing.T) {
 	for _, c := range []struct {
 		name                      string
@@ -662,7 +663,7 @@ func TestEveryReadErrorOnce(t *testing.T) {
 				if c.rolled {
 					testkit.Must(t, l.Roll())
 				}
-				if c.journaled { // what stood first in the journal is only in the file now
+				if c.journaled { // the journal's first records are now only in the log's file
 					j := o.Sync.journal
 					for first := j.gen; j.gen < first+3; j.work.Wait() {
 						testkit.Must(t, j.append(noise(3000)))
@@ -709,8 +710,8 @@ func TestEveryReadErrorOnce(t *testing.T) {
 	}
 }
 
-// TestReadErrorsAreNoDamage: at a start after kill -9 each read, or each open, of a log's files fails once in turn. The start says so and
-// does not take it for damage: the next one finds all.
+// At a start after kill -9, each read or open of a log's files fails once in turn. Open reports an error that is not
+// corruption, and the next Open finds everything.
 func TestReadErrorsAreNoDamage(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -763,7 +764,7 @@ func TestReadErrorsAreNoDamage(t *testing.T) {
 	}
 }
 
-// TestSegmentDeletedInUse: a closed segment whose file nobody of the log deleted is damage, whoever looks.
+// Every operation reports corruption if a closed segment's file was deleted externally.
 func TestSegmentDeletedInUse(t *testing.T) {
 	fs := crashfs.New(1)
 	l, _, m := testLog(t, fs, Config{Fsync: true, SegmentBytes: 4000, IndexIntervalBytes: 150})

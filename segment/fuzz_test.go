@@ -46,7 +46,7 @@ func FuzzParseFrames(f *testing.F) {
 	})
 }
 
-// FuzzOpen: a log directory with any bytes in its files opens, or does not, without harm; what opens can be read.
+// A log directory with arbitrary file contents either opens and is readable, or fails cleanly.
 func FuzzOpen(f *testing.F) {
 	fs := crashfs.New(1)
 	l, _, m := testLog(f, fs, Config{Fsync: true, IndexIntervalBytes: 1})
@@ -95,8 +95,8 @@ func FuzzOpen(f *testing.F) {
 	})
 }
 
-// FuzzSideFiles: beside sound segments the index and state files may hold any bytes. The log opens, serves what it held
-// and nothing else, and takes more.
+// With valid segments and arbitrary index and state files, the log opens, serves exactly its entries, and accepts
+// appends.
 func FuzzSideFiles(f *testing.F) {
 	build := func(t testing.TB) (*crashfs.FS, Options, *model) {
 		fs := crashfs.New(1)

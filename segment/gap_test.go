@@ -43,7 +43,7 @@ func (m *frames) term() uint64 {
 	return 0
 }
 
-// add takes what Append takes, and reads its own frames back.
+// add takes the same entries as Append, and parses their frames.
 func (m *frames) add(t rapid.TB, es []NewEntry) {
 	for _, e := range es {
 		b := AppendFrame(nil, e, m.offset())
@@ -216,8 +216,8 @@ func (m *frames) checkOffsets(t *rapid.T, l *Log) {
 	}
 }
 
-// TestGaps: a log with gap frames answers all that Raft, followers and readers ask, and is recovered from whatever is left
-// beside its segment files.
+// A log with gap frames answers all queries of Raft, followers and readers, and recovers with any subset of its index
+// and state files.
 func TestGaps(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		o := Options{FS: vfs.OS(), Dir: t.TempDir(), Logger: quiet(), Config: smallConfig}
@@ -263,7 +263,7 @@ func TestGaps(t *testing.T) {
 	})
 }
 
-// TestGapFrom: a follower that has a part of a gap takes the rest; what does not lie in the gap is refused.
+// A follower that has part of a gap takes the rest. A start outside the gap is rejected.
 func TestGapFrom(t *testing.T) {
 	g := GapInfo{First: 10, Last: 30, BaseOffset: 100, NextOffset: 180, Terms: []TermStart{{3, 10, 100}, {5, 15, 120}, {6, 25, 150}}}
 	got, err := g.From(16, 125)
@@ -281,7 +281,7 @@ func TestGapFrom(t *testing.T) {
 	}
 }
 
-// TestGapRefused: Append takes no gap that does not follow the log or does not add up.
+// Append rejects a gap that does not continue the log or is inconsistent.
 func TestGapRefused(t *testing.T) {
 	l, err := Open(Options{FS: vfs.OS(), Dir: t.TempDir(), Logger: quiet(), Config: smallConfig})
 	testkit.Must(t, err)

@@ -31,8 +31,8 @@ func TestEmptiedFileHasNoHeader(t *testing.T) {
 	}
 }
 
-// A record may end in zeros, and the file system may keep no blocks for them: ZFS does so by itself, a sparse copy elsewhere. The log ends
-// behind it all the same.
+// A record may end in zeros for which the file system keeps no blocks, as on ZFS or after a sparse copy. The log still
+// includes that record.
 func TestRecordEndsInHole(t *testing.T) {
 	o := Options{Dir: filepath.Join(t.TempDir(), "log"), Logger: quiet(), BootID: "boot-1", Config: func() Config { return Config{Fsync: true} }}
 	l, err := Open(o)

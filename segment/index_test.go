@@ -27,8 +27,8 @@ func twoSegments(t *testing.T, seed uint64) (*crashfs.FS, Options, *Log) {
 	return fs, o, l
 }
 
-// TestIndexHasAllReserved: an index has a record of every reserved frame before its last mark, also of those that only the
-// state file told a start about. A truncation that ends halfway leaves a state that covers less: the index alone says the terms.
+// An index has a record for every reserved frame before its last mark, including frames that Open knew only from the
+// state file. After an interrupted truncation the state file covers less, and only the index has the terms.
 func TestIndexHasAllReserved(t *testing.T) {
 	fs, o, l := twoSegments(t, 1)
 	testkit.Must(t, l.TruncateSuffix(4)) // the mark at the end of the first segment goes
@@ -57,7 +57,7 @@ func TestIndexHasAllReserved(t *testing.T) {
 	}
 }
 
-// TestTimeDuringTruncation: a segment that becomes the last one again is not searched with the records of the one that goes.
+// A segment that becomes the active one again is not searched with the index records of the deleted one.
 func TestTimeDuringTruncation(t *testing.T) {
 	fs, _, l := twoSegments(t, 1)
 	asked := false
@@ -76,8 +76,8 @@ func TestTimeDuringTruncation(t *testing.T) {
 	}
 }
 
-// TestIndexRebuiltDuringTruncation: a reader has a damaged index written anew while a truncation goes back into its segment. The
-// file does not speak of what is gone.
+// A reader rebuilds a corrupt index while a truncation reaches back into its segment. The new index must not describe
+// truncated entries.
 func TestIndexRebuiltDuringTruncation(t *testing.T) {
 	fs, o, l := twoSegments(t, 1)
 	testkit.Must(t, fs.Flip("/log/"+segmentName(0)+indexSuffix, 4*recSize+1, 1)) // the mark: the truncation needs none
@@ -110,7 +110,7 @@ func TestIndexRebuiltDuringTruncation(t *testing.T) {
 	}
 }
 
-// TestRule9SegmentsBehind: power goes after a truncation into an earlier segment. Those behind it do not come back.
+// The power fails after a truncation into an earlier segment. The later segments do not return.
 func TestRule9SegmentsBehind(t *testing.T) {
 	for seed := range uint64(20) {
 		fs, o, l := twoSegments(t, seed)

@@ -15,7 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
-// failRemove has the second removal of a journal's file fail.
+// failRemove makes the second removal of a journal file fail.
 func failRemove(fs *crashfs.FS) {
 	n := 0
 	fs.SetHook(func(op crashfs.Op, name string) error {
@@ -28,8 +28,8 @@ func failRemove(fs *crashfs.FS) {
 	})
 }
 
-// TestRule10OneFileRemoved: the process ends, or power goes, when one of the journal's files is removed and the other is not.
-// What the log forgot in the newer one does not come back from the older one.
+// The process ends, or the power fails, after only one of the journal's files is removed. Records that the newer file
+// invalidated do not return from the older one.
 func TestRule10OneFileRemoved(t *testing.T) {
 	for turns := range 3 {
 		for _, at := range []string{"retire", "open"} {
@@ -85,8 +85,8 @@ func TestRule10OneFileRemoved(t *testing.T) {
 	}
 }
 
-// TestRule10OneFileReadOnce: a start reads the journal, and could not open one of its files once more. Then the process ends when one
-// of them is removed and the other is not. What was truncated does not come back.
+// A start reads the journal, but could not open one of its files a second time. The process then ends after only one
+// file is removed. Truncated entries do not return.
 func TestRule10OneFileReadOnce(t *testing.T) {
 	fs := crashfs.New(1)
 	o, j, l := fiveJournaled(t, fs, 100)
@@ -123,8 +123,8 @@ func TestRule10OneFileReadOnce(t *testing.T) {
 	}
 }
 
-// TestRule10NamedWhereWritten: a record that was to go to the file that another round filled up is known to stand in the
-// other one: else the log would not be forgotten there before a truncation.
+// A record moves to the other file because another round has filled the first. The journal must know which file has it,
+// or a truncation would not invalidate it.
 func TestRule10NamedWhereWritten(t *testing.T) {
 	o := journalOptions(crashfs.New(1))
 	j, err := testJournal(&o, 8<<10)
@@ -162,8 +162,8 @@ func TestRule10NamedWhereWritten(t *testing.T) {
 	}
 }
 
-// TestRule10MadeOnce: while a slow disk still writes the new files, nobody else begins to make them: whoever did would write
-// zeros over appends that count.
+// While a slow disk is still writing the new files, no second attempt creates them. It would overwrite acknowledged
+// appends with zeros.
 func TestRule10MadeOnce(t *testing.T) {
 	fs := crashfs.New(1)
 	j, err := OpenJournal(JournalOptions{FS: fs, Dir: "/journal", Root: "/", Bytes: 8 << 10, Logger: quiet()})
@@ -191,8 +191,7 @@ func TestRule10MadeOnce(t *testing.T) {
 	}
 }
 
-// TestJournalForged: a producer's records look like batches of the journal, at every sector. They are never taken for
-// damage.
+// A producer's records imitate journal batches at every sector. They are never mistaken for corruption.
 func TestJournalForged(t *testing.T) {
 	o := journalOptions(crashfs.New(1))
 	j, err := testJournal(&o, 8<<10)
@@ -213,8 +212,7 @@ func TestJournalForged(t *testing.T) {
 	}
 }
 
-// TestRule12DamageStays: damage of the journal is there until OnDamage has dealt with it, also that of what an earlier start
-// could not replay.
+// Corruption of the journal, including its saved records, persists until OnDamage has handled it.
 func TestRule12DamageStays(t *testing.T) {
 	fs := crashfs.New(1)
 	testkit.Must(t, fs.MkdirAll("/journal", 0o755))
@@ -229,8 +227,8 @@ func TestRule12DamageStays(t *testing.T) {
 	}
 }
 
-// TestRule9AppendUndone: of an append that needs several writes the first is done, and the disk is full at the second: the log
-// goes on as if nothing had been written. A later loss of power does not bring the first back.
+// An append needs several writes, and the disk is full at the second. The log continues as if nothing had been written,
+// and a later power loss does not restore the first write.
 func TestRule9AppendUndone(t *testing.T) {
 	fs := crashfs.New(1)
 	o := journalOptions(fs)
@@ -266,8 +264,7 @@ func TestRule9AppendUndone(t *testing.T) {
 	}
 }
 
-// TestRule10LateFlush: a flush that began before the journal was removed ends when it has been made anew. It says nothing
-// of what was journaled since.
+// A flush that began before the journal was removed ends after it was recreated. It must not affect the new records.
 func TestRule10LateFlush(t *testing.T) {
 	o := journalOptions(crashfs.New(1))
 	j, err := testJournal(&o, 8<<10)
@@ -300,8 +297,7 @@ func TestRule10LateFlush(t *testing.T) {
 	}
 }
 
-// TestRule10UnreadableJournal: a log that failed does not open again while the journal, which has what it acknowledged, cannot
-// be read.
+// A failed log cannot be reopened while the journal, which has its acknowledged entries, is unreadable.
 func TestRule10UnreadableJournal(t *testing.T) {
 	fs := crashfs.New(1)
 	o := journalOptions(fs)
@@ -350,8 +346,7 @@ func TestTruncateAfterReset(t *testing.T) {
 	}
 }
 
-// TestRule10LeftUnsure: what is left for a log is written, and the disk says that it may not be. When the log is truncated
-// later, none of it comes back.
+// Writing a log's saved records fails, but the file may exist. After a later truncation, none of them returns.
 func TestRule10LeftUnsure(t *testing.T) {
 	for seed := range uint64(20) {
 		fs := crashfs.New(seed)
@@ -383,8 +378,8 @@ func TestRule10LeftUnsure(t *testing.T) {
 	}
 }
 
-// TestRule12JournalProvesWhatCounted: a bit flips in an entry that the journal no longer has, others were appended since, power goes. The
-// journal speaks of what stands behind the damage: all before it was durable, and the damage is no torn write.
+// A bit flips in an entry that the journal no longer has, later entries are appended, and the power fails. The
+// journal's later records prove that the entry was durable, so this is corruption and not a torn write.
 func TestRule12JournalProvesWhatCounted(t *testing.T) {
 	path := "/log/" + segmentName(0) + logSuffix
 	for pos := int64(0); pos < 600; pos += 7 {

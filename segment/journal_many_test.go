@@ -13,7 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
-// TestJournalReplaysAtOnce: a start does not wait for one log's file after the other.
+// A start replays the logs concurrently.
 func TestJournalReplaysAtOnce(t *testing.T) {
 	const logs = 8
 	o := journalOptions(crashfs.New(1))
@@ -49,8 +49,8 @@ func TestJournalReplaysAtOnce(t *testing.T) {
 	}
 }
 
-// TestForgetWaitsForRoom: a log is truncated while the journal takes nothing for a moment. The truncation waits for that moment
-// to pass; the journal is not given up, which would have every log's file synced first.
+// A log is truncated while the journal briefly rejects appends. The truncation waits instead of retiring the journal,
+// which would sync every log first.
 func TestForgetWaitsForRoom(t *testing.T) {
 	start := func(t *testing.T) (fs *crashfs.FS, j *Journal, l *Log, removed *atomic.Int32) {
 		fs, removed = crashfs.New(1), new(atomic.Int32)

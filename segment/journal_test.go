@@ -33,7 +33,7 @@ func startLog(o *Options, journaled bool) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Another log that nobody flushes to any file: it has the files change places.
+	// Appends for another, fake log make the journal switch files.
 	if err := j.append(noise(3000)); err != nil && !errors.Is(err, ErrNoJournal) {
 		return nil, err
 	}
@@ -89,8 +89,8 @@ func TestRule10CrashAtEverySync(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) { crashEverywhere(rt, kinds, true, true) })
 }
 
-// TestRule10ManyLogs: many logs append at once, and the journal's files change places all the time; power goes at some
-// sync. Every log opens, and has what it acknowledged, in order.
+// Many logs append concurrently while the journal keeps switching files, and the power fails at some sync. Every log
+// opens with its acknowledged entries, in order.
 func TestRule10ManyLogs(t *testing.T) {
 	for run := range 30 {
 		rnd := rand.New(rand.NewPCG(uint64(run), 10))
@@ -162,8 +162,7 @@ func payloadOf(n uint64, size int) []byte {
 	return b
 }
 
-// TestRule10WrittenOver: what was journaled of a log that is idle since is in its own file when the journal has come
-// round to it.
+// The records of an idle log are in its own file by the time the journal overwrites them.
 func TestRule10WrittenOver(t *testing.T) {
 	for seed := range uint64(20) {
 		fs := crashfs.New(seed)
@@ -187,8 +186,7 @@ type slowLog chan struct{}
 
 func (s slowLog) flushJournaled() error { <-s; return nil }
 
-// TestRule10WaitsForFlush: while a log that the full file speaks of is not synced, the file is not written over, and
-// appends are refused; when it is, they go on.
+// A full file is not overwritten, and appends are rejected, until all of its logs are synced.
 func TestRule10WaitsForFlush(t *testing.T) {
 	o := Options{FS: crashfs.New(1), Logger: quiet()}
 	j, err := testJournal(&o, 8<<10)
@@ -215,7 +213,7 @@ type countLog struct{ n *atomic.Int64 }
 
 func (c countLog) flushJournaled() error { c.n.Add(1); return nil }
 
-// TestFlushIsSpread: a full file's many logs are synced little by little, and at once when the other file is half full.
+// The logs of a full file are synced gradually, or at once when the other file is half full.
 func TestFlushIsSpread(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := Options{FS: crashfs.New(1), Logger: quiet()}
@@ -245,8 +243,8 @@ func TestFlushIsSpread(t *testing.T) {
 	})
 }
 
-// TestRule10JournalFails: the disk fails the journal's writes or syncs. Appends go on, each syncing its own file, and
-// nothing is lost by a loss of power at any time after.
+// The journal's writes or syncs fail. Appends continue by syncing their own files, and a later power loss loses
+// nothing.
 func TestRule10JournalFails(t *testing.T) {
 	for fail := range 12 {
 		for _, op := range []crashfs.Op{crashfs.OpSync, crashfs.OpWrite} {
@@ -283,8 +281,8 @@ func TestRule10JournalFails(t *testing.T) {
 	}
 }
 
-// TestRule10FlushFails: a log that was journaled cannot be synced. The journal keeps what it has of it, also when it is
-// opened again in the same process, and at the next start.
+// A journaled log cannot be synced. The journal keeps its records, both for a reopen in the same process and for the
+// next start.
 func TestRule10FlushFails(t *testing.T) {
 	for _, reopen := range []bool{false, true} {
 		fs := crashfs.New(1)
@@ -295,7 +293,7 @@ func TestRule10FlushFails(t *testing.T) {
 			}
 			return nil
 		})
-		for range 20 { // the files change places as often as they can
+		for range 20 { // the journal switches files as often as it can
 			if err := j.append(noise(3000)); err != nil && !errors.Is(err, ErrNoJournal) {
 				t.Fatal(err)
 			}
@@ -307,7 +305,7 @@ func TestRule10FlushFails(t *testing.T) {
 		fs.SetHook(nil)
 		if reopen {
 			_ = l.Close()
-			// The system may drop pages that it could not write: what is read then is what the disk has.
+			// The kernel may drop pages that it could not write, and later reads then return what is on disk.
 			f, err := fs.OpenFile("/log/00000000000000000000.log", os.O_RDWR, 0)
 			testkit.Must(t, err)
 			_, err = f.WriteAt(make([]byte, 800), 600)
@@ -332,8 +330,8 @@ func TestRule10FlushFails(t *testing.T) {
 	}
 }
 
-// TestRule10ReplayFails: at a start the disk refuses to sync one log's file. That log does not open; the others do; and it
-// has all that it acknowledged when the disk is well again, whatever happened meanwhile.
+// At a start, one log's file cannot be synced. That log fails to open, and the others open. Once the disk works again,
+// it has everything that it acknowledged.
 func TestRule10ReplayFails(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		fs := crashfs.New(3)
@@ -390,7 +388,7 @@ func TestRule10ReplayFails(t *testing.T) {
 	}
 }
 
-// TestJournalUnreadable: a journal that may not be read stops the start and stays; one that the disk cannot read is damaged.
+// A journal without read permission fails the start and is kept. One with an I/O error counts as corrupt.
 func TestJournalUnreadable(t *testing.T) {
 	for _, c := range []struct {
 		err     error
@@ -425,8 +423,8 @@ func TestJournalUnreadable(t *testing.T) {
 	}
 }
 
-// TestJournalFlips: a bit of the journal flips while the broker is down. What was acknowledged is replayed, or the
-// journal says that it is damaged; only the end of its last batch cannot be told from a torn write.
+// A bit of the journal flips while the broker is down. Either all acknowledged entries are replayed, or the journal
+// reports corruption. Only a flip in the last batch is indistinguishable from a torn write.
 func TestJournalFlips(t *testing.T) {
 	fs := crashfs.New(1)
 	o := Options{FS: fs, Logger: quiet(), BootID: "boot-1", Config: func() Config { return Config{Fsync: true} }}
@@ -497,8 +495,8 @@ func TestJournalFlips(t *testing.T) {
 	}
 }
 
-// FuzzJournal: whatever the journal's files hold, opening ends, writes to no file but a log's last segment below the
-// root, and what is damaged is said to be.
+// With arbitrary journal files, opening terminates, writes only to the last segments of logs below the root, and
+// reports corruption.
 func FuzzJournal(f *testing.F) {
 	fs := crashfs.New(1)
 	o := Options{FS: fs, Dir: "/logs/a", Logger: quiet(), BootID: "b", Config: func() Config { return Config{Fsync: true} }}
@@ -518,7 +516,7 @@ func FuzzJournal(f *testing.F) {
 		testkit.Must(t, fs.MkdirAll("/journal", 0o755))
 		testkit.Must(t, fs.MkdirAll("/logs/a", 0o755))
 		for i, content := range [][]byte{a, b} {
-			// So that the fuzzer gets past them: checksums of batches at the beginning are made right.
+			// Fix the checksums of the first batches, so that the fuzzer gets past them.
 			if len(content) >= journalHead && string(content[:4]) == journalMagic {
 				content = reseal(content)
 			}

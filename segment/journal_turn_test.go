@@ -11,7 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
-// turnOver fills the journal until its files change places once more.
+// turnOver fills the journal until it switches files again.
 func turnOver(t *testing.T, j *Journal) {
 	t.Helper()
 	for gen := j.gen; j.gen == gen; j.work.Wait() {
@@ -19,8 +19,8 @@ func turnOver(t *testing.T, j *Journal) {
 	}
 }
 
-// TestRule10ForgetWhileTurning: a log is truncated while the file that speaks of it is about to be written over, and is not yet:
-// the power goes before it is, or the disk refuses it. What was truncated does not come back.
+// A log is truncated just before the file with its records is overwritten, and then the power or that write fails. The
+// truncated entries do not return.
 func TestRule10ForgetWhileTurning(t *testing.T) {
 	for _, refused := range []bool{false, true} {
 		for seed := range uint64(6) {
@@ -87,8 +87,8 @@ func TestRule10ForgetWhileTurning(t *testing.T) {
 	}
 }
 
-// TestRule10RemovedAfterFailedTurn: the disk refuses the first batch of a generation, so the file may be of the one before on the
-// disk; the journal is removed, or the process killed and the next start removes it, and power goes between the two files.
+// Writing the first batch of a generation fails, so the file may still have the previous generation on disk. The
+// journal is removed, now or by the next start after a kill, and the power fails between the two files.
 func TestRule10RemovedAfterFailedTurn(t *testing.T) {
 	for _, op := range []crashfs.Op{crashfs.OpWrite, crashfs.OpSync} {
 		for _, kill := range []bool{false, true} {
@@ -145,8 +145,8 @@ func TestRule10RemovedAfterFailedTurn(t *testing.T) {
 	}
 }
 
-// TestRule10JournalOneBadLog: the file of one log cannot be synced any more. The others are truncated, and open, as ever; the
-// journal goes on; and what it had of the bad one is there when the disk is well again.
+// One log's file can no longer be synced. The other logs and the journal work normally, and the failed log has its
+// records once the disk works again.
 func TestRule10JournalOneBadLog(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		fs := crashfs.New(1)
@@ -209,8 +209,8 @@ func TestRule10JournalOneBadLog(t *testing.T) {
 	}
 }
 
-// TestRule10RemovedForGood: a process ends, or an attempt fails, when one of the journal's files is removed and its folder not
-// synced. Nothing that the logs forgot since comes back with it.
+// A process ends, or an attempt fails, after a journal file is removed but before its directory is synced. Records that
+// were invalidated since do not return with it.
 func TestRule10RemovedForGood(t *testing.T) {
 	for _, kill := range []bool{false, true} {
 		for seed := range uint64(80) {
@@ -265,7 +265,8 @@ func TestRule10RemovedForGood(t *testing.T) {
 	}
 }
 
-// The second file is filled with zeros while the first is in use, and takes over as ever: after a loss of power all that was journaled is there.
+// The second file is filled with zeros while the first is in use, and is then used normally. After a power loss, all
+// journaled entries are there.
 func TestJournalFillsTheSecondFile(t *testing.T) {
 	for seed := range uint64(8) {
 		disk := crashfs.New(seed)
@@ -298,8 +299,8 @@ func TestJournalFillsTheSecondFile(t *testing.T) {
 	}
 }
 
-// A large append has the files change places before the first one is half full. The second one has records from then on, and is not filled
-// with zeros any more.
+// A large append causes a switch before the first file is half full. The second file then has records, and must not be
+// filled with zeros.
 func TestRule10WrittenFileIsNotFilled(t *testing.T) {
 	disk := crashfs.New(1)
 	o := journalOptions(disk)

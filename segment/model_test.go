@@ -173,7 +173,7 @@ func verify(t rapid.TB, l *Log, m *model) {
 		checkTerm(e.Index, e.Term)
 		typ, payload, ok := l.Type(e.Index)
 		if l.noCommands.Load() && typ == Batch && e.Type == Command {
-			typ = Command // it takes one for the other
+			typ = Command // a command is reported as a batch
 		}
 		if !ok || typ != e.Type || typ == Configuration && !bytes.Equal(payload, e.Payload) {
 			t.Fatalf("type of %d: %v %v %q, want %v %q", e.Index, typ, ok, payload, e.Type, e.Payload)
@@ -209,7 +209,7 @@ func verify(t rapid.TB, l *Log, m *model) {
 	}
 }
 
-// verifySizes compares what the entries from each on take with their frames and the headers of the files behind.
+// verifySizes compares SizeFrom of each entry with the sizes of the frames and of the later files' headers.
 func verifySizes(t rapid.TB, l *Log, first uint64, live []modelEntry) {
 	t.Helper()
 	segments := l.Segments()
@@ -402,8 +402,8 @@ func verifyTimes(t *rapid.T, l *Log, m *model) {
 	}
 }
 
-// TestTruncateSuffix: exactly the entries from first on go, whatever segment they are in, and stay gone after a kill
-// and after a clean restart; what is appended next follows.
+// Exactly the entries from first on are removed, in any segment, and stay removed after a kill and after a clean
+// restart. The next append continues there.
 func TestTruncateSuffix(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		dir := t.TempDir()

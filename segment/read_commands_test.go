@@ -8,8 +8,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
-// With Options.ManyCommands commands take no memory and no place in the state file, however many there are. Without it the state file is
-// one that older versions read.
+// With Options.ManyCommands, any number of commands needs no memory and no space in the state file. Without it, older
+// versions can read the state file.
 func TestManyCommandsTakeNoMemory(t *testing.T) {
 	for _, many := range []bool{false, true} {
 		fs := crashfs.New(1)
@@ -34,7 +34,7 @@ func TestManyCommandsTakeNoMemory(t *testing.T) {
 		if len(st.runs) != runs || st.noCommands != many {
 			t.Errorf("many commands %v: the state has %d runs, want %d; it says %v", many, len(st.runs), runs, st.noCommands)
 		}
-		// The next start, of a program that does not ask for it, reads around the commands all the same.
+		// The next Open skips the commands even without the option.
 		o.ManyCommands = false
 		l, err = Open(o)
 		testkit.Must(t, err)
@@ -86,7 +86,8 @@ func TestReadsOfAGrowingLog(t *testing.T) {
 	testkit.Must(t, l.Close())
 }
 
-// A new segment's file is empty until its first entry brings the header. A reader that finds the end of the log there goes on behind the header.
+// A new segment's file is empty until its first entry is written with the header. A reader that reached the end of the
+// log there continues after the header.
 func TestEndOfAnEmptySegment(t *testing.T) {
 	l, err := Open(Options{FS: crashfs.New(1), Dir: "/log", Logger: quiet(), Config: smallConfig})
 	testkit.Must(t, err)
@@ -105,7 +106,7 @@ func TestEndOfAnEmptySegment(t *testing.T) {
 	testkit.Must(t, l.Close())
 }
 
-// ExpectCommands may come at any time, also while somebody reads: no range has a command, before or after a crash.
+// ExpectCommands may be called at any time, even during a read. No range contains a command, before or after a crash.
 func TestExpectCommandsWhileReading(t *testing.T) {
 	for seed := range uint64(20) {
 		fs := crashfs.New(seed)

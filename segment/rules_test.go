@@ -9,7 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
-// Rule 11: base offset and epoch of a batch lie outside its CRC. They must be those that the frames before it say.
+// Rule 11: the base offset and epoch of a batch lie outside its CRC, so they must match the preceding frames.
 func TestRule11Follows(t *testing.T) {
 	m := &model{}
 	m.add([]NewEntry{{Index: 1, Term: 1, Type: Noop}})
@@ -38,7 +38,7 @@ func TestRule11Follows(t *testing.T) {
 	}
 }
 
-// Rule 21: a term that is no leader epoch is not stored.
+// Rule 21: a term that does not fit a leader epoch is rejected.
 func TestRule21TermsFitAnEpoch(t *testing.T) {
 	l, _, m := testLog(t, crashfs.New(1), smallConfig())
 	for _, term := range []uint64{1 << 31, 1<<32 + 1} {
@@ -50,8 +50,8 @@ func TestRule21TermsFitAnEpoch(t *testing.T) {
 	testkit.Must(t, l.Close())
 }
 
-// Rule 12: a log that lacks entries which were durable is not taken for one with a torn tail, and nothing of it is cut:
-// what is left is evidence.
+// Rule 12: a log that lacks durable entries is not mistaken for one with a torn tail. Nothing is truncated, so the
+// evidence is preserved.
 func TestRule12ShorterThanDurable(t *testing.T) {
 	build := func() (*crashfs.FS, Options, *model, int64) {
 		fs := crashfs.New(3)

@@ -10,7 +10,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
-// failNamed has files be replaced in such a way that the new one has its name, and the call fails. It tells whether one was.
+// failNamed makes file replacements fail after the rename has taken effect. The result reports whether that has
+// happened.
 func failNamed(fs *crashfs.FS) *bool {
 	renamed := new(bool)
 	fs.SetHook(func(op crashfs.Op, name string) error {
@@ -25,8 +26,8 @@ func failNamed(fs *crashfs.FS) *bool {
 	return renamed
 }
 
-// TestRule9StateUnsure: the replacement of the state file fails when it has its name already. A truncation of what it covers
-// replaces it again: else it speaks of entries that are gone.
+// Replacing the state file fails after the rename. A later truncation must replace it again, or it would describe
+// removed entries.
 func TestRule9StateUnsure(t *testing.T) {
 	fs := crashfs.New(1)
 	o := journalOptions(fs)
@@ -48,8 +49,8 @@ func TestRule9StateUnsure(t *testing.T) {
 	}
 }
 
-// TestStateUnreadableAfterASwap: the state file alone knows whether the new file of a compaction counts. While it cannot be read the log
-// is not opened, and nothing is deleted.
+// Only the state file knows whether a compaction's new file is current. While it is unreadable, the log does not open,
+// and nothing is deleted.
 func TestStateUnreadableAfterASwap(t *testing.T) {
 	fs := crashfs.New(1)
 	o := journalOptions(fs)
@@ -77,8 +78,8 @@ func TestStateUnreadableAfterASwap(t *testing.T) {
 	testkit.Must(t, err)
 }
 
-// TestRule13StateUnsure: a switch to Fsync fails when the state file that says so has its name already, and is taken back. What is
-// appended then, unsynced, is not held for synced after a loss of power.
+// A switch to Fsync fails after its state file was renamed, and is then reverted. Later unsynced appends must not count
+// as synced after a power loss.
 func TestRule13StateUnsure(t *testing.T) {
 	fs := crashfs.New(1)
 	cfg := Config{}

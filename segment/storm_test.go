@@ -16,11 +16,12 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
-// TestStorm: several logs do all that logs do, at once, with a journal that is soon full, on a disk that refuses writes,
-// syncs and removals now and then. Processes are killed, power goes, the journal is switched off and on. Each log opens, and
-// holds what it acknowledged, nothing that it did not, and nothing that was truncated; the journal is never damaged.
-// BALSA_ROUNDS says how many rounds, BALSA_SEED where they begin; BALSA_STORM=own: without a journal. What a round does also
-// depends on how its goroutines run.
+// Several logs run all operations concurrently, with a small journal, on a disk whose writes, syncs and removals fail
+// at random. Processes are killed, the power fails, and the journal is disabled and enabled. Each log opens with
+// exactly its acknowledged, untruncated entries, and the journal is never corrupt.
+//
+// BALSA_ROUNDS sets the number of rounds, BALSA_SEED the first seed, and BALSA_STORM=own disables the journal. A round
+// also depends on goroutine scheduling.
 func TestStorm(t *testing.T) {
 	rounds, err := strconv.Atoi(os.Getenv("BALSA_ROUNDS"))
 	if err != nil {
@@ -35,7 +36,7 @@ func TestStorm(t *testing.T) {
 	}
 }
 
-// stormLog is one log, and what it may hold: model's entries, of which those below sure are durable.
+// stormLog is one log and its model. The entries below sure are durable.
 type stormLog struct {
 	name  string
 	made  int
@@ -232,7 +233,7 @@ func (s *storm) open(l *stormLog) *Log {
 	}
 }
 
-// settle compares what an opened log holds with what it may; from here on it is that.
+// settle checks that an opened log has an allowed content, and makes that the model.
 func (s *storm) settle(l *stormLog, log *Log) bool {
 	fail := func(format string, a ...any) bool {
 		s.t.Errorf("seed %d: /%s-%d: %s\n%s", s.seed, l.name, l.made, fmt.Sprintf(format, a...), strings.Join(l.trace[max(0, len(l.trace)-40):], "\n"))
@@ -364,7 +365,7 @@ func (s *storm) step(l *stormLog, log **Log, rnd *rand.Rand) error {
 				return err
 			}
 		}
-	case k == 37 && rnd.IntN(3) == 0: // deleted, and made anew in another folder
+	case k == 37 && rnd.IntN(3) == 0: // deleted, and recreated in another directory
 		_ = lg.Close()
 		dir := fmt.Sprintf("/%s-%d", l.name, l.made)
 		if err := s.fs.Rename(dir, dir+".deleted"); err != nil {

@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// properties are those of the message that the tests filter. The ones of Kafka's clients are text, others have types.
+// properties belong to the message that the tests filter. Those from Kafka clients are strings, and the others are
+// typed.
 var properties = map[string]Value{
 	"a": Text("10"), "d": Text("1.5"), "name": Text("Müller"), "region": Text("eu"), "code": Text("100%"), "vip": Text("TRUE"), "empty": Text(""),
 	"n": Int(10), "big": Int(9007199254740993), "f": Float(0.1), "yes": Bool(true), "x-priority": Int(7), "id": Text("9007199254740993"), "id2": Text("9007199254740992"),
@@ -219,7 +220,7 @@ func TestProperties(t *testing.T) {
 	}
 }
 
-// Any text is an error with a place in it, or a filter that gives an answer.
+// Any input gives either a syntax error with a valid position, or a filter that can be evaluated.
 func FuzzSQL(f *testing.F) {
 	f.Add("a = 10 AND NOT (name LIKE 'M%' ESCAPE '!' OR d NOT IN (1, 'x', -2.5e3)) OR missing IS NOT NULL")
 	f.Add("a BETWEEN -1 AND 1+2*3/4 OR \"x-priority\" <> 'it''s'")

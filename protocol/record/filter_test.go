@@ -9,8 +9,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestFilter: the records that stay are the same, at the same offsets and times, whatever the codec; the header says what is
-// left, and everything else of it stays.
+// With every codec, the kept records are unchanged and keep their offsets and timestamps. The header describes them,
+// and is otherwise unchanged.
 func TestFilter(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		b := Builder{
@@ -76,8 +76,8 @@ func TestFilter(t *testing.T) {
 	})
 }
 
-// What a compacted topic takes its compaction can read: one record that it cannot would keep the whole log from being
-// compacted.
+// Compaction can read every record that a compacted topic accepts. One unreadable record would block the compaction of
+// the whole log.
 func TestCompactedTakesWhatFilterReads(t *testing.T) {
 	limits := Limits{MaxRecordBytes: 1 << 20}
 	for _, size := range []int{1 << 19, 1 << 21} {

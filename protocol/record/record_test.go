@@ -299,8 +299,8 @@ func compressed(codec int8, count int32, payload []byte) Batch {
 	return b
 }
 
-// Java's reader takes one LZ4 frame of independent blocks. What else our decoder reads would stop consumers for good; logs that
-// have it stay readable.
+// Java reads only one LZ4 frame of independent blocks. Other forms would block its consumers permanently, so they are
+// rejected, but stay readable if already stored.
 func TestLZ4ThatJavaRefuses(t *testing.T) {
 	recs := []rec{{ts: 0, value: bytes.Repeat([]byte("one "), 100)}, {ts: 0, value: bytes.Repeat([]byte("two "), 100)}}
 	payload := build(CodecNone, recs).Records()
@@ -336,8 +336,8 @@ func TestLZ4ThatJavaRefuses(t *testing.T) {
 	}
 }
 
-// Java reads at most five bytes of a varint, ten only of a timestamp's delta. Longer forms of small numbers are refused, and read
-// where they are stored.
+// Java reads at most five bytes of a varint, or ten of a timestamp delta. Longer encodings are rejected, but stay
+// readable if already stored.
 func TestLongVarints(t *testing.T) {
 	long := func(v byte, n int) []byte { // v in n bytes
 		return append(append([]byte{v | 0x80}, bytes.Repeat([]byte{0x80}, n-2)...), 0)
@@ -387,7 +387,7 @@ func gzipped(b []byte) []byte {
 	return buf.Bytes()
 }
 
-// TestBombs: a payload that expands without end is refused, and costs no more memory than a decoder.
+// A decompression bomb is rejected, and needs no more memory than a decoder.
 func TestBombs(t *testing.T) {
 	const size = 256 << 20
 	// One record of zeros.
@@ -437,7 +437,7 @@ func TestBombs(t *testing.T) {
 		if grew := after.TotalAlloc - before.TotalAlloc; grew > 48<<20 {
 			t.Errorf("codec %d: %d MiB allocated", codec, grew>>20)
 		}
-		// A reader that wants records whole must not follow the record's length either.
+		// A reader of whole records must not trust the record's length either.
 		runtime.ReadMemStats(&before)
 		err = ForEach(b, Limits{MaxRecordBytes: 8 << 20}, func(*Record) bool { return true })
 		runtime.ReadMemStats(&after)
@@ -484,7 +484,7 @@ func TestLargeRecord(t *testing.T) {
 	}
 }
 
-// TestRewriteIsBounded: what one codec packs well and another does not is refused without being held.
+// A batch that becomes too large with another codec is rejected without being buffered.
 func TestRewriteIsBounded(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	block := make([]byte, 1<<20)
@@ -570,7 +570,7 @@ func FuzzBatch(f *testing.F) {
 	})
 }
 
-// FuzzRecord: parseRecord agrees with kmsg's reader on every input that both take.
+// parseRecord agrees with kmsg's reader on every input that both accept.
 func FuzzRecord(f *testing.F) {
 	f.Add([]byte{0, 0, 0, 1, 1, 0})
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -580,7 +580,7 @@ func FuzzRecord(f *testing.F) {
 		}
 		var k kmsg.Record
 		if err := k.ReadFrom(append(binary.AppendVarint(nil, int64(len(b))), b...)); err != nil {
-			return // kmsg takes fewer forms of a varint
+			return // kmsg accepts fewer varint encodings
 		}
 		if int64(k.OffsetDelta) != int64(r.OffsetDelta) || k.TimestampDelta64 != r.TimestampDelta || !bytes.Equal(k.Key, r.Key) || !bytes.Equal(k.Value, r.Value) || len(k.Headers) != r.NumHeaders {
 			t.Fatalf("%+v\n%+v", k, r)
@@ -588,7 +588,7 @@ func FuzzRecord(f *testing.F) {
 	})
 }
 
-// A batch that is compressed anew does not cost the tables of a new encoder, a megabyte and more.
+// Recompressing a batch does not allocate a new encoder, which takes a megabyte or more.
 func TestEncodersAreReused(t *testing.T) {
 	var w Builder
 	w.Add(1, nil, []byte("value"))
@@ -670,7 +670,7 @@ func TestParseEndTxn(t *testing.T) {
 	}
 }
 
-// FuzzParseEndTxn: any control batch is a marker or none, and what is one says the same when it is built again.
+// Any control batch is either a marker or not, and a marker survives being rebuilt.
 func FuzzParseEndTxn(f *testing.F) {
 	f.Add([]byte(BuildControl(5, 3, 1000, true, 9)))
 	f.Add([]byte(BuildControl(5, 3, 1000, false, -1)))

@@ -10,7 +10,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// compressZstd streams data, so that the frame names the encoder's window and not the content's size.
+// compressZstd streams data, so that the frame declares the encoder's window instead of the content size.
 func compressZstd(t *testing.T, window int, data ...[]byte) []byte {
 	t.Helper()
 	var b bytes.Buffer
@@ -39,7 +39,7 @@ func noise(n int) []byte {
 	return b
 }
 
-// A frame may name a window of up to 128 MiB. The decoder takes as much memory as the matches need.
+// A frame may declare a window of up to 128 MiB. The decoder uses only as much memory as the matches need.
 func TestZstdWindows(t *testing.T) {
 	block := noise(10 << 20)
 	for _, x := range []struct {
@@ -78,7 +78,7 @@ func TestZstdWindows(t *testing.T) {
 	}
 }
 
-// A frame that says how much it holds names no window: the whole content is one.
+// A single-segment frame declares no window: its whole content is the window.
 func TestZstdSingleSegment(t *testing.T) {
 	data := noise(9 << 20)
 	w, err := zstd.NewWriter(nil, zstd.WithSingleSegment(true))

@@ -60,8 +60,8 @@ func TestCommandsAreReadAsWritten(t *testing.T) {
 	}
 }
 
-// The leader logs what gateways send, and a replica stops at a command that it does not understand. So what no gateway may send is
-// refused before.
+// The leader logs what gateways send, and a replica stops at an unknown command. So commands that a gateway may not
+// send are rejected first.
 func TestGatewaysSendNoCommandsOfTheLeader(t *testing.T) {
 	for _, c := range every() {
 		_, err := ReadCommands(AppendCommands(nil, []Command{c}))

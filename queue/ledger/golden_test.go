@@ -9,8 +9,9 @@ import (
 	"testing"
 )
 
-// A log that an earlier version wrote must give the same ledger for ever: replicas of different versions apply the same entries, and a
-// broker reads its old log. So this test never changes its files. A new rule is a new setting or command, and gets a log of its own:
+// A log from an earlier version must always give the same ledger, because replicas of different versions apply the same
+// entries, and a broker reads its old log. So this test's files never change. A new rule is a new setting or command,
+// and gets its own log:
 //
 //	BALSA_LEDGER_RECORD=name go test -run TestRuleQ5OldLogs ./queue/ledger
 func TestRuleQ5OldLogs(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// placeIn is where a naive ledger has a record. It leaves out the consumer.
+// placeIn returns a record's location in a naive ledger, without the consumer.
 func placeIn(n *naive, offset int64) Location {
 	r := n.records[offset]
 	switch {
@@ -31,9 +31,8 @@ func placeIn(n *naive, offset int64) Location {
 	return p
 }
 
-// After any commands:
-//   - Places and a Tracker have each record where a naive ledger has it, and Waiting lists those that wait.
-//   - A delivery that has ended has a cause, and its outcome fits what became of the record.
+// After any commands, Locate and a Tracker agree with a naive ledger on each record, and Waiting lists the waiting
+// ones. Every ended delivery has a cause, whose outcome matches the record's new location.
 func TestInspectLikeANaiveLedger(t *testing.T) {
 	causes := 0
 	for seed := range seeds(t, 40) {
@@ -92,7 +91,7 @@ func TestInspectLikeANaiveLedger(t *testing.T) {
 	}
 }
 
-// fits says whether a command can have taken a record from a consumer to another place.
+// fits reports whether a command can have moved a record from a consumer to another location.
 func fits(c *Command, from, to Location) bool {
 	rewound := to.State == StateNew || to.Count < from.Count || to.Failures < from.Failures
 	switch {

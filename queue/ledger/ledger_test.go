@@ -209,8 +209,8 @@ func someCommand(r *rand.Rand, n *naive, before []Command) Command {
 	return c
 }
 
-// TestLikeANaiveLedger: a Ledger does what the naive one does, at every moment. Each record is ready, held by one consumer, or settled.
-// A copy that was restored from a snapshot goes on in the same way, and equal logs give equal bytes.
+// A Ledger behaves like the naive one at every step. Each record is ready, held by one consumer, or settled. A copy
+// restored from a snapshot continues identically, and equal logs give equal bytes.
 func TestLikeANaiveLedger(t *testing.T) {
 	for seed := range seeds(t, 40) {
 		r := rand.New(rand.NewPCG(seed, 2))
@@ -228,7 +228,7 @@ func TestLikeANaiveLedger(t *testing.T) {
 				}
 				time := n.time + r.Int64N(5) - 1
 				frame, _ := l.AppendFrame(nil, time, what)
-				long, _ := New().AppendFrame(nil, time, what) // knows no consumers, so it names all numbers
+				long, _ := New().AppendFrame(nil, time, what) // it knows no consumers, so it uses the long encoding
 				if len(frame) > len(long) {
 					t.Fatalf("seed %d: %d bytes instead of %d", seed, len(frame), len(long))
 				}

@@ -19,11 +19,11 @@ import (
 
 // Times in ticks of 0.1 s. rule Q3 needs clientFresh + the time of a deliver call < silent.
 const (
-	lease       = 50  // a leader delivers so long after a majority confirmed it
-	clientFresh = 30  // a gateway writes to its clients so long after it sent the last deliver call that was answered
-	silent      = 100 // a leader ends the session of a gateway that it has not heard for so long
-	patience    = 20  // a gateway asks again if no answer has come
-	electAfter  = 15  // followers elect a leader if they have not heard the old one
+	lease       = 50  // how long a leader delivers after a majority has confirmed it
+	clientFresh = 30  // how long a gateway writes to clients after sending its last answered deliver call
+	silent      = 100 // the silence after which a leader ends a gateway's session
+	patience    = 20  // the timeout after which a gateway retries
+	electAfter  = 15  // the silence after which followers elect a new leader
 )
 
 type world struct {
@@ -57,9 +57,9 @@ type leader struct {
 	broker    int
 	ledger    *Ledger
 	applied   int
-	confirmed int // when a majority last did
+	confirmed int // when a majority last confirmed it
 	began     int
-	heard     [3]int // when each gateway was
+	heard     [3]int // when it last had contact with each gateway
 	proposed  []proposal
 }
 
@@ -109,7 +109,7 @@ func (w *world) catchUp(l *leader) {
 	}
 }
 
-// elect makes a broker the leader. Its log may have entries of the old leader that nobody knows to be committed.
+// elect makes a broker the leader. Its log may have entries of the old leader that are not known to be committed.
 func (w *world) elect(broker int) {
 	if len(w.leaders) > 0 {
 		old := w.top()
@@ -167,7 +167,7 @@ func (w *world) send(from, to int, arrives func()) {
 	w.messages = append(w.messages, message{w.t + delay, try})
 }
 
-// faults cuts brokers off and kills them, and holds elections. At the end there is calm.
+// faults isolates and kills brokers, and holds elections. With calm, it injects no new faults.
 func (w *world) faults(calm bool) {
 	if !calm && w.r.IntN(300) == 0 {
 		if b := w.r.IntN(3); w.cutUntil[(b+1)%3] <= w.t && w.cutUntil[(b+2)%3] <= w.t {
@@ -253,8 +253,8 @@ func TestDeliveriesUnderFaults(t *testing.T) {
 	}
 }
 
-// TestRuleQ3ClientsOfACutBroker: a gateway that writes to its clients for as long as it likes delivers a message as new that another
-// consumer had meanwhile. So the model would notice.
+// If a gateway writes to its clients without a time limit, it delivers a message as new that another consumer has had
+// meanwhile. This shows that the model detects a violation of rule Q3.
 func TestRuleQ3ClientsOfACutBroker(t *testing.T) {
 	for seed := range uint64(400) {
 		if run(seed, 7000, 1<<30) != "" {
@@ -313,7 +313,7 @@ func (w *world) consume(g *gateway, c Command) {
 
 func (w *world) gateway(g *gateway) {
 	if w.r.IntN(5) == 0 {
-		g.leader = w.top().broker // hears who leads
+		g.leader = w.top().broker // learns the current leader
 	}
 	if len(g.pending) > 0 && (g.commandSent == 0 || w.t-g.commandSent > patience) {
 		g.commandSent = w.t

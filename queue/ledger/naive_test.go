@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// naive is a ledger as one would write it without a thought for speed: a map of all records, and lists that are searched from end to end.
-// The tests compare a Ledger with it.
+// naive is the simplest possible ledger, with a map of all records and linear searches. The tests compare a Ledger with
+// it.
 type naive struct {
 	time, next, end, seen int64
 	limit                 int
@@ -124,7 +124,7 @@ func (n *naive) choose() {
 	}
 }
 
-// sort keeps the queue: it has those that may get a record, in the order in which they began to wait.
+// sort maintains queue, the eligible consumers in the order in which they began to wait.
 func (n *naive) sort() {
 	may := func(c *naiveConsumer) bool {
 		if c.once > 0 {
@@ -207,7 +207,7 @@ func (n *naive) leave(offset int64) {
 	n.advance(r)
 }
 
-// advance lets the next record of a key come when r has left the queue.
+// advance unblocks the next record of a key after r has left the queue.
 func (n *naive) advance(r *naiveRecord) {
 	key := r.key
 	if r.key = 0; key == 0 || r.behind {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// dead returns what the Worker holds as number:offset, with the reason.
+// dead returns the Republisher's deliveries.
 func dead(l *Ledger) (numbers []Delivery) {
 	l.EachUnacked(Republisher, 0, func(d Delivery) bool { numbers = append(numbers, d); return true })
 	return numbers
@@ -41,7 +41,7 @@ func TestDeliveryLimit(t *testing.T) {
 	}
 }
 
-// A message whose retry waits is not ready, and is so with the first frame of its time.
+// A message with a retry delay becomes ready with the first frame at or after its due time.
 func TestDelayedRetry(t *testing.T) {
 	l, s, seq := consumers(t, 1, 1)
 	l.Extend(1)
@@ -63,7 +63,8 @@ func TestDelayedRetry(t *testing.T) {
 	}
 }
 
-// With the settings of a queue the delay grows with each failure, up to a limit. A return that is no failure is not delayed.
+// With a queue's retry settings, the delay grows with each failure, up to a limit. A release that is not a failure is
+// not delayed.
 func TestRetrySettings(t *testing.T) {
 	l, s, seq := consumers(t, 1, 1)
 	apply(t, l, Command{Kind: Set, Setting: RetryOn, Value: RetryModified}, Command{Kind: Set, Setting: RetryDelay, Value: 3000},
@@ -91,8 +92,7 @@ func TestRetrySettings(t *testing.T) {
 	}
 }
 
-// basic.get takes the oldest message, or nothing. Then its consumer is gone.
-// The delay of a retry grows with each failure.
+// The retry delay grows with each failure.
 func TestRetryGrowth(t *testing.T) {
 	const s, m, h = 1000, 60_000, 3_600_000
 	for _, c := range []struct {
@@ -152,7 +152,7 @@ func TestExclusive(t *testing.T) {
 	}
 }
 
-// With a single active consumer the others wait until it goes.
+// With a single active consumer, the others wait until it detaches.
 func TestSingleActive(t *testing.T) {
 	l, s, seq := consumers(t, 2, 1)
 	apply(t, l, Command{Kind: Set, Setting: SingleActive, Value: 1})
@@ -163,7 +163,7 @@ func TestSingleActive(t *testing.T) {
 	expect(t, "the second", holds(l, Consumer{s, 2}), "1:0/2 ")
 }
 
-// A purge takes what no consumer holds. Other removals leave a dead letter each, as many as there is room for.
+// A purge removes the records that no consumer holds. Other removals dead-letter each record, up to the pending limit.
 func TestRemove(t *testing.T) {
 	l, s, _ := consumers(t, 1, 2)
 	l.Extend(10)
@@ -186,7 +186,7 @@ func TestRemove(t *testing.T) {
 	expect(t, "the consumer", holds(l, Consumer{s, 1}), "1:0/1 2:1/1 ")
 }
 
-// Only ready records count for the length of a queue, and the oldest one goes.
+// Only ready records count toward the length of a queue, and the oldest is dropped.
 func TestMaxLength(t *testing.T) {
 	l, s, _ := consumers(t, 1, 2)
 	apply(t, l, Command{Kind: Set, Setting: MaxLength, Value: 3}, Command{Kind: Set, Setting: DeadLetters, Value: 1})
@@ -204,7 +204,7 @@ func TestMaxLength(t *testing.T) {
 	}
 }
 
-// When as many records are held or returned as may be, no new ones are assigned.
+// At the unacked or pending limit, no new records are assigned.
 func TestLimits(t *testing.T) {
 	l, s, seq := consumers(t, 1, 100)
 	apply(t, l, Command{Kind: Set, Setting: UnackedLimit, Value: 4}, Command{Kind: Set, Setting: PendingLimit, Value: 2})

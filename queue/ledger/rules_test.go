@@ -21,7 +21,8 @@ func expect(t *testing.T, what, got, want string) {
 	}
 }
 
-// A copy of an attach comes late, after the consumer was cancelled. If it brought the consumer back, messages would wait there.
+// A duplicate of an Attach arrives after the consumer was canceled. If it revived the consumer, messages would be stuck
+// there.
 func TestRuleQ1LateAttach(t *testing.T) {
 	l, s := New(), Session{Broker: 1, Number: 1}
 	attach := Command{Kind: Attach, Session: s, Seq: 2, Consumer: 1, Prefetch: 10}
@@ -31,14 +32,14 @@ func TestRuleQ1LateAttach(t *testing.T) {
 	if l.Ready() != 1 || l.Consumers() != 0 {
 		t.Errorf("%d ready, %d consumers", l.Ready(), l.Consumers())
 	}
-	// A command before its turn waits for the one between, which was lost.
+	// An out-of-order command is ignored until the lost one before it arrives.
 	apply(t, l, Command{Kind: Attach, Session: s, Seq: 5, Consumer: 2, Prefetch: 10})
 	if _, last, _ := l.Session(1); last != 3 || l.Consumers() != 0 {
 		t.Errorf("last command %d, %d consumers", last, l.Consumers())
 	}
 }
 
-// The commands of a run that has ended come late, while the broker's next run has a session.
+// The commands of a broker's previous run arrive after its next run has opened a session.
 func TestRuleQ1OldSession(t *testing.T) {
 	l, old, s := New(), Session{Broker: 1, Number: 1}, Session{Broker: 1, Number: 2}
 	apply(t, l, Command{Kind: Open, Session: s, Seq: 1})
@@ -86,7 +87,7 @@ func TestRuleQ2AckAfterRewind(t *testing.T) {
 	}
 }
 
-// A replica that does not know a command must stop: those that do know it go on with another state.
+// A replica must stop at an unknown command, because replicas that know it would reach a different state.
 func TestRuleQ5UnknownCommands(t *testing.T) {
 	known, _ := New().AppendFrame(nil, 0, nil)
 	for name, frame := range map[string][]byte{
@@ -132,7 +133,7 @@ func TestRuleQ11Close(t *testing.T) {
 	}
 }
 
-// The lost end of a log held assignments. So after a recovery each message may have been delivered.
+// The lost end of a log may have contained assignments, so after a recovery every message counts as redelivered.
 func TestRuleQ12Recovered(t *testing.T) {
 	l, s, _ := consumers(t, 1, 1)
 	l.Extend(2)

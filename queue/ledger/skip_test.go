@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A batch without messages is settled at once when nothing waits before it, and else stays in its place.
+// A batch without messages is settled immediately if no record waits before it, and otherwise keeps its position.
 func TestSkip(t *testing.T) {
 	l := New()
 	l.Skip(1)

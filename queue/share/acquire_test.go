@@ -115,8 +115,9 @@ func TestLogStartPassesALedger(t *testing.T) {
 	w.stands("g", 7, 3)
 }
 
-// Sessions acquire, acknowledge and close at random. No record is with two of them. Each delivery has the next count, and its batch comes
-// with it. No record comes after it was accepted or rejected, or has failed three times. In the end each one was accepted or has one letter.
+// Sessions acquire, acknowledge and close at random. No record is held by two of them. Each delivery has the next count
+// and includes its batch. No record is delivered after it was accepted or rejected, or has failed three times. In the
+// end, each record was accepted or dead-lettered once.
 func TestRandomSessions(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(3) {

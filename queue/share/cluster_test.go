@@ -22,11 +22,11 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// hangs bounds waits that only a fault can make longer.
+// hangs is the timeout for waits that only a bug can make long.
 const hangs = 90 * time.Second
 
-// world is a cluster without front doors, with one partition that all brokers have. It stands in for the group coordinator and for the
-// dead-letter topic.
+// world is a cluster without client listeners, with one partition on all brokers. It also replaces the group
+// coordinator and the dead-letter topic.
 type world struct {
 	t       testing.TB
 	ctx     context.Context
@@ -39,7 +39,7 @@ type world struct {
 	mu      sync.Mutex
 	grants  map[string]Grant
 	letters []string // "offset:value" each
-	refuse  error    // what storing letters says
+	refuse  error    // the error for storing dead letters
 }
 
 func newWorld(t testing.TB, size int, topic map[string]string) *world {

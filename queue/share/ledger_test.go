@@ -12,8 +12,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// checkShape holds a ledger against its invariants: its spans are in order and below next, none is settled, no two of them join, and
-// unsettled counts their records.
+// checkShape checks a ledger's invariants: its spans are sorted and below next, none is settled, no two can be merged,
+// and unsettled counts their records.
 func checkShape(t testing.TB, l *ledger) {
 	t.Helper()
 	sum := int64(0)
@@ -38,7 +38,7 @@ func randomSpan(rnd *rand.Rand) span {
 	return s
 }
 
-// A ledger says of each record what a map says that gets the same writes, also after a snapshot.
+// A ledger agrees on each record with a map that gets the same writes, also after a snapshot.
 func TestLikeAMapOfRecords(t *testing.T) {
 	for seed := range uint64(200) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
@@ -77,7 +77,7 @@ func TestLikeAMapOfRecords(t *testing.T) {
 	}
 }
 
-// Rule S5: whatever a replica lacks of the frames before a round, it has the leader's ledgers after it.
+// Rule S5: whichever earlier frames a replica lacks, it has the leader's ledgers after a round of whole ledgers.
 func TestRuleS5RoundPutsAnyReplicaRight(t *testing.T) {
 	for seed := range uint64(200) {
 		rnd := rand.New(rand.NewPCG(seed, 2))
@@ -113,7 +113,7 @@ func TestRuleS5RoundPutsAnyReplicaRight(t *testing.T) {
 	}
 }
 
-// storedFrame has every item, as data folders have them. These bytes must mean the same for ever (rule Q5).
+// storedFrame contains every item as stored on disk. The meaning of these bytes must never change (rule Q5).
 const storedFrame = "01" +
 	"01" + "0000000000000001" + "0161" + "0a" + "00" + // ledger 1 of group a, at offset 10
 	"01" + "0000000000000002" + "0162" + "00" + "00" +
@@ -139,7 +139,7 @@ func TestStoredFrame(t *testing.T) {
 	}
 }
 
-// Any bytes are refused, or give sound ledgers whose snapshot gives them again.
+// Any bytes are either rejected or give valid ledgers that survive a snapshot.
 func FuzzFrame(f *testing.F) {
 	frame, _ := hex.DecodeString(storedFrame)
 	f.Add(frame)

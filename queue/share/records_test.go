@@ -17,8 +17,8 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// produceHuge appends a compressed batch of three records without keys and headers. The second is larger than what a walk brings into
-// memory. The values of the others are one zero byte.
+// produceHuge appends a compressed batch of three records without keys and headers. The second is too large to buffer,
+// and the values of the others are one zero byte.
 func (w *world) produceHuge() {
 	w.t.Helper()
 	out := bytes.NewBuffer(make([]byte, record.HeaderSize))
@@ -44,7 +44,8 @@ func (w *world) produceHuge() {
 	testkit.Must(w.t, w.leader().log.Append(b, -1, hangs).Result().Err)
 }
 
-// A record that is too large to be looked at does not stop a group with a filter. The consumer gets it, and the rest of its batch.
+// A record that is too large to examine does not block a group with a filter. The consumer gets it, and the rest of its
+// batch.
 func TestHugeRecordPassesAFilter(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1, nil)
@@ -58,7 +59,7 @@ func TestHugeRecordPassesAFilter(t *testing.T) {
 	w.stands("g", 5, 0)
 }
 
-// A record that is too large to be looked at gets a letter without key and value, and does not hold up the letters behind it.
+// A record that is too large to examine is dead-lettered without key and value, and does not block later dead letters.
 func TestHugeRecordGetsItsLetter(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1, nil)
@@ -100,8 +101,8 @@ func (f *watchedFile) ReadAt(b []byte, at int64) (int, error) {
 	return f.File.ReadAt(b, at)
 }
 
-// A read finds nothing if its segment and the next are deleted while it passes over a gap of compaction. The records of later segments are
-// not settled for that.
+// A read finds nothing if its segment and the next are deleted while it skips a compaction gap. That must not settle
+// the records of later segments.
 func TestSegmentGoesUnderARead(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1, map[string]string{"cleanup.policy": "compact,delete", "segment.bytes": "1048576", "min.cleanable.dirty.ratio": "0.01"})

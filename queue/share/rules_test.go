@@ -14,7 +14,8 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// Rule S1: a folder gets format 4 with its first frame, and not before. What was settled stays so over kills, and counts go on.
+// Rule S1: a data directory gets format 4 with its first frame, and not before. Settlements and delivery counts survive
+// kills.
 func TestRuleS1LedgerSurvivesKills(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 3, nil)
@@ -72,7 +73,7 @@ func TestRuleS2NothingCountsBeforeItsCommit(t *testing.T) {
 	}
 }
 
-// Rule S2: what the books had of a frame that failed is forgotten, and the leader goes on.
+// Rule S2: the changes of a failed frame are discarded, and the leader continues.
 func TestRuleS2BooksAreMadeAnew(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1, nil)
@@ -90,7 +91,7 @@ func TestRuleS2BooksAreMadeAnew(t *testing.T) {
 	w.gets(w.session("g"), upTo(4), Acquired{0, 3, 2})
 }
 
-// Rule S3: nobody acknowledges what another session holds, and one bad range spoils the whole.
+// Rule S3: a session cannot acknowledge another session's records, and one invalid range fails the whole request.
 func TestRuleS3OnlyTheHolderAcknowledges(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1, nil)
@@ -112,7 +113,7 @@ func TestRuleS3OnlyTheHolderAcknowledges(t *testing.T) {
 	w.stands("g", 1, 6)
 }
 
-// Rule S4: a leader that nobody has told of a change learns of it with the next session, or by itself.
+// Rule S4: a leader that was not notified of a change learns of it with the next session, or from its periodic check.
 func TestRuleS4LedgerFollowsTheGrant(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1, nil)
@@ -137,7 +138,7 @@ func TestRuleS4LedgerFollowsTheGrant(t *testing.T) {
 	}
 }
 
-// Rule S5: compaction takes frames out. A replica that was away meanwhile, and one that begins with nothing, get the same ledgers.
+// Rule S5: compaction removes frames. A replica that was offline meanwhile and an empty one both get the same ledgers.
 func TestRuleS5CompactionTakesOutFrames(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 3, map[string]string{"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.dirty.ratio": "0.01"})
@@ -187,7 +188,7 @@ func TestRuleS5CompactionTakesOutFrames(t *testing.T) {
 	w.stands("late", next, 0)
 }
 
-// Rule S6: a rejected record stays in the ledger while its letter is not written, and the next leader writes it.
+// Rule S6: a rejected record stays in the ledger until it is dead-lettered, and the next leader completes that.
 func TestRuleS6RecordWaitsForItsLetter(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 3, nil)
