@@ -98,7 +98,7 @@ func (c *cleaner) dirtiest() *replica {
 		if p == nil {
 			continue
 		}
-		d := p.Dirt()
+		d := p.CompactionStatus()
 		ratio = max(ratio, d.Ratio())
 		c.mu.Lock()
 		busy := c.at[r.Self.ID] || time.Now().Before(c.waits[r.Self.ID])
@@ -201,7 +201,7 @@ func (c *cleaner) maintain(ctx context.Context) {
 			continue
 		}
 		leaders = append(leaders, r)
-		for _, other := range p.PurgeAsks() {
+		for _, other := range p.PurgePeers() {
 			asks[other.Node] = append(asks[other.Node], other)
 		}
 	}

@@ -63,7 +63,7 @@ func (rs *replicaTable) report(id uint64) replicaReport {
 	unclean := r.unclean
 	rs.mu.RUnlock()
 	if unclean != nil {
-		return replicaReport{state: reportUnclean, Standing: *unclean}
+		return replicaReport{state: reportUnclean, LogPosition: *unclean}
 	}
 	p := r.Partition()
 	if p == nil {
@@ -71,9 +71,9 @@ func (rs *replicaTable) report(id uint64) replicaReport {
 	}
 	switch p.Status().State {
 	case "leader":
-		return replicaReport{state: reportLeader, Standing: p.Standing()}
+		return replicaReport{state: reportLeader, LogPosition: p.LogPosition()}
 	case "follower", "candidate":
-		return replicaReport{state: reportClean, Standing: p.Standing()}
+		return replicaReport{state: reportClean, LogPosition: p.LogPosition()}
 	}
 	return replicaReport{}
 }

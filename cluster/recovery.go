@@ -213,7 +213,7 @@ func (rs *replicaTable) setRecoveryWait(r *replica, why string) {
 	changed := r.unclean != nil && r.waits != why
 	if changed {
 		r.waits = why
-		r.err = fmt.Errorf("%w: %w", ErrNeedsRecovery, &partition.Unclean{Standing: *r.unclean})
+		r.err = fmt.Errorf("%w: %w", ErrNeedsRecovery, &partition.Unclean{LogPosition: *r.unclean})
 	}
 	rs.mu.Unlock()
 	if changed {
@@ -316,7 +316,7 @@ func (rc *Recoverer) recoverReplica(
 	switch {
 	case err == nil:
 		r.unclean, r.err, r.waits = nil, nil, ""
-	case errors.Is(err, partition.ErrGoneOn): // the replica reopens unchanged, and a log is chosen again
+	case errors.Is(err, partition.ErrLogChanged): // the replica reopens unchanged, and a log is chosen again
 		r.refused = c.Term
 	default:
 		r.err, r.retryAt = err, time.Now().Add(replicaRetry)

@@ -13,7 +13,7 @@ import (
 // replicaReport is the state that a replica reports for recovery after a power loss (safety rule 13).
 type replicaReport struct {
 	state reportState
-	partition.Standing
+	partition.LogPosition
 }
 
 type reportState uint8

@@ -18,7 +18,7 @@ func TestRule13Judge(t *testing.T) {
 		if voters == nil {
 			voters = three
 		}
-		return replicaReport{state: state, Standing: partition.Standing{
+		return replicaReport{state: state, LogPosition: partition.LogPosition{
 			Term: term + 1, LastTerm: term, LastIndex: index, LogEnd: int64(index), Known: int64(index), Flushed: time.UnixMilli(int64(index)), Voters: voters,
 		}}
 	}
@@ -94,7 +94,7 @@ func TestRule13FormerDiskIsPresent(t *testing.T) {
 func TestRule13LossIsBounded(t *testing.T) {
 	three := []partition.Replica{r1, r2, r3}
 	s := func(end, known, flushed int64) replicaReport {
-		x := replicaReport{state: reportUnclean, Standing: partition.Standing{Term: 6, LastTerm: 5, LastIndex: uint64(end), LogEnd: end, Known: known, Voters: three}}
+		x := replicaReport{state: reportUnclean, LogPosition: partition.LogPosition{Term: 6, LastTerm: 5, LastIndex: uint64(end), LogEnd: end, Known: known, Voters: three}}
 		if flushed > 0 {
 			x.Flushed = time.UnixMilli(flushed)
 		}
@@ -121,8 +121,8 @@ func TestRule13LossIsBounded(t *testing.T) {
 func TestStandsOnTheWire(t *testing.T) {
 	in := []replicaReport{
 		{},
-		{state: reportClean, Standing: partition.Standing{Known: -1}},
-		{state: reportUnclean, Standing: partition.Standing{
+		{state: reportClean, LogPosition: partition.LogPosition{Known: -1}},
+		{state: reportUnclean, LogPosition: partition.LogPosition{
 			Term: 9, LastTerm: 8, LastIndex: 300, LogEnd: 200, Known: 250, Flushed: time.UnixMilli(1234), Voters: []partition.Replica{r1, {Node: 7, ID: 1 << 40}},
 		}},
 	}

@@ -106,7 +106,7 @@ func (rp *Repairer) run(ctx context.Context) {
 				if !errors.Is(p.Err(), votes.ErrFailed) {
 					rp.replicas.stopFailed(r, p)
 				}
-			case refill && p.FillsNone():
+			case refill && p.LacksFirstCheckpoint():
 				ask(r, rp.rebuildUnusableSource)
 			}
 		}

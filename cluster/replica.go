@@ -28,11 +28,11 @@ type replica struct {
 	busy     bool // being opened, closed or restarted
 	err      error
 	retryAt  time.Time
-	damaged  bool                // reopening cannot fix err, so the replica must be rebuilt
-	waits    string              // why it has not been rebuilt or recovered yet
-	failures int                 // consecutive write failures, for the backoff
-	unclean  *partition.Standing // set while it waits for recovery after a power loss
-	refused  uint64              // the term of a recovery that it rejected
+	damaged  bool                   // reopening cannot fix err, so the replica must be rebuilt
+	waits    string                 // why it has not been rebuilt or recovered yet
+	failures int                    // consecutive write failures, for the backoff
+	unclean  *partition.LogPosition // set while it waits for recovery after a power loss
+	refused  uint64                 // the term of a recovery that it rejected
 }
 
 // led returns the partition, and whether this replica serves as its leader.

@@ -320,7 +320,7 @@ func (rs *replicaTable) openOne(r *replica, t *meta.Topic, bootstrap []partition
 		r.err = err
 	}
 	if u, ok := errors.AsType[*partition.Unclean](err); ok {
-		r.unclean = &u.Standing
+		r.unclean = &u.LogPosition
 	}
 	rs.mu.Unlock()
 	if err == nil {

@@ -80,7 +80,7 @@ func (st *storage) markReplicasUnclean() error {
 	}
 	for _, e := range entries {
 		if name := e.Name(); err == nil && !strings.HasSuffix(name, deletedSuffix) && !strings.HasSuffix(name, damagedSuffix) {
-			err = partition.Doubt(st.opt.FS, filepath.Join(topics, name))
+			err = partition.MarkSuspect(st.opt.FS, filepath.Join(topics, name))
 		}
 	}
 	if err != nil {

@@ -65,7 +65,8 @@ func benchmarkAppend(b *testing.B, fsync bool, size, inflight int) {
 	}
 }
 
-// BenchmarkClean compacts 32 MiB of overwrites: batches of 100 records of 100 bytes, of few keys and of as many keys as records.
+// BenchmarkClean compacts 32 MiB of overwrites: batches of 100 records of 100 bytes, of few keys and of as many keys as
+// records.
 func BenchmarkClean(b *testing.B) {
 	for _, keys := range []int{1000, 1 << 30} {
 		b.Run(fmt.Sprintf("keys=%d", keys), func(b *testing.B) {

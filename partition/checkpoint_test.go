@@ -943,15 +943,15 @@ func TestFirstCheckpointIsLost(t *testing.T) {
 					c.stop(l) // for good
 					c.start(away)
 					c.start(behind)
-					if n := c.leader(); n != away || !away.p.FillsNone() || !slices.Equal(values(t, away.p), want) {
+					if n := c.leader(); n != away || !away.p.LacksFirstCheckpoint() || !slices.Equal(values(t, away.p), want) {
 						t.Errorf("%s leads, with %d of %d records", n.r, len(values(t, n.p)), len(want))
 					}
 				case "scrub":
 					lose(away)
-					if away.p.FillsNone() {
+					if away.p.LacksFirstCheckpoint() {
 						t.Error("it is not known yet")
 					}
-					if err := away.p.Scrub(func(int) error { return nil }); err != nil || away.p.Err() != nil || !away.p.FillsNone() {
+					if err := away.p.Scrub(func(int) error { return nil }); err != nil || away.p.Err() != nil || !away.p.LacksFirstCheckpoint() {
 						t.Errorf("scrubbed: %v, %v", err, away.p.Err())
 					}
 					c.fill(l, 1, 10, 3)
@@ -1083,7 +1083,7 @@ func TestReplacedLogLacksNoCheckpoint(t *testing.T) {
 			default:
 				return nil
 			}
-			if away.p.FillsNone() {
+			if away.p.LacksFirstCheckpoint() {
 				t.Errorf("%s %s: the first checkpoint is lost", op, name)
 			}
 			return nil

@@ -36,8 +36,8 @@ type Cleaner struct {
 	Pace func(n int, stop <-chan struct{}) error
 }
 
-// Dirt describes how much of a replica's log needs compaction.
-type Dirt struct {
+// CompactionStatus describes how much of a replica's log needs compaction.
+type CompactionStatus struct {
 	Clean, Dirty int64 // bytes of closed segments that are compacted, and that are not
 	// Due means that the log should be compacted. Overdue means that a segment has stayed uncompacted for longer than
 	// max.compaction.lag.ms.
@@ -46,7 +46,7 @@ type Dirt struct {
 }
 
 // Ratio returns the fraction of bytes that are dirty.
-func (d Dirt) Ratio() float64 {
+func (d CompactionStatus) Ratio() float64 {
 	if d.Dirty == 0 {
 		return 0
 	}
@@ -63,7 +63,7 @@ type Cleaned struct {
 // cleanable is the part of the log that may be compacted: closed segments that are older than min.compaction.lag.ms,
 // below the last stable offset, and below the newest durable checkpoint, from which a restart replays.
 type cleanable struct {
-	Dirt
+	CompactionStatus
 	index uint64 // its last entry
 	end   int64  // the offset after its last record
 	// last is the last stable offset if the range reaches it, otherwise -1. The record before it is always kept, so
@@ -117,13 +117,13 @@ func (r *cleanable) judge(ratio float64, horizon int64) {
 // A pass over it would lose track of which markers have been removed.
 func (r *cleanable) short() bool { return r.end < r.was.Offset }
 
-// Dirt reports whether this replica's log needs compaction. It is zero for a topic that is not compacted.
-func (p *Partition) Dirt() Dirt {
+// CompactionStatus reports whether this replica's log needs compaction. It is zero for a topic that is not compacted.
+func (p *Partition) CompactionStatus() CompactionStatus {
 	if !p.o.Config().CleanupCompact || p.failed() != nil || p.isClosing() {
-		return Dirt{}
+		return CompactionStatus{}
 	}
 	p.captureIdle()
-	return p.cleanable().Dirt
+	return p.cleanable().CompactionStatus
 }
 
 // CleanedOffset returns the offset below which this replica's log is durably compacted.
@@ -576,8 +576,8 @@ func (p *Partition) dropCompactedAborts() error {
 	return nil
 }
 
-// PurgeAsks returns the other replicas whose compacted offsets the next Purge needs, or nil if it needs none.
-func (p *Partition) PurgeAsks() []Replica {
+// PurgePeers returns the other replicas whose compacted offsets the next Purge needs, or nil if it needs none.
+func (p *Partition) PurgePeers() []Replica {
 	if _, ok := p.Leading(); !ok || !p.o.Config().CleanupCompact {
 		return nil
 	}

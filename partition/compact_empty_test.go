@@ -42,8 +42,8 @@ func served(t *testing.T, p *Partition, r ReadRequest) (offsets []int64) {
 	}
 }
 
-// A replica has empty batches because it compacted its log, because it found them on disk at its start, or because the leader
-// sent them. It serves them in none of these cases.
+// A replica has empty batches because it compacted its log, because it found them on disk at its start, or because the
+// leader sent them. It serves them in none of these cases.
 func TestEmptyBatchesAreNotServed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -85,7 +85,8 @@ func TestEmptyBatchesAreNotServed(t *testing.T) {
 	})
 }
 
-// The records of an aborted transaction are the last below the last stable offset. The consumer needs one batch to get there.
+// The records of an aborted transaction are the last below the last stable offset. The consumer needs one batch to get
+// there.
 func TestLastEmptyBatchTakesAConsumerToTheEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1)

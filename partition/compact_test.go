@@ -353,7 +353,8 @@ func keyedBatch(key, value string) record.Batch {
 	return b.Build()
 }
 
-// roll closes the active segment of a replica and keeps the checkpoint below the next, as an append that does not fit does.
+// roll closes the active segment of a replica and keeps the checkpoint below the next, as an append that does not fit
+// does.
 func (c *testCluster) roll(m *member) {
 	c.t.Helper()
 	m.p.store.mu.Lock()
@@ -587,7 +588,7 @@ func TestCompactionInPasses(t *testing.T) {
 				t.Fatalf("%+v", r)
 			}
 		}
-		if d := l.p.Dirt(); d.Due || d.Dirty != 0 {
+		if d := l.p.CompactionStatus(); d.Due || d.Dirty != 0 {
 			t.Errorf("%+v", d)
 		}
 	})
@@ -657,27 +658,27 @@ func TestCompactionLags(t *testing.T) {
 		add("2")
 		add("3")
 		testkit.Must(t, l.p.RollForCompaction())
-		if d := l.p.Dirt(); d.Due || len(l.p.log.Segments()) != 1 {
+		if d := l.p.CompactionStatus(); d.Due || len(l.p.log.Segments()) != 1 {
 			t.Fatalf("%+v", d)
 		}
 		c.roll(l)
 		l.p.captureIdle()
 		l.p.life.bg.Wait()
-		if d := l.p.Dirt(); d.Due || d.Dirty != 0 {
+		if d := l.p.CompactionStatus(); d.Due || d.Dirty != 0 {
 			t.Fatalf("younger than the minimum: %+v", d)
 		}
 		jump.Store(int64(25 * time.Hour))
-		if d := l.p.Dirt(); d.Due || d.Dirty != 0 {
+		if d := l.p.CompactionStatus(); d.Due || d.Dirty != 0 {
 			t.Fatalf("younger than the minimum, by a clock that nobody trusts: %+v", d)
 		}
 		jump.Store(0)
 		time.Sleep(2 * time.Hour)
-		if d := l.p.Dirt(); d.Due || d.Dirty == 0 || d.Overdue {
+		if d := l.p.CompactionStatus(); d.Due || d.Dirty == 0 || d.Overdue {
 			t.Fatalf("older than the minimum: %+v", d)
 		}
 		time.Sleep(2 * time.Hour)
 		add("4")
-		if d := l.p.Dirt(); !d.Due || !d.Overdue {
+		if d := l.p.CompactionStatus(); !d.Due || !d.Overdue {
 			t.Fatalf("older than the maximum: %+v", d)
 		}
 		c.clean(l)
@@ -686,9 +687,9 @@ func TestCompactionLags(t *testing.T) {
 		}
 		time.Sleep(4 * time.Hour)
 		testkit.Must(t, l.p.RollForCompaction())
-		l.p.Dirt()
+		l.p.CompactionStatus()
 		l.p.life.bg.Wait()
-		if d := l.p.Dirt(); !d.Overdue || l.p.log.Segments()[0].Active {
+		if d := l.p.CompactionStatus(); !d.Overdue || l.p.log.Segments()[0].Active {
 			t.Fatalf("%+v", d)
 		}
 	})

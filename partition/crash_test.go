@@ -165,8 +165,8 @@ func (r *crashRun) txn(epoch int16, commit bool) {
 	}
 }
 
-// work is small and large appends over several segments, transactions, a truncation at a deposed leader, and a log start
-// that moves.
+// work is small and large appends over several segments, transactions, a truncation at a deposed leader, and a log
+// start that moves.
 func (r *crashRun) work() {
 	for _, size := range []int{10, 300, 40_000, 10} {
 		r.put(size)

@@ -82,10 +82,10 @@ func (p *Partition) isLost(index uint64, err error) bool {
 		(errors.Is(err, fs.ErrNotExist) && (p.checkpoints.durable[index] || index+1 == p.log.FirstIndex()))
 }
 
-// FillsNone reports that the checkpoint below the log's first entry is lost. No record is lost, and the replica still
-// votes and serves, because a majority may need it. But an empty replica cannot catch up from it, so it should be
-// rebuilt while the others are healthy.
-func (p *Partition) FillsNone() bool {
+// LacksFirstCheckpoint reports that the checkpoint below the log's first entry is lost. No record is lost, and the
+// replica still votes and serves, because a majority may need it. But an empty replica cannot catch up from it, so it
+// should be rebuilt while the others are healthy.
+func (p *Partition) LacksFirstCheckpoint() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	first := p.log.FirstIndex()

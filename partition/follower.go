@@ -25,8 +25,8 @@ type ReadReplica struct {
 	Match   uint64 // index up to which its log is known to equal the leader's
 }
 
-// ReadReplicas returns the partition's offsets, and the in-sync followers that have all committed records below offset. The
-// list is empty unless this replica is the serving leader of epoch (-1: any) and offset is in range.
+// ReadReplicas returns the partition's offsets, and the in-sync followers that have all committed records below offset.
+// The list is empty unless this replica is the serving leader of epoch (-1: any) and offset is in range.
 func (p *Partition) ReadReplicas(offset int64, epoch int32) (ReadResult, []ReadReplica) {
 	now, err := p.serving()
 	res := p.offsets()

@@ -11,8 +11,8 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// leaderFrames are the frames of a compacted leader: a configuration, a batch of two records, a gap of the entries 3..900 and
-// the offsets 2..5000 over three terms, and a batch.
+// leaderFrames are the frames of a compacted leader: a configuration, a batch of two records, a gap of the entries
+// 3..900 and the offsets 2..5000 over three terms, and a batch.
 func leaderFrames() (before, gap, after []byte, g segment.GapInfo) {
 	conf := segment.NewEntry{Index: 1, Term: 2, Type: segment.Configuration, Data: testConfiguration()}
 	before = segment.AppendFrame(nil, conf, 0)

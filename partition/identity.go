@@ -130,9 +130,9 @@ func writeIdentity(fsys vfs.FS, dir string, i identity) error {
 	return nil
 }
 
-// Doubt durably records that the log in dir may lack acknowledged entries, because the broker's journal is corrupt.
-// Open then returns *Unclean, unless the log was closed cleanly. The replica must not be open.
-func Doubt(fsys vfs.FS, dir string) error {
+// MarkSuspect durably records that the log in dir may lack acknowledged entries, because the broker's journal is
+// corrupt. Open then returns *Unclean, unless the log was closed cleanly. The replica must not be open.
+func MarkSuspect(fsys vfs.FS, dir string) error {
 	i, known, err := readIdentity(fsys, dir)
 	if err != nil || !known || i.suspect { // without an identity the replica is empty or lost
 		return err

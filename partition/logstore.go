@@ -229,9 +229,9 @@ func (p *Partition) stored() {
 	}
 }
 
-// StoresAgain reports whether the log has had no failed append in the last ten seconds. Otherwise another replica
+// Writable reports whether the log has had no failed append in the last ten seconds. Otherwise another replica
 // should lead: one that wins elections but cannot store entries blocks the whole group.
-func (p *Partition) StoresAgain() bool {
+func (p *Partition) Writable() bool {
 	at := p.store.lastFailure.Load()
 	return at == nil || time.Since(*at) > 10*time.Second
 }

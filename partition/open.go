@@ -282,7 +282,7 @@ func (p *Partition) checkLoss(voted, termOne bool) error {
 		return fmt.Errorf("%w: votes without a log", ErrLost)
 	}
 	if p.identity.unclean {
-		return &Unclean{Standing: p.storedPosition()}
+		return &Unclean{LogPosition: p.storedPosition()}
 	}
 	return nil
 }
@@ -365,7 +365,7 @@ func (p *Partition) recoverState() error {
 		}
 	}
 	p.findConfiguration()
-	if p.FillsNone() {
+	if p.LacksFirstCheckpoint() {
 		p.logger.Error("a checkpoint is missing: new replicas cannot catch up from this one", "index", first-1)
 	}
 	return p.dropCompactedAborts()

@@ -456,8 +456,8 @@ func TestRule16VotersConfirm(t *testing.T) {
 	})
 }
 
-// A decision is logged only under the leadership in which it was taken: between two leaderships of one replica another one
-// may have decided otherwise.
+// A decision is logged only under the leadership in which it was taken: between two leaderships of one replica another
+// one may have decided otherwise.
 func TestAppendInEpoch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)

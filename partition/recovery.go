@@ -16,17 +16,17 @@ import (
 // Unclean is the error of Open for a replica whose log may lack acknowledged entries at its end (safety rule 13). That
 // happens if the machine goes down under flush.policy=replicated, or if the broker's journal is corrupt. The condition
 // persists across restarts until Recover is called.
-type Unclean struct{ Standing Standing }
+type Unclean struct{ LogPosition LogPosition }
 
 func (u *Unclean) Error() string {
 	return fmt.Sprintf("partition: power was lost under flush policy replicated, or the journal was damaged: "+
 		"the log ends at entry %d, offset %d, and later entries may be lost",
-		u.Standing.LastIndex, u.Standing.LogEnd)
+		u.LogPosition.LastIndex, u.LogPosition.LogEnd)
 }
 
-// Standing describes how far a replica's log reaches. A recovery compares these to choose the log from which the
+// LogPosition describes how far a replica's log reaches. A recovery compares these to choose the log from which the
 // partition continues (safety rule 13).
-type Standing struct {
+type LogPosition struct {
 	Term                uint64 // the highest term that the replica knows
 	LastTerm, LastIndex uint64 // of the last entry in its log
 	LogEnd              int64  // offset after the last record
@@ -38,9 +38,9 @@ type Standing struct {
 	Voters  []Replica // of the last configuration in its log
 }
 
-// Standing returns the position of a running replica. The fields are not read atomically.
-func (p *Partition) Standing() Standing {
-	s := Standing{
+// LogPosition returns the position of a running replica. The fields are not read atomically.
+func (p *Partition) LogPosition() LogPosition {
+	s := LogPosition{
 		Term: p.Raft().CurrentTerm(), LastIndex: p.log.LastIndex(), LogEnd: p.log.NextOffset(), Known: p.HighWatermark(),
 		Flushed: p.o.Now(),
 	}
@@ -64,9 +64,9 @@ func (p *Partition) checkClean(voted bool) error {
 }
 
 // storedPosition returns the position of a replica whose log is open but whose Raft group is not running.
-func (p *Partition) storedPosition() Standing {
+func (p *Partition) storedPosition() LogPosition {
 	last := p.log.LastIndex()
-	s := Standing{LastIndex: last, LogEnd: p.log.NextOffset(), Known: -1}
+	s := LogPosition{LastIndex: last, LogEnd: p.log.NextOffset(), Known: -1}
 	if p.loop.mark.last.index > 0 {
 		s.Known = p.loop.mark.last.offset
 	}
@@ -94,8 +94,8 @@ func (p *Partition) storedPosition() Standing {
 	return s
 }
 
-// ErrGoneOn means that the replica's log has changed since it was chosen: it ends earlier, or has a later term.
-var ErrGoneOn = errors.New("partition: the replica's log has changed since it was chosen")
+// ErrLogChanged means that the replica's log has changed since it was chosen: it ends earlier, or has a later term.
+var ErrLogChanged = errors.New("partition: the replica's log has changed since it was chosen")
 
 // Recover makes the replica in o.Dir the only voter of its group, after a recovery has chosen its log (safety rule 13).
 // It appends a configuration with at least the given term, which must exceed every term that the group has used, and
@@ -142,7 +142,7 @@ func (p *Partition) recoverAlone(term, wantTerm, wantIndex uint64) error {
 	switch {
 	case configured:
 	case lastTerm >= term, lastTerm < wantTerm, lastTerm == wantTerm && last < wantIndex:
-		return fmt.Errorf("%w: its log ends at entry %d of term %d", ErrGoneOn, last, lastTerm)
+		return fmt.Errorf("%w: its log ends at entry %d of term %d", ErrLogChanged, last, lastTerm)
 	}
 	if !done {
 		// The following writes must not make the log look clean before the recovery is complete.

@@ -74,7 +74,7 @@ func TestRule12SwitchToFsyncIsNoDamage(t *testing.T) {
 			u, ok := errors.AsType[*Unclean](err)
 			if !ok {
 				t.Errorf("seed %d: %v", seed, err)
-			} else if u.Standing.LastIndex < index {
+			} else if u.LogPosition.LastIndex < index {
 				lost++
 			}
 		})
@@ -122,7 +122,7 @@ func (c *powered) equip(m *member, seed uint64) {
 
 // recoverKilled recovers a log and then cuts the power. Before that, it interrupts Recover at each of its operations in
 // turn, by a kill followed by a power loss. It returns the number of operations.
-func (c *powered) recoverKilled(m *member, term uint64, top Standing) (operations int) {
+func (c *powered) recoverKilled(m *member, term uint64, top LogPosition) (operations int) {
 	c.t.Helper()
 	for n := 1; ; n++ {
 		c.disks[m].SetHook(killAt(c.disks[m], n))
@@ -165,7 +165,7 @@ func (c *powered) lose(kill bool, ms ...*member) {
 }
 
 // rests opens a replica that must turn out unclean.
-func (c *powered) rests(m *member) Standing {
+func (c *powered) rests(m *member) LogPosition {
 	c.t.Helper()
 	p, err := Open(c.options(m))
 	u, ok := errors.AsType[*Unclean](err)
@@ -175,7 +175,7 @@ func (c *powered) rests(m *member) Standing {
 		}
 		c.t.Fatalf("%s opens after a loss of power: %v", m.r, err)
 	}
-	return u.Standing
+	return u.LogPosition
 }
 
 // Rule 13: a replica that lost power while running without sync does not start, however often it is reopened. One that
@@ -239,7 +239,7 @@ func TestRule13DoubtedReplicaRests(t *testing.T) {
 		c.stop(idle)
 		c.lose(false, idle)
 		for _, m := range []*member{written, idle} {
-			if err := Doubt(c.disks[m], m.dir); err != nil {
+			if err := MarkSuspect(c.disks[m], m.dir); err != nil {
 				t.Fatal(err)
 			}
 			c.lose(false, m)
@@ -271,7 +271,7 @@ func TestRule13AllLosePower(t *testing.T) {
 			}
 			c.lose(false, c.members...)
 			var best *member
-			var top Standing
+			var top LogPosition
 			since := time.Now()
 			known, term := int64(-1), uint64(0)
 			for _, m := range c.members {
@@ -308,7 +308,7 @@ func TestRule13AllLosePower(t *testing.T) {
 			if err := Recover(Options{
 				Self: best.r, TopicID: [16]byte{1}, Dir: best.dir, FS: c.disks[best], Votes: best.votes, Sync: c.sync,
 				Config: c.options(best).Config,
-			}, term+1, 0, 0); !errors.Is(err, ErrGoneOn) {
+			}, term+1, 0, 0); !errors.Is(err, ErrLogChanged) {
 				t.Errorf("seed %d: it is led, and recovered once more: %v", seed, err)
 			}
 			c.stopAll()
@@ -369,7 +369,7 @@ func TestMarkersAreSynced(t *testing.T) {
 			c.mark(l, Marker{ProducerID: 7, ProducerEpoch: 1, Commit: true, TransactionVersion: 2})
 			c.lose(false, c.members...)
 			var best *member
-			var top Standing
+			var top LogPosition
 			term := uint64(0)
 			for _, m := range c.members {
 				s := c.rests(m)
@@ -403,10 +403,10 @@ func TestRule13UncleanWhateverFails(t *testing.T) {
 			c.fill(c.leader(), 1, 0, 20)
 			c.converge()
 			m := c.members[0]
-			s := m.p.Standing()
+			s := m.p.LogPosition()
 			c.lose(false, m)
 			if chosen {
-				if err := Recover(c.options(m), s.Term+10, s.LastTerm, s.LastIndex+1); !errors.Is(err, ErrGoneOn) {
+				if err := Recover(c.options(m), s.Term+10, s.LastTerm, s.LastIndex+1); !errors.Is(err, ErrLogChanged) {
 					t.Errorf("it is what it was: %v", err)
 				}
 			} else {

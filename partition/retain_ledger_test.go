@@ -25,7 +25,8 @@ func (c *testCluster) retainAll() {
 	}
 }
 
-// Rule Q13: the log start passes only settled records, whether age, size, DeleteRecords or an outdated decision moves it.
+// Rule Q13: the log start passes only settled records, whether age, size, DeleteRecords or an outdated decision moves
+// it.
 func TestRuleQ13UnsettledRecordsStay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -356,7 +357,7 @@ func TestRuleQ12LedgerLearnsOfARecovery(t *testing.T) {
 			}
 			c.lose(false, c.members...)
 			var best *member
-			var top Standing
+			var top LogPosition
 			term := uint64(0)
 			for _, m := range c.members {
 				s := c.rests(m)

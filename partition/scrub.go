@@ -31,7 +31,7 @@ func (p *Partition) Scrub(pace func(bytes int) error) error {
 }
 
 // scrubCheckpoints removes corrupt checkpoints. A restart then replays from an earlier one, and retention stops at
-// another segment. Only the checkpoint below the first entry has no substitute: see FillsNone.
+// another segment. Only the checkpoint below the first entry has no substitute: see LacksFirstCheckpoint.
 func (p *Partition) scrubCheckpoints(pace func(bytes int) error) error {
 	p.mu.Lock()
 	indexes := slices.Sorted(maps.Keys(p.checkpoints.durable))

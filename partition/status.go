@@ -95,8 +95,8 @@ type ReplicaBacklog struct {
 	Bytes   int64 // measured in the leader's files; their whole size if the replica has not answered
 }
 
-// ReplicaBacklogs returns, on the serving leader, how many bytes remain to be sent to each other replica. The figure stays
-// accurate under retention and compaction.
+// ReplicaBacklogs returns, on the serving leader, how many bytes remain to be sent to each other replica. The figure
+// stays accurate under retention and compaction.
 func (p *Partition) ReplicaBacklogs() ([]ReplicaBacklog, error) {
 	if _, err := p.serving(); err != nil {
 		return nil, err

@@ -96,8 +96,8 @@ func growth(size int) int {
 	return 4
 }
 
-// ReadFrameInSteps reads a frame of n bytes into a buffer that starts with first bytes, and grows whenever it is full. It calls reserve
-// with the capacity of each buffer before allocating it, and gives up if that fails.
+// ReadFrameInSteps reads a frame of n bytes into a buffer that starts with first bytes, and grows whenever it is full.
+// It calls reserve with the capacity of each buffer before allocating it, and gives up if that fails.
 func ReadFrameInSteps(r io.Reader, n, first int, reserve func(capacity int) error) (*Frame, error) {
 	var f *Frame
 	for size, got := min(n, first), 0; ; size, got = min(n, growth(size)*size), size {

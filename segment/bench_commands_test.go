@@ -6,7 +6,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// fillCommands appends 100 MB of batches of 1 KiB with a command of 64 bytes behind each, as the log of a busy queue has them.
+// fillCommands appends 100 MB of batches of 1 KiB with a command of 64 bytes behind each, as the log of a busy queue
+// has them.
 func fillCommands(b *testing.B, l *Log, bytes int64) {
 	b.Helper()
 	batch, command := makeBatch(10, 1000, make([]byte, 1<<10)), make([]byte, 64)

@@ -253,7 +253,8 @@ func TestCompact(t *testing.T) {
 	})
 }
 
-// TestCompactMerges: small neighbours become one segment, and one gap. Full segments that a pass makes small are merged by the next.
+// TestCompactMerges: small neighbours become one segment, and one gap. Full segments that a pass makes small are merged
+// by the next.
 func TestCompactMerges(t *testing.T) {
 	l, _, m := testLog(t, crashfs.New(1), Config{Fsync: true, SegmentBytes: 4000, IndexIntervalBytes: 150})
 	for range 20 {

@@ -2,12 +2,14 @@ package segment
 
 import "github.com/balsa-broker/balsa/protocol/record"
 
-// Compaction leaves batches without records in the log, because replicas rebuild the state of producers from them. Consumers
-// have no use for them, and some clients (segmentio/kafka-go) crash on two in a row, so ReadRecords skips them.
+// Compaction leaves batches without records in the log, because replicas rebuild the state of producers from them.
+// Consumers have no use for them, and some clients (segmentio/kafka-go) crash on two in a row, so ReadRecords skips
+// them.
 //
-// Skipping requires the header of every batch, which an ordinary read does not need. The log therefore tracks the end of the
-// last empty batch that it has seen, and reads above that offset take the ordinary path. Nothing is stored for this purpose:
-// every frame is written or checked by this process before it is served (checked.go), and both call noteEmpty.
+// Skipping requires the header of every batch, which an ordinary read does not need. The log therefore tracks the end
+// of the last empty batch that it has seen, and reads above that offset take the ordinary path. Nothing is stored for
+// this purpose: every frame is written or checked by this process before it is served (checked.go), and both call
+// noteEmpty.
 
 // empty reports whether e is a batch without records.
 func (e *Entry) empty() bool { return e.Type == Batch && e.Size == record.HeaderSize }
@@ -25,8 +27,8 @@ func (l *Log) noteEmpty(e *Entry) {
 	}
 }
 
-// ReadRecords is ReadOffsets without the batches that have no records. If only such batches are left below limit, it returns
-// the last of them, so that the reader's position still reaches limit.
+// ReadRecords is ReadOffsets without the batches that have no records. If only such batches are left below limit, it
+// returns the last of them, so that the reader's position still reaches limit.
 func (l *Log) ReadRecords(offset, limit int64, maxBytes int, minOne bool) ([]Range, error) {
 	if offset >= l.emptyEnd.Load() {
 		out, err := l.ReadOffsets(offset, limit, maxBytes, minOne)

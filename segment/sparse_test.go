@@ -22,7 +22,8 @@ func cpuTime() time.Duration {
 	return time.Duration(r.Utime.Nano() + r.Stime.Nano())
 }
 
-// Small appends to a thousand logs in turn, by so many goroutines at once, each synced: in the log's own file (from=-1) or the journal.
+// Small appends to a thousand logs in turn, by so many goroutines at once, each synced: in the log's own file (from=-1)
+// or the journal.
 func BenchmarkSparse(b *testing.B) {
 	for _, writers := range []int{1, 2, 4, 20} {
 		for _, from := range []int{-1, 1} {

@@ -188,7 +188,7 @@ func (f *Driver) answerFor(r *Replica) (answer, bool) {
 	}
 	ra := p.Raft()
 	voters := Voters(ra)
-	s := answer{term: ra.CurrentTerm(), leader: Leader(ra), voter: slices.Contains(voters, r.Self) && (p.StoresAgain() || len(voters) == 1)}
+	s := answer{term: ra.CurrentTerm(), leader: Leader(ra), voter: slices.Contains(voters, r.Self) && (p.Writable() || len(voters) == 1)}
 	switch ra.State() {
 	case raft.Follower:
 		s.state = stateFollower

@@ -12,8 +12,9 @@ const (
 	anyCharacter rune = -2
 )
 
-// like compares a value with a pattern, which is split at each %. The first segment must match at the start of the value and the last
-// one at its end. Each other segment takes its leftmost match, so the search never returns to an earlier segment.
+// like compares a value with a pattern, which is split at each %. The first segment must match at the start of the
+// value and the last one at its end. Each other segment takes its leftmost match, so the search never returns to an
+// earlier segment.
 type like struct {
 	x        node
 	segments []segment

@@ -52,7 +52,8 @@ func BenchmarkInOrder(b *testing.B) {
 
 const million = 1_000_000
 
-// One operation is one of a million records: they are assigned to 8 consumers, return with the session, and are assigned again.
+// One operation is one of a million records: they are assigned to 8 consumers, return with the session, and are
+// assigned again.
 func BenchmarkMillionReturned(b *testing.B) {
 	for b.Loop() {
 		l, s, _ := consumers(b, 8, million)

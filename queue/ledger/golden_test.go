@@ -63,7 +63,8 @@ func read(t *testing.T, path string) []byte {
 	return b
 }
 
-// writeLog writes a random log, and the ledgers that it gives. An entry is its records, the size of its frame, and the frame.
+// writeLog writes a random log, and the ledgers that it gives. An entry is its records, the size of its frame, and the
+// frame.
 func writeLog(t *testing.T, path string) {
 	t.Helper()
 	r := rand.New(rand.NewPCG(5, 5))

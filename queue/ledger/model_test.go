@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-// This file is a model of how messages are delivered and settled: three brokers, each with a gateway and clients, and a leader of the
-// queue, which changes. Brokers are cut off or killed, and messages between them are lost or come late. The ledgers are real, and all that
-// changes them is a frame in a log. What must hold:
+// This file is a model of how messages are delivered and settled: three brokers, each with a gateway and clients, and a
+// leader of the queue, which changes. Brokers are cut off or killed, and messages between them are lost or come late.
+// The ledgers are real, and all that changes them is a frame in a log. What must hold:
 //
 //   - A message that was written to a client is written again only with redelivered=true.
 //   - A message whose ack was committed is never written again.

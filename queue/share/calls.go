@@ -96,8 +96,8 @@ func (s *Service) serveGrant(ctx context.Context, _ int32, payload []byte) ([]by
 	return binary.AppendVarint(binary.BigEndian.AppendUint64(nil, grant.ID), grant.Start), nil
 }
 
-// GroupOffsets makes the leaders of the partitions apply the group's current grants, and returns the group's offsets. It
-// retries until all leaders have answered or ctx ends.
+// GroupOffsets makes the leaders of the partitions apply the group's current grants, and returns the group's offsets.
+// It retries until all leaders have answered or ctx ends.
 func (s *Service) GroupOffsets(ctx context.Context, group string, keys []meta.PartitionKey) map[meta.PartitionKey]GroupOffsets {
 	all := make(map[meta.PartitionKey]GroupOffsets, len(keys))
 	for _, k := range keys {

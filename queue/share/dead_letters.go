@@ -199,8 +199,9 @@ func (w *letterWriter) add(st state, rec *record.Record) bool {
 	return true
 }
 
-// awaitLetters delays the response to a rejection until the dead letters are written, which is normally a matter of milliseconds.
-// It gives up at the deadline or when an attempt fails: the rejection is committed, and the letters follow later (rule S6).
+// awaitLetters delays the response to a rejection until the dead letters are written, which is normally a matter of
+// milliseconds. It gives up at the deadline or when an attempt fails: the rejection is committed, and the letters
+// follow later (rule S6).
 func (b *sharePartition) awaitLetters(ctx context.Context, deadline time.Time, of *ledger, rejected []span) {
 	if len(rejected) == 0 {
 		return

@@ -12,9 +12,10 @@ import (
 	"github.com/balsa-broker/balsa/internal/fields"
 )
 
-// With share.acquire.mode=record_limit, the Java client fetches from one broker at a time: once for each of its partitions, in turn.
-// A long poll at an idle broker would delay the records that are ready at the others. So when such a fetch starts to wait, its
-// broker asks the other brokers to watch the member's sessions, and ends the fetch when one of them reports a ready record.
+// With share.acquire.mode=record_limit, the Java client fetches from one broker at a time: once for each of its
+// partitions, in turn. A long poll at an idle broker would delay the records that are ready at the others. So when such
+// a fetch starts to wait, its broker asks the other brokers to watch the member's sessions, and ends the fetch when one
+// of them reports a ready record.
 //
 // Both calls have the same payload, and return at once with an empty answer:
 //
@@ -31,7 +32,8 @@ const (
 
 type memberKey struct{ group, member string }
 
-// rotation is the state of a session whose client may fetch from one broker at a time. It is guarded by the session's mu.
+// rotation is the state of a session whose client may fetch from one broker at a time. It is guarded by the session's
+// mu.
 type rotation struct {
 	member     string              // empty until Announce
 	partitions []meta.PartitionKey // replaced, never modified
@@ -61,8 +63,8 @@ func (r *rotation) changed() {
 	}
 }
 
-// Announce lets other brokers ask whether records are ready for the session's member in the given partitions. The caller must not
-// modify the slice afterwards.
+// Announce lets other brokers ask whether records are ready for the session's member in the given partitions. The
+// caller must not modify the slice afterwards.
 func (c *Session) Announce(member string, partitions []meta.PartitionKey) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -86,8 +88,8 @@ func (c *Session) Visited() {
 	c.rotation.visits++
 }
 
-// ReadyElsewhere returns a channel that is closed if the member could acquire a record at another broker within the given time.
-// The fetch calls stop when it ends. Announce must have been called.
+// ReadyElsewhere returns a channel that is closed if the member could acquire a record at another broker within the
+// given time. The fetch calls stop when it ends. Announce must have been called.
 func (c *Session) ReadyElsewhere(within time.Duration) (ready <-chan struct{}, stop func()) {
 	waiting := make(chan struct{})
 	c.mu.Lock()
@@ -129,7 +131,8 @@ func (c *Session) tell(node int32, kind wire.Kind, number uint64) {
 	})
 }
 
-// serveSession returns the handler of one of the two calls. It runs f under the mu of the member's session, if there is one.
+// serveSession returns the handler of one of the two calls. It runs f under the mu of the member's session, if there is
+// one.
 func (s *Service) serveSession(f func(c *Session, from int32, number uint64)) func(context.Context, int32, []byte) ([]byte, error) {
 	return func(_ context.Context, from int32, payload []byte) ([]byte, error) {
 		r := &fields.Reader{Rest: payload}
@@ -152,10 +155,10 @@ func (c *Session) serveWant(from int32, millis uint64) {
 	c.addWatcher(from, time.Duration(min(millis, uint64(maxWatch.Milliseconds())))*time.Millisecond)
 }
 
-// serveWake ends the waiting fetch. A client that takes its partitions in turn reaches the other broker after one fetch for each
-// partition of this session, or a few more while it has acknowledgements in flight there. Those further fetches end after a delay
-// that doubles each time. Otherwise a client that never goes there, for example because it has paused those partitions, would send
-// empty fetches in a tight loop.
+// serveWake ends the waiting fetch. A client that takes its partitions in turn reaches the other broker after one fetch
+// for each partition of this session, or a few more while it has acknowledgements in flight there. Those further
+// fetches end after a delay that doubles each time. Otherwise a client that never goes there, for example because it
+// has paused those partitions, would send empty fetches in a tight loop.
 func (c *Session) serveWake(from int32, visits uint64) {
 	r := &c.rotation
 	waiting := r.waiting

@@ -8,7 +8,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// rotating returns the two sessions of one member: at the leader of the partition, and at a broker that has nothing for it.
+// rotating returns the two sessions of one member: at the leader of the partition, and at a broker that has nothing for
+// it.
 func (w *world) rotating() (busy, idle *Session) {
 	busy = w.session("g")
 	idle = w.brokers[1-w.index(w.leader())].NewSession("g")

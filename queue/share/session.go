@@ -26,7 +26,8 @@ type Session struct {
 type source interface {
 	alive() bool
 	acquire(c *Session, limits Limits) (Delivery, error)
-	// ready reports whether acquire may find a record. If not, one of the channels is closed when that may have changed.
+	// ready reports whether acquire may find a record. If not, one of the channels is closed when that may have
+	// changed.
 	ready(c *Session) (bool, [2]<-chan struct{})
 	// release fails the deliveries of all records that the session holds.
 	release(c *Session)
