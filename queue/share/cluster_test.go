@@ -65,8 +65,7 @@ func (w *world) start(i int) {
 		"group.share.min.record.lock.duration.ms": "1000", "log.cleaner.backoff.ms": "50", "log.dirs": w.dirs[i],
 	})
 	testkit.Must(w.t, err)
-	s := New(Options{MaintainEvery: 20 * time.Millisecond, SnapshotEvery: 1000})
-	s.store = w.store
+	s := New(Options{Store: w.store, MaintainEvery: 20 * time.Millisecond, SnapshotEvery: 1000})
 	n, err := cluster.Start(w.ctx, cluster.Options{
 		NodeID: int32(i + 1), DataDir: w.dirs[i], ClusterListen: loopback.Any(w.t), GossipListen: loopback.Any(w.t), Join: slices.Clone(w.join),
 		BootstrapExpect: len(w.brokers), Version: "test", Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9000 + int32(i)}},

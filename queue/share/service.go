@@ -50,8 +50,10 @@ type Coordinator interface {
 // Options configure a Service.
 type Options struct {
 	Logger *slog.Logger // default: none
-	// Queues provides the AMQP queues that groups may read, and stores dead letters.
+	// Queues provides the AMQP queues that groups may read.
 	Queues *queue.Service
+	// Store appends a batch of dead letters to a partition. The default is Queues.Store.
+	Store func(context.Context, meta.PartitionKey, record.Batch) error
 	// LetterWait limits how long the response to a rejection waits for the dead letter. The default is one second.
 	LetterWait time.Duration
 	// MaintainEvery is the interval of the leader's maintenance. The default is ten seconds.
@@ -64,7 +66,7 @@ type Options struct {
 type Service struct {
 	log    *slog.Logger
 	queues *queue.Service
-	store  func(context.Context, meta.PartitionKey, record.Batch) error // queues.Store, except in tests
+	store  func(context.Context, meta.PartitionKey, record.Batch) error
 
 	node        *cluster.Node // set before started is closed
 	coordinator Coordinator   // set before started is closed
@@ -91,7 +93,10 @@ func New(o Options) *Service {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	s := &Service{log: o.Logger, queues: o.Queues, store: o.Queues.Store, started: make(chan struct{})}
+	if o.Store == nil && o.Queues != nil {
+		o.Store = o.Queues.Store
+	}
+	s := &Service{log: o.Logger, queues: o.Queues, store: o.Store, started: make(chan struct{})}
 	s.letterWait = cmp.Or(o.LetterWait, time.Second)
 	s.maintainEvery = cmp.Or(o.MaintainEvery, 10*time.Second)
 	s.snapshotEvery = cmp.Or(o.SnapshotEvery, 1<<20)
