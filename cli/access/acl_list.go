@@ -142,26 +142,19 @@ func aclRemove(c *cli.Context) error {
 	}
 	filters := narrowFilters(c, filtersFor(args, about), ops)
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		apply, status := removeRules, "removed"
 		if c.Bool("dry-run") {
-			rules, err := listRules(ctx, c, adm, filters)
-			if err != nil {
-				return err
-			}
-			return showRemoved(c, rules, "would be removed")
+			apply, status = listRules, "would be removed"
 		}
-		rules, err := removeRules(ctx, c, adm, filters)
+		rules, err := apply(ctx, c, adm, filters)
 		if err != nil {
 			return err
 		}
-		return showRemoved(c, rules, "removed")
+		if len(rules) == 0 {
+			return base.Errorf(base.ExitNotFound, "there is no such rule; balsa acl list shows those that exist")
+		}
+		return showRules(c, rules, status)
 	})
-}
-
-func showRemoved(c *cli.Context, rules []meta.ACL, status string) error {
-	if len(rules) == 0 {
-		return base.Errorf(base.ExitNotFound, "there is no such rule; balsa acl list shows those that exist")
-	}
-	return showRules(c, rules, status)
 }
 
 // narrowFilters returns a copy of each filter forevery selected operation and host.

@@ -1,6 +1,7 @@
 package base
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -114,4 +115,12 @@ func Suggest(word string, known []string) string {
 		return fmt.Sprintf("; did you mean %s?", best)
 	}
 	return "; see --help"
+}
+
+// WithTimeLimit returns a context that ends after the duration in a flag. Zero or less means no limit.
+func WithTimeLimit(c *cli.Context, flag string) (context.Context, context.CancelFunc) {
+	if d := c.Duration(flag); d > 0 {
+		return context.WithTimeout(c.Context, d)
+	}
+	return context.WithCancel(c.Context)
 }

@@ -8,7 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
+
+	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/internal/text"
 )
@@ -148,4 +151,17 @@ func Truncate(s string) string {
 		return s
 	}
 	return strings.ToValidUTF8(s[:most], "") + "..."
+}
+
+// ReadDocument reads a text file, or standard input for "-", and converts it to UTF-8.
+func ReadDocument(c *cli.Context, name string) (b []byte, err error) {
+	if name == "-" {
+		b, err = io.ReadAll(Interruptible(c.Context, c.App.Reader))
+	} else {
+		b, err = os.ReadFile(name)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return text.Document(b)
 }

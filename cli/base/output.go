@@ -16,6 +16,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/internal/words"
 )
 
 // OutputFlag returns --output, which every command that prints data has.
@@ -170,4 +172,12 @@ func WrapText(text string, width int, indent string) string {
 		column += n
 	}
 	return b.String()
+}
+
+// OptionalBytes formats a size, or returns "-" for nil.
+func OptionalBytes(n *int64) string {
+	if n == nil {
+		return "-"
+	}
+	return words.Bytes(*n)
 }

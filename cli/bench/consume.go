@@ -71,12 +71,8 @@ func benchConsume(c *cli.Context) error {
 		own, part := plans[i%len(plans)], base.TopicPartition{Topic: topic, Partition: p}
 		own.Starts[topic][p], own.Ends[part], own.Next[part] = plan.Starts[topic][p], plan.Ends[part], plan.Next[part]
 	}
-	ctx, cancel := context.WithCancel(c.Context)
+	ctx, cancel := base.WithTimeLimit(c, "duration")
 	defer cancel()
-	if d := c.Duration("duration"); d > 0 {
-		ctx, cancel = context.WithTimeout(c.Context, d)
-		defer cancel()
-	}
 	var records, bytes atomic.Int64
 	polls := make([]histogram.Histogram, len(clients))
 	failures := make([]error, len(clients))

@@ -71,12 +71,8 @@ func benchProduce(c *cli.Context) error {
 		defer client.Close()
 		loads[i] = &produceLoad{client: client, values: values, limit: evenShare(limit, i, len(loads)), rate: report.TargetRate / float64(len(loads)), pause: time.Millisecond}
 	}
-	ctx := c.Context
-	if d := c.Duration("duration"); d > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, d)
-		defer cancel()
-	}
+	ctx, cancel := base.WithTimeLimit(c, "duration")
+	defer cancel()
 	start := time.Now()
 	var running sync.WaitGroup
 	for _, l := range loads {

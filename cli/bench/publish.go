@@ -84,10 +84,7 @@ func queueBench(c *cli.Context) (ctx context.Context, queues []string, cleanup f
 	if err := each(func(q string) any { return &wire.QueueDeclare{Queue: q, Durable: true, Arguments: kind} }); err != nil {
 		return nil, nil, nil, err
 	}
-	ctx, cancel := c.Context, func() {}
-	if d := c.Duration("duration"); d > 0 {
-		ctx, cancel = context.WithTimeout(ctx, d)
-	}
+	ctx, cancel := base.WithTimeLimit(c, "duration")
 	return ctx, queues, func() {
 		cancel()
 		if !c.Bool("delete") {

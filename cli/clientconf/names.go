@@ -3,8 +3,11 @@ package clientconf
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
+
+	"github.com/balsa-broker/balsa/internal/edits"
 )
 
 var (
@@ -137,4 +140,15 @@ func oneOf(v string, known []string) error {
 		return fmt.Errorf("%q must be one of %s", v, strings.Join(known, ", "))
 	}
 	return nil
+}
+
+// nearest returns the supported setting of which name is probably a misspelling, or "".
+func nearest(name string) string {
+	best, least := "", 1+len(name)/3
+	for _, s := range slices.Sorted(maps.Keys(settings)) { // Sorting makes ties deterministic.
+		if d := edits.Distance(name, s); d < least {
+			best, least = s, d
+		}
+	}
+	return best
 }

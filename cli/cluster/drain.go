@@ -141,12 +141,8 @@ const (
 
 // waitForBroker prints the state whenever it changes, and returns when nothing is left to do.
 func waitForBroker(c *cli.Context, client api.Client, s *api.BrokerState) error {
-	ctx := c.Context
-	if limit := c.Duration("timeout"); limit > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, limit)
-		defer cancel()
-	}
+	ctx, cancel := base.WithTimeLimit(c, "timeout")
+	defer cancel()
 	shown, heard := "", time.Now()
 	for {
 		if line := operations.BrokerLine(s); line != shown && !base.JSONOutput(c) {

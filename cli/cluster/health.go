@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -11,9 +10,6 @@ import (
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/retry"
-	"github.com/balsa-broker/balsa/internal/vfs"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/segment"
 )
 
 func HealthCommand() *cli.Command {
@@ -79,39 +75,4 @@ func askHealth(c *cli.Context, a *base.Connector, client api.Client, path string
 		client = base.Tunnel(cl)
 	}
 	return base.CheckHealth(c.Context, client, path)
-}
-
-func SegmentCommand() *cli.Command {
-	return &cli.Command{
-		Name: "segment", Usage: "inspect segment files",
-		Subcommands: []*cli.Command{{
-			Name: "dump", Usage: "print the entries of a segment file and verify them", ArgsUsage: "FILE...",
-			Description: `Prints one line for each entry: record batches, and Raft entries that clients never see. Exits
-with 6 if a file is damaged. The file of a running broker may end with an incomplete write.
-
-Examples:
-  balsa segment dump balsa-data/topics/orders-0-*/00000000000000000000.log
-  balsa segment dump -o json balsa-data/topics/orders-0-*/*.log`,
-			Flags:  []cli.Flag{base.OutputFlag()},
-			Action: segmentDump,
-		}},
-	}
-}
-
-func segmentDump(c *cli.Context) error {
-	damaged := 0
-	var failures []error
-	for _, name := range c.Args().Slice() {
-		sound, err := segment.Dump(c.App.Writer, vfs.OS(), name, base.JSONOutput(c))
-		switch {
-		case err != nil:
-			failures = append(failures, err)
-		case !sound:
-			damaged++
-		}
-	}
-	if len(failures) == 0 && damaged > 0 {
-		return base.Errorf(base.ExitUnhealthy, "%s damaged", words.Plural(damaged, "file"))
-	}
-	return errors.Join(failures...)
 }

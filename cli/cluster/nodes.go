@@ -16,7 +16,6 @@ import (
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/retry"
-	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -78,10 +77,7 @@ func readNodes(ctx context.Context, c *cli.Context) (nodes []operations.Node, er
 func printNodes(w io.Writer, nodes []operations.Node, now time.Time) error {
 	var rows [][]string
 	for _, n := range nodes {
-		size := "-"
-		if n.Bytes != nil {
-			size = words.Bytes(*n.Bytes)
-		}
+		size := base.OptionalBytes(n.Bytes)
 		state := n.State()
 		if !n.Down.IsZero() {
 			state += ", for " + max(0, now.Sub(n.Down)).Truncate(time.Second).String()

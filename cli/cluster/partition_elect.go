@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -84,10 +85,7 @@ func electLeaders(ctx context.Context, c *cli.Context, adm operations.Client, se
 		}
 	}
 	slices.SortFunc(list, func(a, b result) int {
-		if a.Topic != b.Topic {
-			return strings.Compare(a.Topic, b.Topic)
-		}
-		return int(a.Partition) - int(b.Partition)
+		return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 	err = base.ShowText(c, list, func(w io.Writer) error {
 		var rows [][]string

@@ -5,10 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
-	"os"
 	"slices"
 	"strings"
 
@@ -17,7 +15,6 @@ import (
 	"github.com/balsa-broker/balsa/admin/management"
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/text"
 )
 
 func DefinitionsCommand() *cli.Command {
@@ -86,16 +83,7 @@ Examples:
 }
 
 func readDefinitions(c *cli.Context, file string) (map[string]json.RawMessage, error) {
-	var b []byte
-	var err error
-	if file == "-" {
-		b, err = io.ReadAll(base.Interruptible(c.Context, c.App.Reader))
-	} else {
-		b, err = os.ReadFile(file) //nolint:gosec // the user names the file
-	}
-	if err == nil {
-		b, err = text.Document(b)
-	}
+	b, err := base.ReadDocument(c, file)
 	if err != nil {
 		return nil, base.Usagef("%v", err)
 	}

@@ -56,10 +56,7 @@ Examples:
 			&cli.StringFlag{Name: "half-id", Usage: "send half messages of the transaction with this `ID`"},
 			&cli.IntFlag{Name: "priority", Usage: "message priority `N`, at most 255"},
 			&cli.BoolFlag{Name: "no-confirm", Usage: "do not wait for confirms, so storage is not verified"},
-			&cli.StringFlag{
-				Name: "encoding", Usage: "encoding `NAME` of the input, such as windows-1252, or binary",
-				DefaultText: "UTF-8 or UTF-16",
-			},
+			recordio.EncodingFlag(),
 			&cli.IntFlag{Name: "max-line-bytes", Value: 16 << 20, Usage: "maximum length of an input line"},
 			base.VHostFlag(), base.OutputFlag(),
 		),

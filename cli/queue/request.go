@@ -38,10 +38,7 @@ Examples:
 				Usage: "add the header `KEY=VALUE` to every request",
 			},
 			&cli.StringFlag{Name: "content-type", Usage: "content `TYPE`, such as application/json"},
-			&cli.StringFlag{
-				Name: "encoding", Usage: "encoding `NAME` of the input, such as windows-1252, or binary",
-				DefaultText: "UTF-8 or UTF-16",
-			},
+			recordio.EncodingFlag(),
 			&cli.IntFlag{Name: "max-line-bytes", Value: 16 << 20, Usage: "maximum length of an input line"},
 			messageFormatFlag(), base.VHostFlag(), base.OutputFlag(),
 		),

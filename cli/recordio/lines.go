@@ -209,3 +209,11 @@ func RecordTemplate(c *cli.Context, topic string) (kgo.Record, error) {
 	}
 	return r, err
 }
+
+// EncodingFlag returns --encoding, which NewLineSource reads.
+func EncodingFlag() cli.Flag {
+	return &cli.StringFlag{
+		Name: "encoding", DefaultText: "UTF-8 or UTF-16",
+		Usage: "encoding `NAME` of the input, such as windows-1252, or binary",
+	}
+}

@@ -43,7 +43,7 @@ Examples:
 			&cli.StringSliceFlag{Name: "topic", Aliases: []string{"t"}, Usage: "only `TOPIC[:PARTITION,...]`"},
 			&cli.BoolFlag{Name: "share", Usage: "create the group as a share group if it does not exist"},
 			&cli.BoolFlag{Name: "execute", Usage: "apply the new offsets"},
-			&cli.BoolFlag{Name: "dry-run", Usage: "only say what would be done (the default)"},
+			base.PreviewFlag("execute"),
 			base.OutputFlag(),
 		),
 		Action: groupReset,
@@ -58,9 +58,6 @@ func groupReset(c *cli.Context) error {
 	target, err := readResetTarget(c, group)
 	if err != nil {
 		return err
-	}
-	if c.Bool("execute") && c.Bool("dry-run") {
-		return base.Usagef("--execute and --dry-run cannot be combined")
 	}
 	wanted, err := selectedPartitions(c)
 	if err != nil {

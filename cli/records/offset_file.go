@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,7 +15,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/text"
 )
 
 // fileOffset is a line of a file of offsets, or an object of a JSON file.
@@ -35,17 +33,8 @@ func readOffsetFile(c *cli.Context, name, group string) ([]kadm.Offset, error) {
 	fail := func(err error) ([]kadm.Offset, error) {
 		return nil, base.Usagef("--to-file %s: %v", name, err)
 	}
-	var b []byte
-	var err error
-	if name == "-" {
-		b, err = io.ReadAll(base.Interruptible(c.Context, c.App.Reader))
-	} else {
-		b, err = os.ReadFile(name)
-	}
+	b, err := base.ReadDocument(c, name)
 	if err != nil {
-		return fail(err)
-	}
-	if b, err = text.Document(b); err != nil {
 		return fail(err)
 	}
 	rows, err := parseOffsets(b)

@@ -42,10 +42,7 @@ Examples:
 			&cli.StringFlag{
 				Name: "input", Aliases: []string{"i"}, Value: "lines", Usage: "input `FORMAT`: lines or json",
 			},
-			&cli.StringFlag{
-				Name: "encoding", Usage: "encoding `NAME` of the input, such as windows-1252, or binary",
-				DefaultText: "UTF-8 or UTF-16",
-			},
+			recordio.EncodingFlag(),
 			&cli.StringFlag{
 				Name: "key-separator", Aliases: []string{"K"},
 				Usage: "separator between key and value on each line; \\t is a tab, and \\x1f is a byte",

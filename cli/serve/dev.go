@@ -83,19 +83,13 @@ func dev(c *cli.Context) error {
 	}
 	brokers := make([]*server.Server, 0, n)
 	stop := func() error {
-		errs := make(chan error, len(brokers))
+		errs := make([]error, len(brokers))
 		var stopping sync.WaitGroup
-		for _, r := range brokers {
-			stopping.Go(func() { errs <- r.Stop() })
+		for i, r := range brokers {
+			stopping.Go(func() { errs[i] = r.Stop() })
 		}
 		stopping.Wait()
-		close(errs)
-		for err := range errs {
-			if err != nil {
-				return err
-			}
-		}
-		return nil
+		return cmp.Or(errs...)
 	}
 	failed := make(chan error, n)
 	for _, s := range all {

@@ -169,11 +169,8 @@ func printDescriptions(c *cli.Context, descriptions []topicDescription) error {
 			if p.Leader < 0 {
 				leader = "none"
 			}
-			size := "-"
-			if p.Bytes != nil {
-				size = words.Bytes(*p.Bytes)
-				total += *p.Bytes
-			}
+			size := base.OptionalBytes(p.Bytes)
+			total += base.OrZero(p.Bytes)
 			rows = append(rows, []string{
 				strconv.Itoa(int(p.Partition)), leader, strconv.Itoa(int(p.LeaderEpoch)), words.Ints(p.Replicas), words.Ints(p.InSync),
 				base.OptionalNumber(p.Start), base.OptionalNumber(p.End), size, p.Error,

@@ -10,7 +10,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -72,10 +71,7 @@ func topicList(c *cli.Context) error {
 			}
 			r := listedTopic{d.Topic, topicID(d.ID), len(d.Partitions), d.Partitions.NumReplicas(), d.IsInternal, sizes[d.Topic], queues[d.Topic]}
 			rows = append(rows, r)
-			size := "-"
-			if r.Bytes != nil {
-				size = words.Bytes(*r.Bytes)
-			}
+			size := base.OptionalBytes(r.Bytes)
 			table = append(table, []string{r.Topic, strconv.Itoa(r.Partitions), strconv.Itoa(r.Factor), size, queueNote(r.Queue)})
 		}
 		return base.ShowWith(c, rows, []string{"TOPIC", "PARTITIONS", "REPLICAS", "SIZE", ""}, table, errors.Join(failures...))
