@@ -55,7 +55,7 @@ func TestDebugBundle(t *testing.T) {
 	folder := "balsa-bundle/" + strings.ReplaceAll(r.HTTPAddress(), ":", "_") + "/"
 	for name, has := range map[string]string{
 		"healthz.txt": "ok", "readyz.txt": "ready", "config.json": `"num.partitions"`, "cluster.json": `"local_replicas"`,
-		"metadata.json": `"orders"`, "raft.json": `"leader"`, "metrics.txt": "balsa_broker_ready 1", "goroutines.txt": "partition.(*Partition).loop",
+		"metadata.json": `"orders"`, "raft.json": `"leader"`, "metrics.txt": "balsa_broker_ready 1", "goroutines.txt": "partition.(*Partition).run",
 		"log.txt": "Member of the cluster",
 	} {
 		if !strings.Contains(content[folder+name], has) {
