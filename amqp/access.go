@@ -14,14 +14,16 @@ import (
 	"github.com/balsa-broker/balsa/queue/options"
 )
 
-// This file translates AMQP's methods into permissions. Package auth decides on them. RabbitMQ's permissions are these operations:
+// This file translates AMQP methods into the permissions that package auth checks. RabbitMQ's permissions correspond to
+// these operations:
 //
 //	configure   Create to declare, Delete to delete
-//	write       Write: to publish, to bind a queue, to name a destination for dead letters or forwarded messages
-//	read        Read: to consume, get and purge, and on the exchange to which something is bound
-//	            Describe to ask passively whether something exists
+//	write       Write: to publish, to bind a queue, to name a destination for dead-lettering or forwarding
+//	read        Read: to consume, get and purge, and on the source exchange of a binding
+//	            Describe: to declare passively
 
-// serverNamedQueue begins the names that the broker gives to queues. A client that declares a queue without a name needs Create on this prefix.
+// serverNamedQueue is the prefix of generated queue names. A client that declares a queue without a name needs Create
+// on this prefix.
 const serverNamedQueue = "amq.gen-"
 
 // allowed refuses a method that needs a permission which the client does not have.
@@ -43,7 +45,7 @@ func (c *conn) allowedRead(id wire.MethodID, name string) error {
 	return c.allowed(id, auth.OnQueue(kmsg.ACLOperationRead, c.vhost, name))
 }
 
-// refused is the error for a missing permission, in RabbitMQ's words.
+// refused returns RabbitMQ's error for a missing permission.
 func (c *conn) refused(r auth.Right) error {
 	what := "queue"
 	if r.IsExchange() {
@@ -53,7 +55,7 @@ func (c *conn) refused(r auth.Right) error {
 	return wire.Errorf(wire.AccessRefused, "access to %s '%s' in vhost '%s' refused for user '%s'", what, r.Name, c.vhost, user)
 }
 
-// allowedTopology checks the methods of the classes exchange and queue. name is the queue's.
+// allowedTopology checks the methods of the exchange and queue classes. name is the resolved queue name.
 func (ch *channel) allowedTopology(id wire.MethodID, method any, name string) error {
 	c := ch.c
 	if !c.s.o.Guard.Checks(c.identity) {
@@ -88,16 +90,17 @@ func (ch *channel) allowedTopology(id wire.MethodID, method any, name string) er
 	return wire.Errorf(wire.AccessRefused, "only super users may use %s", id)
 }
 
-// outlet remembers where a channel last published with permission.
+// outlet caches the last destination that a channel was permitted to publish to.
 type outlet = auth.Publisher
 
-// allowedPublish checks the message that has come in.
+// allowedPublish checks the permission for the incoming message.
 func (ch *channel) allowedPublish() error {
 	m := &ch.content
 	return ch.c.allowedMessage(&ch.outlet, &message.Message{Exchange: m.exchange, RoutingKey: m.key, Properties: m.properties})
 }
 
-// allowedCommit checks the messages of a transaction again, because a permission may have been withdrawn since they came in.
+// allowedCommit checks the messages of a transaction again, because a permission may have been revoked since they
+// arrived.
 func (ch *channel) allowedCommit(tx *transaction) error {
 	var p auth.Publisher
 	for i := range tx.messages {
@@ -115,7 +118,8 @@ func (c *conn) allowedMessage(p *auth.Publisher, m *message.Message) error {
 	if missing, ok := p.Check(g, c.identity, publishName, c.vhost, m); !ok {
 		return c.refused(missing)
 	}
-	// On a listener without authentication the login name proves nothing, so it must not pass for that of a real user.
+	// On a listener without authentication the login name proves nothing, so a client must not claim a real user's name
+	// as its user_id.
 	if c.identity.Principal == auth.Anonymous && g.Checks(c.identity) {
 		properties, _ := wire.ScanProperties(m.Properties) // malformed properties are refused later
 		if user := properties[wire.UserID]; string(user) == c.user && user != nil && !g.MayClaim(c.identity, c.user) {
@@ -128,7 +132,7 @@ func (c *conn) allowedMessage(p *auth.Publisher, m *message.Message) error {
 // rightsInterval is how soon consumers are checked after a change of the ACLs or the settings.
 const rightsInterval = 500 * time.Millisecond
 
-// watchRights ends the consumers of clients who may not read their queues any more.
+// watchRights cancels the consumers of clients that have lost the permission to read their queues.
 func (s *Server) watchRights() {
 	tick := time.NewTicker(rightsInterval)
 	defer tick.Stop()
@@ -167,7 +171,7 @@ func (s *Server) unlawful() (list []*consumer) {
 	return list
 }
 
-// revoke cancels a consumer as if its queue had gone. The client may settle what it has.
+// revoke cancels a consumer as if its queue had been deleted. The client may still settle its deliveries.
 func (k *consumer) revoke() {
 	ch, c := k.ch, k.ch.c
 	c.mu.Lock()
@@ -180,7 +184,7 @@ func (k *consumer) revoke() {
 	if !known {
 		return
 	}
-	_ = k.queue.Cancel(c.ctx) // it fails if the queue is gone
+	_ = k.queue.Cancel(c.ctx) // it fails only if the connection is closing
 	c.mu.Lock()
 	k.over = true
 	ends := ch.ends(k)

@@ -7,8 +7,8 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
-// auditedChange carries out a change of the topology and writes its audit line. Clients repeat their declarations at every start, so
-// only what has changed something is logged. Exclusive queues are private to one connection, and are left out.
+// auditedChange applies a topology change and writes its audit line. Clients repeat their declarations at every start,
+// so only real changes are logged. Exclusive queues are private to one connection, and are not logged.
 func (ch *channel) auditedChange(id wire.MethodID, method any, name string) error {
 	c := ch.c
 	g := c.s.o.Guard

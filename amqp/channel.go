@@ -9,38 +9,39 @@ import (
 	"github.com/balsa-broker/balsa/queue"
 )
 
-// flushTime is how long a client waits for queues that have no leader.
+// flushTime bounds how long a client waits for a queue to commit, for example while it has no leader.
 const flushTime = time.Second
 
-// channel is one channel of a connection. The fields before closed belong to the reader, or to the method that runs beside it.
+// channel is one channel of a connection. The fields before closed belong to the reader, or to the channel's
+// asynchronous method while one runs.
 type channel struct {
 	c         *conn
 	id        uint16
-	busy      chan struct{}    // closed when the method that runs beside the reader is done; nil: none does
-	pending   fifo[wire.Frame] // came while busy is not nil, and wait. Only the reader changes it, with the lock when it adds
-	lastQueue string           // the last that was declared; an empty name stands for it
-	prefetch  int              // of consumers to come
-	tx        *transaction     // nil: not in a transaction
-	mailbox   string           // the name under which answers to the channel's requests come (amq.rabbitmq.reply-to); empty: it takes none
+	busy      chan struct{}    // closed when the asynchronous method is done; nil if none is running
+	pending   fifo[wire.Frame] // frames that arrived while busy; only the reader changes it, and locks to add
+	lastQueue string           // the last queue declared, which an empty queue name stands for
+	prefetch  int              // for future consumers
+	tx        *transaction     // nil unless the channel is transactional
+	mailbox   string           // the name of the channel's mailbox for direct replies, if it has one
 	content   content
 	outlet    outlet
-	returned  []*consumer // have settled something that may be delivered again, and were not flushed
+	returned  []*consumer // consumers that have requeued or rejected messages since the last flush
 
-	// The connection's lock guards the rest.
-	closed    bool // by either side. Until the client has answered channel.close nothing else of it is heard
+	// The connection's lock guards the fields below.
+	closed    bool // by either side; frames are then ignored until channel.close-ok
 	confirms  *confirms
-	answering bool    // is in output.answers
-	lastTag   uint64  // of the last delivery
-	unacked   unacked // deliveries that the client has
+	answering bool   // the channel is in output.answers
+	lastTag   uint64 // the last delivery tag
+	unacked   unacked
 	overdue   overdueTimer
-	unwritten int                    // deliveries that need no ack and are being written
-	delivered int                    // how many of them are those of consumers
-	limit     int                    // of delivered, by basic.qos with global; 0: none
-	consumers map[string]*consumer   // by their tags, until they are cancelled
-	open      map[*consumer]struct{} // also those that are cancelled and have unacked deliveries, and those of basic.get
+	unwritten int                    // no-ack deliveries that are being written
+	delivered int                    // unacknowledged deliveries of consumers, not counting basic.get
+	limit     int                    // the global prefetch of basic.qos, which bounds delivered; 0 for none
+	consumers map[string]*consumer   // by consumer tag, until they are cancelled
+	open      map[*consumer]struct{} // also cancelled consumers and gets that have unacknowledged deliveries
 }
 
-// handle carries out a frame, or keeps it until its channel is free. An error ends the connection.
+// handle processes a frame, or queues it while its channel is busy. An error closes the connection.
 func (c *conn) handle(f wire.Frame) error {
 	if f.Kind == wire.FrameHeartbeat || f.Channel == 0 {
 		return c.handleConnection(f)
@@ -65,9 +66,9 @@ func (c *conn) handle(f wire.Frame) error {
 	}
 }
 
-// handle carries out a frame of a channel on which no method runs.
+// handle processes a frame of a channel that is not busy.
 func (ch *channel) handle(f wire.Frame) error {
-	if ch.closed { // only the reader and what runs beside it set it
+	if ch.closed { // needs no lock: only the reader and the asynchronous method set it
 		return ch.handleClosed(f)
 	}
 	if f.Kind != wire.FrameMethod {
@@ -83,7 +84,7 @@ func (ch *channel) handle(f wire.Frame) error {
 	return ch.fail(id, ch.handleMethod(id, arguments, f.Payload))
 }
 
-// handleConnection carries out a frame that belongs to no channel.
+// handleConnection processes a heartbeat or a frame on channel 0.
 func (c *conn) handleConnection(f wire.Frame) error {
 	switch {
 	case f.Kind == wire.FrameHeartbeat && f.Channel == 0:
@@ -105,7 +106,7 @@ func (c *conn) handleConnection(f wire.Frame) error {
 	return &methodError{id, &wire.Error{Code: wire.CommandInvalid, Text: id.String() + " may not come on channel 0 of an open connection"}}
 }
 
-// methodOf is the method in a frame, or 0.
+// methodOf returns the method in a frame, or 0.
 func methodOf(f wire.Frame) wire.MethodID {
 	if f.Kind != wire.FrameMethod {
 		return 0
@@ -118,7 +119,7 @@ func (c *conn) openChannel(f wire.Frame) error {
 	id := methodOf(f)
 	switch {
 	case id == idChannelCloseOk:
-		return nil // both sides have closed it
+		return nil // both sides have closed the channel at the same time
 	case id != idChannelOpen:
 		return &methodError{id, &wire.Error{Code: wire.ChannelError, Text: "expected 'channel.open'"}}
 	case f.Channel > c.channelMax:
@@ -133,7 +134,7 @@ func (c *conn) openChannel(f wire.Frame) error {
 	return nil
 }
 
-// handleClosed hears only the end of a channel that the broker has closed.
+// handleClosed ignores all frames of a channel that the broker has closed, until the client confirms the close.
 func (ch *channel) handleClosed(f wire.Frame) error {
 	id := methodOf(f)
 	if id != idChannelCloseOk && id != idChannelClose {
@@ -146,7 +147,7 @@ func (ch *channel) handleClosed(f wire.Frame) error {
 	return nil
 }
 
-// forget makes the channel's number free.
+// forget frees the channel number.
 func (ch *channel) forget() {
 	ch.c.mu.Lock()
 	delete(ch.c.channels, ch.id)
@@ -154,7 +155,8 @@ func (ch *channel) forget() {
 	ch.c.recent = nil
 }
 
-// fail tells the client that a method failed. It closes the channel, or returns an error that ends the connection.
+// fail reports the error of a method to the client. It closes the channel, or returns an error that closes the
+// connection.
 func (ch *channel) fail(id wire.MethodID, err error) error {
 	if err == nil || ch.c.ctx.Err() != nil {
 		return nil //nolint:nilerr // the client is gone
@@ -170,12 +172,13 @@ func (ch *channel) fail(id wire.MethodID, err error) error {
 	return nil
 }
 
-// close returns the channel's messages to their queues. Nothing is delivered after it. It returns the consumers, to be flushed.
+// close stops deliveries and requeues the channel's unacknowledged messages. It returns the consumers that need a
+// flush.
 func (ch *channel) close() []*consumer {
 	ch.dropPartialInput()
 	ch.c.mu.Lock()
 	ch.closed = true
-	for ch.unwritten > 0 && !ch.c.ended { // what the client gets without acks does not return
+	for ch.unwritten > 0 && !ch.c.ended { // no-ack deliveries that are being written must not be requeued
 		ch.c.changed.Wait()
 	}
 	ch.confirms.on = false
@@ -192,8 +195,8 @@ func (ch *channel) close() []*consumer {
 	return returned
 }
 
-// flush waits until the queues have what the consumers returned, but not for long. A client that returns messages and then gets an answer may
-// count on it that others can have them.
+// flush waits for up to flushTime until the consumers' outcomes are committed. A client that requeues messages and then
+// gets a reply can rely on other consumers seeing them.
 func (s *Server) flush(returned []*consumer) {
 	if len(returned) == 0 {
 		return
@@ -207,13 +210,14 @@ func (s *Server) flush(returned []*consumer) {
 	}
 }
 
-// flushReturned flushes what the channel has returned since the last call.
+// flushReturned flushes the consumers in ch.returned.
 func (ch *channel) flushReturned() {
 	ch.c.s.flush(ch.returned)
 	ch.returned = ch.returned[:0]
 }
 
-// beside runs a method that may have to wait for other brokers. The reader goes on with other channels meanwhile.
+// beside runs a method that may wait for other brokers on its own goroutine. The reader continues with other channels
+// meanwhile.
 func (ch *channel) beside(id wire.MethodID, run func() error) {
 	done := make(chan struct{})
 	ch.busy = done
@@ -221,7 +225,7 @@ func (ch *channel) beside(id wire.MethodID, run func() error) {
 		defer func() {
 			ch.c.mu.Lock()
 			defer ch.c.mu.Unlock()
-			resume := ch.pending.len() > 0 // before the reader may change it
+			resume := ch.pending.len() > 0 // read it before close(done) lets the reader change it
 			close(done)
 			if resume {
 				_ = ch.c.nc.SetReadDeadline(time.Unix(1, 0)) // wakes the reader
@@ -239,16 +243,16 @@ func (ch *channel) beside(id wire.MethodID, run func() error) {
 	}()
 }
 
-// reply answers a method, unless the client does not want that.
+// reply answers a method, unless the client has set no-wait.
 func (ch *channel) reply(noWait bool, m any) {
 	if !noWait {
 		ch.c.send(ch.id, m)
 	}
 }
 
-// handleMethod carries out a method that came on an open channel.
+// handleMethod processes a method on an open channel.
 func (ch *channel) handleMethod(id wire.MethodID, arguments, payload []byte) error {
-	switch id { // those that come with each message
+	switch id { // the fast path, for the methods that come with every message
 	case wire.IDPublish:
 		return ch.beginPublish(arguments)
 	case wire.IDAck:

@@ -7,20 +7,20 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
-// confirms knows which messages of a channel have no answer from the queues yet, and what the client is still to be told. The tags count from
-// 1. The connection's lock guards it.
+// confirms tracks which published messages of a channel the queues have not answered yet, and which confirms remain to
+// be written. Tags start at 1. The connection's lock guards it.
 type confirms struct {
 	ch      *channel
-	on      bool            // the client wants confirms
-	last    uint64          // tag of the last message
-	window  fifo[published] // by tag: messages that have no answer, or whose answer is not written, and some others between them
-	done    int             // how many at the beginning of window have answers
-	early   []uint64        // answered while a lower one was not, and not written yet
-	written int             // how many of those were written since forget
+	on      bool            // the channel is in confirm mode
+	last    uint64          // the tag of the last message
+	window  fifo[published] // in tag order: all unanswered or unwritten messages, and some finished ones
+	done    int             // the length of the answered prefix of window
+	early   []uint64        // tags answered out of order and not yet written
+	written int             // out-of-order confirms written since the last call of forget
 	failed  bool            // a message was refused
 }
 
-// published is a message in the window. Its size counts for the connection's limit.
+// published is a message in the window. Its size counts against the connection's limit of unconfirmed bytes.
 type published struct {
 	tag   uint64
 	size  uint32
@@ -61,14 +61,14 @@ func (c *confirms) Confirmed(tags []uint64, err error) {
 	}
 }
 
-// add gives the next message its tag.
+// add assigns the next tag to a message.
 func (c *confirms) add(size int) uint64 {
 	c.last++
 	c.window.push(published{tag: c.last, size: uint32(size)})
 	return c.last
 }
 
-// answered notes an answer of the queues. It returns the message's size.
+// answered records the outcome of a message, and returns its size.
 func (c *confirms) answered(tag uint64, ok bool) int {
 	list := c.window.list()
 	i := find(list, tag)
@@ -86,7 +86,7 @@ func (c *confirms) answered(tag uint64, ok bool) int {
 	return int(list[i].size)
 }
 
-// find is where the message with this tag is. It is further to the front than the tags say when forget has removed others.
+// find returns the index of a tag. The index follows from the tag unless forget has removed entries.
 func find(list []published, tag uint64) int {
 	i := tag - list[0].tag
 	if i < uint64(len(list)) && list[i].tag == tag {
@@ -96,15 +96,15 @@ func find(list []published, tag uint64) int {
 	return at
 }
 
-// unanswered tells whether a message has no answer yet.
+// unanswered reports whether any message still awaits its outcome.
 func (c *confirms) unanswered() bool { return c.done < c.window.len() }
 
-// appendTo appends acks and nacks for all that was answered and not written, if the client wants them.
+// appendTo appends the acks and nacks that are not written yet, if the channel is in confirm mode.
 //
-// One ack with the bit multiple covers all messages below the first that has no answer. It never covers a nack, not even one that was written
-// before: amqp091-go would take that message for confirmed.
+// One ack with the multiple flag covers a run of messages below the first unanswered one. It never covers a nacked
+// message, even if the nack was already written, because amqp091-go would treat that message as acked.
 func (c *confirms) appendTo(dst []byte, channel uint16) []byte {
-	var last uint64 // acked and not written, with count-1 others below
+	var last uint64 // the last of a run of count unwritten acks
 	count := 0
 	flush := func() {
 		if count > 0 {
@@ -115,7 +115,7 @@ func (c *confirms) appendTo(dst []byte, channel uint16) []byte {
 	list := c.window.list()
 	if c.on {
 		for i, p := range list[:c.done] {
-			if i > 0 && p.tag != list[i-1].tag+1 { // there may have been a nack
+			if i > 0 && p.tag != list[i-1].tag+1 { // a removed message may have been nacked
 				flush()
 			}
 			switch p.state {
@@ -159,8 +159,8 @@ func (c *confirms) appendTo(dst []byte, channel uint16) []byte {
 	return dst
 }
 
-// forget removes the messages whose answers are written. While the queue of one message does not answer, the client may publish millions to
-// others.
+// forget removes the messages whose confirms are written. While one message waits for its queue, the client may publish
+// millions to other queues.
 func (c *confirms) forget() {
 	var kept []published
 	for _, p := range c.window.list() {

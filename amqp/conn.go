@@ -23,42 +23,42 @@ import (
 const (
 	channelMax = 2047
 	frameMax   = wire.FrameMax
-	heartbeat  = 60 * time.Second // that clients are offered; they decide
+	heartbeat  = 60 * time.Second // offered to clients, which make the final choice
 
-	idleBuffer    = 4 << 10   // what a connection reads into when little comes
-	readBuffer    = 256 << 10 // the same when much comes
+	idleBuffer    = 4 << 10   // the size of the read buffer of a quiet connection
+	readBuffer    = 256 << 10 // and of a busy one
 	evictionTime  = 500 * time.Millisecond
 	handshakeTime = 10 * time.Second
-	goodbyeTime   = 10 * time.Second // for a client to answer connection.close, or to close its socket after close-ok
+	goodbyeTime   = 10 * time.Second // the wait for close-ok, or for the client to close its socket
 )
 
-// conn is a client's connection. Its reader runs serve and owns the fields before mu.
+// conn is a client's connection. Its reader goroutine runs serve and owns the fields before mu.
 type conn struct {
 	s        *Server
 	nc       *listener.Conn
 	listener string
-	identity auth.Identity // it does not change after the handshake
-	forget   func()        // set if the connection ends with its user
+	identity auth.Identity // constant after the handshake
+	forget   func()        // if not nil, unregisters the callback for the deletion of the user
 	log      *slog.Logger
-	owner    string // names the connection in the whole cluster, for exclusive queues
+	owner    string // identifies the connection in the cluster, as the owner of exclusive queues
 	started  time.Time
 
 	ctx    context.Context // ends with the connection
 	cancel context.CancelFunc
 
-	in         []byte // in[start:end] was read and not handled
+	in         []byte // in[start:end] is read and not yet handled
 	start, end int
 	filled     bool            // the last read filled the buffer
-	opened     bool            // the handshake is over
-	recent     *channel        // the last one that had a frame
-	message    message.Message // what is being published: one for all, so that none takes memory
+	opened     bool            // the handshake is complete
+	recent     *channel        // the channel of the last frame
+	message    message.Message // the message being published; reused to avoid an allocation
 	inCharged  int             // bytes of in that are charged to the budget for partial input
 	unmetered  int             // bytes of published messages that quotas have not counted yet
-	pending    int             // bytes of frames that wait in channels
-	settling   []delivery      // scratch memory of settle
+	pending    int             // bytes of the frames that are queued in busy channels
+	settling   []delivery      // scratch space for settle
 	numbers    []uint64
 
-	// Written during the handshake, when nobody else uses them yet.
+	// These fields are written only during the handshake.
 	user, vhost       string
 	properties        wire.Table
 	capabilities      wire.Table
@@ -66,24 +66,24 @@ type conn struct {
 	frameMax          int
 	heartbeat         time.Duration
 	reads, bytesRead  atomic.Uint64
-	reading, midFrame atomic.Bool // the reader waits for the client; it has a part of a frame
+	reading, midFrame atomic.Bool // the reader is blocked in Read; it has a partial frame
 
 	session atomic.Pointer[auth.PasswordSession] // set if the login must be checked again periodically
 
-	admitted bool // the connection counts for the limits of its user and virtual host; guarded by Server.mu
+	admitted bool // it counts against the limits of its user and vhost; guarded by Server.mu
 
 	stopped  chan struct{} // closed by stop
 	stopOnce sync.Once
 	reason   error // why stop was called; written before stopped is closed
 
-	mu       sync.Mutex // guards all below, and what channels and consumers say
-	changed  sync.Cond  // when less is unconfirmed or waits to be written, and when the connection ends
+	mu       sync.Mutex // guards the fields below, and the shared fields of channels and consumers
+	changed  sync.Cond  // signalled when unconfirmed or pending output shrinks, and at the end
 	channels map[uint16]*channel
 	output
-	unconfirmed int // bytes of messages without an answer of the queues
+	unconfirmed int // bytes of published messages that await their outcome
 	blocked     bool
-	published   bool // the client publishes, and is told when it is blocked
-	ended       bool // nothing is written any more
+	published   bool // the client has published, so it receives connection.blocked
+	ended       bool // nothing more is written
 	tick        *time.Timer
 	ticks       liveness
 	reauth      *time.Timer // checks the session
@@ -101,20 +101,20 @@ func newConn(s *Server, nc *listener.Conn) *conn {
 	return c
 }
 
-// serve runs the connection from its first byte. Nothing of it runs any more when it returns.
+// serve runs the connection. All its goroutines have ended when it returns.
 func (c *conn) serve() {
 	err := c.read()
 	code, _ := replyOf(err)
 	switch {
 	case code == wire.ConnectionForced:
 		c.awaitConfirms()
-	case errors.Is(err, errClosedByClient): // it may ask another broker for what it has published
+	case errors.Is(err, errClosedByClient): // the client may next ask another broker for what it has published
 		c.await(flushTime, func() bool { return c.unconfirmed == 0 })
 	case code == 0:
-		c.kill() // there is nobody to talk to
+		c.kill() // the socket has failed
 	}
-	_ = c.nc.SetWriteDeadline(time.Now().Add(goodbyeTime)) // a client that takes nothing holds nothing up
-	c.cancel()                                             // methods that wait for the queues end
+	_ = c.nc.SetWriteDeadline(time.Now().Add(goodbyeTime)) // a client that does not read must not block the close
+	c.cancel()                                             // ends the methods that wait for the queues
 	c.mu.Lock()
 	c.changed.Broadcast()
 	c.mu.Unlock()
@@ -144,8 +144,8 @@ func (c *conn) serve() {
 	c.mu.Unlock()
 }
 
-// read does the handshake and then carries out what the client sends. It always returns an error: errClosedByClient, one with a reply code for
-// the client, or that of the socket.
+// read performs the handshake and then handles the client's frames. It always returns an error: errClosedByClient, an
+// error with a reply code for the client, or a socket error.
 func (c *conn) read() (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -173,7 +173,7 @@ func (c *conn) read() (err error) {
 // next returns the next frame. It is valid until the next call.
 func (c *conn) next() (wire.Frame, error) {
 	for {
-		// frame-max includes what stands around the payload. Some clients do not know that, and RabbitMQ lets them.
+		// frame-max includes the frame overhead. Some clients ignore that, and RabbitMQ tolerates it.
 		f, size, err := wire.ReadFrame(c.in[c.start:c.end], c.frameMax+wire.FrameOverhead)
 		if err != nil {
 			return f, err
@@ -188,7 +188,7 @@ func (c *conn) next() (wire.Frame, error) {
 	}
 }
 
-// fill reads more.
+// fill reads more bytes from the socket.
 func (c *conn) fill() error {
 	if err := c.throttlePublisher(); err != nil {
 		return err
@@ -211,7 +211,7 @@ func (c *conn) fill() error {
 		if errors.Is(err, os.ErrDeadlineExceeded) && c.opened {
 			_ = c.nc.SetReadDeadline(time.Time{})
 		}
-		if c.stopping() { // after the deadline was set: stop sets its own after closing stopped
+		if c.stopping() { // checked after clearing the deadline, because stop sets its own
 			return c.reason
 		}
 		if !errors.Is(err, os.ErrDeadlineExceeded) || !c.opened {
@@ -229,7 +229,7 @@ func (c *conn) fill() error {
 	}
 }
 
-// moveTo moves what was not handled to the beginning of a buffer of this size.
+// moveTo moves the unhandled bytes to the start of a buffer of this size.
 func (c *conn) moveTo(size int) {
 	to := c.in
 	if size != len(c.in) {
@@ -239,7 +239,8 @@ func (c *conn) moveTo(size int) {
 	c.in, c.start = to, 0
 }
 
-// stop ends the connection in order: the client is told the reason. May be called from any goroutine, and more than once.
+// stop closes the connection gracefully, and sends the reason to the client. It may be called from any goroutine, and
+// more than once.
 func (c *conn) stop(reason error) {
 	c.stopOnce.Do(func() { c.reason = reason; close(c.stopped) })
 	_ = c.nc.SetReadDeadline(time.Unix(1, 0))
@@ -248,13 +249,13 @@ func (c *conn) stop(reason error) {
 	c.mu.Unlock()
 }
 
-// evict is stop for a connection that must not linger: it is killed if it has not ended in order after evictionTime.
+// evict is like stop, but kills the connection if it has not closed after evictionTime.
 func (c *conn) evict(reason error) {
 	c.stop(reason)
 	time.AfterFunc(evictionTime, c.kill)
 }
 
-// gone tells whether nobody waits for answers any more. The caller holds mu.
+// gone reports whether the connection is closing, so that no client waits for answers. The caller holds mu.
 func (c *conn) gone() bool { return c.ended || c.ctx.Err() != nil }
 
 func (c *conn) stopping() bool {
@@ -266,7 +267,7 @@ func (c *conn) stopping() bool {
 	}
 }
 
-// kill ends the connection at once. May be called from any goroutine, and more than once.
+// kill closes the socket immediately. It may be called from any goroutine, and more than once.
 func (c *conn) kill() {
 	c.cancel()
 	_ = c.nc.Close()
@@ -281,7 +282,7 @@ func (c *conn) kill() {
 	c.mu.Unlock()
 }
 
-// sayGoodbye sends connection.close with the code and the text of err, and reads until the client has answered it.
+// sayGoodbye sends connection.close for err, and waits for the client's close-ok.
 func (c *conn) sayGoodbye(err error) {
 	code, text := replyOf(err)
 	c.noteClose(code, err)
@@ -295,7 +296,7 @@ func (c *conn) sayGoodbye(err error) {
 	c.discard()
 }
 
-// noteClose logs and counts that the broker ends the connection.
+// noteClose logs and counts a connection that the broker closes.
 func (c *conn) noteClose(code uint16, err error) {
 	if code != wire.ConnectionForced {
 		c.s.m.errors.WithLabelValues(wire.ReplyName(code)).Inc()
@@ -305,8 +306,9 @@ func (c *conn) noteClose(code uint16, err error) {
 
 var closeOk = wire.AppendMethod(nil, 0, &wire.ConnectionCloseOk{})
 
-// discard reads until the client has said connection.close-ok, which is the last that it says. Where its frames begin may not be known any more.
-// The socket must not be closed before: the system would throw away what the client has not read yet.
+// discard reads until the input ends with connection.close-ok, the client's last frame. It compares bytes, because
+// frame boundaries may have been lost. Closing the socket earlier would make the kernel discard data that the client
+// has not read.
 func (c *conn) discard() {
 	for !bytes.HasSuffix(c.in[c.start:c.end], closeOk) {
 		c.start = max(c.start, c.end-len(closeOk))

@@ -12,32 +12,32 @@ import (
 	"github.com/balsa-broker/balsa/queue/options"
 )
 
-// consumer is one basic.consume, or one basic.get that found a message. The connection's lock guards the fields after get.
+// consumer is a basic.consume, or a basic.get that found a message. The connection's lock guards the fields after get.
 type consumer struct {
 	ch    *channel
 	tag   string
 	queue queue.Consumer // set before the consumer is active
-	name  string         // of the queue
+	name  string         // the queue name
 	noAck bool
-	alone bool // exclusive
+	alone bool
 	get   bool
-	// counts says that the client is told how often a message has failed. As in RabbitMQ that is so for queues that were declared as quorum
-	// queues: some clients cannot read the header.
+	// counts is set if deliveries get the header x-delivery-count. As in RabbitMQ, only quorum queues (and queues with
+	// x-retries) add it, because some clients cannot read it.
 	counts bool
 
-	ownTimeout time.Duration // the argument x-consumer-timeout of basic.consume; 0: the queue's timeout applies
+	ownTimeout time.Duration // x-consumer-timeout of basic.consume; 0 if the queue's timeout applies
 	timeout    time.Duration // how long the client may leave a delivery unacknowledged
 
-	prefetch int  // what basic.qos said before the consumer began; 0: no limit
-	limit    int  // what the queue knows of it and of the channel's limit
-	active   bool // the client knows it, and gets messages
-	awake    bool // is in output.awake, or will be when it is active
-	starved  bool // was passed over because of the channel's limit
-	over     bool // gets nothing any more, and ends when the client has settled what it has
-	held     int  // deliveries that are not settled
+	prefetch int  // the basic.qos value when the consumer began; 0 for no limit
+	limit    int  // the prefetch given to the queue: the lower of prefetch and the channel's limit
+	active   bool // consume-ok was sent, and the consumer gets messages
+	awake    bool // it is in output.awake, or is added when it becomes active
+	starved  bool // it was skipped because of the channel's limit
+	over     bool // it gets no more deliveries, and ends when all are settled
+	held     int  // unsettled deliveries
 }
 
-// wake has the writer ask the queue for messages. It is queue.Consume.Wake.
+// wake makes the writer take deliveries for the consumer. It is queue.Consume.Wake.
 func (k *consumer) wake() {
 	k.ch.c.mu.Lock()
 	k.wakeNow()
@@ -52,7 +52,7 @@ func (k *consumer) wakeNow() {
 	k.awake = true
 }
 
-// room is how many messages the client may get now, up to most. The caller holds the lock.
+// room returns how many messages the consumer may get now, up to most. The caller holds the lock.
 func (k *consumer) room(most int) int {
 	if !k.active || k.ch.closed {
 		return 0
@@ -65,7 +65,7 @@ func (k *consumer) room(most int) int {
 	return min(most, room)
 }
 
-// wakeStarved wakes the consumers that the channel's limit has held up. The caller holds the lock.
+// wakeStarved wakes the consumers that the channel's limit has blocked. The caller holds the lock.
 func (ch *channel) wakeStarved() {
 	if ch.limit > 0 && ch.delivered >= ch.limit {
 		return
@@ -141,7 +141,7 @@ func (ch *channel) consume(id wire.MethodID, m *wire.BasicConsume) error {
 			k.wakeNow()
 		}
 		c.mu.Unlock()
-		if c.allowedRead(id, name) != nil { // the right went before watchRights could see the consumer
+		if c.allowedRead(id, name) != nil { // the permission was revoked before watchRights could see the consumer
 			k.revoke()
 		}
 		return nil
@@ -149,7 +149,7 @@ func (ch *channel) consume(id wire.MethodID, m *wire.BasicConsume) error {
 	return nil
 }
 
-// lower is the lower of two limits, of which 0 is none.
+// lower returns the lower of two limits, where 0 means no limit.
 func lower(a, b int) int {
 	if a == 0 || (b > 0 && b < a) {
 		return b
@@ -157,8 +157,8 @@ func lower(a, b int) int {
 	return a
 }
 
-// limitConsumers tells the queues the channel's limit. Each consumer may hold as much as the channel: which queue has messages is not known. What
-// goes beyond the limit in all waits here.
+// limitConsumers passes the channel's global prefetch to the queues. Each consumer gets the whole limit, because it is
+// not known which queue has messages. Deliveries beyond the total stay buffered on this broker.
 func (ch *channel) limitConsumers() {
 	c := ch.c
 	c.mu.Lock()
@@ -175,7 +175,7 @@ func (ch *channel) limitConsumers() {
 	}
 }
 
-// cancelled is queue.Consume.Cancelled: the queue is gone, or takes the consumer no longer.
+// cancelled is queue.Consume.Cancelled: the queue was deleted, or has refused the consumer.
 func (k *consumer) cancelled(error) {
 	k.ch.c.mu.Lock()
 	defer k.ch.c.mu.Unlock()
@@ -185,19 +185,20 @@ func (k *consumer) cancelled(error) {
 	}
 }
 
-// tellCancelled tells the client that the queue has cancelled its consumer, if it wants to know. The caller holds the lock.
+// tellCancelled removes a consumer, and sends basic.cancel if the client has the capability consumer_cancel_notify. The
+// caller holds the lock.
 func (ch *channel) tellCancelled(k *consumer) {
 	if wants, _ := ch.c.capabilities["consumer_cancel_notify"].(bool); wants {
 		ch.c.sendNow(ch.id, &wire.BasicCancel{ConsumerTag: k.tag, NoWait: true})
 	}
 	delete(ch.consumers, k.tag)
 	if ch.ends(k) {
-		go k.queue.Close() // the queue calls us, and may hold a lock of its own
+		go k.queue.Close() // the engine may be the caller, and hold one of its own locks
 	}
 }
 
-// ends makes k end if it gets nothing any more and the client has settled what it has. Then its queue must be told, without the lock. The
-// caller holds the lock.
+// ends removes k if it gets no more deliveries and all are settled, and reports whether it did. The caller holds the
+// lock, and must then close k.queue without it.
 func (ch *channel) ends(k *consumer) bool {
 	if _, open := ch.open[k]; !open || !k.over || k.held > 0 {
 		return false
@@ -207,7 +208,7 @@ func (ch *channel) ends(k *consumer) bool {
 	return true
 }
 
-// cancel carries out basic.cancel. Deliveries that the client has stay with the channel.
+// cancel handles basic.cancel. The client can still settle the consumer's deliveries.
 func (ch *channel) cancel(id wire.MethodID, m *wire.BasicCancel) {
 	c := ch.c
 	c.mu.Lock()
@@ -240,7 +241,7 @@ func (ch *channel) cancel(id wire.MethodID, m *wire.BasicCancel) {
 	})
 }
 
-// countsFailures says whether the messages of a queue get the header x-delivery-count.
+// countsFailures reports whether the messages of a queue get the header x-delivery-count.
 func (c *conn) countsFailures(name string) bool {
 	q, _ := c.s.q.Queue(c.vhost, name)
 	return q.Type == "quorum" || q.Arguments["x-retries"] != nil
@@ -277,7 +278,7 @@ func (ch *channel) get(id wire.MethodID, m *wire.BasicGet) error {
 	return nil
 }
 
-// settle carries out basic.ack, basic.nack and basic.reject.
+// settle handles basic.ack, basic.nack and basic.reject.
 func (ch *channel) settle(tag uint64, multiple bool, o queue.Outcome) error {
 	c := ch.c
 	c.mu.Lock()
@@ -295,7 +296,7 @@ func (ch *channel) settle(tag uint64, multiple bool, o queue.Outcome) error {
 	return nil
 }
 
-// recover returns all deliveries that the client has. The queues deliver them again.
+// recover requeues all unacknowledged deliveries of the channel.
 func (ch *channel) recover(requeue bool, reply any) error {
 	if !requeue {
 		return notImplemented("requeue=false")
@@ -310,7 +311,7 @@ func (ch *channel) recover(requeue bool, reply any) error {
 	return nil
 }
 
-// tellQueues settles deliveries with their queues. numbers is scratch memory, which it returns.
+// tellQueues settles deliveries with their queues. numbers is scratch space, which it returns for reuse.
 func (ch *channel) tellQueues(ds []delivery, o queue.Outcome, numbers []uint64) []uint64 {
 	for len(ds) > 0 {
 		k := ds[0].consumer
@@ -342,7 +343,7 @@ func (ch *channel) tellQueues(ds []delivery, o queue.Outcome, numbers []uint64) 
 	return numbers
 }
 
-// queueName replaces an empty name by that of the queue that the channel declared last.
+// queueName resolves an empty name to the last queue that the channel declared.
 func (ch *channel) queueName(name string) (string, error) {
 	if name == "" && ch.lastQueue == "" {
 		return "", &wire.Error{Code: wire.NotFound, Text: "no previously declared queue"}

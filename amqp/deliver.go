@@ -7,21 +7,22 @@ import (
 	"github.com/balsa-broker/balsa/queue"
 )
 
-// writerRound is what the writer does between two looks at the output. Only the writer uses it.
+// writerRound is the work of one iteration of the writer. Only the writer uses it.
 type writerRound struct {
 	got     []got
 	awake   []*consumer
-	unasked []unasked // to be settled when they are written
+	unasked []unasked // settled once they are written
 	numbers []uint64
 }
 
-// unasked are deliveries for which the client sends no ack.
+// unasked is a run of no-ack deliveries to one consumer.
 type unasked struct {
 	consumer *consumer
-	count    int // of the next ones in numbers
+	count    int // how many entries of writerRound.numbers belong to it
 }
 
-// appendDeliveries appends messages for clients. Consumers that may have more, and those that had no turn, stay awake.
+// appendDeliveries appends the answers to gets and the deliveries of awake consumers. Consumers that may have more, or
+// that did not get a turn, stay awake.
 func (r *writerRound) appendDeliveries(c *conn, b []byte) []byte {
 	for i := range r.got {
 		g := &r.got[i]
@@ -45,17 +46,17 @@ func (r *writerRound) appendDeliveries(c *conn, b []byte) []byte {
 	return b
 }
 
-// take appends what a consumer may have now.
+// take appends the deliveries that a consumer may get now.
 func (r *writerRound) take(k *consumer, b []byte) []byte {
 	c := k.ch.c
 	c.mu.Lock()
-	k.awake = false // before Take: what comes after it wakes the consumer again
+	k.awake = false // cleared before Take, so that a later delivery wakes the consumer again
 	limit := k.room(takeAtOnce)
 	if limit == 0 {
 		c.mu.Unlock()
 		return b
 	}
-	k.held++ // a consumer that is cancelled now must not end while its messages are here
+	k.held++ // keeps a consumer that is cancelled now from ending while the writer has its messages
 	c.mu.Unlock()
 	defer k.taken()
 	ds := k.queue.Take(limit)
@@ -77,7 +78,7 @@ func (r *writerRound) take(k *consumer, b []byte) []byte {
 	return b
 }
 
-// taken ends what take has begun.
+// taken releases the hold that take has put on the consumer.
 func (k *consumer) taken() {
 	k.ch.c.mu.Lock()
 	k.held--
@@ -88,7 +89,8 @@ func (k *consumer) taken() {
 	}
 }
 
-// number gives deliveries their tags, and returns the first. It is 0 when the channel was closed: then the queue has taken them back.
+// number assigns delivery tags and returns the first. It returns 0 if the channel was closed, which has requeued the
+// messages.
 func (r *writerRound) number(k *consumer, ds []queue.Delivery) (first uint64) {
 	ch := k.ch
 	ch.c.mu.Lock()
@@ -120,7 +122,7 @@ func (r *writerRound) number(k *consumer, ds []queue.Delivery) (first uint64) {
 	return first
 }
 
-// settleUnasked settles what was written and needs no ack.
+// settleUnasked acknowledges the no-ack deliveries that were written.
 func (r *writerRound) settleUnasked() {
 	numbers := r.numbers
 	for _, u := range r.unasked {
@@ -141,7 +143,7 @@ func (r *writerRound) settleUnasked() {
 	r.unasked, r.numbers = r.unasked[:0], r.numbers[:0]
 }
 
-// properties are those of the message, with the header x-delivery-count if earlier deliveries have failed.
+// properties returns the message's properties, with x-delivery-count if earlier deliveries have failed.
 func (k *consumer) properties(d *queue.Delivery) []byte {
 	if d.Failed == 0 || !k.counts {
 		return d.Message.Properties

@@ -13,7 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
-// Numbers of methods that are named in errors, or looked for by number.
+// IDs of the methods that errors refer to, or that are recognized without decoding.
 const (
 	idConnectionStartOk wire.MethodID = 10<<16 | 11
 	idConnectionTuneOk  wire.MethodID = 10<<16 | 31
@@ -26,7 +26,7 @@ const (
 	idReject            wire.MethodID = 60<<16 | 90
 )
 
-// methodError is an error that closes the connection, with the method to which it belongs.
+// methodError is an error that closes the connection, with the method that caused it.
 type methodError struct {
 	id  wire.MethodID
 	err error
@@ -35,7 +35,7 @@ type methodError struct {
 func (e *methodError) Error() string { return e.id.String() + ": " + e.err.Error() }
 func (e *methodError) Unwrap() error { return e.err }
 
-// errClosedByClient ends the reader when the client has said connection.close.
+// errClosedByClient ends the reader after the client's connection.close.
 var errClosedByClient = errors.New("the client closed the connection")
 
 // replyCodes maps the queue engine's kinds of errors to AMQP reply codes.
@@ -50,8 +50,8 @@ var replyCodes = map[refusal.Kind]uint16{
 	refusal.Unavailable: wire.InternalError,
 }
 
-// replyOf is how a client is told an error: AMQP's reply code, and a text that begins with the code's name, as in RabbitMQ. The code is 0 if
-// there is nobody to tell.
+// replyOf returns the AMQP reply code and text for an error. As in RabbitMQ, the text begins with the name of the code.
+// The code is 0 if the client has closed the connection or the socket has failed.
 func replyOf(err error) (code uint16, text string) {
 	protocolErr, isProtocol := errors.AsType[*wire.Error](err)
 	refused, isRefused := errors.AsType[*refusal.Error](err)

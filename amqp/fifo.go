@@ -1,6 +1,6 @@
 package amqp
 
-// fifo is a list that grows at its end and shrinks at its beginning, and uses its memory again.
+// fifo is a slice-backed queue that reuses its memory.
 type fifo[T any] struct {
 	buf  []T
 	head int // buf[head:] is the list
@@ -18,7 +18,7 @@ func (q *fifo[T]) push(v T) {
 	q.buf = append(q.buf, v)
 }
 
-// drop removes the first n elements. An empty list keeps little memory.
+// drop removes the first n elements. It frees a large buffer when the list becomes empty.
 func (q *fifo[T]) drop(n int) {
 	clear(q.buf[q.head : q.head+n])
 	if q.head += n; q.head < len(q.buf) {

@@ -16,7 +16,7 @@ import (
 // handshake brings the connection to the point where channels can be opened.
 func (c *conn) handshake() error {
 	_ = c.nc.SetReadDeadline(time.Now().Add(handshakeTime))
-	if c.stopping() { // after the deadline was set
+	if c.stopping() { // checked after setting the deadline, because stop sets its own
 		return c.reason
 	}
 	if err := c.readPreamble(); err != nil {
@@ -51,8 +51,9 @@ func (c *conn) handshake() error {
 	return nil
 }
 
-// failedHandshake returns the error with which the connection ends. Clients take connection.close within the handshake for a refusal, and do not
-// try again. So only a refused login, limit or virtual host is told. Other faults close the socket, as in RabbitMQ.
+// failedHandshake returns the error that ends the connection. Clients treat connection.close during the handshake as a
+// refusal and do not retry, so it is sent only for a refused login, limit or virtual host. Other faults just close the
+// socket, as in RabbitMQ.
 func (c *conn) failedHandshake(err error) error {
 	code, _ := replyOf(err)
 	if code == 0 || c.opened || code == wire.AccessRefused || code == wire.NotAllowed {
@@ -65,16 +66,16 @@ func (c *conn) failedHandshake(err error) error {
 	return io.ErrUnexpectedEOF
 }
 
-// named returns the connection's context with who the client is. Traces of messages tell it.
+// named returns the connection's context with the client's identity, which message traces show.
 func (c *conn) named() context.Context {
 	label, _ := c.properties["connection_name"].(string)
 	return queue.WithClient(c.ctx, api.ConsumerInfo{Connection: c.name(), Label: label, User: c.user})
 }
 
-// preamble09 is how some clients begin that speak 0-9-1 all the same, such as AnyEvent::RabbitMQ.
+// preamble09 is the protocol header of some clients that do speak 0-9-1, such as AnyEvent::RabbitMQ.
 const preamble09 = "AMQP\x01\x01\x00\x09"
 
-// readPreamble reads the first bytes. A client that wants another version of AMQP is told ours.
+// readPreamble reads the protocol header. A client that asks for another version of AMQP gets ours in reply.
 func (c *conn) readPreamble() error {
 	for c.end < len(wire.Preamble) {
 		if err := c.fill(); err != nil {
@@ -93,7 +94,8 @@ func (c *conn) readPreamble() error {
 	return nil
 }
 
-// tune agrees on the limits of the connection. The client may lower those that it is offered, but for the heartbeat, which is its own choice.
+// tune negotiates the limits of the connection. The client may only lower the offered values, except that it chooses
+// the heartbeat freely.
 func (c *conn) tune() error {
 	c.send(0, &wire.ConnectionTune{ChannelMax: channelMax, FrameMax: frameMax, Heartbeat: uint16(heartbeat / time.Second)})
 	m, err := expect[wire.ConnectionTuneOk](c)
@@ -143,14 +145,14 @@ func expect[M any](c *conn) (*M, error) {
 	}
 }
 
-// liveness is what the connection's clock has seen at its last tick.
+// liveness is the state of the heartbeat timer at its last tick.
 type liveness struct {
 	reads, written uint64
-	silent         int // ticks in which the client sent nothing
-	stalled        int // ticks in which it took nothing, though something waited
+	silent         int // consecutive ticks in which the client sent nothing
+	stalled        int // consecutive ticks in which it read none of the pending output
 }
 
-// interval is how often the clock ticks: twice in a heartbeat.
+// interval returns the period of the heartbeat timer, which is half the heartbeat.
 func (c *conn) interval() time.Duration {
 	if c.heartbeat == 0 {
 		return heartbeat / 2
@@ -166,8 +168,8 @@ func (c *conn) startTicking() {
 	}
 }
 
-// onTick sends a heartbeat if nothing else was sent, and ends the connection of a client that is gone. Without heartbeats only half a frame
-// shows that.
+// onTick sends a heartbeat if nothing else was sent, and closes the connection of a dead client. With heartbeats
+// disabled, silence counts only in the middle of a frame.
 func (c *conn) onTick() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -179,7 +181,7 @@ func (c *conn) onTick() {
 	if reads := c.reads.Load(); reads != c.ticks.reads || !c.reading.Load() {
 		c.ticks.reads, c.ticks.silent = reads, 0
 	} else if c.ticks.silent++; c.ticks.silent == 1 && !c.final {
-		_ = c.nc.SetReadDeadline(time.Unix(1, 0)) // the reader gives back its large buffer
+		_ = c.nc.SetReadDeadline(time.Unix(1, 0)) // wakes the reader, which shrinks its buffer
 	}
 	moved := c.written != c.ticks.written
 	c.ticks.written = c.written
@@ -198,7 +200,7 @@ func (c *conn) onTick() {
 		reason = "the client took nothing for too long"
 	case !moved && !c.writing && c.heartbeat > 0 && !c.final:
 		c.out = wire.AppendHeartbeat(c.buffer())
-		c.ticks.written += wire.FrameOverhead // so that it does not count as something else at the next tick
+		c.ticks.written += wire.FrameOverhead // so that the next tick does not mistake it for other traffic
 		c.startWriter()
 	}
 	if reason != "" {

@@ -18,7 +18,7 @@ type ConnectionInfo struct {
 	FrameMax         int
 	Heartbeat        time.Duration
 	Received, Sent   uint64 // bytes
-	Unconfirmed      int    // bytes that were published and have no answer of the queues
+	Unconfirmed      int    // bytes of published messages that await their outcome
 	Blocked          bool
 	Channels         []ChannelInfo // by number
 }
@@ -28,7 +28,7 @@ type ChannelInfo struct {
 	Number      uint16
 	Consumers   int
 	Unacked     int
-	GlobalLimit int // of unacked deliveries, by basic.qos with global; 0: none
+	GlobalLimit int // the global prefetch of basic.qos; 0 for none
 	Confirms    bool
 	Consuming   []ConsumerInfo // by tag
 }
@@ -37,7 +37,7 @@ type ChannelInfo struct {
 type ConsumerInfo struct {
 	Tag, Queue       string
 	Prefetch         int // 0: no limit
-	Held             int // deliveries that are not settled
+	Held             int // unacknowledged deliveries
 	NoAck, Exclusive bool
 }
 
@@ -59,7 +59,8 @@ func (s *Server) Connections() []ConnectionInfo {
 	return out
 }
 
-// CloseConnection asks a client to go, with the reason. It returns false if there is no connection of this name.
+// CloseConnection closes a client's connection with the given reason. It returns false if there is no connection of
+// this name.
 func (s *Server) CloseConnection(name, reason string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -77,7 +78,7 @@ func (c *conn) name() string { return c.nc.RemoteAddr().String() + " -> " + c.nc
 func (c *conn) info() (i ConnectionInfo, open bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.tick == nil { // the handshake still writes what is read here
+	if c.tick == nil { // the handshake is still writing the fields that are read below
 		return i, false
 	}
 	if c.final || c.stopping() { // closed, although the client may not have closed its socket yet

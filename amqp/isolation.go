@@ -12,8 +12,8 @@ type Cluster interface {
 	OnOwnerLost(func(owner string))
 }
 
-// awaitLease is called after each read from the socket. Everything that was read is then carried out with the bindings, users and permissions
-// that were in effect when the client sent it, or with newer ones.
+// awaitLease is called after each read from the socket. The frames that were read are then handled with bindings, users
+// and permissions at least as new as those in effect when the client sent them.
 func (c *conn) awaitLease() error {
 	if c.s.o.Cluster == nil {
 		return nil

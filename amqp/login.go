@@ -12,15 +12,15 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
-// external is the mechanism by which the client's certificate says who it is.
+// external is the mechanism that identifies a client by its certificate.
 const external = "EXTERNAL"
 
 // anonymous is the mechanism without credentials, for listeners that require none. The client gets RabbitMQ's user name for it.
 const anonymous, anonymousUser = "ANONYMOUS", "guest"
 
-// parsers has, for each mechanism with a password, how to read the client's response.
+// parsers has a function for each password mechanism that parses the client's response.
 var parsers = map[string]func(response []byte) (user, password string, ok bool){
-	"PLAIN": func(b []byte) (string, string, bool) { // identity, which RabbitMQ ignores, 0, user, 0, password
+	"PLAIN": func(b []byte) (string, string, bool) { // an identity (which RabbitMQ ignores), 0, user, 0, password
 		parts := bytes.Split(b, []byte{0})
 		if len(parts) != 3 {
 			return "", "", false
@@ -35,7 +35,8 @@ var parsers = map[string]func(response []byte) (user, password string, ok bool){
 	},
 }
 
-// mechanisms are those that the listener has for AMQP clients. On a listener with SASL but without TLS, passwords are sent only if it has PLAIN.
+// mechanisms returns the mechanisms offered to this client. A SASL listener without TLS accepts clear-text passwords
+// only if it has PLAIN enabled.
 func (c *conn) mechanisms() []string {
 	var list []string
 	if tls, sasl := c.s.o.Guard.Protocol(c.listener); tls || !sasl || slices.Contains(c.s.o.Guard.Mechanisms(c.listener), "PLAIN") {
@@ -50,7 +51,7 @@ func (c *conn) mechanisms() []string {
 	return list
 }
 
-// login lets the client log in. On a listener without SASL every name and password is right.
+// login authenticates the client. A listener without SASL accepts any user name and password.
 func (c *conn) login() error {
 	offered := c.mechanisms()
 	m, err := c.askForLogin(offered)
@@ -81,7 +82,8 @@ func (c *conn) login() error {
 }
 
 func (c *conn) askForLogin(mechanisms []string) (*wire.ConnectionStartOk, error) {
-	// Clients know by product and version what basic.qos and others mean here. Celery, for one, raises its prefetch only with the name RabbitMQ.
+	// Clients infer the meaning of basic.qos and other methods from the product and version. Celery, for example,
+	// raises its prefetch only if the product is RabbitMQ.
 	properties := wire.Table{
 		"product": "RabbitMQ", "version": wire.RabbitMQVersion, "platform": "Balsa " + c.s.o.Version, "information": "Balsa behaves as this version of RabbitMQ",
 		"capabilities": wire.Table{
@@ -99,7 +101,8 @@ func (c *conn) askForLogin(mechanisms []string) (*wire.ConnectionStartOk, error)
 	return expect[wire.ConnectionStartOk](c)
 }
 
-// checkPassword logs in a user of the cluster. A client that does not know that the broker says why a login failed is just cut off, as in RabbitMQ.
+// checkPassword authenticates a user of the cluster. As in RabbitMQ, a failure just closes the socket unless the client
+// has the capability authentication_failure_close.
 func (c *conn) checkPassword(mechanism, user, password string) error {
 	session, err := c.s.o.Guard.PasswordSession(c.ctx, c.nc.RemoteAddr().String(), user, password)
 	if errors.Is(err, auth.ErrLogin) {
@@ -113,7 +116,7 @@ func (c *conn) checkPassword(mechanism, user, password string) error {
 	if err == nil {
 		err = c.nc.EndLogin()
 	}
-	if err != nil { // the client is gone, or was too slow
+	if err != nil { // the client has disconnected, or was too slow
 		return io.ErrUnexpectedEOF
 	}
 	c.identity = session.Identity
@@ -122,8 +125,8 @@ func (c *conn) checkPassword(mechanism, user, password string) error {
 	return nil
 }
 
-// watchSession enforces connections.max.reauth.ms. An AMQP client cannot authenticate again, so the broker checks after each period whether
-// the password of the session is still the user's.
+// watchSession enforces connections.max.reauth.ms. An AMQP client cannot reauthenticate, so after each period the
+// broker checks that the session's password is still valid.
 func (c *conn) watchSession(session *auth.PasswordSession) {
 	period := c.s.o.Guard.MaxReauth(c.listener)
 	if period == 0 {
@@ -145,7 +148,7 @@ func (c *conn) watchSession(session *auth.PasswordSession) {
 	})
 }
 
-// updateSecret carries out connection.update-secret, by which a client keeps its connection across a change of its password.
+// updateSecret handles connection.update-secret, with which a client keeps its connection after a password change.
 func (c *conn) updateSecret(m *wire.ConnectionUpdateSecret) error {
 	if c.session.Load() != nil { // otherwise nothing depends on the secret
 		session, err := c.s.o.Guard.PasswordSession(c.ctx, c.nc.RemoteAddr().String(), c.user, string(m.NewSecret))

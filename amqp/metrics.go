@@ -50,6 +50,6 @@ func (m *metrics) register(r prometheus.Registerer, s *Server) error {
 			return err
 		}
 	}
-	m.errors.WithLabelValues(wire.ReplyName(wire.NotFound)) // there from the start, as zero
+	m.errors.WithLabelValues(wire.ReplyName(wire.NotFound)) // exported as zero from the start
 	return nil
 }

@@ -10,28 +10,29 @@ import (
 )
 
 const (
-	writeAt    = 64 << 10  // bytes of deliveries that are gathered for one write
-	maxOut     = 256 << 10 // bytes of answers that wait before the reader waits too
-	keepOut    = 256 << 10 // largest buffer that is used again
-	takeAtOnce = 256       // deliveries of one consumer before the next gets its turn
+	writeAt    = 64 << 10  // the bytes of deliveries that are collected for one write
+	maxOut     = 256 << 10 // the pending output at which the reader waits
+	keepOut    = 256 << 10 // the largest buffer that is reused
+	takeAtOnce = 256       // the deliveries of one consumer before the next gets its turn
 	stallTime  = 30 * time.Minute
 )
 
 // output is what a connection still has to write. The connection's lock guards it.
 //
-// The writer is a goroutine that runs while there is something to write. So an idle connection has neither its stack nor its buffers.
+// The writer goroutine runs only while there is something to write, so an idle connection needs neither its stack nor
+// its buffers.
 type output struct {
 	out     []byte      // frames, in order
-	final   bool        // out ends with connection.close or its answer: nothing may follow
-	answers []*channel  // have confirms to write
-	unread  int         // how many messages these confirm
+	final   bool        // connection.close or close-ok was queued, and nothing may follow
+	answers []*channel  // channels with confirms to write
+	unread  int         // the number of those confirms
 	got     []got       // answers to basic.get
-	awake   []*consumer // Take may have something for them
+	awake   []*consumer // consumers that may have deliveries
 	writing bool
 	written uint64 // bytes
 }
 
-// got is a message for basic.get.
+// got is the answer to a basic.get.
 type got struct {
 	consumer *consumer
 	delivery queue.Delivery
@@ -47,8 +48,8 @@ func putBuffer(b []byte) {
 	}
 }
 
-// send writes a method. It waits while the client takes nothing and too much waits for it: only the reader, and methods that run beside it, may
-// call it.
+// send queues a method. It waits while too much output is pending, so only the reader and asynchronous methods may call
+// it.
 func (c *conn) send(channel uint16, m any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -56,14 +57,14 @@ func (c *conn) send(channel uint16, m any) {
 	c.sendNow(channel, m)
 }
 
-// awaitRoom waits while too much waits for the client. The caller holds mu.
+// awaitRoom waits while too much output is pending. The caller holds mu.
 func (c *conn) awaitRoom() {
 	for len(c.out) > maxOut && !c.gone() && !c.stopping() {
 		c.changed.Wait()
 	}
 }
 
-// sendNow is send for those who must not wait. The caller holds mu.
+// sendNow is like send, but never waits. The caller holds mu.
 func (c *conn) sendNow(channel uint16, m any) {
 	if !c.final && !c.ended {
 		c.out = wire.AppendMethod(c.buffer(), channel, m)
@@ -86,7 +87,7 @@ func (c *conn) sendLast(m any) {
 	c.final = true
 }
 
-// flush waits until all is written, or cannot be.
+// flush waits until all output is written or the connection has ended.
 func (c *conn) flush() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -103,10 +104,10 @@ func (c *conn) startWriter() {
 	}
 }
 
-// write writes all that there is, as much as possible with one system call, and ends.
+// write is the writer goroutine. It writes all pending output with as few system calls as possible, and then exits.
 func (c *conn) write() {
-	var free []byte      // what the last round wrote from
-	var todo writerRound // kept for its memory
+	var free []byte      // the buffer of the previous round
+	var todo writerRound // reused between rounds
 	defer func() {
 		if p := recover(); p != nil {
 			c.log.Error("panic while writing to an AMQP client", "panic", p, "stack", string(debug.Stack()))
@@ -119,7 +120,7 @@ func (c *conn) write() {
 	}()
 	for {
 		c.mu.Lock()
-		c.changed.Broadcast() // out is empty, and the unconfirmed bytes may be fewer
+		c.changed.Broadcast() // the output or the unconfirmed bytes may have shrunk
 		if c.ended || (len(c.out) == 0 && len(c.answers) == 0 && len(c.got) == 0 && (len(c.awake) == 0 || c.throttle != nil)) {
 			c.writing = false
 			if c.ended || len(c.out) == 0 {

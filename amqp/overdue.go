@@ -10,16 +10,18 @@ import (
 )
 
 const (
-	// takenBack is the number of a delivery that its queue has taken back.
+	// takenBack replaces the number of a delivery that was requeued after a consumer timeout.
 	takenBack = math.MaxUint64
-	// overduePause is the least time between two checks of a channel, each of which reads all of its unacknowledged deliveries.
+	// overduePause is the minimum time between two checks of a channel, each of which scans all its unacknowledged
+	// deliveries.
 	overduePause = 100 * time.Millisecond
 )
 
-// overdueTimer ends when the next delivery of a channel can exceed its consumer timeout. The connection's lock guards it.
+// overdueTimer fires when the next delivery of a channel may exceed its consumer timeout. The connection's lock guards
+// it.
 type overdueTimer struct {
 	timer *time.Timer
-	at    time.Duration // since the connection began; 0: the timer does not run
+	at    time.Duration // measured from the start of the connection; 0 if the timer is not running
 }
 
 func (o *overdueTimer) stop() {
@@ -29,7 +31,7 @@ func (o *overdueTimer) stop() {
 	o.at = 0
 }
 
-// checkOverdueBy has the channel's deliveries checked at a time, or earlier. The caller holds the lock.
+// checkOverdueBy schedules a check of the channel's deliveries no later than at. The caller holds the lock.
 func (ch *channel) checkOverdueBy(at time.Duration) {
 	o := &ch.overdue
 	if o.at != 0 && o.at <= at {
@@ -47,14 +49,14 @@ func (ch *channel) checkOverdueBy(at time.Duration) {
 	})
 }
 
-// refreshTimeout reads the consumer timeout anew, and reports whether it has changed.
+// refreshTimeout reloads the consumer timeout, and reports whether it has changed.
 func (k *consumer) refreshTimeout() bool {
 	c, old := k.ch.c, k.timeout
 	k.timeout = cmp.Or(k.ownTimeout, c.s.q.ConsumerTimeout(c.vhost, k.name))
 	return k.timeout != old
 }
 
-// refreshTimeouts does so for the consumers that have deliveries, or may get some. The caller holds the lock.
+// refreshTimeouts calls refreshTimeout for the consumers that must acknowledge. The caller holds the lock.
 func (ch *channel) refreshTimeouts() (changed bool) {
 	for k := range ch.open {
 		changed = (!k.noAck && k.refreshTimeout()) || changed
@@ -113,7 +115,7 @@ func (k *consumer) timedOut(numbers []uint64) {
 			return
 		}
 		_ = k.queue.Cancel(c.ctx)
-		if wants, _ := c.capabilities["consumer_cancel_notify"].(bool); !wants { // it would wait for messages for ever
+		if wants, _ := c.capabilities["consumer_cancel_notify"].(bool); !wants { // otherwise the client would wait for messages forever
 			c.stop(preconditionFailed("delivery acknowledgement on channel %d timed out. Timeout value used: %d ms", k.ch.id, timeout.Milliseconds()))
 		}
 	}()

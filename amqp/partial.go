@@ -7,8 +7,9 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
-// This file charges what a client has partly sent to the listener's memory budget: a frame in the read buffer, the properties and the body of a
-// message, and the messages of a transaction. A message that fits one frame and has properties of the usual size is never charged.
+// This file charges partial input to the listener's memory budget: a frame in the read buffer, the properties and body
+// of an incoming message, and the messages of a transaction. A message that fits into one frame and has properties of
+// the usual size is never charged.
 
 const (
 	// readAheadAll is the memory that all connections share for reading ahead. It is not charged, because it only makes connections faster.
@@ -29,7 +30,7 @@ func (c *conn) reserve(bytes int) error {
 
 func overBudget(err error) error { return &wire.Error{Code: wire.ResourceError, Text: err.Error()} }
 
-// recharge changes the amount that is reserved for something, and stores it in charged.
+// recharge changes a reservation from *charged to to bytes, and updates *charged.
 func (c *conn) recharge(charged *int, to int) error {
 	if to <= *charged {
 		c.nc.Memory.Release(*charged - to)
@@ -73,7 +74,7 @@ func (c *conn) resizeInput(size int) error {
 	return nil
 }
 
-// dropInput frees the read buffer and the frames that wait in channels, when the connection no longer carries out anything.
+// dropInput frees the read buffer and the queued frames of a connection that handles no more frames.
 func (c *conn) dropInput() {
 	c.start = max(c.start, c.end-len(closeOk))
 	c.moveTo(idleBuffer)

@@ -8,20 +8,21 @@ import (
 )
 
 const (
-	// maxPending is how many bytes of frames a connection keeps behind methods that wait. Many connections have less each: unconfirmedLimit.
+	// maxPending bounds the bytes of frames that a connection queues for its busy channels. With many connections,
+	// unconfirmedLimit is lower and applies instead.
 	maxPending = 1 << 20
-	// finishTime is how long such methods may still wait when the client has gone.
+	// finishTime is how long asynchronous methods may still wait after the client has left.
 	finishTime = 2 * time.Second
 )
 
-// keep keeps a frame that came while a method of its channel runs. It returns false if the method is done, or if too much is kept.
+// keep queues a frame for a busy channel. It returns false if the channel's method is done or too much is queued.
 func (ch *channel) keep(f wire.Frame) bool {
 	c := ch.c
 	size := len(f.Payload) + messageCost
 	if c.pending+size > min(maxPending, c.s.unconfirmedLimit()) {
 		return false
 	}
-	c.mu.Lock() // so that the method, when it ends, sees the frame
+	c.mu.Lock() // so that the method sees the frame when it ends
 	defer c.mu.Unlock()
 	if isClosed(ch.busy) || !c.nc.Memory.TryTake(size) {
 		return false
@@ -32,7 +33,8 @@ func (ch *channel) keep(f wire.Frame) bool {
 	return true
 }
 
-// catchUp waits for the method that runs, and carries out the frames that came meanwhile, up to the next method that runs beside the reader.
+// catchUp waits for the channel's asynchronous method, and then handles the queued frames until another such method
+// starts.
 func (ch *channel) catchUp() error {
 	select {
 	case <-ch.busy:
@@ -45,14 +47,14 @@ func (ch *channel) catchUp() error {
 		ch.pending.drop(1)
 		ch.c.pending -= len(f.Payload) + messageCost
 		ch.c.nc.Memory.Release(len(f.Payload) + messageCost)
-		if err := ch.c.handle(f); err != nil { // the frame may be for the next channel of this number
+		if err := ch.c.handle(f); err != nil { // the frame may belong to a reopened channel with the same number
 			return err
 		}
 	}
 	return nil
 }
 
-// resume carries out the frames whose channels have become free. It returns false if there are none.
+// resume handles the queued frames of channels that are no longer busy. It returns false if there are none.
 func (c *conn) resume() (resumed bool, err error) {
 	for _, ch := range c.channels {
 		if ch.pending.len() > 0 && isClosed(ch.busy) {
@@ -65,10 +67,11 @@ func (c *conn) resume() (resumed bool, err error) {
 	return resumed, nil
 }
 
-// finish carries out all frames that are kept, when the client has gone for this reason. After finishTime methods no longer wait for the queues.
+// finish handles all queued frames after the client has left, and returns the reason. After finishTime, methods no
+// longer wait for the queues.
 func (c *conn) finish(reason error) error {
 	if code, _ := replyOf(reason); code != 0 {
-		return reason // the broker ends the connection, and hears nothing more
+		return reason // the broker is closing the connection, so the frames are dropped
 	}
 	defer time.AfterFunc(finishTime, c.cancel).Stop()
 	for c.pending > 0 { // the frames can open channels, which the inner loop may miss

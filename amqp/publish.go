@@ -11,18 +11,20 @@ import (
 const (
 	// maxMessage is the default and the minimum of balsa.amqp.message.max.bytes.
 	maxMessage = 16 << 20
-	// maxUnconfirmed is how many bytes of a connection's messages may be without an answer of the queues. Then the client is read no further.
-	// All connections together have maxUnconfirmedAll, but each may have leastUnconfirmed.
+	// maxUnconfirmed bounds the bytes of a connection's messages that await their outcome. At the limit, the broker
+	// stops reading from the client. All connections share maxUnconfirmedAll, but each may have at least
+	// leastUnconfirmed.
 	maxUnconfirmed    = 16 << 20
 	maxUnconfirmedAll = 256 << 20
 	leastUnconfirmed  = 64 << 10
-	// maxUnread is how many confirms may wait for a client that does not read them. Then the client is read no further.
+	// maxUnread bounds the confirms that wait for a client to read them. At the limit, the broker stops reading from
+	// the client.
 	maxUnread = 1 << 18
-	// messageCost is what a message takes beside its bytes.
+	// messageCost is the memory that a message needs in addition to its contents.
 	messageCost = 128
 	// maxTransaction is how many bytes a transaction may publish.
 	maxTransaction = 4 * maxMessage
-	// shutdownTime is for the queues to confirm what was published before the broker stops.
+	// shutdownTime is how long a forced close waits for the confirms of published messages.
 	shutdownTime = 2 * time.Second
 )
 
@@ -34,18 +36,18 @@ const (
 	wantsBody
 )
 
-// content is a message that comes in: basic.publish, a header frame, and as many body frames as it takes.
+// content is an incoming message: basic.publish, a header frame, and any number of body frames.
 type content struct {
 	state             contentState
-	exchange, key     string // kept after the message: the next one often has the same
+	exchange, key     string // kept between messages, because the next one often has the same
 	mandatory         bool
 	properties        []byte
-	propertiesCharged int    // bytes of the budget for partial input
-	body              []byte // what is there of a body that comes in several frames
-	missing           int    // bytes
+	propertiesCharged int    // bytes charged to the budget for partial input
+	body              []byte // the received part of a body that spans several frames
+	missing           int    // the bytes of the body that are still to come
 }
 
-// beginPublish carries out basic.publish.
+// beginPublish handles basic.publish.
 func (ch *channel) beginPublish(arguments []byte) error {
 	p, err := wire.ReadPublish(arguments)
 	if err != nil {
@@ -68,7 +70,7 @@ func (ch *channel) beginPublish(arguments []byte) error {
 	return nil
 }
 
-// handleContent takes a header or body frame. A body that comes in one frame is not copied.
+// handleContent handles a header or body frame. A body that arrives in one frame is not copied.
 func (ch *channel) handleContent(f wire.Frame) error {
 	m := &ch.content
 	switch {
@@ -107,7 +109,7 @@ func (ch *channel) handleContent(f wire.Frame) error {
 	return &methodError{wire.IDPublish, unexpectedFrame("a frame of type %d may not come now", f.Kind)}
 }
 
-// publish publishes the message that has come in.
+// publish publishes the incoming message, which is now complete.
 func (ch *channel) publish(body []byte) error {
 	m := &ch.content
 	m.state = noContent
@@ -134,7 +136,7 @@ func (ch *channel) publish(body []byte) error {
 	return ch.route(out, m.mandatory)
 }
 
-// nameMailbox puts the name into a request under which its answer reaches the channel.
+// nameMailbox replaces the reply-to property of a request by the name of the channel's mailbox.
 func (ch *channel) nameMailbox(m *content) error {
 	p, err := wire.ReadProperties(m.properties)
 	if err != nil {
@@ -145,7 +147,8 @@ func (ch *channel) nameMailbox(m *content) error {
 	return nil
 }
 
-// route gives a message to the queues. It waits while too much of the connection has no answer yet, or has one that the client does not read.
+// route passes a message to the queue engine. It waits while the connection has too many unconfirmed bytes or unread
+// confirms.
 func (ch *channel) route(m *message.Message, mandatory bool) error {
 	c := ch.c
 	size := m.Size() + messageCost
@@ -159,8 +162,9 @@ func (ch *channel) route(m *message.Message, mandatory bool) error {
 			c.mu.Unlock()
 			return c.reason
 		}
-		// A reader that waits for the queues cannot read the partial input of other channels, which is not the client's fault. Unread confirms
-		// are, and a commit runs beside the reader.
+		// While the reader waits for the queues, it cannot complete the partial input of other channels. That is not
+		// the client's fault, so its memory account is paused. Unread confirms are the client's fault, and a commit
+		// does not block the reader.
 		if ch.tx == nil && c.unread <= maxUnread {
 			c.nc.Memory.Pause(true)
 			c.changed.Wait()
@@ -191,7 +195,7 @@ func (ch *channel) route(m *message.Message, mandatory bool) error {
 	return err
 }
 
-// returnMessage sends a message back that no queue takes.
+// returnMessage returns an unroutable mandatory message to its publisher.
 func (c *conn) returnMessage(channel uint16, m *message.Message) {
 	c.s.m.returned.Inc()
 	c.mu.Lock()
@@ -206,17 +210,17 @@ func (c *conn) returnMessage(channel uint16, m *message.Message) {
 	}
 }
 
-// unconfirmedLimit is the limit of one connection.
+// unconfirmedLimit returns the limit of unconfirmed bytes for one connection.
 func (s *Server) unconfirmedLimit() int {
 	return max(leastUnconfirmed, min(maxUnconfirmed, maxUnconfirmedAll/int(max(1, s.open.Load()))))
 }
 
-// awaitConfirms waits until all that was published is answered and written, but not for long.
+// awaitConfirms waits for up to shutdownTime until all published messages are confirmed to the client.
 func (c *conn) awaitConfirms() {
 	c.await(shutdownTime, func() bool { return c.unconfirmed == 0 && !c.writing })
 }
 
-// await waits until something is done that c.changed tells of, or the time is over. done is called with the lock.
+// await waits on c.changed until done returns true or the limit has passed. done is called with the lock held.
 func (c *conn) await(limit time.Duration, done func() bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -236,7 +240,7 @@ func (c *conn) await(limit time.Duration, done func() bool) {
 	}
 }
 
-// selectConfirms carries out confirm.select. Messages before it are not confirmed, and do not count.
+// selectConfirms handles confirm.select. Earlier messages are not confirmed, and tags start at 1.
 func (ch *channel) selectConfirms(m *wire.ConfirmSelect) error {
 	if ch.tx != nil {
 		return preconditionFailed("cannot switch from tx to confirm mode")
@@ -250,7 +254,7 @@ func (ch *channel) selectConfirms(m *wire.ConfirmSelect) error {
 	return nil
 }
 
-// watchBlocked tells publishers when the broker takes no more messages, and when it does again.
+// watchBlocked sends connection.blocked and connection.unblocked to publishers.
 func (s *Server) watchBlocked() {
 	for {
 		changed := s.q.BlockedChanged()
@@ -258,7 +262,7 @@ func (s *Server) watchBlocked() {
 		if reason, blocked := s.q.Blocked(); blocked {
 			now = &reason
 		}
-		s.blocked.Store(now) // before the loop: a client that publishes for the first time looks here
+		s.blocked.Store(now) // stored before the loop, for clients that publish for the first time
 		s.mu.Lock()
 		for c := range s.conns {
 			c.mu.Lock()
@@ -274,8 +278,8 @@ func (s *Server) watchBlocked() {
 	}
 }
 
-// tellBlocked tells a client that publishes why the broker takes no messages, or with nil that it does, if the client wants to know. The caller
-// holds mu.
+// tellBlocked sends connection.blocked with the reason, or connection.unblocked for nil, to a publisher that has the
+// capability. The caller holds mu.
 func (c *conn) tellBlocked(reason *string) {
 	if !c.published || c.blocked == (reason != nil) {
 		return

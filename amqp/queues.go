@@ -8,8 +8,8 @@ import (
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
-// Queues is what clients work with: a *queue.Service, or in tests queues in memory. Get, and what counts messages, wait for those that clients of
-// this broker have published before.
+// Queues is the queue engine: a *queue.Service, or an in-memory fake in tests. Get, and the methods that count
+// messages, wait for the earlier publishes of this broker's clients.
 type Queues interface {
 	Publish(vhost string, m *message.Message, c queue.Confirmer, tag uint64) (routed bool, err error)
 	Consume(ctx context.Context, c queue.Consume) (queue.Consumer, error)

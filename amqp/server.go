@@ -1,8 +1,8 @@
-// Package amqp serves clients of AMQP 0-9-1, as RabbitMQ does. It translates between their connections and the queues of package queue, and
-// stores nothing.
+// Package amqp serves AMQP 0-9-1 clients as RabbitMQ does. It translates between their connections and package queue,
+// and stores nothing.
 //
-// A connection has a reader, which carries out what the client says, and a writer, which runs while there is something to write. One lock guards
-// what they share.
+// A connection has a reader goroutine, which handles the client's frames, and a writer goroutine, which runs only while
+// there is something to write. One lock guards what they share.
 package amqp
 
 import (
@@ -26,17 +26,18 @@ import (
 // Options of a Server.
 type Options struct {
 	Queues Queues
-	// Cluster says when the broker may serve clients. Nil: always.
+	// Cluster says when the broker may serve clients. If it is nil, the broker always may.
 	Cluster Cluster
-	// Guard says who clients are and what they may do. Nil: everybody may do everything.
+	// Guard authenticates and authorizes clients. If it is nil, everything is allowed.
 	Guard *auth.Guard
-	// Listener has the quotas and the memory budget that all protocols share. Nil: the server has its own, with the defaults.
+	// Listener has the quotas and the memory budget that all protocols share. If it is nil, the server uses its own
+	// with the defaults.
 	Listener    *listener.Server
 	Logger      *slog.Logger          // nil: nothing is logged
-	Registry    prometheus.Registerer // takes the metrics; nil: none are kept
-	Version     string                // of this broker, for clients
-	ClusterName func() string         // nil: clients are told none
-	// Image returns the metadata, which has the limits of users and virtual hosts. Nil: there are no limits.
+	Registry    prometheus.Registerer // for the metrics; may be nil
+	Version     string                // this broker's version, which clients are shown
+	ClusterName func() string         // for the handshake; may be nil
+	// Image returns the metadata, which has the limits of users and virtual hosts. If it is nil, there are no limits.
 	Image func() *meta.Image
 }
 
@@ -51,15 +52,15 @@ type Server struct {
 	cancel   context.CancelFunc
 	serving  sync.WaitGroup
 	watching sync.WaitGroup
-	open     atomic.Int64           // connections
-	blocked  atomic.Pointer[string] // why no messages are taken; nil: they are
+	open     atomic.Int64           // the number of connections
+	blocked  atomic.Pointer[string] // why publishers are blocked, or nil
 
-	mu      sync.Mutex // guards all below
+	mu      sync.Mutex // guards the fields below
 	conns   map[*conn]struct{}
 	closing bool
 }
 
-// New makes a server. It gets its clients from the ports that listen with its Protocol.
+// New returns a server. It gets its clients from the listeners that use its Protocol.
 func New(o Options) (*Server, error) {
 	if o.Queues == nil {
 		return nil, errors.New("amqp: Options.Queues is missing")
@@ -96,8 +97,8 @@ func New(o Options) (*Server, error) {
 	return s, nil
 }
 
-// Protocol is how a port hands AMQP clients to the server. As the length of a Kafka request, its magic bytes would mean more than 1 GB, so
-// both protocols can share a port.
+// Protocol returns the hook with which a listener hands AMQP clients to the server. Read as the length of a Kafka
+// request, the magic bytes would mean more than 1 GB, so both protocols can share a port.
 func (s *Server) Protocol() listener.Protocol {
 	return listener.Protocol{Magic: "AMQP", Serve: s.serveConn, Refused: func(time.Duration) { s.m.refused.Inc() }}
 }
@@ -127,8 +128,8 @@ func (s *Server) serveConn(link *listener.Conn) {
 	s.mu.Unlock()
 }
 
-// Close asks all clients to go to another broker, after it has confirmed what they published. It cuts those that are still there when ctx
-// ends. Nothing of the server runs any more when it returns.
+// Close confirms the pending publishes of all clients and then asks them to connect to another broker. It kills the
+// connections that remain when ctx ends. All goroutines of the server have ended when it returns.
 func (s *Server) Close(ctx context.Context) error {
 	s.mu.Lock()
 	s.closing = true
@@ -155,7 +156,8 @@ func (s *Server) Close(ctx context.Context) error {
 	return err
 }
 
-// forced is the error with which a broker ends a connection that did nothing wrong. Clients connect again.
+// forced returns the error with which the broker closes a connection through no fault of the client, which then
+// reconnects.
 func forced(reason string) error {
 	return &wire.Error{Code: wire.ConnectionForced, Text: fmt.Sprintf("broker forced connection closure with reason '%s'", reason)}
 }

@@ -24,7 +24,7 @@ func (c *conn) admit() error {
 	return nil
 }
 
-// addChannel adds a new channel to the connection, unless the user has as many as the limit allows.
+// addChannel adds a new channel to the connection, unless the user has reached the channel limit.
 func (c *conn) addChannel(ch *channel) error {
 	if limit, ok := c.s.o.Image().UserLimit(c.user, meta.MaxChannelsLimit); ok {
 		c.s.mu.Lock()

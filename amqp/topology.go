@@ -9,14 +9,15 @@ import (
 	"github.com/balsa-broker/balsa/queue"
 )
 
-// topology carries out the methods of the classes exchange and queue. The brokers must agree on most of them, so they run beside the reader.
+// topology handles the methods of the exchange and queue classes. Most of them wait for other brokers, so they run
+// asynchronously.
 func (ch *channel) topology(id wire.MethodID, method any) error {
 	var spelled string
 	if m, ok := method.(*wire.QueueDeclare); ok {
 		spelled = m.Queue
 	}
 	ch.cleanNames(method)
-	// An empty name of a queue stands for the last one that the channel declared.
+	// An empty queue name stands for the last queue that the channel declared.
 	var name string
 	var err error
 	switch m := method.(type) {
@@ -86,7 +87,7 @@ func (ch *channel) cleanNames(method any) {
 	}
 }
 
-// change asks the queues for a change of the topology, and answers the client.
+// change applies a topology change and answers the client.
 func (ch *channel) change(method any, name string) error {
 	c, ctx, q := ch.c, ch.c.ctx, ch.c.s.q
 	switch m := method.(type) {
@@ -157,5 +158,5 @@ func (ch *channel) change(method any, name string) error {
 	return nil
 }
 
-// count fits a number into the protocol's 32 bits.
+// count clamps a number to the protocol's 32 bits.
 func count(n int64) uint32 { return uint32(min(max(n, 0), math.MaxUint32)) }

@@ -9,8 +9,8 @@ import (
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
-// transaction is what a channel has said since tx.select, tx.commit or tx.rollback. It is kept here until the commit: a crash in between can
-// double messages and loses none.
+// transaction holds a channel's publishes and acknowledgements since tx.select, tx.commit or tx.rollback. The commit
+// applies them in that order, so a crash during the commit can duplicate messages but loses none.
 type transaction struct {
 	messages []held
 	size     int // bytes of the messages, which are charged to the budget for partial input
@@ -60,7 +60,8 @@ func (ch *channel) selectTx() error {
 	return nil
 }
 
-// commit publishes the transaction's messages, and settles its deliveries when the queues have them. It answers when both are stored.
+// commit publishes the transaction's messages, and settles its deliveries once the queues have stored them. It answers
+// when both are committed.
 func (ch *channel) commit(id wire.MethodID) error {
 	if ch.tx == nil {
 		return preconditionFailed("channel is not transactional")
@@ -99,7 +100,8 @@ func (ch *channel) commit(id wire.MethodID) error {
 	return nil
 }
 
-// rollback forgets the messages. The deliveries are the client's again, which may settle them anew.
+// rollback discards the transaction's messages. Its deliveries become unacknowledged again, and the client may settle
+// them anew.
 func (ch *channel) rollback() error {
 	if ch.tx == nil {
 		return preconditionFailed("channel is not transactional")

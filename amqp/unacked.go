@@ -6,25 +6,25 @@ import (
 	"time"
 )
 
-// delivery is a message that a client has and must settle.
+// delivery is a message that a client has received and must settle.
 type delivery struct {
 	tag      uint64
-	number   uint64        // names it to the queue
-	consumer *consumer     // nil: settled
-	at       time.Duration // when it was sent, since the connection began
+	number   uint64        // identifies the delivery to the queue
+	consumer *consumer     // nil once it is settled
+	at       time.Duration // when it was sent, measured from the start of the connection
 }
 
-// unacked are the deliveries of a channel that are not settled, in the order of their tags. The connection's lock guards it.
+// unacked holds the unsettled deliveries of a channel, in tag order. The connection's lock guards it.
 type unacked struct {
 	fifo[delivery]
-	dead int // how many of the list are settled; the first and the last never are
+	dead int // settled entries still in the list; never the first or the last
 }
 
-// count is how many are not settled.
+// count returns the number of unsettled deliveries.
 func (u *unacked) count() int { return u.len() - u.dead }
 
-// take removes the delivery with this tag, or with multiple also all below it. 0 with multiple means all. It appends them to dst, and returns
-// false if there is no such delivery.
+// take removes the delivery with this tag and, with multiple, all earlier ones. Tag 0 with multiple means all. It
+// appends them to dst, and returns false if the tag is unknown.
 func (u *unacked) take(dst []delivery, tag uint64, multiple bool) ([]delivery, bool) {
 	list := u.list()
 	i, found := len(list)-1, true
@@ -61,8 +61,8 @@ func (u *unacked) find(tag uint64) (int, bool) {
 	return i, found && list[i].consumer != nil
 }
 
-// trim removes the settled ones at both ends. It removes all settled ones when they are more than the others: a client may keep one message for
-// long and settle millions after it.
+// trim removes the settled entries at both ends. It compacts the list when most entries are settled, because a client
+// may keep one message for a long time and settle millions after it.
 func (u *unacked) trim() {
 	if u.dead == 0 {
 		return
@@ -88,7 +88,7 @@ func (u *unacked) compact() {
 	u.head, u.dead = 0, 0
 }
 
-// putBack makes deliveries unsettled again that take has removed.
+// putBack restores deliveries that take has removed.
 func (u *unacked) putBack(ds []delivery) {
 	u.buf = append(u.buf, ds...)
 	u.compact()

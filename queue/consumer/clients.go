@@ -10,32 +10,35 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// A ledger knows a consumer by its broker and a number. That broker remembers in memory who its latest consumers were.
+// A ledger identifies a consumer only by its broker and a number. So that traces can show more, each gateway remembers
+// its most recent consumers in memory.
 
 type clientKey struct{}
 
-// WithClient returns a context for Consume and Get that says who calls them.
+// WithClient returns a context for Consume and Get that identifies the client in traces.
 func WithClient(ctx context.Context, c api.ConsumerInfo) context.Context {
 	return context.WithValue(ctx, clientKey{}, c)
 }
 
 const (
-	// keptNames is how many of its latest consumers a broker remembers at least, and as many basic.gets. It keeps twice as many at most.
+	// keptNames is the minimum number of recent consumers that a broker remembers, and likewise of gets. It remembers
+	// at most twice as many.
 	keptNames = 10_000
-	// maxLabel bounds what is kept of the name that a client gives to its connection.
+	// maxLabel bounds the stored length of a client's connection name.
 	maxLabel = 100
 )
 
-// clientNames are the latest consumers of this broker. Gets have their own room, because they come at any rate.
+// clientNames holds the most recent consumers of this broker. Gets are kept apart, so that a high rate of gets cannot
+// evict the consumers.
 type clientNames struct {
-	mu              sync.Mutex // guards both
+	mu              sync.Mutex // guards consumers and gets
 	consumers, gets generations
 }
 
-// generations forgets the older half of its names when the newer one is full.
+// generations is a bounded map. When the newer generation is full, it replaces the older one.
 type generations struct{ newer, older map[nameKey]namedClient }
 
-// nameKey is unique in a process: a session gives no ID twice, also when it begins anew.
+// nameKey is unique within a process: a session never reuses a consumer ID, even after it is restarted.
 type nameKey struct {
 	meta.PartitionKey
 	id uint64
@@ -53,7 +56,7 @@ func (g *generations) put(k nameKey, n namedClient) {
 	g.newer[k] = n
 }
 
-// rememberClient notes who a new consumer is.
+// rememberClient records the client of a new consumer.
 func (s *Consumers) rememberClient(ctx context.Context, p *partitionConsumer) {
 	c, _ := ctx.Value(clientKey{}).(api.ConsumerInfo)
 	c.Tag, c.Get = p.consumer.o.Tag, p.once
@@ -70,10 +73,11 @@ func (s *Consumers) rememberClient(ctx context.Context, p *partitionConsumer) {
 	g.put(nameKey{p.session.key, p.id}, namedClient{c, s.Incarnation.Load()})
 }
 
-// ClientsOf returns who consumers of this broker were.
+// ClientsOf returns the clients of current or recent consumers of this broker.
 func (s *Consumers) ClientsOf(key meta.PartitionKey, holders []api.TraceConsumer) []api.ConsumerInfo {
 	clients := make([]api.ConsumerInfo, len(holders))
-	if session := s.knownSession(key); session != nil { // a consumer may outlive its name
+	// The name of a long-lived consumer may have been evicted, but its session still has the tag.
+	if session := s.knownSession(key); session != nil {
 		session.mu.Lock()
 		for i, h := range holders {
 			if p := session.parts[h.ID]; p != nil && h.Session == session.number {
@@ -87,7 +91,7 @@ func (s *Consumers) ClientsOf(key meta.PartitionKey, holders []api.TraceConsumer
 	defer x.mu.Unlock()
 	for i, h := range holders {
 		for _, m := range []map[nameKey]namedClient{x.consumers.newer, x.consumers.older, x.gets.newer, x.gets.older} {
-			// An earlier process has given the same IDs to others.
+			// An earlier process of this broker has used the same IDs for other consumers.
 			if n, ok := m[nameKey{key, h.ID}]; ok && (rpc.IncarnationOf(h.Session) == n.incarnation || rpc.IncarnationOf(h.Session) == s.Incarnation.Load()) {
 				clients[i] = n.ConsumerInfo
 			}

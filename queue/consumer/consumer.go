@@ -13,52 +13,54 @@ import (
 	"github.com/balsa-broker/balsa/queue/topology"
 )
 
-// Consume asks for a consumer.
+// Consume is a request to add a consumer.
 type Consume struct {
 	VHost, Queue string
-	Tag          string // the consumer's name, for lists
-	Owner        string // the connection, which may consume from its own exclusive queues
-	Prefetch     int    // how many messages it may hold; 0: no limit, which counts as 2,000 in a quorum queue
+	Tag          string // the consumer tag
+	Owner        string // the client's connection, which may consume from its own exclusive queues
+	Prefetch     int    // the maximum of unacknowledged messages; 0 is no limit, or 2,000 in a quorum queue
 	NoAck        bool
 	Exclusive    bool
 	Arguments    fieldtable.Table
-	Wake         func()      // is called when Take may return something. It must not block
-	Cancelled    func(error) // is called once if the queue is deleted, or the server ends the consumer
+	Wake         func()      // called when Take may have deliveries; must not block
+	Cancelled    func(error) // called once if the queue is deleted or the broker cancels the consumer
 }
 
 // ZeroWindow is a prefetch with which a consumer stays attached, but Take returns nothing. A prefetch of 0 means no
 // limit. The smallest prefetch of a ledger is 1, so each partition of a queue still reserves one message for it.
 const ZeroWindow = -1
 
-// Consumer gets messages of one queue or stream. Its methods may be called concurrently.
+// Consumer receives the messages of one queue or stream. Its methods may be called concurrently.
 type Consumer interface {
-	// Take returns up to limit deliveries that may be written to the client now, in their order. The messages are the caller's, and must
-	// not be changed.
+	// Take returns up to limit deliveries, in order, that may be written to the client now. The caller may keep the
+	// messages, but must not modify them.
 	Take(limit int) []rpc.Delivery
-	// Settle says what became of deliveries. It does not wait: the outcome is kept until it is committed.
+	// Settle reports the outcome of deliveries. It does not wait: the gateway retries until the outcome is committed.
 	Settle(o Outcome, numbers ...uint64)
-	// Cancel ends new deliveries (basic.cancel). The consumer settles what its client has; what the client did not get goes back.
+	// Cancel stops new deliveries. Messages that were already taken can still be settled, and the others are requeued.
 	Cancel(ctx context.Context) error
-	// Close ends the consumer with its channel. What its client has not settled returns to the queue, as failed.
+	// Close ends the consumer. Its unsettled messages are requeued and count as failed deliveries.
 	Close()
-	// Limit changes how many messages the consumer may hold. 0 is no limit.
+	// Limit changes the prefetch. 0 means no limit; see also ZeroWindow.
 	Limit(prefetch int)
-	// Flush waits until all that was settled is committed, also after Close. Then everybody sees what has returned to the queue.
+	// Flush waits until all outcomes so far are committed, so that other consumers see the requeued messages. It may be
+	// called after Close.
 	Flush(ctx context.Context) error
 	// Reclaimed reports whether the queue has requeued any of these deliveries because it lost contact with this broker. If it
 	// returns false after Settle and Flush, the outcomes are stored.
 	Reclaimed(numbers ...uint64) bool
 }
 
-// Outcome is what a consumer says of a delivery. The zero value requeues the message, so an outcome that was never set loses nothing.
+// Outcome is how a consumer settles a delivery. The zero value requeues the message, so an outcome that was never set
+// loses nothing.
 type Outcome uint8
 
 const (
-	Released Outcome = iota // ready again, at its old place; not counted as failed (recover, a consumer that took too long)
-	Acked                   // acknowledged: never delivered again
-	Modified                // the same, and counts for the delivery limit (reject with requeue, connection lost)
-	Rejected                // to the dead letters, or dropped (reject and nack without requeue)
-	Nacked                  // nack with requeue: Failed in a queue with x-retries, otherwise Returned
+	Released Outcome = iota // requeued at its original position, without counting as a failed delivery
+	Acked                   // acknowledged, and never delivered again
+	Modified                // requeued, and counted against the delivery limit
+	Rejected                // dead-lettered, or dropped if the queue has no dead-letter exchange
+	Nacked                  // like Modified in a queue with x-retries, and otherwise like Released
 )
 
 // Consume adds a consumer to a queue, and returns when the queue has accepted it.
@@ -92,7 +94,7 @@ func (s *Consumers) Consume(ctx context.Context, o Consume) (Consumer, error) {
 	return c, nil
 }
 
-// attach attaches c to partitions of its queue.
+// attach attaches c to the given partitions and waits for the commit. once makes it a get of a single message.
 func (s *Consumers) attach(ctx context.Context, c *queueConsumer, keys []meta.PartitionKey, once bool) (err error) {
 	c.prefetch.Store(int64(c.o.Prefetch))
 	waits := make([]<-chan error, len(keys))
@@ -123,7 +125,7 @@ func (s *Consumers) attach(ctx context.Context, c *queueConsumer, keys []meta.Pa
 		case <-ctx.Done():
 			err = ctx.Err()
 		}
-		if errors.Is(err, rpc.ErrSessionEnded) && !once { // the next session attaches it
+		if errors.Is(err, rpc.ErrSessionEnded) && !once { // the next session attaches the consumer again
 			waits[i], err = c.parts[i].attached(), nil
 		} else {
 			i++
@@ -140,7 +142,8 @@ func (s *Consumers) attach(ctx context.Context, c *queueConsumer, keys []meta.Pa
 	return err
 }
 
-// Get takes one message (basic.get). d is nil if none is ready; otherwise c settles it. ready counts the messages that remain.
+// Get takes one message from a queue. d is nil if no message is ready; otherwise the caller settles it with c. ready is
+// the number of messages that remain.
 func (s *Consumers) Get(ctx context.Context, vhost, queue, owner string) (d *rpc.Delivery, c Consumer, ready int64, err error) {
 	t, err := topology.Lookup(s.Node.Image(), vhost, queue, owner)
 	if err != nil {
@@ -155,14 +158,16 @@ func (s *Consumers) Get(ctx context.Context, vhost, queue, owner string) (d *rpc
 	for i := 0; i < len(t.Partitions); {
 		key := meta.PartitionKey{Topic: t.ID, Partition: int32(i)}
 		s.awaitPublishes(ctx, key)
-		if !s.hasPendingAcks(key) { // otherwise a client may have returned what it asks for, and the command of this get comes after that
+		// Ask for the status first, which logs nothing. With pending outcomes the status may be stale, because the
+		// client may have just requeued the message that it now asks for.
+		if !s.hasPendingAcks(key) {
 			st, err := s.rpc.Status(ctx, key)
 			if err != nil {
 				return nil, nil, 0, rpc.Explain(err, queue)
 			}
 			if st.Ready == 0 {
 				i++
-				continue // the answer is that of a confirmed leader, and nothing was logged
+				continue // a majority has confirmed the leader, so the partition is empty
 			}
 		}
 		d, c, err := s.getFrom(ctx, queue, key)
@@ -171,7 +176,7 @@ func (s *Consumers) Get(ctx context.Context, vhost, queue, owner string) (d *rpc
 			continue
 		}
 		if errors.Is(err, rpc.ErrNoMessage) || errors.Is(err, rpc.ErrSessionEnded) {
-			continue // the message has expired, or is ready again: look once more
+			continue // the message has expired or was requeued, so try again
 		}
 		if err != nil {
 			return nil, nil, 0, rpc.Explain(err, queue)

@@ -24,7 +24,7 @@ const (
 	bufferLimit = 256 << 20
 	// bufferShare divides the free part of that buffer to give the window of one consumer.
 	bufferShare = 256
-	// creditBytes is how much a consumer must have received, and its client taken, before the gateway grants new credit.
+	// creditBytes is how many bytes a consumer must receive before the gateway grants the leader new credit.
 	creditBytes = rpc.WindowBytes / 2
 	// gatherChanges is the minimum time between two comparisons of the sessions with the metadata.
 	gatherChanges = 10 * time.Millisecond
@@ -48,7 +48,7 @@ type Consumers struct {
 
 	freshMu   sync.RWMutex       // guards lastPolls and stale
 	lastPolls map[int32]lastPoll // by broker
-	stale     map[*session]int32 // sessions that wait for an answer, with the broker that must give it
+	stale     map[*session]int32 // sessions that wait for an answer from the given broker
 }
 
 // New returns the consumers of a broker. awaitPublishes waits until this broker's pending publishes to a partition are
@@ -74,19 +74,19 @@ func (s *Consumers) Maintain() {
 	s.updatePollersLocked()
 }
 
-// window is how many bytes may wait for a consumer now. It shrinks while clients read nothing, and it is never 0: a client that reads gets at
-// least one message after the other.
+// window returns how many bytes may be buffered for one consumer. It shrinks as the broker's buffer fills, but never to
+// 0, so a client that reads always gets at least one message at a time.
 func (s *Consumers) window() int {
 	return int(min(max((s.bufferLimit-s.buffered.Load())/bufferShare, 1), rpc.WindowBytes))
 }
 
-// newSessionNumber returns the number of a new session. Those of later runs and of later sessions are higher.
+// newSessionNumber returns a session number that is higher than all earlier ones, including those of earlier processes.
 func (s *Consumers) newSessionNumber() uint64 {
 	return s.Incarnation.Load()<<rpc.SessionBits + s.sessionCount.Add(1)
 }
 
-// raiseIncarnation hears of a session of this broker that is later than those of this run: the clock was set back before the start. The run gets a number
-// above it.
+// raiseIncarnation raises this process's incarnation above that of the given session. An earlier process can have the
+// higher incarnation if the clock was set back before the restart.
 func (s *Consumers) raiseIncarnation(session uint64) {
 	for {
 		run := s.Incarnation.Load()
@@ -100,7 +100,8 @@ func (s *Consumers) raiseIncarnation(session uint64) {
 	}
 }
 
-// restartSessions begins all sessions anew that have the number of an earlier run. Leaders take them for those of a process that has ended.
+// restartSessions restarts the sessions that were opened before the incarnation was raised. Leaders would otherwise
+// treat them as sessions of a process that has ended.
 func (s *Consumers) restartSessions() {
 	s.mu.Lock()
 	sessions := slices.Collect(maps.Values(s.sessions))
@@ -134,7 +135,7 @@ func (s *Consumers) knownSession(key meta.PartitionKey) *session {
 	return s.sessions[key]
 }
 
-// dropSession lets the session with a deleted queue go.
+// dropSession forgets the session with a deleted queue.
 func (s *Consumers) dropSession(x *session) {
 	s.mu.Lock()
 	if s.sessions[x.key] == x {
@@ -146,8 +147,9 @@ func (s *Consumers) dropSession(x *session) {
 	s.freshMu.Unlock()
 }
 
-// updatePollersLocked asks every living broker for deliveries, while there are queues. It does so without consumers, too: a leader learns from the
-// questions that this broker's earlier process has ended, and gives the messages of its consumers to others at once.
+// updatePollersLocked keeps one poller for each live broker while any queue exists. It polls even without consumers,
+// because the polls tell a leader that this broker's previous process has ended. The leader then requeues that
+// process's messages immediately.
 func (s *Consumers) updatePollersLocked() {
 	img := s.Node.Image()
 	for id := range img.Brokers {
@@ -166,7 +168,7 @@ func (s *Consumers) updatePollersLocked() {
 	}
 }
 
-// watchDeletions ends the consumers of queues that were deleted.
+// watchDeletions cancels the consumers of queues that were deleted.
 func (s *Consumers) watchDeletions() {
 	for {
 		changed := s.Node.Changed()

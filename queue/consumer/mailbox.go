@@ -16,28 +16,31 @@ import (
 )
 
 const (
-	// mailboxBytes is what may always wait for a client. More may wait while the broker has room: see fullLocked. Then others that
-	// answer the client have to wait, for mailboxPatience at most.
+	// A mailbox can always buffer mailboxBytes, and more while the broker has memory to spare (see fullLocked). A reply
+	// to a full mailbox waits for up to mailboxWait.
 	mailboxBytes = 4 << 20
 	mailboxWait  = time.Second
 )
 
-// Mailbox is the consumer of the answers to one client.
+// Mailbox is a client's consumer of direct replies (amq.rabbitmq.reply-to). There is no queue. The front end writes the
+// name of the mailbox, which includes this broker's ID, into the reply-to property of the client's requests. A server
+// publishes its reply to that name through the default exchange. Nothing is stored, so a reply is delivered at most
+// once.
 type Mailbox struct {
 	s    *Consumers
 	o    Consume
 	name string
 
-	mu      sync.Mutex // guards the following
+	mu      sync.Mutex // guards the fields below
 	waiting []rpc.Delivery
 	bytes   int
 	last    uint64
-	slow    bool // the client takes nothing: what comes is dropped until it does
+	slow    bool // the client is not reading, so replies that do not fit are dropped
 	closed  bool
-	drained chan struct{} // closed when the client takes something or has gone
+	drained chan struct{} // closed when the client takes a reply or the mailbox closes
 }
 
-// Name is the routing key under which others reach the client.
+// Name returns the routing key with which servers reach the client.
 func (m *Mailbox) Name() string { return m.name }
 
 // openMailbox is Consume for ReplyTo.
@@ -55,7 +58,7 @@ func (s *Consumers) openMailbox(o Consume) (*Mailbox, error) {
 	return m, nil
 }
 
-// receive keeps an answer for the client. It waits while too much waits already.
+// receive buffers a reply for the client. It waits briefly if the mailbox is full, and then drops the reply.
 func (m *Mailbox) receive(ctx context.Context, x message.Message) {
 	timer := time.NewTimer(mailboxWait)
 	defer timer.Stop()
@@ -90,8 +93,8 @@ func (m *Mailbox) receive(ctx context.Context, x message.Message) {
 	}
 }
 
-// fullLocked reports whether the mailbox accepts no further answer. Mailboxes may use half of the memory that the broker has for
-// messages that wait for its clients, so a client that pauses loses nothing and consumers of queues keep the other half.
+// fullLocked reports whether the mailbox is full. Mailboxes may use half of the broker's delivery buffer, so a client
+// that pauses loses nothing and the consumers of queues keep the other half.
 func (m *Mailbox) fullLocked() bool {
 	return m.bytes > mailboxBytes && m.s.buffered.Load() > m.s.bufferLimit/2
 }
@@ -144,7 +147,7 @@ func (m *Mailbox) Cancel(context.Context) error {
 	return nil
 }
 
-// Settle, Limit and Flush implement Consumer: answers are not acknowledged.
+// Settle, Limit, Reclaimed and Flush do nothing, because replies are not acknowledged.
 func (m *Mailbox) Settle(Outcome, ...uint64) {}
 
 func (m *Mailbox) Limit(int) {}

@@ -20,28 +20,31 @@ type Leadership interface {
 	View(func(*ledger.Ledger))
 }
 
-// OffsetConsumer is a consumer of one partition of a queue that this broker leads. It learns the offsets of its messages, so that a share group can send
-// their records. It ends with the leadership. Its methods may be called concurrently.
+// OffsetConsumer consumes one partition of a queue that this broker leads. It returns offsets instead of messages, so
+// that a share group can send the records straight from the log. It ends with the leadership. Its methods may be called
+// concurrently.
 type OffsetConsumer struct {
 	c      *queueConsumer
 	l      Leadership
 	holder ledger.Consumer
-	ctx    context.Context // ends with the taker
+	ctx    context.Context // ends with the consumer
 	end    context.CancelFunc
 }
 
-// OffsetDelivery is a message that a Taker holds.
+// OffsetDelivery is a message that an OffsetConsumer holds.
 type OffsetDelivery struct {
 	Offset int64
-	Number uint64 // names it in Settle
-	Count  uint32 // 1 is its first delivery
+	Number uint64 // identifies the delivery in Settle
+	Count  uint32 // the delivery count, starting at 1
 }
 
-// ErrConsumerEnded says that a taker has lost its messages. What it has settled last may count or not.
+// ErrConsumerEnded means that the queue has requeued the messages of an OffsetConsumer. Its most recent outcomes may or
+// may not have been committed.
 var ErrConsumerEnded = errors.New("the queue has taken its messages back from the consumer")
 
-// AttachAtLeader attaches a taker that may hold one message. wake is called when Take may return something, and when the taker has ended; it must not
-// block. The error is partition.ErrNotLeader, or a *refusal.Error if the queue refuses the consumer.
+// AttachAtLeader attaches an OffsetConsumer with a prefetch of 1. wake is called when Take may have deliveries and when
+// the consumer ends; it must not block. The error is partition.ErrNotLeader, or a *refusal.Error if the queue refuses
+// the consumer.
 func (s *Consumers) AttachAtLeader(
 	ctx context.Context, l Leadership, key meta.PartitionKey, tag string, wake func(),
 ) (*OffsetConsumer, error) {
@@ -73,7 +76,8 @@ func (s *Consumers) AttachAtLeader(
 	return t, nil
 }
 
-// detach detaches the consumer. What it still holds has not failed: the leadership is over, or its user has said what has.
+// detach detaches the consumer and requeues its messages. They do not count as failed: either the leadership has ended,
+// or the caller has already reported the failures.
 func (t *OffsetConsumer) detach() {
 	t.c.mu.Lock()
 	t.c.closed = true
@@ -89,10 +93,10 @@ func (t *OffsetConsumer) detach() {
 	}
 }
 
-// Close ends the taker. The messages that it has not settled return to the queue, and do not count as failed.
+// Close ends the consumer. Its unsettled messages are requeued and do not count as failed.
 func (t *OffsetConsumer) Close() { t.end() }
 
-// Attached says whether the taker still holds what it has taken. It ends a taker that the ledger has detached.
+// Attached reports whether the consumer still holds its messages. It ends a consumer that the ledger has detached.
 func (t *OffsetConsumer) Attached() bool {
 	attached := false
 	t.l.View(func(state *ledger.Ledger) { attached = state.Attached(t.holder) })
@@ -102,7 +106,7 @@ func (t *OffsetConsumer) Attached() bool {
 	return t.ctx.Err() == nil
 }
 
-// Limit says how many messages the taker may hold: at least one.
+// Limit sets the prefetch, which is at least 1.
 func (t *OffsetConsumer) Limit(n int) { t.c.Limit(max(n, 1)) }
 
 // Take returns up to limit messages that the ledger has assigned, in the queue's order.
@@ -115,7 +119,7 @@ func (t *OffsetConsumer) Take(limit int) (taken []OffsetDelivery) {
 	p.session.mu.Lock()
 	base, same := p.base, p.session.idLocked() == t.holder.Session
 	p.session.mu.Unlock()
-	if !same { // the ledger has ended the session, and the numbers are those of the next one
+	if !same { // the ledger has ended the session, and these numbers belong to the next one
 		t.end()
 		return nil
 	}
@@ -132,20 +136,20 @@ func (t *OffsetConsumer) Take(limit int) (taken []OffsetDelivery) {
 			return len(byNumber) > 0
 		})
 	})
-	for _, d := range byNumber { // the ledger has taken it back: this only frees its place in the prefetch
+	for _, d := range byNumber { // already requeued by the ledger, so this only frees the prefetch slot
 		t.c.Settle(Released, d.Number)
 	}
 	return taken
 }
 
-// Settle says what became of messages. Flush waits for the commit.
+// Settle reports the outcome of deliveries. Flush waits for the commit.
 func (t *OffsetConsumer) Settle(o Outcome, numbers ...uint64) {
 	if len(numbers) > 0 {
 		t.c.Settle(o, numbers...)
 	}
 }
 
-// Flush returns nil when all that was settled is committed, and the taker held the messages until then.
+// Flush returns nil once all outcomes are committed, provided that the consumer held the messages until then.
 func (t *OffsetConsumer) Flush(ctx context.Context) error {
 	if err := t.c.Flush(ctx); err != nil {
 		return err

@@ -5,29 +5,29 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// partitionConsumer is a consumer's share in one partition of the queue. The lock of its session guards it.
+// partitionConsumer is the state of a queueConsumer in one partition. The session's lock guards it.
 type partitionConsumer struct {
 	session  *session
 	consumer *queueConsumer
-	index    int // of the partition, in the consumer
+	index    int // in queueConsumer.parts
 	id       uint64
-	once     bool // of a basic.get
+	once     bool // it is a get of a single message
 
 	attachedIn uint64 // the number of the session in which it was last attached
-	base       uint64 // added to the ledger's numbers, which begin anew with each session
-	received   uint64 // the ledger's number of the last delivery that came
+	base       uint64 // added to the ledger's delivery numbers, which restart with each session
+	received   uint64 // the ledger's number of the last delivery received
 	buffer     []rpc.Delivery
-	unsettled  int                                 // deliveries that came, and whose settlement was not sent
-	arrived    int                                 // bytes since the leader was told to go on
-	full       bool                                // the leader waits to be told
-	settled    [ledger.Rejected + 1][]ledger.Range // by ledger.Outcome
-	isListed   bool                                // in session.settling
-	accepted   bool                                // the consumer was told that the ledger has attached it
-	cancelled  bool                                // no new deliveries
+	unsettled  int                                 // deliveries received and not yet settled
+	arrived    int                                 // bytes received since credit was last granted
+	full       bool                                // the leader is waiting for credit
+	settled    [ledger.Rejected + 1][]ledger.Range // numbers not yet in a command, by outcome
+	isListed   bool                                // it is in session.settling
+	accepted   bool                                // the ledger has attached the consumer, and attach has seen that
+	cancelled  bool                                // it gets no new deliveries
 	refused    error
 }
 
-// attached returns a channel that hears when the commands of the present session are committed.
+// attached returns a channel that yields the result of committing the current session's commands.
 func (p *partitionConsumer) attached() <-chan error {
 	x := p.session
 	x.mu.Lock()
@@ -43,7 +43,7 @@ func (p *partitionConsumer) attached() <-chan error {
 	return over
 }
 
-// accept returns why the ledger has not attached the consumer. If it has, a later refusal ends the consumer.
+// accept returns the ledger's reason for refusing the consumer, or nil.
 func (p *partitionConsumer) accept() error {
 	p.session.mu.Lock()
 	defer p.session.mu.Unlock()
@@ -62,7 +62,7 @@ func (p *partitionConsumer) attachCommand() ledger.Command {
 	return c
 }
 
-// attachLocked attaches the consumer in the current session, and begins one if there is none.
+// attachLocked attaches the consumer in the current session, and opens a session if there is none.
 func (p *partitionConsumer) attachLocked() {
 	p.session.addLocked(p.attachCommand())
 	p.attachedIn = p.session.number
@@ -86,7 +86,7 @@ func (p *partitionConsumer) prefetch() int {
 	return unlimited + int(p.consumer.extra.Load())
 }
 
-// hasBuffered says whether deliveries wait for the client.
+// hasBuffered reports whether deliveries are waiting for the client.
 func (p *partitionConsumer) hasBuffered() bool {
 	p.session.mu.Lock()
 	defer p.session.mu.Unlock()
@@ -107,7 +107,7 @@ func (p *partitionConsumer) take(list []rpc.Delivery, limit int) []rpc.Delivery 
 	return list
 }
 
-// dropLocked removes the first messages that wait for the client.
+// dropLocked removes the first n buffered deliveries.
 func (p *partitionConsumer) dropLocked(n int) {
 	size := 0
 	for i := range p.buffer[:n] {
@@ -120,7 +120,7 @@ func (p *partitionConsumer) dropLocked(n int) {
 	}
 }
 
-// storedOutcomes maps outcomes to the values that the ledger stores. member.Settle has resolved Nacked before.
+// storedOutcomes maps outcomes to the ledger's values. queueConsumer.Settle has already resolved Nacked.
 var storedOutcomes = [...]ledger.Outcome{Released: ledger.Released, Acked: ledger.Acked, Modified: ledger.Modified, Rejected: ledger.Rejected}
 
 func (p *partitionConsumer) settle(o Outcome, numbers []uint64) {
@@ -135,7 +135,7 @@ func (p *partitionConsumer) settle(o Outcome, numbers []uint64) {
 	for _, public := range numbers {
 		n := public & (1<<numberBits - 1)
 		if n <= p.base || n > p.base+p.received {
-			continue // of a session that has ended: others have the message now
+			continue // the delivery belongs to an earlier session, and was requeued when that ended
 		}
 		n -= p.base
 		p.unsettled--
@@ -154,14 +154,14 @@ func (p *partitionConsumer) settle(o Outcome, numbers []uint64) {
 	x.sendLocked(urgent || o != Acked)
 }
 
-// forgetLocked lets a part go that gets no more deliveries and has none to settle.
+// forgetLocked removes a consumer from its session once it gets no more deliveries and has none to settle.
 func (p *partitionConsumer) forgetLocked() {
 	if (p.once || p.cancelled) && p.unsettled == 0 {
 		delete(p.session.parts, p.id)
 	}
 }
 
-// takeSettledLocked makes commands of what was settled.
+// takeSettledLocked turns the collected outcomes into commands.
 func (p *partitionConsumer) takeSettledLocked() {
 	p.isListed = false
 	for o, ranges := range p.settled {
@@ -174,7 +174,7 @@ func (p *partitionConsumer) takeSettledLocked() {
 	}
 }
 
-// releaseBufferLocked gives back what waits for the client.
+// releaseBufferLocked requeues the deliveries that the client has not taken.
 func (p *partitionConsumer) releaseBufferLocked() {
 	for _, d := range p.buffer {
 		n := d.Number&(1<<numberBits-1) - p.base
@@ -192,7 +192,7 @@ func (p *partitionConsumer) restartLocked() bool {
 	clear(p.settled[:])
 	if p.once {
 		p.refused = rpc.ErrSessionEnded
-		p.consumer.o.Wake() // getFrom's, which needs no lock
+		p.consumer.o.Wake() // this is getFrom's function, which takes no lock
 	}
 	if p.once || p.cancelled {
 		return false

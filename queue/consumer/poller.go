@@ -14,26 +14,27 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// deliveryPoller asks one broker for deliveries, question after question.
+// deliveryPoller long-polls one broker for deliveries. Its peer on that broker is a delivery feed in package leader.
 type deliveryPoller struct {
 	s      *Consumers
 	node   int32
 	cancel context.CancelFunc
 
-	// Only run uses these.
-	incarnation uint64 // Service.run, as the feed knows it
+	// Only run uses the fields below.
+	incarnation uint64 // the value with which the current feed was opened
 	feed        uint64
 	poll        uint64
-	sent        time.Time         // when the last question was sent
-	names       map[string]string // exchanges and routing keys that came, so that equal ones share memory
+	sent        time.Time         // when the last poll was sent
+	names       map[string]string // interned exchange names and routing keys
 }
 
-// run asks until ctx ends.
+// run polls until ctx ends.
 func (k *deliveryPoller) run(ctx context.Context) {
 	pause := host.Backoff()
 	for ctx.Err() == nil {
 		sent := time.Now()
-		// After a long silence the leader may have given this broker's messages to others. A new feed tells of each queue.
+		// After a long silence, the leader may have requeued this broker's messages. A new feed repeats the state of
+		// every queue.
 		if run := k.s.Incarnation.Load(); k.poll == 0 || run != k.incarnation || sent.Sub(k.sent) >= rpc.FreshFor {
 			k.incarnation, k.feed, k.poll = run, rand.Uint64(), 0
 		}
@@ -66,7 +67,7 @@ func (k *deliveryPoller) run(ctx context.Context) {
 	}
 }
 
-// receive takes in an answer. Its messages alias the answer.
+// receive processes the answer to a poll. The buffered messages alias the answer.
 func (k *deliveryPoller) receive(answer []byte) error {
 	r := fields.Reader{Rest: answer}
 	for len(r.Rest) > 0 {
@@ -99,12 +100,12 @@ func (k *deliveryPoller) receive(answer []byte) error {
 	return nil
 }
 
-// receiveFor takes in what an answer says of one queue, up to the next item that is no message.
+// receiveFor processes the items of an answer that belong to one partition. It returns false if they are malformed.
 func (k *deliveryPoller) receiveFor(x *session, epoch int32, number uint64, open bool, r *fields.Reader) bool {
 	var wake []*queueConsumer
 	if x != nil {
 		x.mu.Lock()
-		locked := x // x is nil below when the messages are for nobody
+		locked := x // x is set to nil below if the messages are to be discarded
 		defer func() {
 			locked.mu.Unlock()
 			for _, c := range wake {
@@ -114,7 +115,7 @@ func (k *deliveryPoller) receiveFor(x *session, epoch int32, number uint64, open
 		if epoch > x.epoch {
 			x.epoch = epoch
 			for _, p := range x.parts {
-				p.arrived, p.full = 0, false // a new leader counts anew
+				p.arrived, p.full = 0, false // a new leader starts with full credit
 			}
 		}
 		if epoch == x.epoch && (x.leader != k.node || x.feed != k.feed) {
@@ -122,7 +123,7 @@ func (k *deliveryPoller) receiveFor(x *session, epoch int32, number uint64, open
 			x.s.wakeOnAnswer(x, k.node)
 		}
 		if number != x.number {
-			x = nil // an earlier session, or one that is just beginning
+			x = nil // the items belong to another session than the current one
 		} else if !open {
 			x.restartLocked(number)
 			x.sendLocked(true)
@@ -159,7 +160,7 @@ func (k *deliveryPoller) receiveFor(x *session, epoch int32, number uint64, open
 	return true
 }
 
-// maxNames bounds the names that a link remembers.
+// maxNames bounds the names that a poller interns.
 const maxNames = 10_000
 
 func (k *deliveryPoller) intern(b []byte) string {
@@ -174,16 +175,17 @@ func (k *deliveryPoller) intern(b []byte) string {
 	return s
 }
 
-// receiveLocked keeps a delivery for its consumer, which it returns. One that came before is dropped.
+// receiveLocked buffers a delivery and returns the consumer to wake. It drops a duplicate.
 func (x *session) receiveLocked(id uint64, d rpc.Delivery) *queueConsumer {
 	p := x.parts[id]
-	if p != nil && d.Number <= p.received { // the leader tells everything again, with a new feed
+	if p != nil && d.Number <= p.received { // a new feed repeats all unacknowledged deliveries
 		p.arrived += d.Message.Size()
 		p.grantCreditLocked()
 		return nil
 	}
 	if p == nil || p.cancelled {
-		// The consumer has ended. The ledger knows, or hears it now, but first what the client has said of the message.
+		// The consumer has ended, so release the message. Pending outcomes go first, because the client may already
+		// have acknowledged it.
 		x.takeSettledLocked()
 		x.addLocked(ledger.Command{Kind: ledger.Settle, Consumer: id, Outcome: ledger.Released, Ranges: []ledger.Range{{First: d.Number, Last: d.Number}}})
 		x.sendLocked(false)
@@ -199,7 +201,8 @@ func (x *session) receiveLocked(id uint64, d rpc.Delivery) *queueConsumer {
 	return p.consumer
 }
 
-// skipLocked takes note of a delivery without a message, which the leader has settled. It returns a consumer that waited for nothing else.
+// skipLocked handles a delivery that the leader has settled itself, for example because the message expired. If a get
+// was waiting for it, skipLocked returns that consumer.
 func (x *session) skipLocked(id, number uint64) *queueConsumer {
 	p := x.parts[id]
 	if p == nil || number <= p.received {
@@ -214,7 +217,7 @@ func (x *session) skipLocked(id, number uint64) *queueConsumer {
 	return p.consumer
 }
 
-// leaderGone takes note that a broker leads the queue no more.
+// leaderGone records that a broker no longer leads the partition.
 func (x *session) leaderGone(node, epoch int32) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -223,8 +226,8 @@ func (x *session) leaderGone(node, epoch int32) {
 	}
 }
 
-// freshLocked says whether deliveries may be written to clients: the leader has just confirmed that this broker's consumers hold them. If not,
-// the consumers are woken when it has.
+// freshLocked reports whether deliveries may be written to clients, which requires a recent confirmation from the
+// leader that this broker's consumers still hold them (rule Q3). If not, the consumers are woken after the next one.
 func (x *session) freshLocked() bool {
 	if x.leader >= 0 && x.s.isFresh(x.leader, x.feed) {
 		return true
@@ -233,7 +236,7 @@ func (x *session) freshLocked() bool {
 	return false
 }
 
-// grantCreditLocked tells the leader that there is room for more messages, if the client has taken all that came.
+// grantCreditLocked asks the leader for more messages once the client has taken all that were buffered.
 func (p *partitionConsumer) grantCreditLocked() {
 	if len(p.buffer) > 0 || p.arrived < creditBytes && !p.full {
 		return
@@ -244,7 +247,8 @@ func (p *partitionConsumer) grantCreditLocked() {
 	x.s.Go(func() { x.grantCredit(epoch, number, p.id, received) })
 }
 
-// grantCredit has the leader send what a consumer holds behind the last delivery that was received. Only the leader that sent this counts.
+// grantCredit asks the leader to resume a consumer's deliveries after the last one received. Only the leader of the
+// given epoch accepts the request.
 func (x *session) grantCredit(epoch int32, number, consumer, received uint64) {
 	payload := rpc.Request(x.key, rpc.OpGrantCredit)
 	for _, n := range []uint64{uint64(epoch), number, consumer, received} {
@@ -264,13 +268,13 @@ func (x *session) grantCredit(epoch int32, number, consumer, received uint64) {
 	}
 }
 
-// lastPoll is the last question that a broker has answered.
+// lastPoll is the most recent poll that a broker has answered.
 type lastPoll struct {
 	feed uint64
 	sent time.Time
 }
 
-// pollAnswered takes note of an answer to a question that was sent at sent, and wakes the consumers that waited for it.
+// pollAnswered records the answer to a poll, and wakes the consumers that were waiting for it.
 func (s *Consumers) pollAnswered(broker int32, feed uint64, sent time.Time) {
 	s.freshMu.Lock()
 	s.lastPolls[broker] = lastPoll{feed, sent}
@@ -287,7 +291,8 @@ func (s *Consumers) pollAnswered(broker int32, feed uint64, sent time.Time) {
 	}
 }
 
-// isFresh says whether a broker has just answered, and in this feed. One that began later may not have told of all queues yet.
+// isFresh reports whether a broker has recently answered a poll of the given feed. A newer feed does not count, because
+// it may not have reported on every queue yet.
 func (s *Consumers) isFresh(broker int32, feed uint64) bool {
 	s.freshMu.RLock()
 	defer s.freshMu.RUnlock()
@@ -295,7 +300,8 @@ func (s *Consumers) isFresh(broker int32, feed uint64) bool {
 	return f.feed == feed && time.Since(f.sent) < rpc.FreshFor
 }
 
-// wakeOnAnswer has the consumers of x woken when the leader has answered. Without a leader the next one's first answer does it.
+// wakeOnAnswer wakes the consumers of x after the leader's next answer. If there is no leader, the first answer of the
+// next one wakes them.
 func (s *Consumers) wakeOnAnswer(x *session, leader int32) {
 	s.freshMu.Lock()
 	defer s.freshMu.Unlock()

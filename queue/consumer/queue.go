@@ -18,24 +18,25 @@ type queueConsumer struct {
 	priority   int32
 	autoDelete bool                 // the queue is deleted with its last consumer
 	nacked     Outcome              // what Nacked means in this queue
-	prefetch   atomic.Int64         // the last that Limit was told, and 1 more; 0: o.Prefetch counts
-	grows      bool                 // without a prefetch it may hold any number of messages, as in RabbitMQ's classic queues
-	extra      atomic.Int64         // what it may then hold beyond unlimited
+	prefetch   atomic.Int64         // as requested by the client
+	grows      bool                 // a prefetch of 0 is truly unlimited, as in RabbitMQ's classic queues
+	extra      atomic.Int64         // if grows is set, what is added to the constant unlimited
 	parts      []*partitionConsumer // one for each partition; immutable
 
-	mu      sync.Mutex // guards the following
+	mu      sync.Mutex // guards the fields below
 	turn    int
 	taken   int  // deliveries that the client has not settled
-	starved bool // deliveries wait until the client has settled others
+	starved bool // the prefetch is exhausted, and more deliveries are buffered
 	closed  bool
 }
 
 const (
-	numberBits = 48 // a delivery's number has the partition above them
+	numberBits = 48 // the higher bits of a delivery number are the partition
 
-	// maxPrefetch bounds what a consumer may hold. RabbitMQ's is the same.
+	// maxPrefetch is the highest prefetch, as in RabbitMQ.
 	maxPrefetch = 1<<16 - 1
-	// unlimited is the prefetch of a consumer without a limit. The ledger has to hold what is on its way.
+	// unlimited is the prefetch that the ledger gets for a consumer without a limit. It must be finite, because the
+	// ledger keeps every unacknowledged message in memory.
 	unlimited = 2_000
 )
 
@@ -45,8 +46,8 @@ func (c *queueConsumer) Take(limit int) (list []rpc.Delivery) {
 	if c.closed {
 		return nil
 	}
-	// The ledger of each partition lets the consumer hold its whole prefetch, and that of a new session knows nothing of what the client got
-	// before. It must not have more in all.
+	// Enforce the prefetch across partitions and sessions. Each partition's ledger grants the whole prefetch, and a new
+	// session does not count what the client received in earlier ones.
 	room := c.parts[0].prefetch() - c.taken
 	limited := room < limit
 	limit = min(limit, room)
@@ -92,7 +93,7 @@ func (c *queueConsumer) Settle(o Outcome, numbers ...uint64) {
 	c.released(len(numbers))
 }
 
-// released takes note that the client has settled n deliveries, and wakes it if others wait for that.
+// released records that the client has settled n deliveries, and wakes it if it was starved.
 func (c *queueConsumer) released(n int) {
 	c.mu.Lock()
 	c.taken -= n
@@ -114,7 +115,7 @@ func (c *queueConsumer) Cancel(ctx context.Context) error {
 			p.takeSettledLocked()
 			x.addLocked(ledger.Command{Kind: ledger.Attach, Consumer: p.id, Once: true})
 			p.releaseBufferLocked()
-			// The leader may hold back deliveries because this consumer has no room for them.
+			// Also release the messages that the leader has assigned but not sent, for lack of credit.
 			x.addLocked(ledger.Command{Kind: ledger.Settle, Consumer: p.id, Outcome: ledger.Released, Ranges: []ledger.Range{{
 				First: p.received + 1, Last: 1<<numberBits - 1,
 			}}})
@@ -148,7 +149,7 @@ func (c *queueConsumer) Close() {
 	}
 }
 
-// detach ends the consumer in all partitions.
+// detach detaches the consumer from all partitions.
 func (c *queueConsumer) detach() {
 	for _, p := range c.parts {
 		if p == nil {
@@ -166,7 +167,6 @@ func (c *queueConsumer) detach() {
 	}
 }
 
-// Limit is Consumer.Limit.
 func (c *queueConsumer) Limit(prefetch int) {
 	c.mu.Lock()
 	if c.grows {
@@ -178,7 +178,7 @@ func (c *queueConsumer) Limit(prefetch int) {
 	c.released(0)
 }
 
-// sendPrefetch tells the ledgers how many messages the consumer may hold now.
+// sendPrefetch sends the current prefetch to the ledgers.
 func (c *queueConsumer) sendPrefetch() {
 	for _, p := range c.parts {
 		x := p.session
@@ -191,7 +191,6 @@ func (c *queueConsumer) sendPrefetch() {
 	}
 }
 
-// Flush is Consumer.Flush.
 func (c *queueConsumer) Flush(ctx context.Context) error {
 	for _, p := range c.parts {
 		if err := p.session.flush(ctx); err != nil {
@@ -202,18 +201,17 @@ func (c *queueConsumer) Flush(ctx context.Context) error {
 	closed := c.closed
 	c.mu.Unlock()
 	if closed && c.autoDelete {
-		c.awaitAutoDelete(context.WithoutCancel(ctx)) // it has a limit of its own, because the deletion takes several commits
+		c.awaitAutoDelete(context.WithoutCancel(ctx)) // it has its own, longer timeout
 		return ctx.Err()
 	}
 	return nil
 }
 
-// Reclaimed is Consumer.Reclaimed.
 func (c *queueConsumer) Reclaimed(numbers ...uint64) bool {
 	return slices.ContainsFunc(numbers, func(n uint64) bool { return c.parts[n>>numberBits].reclaimed(n & (1<<numberBits - 1)) })
 }
 
-// cancelByServer tells the client that the server has ended its consumer.
+// cancelByServer ends the consumer and notifies its client.
 func (c *queueConsumer) cancelByServer(err error) {
 	c.mu.Lock()
 	over := c.closed
@@ -222,7 +220,7 @@ func (c *queueConsumer) cancelByServer(err error) {
 	if over {
 		return
 	}
-	c.detach() // one partition has ended the consumer, and others may have it still
+	c.detach() // other partitions may still have the consumer
 	if c.o.Cancelled != nil {
 		c.o.Cancelled(err)
 	}
@@ -239,7 +237,8 @@ func (c *queueConsumer) awaitAutoDelete(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, topology.CloseWait)
 	defer cancel()
 	if s.Node.Image().TopicsByID[id] != nil {
-		// The leader does not answer for a queue that it is about to delete, so this returns when the queue is in use or gone.
+		// The leader does not answer for a queue that it is about to delete, so this returns once the queue is in use
+		// or deleted.
 		if _, err := s.rpc.Status(ctx, meta.PartitionKey{Topic: id}); err == nil {
 			return
 		}

@@ -14,40 +14,41 @@ import (
 )
 
 const (
-	// gatherAcks is how long acknowledgements wait for others. One that its consumer needs for its next message does not wait.
+	// gatherAcks is how long acknowledgements are collected before they are sent. They are sent immediately if the
+	// consumer needs the room in its prefetch.
 	gatherAcks = 20 * time.Millisecond
-	// sendAtOnce bounds the commands of one call.
+	// sendAtOnce bounds the commands in one request.
 	sendAtOnce = 5_000
 )
 
-// session is this broker's session with one ledger: all its consumers of one partition of a queue. It keeps each command until it is
-// committed, and sends it again, to the next leader if there is one (rule Q4).
+// session is this broker's session with the ledger of one partition, shared by all its consumers. It keeps each command
+// until it is committed, and resends it after a failure or a change of leader (rule Q4).
 type session struct {
 	s   *Consumers
 	key meta.PartitionKey
 
 	mu       sync.Mutex
-	number   uint64                        // of the session, see newNumber; 0: none was begun
-	last     uint64                        // the number of the last command
-	ready    int64                         // messages that no consumer held when the last commands were committed
+	number   uint64                        // see newSessionNumber; 0 if no session is open
+	last     uint64                        // the sequence number of the last command
+	ready    int64                         // the number of ready messages at the last commit
 	commands []ledger.Command              // not committed yet
-	settling []*partitionConsumer          // parts with settled deliveries that are in no command yet
-	sending  bool                          // send runs
-	urgent   chan struct{}                 // ends the gathering of acknowledgements
+	settling []*partitionConsumer          // consumers with outcomes that are not yet in a command
+	sending  bool                          // send is running
+	urgent   chan struct{}                 // ends the wait of gatherAcks early
 	parts    map[uint64]*partitionConsumer // by consumer ID
 	nextID   uint64
 	waiters  []waiter
 	deleted  bool
 
-	// The leader as the answers to deliver calls name it.
-	leader int32 // -1: none
+	// The leader, according to the answers to polls.
+	leader int32 // -1 if unknown
 	epoch  int32
-	feed   uint64 // in which it said that the session is open
+	feed   uint64 // the feed in which the leader last reported on the session
 }
 
 // waiter waits until a command is committed.
 type waiter struct {
-	number  uint64 // of the session
+	number  uint64 // the session number
 	command uint64
 	done    chan error
 }
@@ -56,7 +57,7 @@ func newSession(s *Consumers, key meta.PartitionKey) *session {
 	return &session{s: s, key: key, parts: map[uint64]*partitionConsumer{}, urgent: make(chan struct{}, 1), leader: -1, epoch: -1}
 }
 
-// addLocked gives a command its number. The first one begins a session.
+// addLocked numbers a command and queues it. The first command opens a session.
 func (x *session) addLocked(c ledger.Command) {
 	if x.number == 0 {
 		x.number = x.s.newSessionNumber()
@@ -72,14 +73,15 @@ func (x *session) idLocked() ledger.Session {
 	return ledger.Session{Broker: x.s.Self, Number: x.number}
 }
 
-// waitLocked returns a channel that gets nil when the last command is committed.
+// waitLocked returns a channel that yields nil when the last command is committed, or an error if the session ends
+// first.
 func (x *session) waitLocked() <-chan error {
 	w := waiter{x.number, x.last, make(chan error, 1)}
 	x.waiters = append(x.waiters, w)
 	return w.done
 }
 
-// hasPendingAcks says whether clients of this broker have settled messages of a queue, or ended consumers, and the ledger may not know it yet.
+// hasPendingAcks reports whether this broker has uncommitted outcomes or other commands for a partition.
 func (s *Consumers) hasPendingAcks(key meta.PartitionKey) bool {
 	x := s.knownSession(key)
 	if x == nil {
@@ -90,7 +92,8 @@ func (s *Consumers) hasPendingAcks(key meta.PartitionKey) bool {
 	return len(x.commands) > 0 || len(x.settling) > 0
 }
 
-// FlushAcks waits until the ledger knows it. Then the leader's answers tell a client also of what it has just returned.
+// FlushAcks waits until this broker's outcomes and other commands for a partition are committed. The leader's answers
+// then include the messages that a client has just requeued.
 func (s *Consumers) FlushAcks(ctx context.Context, key meta.PartitionKey) error {
 	if x := s.knownSession(key); x != nil {
 		return x.flush(ctx)
@@ -119,7 +122,7 @@ func (x *session) flush(ctx context.Context) error {
 	}
 }
 
-// sendLocked has the commands sent: at once, or with others that come soon.
+// sendLocked starts the sender. Unless urgent is set, it may wait briefly for more acknowledgements.
 func (x *session) sendLocked(urgent bool) {
 	if urgent {
 		select {
@@ -190,7 +193,7 @@ func (x *session) send() {
 	}
 }
 
-// takeSettledLocked makes commands of the deliveries that were settled.
+// takeSettledLocked turns the outcomes that all consumers have collected into commands.
 func (x *session) takeSettledLocked() {
 	for i, p := range x.settling {
 		x.settling[i] = nil
@@ -199,7 +202,7 @@ func (x *session) takeSettledLocked() {
 	x.settling = x.settling[:0]
 }
 
-// refuseLocked takes note of consumers that the ledger has not attached.
+// refuseLocked handles the consumers that the ledger has refused to attach.
 func (x *session) refuseLocked(list []rpc.AttachRefusal) {
 	for _, r := range list {
 		p := x.parts[r.Consumer]
@@ -207,7 +210,7 @@ func (x *session) refuseLocked(list []rpc.AttachRefusal) {
 			continue
 		}
 		p.refused = r.Reason.Err(p.consumer.o.Queue)
-		if p.base > 0 || p.received > 0 { // it was attached in an earlier session, and nobody waits for the answer
+		if p.base > 0 || p.received > 0 { // it was attached in an earlier session, so no caller awaits the error
 			delete(x.parts, p.id)
 			x.s.Go(func() { p.consumer.cancelByServer(p.refused) })
 		}
@@ -234,8 +237,8 @@ func (x *session) commitLocked(last uint64) {
 	x.waiters = kept
 }
 
-// restartLocked begins a new session after the ledger has ended this one: the messages that its consumers held are with others. seen is the
-// latest session that the ledger knows.
+// restartLocked opens a new session after the ledger has ended this one and requeued its messages. seen is the latest
+// session number that the ledger knows, or 0.
 func (x *session) restartLocked(seen uint64) {
 	for _, w := range x.waiters {
 		w.done <- rpc.ErrSessionEnded
@@ -252,7 +255,7 @@ func (x *session) restartLocked(seen uint64) {
 	}
 }
 
-// end ends all consumers, because the queue was deleted.
+// end cancels all consumers, because the queue was deleted.
 func (x *session) end() {
 	x.mu.Lock()
 	x.deleted, x.sending = true, false
@@ -272,7 +275,7 @@ func (x *session) end() {
 	}
 }
 
-// wake has the consumers with messages ask for them again.
+// wake wakes the consumers that have buffered deliveries.
 func (x *session) wake() {
 	var list []*queueConsumer
 	x.mu.Lock()

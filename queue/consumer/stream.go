@@ -17,14 +17,17 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// streamConsumer reads a stream for one consumer. Nothing is removed, and nobody else is concerned: it keeps its offsets itself.
+// streamConsumer reads a stream for one consumer. Its offsets exist only in this gateway's memory, and reading removes
+// nothing.
 type streamConsumer struct {
-	s       *Consumers
-	o       Consume
-	filter  []byte // its arguments, for the leader; empty: none
-	ctx     context.Context
-	cancel  context.CancelFunc
-	reading int // how many partitions of the topic are read, or more. Only the reader of the first one uses it
+	s      *Consumers
+	o      Consume
+	filter []byte // see options.Consumer
+	ctx    context.Context
+	cancel context.CancelFunc
+	// reading is the number of partitions being read, or MaxInt if the consumer chose one. Only the reader of partition
+	// 0 uses it.
+	reading int
 
 	mu      sync.Mutex
 	buffer  []rpc.Delivery
@@ -34,7 +37,8 @@ type streamConsumer struct {
 	drained *sync.Cond // signalled when buffer shrinks, or the consumer ends
 }
 
-// consumeStream adds a consumer to a stream. It returns when it is certain where the consumer begins.
+// consumeStream adds a consumer to a stream. If the consumer starts at the end, that offset is fixed before
+// consumeStream returns.
 func (s *Consumers) consumeStream(ctx context.Context, o Consume, t *meta.Topic) (Consumer, error) {
 	if o.NoAck {
 		return nil, refusal.Errorf(refusal.Unsupported, "consuming from stream '%s' with no-ack", o.Queue)
@@ -50,7 +54,8 @@ func (s *Consumers) consumeStream(ctx context.Context, o Consume, t *meta.Topic)
 	begin := make([]int64, len(t.Partitions))
 	for i := range begin {
 		begin[i] = parsed.At
-		if where == rpc.FromNext && (only < 0 || only == i) { // what is published from now on must come
+		// Fix the offset now, so that no message that is published after the return is missed.
+		if where == rpc.FromNext && (only < 0 || only == i) {
 			if begin[i], err = s.streamEnd(ctx, meta.PartitionKey{Topic: t.ID, Partition: int32(i)}); err != nil {
 				return nil, rpc.Explain(err, o.Queue)
 			}
@@ -80,7 +85,7 @@ func (s *Consumers) consumeStream(ctx context.Context, o Consume, t *meta.Topic)
 	return f, nil
 }
 
-// streamEnd asks the leader of a partition where the next message goes.
+// streamEnd asks the leader of a partition for its last stable offset.
 func (s *Consumers) streamEnd(ctx context.Context, key meta.PartitionKey) (int64, error) {
 	answer, err := s.rpc.Ask(ctx, clusterwire.KindStream, binary.AppendVarint(rpc.Request(key, rpc.FromNext), 0), rpc.Retry)
 	if err != nil {
@@ -130,7 +135,8 @@ func (f *streamConsumer) read(s *Consumers, key meta.PartitionKey, where byte, a
 	}
 }
 
-// readNewPartitions reads the partitions that the topic got after the consumer had begun. All that is in them is new.
+// readNewPartitions starts readers for the partitions that were added after the consumer began. They read from the
+// first offset.
 func (f *streamConsumer) readNewPartitions(s *Consumers, topic meta.TopicID) {
 	t := s.Node.Image().TopicsByID[topic]
 	for ; t != nil && f.reading < len(t.Partitions); f.reading++ {
@@ -139,7 +145,7 @@ func (f *streamConsumer) readNewPartitions(s *Consumers, topic meta.TopicID) {
 	}
 }
 
-// receive keeps the messages of an answer, which they alias.
+// receive buffers the messages of an answer. They alias the answer.
 func (f *streamConsumer) receive(r *fields.Reader, partition uint64) error {
 	var list []rpc.Delivery
 	size := 0
@@ -169,7 +175,7 @@ func (f *streamConsumer) receive(r *fields.Reader, partition uint64) error {
 	return nil
 }
 
-// dropLocked removes the first messages that wait for the client.
+// dropLocked removes the first n buffered deliveries.
 func (f *streamConsumer) dropLocked(n int) {
 	size := 0
 	for i := range f.buffer[:n] {
@@ -196,7 +202,7 @@ func (f *streamConsumer) Take(limit int) []rpc.Delivery {
 	return list
 }
 
-// Settle makes room in the prefetch. Whatever the outcome, the stream stays as it is.
+// Settle only frees room in the prefetch. No outcome changes the stream.
 func (f *streamConsumer) Settle(_ Outcome, numbers ...uint64) {
 	f.mu.Lock()
 	f.taken = max(f.taken-len(numbers), 0)

@@ -7,11 +7,13 @@ import (
 	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
-// ClockJitter is how far the cluster's time may step back because the clocks of other brokers are not measured exactly.
-const ClockJitter = 1000 // ms
+// ClockJitter is how far, in ms, the cluster's time can step back because other brokers' clocks are not measured
+// exactly.
+const ClockJitter = 1000
 
-// Clock is the cluster's time in ms since 1970, for ending delays and times to live. None ends while it is not trusted (rule Q16). It never steps
-// back by a little: a message would seem to be stored in the future.
+// Clock returns the earliest estimate of the cluster's time in Unix ms. Delays and TTLs end by this clock, but only
+// while it is trusted (rule Q16). Small backward steps are hidden, because a message would appear to be stored in the
+// future.
 func (h *Host) Clock() (ms int64, trusted bool) {
 	now := h.Node.MedianTime()
 	ms = now.Earliest.UnixMilli()
@@ -24,8 +26,8 @@ func (h *Host) Clock() (ms int64, trusted bool) {
 	return ms, now.Trusted
 }
 
-// StartTime is the cluster's time in ms since 1970, for beginning a delay or a time to live. It is never early, and waits until a broker that has
-// just started has compared its clock with the others.
+// StartTime returns the latest estimate of the cluster's time, at which delays and TTLs begin, so that none ends early.
+// On a broker that has just started, it waits until the clocks have been compared.
 func (h *Host) StartTime(ctx context.Context) (time.Time, error) {
 	for pause := Backoff(); ; {
 		if now := h.Node.MedianTime(); now.Known {

@@ -17,29 +17,29 @@ import (
 	"github.com/balsa-broker/balsa/queue/topology"
 )
 
-// Search asks for messages of a queue or stream, settled ones too, as long as its log has them.
+// Search is a request to find messages in the log of a queue or stream, including those that are already settled.
 type Search struct {
 	VHost, Queue string
 	Selection    Selection
-	Partition    *int32 // nil: all
-	Offset       *int64 // only the message at this offset; nil: any
-	Limit        int    // of messages; at least 1
-	Body         int    // how many bytes of each body are wanted; negative: all
-	Trace        bool   // tell what happened to each
-	Cursor       string // of the Searched before
+	Partition    *int32 // nil for all partitions
+	Offset       *int64 // if not nil, only the message at this offset
+	Limit        int    // the maximum number of messages; at least 1
+	Body         int    // the bytes to return of each body; negative for all
+	Trace        bool   // also return the history of each message
+	Cursor       string // from the previous result
 }
 
-// Searched has the messages of one Search, by partition and offset.
+// Searched is the result of a Search, ordered by partition and offset.
 type Searched struct {
 	Found  []Found
-	Read   int64  // how many messages were looked at
-	Cursor string // a limit was reached: a Search with this cursor goes on
+	Read   int64  // the number of messages examined
+	Cursor string // set if a limit was reached; pass it to the next Search to continue
 }
 
-// findBytes is the size of the messages at which a Search takes no further step.
+// findBytes is the total size of messages at which a Search stops.
 const findBytes = 8 << 20
 
-// Find looks for messages. The queue and its consumers do not notice.
+// Find searches for messages. It does not affect the queue or its consumers.
 func (s *Inspector) Find(ctx context.Context, o Search) (found Searched, err error) {
 	t, err := s.checkSearch(&o)
 	if err != nil {
@@ -79,7 +79,7 @@ func (s *Inspector) find(ctx context.Context, t *meta.Topic, o *Search) (found S
 		for key := (meta.PartitionKey{Topic: t.ID, Partition: int32(i)}); c[i].left(); {
 			q := scanRequest{Selection: o.Selection, From: c[i].from, Below: c[i].below, Limit: o.Limit - len(found.Found), Body: o.Body}
 			if o.Trace {
-				q.Limit = 1 // each takes its time
+				q.Limit = 1 // each trace can take seconds
 			}
 			a, err := s.runStep(ctx, key, stepRequest{Scan: &q})
 			if err != nil {
@@ -103,7 +103,7 @@ func (s *Inspector) find(ctx context.Context, t *meta.Topic, o *Search) (found S
 	return found, nil
 }
 
-// narrow leaves of a cursor what the partition and the offset allow.
+// narrow restricts a cursor to the requested partition and offset.
 func (o *Search) narrow(c cursor) {
 	for i := range c {
 		if o.Partition != nil && int(*o.Partition) != i {
@@ -115,13 +115,13 @@ func (o *Search) narrow(c cursor) {
 	}
 }
 
-// stateNames say how a message of a queue stands.
+// stateNames are the values of Found.State.
 var stateNames = map[ledger.State]string{
 	ledger.StateAbsent: "ready", ledger.StateNew: "ready", ledger.StateReady: "ready", ledger.StateBlocked: "waiting", ledger.StateDelayed: "delayed",
 	ledger.StateUnacked: "held", ledger.StateDead: "dead", ledger.StateSettled: "settled",
 }
 
-// setStates sets the State of messages, which are in the order of their offsets.
+// setStates sets the State of messages, which must be sorted by offset.
 func setStates(l *leader.Leadership, found []Found) {
 	if len(found) == 0 {
 		return
@@ -139,16 +139,17 @@ func setStates(l *leader.Leadership, found []Found) {
 	}
 }
 
-// cursor has for each partition of a topic the offsets that a search has still to look at. Their ends are fixed when the search begins, so it ends
-// however fast messages come.
+// cursor holds the offsets that remain to be searched in each partition. Their ends are fixed when the search begins,
+// so it finishes however fast new messages arrive.
 type cursor []span
 
-// span is the offsets from one on and below another.
+// span is a half-open range of offsets.
 type span struct{ from, below int64 }
 
 func (s span) left() bool { return s.from < s.below }
 
-// text is what a client gives back to go on: the topic's ID and the spans, as varints in base64. It is empty if nothing is left.
+// text encodes a cursor for the client: the topic ID and the spans as varints, in base64. It is empty if nothing
+// remains.
 func (c cursor) text(t *meta.Topic) string {
 	if !slices.ContainsFunc(c, span.left) {
 		return ""
@@ -160,7 +161,7 @@ func (c cursor) text(t *meta.Topic) string {
 	return base64.RawURLEncoding.EncodeToString(b)
 }
 
-// cursorOf reads the text of a cursor. Without a text it asks where the partitions end now.
+// cursorOf decodes a cursor. For an empty text it returns a cursor up to the current end of each partition.
 func (s *Inspector) cursorOf(ctx context.Context, t *meta.Topic, text string) (c cursor, err error) {
 	if text != "" {
 		return readCursor(t, text)

@@ -63,18 +63,18 @@ func New(c *rpc.Client, p *producer.Producers, k *consumer.Consumers, l *leader.
 // Start begins to serve the steps of other brokers' requests.
 func (s *Inspector) Start() { s.Node.OnCall(clusterwire.KindLookup, s.serveLookup) }
 
-// stepRequest has one of its fields.
+// stepRequest asks for one step. Exactly one field is set.
 type stepRequest struct {
-	End   bool                `json:"end,omitempty"` // where does the partition end?
+	End   bool                `json:"end,omitempty"` // return the last stable offset
 	Scan  *scanRequest        `json:"scan,omitempty"`
 	Drop  *dropRequest        `json:"drop,omitempty"`
-	Trace *int64              `json:"trace,omitempty"` // what happened to the message at this offset?
-	Names []api.TraceConsumer `json:"names,omitempty"` // for their broker, not for the leader: who were these consumers?
+	Trace *int64              `json:"trace,omitempty"` // return the history of this offset
+	Names []api.TraceConsumer `json:"names,omitempty"` // sent to these consumers' gateway, not to the leader
 }
 
-// stepResponse has Refused, or what belongs to the question.
+// stepResponse holds either Refused or the field that answers the request.
 type stepResponse struct {
-	Refused *refusal.Error     `json:"refused,omitempty"` // to ask again does not help
+	Refused *refusal.Error     `json:"refused,omitempty"` // a final error, which is not retried
 	End     int64              `json:"end,omitempty"`
 	Scan    scanResponse       `json:"scan,omitzero"`
 	Dropped int64              `json:"dropped,omitempty"`
@@ -83,15 +83,16 @@ type stepResponse struct {
 }
 
 const (
-	// maxLookups bounds the steps that read logs at a broker at the same time. The others wait.
+	// maxLookups bounds the steps that read logs on one broker at the same time. Other steps wait.
 	maxLookups = 2
-	// lookupTime is how long a request takes further steps. Then it answers with a cursor, from which the next request goes on.
+	// lookupTime is how long a request keeps taking steps. It then returns a cursor, from which the next request
+	// continues.
 	lookupTime = 10 * time.Second
-	// lookupTimeout is how long a request waits at most, also for leaders.
+	// lookupTimeout bounds a whole request, including the wait for leaders.
 	lookupTimeout = 30 * time.Second
 )
 
-// acquireSlot waits until a step may read. The caller calls leave then.
+// acquireSlot waits until a step may read the log. The caller must then call releaseSlot.
 func (s *Inspector) acquireSlot(ctx context.Context) error {
 	select {
 	case s.slots <- struct{}{}:
@@ -103,7 +104,8 @@ func (s *Inspector) acquireSlot(ctx context.Context) error {
 
 func (s *Inspector) releaseSlot() { <-s.slots }
 
-// searchable finds the queue or stream in which somebody wants to look. what names the feature, in the plural.
+// searchable returns the topic of a queue or stream if the cluster's feature level allows the request. what names the
+// feature in the error, in the plural.
 func (s *Inspector) searchable(vhost, name, what string) (*meta.Topic, error) {
 	t, err := topology.Lookup(s.Node.Image(), vhost, name, "")
 	if err != nil {
@@ -112,7 +114,7 @@ func (s *Inspector) searchable(vhost, name, what string) (*meta.Topic, error) {
 	return t, refusal.Of(s.Node.Image().NeedsLevel(meta.ShareLevel, what))
 }
 
-// runStep has the leader of a partition take one step.
+// runStep runs one step on the leader of a partition.
 func (s *Inspector) runStep(ctx context.Context, key meta.PartitionKey, q stepRequest) (a stepResponse, err error) {
 	question, err := json.Marshal(q)
 	if err != nil {
@@ -131,7 +133,8 @@ func (s *Inspector) runStep(ctx context.Context, key meta.PartitionKey, q stepRe
 	return a, nil
 }
 
-// serveLookup takes one step for another broker, or for this one. After an error the broker asks again, so only a change of the leader is one.
+// serveLookup runs one step for any broker. The caller retries after an error, so final errors are returned in
+// stepResponse.Refused instead.
 func (s *Inspector) serveLookup(ctx context.Context, _ int32, payload []byte) ([]byte, error) {
 	key, rest, err := rpc.ReadKey(payload)
 	if err != nil {
@@ -159,13 +162,13 @@ func (s *Inspector) serveLookup(ctx context.Context, _ int32, payload []byte) ([
 	return json.Marshal(a)
 }
 
-// localPartition is a partition that this broker leads, and in which somebody looks.
+// localPartition is a partition that this broker leads, during one step.
 type localPartition struct {
 	s          *Inspector
 	key        meta.PartitionKey
 	topic      *meta.Topic
 	log        *partition.Partition
-	leadership *leader.Leadership // nil: it is a stream
+	leadership *leader.Leadership // nil for a stream
 }
 
 func (s *Inspector) localPartition(key meta.PartitionKey) (*localPartition, error) {

@@ -20,19 +20,21 @@ import (
 	"github.com/balsa-broker/balsa/queue/topology"
 )
 
-// Redrive asks to move dead letters back to the queues in which they died.
+// Redrive is a request to move dead-lettered messages back to the queues that they came from.
 type Redrive struct {
 	VHost, Queue string
 	Selection    Selection
-	Count        int64  // at most so many; 0: all
-	To           string // the queue or stream that gets all of them; "": each goes where it died
+	Count        int64  // the maximum number of messages; 0 for all
+	To           string // if set, the queue or stream that gets all messages
 	DryRun       bool
-	Cursor       string                  // of the Redriven before
-	MayWrite     func(queue string) bool // says whether the client may publish to a queue. It may be called after Redrive has returned
+	Cursor       string // from the previous result
+	// MayWrite reports whether the client may publish to a queue. It may be called after Redrive has returned.
+	MayWrite func(queue string) bool
 }
 
-// Redrive moves the chosen letters that wait in a queue now, the oldest of each partition first. A letter leaves the queue after its target has
-// confirmed it. Letters that are on their way when ctx ends are still removed when they are confirmed.
+// Redrive moves the selected messages that are waiting in a queue, oldest first in each partition. A message is removed
+// only after its target has confirmed it. Messages that are in flight when ctx ends are still removed once they are
+// confirmed.
 func (s *Inspector) Redrive(ctx context.Context, o Redrive) (api.RedriveResult, error) {
 	t, err := s.checkRedrive(&o)
 	if err != nil {
@@ -83,7 +85,7 @@ func (s *Inspector) checkRedrive(o *Redrive) (*meta.Topic, error) {
 	return t, err
 }
 
-// mover is one Redrive. It is used by one goroutine; others may read moved.
+// mover runs one Redrive on one goroutine. Other goroutines may read only moved.
 type mover struct {
 	s     *Inspector
 	o     Redrive
@@ -91,12 +93,12 @@ type mover struct {
 	id    uint64
 	began time.Time
 
-	refusing map[string]bool // targets that have refused a letter. They get no later one, so the letters keep their order
+	refusing map[string]bool // targets that have refused a message; they get no later ones, to keep the order
 	done     api.RedriveResult
 	moved    atomic.Int64
 }
 
-// remaining is how many letters may still be moved.
+// remaining returns how many messages may still be moved.
 func (m *mover) remaining() int64 {
 	if m.o.Count == 0 {
 		return math.MaxInt64
@@ -126,7 +128,8 @@ func (m *mover) run(ctx context.Context) error {
 
 func (m *mover) timeIsUp() bool { return time.Since(m.began) >= m.s.time }
 
-// partition moves letters of one partition: at least one step, and then until none is left or time is up.
+// partition moves the messages of one partition. It takes at least one step, and continues until none is left or the
+// time is up.
 func (m *mover) partition(ctx context.Context, key meta.PartitionKey, todo *span) error {
 	q := scanRequest{Selection: m.o.Selection, Below: todo.below, Waiting: true}
 	if !m.o.DryRun {
@@ -148,25 +151,26 @@ func (m *mover) partition(ctx context.Context, key meta.PartitionKey, todo *span
 	}
 }
 
-// renewClaim renews the claim on a partition, or ends it. If the leader does not hear it, the claim ends by itself.
+// renewClaim renews the claim on a partition or, if last is set, releases it. If the request is lost, the claim
+// expires.
 func (m *mover) renewClaim(key meta.PartitionKey, last bool) {
 	ctx, cancel := context.WithTimeout(m.s.Ctx, time.Second)
 	defer cancel()
 	_, _ = m.s.runStep(ctx, key, stepRequest{Drop: &dropRequest{Mover: m.id, Last: last}})
 }
 
-// moving is a letter on its way to its target.
+// moving is a message that is being moved to its target.
 type moving struct {
 	offset  int64
 	target  string
 	topic   *meta.Topic
-	key     []byte // of its new record
+	key     []byte // the record key in the target
 	message message.Message
 }
 
-// step moves some letters, or leaves them.
+// step moves the messages of one scan, and counts those that must stay.
 func (m *mover) step(key meta.PartitionKey, found []Found) error {
-	allowed := map[string]bool{} // asked anew for each step: a right may be taken away
+	allowed := map[string]bool{} // cached only for one step, because permissions can be revoked
 	for len(found) > 0 && m.remaining() > 0 {
 		var list []moving
 		for ; len(found) > 0 && int64(len(list)) < m.remaining(); found = found[1:] {
@@ -193,7 +197,7 @@ func (m *mover) count(list []moving) {
 	}
 }
 
-// resolveTarget finds the target of a letter, or the reason why it stays.
+// resolveTarget returns the target of a message, or the reason why it must stay.
 func (m *mover) resolveTarget(f *Found, allowed map[string]bool) (letter moving, reason string) {
 	revived, origin, err := deadletter.Revive(&message.Message{
 		Exchange: string(f.Exchange), RoutingKey: string(f.RoutingKey), Properties: f.Properties, Body: f.Body, Letter: f.Letter,
@@ -232,12 +236,13 @@ func (m *mover) resolveTarget(f *Found, allowed map[string]bool) (letter moving,
 	return letter, ""
 }
 
-// formerKey is the key that a message had in the queue in which it died. Its letter has another one, that of the dead-letter queue's binding.
+// formerKey returns the record key that a message had in its original queue. The dead-lettered record has the key from
+// the dead-letter queue's binding instead.
 func formerKey(img *meta.Image, vhost, origin string, m *message.Message) []byte {
 	if key, ok := message.HeaderText(m.Properties, "x-kafka-key"); ok && m.Exchange == "" {
 		return []byte(key)
 	}
-	to, _ := router.RouteLetter(img, vhost, m, nil) // without a route it has no key
+	to, _ := router.RouteLetter(img, vhost, m, nil) // without a route, the message has no key
 	for _, t := range to {
 		if target := topology.NameIn(vhost, t.Topic); t.Keyed && (target == origin || options.DerivedName(options.DelayPrefix, target) == origin) {
 			return []byte(t.Key)
@@ -246,14 +251,14 @@ func formerKey(img *meta.Image, vhost, origin string, m *message.Message) []byte
 	return nil
 }
 
-// moveConfirmer hears what became of the letters of one step. Their tags are their places in errs.
+// moveConfirmer collects the outcomes of one step's messages. A message's tag is its index in errs.
 type moveConfirmer struct {
 	errs []error
 	left atomic.Int64
-	all  chan struct{} // closed when none is left
+	all  chan struct{} // closed when all outcomes have arrived
 }
 
-// Confirmed is called by the pipes of the targets.
+// Confirmed is called by the producers of the targets.
 func (o *moveConfirmer) Confirmed(tags []uint64, err error) {
 	for _, tag := range tags {
 		o.errs[tag] = err
@@ -263,8 +268,8 @@ func (o *moveConfirmer) Confirmed(tags []uint64, err error) {
 	}
 }
 
-// move publishes letters, and removes those that are confirmed. It waits for as long as the broker runs: a pipe stores a letter whenever its target
-// has a leader again, and then the letter must leave the dead-letter queue.
+// move publishes messages and removes those that are confirmed. It waits without a timeout, because a producer stores
+// the message whenever its target has a leader again, and the message must then leave the dead-letter queue.
 func (m *mover) move(key meta.PartitionKey, list []moving) error {
 	if len(list) == 0 {
 		return nil
@@ -290,7 +295,8 @@ func (m *mover) move(key meta.PartitionKey, list []moving) error {
 	drop := dropRequest{Mover: m.id}
 	for i, l := range list {
 		switch {
-		case m.s.Node.Image().TopicsByID[l.topic.ID] == nil: // a pipe confirms what it has for a queue that was deleted
+		// A producer also confirms the messages for a queue that was deleted.
+		case m.s.Node.Image().TopicsByID[l.topic.ID] == nil:
 			m.done.Leave(api.Left{Target: l.target, Reason: api.LeftNoQueue, Count: 1})
 		case heard.errs[i] != nil:
 			m.refusing[l.target] = true

@@ -12,19 +12,21 @@ import (
 	"github.com/balsa-broker/balsa/queue/topology"
 )
 
-// What the leader of a dead-letter queue does for a redrive. The letters are not assigned to anybody: the leader reads them, and removes those that
-// their targets have confirmed. So the others keep their place, their count of deliveries and their flag.
+// This file has the steps of a redrive that run on the leader of the dead-letter queue. The messages are not assigned
+// to a consumer: the leader reads them, and removes those that their targets have confirmed. All others keep their
+// position, their delivery count and their redelivered flag.
 
-// claim says who moves the letters of a partition. Two movers at a time would both publish the same letters.
+// claim reserves a partition for one mover. Two concurrent movers would publish the same messages twice.
 type claim struct {
 	mover uint64
 	until time.Time
 }
 
-// claimTime is how long a claim lasts after the last sign of its mover.
+// claimTime is how long a claim lasts unless it is renewed.
 const claimTime = 15 * time.Second
 
-// claim makes or renews the claim of a mover, and returns false if another one has it. With a time of 0 it ends the claim.
+// claim takes or renews a mover's claim, and returns false if another mover holds it. A duration of 0 releases the
+// claim.
 func (s *Inspector) claim(key meta.PartitionKey, mover uint64, d time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -40,7 +42,8 @@ func (s *Inspector) claim(key meta.PartitionKey, mover uint64, d time.Duration) 
 // waitingAtOnce bounds the messages that one step chooses from.
 const waitingAtOnce = 20_000
 
-// waiting returns the next offsets of messages that wait for a consumer and can be removed. rest is where the step after them begins.
+// waiting returns the next offsets of messages that wait for a consumer and can be removed. rest is the offset at which
+// the next step begins.
 func (at *localPartition) waiting(ctx context.Context, q *scanRequest) (offsets []int64, rest int64, err error) {
 	l := at.leadership
 	if l == nil {
@@ -54,7 +57,7 @@ func (at *localPartition) waiting(ctx context.Context, q *scanRequest) (offsets 
 	l.View(func(state *ledger.Ledger) {
 		rest, limit = state.AdmissionEnd(), state.Setting(ledger.PendingLimit)
 		if state.Setting(ledger.NeedsAdmission) != 0 {
-			rest = state.Next() // the others may be delayed
+			rest = state.Next() // later messages are not admitted yet, and may be delayed
 		}
 		if rest >= state.End() || rest > q.Below {
 			rest = q.Below
@@ -76,20 +79,20 @@ func (at *localPartition) waiting(ctx context.Context, q *scanRequest) (offsets 
 	return offsets, rest, nil
 }
 
-// dropRequest has messages removed that were moved. It also renews the mover's claim, or ends it.
+// dropRequest removes messages that were moved. It also renews or releases the mover's claim.
 type dropRequest struct {
 	Mover   uint64  `json:"mover"`
 	Offsets []int64 `json:"offsets,omitempty"` // sorted
 	Last    bool    `json:"last,omitempty"`
 }
 
-// drop removes messages, and returns how many. One that a consumer has taken meanwhile is not among them.
+// drop removes messages and returns how many. It skips a message that a consumer has taken meanwhile.
 func (at *localPartition) drop(ctx context.Context, q *dropRequest) (dropped int64, err error) {
 	keep := claimTime
 	if q.Last {
 		keep = 0
 	}
-	at.s.claim(at.key, q.Mover, keep) // these messages are at their targets, whoever has the claim now
+	at.s.claim(at.key, q.Mover, keep) // even without the claim, the moved messages must be removed
 	if len(q.Offsets) == 0 {
 		return 0, nil
 	}
@@ -104,7 +107,8 @@ func (at *localPartition) drop(ctx context.Context, q *dropRequest) (dropped int
 			ranges = append(ranges, ledger.Range{First: uint64(offset), Last: uint64(offset)})
 		}
 	}
-	// A ledger keeps its backlog as two numbers, so it can only remove the head of it. A screened one knows each message.
+	// A ledger stores its backlog as a range, so it can remove only the head of the backlog. With admission it tracks
+	// each message separately.
 	l, last := at.leadership, ranges[len(ranges)-1]
 	var next int64
 	l.View(func(state *ledger.Ledger) { next = state.Next() })

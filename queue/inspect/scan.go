@@ -17,26 +17,26 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// Selection chooses messages. A message must fit all that is set.
+// Selection selects messages. A message must match every field that is set.
 type Selection struct {
-	Key        []byte   `json:"key"`             // of the record; nil: any
-	MessageIDs []string `json:"ids,omitempty"`   // one of them is the property or the header message_id
-	Condition  string   `json:"sql,omitempty"`   // as x-filter-sql has it
-	Since      int64    `json:"since,omitempty"` // the record's time is this one or later, in ms since 1970
-	Until      int64    `json:"until,omitempty"` // and before this one; 0: any
+	Key        []byte   `json:"key"`             // the record key; nil for any
+	MessageIDs []string `json:"ids,omitempty"`   // matched against the property or header message_id
+	Condition  string   `json:"sql,omitempty"`   // in the syntax of x-filter-sql
+	Since      int64    `json:"since,omitempty"` // the earliest record time in Unix ms
+	Until      int64    `json:"until,omitempty"` // the exclusive end of the time range; 0 for none
 }
 
 // maxMessageIDs bounds the IDs of a Selection.
 const maxMessageIDs = 10_000
 
-// selector is a compiled Selection. It is used by one goroutine at a time.
+// selector is a compiled Selection. It is not safe for concurrent use.
 type selector struct {
 	*Selection
 	ids    map[string]bool
 	filter *router.Filter
 }
 
-// compile refuses a Selection that is not understood with a *refusal.Error.
+// compile returns a *refusal.Error if the selection is invalid.
 func (s *Selection) compile() (x *selector, err error) {
 	if len(s.MessageIDs) > maxMessageIDs {
 		return nil, refusal.Errorf(refusal.Invalid, "%d message IDs, the limit is %d", len(s.MessageIDs), maxMessageIDs)
@@ -53,7 +53,7 @@ func (s *Selection) compile() (x *selector, err error) {
 	return x, nil
 }
 
-// matchesRecord asks what needs no parsed message.
+// matchesRecord checks the conditions that do not need the parsed message.
 func (x *selector) matchesRecord(r *record.Record) bool {
 	if x.Key != nil && (r.Key == nil || !bytes.Equal(x.Key, r.Key)) {
 		return false
@@ -69,55 +69,56 @@ func (x *selector) hasID(m *message.Message) bool {
 	if id := message.Property(m.Properties, "message_id"); id != nil && x.ids[string(id)] {
 		return true
 	}
-	id, ok := message.HeaderText(m.Properties, "message_id") // Kafka clients have no properties
+	id, ok := message.HeaderText(m.Properties, "message_id") // Kafka records have only headers
 	return ok && x.ids[id]
 }
 
-// Found is a message that was looked up.
+// Found is a message that a search has found.
 type Found struct {
 	Partition  int32  `json:"partition"`
 	Offset     int64  `json:"offset"`
-	Time       int64  `json:"time"` // of the record, in ms since 1970
-	Key        []byte `json:"key"`  // of the record
+	Time       int64  `json:"time"` // the record time in Unix ms
+	Key        []byte `json:"key"`  // the record key
 	Exchange   []byte `json:"exchange"`
 	RoutingKey []byte `json:"routing_key"`
 	Properties []byte `json:"properties"`
 	Body       []byte `json:"body"`
 	Size       int    `json:"size"`             // of the whole body
-	Letter     bool   `json:"letter,omitempty"` // the broker has written its header x-death
+	Letter     bool   `json:"letter,omitempty"` // the message was dead-lettered
 
-	State   string   `json:"state,omitempty"`   // in a queue: see stateNames
-	History *History `json:"history,omitempty"` // if Search.Trace
+	State   string   `json:"state,omitempty"`   // only in a queue; see stateNames
+	History *History `json:"history,omitempty"` // only with Search.Trace
 }
 
-// scanRequest asks for the next messages that a selection takes.
+// scanRequest asks for the next messages that match a selection.
 type scanRequest struct {
 	Selection Selection `json:"selection"`
 	From      int64     `json:"from"`
 	Below     int64     `json:"below"`
 	Limit     int       `json:"limit"`
-	Body      int       `json:"body"`              // how many bytes of each body are wanted; negative: all
+	Body      int       `json:"body"`              // the bytes to return of each body; negative for all
 	Waiting   bool      `json:"waiting,omitempty"` // only messages of a queue that wait for a consumer
-	Mover     uint64    `json:"mover,omitempty"`   // who is going to move them: see claim
+	Mover     uint64    `json:"mover,omitempty"`   // claims the partition for this mover
 }
 
 type scanResponse struct {
 	Found []Found `json:"found,omitempty"`
-	Next  int64   `json:"next,omitempty"` // the first offset that was not looked at
-	Read  int64   `json:"read,omitempty"` // messages that were looked at
+	Next  int64   `json:"next,omitempty"` // the first offset that was not examined
+	Read  int64   `json:"read,omitempty"` // the number of messages examined
 }
 
-// One step ends when it has so many messages, or so many bytes of them, or has read for so long.
+// A step ends when it reaches one of these limits.
 const (
 	scanMessages = 1000
 	scanBytes    = 4 << 20
 	scanTime     = time.Second
 )
 
-// clockSteps is how far the times of a log with LogAppendTime may step back when another broker leads.
-const clockSteps = 60_000 // ms
+// clockSteps is how far, in ms, the timestamps of a log with LogAppendTime can step back when its leader changes.
+const clockSteps = 60_000
 
-// scanner reads a log for one step. It has buffers of its own: the batches that the leader keeps for consumers stay.
+// scanner reads a log for one step. It uses its own buffer, so it does not evict the batches that the leader caches for
+// consumers.
 type scanner struct {
 	scanResponse
 	log      *partition.Partition
@@ -125,8 +126,8 @@ type scanner struct {
 	selector *selector
 	parser   message.Parser
 	below    int64
-	only     []int64 // if q.Waiting: the offsets that are wanted, from Next on
-	bytes    int     // of Found
+	only     []int64 // with q.Waiting, the wanted offsets from Next on
+	bytes    int     // the size of Found
 }
 
 func (at *localPartition) scan(ctx context.Context, q *scanRequest) (scanResponse, error) {
@@ -136,7 +137,7 @@ func (at *localPartition) scan(ctx context.Context, q *scanRequest) (scanRespons
 	}
 	r := &scanner{log: at.log, q: q, selector: selector, parser: message.Parser{Queue: at.topic.Name, Partition: at.key.Partition}}
 	r.Next, r.below = max(q.From, 0), min(q.Below, at.log.LastStableOffset())
-	rest := q.Below // where to go on when this step has seen all that it can
+	rest := q.Below // where the next step begins if this one reaches r.below
 	if q.Waiting {
 		if r.only, rest, err = at.waiting(ctx, q); err != nil {
 			return scanResponse{}, err
@@ -165,7 +166,7 @@ func (r *scanner) full() bool {
 	return len(r.Found) >= min(r.q.Limit, scanMessages) || r.bytes >= scanBytes
 }
 
-// seek moves on to the next offset that is wanted, and says whether there is one.
+// seek advances to the next wanted offset, and reports whether there is one.
 func (r *scanner) seek() bool {
 	r.Next = max(r.Next, r.log.LogStart())
 	if r.q.Waiting {
@@ -197,7 +198,7 @@ func (r *scanner) read(ctx context.Context) error {
 		whole := true
 		if !b.Control && !b.Aborted && (since == 0 || b.Data.MaxTimestamp() >= since) {
 			err = record.ForEach(b.Data, record.Limits{}, func(rec *record.Record) bool {
-				// One batch can hold so many records that a condition takes long.
+				// Evaluating a condition on one large batch can take longer than a step may.
 				late := r.selector.filter != nil && r.Read > 0 && (ctx.Err() != nil || time.Since(began) >= scanTime)
 				whole = !late && r.visit(rec)
 				return whole
@@ -213,7 +214,7 @@ func (r *scanner) read(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// visit takes a record if it is wanted. It returns false if the step ends before this record.
+// visit adds a record to the result if it matches. It returns false if the step ends before this record.
 func (r *scanner) visit(rec *record.Record) bool {
 	if rec.Offset < r.Next {
 		return true

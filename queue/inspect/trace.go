@@ -23,17 +23,17 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// Nothing is stored for a trace. A ledger is a function of the log, so the leader makes a second one from a checkpoint, applies the log to it again, and
-// looks after each entry where the message is. Between two checkpoints that have the message at the same place nothing happened to it: that part of
-// the log is not read.
+// Tracing stores nothing. A ledger is a function of the log, so the leader restores a second ledger from a checkpoint,
+// replays the log, and checks the message's state after each entry. If two checkpoints show the same state, nothing
+// happened to the message between them, and that part of the log is skipped.
 
 // History is what happened to a message, the oldest event first.
 type History struct {
 	Events   []api.TraceEvent `json:"events"`
-	Complete bool             `json:"complete"` // otherwise a limit has ended the trace, and later events are missing
+	Complete bool             `json:"complete"` // false if a limit ended the trace, so that later events are missing
 }
 
-// A trace ends when it has so many events, or has replayed for so long.
+// A trace ends when it reaches one of these limits.
 const (
 	maxEvents = 1000
 	traceTime = 6 * time.Second
@@ -43,9 +43,9 @@ const (
 type tracer struct {
 	at      *localPartition
 	replica *leader.Replica // nil until a checkpoint was restored
-	index   uint64          // the last entry that it has applied
+	index   uint64          // the last entry applied to replica
 	tracker ledger.Tracker
-	clock   int64 // the latest time that the log has told, in ms since 1970
+	clock   int64 // the latest time seen in the log, in Unix ms
 	end     time.Time
 	History
 }
@@ -69,7 +69,7 @@ func (t *tracer) run(ctx context.Context) error {
 	for {
 		checkpoints = checkpoints[t.skip(checkpoints):]
 		if t.replica == nil && !slices.Equal(checkpoints, t.at.log.Checkpoints()) {
-			return partition.ErrOffsetOutOfRange // the log begins later now: the broker that asked asks again
+			return partition.ErrOffsetOutOfRange // the log start has moved, and the caller retries
 		}
 		if t.replica == nil {
 			return refusal.Errorf(refusal.Unavailable, "the leader of '%s' has no checkpoint from before this message", topology.Name(t.at.topic))
@@ -91,14 +91,15 @@ func (t *tracer) run(ctx context.Context) error {
 
 func (t *tracer) exhausted() bool { return len(t.Events) >= maxEvents || time.Now().After(t.end) }
 
-// skip goes on to the last of some checkpoints at which the message is still where it is now. It returns how many of them it has left behind. A message
-// never comes back to a place: its count of deliveries only grows.
+// skip advances to the last checkpoint at which the message is still in its current state, and returns the number of
+// checkpoints passed. A binary search works because a message never returns to an earlier state: its delivery count
+// only grows.
 func (t *tracer) skip(checkpoints []uint64) int {
 	return sort.Search(len(checkpoints), func(i int) bool {
 		replica := leader.NewReplica(t.at.s.leaders, t.at.topic, t.at.key.Partition)
 		state, err := t.at.log.LedgerAt(checkpoints[i])
 		if err != nil || replica.Restore(state) != nil {
-			return true // it was removed meanwhile, or is damaged: the log between the others tells the same
+			return true // the checkpoint is deleted or damaged, so replay the log instead
 		}
 		tracker := t.tracker
 		if tracker.Update(replica.Ledger()) {
@@ -140,7 +141,7 @@ func holderOf(c ledger.Consumer) *api.TraceConsumer {
 	return &api.TraceConsumer{Broker: c.Broker, Session: c.Number, ID: c.ID}
 }
 
-// history asks the leader what happened to a message, and the brokers of its consumers who they were.
+// history gets the events of a message from the leader, and the names of its consumers from their gateways.
 func (s *Inspector) history(ctx context.Context, key meta.PartitionKey, offset int64) (*History, error) {
 	a, err := s.runStep(ctx, key, stepRequest{Trace: &offset})
 	if err != nil {
@@ -166,7 +167,7 @@ func (s *Inspector) history(ctx context.Context, key meta.PartitionKey, offset i
 // namesTime is how long a trace waits for the consumer names from one broker.
 const namesTime = 2 * time.Second
 
-// askNames sets the Client of consumers of one broker. Without an answer they stay numbers.
+// askNames fills in the client details of one broker's consumers. If the broker does not answer, they stay empty.
 func (s *Inspector) askNames(ctx context.Context, broker int32, key meta.PartitionKey, holders []*api.TraceConsumer) {
 	ctx, cancel := context.WithTimeout(ctx, namesTime)
 	defer cancel()
@@ -174,7 +175,7 @@ func (s *Inspector) askNames(ctx context.Context, broker int32, key meta.Partiti
 	for _, h := range holders {
 		q.Names = append(q.Names, *h)
 	}
-	question, _ := json.Marshal(q) // it has only numbers and texts
+	question, _ := json.Marshal(q) // cannot fail for numbers and strings
 	answer, err := s.Node.Call(ctx, broker, clusterwire.KindLookup, rpc.Request(key, question...))
 	var a stepResponse
 	if err != nil || json.Unmarshal(answer, &a) != nil || len(a.Names) != len(holders) {

@@ -6,12 +6,12 @@ import (
 	"github.com/balsa-broker/balsa/queue/ledger"
 )
 
-// transition is what one entry of the log did to a message. It may have passed other places between the two.
+// transition is the effect of one log entry on a message. The message may have passed through other states in between.
 type transition struct {
 	time     int64
 	from, to ledger.Location
 	cause    ledger.Command
-	state    *ledger.Ledger // behind the entry
+	state    *ledger.Ledger // after the entry
 }
 
 var (
@@ -24,7 +24,7 @@ var (
 	}
 )
 
-// appendEvents tells how the message left one place, and how it came to the other.
+// appendEvents appends the events for leaving the old state and for entering the new one.
 func appendEvents(events []api.TraceEvent, m transition) []api.TraceEvent {
 	for _, e := range []api.TraceEvent{m.leaving(), m.arriving()} {
 		if e.Time = m.time; e.What != "" {
@@ -60,7 +60,7 @@ func (m *transition) leaving() api.TraceEvent {
 	return api.TraceEvent{}
 }
 
-// deliveryEnded tells why a consumer does not hold the message any more.
+// deliveryEnded returns the event that ended a delivery.
 func (m *transition) deliveryEnded() api.TraceEvent {
 	c := &m.cause
 	e := api.TraceEvent{What: outcomeEvents[c.Outcome], Consumer: holderOf(m.from.Consumer), Delivery: m.from.Count}
@@ -109,12 +109,12 @@ func (m *transition) arriving() api.TraceEvent {
 	return api.TraceEvent{}
 }
 
-// removal tells why a message is settled that no consumer has acknowledged, and that has no dead letter.
+// removal returns the event for a message that was settled without being acknowledged or dead-lettered.
 func (m *transition) removal() api.TraceEvent {
 	if m.cause.Kind == ledger.Relocate {
 		return api.TraceEvent{What: "copied", Offset: m.cause.Copy}
 	}
-	c, dropped := &m.cause, ledger.ReasonMaxLength // which needs no command
+	c, dropped := &m.cause, ledger.ReasonMaxLength // the ledger enforces this limit without a command
 	held := m.from.State == ledger.StateUnacked
 	switch {
 	case m.from.State == ledger.StateDead, c.Kind == ledger.Settle && c.Outcome == ledger.Acked:

@@ -16,19 +16,20 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// admitter reads the new messages of a queue, and logs how its ledger has to take them (ledger.Admit). Consumers get nothing before that. Only
-// queues with priorities, delayed messages, order by key, a filter or Kafka's transactions start it.
+// admitter reads the new messages of a queue and logs their priorities, delays and keys (ledger.Admit). The ledger
+// assigns no message before that. Only queues with priorities, delayed messages, order by key, a filter or Kafka
+// transactions need admission. mu guards running, step and needs.
 type admitter struct {
 	mu      sync.Mutex
 	running bool
-	step    chan struct{} // closed when the next Admit is applied, or has failed; nil: nobody waits for it
-	needs   int64         // the last stable offset that the next step waits for; 0: it waits for no transaction
+	step    chan struct{} // closed when the current step ends; nil if there is no waiter
+	needs   int64         // the last stable offset that the next step waits for, or 0
 
 	heldBack atomic.Int64 // the messages below this offset may have waited for a transaction
 }
 
 const (
-	// admitBytes bounds what is read for one Admit, so that the first messages of a long backlog come soon.
+	// admitBytes bounds the bytes read in one step, so that the first messages of a long backlog are delivered soon.
 	admitBytes = 4 << 20
 	// admitSize bounds the admissions of one step.
 	admitSize = ledger.MaxRanges / 2
@@ -36,7 +37,7 @@ const (
 	readRetry = time.Second
 )
 
-// startAdmitting has new messages read, unless that is being done.
+// startAdmitting starts admitAll unless it is running.
 func (l *Leadership) startAdmitting() {
 	x := &l.admitter
 	x.mu.Lock()
@@ -47,7 +48,7 @@ func (l *Leadership) startAdmitting() {
 	}
 }
 
-// admitAll reads and admits messages until the ledger takes no more.
+// admitAll admits messages until the ledger accepts no more.
 func (l *Leadership) admitAll() {
 	x := &l.admitter
 	for {
@@ -64,7 +65,7 @@ func (l *Leadership) admitAll() {
 		var unread int64
 		l.View(func(state *ledger.Ledger) { unread = state.Unadmitted() })
 		if unread == 0 || !l.Active() {
-			x.running = false // a message that comes from here on finds it so
+			x.running = false // the next message starts admitAll again
 			x.mu.Unlock()
 			return
 		}
@@ -94,13 +95,13 @@ func (l *Leadership) admitStep() (next int64, err error) {
 	return next, l.propose(&proposal{commands: x.commands})
 }
 
-// admitCommands gathers the commands of one step.
+// admitCommands collects the commands of one step.
 type admitCommands struct {
 	commands []ledger.Command
 	size     int // admissions and other commands
 }
 
-// add has n records admitted alike, from an offset on. It is the offset behind those that were added before.
+// add admits n records in the same way. offset must directly follow the records that were added before.
 func (x *admitCommands) add(offset, n int64, a ledger.Admission) {
 	if len(x.commands) == 0 || x.commands[len(x.commands)-1].Kind != ledger.Admit {
 		x.commands = append(x.commands, ledger.Command{Kind: ledger.Admit, First: offset})
@@ -118,7 +119,7 @@ func (x *admitCommands) add(offset, n int64, a ledger.Admission) {
 	x.size++
 }
 
-// admit says in x how the ledger has to take the messages from offset next on.
+// admit adds the commands that admit the messages from offset next on to x.
 func (l *Leadership) admit(x *admitCommands, limits *options.Queue, next, end int64) error {
 	absent := ledger.Admission{Discard: true}
 	match := router.Matcher(limits.Filter)
@@ -176,7 +177,7 @@ func (l *Leadership) admit(x *admitCommands, limits *options.Queue, next, end in
 	return nil
 }
 
-// admission says how the ledger has to take one message.
+// admission returns the priority, the due time and the key with which a message is admitted.
 func (m *stored) admission(l *options.Queue, img *meta.Image) (a ledger.Admission) {
 	if l.HalfCheck != nil {
 		return ledger.Admission{Due: Undecided}
@@ -193,24 +194,24 @@ func (m *stored) admission(l *options.Queue, img *meta.Image) (a ledger.Admissio
 	return a
 }
 
-// keyNumber is the same for a key for ever: ledgers keep it.
+// keyNumber hashes a record key. Ledgers store the result, so the function must never change.
 func keyNumber(key []byte) uint64 {
 	h := fnv.New64a()
 	_, _ = h.Write(key)
 	return max(h.Sum64(), 1)
 }
 
-// due is the time before which a message must not be delivered; 0: there is none.
+// due returns the earliest delivery time of a message, or 0 if it is not delayed.
 func (m *stored) due(l *options.Queue) int64 { return max(m.message.StoredDelay(m.time, l.Delayed), 0) }
 
-// fullOfDelayed says that the queue refuses further delayed messages.
+// fullOfDelayed reports whether the queue has reached x-max-delayed.
 func (l *Leadership) fullOfDelayed(limits *options.Queue) (full bool) {
 	l.View(func(state *ledger.Ledger) { full = state.Delayed() >= limits.MaxDelayed })
 	return full
 }
 
-// RequireAdmission has the ledger wait for the leader before it assigns new messages, and says whether it does. A queue stores its first delayed
-// message after that, and its first record of a transaction.
+// RequireAdmission makes the ledger wait for admission before it assigns new messages, and reports whether that
+// succeeded. It must be called before the queue stores its first delayed message or transactional record.
 func (l *Leadership) RequireAdmission() bool {
 	limits := l.limits()
 	if limits == nil {
@@ -225,14 +226,14 @@ func (l *Leadership) RequireAdmission() bool {
 	defer l.maintenance.settingsMu.Unlock()
 	return l.propose(&proposal{commands: []ledger.Command{
 		{Kind: ledger.Set, Setting: ledger.NeedsAdmission, Value: 1},
-		{Kind: ledger.Set, Setting: ledger.MaxLength, Value: -1}, // see shorten
+		{Kind: ledger.Set, Setting: ledger.MaxLength, Value: -1}, // see enforceMaxLength
 		{Kind: ledger.Set, Setting: ledger.PendingLimit, Value: limits.PendingLimit()},
 		{Kind: ledger.Set, Setting: ledger.Forward, Value: limits.Ledger[ledger.Forward]}, // a new queue may not have its settings yet
 	}}) == nil
 }
 
-// AwaitAdmitted waits until the ledger has taken the messages that are stored now, or takes no more: a client that asks for what it has published
-// is to find it. It does not wait for an open transaction.
+// AwaitAdmitted waits until the messages stored so far are admitted or the ledger accepts no more, so that a client can
+// read what it has just published. It does not wait for an open transaction.
 func (l *Leadership) AwaitAdmitted(ctx context.Context) {
 	x := &l.admitter
 	l.startAdmitting()
@@ -264,23 +265,26 @@ func (l *Leadership) AwaitAdmitted(ctx context.Context) {
 	}
 }
 
-// A ledger knows nothing of Kafka's transactions. So a queue is screened before it stores its first record of one. The leader admits such a record
-// when its transaction is committed, and discards it when that is aborted (rule Q21). The messages behind it wait, as they do for Kafka's consumers.
+// A ledger knows nothing of Kafka transactions, so a queue requires admission before it stores its first transactional
+// record. The leader admits such a record when its transaction commits, and discards it when the transaction aborts
+// (rule Q21). Later messages wait, as they do for a read_committed Kafka consumer.
 
-// errOpenTransaction says that the next message is at or behind the last stable offset.
+// errOpenTransaction means that the next message is at or beyond the last stable offset.
 var errOpenTransaction = errors.New("queue: a transaction is open")
 
-// ExpectTransaction makes a partition of a queue ready for records of transactions. It returns false if this broker does not lead the queue.
+// ExpectTransaction prepares a partition of a queue for transactional records. It returns false if this broker does not
+// lead it.
 func (s *Leaders) ExpectTransaction(key meta.PartitionKey) bool {
 	l := s.LeadershipOf(key)
 	if l == nil {
 		return false
 	}
-	// Older brokers cannot screen. Until the feature level is raised the queue delivers every record, as they do.
+	// Older brokers have no admission. Until the feature level is raised, the queue delivers every record, as they do.
 	return s.Node.Image().Feature(meta.FeatureBalsa) < meta.PrioritiesLevel || l.RequireAdmission()
 }
 
-// aborted says whether a batch belongs to an aborted transaction. It returns errUndecided while that is not known.
+// aborted reports whether a batch belongs to an aborted transaction. It returns errOpenTransaction while that is not
+// known.
 func (l *Leadership) aborted(b record.Batch) (bool, error) {
 	if b.Transactional() && !b.Control() && b.NextOffset() > l.log.LastStableOffset() {
 		return false, errOpenTransaction

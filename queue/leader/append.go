@@ -15,9 +15,8 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// serveAppend appends a pipe's batch to a partition that this broker leads.
-//
-//	topic (16), partition (4), flags (1), batch -> outcome (1)
+// serveAppend checks a producer's batch against the limits of the queue, and appends it. Package rpc describes the
+// request.
 func (s *Leaders) serveAppend(ctx context.Context, _ int32, payload []byte) ([]byte, error) {
 	key, data, err := rpc.ReadKey(payload)
 	if err != nil {
@@ -59,7 +58,7 @@ func (s *Leaders) serveAppend(ctx context.Context, _ int32, payload []byte) ([]b
 			return rpc.AppendNotStored.Answer(data[0]), nil
 		}
 		if data[0]&rpc.FlagResent == 0 && l.fullOfDelayed(limits) {
-			// Dead letters are exempt from x-max-delayed, because no publisher could send them again.
+			// Dead-lettered messages are exempt from x-max-delayed, because no publisher could send them again.
 			letters, count := l.deadLetterPrefix(batch)
 			if count < batch.Count() && data[0]&rpc.FlagSplittable != 0 {
 				return rpc.SplitAnswer(count), nil
@@ -92,7 +91,7 @@ func (s *Leaders) appendBatch(ctx context.Context, key meta.PartitionKey, batch 
 		return rpc.AppendTooLarge, -1
 	}
 	if settings.LogAppendTime {
-		now, err := s.StartTime(ctx) // messages expire by the same clock
+		now, err := s.StartTime(ctx) // messages expire by the cluster's clock
 		if err != nil {
 			return rpc.AppendNotStored, -1
 		}
@@ -117,8 +116,8 @@ func (s *Leaders) appendBatch(ctx context.Context, key meta.PartitionKey, batch 
 	}
 }
 
-// fittingPrefix tells whether the first message of a batch fits into the queue, and for how many messages in a row the same holds. The caller
-// holds l.admission until the batch is stored, so that no other gateway takes the same room.
+// fittingPrefix reports whether the first message of a batch fits into the queue, and how many leading messages have
+// the same result. The caller holds l.appendMu until the batch is stored, so that no other gateway uses the same room.
 func (l *Leadership) fittingPrefix(limits *options.Queue, b record.Batch) (fits bool, count int32) {
 	messages := int64(b.Count())
 	if limits.MaxLength >= 0 {
@@ -132,7 +131,7 @@ func (l *Leadership) fittingPrefix(limits *options.Queue, b record.Batch) (fits 
 	}
 	l.enforceMaxBytes(limits)
 	bytes := limits.MaxBytes - l.maintenance.bytes.Load()
-	_ = record.ForEach(b, record.Limits{}, func(r *record.Record) bool { // the batch was checked
+	_ = record.ForEach(b, record.Limits{}, func(r *record.Record) bool { // already validated
 		size := int64(len(r.Value))
 		if count == 0 {
 			fits = size <= bytes
@@ -149,10 +148,11 @@ func (l *Leadership) fittingPrefix(limits *options.Queue, b record.Batch) (fits 
 	return fits, count
 }
 
-// deadLetterPrefix tells whether the first message of a batch is a dead letter, and for how many messages in a row the same holds.
+// deadLetterPrefix reports whether the first message of a batch is dead-lettered, and how many leading messages have
+// the same result.
 func (l *Leadership) deadLetterPrefix(b record.Batch) (letters bool, count int32) {
 	parser := l.parser()
-	_ = record.ForEach(b, record.Limits{}, func(r *record.Record) bool { // the batch was checked
+	_ = record.ForEach(b, record.Limits{}, func(r *record.Record) bool { // already validated
 		letter := parser.Parse(r).Letter
 		if count > 0 && letter != letters {
 			return false
@@ -164,16 +164,17 @@ func (l *Leadership) deadLetterPrefix(b record.Batch) (letters bool, count int32
 	return letters, count
 }
 
-// headerRoom is the room that a queue has beyond the largest message. A record repeats the headers as text, and a dead letter repeats
-// the routing keys of CC in x-death.
+// headerRoom is what a queue accepts beyond the largest message. A record repeats the headers as text, and
+// dead-lettering repeats the routing keys of CC in x-death.
 const headerRoom = 1 << 20
 
 // maxMessageSetting is the highest value of balsa.amqp.message.max.bytes.
 const maxMessageSetting = 96 << 20
 
-// acceptsSize reports whether a topic accepts a batch of a gateway. limit is the topic's max.message.bytes. A queue or stream that still has
-// the value with which it was declared accepts whatever balsa.amqp.message.max.bytes can allow. The current value of that setting
-// applies only to publishers (see checkSize): a message that was stored under a higher value must still be dead-lettered or forwarded.
+// acceptsSize reports whether a topic accepts a gateway's batch of this size. limit is the topic's max.message.bytes. A
+// queue or stream that still has its default limit accepts anything up to the maximum of balsa.amqp.message.max.bytes.
+// The current value of that setting applies only to publishers, because a message that was stored under a higher value
+// must still be dead-lettered or forwarded.
 func (s *Leaders) acceptsSize(id meta.TopicID, size, limit int) bool {
 	if size <= limit {
 		return true

@@ -15,7 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// serveLedger does what a gateway asks of a queue that this broker leads.
+// serveLedger runs a ledger operation for a gateway, and answers with an rpc.Status.
 func (s *Leaders) serveLedger(ctx context.Context, from int32, payload []byte) ([]byte, error) {
 	key, rest, err := rpc.ReadKey(payload)
 	if err != nil || len(rest) == 0 {
@@ -46,7 +46,7 @@ func (s *Leaders) serveLedger(ctx context.Context, from int32, payload []byte) (
 	case rpc.OpStatus:
 		if l.autoDeleting() {
 			l.schedule(0)
-			return nil, rpc.ErrNotLeader // the gateway asks again until it knows that the queue is gone
+			return nil, rpc.ErrNotLeader // the gateway retries until it learns that the queue is deleted
 		}
 		if err = l.verify(ctx); err == nil {
 			l.markUsed()
@@ -61,7 +61,7 @@ func (s *Leaders) serveLedger(ctx context.Context, from int32, payload []byte) (
 			condition = int64(r.Uvarint()&(1<<ledger.CloseBits-1)) | s.processOf(from)<<ledger.CloseBits
 		}
 		err = l.propose(&proposal{commands: []ledger.Command{{Kind: ledger.Set, Setting: ledger.Closed, Value: condition}}})
-		l.schedule(0) // see openAbandoned
+		l.schedule(0) // see reopenAbandoned
 	case rpc.OpCancelDelayed:
 		st.Removed, err = l.cancelDelayed(r.Varint(), string(r.Rest))
 	case rpc.OpGrantCredit:
@@ -85,7 +85,7 @@ func (s *Leaders) serveLedger(ctx context.Context, from int32, payload []byte) (
 	return st.Append(nil), nil
 }
 
-// refusals lists the consumers among commands that were not attached.
+// refusals lists the Attach commands that the ledger has refused, and the gets that found no message.
 func refusals(state *ledger.Ledger, commands []ledger.Command) (list []rpc.AttachRefusal) {
 	for i := range commands {
 		c := &commands[i]
@@ -108,7 +108,8 @@ func refusals(state *ledger.Ledger, commands []ledger.Command) (list []rpc.Attac
 	return list
 }
 
-// cancelDelayed removes the delayed message that was published at an offset, or if that is negative those with a message ID.
+// cancelDelayed removes the delayed message that was published at an offset or, if offset is negative, all with the
+// given message ID.
 func (l *Leadership) cancelDelayed(offset int64, id string) (removed int64, err error) {
 	l.AwaitAdmitted(l.ctx)
 	for {
@@ -119,7 +120,7 @@ func (l *Leadership) cancelDelayed(offset int64, id string) (removed int64, err 
 		p := &proposal{commands: commands, alone: true}
 		err = l.propose(p)
 		removed += p.removed
-		if err != nil || p.removed == int64(len(commands)) { // otherwise a copy may have replaced one meanwhile
+		if err != nil || p.removed == int64(len(commands)) { // otherwise one may have been relocated meanwhile
 			return removed, err
 		}
 	}
@@ -141,7 +142,8 @@ func (l *Leadership) cancellations(offset int64, id string) (commands []ledger.C
 			return o != offset
 		})
 	})
-	slices.SortFunc(list, func(a, b delayed) int { return cmp.Compare(a.offset, b.offset) }) // each batch is read once
+	// In offset order, each batch is read only once.
+	slices.SortFunc(list, func(a, b delayed) int { return cmp.Compare(a.offset, b.offset) })
 	for _, d := range list {
 		m, err := l.messages.read(l, d.offset, end)
 		if errors.Is(err, rpc.ErrNoMessage) {

@@ -17,16 +17,16 @@ const (
 	endedTimeout = 2 * time.Second
 )
 
-// deleteRetry is the pause after a queue that nobody uses could not be deleted.
+// deleteRetry is the pause after a failed attempt to delete an unused queue.
 const deleteRetry = time.Second
 
 // reattachTime is how long a queue waits for its consumers after its log was recovered.
 const reattachTime = 10 * time.Second
 
-// markUsed says that a client has asked for the queue: it does not expire soon (x-expires).
+// markUsed restarts the timer of x-expires.
 func (l *Leadership) markUsed() { l.maintenance.used.Store(time.Now().UnixNano()) }
 
-// autoDeleting says that the queue is about to go with its last consumer. For clients it has gone already.
+// autoDeleting reports whether an auto-delete queue has lost its last consumer. Clients must then treat it as deleted.
 func (l *Leadership) autoDeleting() (autoDeleting bool) {
 	if !l.autoDelete {
 		return false
@@ -35,8 +35,8 @@ func (l *Leadership) autoDeleting() (autoDeleting bool) {
 	return autoDeleting
 }
 
-// deleteIfUnused deletes the queue if it is one that goes with its last consumer, or when nobody has used it for long. The leader of the first
-// partition decides.
+// deleteIfUnused deletes an auto-delete queue that has lost its last consumer, and a queue that was unused for
+// x-expires. Only the leader of partition 0 does this.
 func (l *Leadership) deleteIfUnused(limits *options.Queue) {
 	if l.key.Partition != 0 || !l.autoDelete && limits.Expires < 0 {
 		return
@@ -61,11 +61,11 @@ func (l *Leadership) deleteIfUnused(limits *options.Queue) {
 		}
 	}
 	if wait := reattachTime - time.Since(time.Unix(0, l.recovered.Load())); wait > 0 {
-		l.schedule(wait) // a recovered log has ended all sessions, and the consumers come back
+		l.schedule(wait) // a recovery has ended all sessions, and the consumers need time to reattach
 		return
 	}
 	if closed || l.maintenance.deleting.Swap(true) {
-		return // somebody deletes it
+		return // a deletion is already in progress
 	}
 	l.s.Go(func() {
 		defer l.maintenance.deleting.Store(false)
@@ -83,7 +83,7 @@ func (l *Leadership) deleteIfUnused(limits *options.Queue) {
 	})
 }
 
-// reopenAbandoned opens the queue again if it still exists, and the broker that wanted to delete it has ended or takes too long.
+// reopenAbandoned reopens a closed queue if the process that was deleting it has ended or is taking too long.
 func (l *Leadership) reopenAbandoned() {
 	closed, closer := false, int64(0)
 	l.View(func(state *ledger.Ledger) { closed, closer = state.Closed(), state.ClosedBy() })

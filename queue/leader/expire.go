@@ -10,13 +10,13 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// head is a message at the head of the queue, and when it expires.
+// head caches the deadline of the message at the head of the queue.
 type head struct {
 	offset, deadline int64
 	limits           *options.Queue
 }
 
-// deadline is when a message expires, in ms since 1970.
+// deadline returns the time at which a message expires, in Unix ms.
 func (m *stored) deadline(l *options.Queue) int64 {
 	ttl, ok := m.message.Expiration()
 	if !ok || l.TTL >= 0 && l.TTL < ttl {
@@ -25,15 +25,15 @@ func (m *stored) deadline(l *options.Queue) int64 {
 	if ttl < 0 {
 		return math.MaxInt64
 	}
-	from := max(m.time, m.due(l)) // a delayed message begins to age when its time has come
+	from := max(m.time, m.due(l)) // the TTL of a delayed message starts when it is due
 	if ttl > math.MaxInt64-from {
 		return math.MaxInt64
 	}
 	return from + ttl
 }
 
-// expired says whether a message that was assigned must not be delivered any more. What a consumer waited for when it was stored does not
-// expire, unless a transaction has held it back.
+// expired reports whether an assigned message has expired and must not be delivered. A message that was assigned as
+// soon as it was stored does not expire, unless a transaction held it back.
 func (l *Leadership) expired(d *ledger.Delivery, m *stored) bool {
 	limits := l.maintenance.limits.Load()
 	if (d.Immediate && d.Offset >= l.admitter.heldBack.Load()) || limits == nil {
@@ -47,7 +47,7 @@ func (l *Leadership) expired(d *ledger.Delivery, m *stored) bool {
 	return trusted && deadline <= now
 }
 
-// expireNow removes what has expired before somebody counts the messages, or takes one.
+// expireNow removes expired and excess messages, so that the status that follows does not count them.
 func (l *Leadership) expireNow(ctx context.Context) {
 	limits, ready := l.syncSettings(), int64(0)
 	l.View(func(state *ledger.Ledger) { ready = state.Ready() })
@@ -57,7 +57,7 @@ func (l *Leadership) expireNow(ctx context.Context) {
 	}
 }
 
-// expire removes the expired messages at the head of the queue, and plans the next look.
+// expire removes the expired messages at the head of the queue, and schedules the next check.
 func (l *Leadership) expire(ctx context.Context, limits *options.Queue) {
 	for l.Active() && ctx.Err() == nil {
 		now, trusted := l.clock()
@@ -81,7 +81,7 @@ func (l *Leadership) expire(ctx context.Context, limits *options.Queue) {
 	}
 }
 
-// headDeadline returns the deadline of the oldest ready message; 0 if it is not known yet. A message is looked at once.
+// headDeadline returns the cached deadline of the message at the head, or 0 if it is not cached.
 func (t *maintenance) headDeadline(offset int64, limits *options.Queue) int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -97,8 +97,8 @@ func (t *maintenance) setHead(h head) {
 	t.head = h
 }
 
-// findExpired finds the messages at the head of the queue that have expired, and offsets without a message. next is when the first of the others
-// expires.
+// findExpired returns the expired messages at the head of the queue, and the offsets there that have no message. next
+// is the deadline of the first remaining message.
 func (l *Leadership) findExpired(ctx context.Context, limits *options.Queue, now int64) (gone, absent []ledger.Range, next int64) {
 	var oldest []ledger.Range
 	var end int64
@@ -120,13 +120,13 @@ func (l *Leadership) findExpired(ctx context.Context, limits *options.Queue, now
 				continue
 			}
 			if err != nil {
-				return gone, absent, math.MaxInt64 // a consumer's delivery tells of it
+				return gone, absent, math.MaxInt64 // the error is logged when the message is delivered
 			}
 			if next = m.deadline(limits); next > now {
 				l.maintenance.setHead(head{int64(offset), next, limits})
 				return gone, absent, next
 			}
-			if !screened && limits.TTL >= 0 && m.time+limits.TTL <= now { // so have all that are as old
+			if !screened && limits.TTL >= 0 && m.time+limits.TTL <= now { // the queue's TTL has also expired all older messages
 				return l.storedUntil(ctx, now-limits.TTL, end), absent, 0
 			}
 			gone = append(gone, ledger.Range{First: offset, Last: offset})
@@ -135,7 +135,7 @@ func (l *Leadership) findExpired(ctx context.Context, limits *options.Queue, now
 	return gone, absent, 0
 }
 
-// storedUntil returns the oldest ready messages that were stored at a time or before it. All are below end.
+// storedUntil returns the oldest ready messages below end that were stored at or before the given time.
 func (l *Leadership) storedUntil(ctx context.Context, time, end int64) (ranges []ledger.Range) {
 	newer, _, _, err := l.log.OffsetForTime(ctx, time+1)
 	if err != nil {

@@ -24,51 +24,53 @@ const (
 	deliverAtOnce = 1000
 )
 
-// deliveryFeed is what one gateway was told by this broker. Its questions come one after another.
+// deliveryFeed tracks what this broker has sent to one gateway in answer to its polls, which arrive one at a time.
+// Package rpc describes the protocol.
 type deliveryFeed struct {
 	broker      int32
 	id          uint64
 	incarnation uint64
 	began       time.Time
 
-	poll uint64 // the last one; Service.mu guards it
+	poll uint64 // the number of the last poll; guarded by Leaders.mu
 
-	// replaced says that the gateway has a newer watch. This one must not take news from a ledger any more: they come only once.
+	// replaced is set when the gateway has opened a newer feed. This one must then stop draining new assignments from
+	// the ledgers, because each is reported only once.
 	replaced atomic.Bool
 
-	mu      sync.Mutex    // guards news, queued and room
-	dirty   []*Leadership // leaderships to look at
+	mu      sync.Mutex    // guards dirty, queued and credits
+	dirty   []*Leadership // leaderships that may have something to send
 	queued  map[*Leadership]bool
 	wake    chan struct{}
-	credits []credit // consumers whose gateway has room again
+	credits []credit // granted by the gateway and not yet applied
 
-	queues map[*Leadership]*feedState // of the goroutine that answers
+	queues map[*Leadership]*feedState // used only by the goroutine that answers a poll
 }
 
-// credit names a consumer that takes more messages, and the last delivery that its gateway has.
+// credit lets the leader resume a consumer's deliveries after the last one that its gateway has received.
 type credit struct {
 	l                           *Leadership
 	session, consumer, received uint64
 }
 
-// feedState is what the gateway knows of one queue.
+// feedState is what a feed has sent about one partition.
 type feedState struct {
 	session   uint64
 	open      bool
 	sent      map[uint64]sentState // by consumer
-	pending   []uint64             // consumers that have deliveries to be sent, each once
+	pending   []uint64             // consumers with unsent deliveries, without duplicates
 	isPending map[uint64]bool
-	pruneAt   int // the size of sent at which consumers that are gone are looked for
+	pruneAt   int // the size of sent at which prune next runs
 }
 
-// sentState is what a consumer was sent: the number of its last delivery, and the bytes since its gateway has told that it has room.
+// sentState is the number of the last delivery sent to a consumer, and the bytes sent since its last credit.
 type sentState struct {
 	number uint64
 	bytes  int
-	full   bool // the gateway was told that it has to say when to go on
+	full   bool // ItemWindowFull was sent
 }
 
-// appendFull tells the gateway of a consumer that has no room.
+// appendFull tells the gateway, once, that a consumer's window is full.
 func (t *feedState) appendFull(b []byte, consumer uint64, window int) []byte {
 	was := t.sent[consumer]
 	if was.full || window >= rpc.WindowBytes {
@@ -83,10 +85,10 @@ func newFeedState(session uint64) *feedState {
 	return &feedState{session: session, sent: map[uint64]sentState{}, isPending: map[uint64]bool{}, pruneAt: pruneSent}
 }
 
-// pruneSent: each basic.get is a consumer of its own.
+// pruneSent is how much feedState.sent may grow between two prunes. It grows because every get is a new consumer.
 const pruneSent = 1000
 
-// prune forgets the consumers that are gone.
+// prune forgets the consumers that the ledger no longer has.
 func (t *feedState) prune(state *ledger.Ledger, broker int32) {
 	if len(t.sent) < t.pruneAt {
 		return
@@ -111,7 +113,7 @@ func newFeed(broker int32, run, id uint64) *deliveryFeed {
 	return &deliveryFeed{broker: broker, incarnation: run, id: id, poll: 1, began: time.Now(), queued: map[*Leadership]bool{}, wake: make(chan struct{}, 1), queues: map[*Leadership]*feedState{}}
 }
 
-// markDirty has the watch look at l again.
+// markDirty makes the feed check l for something to send.
 func (w *deliveryFeed) markDirty(l *Leadership) {
 	w.mu.Lock()
 	if !w.queued[l] {
@@ -138,7 +140,7 @@ func (w *deliveryFeed) next() *Leadership {
 	return l
 }
 
-// serveDeliver answers a gateway's question.
+// serveDeliver answers a gateway's poll.
 func (s *Leaders) serveDeliver(ctx context.Context, from int32, question []byte) ([]byte, error) {
 	if len(question) < 16 {
 		return nil, clusterwire.ErrMalformed
@@ -183,7 +185,7 @@ func (s *Leaders) serveDeliver(ctx context.Context, from int32, question []byte)
 	}
 }
 
-// grantCredit lets a consumer have more messages, because its gateway has room for them.
+// grantCredit passes a credit to the gateway's feed.
 func (s *Leaders) grantCredit(broker int32, r credit) {
 	for _, w := range s.allFeeds() {
 		if w.broker == broker {
@@ -208,7 +210,7 @@ func (w *deliveryFeed) applyCredits() {
 	}
 }
 
-// collect appends what is new to an answer. No consumer gets more when window bytes are on their way to it.
+// collect appends the unsent deliveries of all dirty leaderships to an answer, up to window bytes for each consumer.
 func (w *deliveryFeed) collect(b []byte, window int) []byte {
 	w.applyCredits()
 	var again []*Leadership
@@ -254,7 +256,7 @@ type assigned struct {
 	ledger.Delivery
 }
 
-// deliver appends the news of one queue. more says that something is left.
+// deliver appends the unsent deliveries of one partition. more reports whether some did not fit.
 func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, more bool) {
 	t := w.queues[l]
 	var full []uint64
@@ -281,7 +283,7 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 			delete(t.isPending, id)
 			if t.sent[id].bytes >= window {
 				full = append(full, id)
-				continue // goOn brings it back
+				continue // applyCredits adds it again
 			}
 			state.EachUnacked(ledger.Consumer{Session: ledger.Session{Broker: w.broker, Number: session}, ID: id}, t.sent[id].number, func(d ledger.Delivery) bool {
 				if len(list) == deliverAtOnce {
@@ -350,33 +352,33 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 	}
 	l.s.volumes.delivered(l.key.Topic, delivered)
 	if len(skipped) > 0 {
-		l.s.Go(func() { _ = l.propose(&proposal{commands: skipped}) }) // the next leader would find them, too
+		l.s.Go(func() { _ = l.propose(&proposal{commands: skipped}) }) // if this fails, the next leader skips them again
 	}
 	known := w.queues[l]
 	w.queues[l] = t
 	more = (more || len(t.pending) > 0) && !unreadable
 	if len(b) == start && known == t && t.open == open {
-		return b[:header], more // nothing is new
+		return b[:header], more // nothing has changed, so omit the partition
 	}
 	t.open = open
 	return b, more
 }
 
-// resume has the next answer go on with deliveries that were not sent.
+// resume leaves unsent deliveries for the next answer.
 func (t *feedState) resume(rest []assigned) {
 	for _, a := range rest {
 		t.add(a.consumer)
 	}
 }
 
-// notifyFeeds tells the watches of all gateways that the ledger was changed, or the leadership has ended.
+// notifyFeeds tells the feeds of all gateways that the ledger has changed or the leadership has ended.
 func (l *Leadership) notifyFeeds() {
 	for _, w := range l.s.allFeeds() {
 		w.markDirty(l)
 	}
 }
 
-// feedOf returns the watch to which a question belongs; nil if the gateway has to begin a new one.
+// feedOf returns the feed to which a poll belongs, or nil if the gateway must open a new one.
 func (s *Leaders) feedOf(broker int32, run, id, question uint64) *deliveryFeed {
 	s.mu.Lock()
 	defer s.mu.Unlock()

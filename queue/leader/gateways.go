@@ -15,13 +15,15 @@ const (
 	pauseGap = 2 * time.Second
 )
 
-// pauseDetector notices that the process stood still: it was stopped, or its machine slept. Others may lead its queues then, and it does not know yet.
+// pauseDetector notices when the process was paused, for example by SIGSTOP or a suspended machine. Other brokers may
+// have taken over its queues meanwhile without its knowledge.
 type pauseDetector struct {
 	mu            sync.Mutex
 	last, resumed time.Time
 }
 
-// tick returns when the process last went on after it had stood still. What a leader knows from before has to be confirmed (rule Q3).
+// tick returns the time at which the process last resumed from a pause. A leadership that was last confirmed before
+// then must be confirmed again (rule Q3).
 func (p *pauseDetector) tick() time.Time {
 	now := time.Now()
 	p.mu.Lock()
@@ -39,16 +41,16 @@ func (s *Leaders) detectPauses() {
 	}
 }
 
-// predatesPause says that w is from before the process stood still. The gateway begins a new watch.
+// predatesPause reports whether a feed was opened before the last pause. The gateway must then open a new one.
 func (s *Leaders) predatesPause(w *deliveryFeed) bool { return w.began.Before(s.pauses.tick()) }
 
-// contact is the last sign of another broker's gateway.
+// contact is the last request from a broker's gateway.
 type contact struct {
 	at          time.Time
 	incarnation uint64
 }
 
-// noteContact takes note of a sign of another broker's gateway. It returns the latest run of that broker.
+// noteContact records a request from a broker's gateway, and returns the latest known incarnation of that broker.
 func (s *Leaders) noteContact(broker int32, run uint64) (latest uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -67,7 +69,7 @@ func (s *Leaders) lastContact(broker int32) (at time.Time, run uint64) {
 	return c.at, c.incarnation
 }
 
-// processOf names the present process of a broker. It is 0 if this one has not heard of it yet.
+// processOf returns an ID for the current process of a broker, or 0 if this broker has had no request from it.
 func (s *Leaders) processOf(broker int32) int64 {
 	run := s.Incarnation.Load()
 	if broker != s.Self {
@@ -76,10 +78,11 @@ func (s *Leaders) processOf(broker int32) int64 {
 	if run == 0 {
 		return 0
 	}
-	return int64((run*1_000_003 + uint64(broker)) & (1<<56 - 1)) // runs are times: two brokers may have the same
+	// Incarnations are start times, so two brokers can have the same one.
+	return int64((run*1_000_003 + uint64(broker)) & (1<<56 - 1))
 }
 
-// hasEnded says whether a process that processOf has named is certainly none of those that run.
+// hasEnded reports whether the process with an ID from processOf has certainly ended.
 func (s *Leaders) hasEnded(process int64) bool {
 	if process == 0 {
 		return false
@@ -95,7 +98,7 @@ func (s *Leaders) hasEnded(process int64) bool {
 	return true
 }
 
-// detachSilent ends the sessions of brokers from which nothing was heard, and of processes that have ended.
+// detachSilent ends the sessions of silent gateways and of processes that have ended, which requeues their messages.
 func (l *Leadership) detachSilent(now time.Time) {
 	if l.detaching.Load() {
 		return
@@ -106,10 +109,10 @@ func (l *Leadership) detachSilent(now time.Time) {
 			if !open {
 				return
 			}
-			outcome := ledger.Released // the clients may still work on their messages: no failure of theirs
+			outcome := ledger.Released // the clients may still be working, so this is not a failed delivery
 			heard, run := l.s.lastContact(s.Broker)
 			if run < rpc.IncarnationOf(s.Number) {
-				heard = time.Time{} // that was another process, whose clock may have been set back
+				heard = time.Time{} // the contact was with another process, whose clock may have been set back
 			}
 			switch {
 			case run > rpc.IncarnationOf(s.Number) || l.s.Node.Ended(s.Broker):
@@ -126,7 +129,7 @@ func (l *Leadership) detachSilent(now time.Time) {
 		l.s.Log.Info("A broker's consumers are gone: their messages return to the queue", "queue", l.queue, "sessions", len(commands))
 		l.detaching.Store(true)
 		l.s.Go(func() {
-			_ = l.propose(&proposal{commands: commands}) // a later look finds what is left
+			_ = l.propose(&proposal{commands: commands}) // after a failure, the next call tries again
 			l.detaching.Store(false)
 		})
 	}

@@ -14,37 +14,40 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// A half queue has two kinds of records: half messages, and decisions that commit or roll back those of one transaction. The ledger takes both
-// as delayed records whose time never comes. The leader reads them in the order of the log. For a decision it logs EndDelay for the half messages
-// before it, and only then removes the decision (rule Q19). So a new leader finds everything in the ledger that is still to be done.
+// A half queue has two kinds of records: half messages, and decisions that commit or roll back the half messages of one
+// transaction. The ledger admits both as delayed records that never become due. The leader reads them in log order. For
+// a decision, it logs EndDelay for the preceding half messages, and only then removes the decision (rule Q19). A new
+// leader therefore finds all unfinished work in the ledger.
 
 const (
-	// Undecided is the time of a record in a half queue, in ms since 1970. The number of questions that were asked about it is added.
+	// Undecided is the due time of a record in a half queue, far in the future. The number of checks sent for the
+	// record is added to it.
 	Undecided = 1 << 61
 	// examineAtOnce bounds the records that are read for one proposal.
 	examineAtOnce = 5000
 )
 
-// halves is what the leader knows of the half messages in its ledger. Only tendOnce uses it.
+// halves is the leader's index of the undecided records in its ledger. Only maintainOnce uses it.
 type halves struct {
-	next     int64   // the records from here on were never listed in unread
-	unread   []*half // by offset
+	next     int64   // the first offset that was never added to unread
+	unread   []*half // sorted by offset
 	byID     map[string][]*half
 	schedule checkHeap
 	checks   checksInFlight
 
-	// The next questions are those that were due at the time asOf. They wait until the records that were stored then have been read.
-	asOf   time.Time // zero: no questions wait
+	// The next checks are those that were due at asOf. They wait until all records below stored, the end of the log at
+	// that time, have been read.
+	asOf   time.Time // zero if no checks are waiting
 	stored int64
 }
 
-// half is one record that waits in the ledger.
+// half is an undecided record in the ledger.
 type half struct {
 	offset    int64
-	id        string    // of the transaction; empty: the message names none, so it dies
-	checks    int64     // questions that the ledger has counted
-	at        time.Time // of the next question
-	heapIndex int       // in the schedule; -1: it is not there
+	id        string    // the transaction ID; if it is empty, the message is dead-lettered
+	checks    int64     // the number of checks that the ledger has counted
+	at        time.Time // the time of the next check
+	heapIndex int       // -1 while it is not in the heap
 	decided   bool
 }
 
@@ -52,7 +55,7 @@ func (h *half) command(kind ledger.Kind) ledger.Command {
 	return ledger.Command{Kind: kind, First: h.offset, Until: Undecided + h.checks}
 }
 
-// maintainHalves carries out new decisions, and asks about half messages that have none.
+// maintainHalves applies new decisions, and sends checks for undecided half messages.
 func (l *Leadership) maintainHalves(c *options.HalfCheck) {
 	t := &l.maintenance
 	var err error
@@ -71,26 +74,26 @@ func (l *Leadership) maintainHalves(c *options.HalfCheck) {
 	case err != nil:
 	case len(t.halves.unread) > 0:
 		l.schedule(0)
-	case l.unexamined(t.halves): // an open transaction holds them back. The queue is tended when the ledger takes them
-	default: // every decision that was stored at asOf is carried out (rule Q20)
+	case l.unexamined(t.halves): // an open transaction delays records; their admission triggers the next run
+	default: // every decision that was stored at asOf has been applied (rule Q20)
 		err = l.sendChecks(t.halves, c, t.halves.asOf)
 		t.halves.asOf = time.Time{}
 	}
 	if err != nil {
-		t.halves = nil // a command may have been logged or not: the ledger knows
+		t.halves = nil // a command may or may not have been logged, so reload from the ledger
 		l.schedule(readRetry)
 	}
 }
 
-// unexamined says that the ledger has yet to take records that were stored at x.asOf, or has taken them only just.
+// unexamined reports whether some records that were stored at x.asOf are not admitted or not listed yet.
 func (l *Leadership) unexamined(x *halves) (some bool) {
 	l.View(func(state *ledger.Ledger) { some = x.next < min(x.stored, state.Next()+state.Unadmitted()) })
 	return some
 }
 
-// loadHalves lists the records that wait in the ledger.
+// loadHalves lists the undecided records in the ledger.
 func (l *Leadership) loadHalves() (*halves, error) {
-	if err := l.propose(&proposal{}); err != nil { // all earlier commands are applied now
+	if err := l.propose(&proposal{}); err != nil { // a barrier: all earlier commands are then applied
 		return nil, err
 	}
 	x := &halves{byID: map[string][]*half{}}
@@ -105,7 +108,7 @@ func (l *Leadership) loadHalves() (*halves, error) {
 	return x, nil
 }
 
-// examine reads the next records, and logs what their decisions say.
+// examine reads the next records, and logs the commands for the decisions among them.
 func (l *Leadership) examine(x *halves, c *options.HalfCheck) error {
 	var end int64
 	l.View(func(state *ledger.Ledger) {
@@ -128,7 +131,7 @@ func (l *Leadership) examine(x *halves, c *options.HalfCheck) error {
 			l.s.Log.Error("A half message cannot be read", "queue", l.queue, "offset", h.offset, "err", err)
 			return err
 		}
-		id, decision, _ := m.message.Half() // gateways refuse what is malformed, but Kafka clients pass none
+		id, decision, _ := m.message.Half() // gateways refuse malformed headers, but Kafka clients bypass them
 		if decision == "" {
 			x.add(h, id, l.firstCheck(h, &m, c))
 			continue
@@ -153,14 +156,14 @@ func (l *Leadership) examine(x *halves, c *options.HalfCheck) error {
 	return nil
 }
 
-// decide returns the commands that carry out the decision in the record h.
+// decide returns the commands that apply the decision in record h.
 func (x *halves) decide(h *half, id, decision string) (commands []ledger.Command) {
 	for _, waiting := range x.byID[id] {
 		hasten := waiting.command(ledger.EndDelay)
 		hasten.Discard = decision == message.Rollback
 		commands = append(commands, hasten)
 		waiting.decided = true
-		if waiting.heapIndex >= 0 { // otherwise a question about it is on its way
+		if waiting.heapIndex >= 0 { // otherwise a check for it is in flight
 			heap.Remove(&x.schedule, waiting.heapIndex)
 		}
 	}
@@ -170,17 +173,17 @@ func (x *halves) decide(h *half, id, decision string) (commands []ledger.Command
 	return append(commands, done)
 }
 
-// firstCheck returns when this leader asks about a half message for the first time.
+// firstCheck returns the time of this leader's first check for a half message.
 func (l *Leadership) firstCheck(h *half, m *stored, c *options.HalfCheck) time.Time {
 	if h.checks > 0 {
-		return time.Now().Add(c.Interval) // the leader before may have asked a moment ago
+		return time.Now().Add(c.Interval) // the previous leader may have just sent one
 	}
 	now, _ := l.s.Clock()
 	age := time.Duration(max(now-m.time, 0)) * time.Millisecond
 	return time.Now().Add(c.After - age)
 }
 
-// add keeps a half message until its decision comes.
+// add indexes a half message until its decision arrives.
 func (x *halves) add(h *half, id string, at time.Time) {
 	h.id, h.at = id, at
 	if id == "" {
@@ -191,7 +194,8 @@ func (x *halves) add(h *half, id string, at time.Time) {
 	heap.Push(&x.schedule, h)
 }
 
-// forget drops a half message that has left the ledger without a decision. The oldest of a transaction leaves first, so it is found at once.
+// forget drops a half message that has left the ledger without a decision. The search is short, because the oldest
+// message of a transaction leaves first.
 func (x *halves) forget(h *half) {
 	list := x.byID[h.id]
 	if i := slices.Index(list, h); i >= 0 {
@@ -202,7 +206,7 @@ func (x *halves) forget(h *half) {
 	}
 }
 
-// checkHeap is a heap of half messages, by the time of their next question.
+// checkHeap is a heap of half messages, ordered by the time of their next check.
 type checkHeap []*half
 
 func (s checkHeap) Len() int { return len(s) }
@@ -227,16 +231,17 @@ func (s *checkHeap) Pop() any {
 	return h
 }
 
-// checksInFlight has the questions of a half queue that are on their way to the check queue. Their limits are those of dead letters.
+// checksInFlight tracks the checks that are being published to the check queue. They have the same limits as
+// dead-lettered messages.
 type checksInFlight struct {
-	count int   // only tendOnce uses it
-	bytes int64 // the same
+	count int   // used only by maintainOnce
+	bytes int64 // likewise
 
 	mu      sync.Mutex // guards arrived
 	arrived []*halfCheck
 }
 
-// halfCheck is one question on its way.
+// halfCheck is one check in flight.
 type halfCheck struct {
 	l     *Leadership
 	of    *checksInFlight
@@ -244,7 +249,8 @@ type halfCheck struct {
 	bytes int64
 }
 
-// Confirmed has the question counted. It also counts if the check queue is full or missing: the sender does not answer then.
+// Confirmed queues the check for logChecks. A check counts even if the check queue is full or missing, as if the sender
+// had not answered.
 func (q *halfCheck) Confirmed([]uint64, error) {
 	q.of.mu.Lock()
 	q.of.arrived = append(q.of.arrived, q)
@@ -252,7 +258,8 @@ func (q *halfCheck) Confirmed([]uint64, error) {
 	q.l.schedule(0)
 }
 
-// sendChecks asks about the half messages whose time has come by now. A half message dies when the time for the answer to its last question is over.
+// sendChecks sends the checks that are due at now. A half message is dead-lettered when the interval after its last
+// check has passed.
 func (l *Leadership) sendChecks(x *halves, c *options.HalfCheck, now time.Time) error {
 	if err := l.logChecks(x, c); err != nil {
 		return err
@@ -297,7 +304,7 @@ func (l *Leadership) sendCheck(a *checksInFlight, c *options.HalfCheck, h *half,
 	}
 	m := from.message.With(message.HeaderHalfQuestion, h.checks+1)
 	if message.MayDelay(m.Properties) {
-		m = m.With(message.HeaderDeliverAt, 0) // the delay is for the target
+		m = m.With(message.HeaderDeliverAt, 0) // the delay applies to the target, not to the check
 	}
 	m.Exchange, m.RoutingKey, m.Letter = "", c.Queue, false
 	q := &halfCheck{l: l, of: a, about: h, bytes: inFlightSize(m)}
@@ -313,7 +320,7 @@ func (l *Leadership) sendCheck(a *checksInFlight, c *options.HalfCheck, h *half,
 	return nil
 }
 
-// logChecks logs the questions that have reached the check queue, and plans the next ones.
+// logChecks counts the finished checks in the ledger, and schedules the next ones.
 func (l *Leadership) logChecks(x *halves, c *options.HalfCheck) error {
 	a := &x.checks
 	a.mu.Lock()

@@ -98,7 +98,7 @@ func (s *Leaders) Maintain() {
 				s.Go(l.messages.evictIdle)
 			}
 		} else if l.ctx.Err() == nil {
-			l.notifyFeeds() // gateways must learn that it no longer leads, even if a hung disk delays the callback
+			l.notifyFeeds() // tell the gateways now, because a hung disk can delay Replica.Leads
 		}
 	}
 }

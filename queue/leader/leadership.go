@@ -12,7 +12,8 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// Leadership is one leadership of this broker over a partition of a queue. It logs commands, and delivers what the ledger assigns.
+// Leadership is one term of this broker as the leader of a partition of a queue. It logs ledger commands, and delivers
+// the messages that the ledger assigns. Its exported methods may be called concurrently.
 type Leadership struct {
 	*Replica
 	log   *partition.Partition
@@ -30,22 +31,22 @@ type Leadership struct {
 
 	relocation relocation
 
-	appendMu iolock.Mutex // see room
+	appendMu iolock.Mutex // serializes appends to a queue with an exact limit; see fittingPrefix
 
 	commandMu sync.Mutex // guards waiting and logging
 	waiting   []*proposal
 	logging   bool
 
-	detaching atomic.Bool // detachSilent's commands are on their way
+	detaching atomic.Bool // the commands of detachSilent are in flight
 
 	verifyMu sync.Mutex
-	verified time.Time // when a majority last confirmed this leadership, or it began
+	verified time.Time // when the leadership began or a majority last confirmed it; guarded by verifyMu
 }
 
-// proposal is a group of commands that a frame takes whole, and in order.
+// proposal is a group of commands that are logged together, in order.
 type proposal struct {
 	commands []ledger.Command
-	alone    bool // its frame has no other commands, so that removed counts theirs
+	alone    bool // it shares its frame with no other proposal, so that removed is exact
 	removed  int64
 	done     chan error
 }
@@ -58,7 +59,8 @@ func newLeadership(m *Replica, p *partition.Partition, epoch int32) *Leadership 
 	return l
 }
 
-// Active says whether the leadership goes on. The Raft group ends it when no majority answers for the length of the leader's lease.
+// Active reports whether the leadership continues. Raft ends it when no majority has answered for the length of the
+// leader lease.
 func (l *Leadership) Active() bool {
 	epoch, ok := l.log.Leading()
 	return ok && epoch == l.epoch && l.ctx.Err() == nil
@@ -76,7 +78,7 @@ func (l *Leadership) Remove(ranges ...ledger.Range) (removed int64, err error) {
 	return p.removed, nil
 }
 
-// verify asks a majority whether the leadership goes on.
+// verify asks a majority of the replicas to confirm the leadership.
 func (l *Leadership) verify(ctx context.Context) error {
 	asked := time.Now()
 	if err := l.log.VerifyLeader(ctx); err != nil || !l.Active() {
@@ -94,8 +96,8 @@ func (l *Leadership) verifiedSince(t time.Time) bool {
 	return !l.verified.Before(t)
 }
 
-// propose logs commands and returns when they are applied here. After an error this leadership may be over, and the commands may have been
-// logged all the same. Commands that wait at the same time share a frame: the next one is logged when the one before is committed.
+// propose logs commands and returns when this replica has applied them. After an error, the commands may still have
+// been logged. One frame is in flight at a time, and proposals that arrive meanwhile share the next one.
 func (l *Leadership) propose(p *proposal) error {
 	l.submit(p)
 	select {
@@ -106,7 +108,7 @@ func (l *Leadership) propose(p *proposal) error {
 	}
 }
 
-// submit has commands logged, after those that were submitted before.
+// submit queues a proposal without waiting for it.
 func (l *Leadership) submit(p *proposal) {
 	p.done = make(chan error, 1)
 	l.commandMu.Lock()
@@ -165,22 +167,25 @@ func (l *Leadership) logWaiting() {
 }
 
 const (
-	// maxGathered is the number of commands at which a frame takes no further group.
+	// maxGathered is the number of commands at which a frame accepts no further proposal.
 	maxGathered = 10_000
-	// commandTimeout bounds the wait for the commit of a frame. The gateway sends its commands again.
+	// commandTimeout bounds the wait for the commit of a frame. After a timeout, the gateway resends its commands.
 	commandTimeout = 30 * time.Second
-	// silentMargin, the leader's lease and freshFor add up to the time for which a leader waits for a sign of a gateway before it gives its
-	// messages to others: 10 s by default. By then no message reaches a client whose broker was told of it by an earlier leader (rule Q3).
+	// A leader waits for the leader lease, rpc.FreshFor and silentMargin, 10 s by default, before it requeues the
+	// messages of a silent gateway. By then that gateway has stopped delivering, even what it received from an earlier
+	// leader (rule Q3).
 	silentMargin = 2 * time.Second
 )
 
-// clock is the time by which a leader decides. A leader without the metadata lease decides nothing by it, because a policy may have changed.
+// clock returns the cluster's time for the leader's decisions. It is not trusted without the metadata lease, because a
+// policy may have changed.
 func (l *Leadership) clock() (ms int64, trusted bool) {
 	ms, trusted = l.s.Clock()
 	return ms, trusted && l.s.Node.Leased()
 }
 
-// frameTime is the time of a new frame. Without a trusted clock the ledger's time stands still.
+// frameTime returns the time for a new frame. It is 0 while the clock is not trusted, so that the ledger's time stands
+// still.
 func (l *Leadership) frameTime() int64 {
 	if now, trusted := l.clock(); trusted {
 		return now

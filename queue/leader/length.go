@@ -11,9 +11,10 @@ import (
 // admitted counts the ready messages below Next.
 func admitted(state *ledger.Ledger) int64 { return state.Ready() - (state.End() - state.Next()) }
 
-// countedBelow is the offset below which messages count when the oldest ones of a full queue are dropped. Unread messages do not count, because they
-// may be delayed, filtered or aborted. But a screened ledger admits no more at its ReturnedLimit. If it is mostly ready messages that fill it, its
-// backlog counts.
+// countedBelow returns the offset below which messages count against the length limit of a queue that drops its oldest
+// messages. Messages that await admission do not count, because they may be delayed, filtered or aborted. The exception
+// is a ledger that has stopped admitting at its PendingLimit and is filled mostly by ready messages: its whole backlog
+// counts.
 func countedBelow(state *ledger.Ledger) int64 {
 	if state.Setting(ledger.NeedsAdmission) != 0 && (state.Unadmitted() > 0 || state.Delayed() > admitted(state)) {
 		return state.Next()
@@ -24,7 +25,7 @@ func countedBelow(state *ledger.Ledger) int64 {
 // counted is the number of ready messages below countedBelow.
 func counted(state *ledger.Ledger) int64 { return admitted(state) + countedBelow(state) - state.Next() }
 
-// knownBelow is the offset below which the ledger knows which records are ready. A screened one has to admit them first.
+// knownBelow returns the offset below which the ledger knows which records are ready.
 func knownBelow(state *ledger.Ledger) int64 {
 	if state.Setting(ledger.NeedsAdmission) != 0 {
 		return state.Next()
@@ -32,8 +33,8 @@ func knownBelow(state *ledger.Ledger) int64 {
 	return state.End()
 }
 
-// enforceMaxLength drops messages of a screened ledger that are too many. The setting MaxLength does it for all other ledgers: it also counts messages
-// that the leader has not read, which may be delayed.
+// enforceMaxLength drops the excess messages of a queue that needs admission. Other queues use the ledger's own
+// MaxLength, which cannot be used here because it would also count messages that turn out to be delayed.
 func (l *Leadership) enforceMaxLength(limits *options.Queue) {
 	for l.Active() {
 		var gone []ledger.Range
@@ -49,22 +50,24 @@ func (l *Leadership) enforceMaxLength(limits *options.Queue) {
 }
 
 const (
-	// measureAtOnce bounds the bytes that are read in one go to learn the sizes of messages. A new leader reads the whole backlog.
+	// measureAtOnce bounds the bytes that one run reads to measure messages. A new leader has to read the whole
+	// backlog.
 	measureAtOnce = 32 << 20
-	// sampleSize bounds the returned messages that are weighed one by one. The others count as much as these on average.
+	// sampleSize bounds the requeued or admitted messages that are measured individually. The others are assumed to
+	// have their average size.
 	sampleSize = 100
 )
 
-// backlogBytes is the size of the bodies of the messages that were never assigned, by batch. Only queues that limit it have one
-// (x-max-length-bytes), and tending.weighing guards it.
+// backlogBytes holds the body sizes of the messages that were never assigned, by batch. It is kept only for queues with
+// x-max-length-bytes. maintenance.backlogMu guards it.
 type backlogBytes struct {
-	next    int64 // the batches before were weighed
+	next    int64 // the first offset that was not measured
 	batches []batchBytes
 }
 
 type batchBytes struct{ next, bytes int64 }
 
-// enforceMaxBytes finds out how heavy the ready messages are, and removes the oldest ones while they are too heavy.
+// enforceMaxBytes measures the ready messages, and drops the oldest while they exceed x-max-length-bytes.
 func (l *Leadership) enforceMaxBytes(limits *options.Queue) {
 	l.maintenance.backlogMu.Lock()
 	defer l.maintenance.backlogMu.Unlock()
@@ -115,12 +118,13 @@ func (l *Leadership) enforceMaxBytes(limits *options.Queue) {
 	}
 }
 
-// sum returns the size of the bodies from offset next to below. more says that some of them were not weighed yet. end is that of the ledger.
+// sum returns the total body size of the messages from offset next up to below. more reports that the measurement is
+// incomplete. end is the end of the ledger.
 func (w *backlogBytes) sum(l *Leadership, next, below, end int64) (total int64, more bool) {
 	for len(w.batches) > 0 && w.batches[0].next <= next {
 		w.batches = w.batches[1:]
 	}
-	if w.next = max(w.next, next); len(w.batches) > 0 { // some of the first batch may be assigned by now
+	if w.next = max(w.next, next); len(w.batches) > 0 { // part of the first batch may have been assigned since
 		if b, err := l.messages.batch(l, next, end); err == nil {
 			w.batches[0].bytes = b.bytes(next)
 		}
@@ -166,7 +170,7 @@ func (l *Leadership) eachBodySize(ranges []ledger.Range, end int64, f func(offse
 	}
 }
 
-// isFull says that the queue refuses new messages.
+// isFull reports whether the queue refuses new messages because of reject-publish.
 func (l *Leadership) isFull() bool {
 	limits := l.maintenance.limits.Load()
 	if limits == nil || !limits.RejectPublish {

@@ -11,47 +11,51 @@ import (
 	"github.com/balsa-broker/balsa/queue/options"
 )
 
-// maintenance is what a leader does for its queue by the clock and by the content of its messages: it logs settings that have changed and
-// retries that are due, lets messages expire, and publishes dead letters. It runs when something is due, and never twice at a time.
+// maintenance is the state of a leader's background work for its partition: logging changed settings, releasing delayed
+// messages, expiring messages, enforcing limits and dead-lettering. The work runs when something is due, and never
+// concurrently with itself.
 type maintenance struct {
-	mu      sync.Mutex // guards the following
+	mu      sync.Mutex // guards the fields down to head
 	timer   *time.Timer
-	planned int64 // ms since 1970: when the timer ends; 0: it does not run
+	planned int64 // when the timer fires, in Unix ms; 0 if it is not running
 	running bool
 	again   bool
 	head    head
 
-	// headChecked says that the oldest ready message was looked at since one became ready. Messages expire at the head of the queue only.
+	// headChecked is set once an expiry check was scheduled after the queue became non-empty. Messages expire only at
+	// the head of the queue.
 	headChecked atomic.Bool
 	limits      atomic.Pointer[options.Queue]
 
-	image atomic.Pointer[meta.Image] // from which limits were made
-	// maintained is the metadata at the last tendOnce. It can be older than image, because requests also bring the limits up to date.
+	image atomic.Pointer[meta.Image] // the metadata from which limits was parsed
+	// maintained is the metadata at the last maintainOnce. It can be older than image, because requests also update the
+	// limits.
 	maintained atomic.Pointer[meta.Image]
-	// settingsMu is held while settings of the ledger are compared and logged: MaxLength must not be set after screening has begun.
+	// settingsMu is held while ledger settings are compared and logged, so that MaxLength is never set after
+	// NeedsAdmission.
 	settingsMu iolock.Mutex
 
-	used      atomic.Int64 // when a client last asked for the queue, in ns since 1970
+	used      atomic.Int64 // when a client last used the queue, in Unix ns
 	consumers atomic.Int64
-	closed    atomic.Int64 // when the queue was found closed, in ns since 1970; 0: it is open
-	deleting  atomic.Bool  // the queue is being deleted, because nobody uses it
+	closed    atomic.Int64 // when the queue was found closed, in Unix ns; 0 if it is open
+	deleting  atomic.Bool  // deleteIfUnused is deleting the queue
 
-	halves   *halves      // of tendOnce; nil: they have to be read from the ledger
-	examined atomic.Int64 // halves.next
+	halves   *halves      // used only by maintainOnce; nil if it must be loaded from the ledger
+	examined atomic.Int64 // a copy of halves.next for other goroutines
 
-	backlogMu iolock.Mutex // guards weight
+	backlogMu iolock.Mutex // guards backlog
 	backlog   backlogBytes
-	bytes     atomic.Int64 // the weight, as it was found last
+	bytes     atomic.Int64 // the last measured size of the ready messages
 }
 
 const (
-	// headWait is how long after a queue has got its first message its leader looks whether it expires.
+	// headWait is how long after a queue becomes non-empty its leader checks the first message for expiry.
 	headWait = 20 * time.Millisecond
-	// expireAtOnce bounds the messages of one command that removes expired ones. Each may become a dead letter.
+	// expireAtOnce bounds the expired messages that one command removes. Each of them may have to be dead-lettered.
 	expireAtOnce = 10_000
 )
 
-// schedule has the queue tended after d, or earlier if that was planned.
+// schedule runs maintain after d, unless it is already scheduled earlier.
 func (l *Leadership) schedule(d time.Duration) {
 	t := &l.maintenance
 	at := time.Now().Add(d).UnixMilli()
@@ -68,12 +72,12 @@ func (l *Leadership) schedule(d time.Duration) {
 	}
 }
 
-// scheduleIn is plan for a time in ms, which may be too long for a Duration.
+// scheduleIn is schedule for a delay in ms, which may overflow a Duration.
 func (l *Leadership) scheduleIn(ms int64) {
 	l.schedule(time.Duration(min(max(ms, 0), time.Hour.Milliseconds())) * time.Millisecond)
 }
 
-// scheduleAt is plan for a time of the cluster's clock, in ms since 1970.
+// scheduleAt is schedule for a time on the cluster's clock, in Unix ms.
 func (l *Leadership) scheduleAt(ms int64) {
 	if l.s.Serving() {
 		now, _ := l.s.Clock()
@@ -81,7 +85,7 @@ func (l *Leadership) scheduleAt(ms int64) {
 	}
 }
 
-// maintain does all that is due. Calls that come meanwhile have it done once more.
+// maintain does all work that is due. A call that arrives while it runs makes it run once more.
 func (l *Leadership) maintain() {
 	t := &l.maintenance
 	t.mu.Lock()
@@ -131,14 +135,14 @@ func (l *Leadership) maintainOnce() {
 	l.reopenAbandoned()
 }
 
-// ledgerSummary is what a change of the ledger tells at a glance.
+// ledgerSummary holds the counts by which a leader decides what work a change of the ledger requires.
 type ledgerSummary struct {
 	ready, dead int64
-	due         int64 // of the next retry; 0: there is none
+	due         int64 // when the next delayed message is due, or 0
 	consumers   int64
-	unread      int64 // messages that the ledger takes when the leader has read them
-	counted     int64 // ready messages that count for x-max-length
-	next        int64 // of the ledger
+	unread      int64 // messages that await admission
+	counted     int64 // ready messages that count against x-max-length
+	next        int64 // see ledger.Ledger.Next
 }
 
 func summarize(state *ledger.Ledger) ledgerSummary {
@@ -146,7 +150,7 @@ func summarize(state *ledger.Ledger) ledgerSummary {
 	return ledgerSummary{state.Ready(), state.Dead(), due, int64(state.Consumers()), state.Unadmitted(), counted(state), state.Next()}
 }
 
-// ledgerChanged plans what a change of the ledger makes necessary.
+// ledgerChanged schedules the work that a change of the ledger requires.
 func (l *Leadership) ledgerChanged(a ledgerSummary) {
 	if a.unread > 0 {
 		l.startAdmitting()
@@ -164,14 +168,15 @@ func (l *Leadership) ledgerChanged(a ledgerSummary) {
 	}
 	if l.maintenance.consumers.Swap(a.consumers) > a.consumers {
 		l.markUsed()
-		l.schedule(0) // it may have been the last one
+		l.schedule(0) // the last consumer may have left
 	}
 	if limits := l.maintenance.limits.Load(); a.dead > l.republisher.inFlight.Load() || limits != nil && (limits.MaxBytes >= 0 || limits.Excess(a.counted) > 0) {
 		l.schedule(0)
 	}
 }
 
-// scheduleIfStale has the queue tended if the metadata has changed, if its first message may have, or if somebody deletes it, who may fail.
+// scheduleIfStale schedules maintain if the metadata has changed, if the queue has messages and its head may have
+// changed, or if a deletion is in progress and may have been abandoned.
 func (l *Leadership) scheduleIfStale() {
 	t, img := &l.maintenance, l.s.Node.Image()
 	if t.headChecked.Load() || t.closed.Load() > 0 || t.image.Load() != img || t.maintained.Load() != img {
@@ -179,10 +184,10 @@ func (l *Leadership) scheduleIfStale() {
 	}
 }
 
-// clockRetry is the pause before a leader asks again for a clock that it can trust.
+// clockRetry is the pause before a leader checks again whether its clock is trusted and it has the lease.
 const clockRetry = 100 * time.Millisecond
 
-// releaseDue makes delayed messages ready whose time has come, and plans the next look.
+// releaseDue makes the delayed messages that are due ready, and schedules the next check.
 func (l *Leadership) releaseDue(now int64, trusted bool) {
 	var due int64
 	l.View(func(state *ledger.Ledger) { due, _ = state.NextDue() })
@@ -196,7 +201,8 @@ func (l *Leadership) releaseDue(now int64, trusted bool) {
 	l.readAhead(now, due)
 	if due > now {
 		l.scheduleIn(due - now)
-	} else if l.propose(&proposal{}) != nil { // any frame brings the time
+		// Every frame carries the leader's clock, so an empty frame is enough to release due messages.
+	} else if l.propose(&proposal{}) != nil {
 		l.schedule(clockRetry)
 	}
 }

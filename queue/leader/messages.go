@@ -14,36 +14,36 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// messageCache reads a queue's messages from the log. It keeps the batches that were read last, because consumers take turns with the messages
-// of one batch.
+// messageCache reads a partition's messages from the log. It caches the most recently used batches, because consecutive
+// messages of one batch often go to different consumers.
 type messageCache struct {
-	mu      iolock.Mutex   // held while the disk reads
-	batches []*cachedBatch // the one that was used last stands last
+	mu      iolock.Mutex   // guards batches and parser; held during disk reads
+	batches []*cachedBatch // the most recently used is last
 	parser  message.Parser
 	ahead   readAheadCache
-	idle    atomic.Int32 // how often tidy was called since a batch was used; -1: none is kept
+	idle    atomic.Int32 // calls of evictIdle since the last use; -1 if the cache is empty
 }
 
-// keptBatches bounds the batches that are kept. A batch is 1 MiB at most, unless a single message is larger.
+// keptBatches bounds the cached batches. A batch is at most 1 MiB, unless a single message is larger.
 const keptBatches = 4
 
-// cachedBatch is a batch of the log with its messages. It is immutable.
+// cachedBatch is a batch of the log with its parsed messages. It is immutable.
 type cachedBatch struct {
-	base, next int64 // it holds the offsets from base to next-1
+	base, next int64 // the half-open range of its offsets
 	stored     []stored
 	data       record.Batch // uncompressed
 }
 
 type stored struct {
 	offset  int64
-	time    int64 // when the leader appended it, in ms since 1970
+	time    int64 // when the leader appended it, in Unix ms
 	message message.Message
-	key     []byte  // of the record
-	origin  *origin // nil: the record is no copy
+	key     []byte  // the record key
+	origin  *origin // nil unless the record is a relocated copy
 }
 
-// read returns the message at a committed offset. It aliases the batch, which never changes. end is behind the last offset that is known
-// to be committed.
+// read returns the message at a committed offset. The message aliases an immutable batch. end is the offset after the
+// last one that is known to be committed.
 func (m *messageCache) read(l *Leadership, offset, end int64) (stored, error) {
 	if kept, ok := m.ahead.find(offset); ok {
 		return kept, nil
@@ -61,7 +61,7 @@ func (m *messageCache) read(l *Leadership, offset, end int64) (stored, error) {
 	return b.stored[i], nil
 }
 
-// batch returns the batch that has an offset.
+// batch returns the batch that contains an offset.
 func (m *messageCache) batch(l *Leadership, offset, end int64) (*cachedBatch, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -92,7 +92,7 @@ func (m *messageCache) find(l *Leadership, offset, end int64) (*cachedBatch, err
 	b := &cachedBatch{base: min(offset, data.BaseOffset()), next: data.NextOffset(), data: data}
 	if !data.Control() {
 		b.stored = make([]stored, 0, data.Count())
-		err = record.ForEach(data, record.Limits{}, func(r *record.Record) bool { // not compressed: the records alias data
+		err = record.ForEach(data, record.Limits{}, func(r *record.Record) bool { // uncompressed, so the records alias data
 			s, _ := asStored(&m.parser, data, r)
 			b.stored = append(b.stored, s)
 			return true
@@ -147,7 +147,7 @@ func (l *Leadership) parser() message.Parser {
 	return message.Parser{Queue: l.queue, Partition: l.key.Partition, KeepKafka: l.forwards}
 }
 
-// evictIdle lets the batches go if none was used since the call before: an idle queue keeps none. It may wait for the disk.
+// evictIdle empties the cache if it was not used since the previous call. It may wait for a disk read.
 func (m *messageCache) evictIdle() {
 	if m.idle.Load() < 0 || m.idle.Add(1) < 2 {
 		return
@@ -160,17 +160,18 @@ func (m *messageCache) evictIdle() {
 	}
 }
 
-// Peeked is a message that was read without taking it.
+// Peeked is a message that was read without consuming it.
 type Peeked struct {
 	Offset  int64
 	Message message.Message
 }
 
-// peekBytes is the size at which Peek takes no further message.
+// peekBytes is the total size of messages at which Peek stops.
 const peekBytes = 8 << 20
 
-// Peek returns up to limit messages of a partition that no consumer holds, in the order in which they will be delivered or forwarded. There are fewer if
-// they are large. The queue does not notice. led is false if this broker does not lead the partition.
+// Peek returns up to limit messages of a partition that no consumer holds, in the order in which they will be delivered
+// or forwarded. It returns fewer if they are large, and does not affect the queue. led is false if this broker does not
+// lead the partition.
 func (s *Leaders) Peek(key meta.PartitionKey, limit int) (list []Peeked, led bool, err error) {
 	l := s.LeadershipOf(key)
 	if l == nil || !l.Active() {
@@ -193,7 +194,7 @@ func (s *Leaders) Peek(key meta.PartitionKey, limit int) (list []Peeked, led boo
 	for _, r := range ranges {
 		for offset := int64(r.First); offset <= int64(r.Last) && size < peekBytes; offset++ {
 			m, err := l.messages.read(l, offset, end)
-			if errors.Is(err, rpc.ErrNoMessage) { // a marker of a transaction, or it was settled meanwhile
+			if errors.Is(err, rpc.ErrNoMessage) { // a transaction marker, or deleted meanwhile
 				continue
 			}
 			if err != nil {

@@ -11,33 +11,34 @@ import (
 	"github.com/balsa-broker/balsa/queue/ledger"
 )
 
-// Delayed messages become ready by their times, so each one may stand in another batch. To read a whole batch for each would be too slow. The
-// leader reads the messages that are due soon in one pass over the log, and keeps copies of them.
+// Delayed messages become ready in the order of their due times, so consecutive ones may be in different batches.
+// Reading a whole batch for each would be too slow. Instead, the leader reads the messages that are due soon in one
+// pass over the log, and caches copies of them.
 const (
-	// aheadTime is how far one pass looks ahead. The next pass begins when half of that time is over.
+	// aheadTime is how far one pass looks ahead. The next pass begins after half of that time.
 	aheadTime = 3 * time.Second
 	// aheadKept is how long the copies of a pass are kept.
 	aheadKept = 2 * aheadTime
-	// aheadMinimum messages are not worth a pass.
+	// aheadMinimum is the smallest number of messages that is worth a pass.
 	aheadMinimum = 16
 	// aheadMessages and aheadBytes bound one pass. aheadLimit bounds the copies of all queues of a broker.
 	aheadMessages = 100_000
 	aheadBytes    = 32 << 20
 	aheadLimit    = 256 << 20
-	// copyOverhead is what a copy takes beside its bytes.
+	// copyOverhead is the memory that a copy needs in addition to its contents.
 	copyOverhead = 256
 )
 
-// readAheadCache has the copies of one queue. Readers take no lock.
+// readAheadCache holds the copies for one partition. Readers take no lock.
 type readAheadCache struct {
-	mu     sync.Mutex                   // is held to replace passes
-	passes atomic.Pointer[[]*aheadPass] // nil: there is none
+	mu     sync.Mutex                   // serializes changes of passes
+	passes atomic.Pointer[[]*aheadPass] // nil if there are none
 
 	running atomic.Bool
-	horizon atomic.Int64 // ms since 1970: the messages that are due until then were read, or are being read
+	horizon atomic.Int64 // the due time, in Unix ms, up to which messages have been or are being read
 }
 
-// aheadPass are the messages of one pass, by offset. They are immutable.
+// aheadPass holds the messages of one pass, by offset. It is immutable.
 type aheadPass struct{ stored map[int64]stored }
 
 func (a *readAheadCache) find(offset int64) (stored, bool) {
@@ -65,7 +66,7 @@ func (a *readAheadCache) change(f func([]*aheadPass) []*aheadPass) {
 	a.passes.Store(&passes)
 }
 
-// nextPass returns when the next pass is to begin, in ms since 1970. due is when the next delayed message becomes ready.
+// nextPass returns when the next pass should begin, in Unix ms. due is when the next delayed message becomes ready.
 func (a *readAheadCache) nextPass(due int64) int64 {
 	return max(due, a.horizon.Load()) - aheadTime.Milliseconds()/2
 }
@@ -99,8 +100,8 @@ func (l *Leadership) readAhead(now, due int64) {
 	})
 }
 
-// cacheMessages keeps copies of messages for a while, as far as there is room. It reads each batch once. What it leaves out is read when it is needed,
-// and errors are reported then.
+// cacheMessages caches copies of messages for aheadKept, within the memory limits. It reads each batch once. A message
+// that is not cached is read when it is needed, and any error is reported then.
 func (l *Leadership) cacheMessages(offsets []int64, end int64) {
 	a := &l.messages.ahead
 	offsets = slices.DeleteFunc(offsets, func(offset int64) bool { _, ok := a.find(offset); return ok })

@@ -14,36 +14,39 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// A log begins at its oldest message that is not settled. So one message that is delayed for a year would keep all that was published after it.
-// The leader copies such messages to the end of the log. A copy counts only when the command Move puts it in the place of its original (rule Q18).
-// The leader logs that command when it screens the copy, so a later leader does it, too.
+// A log cannot be truncated past its oldest unsettled message, so one message that is delayed for a year would retain
+// everything published after it. The leader therefore copies such messages to the end of the log. A copy takes effect
+// only when a Relocate command makes it replace its original (rule Q18). That command is logged when the copy is
+// admitted, so a later leader can also do it.
 
 const (
-	// relocateEvery is how often a leader looks whether copies would free space.
+	// relocateEvery is how often a leader checks whether relocation would free space.
 	relocateEvery = time.Minute
-	// relocateBeyond: a message that is due sooner is not worth a copy.
+	// relocateBeyond is the remaining delay below which a message is not worth copying.
 	relocateBeyond = 10 * time.Minute
-	// relocateGain is how many times the log must be larger than a segment, than its unsettled part, and than the last copies.
+	// relocateGain is the factor by which the log must exceed a segment, its unsettled messages, and the copies of the
+	// last round.
 	relocateGain = 4
 	// headerCopyOf is the last header of a copy. Its value is an origin.
 	headerCopyOf = "balsa-copy-of"
 )
 
-// origin says whose copy a record is.
+// origin identifies the message of which a record is a copy.
 type origin struct {
-	offset, due int64 // of the record that it replaces, which may be a copy itself
-	first, time int64 // the offset and the time that the message got when it was published
+	offset, due int64 // of the record that it replaces, which may itself be a copy
+	first, time int64 // the offset and time at which the message was first published
 }
 
-// relocation is the state of a leader's copying.
+// relocation is the state of a leader's relocation of delayed messages.
 type relocation struct {
 	running atomic.Bool
-	looked  time.Time // only the holder of running uses it
-	copied  int64     // the same: bytes of the last round
+	looked  time.Time // the time of the last check; guarded by running
+	copied  int64     // the bytes copied in the last round; guarded by running
 }
 
-// asStored returns the message of a record, and the record without the header of a copy. A copy gives the message of its original. Pipes have
-// a producer ID and write no copies, so their records are not searched for the header.
+// asStored parses a record, and also returns it without the copy header. For a copy, the result has the offset and time
+// of the original in its headers. Records with a producer ID are never copies, so they are not searched for that
+// header.
 func asStored(p *message.Parser, b record.Batch, r *record.Record) (stored, *record.Record) {
 	m := stored{offset: r.Offset, time: r.Timestamp, key: r.Key}
 	if r.NumHeaders > 0 && b.ProducerID() < 0 {
@@ -58,7 +61,7 @@ func asStored(p *message.Parser, b record.Batch, r *record.Record) (stored, *rec
 	return m, r
 }
 
-// originOf returns nil if r is no copy.
+// originOf returns the origin of a copy, or nil if r is not a copy.
 func originOf(r *record.Record) *origin {
 	var last record.Header
 	r.Headers(func(h record.Header) bool { last = h; return true })
@@ -73,7 +76,7 @@ func originOf(r *record.Record) *origin {
 	return o
 }
 
-// first is the offset that the message got when it was published.
+// first returns the offset at which the message was first published.
 func (m *stored) first() int64 {
 	if m.origin != nil {
 		return m.origin.first
@@ -81,8 +84,8 @@ func (m *stored) first() int64 {
 	return m.offset
 }
 
-// replaces says whether a copy is to take the place of its original. Kafka clients can write the header, too. So the copy must be the same message,
-// or a publisher could change the messages of others.
+// replaces reports whether a copy may replace its original. Kafka clients can also write the copy header, so the two
+// messages must be identical. Otherwise a publisher could alter the messages of others.
 func (l *Leadership) replaces(c *stored, end int64) bool {
 	waits := false
 	l.View(func(state *ledger.Ledger) { waits = state.DelayedUntil(c.origin.offset, c.origin.due) })
@@ -97,7 +100,7 @@ func (l *Leadership) replaces(c *stored, end int64) bool {
 		bytes.Equal(message.AppendRecord(nil, 0, 0, nil, &old.message), message.AppendRecord(nil, 0, 0, nil, &c.message))
 }
 
-// relocateIfDue begins a round of copying if it is time to look.
+// relocateIfDue starts a round of relocation at most once per relocateEvery.
 func (l *Leadership) relocateIfDue(now time.Time) {
 	x := &l.relocation
 	if l.half || x.running.Swap(true) {
@@ -156,7 +159,7 @@ func (l *Leadership) relocate() {
 		r.Headers(func(h record.Header) bool { headers = append(headers, h); return true })
 		from := fmt.Appendf(nil, "%d %d %d %d", m.offset, dues[m.offset], m.first(), m.time)
 		if batch.Bytes()+m.message.Size() > rpc.BatchBytes && !flush() {
-			return false // the next round goes on
+			return false // the next round continues
 		}
 		batch.Add(now, r.Key, r.Value, append(headers, record.Header{Key: []byte(headerCopyOf), Value: from})...)
 		return true
@@ -166,8 +169,8 @@ func (l *Leadership) relocate() {
 	}
 }
 
-// pinningMessages returns the times of the messages in the older half of the log that are delayed beyond a time, by offset. It returns none unless most
-// of the log is settled.
+// pinningMessages returns the due times, by offset, of the messages in the older half of the log that are delayed past
+// beyond. It returns none unless most of the log is settled.
 func (l *Leadership) pinningMessages(beyond int64) (dues map[int64]int64, start, end int64) {
 	l.View(func(state *ledger.Ledger) {
 		start, end = state.Start(), state.End()

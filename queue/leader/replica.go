@@ -13,23 +13,23 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// Replica is the state machine of one partition of a queue: it keeps the ledger of this replica. The partition applies entries on one
-// goroutine; while the replica leads, the engine reads the ledger beside it.
+// Replica is the Raft state machine of one partition of a queue, and holds this replica's ledger. The partition applies
+// entries on one goroutine. While the replica leads, its Leadership reads the ledger concurrently.
 type Replica struct {
 	s     *Leaders
 	key   meta.PartitionKey
 	queue string // the topic's name
 
-	autoDelete bool // the queue goes with its last consumer
-	forwards   bool // it passes its messages on
-	half       bool // they are half messages
+	autoDelete bool // the queue is deleted with its last consumer
+	forwards   bool // the queue forwards its messages
+	half       bool // it is a half queue
 
 	mu     sync.Mutex // guards ledger
 	ledger *ledger.Ledger
-	start  atomic.Int64 // the ledger's
+	start  atomic.Int64 // a copy of ledger.Start, for readers without the lock
 
-	recovered  atomic.Int64               // when the command of Recovered was applied last, in ns since 1970
-	leadership atomic.Pointer[Leadership] // nil: this replica does not lead
+	recovered  atomic.Int64               // when the Recovered command was last applied, in Unix ns
+	leadership atomic.Pointer[Leadership] // nil on a follower
 }
 
 var _ partition.Ledger = (*Replica)(nil)
@@ -41,8 +41,8 @@ func NewReplica(s *Leaders, t *meta.Topic, p int32) *Replica {
 	}
 }
 
-// Apply tells the ledger of new records, or of a frame with commands. It returns how many records the commands removed, or an error that
-// stops the replica: its ledger would no longer be that of the others (rule Q5).
+// Apply applies a batch of new records, or a frame of commands, to the ledger. For a frame it returns the number of
+// removed records, or an error. An error stops the replica, because its ledger would differ from the others (rule Q5).
 func (m *Replica) Apply(e segment.Entry, frame []byte) any {
 	m.mu.Lock()
 	var response any
@@ -69,15 +69,16 @@ func (m *Replica) Apply(e segment.Entry, frame []byte) any {
 	return response
 }
 
-// HeadersOnly says that the ledger needs no records.
+// HeadersOnly reports that the ledger needs only the headers of batches.
 func (m *Replica) HeadersOnly() bool { return true }
 
-// Recovered is the command that ends all sessions, and has all messages count as delivered before.
+// Recovered returns the command that ends all sessions and marks all messages as possibly delivered (rule Q12).
 func (m *Replica) Recovered() []byte {
 	return bytes.Clone(recovered)
 }
 
-// Purge is the command by which Kafka's DeleteRecords does what queue.purge does. Messages that consumers hold stay.
+// Purge returns the command with which Kafka's DeleteRecords purges a queue below an offset. Unacknowledged messages
+// stay.
 func (m *Replica) Purge(below int64) []byte {
 	frame, _ := ledger.New().AppendFrame(nil, 0, []ledger.Command{{
 		Kind: ledger.Remove, Reason: ledger.ReasonPurged, Ranges: []ledger.Range{{First: 0, Last: uint64(below - 1)}},
@@ -108,7 +109,7 @@ func (m *Replica) Restore(state []byte) error {
 	return nil
 }
 
-// Leads is called in order when the replica begins and ceases to serve as the leader.
+// Leads is called, in order, when the replica becomes the leader and when it stops being the leader.
 func (m *Replica) Leads(p *partition.Partition, leading bool, epoch int32) {
 	if old := m.leadership.Swap(nil); old != nil {
 		old.end()
@@ -121,11 +122,11 @@ func (m *Replica) Leads(p *partition.Partition, leading bool, epoch int32) {
 		m.s.register(l)
 		var seen ledgerSummary
 		l.View(func(state *ledger.Ledger) { seen = summarize(state) })
-		l.ledgerChanged(seen) // an earlier leader may have left something to do
+		l.ledgerChanged(seen) // an earlier leader may have left unfinished work
 	}
 }
 
-// View calls f with the ledger, which it must not change nor keep.
+// View calls f with the ledger under its lock. f must not modify or keep the ledger.
 func (m *Replica) View(f func(*ledger.Ledger)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -9,24 +9,27 @@ import (
 	"github.com/balsa-broker/balsa/queue/ledger"
 )
 
-// Report says how one partition of a queue stands, as its leader sees it.
+// Report is the state of one partition of a queue, as its leader sees it.
 type Report struct {
-	Topic     string    `json:"topic"`
-	Partition int32     `json:"partition"`
-	Stored    int64     `json:"stored"`            // messages since the queue was declared
-	Ready     int64     `json:"ready"`             // messages that no consumer holds
-	Held      int64     `json:"held"`              // messages that consumers hold
-	Delayed   int64     `json:"delayed,omitempty"` // messages whose time has not come
-	Behind    int64     `json:"behind,omitempty"`  // messages that wait for an older one with the same key
-	Dead      int64     `json:"dead,omitempty"`    // messages on their way to a dead-letter exchange
-	Consumers int       `json:"consumers"`         // that get messages
-	Memory    int64     `json:"-"`                 // of the ledger
-	Oldest    time.Time `json:"oldest,omitzero"`   // when the oldest message was stored; beside delayed ones, when the next became ready; zero: none
-	Total     Traffic   `json:"total"`             // published since the queue was declared, the others since the leader's broker has started
-	PerSecond Traffic   `json:"per_second"`        // lately
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Stored    int64  `json:"stored"`            // messages since the queue was declared
+	Ready     int64  `json:"ready"`             // messages that wait for a consumer
+	Held      int64  `json:"held"`              // unacknowledged messages
+	Delayed   int64  `json:"delayed,omitempty"` // messages that are not due yet
+	Behind    int64  `json:"behind,omitempty"`  // messages that wait for an older one with the same key
+	Dead      int64  `json:"dead,omitempty"`    // messages that are being dead-lettered
+	Consumers int    `json:"consumers"`         // consumers that are not cancelled
+	Memory    int64  `json:"-"`                 // the size of the ledger in bytes
+	// Oldest is when the oldest message was stored, or zero if there is none. If the queue has delayed messages, it is
+	// when the next message to be delivered became ready.
+	Oldest time.Time `json:"oldest,omitzero"`
+	// Total counts publishes since the queue was declared, and the rest since the leader's broker started.
+	Total     Traffic `json:"total"`
+	PerSecond Traffic `json:"per_second"` // averaged over rateTime
 }
 
-// Reports returns how the queues stand that this broker leads.
+// Reports returns the state of the partitions that this broker leads.
 func (s *Leaders) Reports() []Report {
 	leads := s.all()
 	reports := make([]Report, 0, len(leads))
@@ -70,7 +73,7 @@ func (l *Leadership) readySince(offset, end int64) time.Time {
 	return time.UnixMilli(max(m.time, m.due(limits)))
 }
 
-// oldestCache remembers when the message at the ledger's start was stored. While that message stays, nothing is read again.
+// oldestCache caches the time at which the oldest unsettled message was stored.
 type oldestCache struct{ known atomic.Pointer[storedAt] }
 
 type storedAt struct {
@@ -91,10 +94,10 @@ func (o *oldestCache) at(l *Leadership, offset, end int64) time.Time {
 	return k.time
 }
 
-// Traffic says how many messages of a queue were published, delivered and acknowledged: in all, or in a second.
+// Traffic counts published, delivered and acknowledged messages, in total or per second.
 type Traffic struct {
 	Published    float64 `json:"published"`
-	Delivered    float64 `json:"delivered"` // a message counts each time that it was delivered
+	Delivered    float64 `json:"delivered"` // includes redeliveries
 	Acknowledged float64 `json:"acknowledged"`
 }
 
@@ -111,15 +114,15 @@ func trafficOf(state *ledger.Ledger) Traffic {
 // rateTime is the time over which a rate is measured.
 const rateTime = 5 * time.Second
 
-// meter measures the traffic of a leadership in a second. Nothing is counted for it: it compares what the ledger knows anyway.
+// meter derives a partition's rates from the ledger's totals, so the delivery path counts nothing for it.
 type meter struct {
-	mu    sync.Mutex // guards the following
-	at    time.Time  // of total
+	mu    sync.Mutex // guards the fields below
+	at    time.Time  // when total was read
 	total Traffic
 	rate  Traffic
 }
 
-// measure is called often. It asks for the total when rateTime has passed since the last time.
+// measure updates the rates if rateTime has passed since the last update.
 func (m *meter) measure(now time.Time, total func() Traffic) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -144,7 +147,7 @@ func (m *meter) perSecond() Traffic {
 	return m.rate
 }
 
-// measure keeps the rates of the queue.
+// measure updates the rates of the partition.
 func (l *Leadership) measure(now time.Time) {
 	l.meter.measure(now, func() (t Traffic) {
 		l.View(func(state *ledger.Ledger) { t = trafficOf(state) })
@@ -152,8 +155,8 @@ func (l *Leadership) measure(now time.Time) {
 	})
 }
 
-// Volume counts the messages that this broker has stored in a topic or delivered from it, as the leader, for clients other than Kafka's.
-// The Kafka front door counts its own.
+// Volume counts what this broker, as a leader, has stored in a topic or delivered from it through the queue engine. The
+// Kafka front end counts its own traffic.
 type Volume struct {
 	Topic                                       string
 	StoredMessages, StoredBytes, DeliveredBytes int64
@@ -199,7 +202,8 @@ func (s *Leaders) Volumes() []Volume {
 	return list
 }
 
-// Backlog returns the lowest offset that is not settled in a partition of a queue that this broker leads, and how many messages are not.
+// Backlog returns the lowest unsettled offset and the number of unsettled messages of a partition that this broker
+// leads.
 func (s *Leaders) Backlog(key meta.PartitionKey) (start, messages int64, ok bool) {
 	l := s.LeadershipOf(key)
 	if l == nil {

@@ -18,29 +18,30 @@ import (
 )
 
 const (
-	// maxInFlight bounds the dead letters of a queue that are on their way.
+	// maxInFlight bounds the messages of one partition that are being republished.
 	maxInFlight = 1000
-	// maxInFlightBytes is the size of a queue's letters that wait for their targets at which no further one is published. A target without a leader
-	// may take none for long.
+	// maxInFlightBytes is the size of unconfirmed messages at which a partition stops republishing. A target without a
+	// leader may not confirm them for a long time.
 	maxInFlightBytes = 16 << 20
-	// republishRetry is the pause after which a dead letter is published again.
+	// republishRetry is the pause before a failed attempt is repeated.
 	republishRetry = time.Second
 )
 
-// republisher publishes the messages that the ledger's Worker holds: dead letters, and what the queue forwards. It settles each when all its targets have it.
-// If the leader fails before, the next one publishes the letter again.
+// republisher publishes the messages that the ledger assigns to ledger.Republisher: those that are dead-lettered or
+// forwarded. It settles each one when all its targets have confirmed it. If the leader fails first, the next leader
+// publishes it again.
 type republisher struct {
-	inFlight atomic.Int64 // letters that were taken and are not settled
-	bytes    atomic.Int64 // of the letters that were published and not confirmed
-	warned   atomic.Bool  // the log has told of a letter that is too large
+	inFlight atomic.Int64 // messages taken from the ledger and not yet settled
+	bytes    atomic.Int64 // the size of the messages that are published and not yet confirmed
+	warned   atomic.Bool  // a message that is too large was logged
 
-	mu      sync.Mutex // guards the following
-	after   uint64     // the delivery number of the last one that was taken
+	mu      sync.Mutex // guards the fields below
+	after   uint64     // the delivery number of the last message taken
 	done    []ledger.Range
 	logging bool
 }
 
-// publishDeadLetters publishes the letters of messages that have died.
+// publishDeadLetters starts to republish the messages that are to be dead-lettered or forwarded.
 func (l *Leadership) publishDeadLetters(limits *options.Queue) {
 	b := &l.republisher
 	var list []ledger.Delivery
@@ -60,7 +61,7 @@ func (l *Leadership) publishDeadLetters(limits *options.Queue) {
 		})
 		b.inFlight.Add(int64(len(list)))
 	})
-	if limits.Forwarding != nil && !l.half { // they stand in the order of their times
+	if limits.Forwarding != nil && !l.half { // they come in the order of their due times, from scattered batches
 		offsets := make([]int64, len(list))
 		for i := range list {
 			offsets[i] = list[i].Offset
@@ -84,7 +85,7 @@ func (l *Leadership) publishDeadLetters(limits *options.Queue) {
 	}
 }
 
-// republish forwards one message, or publishes its dead letter. It is one attempt, whose outcome confirm hears.
+// republish makes one attempt to forward or dead-letter a message, and reports the outcome to confirm.
 func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 	if l.ctx.Err() != nil {
 		return
@@ -124,7 +125,8 @@ func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 			routed, err = l.s.publisher.Route(vhost, &letter.Message, letter.Cycles, confirm, d.Number)
 		}
 		if !routed {
-			if limits.Forwarding != nil { // letters that wait in large numbers would stop the forwarding
+			// Unroutable messages would pile up and stop the forwarding, so use the queue's own DLQ.
+			if limits.Forwarding != nil {
 				confirm.destination = toOwnQueue
 			}
 			confirm.Confirmed(nil, errors.Join(err, errNoRoute))
@@ -134,7 +136,7 @@ func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 		publish()
 		return
 	}
-	l.s.Go(func() { // the declaration may take long, and the queue has other work
+	l.s.Go(func() { // the declaration may be slow, and must not block the queue's other work
 		if _, err := l.s.topology.Ensure(vhost, *limits.DeadLetterKey, nil); err != nil {
 			l.s.Log.Debug("A dead-letter queue cannot be declared", "queue", *limits.DeadLetterKey, "err", err)
 		}
@@ -142,15 +144,15 @@ func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 	})
 }
 
-// deadLetterRefused publishes dead letters of messages that the full queue has refused, if it is to. Each is tried once, and dropped
-// if too many wait for their targets: its publisher was told that it was refused.
+// deadLetterRefused dead-letters the messages that a full queue with reject-publish-dlx has refused. Each is tried
+// once, and dropped if too many are in flight, because its publisher has already received a nack.
 func (l *Leadership) deadLetterRefused(b record.Batch) {
 	limits := l.maintenance.limits.Load()
 	if limits == nil || !limits.DeadLetterRejected || !limits.DeadLetters {
 		return
 	}
 	parser := l.parser()
-	_ = record.ForEach(b, record.Limits{}, func(r *record.Record) bool { // the batch was checked
+	_ = record.ForEach(b, record.Limits{}, func(r *record.Record) bool { // already validated
 		m := parser.Parse(r)
 		if l.republisher.bytes.Load() >= maxInFlightBytes {
 			return false
@@ -166,10 +168,10 @@ func (l *Leadership) deadLetterRefused(b record.Batch) {
 	})
 }
 
-// inFlightSize is what a letter of m takes while it waits, about.
+// inFlightSize estimates the memory that a republished message needs.
 func inFlightSize(m *message.Message) int64 { return int64(m.Size() + 1<<10) }
 
-// refusedConfirmer counts while it waits for its targets. What becomes of it is nobody's concern.
+// refusedConfirmer releases the in-flight bytes of a refused message. It ignores the outcome.
 type refusedConfirmer struct {
 	republisher *republisher
 	bytes       int64
@@ -177,7 +179,7 @@ type refusedConfirmer struct {
 
 func (r refusedConfirmer) Confirmed([]uint64, error) { r.republisher.bytes.Add(-r.bytes) }
 
-// name is what AMQP clients call the queue.
+// name returns the virtual host and the name of the queue.
 func (l *Leadership) name() meta.QueueName {
 	if t := l.s.Node.Image().TopicsByID[l.key.Topic]; t != nil && t.Queue != nil {
 		return t.Queue.Key()
@@ -194,35 +196,35 @@ func (l *Leadership) deadLetter(m *message.Message, reason ledger.Reason, limits
 
 var errNoRoute = errors.New("queue: no queue takes the dead letter")
 
-// destination says where the leader sends a message that the Republisher holds. A queue that forwards tries the ways in this order.
+// destination is where a message is republished. A forwarding queue tries the destinations in this order.
 type destination int
 
 const (
-	toTarget   destination = iota // the message itself is forwarded
-	toExchange                    // its dead letter goes to the dead-letter exchange
-	toOwnQueue                    // its dead letter goes to a queue that the broker declares
+	toTarget   destination = iota // forward the message
+	toExchange                    // dead-letter it to the dead-letter exchange
+	toOwnQueue                    // dead-letter it to the queue's own DLQ
 )
 
-// republication hears what became of one letter, in all attempts. They follow one another.
+// republication is the state of republishing one message, across all attempts. The attempts are sequential.
 type republication struct {
 	l           *Leadership
 	limits      *options.Queue
 	delivery    ledger.Delivery
 	end         int64
-	size        int64       // counts in letters.bytes
-	destination destination // of the present attempt
+	size        int64       // its share of republisher.bytes
+	destination destination // of the current attempt
 
-	storedIn sync.Map // the topics that have the letter, if it has several targets. They do not get it again
+	storedIn sync.Map // with several targets, those that have the message and are skipped in retries
 }
 
-// targetConfirmer hears what became of a letter at one of several targets.
+// targetConfirmer records that one of several targets has stored a message.
 type targetConfirmer struct {
 	all      message.Confirmer
 	storedIn *sync.Map
 	topic    meta.TopicID
 }
 
-// Confirmed is called by the target's pipe.
+// Confirmed is called by the target's producer.
 func (c targetConfirmer) Confirmed(tags []uint64, err error) {
 	if err == nil {
 		c.storedIn.Store(c.topic, nil)
@@ -238,8 +240,8 @@ func (c *republication) ForTarget(target [16]byte, all message.Confirmer) messag
 	return targetConfirmer{all, &c.storedIn, target}
 }
 
-// Confirmed settles the message. If a target has refused it, it is tried again when the queue's strategy is at-least-once. A message
-// that is forwarded is tried until it is taken, and becomes a dead letter if that can never be.
+// Confirmed settles the message or schedules a retry. Dead-lettering is retried only with the at-least-once strategy.
+// Forwarding is always retried, and falls back to dead-lettering if it can never succeed.
 func (c *republication) Confirmed(_ []uint64, err error) {
 	c.l.republisher.bytes.Add(-c.size)
 	switch {
@@ -248,7 +250,7 @@ func (c *republication) Confirmed(_ []uint64, err error) {
 	case c.destination == toTarget:
 		if errors.Is(err, errNoTarget) || errors.Is(err, rpc.ErrTooLarge) {
 			c.destination = toExchange
-			c.storedIn.Clear() // its dead letter is another message
+			c.storedIn.Clear() // the dead-lettered message is a different one
 		}
 		c.retry()
 		return
@@ -270,7 +272,7 @@ func (c *republication) Confirmed(_ []uint64, err error) {
 func (c *republication) retry() {
 	time.AfterFunc(republishRetry, func() {
 		c.l.s.Go(func() {
-			if limits := c.l.maintenance.limits.Load(); limits != nil { // they may have changed
+			if limits := c.l.maintenance.limits.Load(); limits != nil { // the options may have changed
 				c.l.republish(limits, c)
 			}
 		})
@@ -292,7 +294,7 @@ func (c *republication) settle() {
 	}
 }
 
-// settleRepublished logs which dead messages are settled, until none is left.
+// settleRepublished logs the settlement of republished messages until none is left.
 func (l *Leadership) settleRepublished() {
 	b := &l.republisher
 	for {
@@ -323,14 +325,15 @@ func (l *Leadership) settleRepublished() {
 			continue
 		}
 		b.inFlight.Add(-count)
-		l.schedule(0) // there may be more
+		l.schedule(0) // more messages may be waiting
 	}
 }
 
-// errNoTarget says that nothing takes a message which is to be forwarded.
+// errNoTarget means that a message that is to be forwarded has no target.
 var errNoTarget = errors.New("queue: nothing takes the forwarded message")
 
-// forward publishes a message whose time has come, or that was committed. It keeps the record's key and headers. After an error c hears nothing.
+// forward publishes a message that is due or committed, with the key and headers of its record. After an error, c is
+// not called.
 func (l *Leadership) forward(f *options.Forwarding, from *stored, c message.Confirmer) (err error) {
 	vhost, m := l.name().VHost, &message.Message{}
 	*m = from.message
@@ -348,9 +351,9 @@ func (l *Leadership) forward(f *options.Forwarding, from *stored, c message.Conf
 		if to, err = router.RouteLetter(l.s.Node.Image(), vhost, m, nil); err != nil {
 			return errors.Join(errNoTarget, err)
 		}
-		to = slices.DeleteFunc(to, forwards) // the message could go round for ever
+		to = slices.DeleteFunc(to, forwards) // another forwarding queue could form an endless loop
 	}
-	if m.Letter { // it stays one, so that the next queue knows its deaths, too
+	if m.Letter { // it stays marked as dead-lettered, so that the next queue can also detect cycles
 		letter := deadletter.Of(m)
 		to = slices.DeleteFunc(to, func(t router.Target) bool { return t.Topic.Queue != nil && letter.Cycles(t.Topic.Queue.Name) })
 	}
@@ -363,7 +366,8 @@ func (l *Leadership) forward(f *options.Forwarding, from *stored, c message.Conf
 		}
 	}
 	if due := from.message.StoredDelay(from.time, true); due > 0 {
-		if m.StoredDelay(from.time, false) != due { // a Kafka client gave a delay, which must not begin again at the target
+		// A Kafka client gave a relative delay, which must not start again at the target.
+		if m.StoredDelay(from.time, false) != due {
 			m = m.With(message.HeaderDeliverAt, due)
 		}
 		if now, trusted := l.clock(); l.half && (due > now || !trusted) {
@@ -377,8 +381,8 @@ func (l *Leadership) forward(f *options.Forwarding, from *stored, c message.Conf
 	return nil
 }
 
-// queueTarget returns the queue or stream of a name as the only target, unless it forwards. The default exchange would also follow the header CC, to
-// queues for which nobody has checked the rights.
+// queueTarget returns the named queue or stream as the only target, unless it is a forwarding queue. It bypasses the
+// default exchange, which would also follow the header CC to queues for which no permission was checked.
 func (s *Leaders) queueTarget(vhost, name string) []router.Target {
 	t := s.Node.Image().Queue(vhost, name)
 	if t == nil || t.Queue.Forwards() {

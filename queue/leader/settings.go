@@ -8,7 +8,7 @@ import (
 	"github.com/balsa-broker/balsa/queue/options"
 )
 
-// limits returns the limits of the queue. It returns nil if the queue is being deleted, or if l is nil.
+// limits returns the options of the queue. It returns nil if the queue is being deleted or l is nil.
 func (l *Leadership) limits() *options.Queue {
 	if l == nil {
 		return nil
@@ -22,7 +22,7 @@ func (l *Leadership) limits() *options.Queue {
 // initSettings logs the settings of a new queue before any other command of its first leader.
 func (l *Leadership) initSettings() {
 	if !l.s.Serving() {
-		return // the queue is not new
+		return // the queue is being reopened at startup, so it is not new
 	}
 	limits := options.ForQueue(l.s.Node.Image(), l.key.Topic)
 	if limits == nil {
@@ -36,7 +36,8 @@ func (l *Leadership) initSettings() {
 	}
 }
 
-// syncSettings logs settings of the ledger that are not as the queue's arguments and policy say.
+// syncSettings parses the queue's options if the metadata has changed, and logs the ledger settings that differ from
+// them.
 func (l *Leadership) syncSettings() *options.Queue {
 	if l.maintenance.image.Load() == l.s.Node.Image() {
 		return l.maintenance.limits.Load()
@@ -62,8 +63,8 @@ func (l *Leadership) syncSettings() *options.Queue {
 	return limits
 }
 
-// applyPolicies has the queues that this broker leads log the settings that the newest policies give them. A change of a policy waits for this, so
-// that it applies to the records of Kafka producers too when its request returns.
+// applyPolicies makes the queues that this broker leads log the settings of the newest policies. A policy change waits
+// for this, so it also applies to the records of Kafka producers once its request returns.
 func (s *Leaders) applyPolicies(ctx context.Context) {
 	img := s.Node.Image()
 	if applied := s.policiesApplied.Load(); applied != nil && applied.Policies == img.Policies {
@@ -87,8 +88,8 @@ func (s *Leaders) applyPolicies(ctx context.Context) {
 	}
 }
 
-// acceptsAppends reports whether the ledger has the settings of every completed change of a policy. Otherwise a limit that was removed could drop
-// a message.
+// acceptsAppends reports whether the ledger's settings reflect every completed policy change. Otherwise a limit that
+// was removed could still drop a message.
 func (l *Leadership) acceptsAppends() bool {
 	if !l.s.Node.Leased() {
 		return false
@@ -99,8 +100,9 @@ func (l *Leadership) acceptsAppends() bool {
 	return logged != nil && logged.Version >= img.Version
 }
 
-// limitsCurrent reports whether limits are those of every completed change of a policy. It is asked after the messages are chosen that a limit removes,
-// and before their removal is logged, so a limit removes no message that was confirmed after the limit was deleted.
+// limitsCurrent reports whether limits reflects every completed policy change. It is called after choosing the messages
+// that a limit removes and before logging their removal, so that a deleted limit never removes a message that was
+// confirmed later.
 func (l *Leadership) limitsCurrent(limits *options.Queue) bool {
 	if l.s.Node.Leased() && l.syncSettings() == limits {
 		return true
@@ -109,7 +111,7 @@ func (l *Leadership) limitsCurrent(limits *options.Queue) bool {
 	return false
 }
 
-// dropExcess logs the removal of messages that are over the length limit, and reports whether there were any and that succeeded.
+// dropExcess logs the removal of messages over the length limit. It returns true if it removed any.
 func (l *Leadership) dropExcess(limits *options.Queue, gone []ledger.Range) bool {
 	return len(gone) > 0 && l.limitsCurrent(limits) &&
 		l.propose(&proposal{commands: []ledger.Command{{Kind: ledger.Remove, Reason: ledger.ReasonMaxLength, Ranges: gone}}}) == nil

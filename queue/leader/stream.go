@@ -19,7 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// serveStream answers at once when there are messages, or after watchTime.
+// serveStream returns the next messages of a stream. If there are none, it waits for up to rpc.PollTime.
 func (s *Leaders) serveStream(ctx context.Context, _ int32, question []byte) ([]byte, error) {
 	key, rest, err := rpc.ReadKey(question)
 	if err != nil {
@@ -98,7 +98,7 @@ func (s *Leaders) serveStream(ctx context.Context, _ int32, question []byte) ([]
 	return append(binary.AppendUvarint(nil, uint64(reader.next)), reader.out...), nil
 }
 
-// ResolveStart finds the offset from which a reader begins.
+// ResolveStart converts one of the rpc.From constants and its argument to an offset.
 func ResolveStart(ctx context.Context, p *partition.Partition, where byte, at int64) (int64, error) {
 	switch where {
 	case rpc.FromOffset:
@@ -110,7 +110,7 @@ func ResolveStart(ctx context.Context, p *partition.Partition, where byte, at in
 	case rpc.FromLast:
 		end := p.LastStableOffset()
 		b, err := p.ReadBatch(max(end-1, p.LogStart()), end, nil)
-		if errors.Is(err, partition.ErrOffsetOutOfRange) { // there is none
+		if errors.Is(err, partition.ErrOffsetOutOfRange) { // the log is empty
 			return end, nil
 		}
 		if err != nil {
@@ -127,20 +127,20 @@ func ResolveStart(ctx context.Context, p *partition.Partition, where byte, at in
 	return 0, clusterwire.ErrMalformed
 }
 
-// streamReader reads messages from a log, without those of aborted transactions.
+// streamReader builds one answer from a log, skipping aborted transactions.
 type streamReader struct {
 	batches partition.BatchIterator
 	parser  message.Parser
 	next    int64
 	out     []byte
-	partial record.Batch // it has the offset next; nil: that is to be read
+	partial record.Batch // a batch that was already read and contains the offset next, or nil
 
-	filter  *router.Filter // nil: everything comes through
-	due     time.Time      // when the filter stops, so that the answer arrives before the gateway gives up; zero: never
-	skipped int            // bytes of batches without a message that did
+	filter  *router.Filter // nil if all messages pass
+	due     time.Time      // when filtering stops, so that the answer arrives before the gateway times out
+	skipped int            // the bytes that the filter has examined
 }
 
-// skippedBytes is how much is read for one answer if a filter lets nothing through. The next question goes on behind it.
+// skippedBytes bounds what a filter examines for one answer. The next request continues from there.
 const skippedBytes = 64 << 20
 
 func (r *streamReader) read(ctx context.Context) error {
@@ -194,20 +194,21 @@ func (r *streamReader) read(ctx context.Context) error {
 	return nil
 }
 
-// filteredEnough reports whether a filter has worked on this answer for so long that the answer is due, or nobody waits for it.
+// filteredEnough reports whether filtering must stop, because the answer is due or the request was cancelled.
 func (r *streamReader) filteredEnough(ctx context.Context) bool {
 	return r.filter != nil && (ctx.Err() != nil || (!r.due.IsZero() && time.Now().After(r.due)))
 }
 
-// partialBatches keeps batches of streams of which an answer has taken only a part. A batch may have sixteen answers' worth of messages, and
-// the next question would read all of it again. Its methods may be called concurrently.
+// partialBatches caches stream batches of which an answer has used only a part. One batch can fill sixteen answers, and
+// each request would otherwise read all of it again. Its methods may be called concurrently.
 type partialBatches struct {
-	mu      sync.Mutex // guards the following
+	mu      sync.Mutex // guards the fields below
 	batches map[streamPosition]partialBatch
 	bytes   int
 }
 
-// streamPosition is where a reader goes on. Another leader may have other records there, after a recovery.
+// streamPosition is where a reader continues. It includes the epoch, because after a recovery another leader may have
+// different records there.
 type streamPosition struct {
 	key    meta.PartitionKey
 	epoch  int32
@@ -220,13 +221,13 @@ type partialBatch struct {
 }
 
 const (
-	// partialBytes bounds the batches that a broker keeps. Further readers read theirs again.
+	// partialBytes bounds the cache. Readers beyond it read their batches again.
 	partialBytes = 32 << 20
-	// partialTime is how long a batch waits for the next question.
+	// partialTime is how long a batch is cached for the next request.
 	partialTime = 2 * time.Second
 )
 
-// keep takes a batch over.
+// keep caches a batch and takes ownership of it.
 func (x *partialBatches) keep(at streamPosition, b record.Batch) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -240,7 +241,7 @@ func (x *partialBatches) keep(at streamPosition, b record.Batch) {
 	x.batches[at] = partialBatch{b, time.AfterFunc(partialTime, func() { x.take(at) })}
 }
 
-// take gives a batch to the caller; nil: there is none.
+// take removes a batch from the cache and returns it, or nil.
 func (x *partialBatches) take(at streamPosition) record.Batch {
 	x.mu.Lock()
 	defer x.mu.Unlock()

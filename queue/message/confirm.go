@@ -1,10 +1,10 @@
 package message
 
-// Confirmer hears what became of the messages that it published. Calls must not block. They may come on any goroutine, also before Publish
-// has returned.
+// Confirmer receives the outcomes of published messages. Its methods must not block. They may be called on any
+// goroutine, even before Publish returns.
 type Confirmer interface {
-	// Confirmed tells the outcome of messages, each once, by the tags that Publish was given. err is nil when every target has the message
-	// on a majority of its replicas; otherwise the publisher gets a nack. tags may be used until Confirmed returns.
+	// Confirmed reports each message once, by the tag that was passed to Publish. err is nil if every target has
+	// committed the message. tags is valid only during the call.
 	Confirmed(tags []uint64, err error)
 }
 

@@ -17,7 +17,7 @@ type Consumer struct {
 
 	// The other fields are only for streams.
 	From      byte   // x-stream-offset, as one of the rpc.From constants
-	At        int64  // the offset or the time that belongs to From
+	At        int64  // the offset for FromOffset, or the time for FromTime
 	Partition int    // x-partition; -1 for all partitions
 	Filter    []byte // the filter arguments, encoded for the leader; empty if there are none
 }
@@ -56,8 +56,9 @@ func CheckFilterLevel(img *meta.Image) error {
 	return refusal.Of(img.NeedsLevel(meta.PrioritiesLevel, "Filters"))
 }
 
-// CheckConsumable refuses a consumer of a queue that forwards its messages, and one that asks for another filter than the queue has. All consumers of
-// a queue share its messages, so what one of them left out would wait for ever, or be lost to the others.
+// CheckConsumable refuses a consumer of a forwarding queue, and a consumer whose filter differs from the queue's. All
+// consumers of a queue share its messages, so a message that one of them skipped would either wait forever or be lost
+// to the others.
 func CheckConsumable(t *meta.Topic, arguments fieldtable.Table) error {
 	q := t.Queue
 	if q.Forwards() {
@@ -71,7 +72,7 @@ func CheckConsumable(t *meta.Topic, arguments fieldtable.Table) error {
 	return nil
 }
 
-// filterOf returns the arguments of a consumer that filter, as the leader reads them.
+// filterOf validates the filter arguments of a stream consumer, and encodes them for the leader.
 func filterOf(img *meta.Image, arguments fieldtable.Table) ([]byte, error) {
 	if !router.Filters(arguments) {
 		return nil, nil
@@ -130,7 +131,7 @@ func streamPartition(arguments fieldtable.Table, count int) (int, error) {
 	return 0, refusal.Errorf(refusal.Invalid, "invalid arg 'x-partition' with value '%v': the stream has %d partitions", value, count)
 }
 
-// NoTimeout is the consumer timeout that never ends. The current time can be added to it.
+// NoTimeout is an infinite consumer timeout. Adding the current time to it does not overflow.
 const NoTimeout = time.Duration(math.MaxInt64 / 2)
 
 // TimeoutOf reads a value of x-consumer-timeout. It returns 0 for anything but a positive number of milliseconds.

@@ -11,59 +11,60 @@ import (
 	"github.com/balsa-broker/balsa/queue/router"
 )
 
-// Queue are what the arguments and the policy of a queue say of its messages.
+// Queue holds the effective options of a queue, from its arguments and its policy. It is immutable.
 type Queue struct {
-	Ledger  [ledger.SettingsEnd]int64 // by ledger.Setting; those in ledgerSettings count
-	TTL     int64                     // ms; -1: messages have no time to live but their own
-	Expires int64                     // ms; -1: a queue that nobody uses stays
+	Ledger  [ledger.SettingsEnd]int64 // the wanted ledger settings; only those in ledgerSettings are used
+	TTL     int64                     // x-message-ttl in ms, or -1
+	Expires int64                     // x-expires in ms, or -1
 
 	Quorum bool // the queue was declared as a quorum queue
 
-	RejectPublish      bool  // a full queue refuses new messages: overflow=reject-publish. Otherwise it drops the oldest
-	DeadLetterRejected bool  // and makes dead letters of them: overflow=reject-publish-dlx
-	MaxLength          int64 // of a queue that refuses; -1: none. For one that drops, this is a setting of the ledger
-	MaxBytes           int64 // of the bodies of the ready messages; -1: none
+	RejectPublish      bool  // a full queue refuses new messages instead of dropping the oldest
+	DeadLetterRejected bool  // it also dead-letters them (reject-publish-dlx)
+	MaxLength          int64 // x-max-length, or -1
+	MaxBytes           int64 // x-max-length-bytes, which counts the bodies of ready messages, or -1
 
-	DeadLetters bool // there is a dead-letter exchange
-	AtLeastOnce bool // a dead letter is tried until its targets take it: dead-letter-strategy=at-least-once
+	DeadLetters bool // the queue has a dead-letter exchange
+	AtLeastOnce bool // dead-lettering is retried until the targets have the message
 
-	Delayed     bool  // Kafka clients may write delayed messages, so each message is looked at. Of others the gateways know
-	MaxPriority int64 // higher priorities count as this one; -1: messages have none
+	Delayed     bool  // the leader reads the delay headers of all records, including Kafka's
+	MaxPriority int64 // x-max-priority, or -1
 
-	MaxDelayed int64 // further delayed messages are refused
+	MaxDelayed int64 // x-max-delayed
 
-	Filter     *filter.Filter // nil: the queue takes all messages
-	Forwarding *Forwarding    // nil: consumers get the messages
-	HalfCheck  *HalfCheck     // nil: they are no half messages
+	Filter     *filter.Filter // nil if the queue accepts all messages
+	Forwarding *Forwarding    // nil unless the queue forwards its messages
+	HalfCheck  *HalfCheck     // nil unless it is a half queue
 
-	OwnDLQ             bool // the dead letters go to a queue that the broker declares
+	OwnDLQ             bool // messages are dead-lettered to a queue that the broker declares
 	DeadLetterExchange string
-	DeadLetterKey      *string // x-dead-letter-routing-key; nil: there is none
+	DeadLetterKey      *string // nil if messages keep their routing keys
 }
 
-// ledgerSettings are those that follow from a queue's arguments.
+// ledgerSettings are the ledger settings that a queue's options determine.
 var ledgerSettings = []ledger.Setting{
 	ledger.DeliveryLimit, ledger.DeadLetters, ledger.MaxLength, ledger.RetryOn, ledger.RetryDelay, ledger.RetryDelayLimit,
 	ledger.SingleActive, ledger.NeedsAdmission, ledger.OrderByKey, ledger.Forward, ledger.RetryBackoff, ledger.PendingLimit,
 }
 
-// quorumDeliveryLimit is that of a queue that was declared as a quorum queue without a limit. RabbitMQ's other queues have none.
+// quorumDeliveryLimit is the default delivery limit of a quorum queue. As in RabbitMQ, other queues have none.
 const quorumDeliveryLimit = 20
 
 const (
-	// defaultMaxDelayed is x-max-delayed of a queue that names none.
+	// defaultMaxDelayed is the default of x-max-delayed.
 	defaultMaxDelayed = 1_000_000
-	// longestRetry is x-delayed-retry-max of a queue with x-retries that names none. It is the end of RocketMQ's table.
+	// longestRetry is the default of x-delayed-retry-max in a queue with x-retries. It is RocketMQ's longest retry
+	// delay.
 	longestRetry = 2 * time.Hour
 )
 
-// arguments are those of a queue, with the names of its policy's keys.
+// arguments holds a queue's own arguments and its policy. A policy key is the argument's name without "x-".
 type arguments struct {
 	queue       string
 	own, policy map[string]any
 }
 
-// text returns a text. The queue's own argument counts before the policy's.
+// text returns a string option, or nil. The queue's argument overrides the policy.
 func (a arguments) text(name string) *string {
 	for _, v := range []any{a.own["x-"+name], a.policy[name]} {
 		if s, ok := v.(string); ok {
@@ -78,7 +79,7 @@ func (a arguments) is(name, value string) bool {
 	return s != nil && *s == value
 }
 
-// lowest returns the lower one of the queue's own number and its policy's; -1 if it has none. Negative numbers are none.
+// lowest returns the lower of the queue's and the policy's value, or -1 if neither is set. Negative values are ignored.
 func (a arguments) lowest(name string) int64 {
 	least := int64(-1)
 	for _, v := range []any{a.own["x-"+name], a.policy[name]} {
@@ -123,7 +124,7 @@ func (a arguments) parse() *Queue {
 	l.Delayed = flags.Delayed
 	l.Ledger[ledger.OrderByKey] = boolSetting(flags.OrderByKey)
 	l.MaxDelayed = a.number("max-delayed", defaultMaxDelayed)
-	l.Filter, _ = router.CompileFilter(a.own) // the declaration was checked
+	l.Filter, _ = router.CompileFilter(a.own) // validated when the queue was declared
 	a.retries(l)
 	a.forwarding(l)
 	l.Ledger[ledger.NeedsAdmission] = boolSetting(l.MaxPriority > 0 || l.Delayed || flags.OrderByKey || l.Filter != nil)
@@ -132,7 +133,7 @@ func (a arguments) parse() *Queue {
 	return l
 }
 
-// number is least, with a value for a queue that has none.
+// number is like lowest, but with a default.
 func (a arguments) number(name string, otherwise int64) int64 {
 	if n := a.lowest(name); n >= 0 {
 		return n
@@ -140,7 +141,8 @@ func (a arguments) number(name string, otherwise int64) int64 {
 	return otherwise
 }
 
-// retries reads x-retries. Its delays are RocketMQ's, unless the queue names the first one: then they double.
+// retries reads x-retries. The delays are RocketMQ's, unless x-delayed-retry-min sets a first delay, which then
+// doubles.
 func (a arguments) retries(l *Queue) {
 	retries, ok := a.own["x-retries"].(int64)
 	if !ok {
@@ -158,7 +160,7 @@ func (a arguments) retries(l *Queue) {
 	a.ensureDLQ(l)
 }
 
-// forwarding reads the arguments of a queue that passes its messages on. The defaults for half messages are RocketMQ's.
+// forwarding reads the arguments of a forwarding queue. The defaults for half messages are RocketMQ's.
 func (a arguments) forwarding(l *Queue) {
 	exchange, ok := a.own[meta.ForwardExchange].(string)
 	if !ok {
@@ -183,7 +185,7 @@ func (a arguments) ensureDLQ(l *Queue) {
 	}
 }
 
-// WithOwnDLQ returns the limits of a queue whose dead letters go to a queue that the broker declares.
+// WithOwnDLQ returns a copy of the options that dead-letters to the queue's own %DLQ% queue.
 func (l *Queue) WithOwnDLQ(queue string) *Queue {
 	own := *l
 	own.DeadLetters, own.AtLeastOnce, own.OwnDLQ, own.DeadLetterExchange, own.DeadLetterKey = true, true, true, "", new(DerivedName(DLQPrefix, queue))
@@ -191,8 +193,8 @@ func (l *Queue) WithOwnDLQ(queue string) *Queue {
 	return &own
 }
 
-// PendingLimit is the setting ReturnedLimit of a screened ledger. It leaves room for other messages beside the delayed ones. A half queue
-// always needs room for decisions.
+// PendingLimit returns the ledger setting of that name for a queue that needs admission. It leaves room for other
+// messages beside the delayed ones. A half queue has no practical limit, because it must always accept decisions.
 func (l *Queue) PendingLimit() int64 {
 	if l.HalfCheck != nil {
 		return ledger.MaxLimit
@@ -207,19 +209,20 @@ func boolSetting(b bool) int64 {
 	return 0
 }
 
-// normalize turns the settings into what a ledger makes of them, so that they can be compared.
+// normalize replaces the wanted settings by the values that a ledger would store for them, so that Changes can compare
+// the two.
 func (l *Queue) normalize() {
 	state := ledger.New()
 	frame, _ := state.AppendFrame(nil, 0, l.Changes(state))
 	if _, err := state.Apply(frame); err != nil {
-		panic(err) // of a command that was just made
+		panic(err) // a frame that was just encoded is valid
 	}
 	for _, s := range ledgerSettings {
 		l.Ledger[s] = state.Setting(s)
 	}
 }
 
-// ForQueue returns the limits of a queue, or nil if there is no such queue.
+// ForQueue parses the options of a queue. It returns nil if the topic does not exist.
 func ForQueue(img *meta.Image, id meta.TopicID) *Queue {
 	t := img.TopicsByID[id]
 	if t == nil {
@@ -236,13 +239,13 @@ func ForQueue(img *meta.Image, id meta.TopicID) *Queue {
 	return a.parse()
 }
 
-// Changes returns the commands that give a ledger the settings of l. A ledger that is screened stays so.
+// Changes returns the commands that give a ledger the wanted settings. NeedsAdmission is never switched off.
 func (l *Queue) Changes(state *ledger.Ledger) (commands []ledger.Command) {
 	wanted := l.Ledger
 	wanted[ledger.NeedsAdmission] = max(wanted[ledger.NeedsAdmission], state.Setting(ledger.NeedsAdmission))
 	wanted[ledger.PendingLimit] = ledger.DefaultLimit
 	if wanted[ledger.NeedsAdmission] != 0 {
-		wanted[ledger.MaxLength] = -1 // see shorten
+		wanted[ledger.MaxLength] = -1 // the leader enforces it instead
 		wanted[ledger.PendingLimit] = l.PendingLimit()
 	}
 	for _, s := range ledgerSettings {
@@ -253,17 +256,17 @@ func (l *Queue) Changes(state *ledger.Ledger) (commands []ledger.Command) {
 	return commands
 }
 
-// Forwarding says where a queue passes its messages on to.
+// Forwarding is the destination to which a queue forwards its messages.
 type Forwarding struct {
 	Exchange string
-	Key      *string // nil: each message keeps its routing key
+	Key      *string // nil if messages keep their routing keys
 }
 
-// HalfCheck says when and where the sender of a half message is asked.
+// HalfCheck says when and through which queue the sender of an undecided half message is asked for its decision.
 type HalfCheck struct {
 	Queue           string
 	After, Interval time.Duration
-	Limit           int64 // of questions
+	Limit           int64 // the maximum number of checks
 }
 
 // ExactLimit reports whether the queue refuses exactly the messages that would exceed its limits. As in RabbitMQ, a classic queue does,
@@ -272,7 +275,7 @@ func (l *Queue) ExactLimit() bool {
 	return l != nil && l.RejectPublish && !l.Quorum && (l.MaxLength >= 0 || l.MaxBytes >= 0)
 }
 
-// Excess returns how many of the counted messages a screened ledger has to drop.
+// Excess returns how many of the counted messages the leader must drop to enforce x-max-length.
 func (l *Queue) Excess(counted int64) int64 {
 	if l.MaxLength < 0 || l.RejectPublish {
 		return 0
@@ -283,8 +286,9 @@ func (l *Queue) Excess(counted int64) int64 {
 // NormalPriority is the highest priority that a quorum queue without x-max-priority treats as normal, as in RabbitMQ 4.2.
 const NormalPriority = 4
 
-// TwoPriorities reports whether the queue delivers messages above normalPriority first. It is screened from the first such message on.
-// Below TrustLevel it does not, because the next leader may be an older broker that ignores these priorities.
+// TwoPriorities reports whether the queue delivers messages above NormalPriority first. It needs admission from the
+// first such message on. The feature is off below TrustLevel, because the next leader may be an older broker that
+// ignores these priorities.
 func (l *Queue) TwoPriorities(img *meta.Image) bool {
 	return l != nil && l.Quorum && l.MaxPriority < 0 && l.Forwarding == nil && img.Feature(meta.FeatureBalsa) >= meta.TrustLevel
 }
@@ -299,7 +303,8 @@ func DeliveryLimit(img *meta.Image, t *meta.Topic) int64 {
 	return l.Ledger[ledger.DeliveryLimit]
 }
 
-// ReadsDelays reports whether a queue reads the delay of every message, including x-delay and the headers of Kafka clients.
+// ReadsDelays reports whether a queue honours the delay headers of every message, including x-delay and the headers of
+// Kafka clients.
 func ReadsDelays(t *meta.Topic) bool {
 	return t.Queue != nil && (FlagsOf(t.Queue.Arguments).Delayed || t.Queue.Forwards())
 }

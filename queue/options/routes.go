@@ -8,14 +8,14 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// The broker declares two kinds of queues by itself, when they get their first message. Their names are RocketMQ's style: a prefix, and the
-// name of what they belong to.
+// The broker declares two kinds of derived queues when they get their first message. As in RocketMQ, the name is a
+// prefix followed by the name of the original.
 const (
-	DLQPrefix   = "%DLQ%"   // has the dead letters of a queue with retries, or of one that forwards
+	DLQPrefix   = "%DLQ%"   // holds the dead-lettered messages of a queue that retries or forwards
 	DelayPrefix = "%DELAY%" // holds the delayed messages of a stream or topic
 )
 
-// DerivedName joins a prefix and a name. A result that is too long is cut, and ends in a hash.
+// DerivedName joins a prefix and a name. A result that is too long is truncated and ends in a hash.
 func DerivedName(prefix, name string) string {
 	whole := prefix + name
 	if len(whole) <= meta.MaxQueueName {
@@ -31,7 +31,7 @@ type Route struct {
 	Exchange string
 	Key      string
 	KeepsKey bool // each message keeps its own routing key, and Key is not used
-	Forwards bool // the message itself is passed on, rather than a dead letter
+	Forwards bool // the route is for forwarding, not for dead-lettering
 }
 
 // Routes lists where the messages of a queue can go next, according to its arguments and its policy. The queue's own %DLQ% queue is

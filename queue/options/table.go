@@ -7,7 +7,8 @@ import (
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
-// PlainTable turns AMQP's values into those of meta.Queue.Arguments: integers of any width into int64, the rest into text.
+// PlainTable converts arguments to the JSON-compatible form of meta.Queue.Arguments. Integers become int64, and types
+// that JSON lacks become strings.
 func PlainTable(t fieldtable.Table) map[string]any {
 	if len(t) == 0 {
 		return nil
@@ -40,7 +41,7 @@ func PlainValue(v any) any {
 	case float32:
 		return PlainValue(float64(v))
 	case float64:
-		if v-v != 0 { // infinite or no number: JSON has neither
+		if v-v != 0 { // infinite or NaN, which JSON cannot express
 			return fmt.Sprint(v)
 		}
 		return v

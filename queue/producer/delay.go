@@ -12,14 +12,14 @@ import (
 	"github.com/balsa-broker/balsa/queue/router"
 )
 
-// applyDelays prepares the targets of a message that may have headers which delay it. Each target that must hold the message back gets a
-// version with the time of its delivery, and a stream is replaced by the queue in which the message waits for it.
+// applyDelays applies the delay headers of a message to its targets. Each target that must delay the message gets a
+// copy with the delivery time. A stream cannot delay messages, so it is replaced by its %DELAY% queue.
 func (s *Producers) applyDelays(vhost string, m *message.Message, to []router.Target) error {
 	if m.Letter {
 		s.delayDeadLetter(vhost, m, to)
 		return nil
 	}
-	versions := map[bool]*message.Message{} // by whether x-delay applies; nil: no delay
+	versions := map[bool]*message.Message{} // by whether x-delay applies; nil means no delay
 	for i := range to {
 		x := to[i].Delays || options.ReadsDelays(to[i].Topic)
 		version, known := versions[x]
@@ -47,8 +47,8 @@ func (s *Producers) applyDelays(vhost string, m *message.Message, to []router.Ta
 	return nil
 }
 
-// delayDeadLetter is delayed for a dead letter, which only x-delay at a delayed exchange holds back. A letter that cannot be delayed is
-// delivered at once, because the alternative is to lose it.
+// delayDeadLetter is applyDelays for a dead-lettered message, which only x-delay at a delayed exchange can delay. If
+// the delay cannot be applied, the message is delivered immediately rather than lost.
 func (s *Producers) delayDeadLetter(vhost string, m *message.Message, to []router.Target) {
 	delay := m.XDelay()
 	applies := delay > 0 && slices.ContainsFunc(to, func(t router.Target) bool { return t.Delays })
@@ -73,7 +73,7 @@ func (s *Producers) delayDeadLetter(vhost string, m *message.Message, to []route
 	}
 }
 
-// deliverAt returns when a message is to be delivered, or 0 for at once. x says that x-delay applies.
+// deliverAt returns the delivery time of a message, or 0 for immediate delivery. x-delay is honoured only if x is set.
 func (s *Producers) deliverAt(m *message.Message, x bool) (int64, error) {
 	start, err := s.StartTime(s.Ctx)
 	if err != nil {
@@ -81,7 +81,7 @@ func (s *Producers) deliverAt(m *message.Message, x bool) (int64, error) {
 	}
 	at, err := m.DeliverAt(start.UnixMilli()+1, x) // rounded up
 	if at == 0 && err == nil {
-		now, _ := s.Clock() // a time of delivery has passed only if it has by the earliest estimate
+		now, _ := s.Clock() // a delivery time has passed only if the earliest estimate says so
 		at, err = m.DeliverAt(now, x)
 	}
 	if err != nil {
@@ -90,8 +90,8 @@ func (s *Producers) deliverAt(m *message.Message, x bool) (int64, error) {
 	return at, nil
 }
 
-// CheckDelays refuses a valid batch of a Kafka client if the queue reads delays and cannot read that of a record. The record would
-// otherwise be delivered at once. The error wraps record.ErrInvalid.
+// CheckDelays refuses a Kafka batch for a queue that reads delays if a record has an invalid delay header. The record
+// would otherwise be delivered immediately. The error wraps record.ErrInvalid.
 func CheckDelays(t *meta.Topic, b record.Batch) error {
 	if !options.ReadsDelays(t) {
 		return nil

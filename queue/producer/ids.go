@@ -9,15 +9,15 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// producerIDs hands out producer IDs, of which the controller gives a thousand at a time. The next ones are asked for in time: without a
-// controller, publishers go on.
+// producerIDs hands out producer IDs from blocks that the controller allocates. It fetches the next block early, so
+// that publishing continues while there is no controller.
 type producerIDs struct {
 	mu       sync.Mutex
-	blocks   [][2]int64 // first and end of each
+	blocks   [][2]int64 // half-open ranges
 	fetching bool
 }
 
-// lowIDs is the number of IDs at which more are asked for.
+// lowIDs is the number of remaining IDs at which the next block is fetched.
 const lowIDs = 100
 
 // next returns an ID, or an error if there is none yet.
@@ -36,7 +36,7 @@ func (p *producerIDs) next(s *Producers) (int64, error) {
 	return id, nil
 }
 
-// refill has more IDs asked for if few are left.
+// refill starts to fetch a block if few IDs are left.
 func (p *producerIDs) refill(s *Producers) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -19,33 +19,33 @@ import (
 // idleTimeout is how long an unused producer is kept. It is far below the time after which a partition forgets one.
 const idleTimeout = time.Hour
 
-// producer appends the messages of all this broker's publishers to one partition. It is an idempotent producer with one batch on its way: what
-// comes meanwhile makes up the next batch. So messages keep their order, a retry after a failover stores nothing twice (rule Q7), and many
-// small messages share an entry of the log.
+// producer appends the messages of all this broker's publishers to one partition. It is an idempotent producer with one
+// batch in flight, and messages that arrive meanwhile form the next batch. Messages therefore keep their order, a retry
+// after a failover stores nothing twice (rule Q7), and many small messages share one log entry.
 type producer struct {
 	s         *Producers
 	key       meta.PartitionKey
 	queue     *meta.Queue // as it was declared; nil for a plain topic
 	temporary bool
 
-	mu         sync.Mutex // guards the following
-	full       []batch    // batches that wait to be sent
-	next       batch      // the one behind them, which takes messages
-	free       []batch    // empty ones, to be used again
+	mu         sync.Mutex // guards the fields down to batchLimit
+	full       []batch    // closed batches that wait to be sent
+	next       batch      // the open batch
+	free       []batch    // empty batches for reuse
 	running    bool
 	used       time.Time       // when run last ended
-	sending    int32           // messages of the batch on its way
-	waiters    []chan struct{} // closed when that is stored
-	since      time.Time       // when that was sent first
+	sending    int32           // the number of messages in flight
+	waiters    []chan struct{} // closed when the batch in flight is finished
+	since      time.Time       // when the batch in flight was first sent
 	retired    bool
 	batchLimit batchLimit
 
-	// Only run uses these.
-	producerID int64 // -1: none yet
+	// Only run uses the fields below.
+	producerID int64 // -1 until an ID is assigned
 	sequence   int32
 }
 
-// batchLimit is max.message.bytes of a topic, and the settings from which it follows.
+// batchLimit caches max.message.bytes of a topic, with the settings from which it was resolved.
 type batchLimit struct {
 	bytes  int
 	topic  *meta.Topic
@@ -54,24 +54,24 @@ type batchLimit struct {
 
 func (l *batchLimit) refresh(t *meta.Topic, b *config.Broker) {
 	if t != nil && (t != l.topic || b != l.broker) {
-		settings, _ := config.ResolveTopic(t.Configs, b) // it is usable after an error, too
+		settings, _ := config.ResolveTopic(t.Configs, b) // the result is usable even after an error
 		*l = batchLimit{settings.MaxMessageBytes, t, b}
 	}
 }
 
-// batch is a batch under construction, and who waits for it.
+// batch is a record batch under construction, with the publishers that wait for it.
 type batch struct {
 	data    []byte // HeaderSize free bytes, then the records
 	count   int32
 	tags    []uint64
 	runs    []confirmRun
-	waiters []chan struct{} // closed when the batch is stored
+	waiters []chan struct{} // closed when the batch is finished
 
-	flags  byte  // appendDelayed and appendUrgent
-	offset int64 // of the first record, once the batch is stored; -1 if the leader did not report it
+	flags  byte  // rpc.FlagDelayed and others
+	offset int64 // of the first record once it is stored, or -1 if the leader did not report it
 }
 
-// confirmRun is the part of a batch that one publisher sent without others in between.
+// confirmRun is a run of consecutive messages in a batch that have the same confirmer.
 type confirmRun struct {
 	c     message.Confirmer
 	count int
@@ -86,7 +86,7 @@ func (o *batch) reset() {
 	o.flags = 0
 }
 
-// add returns false if the batch would have more than limit bytes. An empty batch takes any message.
+// add appends a message, or returns false if the batch would exceed limit bytes. An empty batch accepts any message.
 func (o *batch) add(key []byte, m *message.Message, c message.Confirmer, tag uint64, limit int) bool {
 	if o.count > 0 && len(o.data)+m.Size() > rpc.BatchBytes {
 		return false
@@ -113,7 +113,7 @@ func (o *batch) add(key []byte, m *message.Message, c message.Confirmer, tag uin
 	return true
 }
 
-// confirm tells all publishers the outcome.
+// confirm reports the outcome to all publishers.
 func (o *batch) confirm(err error) {
 	tags := o.tags
 	for _, r := range o.runs {
@@ -122,14 +122,15 @@ func (o *batch) confirm(err error) {
 	}
 }
 
-// add takes a message, which it copies. The confirmation comes from another goroutine. It returns false if another pipe has taken over.
+// add copies a message into the open batch. Another goroutine confirms it. add returns false if the producer is
+// retired.
 func (p *producer) add(key []byte, m *message.Message, c message.Confirmer, tag uint64) bool {
 	p.mu.Lock()
 	if p.retired {
 		p.mu.Unlock()
 		return false
 	}
-	if p.next.count == 1 { // a single message needs no limit
+	if p.next.count == 1 { // the limit matters only from the second message on
 		p.batchLimit.refresh(p.s.Node.Image().TopicsByID[p.key.Topic], p.s.Node.Config())
 	}
 	for !p.next.add(key, m, c, tag, p.batchLimit.bytes) {
@@ -145,7 +146,7 @@ func (p *producer) add(key []byte, m *message.Message, c message.Confirmer, tag 
 	return true
 }
 
-// flushed returns a channel that is closed when all that the pipe has now is stored; nil: it has nothing.
+// flushed returns a channel that is closed when all current messages are finished, or nil if there are none.
 func (p *producer) flushed() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -165,7 +166,7 @@ func (p *producer) flushed() <-chan struct{} {
 	return done
 }
 
-// retire ends the pipe if it was not used for long, or its queue was deleted.
+// retire retires the producer if it is idle and either was not used for idleTimeout or has lost its queue.
 func (p *producer) retire() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -173,7 +174,7 @@ func (p *producer) retire() bool {
 	return p.retired
 }
 
-// emptyLocked returns a batch without messages, with an old buffer if there is one.
+// emptyLocked returns an empty batch, reusing a buffer if possible.
 func (p *producer) emptyLocked() (o batch) {
 	if n := len(p.free); n > 0 {
 		o = p.free[n-1]
@@ -182,7 +183,7 @@ func (p *producer) emptyLocked() (o batch) {
 	return o
 }
 
-// run sends batch after batch until no message waits.
+// run sends batches until none is left.
 func (p *producer) run() {
 	for {
 		p.mu.Lock()
@@ -196,7 +197,7 @@ func (p *producer) run() {
 			out, p.next = p.next, p.emptyLocked()
 		default:
 			p.running, p.full, p.free = false, nil, nil
-			p.used, p.next = time.Now(), batch{} // an idle pipe has no buffers
+			p.used, p.next = time.Now(), batch{} // an idle producer keeps no buffers
 			p.mu.Unlock()
 			return
 		}
@@ -216,11 +217,11 @@ func (p *producer) run() {
 	}
 }
 
-// send returns when the batch is committed, or can never be. It tries again for as long as its queue exists: the publisher waits for a
-// leader.
+// send returns when the batch is committed or finally refused. Without a leader, it retries for as long as the queue
+// exists.
 func (p *producer) send(out *batch) error {
 	if len(out.data) > meta.MaxQueueBatch {
-		return rpc.ErrTooLarge // no frame could carry it, and the messages behind it would wait for ever
+		return rpc.ErrTooLarge // no request could carry it, and it would block all later messages
 	}
 	defer p.s.diskFull.set(p, false)
 	payload := make([]byte, 0, 21+len(out.data))
@@ -238,7 +239,7 @@ func (p *producer) send(out *batch) error {
 			}
 			p.producerID, p.sequence = id, 0
 		}
-		// Raft keeps the bytes that the partition was given, also after an error: each attempt has its own.
+		// Raft may keep the bytes of an attempt even after an error, so they are copied into the request.
 		now := time.Now().UnixMilli()
 		record.Batch(out.data).Seal(0, out.count, now, now, p.producerID, 0, p.sequence)
 		payload = append(rpc.AppendKey(payload[:0], p.key), flags)
@@ -263,10 +264,12 @@ func (p *producer) send(out *batch) error {
 				p.sequence = int32((int64(p.sequence) + int64(out.count)) & 0x7fffffff)
 				return nil
 			case rpc.AppendUnknownProducer:
-				p.producerID = -1 // no other batch is on its way, and this one is not in the log
+				p.producerID = -1 // safe, because this batch is not in the log and no other is in flight
 				continue
 			case rpc.AppendDiskFull:
-				if p.temporary { // it has no other replica, and would block the publishers of all queues on its exchanges
+				// A temporary queue has no other replica. Waiting for it would block the publishers of all queues that
+				// share its exchanges.
+				if p.temporary {
 					return rpc.ErrQueueFull
 				}
 				p.s.diskFull.set(p, true)
@@ -281,7 +284,8 @@ func (p *producer) send(out *batch) error {
 	}
 }
 
-// appendFlags returns the flags that a batch needs because of one of its messages. An older leader ignores those that it does not know.
+// appendFlags returns the flags that a message requires of its batch. An older leader ignores flags that it does not
+// know.
 func appendFlags(m *message.Message) (flags byte) {
 	if m.Delayed {
 		flags |= rpc.FlagDelayed

@@ -70,7 +70,7 @@ func (s *Producers) producerOf(key meta.PartitionKey) *producer {
 	return p
 }
 
-// dropIdle lets go of the pipes that were not used for long.
+// dropIdle removes the producers that can be retired.
 func (s *Producers) dropIdle() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -81,8 +81,8 @@ func (s *Producers) dropIdle() {
 	}
 }
 
-// AwaitPublishes waits until the messages are stored that clients of this broker have published to a queue so far: a client may ask for what it has
-// just published. If the queue has no leader, or no room, the answer does not wait for them.
+// AwaitPublishes waits until the messages that this broker's clients have published to a partition are stored, so that
+// a client can read what it has just published. It waits for at most a second, and not at all while a disk is full.
 func (s *Producers) AwaitPublishes(ctx context.Context, key meta.PartitionKey) {
 	s.mu.RLock()
 	p := s.producers[key]
@@ -104,7 +104,7 @@ func (s *Producers) AwaitPublishes(ctx context.Context, key meta.PartitionKey) {
 	}
 }
 
-// Unconfirmed returns how many messages of this broker's publishers are not stored yet, and for how long the first of them has waited.
+// Unconfirmed returns how many published messages are not stored yet, and the age of the oldest batch in flight.
 func (s *Producers) Unconfirmed() (messages int64, longest time.Duration) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -125,11 +125,11 @@ func (s *Producers) Unconfirmed() (messages int64, longest time.Duration) {
 	return messages, longest
 }
 
-// Store appends a batch without a producer to a partition, wherever that is led, and returns when it is committed. After an error the batch
-// may be stored all the same.
+// Store appends a batch without a producer ID to a partition on any broker, and returns when it is committed. After an
+// error, the batch may still have been stored.
 func (s *Producers) Store(ctx context.Context, key meta.PartitionKey, batch record.Batch) error {
 	for pause := host.Backoff(); ctx.Err() == nil; {
-		// Raft keeps the bytes that the partition was given: each attempt has its own.
+		// Raft may keep the bytes of a request, so each attempt builds a new one.
 		answer, err := s.rpc.Ask(ctx, clusterwire.KindAppend, append(rpc.Request(key, 0), batch...), rpc.Retry)
 		if err != nil {
 			return err
@@ -155,11 +155,11 @@ func (s *Producers) Store(ctx context.Context, key meta.PartitionKey, batch reco
 	return ctx.Err()
 }
 
-// diskFull knows which pipes wait because their leader's disk is full. AMQP clients are told that their connections are blocked.
+// diskFull tracks the producers that are waiting because their leader's disk is full.
 type diskFull struct {
 	mu        sync.Mutex
 	producers map[*producer]bool
-	changed   chan struct{} // closed when the first pipe is blocked, or the last one goes on
+	changed   chan struct{} // closed when the set becomes empty or non-empty
 }
 
 func (b *diskFull) set(p *producer, wait bool) {
@@ -179,7 +179,7 @@ func (b *diskFull) set(p *producer, wait bool) {
 	}
 }
 
-// Blocked says whether publishers wait because a disk is full, and why in words for the client.
+// Blocked reports whether publishers are waiting because a disk is full. reason is a text for clients.
 func (s *Producers) Blocked() (reason string, blocked bool) {
 	b := &s.diskFull
 	b.mu.Lock()
@@ -187,7 +187,7 @@ func (s *Producers) Blocked() (reason string, blocked bool) {
 	return "low on disk", len(b.producers) > 0
 }
 
-// BlockedChanged returns a channel that is closed when the answer of Blocked changes next.
+// BlockedChanged returns a channel that is closed when the result of Blocked next changes.
 func (s *Producers) BlockedChanged() <-chan struct{} {
 	b := &s.diskFull
 	b.mu.Lock()

@@ -14,9 +14,9 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// Publish sends a message to the queues and streams that its exchange chooses. routed is false if there is none; then c hears nothing. The
-// error is a *refusal.Error if the message can go nowhere. The message is copied. What one goroutine publishes keeps its order in each queue.
-// It waits while the broker has no metadata lease.
+// Publish routes a message to queues and streams, and later reports the outcome to c. If routed is false or there is an
+// error, c is not called. The message is copied. Messages from one goroutine keep their order in each partition.
+// Publish waits while the broker has no metadata lease.
 func (s *Producers) Publish(vhost string, m *message.Message, c message.Confirmer, tag uint64) (routed bool, err error) {
 	if err := s.AwaitLease(s.Ctx); err != nil {
 		return false, err
@@ -24,7 +24,7 @@ func (s *Producers) Publish(vhost string, m *message.Message, c message.Confirme
 	return s.Route(vhost, m, nil, c, tag)
 }
 
-// Route is Publish, but leaves out the queues for which without returns true. It may be nil.
+// Route is Publish without the wait for the lease. It skips the queues for which without, if not nil, returns true.
 func (s *Producers) Route(vhost string, m *message.Message, without func(queue string) bool, c message.Confirmer, tag uint64) (routed bool, err error) {
 	if err := s.checkSize(m); err != nil {
 		return false, err
@@ -39,7 +39,7 @@ func (s *Producers) Route(vhost string, m *message.Message, without func(queue s
 	list := targets.Get().(*[]router.Target)
 	to, err := (*list)[:0], error(nil)
 	defer func() {
-		clear(to) // so that they hold no metadata
+		clear(to) // a pooled list must not keep old metadata alive
 		*list = to
 		targets.Put(list)
 	}()
@@ -102,7 +102,8 @@ func (s *Producers) prepare(vhost string, m *message.Message, to []router.Target
 	return m, nil
 }
 
-// CheckHalf refuses a message that a half queue cannot use. A half message counts for x-max-delayed, and a decision does not.
+// CheckHalf validates a message for a half queue. It marks a half message as undecided, because half messages count
+// against x-max-delayed and decisions do not.
 func CheckHalf(m *message.Message) (*message.Message, error) {
 	_, decision, err := m.Half()
 	if err != nil {
@@ -113,7 +114,8 @@ func CheckHalf(m *message.Message) (*message.Message, error) {
 	return &counted, nil
 }
 
-// Send gives a message to the pipes of its targets.
+// Send chooses a partition in each target and hands the message to its producer. c is called once, when all targets
+// have answered (rule Q8).
 func (s *Producers) Send(to []router.Target, m *message.Message, c message.Confirmer, tag uint64) {
 	var retried message.RetryConfirmer
 	if len(to) > 1 {
@@ -146,7 +148,7 @@ func (s *Producers) Send(to []router.Target, m *message.Message, c message.Confi
 	}
 }
 
-// forTarget returns a message as one target takes it. Only a half queue holds a half message back: a stream takes no delayed message at all.
+// forTarget returns the version of a message for one target. An undecided message is delayed only in half queues.
 func forTarget(t *meta.Topic, m *message.Message) *message.Message {
 	if !m.Undecided || !t.Queue.Half() {
 		return m
@@ -156,13 +158,13 @@ func forTarget(t *meta.Topic, m *message.Message) *message.Message {
 	return &waiting
 }
 
-// targets has lists for the router, so that a message needs no new one.
+// targets pools the router's result lists, so that routing does not allocate.
 var targets = sync.Pool{New: func() any { return new([]router.Target) }}
 
-// StickyMessages is how many messages without a key follow each other in one partition: batches should not become small.
+// StickyMessages is how many consecutive messages without a key go to the same partition, which keeps batches large.
 const StickyMessages = 64
 
-// routingError is what a client is told of an exchange that takes no message.
+// routingError converts an error of the router into a refusal.
 func routingError(err error, vhost, exchange string) error {
 	switch {
 	case errors.Is(err, router.ErrNoExchange):
@@ -173,13 +175,13 @@ func routingError(err error, vhost, exchange string) error {
 	return refusal.Errorf(refusal.Invalid, "%v", err)
 }
 
-// recordOverhead is room for a message's names and for the record and batch around it.
+// recordOverhead is reserved for the exchange name, the routing key, and the headers of the record and batch.
 const recordOverhead = 2 << 10
 
-// deathHeadroom is room for the headers of a dead letter: a message that was published must fit when it dies.
+// deathHeadroom is reserved for x-death headers, so that a published message still fits when it is dead-lettered.
 const deathHeadroom = 64 << 10
 
-// fanoutConfirmer confirms a message to its publisher when all targets have it.
+// fanoutConfirmer confirms a message to its publisher once all its targets have answered.
 type fanoutConfirmer struct {
 	c    message.Confirmer
 	tag  [1]uint64
@@ -187,7 +189,7 @@ type fanoutConfirmer struct {
 	err  atomic.Pointer[error]
 }
 
-// Confirmed is called by each target's pipe.
+// Confirmed is called by the producer of each target.
 func (s *fanoutConfirmer) Confirmed(tags []uint64, err error) {
 	if err != nil {
 		s.err.Store(&err)
@@ -210,11 +212,11 @@ func (s *Producers) MaxMessageBytes() int {
 	return s.Node.Config().AMQPMaxMessageBytes()
 }
 
-// checkSize refuses a message that is too large to be published. Only its target limits the size of a dead letter.
+// checkSize refuses a message that is too large to be published. A dead-lettered message is limited only by its target.
 func (s *Producers) checkSize(m *message.Message) error {
 	const reserve = recordOverhead + deathHeadroom
 	size := m.Size()
-	if size <= rpc.MaxMessage-reserve || m.Letter { // the setting is never below maxMessage
+	if size <= rpc.MaxMessage-reserve || m.Letter { // the setting is never below MaxMessage
 		return nil
 	}
 	if limit := s.MaxMessageBytes() - reserve; size > limit {

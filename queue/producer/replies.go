@@ -13,17 +13,18 @@ import (
 // repliesBytes is the size at which a batch of direct replies is closed.
 const repliesBytes = 1 << 20
 
-// replySender takes answers to one broker. One call is under way, and what comes meanwhile makes up the next one.
+// replySender sends direct replies to one broker. One request is in flight, and replies that arrive meanwhile form the
+// next one.
 type replySender struct {
 	s  *Producers
 	to int32
 
 	mu      sync.Mutex
-	waiting []replyBatch // what the next calls take
+	waiting []replyBatch
 	sending bool
 }
 
-// replyBatch is what one call takes, and whom to tell afterwards.
+// replyBatch is one request of direct replies, with the publishers that wait for it.
 type replyBatch struct {
 	payload  []byte
 	confirms []confirmation
@@ -34,7 +35,7 @@ type confirmation struct {
 	tag uint64
 }
 
-// sendReply publishes a message to a mailbox. It is confirmed when the mailbox has it, or nobody will ever have it.
+// sendReply publishes a message to a mailbox. The message is confirmed whether it arrives or is lost.
 func (s *Producers) sendReply(to int32, m *message.Message, c message.Confirmer, tag uint64) {
 	v, ok := s.replies.Load(to)
 	if !ok {

@@ -12,11 +12,11 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// A leader stores or refuses a batch as a whole. A classic queue that refuses messages when it is full must not exceed its limit, so
-// its leader asks the pipe to split a batch of which only some messages fit (see overflow.go). A queue that has reached
-// x-max-delayed does the same to separate dead letters from the messages that it refuses.
+// A leader stores or refuses a batch as a whole. A classic queue with reject-publish must not exceed its limit, so its
+// leader asks the producer to split a batch of which only some messages fit. A queue that has reached x-max-delayed
+// does the same, to separate dead-lettered messages from those that it refuses.
 
-// splitError says that nothing was stored, and how many messages from the start of the batch are to be sent by themselves.
+// splitError means that nothing was stored, and that the first count messages must be sent as a batch of their own.
 type splitError struct{ count int32 }
 
 func (splitError) Error() string { return "queue: the batch has to be split" }
@@ -26,7 +26,7 @@ func readSplit(answer []byte) error {
 	return splitError{max(int32(count), 1)}
 }
 
-// sendInParts sends a batch, in parts if the leader asks for that, and tells the publishers the outcomes.
+// sendInParts sends a batch, split into parts if the leader asks for that, and reports the outcomes to the publishers.
 func (p *producer) sendInParts(out *batch) {
 	err := p.send(out)
 	split, ok := errors.AsType[splitError](err)
@@ -42,7 +42,8 @@ func (p *producer) sendInParts(out *batch) {
 			continue
 		}
 		p.finish(&part, err)
-		// While the queue makes room, parts stay near the size that fitted. Otherwise the whole rest would be sent for each of them.
+		// Keep the next part close to the size that fitted. Otherwise the whole remainder would be sent again for each
+		// small part while consumers make room.
 		rest, size = behind, 2*part.count
 		if err != nil {
 			size = rest.count
@@ -75,8 +76,8 @@ func (o *batch) reportOffsets(partition int32) {
 	}
 }
 
-// cut returns the first n messages as a batch of their own, and the others. It does not change o. The others share the memory of o,
-// and serve only to be cut again.
+// cut returns the first n messages as a new batch, and the rest. It does not change o. The rest aliases o, and can only
+// be cut again, not sent.
 func (o *batch) cut(n int32) (first, rest batch) {
 	first = batch{data: make([]byte, record.HeaderSize), count: n, tags: o.tags[:n], flags: o.flags}
 	rest = batch{data: o.data, count: o.count - n, tags: o.tags[n:], flags: o.flags}
@@ -99,7 +100,8 @@ func (o *batch) cut(n int32) (first, rest batch) {
 	return first, rest
 }
 
-// appendRenumbered appends the first of some records with another offset delta. It also returns the size of the original.
+// appendRenumbered appends the first of the encoded records with a new offset delta. It also returns the size of the
+// original.
 //
 //	length (varint), attributes (1), timestamp delta (varint), offset delta (varint), key, value, headers
 func appendRenumbered(dst, records []byte, delta int32) (out []byte, size int) {
@@ -113,8 +115,9 @@ func appendRenumbered(dst, records []byte, delta int32) (out []byte, size int) {
 	return append(append(append(dst, head...), number...), tail...), lengthSize + len(body)
 }
 
-// reroute handles a batch whose queue was deleted while the batch was on its way. If a queue of the same name exists again, the messages are routed
-// again, and it gets those that its bindings select. The other targets of a message have their copies already. Every message is confirmed in the end.
+// reroute handles a batch whose queue was deleted while the batch was in flight. If a queue of the same name exists
+// again, it gets the messages that its bindings select. Other targets already have their copies. Every message is
+// eventually confirmed.
 func (p *producer) reroute(out *batch) {
 	img := p.s.Node.Image()
 	successor := p.successor(img)
@@ -130,7 +133,7 @@ func (p *producer) reroute(out *batch) {
 	err := record.ForEach(out.data, record.Limits{}, func(r *record.Record) bool {
 		m, c, tag := parser.Parse(r), confirmers[next], out.tags[next]
 		next++
-		to, _ := router.RouteLetter(img, successor.Queue.VHost, &m, nil) // an exchange that is gone selects nothing
+		to, _ := router.RouteLetter(img, successor.Queue.VHost, &m, nil) // a deleted exchange selects nothing
 		to = slices.DeleteFunc(to, func(t router.Target) bool { return t.Topic != successor })
 		if len(to) == 0 {
 			c.Confirmed([]uint64{tag}, nil)
@@ -145,7 +148,7 @@ func (p *producer) reroute(out *batch) {
 	}
 }
 
-// successor returns the queue that has taken the name of the pipe's queue, if it can store the same messages.
+// successor returns the queue that now has the name of the producer's queue, if it can store the same messages.
 func (p *producer) successor(img *meta.Image) *meta.Topic {
 	old := p.queue
 	if old == nil {

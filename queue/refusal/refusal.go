@@ -37,7 +37,7 @@ func Errorf(kind Kind, format string, args ...any) *Error {
 	return &Error{Kind: kind, Text: fmt.Sprintf(format, args...)}
 }
 
-// ErrIsolated ends the connection of a client, which then connects to another broker.
+// ErrIsolated closes a client's connection, so that the client connects to another broker.
 var ErrIsolated = Errorf(Isolated, "%v", cluster.ErrIsolated)
 
 func NoQueue(vhost, name string) *Error {
@@ -48,7 +48,7 @@ func NoExchange(vhost, name string) *Error {
 	return Errorf(NotFound, "no exchange '%s' in vhost '%s'", name, vhost)
 }
 
-// Of turns an error of the metadata into one for an AMQP client.
+// Of converts an error of the cluster or its metadata into an *Error. It returns nil for nil.
 func Of(err error) error {
 	if _, ok := errors.AsType[*Error](err); ok || err == nil {
 		return err

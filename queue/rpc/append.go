@@ -20,30 +20,30 @@ const (
 	BatchBytes = 512 << 10
 )
 
-// AppendOutcome is the answer to an append.
+// AppendOutcome is the leader's answer to an append.
 type AppendOutcome byte
 
 const (
 	AppendStored          AppendOutcome = iota
-	AppendRetry                         // nothing is known to be stored: send the same batch again, perhaps to another leader
-	AppendUnknownProducer               // the partition has forgotten the producer: send it as a new one
-	AppendTooLarge                      // never
-	AppendDiskFull                      // the leader's disk is full: send it again when there is room
-	AppendRefused                       // the queue is full: overflow=reject-publish, or x-max-delayed
-	AppendSplit                         // nothing was stored: send the first messages by themselves. Their number follows as a varint
-	AppendNotStored                     // this attempt stored nothing: send the same batch again, without adding appendAgain
+	AppendRetry                         // the batch may or may not be stored; resend it, perhaps to another leader
+	AppendUnknownProducer               // the partition has forgotten the producer ID; resend with a new one
+	AppendTooLarge                      // the batch can never be stored
+	AppendDiskFull                      // resend when the leader's disk has room
+	AppendRefused                       // the queue is full (reject-publish or x-max-delayed)
+	AppendSplit                         // nothing was stored; send the first n messages separately
+	AppendNotStored                     // this attempt stored nothing; resend without adding FlagResent
 )
 
 // Flags of an append.
 const (
-	FlagResent       = 1  // the batch may be stored already
-	FlagDelayed      = 2  // it has delayed messages
-	FlagHighPriority = 4  // it has messages with a priority above normalPriority
-	FlagSplittable   = 8  // the sender understands appendSplit and appendNotYet
-	FlagWantsOffset  = 16 // the answer is to include the offset of the first record
+	FlagResent       = 1  // the batch may already be stored
+	FlagDelayed      = 2  // the batch has delayed messages
+	FlagHighPriority = 4  // the batch has messages above the normal priority
+	FlagSplittable   = 8  // the sender understands AppendSplit and AppendNotStored
+	FlagWantsOffset  = 16 // the sender wants the offset of the first record
 )
 
-// Answer encodes an outcome for a sender whose append has these flags.
+// Answer encodes an outcome in a form that a sender with these flags understands.
 func (o AppendOutcome) Answer(flags byte) []byte {
 	if o == AppendNotStored && flags&FlagSplittable == 0 {
 		o = AppendRetry

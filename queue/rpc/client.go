@@ -87,7 +87,7 @@ func (s *Client) attempt(key meta.PartitionKey, kind clusterwire.Kind, request [
 	return answer, err
 }
 
-// explain is what a client is told.
+// Explain converts the error of a request about a queue into a refusal for the client.
 func Explain(err error, queue string) error {
 	if _, ok := errors.AsType[*refusal.Error](err); ok {
 		return err
@@ -105,7 +105,7 @@ var ErrNotLeader = errors.New("queue: this broker does not lead the queue")
 
 var ErrSessionEnded = errors.New("queue: the session has ended")
 
-// ErrNoMessage: no message stands at the offset. It is a marker of a transaction, or was deleted.
+// ErrNoMessage means that an offset holds a transaction marker, or that its message was deleted.
 var ErrNoMessage = errors.New("queue: no message at this offset")
 
 func AppendKey(b []byte, k meta.PartitionKey) []byte {

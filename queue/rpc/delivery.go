@@ -12,7 +12,8 @@ import (
 const (
 	// PollTime is how long a leader holds a poll that has nothing to return.
 	PollTime = time.Second
-	// FreshFor is how long after sending a poll a gateway may deliver messages on the strength of its answer (rule Q3).
+	// FreshFor is how long the answer to a poll allows a gateway to deliver messages, counted from when the poll was
+	// sent (rule Q3).
 	FreshFor = 3 * time.Second
 	// WindowBytes is the most that a leader sends for one consumer before it waits for credit from the gateway.
 	WindowBytes = 1 << 20
@@ -20,20 +21,23 @@ const (
 	SessionBits = 20
 )
 
-// A gateway always has one question under way to each broker: what is new for my consumers? The broker answers when something is, or after
-// a second. A new watch begins with question 1. It ends when an answer is lost, and the next one tells everything again.
+// A gateway always has one poll in flight to each broker. The broker answers as soon as it has deliveries for the
+// gateway's consumers, or after PollTime. Consecutive polls form a feed, and are numbered from 1. If an answer is lost,
+// the gateway opens a new feed, which repeats all unacknowledged deliveries.
 //
-//	question: run (8), watch (8), number of the question (varint), window (varint): the bytes that may wait for a consumer. Older versions
-//	          do not send it: it is windowBytes
-//	answer:   items
-//	lead:     1, topic (16), partition (4), epoch (varint), session (varint), open (1). The sender leads this queue, in which the
-//	          gateway has a session. What follows is about it
-//	gone:     2, topic (16), partition (4), epoch (varint). The sender leads it no more
-//	message:  3, consumer, number, count, failures (varints), exchange, routing key, properties, body (each with a varint length)
-//	again:    4, run (8). The watch is not known: begin a new one. The run is the latest of this gateway that the broker has heard of
-//	nothing:  5, consumer, number (varints). There is no message for this delivery: it has expired, for example
-//	full:     6, consumer (varint). The consumer holds more, for which the window has no room: the gateway has to say when to go on. If the
-//	          window is windowBytes, the gateway knows it by itself
+//	poll:        incarnation (8), feed (8), poll number (varint), window (varint): the bytes that may be
+//	             buffered for one consumer. Older versions omit the window, which then is WindowBytes.
+//	answer:      a sequence of the items below
+//	Leader:      1, topic (16), partition (4), epoch (varint), session (varint), open (1). The sender leads this
+//	             partition, in which the gateway has a session. The following items belong to it.
+//	NotLeader:   2, topic (16), partition (4), epoch (varint). The sender no longer leads the partition.
+//	Message:     3, consumer, number, count, failures (varints), exchange, routing key, properties, body (each
+//	             with a varint length)
+//	Restart:     4, incarnation (8). The feed is unknown, and the gateway must open a new one. The incarnation is
+//	             the gateway's latest that the sender knows.
+//	Skipped:     5, consumer, number (varints). The delivery has no message, for example because it expired.
+//	WindowFull:  6, consumer (varint). The leader has more for the consumer and waits for credit. It is not sent
+//	             if the window is WindowBytes, because the gateway then grants credit by itself.
 const (
 	ItemLeader     = 1
 	ItemNotLeader  = 2
@@ -47,9 +51,9 @@ func IncarnationOf(session uint64) uint64 { return session >> SessionBits }
 
 // Delivery is one message for a consumer.
 type Delivery struct {
-	Number  uint64 // names the delivery in Consumer.Settle
-	Count   uint32 // 1 is the first delivery of this message; redelivered is set above that
-	Failed  uint32 // deliveries that count for the queue's delivery limit: the header x-delivery-count
+	Number  uint64 // identifies the delivery in Consumer.Settle
+	Count   uint32 // the delivery count; above 1 the message is redelivered
+	Failed  uint32 // earlier deliveries that count against the delivery limit (x-delivery-count)
 	Message message.Message
 }
 
@@ -68,7 +72,7 @@ func AppendDelivery(b []byte, consumer uint64, a *ledger.Delivery, m *message.Me
 	return append(b, m.Body...)
 }
 
-// ReadDelivery reads what appendDelivery wrote. The message aliases it.
+// ReadDelivery reads an item of AppendDelivery, after its first byte. The message aliases the input.
 func ReadDelivery(r *fields.Reader, name func([]byte) string) (consumer uint64, d Delivery) {
 	consumer = r.Uvarint()
 	d = Delivery{Number: r.Uvarint(), Count: uint32(r.Uvarint()), Failed: uint32(r.Uvarint())}
@@ -77,16 +81,17 @@ func ReadDelivery(r *fields.Reader, name func([]byte) string) (consumer uint64, 
 	return consumer, d
 }
 
-// A gateway reads a stream from the leader of each partition. Reading changes nothing, so the leader keeps nothing about it that it
-// could not read again.
+// A gateway reads a stream from the leader of each partition. The request has all that is needed, so the leader keeps
+// no state for readers other than a cache.
 //
-//	question: topic (16), partition (4), where (1), offset or time (varint ±), then nothing or a table with the arguments that filter
-//	answer:   the next offset (varint), messages as in the answer to a deliver call, their number being the offset
+//	request: topic (16), partition (4), one of these constants (1), offset or time (signed varint), and
+//	         optionally a table with the filter arguments
+//	answer:  the next offset (varint), then Message items whose delivery number is the offset
 const (
-	FromOffset = 0 // from this offset, or the first one that is left
+	FromOffset = 0 // from this offset, or from the log start if that is higher
 	FromFirst  = 1
 	FromLast   = 2 // from the last batch
-	FromNext   = 3 // what comes from now on. The answer comes at once, and has no messages
-	FromTime   = 4 // from the first record with this timestamp in ms, or a later one
-	OnlyLength = 5 // the answer is the number of offsets that the log retains, and has no messages. It needs meta.TrustLevel
+	FromNext   = 3 // from the end; the answer is immediate and has no messages
+	FromTime   = 4 // from the first record at or after this time in Unix ms
+	OnlyLength = 5 // the answer is only the number of retained offsets; needs meta.TrustLevel
 )

@@ -13,32 +13,32 @@ import (
 	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
-// What a gateway asks the leader of a queue, or has it do. The call is topic (16), partition (4), one of these and its arguments. The
-// answer is a status.
+// Operations on the ledger of a partition. A request is topic (16), partition (4), the operation (1) and the arguments
+// listed here. The answer is a Status.
 const (
-	OpCommands      = 1 // commands of the gateway's session. Answered when they are committed
-	OpStatus        = 2 // nothing. Answered when a majority has confirmed the leader
-	OpPurge         = 3 // settle all ready messages
-	OpClose         = 4 // condition (varint): take no consumers any more, if the condition is met
-	OpReopen        = 5 // take consumers again
-	OpCancelDelayed = 7 // offset (varint), or -1 and a message ID: remove delayed messages
-	OpGrantCredit   = 6 // epoch, session, consumer, number (varints): the gateway has room for messages behind this delivery
+	OpCommands      = 1 // ledger commands of the gateway's session; answered after their commit
+	OpStatus        = 2 // answered after a majority has confirmed the leader
+	OpPurge         = 3 // removes all ready messages
+	OpClose         = 4 // condition (varint): refuses new consumers if the condition is met
+	OpReopen        = 5 // accepts consumers again
+	OpCancelDelayed = 7 // offset (varint), or -1 and a message ID: removes delayed messages
+	OpGrantCredit   = 6 // epoch, session, consumer, number (varints): resumes after this delivery
 )
 
-// Status is what the leader says of a queue.
+// Status is the state of a partition's ledger, as its leader reports it.
 type Status struct {
-	Session     uint64 // the latest session of the asking gateway
-	LastCommand uint64 // its last command
+	Session     uint64 // the latest session of the requesting gateway
+	LastCommand uint64 // the last committed command of that session
 	Open        bool
-	Closed      bool // the queue takes no consumers
+	Closed      bool // the queue is being deleted, and refuses consumers
 	Ready       int64
 	Unacked     int64
-	Consumers   int64 // consumers
-	Removed     int64 // by opPurge and opCancel
+	Consumers   int64
+	Removed     int64 // by OpPurge or OpCancelDelayed
 	Refusals    []AttachRefusal
 }
 
-// AttachRefusal names a consumer that the ledger has not attached, or that got nothing from a basic.get.
+// AttachRefusal identifies a consumer that the ledger has refused to attach, or a get that found no message.
 type AttachRefusal struct {
 	Consumer uint64
 	Reason   RefusalReason
@@ -117,7 +117,8 @@ func ReadStatus(b []byte) (st Status, err error) {
 	return st, nil
 }
 
-// Ledger has the leader of a partition do something, after all that this broker's clients have published and settled so far.
+// Ledger runs an operation on the leader of a partition, after all earlier publishes and acknowledgements of this
+// broker's clients.
 func (s *Client) Ledger(ctx context.Context, key meta.PartitionKey, op ...byte) (Status, error) {
 	if err := s.Flush(ctx, key); err != nil {
 		return Status{}, err
@@ -129,12 +130,12 @@ func (s *Client) Ledger(ctx context.Context, key meta.PartitionKey, op ...byte) 
 	return ReadStatus(answer)
 }
 
-// Status asks the leader how a partition of a queue stands.
+// Status returns the state of a partition's ledger.
 func (s *Client) Status(ctx context.Context, key meta.PartitionKey) (Status, error) {
 	return s.Ledger(ctx, key, OpStatus)
 }
 
-// EachLedger does something at the leader of each partition of a queue, one after another.
+// EachLedger calls Ledger for each partition of a queue in turn, and passes the answers to f.
 func (s *Client) EachLedger(ctx context.Context, t *meta.Topic, f func(Status), op ...byte) error {
 	for i := range t.Partitions {
 		st, err := s.Ledger(ctx, meta.PartitionKey{Topic: t.ID, Partition: int32(i)}, op...)

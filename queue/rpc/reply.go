@@ -14,15 +14,15 @@ import (
 // MailboxPrefix begins the name of a mailbox for direct replies. The broker's ID, a dot and a random token follow.
 const MailboxPrefix = message.ReplyTo + "."
 
-// Calls of the kind KindReply begin with one of these.
+// A request of kind KindReply begins with one of these operations.
 const (
-	OpReply         = 0 // messages follow, as in the answer to a deliver call. Their routing key is the mailbox
-	OpMailboxExists = 1 // the name of a mailbox follows. The answer is 1 if the broker has it, or 0
+	OpReply         = 0 // Message items follow, whose routing key is the name of a mailbox
+	OpMailboxExists = 1 // the name of a mailbox follows; the answer is 1 if it exists, or 0
 	maxMailbox      = 255
 	mailboxTimeout  = 5 * time.Second
 )
 
-// MailboxBroker returns the broker that a mailbox is at. ok is false if the name is none of a mailbox.
+// MailboxBroker returns the broker that has a mailbox. ok is false if name is not the name of a mailbox.
 func MailboxBroker(name string) (id int32, ok bool) {
 	rest, ok := strings.CutPrefix(name, MailboxPrefix)
 	if !ok {
@@ -33,7 +33,8 @@ func MailboxBroker(name string) (id int32, ok bool) {
 	return int32(n), ok && err == nil
 }
 
-// MailboxExists is a passive declaration of a mailbox: who works on a long answer may ask whether somebody still wants it.
+// MailboxExists asks a mailbox's broker whether it still exists. Before slow work, a server can check in this way that
+// the caller is still connected.
 func (s *Client) MailboxExists(ctx context.Context, name string) (bool, error) {
 	id, ok := MailboxBroker(name)
 	if !ok || len(name) > maxMailbox || s.Node.Image().Brokers[id] == nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/queue/router"
 )
 
-// Binding leads from the exchange Source to a queue, to a stream, or to another exchange.
+// Binding routes messages from the exchange Source to a queue, a stream or another exchange.
 type Binding struct {
 	VHost, Source, Target string
 	ToExchange            bool
@@ -19,8 +19,8 @@ type Binding struct {
 	Arguments             fieldtable.Table
 }
 
-// Bind makes a binding, which may exist already. It returns when every broker routes by it (rule Q9). owner is the client's
-// connection: others may not bind its exclusive queues.
+// Bind creates a binding unless it exists. It returns when every broker routes by it (rule Q9). owner is the client's
+// connection, which is needed to bind an exclusive queue.
 func (s *Topology) Bind(ctx context.Context, b Binding, owner string) error {
 	img := s.Node.Image()
 	x := img.Exchange(b.VHost, b.Source)
@@ -32,7 +32,8 @@ func (s *Topology) Bind(ctx context.Context, b Binding, owner string) error {
 	case b.ToExchange && img.Exchange(b.VHost, b.Target) == nil:
 		return refusal.NoExchange(b.VHost, b.Target)
 	}
-	// Programs bind again at each start. A stored binding is not checked again, because the rules may have become stricter.
+	// Applications repeat their bindings at every start. An existing binding is not validated again, because the rules
+	// may have become stricter.
 	binding, targetErr := s.binding(b, owner)
 	if targetErr == nil && x.Bindings.Has(&binding) {
 		return refusal.Of(s.Node.Everywhere(ctx))
@@ -51,7 +52,7 @@ func (s *Topology) Bind(ctx context.Context, b Binding, owner string) error {
 	return s.change(ctx, meta.Bind{Source: meta.QueueName{VHost: b.VHost, Name: b.Source}, Binding: binding})
 }
 
-// Unbind removes a binding. What does not exist counts as removed.
+// Unbind removes a binding. It succeeds if the binding does not exist.
 func (s *Topology) Unbind(ctx context.Context, b Binding, owner string) error {
 	if b.Source == "" || b.ToExchange && b.Target == "" {
 		return errDefaultExchange
@@ -66,7 +67,7 @@ func (s *Topology) Unbind(ctx context.Context, b Binding, owner string) error {
 	return s.change(ctx, meta.Unbind{Source: meta.QueueName{VHost: b.VHost, Name: b.Source}, Binding: binding})
 }
 
-// binding is b as the metadata has it.
+// binding converts b to the form in which the metadata stores it.
 func (s *Topology) binding(b Binding, owner string) (meta.Binding, error) {
 	arguments, err := encodeArguments(b.Arguments)
 	if err != nil {

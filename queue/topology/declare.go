@@ -26,33 +26,34 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// Declare is a client's queue.declare.
+// Declare is a request to declare a queue or stream.
 type Declare struct {
-	VHost, Name string // an empty name: the broker makes one
-	// Passive only asks whether the queue exists.
+	VHost, Name string // if Name is empty, the broker generates one
+	// Passive only checks that the queue exists.
 	Passive, Durable, Exclusive, AutoDelete bool
 	Arguments                               fieldtable.Table
-	Owner                                   string // identifies the client's connection: an exclusive queue belongs to it
+	Owner                                   string // the client's connection, which owns an exclusive queue
 
-	byBroker bool // the broker needs the queue for dead letters or delayed messages, so no default queue type applies
+	byBroker bool // it is a derived queue, to which no default queue type or queue limit applies
 }
 
-// Info tells a client what it declared.
+// Info is the result of a declaration.
 type Info struct {
 	Name                string
 	Messages, Consumers int64
 }
 
-// reserved begins names that only brokers give.
+// reserved is the prefix of names that only the broker may assign.
 const reserved = "amq."
 
-// brokerWait is how long a declaration waits for brokers that it needs.
+// brokerWait is how long a declaration waits for enough live brokers to place the replicas.
 const brokerWait = 5 * time.Second
 
-// DeclareQueue makes a queue or a stream, or checks that the one of this name is the same. It returns when the queue has a leader that all
-// living brokers know.
+// DeclareQueue creates a queue or stream, or checks that the existing one is equivalent. It returns when the queue has
+// a leader that all live brokers know.
 func (s *Topology) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
-	if d.Name == message.ReplyTo && d.Owner != "" { // some clients declare whatever they consume from. It creates nothing
+	// Some clients declare every queue that they consume from, including this pseudo-queue. Nothing is created.
+	if d.Name == message.ReplyTo && d.Owner != "" {
 		return Info{Name: d.Name, Consumers: 1}, nil
 	}
 	d = s.withDefaultType(d)
@@ -86,7 +87,7 @@ func (s *Topology) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
 			return Info{Name: d.Name}, nil
 		}
 		if tooFew := errors.Is(err, meta.ErrInvalidFactor) || errors.Is(err, meta.ErrInvalidAssignment); tooFew && time.Since(began) < brokerWait {
-			select { // a broker that the queue needs has not been heard for a moment
+			select { // a broker that the queue needs may be only briefly unreachable
 			case <-time.After(brokerWait / 20):
 				continue
 			case <-ctx.Done():
@@ -95,7 +96,7 @@ func (s *Topology) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
 		if !errors.Is(err, meta.ErrTopicExists) {
 			return Info{}, refusal.Of(fmt.Errorf("declare queue '%s' in vhost '%s': %w", d.Name, d.VHost, err))
 		}
-		// Another client was first, with this queue or with the name of its topic. This broker may not know it yet.
+		// Another client has just created this queue, or a topic of the same name. This broker may not know it yet.
 		if info, exists, err := s.declareExisting(ctx, d); exists {
 			return info, err
 		}
@@ -112,14 +113,14 @@ func (s *Topology) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
 	}
 }
 
-// serverNamed makes a name for a queue that a client declared without one.
+// serverNamed generates a name for a queue that was declared without one.
 func serverNamed() string {
 	var b [16]byte
 	_, _ = rand.Read(b[:])
 	return reserved + "gen-" + base64.RawURLEncoding.EncodeToString(b[:])
 }
 
-// queue is what the metadata is to say of a new queue.
+// queue validates the declaration and converts it to the form in which the metadata stores it.
 func (d *Declare) queue() (*meta.Queue, error) {
 	if !utf8.ValidString(d.Name) || len(d.Name) > meta.MaxQueueName {
 		return nil, refusal.Errorf(refusal.Invalid, "the name of a queue is UTF-8 of up to %d bytes", meta.MaxQueueName)
@@ -140,7 +141,7 @@ func (d *Declare) queue() (*meta.Queue, error) {
 	return q, refusal.Of(q.Check())
 }
 
-// create makes the topic of a queue.
+// create creates the topic of a queue.
 func (s *Topology) create(ctx context.Context, q *meta.Queue) error {
 	img := s.Node.Image()
 	if img.Feature(meta.FeatureBalsa) < meta.QueuesLevel {
@@ -186,11 +187,11 @@ func (s *Topology) redeclareQueue(ctx context.Context, topic *meta.Topic, d Decl
 	return info, refusal.Of(err)
 }
 
-// errDeleting says that a queue is being deleted.
+// errDeleting means that a queue is closed for deletion.
 var errDeleting = errors.New("queue: it is being deleted")
 
-// declareExisting answers a declaration if the queue exists. One that is being deleted is waited for, unless the client only asks: it goes, or it is
-// opened again.
+// declareExisting answers a declaration if the queue exists. If the queue is being deleted, it waits until the queue is
+// gone or reopened; a passive declaration treats it as missing.
 func (s *Topology) declareExisting(ctx context.Context, d Declare) (info Info, exists bool, err error) {
 	for {
 		changed := s.Node.Changed()
@@ -200,7 +201,7 @@ func (s *Topology) declareExisting(ctx context.Context, d Declare) (info Info, e
 		}
 		info, err = s.redeclareQueue(ctx, topic, d)
 		if s.Node.Image().TopicsByID[topic.ID] == nil {
-			continue // it was deleted meanwhile, and perhaps made anew
+			continue // deleted meanwhile, and perhaps created again
 		}
 		switch {
 		case err == nil: // another client's declaration may not be complete yet
@@ -219,7 +220,7 @@ func (s *Topology) declareExisting(ctx context.Context, d Declare) (info Info, e
 	}
 }
 
-// deletingRetry is how often a declaration looks at a queue that is being deleted.
+// deletingRetry is how often a declaration checks a queue that is being deleted.
 const deletingRetry = 50 * time.Millisecond
 
 // withDefaultType adds the default queue type of the virtual host or the cluster to a declaration that names no type. As in RabbitMQ,
@@ -241,8 +242,8 @@ func (s *Topology) withDefaultType(d Declare) Declare {
 	return d
 }
 
-// checkQueueLimit refuses a new queue in a virtual host that has as many as its limit max-queues allows. Declarations that
-// are under way at the same time are not counted.
+// checkQueueLimit refuses a new queue in a virtual host that has reached max-queues. Concurrent declarations are not
+// counted.
 func checkQueueLimit(img *meta.Image, d *Declare) error {
 	limit, ok := img.VHostLimit(d.VHost, meta.MaxQueuesLimit)
 	if !ok || d.byBroker { // dead letters and delayed messages must not be lost for lack of their queue
@@ -281,13 +282,13 @@ func (s *Topology) StreamLength(ctx context.Context, t *meta.Topic) int64 {
 	for i := range t.Partitions {
 		key := meta.PartitionKey{Topic: t.ID, Partition: int32(i)}
 		group.Go(func() error {
-			_ = s.rpc.Flush(ctx, key) // it fails only for queues with a ledger
+			_ = s.rpc.Flush(ctx, key) // a stream has no acknowledgements to flush, so this cannot fail
 			answer, err := s.rpc.Ask(ctx, clusterwire.KindStream, binary.AppendVarint(rpc.Request(key, rpc.OnlyLength), 0), rpc.Retry)
 			n, _ := binary.Uvarint(answer)
 			total.Add(int64(n))
 			return err
 		})
 	}
-	_ = group.Wait() // the sum of the others is the best that is known
+	_ = group.Wait() // the sum of the partitions that answered is the best estimate
 	return total.Load()
 }

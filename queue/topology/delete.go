@@ -16,8 +16,8 @@ import (
 // DeletionTimeout is how long a broker tries to delete a closed queue before it reopens the queue.
 const DeletionTimeout = 10 * time.Second
 
-// DeleteQueue deletes a queue and the messages in it, and returns how many there were. What does not exist counts as deleted. A stream and
-// a topic of Kafka clients are deleted with all their records.
+// DeleteQueue deletes a queue and returns how many messages it had. It succeeds if the queue does not exist. A stream
+// or a Kafka topic is deleted with all its records.
 func (s *Topology) DeleteQueue(ctx context.Context, vhost, name, owner string, ifUnused, ifEmpty bool) (messages int64, err error) {
 	topic := s.Node.Image().Queue(vhost, name)
 	if topic == nil {
@@ -29,12 +29,13 @@ func (s *Topology) DeleteQueue(ctx context.Context, vhost, name, owner string, i
 	return s.DeleteTopic(ctx, topic, ifUnused, ifEmpty)
 }
 
-// DeleteTopic deletes the topic of a queue or stream. A queue is closed before, so that nobody loses a message to the deletion (rule Q11).
+// DeleteTopic deletes the topic of a queue or stream. A queue is closed first, so that no consumer can attach between
+// the check of the conditions and the deletion (rule Q11).
 func (s *Topology) DeleteTopic(ctx context.Context, topic *meta.Topic, ifUnused, ifEmpty bool) (messages int64, err error) {
 	if topic.HasLedger() {
 		messages, err = s.closeQueue(ctx, topic, ifUnused, ifEmpty)
 		if err != nil && s.Node.Image().TopicsByID[topic.ID] == nil {
-			return 0, nil // another client was first, or nobody used it any more
+			return 0, nil // another client or auto-delete has deleted it first
 		}
 		if err != nil {
 			return 0, refusal.Of(err)
@@ -45,11 +46,12 @@ func (s *Topology) DeleteTopic(ctx context.Context, topic *meta.Topic, ifUnused,
 	s.untrack(topic)
 	err = s.Node.DeleteTopics(limited, []meta.TopicID{topic.ID})[0]
 	if errors.Is(err, meta.ErrUnknownTopicID) {
-		return 0, nil // another client was first
+		return 0, nil // another client has deleted it first
 	}
 	if err != nil && topic.HasLedger() {
 		s.track(topic)
-		again, done := context.WithTimeout(context.WithoutCancel(ctx), DeletionTimeout) // later its leader does it
+		// If this fails too, the leader reopens the queue later.
+		again, done := context.WithTimeout(context.WithoutCancel(ctx), DeletionTimeout)
 		err = errors.Join(err, s.reopen(again, topic))
 		done()
 	}
@@ -59,7 +61,7 @@ func (s *Topology) DeleteTopic(ctx context.Context, topic *meta.Topic, ifUnused,
 	return messages, refusal.Of(err)
 }
 
-// PurgeQueue settles the messages of a queue that no consumer holds, and returns how many there were.
+// PurgeQueue removes the messages of a queue that no consumer holds, and returns how many there were.
 func (s *Topology) PurgeQueue(ctx context.Context, vhost, name, owner string) (messages int64, err error) {
 	topic, err := Lookup(s.Node.Image(), vhost, name, owner)
 	if err != nil {
@@ -72,8 +74,8 @@ func (s *Topology) PurgeQueue(ctx context.Context, vhost, name, owner string) (m
 	return messages, refusal.Of(err)
 }
 
-// closeQueue closes a queue for consumers and publishers, so that it can be deleted (rule Q11). It refuses with a *refusal.Error if the queue has consumers or
-// messages that it must not have. It returns the messages that the queue had.
+// closeQueue closes the ledgers of a queue before its deletion (rule Q11), and returns its number of ready messages. It
+// fails with a *refusal.Error if ifUnused or ifEmpty is set and does not hold.
 func (s *Topology) closeQueue(ctx context.Context, t *meta.Topic, ifUnused, ifEmpty bool) (messages int64, err error) {
 	condition := uint64(ledger.CloseAlways)
 	if ifUnused || ifEmpty {
@@ -103,13 +105,13 @@ func (s *Topology) closeQueue(ctx context.Context, t *meta.Topic, ifUnused, ifEm
 	return messages, err
 }
 
-// reopen takes closeQueue back: the queue could not be deleted.
+// reopen undoes closeQueue after a failed deletion.
 func (s *Topology) reopen(ctx context.Context, t *meta.Topic) error {
 	return s.rpc.EachLedger(ctx, t, func(rpc.Status) {}, rpc.OpReopen)
 }
 
-// CancelDelayed removes delayed messages of a queue before their time has come, and returns how many: the one at an offset of a partition, or if
-// offset is negative all that have a message ID.
+// CancelDelayed removes delayed messages before they are due, and returns how many it removed. It removes the message
+// at an offset of a partition or, if offset is negative, all messages with the given message ID.
 func (s *Topology) CancelDelayed(ctx context.Context, vhost, queue string, partition int32, offset int64, id string) (removed int64, err error) {
 	img := s.Node.Image()
 	t := img.Queue(vhost, queue)

@@ -13,7 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/queue/router"
 )
 
-// Ensure returns a queue, and declares it if there is none. Calls for the same queue share one declaration.
+// Ensure returns a derived queue, declaring it if necessary. Concurrent calls for the same queue share one declaration.
 func (s *Topology) Ensure(vhost, name string, arguments fieldtable.Table) (*meta.Topic, error) {
 	if t := s.Node.Image().Queue(vhost, name); t != nil {
 		return t, nil
@@ -27,7 +27,7 @@ func (s *Topology) Ensure(vhost, name string, arguments fieldtable.Table) (*meta
 		return t, nil
 	}
 	if err == nil {
-		err = refusal.NoQueue(vhost, name) // it was deleted at once
+		err = refusal.NoQueue(vhost, name) // it was deleted immediately
 	}
 	return nil, err
 }
@@ -43,14 +43,14 @@ func (s *Topology) delayQueue(vhost string, stream *meta.Topic) (*meta.Topic, er
 	if err != nil {
 		return nil, err
 	}
-	// A client may have taken the name, for a queue that sends the messages elsewhere.
+	// A client may have declared a queue of this name that forwards elsewhere.
 	if !t.HasLedger() || !t.Queue.Durable || t.Queue.Exclusive || !reflect.DeepEqual(t.Queue.Arguments, arguments) {
 		return nil, refusal.Errorf(refusal.Invalid, "queue '%s' is needed for the delayed messages of '%s', but has other arguments: delete it", t.Queue.Name, target)
 	}
 	return t, nil
 }
 
-// RedirectDelayed replaces each stream or topic among the targets of a delayed message by the queue in which the message waits for it.
+// RedirectDelayed replaces each stream or topic among the targets of a delayed message by its %DELAY% queue.
 func (s *Topology) RedirectDelayed(vhost string, to []router.Target) (err error) {
 	for i := range to {
 		if to[i].Topic.HasLedger() {
@@ -74,7 +74,7 @@ func Origin(img *meta.Image, vhost, name string) (origin string, ok bool) {
 	if !ok || origin == "" {
 		return "", false
 	}
-	const hashLength = 13 // of the suffix that ownName appends to a name that it has truncated
+	const hashLength = 13 // of the suffix that DerivedName appends to a truncated name
 	if len(name) <= meta.MaxQueueName-utf8.UTFMax || len(name) > meta.MaxQueueName || name[len(name)-hashLength] != '-' {
 		return origin, true
 	}

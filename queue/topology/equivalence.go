@@ -12,10 +12,10 @@ import (
 	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
-// checkEquivalent refuses a declaration that differs from the queue or stream which exists, in RabbitMQ's words.
+// checkEquivalent refuses a declaration that differs from the existing queue or stream, with RabbitMQ's error texts.
 func (s *Topology) checkEquivalent(topic *meta.Topic, d Declare) error {
 	q, received := topic.Queue, options.PlainTable(d.Arguments)
-	if q == nil { // a topic that no AMQP client declared
+	if q == nil { // a Kafka topic
 		q = &meta.Queue{Name: d.Name, VHost: d.VHost, Durable: true, Stream: true}
 	}
 	differs := func(arg string, received, current any) error {
@@ -47,8 +47,8 @@ func (s *Topology) checkEquivalent(topic *meta.Topic, d Declare) error {
 	return nil
 }
 
-// checkPlainTopic refuses to use a plain topic as a stream whose arguments ask for something else than the topic has. Arguments that are not
-// given match everything: the topic was not made for AMQP clients.
+// checkPlainTopic refuses to declare a Kafka topic as a stream with arguments that contradict the topic's settings.
+// Omitted arguments match any setting.
 func (s *Topology) checkPlainTopic(topic *meta.Topic, stream *meta.Queue) error {
 	if err := stream.Check(); err != nil {
 		return refusal.Of(err)
@@ -69,13 +69,13 @@ func (s *Topology) checkPlainTopic(topic *meta.Topic, stream *meta.Queue) error 
 	return nil
 }
 
-// locked refuses a connection that an exclusive queue does not belong to.
+// locked returns the error for a connection that does not own an exclusive queue.
 func locked(q *meta.Queue) error {
 	return refusal.Errorf(refusal.Locked, "cannot obtain exclusive access to locked queue '%s' in vhost '%s'. "+
 		"It could be originally declared on another connection or the exclusive property value does not match that of the original declaration.", q.Name, q.VHost)
 }
 
-// CheckOwner refuses the exclusive queue of another connection.
+// CheckOwner refuses the use of another connection's exclusive queue.
 func CheckOwner(topic *meta.Topic, owner string) error {
 	if q := topic.Queue; q != nil && q.Exclusive && q.Owner != owner {
 		return locked(q)
@@ -85,7 +85,7 @@ func CheckOwner(topic *meta.Topic, owner string) error {
 
 func quoted(v any) string { return fmt.Sprintf("'%v'", v) }
 
-// described shows the value of an argument.
+// described formats the value of an argument as RabbitMQ does.
 func described(v any) string {
 	switch v := v.(type) {
 	case nil:

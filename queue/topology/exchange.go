@@ -14,10 +14,10 @@ import (
 	"github.com/balsa-broker/balsa/queue/router"
 )
 
-// Exchange is an exchange, and a client's exchange.declare.
+// Exchange is a request to declare an exchange.
 type Exchange struct {
 	VHost, Name, Type string
-	// Passive only asks whether the exchange exists.
+	// Passive only checks that the exchange exists.
 	Passive, Durable, AutoDelete, Internal bool
 	Arguments                              fieldtable.Table
 }
@@ -26,7 +26,8 @@ var exchangeTypes = []string{"direct", "fanout", "topic", "headers", meta.HashEx
 
 const alternateExchange = meta.AlternateArgument
 
-// DeclareExchange makes an exchange, or checks that the one of this name is the same. It returns when every broker knows it.
+// DeclareExchange creates an exchange, or checks that the existing one is equivalent. It returns when every broker
+// knows it.
 func (s *Topology) DeclareExchange(ctx context.Context, x Exchange) error {
 	img := s.Node.Image()
 	if old := img.Exchange(x.VHost, x.Name); old != nil && (x.Name != "" || x.Passive) {
@@ -59,7 +60,7 @@ func (s *Topology) DeclareExchange(ctx context.Context, x Exchange) error {
 	err = s.propose(ctx, meta.SetExchange{Name: meta.QueueName{VHost: x.VHost, Name: x.Name}, Exchange: meta.Exchange{
 		Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: arguments,
 	}})
-	for errors.Is(err, meta.ErrExists) { // another client was first; this broker may not know yet
+	for errors.Is(err, meta.ErrExists) { // another client was faster, and this broker may not know it yet
 		changed := s.Node.Changed()
 		if old := s.Node.Image().Exchange(x.VHost, x.Name); old != nil {
 			return s.redeclareExchange(ctx, old, &x)
@@ -73,7 +74,8 @@ func (s *Topology) DeclareExchange(ctx context.Context, x Exchange) error {
 	return refusal.Of(err)
 }
 
-// redeclareExchange answers the declaration of an exchange that exists. The declaration that made it may not be complete yet.
+// redeclareExchange answers the declaration of an existing exchange. It waits for all brokers, because the declaration
+// that created the exchange may still be in progress.
 func (s *Topology) redeclareExchange(ctx context.Context, old *meta.Exchange, x *Exchange) error {
 	if err := sameExchange(old, x); err != nil {
 		return err
@@ -107,7 +109,7 @@ func (x *Exchange) checkType(img *meta.Image) error {
 
 var errDefaultExchange = refusal.Errorf(refusal.Forbidden, "operation not permitted on the default exchange")
 
-// encodeArguments is the form in which the metadata has arguments.
+// encodeArguments encodes arguments as the metadata stores them.
 func encodeArguments(t fieldtable.Table) (string, error) {
 	if len(t) == 0 {
 		return "", nil
@@ -123,11 +125,11 @@ func decodeArguments(b string) fieldtable.Table {
 	if b == "" {
 		return nil
 	}
-	t, _, _ := fieldtable.Read([]byte(b)) // encodeArguments has written it
+	t, _, _ := fieldtable.Read([]byte(b)) // written by encodeArguments, so it is valid
 	return t
 }
 
-// sameExchange refuses a declaration that differs from the exchange, in RabbitMQ's words.
+// sameExchange refuses a declaration that differs from the existing exchange, with RabbitMQ's error texts.
 func sameExchange(old *meta.Exchange, x *Exchange) error {
 	if x.Passive {
 		return nil
@@ -155,7 +157,7 @@ func sameExchange(old *meta.Exchange, x *Exchange) error {
 	return nil
 }
 
-// DeleteExchange deletes an exchange with its bindings. What does not exist counts as deleted.
+// DeleteExchange deletes an exchange with its bindings. It succeeds if the exchange does not exist.
 func (s *Topology) DeleteExchange(ctx context.Context, vhost, name string, ifUnused bool) error {
 	switch {
 	case name == "":

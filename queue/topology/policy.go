@@ -15,12 +15,12 @@ type Policy struct {
 	VHost, Name string
 	Pattern     string // a regular expression
 	ApplyTo     string // queues, classic_queues, quorum_queues, streams, exchanges or all; empty: all
-	Priority    int32  // of several that match the highest counts
+	Priority    int32  // of several matching policies, the highest priority wins
 	Definition  map[string]any
 	Operator    bool // an operator policy bounds what arguments and ordinary policies set
 }
 
-// policyKey is the name under which the metadata has a policy.
+// policyKey returns the key under which the metadata stores a policy.
 func policyKey(vhost, name string, operator bool) meta.QueueName {
 	if operator {
 		name = meta.OperatorPrefix + name
@@ -28,7 +28,7 @@ func policyKey(vhost, name string, operator bool) meta.QueueName {
 	return meta.QueueName{VHost: vhost, Name: name}
 }
 
-// SetPolicy makes or replaces a policy.
+// SetPolicy creates or replaces a policy.
 func (s *Topology) SetPolicy(ctx context.Context, p Policy) error {
 	definition, err := json.Marshal(p.Definition)
 	if err != nil {

@@ -10,36 +10,39 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// A queue that is exclusive or not durable belongs to the broker on which it was declared: its only replica is there. It is deleted when the
-// process of that broker ends, and an exclusive one with its connection. Whoever finds such an orphan deletes it: the broker itself when it
-// is back, otherwise the controller once the broker is fenced.
+// A queue that is exclusive or not durable is temporary. Its only replica is on the broker that declared it. It is
+// deleted when that broker's process ends or, if it is exclusive, when its connection closes. The broker deletes such
+// orphans itself after a restart. If it does not return, the controller deletes them once it has fenced the broker.
 
 const (
 	orphansEvery = time.Second
-	// CloseWait bounds how long the end of a connection waits for its queues to go. Afterwards they go in the background.
+	// CloseWait bounds how long closing a connection or a consumer waits for the deletions that it causes. They then
+	// continue in the background.
 	CloseWait = 5 * time.Second
-	// closedFor is how long a closed connection is remembered: a declaration may have been under way.
+	// closedFor is how long a closed connection is remembered, because one of its declarations may still be in
+	// progress.
 	closedFor = 5 * time.Minute
 )
 
-// owners are the connections to which exclusive queues belong.
+// owners tracks the connections that own exclusive queues. mu guards all fields.
 type owners struct {
 	mu     sync.Mutex
 	open   map[string]bool
 	closed map[string]time.Time
-	queues map[meta.TopicID]string // the owners of the exclusive queues that this broker has not deleted itself
+	queues map[meta.TopicID]string // the owner of each exclusive queue that this broker has not deleted
 	lost   func(owner string)      // see OnOwnerLost
 }
 
-// OnOwnerLost sets a function that is called for a connection whose exclusive queue was deleted by another broker, usually because this one was
-// paused or cut off. The connection must be closed: its client would wait for messages for ever.
+// OnOwnerLost sets a function to call for a connection whose exclusive queue was deleted by another broker, usually
+// because this one was paused or cut off. The connection must be closed, or its client would wait for messages forever.
 func (s *Topology) OnOwnerLost(f func(owner string)) {
 	s.owners.mu.Lock()
 	defer s.owners.mu.Unlock()
 	s.owners.lost = f
 }
 
-// track begins to watch an exclusive queue of this process, which the image must have had already. It ignores other topics.
+// track starts to watch an exclusive queue of this process, which must already be in the metadata image. It ignores
+// other topics.
 func (s *Topology) track(t *meta.Topic) {
 	if !t.Temporary() || !t.Queue.Exclusive || t.Queue.Broker != s.Self || t.Queue.Run != s.process {
 		return
@@ -59,12 +62,13 @@ func (s *Topology) untrack(t *meta.Topic) {
 	delete(s.owners.queues, t.ID)
 }
 
-// reportLostOwners reports the connections whose exclusive queues are gone.
+// reportLostOwners reports the connections whose exclusive queues no longer exist.
 func (s *Topology) reportLostOwners() {
 	o := &s.owners
 	var lost []string
 	o.mu.Lock()
-	topics, report := s.Node.Image().TopicsByID, o.lost // read under the lock, so it is as new as all that is tracked
+	// The image is read under the lock, so it is at least as new as every tracked queue.
+	topics, report := s.Node.Image().TopicsByID, o.lost
 	for id, owner := range o.queues {
 		if topics[id] != nil {
 			continue
@@ -80,7 +84,7 @@ func (s *Topology) reportLostOwners() {
 	}
 }
 
-// add notes that a connection is to have an exclusive queue.
+// add records that a connection is about to own an exclusive queue.
 func (o *owners) add(owner string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -90,7 +94,7 @@ func (o *owners) add(owner string) {
 	o.open[owner] = true
 }
 
-// close notes that a connection has ended. It returns false if that had no exclusive queue.
+// close records that a connection has closed. It returns false if the connection never owned an exclusive queue.
 func (o *owners) close(owner string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -109,7 +113,7 @@ func (o *owners) isClosed(owner string) bool {
 	return ok
 }
 
-// prune drops those that were closed long ago, and says whether there are others.
+// prune forgets the connections that closed long ago, and reports whether any closed ones remain.
 func (o *owners) prune() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -117,7 +121,8 @@ func (o *owners) prune() bool {
 	return len(o.closed) > 0
 }
 
-// placeTemporary makes a new queue belong to this broker, and returns where its replicas go.
+// placeTemporary assigns a new temporary queue to this process, and places its replicas in spec. It ignores other
+// queues.
 func (s *Topology) placeTemporary(q *meta.Queue, spec *cluster.TopicSpec) {
 	if q.Stream || q.Durable && !q.Exclusive {
 		return
@@ -126,7 +131,7 @@ func (s *Topology) placeTemporary(q *meta.Queue, spec *cluster.TopicSpec) {
 	if q.Exclusive {
 		s.owners.add(q.Owner)
 	}
-	spec.Configs["flush.policy"] = "replicated" // it goes with the process: nothing has to be durable
+	spec.Configs["flush.policy"] = "replicated" // the queue ends with the process, so nothing is synced
 	if img := s.Node.Image(); img.Draining(s.Self) && !img.PlacesOnDrained() {
 		spec.ReplicationFactor = 1
 		return
@@ -139,7 +144,7 @@ func (s *Topology) placeTemporary(q *meta.Queue, spec *cluster.TopicSpec) {
 	spec.Partitions, spec.ReplicationFactor = -1, -1
 }
 
-// orphaned says whether the broker or the connection to which a queue belongs is gone, as far as this broker knows.
+// orphaned reports whether a temporary queue has lost its process or its connection, as far as this broker knows.
 func (s *Topology) orphaned(img *meta.Image, t *meta.Topic) bool {
 	q := t.Queue
 	switch {
@@ -151,7 +156,7 @@ func (s *Topology) orphaned(img *meta.Image, t *meta.Topic) bool {
 	return q.Run != s.process || q.Exclusive && s.owners.isClosed(q.Owner)
 }
 
-// ConnectionClosed deletes the exclusive queues of a connection. It waits until they are gone, but not for long.
+// ConnectionClosed deletes the exclusive queues of a connection. It waits for the deletion for up to CloseWait.
 func (s *Topology) ConnectionClosed(owner string) {
 	if !s.owners.close(owner) {
 		return
@@ -159,10 +164,10 @@ func (s *Topology) ConnectionClosed(owner string) {
 	ctx, cancel := context.WithTimeout(s.Ctx, CloseWait)
 	defer cancel()
 	s.deleteOrphans(ctx, func(q *meta.Queue) bool { return q.Exclusive && q.Owner == owner })
-	_ = s.Node.Everywhere(ctx) // the client may connect to another broker, and declare them again
+	_ = s.Node.Everywhere(ctx) // the client may reconnect to another broker and declare them again
 }
 
-// watchOrphans deletes queues whose broker or connection has gone.
+// watchOrphans periodically deletes the temporary queues that have lost their process or their connection.
 func (s *Topology) watchOrphans() {
 	var seen *meta.Image
 	led := false
@@ -180,7 +185,7 @@ func (s *Topology) watchOrphans() {
 	}
 }
 
-// deleteOrphans deletes some of the orphaned queues. It returns false if not all could be deleted.
+// deleteOrphans deletes the orphaned queues that some selects. It returns false if a deletion failed.
 func (s *Topology) deleteOrphans(ctx context.Context, some func(*meta.Queue) bool) bool {
 	img := s.Node.Image()
 	var ids []meta.TopicID

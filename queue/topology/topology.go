@@ -43,13 +43,13 @@ func Lookup(img *meta.Image, vhost, name, owner string) (*meta.Topic, error) {
 	return t, CheckOwner(t, owner)
 }
 
-// CreateVHost makes a virtual host. It may exist already.
+// CreateVHost creates a virtual host unless it exists.
 func (s *Topology) CreateVHost(ctx context.Context, name string) error {
 	return s.change(ctx, meta.SetVHost{Name: name, Exists: true})
 }
 
-// DeleteVHost deletes a virtual host with all that is in it: queues and their messages, streams that were declared there, exchanges,
-// bindings and policies. Topics that no AMQP client declared stay.
+// DeleteVHost deletes a virtual host with its queues, declared streams, exchanges, bindings and policies. Kafka topics
+// that were not declared as streams are kept.
 func (s *Topology) DeleteVHost(ctx context.Context, name string) error {
 	if err := s.CheckVHost(name); err != nil {
 		return err
@@ -73,7 +73,7 @@ func (s *Topology) change(ctx context.Context, c meta.Command) error {
 	return refusal.Of(s.propose(ctx, c))
 }
 
-// propose is change with the metadata's own errors.
+// propose is like change, but returns the metadata's errors unconverted.
 func (s *Topology) propose(ctx context.Context, c meta.Command) error {
 	if s.Node.Image().Feature(meta.FeatureBalsa) < meta.QueuesLevel {
 		return refusal.Errorf(refusal.Invalid, "%s", meta.NoQueues) // an older broker could not read the command
@@ -94,7 +94,7 @@ type Declared struct {
 	Topic                          *meta.Topic
 }
 
-// Queue finds a queue or stream. It returns false if there is none.
+// Queue returns a queue or stream, or false if it does not exist.
 func (s *Topology) Queue(vhost, name string) (Declared, bool) {
 	img := s.Node.Image()
 	t := img.Queue(vhost, name)
@@ -109,10 +109,10 @@ func (s *Topology) Queue(vhost, name string) (Declared, bool) {
 	return d, true
 }
 
-// Name is what a message about a queue, a stream or a topic calls it.
+// Name returns the name of a queue, stream or topic, for error messages.
 func Name(t *meta.Topic) string { return NameIn(meta.DefaultVHost, t) }
 
-// NameIn is the name that AMQP clients of a vhost have for the queue or stream of a topic.
+// NameIn returns the name by which the clients of a virtual host know the queue or stream of a topic.
 func NameIn(vhost string, t *meta.Topic) string {
 	switch {
 	case t == nil:
