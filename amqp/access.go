@@ -90,13 +90,10 @@ func (ch *channel) allowedTopology(id wire.MethodID, method any, name string) er
 	return wire.Errorf(wire.AccessRefused, "only super users may use %s", id)
 }
 
-// outlet caches the last destination that a channel was permitted to publish to.
-type outlet = auth.Publisher
-
 // allowedPublish checks the permission for the incoming message.
 func (ch *channel) allowedPublish() error {
 	m := &ch.content
-	return ch.c.allowedMessage(&ch.outlet, &message.Message{Exchange: m.exchange, RoutingKey: m.key, Properties: m.properties})
+	return ch.c.allowedMessage(&ch.permitted, &message.Message{Exchange: m.exchange, RoutingKey: m.key, Properties: m.properties})
 }
 
 // allowedCommit checks the messages of a transaction again, because a permission may have been revoked since they
@@ -129,12 +126,12 @@ func (c *conn) allowedMessage(p *auth.Publisher, m *message.Message) error {
 	return nil
 }
 
-// rightsInterval is how soon consumers are checked after a change of the ACLs or the settings.
-const rightsInterval = 500 * time.Millisecond
+// permissionsInterval is how soon consumers are checked after a change of the ACLs or the settings.
+const permissionsInterval = 500 * time.Millisecond
 
-// watchRights cancels the consumers of clients that have lost the permission to read their queues.
-func (s *Server) watchRights() {
-	tick := time.NewTicker(rightsInterval)
+// watchPermissions cancels the consumers of clients that have lost the permission to read their queues.
+func (s *Server) watchPermissions() {
+	tick := time.NewTicker(permissionsInterval)
 	defer tick.Stop()
 	for rules := s.o.Guard.Rules(); ; {
 		select {
@@ -147,14 +144,14 @@ func (s *Server) watchRights() {
 			continue
 		}
 		rules = now
-		for _, k := range s.unlawful() {
+		for _, k := range s.unauthorizedConsumers() {
 			go k.revoke()
 		}
 	}
 }
 
-// unlawful lists the consumers whose clients may not read the queue.
-func (s *Server) unlawful() (list []*consumer) {
+// unauthorizedConsumers lists the consumers whose clients may not read the queue.
+func (s *Server) unauthorizedConsumers() (list []*consumer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.conns {
@@ -178,7 +175,7 @@ func (k *consumer) revoke() {
 	known := ch.consumers[k.tag] == k
 	if known {
 		k.active = false
-		ch.tellCancelled(k)
+		ch.notifyCancelled(k)
 	}
 	c.mu.Unlock()
 	if !known {
@@ -186,8 +183,8 @@ func (k *consumer) revoke() {
 	}
 	_ = k.queue.Cancel(c.ctx) // it fails only if the connection is closing
 	c.mu.Lock()
-	k.over = true
-	ends := ch.ends(k)
+	k.stopped = true
+	ends := ch.removeIfDone(k)
 	c.mu.Unlock()
 	if ends {
 		k.queue.Close()

@@ -24,8 +24,8 @@ type channel struct {
 	tx        *transaction     // nil unless the channel is transactional
 	mailbox   string           // the name of the channel's mailbox for direct replies, if it has one
 	content   content
-	outlet    outlet
-	returned  []*consumer // consumers that have requeued or rejected messages since the last flush
+	permitted auth.Publisher // caches the last destination that the channel may publish to
+	returned  []*consumer    // consumers that have requeued or rejected messages since the last flush
 
 	// The connection's lock guards the fields below.
 	closed    bool // by either side; frames are then ignored until channel.close-ok
@@ -57,7 +57,7 @@ func (c *conn) handle(f wire.Frame) error {
 		if ch.busy == nil {
 			return ch.handle(f)
 		}
-		if ch.keep(f) {
+		if ch.enqueue(f) {
 			return nil
 		}
 		if err := ch.catchUp(); err != nil {
@@ -216,9 +216,9 @@ func (ch *channel) flushReturned() {
 	ch.returned = ch.returned[:0]
 }
 
-// beside runs a method that may wait for other brokers on its own goroutine. The reader continues with other channels
+// runAsync runs a method that may wait for other brokers on its own goroutine. The reader continues with other channels
 // meanwhile.
-func (ch *channel) beside(id wire.MethodID, run func() error) {
+func (ch *channel) runAsync(id wire.MethodID, run func() error) {
 	done := make(chan struct{})
 	ch.busy = done
 	go func() {

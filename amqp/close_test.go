@@ -21,8 +21,8 @@ func TestClientClosesSocketFirst(t *testing.T) {
 		if list := s.Connections(); len(list) != 0 {
 			t.Errorf("a closed connection is listed: %+v", list)
 		}
-		if after, _ := r.ends(); after != goodbyeTime {
-			t.Errorf("the broker closed the socket after %v, want %v", after, goodbyeTime)
+		if after, _ := r.ends(); after != closeTimeout {
+			t.Errorf("the broker closed the socket after %v, want %v", after, closeTimeout)
 		}
 		if got := bodies(m, "q"); len(got) != 0 {
 			t.Errorf("published after the close: %v", got)

@@ -16,7 +16,7 @@ type confirms struct {
 	window  fifo[published] // in tag order: all unanswered or unwritten messages, and some finished ones
 	done    int             // the length of the answered prefix of window
 	early   []uint64        // tags answered out of order and not yet written
-	written int             // out-of-order confirms written since the last call of forget
+	written int             // out-of-order confirms written since the last call of compact
 	failed  bool            // a message was refused
 }
 
@@ -86,7 +86,7 @@ func (c *confirms) answered(tag uint64, ok bool) int {
 	return int(list[i].size)
 }
 
-// find returns the index of a tag. The index follows from the tag unless forget has removed entries.
+// find returns the index of a tag. The index follows from the tag unless compact has removed entries.
 func find(list []published, tag uint64) int {
 	i := tag - list[0].tag
 	if i < uint64(len(list)) && list[i].tag == tag {
@@ -140,7 +140,8 @@ func (c *confirms) appendTo(dst []byte, channel uint16) []byte {
 		}
 		p := &list[find(list, tag)]
 		ack := p.state == acked
-		if p.state = nackWritten; ack {
+		p.state = nackWritten
+		if ack {
 			p.state = ackWritten
 		}
 		switch {
@@ -154,14 +155,14 @@ func (c *confirms) appendTo(dst []byte, channel uint16) []byte {
 	c.written += len(c.early)
 	c.early = c.early[:0]
 	if c.written > max(1000, c.window.len()/2) {
-		c.forget()
+		c.compact()
 	}
 	return dst
 }
 
-// forget removes the messages whose confirms are written. While one message waits for its queue, the client may publish
+// compact removes the messages whose confirms are written. While one message waits for its queue, the client may publish
 // millions to other queues.
-func (c *confirms) forget() {
+func (c *confirms) compact() {
 	var kept []published
 	for _, p := range c.window.list() {
 		if p.state == waiting {

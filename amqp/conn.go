@@ -29,19 +29,19 @@ const (
 	readBuffer    = 256 << 10 // and of a busy one
 	evictionTime  = 500 * time.Millisecond
 	handshakeTime = 10 * time.Second
-	goodbyeTime   = 10 * time.Second // the wait for close-ok, or for the client to close its socket
+	closeTimeout  = 10 * time.Second // the wait for close-ok, or for the client to close its socket
 )
 
 // conn is a client's connection. Its reader goroutine runs serve and owns the fields before mu.
 type conn struct {
-	s        *Server
-	nc       *listener.Conn
-	listener string
-	identity auth.Identity // constant after the handshake
-	forget   func()        // if not nil, unregisters the callback for the deletion of the user
-	log      *slog.Logger
-	owner    string // identifies the connection in the cluster, as the owner of exclusive queues
-	started  time.Time
+	s           *Server
+	nc          *listener.Conn
+	listener    string
+	identity    auth.Identity // constant after the handshake
+	unwatchUser func()        // if not nil, unregisters the callback for the deletion of the user
+	log         *slog.Logger
+	owner       string // identifies the connection in the cluster, as the owner of exclusive queues
+	started     time.Time
 
 	ctx    context.Context // ends with the connection
 	cancel context.CancelFunc
@@ -85,7 +85,7 @@ type conn struct {
 	published   bool // the client has published, so it receives connection.blocked
 	ended       bool // nothing more is written
 	tick        *time.Timer
-	ticks       liveness
+	ticks       heartbeatState
 	reauth      *time.Timer // checks the session
 	throttle    *time.Timer // set while deliveries are paused by a quota
 }
@@ -113,8 +113,8 @@ func (c *conn) serve() {
 	case code == 0:
 		c.kill() // the socket has failed
 	}
-	_ = c.nc.SetWriteDeadline(time.Now().Add(goodbyeTime)) // a client that does not read must not block the close
-	c.cancel()                                             // ends the methods that wait for the queues
+	_ = c.nc.SetWriteDeadline(time.Now().Add(closeTimeout)) // a client that does not read must not block the close
+	c.cancel()                                              // ends the methods that wait for the queues
 	c.mu.Lock()
 	c.changed.Broadcast()
 	c.mu.Unlock()
@@ -127,7 +127,7 @@ func (c *conn) serve() {
 	}
 	c.dropInput()
 	if code != 0 {
-		c.sayGoodbye(err)
+		c.sendClose(err)
 	}
 	c.s.q.ConnectionClosed(c.owner)
 	if errors.Is(err, errClosedByClient) {
@@ -282,8 +282,8 @@ func (c *conn) kill() {
 	c.mu.Unlock()
 }
 
-// sayGoodbye sends connection.close for err, and waits for the client's close-ok.
-func (c *conn) sayGoodbye(err error) {
+// sendClose sends connection.close for err, and waits for the client's close-ok.
+func (c *conn) sendClose(err error) {
 	code, text := replyOf(err)
 	c.noteClose(code, err)
 	m := &wire.ConnectionClose{ReplyCode: code, ReplyText: text}
@@ -291,7 +291,7 @@ func (c *conn) sayGoodbye(err error) {
 		m.ClassID, m.MethodID = e.id.Class(), e.id.Method()
 	}
 	c.sendLast(m)
-	_ = c.nc.SetDeadline(time.Now().Add(goodbyeTime))
+	_ = c.nc.SetDeadline(time.Now().Add(closeTimeout))
 	c.flush()
 	c.discard()
 }
@@ -321,10 +321,10 @@ func (c *conn) discard() {
 	}
 }
 
-// awaitHangUp reads and discards until the client closes its socket, for goodbyeTime at most. If the broker closed first, some clients would
+// awaitHangUp reads and discards until the client closes its socket, for closeTimeout at most. If the broker closed first, some clients would
 // report a lost connection, and those that still write buffered frames would get a reset instead of connection.close-ok.
 func (c *conn) awaitHangUp() {
-	_ = c.nc.SetReadDeadline(time.Now().Add(goodbyeTime))
+	_ = c.nc.SetReadDeadline(time.Now().Add(closeTimeout))
 	if !c.stopping() { // checked after the deadline was set, because stop sets its own
 		_, _ = io.Copy(io.Discard, c.nc)
 	}

@@ -14,27 +14,27 @@ import (
 
 // consumer is a basic.consume, or a basic.get that found a message. The connection's lock guards the fields after get.
 type consumer struct {
-	ch    *channel
-	tag   string
-	queue queue.Consumer // set before the consumer is active
-	name  string         // the queue name
-	noAck bool
-	alone bool
-	get   bool
-	// counts is set if deliveries get the header x-delivery-count. As in RabbitMQ, only quorum queues (and queues with
+	ch        *channel
+	tag       string
+	queue     queue.Consumer // set before the consumer is active
+	name      string         // the queue name
+	noAck     bool
+	exclusive bool
+	get       bool
+	// addsDeliveryCount is set if deliveries get the header x-delivery-count. As in RabbitMQ, only quorum queues (and queues with
 	// x-retries) add it, because some clients cannot read it.
-	counts bool
+	addsDeliveryCount bool
 
 	ownTimeout time.Duration // x-consumer-timeout of basic.consume; 0 if the queue's timeout applies
 	timeout    time.Duration // how long the client may leave a delivery unacknowledged
 
-	prefetch int  // the basic.qos value when the consumer began; 0 for no limit
-	limit    int  // the prefetch given to the queue: the lower of prefetch and the channel's limit
-	active   bool // consume-ok was sent, and the consumer gets messages
-	awake    bool // it is in output.awake, or is added when it becomes active
-	starved  bool // it was skipped because of the channel's limit
-	over     bool // it gets no more deliveries, and ends when all are settled
-	held     int  // unsettled deliveries
+	prefetch  int  // the basic.qos value when the consumer began; 0 for no limit
+	limit     int  // the prefetch given to the queue: the lower of prefetch and the channel's limit
+	active    bool // consume-ok was sent, and the consumer gets messages
+	awake     bool // it is in output.awake, or is added when it becomes active
+	starved   bool // it was skipped because of the channel's limit
+	stopped   bool // it gets no more deliveries, and ends when all are settled
+	unsettled int  // unsettled deliveries
 }
 
 // wake makes the writer take deliveries for the consumer. It is queue.Consume.Wake.
@@ -52,8 +52,8 @@ func (k *consumer) wakeNow() {
 	k.awake = true
 }
 
-// room returns how many messages the consumer may get now, up to most. The caller holds the lock.
-func (k *consumer) room(most int) int {
+// credit returns how many messages the consumer may get now, up to most. The caller holds the lock.
+func (k *consumer) credit(most int) int {
 	if !k.active || k.ch.closed {
 		return 0
 	}
@@ -109,7 +109,7 @@ func (ch *channel) consume(id wire.MethodID, m *wire.BasicConsume) error {
 	c := ch.c
 	c.mu.Lock()
 	twice := ch.consumers[m.ConsumerTag] != nil
-	k := &consumer{ch: ch, tag: m.ConsumerTag, name: name, noAck: m.NoAck, alone: m.Exclusive, prefetch: ch.prefetch}
+	k := &consumer{ch: ch, tag: m.ConsumerTag, name: name, noAck: m.NoAck, exclusive: m.Exclusive, prefetch: ch.prefetch}
 	k.limit = lower(ch.prefetch, ch.limit)
 	c.mu.Unlock()
 	if twice {
@@ -118,15 +118,15 @@ func (ch *channel) consume(id wire.MethodID, m *wire.BasicConsume) error {
 	if name == queue.ReplyTo && ch.mailbox != "" {
 		return preconditionFailed("reply consumer already set")
 	}
-	ch.beside(id, func() error {
-		k.queue, err = c.s.q.Consume(c.named(), queue.Consume{
+	ch.runAsync(id, func() error {
+		k.queue, err = c.s.q.Consume(c.clientContext(), queue.Consume{
 			VHost: c.vhost, Queue: name, Tag: k.tag, Owner: c.owner, Prefetch: k.limit, NoAck: k.noAck, Exclusive: m.Exclusive,
 			Arguments: m.Arguments, Wake: k.wake, Cancelled: k.cancelled,
 		})
 		if err != nil {
 			return err
 		}
-		k.counts, k.ownTimeout = c.countsFailures(name), options.TimeoutOf(m.Arguments[meta.ConsumerTimeout])
+		k.addsDeliveryCount, k.ownTimeout = c.countsFailures(name), options.TimeoutOf(m.Arguments[meta.ConsumerTimeout])
 		k.refreshTimeout()
 		if m, ok := k.queue.(*queue.Mailbox); ok {
 			ch.mailbox = m.Name()
@@ -134,14 +134,14 @@ func (ch *channel) consume(id wire.MethodID, m *wire.BasicConsume) error {
 		ch.reply(m.NoWait, &wire.BasicConsumeOk{ConsumerTag: k.tag})
 		c.mu.Lock()
 		ch.consumers[k.tag], ch.open[k] = k, struct{}{}
-		if k.over { // cancelled meanwhile
-			ch.tellCancelled(k)
+		if k.stopped { // cancelled meanwhile
+			ch.notifyCancelled(k)
 		} else if k.active = true; k.awake {
 			k.awake = false
 			k.wakeNow()
 		}
 		c.mu.Unlock()
-		if c.allowedRead(id, name) != nil { // the permission was revoked before watchRights could see the consumer
+		if c.allowedRead(id, name) != nil { // the permission was revoked before watchPermissions could see the consumer
 			k.revoke()
 		}
 		return nil
@@ -179,28 +179,28 @@ func (ch *channel) limitConsumers() {
 func (k *consumer) cancelled(error) {
 	k.ch.c.mu.Lock()
 	defer k.ch.c.mu.Unlock()
-	k.over = true
+	k.stopped = true
 	if k.ch.consumers[k.tag] == k {
-		k.ch.tellCancelled(k)
+		k.ch.notifyCancelled(k)
 	}
 }
 
-// tellCancelled removes a consumer, and sends basic.cancel if the client has the capability consumer_cancel_notify. The
+// notifyCancelled removes a consumer, and sends basic.cancel if the client has the capability consumer_cancel_notify. The
 // caller holds the lock.
-func (ch *channel) tellCancelled(k *consumer) {
+func (ch *channel) notifyCancelled(k *consumer) {
 	if wants, _ := ch.c.capabilities["consumer_cancel_notify"].(bool); wants {
 		ch.c.sendNow(ch.id, &wire.BasicCancel{ConsumerTag: k.tag, NoWait: true})
 	}
 	delete(ch.consumers, k.tag)
-	if ch.ends(k) {
+	if ch.removeIfDone(k) {
 		go k.queue.Close() // the engine may be the caller, and hold one of its own locks
 	}
 }
 
-// ends removes k if it gets no more deliveries and all are settled, and reports whether it did. The caller holds the
+// removeIfDone removes k if it gets no more deliveries and all are settled, and reports whether it did. The caller holds the
 // lock, and must then close k.queue without it.
-func (ch *channel) ends(k *consumer) bool {
-	if _, open := ch.open[k]; !open || !k.over || k.held > 0 {
+func (ch *channel) removeIfDone(k *consumer) bool {
+	if _, open := ch.open[k]; !open || !k.stopped || k.unsettled > 0 {
 		return false
 	}
 	k.active = false
@@ -225,13 +225,13 @@ func (ch *channel) cancel(id wire.MethodID, m *wire.BasicCancel) {
 	if k.name == queue.ReplyTo {
 		ch.mailbox = ""
 	}
-	ch.beside(id, func() error {
+	ch.runAsync(id, func() error {
 		if err := k.queue.Cancel(c.ctx); err != nil {
 			return err
 		}
 		c.mu.Lock()
-		k.over = true
-		ends := ch.ends(k)
+		k.stopped = true
+		ends := ch.removeIfDone(k)
 		c.mu.Unlock()
 		if ends {
 			k.queue.Close()
@@ -244,7 +244,7 @@ func (ch *channel) cancel(id wire.MethodID, m *wire.BasicCancel) {
 // countsFailures reports whether the messages of a queue get the header x-delivery-count.
 func (c *conn) countsFailures(name string) bool {
 	q, _ := c.s.q.Queue(c.vhost, name)
-	return q.Type == "quorum" || q.Arguments["x-retries"] != nil
+	return q.Type == "quorum" || options.FlagsOf(q.Arguments).Retries
 }
 
 func (ch *channel) get(id wire.MethodID, m *wire.BasicGet) error {
@@ -255,10 +255,10 @@ func (ch *channel) get(id wire.MethodID, m *wire.BasicGet) error {
 	if err != nil {
 		return err
 	}
-	ch.beside(id, func() error {
+	ch.runAsync(id, func() error {
 		c := ch.c
 		c.awaitDeliveryQuota()
-		d, from, ready, err := c.s.q.Get(c.named(), c.vhost, name, c.owner)
+		d, from, ready, err := c.s.q.Get(c.clientContext(), c.vhost, name, c.owner)
 		if err != nil {
 			return err
 		}
@@ -266,11 +266,11 @@ func (ch *channel) get(id wire.MethodID, m *wire.BasicGet) error {
 			c.send(ch.id, &wire.BasicGetEmpty{})
 			return nil
 		}
-		k := &consumer{ch: ch, queue: from, name: name, noAck: m.NoAck, get: true, over: true, counts: c.countsFailures(name)}
+		k := &consumer{ch: ch, queue: from, name: name, noAck: m.NoAck, get: true, stopped: true, addsDeliveryCount: c.countsFailures(name)}
 		k.refreshTimeout()
 		c.mu.Lock()
 		ch.open[k] = struct{}{}
-		c.got = append(c.got, got{k, *d, uint32(ready)})
+		c.gets = append(c.gets, getReply{k, *d, uint32(ready)})
 		c.startWriter()
 		c.mu.Unlock()
 		return nil
@@ -289,10 +289,10 @@ func (ch *channel) settle(tag uint64, multiple bool, o queue.Outcome) error {
 		return preconditionFailed("unknown delivery tag %d", tag)
 	}
 	if ch.tx != nil {
-		ch.tx.settled = append(ch.tx.settled, settled{slices.Clone(ds), o})
+		ch.tx.settled = append(ch.tx.settled, txOutcome{slices.Clone(ds), o})
 		return nil
 	}
-	c.numbers = ch.tellQueues(ds, o, c.numbers[:0])
+	c.numbers = ch.settleWithQueues(ds, o, c.numbers[:0])
 	return nil
 }
 
@@ -311,14 +311,15 @@ func (ch *channel) recover(requeue bool, reply any) error {
 	return nil
 }
 
-// tellQueues settles deliveries with their queues. numbers is scratch space, which it returns for reuse.
-func (ch *channel) tellQueues(ds []delivery, o queue.Outcome, numbers []uint64) []uint64 {
+// settleWithQueues settles deliveries with their queues. numbers is scratch space, which it returns for reuse.
+func (ch *channel) settleWithQueues(ds []delivery, o queue.Outcome, numbers []uint64) []uint64 {
 	for len(ds) > 0 {
 		k := ds[0].consumer
 		numbers = numbers[:0]
 		count := 0
 		for ; len(ds) > 0 && ds[0].consumer == k; ds = ds[1:] {
-			if count++; ds[0].number != takenBack {
+			count++
+			if ds[0].number != requeued {
 				numbers = append(numbers, ds[0].number)
 			}
 		}
@@ -327,14 +328,14 @@ func (ch *channel) tellQueues(ds []delivery, o queue.Outcome, numbers []uint64) 
 			ch.returned = append(ch.returned, k)
 		}
 		ch.c.mu.Lock()
-		k.held -= count
+		k.unsettled -= count
 		if !k.get {
 			ch.delivered -= count
 			if ch.limit > 0 {
 				ch.wakeStarved()
 			}
 		}
-		ends := ch.ends(k)
+		ends := ch.removeIfDone(k)
 		ch.c.mu.Unlock()
 		if ends {
 			k.queue.Close()

@@ -9,14 +9,14 @@ import (
 
 // writerRound is the work of one iteration of the writer. Only the writer uses it.
 type writerRound struct {
-	got     []got
+	gets    []getReply
 	awake   []*consumer
-	unasked []unasked // settled once they are written
+	noAck   []noAckRun // settled once they are written
 	numbers []uint64
 }
 
-// unasked is a run of no-ack deliveries to one consumer.
-type unasked struct {
+// noAckRun is a run of no-ack deliveries to one consumer.
+type noAckRun struct {
 	consumer *consumer
 	count    int // how many entries of writerRound.numbers belong to it
 }
@@ -24,15 +24,15 @@ type unasked struct {
 // appendDeliveries appends the answers to gets and the deliveries of awake consumers. Consumers that may have more, or
 // that did not get a turn, stay awake.
 func (r *writerRound) appendDeliveries(c *conn, b []byte) []byte {
-	for i := range r.got {
-		g := &r.got[i]
-		if tag := r.number(g.consumer, []queue.Delivery{g.delivery}); tag != 0 {
+	for i := range r.gets {
+		g := &r.gets[i]
+		if tag := r.assignTags(g.consumer, []queue.Delivery{g.delivery}); tag != 0 {
 			m := &g.delivery.Message
 			b = wire.AppendGetOk(b, g.consumer.ch.id, tag, g.delivery.Count > 1, m.Exchange, m.RoutingKey, g.ready)
 			b = wire.AppendContent(b, g.consumer.ch.id, g.consumer.properties(&g.delivery), m.Body, c.frameMax)
 		}
 	}
-	clear(r.got)
+	clear(r.gets)
 	for i, k := range r.awake {
 		if len(b) >= writeAt {
 			c.mu.Lock()
@@ -51,19 +51,19 @@ func (r *writerRound) take(k *consumer, b []byte) []byte {
 	c := k.ch.c
 	c.mu.Lock()
 	k.awake = false // cleared before Take, so that a later delivery wakes the consumer again
-	limit := k.room(takeAtOnce)
+	limit := k.credit(takeAtOnce)
 	if limit == 0 {
 		c.mu.Unlock()
 		return b
 	}
-	k.held++ // keeps a consumer that is cancelled now from ending while the writer has its messages
+	k.unsettled++ // keeps a consumer that is cancelled now from ending while the writer has its messages
 	c.mu.Unlock()
 	defer k.taken()
 	ds := k.queue.Take(limit)
 	if len(ds) == 0 {
 		return b
 	}
-	tag := r.number(k, ds)
+	tag := r.assignTags(k, ds)
 	if tag == 0 {
 		return b
 	}
@@ -81,17 +81,17 @@ func (r *writerRound) take(k *consumer, b []byte) []byte {
 // taken releases the hold that take has put on the consumer.
 func (k *consumer) taken() {
 	k.ch.c.mu.Lock()
-	k.held--
-	ends := k.ch.ends(k)
+	k.unsettled--
+	ends := k.ch.removeIfDone(k)
 	k.ch.c.mu.Unlock()
 	if ends {
 		k.queue.Close()
 	}
 }
 
-// number assigns delivery tags and returns the first. It returns 0 if the channel was closed, which has requeued the
+// assignTags assigns delivery tags and returns the first. It returns 0 if the channel was closed, which has requeued the
 // messages.
-func (r *writerRound) number(k *consumer, ds []queue.Delivery) (first uint64) {
+func (r *writerRound) assignTags(k *consumer, ds []queue.Delivery) (first uint64) {
 	ch := k.ch
 	ch.c.mu.Lock()
 	defer ch.c.mu.Unlock()
@@ -108,9 +108,9 @@ func (r *writerRound) number(k *consumer, ds []queue.Delivery) (first uint64) {
 			ch.unacked.push(delivery{ch.lastTag, ds[i].Number, k, now})
 		}
 	}
-	k.held += len(ds)
+	k.unsettled += len(ds)
 	if k.noAck {
-		r.unasked = append(r.unasked, unasked{k, len(ds)})
+		r.noAck = append(r.noAck, noAckRun{k, len(ds)})
 		ch.unwritten += len(ds)
 	} else {
 		ch.checkOverdueBy(now + k.timeout)
@@ -122,30 +122,30 @@ func (r *writerRound) number(k *consumer, ds []queue.Delivery) (first uint64) {
 	return first
 }
 
-// settleUnasked acknowledges the no-ack deliveries that were written.
-func (r *writerRound) settleUnasked() {
+// settleNoAck acknowledges the no-ack deliveries that were written.
+func (r *writerRound) settleNoAck() {
 	numbers := r.numbers
-	for _, u := range r.unasked {
+	for _, u := range r.noAck {
 		u.consumer.queue.Settle(queue.Acked, numbers[:u.count]...)
 		numbers = numbers[u.count:]
 		ch := u.consumer.ch
 		ch.c.mu.Lock()
 		ch.unwritten -= u.count
-		u.consumer.held -= u.count
+		u.consumer.unsettled -= u.count
 		ch.c.changed.Broadcast()
-		ends := ch.ends(u.consumer)
+		ends := ch.removeIfDone(u.consumer)
 		ch.c.mu.Unlock()
 		if ends {
 			u.consumer.queue.Close()
 		}
 	}
-	clear(r.unasked)
-	r.unasked, r.numbers = r.unasked[:0], r.numbers[:0]
+	clear(r.noAck)
+	r.noAck, r.numbers = r.noAck[:0], r.numbers[:0]
 }
 
 // properties returns the message's properties, with x-delivery-count if earlier deliveries have failed.
 func (k *consumer) properties(d *queue.Delivery) []byte {
-	if d.Failed == 0 || !k.counts {
+	if d.Failed == 0 || !k.addsDeliveryCount {
 		return d.Message.Properties
 	}
 	p, err := wire.ReadProperties(d.Message.Properties)

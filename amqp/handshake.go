@@ -66,8 +66,8 @@ func (c *conn) failedHandshake(err error) error {
 	return io.ErrUnexpectedEOF
 }
 
-// named returns the connection's context with the client's identity, which message traces show.
-func (c *conn) named() context.Context {
+// clientContext returns the connection's context with the client's identity, which message traces show.
+func (c *conn) clientContext() context.Context {
 	label, _ := c.properties["connection_name"].(string)
 	return queue.WithClient(c.ctx, api.ConsumerInfo{Connection: c.name(), Label: label, User: c.user})
 }
@@ -145,8 +145,8 @@ func expect[M any](c *conn) (*M, error) {
 	}
 }
 
-// liveness is the state of the heartbeat timer at its last tick.
-type liveness struct {
+// heartbeatState is the state of the heartbeat timer at its last tick.
+type heartbeatState struct {
 	reads, written uint64
 	silent         int // consecutive ticks in which the client sent nothing
 	stalled        int // consecutive ticks in which it read none of the pending output
@@ -185,7 +185,8 @@ func (c *conn) onTick() {
 	}
 	moved := c.written != c.ticks.written
 	c.ticks.written = c.written
-	if c.ticks.stalled++; moved || !c.writing {
+	c.ticks.stalled++
+	if moved || !c.writing {
 		c.ticks.stalled = 0
 	}
 	patience := 4 // two heartbeats
@@ -197,7 +198,7 @@ func (c *conn) onTick() {
 	case c.ticks.silent >= patience:
 		reason = "the client sent nothing for two heartbeats"
 	case time.Duration(c.ticks.stalled)*c.interval() > stallTime:
-		reason = "the client took nothing for too long"
+		reason = "the client read nothing for too long"
 	case !moved && !c.writing && c.heartbeat > 0 && !c.final:
 		c.out = wire.AppendHeartbeat(c.buffer())
 		c.ticks.written += wire.FrameOverhead // so that the next tick does not mistake it for other traffic

@@ -94,7 +94,7 @@ func (c *conn) info() (i ConnectionInfo, open bool) {
 		}
 		info := ChannelInfo{Number: ch.id, Consumers: len(ch.consumers), Unacked: ch.unacked.count(), GlobalLimit: ch.limit, Confirms: ch.confirms.on}
 		for _, k := range ch.consumers {
-			info.Consuming = append(info.Consuming, ConsumerInfo{Tag: k.tag, Queue: k.name, Prefetch: k.prefetch, Held: k.held, NoAck: k.noAck, Exclusive: k.alone})
+			info.Consuming = append(info.Consuming, ConsumerInfo{Tag: k.tag, Queue: k.name, Prefetch: k.prefetch, Held: k.unsettled, NoAck: k.noAck, Exclusive: k.exclusive})
 		}
 		slices.SortFunc(info.Consuming, func(a, b ConsumerInfo) int { return cmp.Compare(a.Tag, b.Tag) })
 		i.Channels = append(i.Channels, info)

@@ -120,7 +120,7 @@ func (c *conn) checkPassword(mechanism, user, password string) error {
 		return io.ErrUnexpectedEOF
 	}
 	c.identity = session.Identity
-	c.forget = c.s.o.Guard.EndWithUser(user, func() { c.evict(forced("user '" + user + "' was deleted")) })
+	c.unwatchUser = c.s.o.Guard.EndWithUser(user, func() { c.evict(forced("user '" + user + "' was deleted")) })
 	c.watchSession(session)
 	return nil
 }

@@ -18,12 +18,12 @@ func newMetrics() *metrics {
 		return prometheus.NewCounter(prometheus.CounterOpts{Namespace: "balsa", Subsystem: "amqp", Name: name, Help: help})
 	}
 	return &metrics{
-		published: counter("published_total", "Messages from clients that a queue has taken."),
-		returned:  counter("returned_total", "Mandatory messages that no queue takes."),
+		published: counter("published_total", "Messages from clients that were routed to at least one queue."),
+		returned:  counter("returned_total", "Mandatory messages that were returned as unroutable."),
 		delivered: counter("delivered_total", "Messages sent to clients."),
 		refused:   counter("connections_refused_total", "Connections refused by a limit."),
-		silent:    counter("connections_silent_total", "Connections closed because the client was silent or took nothing."),
-		overdue:   counter("overdue_total", "Messages that went back to their queues because a client kept them for too long."),
+		silent:    counter("connections_silent_total", "Connections closed because the client was silent or did not read."),
+		overdue:   counter("overdue_total", "Messages that were requeued because of a consumer timeout."),
 		errors: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: "balsa", Subsystem: "amqp", Name: "errors_total", Help: "Channels and connections closed with an error, by AMQP's name.",
 		}, []string{"error"}),

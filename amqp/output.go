@@ -26,14 +26,14 @@ type output struct {
 	final   bool        // connection.close or close-ok was queued, and nothing may follow
 	answers []*channel  // channels with confirms to write
 	unread  int         // the number of those confirms
-	got     []got       // answers to basic.get
+	gets    []getReply  // answers to basic.get
 	awake   []*consumer // consumers that may have deliveries
 	writing bool
 	written uint64 // bytes
 }
 
-// got is the answer to a basic.get.
-type got struct {
+// getReply is the answer to a basic.get.
+type getReply struct {
 	consumer *consumer
 	delivery queue.Delivery
 	ready    uint32
@@ -121,7 +121,7 @@ func (c *conn) write() {
 	for {
 		c.mu.Lock()
 		c.changed.Broadcast() // the output or the unconfirmed bytes may have shrunk
-		if c.ended || (len(c.out) == 0 && len(c.answers) == 0 && len(c.got) == 0 && (len(c.awake) == 0 || c.throttle != nil)) {
+		if c.ended || (len(c.out) == 0 && len(c.answers) == 0 && len(c.gets) == 0 && (len(c.awake) == 0 || c.throttle != nil)) {
 			c.writing = false
 			if c.ended || len(c.out) == 0 {
 				putBuffer(c.out)
@@ -134,19 +134,20 @@ func (c *conn) write() {
 		b := c.buffer()
 		c.out = free
 		for _, ch := range c.answers {
-			if ch.answering = false; !c.final {
+			ch.answering = false
+			if !c.final {
 				b = ch.confirms.appendTo(b, ch.id)
 			}
 		}
 		clear(c.answers)
 		c.answers, c.unread = c.answers[:0], 0
-		todo.got, c.got = c.got, todo.got[:0]
+		todo.gets, c.gets = c.gets, todo.gets[:0]
 		todo.awake = todo.awake[:0]
 		if c.throttle == nil {
 			todo.awake, c.awake = c.awake, todo.awake
 		}
 		if c.final {
-			todo.got, todo.awake = todo.got[:0], todo.awake[:0]
+			todo.gets, todo.awake = todo.gets[:0], todo.awake[:0]
 		}
 		c.mu.Unlock()
 
@@ -163,7 +164,7 @@ func (c *conn) write() {
 			if err != nil {
 				c.kill()
 			} else {
-				todo.settleUnasked()
+				todo.settleNoAck()
 			}
 		}
 		if cap(b) > keepOut {

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// takenBack replaces the number of a delivery that was requeued after a consumer timeout.
-	takenBack = math.MaxUint64
+	// requeued replaces the number of a delivery that was requeued after a consumer timeout.
+	requeued = math.MaxUint64
 	// overduePause is the minimum time between two checks of a channel, each of which scans all its unacknowledged
 	// deliveries.
 	overduePause = 100 * time.Millisecond
@@ -44,7 +44,7 @@ func (ch *channel) checkOverdueBy(at time.Duration) {
 		defer ch.c.mu.Unlock()
 		if !ch.closed && !ch.c.ended {
 			ch.refreshTimeouts()
-			ch.takeBackOverdue()
+			ch.requeueOverdue()
 		}
 	})
 }
@@ -68,14 +68,14 @@ func (ch *channel) refreshTimeouts() (changed bool) {
 func (c *conn) applyTimeouts() {
 	for _, ch := range c.channels {
 		if ch.refreshTimeouts() {
-			ch.takeBackOverdue()
+			ch.requeueOverdue()
 		}
 	}
 }
 
-// takeBackOverdue requeues the deliveries that have exceeded their consumer timeout, cancels their consumers, and plans the next check.
+// requeueOverdue requeues the deliveries that have exceeded their consumer timeout, cancels their consumers, and plans the next check.
 // The client may still settle these deliveries, which then has no effect. The caller holds the lock.
-func (ch *channel) takeBackOverdue() {
+func (ch *channel) requeueOverdue() {
 	ch.overdue.stop()
 	now, next := time.Since(ch.c.started), options.NoTimeout
 	overdue := map[*consumer][]uint64{}
@@ -83,12 +83,12 @@ func (ch *channel) takeBackOverdue() {
 	for i := range list {
 		d := &list[i]
 		switch {
-		case d.consumer == nil || d.number == takenBack:
+		case d.consumer == nil || d.number == requeued:
 		case now < d.at+d.consumer.timeout:
 			next = min(next, d.at+d.consumer.timeout)
 		default:
 			overdue[d.consumer] = append(overdue[d.consumer], d.number)
-			d.number = takenBack
+			d.number = requeued
 		}
 	}
 	if next < options.NoTimeout {
@@ -106,8 +106,8 @@ func (k *consumer) timedOut(numbers []uint64) {
 	c.s.m.overdue.Add(float64(len(numbers)))
 	cancel := k.ch.consumers[k.tag] == k
 	if cancel {
-		k.active, k.over = false, true
-		k.ch.tellCancelled(k)
+		k.active, k.stopped = false, true
+		k.ch.notifyCancelled(k)
 	}
 	go func() {
 		k.queue.Settle(queue.Released, numbers...)

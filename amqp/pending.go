@@ -15,8 +15,8 @@ const (
 	finishTime = 2 * time.Second
 )
 
-// keep queues a frame for a busy channel. It returns false if the channel's method is done or too much is queued.
-func (ch *channel) keep(f wire.Frame) bool {
+// enqueue queues a frame for a busy channel. It returns false if the channel's method is done or too much is queued.
+func (ch *channel) enqueue(f wire.Frame) bool {
 	c := ch.c
 	size := len(f.Payload) + messageCost
 	if c.pending+size > min(maxPending, c.s.unconfirmedLimit()) {

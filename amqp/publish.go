@@ -88,7 +88,8 @@ func (ch *channel) handleContent(f wire.Frame) error {
 			return err
 		}
 		m.missing = int(size)
-		if m.state = wantsBody; size > 0 {
+		m.state = wantsBody
+		if size > 0 {
 			return nil
 		}
 		return ch.publishContent(nil)
@@ -96,7 +97,8 @@ func (ch *channel) handleContent(f wire.Frame) error {
 		if len(f.Payload) > m.missing {
 			return &methodError{wire.IDPublish, &wire.Error{Code: wire.FrameError, Text: "the body is longer than its header says"}}
 		}
-		if m.missing -= len(f.Payload); m.missing == 0 && len(m.body) == 0 {
+		m.missing -= len(f.Payload)
+		if m.missing == 0 && len(m.body) == 0 {
 			return ch.publishContent(f.Payload)
 		}
 		if err := ch.appendBody(f.Payload); err != nil || m.missing > 0 {
@@ -124,7 +126,7 @@ func (ch *channel) publish(body []byte) error {
 		return err
 	}
 	if string(p[wire.ReplyTo]) == queue.ReplyTo {
-		if err := ch.nameMailbox(m); err != nil {
+		if err := ch.setReplyTo(m); err != nil {
 			return err
 		}
 	}
@@ -136,8 +138,8 @@ func (ch *channel) publish(body []byte) error {
 	return ch.route(out, m.mandatory)
 }
 
-// nameMailbox replaces the reply-to property of a request by the name of the channel's mailbox.
-func (ch *channel) nameMailbox(m *content) error {
+// setReplyTo replaces the reply-to property of a request by the name of the channel's mailbox.
+func (ch *channel) setReplyTo(m *content) error {
 	p, err := wire.ReadProperties(m.properties)
 	if err != nil {
 		return err
@@ -155,7 +157,7 @@ func (ch *channel) route(m *message.Message, mandatory bool) error {
 	c.mu.Lock()
 	if !c.published {
 		c.published = true
-		c.tellBlocked(c.s.blocked.Load())
+		c.notifyBlocked(c.s.blocked.Load())
 	}
 	for c.unconfirmed > c.s.unconfirmedLimit() || c.unread > maxUnread {
 		if c.gone() || c.stopping() {
@@ -266,7 +268,7 @@ func (s *Server) watchBlocked() {
 		s.mu.Lock()
 		for c := range s.conns {
 			c.mu.Lock()
-			c.tellBlocked(now)
+			c.notifyBlocked(now)
 			c.mu.Unlock()
 		}
 		s.mu.Unlock()
@@ -278,9 +280,9 @@ func (s *Server) watchBlocked() {
 	}
 }
 
-// tellBlocked sends connection.blocked with the reason, or connection.unblocked for nil, to a publisher that has the
+// notifyBlocked sends connection.blocked with the reason, or connection.unblocked for nil, to a publisher that has the
 // capability. The caller holds mu.
-func (c *conn) tellBlocked(reason *string) {
+func (c *conn) notifyBlocked(reason *string) {
 	if !c.published || c.blocked == (reason != nil) {
 		return
 	}

@@ -89,7 +89,7 @@ func New(o Options) (*Server, error) {
 		}
 	}
 	s.watching.Go(s.watchBlocked)
-	s.watching.Go(s.watchRights)
+	s.watching.Go(s.watchPermissions)
 	if o.Cluster != nil {
 		o.Cluster.OnOwnerLost(s.closeOwner)
 		s.watching.Go(s.watchIsolation)
@@ -119,8 +119,8 @@ func (s *Server) serveConn(link *listener.Conn) {
 
 	defer s.serving.Done()
 	c.serve()
-	if c.forget != nil {
-		c.forget()
+	if c.unwatchUser != nil {
+		c.unwatchUser()
 	}
 	s.open.Add(-1)
 	s.mu.Lock()

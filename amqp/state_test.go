@@ -33,7 +33,7 @@ func TestConfirmsProperty(t *testing.T) {
 			default:
 				read(t, c.appendTo(nil, 1), heard)
 				if r.IntN(2) == 0 {
-					c.forget()
+					c.compact()
 				}
 				for tag := uint64(1); tag <= c.last; tag++ {
 					ack, told := heard[tag]

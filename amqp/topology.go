@@ -47,7 +47,7 @@ func (ch *channel) topology(id wire.MethodID, method any) error {
 	if m, ok := method.(*wire.QueueDeclare); ok {
 		m.Queue = spelled // for declare-ok
 	}
-	ch.beside(id, func() error { return ch.auditedChange(id, method, name) })
+	ch.runAsync(id, func() error { return ch.auditedChange(id, method, name) })
 	return nil
 }
 

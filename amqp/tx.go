@@ -12,17 +12,17 @@ import (
 // transaction holds a channel's publishes and acknowledgements since tx.select, tx.commit or tx.rollback. The commit
 // applies them in that order, so a crash during the commit can duplicate messages but loses none.
 type transaction struct {
-	messages []held
+	messages []txMessage
 	size     int // bytes of the messages, which are charged to the budget for partial input
-	settled  []settled
+	settled  []txOutcome
 }
 
-type held struct {
+type txMessage struct {
 	message   message.Message
 	mandatory bool
 }
 
-type settled struct {
+type txOutcome struct {
 	deliveries []delivery
 	outcome    queue.Outcome
 }
@@ -39,7 +39,7 @@ func (tx *transaction) publish(c *conn, m *message.Message, mandatory bool) erro
 	tx.size += size
 	kept := *m
 	kept.Properties, kept.Body = bytes.Clone(m.Properties), bytes.Clone(m.Body)
-	tx.messages = append(tx.messages, held{kept, mandatory})
+	tx.messages = append(tx.messages, txMessage{kept, mandatory})
 	return nil
 }
 
@@ -68,7 +68,7 @@ func (ch *channel) commit(id wire.MethodID) error {
 	}
 	tx := ch.tx
 	ch.tx = &transaction{}
-	ch.beside(id, func() error {
+	ch.runAsync(id, func() error {
 		c := ch.c
 		defer tx.release(c)
 		if err := ch.allowedCommit(tx); err != nil {

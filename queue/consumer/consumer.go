@@ -133,7 +133,7 @@ func (s *Consumers) attach(ctx context.Context, c *queueConsumer, keys []meta.Pa
 	}
 	for _, p := range c.parts {
 		if err == nil {
-			err = p.accept()
+			err = p.refusal()
 		}
 	}
 	if err != nil {
@@ -205,7 +205,7 @@ func (s *Consumers) getFrom(ctx context.Context, queue string, key meta.Partitio
 		if list := c.Take(1); len(list) > 0 {
 			return &list[0], c, nil
 		}
-		if err := c.parts[0].accept(); err != nil {
+		if err := c.parts[0].refusal(); err != nil {
 			return nil, nil, err
 		}
 		select {

@@ -77,7 +77,7 @@ func (m *Mailbox) receive(ctx context.Context, x message.Message) {
 		m.mu.Lock()
 		if late && !m.slow && !m.closed {
 			m.slow = true
-			m.s.Log.Warn("A client does not read the answers to its requests, and they are dropped", "mailbox", m.name)
+			m.s.Log.Warn("Dropping direct replies because the client is not reading them", "mailbox", m.name)
 		}
 	}
 	keep := !m.fullLocked() && !m.closed

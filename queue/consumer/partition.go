@@ -22,7 +22,6 @@ type partitionConsumer struct {
 	full       bool                                // the leader is waiting for credit
 	settled    [ledger.Rejected + 1][]ledger.Range // numbers not yet in a command, by outcome
 	isListed   bool                                // it is in session.settling
-	accepted   bool                                // the ledger has attached the consumer, and attach has seen that
 	cancelled  bool                                // it gets no new deliveries
 	refused    error
 }
@@ -43,11 +42,10 @@ func (p *partitionConsumer) attached() <-chan error {
 	return over
 }
 
-// accept returns the ledger's reason for refusing the consumer, or nil.
-func (p *partitionConsumer) accept() error {
+// refusal returns the ledger's reason for refusing the consumer, or nil.
+func (p *partitionConsumer) refusal() error {
 	p.session.mu.Lock()
 	defer p.session.mu.Unlock()
-	p.accepted = p.refused == nil
 	return p.refused
 }
 

@@ -40,12 +40,12 @@ func (k *deliveryPoller) run(ctx context.Context) {
 		}
 		k.sent = sent
 		k.poll++
-		question := binary.BigEndian.AppendUint64(nil, k.incarnation)
-		question = binary.BigEndian.AppendUint64(question, k.feed)
-		question = binary.AppendUvarint(question, k.poll)
-		question = binary.AppendUvarint(question, uint64(k.s.window()))
+		request := binary.BigEndian.AppendUint64(nil, k.incarnation)
+		request = binary.BigEndian.AppendUint64(request, k.feed)
+		request = binary.AppendUvarint(request, k.poll)
+		request = binary.AppendUvarint(request, uint64(k.s.window()))
 		call, done := context.WithTimeout(ctx, rpc.PollTime+rpc.FreshFor)
-		answer, err := k.s.Node.Call(call, k.node, clusterwire.KindDeliver, question)
+		answer, err := k.s.Node.Call(call, k.node, clusterwire.KindDeliver, request)
 		done()
 		if err == nil && len(answer) == 9 && answer[0] == rpc.ItemRestart {
 			k.s.raiseIncarnation(binary.BigEndian.Uint64(answer[1:]) << rpc.SessionBits)

@@ -111,9 +111,9 @@ func (f *streamConsumer) read(s *Consumers, key meta.PartitionKey, where byte, a
 			f.drained.Wait()
 		}
 		f.mu.Unlock()
-		question := rpc.Request(key, where)
-		question = append(binary.AppendVarint(question, at), f.filter...)
-		answer, err := s.rpc.Ask(f.ctx, clusterwire.KindStream, question, rpc.LongPoll)
+		request := rpc.Request(key, where)
+		request = append(binary.AppendVarint(request, at), f.filter...)
+		answer, err := s.rpc.Ask(f.ctx, clusterwire.KindStream, request, rpc.LongPoll)
 		if errors.Is(err, rpc.ErrDeleted) {
 			f.cancel()
 			if f.o.Cancelled != nil {

@@ -116,11 +116,11 @@ func (s *Inspector) searchable(vhost, name, what string) (*meta.Topic, error) {
 
 // runStep runs one step on the leader of a partition.
 func (s *Inspector) runStep(ctx context.Context, key meta.PartitionKey, q stepRequest) (a stepResponse, err error) {
-	question, err := json.Marshal(q)
+	request, err := json.Marshal(q)
 	if err != nil {
 		return a, err
 	}
-	answer, err := s.rpc.Ask(ctx, clusterwire.KindLookup, rpc.Request(key, question...), rpc.Retry)
+	answer, err := s.rpc.Ask(ctx, clusterwire.KindLookup, rpc.Request(key, request...), rpc.Retry)
 	if err != nil {
 		return a, err
 	}

@@ -175,8 +175,8 @@ func (s *Inspector) askNames(ctx context.Context, broker int32, key meta.Partiti
 	for _, h := range holders {
 		q.Names = append(q.Names, *h)
 	}
-	question, _ := json.Marshal(q) // cannot fail for numbers and strings
-	answer, err := s.Node.Call(ctx, broker, clusterwire.KindLookup, rpc.Request(key, question...))
+	request, _ := json.Marshal(q) // cannot fail for numbers and strings
+	answer, err := s.Node.Call(ctx, broker, clusterwire.KindLookup, rpc.Request(key, request...))
 	var a stepResponse
 	if err != nil || json.Unmarshal(answer, &a) != nil || len(a.Names) != len(holders) {
 		return

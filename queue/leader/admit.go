@@ -217,9 +217,9 @@ func (l *Leadership) RequireAdmission() bool {
 	if limits == nil {
 		return false
 	}
-	screened := false
-	l.View(func(state *ledger.Ledger) { screened = state.Setting(ledger.NeedsAdmission) != 0 })
-	if screened {
+	needsAdmission := false
+	l.View(func(state *ledger.Ledger) { needsAdmission = state.Setting(ledger.NeedsAdmission) != 0 })
+	if needsAdmission {
 		return true
 	}
 	l.maintenance.settingsMu.Lock()

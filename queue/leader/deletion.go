@@ -75,7 +75,7 @@ func (l *Leadership) deleteIfUnused(limits *options.Queue) {
 		}
 		_, err := l.s.topology.DeleteTopic(l.s.Ctx, t, true, false)
 		if _, refused := errors.AsType[*refusal.Error](err); err != nil && !refused {
-			l.s.Log.Warn("A queue that nobody uses cannot be deleted", "queue", l.queue, "err", err)
+			l.s.Log.Warn("An unused queue cannot be deleted", "queue", l.queue, "err", err)
 		}
 		if err != nil {
 			l.schedule(deleteRetry)
@@ -101,6 +101,6 @@ func (l *Leadership) reopenAbandoned() {
 		return
 	}
 	if l.propose(&proposal{commands: []ledger.Command{{Kind: ledger.Set, Setting: ledger.Closed}}}) == nil {
-		l.s.Log.Warn("A queue that was to be deleted takes consumers again: its deletion was not finished", "queue", l.queue)
+		l.s.Log.Warn("Reopened a queue whose deletion was not finished", "queue", l.queue)
 	}
 }

@@ -102,9 +102,9 @@ func (t *maintenance) setHead(h head) {
 func (l *Leadership) findExpired(ctx context.Context, limits *options.Queue, now int64) (gone, absent []ledger.Range, next int64) {
 	var oldest []ledger.Range
 	var end int64
-	screened := false
+	needsAdmission := false
 	l.View(func(state *ledger.Ledger) {
-		end, screened = state.End(), state.Setting(ledger.NeedsAdmission) != 0
+		end, needsAdmission = state.End(), state.Setting(ledger.NeedsAdmission) != 0
 		oldest = state.OldestReady(deliverAtOnce, knownBelow(state))
 	})
 	if len(oldest) > 0 {
@@ -126,7 +126,7 @@ func (l *Leadership) findExpired(ctx context.Context, limits *options.Queue, now
 				l.maintenance.setHead(head{int64(offset), next, limits})
 				return gone, absent, next
 			}
-			if !screened && limits.TTL >= 0 && m.time+limits.TTL <= now { // the queue's TTL has also expired all older messages
+			if !needsAdmission && limits.TTL >= 0 && m.time+limits.TTL <= now { // the queue's TTL has also expired all older messages
 				return l.storedUntil(ctx, now-limits.TTL, end), absent, 0
 			}
 			gone = append(gone, ledger.Range{First: offset, Last: offset})

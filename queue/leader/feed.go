@@ -141,12 +141,12 @@ func (w *deliveryFeed) next() *Leadership {
 }
 
 // serveDeliver answers a gateway's poll.
-func (s *Leaders) serveDeliver(ctx context.Context, from int32, question []byte) ([]byte, error) {
-	if len(question) < 16 {
+func (s *Leaders) serveDeliver(ctx context.Context, from int32, request []byte) ([]byte, error) {
+	if len(request) < 16 {
 		return nil, clusterwire.ErrMalformed
 	}
-	run, id := binary.BigEndian.Uint64(question), binary.BigEndian.Uint64(question[8:])
-	r := fields.Reader{Rest: question[16:]}
+	run, id := binary.BigEndian.Uint64(request), binary.BigEndian.Uint64(request[8:])
+	r := fields.Reader{Rest: request[16:]}
 	number, window := r.Uvarint(), rpc.WindowBytes
 	if len(r.Rest) > 0 {
 		window = int(min(r.Uvarint(), rpc.WindowBytes))
@@ -379,15 +379,15 @@ func (l *Leadership) notifyFeeds() {
 }
 
 // feedOf returns the feed to which a poll belongs, or nil if the gateway must open a new one.
-func (s *Leaders) feedOf(broker int32, run, id, question uint64) *deliveryFeed {
+func (s *Leaders) feedOf(broker int32, run, id, request uint64) *deliveryFeed {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	w := s.feeds[broker]
 	switch {
-	case w != nil && w.id == id && w.poll+1 == question:
-		w.poll = question
+	case w != nil && w.id == id && w.poll+1 == request:
+		w.poll = request
 		return w
-	case question != 1:
+	case request != 1:
 		return nil
 	}
 	if w != nil {

@@ -51,18 +51,18 @@ type contact struct {
 }
 
 // noteContact records a request from a broker's gateway, and returns the latest known incarnation of that broker.
-func (s *Leaders) noteContact(broker int32, run uint64) (latest uint64) {
+func (s *Leaders) noteContact(broker int32, incarnation uint64) (latest uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.contacts[broker]
-	if run >= c.incarnation {
-		c = contact{time.Now(), run}
+	if incarnation >= c.incarnation {
+		c = contact{time.Now(), incarnation}
 		s.contacts[broker] = c
 	}
 	return c.incarnation
 }
 
-func (s *Leaders) lastContact(broker int32) (at time.Time, run uint64) {
+func (s *Leaders) lastContact(broker int32) (at time.Time, incarnation uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.contacts[broker]
@@ -71,15 +71,15 @@ func (s *Leaders) lastContact(broker int32) (at time.Time, run uint64) {
 
 // processOf returns an ID for the current process of a broker, or 0 if this broker has had no request from it.
 func (s *Leaders) processOf(broker int32) int64 {
-	run := s.Incarnation.Load()
+	incarnation := s.Incarnation.Load()
 	if broker != s.Self {
-		_, run = s.lastContact(broker)
+		_, incarnation = s.lastContact(broker)
 	}
-	if run == 0 {
+	if incarnation == 0 {
 		return 0
 	}
 	// Incarnations are start times, so two brokers can have the same one.
-	return int64((run*1_000_003 + uint64(broker)) & (1<<56 - 1))
+	return int64((incarnation*1_000_003 + uint64(broker)) & (1<<56 - 1))
 }
 
 // hasEnded reports whether the process with an ID from processOf has certainly ended.
@@ -110,12 +110,12 @@ func (l *Leadership) detachSilent(now time.Time) {
 				return
 			}
 			outcome := ledger.Released // the clients may still be working, so this is not a failed delivery
-			heard, run := l.s.lastContact(s.Broker)
-			if run < rpc.IncarnationOf(s.Number) {
+			heard, incarnation := l.s.lastContact(s.Broker)
+			if incarnation < rpc.IncarnationOf(s.Number) {
 				heard = time.Time{} // the contact was with another process, whose clock may have been set back
 			}
 			switch {
-			case run > rpc.IncarnationOf(s.Number) || l.s.Node.Ended(s.Broker):
+			case incarnation > rpc.IncarnationOf(s.Number) || l.s.Node.Ended(s.Broker):
 				outcome = ledger.Modified
 			case now.Sub(latest(heard, l.began)) < l.s.Node.LeaderLease()+rpc.FreshFor+silentMargin:
 				return

@@ -105,7 +105,7 @@ func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 		return
 	}
 	if err != nil {
-		l.s.Log.Error("A dead message cannot be read", "queue", l.queue, "offset", d.Offset, "err", err)
+		l.s.Log.Error("A message that is to be dead-lettered or forwarded cannot be read", "queue", l.queue, "offset", d.Offset, "err", err)
 		confirm.retry()
 		return
 	}
@@ -194,7 +194,7 @@ func (l *Leadership) deadLetter(m *message.Message, reason ledger.Reason, limits
 	})
 }
 
-var errNoRoute = errors.New("queue: no queue takes the dead letter")
+var errNoRoute = errors.New("queue: the dead-lettered message is unroutable")
 
 // destination is where a message is republished. A forwarding queue tries the destinations in this order.
 type destination int
@@ -258,7 +258,7 @@ func (c *republication) Confirmed(_ []uint64, err error) {
 		c.l.s.Counters.DeadLettersStored.Add(1)
 	case c.limits.AtLeastOnce:
 		if errors.Is(err, rpc.ErrTooLarge) && !c.l.republisher.warned.Swap(true) {
-			c.l.s.Log.Warn("A dead letter waits because it is too large: raise max.message.bytes of the dead-letter queue's topic",
+			c.l.s.Log.Warn("A dead-lettered message waits because it is too large: raise max.message.bytes of the dead-letter queue's topic",
 				"queue", c.l.queue, "offset", c.delivery.Offset, "bytes", c.size)
 		}
 		c.retry()
@@ -330,7 +330,7 @@ func (l *Leadership) settleRepublished() {
 }
 
 // errNoTarget means that a message that is to be forwarded has no target.
-var errNoTarget = errors.New("queue: nothing takes the forwarded message")
+var errNoTarget = errors.New("queue: the forwarded message is unroutable")
 
 // forward publishes a message that is due or committed, with the key and headers of its record. After an error, c is
 // not called.

@@ -20,8 +20,8 @@ import (
 )
 
 // serveStream returns the next messages of a stream. If there are none, it waits for up to rpc.PollTime.
-func (s *Leaders) serveStream(ctx context.Context, _ int32, question []byte) ([]byte, error) {
-	key, rest, err := rpc.ReadKey(question)
+func (s *Leaders) serveStream(ctx context.Context, _ int32, request []byte) ([]byte, error) {
+	key, rest, err := rpc.ReadKey(request)
 	if err != nil {
 		return nil, err
 	}

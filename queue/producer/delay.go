@@ -66,7 +66,7 @@ func (s *Producers) delayDeadLetter(vhost string, m *message.Message, to []route
 		}
 		held := []router.Target{to[i]}
 		if err := s.topology.RedirectDelayed(vhost, held); err != nil {
-			s.Log.Warn("A dead letter is delivered without its delay", "stream", to[i].Topic.Name, "err", err)
+			s.Log.Warn("A dead-lettered message is delivered without its delay", "stream", to[i].Topic.Name, "err", err)
 			continue
 		}
 		to[i].Topic, to[i].Message = held[0].Topic, version

@@ -39,7 +39,7 @@ var ofQueues = []removal{
 	},
 	{
 		q + 3, "the session of a process that has ended is detached at once", "queue/leader/gateways.go",
-		"case run > rpc.IncarnationOf(s.Number) || l.s.Node.Ended(s.Broker):", "case false:",
+		"case incarnation > rpc.IncarnationOf(s.Number) || l.s.Node.Ended(s.Broker):", "case false:",
 		"queue", "TestRestartWithoutConsumers",
 	},
 	{
