@@ -258,14 +258,7 @@ func (c *conn) evict(reason error) {
 // gone reports whether the connection is closing, so that no client waits for answers. The caller holds mu.
 func (c *conn) gone() bool { return c.ended || c.ctx.Err() != nil }
 
-func (c *conn) stopping() bool {
-	select {
-	case <-c.stopped:
-		return true
-	default:
-		return false
-	}
-}
+func (c *conn) stopping() bool { return isClosed(c.stopped) }
 
 // kill closes the socket immediately. It may be called from any goroutine, and more than once.
 func (c *conn) kill() {

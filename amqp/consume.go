@@ -208,6 +208,15 @@ func (ch *channel) removeIfDone(k *consumer) bool {
 	return true
 }
 
+// unlockAndCloseIfDone releases the connection's lock, and closes the consumer if removeIfDone has removed it.
+func (k *consumer) unlockAndCloseIfDone() {
+	done := k.ch.removeIfDone(k)
+	k.ch.c.mu.Unlock()
+	if done {
+		k.queue.Close()
+	}
+}
+
 // cancel handles basic.cancel. The client can still settle the consumer's deliveries.
 func (ch *channel) cancel(id wire.MethodID, m *wire.BasicCancel) {
 	c := ch.c
@@ -231,11 +240,7 @@ func (ch *channel) cancel(id wire.MethodID, m *wire.BasicCancel) {
 		}
 		c.mu.Lock()
 		k.stopped = true
-		ends := ch.removeIfDone(k)
-		c.mu.Unlock()
-		if ends {
-			k.queue.Close()
-		}
+		k.unlockAndCloseIfDone()
 		ch.reply(m.NoWait, &wire.BasicCancelOk{ConsumerTag: m.ConsumerTag})
 		return nil
 	})
@@ -335,11 +340,7 @@ func (ch *channel) settleWithQueues(ds []delivery, o queue.Outcome, numbers []ui
 				ch.wakeStarved()
 			}
 		}
-		ends := ch.removeIfDone(k)
-		ch.c.mu.Unlock()
-		if ends {
-			k.queue.Close()
-		}
+		k.unlockAndCloseIfDone()
 	}
 	return numbers
 }

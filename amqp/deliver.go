@@ -82,11 +82,7 @@ func (r *writerRound) take(k *consumer, b []byte) []byte {
 func (k *consumer) taken() {
 	k.ch.c.mu.Lock()
 	k.unsettled--
-	ends := k.ch.removeIfDone(k)
-	k.ch.c.mu.Unlock()
-	if ends {
-		k.queue.Close()
-	}
+	k.unlockAndCloseIfDone()
 }
 
 // assignTags assigns delivery tags and returns the first. It returns 0 if the channel was closed, which has requeued the
@@ -133,11 +129,7 @@ func (r *writerRound) settleNoAck() {
 		ch.unwritten -= u.count
 		u.consumer.unsettled -= u.count
 		ch.c.changed.Broadcast()
-		ends := ch.removeIfDone(u.consumer)
-		ch.c.mu.Unlock()
-		if ends {
-			u.consumer.queue.Close()
-		}
+		u.consumer.unlockAndCloseIfDone()
 	}
 	clear(r.noAck)
 	r.noAck, r.numbers = r.noAck[:0], r.numbers[:0]

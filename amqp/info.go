@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -44,10 +45,7 @@ type ConsumerInfo struct {
 // Connections lists the clients that have opened a virtual host, by name.
 func (s *Server) Connections() []ConnectionInfo {
 	s.mu.Lock()
-	conns := make([]*conn, 0, len(s.conns))
-	for c := range s.conns {
-		conns = append(conns, c)
-	}
+	conns := slices.Collect(maps.Keys(s.conns))
 	s.mu.Unlock()
 	var out []ConnectionInfo
 	for _, c := range conns {

@@ -90,6 +90,12 @@ func (ch *channel) cleanNames(method any) {
 // change applies a topology change and answers the client.
 func (ch *channel) change(method any, name string) error {
 	c, ctx, q := ch.c, ch.c.ctx, ch.c.s.q
+	answer := func(err error, noWait bool, ok any) error {
+		if err == nil {
+			ch.reply(noWait, ok)
+		}
+		return err
+	}
 	switch m := method.(type) {
 	case *wire.QueueDeclare:
 		info, err := q.DeclareQueue(ctx, queue.Declare{
@@ -106,54 +112,30 @@ func (ch *channel) change(method any, name string) error {
 		})
 	case *wire.QueueDelete:
 		n, err := q.DeleteQueue(ctx, c.vhost, name, c.owner, m.IfUnused, m.IfEmpty)
-		if err != nil {
-			return err
-		}
-		ch.reply(m.NoWait, &wire.QueueDeleteOk{MessageCount: count(n)})
+		return answer(err, m.NoWait, &wire.QueueDeleteOk{MessageCount: count(n)})
 	case *wire.QueuePurge:
 		n, err := q.PurgeQueue(ctx, c.vhost, name, c.owner)
-		if err != nil {
-			return err
-		}
-		ch.reply(m.NoWait, &wire.QueuePurgeOk{MessageCount: count(n)})
+		return answer(err, m.NoWait, &wire.QueuePurgeOk{MessageCount: count(n)})
 	case *wire.QueueBind:
 		b := queue.Binding{VHost: c.vhost, Source: m.Exchange, Target: name, Key: m.RoutingKey, Arguments: m.Arguments}
-		if err := q.Bind(ctx, b, c.owner); err != nil {
-			return err
-		}
-		ch.reply(m.NoWait, &wire.QueueBindOk{})
+		return answer(q.Bind(ctx, b, c.owner), m.NoWait, &wire.QueueBindOk{})
 	case *wire.QueueUnbind:
 		b := queue.Binding{VHost: c.vhost, Source: m.Exchange, Target: name, Key: m.RoutingKey, Arguments: m.Arguments}
-		if err := q.Unbind(ctx, b, c.owner); err != nil {
-			return err
-		}
-		ch.reply(false, &wire.QueueUnbindOk{})
+		return answer(q.Unbind(ctx, b, c.owner), false, &wire.QueueUnbindOk{})
 	case *wire.ExchangeDeclare:
 		err := q.DeclareExchange(ctx, queue.Exchange{
 			VHost: c.vhost, Name: m.Exchange, Type: m.Type, Passive: m.Passive, Durable: m.Durable, AutoDelete: m.AutoDelete, Internal: m.Internal,
 			Arguments: m.Arguments,
 		})
-		if err != nil {
-			return err
-		}
-		ch.reply(m.NoWait, &wire.ExchangeDeclareOk{})
+		return answer(err, m.NoWait, &wire.ExchangeDeclareOk{})
 	case *wire.ExchangeDelete:
-		if err := q.DeleteExchange(ctx, c.vhost, m.Exchange, m.IfUnused); err != nil {
-			return err
-		}
-		ch.reply(m.NoWait, &wire.ExchangeDeleteOk{})
+		return answer(q.DeleteExchange(ctx, c.vhost, m.Exchange, m.IfUnused), m.NoWait, &wire.ExchangeDeleteOk{})
 	case *wire.ExchangeBind:
 		b := queue.Binding{VHost: c.vhost, Source: m.Source, Target: m.Destination, ToExchange: true, Key: m.RoutingKey, Arguments: m.Arguments}
-		if err := q.Bind(ctx, b, c.owner); err != nil {
-			return err
-		}
-		ch.reply(m.NoWait, &wire.ExchangeBindOk{})
+		return answer(q.Bind(ctx, b, c.owner), m.NoWait, &wire.ExchangeBindOk{})
 	case *wire.ExchangeUnbind:
 		b := queue.Binding{VHost: c.vhost, Source: m.Source, Target: m.Destination, ToExchange: true, Key: m.RoutingKey, Arguments: m.Arguments}
-		if err := q.Unbind(ctx, b, c.owner); err != nil {
-			return err
-		}
-		ch.reply(m.NoWait, &wire.ExchangeUnbindOk{})
+		return answer(q.Unbind(ctx, b, c.owner), m.NoWait, &wire.ExchangeUnbindOk{})
 	}
 	return nil
 }

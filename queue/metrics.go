@@ -62,22 +62,12 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 	waiting, longest := c.s.Unconfirmed()
-	for _, g := range []struct {
-		desc  *prometheus.Desc
-		value float64
-	}{
-		{descReady, float64(ready)},
-		{descHeld, float64(held)},
-		{descMemory, float64(memory)},
-		{descDelayed, float64(delayed)},
-		{descBehind, float64(behind)},
-		{descDead, float64(dead)},
-		{descConsumers, float64(consumers)},
-		{descOldest, oldest.Seconds()},
-		{descWaiting, float64(waiting)},
-		{descLongest, longest.Seconds()},
+	for d, value := range map[*prometheus.Desc]float64{
+		descReady: float64(ready), descHeld: float64(held), descDelayed: float64(delayed), descBehind: float64(behind),
+		descDead: float64(dead), descConsumers: float64(consumers), descMemory: float64(memory),
+		descOldest: oldest.Seconds(), descWaiting: float64(waiting), descLongest: longest.Seconds(),
 	} {
-		ch <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, g.value)
+		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value)
 	}
 	count := func(d *prometheus.Desc, n *atomic.Int64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n.Load()), labels...)

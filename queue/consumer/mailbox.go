@@ -166,18 +166,11 @@ func (s *Consumers) serveReply(ctx context.Context, _ int32, b []byte) ([]byte, 
 		}
 		return []byte{0}, nil
 	}
-	r := fields.Reader{Rest: b[1:]}
-	for len(r.Rest) > 0 {
-		if r.Byte() != rpc.ItemMessage {
-			return nil, clusterwire.ErrMalformed
-		}
-		_, d := rpc.ReadDelivery(&r, func(b []byte) string { return string(b) })
-		if r.Bad {
-			return nil, clusterwire.ErrMalformed
-		}
+	list, err := rpc.ReadDeliveries(&fields.Reader{Rest: b[1:]})
+	for _, d := range list {
 		if m, ok := s.mailboxes.Load(d.Message.RoutingKey); ok {
 			m.(*Mailbox).receive(ctx, d.Message)
 		}
 	}
-	return nil, nil
+	return nil, err
 }

@@ -82,15 +82,7 @@ func (t *OffsetConsumer) detach() {
 	t.c.mu.Lock()
 	t.c.closed = true
 	t.c.mu.Unlock()
-	p := t.c.parts[0]
-	p.session.mu.Lock()
-	defer p.session.mu.Unlock()
-	if p.session.parts[p.id] == p {
-		p.releaseBufferLocked()
-		p.session.addLocked(ledger.Command{Kind: ledger.Detach, Consumer: p.id, Outcome: ledger.Released})
-		delete(p.session.parts, p.id)
-		p.session.sendLocked(true)
-	}
+	t.c.detach(ledger.Released)
 }
 
 // Close ends the consumer. Its unsettled messages are requeued and do not count as failed.

@@ -145,12 +145,12 @@ func (c *queueConsumer) Close() {
 	c.closed = true
 	c.mu.Unlock()
 	if !over {
-		c.detach()
+		c.detach(ledger.Modified)
 	}
 }
 
-// detach detaches the consumer from all partitions.
-func (c *queueConsumer) detach() {
+// detach detaches the consumer from all partitions. Its unsettled messages get the outcome o.
+func (c *queueConsumer) detach(o ledger.Outcome) {
 	for _, p := range c.parts {
 		if p == nil {
 			continue
@@ -159,7 +159,7 @@ func (c *queueConsumer) detach() {
 		x.mu.Lock()
 		if x.parts[p.id] == p {
 			p.releaseBufferLocked()
-			x.addLocked(ledger.Command{Kind: ledger.Detach, Consumer: p.id, Outcome: ledger.Modified})
+			x.addLocked(ledger.Command{Kind: ledger.Detach, Consumer: p.id, Outcome: o})
 			delete(x.parts, p.id)
 			x.sendLocked(true)
 		}
@@ -220,7 +220,7 @@ func (c *queueConsumer) cancelByServer(err error) {
 	if over {
 		return
 	}
-	c.detach() // other partitions may still have the consumer
+	c.detach(ledger.Modified) // other partitions may still have the consumer
 	if c.o.Cancelled != nil {
 		c.o.Cancelled(err)
 	}

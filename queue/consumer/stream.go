@@ -147,22 +147,14 @@ func (f *streamConsumer) readNewPartitions(s *Consumers, topic meta.TopicID) {
 
 // receive buffers the messages of an answer. They alias the answer.
 func (f *streamConsumer) receive(r *fields.Reader, partition uint64) error {
-	var list []rpc.Delivery
-	size := 0
-	for len(r.Rest) > 0 {
-		if r.Byte() != rpc.ItemMessage {
-			return clusterwire.ErrMalformed
-		}
-		_, d := rpc.ReadDelivery(r, func(b []byte) string { return string(b) })
-		if r.Bad {
-			return clusterwire.ErrMalformed
-		}
-		d.Number |= partition
-		size += d.Message.Size()
-		list = append(list, d)
-	}
+	list, err := rpc.ReadDeliveries(r)
 	if len(list) == 0 {
-		return nil
+		return err
+	}
+	size := 0
+	for i := range list {
+		list[i].Number |= partition
+		size += list[i].Message.Size()
 	}
 	f.mu.Lock()
 	if !f.stopped {

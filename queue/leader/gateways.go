@@ -117,7 +117,7 @@ func (l *Leadership) detachSilent(now time.Time) {
 			switch {
 			case incarnation > rpc.IncarnationOf(s.Number) || l.s.Node.Ended(s.Broker):
 				outcome = ledger.Modified
-			case now.Sub(latest(heard, l.began)) < l.s.Node.LeaderLease()+rpc.FreshFor+silentMargin:
+			case min(now.Sub(heard), now.Sub(l.began)) < l.s.Node.LeaderLease()+rpc.FreshFor+silentMargin:
 				return
 			default:
 				l.s.Log.Warn("A broker is silent: the messages of its consumers return to the queue", "queue", l.queue, "silent", s.Broker)
@@ -133,11 +133,4 @@ func (l *Leadership) detachSilent(now time.Time) {
 			l.detaching.Store(false)
 		})
 	}
-}
-
-func latest(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
 }

@@ -2,8 +2,11 @@ package message
 
 import (
 	"encoding/binary"
+	"fmt"
+	"strconv"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
 // AddHeader returns properties with one more header, which overrides earlier headers of the same name because clients
@@ -43,4 +46,116 @@ func AddHeader(properties []byte, name string, value []byte) []byte {
 // AddInt64 is AddHeader for a number.
 func AddInt64(properties []byte, name string, value int64) []byte {
 	return AddHeader(properties, name, binary.BigEndian.AppendUint64([]byte{'l'}, uint64(value)))
+}
+
+// HeaderText returns a header as text, in the form that AppendRecord writes for Kafka clients. It returns false if the
+// header is missing, void, an array or a table.
+func HeaderText(properties []byte, name string) (text string, ok bool) {
+	scanned, err := wire.ScanProperties(properties)
+	if err != nil {
+		return "", false
+	}
+	var t textHeaders
+	return t.header(scanned[wire.Headers], name)
+}
+
+// header returns the first header of a name in a field table as text.
+func (t *textHeaders) header(table []byte, name string) (text string, ok bool) {
+	fieldtable.Each(table, func(n, value []byte) bool {
+		if string(n) != name {
+			return true
+		}
+		var b []byte
+		b, ok = t.text(value)
+		text = string(b)
+		return false
+	})
+	return text, ok
+}
+
+// Headers decodes all headers in a property list.
+func Headers(properties []byte) (fieldtable.Table, error) {
+	p, err := wire.ReadProperties(properties)
+	return p.Headers, err
+}
+
+// Property returns the encoded value of a property such as "message_id" or "timestamp". It returns nil if the property is
+// missing.
+func Property(properties []byte, name string) []byte {
+	p, known := names[name]
+	if name == "timestamp" { // filters cannot name it
+		p, known = wire.Timestamp, true
+	}
+	if !known {
+		return nil
+	}
+	scanned, _ := wire.ScanProperties(properties) // malformed properties were refused when the message was published
+	return scanned[p]
+}
+
+// Fields gives filters access to the headers and properties of a message, as text. It is not safe for concurrent use.
+type Fields struct {
+	m       *Message
+	scanned wire.Scanned
+	text    textHeaders
+}
+
+// Read selects the message that Get reads from.
+func (f *Fields) Read(m *Message) {
+	f.m = m
+	f.scanned, _ = wire.ScanProperties(m.Properties) // a malformed list has no properties
+}
+
+// names maps the property names of RabbitMQ's HTTP API to properties.
+var names = map[string]wire.Property{
+	"content_type": wire.ContentType, "content_encoding": wire.ContentEncoding, "correlation_id": wire.CorrelationID, "reply_to": wire.ReplyTo,
+	"expiration": wire.Expiration, "message_id": wire.MessageID, "type": wire.Type, "user_id": wire.UserID, "app_id": wire.AppID, "priority": wire.Priority,
+}
+
+// Get returns a header, or the property of this name if there is no such header: content_type and so on, priority, exchange and routing_key.
+func (f *Fields) Get(name string) (text string, ok bool) {
+	if text, ok := f.text.header(f.scanned[wire.Headers], name); ok {
+		return text, true
+	}
+	switch name {
+	case "exchange":
+		return f.m.Exchange, true
+	case "routing_key":
+		return f.m.RoutingKey, true
+	}
+	p, known := names[name]
+	b := f.scanned[p]
+	switch {
+	case !known || b == nil:
+		return "", false
+	case p == wire.Priority:
+		return strconv.Itoa(int(b[0])), true
+	}
+	return string(b), true
+}
+
+// Headers of half messages.
+const (
+	HeaderHalfID       = "balsa-half-id"       // the transaction ID, on half messages and on decisions
+	HeaderHalfDecision = "balsa-half-decision" // marks a message as the decision of a transaction
+	HeaderHalfQuestion = "balsa-half-question" // the number of a check request, starting at 1
+)
+
+// Values of the header balsa-half-decision.
+const (
+	Commit   = "commit"
+	Rollback = "rollback"
+)
+
+// Half returns the transaction that a message of a half queue belongs to. decision is empty for a half message.
+func (m *Message) Half() (id, decision string, err error) {
+	id, _ = lastHeader(m.Properties, HeaderHalfID)
+	decision, decides := lastHeader(m.Properties, HeaderHalfDecision)
+	switch {
+	case id == "" || len(id) > maxName:
+		return "", "", fmt.Errorf("the header %s names the transaction, in 1 to %d bytes", HeaderHalfID, maxName)
+	case decides && decision != Commit && decision != Rollback:
+		return "", "", fmt.Errorf("the header %s is %s or %s, not %.40q", HeaderHalfDecision, Commit, Rollback, decision)
+	}
+	return id, decision, nil
 }

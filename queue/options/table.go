@@ -21,21 +21,12 @@ func PlainTable(t fieldtable.Table) map[string]any {
 }
 
 func PlainValue(v any) any {
+	if n, ok := fieldtable.Integer(v); ok {
+		return n
+	}
 	switch v := v.(type) {
-	case nil, bool, int64:
+	case nil, bool:
 		return v
-	case int8:
-		return int64(v)
-	case uint8:
-		return int64(v)
-	case int16:
-		return int64(v)
-	case uint16:
-		return int64(v)
-	case int32:
-		return int64(v)
-	case uint32:
-		return int64(v)
 	case int:
 		return int64(v)
 	case float32:

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"time"
 
+	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fields"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"
@@ -95,3 +96,16 @@ const (
 	FromTime   = 4 // from the first record at or after this time in Unix ms
 	OnlyLength = 5 // the answer is only the number of retained offsets; needs meta.TrustLevel
 )
+
+// ReadDeliveries reads Message items until the input ends. The messages alias the input.
+func ReadDeliveries(r *fields.Reader) (list []Delivery, err error) {
+	for len(r.Rest) > 0 {
+		item := r.Byte()
+		_, d := ReadDelivery(r, func(b []byte) string { return string(b) })
+		if item != ItemMessage || r.Bad {
+			return nil, clusterwire.ErrMalformed
+		}
+		list = append(list, d)
+	}
+	return list, nil
+}

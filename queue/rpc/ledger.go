@@ -83,7 +83,7 @@ func (r RefusalReason) Err(queue string) error {
 var ErrEmpty = errors.New("queue: no message is ready")
 
 func (st *Status) Append(b []byte) []byte {
-	flags := byte(0)
+	var flags byte
 	if st.Open {
 		flags |= 1
 	}
