@@ -67,7 +67,8 @@ func (ch *channel) allowedTopology(id wire.MethodID, method any, name string) er
 		if m.Passive {
 			return c.allowed(id, auth.OnQueue(kmsg.ACLOperationDescribe, c.vhost, name))
 		}
-		return c.allowed(id, auth.ToDeclareQueue(c.vhost, cmp.Or(name, serverNamedQueue), options.PlainTable(m.Arguments))...)
+		return c.allowed(id, auth.ToDeclareQueue(c.vhost, cmp.Or(name, serverNamedQueue),
+			options.PlainTable(m.Arguments))...)
 	case *wire.QueueDelete:
 		return c.allowed(id, auth.OnQueue(kmsg.ACLOperationDelete, c.vhost, name))
 	case *wire.QueuePurge:
@@ -94,7 +95,8 @@ func (ch *channel) allowedTopology(id wire.MethodID, method any, name string) er
 // allowedPublish checks the permission for the incoming message.
 func (ch *channel) allowedPublish() error {
 	m := &ch.content
-	return ch.c.allowedMessage(&ch.permitted, &message.Message{Exchange: m.exchange, RoutingKey: m.key, Properties: m.properties})
+	return ch.c.allowedMessage(&ch.permitted,
+		&message.Message{Exchange: m.exchange, RoutingKey: m.key, Properties: m.properties})
 }
 
 // allowedCommit checks the messages of a transaction again, because a permission may have been revoked since they

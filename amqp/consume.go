@@ -109,7 +109,10 @@ func (ch *channel) consume(id wire.MethodID, m *wire.BasicConsume) error {
 	c := ch.c
 	c.mu.Lock()
 	twice := ch.consumers[m.ConsumerTag] != nil
-	k := &consumer{ch: ch, tag: m.ConsumerTag, name: name, noAck: m.NoAck, exclusive: m.Exclusive, prefetch: ch.prefetch}
+	k := &consumer{
+		ch: ch, tag: m.ConsumerTag, name: name, noAck: m.NoAck, exclusive: m.Exclusive,
+		prefetch: ch.prefetch,
+	}
 	k.limit = lower(ch.prefetch, ch.limit)
 	c.mu.Unlock()
 	if twice {
@@ -271,7 +274,10 @@ func (ch *channel) get(id wire.MethodID, m *wire.BasicGet) error {
 			c.send(ch.id, &wire.BasicGetEmpty{})
 			return nil
 		}
-		k := &consumer{ch: ch, queue: from, name: name, noAck: m.NoAck, get: true, stopped: true, addsDeliveryCount: c.countsFailures(name)}
+		k := &consumer{
+			ch: ch, queue: from, name: name, noAck: m.NoAck, get: true, stopped: true,
+			addsDeliveryCount: c.countsFailures(name),
+		}
 		k.refreshTimeout()
 		c.mu.Lock()
 		ch.open[k] = struct{}{}

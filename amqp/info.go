@@ -64,7 +64,8 @@ func (s *Server) CloseConnection(name, reason string) bool {
 	defer s.mu.Unlock()
 	for c := range s.conns {
 		if c.name() == name {
-			c.stop(&wire.Error{Code: wire.ConnectionForced, Text: reason}) // RabbitMQ sends an operator's reason as it is
+			// RabbitMQ sends an operator's reason as it is.
+			c.stop(&wire.Error{Code: wire.ConnectionForced, Text: reason})
 			return true
 		}
 	}
@@ -92,7 +93,10 @@ func (c *conn) info() (i ConnectionInfo, open bool) {
 		}
 		info := ChannelInfo{Number: ch.id, Consumers: len(ch.consumers), Unacked: ch.unacked.count(), GlobalLimit: ch.limit, Confirms: ch.confirms.on}
 		for _, k := range ch.consumers {
-			info.Consuming = append(info.Consuming, ConsumerInfo{Tag: k.tag, Queue: k.name, Prefetch: k.prefetch, Held: k.unsettled, NoAck: k.noAck, Exclusive: k.exclusive})
+			info.Consuming = append(info.Consuming, ConsumerInfo{
+				Tag: k.tag, Queue: k.name, Prefetch: k.prefetch,
+				Held: k.unsettled, NoAck: k.noAck, Exclusive: k.exclusive,
+			})
 		}
 		slices.SortFunc(info.Consuming, func(a, b ConsumerInfo) int { return cmp.Compare(a.Tag, b.Tag) })
 		i.Channels = append(i.Channels, info)

@@ -22,8 +22,9 @@ func newMetrics() *metrics {
 		returned:  counter("returned_total", "Mandatory messages that were returned as unroutable."),
 		delivered: counter("delivered_total", "Messages sent to clients."),
 		refused:   counter("connections_refused_total", "Connections refused by a limit."),
-		silent:    counter("connections_silent_total", "Connections closed because the client was silent or did not read."),
-		overdue:   counter("overdue_total", "Messages that were requeued because of a consumer timeout."),
+		silent: counter("connections_silent_total",
+			"Connections closed because the client was silent or did not read."),
+		overdue: counter("overdue_total", "Messages that were requeued because of a consumer timeout."),
 		errors: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: "balsa", Subsystem: "amqp", Name: "errors_total", Help: "Channels and connections closed with an error, by AMQP's name.",
 		}, []string{"error"}),

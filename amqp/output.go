@@ -121,7 +121,8 @@ func (c *conn) write() {
 	for {
 		c.mu.Lock()
 		c.changed.Broadcast() // the output or the unconfirmed bytes may have shrunk
-		if c.ended || (len(c.out) == 0 && len(c.answers) == 0 && len(c.gets) == 0 && (len(c.awake) == 0 || c.throttle != nil)) {
+		if c.ended || (len(c.out) == 0 && len(c.answers) == 0 && len(c.gets) == 0 &&
+			(len(c.awake) == 0 || c.throttle != nil)) {
 			c.writing = false
 			if c.ended || len(c.out) == 0 {
 				putBuffer(c.out)

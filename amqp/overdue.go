@@ -115,7 +115,8 @@ func (k *consumer) timedOut(numbers []uint64) {
 			return
 		}
 		_ = k.queue.Cancel(c.ctx)
-		if wants, _ := c.capabilities["consumer_cancel_notify"].(bool); !wants { // otherwise the client would wait for messages forever
+		// Otherwise the client would wait for messages forever.
+		if wants, _ := c.capabilities["consumer_cancel_notify"].(bool); !wants {
 			c.stop(preconditionFailed("delivery acknowledgement on channel %d timed out. Timeout value used: %d ms", k.ch.id, timeout.Milliseconds()))
 		}
 	}()

@@ -86,7 +86,9 @@ func (s *Service) Close() {
 }
 
 // NewOffsetConsumer attaches a consumer to a partition that this broker leads. See consumer.Consumers.AttachAtLeader.
-func (s *Service) NewOffsetConsumer(ctx context.Context, key meta.PartitionKey, tag string, wake func()) (*OffsetConsumer, error) {
+func (s *Service) NewOffsetConsumer(
+	ctx context.Context, key meta.PartitionKey, tag string, wake func(),
+) (*OffsetConsumer, error) {
 	l := s.LeadershipOf(key)
 	if l == nil {
 		return nil, partition.ErrNotLeader

@@ -82,7 +82,8 @@ func (s *Consumers) Consume(ctx context.Context, o Consume) (Consumer, error) {
 	c := &queueConsumer{o: o, priority: parsed.Priority, nacked: nackedIn(t), autoDelete: t.Queue.AutoDelete}
 	c.grows = !o.NoAck && t.Queue.Type() == "classic"
 	if o.Exclusive && options.FlagsOf(t.Queue.Arguments).SingleActive {
-		return nil, refusal.Errorf(refusal.Forbidden, "queue '%s' has a single active consumer, so it takes no exclusive one", o.Queue)
+		return nil, refusal.Errorf(refusal.Forbidden,
+			"queue '%s' has a single active consumer, so it takes no exclusive one", o.Queue)
 	}
 	keys := make([]meta.PartitionKey, len(t.Partitions))
 	for i := range keys {
@@ -144,13 +145,16 @@ func (s *Consumers) attach(ctx context.Context, c *queueConsumer, keys []meta.Pa
 
 // Get takes one message from a queue. d is nil if no message is ready; otherwise the caller settles it with c. ready is
 // the number of messages that remain.
-func (s *Consumers) Get(ctx context.Context, vhost, queue, owner string) (d *rpc.Delivery, c Consumer, ready int64, err error) {
+func (s *Consumers) Get(
+	ctx context.Context, vhost, queue, owner string,
+) (d *rpc.Delivery, c Consumer, ready int64, err error) {
 	t, err := topology.Lookup(s.Node.Image(), vhost, queue, owner)
 	if err != nil {
 		return nil, nil, 0, err
 	}
 	if !t.HasLedger() {
-		return nil, nil, 0, refusal.Errorf(refusal.Unsupported, "basic.get not supported by stream queues: consume from '%s'", queue)
+		return nil, nil, 0, refusal.Errorf(refusal.Unsupported,
+			"basic.get not supported by stream queues: consume from '%s'", queue)
 	}
 	if err := options.CheckConsumable(t, nil); err != nil {
 		return nil, nil, 0, err
@@ -190,7 +194,9 @@ func (s *Consumers) Get(ctx context.Context, vhost, queue, owner string) (d *rpc
 	return nil, nil, 0, nil
 }
 
-func (s *Consumers) getFrom(ctx context.Context, queue string, key meta.PartitionKey) (*rpc.Delivery, *queueConsumer, error) {
+func (s *Consumers) getFrom(
+	ctx context.Context, queue string, key meta.PartitionKey,
+) (*rpc.Delivery, *queueConsumer, error) {
 	arrived, ended := make(chan struct{}, 1), make(chan error, 1)
 	c := &queueConsumer{o: Consume{Queue: queue, Cancelled: func(err error) { ended <- err }, Wake: func() {
 		select {

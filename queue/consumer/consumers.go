@@ -291,7 +291,8 @@ func (s *Consumers) ClientsOf(key meta.PartitionKey, holders []api.TraceConsumer
 	for i, h := range holders {
 		for _, m := range []map[nameKey]namedClient{x.consumers.newer, x.consumers.older, x.gets.newer, x.gets.older} {
 			// An earlier process of this broker has used the same IDs for other consumers.
-			if n, ok := m[nameKey{key, h.ID}]; ok && (rpc.IncarnationOf(h.Session) == n.incarnation || rpc.IncarnationOf(h.Session) == s.Incarnation.Load()) {
+			if n, ok := m[nameKey{key, h.ID}]; ok && (rpc.IncarnationOf(h.Session) == n.incarnation ||
+				rpc.IncarnationOf(h.Session) == s.Incarnation.Load()) {
 				clients[i] = n.ConsumerInfo
 			}
 		}

@@ -119,7 +119,10 @@ func (p *partitionConsumer) dropLocked(n int) {
 }
 
 // storedOutcomes maps outcomes to the ledger's values. queueConsumer.Settle has already resolved Nacked.
-var storedOutcomes = [...]ledger.Outcome{Released: ledger.Released, Acked: ledger.Acked, Modified: ledger.Modified, Rejected: ledger.Rejected}
+var storedOutcomes = [...]ledger.Outcome{
+	Released: ledger.Released, Acked: ledger.Acked, Modified: ledger.Modified,
+	Rejected: ledger.Rejected,
+}
 
 func (p *partitionConsumer) settle(o Outcome, numbers []uint64) {
 	x := p.session
@@ -165,7 +168,10 @@ func (p *partitionConsumer) takeSettledLocked() {
 	for o, ranges := range p.settled {
 		for len(ranges) > 0 {
 			n := min(len(ranges), ledger.MaxRanges)
-			p.session.addLocked(ledger.Command{Kind: ledger.Settle, Consumer: p.id, Outcome: ledger.Outcome(o), Ranges: ranges[:n:n]})
+			p.session.addLocked(ledger.Command{
+				Kind: ledger.Settle, Consumer: p.id, Outcome: ledger.Outcome(o),
+				Ranges: ranges[:n:n],
+			})
 			ranges = ranges[n:]
 		}
 		p.settled[o] = nil

@@ -130,7 +130,8 @@ func (k *deliveryPoller) receiveFor(x *session, epoch int32, number uint64, open
 			x = nil
 		}
 	}
-	for len(r.Rest) > 0 && (r.Rest[0] == rpc.ItemMessage || r.Rest[0] == rpc.ItemSkipped || r.Rest[0] == rpc.ItemWindowFull) {
+	for len(r.Rest) > 0 && (r.Rest[0] == rpc.ItemMessage || r.Rest[0] == rpc.ItemSkipped ||
+		r.Rest[0] == rpc.ItemWindowFull) {
 		switch r.Byte() {
 		case rpc.ItemSkipped:
 			if id, number := r.Uvarint(), r.Uvarint(); x != nil {
@@ -187,7 +188,10 @@ func (x *session) receiveLocked(id uint64, d rpc.Delivery) *queueConsumer {
 		// The consumer has ended, so release the message. Pending outcomes go first, because the client may already
 		// have acknowledged it.
 		x.takeSettledLocked()
-		x.addLocked(ledger.Command{Kind: ledger.Settle, Consumer: id, Outcome: ledger.Released, Ranges: []ledger.Range{{First: d.Number, Last: d.Number}}})
+		x.addLocked(ledger.Command{
+			Kind: ledger.Settle, Consumer: id, Outcome: ledger.Released,
+			Ranges: []ledger.Range{{First: d.Number, Last: d.Number}},
+		})
 		x.sendLocked(false)
 		return nil
 	}

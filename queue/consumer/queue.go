@@ -116,9 +116,12 @@ func (c *queueConsumer) Cancel(ctx context.Context) error {
 			x.addLocked(ledger.Command{Kind: ledger.Attach, Consumer: p.id, Once: true})
 			p.releaseBufferLocked()
 			// Also release the messages that the leader has assigned but not sent, for lack of credit.
-			x.addLocked(ledger.Command{Kind: ledger.Settle, Consumer: p.id, Outcome: ledger.Released, Ranges: []ledger.Range{{
-				First: p.received + 1, Last: 1<<numberBits - 1,
-			}}})
+			x.addLocked(ledger.Command{
+				Kind: ledger.Settle, Consumer: p.id, Outcome: ledger.Released,
+				Ranges: []ledger.Range{{
+					First: p.received + 1, Last: 1<<numberBits - 1,
+				}},
+			})
 			waits = append(waits, x.waitLocked())
 			p.forgetLocked()
 			x.sendLocked(true)

@@ -54,7 +54,10 @@ type waiter struct {
 }
 
 func newSession(s *Consumers, key meta.PartitionKey) *session {
-	return &session{s: s, key: key, parts: map[uint64]*partitionConsumer{}, urgent: make(chan struct{}, 1), leader: -1, epoch: -1}
+	return &session{
+		s: s, key: key, parts: map[uint64]*partitionConsumer{}, urgent: make(chan struct{}, 1), leader: -1,
+		epoch: -1,
+	}
 }
 
 // addLocked numbers a command and queues it. The first command opens a session.

@@ -87,7 +87,8 @@ func (s *Consumers) consumeStream(ctx context.Context, o Consume, t *meta.Topic)
 
 // streamEnd asks the leader of a partition for its last stable offset.
 func (s *Consumers) streamEnd(ctx context.Context, key meta.PartitionKey) (int64, error) {
-	answer, err := s.rpc.Ask(ctx, clusterwire.KindStream, binary.AppendVarint(rpc.Request(key, rpc.FromNext), 0), rpc.Retry)
+	answer, err := s.rpc.Ask(ctx, clusterwire.KindStream, binary.AppendVarint(rpc.Request(key, rpc.FromNext), 0),
+		rpc.Retry)
 	if err != nil {
 		return 0, err
 	}

@@ -111,7 +111,10 @@ func (l *Letter) count(m *message.Message, p *wire.Properties, d Death, reason s
 		if cc, ok := p.Headers[ccHeader].([]any); ok {
 			keys = append(keys, cc...)
 		}
-		entry = fieldtable.Table{"queue": d.Queue, "reason": reason, "time": d.Time, "exchange": m.Exchange, "routing-keys": keys}
+		entry = fieldtable.Table{
+			"queue": d.Queue, "reason": reason, "time": d.Time, "exchange": m.Exchange,
+			"routing-keys": keys,
+		}
 		if p.Expiration != "" {
 			entry["original-expiration"] = p.Expiration
 		}

@@ -60,7 +60,8 @@ func (s *Inspector) checkSearch(o *Search) (*meta.Topic, error) {
 	case err != nil:
 		return nil, err
 	case o.Trace && !t.HasLedger():
-		return nil, refusal.Errorf(refusal.Invalid, "'%s' is a stream: the broker does not know who has read its messages", o.Queue)
+		return nil, refusal.Errorf(refusal.Invalid,
+			"'%s' is a stream: the broker does not know who has read its messages", o.Queue)
 	case o.Partition != nil && (*o.Partition < 0 || int(*o.Partition) >= len(t.Partitions)):
 		return nil, refusal.Errorf(refusal.Invalid, "'%s' has no partition %d", o.Queue, *o.Partition)
 	}
@@ -77,7 +78,10 @@ func (s *Inspector) find(ctx context.Context, t *meta.Topic, o *Search) (found S
 	o.narrow(c)
 	for i := range c {
 		for key := (meta.PartitionKey{Topic: t.ID, Partition: int32(i)}); c[i].left(); {
-			q := scanRequest{Selection: o.Selection, From: c[i].from, Below: c[i].below, Limit: o.Limit - len(found.Found), Body: o.Body}
+			q := scanRequest{
+				Selection: o.Selection, From: c[i].from, Below: c[i].below,
+				Limit: o.Limit - len(found.Found), Body: o.Body,
+			}
 			if o.Trace {
 				q.Limit = 1 // each trace can take seconds
 			}

@@ -53,7 +53,9 @@ type Totals struct {
 }
 
 // New returns an Inspector. searchTime is how long a request runs before it returns a cursor; 0 selects the default.
-func New(c *rpc.Client, p *producer.Producers, k *consumer.Consumers, l *leader.Leaders, searchTime time.Duration) *Inspector {
+func New(
+	c *rpc.Client, p *producer.Producers, k *consumer.Consumers, l *leader.Leaders, searchTime time.Duration,
+) *Inspector {
 	return &Inspector{
 		Host: c.Host, rpc: c, producers: p, consumers: k, leaders: l, time: cmp.Or(searchTime, lookupTime),
 		slots: make(chan struct{}, maxLookups), claims: map[meta.PartitionKey]claim{},
@@ -155,7 +157,8 @@ func (s *Inspector) serveLookup(ctx context.Context, _ int32, payload []byte) ([
 	if refused, ok := errors.AsType[*refusal.Error](err); ok {
 		a = stepResponse{Refused: refused}
 	} else if errors.Is(err, partition.ErrStorage) {
-		a = stepResponse{Refused: refusal.Errorf(refusal.Unavailable, "the log of '%s' cannot be read: %v", topology.Name(at.topic), err)}
+		a = stepResponse{Refused: refusal.Errorf(refusal.Unavailable, "the log of '%s' cannot be read: %v",
+			topology.Name(at.topic), err)}
 	} else if err != nil {
 		return nil, err
 	}
@@ -201,7 +204,8 @@ func (at *localPartition) answer(ctx context.Context, q *stepRequest) (a stepRes
 	case q.Trace != nil && at.leadership != nil:
 		a.History, err = at.trace(ctx, *q.Trace)
 	default:
-		err = refusal.Errorf(refusal.Unsupported, "the leader of '%s' does not know this request", topology.Name(at.topic))
+		err = refusal.Errorf(refusal.Unsupported, "the leader of '%s' does not know this request",
+			topology.Name(at.topic))
 	}
 	return a, err
 }

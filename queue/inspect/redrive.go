@@ -49,7 +49,8 @@ func (s *Inspector) Redrive(ctx context.Context, o Redrive) (api.RedriveResult, 
 	select {
 	case err = <-over:
 	case <-ctx.Done():
-		err = refusal.Errorf(refusal.Unavailable, "queue '%s' or a target has no leader, or no room on its disk; the move ends with the messages that are on their way", o.Queue)
+		err = refusal.Errorf(refusal.Unavailable,
+			"queue '%s' or a target has no leader, or no room on its disk; the move ends with the messages that are on their way", o.Queue)
 	case <-s.Ctx.Done():
 		err = host.ErrStopping
 	}
@@ -115,7 +116,8 @@ func (m *mover) run(ctx context.Context) error {
 		if !c[i].left() {
 			continue
 		}
-		if err := m.partition(ctx, meta.PartitionKey{Topic: m.topic.ID, Partition: int32(i)}, &c[i]); err != nil || m.remaining() == 0 {
+		if err := m.partition(ctx, meta.PartitionKey{Topic: m.topic.ID, Partition: int32(i)}, &c[i]); err != nil ||
+			m.remaining() == 0 {
 			return err
 		}
 		if m.timeIsUp() {
@@ -244,7 +246,8 @@ func formerKey(img *meta.Image, vhost, origin string, m *message.Message) []byte
 	}
 	to, _ := router.RouteLetter(img, vhost, m, nil) // without a route, the message has no key
 	for _, t := range to {
-		if target := topology.NameIn(vhost, t.Topic); t.Keyed && (target == origin || options.DerivedName(options.DelayPrefix, target) == origin) {
+		if target := topology.NameIn(vhost, t.Topic); t.Keyed &&
+			(target == origin || options.DerivedName(options.DelayPrefix, target) == origin) {
 			return []byte(t.Key)
 		}
 	}
@@ -278,7 +281,8 @@ func (m *mover) move(key meta.PartitionKey, list []moving) error {
 	heard.left.Store(int64(len(list)))
 	for i := range list {
 		l := &list[i]
-		m.s.producers.Send([]router.Target{{Topic: l.topic, Key: string(l.key), Keyed: l.key != nil}}, &l.message, heard, uint64(i))
+		m.s.producers.Send([]router.Target{{Topic: l.topic, Key: string(l.key), Keyed: l.key != nil}}, &l.message,
+			heard, uint64(i))
 	}
 	renew := time.NewTicker(claimTime / 3)
 	defer renew.Stop()

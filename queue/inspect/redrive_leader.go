@@ -50,7 +50,8 @@ func (at *localPartition) waiting(ctx context.Context, q *scanRequest) (offsets 
 		return nil, 0, refusal.Errorf(refusal.Invalid, "'%s' is a stream", topology.Name(at.topic))
 	}
 	if q.Mover != 0 && !at.s.claim(at.key, q.Mover, claimTime) {
-		return nil, 0, refusal.Errorf(refusal.Locked, "the messages of queue '%s' are being moved already", topology.Name(at.topic))
+		return nil, 0, refusal.Errorf(refusal.Locked, "the messages of queue '%s' are being moved already",
+			topology.Name(at.topic))
 	}
 	l.AwaitAdmitted(ctx)
 	var limit int64
@@ -74,7 +75,8 @@ func (at *localPartition) waiting(ctx context.Context, q *scanRequest) (offsets 
 		return nil, 0, rpc.ErrNotLeader
 	}
 	if rest <= q.From {
-		return nil, 0, refusal.Errorf(refusal.Invalid, "only the first %d messages of queue '%s' can be chosen from", limit, topology.Name(at.topic))
+		return nil, 0, refusal.Errorf(refusal.Invalid, "only the first %d messages of queue '%s' can be chosen from",
+			limit, topology.Name(at.topic))
 	}
 	return offsets, rest, nil
 }

@@ -72,7 +72,8 @@ func (t *tracer) run(ctx context.Context) error {
 			return partition.ErrOffsetOutOfRange // the log start has moved, and the caller retries
 		}
 		if t.replica == nil {
-			return refusal.Errorf(refusal.Unavailable, "the leader of '%s' has no checkpoint from before this message", topology.Name(t.at.topic))
+			return refusal.Errorf(refusal.Unavailable, "the leader of '%s' has no checkpoint from before this message",
+				topology.Name(t.at.topic))
 		}
 		upTo := uint64(math.MaxUint64)
 		if len(checkpoints) > 0 {
@@ -116,7 +117,8 @@ func (t *tracer) replay(ctx context.Context, upTo uint64) error {
 	var failed error
 	err := t.at.log.ReplayLedger(t.index, upTo, func(e segment.Entry, frame []byte) bool {
 		if failed, _ = t.replica.Apply(e, frame).(error); failed != nil {
-			failed = refusal.Errorf(refusal.Unavailable, "entry %d of '%s' cannot be replayed: %v", e.Index, topology.Name(t.at.topic), failed)
+			failed = refusal.Errorf(refusal.Unavailable, "entry %d of '%s' cannot be replayed: %v", e.Index,
+				topology.Name(t.at.topic), failed)
 			return false
 		}
 		state, before := t.replica.Ledger(), t.tracker
@@ -125,7 +127,8 @@ func (t *tracer) replay(ctx context.Context, upTo uint64) error {
 			t.clock = max(t.clock, record.Batch(e.Header).MaxTimestamp())
 		}
 		if t.tracker.Update(state) {
-			t.Events = appendEvents(t.Events, transition{t.clock, before.Location, t.tracker.Location, before.Cause(frame), state})
+			t.Events = appendEvents(t.Events,
+				transition{t.clock, before.Location, t.tracker.Location, before.Cause(frame), state})
 		}
 		if entries++; entries%1024 == 0 && (ctx.Err() != nil || t.exhausted()) {
 			return false

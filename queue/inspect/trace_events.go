@@ -54,7 +54,8 @@ func (m *transition) leaving() api.TraceEvent {
 		return api.TraceEvent{What: "ready", Reason: "committed"}
 	case c.Kind == ledger.Remove && c.Reason == ledger.ReasonExpired:
 		return api.TraceEvent{What: "expired"}
-	case c.Kind == 0 && (m.from.State == ledger.StateDelayed || m.from.State == ledger.StateBlocked) && m.to.State != ledger.StateDelayed:
+	case c.Kind == 0 && (m.from.State == ledger.StateDelayed || m.from.State == ledger.StateBlocked) &&
+		m.to.State != ledger.StateDelayed:
 		return api.TraceEvent{What: "ready"}
 	}
 	return api.TraceEvent{}
@@ -84,7 +85,10 @@ func (m *transition) deliveryEnded() api.TraceEvent {
 func (m *transition) arriving() api.TraceEvent {
 	switch to := &m.to; to.State {
 	case ledger.StateUnacked:
-		e := api.TraceEvent{What: "delivered", Consumer: holderOf(to.Consumer), Delivery: to.Count, Failures: to.Failures}
+		e := api.TraceEvent{
+			What: "delivered", Consumer: holderOf(to.Consumer), Delivery: to.Count,
+			Failures: to.Failures,
+		}
 		if to.Count > 1 {
 			e.What = "repeated"
 		}
@@ -123,7 +127,8 @@ func (m *transition) removal() api.TraceEvent {
 		return api.TraceEvent{What: "removed", Reason: "filtered"}
 	case c.Kind == ledger.EndDelay && c.Discard:
 		if m.from.Due >= leader.Undecided {
-			return api.TraceEvent{What: "removed", Reason: "decided"} // a half message that was rolled back, or a decision
+			// A half message that was rolled back, or a decision.
+			return api.TraceEvent{What: "removed", Reason: "decided"}
 		}
 		return api.TraceEvent{What: "removed", Reason: "cancelled"}
 	case c.Kind == ledger.Remove && c.Reason == ledger.ReasonPurged, c.Kind == ledger.Set && c.Setting == ledger.Start:

@@ -153,7 +153,8 @@ func (l *Leadership) admit(x *admitCommands, limits *options.Queue, next, end in
 			}
 			switch {
 			case m.origin != nil && l.replaces(m, end):
-				x.commands = append(x.commands, ledger.Command{Kind: ledger.Relocate, First: m.origin.offset, Until: m.origin.due, Copy: m.offset})
+				x.commands = append(x.commands,
+					ledger.Command{Kind: ledger.Relocate, First: m.origin.offset, Until: m.origin.due, Copy: m.offset})
 				x.size++
 			case m.origin != nil:
 				x.add(m.offset, 1, absent)
@@ -228,7 +229,8 @@ func (l *Leadership) RequireAdmission() bool {
 		{Kind: ledger.Set, Setting: ledger.NeedsAdmission, Value: 1},
 		{Kind: ledger.Set, Setting: ledger.MaxLength, Value: -1}, // see enforceMaxLength
 		{Kind: ledger.Set, Setting: ledger.PendingLimit, Value: limits.PendingLimit()},
-		{Kind: ledger.Set, Setting: ledger.Forward, Value: limits.Ledger[ledger.Forward]}, // a new queue may not have its settings yet
+		// A new queue may not have its settings yet.
+		{Kind: ledger.Set, Setting: ledger.Forward, Value: limits.Ledger[ledger.Forward]},
 	}}) == nil
 }
 

@@ -81,7 +81,9 @@ func (s *Leaders) serveAppend(ctx context.Context, _ int32, payload []byte) ([]b
 }
 
 // appendBatch appends a batch and waits for its commit. It returns the offset of the first record.
-func (s *Leaders) appendBatch(ctx context.Context, key meta.PartitionKey, batch record.Batch) (rpc.AppendOutcome, int64) {
+func (s *Leaders) appendBatch(
+	ctx context.Context, key meta.PartitionKey, batch record.Batch,
+) (rpc.AppendOutcome, int64) {
 	part, ok := s.Node.Partition(key.Topic, key.Partition)
 	if !ok {
 		return rpc.AppendNotStored, -1

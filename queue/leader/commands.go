@@ -152,8 +152,12 @@ func (l *Leadership) cancellations(offset int64, id string) (commands []ledger.C
 		if err != nil {
 			return nil, err
 		}
-		if d.offset == offset || m.first() == offset || (offset < 0 && string(message.Property(m.message.Properties, "message_id")) == id) {
-			commands = append(commands, ledger.Command{Kind: ledger.EndDelay, First: d.offset, Until: d.due, Discard: true})
+		if d.offset == offset || m.first() == offset ||
+			(offset < 0 && string(message.Property(m.message.Properties, "message_id")) == id) {
+			commands = append(commands, ledger.Command{
+				Kind: ledger.EndDelay, First: d.offset, Until: d.due,
+				Discard: true,
+			})
 		}
 	}
 	return commands, nil

@@ -99,7 +99,9 @@ func (t *maintenance) setHead(h head) {
 
 // findExpired returns the expired messages at the head of the queue, and the offsets there that have no message. next
 // is the deadline of the first remaining message.
-func (l *Leadership) findExpired(ctx context.Context, limits *options.Queue, now int64) (gone, absent []ledger.Range, next int64) {
+func (l *Leadership) findExpired(
+	ctx context.Context, limits *options.Queue, now int64,
+) (gone, absent []ledger.Range, next int64) {
 	var oldest []ledger.Range
 	var end int64
 	needsAdmission := false
@@ -126,7 +128,8 @@ func (l *Leadership) findExpired(ctx context.Context, limits *options.Queue, now
 				l.maintenance.setHead(head{int64(offset), next, limits})
 				return gone, absent, next
 			}
-			if !needsAdmission && limits.TTL >= 0 && m.time+limits.TTL <= now { // the queue's TTL has also expired all older messages
+			// The queue's TTL has also expired all older messages.
+			if !needsAdmission && limits.TTL >= 0 && m.time+limits.TTL <= now {
 				return l.storedUntil(ctx, now-limits.TTL, end), absent, 0
 			}
 			gone = append(gone, ledger.Range{First: offset, Last: offset})

@@ -110,7 +110,10 @@ func (t *feedState) add(consumer uint64) {
 }
 
 func newFeed(broker int32, run, id uint64) *deliveryFeed {
-	return &deliveryFeed{broker: broker, incarnation: run, id: id, poll: 1, began: time.Now(), queued: map[*Leadership]bool{}, wake: make(chan struct{}, 1), queues: map[*Leadership]*feedState{}}
+	return &deliveryFeed{
+		broker: broker, incarnation: run, id: id, poll: 1, began: time.Now(),
+		queued: map[*Leadership]bool{}, wake: make(chan struct{}, 1), queues: map[*Leadership]*feedState{},
+	}
 }
 
 // markDirty makes the feed check l for something to send.
@@ -285,7 +288,8 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 				full = append(full, id)
 				continue // applyCredits adds it again
 			}
-			state.EachUnacked(ledger.Consumer{Session: ledger.Session{Broker: w.broker, Number: session}, ID: id}, t.sent[id].number, func(d ledger.Delivery) bool {
+			consumer := ledger.Consumer{Session: ledger.Session{Broker: w.broker, Number: session}, ID: id}
+			state.EachUnacked(consumer, t.sent[id].number, func(d ledger.Delivery) bool {
 				if len(list) == deliverAtOnce {
 					t.add(id)
 					return false
@@ -352,7 +356,8 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 	}
 	l.s.volumes.delivered(l.key.Topic, delivered)
 	if len(skipped) > 0 {
-		l.s.Go(func() { _ = l.propose(&proposal{commands: skipped}) }) // if this fails, the next leader skips them again
+		// If this fails, the next leader skips them again.
+		l.s.Go(func() { _ = l.propose(&proposal{commands: skipped}) })
 	}
 	known := w.queues[l]
 	w.queues[l] = t

@@ -120,13 +120,15 @@ func (l *Leadership) detachSilent(now time.Time) {
 			case min(now.Sub(heard), now.Sub(l.began)) < l.s.Node.LeaderLease()+rpc.FreshFor+silentMargin:
 				return
 			default:
-				l.s.Log.Warn("A broker is silent: the messages of its consumers return to the queue", "queue", l.queue, "silent", s.Broker)
+				l.s.Log.Warn("A broker is silent: the messages of its consumers return to the queue", "queue", l.queue,
+					"silent", s.Broker)
 			}
 			commands = append(commands, ledger.Command{Kind: ledger.Detach, Session: s, Outcome: outcome})
 		})
 	})
 	if len(commands) > 0 {
-		l.s.Log.Info("A broker's consumers are gone: their messages return to the queue", "queue", l.queue, "sessions", len(commands))
+		l.s.Log.Info("A broker's consumers are gone: their messages return to the queue", "queue", l.queue, "sessions",
+			len(commands))
 		l.detaching.Store(true)
 		l.s.Go(func() {
 			_ = l.propose(&proposal{commands: commands}) // after a failure, the next call tries again

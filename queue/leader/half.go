@@ -273,7 +273,10 @@ func (l *Leadership) sendChecks(x *halves, c *options.HalfCheck, now time.Time) 
 		}
 		heap.Pop(&x.schedule)
 		waits, end := false, int64(0)
-		l.View(func(state *ledger.Ledger) { waits, end = state.DelayedUntil(h.offset, Undecided+h.checks), state.End() })
+		l.View(func(state *ledger.Ledger) {
+			waits, end = state.DelayedUntil(h.offset, Undecided+h.checks),
+				state.End()
+		})
 		switch {
 		case !waits: // it was purged or cancelled
 			x.forget(h)

@@ -25,7 +25,8 @@ import (
 // Publisher publishes the messages that a leader creates: dead-lettered and forwarded messages, and the check requests
 // of half queues. It is this broker's producer.Producers.
 type Publisher interface {
-	Route(vhost string, m *message.Message, without func(queue string) bool, c message.Confirmer, tag uint64) (bool, error)
+	Route(vhost string, m *message.Message, without func(queue string) bool, c message.Confirmer, tag uint64) (bool,
+		error)
 	Send(to []router.Target, m *message.Message, c message.Confirmer, tag uint64)
 }
 

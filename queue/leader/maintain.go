@@ -148,7 +148,10 @@ type ledgerSummary struct {
 
 func summarize(state *ledger.Ledger) ledgerSummary {
 	due, _ := state.NextDue()
-	return ledgerSummary{state.Ready(), state.Dead(), due, int64(state.Consumers()), state.Unadmitted(), counted(state), state.Next()}
+	return ledgerSummary{
+		state.Ready(), state.Dead(), due, int64(state.Consumers()), state.Unadmitted(), counted(state),
+		state.Next(),
+	}
 }
 
 // ledgerChanged schedules the work that a change of the ledger requires.
@@ -171,7 +174,8 @@ func (l *Leadership) ledgerChanged(a ledgerSummary) {
 		l.markUsed()
 		l.schedule(0) // the last consumer may have left
 	}
-	if limits := l.maintenance.limits.Load(); a.dead > l.republisher.inFlight.Load() || limits != nil && (limits.MaxBytes >= 0 || limits.Excess(a.counted) > 0) {
+	if limits := l.maintenance.limits.Load(); a.dead > l.republisher.inFlight.Load() || limits != nil &&
+		(limits.MaxBytes >= 0 || limits.Excess(a.counted) > 0) {
 		l.schedule(0)
 	}
 }
@@ -245,7 +249,8 @@ func (l *Leadership) syncSettings() *options.Queue {
 	l.maintenance.settingsMu.Lock()
 	defer l.maintenance.settingsMu.Unlock()
 	img := l.s.Node.Image() // read under the lock, so that older settings never replace newer ones
-	if old := l.maintenance.image.Load(); old != nil && old.Policies == img.Policies && old.TopicsByID[l.key.Topic] == img.TopicsByID[l.key.Topic] {
+	if old := l.maintenance.image.Load(); old != nil && old.Policies == img.Policies &&
+		old.TopicsByID[l.key.Topic] == img.TopicsByID[l.key.Topic] {
 		l.maintenance.image.Store(img)
 		return l.maintenance.limits.Load()
 	}

@@ -92,7 +92,8 @@ func (m *messageCache) find(l *Leadership, offset, end int64) (*cachedBatch, err
 	b := &cachedBatch{base: min(offset, data.BaseOffset()), next: data.NextOffset(), data: data}
 	if !data.Control() {
 		b.stored = make([]stored, 0, data.Count())
-		err = record.ForEach(data, record.Limits{}, func(r *record.Record) bool { // uncompressed, so the records alias data
+		// Uncompressed, so the records alias data.
+		err = record.ForEach(data, record.Limits{}, func(r *record.Record) bool {
 			s, _ := asStored(&m.parser, data, r)
 			b.stored = append(b.stored, s)
 			return true

@@ -125,7 +125,8 @@ func (l *Leadership) relocateIfDue(now time.Time) {
 func (l *Leadership) relocate() {
 	x, settings := &l.relocation, l.log.Config()
 	now, trusted := l.clock()
-	if !trusted || settings.RetentionTime < 0 || l.log.Summary().Size < relocateGain*max(settings.SegmentBytes, x.copied) ||
+	if !trusted || settings.RetentionTime < 0 ||
+		l.log.Summary().Size < relocateGain*max(settings.SegmentBytes, x.copied) ||
 		l.s.Node.Image().Feature(meta.FeatureBalsa) < meta.ShareLevel {
 		return
 	}
@@ -175,7 +176,8 @@ func (l *Leadership) pinningMessages(beyond int64) (dues map[int64]int64, start,
 	l.View(func(state *ledger.Ledger) {
 		start, end = state.Start(), state.End()
 		unsettled := state.Ready() + state.Unacked() + state.Delayed() + state.Blocked() + state.Dead()
-		if state.Setting(ledger.NeedsAdmission) == 0 || state.Unadmitted() > deliverAtOnce || relocateGain*unsettled > end-start {
+		if state.Setting(ledger.NeedsAdmission) == 0 || state.Unadmitted() > deliverAtOnce ||
+			relocateGain*unsettled > end-start {
 			return
 		}
 		dues = map[int64]int64{}

@@ -105,7 +105,8 @@ func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 		return
 	}
 	if err != nil {
-		l.s.Log.Error("A message that is to be dead-lettered or forwarded cannot be read", "queue", l.queue, "offset", d.Offset, "err", err)
+		l.s.Log.Error("A message that is to be dead-lettered or forwarded cannot be read", "queue", l.queue, "offset",
+			d.Offset, "err", err)
 		confirm.retry()
 		return
 	}
@@ -187,7 +188,9 @@ func (l *Leadership) name() meta.QueueName {
 	return meta.QueueName{VHost: meta.DefaultVHost, Name: l.queue}
 }
 
-func (l *Leadership) deadLetter(m *message.Message, reason ledger.Reason, limits *options.Queue) (*deadletter.Letter, error) {
+func (l *Leadership) deadLetter(
+	m *message.Message, reason ledger.Reason, limits *options.Queue,
+) (*deadletter.Letter, error) {
 	now, _ := l.s.Clock()
 	return deadletter.New(m, deadletter.Death{
 		Queue: l.name().Name, Reason: reason, Time: time.UnixMilli(now), Exchange: limits.DeadLetterExchange, Key: limits.DeadLetterKey,

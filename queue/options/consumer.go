@@ -66,7 +66,8 @@ func CheckConsumable(t *meta.Topic, arguments fieldtable.Table) error {
 	}
 	for _, name := range []string{router.SQLArgument, router.TagsArgument} {
 		if asked, ok := arguments[name]; ok && PlainValue(asked) != q.Arguments[name] {
-			return refusal.Errorf(refusal.Invalid, "queue '%s' does not have this %s: give it to the queue when you declare it, or to its binding", q.Name, name)
+			return refusal.Errorf(refusal.Invalid,
+				"queue '%s' does not have this %s: give it to the queue when you declare it, or to its binding", q.Name, name)
 		}
 	}
 	return nil
@@ -117,7 +118,8 @@ func streamOffset(arguments fieldtable.Table) (where byte, at int64, err error) 
 			return rpc.FromOffset, n, nil
 		}
 	}
-	return 0, 0, refusal.Errorf(refusal.Invalid, "invalid arg 'x-stream-offset' with value '%v': first, last, next, an offset, a timestamp, or an age such as 1h", value)
+	return 0, 0, refusal.Errorf(refusal.Invalid,
+		"invalid arg 'x-stream-offset' with value '%v': first, last, next, an offset, a timestamp, or an age such as 1h", value)
 }
 
 func streamPartition(arguments fieldtable.Table, count int) (int, error) {
@@ -128,7 +130,8 @@ func streamPartition(arguments fieldtable.Table, count int) (int, error) {
 	if n, ok := fieldtable.Integer(value); ok && n >= 0 && n < int64(count) {
 		return int(n), nil
 	}
-	return 0, refusal.Errorf(refusal.Invalid, "invalid arg 'x-partition' with value '%v': the stream has %d partitions", value, count)
+	return 0, refusal.Errorf(refusal.Invalid, "invalid arg 'x-partition' with value '%v': the stream has %d partitions",
+		value, count)
 }
 
 // NoTimeout is an infinite consumer timeout. Adding the current time to it does not overflow.

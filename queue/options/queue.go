@@ -91,7 +91,10 @@ func (a arguments) lowest(name string) int64 {
 }
 
 func (a arguments) parse() *Queue {
-	l := &Queue{TTL: a.lowest("message-ttl"), Expires: a.lowest("expires"), AtLeastOnce: a.is("dead-letter-strategy", "at-least-once")}
+	l := &Queue{
+		TTL: a.lowest("message-ttl"), Expires: a.lowest("expires"),
+		AtLeastOnce: a.is("dead-letter-strategy", "at-least-once"),
+	}
 	if exchange := a.text("dead-letter-exchange"); exchange != nil {
 		l.DeadLetters, l.DeadLetterExchange, l.DeadLetterKey = true, *exchange, a.text("dead-letter-routing-key")
 		l.Ledger[ledger.DeadLetters] = 1
@@ -290,7 +293,8 @@ const NormalPriority = 4
 // first such message on. The feature is off below TrustLevel, because the next leader may be an older broker that
 // ignores these priorities.
 func (l *Queue) TwoPriorities(img *meta.Image) bool {
-	return l != nil && l.Quorum && l.MaxPriority < 0 && l.Forwarding == nil && img.Feature(meta.FeatureBalsa) >= meta.TrustLevel
+	return l != nil && l.Quorum && l.MaxPriority < 0 && l.Forwarding == nil &&
+		img.Feature(meta.FeatureBalsa) >= meta.TrustLevel
 }
 
 // DeliveryLimit returns how often a queue redelivers a message that has failed, by its arguments, its policy and its

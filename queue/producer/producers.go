@@ -46,7 +46,9 @@ func (s *Producers) Maintain() {
 	}
 }
 
-func (s *Producers) Enqueue(key meta.PartitionKey, recordKey []byte, m *message.Message, c message.Confirmer, tag uint64) {
+func (s *Producers) Enqueue(
+	key meta.PartitionKey, recordKey []byte, m *message.Message, c message.Confirmer, tag uint64,
+) {
 	for !s.producerOf(key).add(recordKey, m, c, tag) {
 	}
 }

@@ -17,7 +17,9 @@ import (
 // Publish routes a message to queues and streams, and later reports the outcome to c. If routed is false or there is an
 // error, c is not called. The message is copied. Messages from one goroutine keep their order in each partition.
 // Publish waits while the broker has no metadata lease.
-func (s *Producers) Publish(vhost string, m *message.Message, c message.Confirmer, tag uint64) (routed bool, err error) {
+func (s *Producers) Publish(
+	vhost string, m *message.Message, c message.Confirmer, tag uint64,
+) (routed bool, err error) {
 	if err := s.AwaitLease(s.Ctx); err != nil {
 		return false, err
 	}
@@ -25,7 +27,9 @@ func (s *Producers) Publish(vhost string, m *message.Message, c message.Confirme
 }
 
 // Route is Publish without the wait for the lease. It skips the queues for which without, if not nil, returns true.
-func (s *Producers) Route(vhost string, m *message.Message, without func(queue string) bool, c message.Confirmer, tag uint64) (routed bool, err error) {
+func (s *Producers) Route(
+	vhost string, m *message.Message, without func(queue string) bool, c message.Confirmer, tag uint64,
+) (routed bool, err error) {
 	if err := s.checkSize(m); err != nil {
 		return false, err
 	}
@@ -78,13 +82,15 @@ func (s *Producers) PublishTo(
 	}
 	if !t.HasLedger() && message.MayDelay(m.Properties) {
 		if at, _ := s.deliverAt(m, false); at > 0 { // prepare reports the error
-			return refusal.Errorf(refusal.Unsupported, "a delayed message cannot choose its partition in stream '%s'", queue)
+			return refusal.Errorf(refusal.Unsupported, "a delayed message cannot choose its partition in stream '%s'",
+				queue)
 		}
 	}
 	to := []router.Target{{Topic: t}}
 	m, err := s.prepare(vhost, m, to)
 	if err == nil {
-		s.Enqueue(meta.PartitionKey{Topic: t.ID, Partition: partition}, key, forTarget(t, cmp.Or(to[0].Message, m)), c, tag)
+		s.Enqueue(meta.PartitionKey{Topic: t.ID, Partition: partition}, key, forTarget(t, cmp.Or(to[0].Message, m)), c,
+			tag)
 	}
 	return err
 }
@@ -170,7 +176,8 @@ func routingError(err error, vhost, exchange string) error {
 	case errors.Is(err, router.ErrNoExchange):
 		return refusal.NoExchange(vhost, exchange)
 	case errors.Is(err, router.ErrInternal):
-		return refusal.Errorf(refusal.Forbidden, "cannot publish to internal exchange '%s' in vhost '%s'", exchange, vhost)
+		return refusal.Errorf(refusal.Forbidden, "cannot publish to internal exchange '%s' in vhost '%s'", exchange,
+			vhost)
 	}
 	return refusal.Errorf(refusal.Invalid, "%v", err)
 }
@@ -220,7 +227,8 @@ func (s *Producers) checkSize(m *message.Message) error {
 		return nil
 	}
 	if limit := s.MaxMessageBytes() - reserve; size > limit {
-		return refusal.Errorf(refusal.Invalid, "message size %d is larger than the limit of %d (balsa.amqp.message.max.bytes)", size, limit)
+		return refusal.Errorf(refusal.Invalid,
+			"message size %d is larger than the limit of %d (balsa.amqp.message.max.bytes)", size, limit)
 	}
 	return nil
 }

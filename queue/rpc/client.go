@@ -70,7 +70,9 @@ func (s *Client) Ask(ctx context.Context, kind clusterwire.Kind, request []byte,
 	}
 }
 
-func (s *Client) attempt(key meta.PartitionKey, kind clusterwire.Kind, request []byte, timeout time.Duration) ([]byte, error) {
+func (s *Client) attempt(
+	key meta.PartitionKey, kind clusterwire.Kind, request []byte, timeout time.Duration,
+) ([]byte, error) {
 	l, ok := s.Node.Leader(key.Topic, key.Partition)
 	if !ok {
 		if t := s.Node.Image().TopicsByID[key.Topic]; t == nil || s.OwnerStopped(t) {

@@ -91,7 +91,10 @@ func (st *Status) Append(b []byte) []byte {
 		flags |= 2
 	}
 	b = append(b, flags)
-	for _, n := range []uint64{st.Session, st.LastCommand, uint64(st.Ready), uint64(st.Unacked), uint64(st.Consumers), uint64(st.Removed), uint64(len(st.Refusals))} {
+	for _, n := range []uint64{
+		st.Session, st.LastCommand, uint64(st.Ready), uint64(st.Unacked), uint64(st.Consumers),
+		uint64(st.Removed), uint64(len(st.Refusals)),
+	} {
 		b = binary.AppendUvarint(b, n)
 	}
 	for _, r := range st.Refusals {

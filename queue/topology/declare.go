@@ -86,7 +86,8 @@ func (s *Topology) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
 		if err == nil {
 			return Info{Name: d.Name}, nil
 		}
-		if tooFew := errors.Is(err, meta.ErrInvalidFactor) || errors.Is(err, meta.ErrInvalidAssignment); tooFew && time.Since(began) < brokerWait {
+		tooFew := errors.Is(err, meta.ErrInvalidFactor) || errors.Is(err, meta.ErrInvalidAssignment)
+		if tooFew && time.Since(began) < brokerWait {
 			select { // a broker that the queue needs may be only briefly unreachable
 			case <-time.After(brokerWait / 20):
 				continue
@@ -129,7 +130,8 @@ func (d *Declare) queue() (*meta.Queue, error) {
 		return nil, lineBreakInName("queue", d.Name)
 	}
 	if size := len(fieldtable.Append(nil, d.Arguments)); size > meta.MaxArguments {
-		return nil, refusal.Errorf(refusal.Invalid, "the arguments of queue '%s' have %d bytes, the limit is %d", d.Name, size, meta.MaxArguments)
+		return nil, refusal.Errorf(refusal.Invalid, "the arguments of queue '%s' have %d bytes, the limit is %d",
+			d.Name, size, meta.MaxArguments)
 	}
 	q := &meta.Queue{
 		Name: d.Name, VHost: d.VHost, Durable: d.Durable, Exclusive: d.Exclusive, AutoDelete: d.AutoDelete, Arguments: options.PlainTable(d.Arguments),
@@ -256,7 +258,8 @@ func checkQueueLimit(img *meta.Image, d *Declare) error {
 		}
 	}
 	if queues >= limit {
-		return refusal.Errorf(refusal.Invalid, "cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached", d.Name, d.VHost, limit)
+		return refusal.Errorf(refusal.Invalid, "cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached",
+			d.Name, d.VHost, limit)
 	}
 	return nil
 }
@@ -283,7 +286,8 @@ func (s *Topology) StreamLength(ctx context.Context, t *meta.Topic) int64 {
 		key := meta.PartitionKey{Topic: t.ID, Partition: int32(i)}
 		group.Go(func() error {
 			_ = s.rpc.Flush(ctx, key) // a stream has no acknowledgements to flush, so this cannot fail
-			answer, err := s.rpc.Ask(ctx, clusterwire.KindStream, binary.AppendVarint(rpc.Request(key, rpc.OnlyLength), 0), rpc.Retry)
+			answer, err := s.rpc.Ask(ctx, clusterwire.KindStream,
+				binary.AppendVarint(rpc.Request(key, rpc.OnlyLength), 0), rpc.Retry)
 			n, _ := binary.Uvarint(answer)
 			total.Add(int64(n))
 			return err

@@ -18,7 +18,9 @@ const DeletionTimeout = 10 * time.Second
 
 // DeleteQueue deletes a queue and returns how many messages it had. It succeeds if the queue does not exist. A stream
 // or a Kafka topic is deleted with all its records.
-func (s *Topology) DeleteQueue(ctx context.Context, vhost, name, owner string, ifUnused, ifEmpty bool) (messages int64, err error) {
+func (s *Topology) DeleteQueue(
+	ctx context.Context, vhost, name, owner string, ifUnused, ifEmpty bool,
+) (messages int64, err error) {
 	topic := s.Node.Image().Queue(vhost, name)
 	if topic == nil {
 		return 0, nil
@@ -31,7 +33,9 @@ func (s *Topology) DeleteQueue(ctx context.Context, vhost, name, owner string, i
 
 // DeleteTopic deletes the topic of a queue or stream. A queue is closed first, so that no consumer can attach between
 // the check of the conditions and the deletion (rule Q11).
-func (s *Topology) DeleteTopic(ctx context.Context, topic *meta.Topic, ifUnused, ifEmpty bool) (messages int64, err error) {
+func (s *Topology) DeleteTopic(
+	ctx context.Context, topic *meta.Topic, ifUnused, ifEmpty bool,
+) (messages int64, err error) {
 	if topic.HasLedger() {
 		messages, err = s.closeQueue(ctx, topic, ifUnused, ifEmpty)
 		if err != nil && s.Node.Image().TopicsByID[topic.ID] == nil {
@@ -68,7 +72,8 @@ func (s *Topology) PurgeQueue(ctx context.Context, vhost, name, owner string) (m
 		return 0, err
 	}
 	if !topic.HasLedger() {
-		return 0, refusal.Errorf(refusal.Unsupported, "stream '%s' in vhost '%s' cannot be purged: reading removes nothing from a stream", name, vhost)
+		return 0, refusal.Errorf(refusal.Unsupported,
+			"stream '%s' in vhost '%s' cannot be purged: reading removes nothing from a stream", name, vhost)
 	}
 	err = s.rpc.EachLedger(ctx, topic, func(st rpc.Status) { messages += st.Removed }, rpc.OpPurge)
 	return messages, refusal.Of(err)
@@ -112,7 +117,9 @@ func (s *Topology) reopen(ctx context.Context, t *meta.Topic) error {
 
 // CancelDelayed removes delayed messages before they are due, and returns how many it removed. It removes the message
 // at an offset of a partition or, if offset is negative, all messages with the given message ID.
-func (s *Topology) CancelDelayed(ctx context.Context, vhost, queue string, partition int32, offset int64, id string) (removed int64, err error) {
+func (s *Topology) CancelDelayed(
+	ctx context.Context, vhost, queue string, partition int32, offset int64, id string,
+) (removed int64, err error) {
 	img := s.Node.Image()
 	t := img.Queue(vhost, queue)
 	if t == nil {

@@ -45,7 +45,8 @@ func (s *Topology) delayQueue(vhost string, stream *meta.Topic) (*meta.Topic, er
 	}
 	// A client may have declared a queue of this name that forwards elsewhere.
 	if !t.HasLedger() || !t.Queue.Durable || t.Queue.Exclusive || !reflect.DeepEqual(t.Queue.Arguments, arguments) {
-		return nil, refusal.Errorf(refusal.Invalid, "queue '%s' is needed for the delayed messages of '%s', but has other arguments: delete it", t.Queue.Name, target)
+		return nil, refusal.Errorf(refusal.Invalid,
+			"queue '%s' is needed for the delayed messages of '%s', but has other arguments: delete it", t.Queue.Name, target)
 	}
 	return t, nil
 }

@@ -19,12 +19,14 @@ func (s *Topology) checkEquivalent(topic *meta.Topic, d Declare) error {
 		q = &meta.Queue{Name: d.Name, VHost: d.VHost, Durable: true, Stream: true}
 	}
 	differs := func(arg string, received, current any) error {
-		return refusal.Errorf(refusal.Invalid, "inequivalent arg '%s' for queue '%s' in vhost '%s': received %v but current is %v", arg, q.Name, q.VHost, received, current)
+		return refusal.Errorf(refusal.Invalid,
+			"inequivalent arg '%s' for queue '%s' in vhost '%s': received %v but current is %v", arg, q.Name, q.VHost, received, current)
 	}
 	switch {
 	case topic.Queue == nil && received["x-queue-type"] != "stream":
-		return refusal.Errorf(refusal.Invalid, "'%s' in vhost '%s' is already the Kafka topic %s, so it cannot be a queue: "+
-			"choose another name, or read the topic as a stream with x-queue-type=stream", d.Name, d.VHost, topic.Name)
+		return refusal.Errorf(refusal.Invalid,
+			"'%s' in vhost '%s' is already the Kafka topic %s, so it cannot be a queue: "+
+				"choose another name, or read the topic as a stream with x-queue-type=stream", d.Name, d.VHost, topic.Name)
 	case q.Exclusive != d.Exclusive:
 		return locked(q)
 	case q.Durable != d.Durable:
@@ -35,7 +37,10 @@ func (s *Topology) checkEquivalent(topic *meta.Topic, d Declare) error {
 		return differs("x-queue-type", described(received["x-queue-type"]), described(q.Type()))
 	}
 	if topic.Queue == nil {
-		return s.checkPlainTopic(topic, &meta.Queue{Name: d.Name, VHost: d.VHost, Durable: true, Stream: true, Arguments: received})
+		return s.checkPlainTopic(topic, &meta.Queue{
+			Name: d.Name, VHost: d.VHost, Durable: true, Stream: true,
+			Arguments: received,
+		})
 	}
 	names := slices.AppendSeq(slices.Collect(maps.Keys(received)), maps.Keys(q.Arguments))
 	slices.Sort(names)
@@ -60,11 +65,13 @@ func (s *Topology) checkPlainTopic(topic *meta.Topic, stream *meta.Queue) error 
 			has = config.InheritedByTopic(name, s.Node.Config())
 		}
 		if has != asked[name] {
-			return refusal.Errorf(refusal.Invalid, "the arguments of stream '%s' in vhost '%s' ask for %s=%s, but topic %s has %s", stream.Name, stream.VHost, name, asked[name], topic.Name, has)
+			return refusal.Errorf(refusal.Invalid,
+				"the arguments of stream '%s' in vhost '%s' ask for %s=%s, but topic %s has %s", stream.Name, stream.VHost, name, asked[name], topic.Name, has)
 		}
 	}
 	if n := stream.Partitions(); stream.Arguments["x-partitions"] != nil && int(n) != len(topic.Partitions) {
-		return refusal.Errorf(refusal.Invalid, "stream '%s' in vhost '%s' asks for %d partitions, but topic %s has %d", stream.Name, stream.VHost, n, topic.Name, len(topic.Partitions))
+		return refusal.Errorf(refusal.Invalid, "stream '%s' in vhost '%s' asks for %d partitions, but topic %s has %d",
+			stream.Name, stream.VHost, n, topic.Name, len(topic.Partitions))
 	}
 	return nil
 }

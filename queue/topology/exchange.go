@@ -55,7 +55,8 @@ func (s *Topology) DeclareExchange(ctx context.Context, x Exchange) error {
 	}
 	if value, given := x.Arguments[alternateExchange]; given {
 		if _, isText := value.(string); !isText {
-			return refusal.Errorf(refusal.Invalid, "invalid arg '%s' for exchange '%s' in vhost '%s'", alternateExchange, x.Name, x.VHost)
+			return refusal.Errorf(refusal.Invalid, "invalid arg '%s' for exchange '%s' in vhost '%s'",
+				alternateExchange, x.Name, x.VHost)
 		}
 	}
 	err = s.propose(ctx, meta.SetExchange{Name: meta.QueueName{VHost: x.VHost, Name: x.Name}, Exchange: meta.Exchange{
@@ -90,14 +91,16 @@ func (x *Exchange) checkType(img *meta.Image) error {
 	if x.Type == router.Delayed {
 		kind, _ = x.Arguments[router.DelayedTypeArgument].(string)
 		if !slices.Contains(exchangeTypes, kind) {
-			return refusal.Errorf(refusal.Invalid, "exchange '%s' of type %s needs the argument %s: one of %s", x.Name, x.Type, router.DelayedTypeArgument, all)
+			return refusal.Errorf(refusal.Invalid, "exchange '%s' of type %s needs the argument %s: one of %s", x.Name,
+				x.Type, router.DelayedTypeArgument, all)
 		}
 		if err := img.NeedsLevel(meta.PrioritiesLevel, "exchanges of type "+x.Type); err != nil {
 			return refusal.Of(err)
 		}
 	}
 	if !slices.Contains(exchangeTypes, kind) {
-		return refusal.Errorf(refusal.Invalid, "unknown exchange type '%s': this version has %s, %s", x.Type, all, router.Delayed)
+		return refusal.Errorf(refusal.Invalid, "unknown exchange type '%s': this version has %s, %s", x.Type, all,
+			router.Delayed)
 	}
 	if kind != meta.HashExchange {
 		return nil
@@ -117,7 +120,8 @@ func encodeArguments(t fieldtable.Table) (string, error) {
 	}
 	b := fieldtable.Append(nil, t)
 	if len(b) > meta.MaxArguments {
-		return "", refusal.Errorf(refusal.Invalid, "the arguments have %d bytes, the limit is %d", len(b), meta.MaxArguments)
+		return "", refusal.Errorf(refusal.Invalid, "the arguments have %d bytes, the limit is %d", len(b),
+			meta.MaxArguments)
 	}
 	return string(b), nil
 }
@@ -136,7 +140,8 @@ func sameExchange(old *meta.Exchange, x *Exchange) error {
 		return nil
 	}
 	differs := func(arg string, received, current any) error {
-		return refusal.Errorf(refusal.Invalid, "inequivalent arg '%s' for exchange '%s' in vhost '%s': received %v but current is %v", arg, x.Name, x.VHost, received, current)
+		return refusal.Errorf(refusal.Invalid,
+			"inequivalent arg '%s' for exchange '%s' in vhost '%s': received %v but current is %v", arg, x.Name, x.VHost, received, current)
 	}
 	has := decodeArguments(old.Arguments)
 	now, asked := options.PlainValue(has[alternateExchange]), options.PlainValue(x.Arguments[alternateExchange])
