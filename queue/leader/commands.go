@@ -97,12 +97,12 @@ func refusals(state *ledger.Ledger, commands []ledger.Command) (list []rpc.Attac
 			got := false
 			state.EachUnacked(who, 0, func(ledger.Delivery) bool { got = true; return false })
 			if err := state.CheckAttach(false, true); !got && err != nil {
-				list = append(list, rpc.AttachRefusal{c.Consumer, rpc.ReasonOf(err)})
+				list = append(list, rpc.AttachRefusal{Consumer: c.Consumer, Reason: rpc.ReasonOf(err)})
 			} else if !got {
-				list = append(list, rpc.AttachRefusal{c.Consumer, rpc.RefusedEmpty})
+				list = append(list, rpc.AttachRefusal{Consumer: c.Consumer, Reason: rpc.RefusedEmpty})
 			}
 		} else if !state.Attached(who) {
-			list = append(list, rpc.AttachRefusal{c.Consumer, rpc.ReasonOf(state.CheckAttach(c.Exclusive, false))})
+			list = append(list, rpc.AttachRefusal{Consumer: c.Consumer, Reason: rpc.ReasonOf(state.CheckAttach(c.Exclusive, false))})
 		}
 	}
 	return list
