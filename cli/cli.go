@@ -72,7 +72,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	if err == nil {
 		return base.ExitOK
 	}
-	if msg := operations.Explained(err); msg != "" {
+	if msg := operations.ErrorText(err); msg != "" {
 		fmt.Fprintf(errOut, "balsa: %s\n", msg)
 	}
 	return base.ExitCode(err)

@@ -52,7 +52,7 @@ func TestClusterDrain(t *testing.T) {
 		asked          string
 		stdout, stderr string
 	}{
-		{"drain 2", 0, "2 1", "broker 2: draining, leads 1 partition, holds 7 replicas; 1 cannot go on, the first: t:3 nobody is in sync", ""},
+		{"drain 2", 0, "2 1", "broker 2: draining, leads 1 partition, holds 7 replicas; 1 blocked, the first: t:3 nobody is in sync", ""},
 		{"drain 2 --wait", 0, "2 1,2 0", "broker 2: drained, leads 0 partitions", ""},
 		{"drain 2 --wait -o json", 0, "2 1,2 0", `"state": "drained"`, ""},
 		{"drain 8 --wait --timeout 1ms", base.ExitFailed, "8 1", "nobody is in sync", "broker 8 is still draining after 1ms"},

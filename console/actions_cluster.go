@@ -126,7 +126,7 @@ func reassign(v *visit, in url.Values) (*Change, error) {
 				return "", err
 			}
 		}
-		return done, throttle.CarryOut(v.ctx, v.adm, moves)
+		return done, throttle.SubmitMoves(v.ctx, v.adm, moves)
 	}
 	return c, nil
 }

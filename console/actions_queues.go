@@ -121,7 +121,7 @@ func redrive(v *visit, in url.Values) (*Change, error) {
 		c.row(would.Targets[target], "to the queue "+words.Name(target))
 	}
 	for _, left := range would.Left {
-		c.row(left.Count, "nowhere: "+operations.LeftBecause(left))
+		c.row(left.Count, "nowhere: "+operations.LeftReason(left))
 	}
 	c.do = func() (string, error) {
 		done, err := move(false)
@@ -130,7 +130,7 @@ func redrive(v *visit, in url.Values) (*Change, error) {
 		}
 		says := []string{"Moved back: " + words.Plural(int(done.Moved), "dead letter") + "."}
 		for _, left := range done.Left[:min(len(done.Left), maxProblems)] {
-			says = append(says, fmt.Sprintf("%d stayed: %s.", left.Count, operations.LeftBecause(left)))
+			says = append(says, fmt.Sprintf("%d stayed: %s.", left.Count, operations.LeftReason(left)))
 		}
 		return strings.Join(says, " "), nil
 	}

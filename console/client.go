@@ -67,7 +67,7 @@ func (v *visit) client(ctx context.Context, id auth.Identity, opts ...kgo.Opt) (
 		return operations.Client{}, err
 	}
 	adm := operations.NewClient(cl)
-	adm.Patience = optionalTimeout
+	adm.OptionalTimeout = optionalTimeout
 	return adm, nil
 }
 

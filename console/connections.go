@@ -50,7 +50,7 @@ func readConnections(v *visit) (*Connections, error) {
 		return otherProtocol || !slices.ContainsFunc([]string{c.Client, c.Software, c.Name, c.User}, v.matchesFilter)
 	})
 	connectionSorting.apply(v, all)
-	out.Connections, out.Paging, err = pageOf(v, all, rowsOfPage)
+	out.Connections, out.Paging, err = pageOf(v, all, rowsPerPage)
 	return out, err
 }
 

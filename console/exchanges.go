@@ -80,7 +80,7 @@ func readExchanges(v *visit) (*Exchanges, error) {
 	}
 	exchangeSorting.apply(v, all)
 	var err error
-	out.Exchanges, out.Paging, err = pageOf(v, all, rowsOfPage)
+	out.Exchanges, out.Paging, err = pageOf(v, all, rowsPerPage)
 	return out, err
 }
 
@@ -123,6 +123,6 @@ func readExchange(v *visit) (*OneExchange, error) {
 	out.note(err)
 	out.Bindings, out.Incoming = len(outgoing), incoming[:min(len(incoming), maxBindings)]
 	bindingSorting.apply(v, outgoing)
-	out.Outgoing, out.Paging, err = pageOf(v, outgoing, rowsOfPage)
+	out.Outgoing, out.Paging, err = pageOf(v, outgoing, rowsPerPage)
 	return out, err
 }

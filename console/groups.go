@@ -53,10 +53,10 @@ func readGroups(v *visit) (*Groups, error) {
 	byLag := cmp.Or(v.query.Get("sort"), "lag") == "lag"
 	if !byLag {
 		groupSorting.apply(v, rows)
-	} else if len(rows) > rowsOfPage {
+	} else if len(rows) > rowsPerPage {
 		v.rank(rows)
 	}
-	if out.Groups, out.Paging, err = pageOf(v, rows, rowsOfPage); err != nil {
+	if out.Groups, out.Paging, err = pageOf(v, rows, rowsPerPage); err != nil {
 		return nil, err
 	}
 	v.describeRows(out.Groups, &out.Partial)

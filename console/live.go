@@ -13,9 +13,9 @@ import (
 const (
 	// maxStreams leaves most connections of the HTTP port free for probes and scrapes.
 	maxStreams = 32
-	// restFactor is the pause after an update as a multiple of the update's duration. Garbage collection makes an
+	// pauseFactor is the pause after an update as a multiple of the update's duration. Garbage collection makes an
 	// update cost several times its measured duration. The goal is that an open page uses less than 1% of a core.
-	restFactor = 400
+	pauseFactor = 400
 	// minPause is added to every pause. It covers the costs that are not measured, such as authentication and the
 	// write.
 	minPause  = time.Second
@@ -98,5 +98,5 @@ const paceUpdates = 6
 // representative.
 func (p *pace) after(took, maxPause time.Duration) time.Duration {
 	p.took = append(p.took[max(0, len(p.took)+1-paceUpdates):], took)
-	return min(minPause+restFactor*slices.Min(p.took), minPause<<len(p.took), maxPause)
+	return min(minPause+pauseFactor*slices.Min(p.took), minPause<<len(p.took), maxPause)
 }

@@ -24,9 +24,9 @@ import (
 )
 
 const (
-	messagesOfPage = 50
-	listedHeaders  = 4
-	shownHeaders   = 200
+	messagesPerPage = 50
+	listedHeaders   = 4
+	shownHeaders    = 200
 	// maxCursor bounds the partitions in a cursor, which must fit into a URL.
 	maxCursor = 600
 )
@@ -106,7 +106,7 @@ func readMessages(v *visit) (*Messages, error) {
 	}
 	topic := metadata.Topics[out.Topic]
 	out.Partitions = len(topic.Partitions)
-	m := &merger{limit: messagesOfPage, backwards: out.Tail || cmp.Or(v.query.Get("from"), "newest") == "newest"}
+	m := &merger{limit: messagesPerPage, backwards: out.Tail || cmp.Or(v.query.Get("from"), "newest") == "newest"}
 	m.kafka, m.topic, m.id, m.committed = v.adm.Kafka, topic.Topic, topic.ID, v.query.Get("committed") == "true"
 	key, contains := []byte(v.query.Get("key")), containing(v.query.Get("contains"))
 	if len(key) > 0 || contains != nil {

@@ -66,7 +66,7 @@ func readOperations(v *visit) (*Operations, error) {
 	}
 	v.seen = "progress"
 	out.note(err)
-	out.Reassignments, out.Paging, err = pageOf(v, all, rowsOfPage)
+	out.Reassignments, out.Paging, err = pageOf(v, all, rowsPerPage)
 	return out, err
 }
 
@@ -75,7 +75,7 @@ func (v *visit) progress() ([]operations.Progress, error) {
 	m := &v.c.moves
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.meter.Look(states, time.Now()), err
+	return m.meter.Update(states, time.Now()), err
 }
 
 // Plan lists the moves that would balance the cluster.
@@ -93,7 +93,7 @@ func readPlan(v *visit) (*Plan, error) {
 		return nil, err
 	}
 	out := &Plan{Cost: operations.CostText(p.Moves), Before: p.Before, After: p.After}
-	out.Moves, out.Paging, err = pageOf(v, p.Moves, rowsOfPage)
+	out.Moves, out.Paging, err = pageOf(v, p.Moves, rowsPerPage)
 	return out, err
 }
 

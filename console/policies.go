@@ -75,6 +75,6 @@ func readPolicies(v *visit) (*Policies, error) {
 		all[i].Queues = counts[all[i].Name]
 	}
 	policySorting.apply(v, all)
-	out.Policies, out.Paging, err = pageOf(v, all, rowsOfPage)
+	out.Policies, out.Paging, err = pageOf(v, all, rowsPerPage)
 	return out, err
 }

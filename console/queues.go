@@ -29,7 +29,7 @@ type Queues struct {
 	VHost     string     `json:"vhost"`
 	VHosts    []string   `json:"vhosts"`
 	Queues    []QueueRow `json:"queues"`
-	Exchanges []Exchange `json:"exchanges"` // at most rowsOfPage; those with bindings first
+	Exchanges []Exchange `json:"exchanges"` // at most rowsPerPage; those with bindings first
 	Bindings  []Binding  `json:"bindings"`  // to these queues or to exchanges; at most maxBindings
 }
 
@@ -145,7 +145,7 @@ func readQueues(v *visit) (*Queues, error) {
 	})
 	queueSorting.apply(v, queues)
 	var err error
-	if out.Queues, out.Paging, err = pageOf(v, queues, rowsOfPage); err != nil {
+	if out.Queues, out.Paging, err = pageOf(v, queues, rowsPerPage); err != nil {
 		return nil, err
 	}
 	out.keep(exchanges, bindings, leaving)
@@ -165,7 +165,7 @@ func (out *Queues) keep(exchanges []Exchange, bindings []Binding, leaving map[st
 		exchanges[i].Bindings = leaving[exchanges[i].Name]
 	}
 	slices.SortStableFunc(exchanges, func(a, b Exchange) int { return min(b.Bindings, 1) - min(a.Bindings, 1) })
-	out.Exchanges = append([]Exchange{}, exchanges[:min(len(exchanges), rowsOfPage)]...)
+	out.Exchanges = append([]Exchange{}, exchanges[:min(len(exchanges), rowsPerPage)]...)
 }
 
 // Queue is a queue with its consumers and bindings.

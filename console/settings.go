@@ -177,7 +177,7 @@ func readQuotas(v *visit) (*Quotas, error) {
 		return slices.Compare([]string{a.User, a.Client, a.IP, a.Quota}, []string{b.User, b.Client, b.IP, b.Quota})
 	})
 	out := &Quotas{}
-	out.Quotas, out.Paging, err = pageOf(v, all, rowsOfPage)
+	out.Quotas, out.Paging, err = pageOf(v, all, rowsPerPage)
 	return out, err
 }
 

@@ -29,6 +29,6 @@ func readTopicGroups(v *visit) (*TopicGroups, error) {
 	all, err := operations.GroupsOfTopic(v.ctx, v.adm, out.Topic)
 	out.note(err)
 	topicGroupSorting.apply(v, all)
-	out.Groups, out.Paging, err = pageOf(v, all, rowsOfPage)
+	out.Groups, out.Paging, err = pageOf(v, all, rowsPerPage)
 	return out, err
 }

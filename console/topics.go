@@ -18,7 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-const rowsOfPage = 100
+const rowsPerPage = 100
 
 // Topics is one page of the list of topics.
 type Topics struct {
@@ -69,7 +69,7 @@ func readTopics(v *visit) (*Topics, error) {
 	rows := v.topicRows(m, func(s *operations.PartitionState) map[int32]int64 { return logs[s.Name()].Sizes })
 	topicSorting.apply(v, rows)
 	out := &Topics{}
-	if out.Topics, out.Paging, err = pageOf(v, rows, rowsOfPage); err != nil {
+	if out.Topics, out.Paging, err = pageOf(v, rows, rowsPerPage); err != nil {
 		return nil, err
 	}
 	v.addRetention(out.Topics, &out.Partial)
@@ -238,6 +238,6 @@ func readTopic(v *visit) (*Topic, error) {
 		}
 	}
 	states = slices.DeleteFunc(states, func(s operations.PartitionState) bool { return s.Health != "ok" })
-	out.Partitions, out.Paging, err = pageOf(v, slices.Insert(states, 0, troubled...), rowsOfPage)
+	out.Partitions, out.Paging, err = pageOf(v, slices.Insert(states, 0, troubled...), rowsPerPage)
 	return out, err
 }

@@ -56,7 +56,7 @@ func readUsers(v *visit) (*Users, error) {
 		all = append(all, u)
 	}
 	userSorting.apply(v, all)
-	out.Users, out.Paging, err = pageOf(v, all, rowsOfPage)
+	out.Users, out.Paging, err = pageOf(v, all, rowsPerPage)
 	return out, err
 }
 
@@ -90,7 +90,7 @@ func readACLs(v *visit) (*ACLs, error) {
 		return (user != "" && a.User != user) || (!v.matchesFilter(a.User) && !v.matchesFilter(a.Name))
 	})
 	aclSorting.apply(v, all)
-	out.ACLs, out.Paging, err = pageOf(v, all, rowsOfPage)
+	out.ACLs, out.Paging, err = pageOf(v, all, rowsPerPage)
 	return out, err
 }
 

@@ -26,7 +26,7 @@ func BrokerLine(s *api.BrokerState) string {
 		line += ", is not alive"
 	}
 	if s.Waiting > 0 {
-		line += fmt.Sprintf("; %d cannot go on, the first: %s", s.Waiting, WaitLine(s, 0))
+		line += fmt.Sprintf("; %d blocked, the first: %s", s.Waiting, WaitLine(s, 0))
 	}
 	return line
 }

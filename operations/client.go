@@ -21,8 +21,8 @@ import (
 type Client struct {
 	*kadm.Client
 	Kafka *kgo.Client
-	// Patience bounds the wait for optional parts of a result. The default is ControllerWait.
-	Patience time.Duration
+	// OptionalTimeout bounds the wait for optional parts of a result. The default is ControllerWait.
+	OptionalTimeout time.Duration
 }
 
 // AnyBroker hides the type of a request from kgo, which would otherwise route it to the controller or split it among
@@ -63,6 +63,6 @@ func (a Client) API() api.Client {
 	}).Client()
 }
 
-func (a Client) patience() time.Duration { return cmp.Or(a.Patience, ControllerWait) }
+func (a Client) optionalTimeout() time.Duration { return cmp.Or(a.OptionalTimeout, ControllerWait) }
 
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }

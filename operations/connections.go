@@ -20,7 +20,7 @@ func ListConnections(ctx context.Context, adm Client) ([]api.Connection, error) 
 	if err != nil {
 		return all, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, adm.patience())
+	ctx, cancel := context.WithTimeout(ctx, adm.optionalTimeout())
 	defer cancel()
 	ids := m.Brokers.NodeIDs()
 	lists, failures := make([][]api.Connection, len(ids)), make([]error, len(ids))

@@ -136,7 +136,7 @@ func (d *diagnosis) fullDisks() {
 		if b.FreeBytes != nil {
 			free = fmt.Sprintf(" (%s free)", words.Bytes(*b.FreeBytes))
 		}
-		d.trouble(fmt.Sprintf("The disk of broker %d is full%s. It takes no records, and brokers with free space lead its partitions. Free some space before you restart any broker.",
+		d.trouble(fmt.Sprintf("The disk of broker %d is full%s. It rejects records, and brokers with free space lead its partitions. Free some space before you restart any broker.",
 			b.ID, free), "find what is large: "+d.command("partition list"), "keep less of it: "+d.command("topic alter TOPIC -c retention.ms=3600000"))
 	}
 }

@@ -93,7 +93,7 @@ func TestDiagnosis(t *testing.T) {
 		"a full disk": {
 			Status{Controller: 1, Brokers: brokers(func(b []Broker) { b[2].DiskFull, b[2].FreeBytes = true, &free })},
 			false,
-			[]string{"The disk of broker 3 is full (1.0 MiB free). It takes no records, and brokers with free space lead its partitions. Free some space before you restart any broker." +
+			[]string{"The disk of broker 3 is full (1.0 MiB free). It rejects records, and brokers with free space lead its partitions. Free some space before you restart any broker." +
 				" -> find what is large: balsa partition list -> keep less of it: balsa topic alter TOPIC -c retention.ms=3600000"},
 		},
 		"a replica is behind": {Status{Controller: 1, Brokers: brokers(nil), UnderReplicated: part("orders", 1, 1, 3)}, false, []string{

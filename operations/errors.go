@@ -39,8 +39,8 @@ var causes = map[int16]string{
 	kerr.TransactionalIDAuthorizationFailed.Code: "you lack a permission on the transactional ID; balsa acl explain shows which rule decides",
 }
 
-// Explained returns the text of an error for a user. It rewords the Kafka errors that did not pass through BrokerError.
-func Explained(err error) string {
+// ErrorText returns the text of an error for a user. It rewords the Kafka errors that did not pass through BrokerError.
+func ErrorText(err error) string {
 	text := err.Error()
 	for code, cause := range causes {
 		ke := kerr.TypedErrorForCode(code)

@@ -32,9 +32,9 @@ type sample struct {
 // ProgressMeter keeps the samples of the last seconds and computes rates from them.
 type ProgressMeter struct{ seen map[string][]sample }
 
-// Look returns the progress of each reassignment. The rate counts the bytes that the new replicas received. The
+// Update returns the progress of each reassignment. The rate counts the bytes that the new replicas received. The
 // remaining time is based on how fast their lag shrinks, which is slower than the rate while producers write.
-func (m *ProgressMeter) Look(states []PartitionState, now time.Time) []Progress {
+func (m *ProgressMeter) Update(states []PartitionState, now time.Time) []Progress {
 	next := map[string][]sample{}
 	out := make([]Progress, 0, len(states))
 	for _, s := range states {

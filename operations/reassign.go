@@ -98,8 +98,8 @@ func CompletePlan(ctx context.Context, adm Client, plan []Move, args []string, n
 	return plan, nil
 }
 
-// CarryOut submits the moves, and stores the error of each rejected one in the plan.
-func CarryOut(ctx context.Context, adm Client, plan []Move) error {
+// SubmitMoves submits the moves, and stores the error of each rejected one in the plan.
+func SubmitMoves(ctx context.Context, adm Client, plan []Move) error {
 	var req kadm.AlterPartitionAssignmentsReq
 	for _, m := range plan {
 		req.Assign(m.Topic, m.Partition, m.To)
@@ -149,9 +149,9 @@ func ThrottleMoves(ctx context.Context, adm Client, plan []Move, rate int64) (Th
 	return th, th.Set(ctx, adm, rate)
 }
 
-// CarryOut submits the moves, and removes the rejected ones from the throttle. The zero Throttle throttles nothing.
-func (t Throttle) CarryOut(ctx context.Context, adm Client, plan []Move) error {
-	failed := CarryOut(ctx, adm, plan)
+// SubmitMoves submits the moves, and removes the rejected ones from the throttle. The zero Throttle throttles nothing.
+func (t Throttle) SubmitMoves(ctx context.Context, adm Client, plan []Move) error {
+	failed := SubmitMoves(ctx, adm, plan)
 	if failed == nil {
 		return nil
 	}

@@ -173,7 +173,7 @@ func (r *Rebalancer) begin(ctx context.Context, moves []plan.Move) (again []plan
 	}
 	th, err := r.throttle(ctx, asked)
 	if err == nil {
-		err = CarryOut(kadm.ForbidAlterRf(ctx), r.Adm, asked)
+		err = SubmitMoves(kadm.ForbidAlterRf(ctx), r.Adm, asked)
 	}
 	if slices.ContainsFunc(asked, func(m Move) bool { return m.failure != nil }) {
 		err = nil // each failed move has its own error

@@ -41,5 +41,5 @@ var leftReasons = map[string]string{
 	api.LeftRefused:   "the queue is full, or rejects the message",
 }
 
-// LeftBecause explains why messages were not moved.
-func LeftBecause(l api.Left) string { return cmp.Or(leftReasons[l.Reason], l.Reason) }
+// LeftReason explains why messages were not moved.
+func LeftReason(l api.Left) string { return cmp.Or(leftReasons[l.Reason], l.Reason) }

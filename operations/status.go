@@ -93,7 +93,7 @@ type QueueTotals struct {
 
 // readQueues returns the totals of all queues, or nil if there are none or the broker does not report them.
 func readQueues(ctx context.Context, adm Client) *QueueTotals {
-	ctx, cancel := context.WithTimeout(ctx, adm.patience())
+	ctx, cancel := context.WithTimeout(ctx, adm.optionalTimeout())
 	defer cancel()
 	var all []struct {
 		Type      string `json:"type"`
@@ -150,8 +150,8 @@ type Partition struct {
 	Removing  []int32 `json:"removing,omitempty"`
 }
 
-// AnswerTime bounds one query of the cluster's state.
-const AnswerTime = 30 * time.Second
+// StatusTimeout bounds one query of the cluster's state.
+const StatusTimeout = 30 * time.Second
 
 // ReadStatus collects the status of the cluster. The caller then calls Diagnose.
 func ReadStatus(ctx context.Context, adm Client) (*Status, error) {
@@ -315,7 +315,7 @@ func DamagedReplicas(s *api.ClusterStatus) []DamagedReplica {
 
 // AddDisks asks each live broker for its free disk space. Brokers that do not respond in time are omitted.
 func (r *Status) AddDisks(ctx context.Context, adm Client) {
-	ctx, cancel := context.WithTimeout(ctx, adm.patience())
+	ctx, cancel := context.WithTimeout(ctx, adm.optionalTimeout())
 	defer cancel()
 	var wg sync.WaitGroup
 	for i := range r.Brokers {

@@ -26,7 +26,7 @@ const maxStuckNamed = 5
 
 // Pulses returns the load of brokers. query is that of /v1/pulse. Brokers that do not respond in time are omitted.
 func Pulses(ctx context.Context, adm Client, brokers []int32, query string) []*api.Pulse {
-	ctx, cancel := context.WithTimeout(ctx, adm.patience())
+	ctx, cancel := context.WithTimeout(ctx, adm.optionalTimeout())
 	defer cancel()
 	all := make([]*api.Pulse, len(brokers))
 	var wg sync.WaitGroup
@@ -48,7 +48,7 @@ func (r *Status) addStuck(ctx context.Context, adm Client) {
 			all, names = append(all, g), append(names, g.Group)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, adm.patience())
+	ctx, cancel := context.WithTimeout(ctx, adm.optionalTimeout())
 	defer cancel()
 	states, _ := DescribeGroups(ctx, adm, names...) // a group that cannot be described is listed unfiltered
 	for _, g := range all {
@@ -97,7 +97,7 @@ func (d *diagnosis) stuck() {
 		}
 		record := words.Command(d.command, "consume", []string{p.Topic},
 			"--partition", strconv.Itoa(int(p.Partition)), "--offset", strconv.FormatInt(p.Committed, 10), "--count", "1")
-		warn(says, "see which member does not go on, and restart it: "+describe, "see the record at that offset: "+record)
+		warn(says, "find the member that makes no progress, and restart it: "+describe, "see the record at that offset: "+record)
 	}
 	for _, q := range d.r.StuckQueues[:min(len(d.r.StuckQueues), maxStuckNamed)] {
 		var flags []string

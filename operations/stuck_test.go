@@ -29,7 +29,7 @@ func TestDiagnosisOfStuckConsumers(t *testing.T) {
 		got = append(append(got, f.Says), f.Next...)
 	}
 	want := `Group "a; b" is stuck: its offset in orders:2 has stood at 7 for 1m10s, and 40 records wait there. The client "shop\n1" at 192.0.2.7 has this partition.
-see which member does not go on, and restart it: balsa group describe 'a; b'
+find the member that makes no progress, and restart it: balsa group describe 'a; b'
 see the record at that offset: balsa consume orders --partition 2 --offset 7 --count 1
 Group gone has lost its members: its offset in earlier:0 has stood at 0 for 10m0s, and 900 records wait there.
 start its consumers

@@ -69,7 +69,7 @@ func TestProgressMeter(t *testing.T) {
 		s := PartitionState{Topic: "t", Leader: 1, Adding: []int32{4}, Sizes: map[int32]int64{1: size}, Lacks: lacks}
 		maps.Copy(s.Sizes, sizes)
 		at = at.Add(time.Second)
-		return m.Look([]PartitionState{s}, at)[0]
+		return m.Update([]PartitionState{s}, at)[0]
 	}
 	p := look(1000, map[int32]int64{4: 900}, nil)
 	if p.Copied != 100 || p.Left != 900 || p.PerSecond != nil || p.ETA != nil {

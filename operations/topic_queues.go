@@ -82,7 +82,7 @@ func QueuesOfTopics(ctx context.Context, adm Client, topics ...string) (map[stri
 
 // addListedQueues finds queues for a user who lacks DescribeConfigs. The management API needs only Describe, but it reports on every queue.
 func addListedQueues(ctx context.Context, adm Client, topics map[string]bool, queues map[string]*TopicQueue) {
-	ctx, cancel := context.WithTimeout(ctx, adm.patience())
+	ctx, cancel := context.WithTimeout(ctx, adm.optionalTimeout())
 	defer cancel()
 	var all []struct {
 		TopicQueue

@@ -93,7 +93,7 @@ func ViewCluster(ctx context.Context, adm Client) (*View, error) {
 	if err != nil {
 		return nil, err
 	}
-	short, cancel := context.WithTimeout(ctx, AnswerTime/3) // a hanging broker must not use up the whole timeout
+	short, cancel := context.WithTimeout(ctx, StatusTimeout/3) // a hanging broker must not use up the whole timeout
 	defer cancel()
 	logs, err := adm.DescribeAllLogDirs(short, nil)
 	if se := (*kadm.ShardErrors)(nil); err != nil && (!errors.As(err, &se) || se.AllFailed) {

@@ -12,7 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
-// flag is a boolean. Some clients send it as text.
+// flag is a JSON boolean. Some clients send it as a string.
 type flag bool
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -25,8 +25,8 @@ func (f *flag) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// decodeObject decodes a JSON object and keeps its numbers exact. Like RabbitMQ, it takes [] for an empty object: PHP and
-// Erlang encode an empty map that way.
+// decodeObject decodes a JSON object and keeps its numbers exact. Like RabbitMQ, it accepts [] for an empty object,
+// because PHP and Erlang encode an empty map that way.
 func decodeObject(b []byte, into any) error {
 	if list, isList := bytes.CutPrefix(b, []byte("[")); isList && string(bytes.TrimSpace(list)) == "]" {
 		return nil
@@ -47,7 +47,7 @@ func (f *fields) UnmarshalJSON(b []byte) error {
 	return wire.CheckTable(table(*f))
 }
 
-// table turns decoded JSON into a table of AMQP: whole numbers become int64.
+// table converts decoded JSON to an AMQP table. Integers become int64.
 func table(m map[string]any) wire.Table {
 	if m == nil {
 		return nil
@@ -79,7 +79,7 @@ func fromJSON(v any) any {
 	return v
 }
 
-// JSONTable turns a table of AMQP into what JSON can say: bytes become text, and times seconds since 1970.
+// JSONTable converts an AMQP table to JSON values. Byte arrays become strings, and timestamps become Unix seconds.
 func JSONTable(t wire.Table) object {
 	m := make(object, len(t))
 	for k, v := range t {
@@ -103,7 +103,7 @@ func toJSON(v any) any {
 	case float32:
 		return toJSON(float64(v))
 	case float64:
-		if v-v != 0 { // infinite, or not a number
+		if v-v != 0 { // infinity or NaN
 			return nil
 		}
 		return v
@@ -119,10 +119,10 @@ func toJSON(v any) any {
 	return v
 }
 
-// storedArguments decodes the arguments of an exchange or a binding as the metadata has them.
+// storedArguments decodes the arguments of an exchange or a binding from their encoding in the metadata.
 func storedArguments(encoded string) wire.Table {
 	t, _, err := wire.ReadTable([]byte(encoded))
-	if err != nil { // empty: none
+	if err != nil { // no arguments are stored as an empty string
 		return nil
 	}
 	return t

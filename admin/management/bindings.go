@@ -89,11 +89,7 @@ func (a *handlers) filterBindings(vhost string, keep func(*binding) bool) []obje
 	return list
 }
 
-func (a *handlers) listBindings(r *http.Request) (any, error) {
-	vhost, err := a.vhostOf(r)
-	if err != nil {
-		return nil, err
-	}
+func (a *handlers) listBindings(_ *http.Request, vhost string) (any, error) {
 	return a.filterBindings(vhost, func(*binding) bool { return true }), nil
 }
 

@@ -21,11 +21,7 @@ func toObject(v any) (object, error) {
 	return o, json.Unmarshal(b, &o)
 }
 
-func (a *handlers) listConnections(r *http.Request) (any, error) {
-	vhost, err := a.vhostOf(r)
-	if err != nil {
-		return nil, err
-	}
+func (a *handlers) listConnections(r *http.Request, vhost string) (any, error) {
 	list := []object{}
 	for _, c := range a.connections(r.Context()) {
 		if user := pathValue(r, "user"); (vhost == "" || c.VHost == vhost) && (user == "" || c.User == user) {
@@ -129,11 +125,7 @@ func (a *handlers) channels(ctx context.Context, keep func(*Connection) bool) ([
 	return list, nil
 }
 
-func (a *handlers) listChannels(r *http.Request) (any, error) {
-	vhost, err := a.vhostOf(r)
-	if err != nil {
-		return nil, err
-	}
+func (a *handlers) listChannels(r *http.Request, vhost string) (any, error) {
 	return a.channels(r.Context(), func(c *Connection) bool { return vhost == "" || c.VHost == vhost })
 }
 
@@ -178,10 +170,6 @@ func (a *handlers) consumers(ctx context.Context, vhost string) []object {
 	return list
 }
 
-func (a *handlers) listConsumers(r *http.Request) (any, error) {
-	vhost, err := a.vhostOf(r)
-	if err != nil {
-		return nil, err
-	}
+func (a *handlers) listConsumers(r *http.Request, vhost string) (any, error) {
 	return a.consumers(r.Context(), vhost), nil
 }

@@ -11,11 +11,7 @@ import (
 
 // exportDefinitions returns a RabbitMQ definitions file for all virtual hosts or for one. It omits exclusive queues,
 // which belong to a connection, and the passwords of users.
-func (a *handlers) exportDefinitions(r *http.Request) (any, error) {
-	only, err := a.vhostOf(r)
-	if err != nil {
-		return nil, err
-	}
+func (a *handlers) exportDefinitions(_ *http.Request, only string) (any, error) {
 	img := a.Node.Image()
 	vhosts, parameters, queues, exchanges := []object{}, []object{}, []object{}, []object{}
 	for _, vhost := range img.VHostNames() {

@@ -27,11 +27,7 @@ func (a *handlers) exchangeOf(r *http.Request) (vhost, name string, x *meta.Exch
 	return vhost, name, x, err
 }
 
-func (a *handlers) listExchanges(r *http.Request) (any, error) {
-	vhost, err := a.vhostOf(r)
-	if err != nil {
-		return nil, err
-	}
+func (a *handlers) listExchanges(_ *http.Request, vhost string) (any, error) {
 	img := a.Node.Image()
 	list := []object{}
 	for _, v := range img.VHostNames() {

@@ -56,11 +56,7 @@ type ImportReport struct {
 }
 
 // importDefinitions declares everything in a definitions file. An entry that fails does not stop the others.
-func (a *handlers) importDefinitions(r *http.Request) (any, error) {
-	vhost, err := a.vhostOf(r)
-	if err != nil {
-		return nil, err
-	}
+func (a *handlers) importDefinitions(r *http.Request, vhost string) (any, error) {
 	parts := map[string]json.RawMessage{}
 	if err := decodeBody(r, &parts); err != nil {
 		return nil, err

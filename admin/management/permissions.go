@@ -66,11 +66,7 @@ func patternsOf(img *meta.Image, key meta.ParameterKey, grants []grant) patterns
 	return patterns{pattern(kmsg.ACLOperationCreate), pattern(kmsg.ACLOperationWrite), pattern(kmsg.ACLOperationRead)}
 }
 
-func (a *handlers) listPermissions(r *http.Request) (any, error) {
-	vhost, err := a.vhostOf(r)
-	if err != nil {
-		return nil, err
-	}
+func (a *handlers) listPermissions(r *http.Request, vhost string) (any, error) {
 	img, user := a.Node.Image(), pathValue(r, "user")
 	list := permissions(img, vhost, user)
 	if user != "" && len(list) == 0 && credentialsOf(img, user) == nil {

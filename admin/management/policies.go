@@ -49,11 +49,7 @@ func (a *handlers) policies(vhost string, operator bool) []object {
 	return list
 }
 
-func (a *handlers) listPolicies(r *http.Request) (any, error) {
-	vhost, err := a.vhostOf(r)
-	if err != nil {
-		return nil, err
-	}
+func (a *handlers) listPolicies(r *http.Request, vhost string) (any, error) {
 	return a.policies(vhost, isOperator(r)), nil
 }
 

@@ -23,6 +23,17 @@ func (a *handlers) vhostOf(r *http.Request) (string, error) {
 	return name, nil
 }
 
+// inVHost wraps a handler that needs the result of vhostOf.
+func (a *handlers) inVHost(f func(r *http.Request, vhost string) (any, error)) func(*http.Request) (any, error) {
+	return func(r *http.Request) (any, error) {
+		vhost, err := a.vhostOf(r)
+		if err != nil {
+			return nil, err
+		}
+		return f(r, vhost)
+	}
+}
+
 // queueOf returns the topic of the queue or stream in the path. The topic shop.orders counts as the stream orders only
 // if the virtual host shop exists.
 func (a *handlers) queueOf(r *http.Request) (*meta.Topic, error) {
@@ -43,11 +54,7 @@ func declared(t *meta.Topic) *meta.Queue {
 	return &meta.Queue{Name: t.Name, VHost: meta.DefaultVHost, Durable: true, Stream: true}
 }
 
-func (a *handlers) listQueues(r *http.Request) (any, error) {
-	vhost, err := a.vhostOf(r)
-	if err != nil {
-		return nil, err
-	}
+func (a *handlers) listQueues(r *http.Request, vhost string) (any, error) {
 	reports := a.reports(r.Context())
 	list := []object{}
 	for _, t := range a.Node.Image().Topics {

@@ -135,11 +135,7 @@ func (a *handlers) listVHosts(r *http.Request) (any, error) {
 	return list, nil
 }
 
-func (a *handlers) getVHost(r *http.Request) (any, error) {
-	name, err := a.vhostOf(r)
-	if err != nil {
-		return nil, err
-	}
+func (a *handlers) getVHost(r *http.Request, name string) (any, error) {
 	return a.describeVHost(name, a.reports(r.Context())), nil
 }
 
@@ -154,11 +150,7 @@ func (a *handlers) putVHost(r *http.Request) (any, error) {
 	return putStatus(missing != nil), err
 }
 
-func (a *handlers) deleteVHost(r *http.Request) (any, error) {
-	name, err := a.vhostOf(r)
-	if err != nil {
-		return nil, err
-	}
+func (a *handlers) deleteVHost(r *http.Request, name string) (any, error) {
 	if a.Node.Image().VHostSettings(name).Protected {
 		return nil, &httpError{http.StatusPreconditionFailed, "virtual host '" + name + "' is protected from deletion"}
 	}
@@ -166,11 +158,7 @@ func (a *handlers) deleteVHost(r *http.Request) (any, error) {
 }
 
 // protectVHost protects a virtual host from deletion with POST, and lifts the protection with DELETE.
-func (a *handlers) protectVHost(r *http.Request) (any, error) {
-	name, err := a.vhostOf(r)
-	if err != nil {
-		return nil, err
-	}
+func (a *handlers) protectVHost(r *http.Request, name string) (any, error) {
 	s := a.Node.Image().VHostSettings(name)
 	s.Protected = r.Method == http.MethodPost
 	return noBody, a.setParameters(r.Context(), settingsParameter(name, s))

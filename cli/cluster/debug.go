@@ -189,7 +189,7 @@ func clusterSources(c *cli.Context) (sources []bundleSource, done func(), err er
 	if err != nil {
 		return nil, nil, err
 	}
-	ctx, cancel := context.WithTimeout(c.Context, operations.AnswerTime)
+	ctx, cancel := context.WithTimeout(c.Context, operations.StatusTimeout)
 	defer cancel()
 	view, err := operations.ViewNodes(ctx, operations.Client{Kafka: cl})
 	if err != nil {

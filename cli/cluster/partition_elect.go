@@ -168,7 +168,7 @@ Examples:
 					m.To = slices.Concat([]int32{to}, m.From[:i], m.From[i+1:])
 					// A replica from a cancelled reassignment stays listed until it is removed. Forbid a change of the
 					// replication factor, which would keep that replica.
-					if err := operations.CarryOut(kadm.ForbidAlterRf(ctx), adm, plan); err != nil {
+					if err := operations.SubmitMoves(kadm.ForbidAlterRf(ctx), adm, plan); err != nil {
 						return err
 					}
 					if err := transferLeadership(ctx, adm, m, set); err != nil {

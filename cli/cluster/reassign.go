@@ -133,7 +133,7 @@ func partitionReassign(c *cli.Context) error {
 					return err
 				}
 			}
-			failed = th.CarryOut(ctx, adm, plan)
+			failed = th.SubmitMoves(ctx, adm, plan)
 		}
 		if i := slices.IndexFunc(plan, func(m operations.Move) bool { return len(m.To) == 2 && len(m.From) != 2 }); i >= 0 {
 			base.WarnTwoReplicas(ctx, c, adm, plan[i].Name())
@@ -215,7 +215,7 @@ func partitionReassignmentsCommand() *cli.Command {
 					return err
 				}
 				var meter operations.ProgressMeter
-				now := meter.Look(states, time.Now())
+				now := meter.Update(states, time.Now())
 				return base.ShowText(c, now, func(w io.Writer) error {
 					if len(now) == 0 {
 						_, err := fmt.Fprintln(w, "no reassignment is under way")
@@ -275,7 +275,7 @@ func watchReassignments(c *cli.Context, adm operations.Client, plan []operations
 			err = elsewhere // The metadata may be stale, so ask again.
 		}
 		if err == nil {
-			seen := meter.Look(states, time.Now())
+			seen := meter.Update(states, time.Now())
 			switch {
 			case base.JSONOutput(c):
 				err = json.NewEncoder(c.App.Writer).Encode(seen)

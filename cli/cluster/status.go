@@ -123,7 +123,7 @@ func awaitCluster(c *cli.Context) error {
 
 // readStatus queries the brokers at --brokers. If none accepts Kafka clients, it falls back to a broker's HTTP port.
 func readStatus(ctx context.Context, c *cli.Context) (*operations.Status, error) {
-	ctx, cancel := context.WithTimeout(ctx, operations.AnswerTime)
+	ctx, cancel := context.WithTimeout(ctx, operations.StatusTimeout)
 	defer cancel()
 	var r *operations.Status
 	err := base.WithAdmin(c, func(_ context.Context, adm operations.Client) (err error) {

@@ -89,7 +89,7 @@ func (m *loadMeter) once(ctx context.Context) (*ClusterLoad, error) {
 
 // sample returns the rates since the previous sample.
 func (m *loadMeter) sample(ctx context.Context) (*ClusterLoad, error) {
-	ctx, cancel := context.WithTimeout(ctx, operations.AnswerTime)
+	ctx, cancel := context.WithTimeout(ctx, operations.StatusTimeout)
 	defer cancel()
 	view, err := operations.ViewNodes(ctx, m.adm)
 	if err != nil {

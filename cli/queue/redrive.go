@@ -109,7 +109,7 @@ func printRedriven(w io.Writer, r *api.RedriveResult, dry bool) {
 		if l.Target != "" {
 			target = " to " + l.Target
 		}
-		fmt.Fprintf(w, "%s not moved%s: %s\n", words.Plural(int(l.Count), "message"), base.OneLine(target), operations.LeftBecause(l))
+		fmt.Fprintf(w, "%s not moved%s: %s\n", words.Plural(int(l.Count), "message"), base.OneLine(target), operations.LeftReason(l))
 	}
 	if r.Doubled > 0 {
 		fmt.Fprintf(w, "%s may also have been delivered to a consumer of the dead-letter queue\n",

@@ -257,7 +257,7 @@ const adminPasswordFile = "admin.password"
 // never replaced: the error then says
 // how to do that. dataDir is the data directory of a running broker.
 func EnsureDevAdmin(ctx context.Context, secured, dataDir string) error {
-	ctx, cancel := context.WithTimeout(ctx, operations.AnswerTime)
+	ctx, cancel := context.WithTimeout(ctx, operations.StatusTimeout)
 	defer cancel()
 	passwordFile := filepath.Join(secured, adminPasswordFile)
 	creation := createDevAdmin(ctx, passwordFile, dataDir)
@@ -265,7 +265,7 @@ func EnsureDevAdmin(ctx context.Context, secured, dataDir string) error {
 	if err != nil {
 		return err
 	}
-	cl, err := a.Dial(ctx, operations.AnswerTime)
+	cl, err := a.Dial(ctx, operations.StatusTimeout)
 	switch {
 	case err == nil:
 		cl.Close()
@@ -286,7 +286,7 @@ func createDevAdmin(ctx context.Context, passwordFile, dataDir string) error {
 	if err != nil {
 		return err
 	}
-	cl, err := base.DialLocal(ctx, socket, operations.AnswerTime)
+	cl, err := base.DialLocal(ctx, socket, operations.StatusTimeout)
 	if err != nil {
 		return err
 	}

@@ -82,7 +82,7 @@ var incidents = []incident{
 			testkit.Must(c.t, err)
 			return nil
 		},
-		says: `^The disk of broker 2 is full \(.* free\)\.\nIt takes no records`, step: `^Find what is large:`,
+		says: `^The disk of broker 2 is full \(.* free\)\.\nIt rejects records`, step: `^Find what is large:`,
 		command: `^balsa partition list --brokers \S+$`, prints: `orders +0 .* 3\d\.\d MiB`,
 		ends: `^balsa topic alter TOPIC -c retention.ms=3600000 --brokers \S+$`,
 	},
@@ -100,7 +100,7 @@ var incidents = []incident{
 			return work
 		},
 		says:    `^Group billing is stuck: its offset in orders:0 has stood at 1 for \w+, and 3 records wait there\.\nThe client invoicer at 127\.0\.0\.1 has this partition\.$`,
-		step:    `^See which member does not go on, and restart it:\s+balsa group describe billing `,
+		step:    `^Find the member that makes no progress, and restart it:\s+balsa group describe billing `,
 		command: `^balsa consume orders --partition 0 --offset 1 --count 1 --brokers \S+$`, prints: `^poison\n$`,
 	},
 }
