@@ -71,7 +71,8 @@ func writeForbidden(w http.ResponseWriter, r *http.Request, err error) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(http.StatusForbidden)
-	_ = json.NewEncoder(w).Encode(map[string]string{"error": "Forbidden", "reason": err.Error()}) // fails only if the client has disconnected
+	// Encode fails only if the client has disconnected.
+	_ = json.NewEncoder(w).Encode(map[string]string{"error": "Forbidden", "reason": err.Error()})
 }
 
 // Challenge sets the WWW-Authenticate headers for the supported authentication schemes.

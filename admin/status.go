@@ -109,7 +109,8 @@ func Summary(n Node, minISR func(*meta.Topic) int) *api.ClusterStatus {
 		s.Clock.Suspended = distrust.Error()
 	}
 	at, voters := map[int32]int{}, n.Voters()
-	ids := slices.Concat(slices.Collect(maps.Keys(img.Brokers)), voters) // after a restart without a controller, only the voters are known
+	// After a restart without a controller, only the voters are known.
+	ids := slices.Concat(slices.Collect(maps.Keys(img.Brokers)), voters)
 	slices.Sort(ids)
 	for _, id := range slices.Compact(ids) {
 		b := img.Brokers[id]

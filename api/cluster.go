@@ -125,8 +125,8 @@ type PartitionInfo struct {
 type ReplicaStatus struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	// State is that of partition.Status for an open replica. Otherwise it is "missing" (not opened yet), "failed" (cannot
-	// be opened), "damaged" (must be rebuilt) or "needs-recovery" (lost power).
+	// State is that of partition.Status for an open replica. Otherwise it is "missing" (not opened yet), "failed"
+	// (cannot be opened), "damaged" (must be rebuilt) or "needs-recovery" (lost power).
 	State             string   `json:"state"`
 	Serving           bool     `json:"serving"`
 	Epoch             int32    `json:"leader_epoch"`

@@ -31,8 +31,8 @@ const (
 const AnyHost = "any"
 
 // ErrUnsupported means that a broker ignored TunnelTag.
-var ErrUnsupported = errors.New("the broker does not support this request: it runs an older version, or is not Balsa. " +
-	"--http names a broker's HTTP address")
+var ErrUnsupported = errors.New("the broker does not support this request: it runs an older version, " +
+	"or is not Balsa. --http names a broker's HTTP address")
 
 // Tunnel is an http.RoundTripper that sends HTTP requests inside the Kafka protocol, for clients that can reach only a
 // Kafka port. The function sends one Kafka request.

@@ -78,7 +78,8 @@ type RateHistory struct {
 	Delivered Series `json:"delivered"`
 }
 
-// QueueHistory holds the length and rates of one queue in the last hour, summed over the partitions that a broker leads.
+// QueueHistory holds the length and rates of one queue in the last hour, summed over the partitions that a broker
+// leads.
 type QueueHistory struct {
 	Ready          Series `json:"ready"`
 	Unacknowledged Series `json:"unacknowledged"`

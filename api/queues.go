@@ -7,8 +7,8 @@ type RedriveResult struct {
 	Moved   int64            `json:"moved"`
 	Targets map[string]int64 `json:"targets"` // Moved, by target queue
 	Left    []Left           `json:"left"`
-	// Doubled counts the moved messages that were no longer ready when they were to be removed from the dead-letter queue.
-	// A consumer of that queue may have received them too.
+	// Doubled counts the moved messages that were no longer ready when they were to be removed from the dead-letter
+	// queue. A consumer of that queue may have received them too.
 	Doubled int64 `json:"doubled"`
 	// Cursor is set if the request ran out of time. A request with this cursor continues the redrive.
 	Cursor string `json:"cursor,omitempty"`

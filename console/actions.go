@@ -147,7 +147,8 @@ func (a *action) serveJSON(w http.ResponseWriter, v *visit) error {
 	}
 	in := url.Values{}
 	for name, value := range body {
-		if !slices.ContainsFunc(a.fields, func(f field) bool { return f.name == name }) { // a misspelled field could widen the change
+		// Reject unknown fields, because a misspelled one could widen the change.
+		if !slices.ContainsFunc(a.fields, func(f field) bool { return f.name == name }) {
 			return operations.Invalid("there is no field %q", name)
 		}
 		in.Set(name, value)

@@ -123,7 +123,8 @@ func (m *merger) fill(ctx context.Context, dry []*span, problems *Partial) error
 			requests[i] = fetchRequest{offset: s.low, keepFrom: s.low}
 		case s.next < 0:
 			s.from = max(s.low, s.high-s.window)
-			requests[i] = fetchRequest{offset: s.from, keepFrom: s.low} // keep earlier records of the first batch, which is fetched anyway
+			// Keep the earlier records of the first batch, which is fetched anyway.
+			requests[i] = fetchRequest{offset: s.from, keepFrom: s.low}
 		default:
 			requests[i] = fetchRequest{offset: s.next, keepFrom: s.next}
 		}
@@ -167,7 +168,8 @@ func (m *merger) takeBackwards(s *span, got fetched) {
 	s.found, s.bytes, s.next = append(s.found, m.matching(got.records, s.high)...), s.bytes+got.bytes, got.next
 	if s.next < s.high {
 		s.maxBytes = min(8*s.maxBytes, windowBytes)
-		if s.bytes > 4*windowBytes && s.window > 1 { // these records are larger than estimated, so restart with a narrow window
+		// If these records are larger than estimated, restart with a narrow window.
+		if s.bytes > 4*windowBytes && s.window > 1 {
 			s.window, s.next, s.found, s.bytes = 1, -1, nil, 0
 		}
 		return

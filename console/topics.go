@@ -190,8 +190,9 @@ func retentionText(settings map[string]string) string {
 type Topic struct {
 	Partial
 	Paging
-	Summary    TopicRow                    `json:"summary"`
-	Records    int64                       `json:"records"` // end minus start offset, summed over the partitions that responded
+	Summary TopicRow `json:"summary"`
+	// Records is the end minus the start offset, summed over the partitions that responded.
+	Records    int64                       `json:"records"`
 	Partitions []operations.PartitionState `json:"partitions"`
 }
 

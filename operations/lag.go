@@ -13,7 +13,8 @@ import (
 
 // GroupLag is how far a group is behind, partition by partition.
 type GroupLag struct {
-	Total      *int64         `json:"total_lag"`          // the sum of the known lags; nil if it would be 0 and may be incomplete
+	// Total is the sum of the known lags. It is nil if that sum is 0 and some lag is unknown, or without partitions.
+	Total      *int64         `json:"total_lag"`
 	Unknown    int            `json:"unknown_partitions"` // the number of partitions with unknown lag
 	Partitions []PartitionLag `json:"partitions"`
 }

@@ -30,7 +30,7 @@ type PartitionState struct {
 	Start     *int64          `json:"start_offset"` // nil if unknown
 	End       *int64          `json:"end_offset"`
 	Sizes     map[int32]int64 `json:"bytes"`                   // by broker, for those that responded
-	Lacks     map[int32]int64 `json:"bytes_lacking,omitempty"` // by broker: bytes behind the leader, as the leader reports
+	Lacks     map[int32]int64 `json:"bytes_lacking,omitempty"` // bytes behind the leader, by broker
 	Health    string          `json:"health"`
 
 	Damaged []DamagedReplica `json:"damaged,omitempty"`

@@ -71,7 +71,8 @@ func (r *Rebalancer) Run(ctx context.Context) error {
 			return err
 		}
 		limit, idle := r.Timeout, time.Since(r.progress)
-		if idle > limit && err != nil || idle > max(limit, 2*leaderWait) && r.underway == 0 { // a step may wait leaderWait for a broker that is down
+		// A step may wait leaderWait for a broker that is down.
+		if (idle > limit && err != nil) || (idle > max(limit, 2*leaderWait) && r.underway == 0) {
 			var failures []error
 			for _, why := range r.refused {
 				failures = append(failures, why)

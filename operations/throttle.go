@@ -204,7 +204,8 @@ func AlterRates(ctx context.Context, adm Client, brokers []int32, rate *string) 
 	}
 	var errs []error
 	for _, r := range resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
-		if err := kerr.ErrorForCode(r.ErrorCode); err != nil && (rate != nil || !errors.Is(err, kerr.BrokerIDNotRegistered)) { // an unregistered broker has no rate to remove
+		// An unregistered broker has no rate to remove.
+		if err := kerr.ErrorForCode(r.ErrorCode); err != nil && (rate != nil || !errors.Is(err, kerr.BrokerIDNotRegistered)) {
 			errs = append(errs, BrokerError("settings of broker "+r.ResourceName, err, TextOf(r.ErrorMessage)))
 		}
 	}

@@ -37,7 +37,7 @@ var (
 	errTooManyNames   = fmt.Errorf("it lists more than %d names and prefixes", maxSelectors)
 )
 
-// selectorsOf translates a permission pattern. narrowed says that RabbitMQ would match further names, which happens for
+// selectorsOf translates a permission pattern. narrowed means that RabbitMQ would match further names, which happens for
 // two common idioms: "log.*" without ^ becomes the prefix "log", and the unescaped dot of "^amq.gen" matches only a dot.
 func selectorsOf(pattern string) (list []selector, narrowed bool, err error) {
 	if pattern == "" { // RabbitMQ reads it as ^$

@@ -16,7 +16,8 @@ document.addEventListener("click", async (event) => {
   }
 });
 
-// patch makes the children of a node equal to those of another. Reused nodes keep their focus, selection and scroll position.
+// patch makes the children of a node equal to those of another.
+// Reused nodes keep their focus, selection and scroll position.
 function patch(node, wanted) {
   const children = [...wanted.childNodes];
   children.forEach((want, i) => {
