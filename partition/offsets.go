@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/segment"
 )
 
 // OffsetForTime finds the first record below the high watermark with timestamp >= ts. If there is none, it returns
@@ -86,33 +87,51 @@ func (p *Partition) maxTime(start int64) (ts, at int64, err error) {
 	return ts, start, err
 }
 
-// firstRecord returns the first record that match accepts, starting with the batch that contains from. It skips the
-// batches that may rejects.
+// firstRecord returns the first record that match accepts, starting with the batch that contains from. It reads only
+// the header of a batch that may rejects, because it can skip many of them.
 func (p *Partition) firstRecord(from int64, match func(*record.Record) bool, may func(record.Batch) bool,
 ) (offset, timestamp int64, epoch int32, err error) {
 	offset, timestamp, epoch = -1, -1, -1
-	it := BatchIterator{Log: p, End: p.HighWatermark()}
-	for offset < 0 {
-		// An answer that is in the local log is given even if the request has no time left.
-		b, err := it.Seek(context.Background(), from)
-		switch {
-		case errors.Is(err, ErrOffsetOutOfRange):
-			from = p.LogStart()
-			continue
-		case err != nil || b == nil:
-			return -1, -1, -1, err
-		case may(b.Data):
-			err := record.Scan(b.Data, record.Limits{}, func(r *record.Record) bool {
+	hw := p.HighWatermark()
+	var buf []byte
+	for from < hw && offset < 0 {
+		ranges, err := p.log.ReadOffsets(from, hw, 1, true)
+		if err != nil {
+			if errors.Is(err, segment.ErrNotFound) && from < p.LogStart() {
+				from = p.LogStart()
+				continue
+			}
+			return -1, -1, -1, fmt.Errorf("%w: read at offset %d: %w", ErrStorage, from, p.checkReadError(err))
+		}
+		if len(ranges) == 0 {
+			break
+		}
+		header := ranges[0]
+		header.Len = min(header.Len, record.HeaderSize)
+		buf, err = readRange(header, buf)
+		if err == nil && may(record.Batch(buf)) {
+			buf, err = readRange(ranges[0], buf)
+		}
+		for i := range ranges {
+			ranges[i].Release()
+		}
+		if err != nil {
+			return -1, -1, -1, fmt.Errorf("%w: read at offset %d: %w", ErrStorage, from, p.checkReadError(err))
+		}
+		b := record.Batch(buf)
+		if may(b) {
+			err := record.Scan(b, record.Limits{}, func(r *record.Record) bool {
 				if match(r) {
-					offset, timestamp, epoch = r.Offset, r.Timestamp, b.Data.LeaderEpoch()
+					offset, timestamp, epoch = r.Offset, r.Timestamp, b.LeaderEpoch()
+					return false
 				}
-				return offset < 0
+				return true
 			})
 			if err != nil {
 				return -1, -1, -1, fmt.Errorf("%w: batch at offset %d: %w", ErrCorrupt, from, err)
 			}
 		}
-		from = b.Last + 1
+		from = b.LastOffset() + 1
 	}
 	return offset, timestamp, epoch, nil
 }
