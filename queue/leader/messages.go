@@ -83,8 +83,8 @@ func (m *messageCache) find(l *Leadership, offset, end int64) (*cachedBatch, err
 	if errors.Is(err, partition.ErrOffsetOutOfRange) {
 		return nil, rpc.ErrNoMessage
 	}
-	if err == nil && data.Codec() != record.CodecNone {
-		data, err = record.Rewrite(data, record.CodecNone, 0, record.Limits{})
+	if err == nil {
+		data, err = uncompressed(data)
 	}
 	if err != nil {
 		return nil, err
@@ -110,6 +110,14 @@ func (m *messageCache) find(l *Leadership, offset, end int64) (*cachedBatch, err
 	return b, nil
 }
 
+// uncompressed returns the batch itself, or a copy without compression.
+func uncompressed(b record.Batch) (record.Batch, error) {
+	if b.Codec() == record.CodecNone {
+		return b, nil
+	}
+	return record.Rewrite(b, record.CodecNone, 0, record.Limits{})
+}
+
 // eachStored calls f with the message and the record at each of the sorted offsets. Both are valid until f returns. It
 // reads each batch once, and returns false if f returns false or the log cannot be read.
 func (l *Leadership) eachStored(offsets []int64, end int64, f func(*stored, *record.Record) bool) (complete bool) {
@@ -125,11 +133,15 @@ func (l *Leadership) eachStored(offsets []int64, end int64, f func(*stored, *rec
 			offsets = offsets[1:]
 			continue
 		}
+		var data record.Batch
+		if err == nil {
+			data, err = uncompressed(b.Data) // f may block, and must not hold one of the few shared decoders meanwhile
+		}
 		if err == nil && !b.Control {
-			err = record.ForEach(b.Data, record.Limits{}, func(r *record.Record) bool {
+			err = record.ForEach(data, record.Limits{}, func(r *record.Record) bool {
 				skip(r.Offset)
 				if len(offsets) > 0 && offsets[0] == r.Offset {
-					m, plain := asStored(&parser, b.Data, r)
+					m, plain := asStored(&parser, data, r)
 					more = f(&m, plain)
 				}
 				return more && len(offsets) > 0
