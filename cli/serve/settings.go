@@ -137,7 +137,8 @@ func ConfigCommands() []*cli.Command {
 		{
 			Name: "check", Usage: "validate a broker's configuration without starting it",
 			Description: `Checks the configuration file, environment and flags, and reads the keys, certificates and
-other files that the settings refer to. Exits with 0 if everything is valid, and otherwise with 2 and a list of errors.
+other files that the settings refer to. If everything is valid, it prints "sound" and exits with 0.
+Otherwise it lists the errors and exits with 2.
 
 Examples:
   balsa config check --config-file balsa.yaml
@@ -164,7 +165,7 @@ Examples:
 				for _, warning := range server.LoopbackNames(c.Context, s.Config, net.DefaultResolver.LookupNetIP) {
 					fmt.Fprintln(c.App.ErrWriter, warning)
 				}
-				fmt.Fprintln(c.App.Writer, "valid")
+				fmt.Fprintln(c.App.Writer, "sound") // scripts compare this word
 				return nil
 			},
 		},
