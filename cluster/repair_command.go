@@ -67,7 +67,7 @@ func rebuildSteps(ctx context.Context, do bool, ask func() (*api.Rebuild, error)
 			return b, nil
 		}
 		if retry.Sleep(ctx, rebuildPause) != nil {
-			return b, nil
+			return b, nil //nolint:nilerr // when the time is up, the leader's last answer is the result
 		}
 	}
 }
