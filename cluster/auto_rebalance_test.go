@@ -8,8 +8,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// A broker joins a cluster that evens itself out: it gets its share, a few partitions at a time, and records stay. A cluster that
-// does not, and is told to later, does the same then; one that is even is left alone.
+// A broker that joins a cluster with automatic rebalancing gets its share, a few partitions at a time, and no record is
+// lost. The same happens when rebalancing is enabled later. A balanced cluster is left alone.
 func TestEvenLoop(t *testing.T) {
 	t.Parallel()
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}

@@ -48,7 +48,7 @@ func TestRule19ClockOfAMajority(t *testing.T) {
 			for i := range c.unasked {
 				peers = append(peers, int32(100+i))
 			}
-			time.Sleep(time.Hour) // clocks go on
+			time.Sleep(time.Hour) // the clocks advance
 			if err := g.trusted(time.Now()); (err == nil) != c.trusted {
 				t.Errorf("%s: %v", c.what, err)
 			}
@@ -65,7 +65,7 @@ func TestRule19ClockOfAMajority(t *testing.T) {
 	}
 }
 
-// Clocks that agree as far as can be measured count as equal: the median stands still from one measurement to the next.
+// Clocks that agree within the measurement error count as equal, so the median is stable between measurements.
 func TestMedianOfClocksDoesNotJump(t *testing.T) {
 	now := time.Now()
 	for _, c := range []struct{ offset, err, want time.Duration }{

@@ -60,16 +60,16 @@ func recoverCrashing(t *testing.T, id int32, o datadir.RecoverOptions) *datadir.
 	}
 }
 
-// Three of five brokers are gone for good, all voters of the controller among them but one. The cluster goes on from one survivor, the
-// other one joins it with all it has, and new ones take the places of the lost. Then the lost ones come back together: they are
-// another cluster.
+// Three of five brokers are lost permanently, including all controller voters but one. The cluster is recovered from
+// one survivor, the other joins it with all its data, and new brokers replace the lost ones. When the lost brokers
+// return together, they are a different cluster.
 func TestControllerGoesOnWithoutItsMajority(t *testing.T) {
 	t.Parallel()
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()}
 	nodes := startAll(t, dirs, 5)
 	create(t, nodes[0], "spread", 2, 3)
 	survives := placed(t, nodes[0], "survives", 4, 5, 1) // a majority of its replicas
-	alone := placed(t, nodes[0], "alone", 5)             // not on the one that goes on
+	alone := placed(t, nodes[0], "alone", 5)             // not on the recovering broker
 	falls := placed(t, nodes[0], "falls", 4, 1, 2)
 	early := placed(t, nodes[0], "early", 4, 5, 3) // recovered before the other survivor joins
 	want := make(map[*meta.Topic][]string)

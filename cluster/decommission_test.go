@@ -82,7 +82,7 @@ func TestDecommission(t *testing.T) {
 	}{{topic, want}, {alone, single}} {
 		holds(t, rest, c.topic, 0, c.want)
 	}
-	// It notices while it runs, and is told when it comes again.
+	// The broker notices while it runs, and is refused when it restarts.
 	old := nodes[id-1]
 	testkit.Until(t, "it says what became of it", func() bool {
 		err := old.Ready()
@@ -109,8 +109,8 @@ func TestDecommission(t *testing.T) {
 	}
 }
 
-// A dead broker is decommissioned, while whoever is the controller dies on the way; what only it held is said to be in the way
-// until that is given up, and a cancellation keeps it.
+// A dead broker is decommissioned, and the controller dies meanwhile. Partitions that only this broker held are
+// reported as blocking until they are given up. A cancellation keeps the broker.
 func TestDecommissionDead(t *testing.T) {
 	t.Parallel()
 	var dirs []string

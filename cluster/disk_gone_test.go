@@ -11,7 +11,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// A broker whose data folder is deleted beneath it ends, and names the reason. It would go on acknowledging records that nobody finds later.
+// A broker whose data directory is deleted exits and reports why. Otherwise it would keep acknowledging records that
+// are lost.
 func TestDeletedDataFolderEndsTheBroker(t *testing.T) {
 	dir := t.TempDir()
 	failed := make(chan error, 1)

@@ -21,7 +21,7 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// smallDisk has as much room as a test says; produce is refused below 1 GiB.
+// smallDisk reports the free space that a test sets. Produce requests are rejected below 1 GiB.
 type smallDisk struct {
 	vfs.FS
 	free atomic.Int64
@@ -45,7 +45,7 @@ func (deaf) Apply(segment.Entry, []byte) any { return nil }
 func (deaf) Snapshot() []byte                { return nil }
 func (deaf) Restore([]byte) error            { return nil }
 
-// smallDisks is a cluster of three with room on every disk.
+// smallDisks starts a cluster of three with free space on every disk.
 func smallDisks(t *testing.T) (nodes []*Node, disks []*smallDisk) {
 	t.Helper()
 	var join []string
@@ -83,7 +83,7 @@ func known(t *testing.T, nodes []*Node, full ...int32) {
 	})
 }
 
-// deleteRecords of partition 0 below an offset, by whoever leads it.
+// deleteRecords deletes the records of partition 0 below an offset, through its leader.
 func deleteRecords(t *testing.T, nodes []*Node, topic *meta.Topic, below int64) {
 	t.Helper()
 	testkit.Until(t, topic.Name+": records are deleted", func() bool {
@@ -99,8 +99,8 @@ func appendTo(p *partition.Partition) error {
 	return p.Append(b.Build(), -1, 10*time.Second).Result().Err
 }
 
-// Rule 14: the partitions of a broker whose disk is full take records again by themselves, through brokers that have room. It gets them
-// back when it has, too. When all are full leaderships stay where they are.
+// Rule 14: a broker whose disk is full transfers its leaderships to brokers with free space, so its partitions accept
+// records again. It gets them back when it has space. If all disks are full, leaderships do not move.
 func TestRule14FullLeaderHandsOver(t *testing.T) {
 	t.Parallel()
 	nodes, disks := smallDisks(t)
@@ -116,7 +116,8 @@ func TestRule14FullLeaderHandsOver(t *testing.T) {
 	disks[0].free.Store(littleRoom)
 	stood := nodes[0].failover.Elections.Load()
 	for range 100 { // ten rounds of balancing
-		// The others may hand over among themselves; when one stands still this one may be elected, and hands over again.
+		// The others may transfer leadership among themselves. If one stalls, this broker may be elected and then
+		// transfers it again.
 		if leads(nodes[1], topic, 1) > 0 && nodes[0].failover.Elections.Load() == stood {
 			t.Fatal("a leadership went back to the full disk")
 		}
@@ -164,7 +165,8 @@ func TestRule14FullLeaderHandsOver(t *testing.T) {
 	}
 }
 
-// Rule 14: unless a majority of a partition's voters lives and has room, its leader takes no records. What makes room is committed.
+// Rule 14: a leader accepts records only while a majority of the voters is alive and has free space. Commands that free
+// space are still committed.
 func TestRule14FullFollowers(t *testing.T) {
 	t.Parallel()
 	nodes, disks := smallDisks(t)
@@ -212,7 +214,8 @@ func TestRule14FullFollowers(t *testing.T) {
 	produceOne(t, []*Node{nodes[0], nodes[2]}, topic, 0, "two live and have room")
 }
 
-// Rule 14: retention makes room on a follower, too, that refuses records: the command that says so lies behind them.
+// Rule 14: retention also frees space on a follower that rejects records, although the retention command follows those
+// records in the log.
 func TestRule14FullFollowerMakesRoom(t *testing.T) {
 	t.Parallel()
 	nodes, disks := smallDisks(t)
@@ -239,8 +242,8 @@ func TestRule14FullFollowerMakesRoom(t *testing.T) {
 	holds(t, nodes, topic, 0, want[10:])
 }
 
-// Rule 14: a follower does not fill its disk to the last byte. When another broker is lost what is idle goes on with it, and the broker's own
-// topics do; the rest does when there is room.
+// Rule 14: a follower does not fill its disk completely. When another broker is lost, idle partitions and internal
+// topics stay available with this follower. The others resume when it has free space.
 func TestRule14FullFollowerKeepsRoom(t *testing.T) {
 	t.Parallel()
 	nodes, disks := smallDisks(t)
@@ -262,7 +265,7 @@ func TestRule14FullFollowerKeepsRoom(t *testing.T) {
 	nodes[1].Kill()
 	left := []*Node{nodes[0], nodes[2]}
 	for _, topic := range topics[1:] {
-		deleteRecords(t, left, topic, 1) // it goes on
+		deleteRecords(t, left, topic, 1) // it resumes
 	}
 	testkit.Until(t, "a coordinator's decision is taken", func() bool {
 		_, p := leaderOf(t, left, internal, 0)

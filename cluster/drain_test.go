@@ -92,7 +92,8 @@ func TestDrain(t *testing.T) {
 	holds(t, nodes[1:], topic, 0, want)
 }
 
-// A broker that starts while it is drained, and one that leads because nobody else could, hand over as soon as somebody can.
+// A drained broker that restarts, or that leads because no other could, transfers its leaderships as soon as another
+// broker can lead.
 func TestDrainGoesOnTrying(t *testing.T) {
 	t.Parallel()
 	nodes, dirs := testCluster(t)

@@ -9,7 +9,8 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// Retention goes on until nothing is too old or too much. With one step in each round a partition that fills fast grows without end.
+// Retention repeats until the partition is within its age and size limits. With one step per round, a partition that
+// fills quickly would grow without bound.
 func TestRetentionTakesAllSteps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const steps = 40
@@ -46,7 +47,7 @@ func TestLeadersAreForgottenLater(t *testing.T) {
 	}
 }
 
-// Compaction needs room before it makes any. It leaves the last of a full disk alone.
+// Compaction needs space before it frees any, so it does not use the last free space of a full disk.
 func TestCompactionLeavesTheLastRoom(t *testing.T) {
 	cfg, err := config.NewBroker(nil)
 	if err != nil {

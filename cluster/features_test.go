@@ -66,7 +66,7 @@ func TestFeaturesOfANewCluster(t *testing.T) {
 	}
 }
 
-// What one of the founders cannot do, the cluster does not; who cannot do what it does, does not come in.
+// The cluster enables only the features that all founders support, and rejects a broker that lacks an enabled feature.
 func TestFeaturesOfMixedBrokers(t *testing.T) {
 	less := newest()
 	less[meta.FeatureTransaction] = meta.FeatureRange{}
@@ -87,7 +87,7 @@ func TestFeaturesOfMixedBrokers(t *testing.T) {
 	if !errors.Is(err, meta.ErrInvalidUpdate) || !strings.Contains(err.Error(), "Broker 2") {
 		t.Fatal(err)
 	}
-	// A broker with the newest is let in, an older one is told why not.
+	// A broker with the newest level is admitted. An older one is rejected with the reason.
 	c := featureNode(t, 3, t.TempDir(), 0, newest(), join)
 	testkit.Until(t, "broker 3 ready", func() bool { return c.Ready() == nil })
 	d := featureNode(t, 4, t.TempDir(), 0, map[string]meta.FeatureRange{meta.FeatureTransaction: {Max: 2}}, join)

@@ -27,10 +27,10 @@ var flipKinds = []struct {
 	{"identity", "replica", nil},
 }
 
-// TestFlips: one bit of one replica's files flips while its broker is stopped, at random places of each kind of file, in
-// many partitions at once. Whatever it was: consumers get what was written, the peers' logs stay as they are, nothing is
-// removed, and the replica ends whole and equal to its peers by itself. BALSA_FLIPS says how many places per kind, others
-// in every run (without it: one, always the same); BALSA_SEED replays them.
+// TestFlips flips one bit in a replica's files while its broker is stopped, at random positions in each kind of file,
+// in many partitions at once. In every case consumers get what was written, the peers' logs are unchanged, nothing is
+// removed, and the replica is repaired automatically until it equals its peers. BALSA_FLIPS sets the number of
+// positions per kind, which then differ in each run (default: one fixed position). BALSA_SEED replays them.
 func TestFlips(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -121,7 +121,7 @@ func envInt(name string, or int) int {
 	return or
 }
 
-// verifyAll reads all partitions from whoever leads, again where it met damage, and compares.
+// verifyAll reads all partitions from their leaders and compares the records. It retries a read that hits damage.
 func verifyAll(t *testing.T, nodes []*Node, id [16]byte, want [][]string, places []string) {
 	t.Helper()
 	topic := nodes[0].Image().TopicsByID[id]

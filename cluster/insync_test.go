@@ -12,8 +12,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// A broker is restarted, with its disk or with an empty one. That its replicas were in sync a moment ago says nothing of those that it
-// has now: nobody is told that they are in sync before they are heard to have everything.
+// A broker restarts with its disk or with an empty one. Although its replicas were in sync just before, they are not
+// reported as in sync until they have confirmed that they have the whole log.
 func TestInSyncAfterARestart(t *testing.T) {
 	for _, c := range []struct {
 		name  string

@@ -46,7 +46,7 @@ func (s *shelf) Restore(b []byte) error {
 	return nil
 }
 
-// formatFS notes which format the data folder has when the first file of a queue's replica is made.
+// formatFS records the data directory's format when the first file of a queue's replica is created.
 type formatFS struct {
 	vfs.FS
 	dir    string
@@ -81,8 +81,8 @@ func queueNode(t *testing.T, fsys vfs.FS, dir string) *Node {
 	return n
 }
 
-// Rule Q14: a data folder has format 3 before it stores anything of a ledger, and format 2 until then. It keeps format 3, also when the
-// cluster's ID came between.
+// Rule Q14: a data directory has format 2 until it is about to store ledger data, and format 3 from then on. Storing
+// the cluster ID does not reset the format.
 func TestRuleQ14FolderIsMarkedFirst(t *testing.T) {
 	t.Parallel()
 	fsys := &formatFS{FS: vfs.OS(), dir: t.TempDir()}

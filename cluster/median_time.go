@@ -86,7 +86,7 @@ type TimeRange struct {
 	Earliest, Latest time.Time
 	// Known is false after a start, until a majority of the clocks has been measured. The times are then those of this broker's clock.
 	Known bool
-	// Trusted says that the time is known, and that the range is within balsa.clock.max.offset.ms.
+	// Trusted means that the time is known, and that the range is within balsa.clock.max.offset.ms.
 	Trusted bool
 }
 

@@ -37,7 +37,7 @@ func (m *moves) there(r partition.Replica) bool {
 	return ok && have.Incarnation == img.Brokers[r.Node].Incarnation
 }
 
-// sound: a majority of the voters is there, without the one named.
+// sound reports whether a majority of the voters is available without the given one.
 func (m *moves) sound(without partition.Replica) bool {
 	voters, there := 0, 0
 	for _, s := range m.servers {
@@ -137,7 +137,8 @@ func TestMovesModel(t *testing.T) {
 				if !m.sound(partition.Replica{}) {
 					m.images = before
 				}
-			case 3: // a damaged replica gets a successor, if the partition does without it and all others vote
+			// A damaged replica gets a successor if the partition is available without it and all others vote.
+			case 3:
 				p := m.part(m.newest())
 				r := rapid.SampledFrom(p.Replicas).Draw(t, "damaged")
 				if _, waits := notVoting(p.Replicas, r.ID, m.servers); !waits && m.sound(partition.Replica{Node: r.Node, ID: r.ID}) {

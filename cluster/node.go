@@ -357,7 +357,7 @@ func (n *Node) currentImage() (*meta.Image, error) {
 // Config returns an immutable snapshot of the broker's configuration, including dynamic settings.
 func (n *Node) Config() *config.Broker { return n.config.Load() }
 
-// Alive says whether a broker is alive, as far as this one knows.
+// Alive reports whether a broker is alive, as far as this one knows.
 func (n *Node) Alive(id int32) bool { return n.alive.IsAlive(id) }
 
 // Silent reports whether a broker still counts as alive but has just stopped sending pings, so that a request to it may

@@ -123,7 +123,7 @@ func createTopic(t *testing.T, n *Node, spec TopicSpec) (topic *meta.Topic) {
 	return topic
 }
 
-// accepted repeats a request that brokers refuse while one that they need has not been heard for a moment: the machine may be busy.
+// accepted retries a request that brokers reject while a required broker is briefly silent, as on a busy machine.
 func accepted(t *testing.T, request func() error) {
 	t.Helper()
 	testkit.Until(t, "accepted", func() bool {
@@ -138,7 +138,7 @@ func accepted(t *testing.T, request func() error) {
 	})
 }
 
-// led says whether every partition of a topic is led by a living replica, as each of the nodes knows.
+// led reports whether each of the nodes knows a live leader for every partition of a topic.
 func led(topic *meta.Topic, nodes ...*Node) bool {
 	for _, n := range nodes {
 		if n.countKnownLeaders(topic.ID, len(topic.Partitions)) < len(topic.Partitions) {

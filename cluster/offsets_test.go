@@ -8,7 +8,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// Any broker learns from the leaders where the logs of partitions begin and end; what nobody leads is missing.
+// Any broker can get the start and end offsets of partitions from their leaders. Partitions without a leader are
+// omitted.
 func TestOffsetsAreAskedOfTheLeaders(t *testing.T) {
 	t.Parallel()
 	nodes, _ := testCluster(t)

@@ -12,8 +12,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// onOldMetadata starts three brokers, has change do something, and starts the first one again by itself: the metadata on its disk
-// is from before the change, and it hears of no controller. The topic has one partition, on that broker alone.
+// onOldMetadata starts three brokers, calls change, and restarts only the first broker. Its stored metadata predates
+// the change, and it cannot reach a controller. The topic has one partition, only on that broker.
 func onOldMetadata(t *testing.T, spec TopicSpec, settings timing.Settings, change func(one *Node, topic *meta.Topic)) (*Node, *meta.Topic) {
 	t.Helper()
 	settings.Controller = controller.Timing{SnapshotInterval: 20 * time.Millisecond, SnapshotThreshold: 100}
@@ -34,8 +34,8 @@ func onOldMetadata(t *testing.T, spec TopicSpec, settings timing.Settings, chang
 	return one, topic
 }
 
-// A broker that has not heard from the controller since it started does not say of a broker that is being decommissioned that it is
-// active: whoever waits for the end would wipe a disk that is still needed.
+// A broker that has not reached the controller since its start does not report a decommissioning broker as active. An
+// operator waiting for the decommission to end would wipe a disk that is still needed.
 func TestOldMetadataTellsNoBrokerState(t *testing.T) {
 	t.Parallel()
 	one, _ := onOldMetadata(t, TopicSpec{}, timing.Settings{}, func(one *Node, _ *meta.Topic) {

@@ -14,7 +14,8 @@ type lossy struct{ vfs.File }
 
 func (lossy) Sync() error { return errLost }
 
-// While many replicas open, the sync of the whole file system succeeds although a file could not be written: it does not count as synced.
+// While many replicas open, the sync of the whole file system can succeed although one file could not be written. That
+// file does not count as synced.
 func TestRule8GatheredSyncTellsOfEachFile(t *testing.T) {
 	s := &openSync{fs: vfs.OS(), dir: t.TempDir()}
 	var fsys vfs.FS

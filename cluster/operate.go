@@ -141,7 +141,7 @@ func (n *Node) BrokerState(node int32) (*api.BrokerState, error) {
 	return s, nil
 }
 
-// wasRetired says that a broker with this id was decommissioned.
+// wasRetired reports whether a broker with this id was decommissioned.
 func wasRetired(img *meta.Image, node int32) bool {
 	return slices.ContainsFunc(img.Retired, func(d meta.Retired) bool { return d.Node == node })
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// An operator hears that the controller has no majority, and which voters are down, while the command still has time.
+// Before a command times out, the operator learns that the controller has no majority and which voters are down.
 func TestOperatorHearsOfLostMajority(t *testing.T) {
 	t.Parallel()
 	nodes, _ := testCluster(t)

@@ -65,9 +65,10 @@ func canTakeLeadership(s partition.Status, to partition.Replica, isCaughtUp func
 	return slices.Contains(s.InSync, to) && slices.Contains(s.Voters, to) && isCaughtUp()
 }
 
-// ElectPreferred hands the leadership of a partition that is led here to its preferred replica, the first of its replica set.
-// Errors are *meta.Error with Kafka's codes: ELECTION_NOT_NEEDED when it leads already, PREFERRED_LEADER_NOT_AVAILABLE when it is
-// not in sync or its broker is drained or has a full disk, NOT_LEADER_OR_FOLLOWER when this broker does not lead.
+// ElectPreferred transfers this broker's leadership of a partition to the preferred replica, the first of the replica
+// set. Errors are *meta.Error with Kafka's codes: ELECTION_NOT_NEEDED if that replica already leads,
+// PREFERRED_LEADER_NOT_AVAILABLE if it is not in sync or its broker is drained or has a full disk, and
+// NOT_LEADER_OR_FOLLOWER if this broker does not lead.
 func (b *Balancer) ElectPreferred(ctx context.Context, t *meta.Topic, part int32) error {
 	r, p, leads := b.replicas.led(meta.PartitionKey{Topic: t.ID, Partition: part})
 	var to partition.Replica

@@ -32,7 +32,7 @@ func TestWaitForADeletedTopicEnds(t *testing.T) {
 	}
 }
 
-// A large plan that is sent again goes on where it broke off: what is decided already takes no command.
+// A large plan that is sent again resumes where it stopped. Moves that are already recorded need no command.
 func TestRepeatedReassignmentTakesNoCommand(t *testing.T) {
 	t.Parallel()
 	n := quietNode(t)
@@ -66,7 +66,8 @@ func TestServesWhileReplicasAreOpened(t *testing.T) {
 	opened()
 }
 
-// The folder of a replica that was damaged is kept until its successor votes. On a full disk it goes at once: the successor needs the room.
+// A damaged replica's directory is kept until its successor votes. On a full disk it is deleted immediately, because
+// the successor needs the space.
 func TestFullDiskKeepsNoDamagedFolders(t *testing.T) {
 	t.Parallel()
 	n := quietNode(t)

@@ -8,7 +8,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// factorOf is how many replicas of each partition of a topic vote, none more being under way; -1: they differ, or some are.
+// factorOf returns the number of voting replicas of each partition of a topic. It returns -1 if the partitions differ
+// or a replica is still being added.
 func factorOf(n *Node, topic *meta.Topic) int {
 	t := n.Image().TopicsByID[topic.ID]
 	factor := -1

@@ -53,7 +53,7 @@ func reassign(t *testing.T, n *Node, r Reassignment, factorMayChange bool) {
 	accepted(t, func() error { return n.Reassign(ctxFor(t), r, factorMayChange) })
 }
 
-// reassigned waits until the partition lies on exactly these brokers, every replica votes, and nothing is under way.
+// reassigned waits until the partition is on exactly these brokers, every replica votes, and no move is in progress.
 func reassigned(t *testing.T, nodes []*Node, topic *meta.Topic, part int32, want ...int32) {
 	t.Helper()
 	testkit.Until(t, "the partition lies where it is to", func() bool {
@@ -101,7 +101,7 @@ func TestReassign(t *testing.T) {
 	refusedAs(kerr.InvalidReplicationFactor, Reassignment{Topic: "t", Nodes: []int32{1, 2}}, false)
 
 	setConfigs(t, nodes[0], "t", config.LeaderThrottledReplicas, "*")
-	rates(t, nodes, 0, 0) // it goes no further before it was looked at
+	rates(t, nodes, 0, 0) // pause the move until it has been checked
 	reassign(t, nodes[3], Reassignment{Topic: "t", Nodes: []int32{4, 5, 2}}, false)
 	_, mp, _ := nodes[3].Image().Lookup(topic.ID, 0)
 	if mp.Reassign == nil || !slices.Equal(mp.AddingNodes(), []int32{4, 5}) || !slices.Equal(mp.RemovingNodes(), []int32{1, 3}) {
@@ -135,8 +135,8 @@ func TestReassign(t *testing.T) {
 	holds(t, nodes, topic, 0, want)
 }
 
-// The brokers that a partition is to move to die on the way: it stays with those that it has, goes on taking records, and
-// the reassignment can be cancelled.
+// The targets of a move die during it. The partition stays on its current brokers and keeps accepting records, and the
+// reassignment can be cancelled.
 func TestReassignToTheDead(t *testing.T) {
 	t.Parallel()
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()}
@@ -186,9 +186,9 @@ func TestElectionAfterAMoveInAbsence(t *testing.T) {
 	holds(t, living, topic, 0, want)
 }
 
-// A partition moved away from a broker, whose replica is deleted. The broker is started again and hears nobody: the metadata on
-// its disk is from before the move. The replica is not made anew: it would lead an empty log, and vote as if it had promised
-// nothing.
+// A partition moves away from a broker, which deletes its replica. The broker restarts in isolation, with stored
+// metadata from before the move. It must not recreate the replica, which would lead an empty log and vote without its
+// earlier promises.
 func TestMovedReplicaStaysGone(t *testing.T) {
 	start := func(id int32, dir string, join ...string) *Node {
 		return timedNode(t, id, dir, 2, timing.Settings{Controller: controller.Timing{SnapshotInterval: 20 * time.Millisecond, SnapshotThreshold: 100}}, join...)
@@ -222,8 +222,8 @@ func TestMovedReplicaStaysGone(t *testing.T) {
 	}
 }
 
-// A broker dies between two steps of a reassignment: when its replica learns, has caught up, and votes. What depended on nobody
-// else does not come to depend on it, though the leader saw it in sync a moment ago.
+// A broker dies between two steps of a reassignment: while its replica is a learner, has caught up, or votes. The
+// partition does not come to depend on that replica, although the leader has just seen it in sync.
 func TestReassignStepsAfterADeath(t *testing.T) {
 	for _, c := range []struct {
 		name     string
@@ -296,7 +296,7 @@ func TestReassignStepsAfterADeath(t *testing.T) {
 	}
 }
 
-// The only new replica of a partition is lost before it votes. It is filled anew from the one that it is to replace.
+// The only new replica of a partition is lost before it votes. It is rebuilt from the replica that it replaces.
 func TestReassignOfOneAndALostReplica(t *testing.T) {
 	one := timedNode(t, 1, t.TempDir(), 2, timing.Settings{Members: time.Hour}) // the test takes the steps
 	_, g := one.Addresses()
@@ -333,8 +333,8 @@ func TestReassignOfOneAndALostReplica(t *testing.T) {
 	holds(t, nodes, topic, 0, want)
 }
 
-// A broker is started without its disk, which was not mounted, and then with it again: partitions that have their only log there
-// go on with all that they had.
+// A broker starts with its disk unmounted, and then again with the disk. Partitions whose only log is there resume with
+// all their data.
 func TestDiskComesBack(t *testing.T) {
 	t.Parallel()
 	nodes, dirs := testCluster(t)
@@ -355,8 +355,8 @@ func TestDiskComesBack(t *testing.T) {
 	})
 }
 
-// The only log of a partition is lost with its disk, or its broker: an operator has it begin anew, empty. While a broker that is down may
-// have the log he has to name the one that has none.
+// The only log of a partition is lost with its disk or its broker, and an operator restarts the partition empty. While
+// a broker that is down may have the log, the operator must name the broker that has none.
 func TestOnlyLogIsLost(t *testing.T) {
 	t.Parallel()
 	nodes, _ := testCluster(t)

@@ -44,8 +44,9 @@ func metaReplicas(rs ...partition.Replica) (out []meta.Replica) {
 	return out
 }
 
-// A wiped broker: its old replica goes, and the controller hears that before anything else is done: until then it could come back
-// with its disk, without what was compacted away meanwhile. Then the new one comes as a learner, catches up and votes.
+// The old replica of a wiped broker is removed, and that is reported to the controller before anything else. Until then
+// it could return with its disk, and lack what was compacted meanwhile. Then the new replica is added as a learner,
+// catches up and votes.
 func TestNextStepReplacesALostReplica(t *testing.T) {
 	fresh := partition.Replica{Node: 3, ID: 23}
 	p := &meta.Partition{Replicas: metaReplicas(r1, r2, fresh), Removing: metaReplicas(r3)}
@@ -60,7 +61,7 @@ func TestNextStepReplacesALostReplica(t *testing.T) {
 		{servers([]partition.Replica{r1, r2}), memberAddLearner, fresh},
 		{servers([]partition.Replica{r1, r2}, fresh), memberPromote, fresh},
 	} {
-		if i == 3 { // it was heard
+		if i == 3 { // the report arrived
 			p.Removing = nil
 		}
 		s := nextStep(meta.NewImage(), r1, p, c.now)
@@ -73,7 +74,8 @@ func TestNextStepReplacesALostReplica(t *testing.T) {
 	}
 }
 
-// Any learner may get its vote, not only the first: its broker may be gone, and every acknowledgement would rest on one disk meanwhile.
+// Any learner may be promoted, not only the first. The first one's broker may be down, and every acknowledgement would
+// meanwhile depend on one disk.
 func TestNextStepOffersEveryLearnerAVote(t *testing.T) {
 	p := &meta.Partition{Replicas: metaReplicas(r1, r2, r3)}
 	s := nextStep(meta.NewImage(), r1, p, servers([]partition.Replica{r1}, r2, r3))
@@ -82,7 +84,8 @@ func TestNextStepOffersEveryLearnerAVote(t *testing.T) {
 	}
 }
 
-// A replica that moves to another broker: the new one first, then the leader hands over and the old one goes.
+// When the leader's replica moves, the new replica is added first. Then leadership is transferred and the old replica
+// is removed.
 func TestNextStepMovesTheLeader(t *testing.T) {
 	r4 := partition.Replica{Node: 4, ID: 14}
 	p := &meta.Partition{Replicas: metaReplicas(r2, r3, r4), Removing: metaReplicas(r1)}
@@ -115,7 +118,7 @@ func TestNextStepReportsWhoVotes(t *testing.T) {
 	}
 }
 
-// Rule 13: who leads a partition that was to go on from another log has that choice dropped, before all else.
+// Rule 13: the leader of a partition that was to be recovered from another log first has that choice cancelled.
 func TestRule13NextStepDropsTheChoice(t *testing.T) {
 	p := &meta.Partition{Replicas: metaReplicas(r1, r2), Removing: metaReplicas(r3), Recovery: &meta.Recovery{Replica: r2.ID}, Epoch: 7}
 	all := servers([]partition.Replica{r1, r2, r3})
@@ -135,7 +138,7 @@ func TestRule13NextStepDropsTheChoice(t *testing.T) {
 	if s := nextStep(img, r1, p, all); s.do != memberDrop || s.replica != r3 || !s.unwanted || s.epoch != 7 {
 		t.Fatalf("%+v", s)
 	}
-	// Its broker deletes it then: it goes before anybody comes.
+	// Its broker then deletes it, so it is removed before any replica is added.
 	p.Recovery, p.Removing[0].Incarnation, p.Replicas = nil, 0, append(p.Replicas, metaReplicas(partition.Replica{Node: 4, ID: 24})...)
 	if s := nextStep(img, r1, p, all); s.do != memberRemove || s.replica != r3 {
 		t.Fatalf("%+v", s)
@@ -171,7 +174,7 @@ func TestMoreFoundersThanExpected(t *testing.T) {
 	waitReady(t, one, two, three, testNode(t, 4, dir, 3, g))
 }
 
-// A founder keeps to the list that it named while others may still write it.
+// A founder keeps the list that it named while others may still write it.
 func TestFoundersKeepTheirWord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := func(n int32) controller.Member { return controller.Member{Node: n, Incarnation: uint64(n) * 10} }
@@ -191,7 +194,7 @@ func TestFoundersKeepTheirWord(t *testing.T) {
 		if again, still := f.list(sees(1, 2, 4)); !ok || !still || !slices.Equal(first, again) || first[0] != m(2) {
 			t.Fatal(first, again)
 		}
-		time.Sleep(promiseDuration - time.Second/2) // since it was named first, but not since it was told last
+		time.Sleep(promiseDuration - time.Second/2) // expired since the first answer, but not since the last
 		if now, ok := f.list(sees(1, 2, 4)); ok {
 			t.Fatal(now)
 		}
@@ -218,7 +221,8 @@ func TestFoundersKeepTheirWord(t *testing.T) {
 			t.Fatal("the list of a founder that has lost its disk", now, ok)
 		}
 		f.follow(map[int32]bootstrapView{4: {HasState: true, Members: first}})
-		// Two groups that know only themselves do not both found: who has written goes on.
+		// Two groups that know only their own members do not both bootstrap. The one that has written its list
+		// continues.
 		foreign := map[int32]bootstrapView{5: {Members: []controller.Member{m(5), m(6), m(7)}}, 1: {Members: []controller.Member{m(1), m(2), m(3)}}}
 		if f.conflicts(first, foreign) || !f.conflicts([]controller.Member{m(1), m(2), m(3)}, foreign) {
 			t.Fatal("rivals")
@@ -333,8 +337,8 @@ func TestFoundersAgreeOnTheSameList(t *testing.T) {
 	}
 }
 
-// A learner of a busy partition gets its vote though the newest entries are always on their way to it. One that only was whole some time ago
-// does not, unless it lacks little.
+// A learner of a busy partition is promoted although the newest entries are always in flight to it. One that was only
+// caught up some time ago is not promoted, unless its lag is small.
 func TestLacksLittle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begin := time.Now()

@@ -10,7 +10,8 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// Rule 13, as a table: who was heard, and what follows. Replicas are 1/11, 2/12, 3/13, and 4/14 as a fourth.
+// Rule 13 as a table of the replicas' reports and the resulting decision. The replicas are 1/11, 2/12, 3/13, and 4/14
+// as a fourth.
 func TestRule13Judge(t *testing.T) {
 	r4 := partition.Replica{Node: 4, ID: 14}
 	three := []partition.Replica{r1, r2, r3}

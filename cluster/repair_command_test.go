@@ -17,8 +17,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// An operator has a replica rebuilt that nothing is wrong with as far as its broker knows: a follower, then the leader, asked at
-// any broker. All records stay, each replica ends whole, and a dry run changes nothing.
+// An operator rebuilds a replica that its broker considers healthy: first a follower, then the leader, through any
+// broker. No record is lost, each replica ends up complete, and a dry run changes nothing.
 func TestRebuildByCommand(t *testing.T) {
 	t.Parallel()
 	nodes, _ := testCluster(t)
@@ -67,8 +67,8 @@ func TestRebuildByCommand(t *testing.T) {
 	}
 }
 
-// After the leader has handed over nobody may lead for a moment, or the new leader not know yet who is in sync: the rebuild goes on
-// when that is over. A refusal that stays is told.
+// After a leadership transfer there may briefly be no leader, or the new leader may not yet know which replicas are in
+// sync. The rebuild waits for that. A lasting refusal is reported.
 func TestRebuildGoesOnAfterHandingOver(t *testing.T) {
 	for _, c := range []struct {
 		answers []api.Rebuild // the last one is repeated
@@ -104,7 +104,7 @@ func rebuildBy(t *testing.T, asked *Node, node int32, accept bool) (b *api.Rebui
 	return b
 }
 
-// A rebuild that would leave no sound majority is refused, and changes nothing.
+// A rebuild that would leave no healthy majority is refused, and changes nothing.
 func TestRebuildIsRefused(t *testing.T) {
 	t.Parallel()
 	nodes, _ := testCluster(t)
@@ -156,7 +156,7 @@ func TestRebuildAsksWhetherTheOthersRun(t *testing.T) {
 	var nodes []*Node
 	var join []string
 	for id := range int32(3) {
-		n := timedNode(t, id+1, t.TempDir(), 3, timing.Settings{Members: time.Hour, Repair: time.Hour}, join...) // nobody puts it right
+		n := timedNode(t, id+1, t.TempDir(), 3, timing.Settings{Members: time.Hour, Repair: time.Hour}, join...) // no automatic repair
 		_, g := n.Addresses()
 		nodes, join = append(nodes, n), append(join, g)
 	}
@@ -180,7 +180,7 @@ func TestRebuildAsksWhetherTheOthersRun(t *testing.T) {
 	produce(t, nodes, topic, 0, 1)
 }
 
-// A replica that is rebuilt by command is whole: its folder is kept until the successor votes.
+// A replica that is rebuilt by command is intact, so its directory is kept until the successor votes.
 func TestRebuildKeepsTheOldFolder(t *testing.T) {
 	var nodes []*Node
 	var join, dirs []string

@@ -101,12 +101,13 @@ func consume(p *partition.Partition) (values []string, err error) {
 	return values, nil
 }
 
-// lostLead says that a replica does not lead any more, or not yet: when the machine stands still leaders lose their leases.
+// lostLead reports whether a replica no longer leads, or does not yet. Leaders lose their leases when the machine
+// stalls.
 func lostLead(err error) bool {
 	return errors.Is(err, partition.ErrNotLeader) || errors.Is(err, partition.ErrLeaderNotReady)
 }
 
-// holds checks that whoever leads a partition gives a consumer exactly these values.
+// holds checks that a partition's leader returns exactly these values to a consumer.
 func holds(t *testing.T, nodes []*Node, topic *meta.Topic, part int32, want []string) {
 	t.Helper()
 	testkit.Until(t, "read", func() bool {
@@ -122,8 +123,8 @@ func holds(t *testing.T, nodes []*Node, topic *meta.Topic, part int32, want []st
 	})
 }
 
-// whole waits until every replica of a topic votes on the nodes, nothing is being removed, none failed, and no folder is
-// put aside.
+// whole waits until every replica of a topic votes on the nodes, none is being removed or has failed, and no directory
+// is quarantined.
 func whole(t *testing.T, nodes []*Node, topic *meta.Topic) {
 	t.Helper()
 	testkit.Until(t, "all replicas are whole", func() bool {
@@ -195,7 +196,7 @@ func createSmallSegments(t *testing.T, n *Node, name string, partitions int32, f
 	})
 }
 
-// files of a node's replica folder with a suffix, in order.
+// files returns the files with a suffix in a node's replica directory, in order.
 func replicaFiles(t *testing.T, dataDir string, id uint64, suffix string) []string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dataDir, datadir.TopicsDir, fmt.Sprintf("*-%d", id), "*"+suffix))
@@ -352,7 +353,7 @@ func TestReplicaDamagedAtStartIsRebuilt(t *testing.T) {
 	}
 }
 
-// The leader has a damaged replica replaced, and its answer is lost. The successor counts as rebuilt all the same.
+// The leader has a damaged replica replaced, and its response is lost. The successor still counts as rebuilt.
 func TestRebuiltThoughTheAnswerIsLost(t *testing.T) {
 	t.Parallel()
 	nodes, dirs := testCluster(t)
@@ -471,9 +472,8 @@ func batchAt(t *testing.T, file string, n int) int64 {
 	return 0
 }
 
-// Two of three replicas are damaged: nothing is replaced, because no majority could vouch for the log, and the
-// brokers say so. What is left on the third is not touched, until an operator decides to go on from it: the others are filled
-// from there.
+// Two of three replicas are damaged. Nothing is replaced, because no majority can vouch for the log, and the brokers
+// report that. The third replica is untouched until an operator recovers from it. The others are then rebuilt from it.
 func TestNothingIsRebuiltWithoutAMajority(t *testing.T) {
 	t.Parallel()
 	nodes, dirs := testCluster(t)
@@ -524,7 +524,8 @@ func TestNothingIsRebuiltWithoutAMajority(t *testing.T) {
 	holds(t, nodes, topic, 0, want) // nothing was lost: the third had it all
 }
 
-// The scrub finds what nobody reads: a flipped bit of a follower's closed segment, and mends what it can.
+// The scrubber finds damage in data that is never read, a flipped bit in a follower's closed segment, and repairs what
+// it can.
 func TestScrubFindsDamage(t *testing.T) {
 	t.Parallel()
 	nodes, dirs := testCluster(t)

@@ -15,7 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// slowRemovals is a disk that takes a minute for each file that goes.
+// slowRemovals is a disk that takes a minute to delete each file.
 type slowRemovals struct{ vfs.FS }
 
 func (s slowRemovals) RemoveAll(name string) error {
@@ -23,8 +23,8 @@ func (s slowRemovals) RemoveAll(name string) error {
 	return s.FS.RemoveAll(name)
 }
 
-// TestLargeReplicaGoesLittleByLittle: nobody waits for the files of a deleted replica, a stop for one at most, and a later start removes the
-// others.
+// Nothing waits for the files of a deleted replica to be removed. A shutdown waits for one file at most, and the next
+// start removes the rest.
 func TestLargeReplicaGoesLittleByLittle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := crashfs.New(1)
@@ -70,7 +70,8 @@ func TestLargeReplicaGoesLittleByLittle(t *testing.T) {
 	})
 }
 
-// What a crash left of a replica that was being made goes before the replica is made again, under the same name.
+// The remains of a replica whose creation was interrupted by a crash are removed before it is created again under the
+// same name.
 func TestHalfMadeReplicaIsRemoved(t *testing.T) {
 	disk := crashfs.New(1)
 	for _, dir := range []string{"/topics/t-0-11", "/topics/t-0-12" + staging.Suffix} {
@@ -87,7 +88,7 @@ func TestHalfMadeReplicaIsRemoved(t *testing.T) {
 	}
 }
 
-// slowHost opens replicas when it is told to.
+// slowHost opens replicas when the test allows it.
 type slowHost struct {
 	openedHost
 	open chan struct{}
@@ -98,8 +99,8 @@ func (h *slowHost) openPartition(r *replica, t *meta.Topic, bootstrap []partitio
 	return h.openedHost.openPartition(r, t, bootstrap, cfg)
 }
 
-// Older metadata has a replica opened that newer metadata does not place here. Its folder stays until it is open: one that loses its folder
-// on the way would come up empty, and vote as if it had promised nothing.
+// Older metadata opens a replica that newer metadata does not place here. Its directory is kept until it is open. A
+// replica that lost its directory while opening would start empty, and vote without its earlier promises.
 func TestReplicaIsNotRemovedWhileItIsOpened(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := crashfs.New(1)

@@ -87,8 +87,8 @@ func TestRule1ReplicasOfAnotherDisk(t *testing.T) {
 	}
 }
 
-// Rule 1: metadata from before this run makes no replica: it may have moved away since, and what it promised is deleted. One
-// whose folder is there is opened at once.
+// Rule 1: metadata from before this start creates no replica, because the replica may have moved away and its votes
+// been deleted. A replica whose directory exists is opened immediately.
 func TestRule1OldMetadataMakesNoReplica(t *testing.T) {
 	h, fs := &openedHost{}, crashfs.New(1)
 	if err := fs.MkdirAll("/topics/t-1-12", 0o755); err != nil {
@@ -116,7 +116,8 @@ func TestRule1OldMetadataMakesNoReplica(t *testing.T) {
 	}
 }
 
-// Rule 13: a replica that was chosen to go on alone is opened again only by metadata of this run, and then at once.
+// Rule 13: a replica that was chosen for recovery is reopened only by metadata received since the start, and then
+// immediately.
 func TestRule13ChosenIsOpenedByNewMetadata(t *testing.T) {
 	h, fs := &openedHost{err: partition.ErrChosen}, crashfs.New(1)
 	if err := fs.MkdirAll("/topics/t-0-11", 0o755); err != nil {
@@ -139,7 +140,7 @@ func TestRule13ChosenIsOpenedByNewMetadata(t *testing.T) {
 	}
 }
 
-// Of two folders of a partition that were put aside the newer replica's stays, also when its id has more digits.
+// Of a partition's two quarantined directories, the newer replica's is kept, even if its ID has more digits.
 func TestNewestAsideStays(t *testing.T) {
 	fs := crashfs.New(1)
 	for _, name := range []string{"t-0-9.damaged", "t-0-10.damaged", "t-0-8.damaged"} {

@@ -46,7 +46,7 @@ func TestDamagedVotesAreRebuilt(t *testing.T) {
 	holds(t, nodes, topic, 0, want)
 }
 
-// stopped is the folder of a single broker that was closed, with a topic "one" and what its partition 0 holds.
+// stopped returns the directory of a closed single broker with a topic "one", and the contents of its partition 0.
 func stopped(t *testing.T, partitions int32) (dir string, topic *meta.Topic, want []string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -60,7 +60,7 @@ func stopped(t *testing.T, partitions int32) (dir string, topic *meta.Topic, wan
 	return dir, topic, want
 }
 
-// A broker of its own whose votes are lost needs nobody's: its replicas have no other voter.
+// A single broker can lose its votes file, because its replicas have no other voter.
 func TestDamagedVotesOfASingleBroker(t *testing.T) {
 	t.Parallel()
 	dir, topic, want := stopped(t, 2)
@@ -86,8 +86,9 @@ func TestDamagedVotesOfASingleBroker(t *testing.T) {
 	}
 }
 
-// The journals of all brokers are damaged, as after a loss of power on disks that call bytes safe which are not. What was not
-// written to since a clean stop is served as ever; the rest can go on from what its logs have, a single replica by itself.
+// The journals of all brokers are damaged, as after a power loss on disks that ignore syncs. Partitions not written
+// since a clean shutdown are served as usual. The others can be recovered from their logs, automatically if they have
+// one replica.
 func TestDamagedJournalsOfAllBrokers(t *testing.T) {
 	t.Parallel()
 	nodes, dirs := testCluster(t)
@@ -268,7 +269,7 @@ func TestRule10JournalSwitchedOff(t *testing.T) {
 	}
 }
 
-// The metadata takes the end of a recovery and answers late: the replica goes on, and nothing is chosen anew.
+// The controller commits the end of a recovery but responds late. The replica continues, and no new choice is made.
 func TestRecoveryEndsThoughTheAnswerIsLate(t *testing.T) {
 	t.Parallel()
 	dir, topic, want := stopped(t, 1)
@@ -302,7 +303,8 @@ func TestRecoveryEndsThoughTheAnswerIsLate(t *testing.T) {
 	}
 }
 
-// A replica that refused a choice, for it had lost more by then, is chosen anew in a term that it has not refused.
+// A replica that refused a choice, because it had lost more data by then, is chosen again in a term that it has not
+// refused.
 func TestChoiceAnewHasAnotherTerm(t *testing.T) {
 	n := &Recoverer{leaders: leaders.NewTable(), now: time.Now}
 	q := &recoveryQuery{t: &meta.Topic{}, p: &meta.Partition{Recovery: &meta.Recovery{Term: 8}}}

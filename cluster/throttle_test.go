@@ -93,8 +93,8 @@ func rates(t *testing.T, nodes []*Node, leader, follower int64) {
 	})
 }
 
-// A new replica is copied at the throttled rate, of either side, which may change meanwhile; what is in sync goes on at once; the
-// settings of the topic end with the reassignment.
+// A new replica is copied at the throttled rate of either side, which may change meanwhile. In-sync replicas are not
+// throttled. The topic's throttle settings are removed when the reassignment ends.
 func TestThrottledReassignment(t *testing.T) {
 	t.Parallel()
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()}
@@ -135,7 +135,7 @@ func TestThrottledReassignment(t *testing.T) {
 		for i, n := range []uint64{sent, got} {
 			limited := slices.Contains(side.lists, []string{config.LeaderThrottledReplicas, config.FollowerThrottledReplicas}[i])
 			if limited && (n < all*4/5 || n > 3*all) || !limited && n > 0 {
-				// The last MiB goes to a voter; what was under way when a connection was lost goes again.
+				// The last MiB is sent to a voter. Data in flight when a connection is lost is sent again.
 				t.Errorf("%s: leave was given for %d bytes (side %d)", side.name, n, i)
 			}
 		}

@@ -29,7 +29,7 @@ func TestTopicsOfOneRequest(t *testing.T) {
 	leads := map[int32]int{}
 	for _, topic := range topics[2:] {
 		leads[topic.Partitions[0].Replicas[0].Node]++
-		testkit.Until(t, topic.Name+" is led", func() bool { return led(topic, nodes...) }) // who does not answer for two seconds is not waited for
+		testkit.Until(t, topic.Name+" is led", func() bool { return led(topic, nodes...) }) // a broker that is silent for two seconds is skipped
 	}
 	for _, n := range nodes {
 		if leads[n.self] < 2 || leads[n.self] > 4 { // one has the topic with one replica, too

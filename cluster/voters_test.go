@@ -59,7 +59,7 @@ func TestVotersHeal(t *testing.T) {
 	voting("the drained one votes no more", rest[3], func(v []int32) bool { return len(v) == 3 && !slices.Contains(v, id) && rest[3].Controller() != id })
 }
 
-// A graceful stop gives the controller to a voter that is alive, whoever else votes.
+// A graceful shutdown transfers the controller's leadership to a live voter, even if other voters are down.
 func TestControllerGoesToALivingVoter(t *testing.T) {
 	t.Parallel()
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}

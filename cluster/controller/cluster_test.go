@@ -156,7 +156,7 @@ func members(nodes ...int32) (ms []Member) {
 	return ms
 }
 
-// startThree founds a cluster of brokers 1 to 3.
+// startThree bootstraps a cluster of brokers 1 to 3.
 func startThree(t *testing.T, opt func(*Options)) []*testBroker { return startThreeTimed(t, fast, opt) }
 
 func startThreeTimed(t *testing.T, timing Timing, opt func(*Options)) []*testBroker {
@@ -166,7 +166,7 @@ func startThreeTimed(t *testing.T, timing Timing, opt func(*Options)) []*testBro
 		bs = append(bs, n.start(m, t.TempDir(), timing, opt))
 	}
 	for _, b := range bs {
-		// Two of them may have a leader already, which has told the third.
+		// Two of them may already have elected a leader, which has contacted the third.
 		if err := b.Bootstrap(t.Context(), ms, "", nil); err != nil && !errors.Is(err, ErrHasState) && !errors.Is(err, raft.ErrCantBootstrap) {
 			t.Fatal(err)
 		}
@@ -246,7 +246,7 @@ func TestSingleBroker(t *testing.T) {
 	}
 }
 
-// A creation is sent again until somebody answers, also when the topic was made and deleted meanwhile.
+// A creation is retried until it is answered, even if the topic was created and deleted in the meantime.
 func TestRepeatedCreationOfADeletedTopic(t *testing.T) {
 	m := members(1)
 	b := newNet(t).start(m[0], t.TempDir(), fast, nil)
@@ -269,7 +269,7 @@ func TestRepeatedCreationOfADeletedTopic(t *testing.T) {
 	b.propose(topic("u", 1))
 }
 
-// Whatever is proposed from the first moment on, the cluster's ID is the first command: nobody sees metadata without one.
+// The cluster ID is the first command, however early others are proposed, so metadata never lacks an ID.
 func TestClusterIDComesFirst(t *testing.T) {
 	n, m := newNet(t), members(1)[0]
 	elected, goOn := make(chan struct{}), make(chan struct{})
@@ -338,7 +338,7 @@ func TestThreeBrokers(t *testing.T) {
 		}
 	}
 
-	// The leader dies: another goes on, and the dead one catches up when it is back.
+	// The leader dies. Another member takes over, and the old leader catches up after its restart.
 	old := leaderOf(t, bs)
 	old.kill()
 	rest := others(bs, old)
@@ -427,7 +427,7 @@ func (s *failingOpen) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error)
 	return s.SnapshotStore.Open(id)
 }
 
-// A snapshot was received and cannot be read: the member must not go on with the entries behind it. Its next start has all.
+// A member that cannot read a received snapshot must not apply the entries after it. It has everything after a restart.
 func TestSnapshotThatIsNotRestored(t *testing.T) {
 	small := func(o *Options) { o.Timing.TrailingLogs = 1 }
 	n, ms := newNet(t), members(1, 2)
@@ -501,8 +501,8 @@ func TestSnapshotToNewMember(t *testing.T) {
 	if changed, err := first.Reconcile(testContext(t), []Member{m, m2}); changed || err != nil {
 		t.Error(changed, err)
 	}
-	// Its log begins behind the snapshot: raft must find the snapshot's term there, or, when a leader repeats the first
-	// append, it is sent the snapshot for ever.
+	// Its log starts after the snapshot. Raft must find the snapshot's term there. Otherwise a leader that repeats the
+	// first append sends the snapshot forever.
 	first.propose(topic("behind", 1))
 	same(t, first, second)
 	var l raft.Log
@@ -510,7 +510,7 @@ func TestSnapshotToNewMember(t *testing.T) {
 	if err := second.store.GetLog(s.Index, &l); err != nil || l.Index != s.Index || l.Term != s.Term {
 		t.Errorf("%+v %v", l, err)
 	}
-	// What came by snapshot is there after a restart, and goes on.
+	// State received by snapshot survives a restart, and replication continues.
 	second = second.restart(fast)
 	first.propose(topic("more", 1))
 	second.propose(topic("evenmore", 2))
@@ -605,8 +605,8 @@ func TestReconcileByOldGossip(t *testing.T) {
 	}
 }
 
-// Broker 3's vote goes to 4 while broker 2 is away. Then broker 1 dies and 2 comes back: 2 and 4 are a majority, though the log of 2
-// knows nothing of 4.
+// Broker 4 replaces broker 3 as a voter while broker 2 is down. Then broker 1 dies and 2 returns. Brokers 2 and 4 are a
+// majority, although the log of 2 does not mention 4.
 func TestElectionAfterAChangeInAbsence(t *testing.T) {
 	bs := startThree(t, nil)
 	four := bs[0].net.start(members(4)[0], t.TempDir(), fast, nil)
@@ -623,7 +623,7 @@ func TestElectionAfterAChangeInAbsence(t *testing.T) {
 	leaderOf(t, []*testBroker{bs[0], four}).propose(topic("t", 1))
 	bs[0].kill()
 	two := bs[1].restart(fast)
-	if leaderOf(t, []*testBroker{two, four}).Image().Topics["t"] == nil { // the other one may hear later what is committed
+	if leaderOf(t, []*testBroker{two, four}).Image().Topics["t"] == nil { // the follower may learn the commit index later
 		t.Fatal("what was decided is gone")
 	}
 }
@@ -640,7 +640,7 @@ func TestWipedDisk(t *testing.T) {
 	same(t, leader, victim)
 	victim.kill()
 
-	// Only the controller's folder is gone: the member file says that there was one.
+	// Only the controller's directory is missing. The member file shows that it existed.
 	if err := os.RemoveAll(controllerDir(victim.dir)); err != nil {
 		t.Fatal(err)
 	}
@@ -659,7 +659,7 @@ func TestWipedDisk(t *testing.T) {
 			t.Fatalf("a member without its log and the member file starts: %v", err)
 		}
 	}
-	// All is gone: it is another incarnation, and nobody's frames for the old one reach it.
+	// Everything is missing. This is a new incarnation, and frames for the old one do not reach it.
 	fresh := victim.net.start(Member{Node: victim.self.Node, Incarnation: 77}, t.TempDir(), fast, nil)
 	leader.kill()
 	// Of the three members one is left: no majority, so no leader, however long the fresh one is there.

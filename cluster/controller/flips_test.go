@@ -126,7 +126,7 @@ func TestFlips(t *testing.T) {
 	})
 }
 
-// A flip in the name of a bucket: raft-boltdb would make the missing one anew, and the whole log would be forgotten.
+// After a bit flip in a bucket's name, raft-boltdb would recreate the missing bucket and lose the whole log.
 func TestFlipInBucketName(t *testing.T) {
 	dir := t.TempDir()
 	s := openTestStore(t, dir)

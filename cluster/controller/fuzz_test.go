@@ -55,8 +55,8 @@ func FuzzDecodeMessages(f *testing.F) {
 	})
 }
 
-// FuzzSnapshot: a snapshot folder with any bytes in its two files. Nothing panics; a snapshot that is listed as sound is
-// an image that can be read, or restoring it is refused.
+// FuzzSnapshot puts arbitrary bytes in the two files of a snapshot directory. Nothing panics. A snapshot that is listed
+// as valid either restores to a readable image or is rejected.
 func FuzzSnapshot(f *testing.F) {
 	build := func(t testing.TB) (dir, id string) {
 		dir = t.TempDir()

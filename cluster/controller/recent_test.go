@@ -94,7 +94,7 @@ func TestRecentEntriesAreThoseOfTheLog(t *testing.T) {
 	})
 }
 
-// memory is a folder of a file system in memory, "" (the default) where there is none.
+// memory returns a directory on an in-memory file system, or "" (the default) if there is none.
 func memory() string {
 	if _, err := os.Stat("/dev/shm"); err != nil {
 		return ""

@@ -43,8 +43,8 @@ func TestSuccessorID(t *testing.T) {
 	}
 }
 
-// One member of three has the end of its log applied, committed or not, and goes on alone: with snapshots and without. Who joins later
-// has the same image.
+// One member of three applies the tail of its log, committed or not, and continues alone, with and without snapshots. A
+// member that joins later gets the same image.
 func TestGoOn(t *testing.T) {
 	for name, timing := range map[string]Timing{
 		"log":      fast,
@@ -66,7 +66,7 @@ func TestGoOn(t *testing.T) {
 			for _, b := range bs {
 				b.kill()
 			}
-			// An entry that nobody has committed.
+			// An uncommitted entry.
 			s, err := openStore(controllerDir(bs[2].dir), reserveBytes)
 			if err != nil {
 				t.Fatal(err)

@@ -35,7 +35,7 @@ type store struct {
 	snapshot func() *raft.SnapshotMeta
 	// onStore, if set, is called before each write to the log.
 	onStore func()
-	// leads says whether raft leads with this store.
+	// leads reports whether raft leads with this store.
 	leads func() bool
 	// stop stops the member after an error that Raft cannot handle (safety rule 7).
 	stop func(error)

@@ -120,8 +120,8 @@ func TestTermDoesNotGoBack(t *testing.T) {
 	}
 }
 
-// Rule 7: what raft cannot live with stops this member, and no more: a store that fails after a truncation, and a term
-// that cannot be saved, on which raft would panic.
+// Rule 7: a failure that Raft cannot handle stops only this member. The cases are a store that fails after a
+// truncation, and a term that cannot be saved, on which Raft would panic.
 func TestRule7StoreFailuresStopTheMember(t *testing.T) {
 	s := openTestStore(t, t.TempDir())
 	var stopped error
@@ -185,8 +185,9 @@ func TestClosedStoreEndsRaft(t *testing.T) {
 	}
 }
 
-// A snapshot that could not be sealed (the disk was full just then) leaves nothing, and above all does not push out the last whole
-// one: the log before that is gone. Nor does one that a crash cut short stay for ever.
+// A snapshot that could not be sealed because the disk was full leaves no files. Above all, it does not displace the
+// last complete snapshot, because the log before that one is deleted. A snapshot interrupted by a crash is also
+// removed.
 func TestUnsealedSnapshots(t *testing.T) {
 	dir := t.TempDir()
 	open := func() *snapshots {
@@ -205,7 +206,7 @@ func TestUnsealedSnapshots(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if full { // a folder stands where the seal is to be written
+		if full { // a directory blocks the seal's path
 			if err := os.MkdirAll(filepath.Join(dir, "snapshots", sink.ID()+".tmp", snapshotSum+".tmp"), 0o755); err != nil {
 				t.Fatal(err)
 			}

@@ -157,7 +157,7 @@ func TestNextVoterProperties(t *testing.T) {
 			return voters, alive
 		}
 		if v, a := count(); a <= v/2 {
-			return // nobody leads
+			return // no leader
 		}
 		at := func(m Member) *memberState {
 			return &states[slices.IndexFunc(states, func(s memberState) bool { return s.Member == m })]

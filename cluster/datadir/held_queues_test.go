@@ -6,8 +6,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
-// Rule Q14: when MarkQueues has returned, the folder has format 3 whatever happens. Before that it has the old one or the new one, and
-// nothing else of it changes.
+// Rule Q14: after MarkQueues returns, the directory durably has format 3. Until then it has the old or the new format,
+// and nothing else changes.
 func TestRuleQ14MarkIsDurable(t *testing.T) {
 	was := Identity{Format: FormatVersion, NodeID: 1, Incarnation: 5, ClusterID: "x", Generation: 2}
 	marked := was
@@ -32,7 +32,7 @@ func TestRuleQ14MarkIsDurable(t *testing.T) {
 	}
 }
 
-// A recovery leaves a folder the format that it had.
+// A recovery preserves the directory's format.
 func TestRecoveryKeepsTheFormat(t *testing.T) {
 	for format, want := range map[int][2]int{
 		1: {0, 1}, FormatVersion: {0, FormatVersion}, QueuesFormat: {0, QueuesFormat},

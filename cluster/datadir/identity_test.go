@@ -41,8 +41,8 @@ func TestIdentityIsMadeOnceAndBelongsToOneNode(t *testing.T) {
 	}
 }
 
-// A folder of the first format is taken over, and is of the present one from then on, also after a crash; one of a format
-// that is not known yet is left as it is, with a word about what to do.
+// A directory of the first format is upgraded to the current one, and stays so after a crash. A directory of an unknown
+// format is left unchanged, and the error says what to do.
 func TestDataFolderFormat(t *testing.T) {
 	fsys, dir := crashfs.New(1), "data"
 	if err := fsys.MkdirAll(dir, 0o755); err != nil {
@@ -76,8 +76,8 @@ func TestDataFolderFormat(t *testing.T) {
 	}
 }
 
-// Power goes at each sync of a save. The disk is what it was before or what it was to be; whatever bits of either file flip then, or
-// after the next start, it stays that.
+// Power is lost at each sync of a save. The directory has either the old or the new identity, and keeps it whichever
+// bits of either file flip then or after the next start.
 func TestIdentityCrashThenFlip(t *testing.T) {
 	before, next := Identity{Format: FormatVersion, NodeID: 1, Incarnation: 5, Generation: 1}, Identity{Format: FormatVersion, NodeID: 1, Incarnation: 5, Generation: 2}
 	seen := map[Identity]int{}

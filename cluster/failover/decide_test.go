@@ -61,7 +61,7 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// With the same answers at most one replica stands, and it has the best log of those that answered.
+// Given the same answers, at most one replica starts an election, and it has the best log of those that answered.
 func TestAtMostOneStands(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for range 20000 {
@@ -122,7 +122,8 @@ func TestOrderVoters(t *testing.T) {
 	}
 }
 
-// A replica that promised another one to wait does not stand before the promise has ended, though its own round says that it may.
+// A replica that promised another to wait does not start an election before the promise expires, even if its own round
+// allows it.
 func TestPromiseToWaitIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := New(nil, nil, nil, 2, timing.Settings{}.WithDefaults(), slog.New(slog.DiscardHandler))
@@ -155,7 +156,7 @@ func TestLeaderLostAfterRound(t *testing.T) {
 	if o.leaderGone(now); o.next.After(now) {
 		t.Errorf("the next round is in %v", o.next.Sub(now))
 	}
-	round(answer{}) // nobody can say anything
+	round(answer{}) // no replica answers
 	if o.leaderGone(now); !o.next.After(now) {
 		t.Error("a round that could not decide is repeated without a pause")
 	}

@@ -21,7 +21,7 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// elections is a network that notes which replicas are told to stand for election, and answers what it is told to.
+// elections is a network that records which replicas are asked to start an election, and gives preset answers.
 type elections struct {
 	calls  atomic.Int64
 	answer func() error
@@ -62,7 +62,8 @@ func driver(net network) *Driver {
 	return New(net, allAlive{}, nil, r1.Node, timing.Settings{}.WithDefaults(), slog.New(slog.DiscardHandler))
 }
 
-// A call to stand for election that Raft has not taken yet is the only one: a second that comes after the victory deposes the winner.
+// Only one election request is pending in Raft at a time. A second one that arrived after the victory would depose the
+// winner.
 func TestOneElectionAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, _ := openReplica(t, crashfs.New(1), r1, r2)
@@ -93,7 +94,7 @@ func TestOneElectionAtATime(t *testing.T) {
 	})
 }
 
-// A replica that has won while a round was under way is not told to stand again.
+// A replica that won during a round is not asked to start another election.
 func TestWinnerDoesNotStandAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, _ := openReplica(t, crashfs.New(1), r1)

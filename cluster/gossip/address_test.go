@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// A broker that founds a cluster alone may do so when --join names nobody else. A name that stands for itself and for others is no such sign:
-// the others may not be reachable yet.
+// A broker may bootstrap a cluster alone if --join names no other broker. A name that resolves to this broker and to
+// others does not qualify, because the others may not be reachable yet.
 func TestLeadsOnlyTo(t *testing.T) {
 	names := map[string][]net.IP{
 		"self": {net.IPv4(10, 0, 0, 1)}, "all": {net.IPv4(10, 0, 0, 1), net.IPv4(10, 0, 0, 2)}, "other": {net.IPv4(10, 0, 0, 2)}, "empty": {},

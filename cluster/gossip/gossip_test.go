@@ -94,8 +94,8 @@ func TestGossipOfTagsIsSlow(t *testing.T) {
 	testkit.Until(t, "tags travel", func() bool { m, _ := a.Member(2); return m.ClusterID == "x" })
 }
 
-// A broker has joined another one, and stands still before it has taken note of that: nothing is founded meanwhile, also when the other has
-// failed since.
+// A broker has joined another, and stalls before it records that. It does not bootstrap a cluster meanwhile, even if
+// the other broker has since failed.
 func TestAskedWaitsForWhoWasFound(t *testing.T) {
 	a := testGossip(t, Member{Node: 1, Incarnation: 1})
 	still := make(chan struct{})
@@ -105,7 +105,7 @@ func TestAskedWaitsForWhoWasFound(t *testing.T) {
 		Self: Member{Node: 2, Incarnation: 2, ClusterAddr: "127.0.0.1:1", Run: NewRun(), Expect: 1}, Listen: loopback.Any(t), Join: []string{a.Addr},
 		Timing: timing, Logger: slog.New(slog.DiscardHandler),
 		OnChange: func(node int32) {
-			if node == 2 { // it hears of itself first
+			if node == 2 { // its own event comes first
 				<-still
 			}
 		},
@@ -130,7 +130,7 @@ func TestAskedWaitsForWhoWasFound(t *testing.T) {
 	}
 }
 
-// A listener may be given as a name: the others are told an address at which it can be reached.
+// A listener may be given as a host name. The broker advertises an address at which it can be reached.
 func TestGossipListensAtAName(t *testing.T) {
 	g, err := Start(t.Context(), Options{
 		Self: Member{Node: 1, Incarnation: 1}, Listen: "localhost:0", Timing: timing.Settings{}.WithDefaults(), Logger: slog.New(slog.DiscardHandler), OnChange: func(int32) {},
@@ -164,7 +164,7 @@ func TestForgetBrokersThatAreGone(t *testing.T) {
 	if len(kept) != 1 || kept[2].Gossip != b.Addr {
 		t.Errorf("kept for the next start: %v", kept)
 	}
-	if a.eventsPending() { // joinLoop would wait, and look for nobody meanwhile
+	if a.eventsPending() { // joinLoop would wait, and not look for peers meanwhile
 		t.Error("a member that was forgotten counts as one that was never heard of")
 	}
 }

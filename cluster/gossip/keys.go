@@ -47,7 +47,7 @@ func openKeyring(file string) (*keyring, error) {
 	return k, err
 }
 
-// errSame says that the file has not changed.
+// errSame means that the file has not changed.
 var errSame = errors.New("no change")
 
 // read returns the keys in the file, or errSame. A file with an error is reported once.

@@ -137,7 +137,7 @@ func secured(t *testing.T, node int32, e Encryption, join ...string) (*Membershi
 	return g, l
 }
 
-// The rows of balsa.cluster.security: brokers whose values stand side by side find each other, whoever joins.
+// Brokers with adjacent values of balsa.cluster.security find each other, whichever of them joins.
 func TestNeighboursGossip(t *testing.T) {
 	keys := keyFile(t, key('a', 32))
 	rows := []Encryption{{}, {KeyFile: keys}, {KeyFile: keys, Send: true}, {KeyFile: keys, Send: true, Require: true}}

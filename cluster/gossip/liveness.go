@@ -33,7 +33,7 @@ func NewLiveness(self int32, silence time.Duration, gossip func() map[int32]Memb
 	return l
 }
 
-// IsAlive says whether a broker is alive. It takes no lock.
+// IsAlive reports whether a broker is alive. It takes no lock.
 func (l *Liveness) IsAlive(node int32) bool { return (*l.alive.Load())[node] }
 
 // DownSince returns when a broker that was alive before went down.

@@ -43,7 +43,8 @@ func TestStandingStillIsNotSilence(t *testing.T) {
 	})
 }
 
-// A broker that falls silent is doubted until gossip must have decided; if it is alive then, it is only not heard here.
+// A broker that falls silent is suspected until gossip must have decided. If it is alive then, only this broker cannot
+// reach it.
 func TestSilent(t *testing.T) {
 	l := NewLiveness(1, 3*time.Second, func() map[int32]Member { return map[int32]Member{2: {Alive: true}} }, func(int32, bool) {})
 	l.RecordContact(2)

@@ -63,7 +63,7 @@ func NewAnnouncer(ctx context.Context, net caller, alive brokers, table *Table, 
 	}
 }
 
-// Announce puts l into the table and tells every living broker. It does not block.
+// Announce puts l into the table and tells every live broker. It does not block.
 func (a *Announcer) Announce(l *Leadership) {
 	if !a.table.put(l) {
 		return
@@ -216,7 +216,7 @@ func (a *Announcer) pullAll(node int32) error {
 	return nil
 }
 
-// Compare sends a digest of what this broker leads to every living peer. A peer that disagrees pulls. If a living peer cannot be reached
+// Compare sends a digest of what this broker leads to every live peer. A peer that disagrees pulls. If a live peer cannot be reached
 // from here, this broker pulls from another one, which knows what that peer leads.
 func (a *Announcer) Compare() {
 	count, sum := a.table.digest(a.self)

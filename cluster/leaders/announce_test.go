@@ -32,7 +32,7 @@ func (h pulledFrom) Peers() []int32 { return nil }
 
 func (h pulledFrom) IsAlive(int32) bool { return true }
 
-// Rule 21: a broker that joins learns from a peer who leads what.
+// Rule 21: a broker that joins learns the partitions' leaders from a peer.
 func TestRule21LeadersArePulled(t *testing.T) {
 	old := NewAnnouncer(t.Context(), nil, nil, NewTable(), 1, timing.Settings{}, func(*Leadership) {}, slog.New(slog.DiscardHandler))
 	for i := range 3000 {

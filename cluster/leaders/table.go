@@ -36,7 +36,7 @@ type Leadership struct {
 	InSync   []int32
 }
 
-// after says whether a replaces b.
+// after reports whether a replaces b.
 func (a *Leadership) after(b *Leadership) bool {
 	if a.Epoch != b.Epoch {
 		return a.Epoch > b.Epoch

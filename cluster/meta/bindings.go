@@ -42,7 +42,7 @@ func (s Bindings) find(b *Binding) (part, at int, found bool) {
 	return part, at, found
 }
 
-// Has says whether b is in the set.
+// Has reports whether b is in the set.
 func (s Bindings) Has(b *Binding) bool {
 	_, _, found := s.find(b)
 	return found
@@ -145,7 +145,7 @@ func (s Bindings) Changes(old Bindings, limit int) (added, removed []*Binding, o
 	return added, removed, true
 }
 
-// hasTarget says whether one of the bindings has this target.
+// hasTarget reports whether one of the bindings has this target.
 func (s Bindings) hasTarget(t target) bool {
 	part, at, _ := s.find(t.first())
 	return part < len(s.parts) && s.parts[part][at].target(t.exchange.VHost) == t

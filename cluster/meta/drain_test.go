@@ -68,7 +68,7 @@ func TestDrainedBrokerGetsNoReplicas(t *testing.T) {
 	w.must(SetReplicas{Topic: topic.ID, Epoch: -1, Nodes: []int32{1, 2, 3}})
 }
 
-// A mark is an operator's word: it outlives the broker's registrations and its disk, and somebody stays without one.
+// An operator's mark survives the broker's registrations and the loss of its disk. At least one broker stays unmarked.
 func TestMarks(t *testing.T) {
 	w := drainable(t, "", "")
 	w.must(DrainBroker{ID: 1, Drained: true})
@@ -100,7 +100,7 @@ func TestMarks(t *testing.T) {
 
 func nobody(int32) bool { return false }
 
-// A move whose target is lost goes to another broker, and still takes the replica from the one that leaves.
+// A move whose target is lost is redirected to another broker, and still removes the replica from the leaving one.
 func TestEvacuateElsewhere(t *testing.T) {
 	w := drainable(t, "a", "b", "c", "c", "c")
 	topic := w.create("t", []int32{4, 1, 2})
@@ -121,7 +121,7 @@ func TestEvacuateElsewhere(t *testing.T) {
 	}
 }
 
-// A broker that dies while a partition moves to it, and is given up: the move goes elsewhere, or back for want of another broker.
+// The target of a move dies and is decommissioned. The move is redirected, or reverted if no other broker is available.
 func TestEvacuateWhatIsOnItsWay(t *testing.T) {
 	for _, c := range []struct {
 		brokers string
@@ -157,7 +157,7 @@ func TestDecommission(t *testing.T) {
 	if ev = Evacuate(w.img, 4, w.img.Unfenced, nobody); len(ev.Moving) != 1 || ev.Replicas != 1 || len(ev.Next)+len(ev.Stuck) != 0 {
 		t.Fatalf("%+v", ev)
 	}
-	// Cancelled, what is under way goes back.
+	// A cancellation reverts the moves in progress.
 	w.must(DecommissionBroker{ID: 4, Cancel: true})
 	if _, p, _ := w.img.Lookup(topic.ID, 0); p.Reassign != nil && len(p.RemovingNodes()) != 1 || p.Replicas[0].Node != 4 {
 		t.Fatalf("%+v", p)
@@ -187,7 +187,7 @@ func TestEvacuateSaysWhatIsInTheWay(t *testing.T) {
 	w := drainable(t, "", "", "", "")
 	w.create("a", []int32{1, 2, 3}, []int32{4, 2, 3})
 	w.must(DecommissionBroker{ID: 4})
-	w.must(SetReplicas{Topic: TopicID{'a'}, Partition: 1, Epoch: -1, Nodes: []int32{4, 2}}) // somebody's own
+	w.must(SetReplicas{Topic: TopicID{'a'}, Partition: 1, Epoch: -1, Nodes: []int32{4, 2}}) // an operator's reassignment
 	if ev := Evacuate(w.img, 4, w.img.Unfenced, nobody); len(ev.Stuck) != 1 || !strings.Contains(ev.Stuck[0].Reason, "another reassignment") {
 		t.Errorf("%+v", ev)
 	}
@@ -199,9 +199,9 @@ func TestEvacuateSaysWhatIsInTheWay(t *testing.T) {
 	}
 }
 
-// Invariants of a decommission, from any placement: each move keeps the number of replicas and all the others' places, goes
-// to a broker that is alive, not drained and new to the partition, and to a rack that has fewest of the partition; with enough
-// brokers none is stuck; carried out they leave nothing on the broker, and it is retired.
+// Invariants of a decommission, from any placement: each move keeps the replication factor and the other replicas'
+// brokers. Its target is alive, not drained, new to the partition, and in a rack with the fewest of the partition's
+// replicas. With enough brokers no move is stuck. After the moves the broker is empty and is retired.
 func TestEvacuateProperties(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		n := rapid.IntRange(2, 8).Draw(rt, "brokers")

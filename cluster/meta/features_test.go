@@ -70,7 +70,8 @@ func TestRegistrationNeedsTheFeatures(t *testing.T) {
 			t.Error(e)
 		}
 	}
-	// Of before there were features nobody is asked; what it supports is kept once it counts.
+	// A broker that registered before features were finalized is not checked. What it supports is stored once features
+	// are in effect.
 	old := newWorld(t)
 	old.must(RegisterBroker{Broker: Broker{ID: 1, Incarnation: 1, Features: supports(1, 2)}})
 	if len(old.img.Brokers[1].Features) != 0 {

@@ -259,7 +259,7 @@ func NewImage() *Image {
 	}
 }
 
-// Unfenced says whether a broker is registered and alive as the controller sees it.
+// Unfenced reports whether a broker is registered and alive as the controller sees it.
 func (i *Image) Unfenced(id int32) bool {
 	b := i.Brokers[id]
 	return b != nil && !b.Fenced

@@ -216,7 +216,8 @@ func TestBrokerIdentity(t *testing.T) {
 	w.refused(RegisterBroker{Broker: Broker{ID: 5}}, ErrInvalid)
 }
 
-// Rule 1: what a wiped disk held gets new ids; the old ones are taken out of the groups, and come back with their disk alone.
+// Rule 1: the replicas of a wiped disk get new IDs. The old ones are removed from their groups, and return only with
+// their disk.
 func TestNewDiskGetsNewReplicas(t *testing.T) {
 	w := newWorld(t, "", "", "")
 	topic := w.must(CreateTopic{ID: TopicID{1}, Name: "t", Partitions: [][]int32{{1, 2, 3}, {2, 3}}}).(*Topic)
@@ -251,7 +252,8 @@ func TestNewDiskGetsNewReplicas(t *testing.T) {
 	}
 }
 
-// A reassignment is cancelled when an old replica has gone: it is under way until that one is filled anew, and its throttle stays.
+// A reassignment is cancelled after an old replica was removed. It stays in progress, and throttled, until that replica
+// is rebuilt.
 func TestCancelledWhenSomeHadGone(t *testing.T) {
 	w := newWorld(t, "", "", "")
 	id, list := TopicID{1}, "0:1,0:3"
@@ -364,7 +366,8 @@ func TestReassignment(t *testing.T) {
 	w.refused(ReplaceReplica{Topic: id, Epoch: -1, ID: 2}, ErrInvalidAssignment)
 }
 
-// What clients are told of a reassignment, from its beginning to its end, through a second one, a lost disk and a cancellation.
+// The status that clients see of a reassignment from start to end, through a second reassignment, a lost disk and a
+// cancellation.
 func TestReassignmentUnderWay(t *testing.T) {
 	w := newWorld(t, "", "", "", "", "")
 	id := TopicID{1}
@@ -381,13 +384,13 @@ func TestReassignmentUnderWay(t *testing.T) {
 		}
 	}
 	is("none")
-	w.must(SetReplicas{Topic: id, Epoch: -1, Nodes: []int32{4, 1, 2}}) // replica 4 comes, 3 goes
+	w.must(SetReplicas{Topic: id, Epoch: -1, Nodes: []int32{4, 1, 2}}) // replica 4 replaces 3
 	is("[4 1 2 3] [4] [3] [1 2 3]")
 	w.must(ReplicasRemoved{Topic: id, IDs: []uint64{3}})
 	is("[4 1 2] [4] [] [1 2 3]")
 	w.must(ReplicasAdded{Topic: id, IDs: []uint64{1, 4}})
 	is("none")
-	w.must(SetReplicas{Topic: id, Epoch: -1, Nodes: []int32{1, 4, 2}}) // another order only: nothing comes or goes
+	w.must(SetReplicas{Topic: id, Epoch: -1, Nodes: []int32{1, 4, 2}}) // only the order changes
 	is("none")
 	w.must(SetReplicas{Topic: id, Epoch: -1, Nodes: []int32{1, 4, 2, 5}}) // more replicas
 	is("[1 4 2 5] [5] [] [1 4 2]")
@@ -408,8 +411,8 @@ func TestReassignmentUnderWay(t *testing.T) {
 	}
 }
 
-// What names a partition in the lists of throttled replicas goes with the end of its reassignment, however it ends, and nothing
-// else does.
+// A partition's entries in the lists of throttled replicas are removed when its reassignment ends in any way. Other
+// entries stay.
 func TestThrottleEndsWithReassignment(t *testing.T) {
 	w := newWorld(t, "", "", "", "", "")
 	id := TopicID{1}
@@ -609,7 +612,8 @@ func TestRule13ChoiceOfALeavingReplicaFalls(t *testing.T) {
 	}
 }
 
-// Rule 13: of two choices one stands; the chosen replica alone ends the recovery; then all others have successors.
+// Rule 13: only one of two choices takes effect. Only the chosen replica can end the recovery, after which all others
+// have successors.
 func TestRule13Recovery(t *testing.T) {
 	w := newWorld(t, "", "", "", "")
 	id := TopicID{1}
@@ -645,7 +649,7 @@ func TestRule13Recovery(t *testing.T) {
 			t.Errorf("%s may come back", r)
 		}
 	}
-	// The chosen replica's disk is lost before it was ready: to be chosen anew.
+	// The chosen replica's disk is lost before it is ready, so another must be chosen.
 	w.must(choose(p.Epoch, 2, 12))
 	w.must(FenceBroker{ID: 2, Incarnation: w.img.Brokers[2].Incarnation})
 	w.must(RegisterBroker{Broker: Broker{ID: 2, Incarnation: 99}})

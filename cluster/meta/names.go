@@ -9,7 +9,7 @@ import (
 // MaxTopicName is the longest topic name, so that "<name>-<partition>" fits a file name.
 const MaxTopicName = 249
 
-// ValidateName says whether a topic may have this name, by Kafka's rules.
+// ValidateName reports whether a topic may have this name, by Kafka's rules.
 func ValidateName(name string) error {
 	switch {
 	case name == "":

@@ -35,7 +35,7 @@ type TopicSpec struct {
 	ReplicationFactor int16
 	Assignment        map[int32][]int32
 	Configs           map[string]string
-	// Temporary says that the topic is a temporary queue, whose assignment may name a drained broker.
+	// Temporary means that the topic is a temporary queue, whose assignment may name a drained broker.
 	Temporary bool
 }
 

@@ -22,7 +22,7 @@ type argument struct {
 	policy bool
 	// initial: the argument matters only at creation, so a redeclaration may give another value.
 	initial bool
-	// idle: the argument is checked and stored, but has no effect.
+	// ignored: the argument is checked and stored, but has no effect.
 	ignored bool
 	// lenient: an invalid value is stored and has no effect, because RabbitMQ does not check the argument.
 	lenient bool

@@ -17,7 +17,7 @@ const (
 // Forwards reports whether the queue republishes each message when it is due or committed.
 func (q *Queue) Forwards() bool { return q != nil && q.Arguments[ForwardExchange] != nil }
 
-// Half says that the queue holds half messages.
+// Half reports whether the queue holds half messages.
 func (q *Queue) Half() bool { return q != nil && q.Arguments[HalfCheck] != nil }
 
 // checkCombination rejects arguments that conflict or lack a required one. It returns the name of the offending

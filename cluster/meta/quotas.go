@@ -18,7 +18,7 @@ type QuotaName struct {
 	Name string // set if Kind is Named
 }
 
-// QuotaNameKind says what a component is.
+// QuotaNameKind is the kind of name in one component of a QuotaEntity.
 type QuotaNameKind uint8
 
 const (

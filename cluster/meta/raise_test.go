@@ -82,7 +82,7 @@ func TestRaise(t *testing.T) {
 		t.Errorf("%d steps, preferred leaders %v", steps, leaders)
 	}
 
-	// What nobody leads waits, and what cannot be copied holds nobody up.
+	// A partition without a leader waits, and one that cannot be copied does not block the others.
 	w.must(CreateTopic{ID: TopicID{4}, Name: "late", Partitions: [][]int32{{1}, {1}}, DefaultFactor: true})
 	if got := Raise(w.img, 3, 1, w.img.Unfenced, func(_ TopicID, p int32) bool { return p == 1 }); len(got) != 1 || got[0].Partition != 1 {
 		t.Errorf("%+v", got)
@@ -107,8 +107,8 @@ func TestRaise(t *testing.T) {
 	w.refused(RaiseFactor{Topic: TopicID{3}, Partition: 0, Epoch: -1, Nodes: []int32{1, 2, 3}}, ErrInvalidFactor)
 }
 
-// Whatever is alive: no replica of a partition goes, new ones come to living brokers that are not drained, into other racks while
-// there are some, and the factor is reached as far as brokers allow.
+// Whichever brokers are alive, no replica is removed. New replicas are placed on live, undrained brokers, in unused
+// racks while there are any, and the factor is reached as far as the brokers allow.
 func TestRaiseProperties(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		img := NewImage()

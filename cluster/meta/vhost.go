@@ -18,7 +18,7 @@ type SetVHost struct {
 	Exists bool
 }
 
-// HasVHost says whether a virtual host exists. DefaultVHost always does.
+// HasVHost reports whether a virtual host exists. DefaultVHost always does.
 func (i *Image) HasVHost(name string) bool {
 	if name == DefaultVHost {
 		return true

@@ -28,7 +28,8 @@ func (s *state) countSole() {
 	s.share = (led + len(s.open) - 1) / max(1, len(s.open))
 }
 
-// fair says whether a broker may get a partition without being the only possible leader of more partitions than its share.
+// fair reports whether a broker may get a partition without becoming the only possible leader of more
+// partitions than its share.
 func (s *state) fair(i, to int) bool { return !s.parts[i].sole || s.brokers[to].sole < s.share }
 
 // evenSole relieves a broker that is the only possible leader of more partitions than its share, which no reordering
@@ -183,7 +184,7 @@ func (s *state) leaderChain(leads []int, can [][][]int) []int {
 	return nil
 }
 
-// canLead says whether a partition led by one broker could be led by another, and drops what is out of date.
+// canLead reports whether a partition led by one broker could be led by another, and drops stale entries from can.
 func (s *state) canLead(can [][][]int, from, to int) bool {
 	list := can[from][to]
 	for len(list) > 0 && s.parts[list[len(list)-1]].now[0] != from {

@@ -94,7 +94,7 @@ func (w world) after(p Plan) world {
 	return next
 }
 
-// measure is what a plan is judged by, the most important first: less is better.
+// measure returns the scores of a plan, the most important first. Lower is better.
 type measure struct {
 	onLeaving, crowded, squares int
 }
@@ -257,9 +257,9 @@ func TestMake(t *testing.T) {
 	})
 }
 
-// Where no racks are in the way, brokers end with the same number of replicas and of preferred leaderships, one more or
-// less, and no replica moves that need not: as many as brokers have too many, and some for the sake of leaders where partitions
-// have one replica. Bytes that nobody need copy for are left out.
+// Without rack constraints, the brokers' numbers of replicas and of preferred leaderships end up differing by at most
+// one. Only the surplus replicas move, plus some that balance the leaders of single-replica partitions. Bytes that
+// justify no copy are ignored.
 func TestFewestMovesWithoutRacks(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		factor := rapid.IntRange(1, 2).Draw(t, "least factor")
@@ -418,7 +418,7 @@ func TestLeadersOfSmallClusters(t *testing.T) {
 	})
 }
 
-// grown is a cluster of evenly loaded brokers in three racks beside which others stand empty.
+// grown returns a cluster of evenly loaded brokers in three racks, plus some empty brokers.
 func grown(brokers, empty, partitions, factor int) (list []Broker, parts []Partition) {
 	for i := range brokers {
 		list = append(list, Broker{ID: int32(i + 1), Rack: fmt.Sprint("rack", i%3), Alive: true})

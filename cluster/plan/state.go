@@ -143,7 +143,7 @@ func (s *state) capOf(p *part, room []int, cache map[int]int) int {
 	}
 }
 
-// may says whether a replica of a partition may go from one broker to another.
+// may reports whether a replica of a partition may go from one broker to another.
 func (s *state) may(i, from, to int) bool {
 	p := &s.parts[i]
 	if slices.Contains(p.now, to) {

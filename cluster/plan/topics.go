@@ -55,7 +55,7 @@ func (s *state) findHeavyTopics() {
 	}
 }
 
-// evens says whether a partition's topic gets more even when a replica goes from one broker to another.
+// evens reports whether moving a replica between two brokers improves the balance of its topic.
 func (s *state) evens(i, from, to int) bool {
 	t := s.parts[i].spread
 	return t != nil && t.replicas[from]-t.replicas[to] >= 2
@@ -76,7 +76,8 @@ func (s *state) keepsTopics(i, j, from, to int) bool {
 	return !s.EvenTopics || s.parts[i].spread == s.parts[j].spread || s.unevenness(i, from, to)+s.unevenness(j, to, from) <= 0
 }
 
-// evenTopics swaps replicas of a heavy topic for those of others until no swap makes the topics more even. It says whether there was any.
+// evenTopics swaps replicas of a heavy topic for those of others while that improves the topics' balance. It reports
+// whether it swapped any.
 func (s *state) evenTopics() (moved bool) {
 	for again := true; again; {
 		again = false

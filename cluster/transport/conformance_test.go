@@ -41,9 +41,10 @@ func (h *history) write(typ raft.LogType) {
 
 func (h *history) look() { h.leaders = append(h.leaders, leaderView{h.term, h.commit, h.log}) }
 
-// TestInboxConformance sends a follower, a real Raft behind the inbox, requests of present and deposed leaders: split,
-// stepped back, repeated, out of order, with its log compacted between. Invariants: what it applied is a prefix of what
-// is committed; an answer of success means that its log is the leader's up to there.
+// TestInboxConformance sends requests of current and deposed leaders to a follower, a real Raft behind the inbox. The
+// requests are split, rewound, repeated and reordered, and the follower's log is compacted in between. Invariants: the
+// applied entries are a prefix of the committed ones, and a successful response means that the log matches the leader's
+// up to that index.
 func TestInboxConformance(t *testing.T) {
 	n := newNetwork(t)
 	quick := func(o *Options) { o.MaxPartBytes, o.Heartbeat = 100, time.Microsecond } // some three entries a part
@@ -56,7 +57,7 @@ func TestInboxConformance(t *testing.T) {
 		l, err := a.Register(1, from, &modelLog{})
 		testkit.Must(t, err)
 		defer l.Close()
-		// The follower is no voter of its configuration and never stands for election.
+		// The follower is not a voter in its configuration, and never starts an election.
 		servers := []raft.Server{{ID: raft.ServerID(Address(1, from)), Address: Address(1, from)}}
 		h := &history{term: 1}
 		h.log = []raft.Log{{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(raft.Configuration{Servers: servers})}}

@@ -14,7 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// The bytes on the wire, so that a change of the format is one that somebody meant.
+// The bytes on the wire are fixed, so that the format cannot change by accident.
 func TestGoldenFrames(t *testing.T) {
 	r := route{target: 0x0102030405060708, source: 9}
 	for name, c := range map[string]struct {
@@ -49,8 +49,8 @@ func TestGoldenFrames(t *testing.T) {
 	}
 }
 
-// FuzzFrames feeds bytes to a connection after its handshake, as the other broker could. Invariants: nothing panics,
-// no Raft sees a request without its guards, the reader ends when the bytes do, other connections go on.
+// FuzzFrames feeds arbitrary bytes to a connection after its handshake. Invariants: nothing panics, no request reaches
+// Raft without passing the guards, the reader exits at the end of the input, and other connections are unaffected.
 func FuzzFrames(f *testing.F) {
 	r := route{target: 2, source: 1}
 	frame := func(h header, body []byte) []byte {

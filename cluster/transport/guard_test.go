@@ -151,7 +151,7 @@ func TestRule1VotesNeedAConfiguration(t *testing.T) {
 	}
 }
 
-// Rule 17: TimeoutNow goes past every check of Raft's own; a replica that may not vote does not stand.
+// Rule 17: TimeoutNow bypasses all of Raft's own checks. A replica that may not vote still must not start an election.
 func TestRule17EmptyReplicaDoesNotStand(t *testing.T) {
 	it := newInboxTest(t, nil)
 	it.log.noConfig = true
@@ -235,7 +235,7 @@ func TestRule5BelowTheLogStart(t *testing.T) {
 	it.log.logs = []raft.Log{{Index: 21, Term: 5}, {Index: 22, Term: 5}}
 	it.log.floor, it.log.floorTerm, it.log.committed = 20, 4, 21
 
-	// Partly below: what is committed and local is dropped.
+	// Partly below: entries that are committed and stored locally are dropped.
 	resp, err := it.append(18, 3, 5, 22, "19", "20", "21", "22")
 	testkit.Must(t, err)
 	q := it.take()[0].(*raft.AppendEntriesRequest)
@@ -348,7 +348,7 @@ func TestRule6Snapshot(t *testing.T) {
 	}
 }
 
-// The leader's snapshot waits for all that came before, and a failing reader harms nobody.
+// The leader's snapshot waits for all earlier requests, and a failing reader does no harm.
 func TestSnapshotBrokenOff(t *testing.T) {
 	it := newInboxTest(t, nil)
 	var resp raft.InstallSnapshotResponse
@@ -587,7 +587,8 @@ func TestFullInboxRefuses(t *testing.T) {
 	}
 }
 
-// A follower's host falls silent when it has the whole snapshot: the leader gives it up soon, and has another for it when it is back.
+// A follower's host falls silent after it has received the whole snapshot. The leader soon gives up, and sends another
+// snapshot when the follower returns.
 func TestSnapshotForASilentFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const silence = 700 * time.Millisecond

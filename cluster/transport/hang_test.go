@@ -68,7 +68,7 @@ func TestHangingGroupKeepsItsShare(t *testing.T) {
 	testkit.Must(t, send(well, 50)) // more than a group may hold, but alone
 }
 
-// Followers that hang take the connection's window once, not for ever; and never the controller's.
+// Hanging followers occupy the connection's window only temporarily, and never the controller's window.
 func TestHangingFollowersLeaveTheConnection(t *testing.T) { synctest.Test(t, testHangingFollowers) }
 
 func testHangingFollowers(t *testing.T) {

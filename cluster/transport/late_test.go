@@ -10,7 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// A replica that is opened late hears of its leader soon, and one that never comes is asked for ever more seldom.
+// A replica that opens late is soon contacted by its leader. One that never opens is retried less and less often.
 func TestLateReplica(t *testing.T) { synctest.Test(t, testLateReplica) }
 
 func testLateReplica(t *testing.T) {
@@ -48,7 +48,8 @@ func twoOfThree(t *testing.T) (muxes []*Mux, servers []raft.Server, leads, follo
 	return muxes, servers, leads, ms[0]
 }
 
-// A replica that is opened when its leader has lost the majority does not hear that it leads: it would wait for it, and not stand.
+// A replica that opens after its leader has lost the majority gets no heartbeat from it. Otherwise it would wait for
+// that leader instead of starting an election.
 func TestLateReplicaOfADeposedLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		muxes, servers, l, other := twoOfThree(t)
@@ -56,7 +57,7 @@ func TestLateReplicaOfADeposedLeader(t *testing.T) {
 		other.stop()
 		testkit.Until(t, "the leader steps down", func() bool { return l.raft.State() != raft.Leader })
 		late := join(t, muxes[2], 3, &modelLog{}, servers, nil)
-		for range 500 { // before anybody stands
+		for range 500 { // before any election
 			if a, _ := late.raft.LeaderWithID(); a != "" {
 				t.Fatalf("it follows %s, which is %s", a, l.raft.State())
 			}
@@ -65,7 +66,7 @@ func TestLateReplicaOfADeposedLeader(t *testing.T) {
 	})
 }
 
-// Who asks whether the leader still leads gets the answer at once, also when the last heartbeat is so long ago that this one could be a
+// A leadership check is answered immediately, even if the last heartbeat was so long ago that this one could be a
 // regular one.
 func TestVerificationDoesNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

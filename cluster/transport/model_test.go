@@ -351,7 +351,7 @@ func (n *network) resolve(node int32) (string, bool) {
 	return a, ok
 }
 
-// mux is a broker that gives nobody up because the machine is busy, unless change says so.
+// mux returns a broker whose peers do not time out on a busy machine, unless change overrides that.
 func (n *network) mux(node int32, change func(*Options)) *Mux {
 	n.t.Helper()
 	l := n.listen()
@@ -413,8 +413,8 @@ func raftConfig(id raft.ServerID) *raft.Config {
 	return c
 }
 
-// group makes one Raft group with a replica on each Mux, of which the first stands for election at once; replica ids are base,
-// base+1, ...
+// group creates one Raft group with a replica on each Mux. The first starts an election immediately. Replica IDs are
+// base, base+1, ...
 func group(t testing.TB, muxes []*Mux, base uint64, change func(*raft.Config)) []*member {
 	t.Helper()
 	var servers []raft.Server

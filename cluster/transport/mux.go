@@ -99,7 +99,7 @@ func (m *Mux) Close() error {
 	return err
 }
 
-// Connected says whether there is a live connection to the broker.
+// Connected reports whether there is a live connection to the broker.
 func (m *Mux) Connected(node int32) bool {
 	m.mu.RLock()
 	p := m.peers[node]

@@ -26,7 +26,7 @@ func short(t testing.TB) context.Context {
 	return ctx
 }
 
-// proxy forwards to a broker, and can cut, freeze or reset what goes through it.
+// proxy forwards to a broker, and can cut, freeze or reset its connections.
 type proxy struct {
 	l      net.Listener
 	target string
@@ -222,7 +222,7 @@ func TestNotify(t *testing.T) {
 	}
 	b.Notify(2, 7, []byte("self"))
 	testkit.Until(t, "the own one arrives", func() bool { return count() == 101 })
-	a.Notify(5, 7, nil) // nobody: dropped
+	a.Notify(5, 7, nil) // no receiver: dropped
 	a.Notify(2, 8, nil) // no handler: dropped
 	_, err := a.Call(short(t), 2, 7, nil)
 	testkit.Must(t, err)
@@ -305,7 +305,7 @@ func TestPeerDiesAndComesBack(t *testing.T) {
 // A peer that was never there is reported, too, and waiting heartbeats get through when it comes.
 func TestWaitForPeer(t *testing.T) {
 	n := newNetwork(t)
-	n.addrs[2] = "127.0.0.1:1" // a port that nobody is given
+	n.addrs[2] = "127.0.0.1:1" // a port that is never assigned
 	ev := make(events, 100)
 	a := n.mux(1, func(o *Options) { o.OnPeer = func(e PeerEvent) { ev <- e } })
 	e, err := a.Register(1, 1, &modelLog{})
@@ -402,7 +402,7 @@ func TestHandshakeRefusals(t *testing.T) {
 	refused(a, 2, "cluster c1", "cluster c2")
 	testkit.Must(t, other.Close())
 
-	// Before the bootstrap nobody knows the ID; when both do, they must agree.
+	// The cluster ID is unknown before the bootstrap. If both sides know it, they must agree.
 	fresh := ""
 	b := n.mux(2, func(o *Options) {
 		o.ClusterID = func() string { mu.Lock(); defer mu.Unlock(); return fresh }
@@ -431,7 +431,7 @@ func TestHandshakeRefusals(t *testing.T) {
 	refused(back, 1, "another process of node id 2", "1002")
 	// Our own node id.
 	d := n.mux(6, func(o *Options) { o.Node = 1; o.Incarnation = 0xdead })
-	n.mu.Lock() // those that were refused go on dialling
+	n.mu.Lock() // refused brokers keep dialing
 	n.addrs[7], n.addrs[8] = a.o.Listener.Addr().String(), a.o.Listener.Addr().String()
 	n.mu.Unlock()
 	refused(d, 7, "node id 1", "1001", "dead")
@@ -491,7 +491,8 @@ func TestAddress(t *testing.T) {
 
 func echo(_ context.Context, _ int32, p []byte) ([]byte, error) { return p, nil }
 
-// Of a name with several addresses one that refuses does not end the attempt: localhost mostly is ::1, too, where nobody listens.
+// If a name has several addresses, one that refuses the connection does not end the attempt. localhost usually also
+// resolves to ::1, where nothing listens.
 func TestDialTriesEveryAddressOfAName(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

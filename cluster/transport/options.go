@@ -31,7 +31,7 @@ type Options struct {
 	ClusterID   func() string // "" before bootstrap, which accepts any peer's cluster ID
 	Version     string        // of the software, for logs
 	Listener    net.Listener  // owned by the Mux from New on
-	// Resolve gives the current address of a peer; host names are looked up anew at each dial.
+	// Resolve gives the current address of a peer; host names are resolved again at each dial.
 	Resolve func(node int32) (addr string, ok bool)
 	Dial    func(ctx context.Context, addr string) (net.Conn, error) // nil: net.Dialer
 	OnPeer  func(PeerEvent)                                          // must not block

@@ -367,7 +367,7 @@ func noDelay(nc net.Conn) {
 	}
 }
 
-// processGone tells whether an error shows that the other process ended or does not listen, as opposed to silence.
+// processGone reports whether an error shows that the other process ended or does not listen, as opposed to silence.
 func processGone(err error) bool {
 	var bye *byeError
 	if errors.As(err, &bye) || errors.Is(err, ErrRefused) || errors.Is(err, errMalformed) {

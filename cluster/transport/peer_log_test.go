@@ -10,7 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// A broker whose address is not known yet, as when a cluster is founded, is nothing that an operator has to look at.
+// A broker whose address is not yet known, as during a bootstrap, causes no warning.
 func TestUnknownAddressIsNoWarning(t *testing.T) {
 	var out bytes.Buffer
 	a := newNetwork(t).mux(1, func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(&out, nil)) })

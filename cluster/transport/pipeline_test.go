@@ -211,7 +211,7 @@ func TestProgress(t *testing.T) {
 	if f.match != 7 || !f.caughtUp.IsZero() {
 		t.Fatal("caught up too early")
 	}
-	// While the log grows the follower is judged by what the log was.
+	// While the log grows, the follower is compared with the log's earlier end.
 	f.sent(1, 20, at.Add(time.Second))
 	f.matched(1, 12)
 	if f.match != 12 || !f.caughtUp.Equal(at) {
@@ -223,7 +223,7 @@ func TestProgress(t *testing.T) {
 	if f.match != 30 || !f.caughtUp.Equal(at.Add(2*time.Second)) {
 		t.Fatalf("%d %v", f.match, f.caughtUp)
 	}
-	// Another leadership begins anew, and answers of the old one do not count.
+	// A new leadership starts from scratch, and responses to the old one are ignored.
 	f.sent(3, 31, at.Add(3*time.Second))
 	f.matched(1, 40)
 	if f.match != 0 || !f.caughtUp.IsZero() {
@@ -231,8 +231,8 @@ func TestProgress(t *testing.T) {
 	}
 }
 
-// An empty AppendEntries that tells a follower what it has already answered is not sent, and nobody answers for it. What
-// is new goes out: entries, a commit index, the same once more after Repeat, and anything on another pipeline.
+// An empty AppendEntries that repeats what the follower has acknowledged is not sent, and gets no response. Anything
+// new is sent: entries, a commit index, the same request after Repeat, and any request on another pipeline.
 func TestPipelineTellsOnce(t *testing.T) {
 	it := newInboxTest(t, func(o *Options) { o.Repeat = time.Hour })
 	var p raft.AppendPipeline

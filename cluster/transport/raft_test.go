@@ -125,7 +125,7 @@ func TestInjectTimeoutNow(t *testing.T) {
 	}
 }
 
-// Connections break all the time: what was acknowledged is on every replica in the end, once.
+// Connections break constantly. Every acknowledged entry ends up on every replica exactly once.
 func TestRaftOverBreakingConnections(t *testing.T) {
 	_, muxes := three(t, func(o *Options) { o.MaxPartBytes, o.ConnectWait = 4<<10, time.Second })
 	ms := group(t, muxes, 10, nil)

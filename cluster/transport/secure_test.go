@@ -76,7 +76,7 @@ func (s *said) count(text string) int {
 
 func (s *said) logger() *slog.Logger { return slog.New(slog.NewTextHandler(s, nil)) }
 
-// The rows of balsa.cluster.security: brokers whose values stand side by side in this list reach each other in both directions, others do not.
+// Brokers with adjacent values of balsa.cluster.security in this list connect in both directions. Others do not.
 func TestNeighbouringRowsConnect(t *testing.T) {
 	ca := newAuthority(t, "ca")
 	rows := []string{"plaintext", "accept", "send", "require"}
@@ -128,7 +128,8 @@ func TestNeighbouringRowsConnect(t *testing.T) {
 	}
 }
 
-// A broker whose certificate is not right is refused. It lives, so nobody takes it for gone, and both sides say once what is wrong.
+// A broker with an invalid certificate is rejected. It is running, so it is not considered gone, and both sides log the
+// problem once.
 func TestWrongCertificates(t *testing.T) {
 	ca, other := newAuthority(t, "ca"), newAuthority(t, "other ca")
 	for _, c := range []struct {
@@ -181,7 +182,7 @@ func TestWrongCertificates(t *testing.T) {
 	}
 }
 
-// A broker that joins for the first time dials before the others have heard of its address. It gets in as soon as they have.
+// A new broker dials before the others know its address. It is accepted as soon as they do.
 func TestAddressComesLater(t *testing.T) {
 	n := newNetwork(t)
 	n.ca = newAuthority(t, "ca")
@@ -275,7 +276,7 @@ func TestGatheredWrites(t *testing.T) {
 	}
 }
 
-// A whole Raft request goes through TLS, also one that is larger than its parts.
+// A Raft request passes through TLS intact, even one that is split into several parts.
 func TestEntriesThroughTLS(t *testing.T) {
 	n := newNetwork(t)
 	n.ca = newAuthority(t, "ca")

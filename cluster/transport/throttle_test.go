@@ -143,7 +143,7 @@ func testThrottledAppend(t *testing.T) {
 	}
 }
 
-// A throttle that says no more in the middle of a request ends it on both sides; the next one is whole.
+// A throttle that aborts in the middle of a request ends it on both sides. The next request is intact.
 func TestThrottledAppendEnds(t *testing.T) {
 	it := newInboxTest(t, nil)
 	g := &gate{step: 4096, left: 9000}

@@ -20,11 +20,11 @@ import (
 // (safety rule 1).
 var ErrDamaged = errors.New("votes: the file is damaged")
 
-// What is checked of a bbolt file; numbers are the machine's own. A page begins with
+// The checked parts of a bbolt file. Numbers are in native byte order. A page begins with
 //
 //	id 8 | flags 2 (1 branch, 2 leaf, 4 meta, 16 free list) | count 2 | overflow 4: pages that follow and belong to it
 //
-// and goes on with
+// and continues with
 //
 //	meta       magic 4 | version 4 | page size 4 | flags 4 | root page 8 | sequence 8 | free list page 8 | pages 8
 //	           | transaction 8 | FNV-64a of these 8

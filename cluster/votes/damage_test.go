@@ -16,7 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// A small file: what is damaged is what counts.
+// The file is small, so that damage hits data in use.
 var noReserve = Options{ReserveBytes: -1}
 
 // contents are all that a store says.
@@ -85,8 +85,9 @@ func reopen(t testing.TB, path string, file []byte) (*Store, error) {
 	return Open(path, noReserve)
 }
 
-// FuzzOpen: a sound votes file with any of its bytes changed and its end cut; sealed: also with meta pages that check.
-// Nothing panics; what opens can be written; without sealing the file opens to exactly what was in it, or is damaged.
+// FuzzOpen changes arbitrary bytes of a valid votes file and truncates it. With sealed, the meta pages get valid
+// checksums. Nothing panics, and a file that opens can be written. Without sealing, the file either opens with exactly
+// its old contents or is reported as damaged.
 func FuzzOpen(f *testing.F) {
 	file, holds := votedFile(f, 30)
 	page := os.Getpagesize()
@@ -127,7 +128,7 @@ func FuzzOpen(f *testing.F) {
 	})
 }
 
-// FuzzCheck: whatever the bytes of the file, its check ends.
+// FuzzCheck verifies that the check terminates for any file.
 func FuzzCheck(f *testing.F) {
 	file, _ := votedFile(f, 3)
 	f.Add(file)
@@ -177,9 +178,9 @@ func TestFlippedBits(t *testing.T) {
 	}
 }
 
-// A power cut in a transaction (safety rules 2 and 8): whatever sectors of its pages reached the disk, the file opens to
-// the votes before it or to those after it; and where the disk lied about the order of the two syncs it may be damaged,
-// never a mixture.
+// A power loss during a transaction (safety rules 2 and 8). Whichever sectors of its pages reached the disk, the file
+// opens with the votes from before or after it. If the disk reordered the two syncs, the file may be damaged, but never
+// holds a mixture.
 func TestTornTransaction(t *testing.T) {
 	const sector = 512
 	rounds := 60
@@ -244,7 +245,8 @@ func TestTornTransaction(t *testing.T) {
 		case maps.Equal(c, now) && meta:
 			seen["new"]++
 		case lying && meta && slices.ContainsFunc(older, func(o map[string]string) bool { return maps.Equal(c, o) }):
-			// Such a disk may forget whole transactions. One of a few sectors is told by its sum, unless the sector with the end of that alone is new.
+			// Such a disk may lose whole transactions. The checksum detects a torn transaction of a few sectors, unless
+			// only the sector with the checksum's end is new.
 		default:
 			t.Fatalf("round %d: neither the old votes nor the new ones", round)
 		}

@@ -224,7 +224,7 @@ func (s *Store) replica(id uint64) *Stable {
 	return r
 }
 
-// Has says whether the replica has any durable key.
+// Has reports whether the replica has any durable key.
 func (s *Store) Has(replicaID uint64) bool {
 	s.mu.Lock()
 	r, ok := s.replicas[replicaID]

@@ -107,7 +107,7 @@ func TestRule1LostFile(t *testing.T) {
 	testkit.Must(t, want(true, 7).Close())
 }
 
-// Safety rule 2: a crash between the two writes of a vote must leave the old vote whole.
+// Safety rule 2: a crash between the two writes of a vote must leave the old vote intact.
 func TestTornVote(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "votes")
 	s := open(t, path, Options{})
