@@ -10,8 +10,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// A broker that took records and never answers leaves them undecided, and an idempotent producer does not give them up when it is
-// cancelled: the load says so, and ends.
+// An idempotent producer keeps retrying the records for a dead broker even when it is cancelled. The load reports them
+// as undecided, and ends.
 func TestLoadEndsUndecided(t *testing.T) {
 	t.Parallel()
 	c := harness.StartForTest(t, harness.Options{Nodes: 1})

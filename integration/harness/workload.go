@@ -30,7 +30,6 @@ type Load struct {
 	producers int
 
 	c       *Cluster
-	stop    chan struct{}
 	stopped atomic.Bool
 	cancel  context.CancelFunc
 	readers context.CancelFunc
@@ -70,7 +69,7 @@ func (c *Cluster) StartLoad(topic string, partitions int32, o LoadOptions) (*Loa
 		return nil, err
 	}
 	l := &Load{
-		Topic: topic, Partitions: partitions, History: history.New(), c: c, stop: make(chan struct{}),
+		Topic: topic, Partitions: partitions, History: history.New(), c: c,
 		lastAck: make([]atomic.Int64, partitions), gap: make([]atomic.Int64, partitions), read: make([]atomic.Int64, partitions), cancel: cancel, readers: rcancel,
 		begun: make(chan struct{}, o.Producers), producers: o.Producers,
 	}
@@ -130,16 +129,10 @@ func (c *Cluster) StartLoad(topic string, partitions int32, o LoadOptions) (*Loa
 func (l *Load) produce(ctx context.Context, cl *kgo.Client, producer int, o LoadOptions) {
 	defer l.wg.Done()
 	slots := make(chan struct{}, o.InFlight)
-	for seq := 0; ; seq++ {
-		select {
-		case <-l.stop:
-			// Wait for the records in flight, so that the history has their outcomes.
-			for range o.InFlight {
-				slots <- struct{}{}
-			}
-			return
-		case slots <- struct{}{}:
-		}
+	// The last record is sent after Stop, so Stop never succeeds against a cluster that is down.
+	for seq, last := 0, false; !last; seq++ {
+		last = l.stopped.Load()
+		slots <- struct{}{}
 		r := &kgo.Record{Partition: int32(seq) % l.Partitions, Value: history.Value(producer, seq, o.RecordSize)}
 		sent := l.History.Send(producer, seq, r.Partition)
 		cl.Produce(ctx, r, func(r *kgo.Record, err error) {
@@ -170,6 +163,9 @@ func (l *Load) produce(ctx context.Context, cl *kgo.Client, producer int, o Load
 		if o.Pace > 0 {
 			time.Sleep(o.Pace)
 		}
+	}
+	for range o.InFlight { // wait for the records in flight, so that the history has their outcomes
+		slots <- struct{}{}
 	}
 }
 
@@ -288,7 +284,6 @@ func (l *Load) Stop(timeout time.Duration) error {
 	if l.stopped.Swap(true) {
 		return nil
 	}
-	close(l.stop)
 	l.readers()
 	done := make(chan struct{})
 	go func() { l.wg.Wait(); close(done) }()
