@@ -198,6 +198,9 @@ func aclAddCommand(name string, allow bool) *cli.Command {
 		cmd.Description = "The operations are those of Kafka: " + strings.Join(OperationWords(), ", ") + `.
 The user * matches all users.
 
+Topics, queues and exchanges share one set of ACL names, so an ACL for the exchange orders also applies to a topic or
+queue with that name.
+
 Examples:
   balsa acl allow shop --producer --topic orders
   balsa acl allow billing --consumer --topic orders --group billing

@@ -29,7 +29,7 @@ Examples:
   balsa queue declare jobs -a x-message-ttl=60000 -a x-dead-letter-exchange=dead
   balsa queue declare alarms --max-priority 9  # highest priority first
   balsa queue declare ledger --single-active  # other consumers stand by
-  balsa queue declare mails --retries 16  # then move to %DLQ%mails
+  balsa queue declare mails --retries 16  # then move to %DLQ%mails, created on first use
   balsa queue declare large --filter 'amount > 100'
   balsa queue declare later --forward-to audit  # forward each message when its delay ends
   # forward each message when its sender commits it

@@ -17,7 +17,8 @@ func topicListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls"}, Usage: "list topics", ArgsUsage: "[TOPIC...]",
 		Description: `SIZE is the total size of the leaders' logs, so it counts each record once. The last column
-marks topics that store a queue or stream.
+marks topics that store a queue or stream. Patterns match the names of topics, not those of
+queues. balsa topic describe shows the retention of a topic.
 
 Examples:
   balsa topic list
