@@ -111,21 +111,21 @@ func kafkaDesc(name, help string, labels ...string) *prometheus.Desc {
 
 var (
 	kafkaBrokers         = kafkaDesc("brokers", "Brokers that are alive.")
-	kafkaBrokerInfo      = kafkaDesc("broker_info", "Always 1; a live broker and its first address for clients.", "id", "address")
+	kafkaBrokerInfo      = kafkaDesc("broker_info", "Always 1. The labels give the id of a live broker and its first client address.", "id", "address")
 	kafkaTopicPartitions = kafkaDesc("topic_partitions", "Partitions of the topic.", "topic")
 
 	kafkaCurrentOffset   = kafkaDesc("topic_partition_current_offset", "The partition's high watermark: the offset after the last committed record.", "topic", "partition")
 	kafkaOldestOffset    = kafkaDesc("topic_partition_oldest_offset", "Offset of the partition's first record.", "topic", "partition")
 	kafkaInSync          = kafkaDesc("topic_partition_in_sync_replica", "In-sync replicas of the partition on live brokers.", "topic", "partition")
-	kafkaLeader          = kafkaDesc("topic_partition_leader", "Broker that leads the partition; -1: none.", "topic", "partition")
+	kafkaLeader          = kafkaDesc("topic_partition_leader", "Id of the broker that leads the partition, or -1 if there is no leader.", "topic", "partition")
 	kafkaPreferred       = kafkaDesc("topic_partition_leader_is_preferred", "1 if the partition's first replica leads it.", "topic", "partition")
 	kafkaReplicas        = kafkaDesc("topic_partition_replicas", "Replicas of the partition.", "topic", "partition")
-	kafkaUnderReplicated = kafkaDesc("topic_partition_under_replicated_partition", "1 if fewer replicas of the partition are in sync than it has.", "topic", "partition")
+	kafkaUnderReplicated = kafkaDesc("topic_partition_under_replicated_partition", "1 if any replica of the partition is out of sync.", "topic", "partition")
 
 	kafkaMembers   = kafkaDesc("consumergroup_members", "Members of the group.", "consumergroup")
-	kafkaCommitted = kafkaDesc("consumergroup_current_offset", "Offset that the group committed: of the next record to read.", "consumergroup", "topic", "partition")
+	kafkaCommitted = kafkaDesc("consumergroup_current_offset", "The group's committed offset, which is the offset of the next record to read.", "consumergroup", "topic", "partition")
 	kafkaSum       = kafkaDesc("consumergroup_current_offset_sum", "Sum of the offsets that the group committed in the topic.", "consumergroup", "topic")
-	kafkaLag       = kafkaDesc("consumergroup_lag", "Records that the group has still to read: from the committed offset, or from the start of the log if that is later, to the high watermark. Missing while the partition's leader does not answer.", "consumergroup", "topic", "partition")
+	kafkaLag       = kafkaDesc("consumergroup_lag", "The high watermark minus the committed offset, or minus the log start offset if that is higher. The series is absent while the partition's leader does not respond.", "consumergroup", "topic", "partition")
 	kafkaLagSum    = kafkaDesc("consumergroup_lag_sum", "Sum of the group's lag in the topic.", "consumergroup", "topic")
 )
 

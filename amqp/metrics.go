@@ -26,7 +26,7 @@ func newMetrics() *metrics {
 			"Connections closed because the client was silent or did not read."),
 		overdue: counter("overdue_total", "Messages that were requeued because of a consumer timeout."),
 		errors: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Namespace: "balsa", Subsystem: "amqp", Name: "errors_total", Help: "Channels and connections closed with an error, by AMQP's name.",
+			Namespace: "balsa", Subsystem: "amqp", Name: "errors_total", Help: "Channels and connections closed with an error, by AMQP error name.",
 		}, []string{"error"}),
 	}
 }

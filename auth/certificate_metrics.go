@@ -9,7 +9,7 @@ import (
 )
 
 var certificateExpiry = prometheus.NewDesc("balsa_certificate_expiry_timestamp_seconds",
-	"When a listener's certificates expire, in Unix time: the earliest in the keystore, the latest in the truststore.",
+	"When a listener's certificates expire, in Unix time. For a key store, this is the earliest expiry of its certificates. For a trust store, it is the latest.",
 	[]string{"listener", "file"}, nil)
 
 // expiryCollector exports the expiry times of a guard's certificates.

@@ -112,7 +112,7 @@ func TestMetricsPage(t *testing.T) {
 		{"Raft", "balsa_raft_"},
 		{"The disk", "balsa_disk_"},
 		{"The journal of small appends", "balsa_journal_"},
-		{"The background check", "balsa_scrub_"},
+		{"The scrubber", "balsa_scrub_"},
 		{"Compaction", "balsa_compaction_"},
 		{"Traffic between brokers", "balsa_transport_"},
 		{"Clients", "balsa_kafka_"},
@@ -121,7 +121,7 @@ func TestMetricsPage(t *testing.T) {
 		{"Transactions", "balsa_txn_"},
 		{"Queues", "balsa_queue_"},
 		{"AMQP clients", "balsa_amqp_"},
-		{"The rest", "balsa_"},
+		{"Other metrics", "balsa_"},
 	} {
 		all = table(s.title, s.prefix, all)
 	}

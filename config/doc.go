@@ -93,7 +93,7 @@ func Markdown() []byte {
 	}
 	p("\n## Kafka's settings without effect\n")
 	p("The broker accepts these settings, and DescribeConfigs marks them as having no effect. Settings with an asterisk")
-	p("accept only their default, because another value would promise a feature that Balsa lacks.\n")
+	p("accept only their default, because any other value would require a feature that Balsa lacks.\n")
 	for _, why := range reasons(brokerSettings) {
 		p("- %s %s", why.text, strings.Join(why.names, ", "))
 	}

@@ -55,7 +55,7 @@ var brokerSettings = []*Setting{
 	brokerRow("balsa.amqp.listen", String, ReadOnly, "127.0.0.1:5672",
 		"The listen addresses for AMQP 0-9-1 clients: `host:port`, or `NAME://host:port,...` to select a security "+
 			"protocol as for Kafka listeners. Empty disables them. Kafka listeners also accept AMQP clients. If this "+
-			"is not set and the default port is in use, the broker starts without it.").any(),
+			"setting is absent and the default port is in use, the broker starts without an AMQP listener.").any(),
 	brokerRow("balsa.amqp.consumer.timeout.ms", Long, ClusterWide, "1800000",
 		"How long an AMQP consumer may leave a message unacknowledged, unless its queue or a policy sets another limit. 0 means no limit.").with(between(0, 315_360_000_000)),
 	brokerRow("balsa.amqp.message.max.bytes", Int, ClusterWide, "16777216",
@@ -65,16 +65,17 @@ var brokerSettings = []*Setting{
 	brokerRow("balsa.http.listen", String, ReadOnly, "127.0.0.1:9644", "The listen address for the console, the HTTP APIs, metrics and health checks. Empty disables HTTP.").any(),
 	brokerRow("balsa.http.pprof.enable", Boolean, ReadOnly, "false", "Whether to serve Go profiles at /debug/pprof/ on the HTTP port.").any(),
 	brokerRow("balsa.console.anonymous.access", String, ReadOnly, "loopback",
-		"From where unauthenticated console users may read records and make changes: loopback, everywhere or "+
-			"nowhere. loopback applies only if some Kafka listener also requires no authentication. For /api and /v1, "+
-			"loopback admits every client that could use Kafka or AMQP without authentication.").
+		"Where unauthenticated console users must connect from to read records and make changes: loopback (the "+
+			"broker's machine), everywhere or nowhere. With loopback, the console admits no such user if every Kafka "+
+			"listener requires authentication. On /api and /v1, loopback admits any client, even a remote one, "+
+			"that could also connect to a Kafka or AMQP listener without authentication.").
 		with(oneOf(ConsoleLoopback, ConsoleEverywhere, ConsoleNowhere)),
 	brokerRow("balsa.console.hosts", List, ReadOnly, "",
-		"Additional host names under which browsers reach the console, such as the name of a proxy. The console refuses changes under a host name that is neither listed here nor the broker's own.").any(),
+		"Additional host names that browsers use to reach the console, such as the name of a proxy. The console refuses changes unless the URL has one of these names or one of the broker's own names.").any(),
 	brokerRow("balsa.console.session.ms", Long, ClusterWide, "28800000", "How long a console login lasts.").with(atLeast(1000)),
 	brokerRow("balsa.consumer.stuck.ms", Long, ClusterWide, "60000",
 		"The cluster diagnosis reports a group or queue as stuck if records are waiting and its consumers make no progress for this long.").with(atLeast(1000)),
-	brokerRow("balsa.join", List, ReadOnly, "", "The gossip addresses of brokers whose cluster this broker joins. It keeps retrying until it succeeds.").with(hostPort()),
+	brokerRow("balsa.join", List, ReadOnly, "", "The gossip addresses of brokers in the cluster to join. The broker retries until it has joined.").with(hostPort()),
 	nullRow("balsa.bootstrap.expect", Int, ReadOnly,
 		"The number of brokers that bootstrap a new cluster together. The default is 1, or 0 if balsa.join is set. With 0, the broker only joins an existing cluster.").with(between(0, 1000)),
 	brokerRow("balsa.log.level", String, ReadOnly, "info", "The initial log level. The level of each component can be changed at run time (resource type BROKER_LOGGER).").with(oneOf("debug", "info", "warn", "error")),
@@ -163,8 +164,8 @@ var brokerSettings = []*Setting{
 	brokerRow("auto.leader.rebalance.enable", Boolean, ReadOnly, "true", "Whether leadership moves back to the preferred (first) replica when that replica is in sync.").any(),
 	brokerRow("balsa.replication.factor.raise.enable", Boolean, ClusterWide, "true",
 		"Whether topics created with the default replication factor gain replicas as the cluster grows, up to "+
-			"default.replication.factor (3 if that is -1). Below that target, the factor is raised only to odd "+
-			"numbers.").any(),
+			"default.replication.factor (3 if that is -1). On the way to that value, even replication factors are "+
+			"skipped.").any(),
 	brokerRow("balsa.rebalance.enable", Boolean, ClusterWide, "false",
 		"Whether the controller moves replicas, a few at a time, when the brokers' replica counts differ by more "+
 			"than 20 % of the mean, for example after a broker joins. It ignores partition sizes; `balsa cluster "+
@@ -198,7 +199,7 @@ var brokerSettings = []*Setting{
 	brokerRow("balsa.decommission.moves", Int, ClusterWide, "8", "How many partitions move concurrently off a broker that is being decommissioned.").with(between(1, 1000)),
 
 	// Raft timing of partitions; see docs/design/timing.md.
-	brokerRow("balsa.raft.heartbeat.timeout.ms", Long, ReadOnly, "10000", "How long a follower waits without contact from its leader before it starts an election. Gossip and closed connections reveal a dead broker much sooner.").with(between(100, 600_000)),
+	brokerRow("balsa.raft.heartbeat.timeout.ms", Long, ReadOnly, "10000", "How long a follower waits without contact from its leader before it starts an election. A dead broker is detected much sooner, through gossip and closed connections.").with(between(100, 600_000)),
 	brokerRow("balsa.raft.election.timeout.ms", Long, ReadOnly, "10000", "How long a candidate waits for votes.").with(between(100, 600_000)),
 	brokerRow("balsa.raft.leader.lease.ms", Long, ReadOnly, "5000", "A leader steps down if it has had no contact with a majority for this long. It must be at most half of the heartbeat timeout.").with(between(50, 300_000)),
 	brokerRow("balsa.raft.commit.timeout.ms", Long, ReadOnly, "2000", "How long an idle leader waits before it sends the commit index to its followers.").with(between(10, 600_000)),

@@ -56,9 +56,9 @@ var coordinatorSettings = []*Setting{
 	brokerRow("offsets.topic.replication.factor", Short, ReadOnly, "-1", "The replication factor of `__consumer_offsets`. -1 means default.replication.factor.").
 		differs("3", internalReplicas).with(replicationFactor()),
 	brokerRow("offsets.topic.segment.bytes", Int, ReadOnly, "524288", "The segment size of `__consumer_offsets`.").
-		differs("104857600", "Only closed segments are compacted, so 50 partitions use about 30 MiB instead of 5 GiB.").with(atLeast(minSegment)),
+		differs("104857600", "The active segment is never compacted. Small segments keep 50 partitions at about 30 MiB instead of 5 GiB.").with(atLeast(minSegment)),
 	brokerRow("offsets.retention.minutes", Int, ReadOnly, "10080",
-		"How long a group's committed offsets are kept after its last member leaves. For a group that never had members, the time starts at the commit.").with(atLeast(1)),
+		"How long a group's committed offsets are kept after its last member leaves. If the group never had members, the period starts when the offset is committed.").with(atLeast(1)),
 	brokerRow("offsets.retention.check.interval.ms", Long, ReadOnly, "600000", "How often the coordinator checks for expired offsets.").with(atLeast(1)),
 	brokerRow("offset.metadata.max.bytes", Int, ReadOnly, "4096", "The maximum size of the metadata string of a committed offset.").with(atLeast(0)),
 	brokerRow("offsets.commit.timeout.ms", Int, ReadOnly, "5000", "How long an offset commit waits for replication.").with(atLeast(1)),
@@ -70,9 +70,9 @@ var coordinatorSettings = []*Setting{
 	brokerRow("transaction.state.log.replication.factor", Short, ReadOnly, "-1", "The replication factor of `__transaction_state`. -1 means default.replication.factor.").
 		differs("3", internalReplicas).with(replicationFactor()),
 	brokerRow("transaction.state.log.segment.bytes", Int, ReadOnly, "524288", "The segment size of `__transaction_state`.").
-		differs("104857600", "Only closed segments are compacted, so 50 partitions use about 30 MiB instead of 5 GiB.").with(atLeast(minSegment)),
+		differs("104857600", "The active segment is never compacted. Small segments keep 50 partitions at about 30 MiB instead of 5 GiB.").with(atLeast(minSegment)),
 	brokerRow("transaction.state.log.min.isr", Int, ReadOnly, "1", "The min.insync.replicas of `__transaction_state`. Writes always wait for a majority as well.").
-		differs("2", "Writes always wait for a majority, and 2 would not work with a single broker.").with(atLeast(1)),
+		differs("2", "Writes always wait for a majority. A value of 2 would not work with a single broker.").with(atLeast(1)),
 	brokerRow("transaction.abort.timed.out.transaction.cleanup.interval.ms", Int, ReadOnly, "10000", "How often the coordinator checks for timed-out transactions.").with(atLeast(1)),
 	brokerRow("transaction.remove.expired.transaction.cleanup.interval.ms", Int, ReadOnly, "3600000", "How often the coordinator checks for expired transactional ids.").with(atLeast(1)),
 	brokerRow("transaction.partition.verification.enable", Boolean, ClusterWide, "true",

@@ -22,14 +22,14 @@ var securitySettings = []*Setting{
 	nullRow("ssl.keystore.location", String, PerBroker, "A PEM or PKCS#12 file with a private key and its certificate chain.").any().perListener(),
 	nullRow("balsa.ssl.certificate.location", String, PerBroker, "A file with the certificate chain, as certificate managers write it. Use it with balsa.ssl.key.location instead of a key store.").any().perListener(),
 	nullRow("balsa.ssl.key.location", String, PerBroker, "A file with the private key for balsa.ssl.certificate.location.").any().perListener(),
-	brokerRow("ssl.keystore.type", String, PerBroker, "PEM", "PEM, PKCS12 or JKS. The format is detected from the file, which must be PEM or PKCS#12.").differs("JKS", "Balsa does not read Java's JKS format.").any().perListener(),
+	brokerRow("ssl.keystore.type", String, PerBroker, "PEM", "The broker detects the format from the file, so the values PEM, PKCS12 and JKS have the same effect. The file must be PEM or PKCS#12; JKS files are not supported.").differs("JKS", "Balsa does not read Java's JKS format.").any().perListener(),
 	nullRow("ssl.truststore.location", String, PerBroker, "A PEM, DER or PKCS#12 file with the CA certificates that sign the certificates of clients and of other brokers.").any().perListener(),
 	brokerRow("ssl.truststore.type", String, PerBroker, "PEM", "Like ssl.keystore.type, but for the trust store.").differs("JKS", "Balsa does not read Java's JKS format.").any().perListener(),
 	passwordRow("ssl.key.password", "The password of an encrypted private key."),
 	passwordRow("ssl.keystore.password", "The password of a PKCS#12 key store."),
 	passwordRow("ssl.truststore.password", "The password of a PKCS#12 trust store."),
 	brokerRow("ssl.client.auth", String, PerBroker, "none",
-		"Whether clients must present a certificate: none, requested or required. A SASL_SSL listener uses only the value set with its own prefix, `listener.name.NAME.`.").
+		"Whether clients must present a certificate: none, requested or required. A SASL_SSL listener ignores this setting unless it is set as `listener.name.NAME.ssl.client.auth`.").
 		any().perListener(),
 	brokerRow("ssl.enabled.protocols", List, PerBroker, "TLSv1.2,TLSv1.3", "The TLS versions that clients may use.").any().perListener(),
 	brokerRow("ssl.principal.mapping.rules", String, ReadOnly, "DEFAULT",
@@ -46,7 +46,7 @@ var securitySettings = []*Setting{
 	brokerRow("sasl.oauthbearer.allow.unverified.audience", Boolean, ReadOnly, "false", "Whether to accept tokens for any audience if sasl.oauthbearer.expected.audience is not set.").any().perListener(),
 	brokerRow("sasl.oauthbearer.allow.unverified.issuer", Boolean, ReadOnly, "false", "Whether to accept tokens from any issuer if sasl.oauthbearer.expected.issuer is not set.").any().perListener(),
 	brokerRow("sasl.oauthbearer.sub.claim.name", String, ReadOnly, "sub", "The token claim that holds the user name.").any().perListener(),
-	brokerRow("connections.max.reauth.ms", Long, ReadOnly, "0", "How often a Kafka client must re-authenticate. At the same interval, an AMQP connection is closed if its user's password has changed. 0 disables both.").any().perListener(),
+	brokerRow("connections.max.reauth.ms", Long, ReadOnly, "0", "How often a Kafka client must re-authenticate. At this interval, the broker also checks each AMQP connection and closes it if its user's password has changed. 0 disables both.").any().perListener(),
 	brokerRow("connection.failed.authentication.delay.ms", Int, ReadOnly, "100", "How long the broker delays its response to a failed authentication. It is capped at 10 s.").any(),
 
 	brokerRow("authorizer.class.name", String, ReadOnly, "", "Set it to enable authorization with ACLs. If it is empty, every client may do everything.").
@@ -65,5 +65,5 @@ var securitySettings = []*Setting{
 		"The security of the HTTP port. `plaintext` has none. `tls` encrypts. `login` encrypts and requires authentication for every path except /healthz and /readyz.").
 		with(oneOf("plaintext", "tls", "login")),
 	nullRow("balsa.first.users.location", String, ReadOnly,
-		"A file with the cluster's initial users, in the format of `balsa user create --print`. The broker that bootstraps the cluster reads it, unless the cluster has ever had users.").any(),
+		"A file with the cluster's initial users, in the format of `balsa user create --print`. The broker that bootstraps the cluster reads the file, but only if the cluster has never had users.").any(),
 }

@@ -92,7 +92,7 @@ func (s *Server) Collectors() []prometheus.Collector {
 			prometheus.GaugeOpts(opts("partial_input_bytes", "Memory for requests, messages and AMQP transactions that clients have partly sent.")),
 			func() float64 { return float64(s.PartialInputBytes()) }),
 		prometheus.NewCounterFunc(
-			prometheus.CounterOpts(opts("evictions_total", "Connections closed to free memory for the partial input of other clients.")),
+			prometheus.CounterOpts(opts("evictions_total", "Connections closed because the memory for partly received requests and messages was exhausted.")),
 			func() float64 { return float64(s.budget.evictions.Load()) }),
 	}
 }

@@ -22,14 +22,14 @@ func (s *Service) count(c counter, n int64) { s.counts[c].Add(n) }
 
 var (
 	recordsDesc = prometheus.NewDesc("balsa_share_records_total",
-		"Records of share groups in the partitions that this broker leads: acquired, accepted, returned (released, or their lock was lost), rejected, exhausted (at the delivery limit), filtered.",
+		"Share group records in the partitions that this broker leads, by event: acquired, accepted, returned (released, or the lock was lost), rejected, exhausted (reached the delivery limit) or filtered.",
 		[]string{"event"}, nil)
 	expiredDesc   = prometheus.NewDesc("balsa_share_expired_locks_total", "Records whose consumers did not acknowledge them in time.", nil, nil)
-	lettersDesc   = prometheus.NewDesc("balsa_share_dead_letters_total", "Dead letters of share groups that this broker has written.", nil, nil)
-	failuresDesc  = prometheus.NewDesc("balsa_share_dead_letter_failures_total", "Attempts to write dead letters that failed. They are repeated.", nil, nil)
-	ledgersDesc   = prometheus.NewDesc("balsa_share_ledgers", "Pairs of a share group and a partition that this broker leads.", nil, nil)
-	unsettledDesc = prometheus.NewDesc("balsa_share_unsettled_records", "Records that were delivered and are not settled: held by a consumer, ready again, or dead and without their letter yet.", []string{"state"}, nil)
-	lagDesc       = prometheus.NewDesc("balsa_share_lag_records", "Records that share groups have not settled, summed over the groups and the partitions that this broker leads.", nil, nil)
+	lettersDesc   = prometheus.NewDesc("balsa_share_dead_letters_total", "Records that this broker has written to the dead-letter topics of share groups.", nil, nil)
+	failuresDesc  = prometheus.NewDesc("balsa_share_dead_letter_failures_total", "Failed attempts to write records to a dead-letter topic. The broker retries them.", nil, nil)
+	ledgersDesc   = prometheus.NewDesc("balsa_share_ledgers", "Share-partitions that this broker leads. There is one for each share group in each partition.", nil, nil)
+	unsettledDesc = prometheus.NewDesc("balsa_share_unsettled_records", "Delivered records that are not finished yet, by state: held (locked by a consumer), ready (waiting for redelivery) or dead (waiting to be written to the dead-letter topic).", []string{"state"}, nil)
+	lagDesc       = prometheus.NewDesc("balsa_share_lag_records", "Total lag of all share groups, in the partitions that this broker leads.", nil, nil)
 
 	events = map[counter]string{
 		acquiredRecords: "acquired", acceptedRecords: "accepted", returnedRecords: "returned", rejectedRecords: "rejected",
