@@ -12,9 +12,9 @@ import (
 
 const module = "github.com/balsa-broker/balsa"
 
-// floors ranks the packages, from the ground up. A name stands for the package and all below it, but for those that have a place of
-// their own. A package imports only packages of lower floors, or of its own name. The three front doors of one floor never import
-// each other.
+// floors lists the layers (floors) of packages, lowest first. Each name covers a package and its subpackages, except
+// subpackages that are listed separately. A package may import only packages on lower floors and packages covered by
+// the same name. In particular, the protocol servers kafka, amqp and admin never import each other.
 var floors = [][]string{
 	{"config", "protocol", "internal", "docs"}, // these import no other package of ours
 	{"segment"},
@@ -26,20 +26,21 @@ var floors = [][]string{
 	{"cluster/gossip"},
 	{"cluster/leaders"},
 	{"cluster/failover"},
-	{"cluster"}, // the replicas of this broker, and what happens to them
+	{"cluster"}, // manages the replicas of this broker
 	{"queue/ledger", "queue/message", "queue/refusal"},
 	{"queue/deadletter", "queue/host", "queue/router"},
 	{"queue/rpc"},
 	{"queue/options"},
 	{"queue/topology"},
-	{"queue/producer", "queue/consumer", "queue/leader"}, // they reach each other only through rpc and small interfaces
+	// These packages communicate only through queue/rpc and small interfaces.
+	{"queue/producer", "queue/consumer", "queue/leader"},
 	{"queue/inspect"},
 	{"queue"},
 	{"queue/share", "queue/queuetest"},
 	{"coordinator", "auth"},
-	{"listener"}, // what the front doors share: sockets, limits, quotas
+	{"listener"}, // shared by the protocol servers: sockets, limits, quotas
 	{"kafka", "amqp", "admin"},
-	{"operations"}, // a client of the front doors
+	{"operations"}, // a client of the protocol servers
 	{"console"},
 	{"server"},
 	{"cli/clientconf"},
@@ -52,8 +53,8 @@ var floors = [][]string{
 	{"docs/commandtest"}, // runs the commands of the manual
 }
 
-// forClients lists all that the clients api and operations may import. These packages hold data and algorithms, and no
-// part of a running broker.
+// forClients lists the only packages that the client packages api and operations may import. They contain data types
+// and algorithms, but no part of a running broker.
 var forClients = []string{"api", "cluster/meta", "cluster/plan", "config", "internal", "protocol"}
 
 // storeAMQP lists the packages below queue that may import AMQP's codec: message properties are stored in that encoding.
@@ -63,8 +64,8 @@ func floorOf(tree string) int {
 	return slices.IndexFunc(floors, func(f []string) bool { return slices.Contains(f, tree) })
 }
 
-// tree is the name in floors that a package of this module belongs to: "cluster/meta" for itself, "kafka" for all below kafka, ""
-// for main. Of a package that is on no floor it is the top folder.
+// tree returns the name in floors that covers a package of this module. For example, it returns "kafka" for all
+// subpackages of kafka, and "" for main. If no name covers the package, it returns the package's top-level directory.
 func tree(path string) string {
 	path = strings.TrimPrefix(strings.TrimPrefix(path, module), "/")
 	for name := path; name != ""; {
@@ -106,7 +107,7 @@ func TestFloors(t *testing.T) {
 				t.Errorf("%s: %s", p.ImportPath, msg)
 			}
 		}
-		// A test may stand on a higher floor than what it tests, never on a front door from the side.
+		// A test may import packages from higher floors, but not other packages from its own floor.
 		for _, imported := range append(p.TestImports, p.XTestImports...) {
 			if strings.HasPrefix(imported, module) && floorOf(tree(imported)) == floorOf(from) && tree(imported) != from {
 				t.Errorf("%s: its test imports %s of the same floor", p.ImportPath, imported)
@@ -115,7 +116,7 @@ func TestFloors(t *testing.T) {
 	}
 }
 
-// refuse says why a package of the tree from may not import a package; "" when it may.
+// refuse returns the reason why the packages covered by the name from may not import a package, or "" if they may.
 func refuse(from, imported string) string {
 	if imported != module && !strings.HasPrefix(imported, module+"/") {
 		return ""
@@ -129,14 +130,14 @@ func refuse(from, imported string) string {
 	case lower < 0:
 		return imported + " stands on no floor"
 	case upper == 0 && to == "internal":
-		return "" // internal holds what everyone may use
+		return "" // every package may import internal
 	case lower >= upper, (from == "api" || from == "operations") && !slices.Contains(forClients, to):
 		return "may not import " + imported
 	}
 	return ""
 }
 
-// The three front doors never meet, and no leaf stands on another: the check itself, on imports that must not be.
+// TestFloorsRefuse tests the import check itself, with examples of allowed and forbidden imports.
 func TestFloorsRefuse(t *testing.T) {
 	for _, c := range []struct {
 		from, imported string

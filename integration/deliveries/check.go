@@ -38,7 +38,8 @@ func (h *History) Check() []history.Violation {
 		publisher int
 		to        *Consumer
 	}
-	first := map[way]id{} // the latest message that was delivered for the first time
+	// first holds, for each publisher and consumer, the most recent message that was delivered with redelivered=false.
+	first := map[way]id{}
 	for _, name := range names {
 		m := h.messages[name]
 		if m.missing() {
@@ -88,7 +89,7 @@ func (h *History) Check() []history.Violation {
 	return out
 }
 
-// numberOf returns the number of the delivery with which a consumer first received a message.
+// numberOf returns the position of a message's first delivery among all deliveries to the given consumer.
 func (h *History) numberOf(name id, to *Consumer) int {
 	for _, d := range h.messages[name].deliveries {
 		if d.to == to && !d.redelivered {

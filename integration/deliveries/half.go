@@ -5,11 +5,12 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
-// With the style Half, the history also acts as the sender's database. The sender ends a transaction when its half
-// message is confirmed. If the broker checks a transaction that is still open, the sender rolls it back.
+// With the style Half, the history also acts as the sender's database. The sender commits or rolls back a transaction
+// when the broker confirms its half message. If the broker asks for the status of a transaction that is still open, the
+// sender rolls the transaction back.
 
-// Decisions delivers the properties of the decisions that the sender must publish. Some transactions get no decision,
-// so that the broker has to check them.
+// Decisions returns a channel of commit and rollback decisions, encoded as message properties, that the sender must
+// publish. Some decisions are left out, so that the broker has to ask for the status of those transactions.
 func (h *History) Decisions() <-chan []byte { return h.decisions }
 
 // endLocked ends the transaction of a half message that was confirmed.

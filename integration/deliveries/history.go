@@ -50,11 +50,11 @@ type message struct {
 	sent, confirmed time.Duration // since the start of the history; 0 if it has not happened
 	deliveries      []delivery
 
-	due       time.Duration // the earliest time at which it may be delivered
-	withheld  bool          // it must not be delivered
+	due       time.Duration // the earliest allowed delivery time
+	withheld  bool          // the message must not be delivered
 	ended     bool          // the transaction of a half message is over
 	committed time.Duration // when the transaction was committed
-	acked     time.Duration // when a consumer first acknowledged it
+	acked     time.Duration // when a consumer first acknowledged the message
 }
 
 // missing reports whether the message must be delivered but has not been.
@@ -76,11 +76,11 @@ type Consumer struct {
 	broker   int
 	prefetch int // 0 disables the prefetch check
 	got      []id
-	acked    []bool // by delivery
+	acked    []bool // one entry per delivery
 	settled  int
-	over     bool // it exceeded its prefetch
+	over     bool // the consumer exceeded its prefetch limit
 	clean    bool
-	doubtful bool // see Silent
+	doubtful bool // its acknowledgements may have had no effect; see History.Silent
 }
 
 // New returns an empty history that begins now.
@@ -114,7 +114,8 @@ func (h *History) Confirmed(publisher, seq int) {
 	}
 }
 
-// Consumer adds a consumer that is connected to a broker. It settles its deliveries in order.
+// Consumer adds a consumer that is connected to the given broker. The consumer must acknowledge or return its
+// deliveries in order.
 func (h *History) Consumer(name string, broker, prefetch int) *Consumer {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -123,7 +124,6 @@ func (h *History) Consumer(name string, broker, prefetch int) *Consumer {
 	return c
 }
 
-// Delivered records a delivery.
 func (c *Consumer) Delivered(value []byte, redelivered bool) {
 	h := c.h
 	h.mu.Lock()
@@ -172,7 +172,8 @@ func (c *Consumer) Closed() {
 }
 
 // Silent records that the queue's leader lost contact with a running broker for so long that it redelivered the
-// messages of that broker's consumers. Their acknowledgements then have no effect, and they are not notified.
+// messages held by that broker's consumers. The acknowledgements of these consumers then have no effect, and the
+// consumers are not notified.
 func (h *History) Silent(broker int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -181,8 +182,8 @@ func (h *History) Silent(broker int) {
 	}
 }
 
-// WrongClocks records that two brokers have a wrong clock at once. Delays use the median clock, so from now on they may
-// end early.
+// WrongClocks records that the clocks of two brokers are wrong at the same time. Delays use the median of the clocks,
+// so delayed messages may be delivered early from now on.
 func (h *History) WrongClocks() {
 	h.mu.Lock()
 	defer h.mu.Unlock()

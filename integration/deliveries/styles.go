@@ -31,7 +31,8 @@ func (s Style) String() string {
 const (
 	keys         = 64
 	longestDelay = 400 * time.Millisecond
-	// clockSlack is how far the median of the brokers' clocks may be ahead. They measure each other's clocks over a network with faults.
+	// clockSlack is how far the median of the brokers' clocks may be ahead of the true time. The median is inexact
+	// because the brokers measure each other's clocks over a faulty network.
 	clockSlack = 100 * time.Millisecond
 )
 
@@ -41,7 +42,7 @@ type Layout struct {
 	Binding *wire.QueueBind      // nil if no binding is needed
 	// Messages, and decisions about half messages, are published to Exchange with the routing key Key.
 	Exchange, Key string
-	Questions     string // the check queue of the style Half
+	Questions     string // the queue that receives transaction checks in the style Half
 }
 
 // Layout returns the layout for a queue of this name.

@@ -100,7 +100,6 @@ func (d *demo) figure(name, format string, args ...any) {
 	fmt.Fprintf(d.out, "        %s: %s\n", name, value)
 }
 
-// step returns the context for one step.
 func (d *demo) step() (context.Context, func()) { return context.WithTimeout(d.ctx, stepTimeout) }
 
 // balsa runs a command against the cluster, and prints the command and its output.
@@ -119,7 +118,8 @@ func (d *demo) balsa(args ...string) error {
 	return nil
 }
 
-// healthy prints the cluster's status until it reports no problem, because a broker may have stalled briefly.
+// healthy prints the cluster's status. It retries until the status reports no problem, because a broker may have
+// stalled briefly.
 func (d *demo) healthy() error {
 	ctx, cancel := d.step()
 	defer cancel()

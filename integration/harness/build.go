@@ -17,7 +17,8 @@ var (
 	errBuild  error
 )
 
-// Build returns the path of the binary under test: $BALSA_BIN, or one built once per process from this module.
+// Build returns the path of the binary under test. It uses $BALSA_BIN if that is set, and otherwise builds this module
+// once per process.
 func Build() (string, error) {
 	if p := os.Getenv("BALSA_BIN"); p != "" {
 		return p, nil

@@ -27,7 +27,8 @@ func (c *Cluster) ClientOpts(opts ...kgo.Opt) []kgo.Opt {
 		// The default of 20 retries would be used up before a new controller or coordinator is elected.
 		kgo.RequestRetries(10_000),
 		kgo.Dialer(c.dial),
-		// The client mistakes a broker that dies before its first response for one that requires authentication.
+		// Without this option, the client treats a broker that dies before its first response as requiring
+		// authentication, and gives up.
 		kgo.AlwaysRetryEOF(),
 	}, opts...)
 }
@@ -44,7 +45,8 @@ func (c *Cluster) CreateTopic(ctx context.Context, name string, partitions int32
 	var refused error
 	err = Until(ctx, 100*time.Millisecond, "create topic "+name, func() error {
 		_, err := adm.CreateTopic(ctx, partitions, replicas, configs, name)
-		if errors.Is(err, kerr.InvalidReplicationFactor) { // A broker that is briefly unresponsive counts as down.
+		// Retry, because a broker that is briefly unresponsive counts as down, which leaves too few brokers.
+		if errors.Is(err, kerr.InvalidReplicationFactor) {
 			return err
 		}
 		refused = err

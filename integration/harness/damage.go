@@ -16,7 +16,8 @@ func FileKinds() []string {
 	return []string{"active", "closed", "index", "state", "high-watermark", "checkpoint", "replica", "votes", "journal", "metadata", "identity"}
 }
 
-// Files lists the broker's files of a kind. Files of partitions are limited to topics whose name starts with topic.
+// Files lists the broker's files of one of the FileKinds. For partition files, it includes only the topics whose name
+// starts with the argument topic.
 func (n *Node) Files(kind, topic string) ([]string, error) {
 	logs := func(pattern string) ([]string, error) {
 		return filepath.Glob(filepath.Join(n.Dir, "topics", topic+"*", pattern))
@@ -91,7 +92,8 @@ func Truncate(rng *rand.Rand, path string) (string, error) {
 // Remove deletes a file.
 func Remove(_ *rand.Rand, path string) (string, error) { return "deleted", os.Remove(path) }
 
-// openWritten opens a file and returns the end of its last nonzero byte. The rest is preallocated space.
+// openWritten opens a file and returns the position after its last nonzero byte. The rest of the file is preallocated
+// space.
 func openWritten(path string) (*os.File, int64, error) {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {

@@ -39,7 +39,8 @@ func SmallDisk(dir, kind string, sizeMiB int) (unmount func() error, err error) 
 	}, nil
 }
 
-// Fill writes a file into the broker's data directory until only leave bytes are free, and returns the file's path.
+// Fill writes a file into the broker's data directory until the free space has shrunk to the argument leave, in bytes.
+// It returns the file's path.
 func (n *Node) Fill(leave int64) (string, error) {
 	path := filepath.Join(n.Dir, "filler")
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)

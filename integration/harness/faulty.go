@@ -43,7 +43,8 @@ func (n *Node) SetFaults(f Faults) error {
 	return os.Rename(tmp, n.faultsFile())
 }
 
-// faultySource is a package that is added to the faulty build. It cannot be internal, because bbolt imports it too.
+// faultySource is the source of a package that BuildFaulty adds to the build. The package cannot be internal, because
+// the patched bbolt imports it too.
 const faultySource = `// Package faulty disturbs syncs and the clock.
 package faulty
 
@@ -100,7 +101,8 @@ func Now() time.Time {
 // patch replaces a text that must occur exactly once in a file.
 type patch struct{ file, old, new string }
 
-// disturbed returns the patches that add the import of faultySource to a file and replace a text in it.
+// disturbed returns two patches for a file: one imports the package in faultySource, and the other replaces old with
+// new.
 func disturbed(file, old, new string) []patch {
 	return []patch{{file, "import (\n", "import (\n\t\"github.com/balsa-broker/balsa/faulty\"\n"}, {file, old, new}}
 }
@@ -121,8 +123,8 @@ var faultyPatches = slices.Concat(
 		"if err := faulty.Sync(db.path); err != nil {\n\t\treturn err\n\t}\n\treturn syscall.Fdatasync(int(db.file.Fd()))"),
 )
 
-// BuildFaulty builds the binary with syncs and a wall clock that SetFaults can disturb; everything else is the
-// product's own code. The binary is in dir.
+// BuildFaulty builds a balsa binary in dir into which SetFaults can inject sync and clock faults. The rest of the code
+// is unchanged.
 func BuildFaulty(dir string) (string, error) {
 	return buildPatched(dir, "balsa-faulty", faultyPatches, map[string]string{"faulty/faulty.go": faultySource})
 }

@@ -34,8 +34,8 @@ type Options struct {
 	Env []string
 	// Binary is the balsa binary. The default is the one that Build returns.
 	Binary string
-	// Listeners has the names of the listeners for Kafka clients, on loopback. The first listens at KafkaAddr. If it is
-	// nil, there is one listener.
+	// Listeners has the names of the Kafka listeners, all on loopback. The first one uses Node.KafkaAddr. If Listeners
+	// is nil, each broker has a single listener.
 	Listeners []string
 }
 
@@ -54,8 +54,8 @@ type Node struct {
 	ID                                           int
 	Dir                                          string
 	KafkaAddr, ClusterAddr, GossipAddr, HTTPAddr string
-	Log                                          string // the file with the output of all its processes
-	// Listeners has the addresses of Options.Listeners after the first, by name.
+	Log                                          string // the broker's log file, which is kept across restarts
+	// Listeners maps each name in Options.Listeners, except the first, to its address.
 	Listeners map[string]string
 	// Wrap is an optional command line that precedes the binary, such as strace.
 	Wrap []string
@@ -94,8 +94,8 @@ func New(o Options) (*Cluster, error) {
 	return c, nil
 }
 
-// Attach returns a Cluster for brokers that the caller runs, given their Kafka and HTTP addresses. Clients, loads and
-// the nodes' WaitReady work, but the brokers cannot be started or stopped through it.
+// Attach returns a Cluster for brokers that the caller runs, given their Kafka and HTTP addresses. The Cluster supports
+// clients, loads and Node.WaitReady, but cannot start or stop the brokers.
 func Attach(kafka, http []string) *Cluster {
 	c := &Cluster{o: Options{Nodes: len(kafka)}, dialer: net.Dialer{Timeout: time.Second}}
 	for i := range kafka {
@@ -104,7 +104,8 @@ func Attach(kafka, http []string) *Cluster {
 	return c
 }
 
-// Add prepares one more broker. One added after New joins the others and never bootstraps.
+// Add prepares another broker. A broker that is added after New joins the existing cluster and never bootstraps a new
+// one.
 func (c *Cluster) Add(id int) (*Node, error) {
 	n := &Node{ID: id, c: c, Dir: filepath.Join(c.o.Dir, fmt.Sprintf("broker-%d", id))}
 	n.Log = n.Dir + ".log"
@@ -189,7 +190,7 @@ func (n *Node) NewAddresses() error {
 	return nil
 }
 
-// addListeners finds ports for the listeners after the first.
+// addListeners finds ports for all listeners except the first.
 func (n *Node) addListeners() error {
 	if len(n.c.o.Listeners) < 2 {
 		return nil
@@ -206,7 +207,7 @@ func (n *Node) addListeners() error {
 	return nil
 }
 
-// listen is the value of --kafka-listen.
+// listen returns the value for --kafka-listen.
 func (n *Node) listen() string {
 	names := n.c.o.Listeners
 	if len(names) == 0 {
@@ -276,7 +277,7 @@ func (c *Cluster) Bootstrap() []string {
 	return out
 }
 
-// Addresses lists the addresses of one of Options.Listeners, of all brokers.
+// Addresses returns every broker's address for the named listener, which must be in Options.Listeners.
 func (c *Cluster) Addresses(listener string) []string {
 	if listener == c.o.Listeners[0] {
 		return c.Bootstrap()

@@ -41,7 +41,7 @@ func (c *Cluster) Partition(ctx context.Context, topic string, partition int32, 
 	return p, nil
 }
 
-// Leader returns the broker that leads a partition. It waits for one until ctx ends.
+// Leader returns the ID of a partition's leader. If there is no leader, it waits until ctx ends.
 func (c *Cluster) Leader(ctx context.Context, topic string, partition int32) (int32, error) {
 	leader := int32(-1)
 	err := Until(ctx, 20*time.Millisecond, "wait for a leader", func() error {
@@ -84,7 +84,7 @@ func (c *Cluster) WaitInSync(ctx context.Context, topic string, partition int32)
 	})
 }
 
-// Controller returns the broker that metadata names as the controller. It waits for one until ctx ends.
+// Controller returns the controller's ID from a Metadata response. If there is no controller, it waits until ctx ends.
 func (c *Cluster) Controller(ctx context.Context) (int32, error) {
 	controller := int32(-1)
 	err := Until(ctx, 20*time.Millisecond, "wait for a controller", func() error {
@@ -100,7 +100,7 @@ func (c *Cluster) Controller(ctx context.Context) (int32, error) {
 	return controller, err
 }
 
-// Brokers lists the brokers that metadata names.
+// Brokers returns the broker IDs from a Metadata response.
 func (c *Cluster) Brokers(ctx context.Context) ([]int32, error) {
 	m, err := c.Metadata(ctx, nil)
 	return m.Brokers.NodeIDs(), err

@@ -139,7 +139,7 @@ func (n *Network) IsolateRules(a int) []Rule {
 	return append(n.MuteRules(a), Rule{a, "INPUT ! -i lo -j DROP"})
 }
 
-// LossRules drop a share of the packets that a broker sends.
+// LossRules drop the given fraction of the packets that a broker sends.
 func (n *Network) LossRules(a int, share float64) []Rule {
 	return []Rule{{a, fmt.Sprintf("OUTPUT ! -o lo -m statistic --mode random --probability %.4f -j DROP", share)}}
 }
@@ -156,9 +156,9 @@ func (n *Network) Apply(rules []Rule) (undo func() error, err error) {
 	return func() error { return do("-D", rules) }, do("-A", rules)
 }
 
-// Delay delays the packets that a broker sends by delay ± 50 %, using netem. If the kernel lacks netem, it uses a tbf
-// queue of 256 kbit/s and that latency instead, so that packets wait under load. kind names the method. A broker can
-// have only one delay at a time.
+// Delay uses netem to delay the packets that a broker sends by the given duration ± 50 %. If the kernel lacks netem,
+// Delay uses a token bucket filter (tbf) with a rate of 256 kbit/s and the duration as its latency, so that packets
+// queue up under load. The result kind is "netem" or "tbf". A broker can have only one delay at a time.
 func (n *Network) Delay(a int, delay time.Duration) (kind string, undo func() error, err error) {
 	undo = func() error { return run(fmt.Sprintf("ip netns exec %s tc qdisc del dev eth0 root", n.ns(a))) }
 	ms := delay.Milliseconds()

@@ -23,7 +23,7 @@ type PipelineOptions struct {
 	Partitions       int32
 	// Rate is the number of records that the source writes per second. 0 means no limit.
 	Rate int
-	// KillEvery is the time from one kill to the next; the broker is started again after a second.
+	// KillEvery is the interval between broker kills. A killed broker is restarted after one second.
 	KillEvery time.Duration
 	Logf      func(format string, args ...any)
 }

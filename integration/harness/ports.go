@@ -9,12 +9,12 @@ import (
 	"sync"
 )
 
-// ports is the range from next to end that this process may hand out. It reserves the range against other test
-// processes by listening on the port just below it.
+// ports holds the range of ports, from ports.next to ports.end, that this process may hand out. The process reserves
+// the range by listening on the port just below it, so that other test processes choose another range.
 var ports struct {
 	sync.Mutex
 	next, end int
-	held      []net.Listener // until the process ends
+	held      []net.Listener // the listeners that reserve ranges; never closed
 }
 
 // FreePorts returns ports that are free for TCP and UDP. They lie below the ephemeral range, so that no outgoing

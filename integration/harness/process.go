@@ -23,7 +23,7 @@ func (n *Node) Start() error {
 	defer n.mu.Unlock()
 	if n.cmd != nil {
 		select {
-		case <-n.done: // it exited by itself
+		case <-n.done: // the previous process has exited
 		default:
 			return fmt.Errorf("broker %d runs already", n.ID)
 		}

@@ -24,11 +24,11 @@ type queueConsumer struct {
 	mu      sync.Mutex
 	client  *client.Client
 	seen    *deliveries.Consumer
-	pending int    // delivered and not settled
+	pending int    // the number of deliveries not yet acknowledged or requeued
 	last    uint64 // the tag of the last delivery
 }
 
-// A consumer requeues every returnEvery-th message, unless the message is a redelivery.
+// A consumer requeues one in every returnEvery messages, unless that message is a redelivery.
 const returnEvery = 97
 
 // consumeFrom consumes until the load has ended.
@@ -122,7 +122,7 @@ func (k *queueConsumer) close() error {
 	return err
 }
 
-// WaitProgress waits until every queue has confirmed and delivered a message since now.
+// WaitProgress waits until every queue has confirmed one more message and delivered one more message.
 func (l *QueueLoad) WaitProgress(ctx context.Context) error {
 	start := time.Now().UnixNano()
 	for _, q := range l.queues {
@@ -154,7 +154,8 @@ func (l *QueueLoad) ready(ctx context.Context, q *loadedQueue) (n uint32, err er
 	return n, err
 }
 
-// within waits for workers until ctx ends.
+// within waits for the workers to finish. If ctx ends first, it returns an error with the text in the argument
+// otherwise.
 func within(ctx context.Context, workers *sync.WaitGroup, otherwise string) error {
 	done := make(chan struct{})
 	go func() { workers.Wait(); close(done) }()
@@ -217,8 +218,8 @@ func (l *QueueLoad) Names() (names []string) {
 
 var silentBroker = regexp.MustCompile(`\bsilent=(\d+)`)
 
-// silentBrokers calls f for each running broker whose consumers' messages the queue's leader redelivered after losing
-// contact with it. It finds these brokers in the leaders' logs.
+// silentBrokers searches the brokers' logs for cases in which the queue's leader lost contact with a running broker and
+// redelivered the messages of that broker's consumers. It calls f with the ID of each such broker.
 func (c *Cluster) silentBrokers(queue string, f func(broker int)) {
 	for _, n := range c.Nodes {
 		b, _ := os.ReadFile(n.Log)
@@ -231,7 +232,7 @@ func (c *Cluster) silentBrokers(queue string, f func(broker int)) {
 	}
 }
 
-// readRest gets the messages that the consumers had not settled when they stopped.
+// readRest fetches the messages that were still unacknowledged when the consumers stopped.
 func (l *QueueLoad) readRest(ctx context.Context, q *loadedQueue) error {
 	return l.call(ctx, "read the rest of "+q.name, func(ctx context.Context, c *client.Client) error {
 		last := q.history.Consumer("the last reader", 0, 0)

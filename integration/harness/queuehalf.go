@@ -8,14 +8,16 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
-// decideFor publishes the decisions about a queue's half messages and answers the broker's checks, until the load ends.
+// decideFor publishes the commit and rollback decisions for a queue's half messages, and answers the broker's
+// transaction checks, until the load ends.
 func (l *QueueLoad) decideFor(q *loadedQueue) {
 	for l.consume.Err() == nil {
 		l.unexpected(l.decideOnce(q))
 	}
 }
 
-// decideOnce uses one connection. It needs no confirms, because the broker checks again if a decision is lost.
+// decideOnce does the work of decideFor on one connection. It needs no publisher confirms, because the broker asks
+// again if a decision is lost.
 func (l *QueueLoad) decideOnce(q *loadedQueue) error {
 	answers := make(chan []byte, 10_000)
 	c, _ := l.connect(l.consume, client.Options{Name: "sender of " + q.name, Delivered: func(d *client.Delivery) {

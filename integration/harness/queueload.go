@@ -23,7 +23,7 @@ type QueueLoad struct {
 	o      QueueLoadOptions
 	queues []*loadedQueue
 
-	publish, consume context.Context // cancelled in this order
+	publish, consume context.Context // publish is cancelled before consume
 	stopPublishing   context.CancelFunc
 	stopConsuming    context.CancelFunc
 	publishing       sync.WaitGroup
@@ -34,12 +34,13 @@ type QueueLoad struct {
 
 // QueueLoadOptions configure a QueueLoad. The defaults are 10 queues, messages of 100 B, 64 in flight and no pause.
 type QueueLoadOptions struct {
-	Prefix   string // of the queues' names
+	Prefix   string // the prefix of the queue names
 	Queues   int
 	Size     int
 	InFlight int
 	Pace     time.Duration // a publisher's pause between two messages
-	// The queues cycle through the styles below Styles, starting at FirstStyle. By default all queues are plain.
+	// Styles is the number of queue styles to use. The queues get these styles in turn, starting with FirstStyle. By
+	// default all queues are plain.
 	Styles, FirstStyle deliveries.Style
 }
 
@@ -74,7 +75,8 @@ func (c *Cluster) StartQueueLoad(ctx context.Context, o QueueLoadOptions) (*Queu
 		q := &loadedQueue{name: name, Layout: style.Layout(name), history: deliveries.New(style)}
 		err := l.call(ctx, "declare "+name, q.declare)
 		if err == nil {
-			// Below balsa.version 9, a declaration does not wait long for a stalled broker.
+			// Below balsa.version 9, queue.declare may return before a stalled broker knows the queue, so wait for all
+			// brokers.
 			err = c.WaitMetadata(ctx)
 		}
 		if err != nil {

@@ -79,7 +79,7 @@ func (n *Node) ClosedSegments(topic string, partition int32) (bytes int64, files
 	for _, f := range names[:max(len(names), 1)-1] {
 		fi, serr := os.Stat(f)
 		if serr != nil {
-			continue // merged meanwhile
+			continue // compaction has merged this segment in the meantime
 		}
 		bytes += fi.Size()
 		files++

@@ -12,9 +12,9 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
-// RoutingLoad checks that, under any fault, a confirmed message was routed by every binding whose bind-ok preceded it.
-// Each subscriber declares an exclusive queue and changes its bindings at one broker, and then publishes at all
-// brokers.
+// RoutingLoad checks that, under any fault, a confirmed message is routed by every binding that was confirmed (bind-ok)
+// before the message was published. Each subscriber declares an exclusive queue and changes its bindings through one
+// broker, and then publishes through all brokers.
 type RoutingLoad struct {
 	c       *Cluster
 	prefix  string
@@ -28,12 +28,12 @@ type RoutingLoad struct {
 
 const (
 	routingExchange = "amq.direct"
-	// subscriptionLimit is the timeout of one subscription. It outlasts most faults, so that a publish at a frozen
-	// broker is answered when the broker resumes.
+	// subscriptionLimit is the timeout of one call of subscribe. It is longer than most faults, so that a frozen broker
+	// can still confirm a message after it resumes.
 	subscriptionLimit = 20 * time.Second
 )
 
-// StartRoutingLoad starts a subscriber at each broker. Each pauses between two subscriptions.
+// StartRoutingLoad starts one subscriber per broker. Each subscriber sleeps for pause between subscriptions.
 func (c *Cluster) StartRoutingLoad(prefix string, pause time.Duration) *RoutingLoad {
 	l := &RoutingLoad{c: c, prefix: prefix}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
@@ -60,7 +60,8 @@ func (l *RoutingLoad) Finish() (confirmed int, err error) {
 	return int(l.confirmed.Load()), err
 }
 
-// subscribe runs one subscription at a broker.
+// subscribe declares and binds a queue through broker n, publishes, unbinds, publishes again, and checks the number of
+// messages in the queue.
 func (l *RoutingLoad) subscribe(ctx context.Context, n *Node) error {
 	name := fmt.Sprintf("%s-%d", l.prefix, l.subscriptions.Add(1))
 	// Connect before the binding changes, so that a broker can be frozen with an open connection.
@@ -86,13 +87,14 @@ func (l *RoutingLoad) subscribe(ctx context.Context, n *Node) error {
 	if _, err := client.Call[*wire.QueueUnbindOk](ctx, c, &wire.QueueUnbind{Queue: name, Exchange: routingExchange, RoutingKey: name}); err != nil {
 		return err
 	}
-	publishAtAll(ctx, publishers, name) // these must reach no queue
+	publishAtAll(ctx, publishers, name) // the binding is gone, so these messages must reach no queue
 	declare.Passive = true
 	ok, err := client.Call[*wire.QueueDeclareOk](ctx, c, declare)
 	if err != nil {
 		return err
 	}
-	// A broker that was paused may not know yet that its queue was deleted. A new binding proves that it was not.
+	// A broker that was frozen may not know yet that the queue was deleted, and would report a stale message count. If
+	// a new binding succeeds, the queue still exists.
 	if _, err := client.Call[*wire.QueueBindOk](ctx, c, &wire.QueueBind{Queue: name, Exchange: routingExchange}); err != nil {
 		return err
 	}

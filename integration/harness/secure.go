@@ -10,9 +10,8 @@ import (
 	"strings"
 )
 
-// Secure enables TLS, authentication and ACLs, as `balsa serve --secure` does. Only the HTTP port stays open, because
-// the harness uses it. SecureDir then has the files of `balsa cert create`, including a certificate for each named
-// client.
+// Secure enables TLS, authentication and ACLs, as `balsa serve --secure` does. Only the HTTP port stays unsecured,
+// because the harness uses it. Secure runs `balsa cert create` in SecureDir, with a certificate for each named client.
 func (o *Options) Secure(ctx context.Context, clients ...string) (err error) {
 	if o.Binary == "" {
 		if o.Binary, err = Build(); err != nil {
@@ -32,7 +31,7 @@ func (o *Options) Secure(ctx context.Context, clients ...string) (err error) {
 // SecureDir returns the directory with the certificates and passwords of a secured cluster.
 func (o *Options) SecureDir() string { return filepath.Join(o.Dir, "secure") }
 
-// SecureDir returns the SecureDir of the cluster's options.
+// SecureDir returns the directory with the cluster's certificates and passwords.
 func (c *Cluster) SecureDir() string { return c.o.SecureDir() }
 
 // AsAdmin runs a balsa command as the initial user of a secured cluster, and returns its output. The cluster needs a
@@ -53,5 +52,5 @@ func command(ctx context.Context, bin, input string, args ...string) (string, er
 	return string(out), err
 }
 
-// Binary is the balsa that the cluster runs.
+// Binary returns the path of the balsa binary that the cluster runs.
 func (c *Cluster) Binary() string { return c.o.Binary }

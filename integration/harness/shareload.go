@@ -21,13 +21,13 @@ import (
 const SharePartitions = 4
 
 // ShareLoad runs a producer and the members of a share group, and records what they see. The members send raw requests,
-// because a client library reveals neither when it requested a record nor which accept was confirmed.
+// because a client library reveals neither when it requested a record nor which acknowledgements the broker confirmed.
 type ShareLoad struct {
 	c    *Cluster
 	cl   *kgo.Client
 	id   [16]byte
-	name string        // of the topic, and of the group
-	pace time.Duration // between two batches of 20 records
+	name string        // the name of both the topic and the group
+	pace time.Duration // the pause between batches of 20 records
 
 	stopWriting, stopReading func()
 	closed                   sync.Once
@@ -48,8 +48,8 @@ type sharePlace struct {
 type sharedRecord struct {
 	value     string
 	counts    map[int16]bool
-	accepts   bool      // a member has sent an accept
-	confirmed time.Time // when the first accept was confirmed
+	accepts   bool      // a member has acknowledged the record with the type Accept
+	confirmed time.Time // when a broker first confirmed such an acknowledgement
 }
 
 // background runs f in n goroutines. stop cancels them and waits until they return.
@@ -125,7 +125,7 @@ func (h *ShareLoad) session(ctx context.Context, broker *kgo.Broker, member stri
 			idle = idle && len(p.AcquiredRecords) == 0
 		}
 		if idle {
-			// The broker answers immediately if it does not lead all partitions.
+			// Avoid a busy loop: the broker answers immediately if it does not lead all partitions.
 			_ = retry.Sleep(ctx, h.pace)
 		}
 	}
@@ -199,7 +199,8 @@ func (h *ShareLoad) settled(ctx context.Context) error {
 	return nil
 }
 
-// check returns the first violations. The group has settled all records, so a member must have accepted each one that was written.
+// check returns up to 20 violations. Call it when the group has no lag left. By then a member must have accepted every
+// record that was written.
 func (h *ShareLoad) check() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -239,7 +240,7 @@ func (c *Cluster) StartShareLoad(ctx context.Context, topic string, pace time.Du
 	return h, nil
 }
 
-// WaitProgress waits until n more accepts are confirmed in each partition.
+// WaitProgress waits until the brokers have confirmed n more accepted records in each partition.
 func (h *ShareLoad) WaitProgress(ctx context.Context, n int64) error {
 	for p := range h.accepted {
 		goal := h.accepted[p].Load() + n
@@ -256,8 +257,8 @@ func (h *ShareLoad) WaitProgress(ctx context.Context, n int64) error {
 	return nil
 }
 
-// Finish stops the producer, waits until the group has settled all records, and checks the history. All faults must
-// have ended. It returns the number of acknowledged records.
+// Finish stops the producer, waits until the group has no lag, and checks the history. All faults must have ended. It
+// returns the number of records that were written successfully.
 func (h *ShareLoad) Finish(ctx context.Context) (written int, err error) {
 	defer h.Stop()
 	h.stopWriting()

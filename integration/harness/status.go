@@ -33,7 +33,8 @@ type Status struct {
 	Local           []Replica `json:"local_replicas"`
 }
 
-// WaitMetadata waits until each running broker has the newest metadata that any of them has now.
+// WaitMetadata finds the newest metadata version among the running brokers, and waits until all of them have that
+// version.
 func (c *Cluster) WaitMetadata(ctx context.Context) error {
 	var newest uint64
 	for pass := range 2 {
@@ -174,7 +175,8 @@ func (n *Node) Metrics(ctx context.Context) (map[string]float64, error) {
 	if err != nil {
 		return nil, err
 	}
-	resp, err := (&http.Client{Timeout: 30 * time.Second}).Do(req) // thousands of partitions have tens of thousands of samples
+	// The timeout is long because a broker with thousands of partitions returns tens of thousands of samples.
+	resp, err := (&http.Client{Timeout: 30 * time.Second}).Do(req)
 	if err != nil {
 		return nil, err
 	}
@@ -202,8 +204,8 @@ func cutLast(s, sep string) (before, after string, found bool) {
 	return s, "", false
 }
 
-// Requests counts the requests that the running brokers have answered since they started, by API, and the errors in
-// their responses, by Kafka's error name.
+// Requests returns two sets of counters, summed over the running brokers since they started: requests by API name, and
+// errors in responses by Kafka error name.
 func (c *Cluster) Requests(ctx context.Context) (apis, errs map[string]int64, err error) {
 	apis, errs = map[string]int64{}, map[string]int64{}
 	for _, n := range c.Nodes {

@@ -17,12 +17,11 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// TransactionsOptions configure a run of transactions under faults. The defaults are 4 producers, 6 partitions and 30
-// s.
+// TransactionsOptions configure RunTransactions. The defaults are 4 producers, 6 partitions and 30 seconds.
 type TransactionsOptions struct {
 	Producers  int
 	Partitions int32
-	Duration   time.Duration // of the faults
+	Duration   time.Duration // how long faults are injected
 	Queue      bool          // the topic is a queue, whose AMQP consumer must receive exactly the committed records
 	Logf       func(format string, args ...any)
 }
@@ -62,7 +61,7 @@ type transactions struct {
 	queue *transactionsQueue // nil unless the topic is a queue
 
 	mu   sync.Mutex
-	done []map[int]*transacted // by producer: its transactions by number, from 1
+	done []map[int]*transacted // indexed by producer, then by transaction number (from 1)
 	bad  []error
 }
 
@@ -239,7 +238,7 @@ func (x *transactions) transact(ctx context.Context, cl *kgo.Client, producer, n
 	return nil
 }
 
-// offset commits n in the producer's group, as part of its transaction.
+// offset commits n as the offset of the producer's group, as part of the current transaction.
 func (x *transactions) offset(ctx context.Context, cl *kgo.Client, producer, n int) error {
 	id, epoch, err := cl.ProducerID(ctx)
 	if err != nil {

@@ -24,7 +24,7 @@ func (x *transactions) ended(ctx context.Context) error {
 	return Until(ctx, 200*time.Millisecond, "wait for the end of every transaction", func() error { return x.open(ctx, a) })
 }
 
-// open returns an error that names a transaction that is open, and nil if there is none.
+// open returns an error that describes an open transaction, or nil if all transactions have ended.
 func (x *transactions) open(ctx context.Context, a *kadm.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()

@@ -71,7 +71,8 @@ func (q *transactionsQueue) consume(ctx context.Context) {
 	}
 }
 
-// check waits until the consumer has every record that a read_committed reader gets. It must have no other record.
+// check waits until the AMQP consumer has received every record that a read_committed reader gets. It returns an error
+// if the consumer received any other record.
 func (q *transactionsQueue) check(ctx context.Context, final map[int32][]history.Final) error {
 	var others map[string]bool
 	err := Until(ctx, 100*time.Millisecond, "the queue delivers every committed record", func() error {

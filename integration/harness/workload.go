@@ -41,12 +41,12 @@ type Load struct {
 // LoadOptions configure a Load. The defaults are 2 producers, each with 64 records of 100 B in flight.
 type LoadOptions struct {
 	Producers, InFlight, RecordSize int
-	// Readers follow the log from the start.
+	// Readers is the number of consumers that read the topic from its start.
 	Readers int
 	// Pace is a producer's pause between two records. If it is 0, only InFlight limits the rate.
 	Pace time.Duration
-	// Delete is the interval at which DeleteRecords removes the older half of what the first reader has read from a
-	// partition. 0 disables it.
+	// Delete is the interval between DeleteRecords requests. Each request deletes the older half of the records that
+	// the first reader has read from one partition. 0 disables deletions.
 	Delete time.Duration
 }
 
@@ -129,7 +129,7 @@ func (c *Cluster) StartLoad(topic string, partitions int32, o LoadOptions) (*Loa
 func (l *Load) produce(ctx context.Context, cl *kgo.Client, producer int, o LoadOptions) {
 	defer l.wg.Done()
 	slots := make(chan struct{}, o.InFlight)
-	// The last record is sent after Stop, so Stop never succeeds against a cluster that is down.
+	// Send one more record after Stop is called, so that Stop fails if the cluster is down.
 	for seq, last := 0, false; !last; seq++ {
 		last = l.stopped.Load()
 		slots <- struct{}{}
@@ -238,9 +238,10 @@ func (l *Load) Gap(partition int32) time.Duration {
 	return time.Duration(g)
 }
 
-// WaitAcks waits until every partition has acknowledged something sent after now.
+// WaitAcks waits until every partition has acknowledged another record.
 func (l *Load) WaitAcks(ctx context.Context) error {
-	// A client without a producer ID may give up if its broker dies.
+	// First wait for each producer's first acknowledgement. A client that has no producer ID yet may give up if its
+	// broker dies.
 	for ; l.producers > 0; l.producers-- {
 		select {
 		case <-l.begun:

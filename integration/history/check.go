@@ -68,7 +68,9 @@ type log struct{ start, end int64 }
 
 // checkStarts compares the log start offsets with the deletions.
 func (h *History) checkStarts(ends map[int32]log) {
-	asked, done := map[int32]int32{}, map[int32]int32{} // the highest deletion of each partition
+	// For each partition, asked is the highest deletion that may have taken effect, and done is the highest deletion
+	// that was acknowledged.
+	asked, done := map[int32]int32{}, map[int32]int32{}
 	for id, o := range h.ops {
 		if o.action != deleteBelow || o.outcome == Failed {
 			continue

@@ -9,11 +9,11 @@ type Consumer struct {
 	h    *History
 	name int32
 	next map[int32]int64 // the offset that must come next, by partition
-	last map[int32]int32 // the operation that set next
+	last map[int32]int32 // the operation that last updated c.next, by partition
 	poll Pending
 }
 
-// Consumer returns a reader of that name. It reads no partition before Assign.
+// Consumer returns a new consumer with the given name. Call Assign before it reads a partition.
 func (h *History) Consumer(name string) *Consumer {
 	return &Consumer{h: h, name: h.name(name), next: map[int32]int64{}, last: map[int32]int32{}}
 }

@@ -7,16 +7,16 @@ import (
 
 // Violation is a broken guarantee, with the operations that prove it.
 type Violation struct {
-	Kind  string // see the package's comment
+	Kind  string // one of the kinds listed in the package comment
 	What  string
-	Proof []string // operations, rendered
+	Proof []string // descriptions of the operations
 }
 
 func (v Violation) String() string {
 	return strings.Join(append([]string{strings.ToUpper(v.Kind) + ": " + v.What}, v.Proof...), "\n    ")
 }
 
-// maxPerKind bounds the violations that are kept of one kind; the rest is counted.
+// maxPerKind limits how many violations of each kind are kept. Further violations are only counted.
 const maxPerKind = 20
 
 type findings struct {
@@ -45,7 +45,7 @@ func (c *cell) String() string {
 	return fmt.Sprintf("%d:%d", c.producer, c.seq)
 }
 
-// Violations returns what was found so far, without the checks that need the end of the history.
+// Violations returns the violations found so far. It omits the checks that need the complete history.
 func (h *History) Violations() []Violation {
 	h.mu.Lock()
 	defer h.mu.Unlock()

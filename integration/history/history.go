@@ -24,10 +24,11 @@ import (
 	"time"
 )
 
-// Outcome says how an operation ended, as its client knows it.
+// Outcome is the result of an operation as seen by its client.
 type Outcome uint8
 
-// A send with the outcome Unknown may have been stored. One that Failed has not been stored and never will be.
+// A send with the outcome Unknown may have been stored. A send with the outcome Failed has not been stored and never
+// will be.
 const (
 	Unknown Outcome = iota
 	OK
@@ -50,7 +51,7 @@ const (
 type op struct {
 	action     action
 	outcome    Outcome
-	process    int32 // the producer of a send; otherwise an index into names
+	process    int32 // the producer of a send; otherwise an index into History.names
 	seq        int32
 	partition  int32
 	offset     int64
@@ -60,7 +61,7 @@ type op struct {
 // cell identifies the record at an offset, and the poll that first saw it.
 type cell struct{ producer, seq, op int32 }
 
-// alien is the producer of a cell whose value no producer sent. seq is then the value's checksum.
+// alien is the value of cell.producer for a record that no producer sent. cell.seq then holds the record's checksum.
 const alien = -1
 
 // History records the operations on one topic. It is safe for concurrent use, and grows by about 100 bytes per record.
@@ -111,17 +112,17 @@ func (p Pending) Failed() { p.end(Failed, -1) }
 // Unknown records that the operation may have taken effect, or may still do so.
 func (p Pending) Unknown() { p.end(Unknown, -1) }
 
-// Send begins the send of Value(producer, seq, ...). A producer's sends are begun in the order of seq.
+// Send records the start of sending Value(producer, seq, ...). Each producer must call it in the order of seq.
 func (h *History) Send(producer, seq int, partition int32) Pending {
 	return h.invoke(op{action: send, process: int32(producer), seq: int32(seq), partition: partition, offset: -1})
 }
 
-// Delete begins a DeleteRecords: afterwards the log starts at offset or above.
+// Delete records the start of a DeleteRecords request that deletes the records below offset.
 func (h *History) Delete(admin string, partition int32, offset int64) Pending {
 	return h.invoke(op{action: deleteBelow, process: h.name(admin), partition: partition, offset: offset})
 }
 
-// End begins a ListOffsets request for the latest offset. Pass the answer to OK.
+// End records the start of a ListOffsets request for the latest offset. Pass the returned offset to Pending.OK.
 func (h *History) End(admin string, partition int32) Pending {
 	return h.invoke(op{action: endOffset, process: h.name(admin), partition: partition, offset: -1})
 }
@@ -158,7 +159,7 @@ func (h *History) Operations() int {
 	return len(h.ops)
 }
 
-// describe renders an operation as a proof shows it.
+// describe formats an operation for Violation.Proof.
 func (h *History) describe(id int32) string {
 	o := h.ops[id]
 	what := ""

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Value is the value of a producer's seq-th record, padded to size bytes. No two sends share one.
+// Value returns the unique value of a producer's record number seq, padded to size bytes.
 func Value(producer, seq, size int) []byte {
 	s := fmt.Sprintf("%d:%d:", producer, seq)
 	if len(s) < size {
@@ -15,7 +15,7 @@ func Value(producer, seq, size int) []byte {
 	return []byte(s)
 }
 
-// Parse is the inverse of Value. It fails on a value that Value did not make, down to the last byte of the padding.
+// Parse is the inverse of Value. It rejects values that Value did not create, including values with damaged padding.
 func Parse(v []byte) (producer, seq int, err error) {
 	parts := strings.SplitN(string(v), ":", 3)
 	if len(parts) != 3 || strings.Trim(parts[2], "x") != "" {

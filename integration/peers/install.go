@@ -76,7 +76,8 @@ func installJars(ctx context.Context, name string, artifacts ...string) (string,
 	if err := os.WriteFile(filepath.Join(dir, "pom.xml"), []byte(pom.String()), 0o644); err != nil {
 		return "", err
 	}
-	// The rename keeps an interrupted download from passing for an installation.
+	// Download into a temporary directory and rename it, so that an interrupted download is not mistaken for an
+	// installation.
 	partial := lib + ".partial"
 	err = download(ctx, dir, "Maven Central", "mvn", "--batch-mode", "--quiet", "dependency:copy-dependencies",
 		"-DoutputDirectory="+partial)

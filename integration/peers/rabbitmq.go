@@ -48,21 +48,23 @@ func (c *Cluster) startRabbitMQ(ctx context.Context, dir, prefix string, managem
 			return err
 		}
 	}
-	// The scripts in bin are wrappers that change into the installation, where a killed node would leave its dump.
+	// Avoid the wrapper scripts in bin. They change to the installation directory, where a killed node would leave its
+	// dump file.
 	bin, scripts := filepath.Join(prefix, "bin"), filepath.Join(prefix, "lib", "rabbitmq", "sbin")
 	env := append(os.Environ(), "HOME="+dir, "PATH="+bin+string(os.PathListSeparator)+os.Getenv("PATH"),
 		"ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT="+strconv.Itoa(ports[0]),
 		"RABBITMQ_CONF_ENV_FILE="+os.DevNull, "RABBITMQ_LOG_BASE="+dir,
 		"RABBITMQ_ENABLED_PLUGINS_FILE="+filepath.Join(dir, "plugins"),
 		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1}",
-		// The start script then replaces itself with the Erlang VM, so that the process that we start is the node.
+		// This variable makes the start script exec the Erlang VM, so that our child process is the node itself.
 		"RUNNING_UNDER_SYSTEMD=true")
 	in := func(cmd *exec.Cmd, more ...string) *exec.Cmd {
 		cmd.Dir, cmd.Env = dir, slices.Concat(env, more)
 		return cmd
 	}
 
-	// Without a running port mapper, the first node would start one as a daemon that outlives the cluster.
+	// Start Erlang's port mapper (epmd) here. Otherwise the first node would start it as a daemon that outlives the
+	// cluster.
 	epmd, err := c.start(in(exec.Command(filepath.Join(bin, "epmd"))), filepath.Join(dir, "epmd.log"))
 	if err != nil {
 		return err

@@ -16,11 +16,12 @@ type flapping struct {
 	PerHour    float64 `json:"terms_per_hour"`
 }
 
-// maxFlaps is how many new terms a cut link may cause in a partition, however long it lasts: one when leadership moves
-// away, and one when it returns after the link is restored.
+// maxFlaps is the maximum number of new Raft terms that one cut link may cause in a partition, however long the link
+// stays cut. One term starts when the leader moves away, and another when it moves back after the link is restored.
 const maxFlaps = 2
 
-// flap cuts one link under load for the given length, and counts the new terms. It does not delete its topic.
+// flap cuts one link under load for the given duration, and counts the new Raft terms. The caller must delete the
+// topic.
 func (e *environment) flap(length time.Duration) error {
 	e.topic = "flap"
 	e.log("one link is cut for %v", length)

@@ -18,11 +18,11 @@ import (
 type kind struct {
 	name        string
 	what        string
-	least, most time.Duration // the range of its duration
+	least, most time.Duration // the minimum and maximum duration of the fault
 	// alone is true if the fault never overlaps another one.
 	alone bool
-	// damages is true if the fault destroys data of one replica. All replicas must then be caught up before the fault,
-	// and are waited for after it.
+	// damages is true if the fault destroys data of one replica. The test then waits for all replicas to catch up, both
+	// before and after the fault.
 	damages bool
 	// rolled is true if the fault needs partitions with more than one segment.
 	rolled bool
@@ -180,7 +180,8 @@ var fullClusters = make(chan struct{}, 3)
 func full(count int) func(*environment, step, *harness.Node) (func() error, string, error) {
 	return func(e *environment, _ step, n *harness.Node) (func() error, string, error) {
 		release := func() {}
-		if count > 1 { // such a fault never overlaps another one of its cluster, so waiting cannot deadlock
+		// Waiting here cannot deadlock, because this fault never overlaps another fault in the same cluster.
+		if count > 1 {
 			fullClusters <- struct{}{}
 			release = sync.OnceFunc(func() { <-fullClusters })
 		}
@@ -193,7 +194,7 @@ func full(count int) func(*environment, step, *harness.Node) (func() error, stri
 			files, did, errs = append(files, file), append(did, m.ID), append(errs, err)
 		}
 		if errors.Join(errs...) != nil {
-			release() // the round ends without undoing the fault
+			release() // the round aborts and never calls the undo function
 		}
 		return func() error {
 			var errs []error

@@ -179,7 +179,7 @@ func copyFile(from, to string) error {
 	return os.WriteFile(to, b, 0o644)
 }
 
-// attack runs the suites, then the rounds.
+// attack runs the test suites, and then the rounds of fault injection.
 func attack(ctx context.Context, o options, sum *summary, work string, keep func() (string, error)) error {
 	end := time.Now().Add(o.duration)
 	rng := rand.New(rand.NewPCG(o.seed, 0))
@@ -233,8 +233,9 @@ func attack(ctx context.Context, o options, sum *summary, work string, keep func
 	return errors.Join(errs...)
 }
 
-// attackCluster creates a cluster in dir and starts rounds on it until begin ends. The first cluster also reports which
-// faults are unavailable, and starts with a test of one link that is cut for a long time.
+// attackCluster creates a cluster in dir and runs rounds of faults on it. It starts no new round after the context
+// begin has ended. If first is true, it also reports which faults are unavailable, and first tests a link that is cut
+// for a long time.
 func attackCluster(ctx, begin context.Context, o options, sum *summary, dir, bin string, first bool, keep func() (string, error)) error {
 	e, done, err := prepare(ctx, o, sum, dir, bin)
 	if err != nil {
@@ -270,7 +271,7 @@ func attackCluster(ctx, begin context.Context, o options, sum *summary, dir, bin
 }
 
 // copyEvidence copies the directory of a stopped cluster. It first removes the sockets that killed brokers have left,
-// at which os.CopyFS would stop.
+// because os.CopyFS cannot copy them.
 func copyEvidence(to, dir string) error {
 	err := filepath.WalkDir(dir, func(path string, entry os.DirEntry, err error) error {
 		if err == nil && entry.Type()&os.ModeSocket != 0 {

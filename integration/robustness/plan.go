@@ -11,13 +11,14 @@ import (
 	"time"
 )
 
-// step is one fault of a plan. All of its random choices are made with the plan, so that a seed reproduces it.
+// step is one fault of a plan. All of its random choices are made when the plan is created, so that a seed reproduces
+// the fault.
 type step struct {
 	kind      *kind
-	node      int // 1 to 3, or 0 for the current leader of partition
-	other     int // 1 or 2: the distance from node to the other broker of a link
+	node      int // the target broker, 1 to 3; 0 means the current leader of step.partition
+	other     int // 1 or 2; added to the target's ID (wrapping around) to get the other end of a link
 	partition int32
-	pause     time.Duration // before the fault
+	pause     time.Duration // the pause before the fault
 	hold      time.Duration // the duration of the fault
 	overlap   bool          // the next fault begins before this one ends
 	seed      uint64        // for the fault's own random choices
@@ -25,14 +26,15 @@ type step struct {
 
 func (s step) rng() *rand.Rand { return rand.New(rand.NewPCG(s.seed, 1)) }
 
-// plan lists the faults of a round.
+// plan lists the faults of a round. A round is one cycle of creating a topic, injecting faults under load and checking
+// the history.
 type plan struct {
 	round int
 	kinds []*kind
 	steps []step
 }
 
-// The size of every round.
+// These sizes are the same in every round.
 const (
 	brokers    = 3
 	partitions = 3
@@ -52,8 +54,8 @@ func newPlan(seed uint64, round int, from []*kind) plan {
 			p.kinds = append(p.kinds, k)
 		}
 	}
-	// Damage can stay undetected until the data is read. All damage of a round therefore hits one broker, which is a
-	// minority, and the next round uses a new topic.
+	// Damaged data can stay undetected until it is read. All damage in a round therefore hits the same broker, so that
+	// a majority stays intact. The next round uses a new topic.
 	victim := 1 + rng.IntN(brokers)
 	for range maxSteps {
 		k := p.kinds[rng.IntN(len(p.kinds))]

@@ -10,8 +10,8 @@ import (
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
-// queuesPerRound is the number of queues under load in a round. Concurrent clusters divide them, with at least two
-// each, because declaring and deleting queues takes time away from the faults.
+// queuesPerRound is the total number of queues under load. Concurrent clusters share this number, with at least two
+// queues each, because declaring and deleting queues takes time away from the faults.
 const queuesPerRound = 10
 
 // startQueues puts new queues under load: each has a publisher with confirms and two consumers with acks.

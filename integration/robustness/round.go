@@ -27,7 +27,7 @@ type environment struct {
 	noNet   error            // why links cannot be cut
 	noDisk  error            // why disks cannot be filled
 	sum     *summary
-	topic   string // of this round
+	topic   string // the topic of the current round
 	load    *harness.Load
 	queues  *harness.QueueLoad
 	delayed map[int]bool // brokers whose packets are delayed
@@ -48,7 +48,7 @@ type violation struct {
 	what  string
 	proof []string
 	round int    // the round in which it was found, or -1
-	only  string // the kinds from which the round was chosen, if they are fewer than the options allow
+	only  string // the value of -only that reproduces the round, if some kinds of faults were already complete
 }
 
 func (v *violation) Error() string { return v.what }
@@ -74,8 +74,8 @@ const (
 	stuckReplica = 90 * time.Second
 )
 
-// run performs one round. It puts a new topic under load, injects faults for about length, ends them, checks the
-// history and deletes the topic.
+// run performs one round. It puts a new topic under load, injects faults for about the given duration, ends the faults,
+// checks the history and deletes the topic.
 func (e *environment) run(p plan, length time.Duration) (err error) {
 	defer func() {
 		if v, ok := errors.AsType[*violation](err); ok {
@@ -200,7 +200,7 @@ func (e *environment) waitRolled() error {
 	return nil
 }
 
-// faults runs the plan's steps for about length.
+// faults runs the plan's steps for about the given duration.
 func (e *environment) faults(p plan, length time.Duration) error {
 	end := time.Now().Add(length)
 	var pending []func() error
@@ -212,7 +212,7 @@ func (e *environment) faults(p plan, length time.Duration) error {
 		pending = nil
 		return errors.Join(errs...)
 	}
-	together := 0 // the number of faults since none was active
+	together := 0 // the number of faults started since the cluster was last free of faults
 	for _, s := range p.steps {
 		if time.Now().After(end) || e.ctx.Err() != nil {
 			break
@@ -262,8 +262,8 @@ func (e *environment) faults(p plan, length time.Duration) error {
 	return flush()
 }
 
-// settle ends the active faults and waits until every partition accepts writes again. damaged is the broker that step s
-// acted on.
+// settle ends the active faults and waits until every partition accepts writes again. The argument damaged is the
+// broker that the step s acted on.
 func (e *environment) settle(flush func() error, s step, together int, damaged *harness.Node) error {
 	if err := flush(); err != nil {
 		return fmt.Errorf("ending %s: %w", s.kind.name, err)

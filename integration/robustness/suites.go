@@ -17,7 +17,7 @@ import (
 type suite struct {
 	name  string
 	what  string
-	share float64 // its fraction of the run's duration; it gets at least one pass
+	share float64 // the suite's fraction of the run's duration; it runs at least once
 	args  []string
 	env   func(rng *rand.Rand) []string
 }

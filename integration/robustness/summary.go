@@ -21,15 +21,15 @@ import (
 	"time"
 )
 
-// gaps has the number of faults of one kind, and for each fault the longest time without an acknowledgement on any
-// partition, in milliseconds.
+// gaps holds the results for one kind of fault: how often it was injected, and the write pause of each injection in
+// milliseconds. The write pause is the longest time without an acknowledgement on any partition.
 type gaps struct {
 	Faults int   `json:"faults"`
 	Millis []int `json:"gap_millis,omitempty"`
 }
 
-// summary is the result for one commit. It consists of several runs if the command was stopped and resumed with the same
-// -out. All clusters write to it: its own methods take the lock, and other code uses update.
+// summary is the result for one commit. It covers several runs if the command was stopped and resumed with the same
+// -out. All clusters write to the summary concurrently, so code outside its methods must use summary.update.
 type summary struct {
 	mu sync.Mutex // guards all fields
 
@@ -42,8 +42,8 @@ type summary struct {
 	Undecided  int              `json:"histories_undecided"`
 	Stuck      int              `json:"stuck_partitions"`
 	Flap       *flapping        `json:"single_cut_link,omitempty"` // the latest result
-	Suites     []suiteResult    `json:"suites,omitempty"`          // from the latest run that included them
-	Skipped    []string         `json:"skipped,omitempty"`         // by this run
+	Suites     []suiteResult    `json:"suites,omitempty"`          // from the latest run that included the suites
+	Skipped    []string         `json:"skipped,omitempty"`         // the kinds of faults that the current run skipped
 	Note       string           `json:"note,omitempty"`            // an explanation of the violations, from -note
 
 	found   []*violation
@@ -80,7 +80,8 @@ func readSummary(dir string) (*summary, error) {
 	return s, json.Unmarshal(b, s)
 }
 
-// newSummary starts a run. It continues the result in -out if that belongs to the same commit, and otherwise replaces it.
+// newSummary starts a run. It adds to the result stored in the -out directory if that result is for the same commit,
+// and otherwise replaces the result.
 func newSummary(o options) (*summary, error) {
 	s, err := readSummary(o.out)
 	if err != nil {
@@ -88,7 +89,7 @@ func newSummary(o options) (*summary, error) {
 	}
 	out, _ := exec.Command("git", "rev-parse", "--short", "HEAD").Output() // "" outside a repository
 	commit := strings.TrimSpace(string(out))
-	// An earlier run may have changed the pages in docs.
+	// Ignore changes in docs, because an earlier run may have rewritten its result pages there.
 	if changes, _ := exec.Command("git", "status", "--porcelain", "--", ":/", ":/!docs").Output(); len(changes) > 0 {
 		commit += "-dirty"
 	}
@@ -108,7 +109,7 @@ func (s *summary) current() *runInfo { return s.Runs[len(s.Runs)-1] }
 // overlapping is the name under which faults that overlap are counted.
 const overlapping = "several at once"
 
-// maxGaps limits how many gaps of each kind are kept. Later ones are dropped.
+// maxGaps limits how many write pauses are kept for each kind of fault. Later pauses are dropped.
 const maxGaps = 1000
 
 func (s *summary) kind(name string) *gaps {
@@ -132,7 +133,7 @@ func (s *summary) fault(kind string) {
 	})
 }
 
-// below returns the kinds that were injected fewer than each times, counting all runs.
+// below returns the kinds of faults whose number of injections, over all runs, is less than the argument each.
 func (s *summary) below(each int, of []*kind) (out []*kind) {
 	s.update(func() {
 		for _, k := range of {
@@ -207,7 +208,7 @@ func count(n int) string {
 	return fmt.Sprintf("%s,%03d", count(n/1000), n%1000)
 }
 
-// page returns the summary as Markdown. It adds the runs up to one result.
+// page returns the summary as Markdown, with the totals of all runs.
 func (s *summary) page() string {
 	var commits, seeds []string
 	var seconds float64

@@ -12,24 +12,24 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// The stored content. None of it expires, however old an archive is.
+// These constants describe the data in the archives. None of the data expires, however old an archive is.
 const (
 	orders     = "orders"     // three partitions of several segments each
 	balances   = "balances"   // compacted
 	payments   = "payments"   // written in transactions
 	quick      = "quick"      // flush.policy=replicated
-	partitions = 3            // of orders
-	perPart    = 600          // records in each partition of orders
+	partitions = 3            // the number of partitions of the topic orders
+	perPart    = 600          // the number of records in each of these partitions
 	accounts   = 10           // the number of keys in balances
 	updates    = 40           // the number of records per key
-	group      = "readers"    // its committed offset in partition p of orders is 100 + p
-	client     = "bulk"       // has a quota
-	quota      = 123456789.0  // its producer_byte_rate
-	maxMessage = "2000000"    // max.message.bytes of orders
+	group      = "readers"    // has committed the offset 100 + p in partition p of the topic orders
+	client     = "bulk"       // a client ID that has a quota
+	quota      = 123456789.0  // the producer_byte_rate of that client
+	maxMessage = "2000000"    // max.message.bytes of the topic orders
 	txID       = "accounting" // transactional id
 )
 
-// order is the value of a record of orders. It compresses well, so that the archives are small.
+// order returns the value of a record in the topic orders. The value compresses well, which keeps the archives small.
 func order(p int32, i int) string {
 	return fmt.Sprintf("order %d of partition %d %s", i, p, strings.Repeat(".", 5000))
 }

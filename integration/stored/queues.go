@@ -21,13 +21,14 @@ const (
 	exchange = "events"   // a topic exchange
 	jobs     = "jobs"     // received messages 0 to 49, of which the first ten are acknowledged
 	expiring = "expiring" // its one message has expired
-	failed   = "failed"   // has that message as a dead-lettered message
+	failed   = "failed"   // holds the dead-lettered message from the queue expiring
 	urgent   = "urgent"   // has priorities
 	short    = "short"    // a policy limits it to two messages
 	user     = "alice"
 )
 
-// ruleHosts are the hosts of the stored ACLs. A new ACL may not use the second one, but a stored ACL must survive.
+// ruleHosts are the hosts of the stored ACLs. New ACLs may not use "localhost", but a stored ACL with that host must
+// survive an upgrade.
 var ruleHosts = []string{"*", "localhost"}
 
 // queueClient is a connection in confirm mode that publishes one message at a time.

@@ -9,15 +9,16 @@ import (
 	"strings"
 )
 
-// ginkgoSuite describes a suite that uses Ginkgo. go test sees one test there, so the specs are read from Ginkgo's report.
+// ginkgoSuite describes a suite that uses Ginkgo. go test reports such a suite as a single test, so the results of the
+// specs are read from Ginkgo's own report.
 type ginkgoSuite struct {
 	omitted []omission
 }
 
-// omission names specs that are not run, by a regular expression for their full text, and says why.
+// omission excludes the specs whose full text matches a regular expression, and gives the reason.
 type omission struct{ specs, reason string }
 
-// flags are those of the test binary.
+// flags returns the Ginkgo flags for the test binary.
 func (g *ginkgoSuite) flags(report string) []string {
 	flags := []string{"-ginkgo.no-color", "-ginkgo.json-report=" + report}
 	for _, o := range g.omitted {
@@ -26,7 +27,7 @@ func (g *ginkgoSuite) flags(report string) []string {
 	return flags
 }
 
-// read returns the result of the specs. ran is what go test said.
+// read returns the results of the specs in the report file. The argument ran is the result that go test reported.
 func (g *ginkgoSuite) read(report string, ran result) (result, error) {
 	var suites []struct {
 		SpecReports []struct {

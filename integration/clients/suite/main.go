@@ -1,6 +1,8 @@
-// Command suite runs the test suite of a client library, as its authors publish it, against brokers of its own: franz-go's kgo and watermill-kafka,
-// which speak Kafka, amqp091-go and watermill-amqp, which speak AMQP, and rabbit-hole, which uses RabbitMQ's management API. It exits with 1 when a
-// test failed or when the requests that prove that the suite exercised what it should did not arrive, with 2 when it could not run.
+// Command suite runs a client library's own tests against brokers that it starts. The libraries are franz-go's kgo and
+// watermill-kafka (Kafka), amqp091-go and watermill-amqp (AMQP), and rabbit-hole (RabbitMQ's management API).
+//
+// It exits with status 1 if a test failed or the brokers did not receive the expected requests, and with status 2 if it
+// could not run the tests.
 package main
 
 import (
@@ -32,60 +34,64 @@ type options struct {
 	timeout, moves             time.Duration
 	short                      bool
 	set                        []string
-	modfile                    string // for go test; set if the suite has a patch
+	modfile                    string // go test's -modfile, set if the library is patched
 }
 
-// suite is a published package of tests.
+// suite describes how to run the tests of one client library.
 type suite struct {
 	pkg  string
-	tags string // for go test
-	// module is the directory of the module that requires pkg; "": the current one.
+	tags string // build tags for go test
+	// module is the directory of the Go module that requires pkg. Empty means the current directory.
 	module string
 	env    func(c *harness.Cluster, o options) []string
 	// patch, if set, is applied to the client library.
 	patch *patch
-	// secured suites run against brokers that encrypt, ask for a login and check rights (secure.go).
+	// secured makes the brokers use TLS, authentication and ACLs (see secure.go).
 	secured bool
-	// apart are tests that cannot run with env: they run with envApart.
+	// apart lists the tests that cannot run with the environment from env. They run separately, with the environment
+	// from envApart.
 	apart    []string
 	envApart func(c *harness.Cluster, o options) []string
-	// http is where the tests look for the first broker's HTTP port; "": they do not.
+	// http is the fixed address at which the tests expect the first broker's HTTP port, if they use that port.
 	http string
-	// amqp is where the tests look for the first broker's AMQP port; "": they do not.
+	// amqp is the fixed address at which the tests expect the first broker's AMQP port, if they require one.
 	amqp string
-	// set are settings of the brokers, and prepare creates what the tests expect to exist.
+	// set holds broker settings. prepare creates the resources that the tests expect to exist.
 	set     []string
 	prepare func(ctx context.Context, c *harness.Cluster) error
 	// specs is set for a suite that uses Ginkgo (ginkgo.go).
 	specs *ginkgoSuite
-	// must are the APIs whose requests have to arrive; mustNot those that a suite which ran as meant does not send.
+	// must lists the Kafka APIs for which the brokers must receive at least one request.
 	must []string
-	// refuse are texts of the tests' output that mean that a test passed without having checked anything.
+	// refuse lists strings whose presence in the output means that a test passed without checking anything.
 	refuse []string
-	// hasty matches the names of tests that give the brokers little time. They fail now and then on a busy machine, and get further tries.
+	// hasty matches the names of tests with very short timeouts. These tests sometimes fail on a busy machine, so they
+	// are retried.
 	hasty *regexp.Regexp
-	// timedOut matches what a hasty test prints when its time limit has passed. A test that fails in another way gets no
-	// further try. Nil: every failure of a hasty test counts as a timeout.
+	// timedOut matches the output of a test that has timed out. A test that matches hasty is retried only if its output
+	// matches timedOut. If timedOut is nil, every failure counts as a timeout.
 	timedOut *regexp.Regexp
 }
 
-// pinnedModule has the suites that their authors run with amqp091-go 1.10, a version that many programs still use. With 1.17
-// two specs of rabbit-hole fail by chance, because that client can close a NotifyClose channel before it sends the error.
+// pinnedModule is the module for the suites that their authors run with amqp091-go 1.10, which many programs still use.
+// With 1.17, two specs of rabbit-hole fail at random, because that version can close a NotifyClose channel before it
+// sends the error.
 const pinnedModule = "suite/pinned"
 
 var suites = map[string]suite{
 	"kgo": {
 		pkg: "github.com/twmb/franz-go/pkg/kgo",
 		env: kgoSecured, secured: true, prepare: allowKgo,
-		// It has a dialer of its own, which kgo does not take together with TLS.
+		// This test sets its own dialer, which kgo does not accept together with a TLS configuration.
 		apart: []string{"TestIssue769"}, envApart: kgoPlain,
-		// The suite takes its KIP-848 parts as skipped when the broker does not have it, and the client goes back to the
-		// classic protocol by itself: only the requests tell.
+		// If a broker lacks KIP-848, the suite skips those parts and the client silently falls back to the classic
+		// protocol. Only the requests that the brokers received show whether the new protocol was tested.
 		must: []string{
 			"JoinGroup", "SyncGroup", "Heartbeat", "LeaveGroup", "OffsetCommit", "OffsetFetch", "FindCoordinator",
 			"ConsumerGroupHeartbeat", "InitProducerID", "TxnOffsetCommit", "EndTxn", "DeleteGroups",
 			"ShareGroupHeartbeat", "ShareFetch", "ShareAcknowledge", "DescribeShareGroupOffsets", "AlterShareGroupOffsets", "DeleteShareGroupOffsets",
-			"CreateTopics", "DeleteTopics", "Produce", "Fetch", "SASLAuthenticate", // with those above, a reason for each of kgoRights
+			// The requests in this list also show that each ACL in kgoRights is needed.
+			"CreateTopics", "DeleteTopics", "Produce", "Fetch", "SASLAuthenticate",
 		},
 		refuse: []string{"skipping validation", "does not support share groups"},
 		hasty:  regexp.MustCompile(`^Test(Issue769|Issue648|DirectPartitionPurge|ConsumeMaxDecompressBatchBytes)$`),
@@ -105,8 +111,9 @@ var suites = map[string]suite{
 		env: func(c *harness.Cluster, _ options) []string {
 			return []string{"AMQP_URL=amqp://guest:guest@" + c.Bootstrap()[0] + "/"}
 		},
-		http: "127.0.0.1:15672", // connections are listed and ended by RabbitMQ's management API
-		// These allow 100 to 250 ms for a delivery, a confirm or a return, and one slow fsync takes longer.
+		// The tests list and close connections through RabbitMQ's management API.
+		http: "127.0.0.1:15672",
+		// These tests wait only 100 to 250 ms for a delivery, a confirm or a return. One slow fsync takes longer.
 		hasty: regexp.MustCompile(`^Test(` + strings.Join([]string{
 			"CorruptedMessageIssue7", "IntegrationCancel", "IntegrationChannelClosing", "IntegrationConfirm", "IntegrationConsumeCancel",
 			"IntegrationConsumeCancelWithContext", "IntegrationConsumeFlow", "IntegrationExchangeToExchangeBindAndUnbind",
@@ -163,7 +170,7 @@ func main() {
 }
 
 func run(ctx context.Context, s suite, o options) (failed bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, tries*o.timeout+5*time.Minute) // with the start
+	ctx, cancel := context.WithTimeout(ctx, tries*o.timeout+5*time.Minute) // plus time for startup
 	defer cancel()
 	data, err := os.MkdirTemp("", "balsa-suite-")
 	if err != nil {
@@ -202,7 +209,8 @@ func run(ctx context.Context, s suite, o options) (failed bool, err error) {
 		if address == "" {
 			continue
 		}
-		free, err := net.Listen("tcp", address) // otherwise the tests would speak to whoever has it
+		// Check that the port is free. Otherwise the tests would connect to another process.
+		free, err := net.Listen("tcp", address)
 		if err != nil {
 			return true, err
 		}
@@ -273,7 +281,7 @@ func run(ctx context.Context, s suite, o options) (failed bool, err error) {
 	return failed, nil
 }
 
-// runAll runs the suite, and after it the tests that need another environment.
+// runAll runs the suite, and then the tests in s.apart with their own environment.
 func runAll(ctx context.Context, s suite, c *harness.Cluster, o options, keep string) (result, error) {
 	together, apart := o, o
 	var names []string
@@ -298,7 +306,7 @@ func runAll(ctx context.Context, s suite, c *harness.Cluster, o options, keep st
 	return t.plus(t2), err
 }
 
-// plus is what two runs said together.
+// plus combines the results of two runs.
 func (r result) plus(o result) result {
 	r.passed += o.passed
 	r.failed, r.skipped, r.refused = append(r.failed, o.failed...), append(r.skipped, o.skipped...), append(r.refused, o.refused...)
@@ -306,12 +314,12 @@ func (r result) plus(o result) result {
 	return r
 }
 
-// tries is how often a hasty test may run.
+// tries is the maximum number of runs of a test that fails on its own short timeout.
 const tries = 3
 
-// runPatiently runs tests, and then again those that failed and are hasty.
+// runPatiently runs the tests, and retries the tests with short timeouts (s.hasty) that timed out.
 func runPatiently(ctx context.Context, s suite, c *harness.Cluster, o options, file string) (result, error) {
-	var before result // of the tests that do not run again
+	var before result // the results of the tests that are not run again
 	for try := 1; ; try++ {
 		t, err := goTest(ctx, s, c, o, fmt.Sprintf("%s-%d.txt", file, try))
 		names := t.again(s.hasty, s.timedOut)
@@ -321,7 +329,7 @@ func runPatiently(ctx context.Context, s suite, c *harness.Cluster, o options, f
 		fmt.Println("\nonce more, for they timed out and give the brokers little time:", strings.Join(names, " "))
 		if t.ended {
 			o.run = "^(" + strings.Join(names, "|") + ")$"
-		} else { // a panic took the others with it: all of them again
+		} else { // A panic aborted the run, so repeat all tests.
 			t.passed, t.skipped = 0, nil
 		}
 		t.failed, t.exit = nil, nil
@@ -340,17 +348,17 @@ func table(m map[string]int64) string {
 	return b.String()
 }
 
-// result is what a run of go test said.
+// result is the outcome of one run of go test.
 type result struct {
 	passed          int
 	failed, skipped []string
 	refused         []string
-	printed         map[string]string // by failed test
-	ended           bool              // all tests ran: none took the others with it
+	printed         map[string]string // the output of each failed test
+	ended           bool              // all tests ran; no panic aborted the run
 	exit            error
 }
 
-// again returns the tests that failed, if all of them are hasty and have timed out.
+// again returns the failed tests to retry. It returns nil unless every failed test matches hasty and has timed out.
 func (r *result) again(hasty, timedOut *regexp.Regexp) (names []string) {
 	for _, failed := range r.failed {
 		name, _, _ := strings.Cut(failed, "/")
@@ -364,7 +372,7 @@ func (r *result) again(hasty, timedOut *regexp.Regexp) (names []string) {
 	return names
 }
 
-// goTest runs the suite and prints what its failed tests printed; all of the output goes to a file too.
+// goTest runs the suite once. It prints the output of failed tests, and writes the complete output to file.
 func goTest(ctx context.Context, s suite, c *harness.Cluster, o options, file string) (result, error) {
 	r := result{printed: map[string]string{}}
 	args := []string{"test", "-json", "-count=1", "-timeout", o.timeout.String()}
@@ -392,7 +400,7 @@ func goTest(ctx context.Context, s suite, c *harness.Cluster, o options, file st
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir = s.module
 	cmd.Env = append(os.Environ(), s.env(c, o)...)
-	// An interrupt or the end of the time: go test hands it on to the tests.
+	// On cancellation or timeout, send an interrupt, which go test passes on to the tests.
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = 20 * time.Second
 	cmd.Stderr = os.Stderr
@@ -418,7 +426,7 @@ func goTest(ctx context.Context, s suite, c *harness.Cluster, o options, file st
 	return r, nil
 }
 
-// reason is what a skipped test said, in one line.
+// reason returns the output of a skipped test as one line.
 func reason(printed string) string {
 	said := []string{":"}
 	for line := range strings.Lines(printed) {
@@ -429,7 +437,7 @@ func reason(printed string) string {
 	return strings.Join(said, " ")
 }
 
-// maxKept bounds what is kept of a test's output until its end.
+// maxKept limits how many bytes of output are kept in memory for each running test.
 const maxKept = 64 << 10
 
 func (r *result) read(out io.Reader, all io.Writer, refuse []string) error {
@@ -451,7 +459,7 @@ func (r *result) read(out io.Reader, all io.Writer, refuse []string) error {
 			if e.Action == "build-output" || e.Test == "" {
 				fmt.Print(e.Output)
 			}
-			r.ended = r.ended || e.Test == "" && e.Output == "FAIL\n" // a panic does not get there
+			r.ended = r.ended || e.Test == "" && e.Output == "FAIL\n" // not printed after a panic
 			if p := printed[e.Test] + e.Output; len(p) <= maxKept {
 				printed[e.Test] = p
 			}

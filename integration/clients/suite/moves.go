@@ -13,8 +13,9 @@ import (
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
-// moveLeaders gives all partitions another leader again and again, with a pause between; 0: never. The coordinators of groups move too. The
-// function that it returns ends that, and fails if no client has met a former leader.
+// moveLeaders repeatedly moves the leaders of all partitions, which also moves the group coordinators. It sleeps for
+// pause between moves, and does nothing if pause is 0. The returned function stops the moves, and returns an error if
+// no client received NOT_LEADER_OR_FOLLOWER.
 func moveLeaders(ctx context.Context, c *harness.Cluster, pause time.Duration) (end func() error) {
 	if pause == 0 {
 		return func() error { return nil }
@@ -48,8 +49,8 @@ func moveLeaders(ctx context.Context, c *harness.Cluster, pause time.Duration) (
 	}
 }
 
-// rotate makes the second replica of each partition the preferred one, and has it lead. It returns how many do. Errors do not matter: the
-// tests make and delete topics meanwhile.
+// rotate makes the second replica of each partition the preferred replica and elects it as leader. It returns the
+// number of successful elections. Errors are ignored, because the tests create and delete topics at the same time.
 func rotate(ctx context.Context, adm *kadm.Client) (moved int) {
 	topics, _ := adm.ListTopicsWithInternal(ctx)
 	var order kadm.AlterPartitionAssignmentsReq

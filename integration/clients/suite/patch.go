@@ -47,7 +47,8 @@ var amqp091CallRace = &patch{
 `,
 }
 
-// apply writes a patched copy of the module into dir. It returns a file for the flag -modfile that selects the copy.
+// apply writes a patched copy of the module into dir. It returns the path of a go.mod file that uses the copy, for go
+// test's -modfile flag.
 func (p *patch) apply(ctx context.Context, dir string) (modfile string, err error) {
 	out, err := exec.CommandContext(ctx, "go", "list", "-f", "{{.Module.Dir}}", p.module).Output()
 	if err != nil {

@@ -10,9 +10,9 @@ import (
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
-// rabbitHole is the suite of the Go client for RabbitMQ's management API. Its addresses are fixed. The AMQP port asks for a
-// login and checks ACLs, so the users and permissions that the API has created must work. The HTTP port has no login,
-// because that would need TLS.
+// rabbitHole is the test suite of the Go client for RabbitMQ's management API. The tests use fixed addresses. The AMQP
+// port requires authentication and checks ACLs, which tests the users and permissions created through the API. The HTTP
+// port has no authentication, because that would require TLS.
 var rabbitHole = suite{
 	pkg: "github.com/michaelklishin/rabbit-hole/v3", module: pinnedModule,
 	env:  func(*harness.Cluster, options) []string { return nil },
@@ -35,7 +35,8 @@ var rabbitHole = suite{
 
 const noFederation = "Balsa does not have the federation plugin"
 
-// prepareRabbitHole does what the suite's own script bin/ci/before_build.sh does with rabbitmqctl.
+// prepareRabbitHole creates the users, virtual host and permissions that the suite's own script,
+// bin/ci/before_build.sh, creates with rabbitmqctl.
 func prepareRabbitHole(ctx context.Context, c *harness.Cluster) error {
 	const everything = `{"configure": ".*", "write": ".*", "read": ".*"}`
 	for _, put := range [][2]string{

@@ -9,18 +9,20 @@ import (
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
-// kgo's tests connect by TLS, and show a certificate. Those of SCRAM log in by a listener without TLS. Both are the user kgo.
+// kgoListeners are the brokers' listeners. Most of kgo's tests connect over TLS with a client certificate, and the
+// SCRAM tests use a listener without TLS. In both cases the user is kgo.
 var kgoListeners = []string{"SSL", "SASL_PLAINTEXT", "SASL_SSL", "PLAINTEXT"}
 
 const kgoPassword = "the password of kgo"
 
-// kgoRights are the arguments of `balsa acl allow` for all that the suite does: a program that makes and deletes topics and groups of any name, writes, reads,
-// and uses transactions. Describe comes with each of them. Nothing on the cluster is among them, and only the settings of groups.
+// kgoRights are the ACLs that the suite needs, as arguments of `balsa acl allow`. The tests create and delete topics
+// and groups with arbitrary names, produce, consume and use transactions. Each of these permissions implies Describe.
+// The user kgo has no permission on the cluster, and may change only the settings of groups.
 var kgoRights = [][]string{
 	{"kgo", "create,delete,write,read", "--topic", "*"},
 	{"kgo", "read,delete,alter-configs", "--group", "*"},
 	{"kgo", "write", "--transactional-id", "*"},
-	// Of the suite itself: the tests that run apart, and the metrics.
+	// The anonymous user runs the tests that cannot use TLS, and reads the metrics.
 	{"ANONYMOUS", "create,delete,write", "--topic", "*"},
 	{"ANONYMOUS", "describe", "--cluster"},
 }
@@ -28,13 +30,14 @@ var kgoRights = [][]string{
 func secure(ctx context.Context, o *harness.Options) error {
 	o.Listeners = kgoListeners
 	o.Set = append([]string{"listener.name.ssl.ssl.client.auth=required", "ssl.principal.mapping.rules=RULE:^CN=(.*)$/$1/"}, o.Set...)
-	// TestShareGroupETL expects that no record is given up, while some of its consumers release all that they get, or close with what they
-	// have fetched ahead. Now and then five of them in a row meet the same record, which is the default limit.
+	// TestShareGroupETL expects that no record reaches the delivery limit. However, some of its consumers release every
+	// record, or close with prefetched records. Occasionally this happens to one record five times in a row, which is
+	// the default limit.
 	o.Set = append([]string{"group.share.delivery.count.limit=10"}, o.Set...)
 	return o.Secure(ctx, "kgo")
 }
 
-// allowKgo creates the suite's user and gives it its rights.
+// allowKgo creates the suite's user and its ACLs.
 func allowKgo(ctx context.Context, c *harness.Cluster) error {
 	if _, err := c.AsAdmin(ctx, kgoPassword, "user", "create", "kgo", "--password-file", "-"); err != nil {
 		return err
