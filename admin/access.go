@@ -11,8 +11,8 @@ import (
 	"github.com/balsa-broker/balsa/auth"
 )
 
-// routePermissions has the operation on the cluster that each route needs. A route with the operation 0 is public, or
-// checks permissions itself. Only super users may use a route that is not listed.
+// routePermissions maps each route to the ACL operation that a client needs on the cluster resource. The value 0 marks
+// a route that is public or checks permissions itself. Only super users may use a route that is not listed.
 var routePermissions = map[string]kmsg.ACLOperation{
 	"GET /{$}": 0, "GET /healthz": 0, "GET /readyz": 0, "GET " + manualRoot: 0, "GET " + manualRoot + "/{page...}": 0,
 

@@ -39,7 +39,7 @@ func (s *Server) log(w http.ResponseWriter, _ *http.Request) {
 	_, _ = s.o.Log.WriteTo(w) // fails only if the client has disconnected
 }
 
-// Metadata returns the metadata that n has, for Options.Metadata.
+// Metadata returns broker n's copy of the cluster metadata. It implements Options.Metadata.
 func Metadata(n Node) *api.MetadataStatus {
 	img := n.Image()
 	out := &api.MetadataStatus{ClusterID: img.ClusterID, Version: img.Version}

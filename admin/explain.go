@@ -13,9 +13,11 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// access responds with the state of authorization. With the parameters user, operation, resource and name it explains
-// an authorization decision instead. The parameter host is the client's address; without it only rules for all hosts
-// apply. A queue or an exchange accepts the parameter vhost, and a write to an exchange accepts a routing key.
+// access responds with the broker's authorization status. If the query has the parameters user, operation, resource and
+// name, it instead explains whether that user is allowed the operation.
+//
+// The optional parameter host is the client's address; without it, only ACLs for all hosts apply. The parameter vhost
+// applies to queues and exchanges, and key is the routing key of a write to an exchange.
 func (s *Server) access(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	if !query.Has("user") {
@@ -40,8 +42,8 @@ func (s *Server) access(w http.ResponseWriter, r *http.Request) {
 	writeResult(w, out, nil)
 }
 
-// explain asks the guard about the resource in a query. Write on a queue or an exchange means publishing to it. It
-// returns false for an unknown resource type.
+// explain returns the guard's decision on op for the resource that the query names. The Write operation on a queue or
+// an exchange means publishing to it. The second result is false for an unknown resource type.
 func explain(g *auth.Guard, id auth.Identity, op kmsg.ACLOperation, query url.Values) (auth.Decision, bool) {
 	vhost, name := cmp.Or(query.Get("vhost"), meta.DefaultVHost), query.Get("name")
 	publishes := op == kmsg.ACLOperationWrite

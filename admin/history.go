@@ -10,13 +10,13 @@ import (
 
 const (
 	historyPoints = int(time.Hour / api.HistoryStep)
-	// maxSeries bounds the lag series that a broker keeps. Each needs at most 3 KiB. Further partitions have no
-	// history.
+	// maxSeries limits the number of lag time series that a broker keeps. Each needs at most 3 KiB. Partitions beyond
+	// the limit have no history.
 	maxSeries = 10_000
 	maxStuck  = 20
 )
 
-// Counters is a snapshot of a broker's counters, which run from its start.
+// Counters is a snapshot of a broker's counters, which are cumulative since the broker started.
 type Counters struct {
 	Broker      int32
 	At          time.Time
@@ -42,10 +42,10 @@ type QueueCounters struct {
 type History struct {
 	mu           sync.Mutex // guards all fields
 	step         uint32     // the number of calls of Record
-	before, last Counters   // the snapshots of the last two steps
+	before, last Counters   // the snapshots passed to the last two calls of Record
 	curves       api.RateHistory
 	groups       map[string]*groupHistory
-	series       int // the number of series in groups
+	series       int // the number of lag series stored in h.groups
 	queues       map[GroupPartition]stall
 	queueCharts  map[string]*queueHistory // by topic
 	stuck        []api.StuckGroup
@@ -74,7 +74,8 @@ func (h *History) Record(now Counters, groups []GroupSample, stuckAfter time.Dur
 	h.recordQueueCharts(now.Queues)
 }
 
-// Pulse returns the current load of the broker. curves and topics select optional parts.
+// Pulse returns the current load of the broker. The result includes the rate history if curves is true, and the rates
+// per topic if topics is true.
 func (h *History) Pulse(now Counters, curves, topics bool) *api.Pulse {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -20,12 +20,12 @@ type GroupPartition struct {
 type GroupSample struct {
 	Group   string
 	Members int
-	// Share is true for a share group. Its start offset stays at an unacknowledged record even while later ones are
-	// settled.
+	// Share is true for a share group. A share group's start offset does not move past an unacknowledged record, even
+	// while later records are acknowledged.
 	Share      bool
 	Partitions []PartitionSample
-	// Owners maps each partition to its assigned member. All partitions without an entry are treated as those of one
-	// member.
+	// Owners maps each partition to its assigned member. Partitions without an entry are treated as if they all
+	// belonged to one member.
 	Owners map[GroupPartition]string
 }
 
@@ -37,12 +37,12 @@ type PartitionSample struct {
 }
 
 type groupHistory struct {
-	step        uint32 // the last step that included the group
+	step        uint32 // the value of History.step when the group was last sampled
 	total       series
-	known       int64 // the last total, over the partitions whose leaders responded
+	known       int64 // the latest total lag of the partitions whose leaders responded
 	partitions  map[GroupPartition]*partitionHistory
 	lastMember  time.Time // when the group last had a member; zero if never
-	lagOfMember int64     // the total lag at lastMember
+	lagOfMember int64     // the group's total lag at the time in lastMember
 }
 
 type partitionHistory struct {
@@ -51,18 +51,18 @@ type partitionHistory struct {
 	last int64 // the lag in the previous step
 	stall
 	committed int64     // the committed offset in the previous step
-	advanced  time.Time // when the committed offset last changed; zero if not since sampling began
+	advanced  time.Time // when the committed offset last changed; zero if no change was seen
 }
 
-// series stores only the steps in which a value changed, so an idle partition needs one point. A nil series was not
-// started because of maxSeries.
+// series is a time series that stores a point only when the value changes, so an idle partition needs one point. A
+// series stays nil if the limit maxSeries was reached before its first point.
 type series []lagPoint
 
 type lagPoint struct{ step, lag uint32 }
 
 const unknownLag = math.MaxUint32
 
-// add records the lag of the current step, unless that would start a series beyond maxSeries.
+// add records the current lag in s. It does nothing if s is new and the broker already has maxSeries series.
 func (h *History) add(s *series, lag int64) {
 	if *s == nil {
 		if h.series == maxSeries {
@@ -132,7 +132,7 @@ func (h *History) Lag(group string, parts []GroupPartition) *api.LagHistory {
 	return out
 }
 
-// Lags returns the groups that were behind at the last step, with their lag.
+// Lags returns the lag of each group that had any lag in the latest sample.
 func (h *History) Lags() map[string]int64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -198,18 +198,19 @@ func (h *History) recordGroup(now time.Time, g *groupHistory, sample GroupSample
 		total = -1
 	}
 	h.add(&g.total, total)
-	// A group without members is watched only if they left within the last hour and its lag has grown since.
+	// A group without members can count as stuck only if its last member left within the past hour and its lag has
+	// grown since then.
 	watched := sample.Members > 0 || (now.Sub(g.lastMember) < time.Hour && total > g.lagOfMember)
 	if sample.Members > 0 {
 		g.lastMember, g.lagOfMember = now, total
 	}
-	advancing := map[string]bool{} // by member
+	advancing := map[string]bool{} // the members that have recently advanced an offset
 	for _, s := range sample.Partitions {
 		p := g.partitions[s.GroupPartition]
 		if p == nil {
 			p = &partitionHistory{committed: s.Committed}
 			g.partitions[s.GroupPartition] = p
-			if known { // the first commit in this partition
+			if known { // the group was sampled before, so this is its first commit in the partition
 				p.advanced = now
 			}
 		}
@@ -230,7 +231,7 @@ func (h *History) recordGroup(now time.Time, g *groupHistory, sample GroupSample
 			})
 		}
 	}
-	// A consumer may catch up one partition at a time. While it advances in any partition, it is not stuck in the
-	// others.
+	// A consumer may catch up one partition at a time. As long as it advances in one of its partitions, it does not
+	// count as stuck in the others.
 	return slices.DeleteFunc(stuck, func(p api.StuckPartition) bool { return advancing[sample.Owners[GroupPartition{p.Topic, p.Partition}]] })
 }

@@ -8,10 +8,10 @@ import (
 )
 
 const (
-	// maxQueueCharts bounds the queues whose history a broker keeps. Each needs at most 12 KiB, and an idle one far
-	// less.
+	// maxQueueCharts limits the number of queues for which a broker keeps a history. A history needs at most 12 KiB,
+	// and far less if the queue is idle.
 	maxQueueCharts = 2000
-	// rateScale lets a series, which stores whole numbers, keep one decimal of a rate.
+	// Rates are multiplied by rateScale to keep one decimal place, because a series stores integers.
 	rateScale = 10
 )
 

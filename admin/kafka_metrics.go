@@ -148,7 +148,7 @@ func (c *kafkaCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// gauge adds a metric. It keeps one more than maxKafkaSeries, so that the caller can detect an overflow.
+// gauge adds a metric. It stops at maxKafkaSeries+1 metrics, so that the caller can tell that the limit was exceeded.
 func (c *kafkaCollector) gauge(d *prometheus.Desc, v int64, labels ...string) {
 	if len(c.metrics) <= maxKafkaSeries {
 		for i, l := range labels {

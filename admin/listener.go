@@ -22,7 +22,8 @@ func (s *Server) Serve(socket net.Listener) error {
 	return nil
 }
 
-// isHealthCheck reports whether a request is the probe of a supervisor or load balancer. A request with a body is not.
+// isHealthCheck reports whether a request is a health probe from a supervisor or load balancer. A request with a body
+// never counts as a probe.
 func isHealthCheck(r *http.Request) bool {
 	return (r.URL.Path == "/healthz" || r.URL.Path == "/readyz") && r.ContentLength == 0
 }

@@ -91,8 +91,8 @@ func ManualPage(name string) (title string, body template.HTML, err error) {
 	return pageTitle(source), template.HTML(html), err
 }
 
-// pageSource returns the file in docs/ and the source of a page. Examples of names are "install", "design/segment",
-// "design" for the README of that directory, and "" for the index.
+// pageSource returns the file name of a page, relative to docs/, and its Markdown source. Examples of page names are
+// "install", "design/segment", "design" (the README of that directory) and "" (the index).
 func pageSource(name string) (file string, source []byte, err error) {
 	for _, file := range []string{name + ".md", path.Join(name, "README.md")} {
 		if source, err = fs.ReadFile(docs.Pages, file); err == nil {
@@ -148,7 +148,7 @@ type linkTransformer struct{}
 
 func (linkTransformer) Transform(doc *ast.Document, _ markdown.Reader, ctx parser.Context) {
 	file, _ := ctx.Get(fileKey).(string)
-	_ = ast.Walk(doc, func(n ast.Node, entering bool) (ast.WalkStatus, error) { // the function returns no error
+	_ = ast.Walk(doc, func(n ast.Node, entering bool) (ast.WalkStatus, error) { // the callback never returns an error
 		if link, ok := n.(*ast.Link); ok && entering {
 			link.Destination = []byte(pageLink(file, string(link.Destination)))
 		}

@@ -35,7 +35,7 @@ const (
 
 // sections splits the manual into sections on first use.
 var sections = sync.OnceValue(func() (all []ManualSection) {
-	_ = fs.WalkDir(docs.Pages, ".", func(file string, _ fs.DirEntry, _ error) error { // the files are in the binary
+	_ = fs.WalkDir(docs.Pages, ".", func(file string, _ fs.DirEntry, _ error) error { // cannot fail, because the files are embedded in the binary
 		if source, err := fs.ReadFile(docs.Pages, file); err == nil && strings.HasSuffix(file, ".md") {
 			all = append(all, sectionsOf(file, source)...)
 		}

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// maxLagPartitions bounds the partitions of one request for lag history.
+// maxLagPartitions limits how many partitions one request for lag history may name.
 const maxLagPartitions = 100
 
 func (s *Server) pulse(w http.ResponseWriter, r *http.Request) {

@@ -48,11 +48,12 @@ type Options struct {
 	// Config provides /v1/config. The result must not contain secrets.
 	Config func() any
 	// Recovery provides /v1/recovery. It plans the recovery of a partition that cannot elect a leader, and executes the
-	// plan if accept is true. node is the broker whose log is used, or -1 for the best log. Partition -1 selects all
-	// partitions of the topic that need recovery, and topic "" selects all topics; the result is then a list.
+	// plan if accept is true. The argument node is the broker whose log is used, or -1 to choose the best log. If
+	// partition is -1, it covers all partitions of the topic that need recovery, and if topic is empty, it covers all
+	// topics. In both cases the result is a list.
 	Recovery func(ctx context.Context, topic string, partition, node int32, accept bool) (any, error)
-	// Rebuild provides /v1/rebuild. It checks whether a broker's replica can be rebuilt from the others, and starts the
-	// rebuild if do is true.
+	// Rebuild provides /v1/rebuild. It checks whether a broker's replica can be rebuilt from the other replicas, and
+	// starts the rebuild if the argument `do` is true.
 	Rebuild func(ctx context.Context, topic string, partition, node int32, do bool) (any, error)
 	// Broker provides /v1/brokers. It applies an action to a broker and returns that broker's state.
 	Broker func(ctx context.Context, node int32, do api.BrokerAction) (any, error)
@@ -65,11 +66,11 @@ type Options struct {
 	Traffic func() any
 	// Clients provides /v1/clients.
 	Clients Clients
-	// History provides /v1/pulse. Counters returns the current counters for it.
+	// History provides /v1/pulse. Counters returns the broker's current counters, which that route also needs.
 	History  *History
 	Counters func() Counters
-	// Console wraps all other routes of the port, including their authentication, because the console has its own
-	// login. Handler does not include it.
+	// Console serves the web console and passes all other requests to the handler that it is given. It runs before the
+	// port's authentication, because the console has its own login. Server.Handler does not include the console.
 	Console func(others http.Handler) http.Handler
 	// Management returns the handler of package management, or nil while the broker is starting.
 	Management func() http.Handler
@@ -77,10 +78,11 @@ type Options struct {
 	Guard *auth.Guard
 	// Pprof serves Go's profiles under /debug/pprof/.
 	Pprof bool
-	// Security applies to the port only. Callers of Handler must put the client's identity into the request context.
+	// Security applies only to the HTTP port. Callers of Server.Handler must put the client's identity into the request
+	// context themselves.
 	Security Security
-	// Listener accepts, limits and encrypts the connections of Serve. If it is nil, one with the default limits is
-	// used.
+	// Listener accepts, limits and encrypts the connections of Serve. If it is nil, Serve creates a listener with the
+	// default limits.
 	Listener *listener.Server
 	Version  string
 	Logger   *slog.Logger // defaults to slog.Default()

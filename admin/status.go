@@ -25,14 +25,15 @@ type Node interface {
 	ReplicaError(t meta.TopicID, p int32) error // why the replica is not open
 	DiskFull(id int32) bool
 	Security(id int32) api.Security
-	Voters() []int32 // of the controller quorum
+	Voters() []int32 // the voting members of the controller quorum
 	Leader(t meta.TopicID, p int32) (cluster.Leader, bool)
 	InSync(t meta.TopicID, p int32) []int32
 	Damaged(node int32) []api.ReplicaFailure // the failed replicas that a broker reported
 	Clock() (offset time.Duration, distrust error)
 }
 
-// maxNamed bounds the affected partitions that a status lists. The counts include all of them.
+// maxNamed limits how many affected partitions a status lists by name. The counts still include all affected
+// partitions.
 const maxNamed = 1000
 
 func replicaStatus(topic string, id int32, st partition.Status) api.ReplicaStatus {
@@ -109,7 +110,7 @@ func Summary(n Node, minISR func(*meta.Topic) int) *api.ClusterStatus {
 		s.Clock.Suspended = distrust.Error()
 	}
 	at, voters := map[int32]int{}, n.Voters()
-	// After a restart without a controller, only the voters are known.
+	// If this broker has restarted and there is no controller, it knows only the voters of the controller quorum.
 	ids := slices.Concat(slices.Collect(maps.Keys(img.Brokers)), voters)
 	slices.Sort(ids)
 	for _, id := range slices.Compact(ids) {
@@ -178,8 +179,9 @@ func Summary(n Node, minISR func(*meta.Topic) int) *api.ClusterStatus {
 
 // health is the state of a partition as one broker sees it.
 type health struct {
-	leader                   int32 // -1 if there is none
-	replicas, living, inSync int   // inSync counts the leader's in-sync replicas that are on live brokers
+	leader int32 // -1 if there is none
+	// living counts the replicas on live brokers, and inSync counts those of them that the leader considers in sync.
+	replicas, living, inSync int
 }
 
 // offline reports whether too few replicas are alive to elect a leader.
@@ -217,7 +219,7 @@ func minISROf(minISR func(*meta.Topic) int, t *meta.Topic) int {
 // result is cached for topics that do not set it.
 func MinISR(b func() *config.Broker) func(*meta.Topic) int {
 	type resolved struct {
-		of       *config.Broker // immutable, so a change yields a new pointer
+		of       *config.Broker // the configuration that replicas was resolved from; any change yields a new pointer
 		replicas int
 	}
 	var usual atomic.Pointer[resolved]

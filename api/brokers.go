@@ -51,19 +51,20 @@ type BrokerState struct {
 	Alive      bool   `json:"alive"`
 	Leads      int    `json:"leads"`
 	Replicas   int    `json:"replicas"`         // the number of partitions with a replica on the broker
-	Moving     int    `json:"moving,omitempty"` // how many of those are being moved away
+	Moving     int    `json:"moving,omitempty"` // the number of replicas that are being moved off the broker
 	Voter      bool   `json:"controller_voter"`
 	Controller bool   `json:"controller"`
-	// Temporary counts the exclusive and non-durable queues on the broker. They cannot move, so Leads and Replicas omit
-	// them.
+	// Temporary counts the exclusive and non-durable queues on the broker. These queues cannot be moved, so the fields
+	// Leads and Replicas do not count them.
 	Temporary int `json:"temporary_queues,omitempty"`
-	// Waiting counts the steps that are blocked. Waits lists the first of them with their reasons.
+	// Waiting counts the steps of the drain or decommission that are blocked. Waits lists the first few of these steps,
+	// each with its reason.
 	Waiting int            `json:"waiting"`
 	Waits   []meta.Waiting `json:"waits,omitempty"`
 }
 
-// Done reports whether no drain or decommission is in progress. It may have finished, or another operator may have
-// canceled it.
+// Done reports whether the broker has no drain or decommission in progress. The operation may have finished, or another
+// operator may have canceled it.
 func (s *BrokerState) Done() bool {
 	return s.State == StateActive || s.State == StateDrained || s.State == StateDecommissioned
 }

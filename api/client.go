@@ -21,8 +21,8 @@ const Timeout = 40 * time.Second
 
 const maxResponseBytes = 256 << 20
 
-// A request that changes something must have the header of its route, with the value "yes". This prevents cross-site
-// request forgery, because a web page cannot make a browser send these headers.
+// A request that changes something must set one of these headers to "yes", depending on its route. This prevents
+// cross-site request forgery, because a web page cannot make a browser send these headers.
 const (
 	BrokerHeader  = "X-Balsa-Broker"           // for /v1/brokers and /v1/clients
 	RebuildHeader = "X-Balsa-Rebuild"          // for /v1/rebuild
@@ -77,17 +77,18 @@ func (c Client) Get(ctx context.Context, path string, out any) error {
 	return err
 }
 
-// Do sends in as JSON, decodes the response into out, and returns the status. Both in and out may be nil.
+// Do sends the argument `in` as JSON, decodes the response into `out`, and returns the HTTP status. Both arguments may
+// be nil.
 func (c Client) Do(ctx context.Context, method, path string, in, out any) (status int, err error) {
 	return c.call(ctx, method, path, "", in, out)
 }
 
-// Raw returns the status and at most limit bytes of the body. No status counts as an error.
+// Raw returns the HTTP status and at most limit bytes of the body. It does not turn an error status into an error.
 func (c Client) Raw(ctx context.Context, method, path string, limit int64) (body []byte, status int, err error) {
 	return c.send(ctx, method, path, "", nil, limit)
 }
 
-// call is Do with the name of a confirmation header, which may be empty.
+// call is like Do, but also sets the named confirmation header, such as BrokerHeader. The name may be empty.
 func (c Client) call(ctx context.Context, method, path, header string, in, out any) (status int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()

@@ -25,7 +25,7 @@ type ClusterStatus struct {
 	UnderReplicated AffectedPartitions `json:"under_replicated"` // fewer in-sync replicas than replicas
 	UnderMinISR     AffectedPartitions `json:"under_min_isr"`    // too few in-sync replicas for acks=all
 	Leaderless      AffectedPartitions `json:"leaderless"`
-	Offline         AffectedPartitions `json:"offline"`               // leaderless, with too few live replicas to elect
+	Offline         AffectedPartitions `json:"offline"`               // no leader, and too few live replicas to elect one
 	Reassigning     int                `json:"reassigning"`           // the number of partitions being reassigned
 	DataLosses      []LossStatus       `json:"data_losses,omitempty"` // the latest data loss of each partition
 	Clock           ClockStatus        `json:"clock"`
@@ -45,7 +45,7 @@ type LossStatus struct {
 	Topic     string    `json:"topic"`
 	Partition int32     `json:"partition"`
 	Events    int32     `json:"events"`
-	At        time.Time `json:"at"`     // the time of the latest event
+	At        time.Time `json:"at"`     // the time of the latest data loss
 	Broker    int32     `json:"broker"` // the broker whose log was chosen
 	RecoveryLoss
 }
@@ -65,7 +65,7 @@ type BrokerStatus struct {
 	Kafka    []meta.Listener `json:"listeners"`
 	Replicas int             `json:"replicas"`
 	Leads    int             `json:"leads"`
-	// Damaged lists the first thousand failed replicas that the broker reported. The report may be a few seconds old.
+	// Damaged lists up to 1,000 failed replicas that the broker reported. The report may be a few seconds old.
 	Damaged []ReplicaFailure `json:"damaged,omitempty"`
 	Security
 }
@@ -86,8 +86,8 @@ const (
 type Security struct {
 	// Cluster is the broker's balsa.cluster.security, or SecurityUnknown. Empty means plaintext, as in older versions.
 	Cluster string `json:"cluster_security,omitempty"`
-	// Refused gives the reason for each peer with which a connection or gossip failed in the last seconds because of
-	// encryption or certificates. It is set only for the responding broker.
+	// Refused maps a peer to the reason why a connection or gossip with it failed. It covers only failures in the last
+	// few seconds that were caused by encryption or certificates. It is set only for the responding broker.
 	Refused map[string]string `json:"refused,omitempty"`
 }
 
@@ -105,7 +105,7 @@ type ReplicaFailure struct {
 	Waits         string `json:"waits,omitempty"` // why the replica has not been rebuilt yet
 }
 
-// AffectedPartitions counts the partitions that have some problem, and lists the first of them.
+// AffectedPartitions counts the partitions that have a certain problem, and lists a limited number of them.
 type AffectedPartitions struct {
 	Count int             `json:"count"`
 	Named []PartitionInfo `json:"partitions,omitempty"`
@@ -125,8 +125,8 @@ type PartitionInfo struct {
 type ReplicaStatus struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	// State is that of partition.Status for an open replica. Otherwise it is "missing" (not opened yet), "failed"
-	// (cannot be opened), "damaged" (must be rebuilt) or "needs-recovery" (lost power).
+	// State is the state from partition.Status if the replica is open. Otherwise it is "missing" (not opened yet),
+	// "failed" (cannot be opened), "damaged" (must be rebuilt) or "needs-recovery" (lost power).
 	State             string   `json:"state"`
 	Serving           bool     `json:"serving"`
 	Epoch             int32    `json:"leader_epoch"`

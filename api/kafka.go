@@ -16,18 +16,20 @@ import (
 // Balsa's tagged fields in the Kafka protocol. Their numbers are far above those that Kafka assigns, and other clients
 // ignore them.
 const (
-	// NodeTag is empty in a DescribeCluster request. Each broker in the response then has it, with a NodeInfo as JSON.
+	// NodeTag requests details of the brokers. A client sends it with an empty value in a DescribeCluster request. Each
+	// broker in the response then has this tag, with a JSON-encoded NodeInfo as its value.
 	NodeTag = 64_400
-	// TunnelTag carries an HTTP/1.1 request in a DescribeCluster request, and the HTTP response in its response.
+	// TunnelTag carries an HTTP/1.1 request in a DescribeCluster request, and the HTTP response in the DescribeCluster
+	// response.
 	TunnelTag = 64_401
 	// ReplicaLagTag is set on a partition in a DescribeLogDirs response by the partition's leader. It has one entry for
-	// each other replica:
-	//
-	//	broker int32, bytes of the leader's log that the replica does not have int64
+	// each other replica: the broker ID (int32), followed by the number of bytes of the leader's log that the replica
+	// lacks (int64).
 	ReplicaLagTag = 0x42414c53 // "BALS"
 )
 
-// AnyHost is the host of a tunneled request that the connected broker handles itself. Any other host is a broker ID.
+// AnyHost, as the host of a tunneled HTTP request, addresses the broker that the client is connected to. Any other host
+// name is a broker ID.
 const AnyHost = "any"
 
 // ErrUnsupported means that a broker ignored TunnelTag.
@@ -35,13 +37,14 @@ var ErrUnsupported = errors.New("the broker does not support this request: it ru
 	"or is not Balsa. --http names a broker's HTTP address")
 
 // Tunnel is an http.RoundTripper that sends HTTP requests inside the Kafka protocol, for clients that can reach only a
-// Kafka port. The function sends one Kafka request.
+// Kafka port. Its underlying function sends one Kafka request.
 type Tunnel func(context.Context, kmsg.Request) (kmsg.Response, error)
 
 // Client returns a client for the broker at the other end of the tunnel.
 func (t Tunnel) Client() Client { return Client{Root: "http://" + AnyHost, Transport: t} }
 
-// At returns a client for the broker with this ID. The Transport must be a Tunnel, whose broker forwards the requests.
+// At returns a client for the broker with this ID. c.Transport must be a Tunnel; the broker at the other end of the
+// tunnel forwards the requests.
 func (c Client) At(broker int32) Client {
 	c.Root = "http://" + strconv.Itoa(int(broker))
 	return c
@@ -87,13 +90,14 @@ type NodeInfo struct {
 	Leaving  bool   `json:"decommissioning,omitempty"`
 	Voter    bool   `json:"controller_voter,omitempty"` // a voting member of the controller quorum
 	DiskFull bool   `json:"disk_full,omitempty"`        // the broker rejects records for lack of disk space
-	// Down is when the responding broker lost contact with this one. It is zero if this broker is alive or the time is
-	// unknown.
+	// Down is the time when the responding broker lost contact with the described broker. It is zero if the described
+	// broker is alive or the time is unknown.
 	Down time.Time `json:"down_since,omitzero"`
 	Security
 }
 
-// DecodeReplicaLag decodes the value of ReplicaLagTag into bytes by broker. It returns nil for a malformed value.
+// DecodeReplicaLag decodes the value of ReplicaLagTag into a map from broker ID to lag in bytes. It returns nil for a
+// malformed value.
 func DecodeReplicaLag(b []byte) map[int32]int64 {
 	if len(b) == 0 || len(b)%12 != 0 {
 		return nil

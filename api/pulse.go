@@ -18,7 +18,7 @@ type Pulse struct {
 	Rates
 	Connections int      `json:"connections"`      // client connections of all protocols
 	Backlog     *Backlog `json:"queues,omitempty"` // nil if the broker leads no queue
-	// Stuck lists the stuck groups that this broker coordinates. If there are many, it has those with the most lag.
+	// Stuck lists the stuck groups that this broker coordinates. A long list is cut to the groups with the most lag.
 	Stuck       []StuckGroup `json:"stuck_groups,omitempty"`
 	StuckQueues []StuckQueue `json:"stuck_queues,omitempty"`
 
@@ -43,17 +43,16 @@ func (b *Backlog) Plus(o Backlog) *Backlog {
 	return &o
 }
 
-// Rates are per second.
+// Rates holds traffic rates, all per second.
 type Rates struct {
 	RecordsIn float64 `json:"records_in"` // over all protocols
 	BytesIn   float64 `json:"bytes_in"`
 	BytesOut  float64 `json:"bytes_out"`
 	Published float64 `json:"published,omitempty"` // messages published to queues
 	Delivered float64 `json:"delivered,omitempty"`
-	Cores     float64 `json:"cores,omitempty"` // CPU time of the process
+	Cores     float64 `json:"cores,omitempty"` // CPU seconds that the process uses per second
 }
 
-// Add adds o to r.
 func (r *Rates) Add(o Rates) {
 	r.RecordsIn += o.RecordsIn
 	r.BytesIn += o.BytesIn
@@ -95,12 +94,13 @@ type LagHistory struct {
 	Partitions map[string]Series `json:"partitions"` // the requested partitions, by TOPIC:PARTITION
 }
 
-// StuckGroup is a group with lag in partitions whose assigned member has not advanced any of its offsets.
+// StuckGroup is a consumer group that makes no progress: some partitions have lag, and the member that they are
+// assigned to has not advanced any of its offsets.
 type StuckGroup struct {
 	Group string `json:"group"`
 	// Members is 0 if all members have left and the lag has grown since.
 	Members    int              `json:"members"`
-	Partitions []StuckPartition `json:"partitions"` // those with the most lag, in descending order
+	Partitions []StuckPartition `json:"partitions"` // the partitions with the most lag, in descending order
 }
 
 // StuckPartition is a partition of a StuckGroup.

@@ -5,16 +5,18 @@ import "slices"
 // RedriveResult describes what one redrive request did, or would do in a dry run.
 type RedriveResult struct {
 	Moved   int64            `json:"moved"`
-	Targets map[string]int64 `json:"targets"` // Moved, by target queue
+	Targets map[string]int64 `json:"targets"` // the number of moved messages per target queue
 	Left    []Left           `json:"left"`
-	// Doubled counts the moved messages that were no longer ready when they were to be removed from the dead-letter
-	// queue. A consumer of that queue may have received them too.
+	// Doubled counts messages that may have been duplicated. They were copied to the target, but were no longer ready
+	// in the dead-letter queue when the redrive tried to remove them. A consumer of the dead-letter queue may have
+	// received them too.
 	Doubled int64 `json:"doubled"`
 	// Cursor is set if the request ran out of time. A request with this cursor continues the redrive.
 	Cursor string `json:"cursor,omitempty"`
 }
 
-// Left counts selected messages that a redrive left in the dead-letter queue.
+// Left counts messages that matched a redrive's selection but stayed in the dead-letter queue, for one target and
+// reason.
 type Left struct {
 	Target string `json:"target"` // empty if the messages have no target, or if there are too many targets to list
 	Reason string `json:"reason"`
@@ -26,13 +28,13 @@ const (
 	LeftNoOrigin  = "no_origin"      // the message was not dead-lettered from another queue
 	LeftNoQueue   = "no_queue"       // the target does not exist
 	LeftForbidden = "access_refused" // the client may not write to the target
-	LeftRefused   = "refused"        // the target is full, or rejects the message as too large or not a half message
+	LeftRefused   = "refused"        // the target is full, the message is too large, or the target accepts only half messages
 )
 
-// maxLeft bounds the targets that RedriveResult.Left lists.
+// maxLeft limits how many targets RedriveResult.Left lists by name.
 const maxLeft = 100
 
-// Leave adds l to r.Left.
+// Leave adds l to r.Left, merging it with an entry that has the same target and reason.
 func (r *RedriveResult) Leave(l Left) {
 	if len(r.Left) >= maxLeft && !slices.ContainsFunc(r.Left, l.sameCause) {
 		l.Target = ""
@@ -52,15 +54,15 @@ type TraceEvent struct {
 	What     string         `json:"event"`
 	Reason   string         `json:"reason,omitempty"`
 	Consumer *TraceConsumer `json:"consumer,omitempty"` // the consumer that received the message
-	Delivery uint32         `json:"delivery,omitempty"` // the number of the delivery, from 1
+	Delivery uint32         `json:"delivery,omitempty"` // which delivery of the message this is, counting from 1
 	Failures uint32         `json:"failures,omitempty"` // failed deliveries so far
 	Until    int64          `json:"until,omitempty"`    // the end of a delay, in Unix milliseconds
-	Question int64          `json:"question,omitempty"` // the number of the status check of a half message, from 1
+	Question int64          `json:"question,omitempty"` // which status check of a half message this is, counting from 1
 	Offset   int64          `json:"offset,omitempty"`   // the offset of the copy that replaced the message
 }
 
-// TraceConsumer identifies a consumer in a trace. ConsumerInfo is empty if the consumer's broker no longer remembers it
-// or does not respond.
+// TraceConsumer identifies a consumer in a trace. ConsumerInfo is empty if the consumer's broker does not respond or no
+// longer remembers the consumer.
 type TraceConsumer struct {
 	Broker  int32  `json:"broker"`
 	Session uint64 `json:"session,string"`

@@ -7,7 +7,8 @@ import (
 	"net/url"
 )
 
-// RebuildReplica starts to rebuild a broker's replica from the other replicas. Without apply it only returns the plan.
+// RebuildReplica starts to rebuild a broker's replica from the other replicas. If apply is false, it only returns the
+// plan.
 func (c Client) RebuildReplica(
 	ctx context.Context, topic string, partition, broker int32, apply bool,
 ) (*Rebuild, error) {
@@ -16,7 +17,7 @@ func (c Client) RebuildReplica(
 }
 
 // RecoverPartition recovers a partition from the log of one broker, or from the best log if broker is -1. This may lose
-// data. Without apply it only returns the plan.
+// data. If apply is false, it only returns the plan.
 func (c Client) RecoverPartition(
 	ctx context.Context, topic string, partition, broker int32, apply bool,
 ) (*RecoveryPlan, error) {
@@ -27,7 +28,8 @@ func (c Client) RecoverPartition(
 	return fetch[RecoveryPlan](ctx, c, postIf(apply), path, AcceptHeader)
 }
 
-// RecoverTopic is RecoverPartition for every partition of a topic that needs it. An empty topic means all topics.
+// RecoverTopic recovers, like RecoverPartition, every partition of a topic that needs recovery. An empty topic name
+// means all topics.
 func (c Client) RecoverTopic(ctx context.Context, topic string, apply bool) (plans []*RecoveryPlan, err error) {
 	path := "/v1/recovery"
 	if topic != "" {

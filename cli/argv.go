@@ -40,8 +40,8 @@ func normalizeArgs(app *cli.App, argv []string) ([]string, error) {
 		if len(word) > 1 && word[0] == '-' {
 			n := 1
 			name, _, hasValue := strings.Cut(strings.TrimLeft(word, "-"), "=")
-			// If the flag has a value in some commands but not in others, the next word is its value unless that word
-			// is a command.
+			// The command is not known yet, and a flag may take a value in some commands but not in others. For such a
+			// flag, the next word is its value unless that word names a command.
 			with, without := flagKindsBelow(commands, name)
 			if with && !hasValue && (!without || len(words) < 2 || findCommand(commands, words[1]) == nil) {
 				n = 2
@@ -84,7 +84,8 @@ func normalizeArgs(app *cli.App, argv []string) ([]string, error) {
 
 // splitArgs sorts a leaf command's words into flags (each with its value) and arguments.
 func splitArgs(command *cli.Command, path, words []string) (flags, args []string, err error) {
-	// forms holds the first spelling of each flag, because urfave rejects a mix such as -p 1 --partition 2.
+	// forms maps each flag to the spelling in which it first appeared. Later occurrences get that spelling, because
+	// urfave/cli rejects a mix such as -p 1 --partition 2.
 	forms := map[cli.Flag]string{}
 	for i := 0; i < len(words); i++ {
 		word := words[i]
@@ -154,8 +155,8 @@ func findFlagBelow(commands []*cli.Command, name string) cli.Flag {
 	return nil
 }
 
-// flagKindsBelow reports whether the commands or their subcommands define the named flag with a value, and whether they
-// define it without one.
+// flagKindsBelow searches the commands and their subcommands for the named flag. It reports whether some command
+// defines the flag with a value, and whether some command defines it without a value.
 func flagKindsBelow(commands []*cli.Command, name string) (with, without bool) {
 	for _, c := range commands {
 		if f := base.FindFlag(c.Flags, name); f != nil {
@@ -206,9 +207,9 @@ func unknownFlag(path []string, word string, command *cli.Command) error {
 	return base.Usagef("unknown flag %s%s%s", name, where, base.Suggest(name, known))
 }
 
-// normalizeValue rewrites the value of a flag for urfave/cli. Numbers are decimal, while urfave would read 010 as 8.
-// Durations may have days and weeks, and
-// sizes may have units. A list of numbers becomes several values.
+// normalizeValue rewrites the value of a flag so that urfave/cli parses it as intended. Numbers are always decimal,
+// whereas urfave/cli would read 010 as octal. Durations may use days and weeks, and sizes may have units. A
+// comma-separated list of numbers becomes several values.
 func normalizeValue(f cli.Flag, value string) ([]string, error) {
 	switch f.(type) {
 	case *cli.IntFlag, *cli.Int64Flag, *cli.UintFlag, *cli.Uint64Flag:

@@ -28,7 +28,8 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// Version and Commit are set by the linker (-X). Without that, buildVersion reads them from the binary.
+// Version and Commit are set by the linker (-X). If they are not set, buildVersion reads them from the binary's build
+// information.
 var (
 	Version = base.NoVersion
 	Commit  = ""
@@ -46,7 +47,6 @@ func init() { // The linker sets its values before init runs.
 // so Apply works on a copy. This lets commands run concurrently in one process.
 type helpFlag struct{ *cli.BoolFlag }
 
-// Apply implements cli.Flag.
 func (f *helpFlag) Apply(set *flag.FlagSet) error {
 	own := *f.BoolFlag
 	return own.Apply(set)
@@ -158,8 +158,8 @@ func prepareCommands(commands []*cli.Command) {
 
 func onUsageError(_ *cli.Context, err error, _ bool) error { return base.Usagef("%v", err) }
 
-// checkArguments checks the positional arguments against the command's ArgsUsage. There, words from the first opening
-// bracket on are optional, and "..." allows any number of further arguments.
+// checkArguments checks the positional arguments against the command's ArgsUsage. In ArgsUsage, the first word in
+// square brackets and all later words are optional, and "..." allows any number of further arguments.
 func checkArguments(c *cli.Context) error {
 	args, path, usage := c.Args().Slice(), base.CommandPath(c), strings.Fields(c.Command.ArgsUsage)
 	required := slices.IndexFunc(usage, func(word string) bool { return word[0] == '[' && !strings.Contains(word, "=]") })
@@ -180,9 +180,9 @@ func checkArguments(c *cli.Context) error {
 	return nil
 }
 
-// buildVersion returns the version of the module and the commit that the Go command wrote into the binary. `go install
-// MODULE@VERSION` and a
-// build in a git checkout have them; `make build` leaves them to the linker.
+// buildVersion returns the module version and the commit that the Go command recorded in the binary. They are present
+// after `go install MODULE@VERSION` and after a build in a git checkout. `make build` sets them through the linker
+// instead.
 func buildVersion(info *debug.BuildInfo) (version, commit string) {
 	version = info.Main.Version
 	if version == "" || version == "(devel)" {

@@ -31,7 +31,7 @@ func completeCommand() *cli.Command {
 		Action: func(c *cli.Context) error {
 			var out strings.Builder
 			for _, candidate := range complete(c.App.Commands, c.Args().Slice(), clusterLookup(c.Context)) {
-				if base.OneLine(candidate) == candidate { // The shells split on lines and print them unescaped.
+				if base.OneLine(candidate) == candidate { // The shells read one candidate per line and print it unescaped.
 					out.WriteString(candidate + "\n")
 				}
 			}
@@ -144,8 +144,8 @@ func flagPlaceholder(f cli.Flag) string {
 	return value
 }
 
-// argumentPlaceholder returns the placeholder of argument n in an ArgsUsage text. A last placeholder with "..."
-// repeats.
+// argumentPlaceholder returns the placeholder of argument n in an ArgsUsage text. If the last placeholder contains
+// "...", it also stands for all further arguments.
 func argumentPlaceholder(usage string, n int) string {
 	words := strings.Fields(usage)
 	if n >= len(words) && len(words) > 0 && strings.Contains(words[len(words)-1], "...") {
@@ -212,7 +212,7 @@ func (s completionState) settings(withValue bool) []string {
 	return out
 }
 
-// completePath lists the paths that start with begin. Directories end in a slash.
+// completePath lists the file paths that have the given prefix. Directories end in a slash.
 func completePath(begin string) []string {
 	if rest, ok := strings.CutPrefix(begin, "~/"); ok {
 		if home, err := os.UserHomeDir(); err == nil {

@@ -15,7 +15,8 @@ import (
 
 const (
 	helpIndent = "   "
-	// nameWidth is the longest flag or command name that has its text on the same line. Longer names have it below.
+	// nameWidth is the maximum length of a flag or command name whose description starts on the same line. The
+	// description of a longer name starts on the next line.
 	nameWidth = 26
 
 	appHint = "Run balsa COMMAND --help for details and examples. Flags may appear before or after the arguments."
@@ -83,7 +84,7 @@ func writeCommands(b *strings.Builder, commands []*cli.Command) {
 	writeRows(b, rows)
 }
 
-// writeRows writes names with a text each, in two columns.
+// writeRows writes names and their descriptions in two columns.
 func writeRows(b *strings.Builder, rows [][2]string) {
 	wide := 0
 	for _, r := range rows {

@@ -70,7 +70,7 @@ func manCommands(b *strings.Builder, path string, commands []*cli.Command) {
 			fmt.Fprintf(b, "Also: %s.\n", roff(strings.Join(c.Aliases, ", ")))
 		}
 		if c.Description != "" {
-			// Paragraphs are filled, while tables and examples keep their line breaks.
+			// Paragraphs are reflowed, while tables and examples keep their line breaks.
 			text, examples, found := strings.Cut(c.Description, "Examples:\n")
 			for paragraph := range strings.SplitSeq(strings.TrimSpace(text), "\n\n") {
 				if strings.HasPrefix(paragraph, " ") {
@@ -91,8 +91,8 @@ func manCommands(b *strings.Builder, path string, commands []*cli.Command) {
 	}
 }
 
-// roff escapes text for the formatter, so that backslashes and hyphens print literally and no line is read as a
-// request.
+// roff escapes text for the roff formatter, so that backslashes and hyphens print literally and no line is interpreted
+// as a formatting command.
 func roff(text string) string {
 	text = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, `"`, `\(dq`).Replace(text)
 	lines := strings.Split(text, "\n")

@@ -37,7 +37,7 @@ func onCluster(op kmsg.ACLOperation) permissionFunc {
 	return func(*http.Request) []auth.Right { return []auth.Right{auth.OnCluster(op)} }
 }
 
-// on requires a permission on the queue or exchange that the path parameter at names.
+// on requires the operation op on a queue or an exchange. The argument at is the path parameter that holds its name.
 func on(op kmsg.ACLOperation, at string) permissionFunc {
 	return func(r *http.Request) []auth.Right {
 		if strings.HasPrefix(r.URL.Path, "/api/exchanges/") || at == "source" || (at == "target" && pathValue(r, "kind") == "e") {
@@ -58,8 +58,8 @@ func both(a, b permissionFunc) permissionFunc {
 	return func(r *http.Request) []auth.Right { return append(a(r), b(r)...) }
 }
 
-// toPublish requires nothing for the default exchange, because there the routing key selects the queue.
-// authorizePublish checks that case.
+// toPublish returns the permissions for publishing to the exchange in the path. The default exchange needs none here,
+// because the routing key selects the queue; authorizePublish checks the permission for that queue.
 func toPublish(r *http.Request) []auth.Right {
 	if exchangeName(r, "name") == "" {
 		return nil
@@ -67,7 +67,8 @@ func toPublish(r *http.Request) []auth.Right {
 	return on(write, "name")(r)
 }
 
-// routePermissions has the permissions for each route. Only super users may use a route that is not listed.
+// routePermissions maps each route to the permissions that it needs. Only super users may use a route that is not
+// listed.
 var routePermissions = func() map[string]permissionFunc {
 	all := map[string]permissionFunc{
 		"GET /api/whoami": noPermission,
@@ -80,7 +81,7 @@ var routePermissions = func() map[string]permissionFunc {
 		"GET /api/queues/{vhost}/{name}/peek": on(consume, "name"), "POST /api/queues/{vhost}/{name}/get": on(consume, "name"),
 		"DELETE /api/queues/{vhost}/{name}/contents": on(consume, "name"), "DELETE /api/queues/{vhost}/{name}/delayed": on(consume, "name"),
 
-		// A redrive also needs Write on each target.
+		// The redrive handler also checks Write on each target queue.
 		"POST /api/queues/{vhost}/{name}/redrive": on(consume, "name"),
 		"GET /api/queues/{vhost}/{name}/find":     on(consume, "name"), "GET /api/queues/{vhost}/{name}/trace": on(consume, "name"),
 
@@ -142,7 +143,7 @@ func (a *handlers) authorized(pattern string, f func(*http.Request) (any, error)
 		case []object:
 			return a.filterVisible(r, result), err
 		case object:
-			for _, list := range []string{"queues", "exchanges", "bindings"} { // the lists of exported definitions
+			for _, list := range []string{"queues", "exchanges", "bindings"} { // in an export of definitions, filter each of these lists
 				if l, ok := result[list].([]object); ok {
 					result[list] = a.filterVisible(r, l)
 				}
@@ -152,12 +153,14 @@ func (a *handlers) authorized(pattern string, f func(*http.Request) (any, error)
 	}
 }
 
-// readsMessages reports whether a permission can expose messages. Brokers peek at each other's queues with ClusterAction.
+// readsMessages reports whether a permission lets a client read messages. ClusterAction does, because brokers use it to
+// peek at each other's queues.
 func readsMessages(r auth.Right) bool {
 	return r.Operation == consume || r.Operation == kmsg.ACLOperationClusterAction
 }
 
-// audited writes an audit line for each request that has changed something. Publishing and getting messages are traffic, not changes.
+// audited wraps f so that each request that changed something is written to the audit log. Publishing and getting
+// messages do not count as changes.
 func (a *handlers) audited(pattern string, f func(*http.Request) (any, error)) func(*http.Request) (any, error) {
 	if strings.HasPrefix(pattern, "GET ") || !strings.Contains(pattern, " /api/") || strings.HasSuffix(pattern, "/publish") || strings.HasSuffix(pattern, "/get") {
 		return f
@@ -234,7 +237,8 @@ func (a *handlers) filterVisible(r *http.Request, list []object) []object {
 	})
 }
 
-// authorizeDeclare checks the permissions for the forwarding, such as dead-lettering, that a declaration sets up.
+// authorizeDeclare checks that the client may set up the forwarding, such as dead-lettering, that the arguments of a
+// declaration ask for.
 func (a *handlers) authorizeDeclare(r *http.Request, d *declaration) error {
 	rights := auth.ToDeclareQueue
 	if strings.HasPrefix(r.URL.Path, "/api/exchanges/") {

@@ -54,7 +54,8 @@ type Options struct {
 type handlers struct {
 	Options
 	slots chan struct{}
-	// changingACLs is held from reading users and ACLs to storing a change that was derived from them.
+	// changingACLs serializes changes of users and ACLs on this broker. A handler holds it from the time it reads their
+	// current state until it has stored its change.
 	changingACLs sync.Mutex
 }
 
@@ -80,7 +81,7 @@ func New(o Options) http.Handler {
 	mux.Handle("/", a.handler(func(r *http.Request) (any, error) {
 		return nil, &httpError{http.StatusNotFound, "Balsa does not have " + r.Method + " " + r.URL.Path}
 	}))
-	// A foreign web page can make a browser send requests here. Reject those that change something.
+	// A page on another site can make a browser send requests here. Reject cross-origin requests that change something.
 	return http.NewCrossOriginProtection().Handler(a.limited(keepEscapes(mux)))
 }
 
@@ -187,7 +188,7 @@ func (a *handlers) writeError(w http.ResponseWriter, r *http.Request, err error)
 		code = f.status
 	} else if _, ok := errors.AsType[*meta.Error](err); ok {
 		code = http.StatusBadRequest
-	} else if _, ok := errors.AsType[*wire.Error](err); ok { // a value that an AMQP client could not send
+	} else if _, ok := errors.AsType[*wire.Error](err); ok { // the request has a value that is invalid in AMQP
 		code = http.StatusBadRequest
 	} else if q, ok := errors.AsType[*refusal.Error](err); ok {
 		switch q.Kind {
@@ -227,7 +228,8 @@ func (a *handlers) writeJSON(w http.ResponseWriter, code int, v any) {
 	_, _ = w.Write(body) // fails only if the client has disconnected
 }
 
-// decodeBody decodes the JSON body of a request. An empty body leaves into unchanged.
+// decodeBody decodes the JSON body of a request into the argument `into`. An empty body is not an error and changes
+// nothing.
 func decodeBody(r *http.Request, into any) error {
 	d := json.NewDecoder(r.Body)
 	d.UseNumber()

@@ -15,7 +15,6 @@ import (
 // flag is a JSON boolean. Some clients send it as a string.
 type flag bool
 
-// UnmarshalJSON implements json.Unmarshaler.
 func (f *flag) UnmarshalJSON(b []byte) error {
 	v, err := strconv.ParseBool(strings.Trim(string(b), `"`))
 	if err != nil {
@@ -122,7 +121,7 @@ func toJSON(v any) any {
 // storedArguments decodes the arguments of an exchange or a binding from their encoding in the metadata.
 func storedArguments(encoded string) wire.Table {
 	t, _, err := wire.ReadTable([]byte(encoded))
-	if err != nil { // no arguments are stored as an empty string
+	if err != nil { // an empty argument list is stored as "", which is not a valid table
 		return nil
 	}
 	return t

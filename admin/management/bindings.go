@@ -22,7 +22,8 @@ type binding struct {
 	TargetType string `json:"destination_type"` // queue or exchange
 	Key        string `json:"routing_key"`
 	Arguments  fields `json:"arguments"`
-	// Properties identifies the binding among those with the same source and target: the routing key and, if there are arguments, their hash.
+	// Properties distinguishes bindings that have the same source and target. It consists of the routing key, followed
+	// by a hash of the arguments if there are any.
 	Properties string `json:"properties_key,omitempty"`
 
 	stored *meta.Binding
@@ -192,7 +193,7 @@ func (a *handlers) bind(r *http.Request) (any, error) {
 	if err := a.addBinding(r.Context(), b); err != nil {
 		return nil, err
 	}
-	// The location is relative to the request's path. Tools take the binding's ID from it.
+	// The Location header is relative to the request's path. Tools read the binding's ID from that header.
 	key := propertiesKey(b.Key, string(fieldtable.Append(nil, table(b.Arguments))))
 	return createdAt(url.PathEscape(b.Target) + "/" + url.QueryEscape(key)), nil
 }

@@ -129,8 +129,8 @@ func (a *handlers) listChannels(r *http.Request, vhost string) (any, error) {
 	return a.channels(r.Context(), func(c *Connection) bool { return vhost == "" || c.VHost == vhost })
 }
 
-// channelsOfConnection serves /connections/NAME/channels. The last part is a wildcard of the route, because a literal
-// there would be ambiguous with /connections/username/USER.
+// channelsOfConnection serves /connections/NAME/channels. The route matches "channels" with a wildcard, because a
+// literal would make the pattern conflict with /connections/username/USER.
 func (a *handlers) channelsOfConnection(r *http.Request) (any, error) {
 	if _, err := a.connectionOf(r); err != nil || pathValue(r, "channels") != "channels" {
 		return nil, errNotFound

@@ -8,10 +8,10 @@ import (
 	"github.com/balsa-broker/balsa/queue"
 )
 
-// defaultExchange is the name of the exchange "" in paths.
+// defaultExchange stands for the default exchange in URL paths. The real name of that exchange is empty.
 const defaultExchange = "amq.default"
 
-// exchangeName returns the exchange that the path parameter at names.
+// exchangeName returns the name of the exchange in the URL path. The argument at is the path parameter that holds it.
 func exchangeName(r *http.Request, at string) string {
 	if name := pathValue(r, at); name != defaultExchange {
 		return name

@@ -20,7 +20,7 @@ const (
 // find searches a queue or stream for messages. RabbitMQ has no such request.
 func (a *handlers) find(r *http.Request) (any, error) { return a.search(r, false, maxFind) }
 
-// trace is find with the history of each message.
+// trace searches like find, and also returns the history of each message.
 func (a *handlers) trace(r *http.Request) (any, error) { return a.search(r, true, maxTrace) }
 
 func (a *handlers) search(r *http.Request, trace bool, limit int64) (any, error) {
@@ -86,7 +86,7 @@ func readSearch(query url.Values, limit int64) (o queue.Search, err error) {
 	return o, err
 }
 
-// describeFound describes a message. Fields that getMessages also returns have the same names.
+// describeFound converts a search result to JSON. It uses the same field names as getMessages where they overlap.
 func describeFound(f *queue.Found) (object, error) {
 	p, err := describeProperties(f.Properties)
 	if err != nil {

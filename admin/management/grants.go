@@ -21,13 +21,14 @@ import (
 // names belong to "/". A rule that grants everything in "/" would thus also cover "shop". To prevent that, such a user
 // gets deny rules on the prefix "shop.". This package calls these deny rules fences.
 
-// permissionsComponent holds a permissionRecord by virtual host and user name. The user need not exist: a certificate or
-// a token can name the principal.
+// permissionsComponent names the runtime parameters that store one permissionRecord per virtual host and user. The user
+// need not exist, because a certificate or a token can name the principal.
 const permissionsComponent = "permissions"
 
 // permissionRecord records the changes that this API has made for a user in a virtual host.
 type permissionRecord struct {
-	// Given has the patterns as they were submitted. They are shown until the ACLs are changed in another way.
+	// Given holds the patterns as the client submitted them. The API shows them until the ACLs are changed by other
+	// means.
 	Given  *patterns           `json:"given,omitempty"`
 	Fences []kmsg.ACLOperation `json:"fences,omitempty"` // the operations denied on the virtual host's prefix
 }
@@ -36,7 +37,7 @@ func permissionKey(vhost, user string) meta.ParameterKey {
 	return meta.ParameterKey{Component: permissionsComponent, VHost: vhost, Name: user}
 }
 
-// patterns are RabbitMQ's three permissions.
+// patterns holds the regular expressions of RabbitMQ's three permissions.
 type patterns struct {
 	Configure string `json:"configure"`
 	Write     string `json:"write"`
@@ -59,7 +60,8 @@ func (p *patterns) of(op kmsg.ACLOperation) (name, pattern string) {
 	return "configure", p.Configure
 }
 
-// rules translates the patterns. notes name the patterns that grant less than they do in RabbitMQ.
+// rules translates the patterns to ACLs. It also returns a note for each pattern that grants less than it would in
+// RabbitMQ.
 func (p *patterns) rules(img *meta.Image, vhost, user string) (rules []meta.ACL, notes []string, err error) {
 	for _, op := range permissionOperations {
 		name, pattern := p.of(op)
@@ -140,7 +142,8 @@ func grantsByUser(img *meta.Image) map[string][]grant {
 	return all
 }
 
-// aclChange collects a change of permissions. The caller holds handlers.changingACLs from its start to its commit.
+// aclChange collects the ACLs and records that a change of permissions adds or removes. The caller must hold
+// handlers.changingACLs from creating the aclChange until it is committed.
 type aclChange struct {
 	img         *meta.Image
 	remove, add []meta.ACL
@@ -186,9 +189,11 @@ func fence(vhost, user string, op kmsg.ACLOperation) meta.ACL {
 	return meta.ACL{ACLResource: resourceOf(vhost, everything), ACLRule: ruleFor(user, op, false)}
 }
 
-// isolate sets the fences that keep a user's permissions for other virtual hosts out of this one. A fence would also
-// deny what the user was granted here, which is returned as a conflict. The fence is set regardless, so a caller that
-// commits the change despite the conflict leaves the user with less access, never with more.
+// isolate adds the deny rules (fences) that keep a user's permissions for other virtual hosts from applying to vhost.
+//
+// If a deny rule would also override something that the user was granted in vhost, isolate returns an error that
+// describes the conflict. It still adds the rule, so a caller that commits the change anyway leaves the user with less
+// access, never with more.
 func (c *aclChange) isolate(grants []grant, vhost, user string) (conflict error) {
 	if vhost == meta.DefaultVHost {
 		return nil
@@ -196,8 +201,8 @@ func (c *aclChange) isolate(grants []grant, vhost, user string) (conflict error)
 	prefix := resourceOf(vhost, everything).Name
 	var needed []kmsg.ACLOperation
 	for _, op := range permissionOperations {
-		var from string   // a virtual host whose permission also covers this one
-		var inside string // a granted resource that the fence would deny
+		var from string   // another virtual host whose permission also covers vhost
+		var inside string // a resource granted in vhost that the deny rule would block
 		var all bool
 		for _, g := range grants {
 			switch {
@@ -206,7 +211,7 @@ func (c *aclChange) isolate(grants []grant, vhost, user string) (conflict error)
 				inside = max(inside, g.Name) // max makes the choice independent of the order
 				all = all || (g.Prefixed && g.Name == prefix)
 			case (g.Name == "*" && !g.Prefixed) || (g.Prefixed && strings.HasPrefix(prefix, g.Name)):
-				if c.record(g.vhost, user).Given != nil { // rules from `balsa acl` get no fence
+				if c.record(g.vhost, user).Given != nil { // ACLs created with `balsa acl` are not restricted by deny rules
 					from = g.vhost
 				}
 			}
@@ -223,14 +228,14 @@ func (c *aclChange) isolate(grants []grant, vhost, user string) (conflict error)
 		}
 	}
 	if len(needed) == len(permissionOperations) {
-		needed = []kmsg.ACLOperation{kmsg.ACLOperationAll} // denying All also hides the names
+		needed = []kmsg.ACLOperation{kmsg.ACLOperationAll} // denying All also hides the names of the resources
 	}
 	c.setFences(vhost, user, needed)
 	return conflict
 }
 
-// setFences replaces the fences of a user. A deny rule that this API did not create is not recorded as a fence, so it
-// is never removed.
+// setFences replaces the deny rules (fences) that isolate vhost from the user's other permissions. An existing deny
+// rule that this API did not create is not recorded as a fence, so this API never removes it.
 func (c *aclChange) setFences(vhost, user string, needed []kmsg.ACLOperation) {
 	record := c.record(vhost, user)
 	var fences []kmsg.ACLOperation

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// unavailable returns an error with status 503, which is also how a health check fails.
+// unavailable returns an error with status 503. Failed health checks also use this status.
 func unavailable(reason string) error { return &httpError{http.StatusServiceUnavailable, reason} }
 
 var healthy = object{"status": "ok"}
@@ -87,7 +87,8 @@ func (a *handlers) ownListeners() []Listener {
 	return nil
 }
 
-// checkProtocol fails if this broker does not serve a protocol. amqps, amqp/ssl and https require a TLS listener.
+// checkProtocol fails if this broker does not serve the protocol in the path. The protocols amqps, amqp/ssl and https
+// require a TLS listener.
 func (a *handlers) checkProtocol(r *http.Request) (any, error) {
 	name := strings.ToLower(pathValue(r, "protocol"))
 	if slices.Contains([]string{"amqp", "amqp091", "amqp0-9-1", "http", "kafka"}, name) {

@@ -23,7 +23,7 @@ func (n *importError) Error() string {
 	return fmt.Sprintf("%d definitions were not taken: %s", len(n.what), strings.Join(n.what, "; "))
 }
 
-// DefinitionLists names the lists of a definitions file. Each list comes after those that it depends on.
+// DefinitionLists names the lists in a definitions file, in dependency order.
 var DefinitionLists = []string{
 	"vhosts", "users", "permissions", "topic_permissions", "global_parameters", "parameters", "policies", "exchanges", "queues", "bindings",
 }
@@ -34,7 +34,7 @@ var originFields = []string{
 	"original_vhost_name", "explanation",
 }
 
-// vhostFields are the fields in which the export of one virtual host describes that host.
+// vhostFields are the top-level fields that describe the virtual host in an export of a single virtual host.
 var vhostFields = []string{"metadata", "description", "tags", "default_queue_type", "limits"}
 
 // IsDefinitionField reports whether an import recognizes this top-level field of a definitions file.
@@ -42,7 +42,7 @@ func IsDefinitionField(name string) bool {
 	return slices.Contains(DefinitionLists, name) || slices.Contains(originFields, name) || slices.Contains(vhostFields, name)
 }
 
-// needsUpgrade is the reason for leaving out the parts of a file that the cluster cannot store at its feature level.
+// needsUpgrade is the reason given for skipping entries that the cluster cannot store at its current feature level.
 var needsUpgrade = skip(fmt.Sprintf("this needs balsa.version %d; run `balsa feature upgrade` and import the file again", meta.TrustLevel))
 
 // importConcurrency is the number of entries of a list that are imported concurrently.
@@ -52,7 +52,7 @@ const importConcurrency = 16
 type ImportReport struct {
 	NotTaken []string `json:"not_taken"` // one line for each entry that failed
 	Skipped  []string `json:"skipped"`   // one line for each entry that was omitted on purpose
-	Notes    []string `json:"notes"`     // on entries that behave differently than in RabbitMQ
+	Notes    []string `json:"notes"`     // remarks about entries that behave differently than in RabbitMQ
 }
 
 // importDefinitions declares everything in a definitions file. An entry that fails does not stop the others.
@@ -105,14 +105,14 @@ func (a *handlers) importDefinitions(r *http.Request, vhost string) (any, error)
 	return noBody, nil
 }
 
-// importer is one import of definitions.
+// importer holds the state of one import of a definitions file.
 type importer struct {
 	a     *handlers
 	r     *http.Request
 	vhost string                     // the default for entries without a virtual host
 	parts map[string]json.RawMessage // the fields that are still to be imported
-	// first is the index in the whole file of each list's first entry. A client may send a large file in several
-	// requests.
+	// first is the index that the first entry of each list has in the original file. It is not 0 when a client splits a
+	// large file into several requests.
 	first int
 
 	mu     sync.Mutex // guards report
@@ -125,8 +125,9 @@ func (i *importer) add(to *[]string, line string) {
 	*to = append(*to, line)
 }
 
-// ownVHost chooses the virtual host for entries that name none: the one in the path, or else the one that the file was
-// exported from. It also applies the properties that the file has for that virtual host.
+// ownVHost chooses the default virtual host for entries that do not name one. This is the virtual host in the URL path,
+// or else the virtual host that the file was exported from. ownVHost also applies the properties that the file gives
+// for that virtual host.
 func (i *importer) ownVHost() error {
 	var original string
 	_ = json.Unmarshal(i.parts["original_vhost_name"], &original) // most files lack this field
@@ -201,7 +202,7 @@ func EntryName(list string, index int, entry json.RawMessage) string {
 		Name, Component, User, Exchange, VHost, Source, Destination string
 		Key                                                         string `json:"routing_key"`
 	}
-	_ = json.Unmarshal(entry, &e) // the fields that can be read are enough
+	_ = json.Unmarshal(entry, &e) // on an error, use the fields that could be decoded
 	name := strings.TrimSpace(e.Component + " " + e.Name + e.User + " " + e.Exchange)
 	if e.Source != "" || e.Destination != "" {
 		name = fmt.Sprintf("%s -> %s (%s)", e.Source, e.Destination, e.Key)
@@ -277,7 +278,7 @@ func (i *importer) globalParameter(p *globalParameter) error {
 	case p.Name == clusterIDParameter, p.Name == clusterNameParameter, p.Name == "imported_definition_hash_value":
 		return nil // these describe the exporting cluster
 	case p.Name == "cluster_tags" && json.Unmarshal(p.Value, &list) == nil && len(list) == 0:
-		return nil // every RabbitMQ 4 exports it
+		return nil // every export of RabbitMQ 4 contains this empty list
 	}
 	return i.a.setGlobalParameter(i.r.Context(), p)
 }

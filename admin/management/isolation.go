@@ -9,10 +9,11 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// maxIsolationRounds bounds the corrections of fences while other brokers keep changing the same permissions.
+// maxIsolationRounds limits how often reconcileFences retries while other brokers keep changing the same permissions.
 const maxIsolationRounds = 10
 
-// checkIsolation refuses a new virtual host if a fence around it would also deny what a user has been granted.
+// checkIsolation rejects a new virtual host if the deny rules that isolate it would also override something that a user
+// has been granted.
 func checkIsolation(img *meta.Image, vhost string) error {
 	c, grants := newACLChange(img), grantsByUser(img)
 	for _, user := range slices.Sorted(maps.Keys(grants)) {
@@ -30,7 +31,7 @@ func (a *handlers) isolateVHost(r *http.Request, vhost string) error {
 			return
 		}
 		for user, grants := range grantsByUser(c.img) {
-			_ = c.isolate(grants, vhost, user) // too late to reject a conflict, so the fence applies
+			_ = c.isolate(grants, vhost, user) // it is too late to reject a conflict, so the deny rule wins
 		}
 	})
 }
@@ -40,15 +41,17 @@ func (a *handlers) isolateUser(r *http.Request, user string) error {
 	return a.reconcileFences(r, func(c *aclChange) {
 		grants := grantsByUser(c.img)[user]
 		for _, vhost := range c.img.VHostNames() {
-			_ = c.isolate(grants, vhost, user) // too late to reject a conflict, so the fence applies
+			_ = c.isolate(grants, vhost, user) // it is too late to reject a conflict, so the deny rule wins
 		}
 	})
 }
 
-// reconcileFences commits the change that plan derives from the latest metadata, and repeats this until nothing
-// changes. It must run after every change of permissions or virtual hosts, because changingACLs does not exclude other
-// brokers. Of two concurrent changes, the later one in the metadata log sees both here. It continues if the client
-// disconnects, because the client's change is already stored.
+// reconcileFences updates the deny rules (fences) that isolate virtual hosts. It calls plan with the latest metadata,
+// commits the resulting change, and repeats until there is nothing left to change.
+//
+// It must run after every change of permissions or virtual hosts, because changingACLs does not lock out other brokers.
+// If two brokers make changes concurrently, the broker whose change is later in the metadata log sees both changes
+// here. reconcileFences continues if the client disconnects, because the client's change is already stored.
 func (a *handlers) reconcileFences(r *http.Request, plan func(*aclChange)) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), timeout)
 	defer cancel()

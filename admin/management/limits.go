@@ -61,7 +61,8 @@ func (k limitKind) parameters(owner string, values fields) (list []meta.Paramete
 	return list, nil
 }
 
-// list describes the limits of one owner, or of all if only is empty.
+// list returns the limits of the virtual host or user named by the argument `only`. If that is empty, it returns the
+// limits of all of them.
 func (k limitKind) list(img *meta.Image, only string) []object {
 	list, last := []object{}, ""
 	for _, p := range img.Parameters.Of(k.component) {
@@ -72,7 +73,8 @@ func (k limitKind) list(img *meta.Image, only string) []object {
 	return list
 }
 
-// ownerOf returns the virtual host or user in the path, or "" if it has none. It fails if the owner does not exist.
+// ownerOf returns the virtual host or user in the path, or "" if the path has neither. It fails if that virtual host or
+// user does not exist.
 func (a *handlers) ownerOf(r *http.Request) (string, error) {
 	if name := pathValue(r, "user"); name != "" {
 		_, err := a.getUser(r)

@@ -77,8 +77,8 @@ func describeProperties(b []byte) (*properties, error) {
 	return p, nil
 }
 
-// claimedUser is the user whom the user_id of a message may name. Without authentication it is the name that the client
-// sends, as on an AMQP listener without SASL.
+// claimedUser returns the name that the client may put in the user_id property of a message. Without authentication
+// this is whatever name the client sends, as on an AMQP listener without SASL.
 func claimedUser(r *http.Request) string {
 	name, _, _ := r.BasicAuth()
 	return cmp.Or(userOf(r), name, "guest")
@@ -139,7 +139,7 @@ func (a *handlers) publish(r *http.Request) (any, error) {
 	return object{"routed": routed}, nil
 }
 
-// The limits of one get request. It fetches no more messages once their bodies add up to maxGetBytes.
+// The limits of one get request. A request stops fetching messages once their bodies add up to maxGetBytes.
 const (
 	maxGet      = 10_000
 	maxGetBytes = 16 << 20
@@ -216,7 +216,7 @@ type peeked struct {
 	Body       []byte `json:"body"`
 }
 
-// maxPeek bounds the messages of one request.
+// maxPeek limits the number of messages that one peek request returns.
 const maxPeek = 1000
 
 func peekCount(r *http.Request) (int, error) {

@@ -55,7 +55,7 @@ func (a *handlers) countQueues() (n int) {
 
 // Listener is a port on which a broker serves a protocol.
 type Listener struct {
-	Protocol string // as RabbitMQ names it: amqp, amqp/ssl, http or https; also kafka
+	Protocol string // amqp, amqp/ssl, http or https (RabbitMQ's names), or kafka
 	Host     string
 	Port     int
 }

@@ -12,7 +12,7 @@ import (
 
 // parameter encodes a runtime parameter. An empty list or object deletes it.
 func parameter(key meta.ParameterKey, value any) meta.Parameter {
-	b, _ := json.Marshal(value) // the values are plain data
+	b, _ := json.Marshal(value) // cannot fail, because the values are plain data
 	if s := string(b); s != "null" && s != "[]" && s != "{}" {
 		return meta.Parameter{ParameterKey: key, Value: s}
 	}
@@ -22,7 +22,7 @@ func parameter(key meta.ParameterKey, value any) meta.Parameter {
 // parameterValue decodes a runtime parameter. It returns the zero value if the parameter is not set.
 func parameterValue[T any](img *meta.Image, key meta.ParameterKey) (value T) {
 	if stored := img.Parameters.Get(key); stored != "" {
-		_ = json.Unmarshal([]byte(stored), &value) // this package has encoded it
+		_ = json.Unmarshal([]byte(stored), &value) // cannot fail, because this package encoded the value
 	}
 	return value
 }
@@ -40,7 +40,8 @@ func (a *handlers) setParameters(ctx context.Context, list ...meta.Parameter) er
 	return nil
 }
 
-// globalParameter is a named value of the cluster. Apart from cluster_name, global parameters are only stored for tools.
+// globalParameter is a named cluster-wide value. Except for cluster_name, the broker does not use these values and only
+// stores them for tools.
 type globalParameter struct {
 	Name  string          `json:"name"`
 	Value json.RawMessage `json:"value"`

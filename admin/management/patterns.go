@@ -18,13 +18,15 @@ const (
 	maxSelectors    = 500
 )
 
-// selector selects the queues and exchanges of a virtual host that have a name, or a prefix. The empty prefix selects all.
+// selector selects queues and exchanges of a virtual host by exact name or by prefix. The empty prefix selects all of
+// them.
 type selector struct {
 	name   string
 	prefix bool
 }
 
-// Besides characters, a branch of an expanded expression consists of these symbols.
+// expand rewrites a regular expression as a list of alternatives, called branches. A branch is a sequence of literal
+// characters and of these symbols.
 const (
 	begin   rune = -1 - iota // ^
 	end                      // $
@@ -37,10 +39,11 @@ var (
 	errTooManyNames   = fmt.Errorf("it lists more than %d names and prefixes", maxSelectors)
 )
 
-// selectorsOf translates a permission pattern. narrowed means that RabbitMQ would match further names, which happens for
-// two common idioms: "log.*" without ^ becomes the prefix "log", and the unescaped dot of "^amq.gen" matches only a dot.
+// selectorsOf translates a permission pattern to selectors. The result narrowed is true if the pattern matches more
+// names in RabbitMQ than the selectors do. That happens for two common idioms: "log.*" without ^ becomes the prefix
+// "log", and the unescaped dot in "^amq.gen" matches only a dot.
 func selectorsOf(pattern string) (list []selector, narrowed bool, err error) {
-	if pattern == "" { // RabbitMQ reads it as ^$
+	if pattern == "" { // RabbitMQ treats an empty pattern as ^$
 		return nil, false, nil
 	}
 	if len(pattern) > maxPatternBytes {
@@ -67,7 +70,7 @@ func selectorsOf(pattern string) (list []selector, narrowed bool, err error) {
 	return list, narrowed, nil
 }
 
-// expand multiplies out the alternatives of an expression.
+// expand rewrites an expression as a list of alternatives. For example, a(b|c) becomes ab and ac.
 func expand(e *syntax.Regexp) ([][]rune, error) {
 	switch e.Op {
 	case syntax.OpEmptyMatch:
@@ -143,7 +146,7 @@ func expandList(e *syntax.Regexp) ([][]rune, error) {
 	return all, nil
 }
 
-// selectorOf translates one branch.
+// selectorOf translates one of the alternatives that expand returned to a selector.
 func selectorOf(branch []rune) (s selector, narrowed bool, err error) {
 	var anchored, closed, open bool
 	for len(branch) > 0 && branch[0] == begin {

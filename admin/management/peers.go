@@ -17,7 +17,8 @@ const (
 	LocalConnections = "/v1/connections"
 )
 
-// peerTimeout bounds the wait for another broker. After it, that broker's part is missing from the result.
+// peerTimeout limits the wait for another broker. If that broker does not respond in time, its data is missing from the
+// result.
 const peerTimeout = 5 * time.Second
 
 // Connection describes an AMQP connection with RabbitMQ's field names.
@@ -54,7 +55,6 @@ type Channel struct {
 	Consuming []Consumer `json:"consumer_details"`
 }
 
-// Consumer is a consumer of a channel.
 type Consumer struct {
 	Tag       string `json:"consumer_tag"`
 	Queue     string `json:"queue"`
@@ -103,8 +103,8 @@ func (a *handlers) reports(ctx context.Context) reportsByTopic {
 
 // queueTotals is the state of a queue, summed over its partitions.
 type queueTotals struct {
-	ready, unacked int64 // deliverable now, and unacknowledged
-	delayed        int64 // not due yet, or waiting for an older message with the same key
+	ready, unacked int64 // messages that can be delivered now, and messages that are unacknowledged
+	delayed        int64 // messages that are not due yet or wait for an older message with the same key
 	consumers      int
 	oldest         time.Time
 

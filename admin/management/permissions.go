@@ -19,7 +19,7 @@ type permission struct {
 	Read      *string `json:"read"`
 }
 
-// permissions presents the ACLs as RabbitMQ permissions. vhost and user filter the list unless they are empty.
+// permissions presents the ACLs as RabbitMQ permissions. A non-empty vhost or user filters the list.
 func permissions(img *meta.Image, vhost, user string) []object {
 	found := map[meta.ParameterKey][]grant{}
 	for _, p := range img.Parameters.Of(permissionsComponent) {
@@ -44,7 +44,8 @@ func permissions(img *meta.Image, vhost, user string) []object {
 	return list
 }
 
-// patternsOf returns the patterns of a permission: as they were given, unless the ACLs have been changed since.
+// patternsOf returns the patterns of a permission. A pattern is returned as the client submitted it if it still matches
+// the ACLs. Otherwise it is derived from the ACLs.
 func patternsOf(img *meta.Image, key meta.ParameterKey, grants []grant) patterns {
 	given := parameterValue[permissionRecord](img, key).Given
 	pattern := func(op kmsg.ACLOperation) string {
@@ -94,7 +95,7 @@ func (a *handlers) putPermission(r *http.Request) (any, error) {
 	return putStatus(missing != nil), err
 }
 
-// setPermission replaces a permission. notes name the patterns that grant less than they do in RabbitMQ.
+// setPermission replaces a permission. It returns a note for each pattern that grants less than it would in RabbitMQ.
 func (a *handlers) setPermission(r *http.Request, p *permission) (notes []string, err error) {
 	if p.Configure == nil || p.Write == nil || p.Read == nil {
 		return nil, badRequest("key_missing: a permission has the patterns configure, write and read")
@@ -113,7 +114,7 @@ func (a *handlers) deletePermission(r *http.Request) (any, error) {
 	return noBody, err
 }
 
-// changePermission replaces the ACLs of a user in a virtual host. Without patterns it removes them.
+// changePermission replaces the ACLs of a user in a virtual host. If the argument given is nil, it removes those ACLs.
 func (a *handlers) changePermission(r *http.Request, vhost, user string, given *patterns) (notes []string, err error) {
 	a.changingACLs.Lock()
 	defer a.changingACLs.Unlock()
@@ -130,8 +131,8 @@ func (a *handlers) changePermission(r *http.Request, vhost, user string, given *
 	c := newACLChange(img)
 	grants := c.replace(grantsByUser(img)[user], vhost, user, given, rules)
 	for _, other := range img.VHostNames() {
-		// A revocation is rejected only for a conflict in its own virtual host. In other virtual hosts the fence
-		// applies.
+		// A conflict rejects a revocation only if it is in the virtual host of the revoked permission. In other virtual
+		// hosts the deny rule wins.
 		if err := c.isolate(grants, other, user); err != nil && (given != nil || other == vhost) {
 			return nil, err
 		}
@@ -142,7 +143,8 @@ func (a *handlers) changePermission(r *http.Request, vhost, user string, given *
 	return notes, a.isolateUser(r, user)
 }
 
-// createVHost creates a virtual host, which may exist already, and sets its fences.
+// createVHost creates a virtual host unless it exists, and adds the deny rules that keep the permissions for other
+// virtual hosts from applying to it.
 func (a *handlers) createVHost(r *http.Request, vhost string) error {
 	if img := a.Node.Image(); !img.HasVHost(vhost) {
 		if err := checkIsolation(img, vhost); err != nil {
@@ -170,17 +172,18 @@ func (a *handlers) deleteVHostWithPermissions(r *http.Request, vhost string) err
 		}
 		c.setFences(vhost, p.Name, nil)
 	}
-	clear(c.records) // they are deleted with the virtual host
+	clear(c.records) // the records are deleted together with the virtual host
 	if err := a.Queues.DeleteVHost(r.Context(), vhost); err != nil {
 		return err
 	}
 	if err := a.commit(r, c); err != nil {
 		return err
 	}
-	return a.isolateVHost(r, vhost) // another broker may have created it again
+	return a.isolateVHost(r, vhost) // another broker may have recreated the virtual host
 }
 
-// revokeAll removes every allow rule of a user, and the fences. The caller holds changingACLs.
+// revokeAll removes every allow rule of a user, and the deny rules that this API added to isolate virtual hosts. The
+// caller holds changingACLs.
 func (a *handlers) revokeAll(r *http.Request, user string) error {
 	c := newACLChange(a.Node.Image())
 	for _, p := range c.img.Parameters.Of(permissionsComponent) {

@@ -88,7 +88,8 @@ func (a *handlers) getQueue(r *http.Request) (any, error) {
 	return o, nil
 }
 
-// describeQueue describes a queue or a stream. A declared stream has only a total count, because reading removes nothing from it.
+// describeQueue describes a queue or a stream. For a declared stream it reports only the total number of messages,
+// because consuming does not remove messages from a stream.
 func (a *handlers) describeQueue(ctx context.Context, t *meta.Topic, reports reportsByTopic) object {
 	q := declared(t)
 	o := object{
@@ -218,7 +219,8 @@ func (a *handlers) deleteQueue(r *http.Request) (any, error) {
 	return removed(r, messages), err
 }
 
-// cancelDelayed removes the delayed message at an offset, or all that have a message ID. RabbitMQ has no such request.
+// cancelDelayed removes the delayed message at the given offset, or all delayed messages with the given message ID.
+// RabbitMQ has no such request.
 func (a *handlers) cancelDelayed(r *http.Request) (any, error) {
 	query := r.URL.Query()
 	id, offset, partition := query.Get("message-id"), int64(-1), int64(0)
@@ -235,7 +237,8 @@ func (a *handlers) cancelDelayed(r *http.Request) (any, error) {
 	if _, err := a.vhostOf(r); err != nil {
 		return nil, err
 	}
-	// Read is enough for a queue, because its consumers remove messages anyway. A stream also needs Delete.
+	// The Read permission is enough for a queue, because consumers of a queue can remove messages anyway. A stream also
+	// needs the Delete permission.
 	if q, ok := a.Queues.Queue(pathValue(r, "vhost"), pathValue(r, "name")); ok && !q.Topic.HasLedger() {
 		if err := a.authorize(r, on(remove, "name")(r)...); err != nil {
 			return nil, err

@@ -14,14 +14,14 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// userTagsComponent holds the tags of a user, as a list.
+// userTagsComponent names the runtime parameters that store the list of tags of each user.
 const userTagsComponent = "user-tags"
 
 // hiddenHash replaces the password hash in responses. The API never reveals credentials.
 const hiddenHash = "(hidden)"
 
-// tagOperations are the operations on the cluster that a tag grants. The first one defines the tag: a user has the tag
-// for as long as a rule allows it. Other tags are stored and grant nothing.
+// tagOperations maps a user tag to the operations that it grants on the cluster. A user counts as having the tag as
+// long as an ACL allows the first of these operations. Tags that are not listed here are stored but grant nothing.
 var tagOperations = map[string][]kmsg.ACLOperation{
 	"administrator": {kmsg.ACLOperationAlter, kmsg.ACLOperationAlterConfigs},
 	"monitoring":    {kmsg.ACLOperationDescribe},
@@ -30,7 +30,6 @@ var tagOperations = map[string][]kmsg.ACLOperation{
 // tags is a list of tags. Clients also send it as one string with commas.
 type tags []string
 
-// UnmarshalJSON implements json.Unmarshaler.
 func (t *tags) UnmarshalJSON(b []byte) error {
 	var joined string
 	if json.Unmarshal(b, &joined) != nil {
@@ -99,7 +98,8 @@ func clusterRule(user string, op kmsg.ACLOperation) meta.ACL {
 	}
 }
 
-// tagsOf returns the stored tags of a user, corrected by what the ACLs allow.
+// tagsOf returns the stored tags of a user. It adds or removes the tags in tagOperations so that they agree with the
+// user's ACLs.
 func (a *handlers) tagsOf(img *meta.Image, name string) []string {
 	list := append([]string{}, parameterValue[[]string](img, tagsKey(name))...)
 	rules := newACLChange(img)
@@ -206,7 +206,7 @@ func (a *handlers) setUser(r *http.Request, u *user) error {
 	return a.commit(r, c)
 }
 
-// setTags changes the rules on the cluster for the tags that a user gains or loses.
+// setTags adds and removes cluster ACLs for the tags that a user gains or loses.
 func (c *aclChange) setTags(user string, list []string) {
 	for tag, operations := range tagOperations {
 		wanted := slices.Contains(list, tag)

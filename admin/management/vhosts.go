@@ -71,8 +71,8 @@ func settingsParameter(vhost string, s meta.VHostSettings) meta.Parameter {
 	return parameter(meta.ParameterKey{Component: meta.VHostMetadata, VHost: vhost}, s)
 }
 
-// setVHost creates a virtual host or changes its properties. Below meta.TrustLevel the cluster cannot store properties and
-// limits, so they are left out, and skipped reports whether v has any.
+// setVHost creates a virtual host or changes its properties. Below the feature level meta.TrustLevel the cluster cannot
+// store properties and limits. They are then omitted, and the result skipped is true if v had any.
 func (a *handlers) setVHost(r *http.Request, v *virtualHost) (skipped bool, err error) {
 	img := a.Node.Image()
 	settings, err := v.settings(img)

@@ -83,7 +83,7 @@ var nameFlags = []struct {
 	{"transactional-id", kmsg.ACLResourceTypeTransactionalId, false},
 }
 
-// aclResources reads resourceFlags.
+// aclResources returns the resources that the flags from resourceFlags select.
 func aclResources(c *cli.Context) (out []meta.ACLResource, err error) {
 	vhost := cmp.Or(c.String("vhost"), meta.DefaultVHost)
 	for _, named := range nameFlags {
@@ -328,9 +328,9 @@ func patternType(prefixed bool) kmsg.ACLResourcePatternType {
 	return kmsg.ACLResourcePatternTypeLiteral
 }
 
-// checkNewRules refuses rules that would match nothing. The broker cannot refuse all of these, because users and queues
-// can have
-// almost any name. Listing and removing rules accepts them, so that old ones can be cleaned up.
+// checkNewRules rejects new ACLs that would match nothing. The broker cannot reject all such ACLs, because users and
+// queues can have almost any name. The commands that list and remove ACLs skip this check, so that existing mistakes
+// can be cleaned up.
 func checkNewRules(c *cli.Context, user string, rules []meta.ACL) error {
 	if err := checkRuleUser(user); err != nil {
 		return err

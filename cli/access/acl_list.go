@@ -51,7 +51,8 @@ Examples:
 	}
 }
 
-// filtersFor returns one filter for each resource. Without a user or without resources, the filters match any.
+// filtersFor returns one ACL filter for each resource. If no user is given, the filters match every user. If no
+// resource is given, it returns a single filter that matches every resource.
 func filtersFor(users []string, about []meta.ACLResource) []kmsg.DeleteACLsRequestFilter {
 	every := kmsg.NewDeleteACLsRequestFilter()
 	every.ResourceType, every.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
@@ -157,7 +158,7 @@ func aclRemove(c *cli.Context) error {
 	})
 }
 
-// narrowFilters returns a copy of each filter forevery selected operation and host.
+// narrowFilters returns a copy of each filter for every selected operation and host.
 func narrowFilters(c *cli.Context, filters []kmsg.DeleteACLsRequestFilter, ops []kmsg.ACLOperation) (out []kmsg.DeleteACLsRequestFilter) {
 	for _, f := range filters {
 		chosen := chosenOperations(c, f.ResourceType, ops)

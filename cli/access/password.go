@@ -75,7 +75,8 @@ Examples:
 				if err != nil {
 					return err
 				}
-				// An imported user gets both mechanisms.
+				// A user imported from RabbitMQ gets both SCRAM mechanisms. Other users keep the mechanisms that they
+				// have.
 				if !c.IsSet("mechanism") && !(UserRow{Mechanisms: has[name]}).has(meta.PlainOnly) {
 					chosen = chosen[:0]
 					for _, m := range mechanisms {

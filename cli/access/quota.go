@@ -34,7 +34,7 @@ func quotaFlags() []cli.Flag {
 	}
 }
 
-// quotaEntity reads quotaFlags.
+// quotaEntity returns the user, client ID or address that the flags from quotaFlags select.
 func quotaEntity(c *cli.Context) (kadm.ClientQuotaEntity, error) {
 	var e kadm.ClientQuotaEntity
 	for _, q := range operations.QuotaEntities {
@@ -160,7 +160,7 @@ Examples:
 	}
 }
 
-// changeQuotas applies ops to the entity that the flags select. Without ops, it removes all of the entity's quotas.
+// changeQuotas applies ops to the entity that the flags select. If ops is empty, it removes all of the entity's quotas.
 func changeQuotas(c *cli.Context, ops []kadm.AlterClientQuotaOp) error {
 	entity, err := quotaEntity(c)
 	if err != nil {

@@ -103,8 +103,8 @@ func AMQPError(err error) error {
 	return Errorf(code, "%s", text)
 }
 
-// CloseAfter closes the client. It returns the error of closing only if err is nil, since that error would only repeat
-// err.
+// CloseAfter closes the client after an operation that returned err. If err is not nil, it ignores any error from
+// closing, because that error would only repeat err.
 func CloseAfter(cl *client.Client, err error) error {
 	if err == nil {
 		return CloseAMQP(cl)

@@ -77,7 +77,8 @@ func CallAPI[T any](c *cli.Context, call func(api.Client) (T, error)) (result T,
 	return result, err
 }
 
-// Manage sends one request to the management API and returns the status. Both in and out may be nil.
+// Manage sends one request to the management API and returns the HTTP status. The request body `in` and the response
+// target `out` may be nil.
 func Manage(c *cli.Context, method, path string, in, out any) (status int, err error) {
 	return CallAPI(c, func(client api.Client) (int, error) { return client.Do(c.Context, method, path, in, out) })
 }
@@ -97,8 +98,9 @@ func Tunnel(cl *kgo.Client) api.Client {
 	return client
 }
 
-// FallbackAPI finds the HTTP port of a broker that accepts no Kafka clients, as happens while it has no controller. It
-// uses --http if given, and otherwise tries the default HTTP port of each broker that has the default Kafka port.
+// FallbackAPI finds the HTTP port of a broker that accepts no Kafka clients, as happens while the broker has no
+// controller. It uses --http if given. Otherwise it tries port 9644 on each host that --brokers lists with the default
+// port 9092.
 func FallbackAPI(ctx context.Context, c *cli.Context) (api.Client, bool) {
 	a, err := ConnectorOf(c)
 	if err != nil {
@@ -125,7 +127,7 @@ func FallbackAPI(ctx context.Context, c *cli.Context) (api.Client, bool) {
 }
 
 // HTTPClient returns a client for the HTTP port at HOST:PORT, which may have the prefix http:// or https://. Without a
-// prefix, it uses TLS if the Kafka connections do.
+// prefix, the client uses TLS if the Kafka connections use TLS.
 func (a *Connector) HTTPClient(address string) (api.Client, error) {
 	scheme, host, given := strings.Cut(address, "://")
 	if !given {
@@ -142,7 +144,7 @@ func (a *Connector) HTTPClient(address string) (api.Client, error) {
 	}
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.Proxy = nil
-	t.DisableKeepAlives = true // The server disables them too.
+	t.DisableKeepAlives = true // The server also disables keep-alives.
 	if scheme == "https" {
 		if t.TLSClientConfig, err = a.httpTLS(); err != nil {
 			return api.Client{}, Usagef("%v", err)

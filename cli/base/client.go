@@ -102,8 +102,9 @@ func (a *Connector) Dial(ctx context.Context, timeout time.Duration, opts ...kgo
 // seedGracePeriod is how long probeSeeds waits for the other brokers after the first response.
 const seedGracePeriod = 100 * time.Millisecond
 
-// probeSeeds sends a request to all seed brokers in parallel. It removes from the client those that do not respond soon
-// after the first, because a frozen broker would delay every command. If none responds, it returns the last error.
+// probeSeeds sends a request to all seed brokers in parallel. Seeds that have not responded within seedGracePeriod of
+// the first response are removed from the client, because a frozen broker would delay every command. If no seed
+// responds, probeSeeds returns the last error.
 func probeSeeds(ctx context.Context, cl *kgo.Client, seeds []string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -178,10 +179,11 @@ func ProgramName() string {
 	return "balsa"
 }
 
-// brokerDialer opens the connections of one client. A published port, a load balancer or a tunnel still accepts
-// connections when its broker has died, and closes them at once. The client interprets that as a TLS mismatch and gives
-// up. Once a broker has answered, TLS cannot be the reason, so the dialer reports an aborted connection, after which
-// the client tries again.
+// brokerDialer opens the connections of one Kafka client.
+//
+// A published container port, a load balancer or a tunnel still accepts connections after its broker has died, and
+// closes them at once. The Kafka client takes that for a TLS mismatch and gives up. Once any broker has answered, TLS
+// cannot be the cause. From then on the dialer reports such a close as an aborted connection, which the client retries.
 type brokerDialer struct {
 	connector *Connector
 	answered  atomic.Bool

@@ -72,7 +72,7 @@ type connectorCache struct {
 
 const connectorKey = "connector"
 
-// NewMetadata returns the Metadata of an App, in which ConnectorOf caches its result.
+// NewMetadata returns the initial value for cli.App.Metadata. ConnectorOf caches its result there.
 func NewMetadata() map[string]any { return map[string]any{connectorKey: &connectorCache{}} }
 
 // ConnectorOf returns the Connector that the flags, the environment and the client configuration file describe.
@@ -92,7 +92,7 @@ func ConnectorOf(c *cli.Context) (*Connector, error) {
 }
 
 type ConnectorOptions struct {
-	Brokers                            []string // values of --brokers, each a list
+	Brokers                            []string // the values of --brokers; each is a comma-separated list
 	Config, User, PasswordFile, CaFile string
 	AskPassword                        func(user string) (password string, err error)
 }

@@ -17,13 +17,12 @@ import (
 type escaper struct {
 	w       io.Writer
 	mu      sync.Mutex // guards pending, and orders the writes
-	pending []byte     // the start of a character whose rest has not been written yet
+	pending []byte     // the first bytes of a UTF-8 character that is not complete yet
 }
 
 // NewEscaper returns a writer that escapes control characters and writes to w.
 func NewEscaper(w io.Writer) *escaper { return &escaper{w: w} }
 
-// Write implements io.Writer.
 func (e *escaper) Write(p []byte) (int, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -53,9 +52,9 @@ func (e *escaper) Flush() {
 	}
 }
 
-// AppendEscaped appends text with its control characters in JSON's notation, such as \u001b, so that escaped JSON keeps
-// its meaning. This includes the
-// characters that reorder text. Bytes that are not UTF-8 become \xff. Tabs and line ends stay.
+// AppendEscaped appends text to b and escapes control characters and characters that change the text direction. It uses
+// JSON notation, such as \u001b, so that escaped JSON keeps its meaning. Bytes that are not valid UTF-8 are written
+// like \xff. Tabs and line ends are not escaped.
 func AppendEscaped(b, text []byte) []byte {
 	for len(text) > 0 {
 		r, size := utf8.DecodeRune(text)
@@ -78,8 +77,8 @@ func reordersText(r rune) bool { return (r >= 0x202a && r <= 0x202e) || (r >= 0x
 
 var lineBreaks = strings.NewReplacer("\n", `\n`, "\r", `\r`, "\t", `\t`)
 
-// OneLine escapes s for a table cell or a line, where a line break or a tab would let a name forge another row or
-// column.
+// OneLine escapes control characters in s, including line breaks and tabs. In a table, these would let a name forge
+// another row or column.
 func OneLine(s string) string { return string(AppendEscaped(nil, []byte(lineBreaks.Replace(s)))) }
 
 // Unescaped returns the writer that an escaper wraps. It is used for archives and for the program's own cursor

@@ -57,8 +57,8 @@ func KeyValues(flag string, values []string) ([][2]string, error) {
 	return out, nil
 }
 
-// TopicSettings reads the settings of --config. Times and sizes may have units. It prints the resulting numbers on
-// standard error.
+// TopicSettings parses the topic settings in --config. It converts durations and sizes with units to plain numbers, and
+// prints each conversion on standard error.
 func TopicSettings(c *cli.Context) ([][2]string, error) {
 	pairs, err := KeyValues("config", c.StringSlice("config"))
 	for i, kv := range pairs {

@@ -17,8 +17,8 @@ import (
 )
 
 // Interruptible returns a reader that fails when ctx ends. A plain read from a terminal or a pipe would block the
-// command until the next line. Its
-// goroutine stays in that read until the process ends.
+// command until the next line arrives. The read happens in a background goroutine, which may stay blocked until the
+// process exits.
 func Interruptible(ctx context.Context, in io.Reader) io.Reader {
 	r := &interruptibleReader{ctx: ctx, chunks: make(chan chunk)}
 	go func() {
@@ -65,9 +65,8 @@ func (r *interruptibleReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// DecodeDocument decodes a JSON file that a person may have written. Unknown fields, values of a wrong type and text
-// after the document are errors with
-// line and column.
+// DecodeDocument decodes a JSON file that a person may have written. It rejects unknown fields, values of the wrong
+// type and text after the end of the document. Errors include the line and column.
 func DecodeDocument(b []byte, out any) error {
 	b, err := text.Document(b)
 	if err != nil {
@@ -144,7 +143,7 @@ func Location(b []byte, at int) string {
 	return fmt.Sprintf("line %d, column %d", line, 1+len([]rune(string(before[bytes.LastIndexByte(before, '\n')+1:]))))
 }
 
-// Truncate cuts a text for an error message.
+// Truncate shortens a text for use in an error message.
 func Truncate(s string) string {
 	const most = 60
 	if len(s) <= most {

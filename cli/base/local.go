@@ -43,7 +43,7 @@ func FindSocket(dir string) (string, error) {
 	return "", Errorf(ExitUnreachable, "no broker runs in %s on this machine", dir)
 }
 
-// DialLocal connects to a broker's local socket. The client dials that socket forevery broker address, so this broker
+// DialLocal connects to a broker's local socket. The client dials that socket for every broker address, so this broker
 // receives all requests.
 func DialLocal(ctx context.Context, socket string, timeout time.Duration) (*kgo.Client, error) {
 	a := &Connector{seeds: []string{socket}, conf: &clientconf.Config{}}

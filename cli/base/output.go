@@ -35,12 +35,12 @@ func OutputFlag() cli.Flag {
 
 func JSONOutput(c *cli.Context) bool { return c.String("output") == "json" }
 
-// Show prints value as JSON with -o json, and otherwise prints rows as a table.
+// Show prints value as JSON if -o json is given. Otherwise it prints the rows as a table.
 func Show(c *cli.Context, value any, header []string, rows [][]string) error {
 	return ShowText(c, value, func(w io.Writer) error { return PrintTable(w, header, rows) })
 }
 
-// ShowText prints value as JSON with -o json, and otherwise calls text.
+// ShowText prints value as JSON if -o json is given. Otherwise it calls the function text to print the output.
 func ShowText(c *cli.Context, value any, text func(w io.Writer) error) error {
 	if JSONOutput(c) {
 		return PrintJSON(c.App.Writer, value)
@@ -48,7 +48,7 @@ func ShowText(c *cli.Context, value any, text func(w io.Writer) error) error {
 	return text(c.App.Writer)
 }
 
-// ShowLines prints the slice as JSON with -o json, and otherwise one line for each element.
+// ShowLines prints the slice as JSON if -o json is given. Otherwise it prints one line for each element.
 func ShowLines[T any](c *cli.Context, all []T, line func(T) string) error {
 	return ShowText(c, all, func(w io.Writer) error {
 		for _, one := range all {
@@ -60,7 +60,7 @@ func ShowLines[T any](c *cli.Context, all []T, line func(T) string) error {
 	})
 }
 
-// ShowBlocks prints the slice as JSON with -o json, and otherwise one block of text for each element.
+// ShowBlocks prints the slice as JSON if -o json is given. Otherwise it prints one block of text for each element.
 func ShowBlocks[T any](c *cli.Context, all []T, text func(io.Writer, T) error) error {
 	return ShowText(c, all, func(w io.Writer) error {
 		for i, one := range all {
@@ -144,12 +144,11 @@ func AgeText(seconds *int64) string {
 	return max(time.Since(time.Unix(*seconds, 0)), 0).Truncate(time.Second).String()
 }
 
-// PageWidth is the width to which texts are wrapped, that of the narrowest common terminal.
+// PageWidth is the column at which text is wrapped. It is the width of the narrowest common terminal.
 const PageWidth = 80
 
-// WrapText breaks a text between words so that no line is wider than width, and begins each line with indent. Longer
-// words keep a line of
-// their own.
+// WrapText breaks a text between words so that no line is wider than width, and begins each line with indent. A word
+// that is too long gets a line of its own.
 func WrapText(text string, width int, indent string) string {
 	var b strings.Builder
 	column := 0

@@ -27,7 +27,8 @@ func IsTerminal(stream any) bool {
 	return false
 }
 
-// PreviewFlag returns --dry-run for a command that only shows a preview unless the flag named by consent is given.
+// PreviewFlag returns --dry-run for a command that shows only a preview by default. The argument consent is the name of
+// the flag that makes the command act.
 func PreviewFlag(consent string) cli.Flag {
 	return &cli.BoolFlag{
 		Name: "dry-run", Usage: "only show what would be done (the default)",
@@ -69,7 +70,8 @@ func askPassword(c *cli.Context, user string) (string, error) {
 	return AskSecret(c, "Password for "+user, fmt.Sprintf("the password of %s is missing; use --password-file", user))
 }
 
-// AskSecret prompts for a secret without echoing it. missing is the error message if there is no terminal or no input.
+// AskSecret prompts for a secret without echoing it. The argument missing is the error message to return if there is no
+// terminal or no input.
 func AskSecret(c *cli.Context, question, missing string) (string, error) {
 	terminal, isFile := c.App.Reader.(*os.File)
 	if !isFile || !IsTerminal(terminal) {

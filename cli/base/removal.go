@@ -24,8 +24,8 @@ func ShouldPrompt(c *cli.Context) bool {
 	return !c.Bool("yes") && !c.Bool("dry-run") && IsTerminal(c.App.Reader) && IsTerminal(c.App.ErrWriter)
 }
 
-// ConfirmRemoval lists what would be removed and asks for consent. With nothing to list it does not ask, and the
-// command reports what is missing.
+// ConfirmRemoval lists what would be removed and asks for confirmation. If the list is empty, it returns true without
+// asking, so that the command continues and reports which objects do not exist.
 func ConfirmRemoval(c *cli.Context, lines []string) (bool, error) {
 	if len(lines) == 0 {
 		return true, nil

@@ -89,8 +89,8 @@ type TopicPartition struct {
 
 func (p TopicPartition) String() string { return fmt.Sprintf("%s/%d", p.Topic, p.Partition) }
 
-// QueuesOfTopics returns the queues that the topics store, by topic. The result is best effort: it is empty if the
-// broker does not respond quickly.
+// QueuesOfTopics returns a map from topic name to the queue that is stored in that topic. The result is best effort: it
+// is empty if the broker does not respond quickly.
 func QueuesOfTopics(ctx context.Context, adm operations.Client, topics []string) map[string]*operations.TopicQueue {
 	ctx, cancel := context.WithTimeout(ctx, operations.ControllerWait)
 	defer cancel()
@@ -110,8 +110,8 @@ func PrintTopicGroups(w io.Writer, topic string, groups []operations.TopicGroup)
 	return PrintTable(w, []string{"GROUP", "TYPE", "STATE", "MEMBERS", "LAG"}, rows)
 }
 
-// WarnTwoReplicas warns that a partition with two replicas needs both, because leaders are elected by majority. In
-// Kafka, one replica would be enough.
+// WarnTwoReplicas warns that a partition with two replicas is unavailable if either replica fails, because leaders are
+// elected by majority. In Kafka, one surviving replica would be enough.
 func WarnTwoReplicas(ctx context.Context, c *cli.Context, adm operations.Client, what string) {
 	v, err := operations.ViewNodes(ctx, adm)
 	if err != nil || !slices.ContainsFunc(v.Nodes, func(n operations.Node) bool { return n.Version != "" }) {
@@ -142,14 +142,14 @@ type QueueRow struct {
 	Exclusive  bool           `json:"exclusive"`
 	Arguments  map[string]any `json:"arguments"`
 	Policy     *string        `json:"policy"`
-	NoEffect   []string       `json:"no_effect,omitempty"` // arguments and policy keys
+	NoEffect   []string       `json:"no_effect,omitempty"` // the arguments and policy keys that have no effect
 	Total      *int64         `json:"messages,omitempty"`
 	Ready      *int64         `json:"messages_ready,omitempty"`
 	Delayed    *int64         `json:"messages_delayed,omitempty"` // not counted as ready
 	Held       *int64         `json:"messages_unacknowledged,omitempty"`
 	Consumers  *int64         `json:"consumers,omitempty"`
 	Oldest     *int64         `json:"head_message_timestamp,omitempty"` // Unix time in seconds
-	Clients    []consumerRow  `json:"consumer_details,omitempty"`       // omitted in lists
+	Clients    []consumerRow  `json:"consumer_details,omitempty"`       // not set in a list of queues
 }
 
 // Waiting returns the number of ready and delayed messages.

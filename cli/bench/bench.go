@@ -140,8 +140,8 @@ func (r *benchReport) print(c *cli.Context) error {
 	return base.PrintTable(c.App.Writer, []string{"LATENCY ms", "MEAN", "P50", "P90", "P99", "P99.9", "MAX"}, rows)
 }
 
-// benchSetup checks the common flags and creates the topic if --create is given. cleanup deletes the topic if --delete
-// is given.
+// benchSetup checks the common flags and creates the topic if --create is given. The returned function deletes the
+// topic if --delete is given.
 func benchSetup(c *cli.Context) (cleanup func(), err error) {
 	for _, name := range []string{"clients", "record-size", "batch-bytes"} {
 		if c.Int(name) < 1 && c.Command.Name != "consume" {

@@ -51,7 +51,7 @@ type deliverClient struct {
 	last    uint64 // tag of the last delivery
 	n       int64
 	bytes   int64
-	start   time.Time // base of the timestamps in the bodies; zero without --rate
+	start   time.Time // the time that timestamps in the bodies are relative to; zero without --rate
 	latency histogram.Histogram
 }
 
@@ -72,7 +72,7 @@ func (t *deliverClient) delivered(d *client.Delivery) {
 	}
 }
 
-// read acknowledges all deliveries of one socket read with a single ack.
+// read is called after each read from the socket. It acknowledges all deliveries of that read with a single ack.
 func (t *deliverClient) read() {
 	if t.n == 0 {
 		return
@@ -152,8 +152,8 @@ func benchDeliver(c *cli.Context) error {
 	return report.finish(c)
 }
 
-// setLimit sets the number of messages to consume if --messages was not given. That is the number of ready messages, or
-// no limit with --duration.
+// setLimit sets the number of messages to consume if --messages was not given. With --duration there is no limit.
+// Otherwise the limit is the number of messages that are ready now.
 func (d *deliverTotal) setLimit(c *cli.Context, cl *client.Client, queues []string) error {
 	ready := int64(0)
 	for _, q := range queues {

@@ -35,7 +35,8 @@ Examples:
 	}
 }
 
-// groupSize is how many records share one start time in the closed loop (and one closure).
+// groupSize is the number of records that share one start time and one callback in a closed-loop run (one without
+// --rate).
 const groupSize = 32
 
 func benchProduce(c *cli.Context) error {
@@ -106,7 +107,7 @@ func benchProduce(c *cli.Context) error {
 	return nil
 }
 
-// evenShare returns one part's share when n is divided as evenly as possible.
+// evenShare divides n into the given number of nearly equal shares, and returns the share with the index `part`.
 func evenShare(n int64, part, parts int) int64 {
 	q, r := n/int64(parts), n%int64(parts)
 	if int64(part) < r {
@@ -115,15 +116,15 @@ func evenShare(n int64, part, parts int) int64 {
 	return q
 }
 
-// produceLoad is one producing client. Until run returns, only the client's promises access latency and acknowledged;
-// kgo runs them one at a time.
+// produceLoad is one producing client. Until run returns, the fields latency and acknowledged are accessed only by
+// produce callbacks, which kgo runs one at a time.
 type produceLoad struct {
 	client *kgo.Client
 	values *payloads
 	limit  int64
 	rate   float64       // records per second; 0 for a closed loop
 	pause  time.Duration // passed to openloop.Each
-	// stamp, if set, returns the value to send at the time that a record is due.
+	// stamp, if set, returns a copy of a value that carries the record's scheduled send time.
 	stamp        func(value []byte, due time.Time) []byte
 	latency      histogram.Histogram
 	acknowledged int64
@@ -134,8 +135,8 @@ type produceLoad struct {
 // maxFailures is the number of failed records after which a client stops.
 const maxFailures = 1000
 
-// run produces until it reaches the limit or maxFailures, or ctx ends. It then waits for outstanding records until
-// parent ends.
+// run produces records until l.limit are sent, maxFailures have failed, or ctx ends. It then waits for the outstanding
+// records, unless the context `parent` ends first.
 func (l *produceLoad) run(ctx, parent context.Context, start time.Time) {
 	if l.rate > 0 {
 		l.openLoop(ctx, start)

@@ -58,8 +58,8 @@ Examples:
 	}
 }
 
-// queueBench declares the queues and returns them with the context of the run. cleanup deletes them if --delete is
-// given.
+// queueBench declares the queues and returns their names and the context of the run. The returned function deletes the
+// queues if --delete is given.
 func queueBench(c *cli.Context) (ctx context.Context, queues []string, cleanup func(), err error) {
 	if c.Int("clients") < 1 {
 		return nil, nil, nil, base.Usagef("--clients must be at least 1")
@@ -164,8 +164,8 @@ func (r *benchReport) finish(c *cli.Context) error {
 	return nil
 }
 
-// publishLoad is one publishing client. Only the client's reader goroutine accesses latency and stored until the client
-// is closed.
+// publishLoad is one publishing client. Until the client is closed, only its reader goroutine accesses the fields
+// latency and stored.
 type publishLoad struct {
 	client *client.Client
 	queue  string
@@ -175,7 +175,7 @@ type publishLoad struct {
 	stamp  bool    // begin each body with its scheduled send time, as in bench latency
 
 	start    time.Time
-	due      []atomic.Int64 // ring of scheduled send times, in ns since start; its length is the window
+	due      []atomic.Int64 // ring buffer of scheduled send times (ns since start), one slot per unconfirmed message
 	answered atomic.Int64
 	progress chan struct{} // signaled when confirms arrive
 
@@ -250,7 +250,8 @@ func (l *publishLoad) publish(ctx context.Context, due time.Time, timeout time.D
 // persistent holds the encoded properties of every benchmark message.
 var persistent = (&wire.Properties{DeliveryMode: 2}).Append(nil)
 
-// wait blocks until no more than most messages are unconfirmed. It returns false after an error.
+// wait blocks until the number of unconfirmed messages is no greater than the argument `most`. It returns false after
+// an error.
 func (l *publishLoad) wait(ctx context.Context, most int64, timeout time.Duration) bool {
 	if l.sent-l.answered.Load() <= most {
 		return l.err == nil

@@ -30,7 +30,7 @@ type Config struct {
 	Certificate, Key PEM
 	AnyHost          bool // skip hostname verification
 
-	folder                                            string // directory of the file, a fallback for relative paths
+	folder                                            string // the directory of the configuration file, a fallback for relative paths
 	module                                            string // login module in sasl.jaas.config
 	keyPassword, keystorePassword, truststorePassword string
 }
@@ -128,7 +128,7 @@ func literalBackslashes(file string) string {
 	return strings.Join(lines, "")
 }
 
-// check finds settings that contradict each other.
+// check rejects contradictory settings, and derives the default SASL mechanism from the login module.
 func (c *Config) check() error {
 	if c.Protocol == "" && (c.Mechanism != "" || c.User != "" || c.module != "" || c.CA.Given() || c.Certificate.Given()) {
 		return errors.New("security.protocol is missing, so clients would neither encrypt nor log in; add security.protocol=SASL_SSL, or SSL for a port without login")

@@ -32,12 +32,13 @@ func checkFormat(file []byte, names []string) error {
 	return nil
 }
 
-// decoration removes the quotes and invisible characters of other formats from a name, and normalizes its separators.
+// decoration normalizes a setting name that was copied from another file format. It removes quotes and invisible
+// characters, and turns the separators _ and - into dots.
 var decoration = strings.NewReplacer("_", ".", "-", ".", `"`, "", "'", "", "\u00A0", "", "\u200B", "", "\uFEFF", "")
 
 // checkSpelling rejects an unknown name that is a variant of a known setting: in upper case, as an environment
-// variable, or in quotes. If the file does not set security.protocol, it also rejects that setting with a prefix, as
-// used by Spring and Kafka Connect.
+// variable, or in quotes. If the file does not set security.protocol, it also rejects prefixed forms of
+// security.protocol, such as those of Spring and Kafka Connect.
 func checkSpelling(name, value string, hasProtocol bool) error {
 	if name == "export" { // a line of a shell script
 		name, _, _ = strings.Cut(value, "=")

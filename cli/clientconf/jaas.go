@@ -38,7 +38,8 @@ func (c *Config) jaas(v string) error {
 	return nil
 }
 
-// blanks includes the no-break space, which appears in text copied from web pages.
+// blanks lists the white space characters of a JAAS entry. It includes the no-break space, which appears in text copied
+// from web pages.
 const blanks = " \t\r\n\u00A0"
 
 // jaasWords splits a JAAS entry into unquoted words, up to the semicolon. "=" is a word of its own.

@@ -92,8 +92,8 @@ var withoutEffect = strings.Fields(`
 	sasl.oauthbearer.jwks.endpoint.url sasl.oauthbearer.jwt.retriever.class sasl.oauthbearer.jwt.validator.class
 	sasl.oauthbearer.scope.claim.name sasl.oauthbearer.sub.claim.name`)
 
-// fetching lists the settings and prefixes that configure fetching of OAuth tokens. They are rejected with the message
-// fetchesTokens.
+// fetching lists the settings and prefixes that configure how a client fetches OAuth tokens. These settings are
+// rejected with the error message in fetchesTokens.
 const (
 	fetchesTokens = "balsa does not fetch tokens; put one in a file and set " +
 		"sasl.oauthbearer.token.endpoint.url=file:///path"

@@ -17,7 +17,8 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// ConfigCommand returns balsa config. offline holds the subcommands that need no running cluster.
+// ConfigCommand returns the command balsa config. The arguments are additional subcommands that need no running
+// cluster.
 func ConfigCommand(offline ...*cli.Command) *cli.Command {
 	online := []*cli.Command{configListCommand(), configDescribeCommand(), configSetCommand(), configUnsetCommand()}
 	return &cli.Command{
@@ -149,13 +150,13 @@ type ClusterSetting struct {
 	Setting   string  `json:"setting"`
 	Value     *string `json:"value"` // null if unset or secret
 	Source    string  `json:"source"`
-	Otherwise *string `json:"otherwise"` // the value of the next source; null if there is none
+	Otherwise *string `json:"otherwise"` // the value that would apply if Source did not set one; null if none
 	ReadOnly  bool    `json:"read_only"`
 	Doc       string  `json:"doc,omitempty"`
 }
 
-// showSettings prints the settings that wanted selects. err describes the targets that could not be read, and is
-// returned.
+// showSettings prints the settings for which the function `wanted` returns true. The argument err describes the targets
+// that could not be read, and is included in the returned error.
 func showSettings(c *cli.Context, all []operations.Described, err error, wanted func(operations.ConfigTarget, *kmsg.DescribeConfigsResponseResourceConfig) bool) error {
 	rows, table := []ClusterSetting{}, [][]string(nil)
 	header := []string{"OF", "SETTING", "VALUE", "FROM", "OTHERWISE"}
@@ -187,8 +188,8 @@ func showSettings(c *cli.Context, all []operations.Described, err error, wanted 
 	return base.ShowWith(c, rows, header, table, err)
 }
 
-// inUnitOf converts the value of a fallback setting to the unit of setting. For example, retention.ms falls back to
-// log.retention.hours.
+// inUnitOf converts the value of the fallback setting `other` to the unit of `setting`. For example, retention.ms falls
+// back to log.retention.hours, so hours are converted to milliseconds.
 func inUnitOf(setting, other string, value *string) *string {
 	var millis int64
 	switch {

@@ -110,7 +110,7 @@ func changeSettings(c *cli.Context, changes []operations.SettingChange) error {
 		targets = []operations.ConfigTarget{{Kind: kmsg.ConfigResourceTypeBroker}}
 	}
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
-		// A broker that is down can be altered, but not described.
+		// Ignore the error: the settings of a broker that is down cannot be read, but they can still be changed.
 		before, _ := operations.DescribeConfigs(ctx, adm, targets)
 		failed := operations.AlterConfigs(ctx, adm, targets, changes, c.Bool("dry-run"))
 		status := "changed"

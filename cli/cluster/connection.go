@@ -70,7 +70,8 @@ type connections struct {
 	close func(ctx context.Context, k api.Connection, reason string) error
 }
 
-// withConnections runs f. The lists omit the command's own connections, so that it never closes them.
+// withConnections connects to the cluster and runs f. The connection lists that f receives omit the command's own
+// connections, so that the command never closes them.
 func withConnections(c *cli.Context, f func(connections) error) error {
 	if c.String("http") != "" {
 		return base.WithAPI(c, func(client api.Client) error {
@@ -215,8 +216,8 @@ func closeConnections(c *cli.Context, s connections, names []string) error {
 	return errors.Join(append(failures, base.ShowText(c, results, func(w io.Writer) error { return base.PrintTable(w, nil, rows) }))...)
 }
 
-// namedConnections returns the connections with these addresses or full names, and an error for each that does not
-// exist.
+// namedConnections returns the connections with these addresses or full names, and an error for each name that matches
+// no connection.
 func namedConnections(all []api.Connection, names []string) (found []api.Connection, unknown []error) {
 	matched := map[string]bool{}
 	found = slices.DeleteFunc(all, func(k api.Connection) bool {

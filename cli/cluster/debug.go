@@ -37,7 +37,8 @@ const (
 // localHTTP is the default HTTP address of a broker.
 const localHTTP = "127.0.0.1:9644"
 
-// BundleFiles lists the files of each broker, and the path that each comes from.
+// BundleFiles lists the files that a bundle contains for each broker, and the HTTP path from which each file is
+// fetched.
 var BundleFiles = []struct{ file, path string }{
 	{"healthz.txt", "/healthz"},
 	{"readyz.txt", "/readyz"},
@@ -150,7 +151,8 @@ type bundleSource struct {
 	address string
 }
 
-// bundleSources returns the brokers in --http, or all brokers of the cluster at --brokers. done closes the connections.
+// bundleSources returns the brokers in --http, or all brokers of the cluster at --brokers. The returned function closes
+// the connections.
 func bundleSources(c *cli.Context) (sources []bundleSource, done func(), err error) {
 	if !c.IsSet("http") {
 		sources, done, err = clusterSources(c)
@@ -215,7 +217,7 @@ func writeBundle(ctx context.Context, w io.Writer, sources []bundleSource, timeo
 			_, err = archive.Write(content)
 		}
 	}
-	for some := range slices.Chunk(sources, bundleParallel) { // All brokers at once might not fit in memory.
+	for some := range slices.Chunk(sources, bundleParallel) { // The files of all brokers together might not fit in memory.
 		brokers := make([]bundleBroker, len(some))
 		var wg sync.WaitGroup
 		for i, source := range some {

@@ -87,8 +87,8 @@ Examples:
 	}
 }
 
-// brokerAction applies an action, such as a drain, to the broker in the argument. With --wait, it returns when the
-// action is complete.
+// brokerAction applies an action, such as a drain, to the broker that the command line names. With --wait, it returns
+// when the action is complete.
 func brokerAction(c *cli.Context, action api.BrokerAction) error {
 	args := c.Args().Slice()
 	node, err := strconv.ParseInt(args[0], 10, 32)
@@ -114,11 +114,10 @@ func brokerAction(c *cli.Context, action api.BrokerAction) error {
 	return err
 }
 
-// checkFinalState returns an error if a broker did not end in the state that was asked for. Another operator may have
-// cancelled a decommission, and
-// the caller of this command may be about to wipe the disk.
+// checkFinalState returns an error if a broker did not end in the requested state. This matters because another
+// operator may have cancelled a decommission, while the caller of this command may be about to wipe the disk.
 func checkFinalState(action api.BrokerAction, s *api.BrokerState) error {
-	want := []string{api.StateActive, api.StateDrained} // after a cancellation
+	want := []string{api.StateActive, api.StateDrained} // the states that are expected after --cancel
 	switch action {
 	case api.Drain:
 		want = []string{api.StateDrained}

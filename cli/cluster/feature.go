@@ -31,13 +31,13 @@ type clusterFeature struct {
 	Feature string `json:"feature"`
 	Level   int16  `json:"level"`  // 0 if disabled
 	Newest  int16  `json:"newest"` // the highest level that all brokers support
-	// Highest is the highest level that any broker supports, and Older has the brokers that do not support it.
+	// Highest is the highest level that any broker supports. Older lists the brokers that do not support that level.
 	Highest int16   `json:"highest"`
 	Older   []int32 `json:"older_brokers,omitempty"`
 }
 
-// clusterFeatures asks every live broker for its supported features. The cluster checks brokers that are down when a
-// level is raised.
+// clusterFeatures asks every live broker for its supported features. Brokers that are down are not asked; the cluster
+// itself checks them when a level is raised.
 func clusterFeatures(ctx context.Context, adm operations.Client) ([]clusterFeature, error) {
 	m, err := adm.BrokerMetadata(ctx)
 	if err != nil {

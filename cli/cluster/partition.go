@@ -84,7 +84,8 @@ func partitionArgument(c *cli.Context) (topic string, partition int32, err error
 	return arg[:i], int32(n), checkTopicName(arg[:i])
 }
 
-// checkTopicName rejects a name such as ".", which would change the URL path, possibly to that of all partitions.
+// checkTopicName rejects invalid topic names. A name such as "." would change the URL path of the request, possibly to
+// the path that selects all partitions.
 func checkTopicName(topic string) error {
 	if err := meta.ValidateName(topic); err != nil {
 		return base.Usagef("%v", err)

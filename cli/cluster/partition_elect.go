@@ -101,9 +101,10 @@ func electLeaders(ctx context.Context, c *cli.Context, adm operations.Client, se
 	return errors.Join(append(failures, err)...)
 }
 
-// transferLeadership elects a partition's new preferred replica. It retries for a few seconds, because the leader
-// answers that no election is needed until it learns of the new order, and because the partition is briefly leaderless.
-// The caller's own election then reports any remaining problem.
+// transferLeadership elects a partition's new preferred replica. It retries for a few seconds, for two reasons: the
+// leader answers that no election is needed until it learns the new replica order, and the partition is briefly
+// leaderless. If the time runs out, it returns nil; the caller runs another election, which reports any remaining
+// problem.
 func transferLeadership(ctx context.Context, adm operations.Client, m *operations.Move, set kadm.TopicsSet) error {
 	for until := time.Now().Add(5 * time.Second); time.Now().Before(until); {
 		details, err := adm.ListTopicsWithInternal(ctx, m.Topic)
@@ -166,8 +167,8 @@ Examples:
 				set.Add(topic, part)
 				if i > 0 {
 					m.To = slices.Concat([]int32{to}, m.From[:i], m.From[i+1:])
-					// A replica from a cancelled reassignment stays listed until it is removed. Forbid a change of the
-					// replication factor, which would keep that replica.
+					// A replica from a cancelled reassignment stays in the replica list until it is removed. Submitting
+					// that list could keep the replica permanently, so forbid any change of the replication factor.
 					if err := operations.SubmitMoves(kadm.ForbidAlterRf(ctx), adm, plan); err != nil {
 						return err
 					}

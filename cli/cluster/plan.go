@@ -89,7 +89,7 @@ func readPlanOptions(c *cli.Context) (o operations.PlanOptions, err error) {
 	return o, nil
 }
 
-// reassignmentFile is the file of kafka-reassign-partitions.sh.
+// reassignmentFile is the JSON file format of kafka-reassign-partitions.sh.
 type reassignmentFile struct {
 	Version    int                     `json:"version"`
 	Partitions []reassignmentPartition `json:"partitions"`

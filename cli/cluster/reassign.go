@@ -156,7 +156,7 @@ func partitionReassign(c *cli.Context) error {
 	})
 }
 
-// changeThrottle sets the rate of the current reassignments. 0 removes every throttle.
+// changeThrottle sets the rate limit of the running reassignments. A rate of 0 removes every throttle.
 func changeThrottle(c *cli.Context, rate int64) error {
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		if rate == 0 {
@@ -237,9 +237,9 @@ const (
 // metadataLag is how long a broker may still report the previous replicas after a reassignment.
 const metadataLag = 5 * time.Second
 
-// watchReassignments shows the progress until all reassignments of the plan are done; a nil plan means every
-// reassignment. It returns an error if a
-// partition ended on other brokers, because somebody cancelled its move or moved it again.
+// watchReassignments shows the progress until all reassignments of the plan are done. If plan is nil, it watches every
+// reassignment. It returns an error if a partition ends up on other brokers than planned, which happens if someone
+// cancelled or replaced its move.
 func watchReassignments(c *cli.Context, adm operations.Client, plan []operations.Move) error {
 	of := map[string]bool{}
 	for _, m := range plan {
@@ -297,7 +297,8 @@ func watchReassignments(c *cli.Context, adm operations.Client, plan []operations
 	}
 }
 
-// VerifyMoves returns an error that names the partitions whose replicas are not on the planned brokers.
+// VerifyMoves checks that partitions are on their planned brokers. The first result is an error that names the
+// partitions that are not. The second result is an error from fetching the metadata.
 func VerifyMoves(ctx context.Context, adm operations.Client, plan []operations.Move) (elsewhere, err error) {
 	if len(plan) == 0 {
 		return nil, nil

@@ -19,7 +19,8 @@ import (
 
 const maxPlanBytes = 64 << 20
 
-// planInput is the file of kafka-reassign-partitions.sh as it is read. A pointer is nil where the field is missing.
+// planInput is used to decode a file in the format of kafka-reassign-partitions.sh. A pointer field is nil if the file
+// omits it.
 type planInput struct {
 	Version    *int              `json:"version"`
 	Partitions []partitionInPlan `json:"partitions"`

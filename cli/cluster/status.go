@@ -75,7 +75,7 @@ func checkError(c *cli.Context, r *operations.Status) error {
 		return nil
 	}
 	return base.Errorf(base.ExitUnhealthy, "%s under-replicated, %d leaderless, %d damaged. %s",
-		// Diagnose puts problems first.
+		// Diagnose sorts problems first, so the first finding is a problem.
 		words.Plural(len(r.UnderReplicated), "partition"), len(r.Leaderless), len(r.Damaged), r.Diagnosis[0].Says)
 }
 

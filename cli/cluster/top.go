@@ -167,9 +167,8 @@ func (q *queueLoad) label() string {
 	return cmp.Or(q.Name, q.Queue)
 }
 
-// printLoad prints a table of brokers, one of topics, one of groups and, if there are any, one of queues. They take at
-// most height lines; 0 is
-// no limit.
+// printLoad prints tables of brokers, topics and groups, and a table of queues if there are any. Together the tables
+// use at most `height` lines; 0 means no limit.
 func printLoad(w io.Writer, l *ClusterLoad, height int) error {
 	type table struct {
 		header []string

@@ -71,7 +71,7 @@ type trafficSample map[int32]*server.Traffic
 func loadBetween(before, after trafficSample) *ClusterLoad {
 	l := &ClusterLoad{Brokers: []brokerLoad{}, Topics: []topicLoad{}, Groups: []groupLoad{}, Queues: queuesBetween(before, after)}
 	topics := map[string]*rates{}
-	committed := map[string]int64{} // a group may have moved to another coordinator
+	committed := map[string]int64{} // collected from all brokers, because a group's coordinator may have changed
 	for _, b := range before {
 		for _, g := range b.Groups {
 			committed[g.Group] = g.Committed
@@ -157,7 +157,8 @@ const (
 	byName    = "name"
 )
 
-// sort puts the busiest topics first, the groups with most lag, and the queues with most messages.
+// sort orders the topics as --sort requests, the groups by descending lag, and the queues by descending number of ready
+// messages. The order "name" sorts all three by name.
 func (l *ClusterLoad) sort(order string) {
 	key := func(t *topicLoad) float64 {
 		switch order {

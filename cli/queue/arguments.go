@@ -46,7 +46,7 @@ func amqpArguments(c *cli.Context) (map[string]any, error) {
 	return arguments, err
 }
 
-// withNoEffect adds the names of the arguments that have no effect to the result of argumentsText.
+// withNoEffect appends a note to text that lists the named arguments as having no effect.
 func withNoEffect(text string, names []string) string {
 	if len(names) == 0 {
 		return text
@@ -70,7 +70,7 @@ func argumentsText(arguments map[string]any) string {
 	return strings.Join(parts, " ")
 }
 
-// eachNamed calls do for each argument of the command and prints the results.
+// eachNamed calls the function `do` for each argument of the command and prints the results.
 func eachNamed(c *cli.Context, do func(name string) (done string, err error)) error {
 	type result struct {
 		Name   string `json:"name"`

@@ -224,7 +224,8 @@ func queueRollbackCommand() *cli.Command {
 	return decisionCommand(message.Rollback, "roll back transactions, which drops their half messages")
 }
 
-// decisionCommand makes a command that publishes decisions to a half queue.
+// decisionCommand returns the command queue commit or queue rollback. It publishes that decision to a queue of half
+// messages, which are messages that wait for the outcome of their transaction.
 func decisionCommand(decision, usage string) *cli.Command {
 	return &cli.Command{
 		Name: decision, Usage: usage, ArgsUsage: "QUEUE ID...",

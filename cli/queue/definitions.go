@@ -100,7 +100,8 @@ func readDefinitions(c *cli.Context, file string) (map[string]json.RawMessage, e
 	return parts, nil
 }
 
-// Limits of one import request. Few entries keep the request fast, and the Kafka port accepts at most 512 KiB.
+// Limits of one import request. The entry limit keeps each request fast. The size limit is needed because the Kafka
+// port accepts at most 512 KiB.
 const (
 	ImportBatchEntries = 200
 	importBatchBytes   = 448 << 10
@@ -234,13 +235,13 @@ func (i *definitionsImport) sendList(ctx context.Context, list string, raw json.
 // ignoredByOlderBroker is the count that send returns if the broker silently ignored all entries.
 const ignoredByOlderBroker = -1
 
-// send imports one part of the file, and returns how many of its entries were not imported. first is the index of its
-// first entry.
+// send imports one part of the file, and returns how many of its entries were not imported. The argument `first` is the
+// index that the part's first entry has in its list.
 func (i *definitionsImport) send(ctx context.Context, name string, first int, value any) (left int, err error) {
 	var report management.ImportReport
 	path := fmt.Sprintf("%s?report=true&first-index=%d", definitionsPath(i.vhost), first)
 	status, err := i.client.Do(ctx, http.MethodPost, path, map[string]any{name: value}, &report)
-	// An older broker sends no report. It answers with 204, or with an error that lists the entries.
+	// An older broker sends no report. It answers with 204, or with an error that lists the rejected entries.
 	if r, refused := errors.AsType[*api.Error](err); refused && len(r.NotTaken) > 0 {
 		report.NotTaken, err = r.NotTaken, nil
 	}

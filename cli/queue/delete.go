@@ -40,7 +40,7 @@ Examples:
 
 func queueContents(c *cli.Context, name string) (base.Contents, error) {
 	q, err := readQueue(c, name)
-	if err != nil || q.Ready == nil { // a stream has only a total
+	if err != nil || q.Ready == nil { // a stream reports only its total number of messages
 		return base.Contents{Messages: q.Total}, err
 	}
 	n := base.Contents{Messages: new(q.Waiting() + base.OrZero(q.Held)), Consumers: q.Consumers}
@@ -88,8 +88,8 @@ func readQueue(c *cli.Context, name string) (q base.QueueRow, err error) {
 	return q, base.ReplaceNotFound(err, base.NoQueue(c, name))
 }
 
-// removeMessages deletes a queue or its contents. The count is missing for a stream, and if the broker has an older
-// version.
+// removeMessages deletes a queue or its contents, and returns the number of removed messages. That number is nil for a
+// stream, and also if the broker runs an older version.
 func removeMessages(c *cli.Context, name, below string, query url.Values) (n base.Contents, err error) {
 	query.Set("count", "true")
 	_, err = base.Manage(c, http.MethodDelete, vhostPath(c, "queues", name)+below+"?"+query.Encode(),
@@ -109,7 +109,7 @@ type removal struct {
 	inspect func(name string) (base.Contents, error)
 	// remove removes the object, and returns what was removed with it.
 	remove func(name string) (base.Contents, error)
-	// alwaysConfirm makes the command ask without a terminal, too.
+	// alwaysConfirm makes the command ask for confirmation even if there is no terminal.
 	alwaysConfirm bool
 }
 
@@ -160,7 +160,7 @@ func (r removal) confirm(c *cli.Context, names []string) (bool, error) {
 		// After any other error the removal may still succeed, so the question names the object without its contents.
 		lines = append(lines, fmt.Sprintf("%s %s would be %s%s", r.noun, name, r.done, n.Text()))
 	}
-	// Without --yes, a script fails even if nothing exists.
+	// A script must pass --yes even if none of the objects exists.
 	if len(lines) == 0 && r.alwaysConfirm && !base.IsTerminal(c.App.Reader) {
 		return base.ConfirmOn(c, c.App.ErrWriter, "Continue?")
 	}
