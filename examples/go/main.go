@@ -27,7 +27,8 @@ func main() {
 	producer, err := kgo.NewClient(
 		kgo.SeedBrokers(brokers),
 		kgo.AllowAutoTopicCreation(),
-		kgo.ProduceRequestTimeout(2*time.Second), // these three options time out on a frozen broker after 3 s
+		// With these three options, the client gives up on a frozen broker after 3 s.
+		kgo.ProduceRequestTimeout(2*time.Second),
 		kgo.RequestTimeoutOverhead(time.Second),
 		kgo.MetadataMinAge(250*time.Millisecond),
 	)

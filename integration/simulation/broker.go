@@ -23,7 +23,7 @@ import (
 	"github.com/balsa-broker/balsa/queue"
 )
 
-// Broker is one simulated machine with its disk. Its broker process can be started and ended many times.
+// Broker is one simulated machine with its disk. The broker process on it can be started and stopped many times.
 type Broker struct {
 	ID     int32
 	c      *Cluster
@@ -31,18 +31,18 @@ type Broker struct {
 	boots  int
 	skew   atomic.Int64 // the offset of its wall clock, in nanoseconds
 	paused gate
-	busy   atomic.Bool // a fault is keeping it down
+	busy   atomic.Bool // a fault has claimed the broker and is keeping it down
 	fuse   atomic.Pointer[fuse]
 
 	mu     sync.Mutex
-	node   *cluster.Node // nil while it is down
+	node   *cluster.Node // nil while the broker is down
 	groups *group.Coordinator
 	queues *queue.Service
 	host   *Host
 	down   chan struct{} // closed when the process ends
 
 	slow     atomic.Int64 // the maximum extra duration of a sync, in nanoseconds
-	failSync atomic.Int64 // the number of syncs that are still to fail
+	failSync atomic.Int64 // the number of upcoming syncs that will fail
 }
 
 func (b *Broker) ip() string { return fmt.Sprintf("10.0.0.%d", b.ID) }
@@ -134,8 +134,8 @@ func (b *Broker) end() (*cluster.Node, *Host) {
 	return n, h
 }
 
-// die cuts the running process off from its files and connections at this instant, and returns its node, or nil if none
-// is running. The node's goroutines continue until the caller calls its Kill.
+// die immediately cuts the running process off from its files and connections. It returns the process's node, or nil if
+// no process is running. The node's goroutines continue until the caller calls Node.Kill.
 func (b *Broker) die(power bool) (*cluster.Node, error) {
 	n, h := b.end()
 	if n == nil {
@@ -160,15 +160,16 @@ func (b *Broker) Kill(power bool) error {
 	return err
 }
 
-// fuse makes a broker die in the middle of its work, after a number of file modifications.
+// fuse schedules a crash after a given number of file modifications, so that the broker dies in the middle of its work.
 type fuse struct {
 	ops   atomic.Int64
 	power bool
-	gone  chan error    // has capacity 1, and receives when the broker has died
-	node  *cluster.Node // valid after gone has received
+	gone  chan error    // receives one value when the broker has died
+	node  *cluster.Node // valid after a value was received from fuse.gone
 }
 
-// dieAt makes the broker die at its ops-th file modification, or after limit. It returns the node of the ended process.
+// dieAt crashes the broker after the given number of file modifications, or when the time limit has passed. It returns
+// the node of the crashed process.
 func (b *Broker) dieAt(ops int64, power bool, limit time.Duration) (*cluster.Node, error) {
 	f := &fuse{power: power, gone: make(chan error, 1)}
 	f.ops.Store(ops)
@@ -184,7 +185,7 @@ func (b *Broker) dieAt(ops int64, power bool, limit time.Duration) (*cluster.Nod
 	return f.node, <-f.gone
 }
 
-// burn counts a file modification, and triggers the fuse at the last one.
+// burn counts one file modification against b.fuse, and crashes the broker when the count reaches zero.
 func (b *Broker) burn() {
 	f := b.fuse.Load()
 	if f == nil || f.ops.Add(-1) != 0 || !b.fuse.CompareAndSwap(f, nil) {
@@ -227,7 +228,7 @@ func (b *Broker) disturb(op crashfs.Op, name string) error {
 	return nil
 }
 
-// gate blocks callers of wait while it is closed.
+// gate is a barrier. Its method wait blocks while the gate is closed.
 type gate struct {
 	mu   sync.Mutex
 	shut chan struct{}

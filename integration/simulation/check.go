@@ -104,8 +104,9 @@ func (c *Cluster) leading(id meta.TopicID, part int32) (*Broker, *partition.Part
 	return b, p, nil
 }
 
-// trustPeriod is how long a broker trusts data that it wrote or verified itself (twice the checkedFor of package
-// segment). A leader detects a flipped bit only after that time. Readers detect it at once by the checksum.
+// trustPeriod is how long a broker may serve data that it wrote or verified itself without verifying it again. It is
+// twice the constant checkedFor in package segment. A leader detects a flipped bit only after this period, whereas
+// clients detect it immediately through the checksum.
 const trustPeriod = time.Minute
 
 // Verify checks the final state, after the load has finished and all faults have ended. Every replica must catch up

@@ -56,7 +56,8 @@ func (c *Cluster) deleteChurn() error {
 	return errors.Join(n.DeleteTopics(ctx, ids)...)
 }
 
-// WaitDeleted deletes the remaining topics of churn, and waits until no broker has metadata or files of them.
+// WaitDeleted deletes the remaining topics that Cluster.churn created, and waits until their metadata and files are
+// gone from all brokers.
 func (c *Cluster) WaitDeleted(keep meta.TopicID, limit time.Duration) error {
 	return c.wait(limit, func() error {
 		if err := c.deleteChurn(); err != nil {

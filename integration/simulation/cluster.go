@@ -23,10 +23,10 @@ import (
 type Options struct {
 	Seed    uint64
 	Brokers int
-	Dir     string        // for the real files; on tmpfs for speed
-	Latency time.Duration // of each message
-	// SyncTime is the maximum duration of a sync. A crash can occur between two steps only if simulated time passes
-	// there.
+	Dir     string        // the directory for the real files; tmpfs is fastest
+	Latency time.Duration // the network latency of each message
+	// SyncTime is the maximum duration of a sync. Syncs must take time, because a crash can occur between two steps
+	// only if simulated time passes between them.
 	SyncTime time.Duration
 	Policy   string // flush.policy of the topics
 	Timing   timing.Settings
@@ -39,7 +39,7 @@ type Options struct {
 	config *config.Broker
 }
 
-// Cluster is the brokers of one simulation, on one network. It lives inside a synctest bubble.
+// Cluster is the set of brokers in one simulation, with their network. It must be used inside a synctest bubble.
 type Cluster struct {
 	o       Options
 	logger  *slog.Logger

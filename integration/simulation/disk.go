@@ -75,7 +75,7 @@ func (d *Disk) FS() *crashfs.FS {
 	return d.fs
 }
 
-// Fill leaves the given number of bytes free. -1 removes the limit.
+// Fill limits the disk's free space to the given number of bytes. -1 removes the limit.
 func (d *Disk) Fill(left int64) {
 	fs := d.FS()
 	fs.SetSpace(-1)
@@ -167,7 +167,7 @@ func (d *Disk) Wipe(seed uint64) error {
 	return d.format()
 }
 
-// killDescriptors replaces every descriptor of a file under dir by one that refuses writes.
+// killDescriptors replaces every open descriptor of a file under dir with a read-only descriptor.
 func killDescriptors(dir string) error {
 	null, err := unix.Open("/dev/null", unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {

@@ -42,7 +42,7 @@ func (g *gossipTransport) accept() {
 		if err != nil {
 			return
 		}
-		// memberlist no longer receives from streams after it has shut down.
+		// Use a timeout, because memberlist stops reading g.streams when it shuts down.
 		timer := time.NewTimer(5 * time.Second)
 		select {
 		case g.streams <- c:

@@ -22,7 +22,7 @@ import (
 type Load struct {
 	History *history.History
 	Topic   *meta.Topic
-	// Pace is the mean pause of a producer between two rounds of batches.
+	// Pace is a producer's mean pause between two groups of batches.
 	Pace time.Duration
 
 	commits []*commits
@@ -67,7 +67,7 @@ func (c *Cluster) StartLoad(topic *meta.Topic, producers int, pace time.Duration
 func (l *Load) violation(format string, args ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.bad) < maxBad { // Every retry repeats the violation.
+	if len(l.bad) < maxBad { // Limit the list, because every retry repeats the violation.
 		l.bad = append(l.bad, fmt.Sprintf("%v: ", l.c.Now())+fmt.Sprintf(format, args...))
 	}
 }
@@ -93,7 +93,7 @@ func (l *Load) Acked() []int64 {
 // batch is a batch that has not been acknowledged yet.
 type batch struct {
 	bytes   record.Batch
-	pending []history.Pending // of its records
+	pending []history.Pending // one operation per record
 }
 
 // produce runs one producer. It returns when the load has stopped and all batches are acknowledged, or when the load
@@ -187,7 +187,7 @@ func (l *Load) round(part int32, batches []*batch) (acked int) {
 	for _, x := range batches {
 		copies = append(copies, append(record.Batch(nil), x.bytes...))
 	}
-	// This goroutine plays the connection, which continues after the client has timed out.
+	// This goroutine simulates the broker's side of the connection, which keeps working after the client has timed out.
 	go func() {
 		var waiting []*partition.Pending
 		for _, x := range copies {
@@ -322,8 +322,8 @@ func (l *Load) fetch(part int32, offset int64) (records []history.Final, start i
 	return records, start, changed, down, err
 }
 
-// deleteRecords advances the log start by a fraction of its distance to the high watermark. start is -1 if no leader
-// was found.
+// deleteRecords advances the log start offset part of the way to the high watermark. It returns the requested start
+// offset, or -1 if no leader was found.
 func (l *Load) deleteRecords(part int32, by float64) (start int64, err error) {
 	b, p, err := l.c.leading(l.Topic.ID, part)
 	if err != nil {
@@ -342,7 +342,7 @@ func (l *Load) deleteRecords(part int32, by float64) (start int64, err error) {
 	return start, err
 }
 
-// readAt is a fetch of up to a megabyte.
+// readAt fetches up to 1 MiB of records, starting at offset.
 func readAt(p *partition.Partition, offset int64, epoch int32) (out []history.Final, err error) {
 	res, err := p.Read(partition.ReadRequest{Offset: offset, CurrentEpoch: epoch, LastFetchedEpoch: -1, MaxBytes: 1 << 20, MinOne: true})
 	defer res.Release()

@@ -44,15 +44,15 @@ const (
 	Flip      Kind = "flipped bit"
 	Rebuild   Kind = "rebuild by command"
 	Drain     Kind = "drain"
-	Leave     Kind = "decommission" // only with five brokers; the broker returns, or the decommission is cancelled
+	Leave     Kind = "decommission" // needs five brokers; the broker rejoins later, or the decommission is cancelled
 )
 
-// weights give the relative frequency of each kind. Faults that lose unsynced data on a majority are left out with the
-// policy `replicated`, which does not survive them.
+// weights gives the relative frequency of each kind of fault. With flush.policy=replicated, the schedule omits faults
+// that lose unsynced data on a majority of brokers, because that policy does not survive them.
 var weights = []struct {
 	kind   Kind
 	weight int
-	fsync  bool // only under fsync
+	fsync  bool // only with flush.policy=fsync
 }{
 	{Kill, 6, false},
 	{KillAll, 1, false},
@@ -79,7 +79,7 @@ var weights = []struct {
 	{Leave, 3, false},
 }
 
-// longestSkew is how far a clock may be wrong.
+// longestSkew is the maximum error of a broker's clock.
 const longestSkew = 10 * time.Minute
 
 // Fault is one fault of a schedule.
@@ -94,8 +94,8 @@ func (f Fault) String() string {
 	return fmt.Sprintf("%v %s: broker %d, %d, for %v", f.At.Round(time.Millisecond), f.Kind, f.A+1, f.B+1, f.For.Round(time.Millisecond))
 }
 
-// Schedule generates the faults of a simulation, which are the same for the same seed. Faults that are not
-// instantaneous last meanFor on average.
+// Schedule generates the faults of a simulation. The same seed produces the same faults. The argument meanFor is the
+// mean duration of the faults that are not instantaneous.
 func Schedule(seed uint64, brokers int, policy string, length, meanGap, meanFor time.Duration) []Fault {
 	rng := rand.New(rand.NewPCG(seed, 2))
 	sum := 0
@@ -127,7 +127,8 @@ func Schedule(seed uint64, brokers int, policy string, length, meanGap, meanFor 
 				}
 				f.Kind = w.kind
 				if f.Kind == Wipe || f.Kind == Flip || f.Kind == Rebuild || f.Kind == Power && policy != "fsync" {
-					// Undetected damage and a rebuild each lose a copy, so they always hit the same broker.
+					// Each of these faults can destroy a copy of the data, and damage may stay undetected. They
+					// therefore always hit the same broker.
 					f.A = weak
 				}
 				out = append(out, f)
@@ -137,7 +138,7 @@ func Schedule(seed uint64, brokers int, policy string, length, meanGap, meanFor 
 	}
 }
 
-// Nemesis executes a schedule of faults.
+// Nemesis injects the faults of a schedule. The name comes from Jepsen.
 type Nemesis struct {
 	c    *Cluster
 	load *Load
@@ -224,7 +225,8 @@ func (n *Nemesis) inflict(f Fault) {
 	switch f.Kind {
 	case Kill, Power:
 		if f.Kind == Power && c.o.Policy != "fsync" {
-			// A second power loss must not hit data that exists only in the page caches of the other brokers.
+			// Skip this power loss unless the cluster is fully replicated. After an earlier power loss, some data may
+			// exist only in the page caches of the other brokers.
 			if err := n.load.CheckReplicated(); err != nil {
 				n.note(f, "left out: %v", err)
 				return
@@ -425,7 +427,7 @@ func (n *Nemesis) leave(b *Broker, f Fault, rng *rand.Rand, count func()) {
 		return err
 	}
 	if err := n.c.wait(2*recoveryLimit, gone); err != nil {
-		// Other faults can delay the decommission for longer than that. Cancelling it must then work.
+		// Other faults can delay the decommission beyond this limit. In that case it must be possible to cancel it.
 		n.note(f, "broker %d has not left: %v", id, err)
 		if n.operate(f, func(ctx context.Context, node *cluster.Node) error { return node.Decommission(ctx, id, true) }) {
 			return
@@ -441,7 +443,7 @@ func (n *Nemesis) leave(b *Broker, f Fault, rng *rand.Rand, count func()) {
 	n.restart(b, f, int64(f.For))
 }
 
-// take claims the brokers that no other fault is keeping down.
+// take marks the given brokers as busy, and returns those that no other fault had already marked.
 func take(brokers ...*Broker) (taken []*Broker) {
 	for _, b := range brokers {
 		if b.busy.CompareAndSwap(false, true) {
@@ -451,7 +453,7 @@ func take(brokers ...*Broker) (taken []*Broker) {
 	return taken
 }
 
-// crash kills brokers at the same instant, either now or during a file modification of the first one.
+// crash kills the brokers at the same instant, either now or while the first broker is modifying a file.
 func (n *Nemesis) crash(brokers []*Broker, f Fault, rng *rand.Rand, count func()) {
 	taken := take(brokers...)
 	if len(taken) == 0 {

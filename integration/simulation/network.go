@@ -12,8 +12,8 @@ import (
 )
 
 // Network contains the hosts of a simulation and the links between them. Each direction of a link can be cut, which
-// silently blocks all traffic. Data that TCP would retransmit stays in the connection until the link heals or one end
-// closes it. Packets are lost.
+// silently blocks all traffic. TCP data stays in its connection until the link heals or one end closes the connection.
+// Gossip packets are lost.
 //
 // One lock guards the whole network, so that a cut affects all connections at the same instant.
 type Network struct {
@@ -24,19 +24,19 @@ type Network struct {
 	moved sync.Cond // wakes dialers when a link heals or a host starts or ends
 	base  time.Duration
 
-	// machinesStay makes the machine of a killed process refuse connections. Otherwise its address vanishes, like a
-	// container's.
+	// If machinesStay is true, connections to a killed process are refused. Otherwise they get no answer, as when a
+	// container's address disappears.
 	machinesStay bool
 	refusing     map[string]bool // by IP
 }
 
-// direction is one way of a link.
+// direction is one direction of a link.
 type direction struct {
-	cuts  int // the number of active faults that cut it
+	cuts  int // the number of active faults that cut this direction
 	extra time.Duration
 }
 
-// NewNetwork returns a network whose messages take latency.
+// NewNetwork returns a network with the given latency per message.
 func NewNetwork(latency time.Duration) *Network {
 	n := &Network{
 		hosts: map[string]*Host{}, links: map[[2]string]*direction{}, conns: map[*conn]struct{}{}, base: latency,
@@ -55,7 +55,7 @@ type Host struct {
 	dead      bool
 }
 
-// Host attaches a new process at an IP address. The previous one must have ended.
+// Host attaches a new process at an IP address. The previous process at that address must have ended.
 func (n *Network) Host(ip string) *Host {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -71,8 +71,8 @@ func (n *Network) Host(ip string) *Host {
 	return h
 }
 
-// Kill ends the host at once: all of its calls fail and it sends nothing more. Its peers' connections are reset, or,
-// after a power loss, just receive nothing more.
+// Kill ends the host immediately. All of its calls fail, and it sends nothing more. The connections of its peers are
+// reset, except after a power loss, when they just stop receiving data.
 func (h *Host) Kill(power bool) {
 	n := h.n
 	n.mu.Lock()
@@ -277,7 +277,7 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 func (n *Network) latency(from, to string) time.Duration { return n.base + n.direction(from, to).extra }
 
 // stream is the data in transit in one direction of a connection. It has one reader at a time, which is usually
-// waiting. due and wake ensure that the reader wakes only when its data arrives.
+// waiting. The timer stream.due and the channel stream.wake wake the reader only when its data arrives.
 type stream struct {
 	room    sync.Cond // uses the network's lock; signals that a writer may continue
 	chunks  []chunk
@@ -315,7 +315,8 @@ func (s *stream) kick() {
 	}
 }
 
-// await releases the network's lock until there may be data to read. until is the read deadline, or zero.
+// await releases the network's lock and waits until there may be data to read. The argument until is the read deadline,
+// or zero for none.
 func (s *stream) await(until time.Time, blocked bool) {
 	if len(s.chunks) > 0 && !blocked && (until.IsZero() || s.chunks[0].at.Before(until)) {
 		until = s.chunks[0].at
@@ -340,10 +341,10 @@ func (s *stream) await(until time.Time, blocked bool) {
 type conn struct {
 	n             *Network
 	local, remote *Host
-	addr          string // of the other end
+	addr          string // the address of the other end
 	peer          *conn
 	in, out       *stream
-	err           error // set once it is closed or reset
+	err           error // set when this end is closed or reset
 	orphan        bool  // the other end died without notifying this one
 	readUntil     time.Time
 	writeUntil    time.Time

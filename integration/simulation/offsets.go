@@ -16,9 +16,9 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// commits tracks the offsets of one group for one partition. A client that is not a member commits 1, 2, 3 and so on,
-// retrying each until it is acknowledged. A fetch must return at least the last acknowledged offset and at most the
-// last one sent.
+// commits tracks one group's committed offset for one partition. A client that is not a group member commits the
+// offsets 1, 2, 3 and so on, and retries each commit until it is acknowledged. An OffsetFetch must return a value
+// between the last acknowledged offset and the last offset sent.
 type commits struct {
 	group string
 	part  int32
@@ -226,7 +226,7 @@ func (l *Load) verifyOffsets(limit time.Duration) (bad []string) {
 	return bad
 }
 
-// committed counts the offsets that were acknowledged, and those that were fetched.
+// committed returns the numbers of acknowledged offset commits and of successful offset fetches.
 func (l *Load) committed() (commits int64, fetches int) {
 	for _, k := range l.commits {
 		k.mu.Lock()

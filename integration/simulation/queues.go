@@ -17,9 +17,9 @@ import (
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
-// QueueLoad runs a publisher with confirms and consumers with acknowledgements on one queue. Each client uses a random
-// broker, and moves to another when that one goes down. The clients call the broker's queue.Service as the AMQP server
-// does.
+// QueueLoad runs a publisher with confirms and consumers with acknowledgements on one queue. Each client connects to a
+// random broker, and reconnects elsewhere when its broker goes down. The clients call the broker's queue.Service
+// directly, as the AMQP server does.
 type QueueLoad struct {
 	History *deliveries.History
 
@@ -44,7 +44,7 @@ func (c *Cluster) StartQueueLoad(ctx context.Context, name string, style deliver
 	}
 	layout := style.Layout(name)
 	for _, q := range layout.Queues {
-		// The delivery limit of a quorum queue is too low for so many faults.
+		// Do not use a quorum queue, because its delivery limit is too low for so many faults.
 		delete(q.Arguments, "x-queue-type")
 		if _, err := s.DeclareQueue(ctx, queue.Declare{VHost: vhost, Name: q.Queue, Durable: true, Arguments: q.Arguments}); err != nil {
 			return nil, err
@@ -136,7 +136,7 @@ func (l *QueueLoad) publish() {
 		}
 		l.publishers++
 		c := &confirms{l, s, l.publishers, make(chan struct{}, 20)}
-		leave := time.After(l.c.between(0, 5*time.Minute)) // clients come and go
+		leave := time.After(l.c.between(0, 5*time.Minute)) // reconnect after a random time
 		for seq, connected := 0, true; connected; seq++ {
 			select {
 			case c.slots <- struct{}{}:
@@ -185,7 +185,7 @@ func (l *QueueLoad) consume(index, prefetch int) {
 	}
 }
 
-// consume starts a consumer. wake signals that it may have messages.
+// consume starts a consumer. The returned channel wake signals that the consumer may have messages.
 func (s session) consume(ctx context.Context, o queue.Consume) (c queue.Consumer, wake, cancelled chan struct{}, err error) {
 	wake, cancelled = make(chan struct{}, 1), make(chan struct{})
 	o.VHost, o.Cancelled = vhost, func(error) { close(cancelled) }
@@ -228,7 +228,7 @@ func (l *QueueLoad) consumeAt(s session, name string, prefetch int) (more bool) 
 			seen.Delivered(d.Message.Body, d.Count > 1)
 		}
 		if len(list) > 0 {
-			time.Sleep(l.c.between(0, l.pace)) // the client works
+			time.Sleep(l.c.between(0, l.pace)) // simulate processing time
 		}
 		for _, d := range list {
 			outcome := queue.Acked
@@ -259,8 +259,8 @@ func (l *QueueLoad) consumeAt(s session, name string, prefetch int) (more bool) 
 	}
 }
 
-// Finish stops the publisher, and waits up to limit until every message is settled. Call it after all faults have
-// ended. It returns the violations.
+// Finish stops the publisher, and waits until the queues are empty or the time limit has passed. Call it after all
+// faults have ended. It returns the violations.
 func (l *QueueLoad) Finish(limit time.Duration) (bad []string) {
 	close(l.stop)
 	err := l.c.wait(limit, func() error {
@@ -334,8 +334,8 @@ func (c *Cluster) queueLoads() []*QueueLoad {
 	return c.queues
 }
 
-// silenceWatcher is a log handler that notices when a leader loses contact with a running broker and redelivers its
-// consumers' messages. The history checker needs to know that.
+// silenceWatcher is a log handler that detects when a queue's leader loses contact with a running broker and redelivers
+// the messages of that broker's consumers. It reports these events to the history checker.
 type silenceWatcher struct {
 	slog.Handler
 	c *Cluster

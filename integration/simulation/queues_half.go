@@ -10,12 +10,14 @@ import (
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
-// ignoreConfirms discards the confirms of decisions. The broker checks again if a decision is lost.
+// ignoreConfirms discards publisher confirms. Decisions about half messages need none, because the broker asks again if
+// a decision is lost.
 type ignoreConfirms struct{}
 
 func (ignoreConfirms) Confirmed([]uint64, error) {}
 
-// decide publishes the decisions about half messages and answers the broker's checks, until the load ends.
+// decide publishes the commit and rollback decisions for half messages, and answers the broker's transaction checks,
+// until the load ends.
 func (l *QueueLoad) decide() {
 	for {
 		s, ok := l.c.connect(l.done)
@@ -25,7 +27,7 @@ func (l *QueueLoad) decide() {
 	}
 }
 
-// decideAt uses one connection. It returns false at the end of the load.
+// decideAt does the work of decide on one connection. It returns false at the end of the load.
 func (l *QueueLoad) decideAt(s session) (more bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

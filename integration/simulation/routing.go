@@ -16,8 +16,9 @@ import (
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
-// RoutingLoad changes bindings, policies and ACLs at one broker while faults last. After each change that succeeded, it checks at every
-// broker that the change is in effect there, or that the broker refuses to serve (rule Q9).
+// RoutingLoad changes bindings, policies and ACLs through one broker while faults are injected. After each successful
+// change, it checks that every broker either applies the change or refuses to serve requests (rule Q9 in
+// docs/design/queues.md).
 type RoutingLoad struct {
 	c       *Cluster
 	pace    time.Duration
@@ -32,11 +33,11 @@ type RoutingLoad struct {
 const (
 	routingExchange = "amq.direct"
 	routedQueue     = "routed"
-	// routingLimit bounds one request of the load.
+	// routingLimit is the timeout for the load's requests.
 	routingLimit = time.Minute
 )
 
-// StartRoutingLoad declares a queue and starts making changes, on average one per pace.
+// StartRoutingLoad declares a queue and starts making changes. The argument pace is the mean pause between changes.
 func (c *Cluster) StartRoutingLoad(ctx context.Context, pace time.Duration) (*RoutingLoad, error) {
 	l := &RoutingLoad{c: c, pace: pace, stop: make(chan struct{})}
 	s, _ := c.connect(nil)
@@ -93,7 +94,8 @@ func (l *RoutingLoad) violated(what string) {
 	l.bad = append(l.bad, fmt.Sprintf("stale metadata at %v: %s", l.c.Now().Round(time.Millisecond), what))
 }
 
-// binding binds a new key and removes it again. In between every broker must route by it, and afterwards none may.
+// binding binds a new routing key and unbinds it again. Every broker must route messages with that key while it is
+// bound, and no broker may do so afterwards.
 func (l *RoutingLoad) binding(ctx context.Context, s session, key string) {
 	expect := func(want bool) {
 		l.everywhere(func(s session) string {
@@ -159,7 +161,8 @@ type outcome chan error
 
 func (o outcome) Confirmed(_ []uint64, err error) { o <- err }
 
-// subscription declares an exclusive queue and publishes to it at every broker. While the queue exists, it must have each confirmed message.
+// subscription declares an exclusive queue and publishes to it through every broker. As long as the queue exists, it
+// must contain every confirmed message.
 func (l *RoutingLoad) subscription(ctx context.Context, s session, name string) {
 	defer s.ConnectionClosed(name)
 	declare := queue.Declare{VHost: vhost, Name: name, Exclusive: true, Owner: name}
@@ -190,7 +193,8 @@ func (l *RoutingLoad) subscription(ctx context.Context, s session, name string) 
 	if err != nil || info.Messages >= confirmed.Load() {
 		return
 	}
-	// The broker may not know yet that the queue was deleted. A new binding proves that it was not.
+	// Messages are missing, but the queue may have been deleted without this broker knowing yet. If a new binding
+	// succeeds, the queue still exists.
 	if s.Bind(ctx, queue.Binding{VHost: vhost, Source: routingExchange, Target: name}, name) == nil && s.answered() {
 		l.violated(fmt.Sprintf("exclusive queue %s has %d of %d confirmed messages", name, info.Messages, confirmed.Load()))
 	}

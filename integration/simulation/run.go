@@ -23,7 +23,7 @@ type Plan struct {
 	MeanGap    time.Duration // the mean time between faults
 	MeanFor    time.Duration // the mean duration of a fault; 8 s by default
 	Partitions int32
-	Pace       time.Duration // of each producer
+	Pace       time.Duration // each producer's mean pause between sends
 	Schedule   []Fault       // if nil, it is generated from the seed
 }
 
@@ -37,15 +37,15 @@ type Report struct {
 	Policy     string
 	Simulated  time.Duration
 	Faults     map[Kind]int
-	Acked      int   // records
-	Operations int   // of the history
-	Messages   int   // confirmed by a queue
-	Changes    int64 // checks of a changed binding, policy or ACL at one broker
-	Commits    int64 // of offsets
-	Fetches    int   // of committed offsets
-	Terms      int   // the sum of the partitions' last terms, which counts elections
+	Acked      int   // acknowledged records
+	Operations int   // operations in the history
+	Messages   int   // messages that a queue confirmed
+	Changes    int64 // checks that a broker applied a changed binding, policy or ACL
+	Commits    int64 // acknowledged offset commits
+	Fetches    int   // fetches of committed offsets
+	Terms      int   // the sum of the partitions' final Raft terms, a measure of elections
 	Bad        []string
-	Log        []string // what the nemesis did
+	Log        []string // the log of injected faults
 }
 
 // Run executes a plan, and must be called inside a synctest bubble. An error means that the simulation itself failed to
@@ -110,8 +110,8 @@ func (r *Report) run(c *Cluster, p Plan) error {
 		r.Bad = append(r.Bad, fmt.Sprintf("stuck: %v (%v)", err, load.CheckReplicated()))
 	}
 	r.Bad = append(r.Bad, queues.Finish(recoveryLimit)...)
-	// Retries are suspended while clocks disagree, possibly for the whole run. The messages of a key are then delivered
-	// one at a time.
+	// This queue gets more time. Delayed retries are suspended while clocks disagree, possibly for the whole run, and
+	// the backlog of each key is then delivered one message at a time.
 	r.Bad = append(r.Bad, styled.Finish(recoveryLimit+longestSkew+p.Length)...)
 	r.Messages, _ = queues.History.Counts()
 	if len(r.Bad) == 0 {

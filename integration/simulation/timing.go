@@ -9,9 +9,9 @@ import (
 	"github.com/balsa-broker/balsa/cluster/timing"
 )
 
-// Slower returns timing settings in which all periodic work, and therefore failure detection, takes x times as long as
-// by default (docs/design/timing.md). With the defaults, probes and pings make an idle simulated hour cost seconds of
-// CPU time.
+// Slower returns timing settings that make all periodic work, and therefore failure detection, x times slower than the
+// defaults (docs/design/timing.md). With the defaults, probes and pings cost seconds of CPU time per simulated hour,
+// even in an idle cluster.
 //
 // The Raft timers of partitions are already slow, and are at most doubled. They are the fallback when other mechanisms
 // fail, and recovery must finish within recoveryLimit.

@@ -148,7 +148,7 @@ func (o *overwrites) failed() bool {
 	return o.err != nil
 }
 
-// differ counts the keys whose last record is not the one that was written last.
+// differ counts the keys for which the argument got does not hold the last record that was written.
 func (o *overwrites) differ(got map[string]harness.LastRecord) int {
 	n := 0
 	for key, want := range o.last {
@@ -178,7 +178,7 @@ func killSome(c *harness.Cluster, stop <-chan struct{}) (kills int) {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		_ = n.WaitReady(ctx)
-		_ = c.WaitCaughtUp(ctx, compactedTopic, 1) // Only one broker fails at a time.
+		_ = c.WaitCaughtUp(ctx, compactedTopic, 1) // Wait, so that only one broker fails at a time.
 		cancel()
 	}
 }

@@ -19,12 +19,14 @@ const (
 	failoverRate = 200
 )
 
-// comparison measures one product. Balsa and its peers go through the same methods.
+// comparison measures one product. Balsa and the products that it is compared with (its peers) are measured by the same
+// code.
 type comparison struct {
 	*Run
-	brokers *harness.Cluster // provides the addresses and Kafka clients; it controls the processes only for Balsa
-	nodes   []process        // in the order of the addresses
-	isBalsa bool             // targets apply only to Balsa
+	// brokers provides the addresses and Kafka clients. It controls the processes only if the product is Balsa.
+	brokers *harness.Cluster
+	nodes   []process // in the order of the addresses
+	isBalsa bool      // targets apply only to Balsa
 }
 
 func (r *Run) compareBalsa(measure func(*comparison) error) error {
@@ -55,7 +57,8 @@ func (r *Run) comparePeer(start func() (*peers.Cluster, error), measure func(*co
 	return measure(c)
 }
 
-// rate records the median of some rates. The target applies if it is positive and the product is Balsa.
+// rate records the median of the samples. It attaches the target only if the target is positive and the product is
+// Balsa.
 func (c *comparison) rate(name, unit string, samples []float64, target float64) {
 	f := report.Figure{Name: name, Unit: unit, Value: median(samples)}
 	if c.isBalsa && target > 0 {
@@ -78,8 +81,8 @@ type pass struct {
 	rssMiB              float64 // of the brokers, after writing
 }
 
-// runPass measures write and then read, both of which return messages per second. In between it flushes the page cache
-// to disk, so that a product that does not sync is not slowed down later by its own writeback.
+// runPass calls the functions write and read, which both return messages per second. Between the calls it flushes the
+// page cache to disk, so that a product that does not sync is not slowed down later by its own writeback.
 func (c *comparison) runPass(write, read func() (float64, error)) (p pass, err error) {
 	before := cpuSeconds(c.nodes)
 	if p.writeRate, err = write(); err != nil {
@@ -125,8 +128,8 @@ func (c *comparison) throughput(write, read, noun string, warmUp time.Duration, 
 	return nil
 }
 
-// failover kills a node one second after the start of a light load, which returns the latency of each message in
-// milliseconds. The longest latency is the pause that a client sees.
+// failover starts a light load and kills a node one second later. The function load returns the latency of each message
+// in milliseconds. The longest latency is the pause that a client sees.
 func (c *comparison) failover(victim int, load func(seconds int) ([]float64, error)) error {
 	killed := make(chan error, 1)
 	time.AfterFunc(time.Second, func() { killed <- c.nodes[victim].Kill() })

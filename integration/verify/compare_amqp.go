@@ -31,7 +31,7 @@ func rabbitMQ(r *Run) error {
 // queueComparison measures a product through AMQP, with amqp091-go as the client.
 type queueComparison struct {
 	*comparison
-	created int // numbers the queues
+	created int // a counter for queue names
 }
 
 func compareQueues(product *comparison) error {
@@ -129,7 +129,7 @@ func publish(ctx context.Context, ch *rabbit.Channel, queue string, size, count 
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	confirms := ch.NotifyPublish(make(chan rabbit.Confirmation, maxUnconfirmed)) // The client puts them in order.
+	confirms := ch.NotifyPublish(make(chan rabbit.Confirmation, maxUnconfirmed)) // The client delivers confirms in publish order.
 	unconfirmed := make(chan time.Time, maxUnconfirmed)
 	go func() {
 		message := rabbit.Publishing{DeliveryMode: rabbit.Persistent, Body: make([]byte, size)}

@@ -30,7 +30,7 @@ type topicComparison struct {
 	*comparison
 	client  *kgo.Client
 	admin   *kadm.Client
-	created int // numbers the topics
+	created int // a counter for topic names
 }
 
 func compareTopics(product *comparison) error {
@@ -105,7 +105,8 @@ func (c *topicComparison) latency() error {
 		return c.bench(c.brokers.Bootstrap(), "latency", "--topic", topic, "--acks", "all", "--record-size", 1024,
 			"--rate", rate, "--duration", time.Duration(seconds)*time.Second)
 	}
-	// Large batches are too few to make the JVM compile the code that runs once per request.
+	// Warm up with many small requests. The throughput runs send too few requests for the JVM to compile its
+	// per-request code.
 	if _, err := run(c.rounds(4*latencyRate, latencyRate), c.rounds(8, 1)); err != nil {
 		return err
 	}

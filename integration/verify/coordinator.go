@@ -22,11 +22,13 @@ type committer struct {
 	cl    *kgo.Client
 	mu    sync.Mutex
 	acked map[int32]int64 // partition -> highest acknowledged commit
-	// first is when the first commit that began after mark was acknowledged. It is zero until then.
+	// The field first is the acknowledgement time of the first commit that began after the time in the field mark. It
+	// is zero until such a commit is acknowledged.
 	mark, first time.Time
 }
 
-// after returns when the first commit that began after the given time was acknowledged, if there is one yet.
+// after returns the acknowledgement time of the first commit that began after the given time. It returns false if no
+// such commit has been acknowledged yet.
 func (m *committer) after(at time.Time) (time.Time, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

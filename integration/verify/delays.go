@@ -23,8 +23,8 @@ const (
 	duePerSecond = 5000
 )
 
-// delayRun is the state of the section delays. Message i is due i/duePerSecond seconds after first. The messages are
-// published in random order.
+// delayRun is the state of the section "delays". Message i is due i/duePerSecond seconds after delayRun.first. The
+// messages are published in random order.
 type delayRun struct {
 	*Run
 	c     *harness.Cluster
@@ -32,13 +32,14 @@ type delayRun struct {
 	first time.Time
 
 	mu              sync.Mutex // guards the following
-	late            []float64  // ms, by message
+	late            []float64  // the lateness of each message in milliseconds
 	received        []bool
 	got, duplicated int
 }
 
-// delays fills a queue with a million delayed messages, and kills its leader meanwhile. Then it kills all brokers. The first four fifths of the
-// messages become due without a fault, and the last fifth while brokers are killed again.
+// delays publishes a million delayed messages to a queue, and kills the queue's leader halfway through. Then it kills
+// and restarts all brokers. The first four fifths of the messages become due without a fault, and the last fifth
+// becomes due while brokers are killed again.
 func delays(r *Run) error {
 	c, err := r.cluster(3, "cluster", "balsa.http.pprof.enable=true")
 	if err != nil {
@@ -111,7 +112,7 @@ func (d *delayRun) largestHeap() (most float64, err error) {
 	return most, nil
 }
 
-// leader returns the broker that leads the queue, and another one.
+// leader returns the broker that leads the queue, and a broker that does not.
 func (d *delayRun) leader() (leader, other *harness.Node, err error) {
 	err = harness.Until(d.timeout(time.Minute), 50*time.Millisecond, "the queue has a leader", func() error {
 		id, err := d.c.Leader(d.timeout(time.Minute), delayedQueue, 0)
@@ -203,7 +204,8 @@ func (d *delayRun) consume() (c *client.Client, at *harness.Node, err error) {
 		},
 	})
 	if err == nil {
-		_, err = client.Call[*wire.QueueDeclareOk](ctx, c, &wire.QueueDeclare{Queue: delayedQueue, Passive: true}) // It returns once the ledger is loaded.
+		// A passive declaration returns only after the queue's leader has loaded the queue's state.
+		_, err = client.Call[*wire.QueueDeclareOk](ctx, c, &wire.QueueDeclare{Queue: delayedQueue, Passive: true})
 	}
 	if err == nil {
 		_, err = client.Call[*wire.BasicConsumeOk](ctx, c, &wire.BasicConsume{Queue: delayedQueue})

@@ -158,7 +158,7 @@ func (r *Run) slowLoad(c *harness.Cluster) (load *harness.Load, before kadm.Part
 	return load, before, err
 }
 
-// slowLeader freezes a leader for nine tenths of the time. No election may follow.
+// slowLeader freezes a leader for 90 % of the time. This must not cause an election.
 func slowLeader(r *Run) error {
 	c, err := r.cluster(3, "cluster")
 	if err != nil {
@@ -192,7 +192,7 @@ func slowLeader(r *Run) error {
 	return load.Stop(30 * time.Second)
 }
 
-// slowDisk adds two seconds to each fsync of a leader. Writes must continue, and no election may follow.
+// slowDisk adds two seconds to each fsync of a leader. Writes must continue, and the delay must not cause an election.
 func slowDisk(r *Run) error {
 	bin, err := harness.BuildFaulty(r.dir)
 	if err != nil {

@@ -184,9 +184,9 @@ func durableTimes(path string, count int) (out []float64, files []string, err er
 	}
 	defer f.Close()
 	out, files = make([]float64, count), make([]string, count)
-	written := map[string][]int{}  // file -> markers written and not yet covered
-	pending := map[string]string{} // thread -> its unfinished call's text
-	syncing := map[string][]int{}  // thread -> markers that the sync under way covers
+	written := map[string][]int{}  // file -> markers written but not yet synced
+	pending := map[string]string{} // thread -> the trace line of its unfinished system call
+	syncing := map[string][]int{}  // thread -> markers covered by its running sync
 	syncFile := map[string]string{}
 	wrote := func(text string) {
 		m := writeCall.FindStringSubmatch(text)

@@ -25,7 +25,7 @@ import (
 // largeGroup tracks which partitions are assigned to the members of one group, all of which run in this process.
 type largeGroup struct {
 	mu      sync.Mutex
-	owned   map[int32]int // partition -> members that have it
+	owned   map[int32]int // partition -> the number of members that own it
 	members map[*kgo.Client]map[int32]bool
 }
 
@@ -101,9 +101,10 @@ func (w *largeGroup) wait(ctx context.Context, partitions, members int) error {
 }
 
 // rebalances measures the time from a member leaving or joining until every partition is assigned again, as reported by
-// the clients' callbacks. The members run in this process, so their CPU time is included. A rebalance aligns all
-// heartbeats, so each change is delayed by a random part of the interval. If target is 0, there is no target and only
-// ten changes are measured.
+// the clients' callbacks. The members run in this process, so the result includes their CPU time.
+//
+// A rebalance synchronizes the members' heartbeats, so each leave or join is delayed by a random part of the heartbeat
+// interval. If target is 0, the result has no target and only ten rebalances are measured.
 func rebalances(r *Run, c *harness.Cluster, name string, target float64, heartbeat time.Duration, opts ...kgo.Opt) error {
 	const members, partitions = groupMembers, groupPartitions
 	w := &largeGroup{owned: map[int32]int{}, members: map[*kgo.Client]map[int32]bool{}}
@@ -164,7 +165,8 @@ func rebalances(r *Run, c *harness.Cluster, name string, target float64, heartbe
 
 // groups measures rebalances with the default settings. A KIP-848 member learns of a change only with its next
 // heartbeat, every 5 s by default. Moving a partition takes up to two intervals: one to revoke it and one to assign it.
-// The target therefore applies to an interval of 500 ms, at which the coordinator's own share becomes visible.
+// The target for KIP-848 therefore applies to an interval of 500 ms, where the time spent in the coordinator becomes
+// visible.
 func groups(r *Run) error {
 	kip848 := []kgo.Opt{kgo.Balancers(kgo.StickyBalancer()), kgo.ServerSideBalancer()}
 	return errors.Join(

@@ -20,13 +20,14 @@ import (
 	"github.com/balsa-broker/balsa/integration/verify/report"
 )
 
-// openResults returns the results to which this run adds, with a description of the code and of the machine.
+// openResults loads the stored results that this run adds to, and fills in the description of the commit and the
+// machine.
 func openResults(o options) (*report.Results, error) {
 	commit, _ := exec.Command("git", "rev-parse", "--short", "HEAD").Output()
 	setup := report.Setup{
 		Commit: cmp.Or(strings.TrimSpace(string(commit)), "unknown"), Date: time.Now().UTC().Format(time.DateOnly), Short: o.short,
 	}
-	// An earlier run may have changed the pages.
+	// Ignore changes to documentation, because an earlier run may have rewritten its result pages.
 	if changes, _ := exec.Command("git", "status", "--porcelain", "--", ":/", ":/!*.md", ":/!docs").Output(); len(changes) > 0 {
 		setup.Commit += " with uncommitted changes"
 	}

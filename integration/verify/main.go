@@ -23,7 +23,7 @@ import (
 
 type section struct {
 	report.Section
-	seconds int // the usual duration on two cores, by which -within decides whether the section still fits
+	seconds int // the usual duration on two cores; -within skips the section if less time is left
 	measure func(r *Run) error
 }
 
@@ -165,7 +165,7 @@ func verify(o options) error {
 		result, err := s.run(ctx, o)
 		problems = append(problems, err)
 		if result.Problem == report.Interrupted && s.Table == "" {
-			continue // The figures of a check summarize all of its rounds.
+			continue // Discard the partial result, because a check's figures must cover all of its repetitions.
 		}
 		results.Sections[s.Name] = result
 		if o.out != "" {

@@ -25,7 +25,7 @@ const (
 	movedTopic      = "moved"
 	movedPartitions = 6
 	movedRecord     = 16 << 10 // bytes
-	// While the topic moves, movedLive producers each write one record every liveEvery.
+	// The load during the reassignment has movedLive producers. Each writes one record per interval liveEvery.
 	liveEvery = 10 * time.Millisecond
 	movedLive = 4
 	movedIdle = 10 * time.Second
@@ -70,7 +70,7 @@ type live struct {
 	wg   sync.WaitGroup
 
 	mu   sync.Mutex
-	took []float64 // ms
+	took []float64 // the latencies in milliseconds
 	err  error
 }
 
@@ -238,11 +238,13 @@ func (r *Run) judgeMove(reports []reported, throttle float64) error {
 		at           time.Time
 		copied, left float64
 	}
-	var sum []point // totals; a finished partition counts with its last reported size
+	var sum []point // totals per report; a finished partition counts with its last reported size
 	last := map[int32]float64{}
-	ends := map[int32]time.Time{} // the first report that no longer lists each partition
+	ends := map[int32]time.Time{} // for each partition, the time of the first report that no longer lists it
 	var end time.Time
-	var off []float64 // error of the reported bytes against the new broker's disk, as a fraction of the total
+	// off holds the differences between the reported progress and the bytes on the new broker, as fractions of the
+	// partition's size.
+	var off []float64
 	for _, status := range reports {
 		p := point{at: status.at}
 		seen := map[int32]bool{}
@@ -288,7 +290,8 @@ func (r *Run) judgeMove(reports []reported, throttle float64) error {
 	rate := (to.copied - from.copied) / to.at.Sub(from.at).Seconds()
 	r.atMost("Copy rate relative to the throttle (upper limit)", "%", 100*rate/throttle, 110, nil)
 	r.atLeast("Copy rate relative to the throttle (lower limit)", "%", 100*rate/throttle, 90, nil)
-	// Like the rate, estimates count only between 10 % and 90 %: reports a second apart are too coarse near the end.
+	// Check the time estimates, like the rate, only between 10 % and 90 % progress. Near the end, one report per second
+	// is too coarse.
 	var wrong []float64
 	for _, status := range reports {
 		for _, x := range status.parts {

@@ -25,7 +25,8 @@ type Run struct {
 	result report.Result
 }
 
-// record adds and prints a figure. It drops a figure without a value, which a section that failed early may have.
+// record adds a figure to the result and prints it. It ignores NaN and infinite values, which occur when a section
+// fails early.
 func (r *Run) record(f report.Figure, samples []float64) {
 	if math.IsNaN(f.Value) || math.IsInf(f.Value, 0) {
 		return
@@ -72,7 +73,7 @@ func (r *Run) timeout(d time.Duration) context.Context {
 	return ctx
 }
 
-// rounds returns full, or short in a run with -short.
+// rounds returns the argument short if the flag -short is set, and the argument full otherwise.
 func (r *Run) rounds(full, short int) int {
 	if r.short {
 		return short
@@ -106,7 +107,8 @@ type benchReport struct {
 	} `json:"ack_latency"`
 }
 
-// bench runs a subcommand of `balsa bench`, which fails if any record does. The arguments are formatted by fmt.Sprint.
+// bench runs a subcommand of `balsa bench`, and returns an error if any record fails. The arguments are formatted by
+// fmt.Sprint.
 func (r *Run) bench(brokers []string, command string, args ...any) (benchReport, error) {
 	var result benchReport
 	bin, err := harness.Build()

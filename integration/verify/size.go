@@ -16,7 +16,8 @@ import (
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
-// fill produces total bytes in uncompressed batches of about batch bytes, round robin over the partitions.
+// fill produces the given total number of bytes, round robin over the partitions. The argument batch is the approximate
+// size of each uncompressed batch.
 func fill(ctx context.Context, c *harness.Cluster, topic string, partitions int, total, batch int) error {
 	cl, err := c.Client(kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
 		kgo.ProducerBatchMaxBytes(int32(batch+1024)), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(64))

@@ -14,7 +14,8 @@ import (
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
-// thousands creates a topic with 3,000 partitions, loads it lightLoad, kills and restarts a broker, and deletes the topic.
+// thousands creates a topic with 3,000 partitions, puts it under a light load, kills and restarts a broker, and deletes
+// the topic.
 func thousands(r *Run) error {
 	const partitions = 3000
 	c, err := r.cluster(3, "cluster")
@@ -70,7 +71,8 @@ func thousands(r *Run) error {
 	return nil
 }
 
-// lightLoad writes one batch a second to each partition. After a quarter of the time it calls meanwhile, if set.
+// lightLoad writes one batch a second to each partition. If the function meanwhile is not nil, lightLoad calls it after
+// a quarter of the time.
 func lightLoad(r *Run, c *harness.Cluster, cl *kgo.Client, what string, partitions int, meanwhile func() error) error {
 	if _, _, err := produceAtRate(r.timeout(time.Minute), cl, partitions, 2, partitions); err != nil { // warm-up
 		return err

@@ -63,7 +63,8 @@ func (r *release) sourceFile(name string) (file, error) {
 	return file{data, 0o644}, err
 }
 
-// writeTar writes the files under the directory root, sorted by name, with the owner root and the same time.
+// writeTar writes a tar archive with the files under the directory root. The entries are sorted by name, are owned by
+// the superuser, and all have the given modification time.
 func writeTar(w io.Writer, root string, files map[string]file, at time.Time) error {
 	zw, err := gzip.NewWriterLevel(w, gzip.BestCompression)
 	if err != nil {

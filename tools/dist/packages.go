@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/goreleaser/nfpm/v2"
-	_ "github.com/goreleaser/nfpm/v2/deb" // the two formats
+	_ "github.com/goreleaser/nfpm/v2/deb" // these imports register the package formats
 	_ "github.com/goreleaser/nfpm/v2/rpm"
 )
 

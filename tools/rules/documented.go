@@ -36,7 +36,8 @@ func documented(root string) ([]rule, error) {
 	return rules, nil
 }
 
-// checkSelection returns an error if the selected rule is not documented, or has no removal. Zero selects all documented rules.
+// checkSelection returns an error if the selected rule is not documented, or has no removal (a patch that disables the
+// rule). Zero selects all documented rules.
 func checkSelection(root string, only rule) error {
 	rules, err := documented(root)
 	if err != nil {

@@ -1,9 +1,10 @@
 package main
 
-// further are tests of the rules beside those that notice a removal. They are listed, and must exist.
+// further lists additional tests of the rules, besides the tests that must fail when a rule is disabled. These tests
+// are only listed and checked for existence.
 var further = []struct {
 	rule     rule
-	pkg, run string // as in removal
+	pkg, run string // same meaning as in the type removal
 }{
 	{1, "cluster", "TestWipedBrokerIsRebuilt"},
 	{3, "cluster", "TestForeignBrokersAreRefused|TestControllerGoesOnWithoutItsMajority"},

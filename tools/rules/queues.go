@@ -1,6 +1,6 @@
 package main
 
-// ofQueues are removals of the rules of queues, in their order.
+// ofQueues holds the patches that disable the rules in docs/design/queues.md, in the order of the rules.
 var ofQueues = []removal{
 	{
 		q + 1, "only the next command of a session counts", "queue/ledger/apply.go",

@@ -1,6 +1,6 @@
 package main
 
-// ofShares are removals of the rules of share groups, in their order.
+// ofShares holds the patches that disable the rules in docs/design/share.md, in the order of the rules.
 var ofShares = []removal{
 	{
 		sh + 1, "the folder is marked before a frame is stored", "partition/logstore.go",

@@ -2,12 +2,12 @@ package main
 
 import "slices"
 
-// removals are in the order of the rules.
+// removals holds all patches that disable a rule, in the order of the rules.
 var removals = slices.Concat(ofLogs, ofQueues, ofShares)
 
-// ofLogs are those of docs/design/safety.md.
+// ofLogs holds the patches that disable the rules in docs/design/safety.md.
 var ofLogs = []removal{
-	// Who a replica is.
+	// Replica identity.
 	{
 		1, "a frame for a replica that is not here is refused", "cluster/transport/mux.go",
 		"	e, ok := m.endpoints[id]\n	m.mu.RUnlock()\n",
@@ -147,7 +147,7 @@ var ofLogs = []removal{
 		"cluster/meta", "TestClusterIDIsSetOnce",
 	},
 
-	// What enters Raft.
+	// Validation of Raft requests.
 	{
 		4, "the commit index ends with the request", "cluster/transport/guard.go",
 		"	q.LeaderCommitIndex = min(q.LeaderCommitIndex, q.PrevLogEntry+uint64(len(q.Entries)))\n", "",

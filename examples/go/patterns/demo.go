@@ -32,7 +32,8 @@ func expect(what string, got any, want string) {
 	fmt.Printf("  %s: %v\n", what, got)
 }
 
-// channel opens a channel with confirms. Each party has its own, as if it were another process.
+// channel opens a channel with publisher confirms. Each publisher and consumer uses its own channel, as if it were a
+// separate process.
 func (d *demo) channel() *amqp.Channel {
 	channel, err := d.connection.Channel()
 	check(err)

@@ -1,4 +1,5 @@
-// Command patterns runs the patterns of docs/patterns.md against a broker. Each one checks its result, and deletes what it has declared:
+// Command patterns runs the patterns of docs/patterns.md against a broker. Each pattern checks its result, and deletes
+// the queues and exchanges that it declared:
 //
 //	go -C examples/go/patterns run . amqp://127.0.0.1:5672
 //	go -C examples/go/patterns run . amqp://127.0.0.1:5672 retry

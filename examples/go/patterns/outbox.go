@@ -13,8 +13,8 @@ type database struct {
 	rows map[string]string
 }
 
-// decide inserts a row unless there is one, and returns the row. With a real database the ID is a unique key, and the sender inserts its row in the
-// transaction that stores the order.
+// decide stores a decision for the ID unless one is already stored, and returns the stored decision. In a real database
+// the ID is a unique key, and the sender inserts its decision in the transaction that stores the order.
 func (db *database) decide(id, decision string) string {
 	db.mu.Lock()
 	defer db.mu.Unlock()
@@ -47,7 +47,8 @@ func outbox(d *demo) {
 	db.decide("died-after-commit", "commit")
 	check(sender.Close())
 
-	// Any sender process can answer the broker's checks. Its row prevents a running transaction from committing later.
+	// Any sender process can answer the broker's status checks. It stores "rollback" if there is no decision yet, which
+	// prevents a transaction that is still running from committing later.
 	answering := d.channel()
 	questions := d.consume(answering, "questions", 10, nil)
 	for open := map[string]bool{"died-before-commit": true, "died-after-commit": true}; len(open) > 0; {

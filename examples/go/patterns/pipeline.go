@@ -7,7 +7,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// pipeline passes each item through two stages. A stage acknowledges an item after the next queue has confirmed the result, so no crash loses one.
+// pipeline passes each item through two stages. A stage acknowledges an item only after the next queue has confirmed
+// the result, so a crash cannot lose an item.
 func pipeline(d *demo) {
 	for _, name := range []string{"to-wash", "to-dry", "clean"} {
 		d.queue(name, nil)

@@ -7,7 +7,7 @@ func publishSubscribe(d *demo) {
 	d.exchange("news", "topic")
 	d.queue("billing", nil) // keeps its events while the subscriber is offline
 	d.bind("billing", "order.*", "news")
-	d.queue("archive", amqp.Table{"x-queue-type": "stream"}) // keeps them for later subscribers
+	d.queue("archive", amqp.Table{"x-queue-type": "stream"}) // keeps events for later subscribers
 	d.bind("archive", "#", "news")
 
 	screen := d.channel()

@@ -1,6 +1,6 @@
 package main
 
-// workQueue gives each job to one worker. The job of a worker that dies goes to another one.
+// workQueue gives each job to one worker. If a worker dies, its job is redelivered to another worker.
 func workQueue(d *demo) {
 	d.queue("chores", nil)
 	boss := d.channel()

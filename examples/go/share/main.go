@@ -1,4 +1,4 @@
-// Command share writes three jobs, and works on them as a member of a share group. One of them fails at first.
+// Command share writes three jobs, and processes them as a member of a share group. One job fails on its first attempt.
 //
 //	go run ./examples/go/share 127.0.0.1:9092
 package main

@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// The headings in benchmarks.md whose first table Write replaces.
+// These are headings in benchmarks.md. Write replaces the first table under each of them.
 const (
 	KafkaTable    = "Compared with Apache Kafka"
 	RabbitMQTable = "Compared with RabbitMQ"
@@ -23,8 +23,8 @@ const (
 // Section describes a part of `make verify`, and where its figures appear.
 type Section struct {
 	Name, Title string
-	// Table is the table of benchmarks.md in which the section is the column with the heading Title. If it is empty,
-	// the section gets a table of its own in checks.md.
+	// Table names the table in benchmarks.md that shows the section as a column, with Title as the column's heading. If
+	// Table is empty, the section gets its own table in checks.md.
 	Table string
 }
 
@@ -36,7 +36,7 @@ func (r *Results) Write(docs string, sections []Section) error {
 	if err != nil {
 		return err
 	}
-	// The results are stored first, so that they survive a page that cannot be updated.
+	// Store the results first, so that they are not lost if a page cannot be updated.
 	if err := os.WriteFile(filepath.Join(docs, resultsFile), append(stored, '\n'), 0o644); err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func (r *Results) Write(docs string, sections []Section) error {
 		tables[heading] = r.columns(slices.DeleteFunc(slices.Clone(sections), func(s Section) bool { return s.Table != heading }))
 	}
 	for heading, table := range tables {
-		// The heading, lines that are neither a heading nor a table row, and then the table.
+		// Match the heading, any lines that are neither headings nor table rows, and then the table.
 		at := regexp.MustCompile(`(?m)^#+ ` + heading + `\n(?:\n|[^#|\n].*\n)*((?:\|.*\n)+)`).FindSubmatchIndex(page)
 		if at == nil {
 			return fmt.Errorf("%s has no table under the heading %q", path, heading)

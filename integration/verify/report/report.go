@@ -13,7 +13,7 @@ import (
 	"strings"
 )
 
-// Figure is one measured value. It has at most one of the two targets.
+// Figure is one measured value. At most one of the targets AtMost and AtLeast is set.
 type Figure struct {
 	Name    string   `json:"name"`
 	Unit    string   `json:"unit,omitempty"`
@@ -62,7 +62,7 @@ func Quantity(value float64, unit string) string {
 // Result is the outcome of one section.
 type Result struct {
 	Figures []Figure `json:"figures,omitempty"`
-	Version string   `json:"version,omitempty"` // of the peer, if the section measured one
+	Version string   `json:"version,omitempty"` // the version of Kafka or RabbitMQ, if the section measured one of them
 	Problem Problem  `json:"problem,omitempty"`
 }
 
@@ -75,8 +75,7 @@ const (
 	NotInstalled Problem = "not installed"
 )
 
-// Setup identifies the code and the machine that were measured. Figures are only ever shown with others of the same
-// Setup.
+// Setup identifies the code and the machine that were measured. Figures from different setups are never shown together.
 type Setup struct {
 	Commit  string `json:"commit"`
 	Date    string `json:"date"`
