@@ -18,11 +18,11 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// A queue is stored in a topic, whose name differs from the queue's in a virtual host other than "/", and when Kafka
-// does not allow the queue's name.
-// Users know the queue's name, so every command accepts it wherever its help says TOPIC.
+// A queue is stored in a topic. The two have different names if the queue is in a virtual host other than "/", or if
+// its name is not a valid Kafka topic name. Users know only the queue's name, so every command accepts a queue name
+// wherever its help says TOPIC.
 
-// acceptQueueNames makes the commands replace the names of queues by those of their topics before they run.
+// acceptQueueNames wraps the commands so that they translate queue names to topic names before they run.
 func acceptQueueNames(commands []*cli.Command) {
 	for _, command := range commands {
 		if command.Name == "acl" { // ACLs have their own way to name queues.
@@ -97,8 +97,8 @@ func withTopicNames(c *cli.Context, inArguments bool, flags []cli.Flag) (*cli.Co
 
 var partitionSuffix = regexp.MustCompile(`:[0-9]+(,[0-9]+)*$`)
 
-// topicsOfNames replaces queue names with topic names. usage is the placeholder from the help, which tells whether a
-// name may end in :PARTITION.
+// topicsOfNames replaces queue names with topic names. The argument usage is the placeholder from the help text, which
+// shows whether a name may end in :PARTITION.
 func topicsOfNames(c *cli.Context, names []string, usage string) ([]string, error) {
 	topics := make([]string, len(names))
 	for i, name := range names {
@@ -115,8 +115,8 @@ func topicsOfNames(c *cli.Context, names []string, usage string) ([]string, erro
 	return topics, nil
 }
 
-// topicOfName returns the topic of the queue with this name, or else the name. It asks the broker only if the two can
-// differ.
+// topicOfName returns the name of the topic that stores the queue with this name. If there is no such queue, it returns
+// the name unchanged. It asks the broker only if the queue and its topic could have different names.
 func topicOfName(c *cli.Context, name string) (string, error) {
 	vhost := c.String("vhost")
 	elsewhere := vhost != meta.DefaultVHost
@@ -128,7 +128,8 @@ func topicOfName(c *cli.Context, name string) (string, error) {
 	var q base.QueueRow
 	_, err := base.Manage(c, http.MethodGet, api.Path("queues", vhost, name), nil, &q)
 	if err == nil && q.VHost != vhost {
-		// This is the plain topic VHOST.NAME. An older broker returns it even if the virtual host does not exist.
+		// The broker has returned the plain topic VHOST.NAME as a stream. An older broker does that even if the virtual
+		// host does not exist, so check for the virtual host.
 		if _, absent := base.Manage(c, http.MethodGet, api.Path("vhosts", vhost), nil,
 			nil); base.ExitCode(absent) == base.ExitNotFound {
 			err = absent
@@ -142,20 +143,21 @@ func topicOfName(c *cli.Context, name string) (string, error) {
 	case elsewhere && pattern && base.ExitCode(err) == base.ExitNotFound:
 		return "", base.Usagef("%q is a pattern, and --vhost needs the name of a queue", name)
 	case elsewhere && base.ExitCode(err) == base.ExitNotFound && c.Bool("if-exists"):
-		// No topic has this name, because it contains a slash. The queue's usual topic name might be that of an
-		// unrelated topic.
+		// Return a name that no topic can have, because it contains a slash. The topic name that the queue would
+		// normally have might belong to an unrelated topic.
 		return vhost + "/" + name, nil
 	case elsewhere:
 		return "", base.ReplaceNotFound(err, base.NoQueue(c, name))
 	case api.HasStatus(err, http.StatusForbidden) && meta.ValidateName(name) != nil:
 		return "", err
 	}
-	return name, nil // The command itself reports a bad name or connection.
+	return name, nil // The command itself reports an invalid name or a failed connection.
 }
 
 // topicIfExists returns name if a topic has that name, and otherwise fallback.
 func topicIfExists(c *cli.Context, name, fallback string) (string, error) {
-	// The Kafka port may be unreachable, so use the list of queues, which includes plain topics.
+	// With --http the Kafka port may be unreachable, so use the management API's list of queues, which includes plain
+	// topics.
 	if c.String("http") != "" {
 		var all []base.QueueRow
 		_, err := base.Manage(c, http.MethodGet, api.Path("queues", meta.DefaultVHost)+"?columns=topic", nil, &all)

@@ -117,7 +117,7 @@ Examples:
 		Action: func(c *cli.Context) error {
 			look := func(name string) (base.Contents, error) { return exchangeContents(c, name) }
 			return removal{noun: "exchange", done: "deleted", inspect: look, remove: func(name string) (base.Contents, error) {
-				n, _ := look(name) // The deletion reports any error.
+				n, _ := look(name) // Ignore the error; the deletion below reports it.
 				path := vhostPath(c, "exchanges", name) + "?if-unused=" + strconv.FormatBool(c.Bool("if-unused"))
 				_, err := base.Manage(c, http.MethodDelete, path, nil, nil)
 				return n, base.ReplaceNotFound(err, noExchange(c, name))
@@ -140,7 +140,7 @@ func exchangeContents(c *cli.Context, name string) (base.Contents, error) {
 	if c.Bool("if-unused") && len(from) > 0 {
 		err = fmt.Errorf("exchange %s would not be deleted, because it has %s", name, words.Plural(len(from), "binding"))
 	}
-	// Bindings to itself are in both lists.
+	// A binding from the exchange to itself is in both lists, so count it only once.
 	to = slices.DeleteFunc(to, func(b bindingRow) bool { return b.Source == name })
 	return base.Contents{Bindings: base.CountOf(append(from, to...))}, err
 }

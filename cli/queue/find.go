@@ -105,7 +105,8 @@ func searchQuery(c *cli.Context) (url.Values, error) {
 	return query, nil
 }
 
-// searchQueue fetches pages of up to atOnce messages until it has all matches or --count of them, and prints them.
+// searchQueue fetches matching messages and prints them. Each request asks for at most atOnce messages. It stops when
+// there are no more matches or it has --count messages.
 func searchQueue(c *cli.Context, route string, atOnce int, text func(io.Writer, []foundRow) error) error {
 	args := c.Args().Slice()
 	query, err := searchQuery(c)
@@ -169,7 +170,8 @@ func printFound(w io.Writer, found []foundRow) error {
 	return base.PrintTable(w, []string{"PARTITION", "OFFSET", "TIME", "STATE", "KEY", "MESSAGE ID", "BYTES", "BODY"}, rows)
 }
 
-// messageID returns the message-id property, or else the header that Kafka clients use for it.
+// messageID returns the message-id property. If that is empty, it returns the header message_id, which Kafka clients
+// use instead.
 func (f *foundRow) messageID() string {
 	if id, ok := f.Properties.Headers["message_id"].(string); ok && f.Properties.MessageID == "" {
 		return id

@@ -116,7 +116,7 @@ func getMessages(c *cli.Context, cl *client.Client, queue string, show func(*cli
 	return n, nil
 }
 
-// messagePrinter prints messages by --format, or with -o json one object per line.
+// messagePrinter returns a function that prints a message according to --format, or as one line of JSON with -o json.
 func messagePrinter(c *cli.Context, out *bufio.Writer) (func(*client.Delivery) error, error) {
 	if base.JSONOutput(c) {
 		e := json.NewEncoder(out)
@@ -146,7 +146,8 @@ func messagePrinter(c *cli.Context, out *bufio.Writer) (func(*client.Delivery) e
 	}, nil
 }
 
-// jsonMessage returns a message with its properties. A body that is not UTF-8 is in base64, as body_base64.
+// jsonMessage returns a message and its properties as a JSON object. A body that is not valid UTF-8 is base64-encoded
+// in the field body_base64.
 func jsonMessage(d *client.Delivery) (map[string]any, error) {
 	p, err := wire.ReadProperties(d.Properties)
 	if err != nil {
@@ -216,7 +217,7 @@ func followQueue(c *cli.Context, queue string, show func(*client.Delivery) error
 	if err != nil {
 		return err
 	}
-	_, stream := arguments["x-stream-offset"] // On a stream, an ack removes nothing.
+	_, stream := arguments["x-stream-offset"] // Always acknowledge on a stream, because an ack removes nothing there.
 	f := &queueFollower{show: show, ack: c.Bool("ack") || stream, done: make(chan struct{}), left: math.MaxInt}
 	if c.IsSet("count") {
 		f.left = c.Int("count")

@@ -155,7 +155,7 @@ func policySet(c *cli.Context) error {
 	})
 }
 
-// policyDefinition reads ARGUMENT=VALUE pairs, or one JSON object. A value that is not JSON is text.
+// policyDefinition parses ARGUMENT=VALUE pairs, or one JSON object. A value that is not valid JSON becomes a string.
 func policyDefinition(args []string) (map[string]any, error) {
 	definition := map[string]any{}
 	if len(args) == 1 && strings.HasPrefix(strings.TrimSpace(args[0]), "{") {
@@ -178,7 +178,8 @@ func policyDefinition(args []string) (map[string]any, error) {
 	return definition, nil
 }
 
-// decodeExactly decodes JSON without rounding its numbers, and reports whether all of the text was JSON of this type.
+// decodeExactly decodes JSON without rounding its numbers. It reports whether the whole text is valid JSON that fits
+// the target's type.
 func decodeExactly(text string, into any) bool {
 	d := json.NewDecoder(strings.NewReader(text))
 	d.UseNumber()
@@ -201,8 +202,8 @@ func putPolicy(c *cli.Context, p *policyRow) (status string, applied []string, e
 	return status, queuesWithPolicy(queues, p.Name), err
 }
 
-// previewPolicy checks a policy as a broker of this version does, and returns the queues for which it would be in
-// effect.
+// previewPolicy validates a policy locally, with the same checks as a broker of this version. It returns the queues to
+// which the policy would apply.
 func previewPolicy(c *cli.Context, p *policyRow) ([]string, error) {
 	definition, err := json.Marshal(p.Definition)
 	if err != nil {

@@ -188,7 +188,7 @@ func publish(c *cli.Context) error {
 	}
 	err = errors.Join(err, base.CloseAfter(cl, err))
 	if err == nil {
-		err = p.wait(c.Context, cl, 0) // Without confirms, a message may be returned just before the close.
+		err = p.wait(c.Context, cl, 0) // Without confirms, the broker may have returned a message just before the close.
 	}
 	if err != nil {
 		return fmt.Errorf("%w (%s %s)", base.AMQPError(err), words.Plural(int(p.stored), "message"), fate)
@@ -241,7 +241,8 @@ func (p *publisher) confirmed(tag uint64, ok bool) {
 	})
 }
 
-// returned handles basic.return for an unroutable message. The message's confirm follows.
+// returned handles basic.return for an unroutable message. The broker still confirms the message afterwards, so
+// p.stored is decremented to make up for that.
 func (p *publisher) returned(_ string, m *client.Delivery) {
 	key := string(m.RoutingKey)
 	exchange := string(m.Exchange)
@@ -288,7 +289,8 @@ func (p *publisher) run(ctx context.Context, cl *client.Client, from recordio.So
 	}
 }
 
-// wait blocks until no more than most messages are unconfirmed, or returns the first failure.
+// wait blocks until the number of unconfirmed messages is no greater than the argument `most`. It returns early with
+// the first failure.
 func (p *publisher) wait(ctx context.Context, cl *client.Client, most int64) error {
 	timer := time.NewTimer(p.timeout)
 	defer timer.Stop()

@@ -88,7 +88,8 @@ type reply struct {
 	message client.Delivery
 }
 
-// delivered stores a copy of a reply. It replaces any unread reply, which must have arrived too late.
+// delivered stores a copy of a reply. It replaces any unread reply, because that can only be a late reply to an earlier
+// request.
 func (a *requester) delivered(m *client.Delivery) {
 	p, err := wire.ReadProperties(m.Properties)
 	if err != nil {

@@ -77,7 +77,7 @@ Examples:
 		Action: func(c *cli.Context) error {
 			look := func(name string) (base.Contents, error) { return vhostContents(c, name) }
 			return removal{noun: "virtual host", done: "deleted", alwaysConfirm: true, inspect: look, remove: func(name string) (base.Contents, error) {
-				n, _ := look(name) // The deletion reports any error.
+				n, _ := look(name) // Ignore the error; the deletion below reports it.
 				_, err := base.Manage(c, http.MethodDelete, api.Path("vhosts", name), nil, nil)
 				return n, base.ReplaceNotFound(err, "there is no virtual host "+name)
 			}}.run(c)

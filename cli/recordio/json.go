@@ -35,7 +35,8 @@ func (s *jsonSource) Open(in io.Reader) error {
 	return err
 }
 
-// recordInput is a record as it is read. A RawMessage is nil where the field is missing, and "null" where it is null.
+// recordInput is one JSON record of the input. A json.RawMessage field is nil if the input omits it, and "null" if the
+// input sets it to null.
 type recordInput struct {
 	Key         json.RawMessage `json:"key"`
 	KeyBase64   []byte          `json:"key_base64"`
@@ -123,7 +124,8 @@ func bytesOf(what string, raw json.RawMessage, base64 []byte) ([]byte, error) {
 	return []byte(s), nil
 }
 
-// timeOf returns the timestamp of a record. It is zero if there is none, and the client then takes the current time.
+// timeOf parses the timestamp of a record. It returns the zero time if there is none, which makes the Kafka client use
+// the current time.
 func timeOf(raw json.RawMessage) (time.Time, error) {
 	if raw == nil || string(raw) == "null" {
 		return time.Time{}, nil
@@ -145,7 +147,7 @@ type lineCounter struct {
 	in     io.Reader
 	budget int // bytes that may still be read
 	read   int64
-	ends   []int64 // offsets after each newline that lineAt has not passed yet
+	ends   []int64 // the offset after each newline that lineAt has not passed yet
 	line   int     // number of the line that ends at ends[0]
 }
 

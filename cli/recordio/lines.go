@@ -64,8 +64,8 @@ func NewLineSource(c *cli.Context, template kgo.Record) (Source, error) {
 
 var escapes = regexp.MustCompile(`\\(?:t|0|x[0-9A-Fa-f]{2})`)
 
-// unescape replaces \t, \0 and \x1f by the bytes that they stand for, which are hard to type in a shell. It keeps
-// everything else.
+// unescape replaces the escape sequences \t, \0 and \xHH with the bytes that they stand for, which are hard to type in
+// a shell. It leaves everything else unchanged.
 func unescape(s string) string {
 	return escapes.ReplaceAllStringFunc(s, func(e string) string {
 		switch e[1] {
@@ -90,7 +90,7 @@ type lineSource struct {
 	lines   *bufio.Reader
 	number  int
 	blank   int   // number of the first trailing blank line, or 0
-	notUTF8 error // the first line that is not UTF-8
+	notUTF8 error // describes the first line that is not valid UTF-8
 	onlyCR  bool  // the input is a single line that contains carriage returns
 }
 
@@ -115,7 +115,7 @@ func (s *lineSource) Next() (*kgo.Record, int, error) {
 		}
 		blank := len(bytes.TrimSpace(line)) == 0
 		if blank && len(s.separator) > 0 {
-			continue // neither key nor value
+			continue // a blank line has neither key nor value
 		}
 		s.inspect(line, blank)
 		r, err := s.record(line)

@@ -21,7 +21,7 @@ import (
 // ReadRange selects the records to read.
 type ReadRange struct {
 	Topics      []string
-	From, Until Position  // Until is exclusive, and is the end, an offset or a time.
+	From, Until Position  // Until is exclusive; its kind is AtEnd, AtOffset or AtTime.
 	Partitions  []int     // empty means all
 	Follow      bool      // wait for records that do not exist yet
 	Deadline    time.Time // when to stop following; zero means never
@@ -33,7 +33,7 @@ type ReadRange struct {
 // ReadPlan holds the start offset and, for a bounded read, the end offset of each partition.
 type ReadPlan struct {
 	Starts map[string]map[int32]kgo.Offset
-	Ends   map[base.TopicPartition]int64 // partitions not yet read to their end; nil if unbounded
+	Ends   map[base.TopicPartition]int64 // end offsets of the partitions that are not finished; nil if unbounded
 	Next   map[base.TopicPartition]int64 // next offset to read, for a bounded read
 }
 
@@ -67,9 +67,9 @@ func (p *ReadPlan) Missing() string {
 	return strings.Join(names, ", ")
 }
 
-// Skip advances each partition to its next record to print, or to its end, and reports whether any advanced. It is
-// needed because the client does not
-// report aborted and deleted records, which may be the last before the end.
+// Skip advances each partition past aborted and deleted records, to its next readable record or to its end. It reports
+// whether any partition advanced. The Kafka client does not report such records, so a partition whose last records are
+// aborted or deleted would otherwise never be complete.
 func (p *ReadPlan) Skip(ctx context.Context, cl *kgo.Client, committed bool) (moved bool) {
 	ctx, cancel := context.WithTimeout(ctx, SkipTime)
 	defer cancel()
@@ -179,7 +179,7 @@ func PlanRead(ctx context.Context, cl *kgo.Client, r ReadRange) (*ReadPlan, erro
 	return plan, nil
 }
 
-// CheckOffsets returns an error if any partition has one.
+// CheckOffsets returns the listed offsets, or an error if the listing failed for any partition.
 func CheckOffsets(offsets kadm.ListedOffsets, err error) (kadm.ListedOffsets, error) {
 	if parts, ok := errors.AsType[*kadm.ShardErrors](err); ok {
 		for _, p := range parts.Errs {
@@ -207,7 +207,8 @@ func CheckOffsets(offsets kadm.ListedOffsets, err error) (kadm.ListedOffsets, er
 	return offsets, nil
 }
 
-// LooksLikeUnixTime reports whether an offset is after the end of every partition and may be a Unix time without its @.
+// LooksLikeUnixTime reports whether an offset is probably a Unix time for which the user forgot the prefix @. That is
+// assumed if it is beyond the end of every partition and, read as a time, is after the start of the year 2000.
 func LooksLikeUnixTime(ctx context.Context, cl *kgo.Client, topics []string, offset int64) bool {
 	ends, err := kadm.NewClient(cl).ListEndOffsets(ctx, topics...)
 	past := err == nil && len(ends) > 0
@@ -216,6 +217,6 @@ func LooksLikeUnixTime(ctx context.Context, cl *kgo.Client, topics []string, off
 }
 
 const (
-	PollTime = time.Second     // bounds one poll, after which Skip checks whether records remain
-	SkipTime = 3 * time.Second // bounds one call of Skip; the next call resumes from there
+	PollTime = time.Second     // limits one poll; after an empty poll, Skip checks whether records remain
+	SkipTime = 3 * time.Second // limits one call of Skip; the next call resumes where it stopped
 )

@@ -30,7 +30,7 @@ const (
 	AtStart PositionKind = iota + 1
 	AtEnd
 	AtOffset
-	AtLast // Value records before the end
+	AtLast // Value is a number of records before the end
 	AtTime // Value is a Unix time in milliseconds
 )
 
@@ -56,7 +56,8 @@ func parsePosition(s string, now time.Time) (Position, error) {
 	return Position{AtTime, at.UnixMilli()}, err
 }
 
-// ReadPosition parses a flag that holds a Position. It echoes a time on standard error, as base.ReadTime does.
+// ReadPosition parses a flag that holds a Position. If the position is a time, it prints the parsed time on standard
+// error, as base.ReadTime does.
 func ReadPosition(c *cli.Context, flag string) (Position, error) {
 	now := time.Now()
 	at, err := parsePosition(c.String(flag), now)
@@ -69,8 +70,8 @@ func ReadPosition(c *cli.Context, flag string) (Position, error) {
 	return at, nil
 }
 
-// fetchChunk fetches up to 1 MiB of a partition from offset at. It returns the records and the next offset, which
-// equals at if the fetch fails.
+// fetchChunk fetches up to 1 MiB of a partition, starting at the offset `at`. It returns the records and the offset of
+// the next fetch. If the fetch fails, it returns the starting offset.
 func fetchChunk(ctx context.Context, cl *kgo.Client, topic kadm.TopicDetail, partition int32, at int64, committed bool) ([]*kgo.Record, int64) {
 	req, rt, rp := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
 	opts := kgo.ProcessFetchPartitionOpts{Offset: at}
@@ -91,8 +92,9 @@ func fetchChunk(ctx context.Context, cl *kgo.Client, topic kadm.TopicDetail, par
 	return read.Records, next
 }
 
-// NextRecordOffset returns the offset of the first readable record from offset at onward. If one fetch finds none, it
-// returns the offset after that fetch. If the partition cannot be read, it returns at.
+// NextRecordOffset returns the offset of the first readable record, searching from the offset `at`. It makes only one
+// fetch. If that fetch has no readable record, it returns the offset at which the fetch ended. If the partition cannot
+// be read, it returns the starting offset.
 func NextRecordOffset(ctx context.Context, cl *kgo.Client, topic kadm.TopicDetail, partition int32, at int64, committed bool) int64 {
 	records, next := fetchChunk(ctx, cl, topic, partition, at, committed)
 	if len(records) > 0 {
@@ -102,8 +104,8 @@ func NextRecordOffset(ctx context.Context, cl *kgo.Client, topic kadm.TopicDetai
 }
 
 // nthLastOffset returns the offset of the n-th last record of a partition. Transaction markers, aborted records and
-// compacted records have offsets too, so
-// it reads further back until it has found enough. If the partition cannot be read, it counts offsets.
+// records removed by compaction also use offsets, so it reads further and further back until it has found n records. If
+// the partition cannot be read, it returns an estimate based on offsets alone.
 func nthLastOffset(ctx context.Context, cl *kgo.Client, p base.TopicPartition, start, end, n int64, committed bool) int64 {
 	if end-n <= start {
 		return start
@@ -113,7 +115,7 @@ func nthLastOffset(ctx context.Context, cl *kgo.Client, p base.TopicPartition, s
 	if err != nil {
 		return begin
 	}
-	var found []int64 // offsets of records from begin on
+	var found []int64 // offsets of the records in the range [begin, end)
 	for upTo := end; ; {
 		var some []int64
 		for at := begin; at < upTo; {

@@ -13,8 +13,8 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 )
 
-// RecordWriter returns the stream for records and messages. Files and pipes get their exact bytes, and a terminal gets
-// control characters escaped.
+// RecordWriter returns the writer on which records and messages are printed. Files and pipes receive the exact bytes.
+// On a terminal, control characters are escaped.
 func RecordWriter(c *cli.Context) io.Writer {
 	if styledFormat(c) {
 		return base.Unescaped(c.App.Writer) // RecordPrinter escapes the fields instead
@@ -43,7 +43,7 @@ func escapedRecord(r *kgo.Record) *kgo.Record {
 	return &e
 }
 
-// RecordPrinter prints records by --format, or with -o json one object per line.
+// RecordPrinter returns a function that prints a record according to --format, or as one line of JSON with -o json.
 func RecordPrinter(c *cli.Context, out *bufio.Writer) (func(*kgo.Record) error, error) {
 	if base.JSONOutput(c) {
 		e := json.NewEncoder(out)
@@ -66,9 +66,8 @@ func RecordPrinter(c *cli.Context, out *bufio.Writer) (func(*kgo.Record) error, 
 	}, nil
 }
 
-// jsonRecord returns a record in the form that balsa produce --input json reads. Bytes that are not UTF-8 are in
-// base64, as key_base64 and
-// value_base64. Null stays null.
+// jsonRecord returns a record in the form that balsa produce --input json reads. A key or value that is not valid UTF-8
+// is base64-encoded in the field key_base64 or value_base64. A null key or value stays null.
 func jsonRecord(r *kgo.Record) map[string]any {
 	m := map[string]any{
 		"topic": r.Topic, "partition": r.Partition, "offset": r.Offset, "leader_epoch": r.LeaderEpoch,

@@ -108,7 +108,7 @@ func consumeFlags(c *cli.Context) (r recordio.ReadRange, err error) {
 		if over := time.UnixMilli(r.Until.Value); time.Now().Before(over) {
 			r.Until, r.Deadline = recordio.Position{Kind: recordio.AtEnd}, over
 		} else {
-			r.Follow = false // all records of that time exist already
+			r.Follow = false // the --until time has passed, so there are no records to wait for
 		}
 	}
 	return r, nil
@@ -217,7 +217,7 @@ func printPlanned(c *cli.Context, cl *kgo.Client, plan *recordio.ReadPlan, wante
 		if fetches.NumRecords() > 0 || !wanted.Follow && plan.Skip(ctx, cl, wanted.Committed) {
 			idle = 0
 		} else {
-			// A longer gap means that this process was suspended.
+			// Cap the time that one iteration adds. An iteration takes longer only if this process was suspended.
 			idle += min(time.Since(asked), recordio.PollTime+recordio.SkipTime)
 		}
 		switch {
@@ -251,8 +251,9 @@ func recordFilter(c *cli.Context) (func(*kgo.Record) bool, error) {
 // refreshInterval is how often --follow looks for new partitions and topics.
 const refreshInterval = 3 * time.Second
 
-// topicWatcher adds new topics and partitions to a client's assignment. It also restarts a topic that was deleted and
-// recreated, because the client would wait for the old one forever. It is not safe for concurrent use.
+// topicWatcher adds new topics and partitions to a client's assignment. If a topic is deleted and recreated, it makes
+// the client read the new topic from its start, because the client would otherwise wait for the old topic forever. It
+// is not safe for concurrent use.
 type topicWatcher struct {
 	c       *cli.Context
 	cl      *kgo.Client
@@ -269,7 +270,8 @@ func newTopicWatcher(c *cli.Context, cl *kgo.Client, reads map[string]map[int32]
 	return &topicWatcher{c, cl, names, known, newTopicTracker(c)}
 }
 
-// topicTracker notices that a topic was deleted, or replaced by a new one of the same name, and reports it on w.
+// topicTracker notices when a topic is deleted or replaced by a new topic of the same name, and prints a note about
+// that.
 type topicTracker struct {
 	w       io.Writer
 	ids     map[string]kadm.TopicID
@@ -315,7 +317,7 @@ func (f *topicWatcher) refresh(ctx context.Context) {
 	if err != nil && base.ExitCode(err) != base.ExitNotFound {
 		return // The next refresh tries again.
 	}
-	names = append(slices.Clone(names), slices.Collect(maps.Keys(f.known))...) // a deleted topic matches no pattern
+	names = append(slices.Clone(names), slices.Collect(maps.Keys(f.known))...) // Add the known topics, because patterns do not match a deleted topic.
 	slices.Sort(names)
 	names = slices.Compact(names)
 	topics, err := adm.ListTopicsWithInternal(ctx, names...)

@@ -22,9 +22,8 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// consumeAsMember runs balsa consume --group. It commits records after it has printed them. Without --follow it stops
-// when nothing is
-// left to print in the partitions of this member.
+// consumeAsMember runs balsa consume --group. It commits records after it has printed them. Without --follow, it stops
+// when this member's partitions have nothing left to print.
 func consumeAsMember(c *cli.Context, names *base.TopicSelector, wanted recordio.ReadRange, opts []kgo.Opt, show func(*kgo.Record) error, out *bufio.Writer) error {
 	from := wanted.From
 	if c.String("group") == "" {
@@ -43,7 +42,7 @@ func consumeAsMember(c *cli.Context, names *base.TopicSelector, wanted recordio.
 		return err
 	}
 	if c.IsSet("from") {
-		// This only prints a note. Joining the group reports any error.
+		// This call only prints a note about --from. Ignore its error, because joining the group reports any problem.
 		_ = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 			_, err := unreadTopics(ctx, c, adm, c.String("group"), topics)
 			return err
@@ -63,7 +62,7 @@ func consumeAsMember(c *cli.Context, names *base.TopicSelector, wanted recordio.
 		remaining = c.Int64("count")
 	}
 	var idle time.Duration                    // time without progress while records remain
-	looked := map[base.TopicPartition]int64{} // offset before which no record remains to be printed
+	looked := map[base.TopicPartition]int64{} // per partition, the offset below which nothing remains to be printed
 	for {
 		asked := time.Now()
 		records, err := pollMember(c, cl, c.String("group"))
@@ -103,7 +102,7 @@ func consumeAsMember(c *cli.Context, names *base.TopicSelector, wanted recordio.
 			if err != nil || (settled && left == "") {
 				return err
 			}
-			if idle += min(time.Since(asked), 2*recordio.PollTime); !settled { // No record can arrive during a join.
+			if idle += min(time.Since(asked), 2*recordio.PollTime); !settled { // No record can arrive while the member is joining.
 				idle = 0
 			}
 			if idle > c.Duration("timeout") {
@@ -153,7 +152,7 @@ func pollMember(c *cli.Context, cl *kgo.Client, group string) ([]*kgo.Record, er
 	return fetches.Records(), nil
 }
 
-// commitPrinted commits records, also after the command was interrupted.
+// commitPrinted commits the offsets of printed records, even if the command has been interrupted.
 func commitPrinted(c *cli.Context, cl *kgo.Client, records []*kgo.Record) error {
 	if len(records) == 0 {
 		return nil
@@ -173,9 +172,9 @@ func commitPrinted(c *cli.Context, cl *kgo.Client, records []*kgo.Record) error 
 	return operations.GroupError(c.String("group"), err, "")
 }
 
-// RemainingRecords checks whether records remain in this member's partitions. settled is false until the member has its
-// assignment. left names the first partition with remaining records, or is "" if there is none. Records of aborted
-// transactions are not counted with --read-committed.
+// RemainingRecords checks whether records remain to be read in this member's partitions. The result `settled` is false
+// until the member has its assignment. The result `left` names the first partition with remaining records, or is "" if
+// there is none. With --read-committed, records of aborted transactions do not count.
 func RemainingRecords(c *cli.Context, cl *kgo.Client, names []string, from recordio.Position, looked map[base.TopicPartition]int64) (settled bool, left string, err error) {
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
@@ -318,14 +317,15 @@ func GroupOptions(group, protocol string, topics []string, from recordio.Positio
 }
 
 const (
-	// joinWait is how long leaveGroup waits for the client to leave. The client first waits for any join in progress.
+	// joinWait is how long leaveGroup waits for the client to leave the group on its own. The client does not leave
+	// until any join in progress has finished.
 	joinWait = time.Second
 	// leaveTimeout bounds each step of leaving a group when the coordinator does not respond.
 	leaveTimeout = 5 * time.Second
 )
 
-// leaveGroup leaves the group and closes the client. Otherwise the member's partitions would be idle until its session
-// expires. All printed records are committed by then.
+// leaveGroup leaves the group and closes the client. If the member did not leave, nobody would read its partitions
+// until its session expires. All printed records have been committed when leaveGroup is called.
 func leaveGroup(c *cli.Context, cl *kgo.Client) {
 	cl.AllowRebalance()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), joinWait)
@@ -344,7 +344,7 @@ func leaveGroup(c *cli.Context, cl *kgo.Client) {
 	closeWithTimeout(cl)
 }
 
-// closeWithTimeout closes a client, and waits for that no longer than leaveTimeout.
+// closeWithTimeout closes a client, and waits at most leaveTimeout for Close to return.
 func closeWithTimeout(cl *kgo.Client) {
 	closed := make(chan struct{})
 	go func() {
@@ -364,7 +364,7 @@ func handleClosedOutput(c *cli.Context) func() {
 	if !signal.Ignored(syscall.SIGHUP) { // SIGHUP is ignored under nohup.
 		c.Context, stop = signal.NotifyContext(c.Context, syscall.SIGHUP)
 	}
-	signal.Ignore(syscall.SIGPIPE) // the write fails instead
+	signal.Ignore(syscall.SIGPIPE) // a write to a closed pipe then returns an error
 	return func() {
 		signal.Reset(syscall.SIGPIPE)
 		stop()

@@ -17,12 +17,11 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// maxShareRecords is how many records balsa consume --share-group acquires with one fetch, at most.
+// maxShareRecords is the maximum number of records that balsa consume --share-group acquires with one fetch.
 const maxShareRecords = 500
 
-// consumeShared runs balsa consume --share-group. It accepts records after it has printed them. Without --follow it
-// stops when the group has
-// settled all records of the topics.
+// consumeShared runs balsa consume --share-group. It acknowledges records after it has printed them. Without --follow,
+// it stops when the group has no unsettled records left in the topics.
 func consumeShared(c *cli.Context, names *base.TopicSelector, from recordio.Position, show func(*kgo.Record) error, out *bufio.Writer) error {
 	group := c.String("share-group")
 	if group == "" {
@@ -54,7 +53,9 @@ func consumeShared(c *cli.Context, names *base.TopicSelector, from recordio.Posi
 			}
 		}),
 	}
-	if c.IsSet("count") { // records that are acquired and not printed count as failed deliveries
+	// Acquire no more than --count records, because a record that is acquired but not printed counts as a failed
+	// delivery.
+	if c.IsSet("count") {
 		remaining = c.Int64("count")
 		opts = append(opts, kgo.ShareMaxRecords(int32(min(remaining, maxShareRecords))), kgo.ShareMaxRecordsStrict())
 	}
@@ -102,8 +103,8 @@ func consumeShared(c *cli.Context, names *base.TopicSelector, from recordio.Posi
 	}
 }
 
-// printShared prints records and accepts them, also after the command was interrupted. If printing fails, it releases
-// them.
+// printShared prints records and acknowledges them, even if the command has been interrupted. If printing fails, it
+// releases the records for redelivery.
 func printShared(c *cli.Context, cl *kgo.Client, records []*kgo.Record, show func(*kgo.Record) error, out *bufio.Writer) error {
 	var err error
 	for _, r := range records {
@@ -157,11 +158,12 @@ func beginShareGroup(c *cli.Context, group string, topics []string, from recordi
 		if err == nil {
 			err = operations.ExecuteReset(ctx, adm, group, moves)
 		}
-		// Either another member has joined in the meantime, or a topic stores a queue, in which a group has no offsets.
+		// These errors mean that another member has joined in the meantime, or that a topic stores a queue. A share
+		// group has no offsets of its own in a queue's topic.
 		if errors.Is(err, kerr.NonEmptyGroup) || errors.Is(err, kerr.InvalidRequest) {
 			return nil
 		}
-		if s != nil && operations.Refused(err) { // a member needs fewer permissions than a reset does
+		if s != nil && operations.Refused(err) { // the user may be allowed to consume but not to reset offsets
 			fmt.Fprintf(c.App.ErrWriter, "balsa: --from does not apply: %v\n", err)
 			return nil
 		}
@@ -169,9 +171,10 @@ func beginShareGroup(c *cli.Context, group string, topics []string, from recordi
 	})
 }
 
-// warnShareStart says that --from cannot apply to topics which are new to an active share group.
+// warnShareStart warns that --from has no effect on unread topics, because the share group already has members.
 func warnShareStart(c *cli.Context, s *operations.GroupState, unread []string) {
-	// A topic that a member already reads has no offsets if it stores a queue.
+	// Skip topics that a member already reads. Such a topic only looks unread because it stores a queue, in which the
+	// group has no offsets.
 	unread = slices.DeleteFunc(unread, func(topic string) bool {
 		return slices.ContainsFunc(s.Members, func(m operations.GroupMember) bool { return len(m.Partitions[topic]) > 0 })
 	})
@@ -181,7 +184,8 @@ func warnShareStart(c *cli.Context, s *operations.GroupState, unread []string) {
 	}
 }
 
-// unsettledPartition names a topic or partition in which the group has records left; it is "" if there is none.
+// unsettledPartition returns the name of a topic or partition in which the group has unsettled records, or "" if there
+// is none.
 func unsettledPartition(c *cli.Context, cl *kgo.Client, group string, topics []string) (string, error) {
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()

@@ -17,7 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 )
 
-// fileOffset is a line of a file of offsets, or an object of a JSON file.
+// fileOffset is one entry of an offsets file: a line of CSV, or a JSON object.
 type fileOffset struct {
 	Group     string `json:"group,omitempty"` // empty if the file has only one group
 	Topic     string `json:"topic"`

@@ -96,7 +96,7 @@ func produce(c *cli.Context) error {
 		kgo.ProducerBatchMaxBytes(topic.maxBytes), kgo.BrokerMaxWriteBytes(1<<30),
 	)
 	if c.String("acks") == "all" || c.String("acks") == "-1" {
-		// Otherwise the client waits forever for a broker that died.
+		// Without this option, the client would wait forever for a broker that died.
 		opts = append(opts, kgo.AllowIdempotentProduceCancellation())
 	}
 	if template.Partition >= 0 || c.String("input") == "json" {
@@ -210,8 +210,8 @@ func (t *producedTopic) cause(at *recordio.LineError) string {
 	return ""
 }
 
-// retryLog is a client logger that keeps the last error that caused a retry. The client's final error reports only a
-// timeout.
+// retryLog is a kgo.Logger that remembers the last broker error that caused a retry. It is needed because the client's
+// final error reports only a timeout.
 type retryLog struct {
 	mu     sync.Mutex
 	answer string

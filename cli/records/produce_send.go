@@ -17,9 +17,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
-// sender sends records and tracks the result of each. The client's Flush does not do that: it ignores records that the
-// client refuses before it buffers
-// them.
+// sender sends records and tracks the result of each. The client's Flush is not enough for this, because it ignores
+// records that the client rejects before buffering them.
 type sender struct {
 	client  *kgo.Client
 	timeout time.Duration // maximum time without an acknowledgement while records are outstanding
@@ -28,7 +27,7 @@ type sender struct {
 	waiting int
 	records int64 // number of acknowledged records
 	bytes   int64
-	changed time.Time // time of the last acknowledgement, or when waiting became nonzero
+	changed time.Time // the time of the last acknowledgement, or when s.waiting last rose from 0
 	failure error     // the first error
 }
 
@@ -42,8 +41,8 @@ func (s *sender) acknowledged() (records, bytes int64) {
 	return s.records, s.bytes
 }
 
-// run sends every record and waits for the acknowledgements. It stops at the first failure, or when no acknowledgement
-// came for the timeout.
+// run sends every record and waits for the acknowledgements. It stops at the first failure, or if no acknowledgement
+// arrives within s.timeout.
 func (s *sender) run(ctx context.Context, from recordio.Source, in io.Reader) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -96,7 +95,7 @@ func (s *sender) begin() {
 	s.waiting++
 }
 
-// end stores the result of a record. It returns the failure if it is the first.
+// end stores the result of a record. It returns an error only for the first record that fails.
 func (s *sender) end(r *kgo.Record, line int, err error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -113,7 +112,7 @@ func (s *sender) end(r *kgo.Record, line int, err error) error {
 	return nil
 }
 
-// watch cancels the run when no acknowledgement came for the timeout.
+// watch cancels the run if records are outstanding and no acknowledgement arrives within s.timeout.
 func (s *sender) watch(ctx context.Context, cancel context.CancelCauseFunc) {
 	tick := time.NewTicker(max(min(s.timeout/10, time.Second), time.Millisecond))
 	defer tick.Stop()

@@ -210,7 +210,7 @@ func abortByID(ctx context.Context, adm operations.Client, id string) (producer 
 		return 0, "", txnError(id, t.Err)
 	}
 	switch {
-	case t.State == "PrepareCommit": // decided; its markers are being written
+	case t.State == "PrepareCommit": // the commit is decided, and its markers are being written
 		status = "committed"
 	case t.State == "Ongoing", strings.HasPrefix(t.State, "Prepare"):
 		status = "aborted"
@@ -233,7 +233,7 @@ func abortByID(ctx context.Context, adm operations.Client, id string) (producer 
 		if !errors.Is(err, kerr.ConcurrentTransactions) && !kerr.IsRetriable(err) {
 			return 0, "", txnError(id, err)
 		}
-		// The transaction is ending. Its producer may have committed it just before.
+		// The transaction is ending. Check whether its producer committed it just before this request.
 		now, err := adm.DescribeTransactions(ctx, id)
 		if err == nil && status == "aborted" && strings.HasSuffix(now[id].State, "Commit") {
 			status = "committed"
@@ -244,7 +244,8 @@ func abortByID(ctx context.Context, adm operations.Client, id string) (producer 
 	}
 }
 
-// abortHanging writes an abort marker into one partition, with the epochs that the partition knows.
+// abortHanging writes an abort marker to one partition. The marker uses the producer epoch and coordinator epoch that
+// the partition has recorded for the producer.
 func abortHanging(ctx context.Context, adm operations.Client, topic string, part int32, producer int64) error {
 	name := fmt.Sprintf("%s:%d", topic, part)
 	p, err := openTransactions(ctx, adm, kadm.TopicsSet{topic: {part: {}}})

@@ -122,7 +122,8 @@ func txnFindHanging(c *cli.Context) error {
 	})
 }
 
-// findHanging returns the open transactions that no coordinator knows to be open in their partition.
+// findHanging returns those open transactions for which no coordinator lists the partition as part of the producer's
+// transaction.
 func findHanging(ctx context.Context, adm operations.Client, open []kadm.DescribedProducer) ([]HangingTxn, error) {
 	hanging := []HangingTxn{}
 	if len(open) == 0 {

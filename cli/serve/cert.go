@@ -31,7 +31,7 @@ func CertCommand() *cli.Command {
 const (
 	caYears         = 10
 	certificateDays = 365
-	// clockSkew is how far the clock of another machine may be behind.
+	// clockSkew is how far certificates are backdated, so that they are valid on a machine whose clock is behind.
 	clockSkew = time.Hour
 	firstUser = "admin"
 )
@@ -281,7 +281,7 @@ func writeCertFiles(dir string, files []certFile, force bool) error {
 
 // replaceFile replaces a file atomically, because a broker may read it at any time.
 func replaceFile(name string, content []byte, public bool) error {
-	f, err := os.CreateTemp(filepath.Dir(name), ".new-") // only its owner can read it
+	f, err := os.CreateTemp(filepath.Dir(name), ".new-") // CreateTemp makes the file readable only by its owner
 	if err != nil {
 		return err
 	}

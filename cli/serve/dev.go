@@ -26,8 +26,8 @@ import (
 	"github.com/balsa-broker/balsa/server"
 )
 
-// maxDevNodes keeps the ports of dev's brokers apart: Kafka from 9092, cluster and gossip in pairs from 9192, HTTP
-// from 9644.
+// maxDevNodes limits the number of brokers in balsa dev, so that their port ranges do not overlap. Kafka ports start at
+// 9092, pairs of cluster and gossip ports at 9192, and HTTP ports at 9644.
 const maxDevNodes = 9
 
 func DevCommand() *cli.Command {
@@ -111,7 +111,7 @@ func dev(c *cli.Context) error {
 	go func() {
 		defer close(ready)
 		for _, r := range brokers {
-			_ = r.WaitReady(c.Context) // Errors arrive on failed.
+			_ = r.WaitReady(c.Context) // Errors arrive on the channel `failed`.
 		}
 	}()
 	select {
@@ -149,7 +149,8 @@ func silenceWarnings(all []server.Options) {
 	}
 }
 
-// printDevReady prints the brokers' addresses. secured is the directory with the client configurations, or empty.
+// printDevReady prints the brokers' addresses. The argument `secured` is the directory with the client configurations;
+// it is empty without --secure.
 func printDevReady(w io.Writer, all []server.Options, dir, secured string) {
 	var kafka []string
 	console := "" // the first broker's console
@@ -174,7 +175,8 @@ func printDevReady(w io.Writer, all []server.Options, dir, secured string) {
 	fmt.Fprintln(w, "\nCtrl-C stops them.")
 }
 
-// devSettings returns the options of broker i of n. secured is the directory with their certificates, or empty.
+// devSettings returns the options of broker i of n. The argument `secured` is the directory with the certificates; it
+// is empty without --secure.
 func devSettings(c *cli.Context, secured string, i, n int) (server.Options, error) {
 	static, err := staticSettings(c)
 	if err != nil {
@@ -229,7 +231,8 @@ func secureDev(dataDir string, brokers int) (string, error) {
 	return dir, err
 }
 
-// printClientFiles lists the sample client configurations and explains how to log in to the console at address http.
+// printClientFiles lists the sample client configurations and explains how to log in to the console at the given HTTP
+// address.
 func printClientFiles(w io.Writer, dir, http string) {
 	fmt.Fprintf(w, "\nClients need TLS and authentication. Sample configurations for the user %s:\n", firstUser)
 	for _, t := range clientTemplates {
@@ -251,11 +254,12 @@ func portIsFree(address string) bool {
 // adminPasswordFile is the file with the first user's password, in the directory of certificates.
 const adminPasswordFile = "admin.password"
 
-// EnsureDevAdmin makes the client configurations in the directory secured work. Brokers create the first user only in a
-// cluster that has never had a
-// user, so it is missing if one was created while the cluster ran without --secure. An existing user's password is
-// never replaced: the error then says
-// how to do that. dataDir is the data directory of a running broker.
+// EnsureDevAdmin makes sure that the admin user of the sample client configurations exists and can log in. The argument
+// `secured` is the directory of those configurations, and dataDir is the data directory of a running broker.
+//
+// Brokers create the admin user only in a cluster that has never had a user. It is therefore missing if another user
+// was created while the cluster ran without --secure. If the admin user exists with a different password,
+// EnsureDevAdmin does not replace the password, but returns an error that explains how to do so.
 func EnsureDevAdmin(ctx context.Context, secured, dataDir string) error {
 	ctx, cancel := context.WithTimeout(ctx, operations.StatusTimeout)
 	defer cancel()

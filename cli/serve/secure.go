@@ -28,8 +28,8 @@ func secureFlag() cli.Flag {
 	}
 }
 
-// ApplySecureDefaults adds the settings of a secured broker to static. Settings that are already present take
-// precedence.
+// ApplySecureDefaults adds the settings of a secured broker to the map `static`. Settings that are already in the map
+// take precedence.
 func ApplySecureDefaults(dir string, static map[string]string) error {
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return base.Usagef("--secure %s: there is no such directory; create it with balsa cert create %s --hosts HOST",
@@ -82,8 +82,9 @@ func secureNames(static map[string]string) {
 	}
 }
 
-// ownCertificate picks this broker's file among those from cert create. It tries the advertised hosts, the machine's
-// hostname and localhost, and finally accepts the only certificate if there is just one.
+// ownCertificate picks this broker's certificate among the files that balsa cert create wrote. It looks for a file
+// named after an advertised host, the machine's hostname, or localhost. If none matches and the directory has only one
+// certificate, it picks that certificate.
 func ownCertificate(dir string, static map[string]string) (string, error) {
 	hosts := []string{hostOf(static["balsa.cluster.advertise"])}
 	for _, l := range append(config.SplitList(static["advertised.listeners"]), static["balsa.cluster.listen"]) {

@@ -123,8 +123,8 @@ func checkPlatform(system string) error {
 	return nil
 }
 
-// orInterrupted returns the error of a failed start. If a signal interrupted the start, it returns only the error of
-// stopping.
+// orInterrupted chooses the error to report after a failed start. It returns stopErr if a signal interrupted the start,
+// and err otherwise.
 func orInterrupted(ctx context.Context, stopErr, err error) error {
 	if ctx.Err() != nil {
 		return stopErr
@@ -141,8 +141,8 @@ func clientAddress(b *config.Broker) string {
 	return a.Kafka[0].Advertise
 }
 
-// printReady announces that the broker serves clients. It prints one line, plus some first commands if w is a terminal.
-// secured is the directory of --secure.
+// printReady announces that the broker serves clients. It prints one line, and also some example commands if w is a
+// terminal. The argument `secured` is the directory given with --secure.
 func printReady(w io.Writer, b *config.Broker, httpAddress, secured string) {
 	first := clientAddress(b)
 	brokers := ""
@@ -201,7 +201,7 @@ func prepareProcess(c *cli.Context, logger *slog.Logger, brokers int) error {
 			return base.Usagef("--memory-limit: %v", err)
 		}
 	} else if os.Getenv("GOMEMLIMIT") != "" {
-		limit = 0 // The Go runtime has already applied it.
+		limit = 0 // The Go runtime has already applied GOMEMLIMIT.
 	}
 	return server.PrepareProcess(c.Context, logger, limit)
 }
@@ -215,8 +215,8 @@ func parseSize(s string) (int64, error) {
 	return n, nil
 }
 
-// nameAndVersion returns "balsa VERSION". Without a version it returns only "balsa", since "balsa dev" would look like
-// the command.
+// nameAndVersion returns "balsa VERSION". A build without a version has the placeholder "dev", which is omitted because
+// "balsa dev" would look like the command of that name.
 func nameAndVersion() string {
 	if base.Version == base.NoVersion {
 		return "balsa"

@@ -165,7 +165,7 @@ Examples:
 				for _, warning := range server.LoopbackNames(c.Context, s.Config, net.DefaultResolver.LookupNetIP) {
 					fmt.Fprintln(c.App.ErrWriter, warning)
 				}
-				fmt.Fprintln(c.App.Writer, "sound") // scripts compare this word
+				fmt.Fprintln(c.App.Writer, "sound") // scripts check for this exact word
 				return nil
 			},
 		},

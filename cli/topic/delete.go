@@ -49,7 +49,7 @@ func (t deletedTopic) line() string {
 	return fmt.Sprintf("%s: %s, and with it %s%s", t.Topic, t.Status, queueText(t.Queue), t.Text())
 }
 
-// queueText is "queue jobs", or "stream events of virtual host shop".
+// queueText describes a queue for messages, such as "queue jobs" or "stream events of virtual host shop".
 func queueText(q *operations.TopicQueue) string {
 	text := "queue " + q.Name
 	if q.Stream() {
@@ -129,8 +129,8 @@ func confirmDeletion(c *cli.Context, plan []deletedTopic, byPattern bool) (bool,
 	return true, nil
 }
 
-// planDeletion describes the topics, sorted by name. It omits counts that are not available soon, so that a broken
-// topic can still be deleted.
+// planDeletion describes the topics to be deleted, sorted by name. It omits record and message counts that are not
+// available within sizeTimeout, so that a broken topic can still be deleted.
 func planDeletion(ctx context.Context, adm operations.Client, topics []string) ([]deletedTopic, error) {
 	details, err := adm.ListTopicsWithInternal(ctx, topics...)
 	if _, refused := errors.AsType[*kadm.AuthError](err); refused { // The deletion reports which topics are denied.
@@ -179,8 +179,8 @@ func queueMessages(ctx context.Context, adm operations.Client, queues map[string
 	return counts
 }
 
-// recordsOf counts the offsets in a topic, or returns nil if a partition did not report them. Compaction and
-// transactions make this an upper bound.
+// recordsOf returns the number of offsets in a topic, or nil if a partition did not report its offsets. This is an
+// upper bound on the number of records, because of compaction and transactions.
 func recordsOf(d kadm.TopicDetail, starts, ends kadm.ListedOffsets) *int64 {
 	var sum int64
 	for p := range d.Partitions {

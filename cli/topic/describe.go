@@ -67,7 +67,7 @@ type partitionDescription struct {
 	Replicas    []int32 `json:"replicas"`
 	InSync      []int32 `json:"in_sync"`
 	Offline     []int32 `json:"offline,omitempty"`
-	Start       *int64  `json:"start_offset"` // null if unknown, as without a leader
+	Start       *int64  `json:"start_offset"` // null if unknown, for example if there is no leader
 	End         *int64  `json:"end_offset"`
 	Bytes       *int64  `json:"bytes"` // size of the leader's log; null if unknown
 	Error       string  `json:"error,omitempty"`

@@ -79,7 +79,7 @@ func topicList(c *cli.Context) error {
 	})
 }
 
-// queueNote marks the topic of a queue or stream. It is empty for a plain topic.
+// queueNote returns a note that names the queue or stream that a topic stores. It is empty for a plain topic.
 func queueNote(q *operations.TopicQueue) string {
 	switch {
 	case q == nil:
@@ -93,8 +93,8 @@ func queueNote(q *operations.TopicQueue) string {
 // sizeTimeout bounds the wait for sizes, so that a broker that is down does not delay the list.
 const sizeTimeout = 3 * time.Second
 
-// leaderSizes returns the size of the leaders' logs of each topic. It omits topics with a log whose size no broker
-// reports.
+// leaderSizes returns, for each topic, the total size of its partitions' logs on their leaders. It omits a topic if the
+// size of any partition is unknown.
 func leaderSizes(ctx context.Context, adm operations.Client, topics kadm.TopicDetails) map[string]*int64 {
 	ctx, cancel := context.WithTimeout(ctx, sizeTimeout)
 	defer cancel()

@@ -134,9 +134,8 @@ func printStatuses(c *cli.Context, all []topicStatus) error {
 // topicID formats a topic ID as Kafka's tools do.
 func topicID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
 
-// selectTopics returns the topics that the arguments name. It asks for consent if a pattern selected them, except in a
-// dry run. Without consent it returns
-// none.
+// selectTopics returns the topics that the arguments name. If the arguments include a pattern, it asks for
+// confirmation, except in a dry run. It returns no topics if the user declines.
 func selectTopics(c *cli.Context, args []string, what string) (topics []string, err error) {
 	names, err := base.NewTopicSelector(args, c.Bool("regex"))
 	if err != nil || !names.HasPatterns() {

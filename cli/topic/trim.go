@@ -160,7 +160,7 @@ func planTrim(ctx context.Context, c *cli.Context, adm operations.Client, names 
 	return plan, nil
 }
 
-// trim deletes the records of a plan, and stores the result for each partition in it.
+// trim deletes the records that a plan selects, and updates each entry of the plan with the result.
 func trim(ctx context.Context, adm operations.Client, plan []trimmed) error {
 	offsets := kadm.Offsets{}
 	for _, t := range plan {
