@@ -10,7 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// Operations is a set of ACL operations with bit 1<<op for each, like Kafka's authorized operations.
+// Operations is a set of ACL operations. Operation op is bit 1<<op, as in Kafka's authorized operations fields.
 type Operations uint32
 
 // Has reports whether op is in the set.
@@ -36,8 +36,8 @@ func implied(op kmsg.ACLOperation) Operations {
 	return o
 }
 
-// Everything reports whether a client may do everything, because ACLs are not enforced or it is an operator or a super
-// user.
+// Everything reports whether a client may do everything, because ACLs are not enforced or because the client is an
+// operator or a super user.
 func (g *Guard) Everything(id Identity) bool {
 	on, dryRun := g.o.Config().Authorizer()
 	return !on || dryRun || g.super(id)
@@ -83,12 +83,13 @@ func (g *Guard) Permits(id Identity, r Right) bool {
 	return g.Everything(id) || g.evaluatorFor(id).decide(r).allows()
 }
 
-// Allows is Permits for a resource that is named as in Kafka's protocol.
+// Allows is like Permits, but takes the resource type and name that Kafka's protocol uses.
 func (g *Guard) Allows(id Identity, op kmsg.ACLOperation, t kmsg.ACLResourceType, name string) bool {
 	return g.Permits(id, Right{Operation: op, Type: t, Name: name})
 }
 
-// AddsPermissions reports whether a client would gain a permission on a queue if the queue were stored in a topic of this name.
+// AddsPermissions reports whether the client has a permission on the topic that it lacks on the queue. Storing the
+// queue in that topic would then give the client more access.
 func (g *Guard) AddsPermissions(id Identity, topic string, name meta.QueueName) bool {
 	q := g.evaluatorFor(id)
 	for op := kmsg.ACLOperationRead; op <= kmsg.ACLOperationAlterConfigs; op++ {
@@ -99,8 +100,8 @@ func (g *Guard) AddsPermissions(id Identity, topic string, name meta.QueueName) 
 	return false
 }
 
-// AllowsSome reports whether a client may perform op on at least one resource of a type. It follows the ACLs even in
-// dry-run mode, because the caller then calls Check, which logs the denial.
+// AllowsSome reports whether a client may perform op on at least one resource of a type. It applies the ACLs even in
+// dry-run mode. If the result is false, the caller calls Check, which logs the denial.
 func (g *Guard) AllowsSome(id Identity, op kmsg.ACLOperation, t kmsg.ACLResourceType) bool {
 	return !g.Checks(id) || g.allowsSome(id, op, t)
 }

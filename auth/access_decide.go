@@ -1,6 +1,7 @@
 package auth
 
-// The authorization decision. Every protocol and `balsa acl explain` use evaluator.decide. See docs/design/security.md.
+// This file makes the authorization decision. Every protocol and `balsa acl explain` use evaluator.decide. See
+// docs/design/security.md.
 
 import (
 	"net/netip"
@@ -36,9 +37,9 @@ type ground uint8
 const (
 	noRules      ground = iota // the resource has no ACLs
 	notAllowed                 // the resource has ACLs, but none allows the operation
-	deniedByRule               // verdict.rule denies it
+	deniedByRule               // verdict.rule denies the operation
 	// The following grounds allow the operation.
-	allowedByRule // verdict.rule allows it
+	allowedByRule // verdict.rule allows the operation
 	openToAll     // the resource has no ACLs, and allow.everyone.if.no.acl.found is true
 	noResource    // the name belongs to direct reply-to, which stores nothing
 )
@@ -47,7 +48,8 @@ const (
 type verdict struct {
 	ground ground
 	rule   meta.ACL // for deniedByRule and allowedByRule
-	// target is set if the rule applies not to the requested resource, but to another one that a message could reach.
+	// target names the resource that the rule applies to, if that is not the requested resource but a queue to which a
+	// message could be routed.
 	target string
 }
 
@@ -79,7 +81,8 @@ func (q evaluator) decide(r Right) verdict {
 			v = c
 		}
 	}
-	// For a published message, Publisher checks the targets using the message itself.
+	// For a message that is published directly to a queue, Publisher checks the further destinations, because they
+	// depend on the message.
 	if v.allows() && r.Operation == kmsg.ACLOperationWrite && !r.direct {
 		if further := q.beyond(r, res); further.denies() {
 			return further
@@ -88,7 +91,8 @@ func (q evaluator) decide(r Right) verdict {
 	return v
 }
 
-// isReplyName reports whether r is a permission that direct reply-to clients need on a name that is not a real queue.
+// isReplyName reports whether r concerns one of the pseudo-queues of direct reply-to, and an operation that its clients
+// need there.
 func isReplyName(r Right) bool {
 	if r.Name == queue.ReplyTo {
 		return r.Operation != kmsg.ACLOperationWrite
@@ -96,7 +100,8 @@ func isReplyName(r Right) bool {
 	return r.Operation == kmsg.ACLOperationDescribe && rpc.IsMailbox(r.Name)
 }
 
-// byCluster returns what the cluster's ACLs grant on a topic, queue or exchange.
+// byCluster returns the verdict of the ACLs on the cluster resource. They can grant some operations on every topic,
+// queue and exchange.
 func (q evaluator) byCluster(r Right) verdict {
 	cluster := resource{t: kmsg.ACLResourceTypeCluster, name: ClusterName}
 	switch {
@@ -111,11 +116,13 @@ func (q evaluator) byCluster(r Right) verdict {
 	return verdict{}
 }
 
-// maxOrigins bounds a chain such as %DLQ%%DELAY%orders. No name is long enough for more prefixes.
+// maxOrigins limits how many prefixes are stripped from a derived queue name such as %DLQ%%DELAY%orders. No name is
+// long enough to have more.
 const maxOrigins = 64
 
-// onResource applies a resource's ACLs. A derived queue also inherits the deny rules of its origin. If it has no ACLs
-// of its own and allow.everyone.if.no.acl.found is set, the origin's verdict applies.
+// onResource applies a resource's ACLs. A derived queue, such as %DLQ%orders, also inherits the deny rules of its
+// origin, the queue orders. If the derived queue has no ACLs and allow.everyone.if.no.acl.found is set, the origin's
+// verdict applies.
 func (q evaluator) onResource(op kmsg.ACLOperation, res resource) verdict {
 	v := q.onNames(op, res)
 	for range maxOrigins {
@@ -131,7 +138,7 @@ func (q evaluator) onResource(op kmsg.ACLOperation, res resource) verdict {
 	return v
 }
 
-// onNames applies the rules under all names of a resource, as one set.
+// onNames applies the ACLs for a resource's name and for its alias as one set of rules.
 func (q evaluator) onNames(op kmsg.ACLOperation, res resource) verdict {
 	var v verdict
 	for s := range q.img.ACLs.About(res.t, res.name) {
@@ -148,8 +155,8 @@ func (q evaluator) onNames(op kmsg.ACLOperation, res resource) verdict {
 	return v
 }
 
-// onDefaultExchange evaluates Write on the default exchange, which covers all queues of a virtual host. Only an
-// explicit ACL can grant it. A prefix that matches only by accident, such as "a", is ignored.
+// onDefaultExchange evaluates Write on the default exchange, which reaches all queues of a virtual host. Only an
+// explicit ACL can grant this permission. A prefix that matches amq.default only by accident, such as "a", is ignored.
 func (q evaluator) onDefaultExchange(vhost string) verdict {
 	name := meta.QueueName{VHost: vhost, Name: DefaultExchange}.Resource()
 	start := len(name) - len(DefaultExchange)
@@ -185,7 +192,7 @@ func (q evaluator) applyACLs(v *verdict, op kmsg.ACLOperation, s meta.ACLResourc
 	}
 }
 
-// rulesFor returns the rules of a sorted list that name a principal.
+// rulesFor returns the rules for one principal. The list must be sorted by principal.
 func rulesFor(rules []meta.ACLRule, principal string) []meta.ACLRule {
 	from, _ := slices.BinarySearchFunc(rules, principal, func(r meta.ACLRule, p string) int { return strings.Compare(r.Principal, p) })
 	to := from
@@ -205,7 +212,7 @@ func hostMatches(rule, host string) bool {
 	}
 	network, err := netip.ParsePrefix(rule)
 	if err != nil {
-		return false // older versions stored any text
+		return false // older versions did not validate the host
 	}
 	address, err := netip.ParseAddr(host)
 	return err == nil && network.Contains(address.WithZone(""))

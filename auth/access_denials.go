@@ -10,21 +10,24 @@ import (
 	"github.com/balsa-broker/balsa/queue/topology"
 )
 
-// denialCache holds the denials of one metadata version. They are computed on the first request of a client with deny
-// rules.
+// denialCache caches the denials for one version of the metadata. They are computed when a client that has deny rules
+// first needs them.
 type denialCache struct {
-	mu  sync.Mutex // held while now is computed, so that concurrent clients compute it once
+	mu  sync.Mutex // held while the denials are computed, so that concurrent clients compute them once
 	now atomic.Pointer[denials]
 }
 
-// denials records, for each virtual host, the rules that deny Write on an existing queue or topic in it. A rule's name
-// alone does not determine the virtual host: "shop." also matches the queue "shop.x" in "/", and every plain topic is a
-// stream in "/". It is immutable.
+// denials records, for each virtual host, the rules that deny Write on one of its existing queues or topics. It is
+// immutable.
+//
+// A rule's name alone does not determine the virtual host. For example, the prefix "shop." also matches the queue
+// "shop.x" in "/", and every plain topic is a stream in "/".
 type denials struct {
 	img *meta.Image
-	// vhosts has an entry for the resource of each such rule, with the virtual hosts in which it matches something.
+	// vhosts maps the name or prefix of each deny rule to the virtual hosts in which it matches a queue or topic.
 	vhosts map[meta.ACLResource]map[string]bool
-	// restricted contains the principals that have a matching rule in a virtual host.
+	// restricted contains a principal and a virtual host if one of the principal's deny rules matches a queue or topic
+	// there.
 	restricted map[principalInVHost]bool
 }
 
@@ -65,8 +68,8 @@ func newDenials(img *meta.Image, index *grants) *denials {
 	return d
 }
 
-// addTopic adds a topic to each virtual host in which Image.Queue finds it, under all names that evaluator.onResource
-// checks.
+// addTopic records the deny rules that match a topic, for each virtual host in which Image.Queue finds the topic. It
+// tries the same names as evaluator.onResource.
 func (d *denials) addTopic(t *meta.Topic) {
 	res := topicResource(t)
 	if t.Queue == nil {

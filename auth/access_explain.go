@@ -11,7 +11,7 @@ import (
 type Decision struct {
 	Allowed bool
 	Rule    *meta.ACL // the deciding ACL, or nil
-	Reason  string    // for people
+	Reason  string    // human-readable
 }
 
 // Explain evaluates a permission against the ACLs, even if the authorizer is off or in dry-run mode.

@@ -25,9 +25,10 @@ const anonymousSetting = "balsa.console.anonymous.access"
 type Audience uint8
 
 const (
-	// Tools call /api and /v1, often from another machine and by a service name that the broker does not know.
+	// Tools are the clients of /api and /v1. They often run on another machine and use a service name that the broker
+	// does not know.
 	Tools Audience = iota
-	// Browsers show the console.
+	// Browsers are the clients of the console.
 	Browsers
 )
 
@@ -82,12 +83,13 @@ func (g *Guard) CheckHost(r *http.Request) error {
 }
 
 var machineName = sync.OnceValue(func() string {
-	name, _ := os.Hostname() // on failure, the machine's name is just not accepted
+	name, _ := os.Hostname() // on failure the name is empty and matches no request
 	return name
 })
 
-// IsOwnHost reports whether the Host header of a request names this broker. Another site can point a name of its own at the broker's
-// address (DNS rebinding). A browser then treats the broker as a part of that site, and only the name tells the difference.
+// IsOwnHost reports whether the Host header of a request names this broker. This check prevents DNS rebinding, in which
+// another site points its own host name at the broker's address. A browser would treat the broker as part of that site,
+// and only the Host header reveals the attack.
 func (g *Guard) IsOwnHost(r *http.Request) bool {
 	asked := strings.TrimSuffix(HostName(r.Host), ".")
 	b := g.o.Config()
@@ -106,14 +108,15 @@ func (g *Guard) IsOwnHost(r *http.Request) bool {
 // privateSuffixes are the host name suffixes that cannot be registered in the public DNS.
 var privateSuffixes = []string{".svc", ".local", ".internal", ".localhost", ".home.arpa", ".consul"}
 
-// mayBeWebPage reports whether a request could come from a script on a foreign web page. Browsers omit Origin and
-// Sec-Fetch-Site from a same-origin GET over plain HTTP, but always send Accept-Language. Some tools send that too, so
-// it is considered only for a host name that an attacker could own.
+// mayBeWebPage reports whether a request could come from a script on another site's web page. Browsers omit Origin and
+// Sec-Fetch-Site from a same-origin GET over plain HTTP, but always send Accept-Language. Some tools also send
+// Accept-Language, so that header is considered only for a host name that an attacker could own.
 func mayBeWebPage(r *http.Request) bool {
 	has := func(name string) bool { return r.Header[name] != nil }
 	host := strings.ToLower(strings.TrimSuffix(HostName(r.Host), "."))
 	if _, err := netip.ParseAddr(host); err == nil {
-		return false // an address cannot be rebound, and cross-origin requests are refused elsewhere
+		// DNS rebinding needs a host name, and cross-origin requests are refused elsewhere.
+		return false
 	}
 	if has("Origin") || has("Sec-Fetch-Site") || has("Referer") {
 		return true
@@ -144,8 +147,8 @@ func IsLoopback(address string) bool {
 	return strings.EqualFold(host, "localhost") || (err == nil && ip.Unmap().IsLoopback())
 }
 
-// OpenAddresses lists the addresses at which other machines can use the broker without authentication or restricting
-// ACLs.
+// OpenAddresses lists the addresses at which other machines can use the broker without authenticating, and without
+// being stopped by ACLs.
 func (g *Guard) OpenAddresses() (addresses []string) {
 	settings := g.o.Config()
 	if !g.Everything(Identity{Principal: Anonymous}) && !settings.AllowWithoutACL() {

@@ -23,8 +23,8 @@ type Publisher struct {
 	restricted    bool
 }
 
-// Check reports whether a client may publish a message, and logs a denial. After a denial, refused is the exchange or
-// queue that the client named.
+// Check reports whether a client may publish a message, and logs a denial. After a denial, refused is the Write
+// permission on the exchange or queue that the client named.
 func (p *Publisher) Check(g *Guard, id Identity, api, vhost string, m *message.Message) (refused Right, ok bool) {
 	if !g.Checks(id) {
 		return Right{}, true
@@ -38,7 +38,7 @@ func (p *Publisher) decide(g *Guard, id Identity, vhost string, m *message.Messa
 	q := evaluator{g: g, img: img, principal: id.Principal, host: id.Host}
 	entrance := OnExchange(kmsg.ACLOperationWrite, vhost, m.Exchange)
 	if m.Exchange == "" {
-		if rpc.IsMailbox(m.RoutingKey) { // the name cannot be guessed, so a client that knows it may reply
+		if rpc.IsMailbox(m.RoutingKey) { // a reply address cannot be guessed, so any client that knows it may reply
 			return Right{}, verdict{ground: noResource}
 		}
 		entrance = directly(vhost, m.RoutingKey)
@@ -74,15 +74,15 @@ func (p *Publisher) decide(g *Guard, id Identity, vhost string, m *message.Messa
 	return entrance, v
 }
 
-// directly is the permission to publish to a queue through the default exchange.
+// directly returns the permission to publish to a queue through the default exchange.
 func directly(vhost, name string) Right {
 	r := OnQueue(kmsg.ACLOperationWrite, vhost, name)
 	r.direct = true
 	return r
 }
 
-// ChecksRecords reports whether a client's records must each pass CheckRecord. That is so if the topic is a queue with
-// routes, and a rule denies the client Write in its virtual host.
+// ChecksRecords reports whether each of a client's records must pass CheckRecord. This is necessary if the topic is a
+// queue that can route messages onward, and a rule denies the client Write somewhere in the queue's virtual host.
 func (g *Guard) ChecksRecords(id Identity, t *meta.Topic) bool {
 	if !t.HasLedger() || !g.Checks(id) {
 		return false
@@ -91,13 +91,13 @@ func (g *Guard) ChecksRecords(id Identity, t *meta.Topic) bool {
 	return q.restricted(t.Queue.VHost) && len(options.Routes(q.img, t)) > 0
 }
 
-// CheckRecord reports whether a client may write a message directly to a queue's topic, given where the queue can route
-// it next.
+// CheckRecord reports whether a client may write a message directly to a queue's topic. It checks the deny rules of
+// every queue to which the message can be routed from there.
 func (g *Guard) CheckRecord(id Identity, api string, t *meta.Topic, m *message.Message) bool {
 	q := g.evaluatorFor(id)
 	v := q.walk(t.Queue.VHost, m.Properties, func(w *walk) {
 		w.arrive(step{topic: t, exchange: m.Exchange, key: m.RoutingKey})
-		if keys, hidden := m.BCC.([]any); hidden { // these keys also route a dead-lettered message
+		if keys, hidden := m.BCC.([]any); hidden { // BCC keys also route a dead-lettered message
 			for _, key := range keys {
 				if key, ok := key.(string); ok {
 					w.arrive(step{topic: t, exchange: m.Exchange, key: key})
@@ -109,8 +109,8 @@ func (g *Guard) CheckRecord(id Identity, api string, t *meta.Topic, m *message.M
 }
 
 // MayClaim reports whether a client may set a message's user_id to user. Consumers trust that property, so an
-// authenticated client may name only itself. An anonymous client may name no user if all listeners require
-// authentication, and no existing user if ACLs are enforced.
+// authenticated client may use only its own name. An anonymous client may not set user_id if all listeners require
+// authentication. If ACLs are enforced, it may not use the name of an existing user.
 func (g *Guard) MayClaim(id Identity, user string) bool {
 	if id.Operator {
 		return true
@@ -129,7 +129,8 @@ func (g *Guard) MayClaim(id Identity, user string) bool {
 	return !g.super(Identity{Principal: "User:" + user}) && (users == nil || users.ByName[user] == nil)
 }
 
-// MayCopy reports whether a client may write records with the user_id of others, as a tool that mirrors topics does.
+// MayCopy reports whether a client may write records with other users' names in user_id, as a tool that mirrors topics
+// does.
 func (g *Guard) MayCopy(id Identity) bool {
 	return g.super(id) || (id.Principal == Anonymous && g.Everything(id))
 }

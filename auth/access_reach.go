@@ -22,8 +22,8 @@ func (q evaluator) hasWriteDenials() bool {
 	return len(index.writeDenials[q.principal]) > 0 || len(index.writeDenials[everybody]) > 0
 }
 
-// restricted reports whether a rule denies the client Write on an existing queue or topic of a virtual host. Only such
-// clients incur a walk.
+// restricted reports whether a rule denies the client Write on an existing queue or topic of a virtual host. The routes
+// of a message are checked only for such clients.
 func (q evaluator) restricted(vhost string) bool {
 	if !q.hasWriteDenials() {
 		return false
@@ -32,7 +32,7 @@ func (q evaluator) restricted(vhost string) bool {
 	return d.restricted[principalInVHost{q.principal, vhost}] || d.restricted[principalInVHost{everybody, vhost}]
 }
 
-// beyond looks for a deny rule on the queues that are reachable from the resource of a Write permission.
+// beyond looks for a rule that denies Write on a queue to which messages can be routed from the resource res.
 func (q evaluator) beyond(r Right, res resource) verdict {
 	switch {
 	case r.route != nil && q.hasWriteDenials():
@@ -50,7 +50,8 @@ type step struct {
 	anyKey        bool // the step stands for messages with any routing key
 }
 
-// walk follows a message, or all messages of a route, to every queue that they can reach. It is used by one goroutine at a time.
+// walk follows a message to every queue that it can reach. It can also follow all possible messages of a route. It is
+// used by one goroutine at a time.
 type walk struct {
 	q          evaluator
 	vhost      string
@@ -69,7 +70,8 @@ var walks = sync.Pool{New: func() any {
 	return &walk{visited: map[step]bool{}, routes: map[*meta.Topic][]options.Route{}}
 }}
 
-// walk calls start to seed a walk, follows all routes and returns the first deny verdict, or the zero verdict.
+// walk calls start to add the first steps, and then follows all routes from them. It returns the first deny verdict, or
+// the zero verdict.
 func (q evaluator) walk(vhost string, properties []byte, start func(*walk)) verdict {
 	w := walks.Get().(*walk)
 	defer walks.Put(w)
@@ -89,7 +91,7 @@ func (q evaluator) walk(vhost string, properties []byte, start func(*walk)) verd
 	return w.found
 }
 
-// arrive checks one queue, and schedules its routes.
+// arrive checks the deny rules of one queue, and adds the step to w.pending if the queue has routes to follow.
 func (w *walk) arrive(s step) {
 	if s.topic == nil || w.found.denies() {
 		return
@@ -113,7 +115,7 @@ func (w *walk) arrive(s step) {
 	}
 }
 
-// take follows one route for the message that arrived in from.
+// take follows one route out of the queue from.topic.
 func (w *walk) take(route options.Route, from step) {
 	next := step{exchange: route.Exchange, key: route.Key}
 	if route.KeepsKey {
@@ -151,8 +153,8 @@ func (w *walk) arriveAtTargets(next step) {
 	}
 }
 
-// anyQueue checks a route that can lead to every queue of the virtual host, including future ones. A rule on another
-// virtual host's names applies only if it matches something that exists in this one.
+// anyQueue checks a route that can lead to every queue of the virtual host, including future queues. A rule whose name
+// belongs to another virtual host applies only if it also matches an existing queue or topic in this virtual host.
 func (w *walk) anyQueue() {
 	prefix := meta.QueueName{VHost: w.vhost}.Resource()
 	index := w.q.g.granted.of(w.q.img.ACLs)

@@ -21,7 +21,8 @@ type Right struct {
 
 	kind  kind
 	vhost string // of a queue or an exchange
-	// contents is set if the operation applies to the records of a topic, so Delete on the cluster does not grant it.
+	// contents is set if the operation applies to the records of a topic. An ACL for Delete on the cluster does not
+	// grant such a permission.
 	contents bool
 	// direct is set if a message is published to the queue through the default exchange.
 	direct bool
@@ -74,13 +75,15 @@ func (r Right) resourceName() string {
 	return meta.QueueName{VHost: r.vhost, Name: r.Name}.Resource()
 }
 
-// ToDeclareQueue lists what declaring a queue needs. The arguments have the form that options.PlainTable returns.
+// ToDeclareQueue lists the permissions needed to declare a queue. The arguments have the form that options.PlainTable
+// returns.
 func ToDeclareQueue(vhost, name string, arguments map[string]any) []Right {
 	create := OnQueue(kmsg.ACLOperationCreate, vhost, name)
 	return withRoutes(create, options.DeclaredRoutes(arguments))
 }
 
-// ToDeclareExchange lists what declaring an exchange needs. The arguments have the form that options.PlainTable returns.
+// ToDeclareExchange lists the permissions needed to declare an exchange. The arguments have the form that
+// options.PlainTable returns.
 func ToDeclareExchange(vhost, name string, arguments map[string]any) []Right {
 	create := OnExchange(kmsg.ACLOperationCreate, vhost, name)
 	if alternate, ok := arguments["alternate-exchange"].(string); ok {
@@ -89,7 +92,8 @@ func ToDeclareExchange(vhost, name string, arguments map[string]any) []Right {
 	return []Right{create}
 }
 
-// withRoutes adds what a declaration needs for its routes: Read on the source and Write on each destination.
+// withRoutes returns create and the permissions for a declaration's routes: Read on the source and Write on each
+// destination.
 func withRoutes(create Right, routes []options.Route) []Right {
 	rights := []Right{create}
 	if len(routes) == 0 {
@@ -109,7 +113,7 @@ func withRoutes(create Right, routes []options.Route) []Right {
 	return rights
 }
 
-// ToBind lists what binding a queue or an exchange to a source exchange needs.
+// ToBind lists the permissions needed to bind a queue or an exchange to a source exchange.
 func ToBind(vhost, source, target string, toExchange bool) []Right {
 	rights := ToUnbind(vhost, source, target, toExchange)
 	if toExchange {
@@ -118,7 +122,7 @@ func ToBind(vhost, source, target string, toExchange bool) []Right {
 	return rights
 }
 
-// ToUnbind lists what removing a binding needs.
+// ToUnbind lists the permissions needed to remove a binding.
 func ToUnbind(vhost, source, target string, toExchange bool) []Right {
 	write := OnQueue(kmsg.ACLOperationWrite, vhost, target)
 	if toExchange {
@@ -130,10 +134,11 @@ func ToUnbind(vhost, source, target string, toExchange bool) []Right {
 // resource is the object in the metadata that a name resolves to, and that is actually read or written.
 type resource struct {
 	t kmsg.ACLResourceType
-	// name and alias are the names under which ACLs can refer to it. A queue has an alias if its topic has another name.
+	// name and alias are the names under which ACLs can refer to the resource. A queue has an alias if its name differs
+	// from its topic's name.
 	name, alias string
-	queue       meta.QueueName // empty unless it is, or would be, a queue or a stream
-	topic       *meta.Topic    // nil unless it is an existing topic or queue
+	queue       meta.QueueName // set only for a queue or a stream, which need not exist yet
+	topic       *meta.Topic    // set only for an existing topic or queue
 }
 
 // resolve finds the resource of a permission.

@@ -18,8 +18,8 @@ import (
 const (
 	// auditInterval is how often a repeated denial is logged. Clients retry, so most denials repeat.
 	auditInterval = time.Minute
-	// auditKinds limits the distinct denials that are tracked in an interval. Further ones are logged as a single
-	// count.
+	// auditKinds limits the distinct denials that are tracked in an interval. Of any further denials, only the total
+	// number is logged.
 	auditKinds = 1000
 	// auditName limits the logged length of a resource name. It exceeds the longest topic name.
 	auditName = 500
@@ -60,8 +60,9 @@ func (g *Guard) Check(id Identity, api string, op kmsg.ACLOperation, t kmsg.ACLR
 	return ok
 }
 
-// CheckAny is like Authorize, but any one of the permissions is enough. The last one must be for the resource that the
-// request names. A deny rule for it overrides the others, and it is the one logged on a denial.
+// CheckAny is like Authorize, but any one of the permissions is enough. The last permission must be for the resource
+// that the request names. A deny rule on that resource overrides the other permissions, and a denial is logged for that
+// resource.
 func (g *Guard) CheckAny(id Identity, api string, rights ...Right) bool {
 	if !g.Checks(id) {
 		return true
@@ -89,7 +90,7 @@ type Rules struct {
 	settings *config.Broker
 }
 
-// Rules returns the current Rules. A caller that caches a decision must repeat it when they change.
+// Rules returns the current Rules. A caller that caches a decision must authorize again when the result changes.
 func (g *Guard) Rules() Rules { return Rules{g.o.Image().ACLs, g.o.Config()} }
 
 // Metadata returns the metadata that the guard uses.
@@ -124,10 +125,10 @@ func (r refusal) fields() []any {
 // the other fields.
 type audit struct {
 	mu sync.Mutex
-	// repeats counts the repetitions in this interval, and is nil between intervals. The values are pointers because
-	// assigning to an existing key would replace its cloned strings.
+	// repeats counts how often each denial was repeated in this interval. It is nil between intervals. The values are
+	// pointers because assigning to an existing key would replace the key's cloned strings.
 	repeats map[refusal]*int
-	others  int // denials beyond auditKinds
+	others  int // the number of denials that did not fit into repeats
 }
 
 func (a *audit) denied(log *slog.Logger, r refusal) {

@@ -55,7 +55,7 @@ type Options struct {
 	Config func() *config.Broker // the current configuration
 	Image  func() *meta.Image    // the newest metadata
 	Logger *slog.Logger          // may be nil
-	// AwaitLease waits until Image includes every completed change. It may be nil if Image is always current.
+	// AwaitLease waits until Image includes every completed metadata change. It may be nil if Image is always current.
 	AwaitLease func(context.Context) error
 }
 

@@ -2,8 +2,8 @@ package auth
 
 import "time"
 
-// FirstExpiry returns the encrypted listener whose certificate chain expires first, and when. The listener is empty if
-// none is encrypted.
+// FirstExpiry returns the TLS listener whose certificate chain expires first, and the expiry time. The name is empty if
+// no listener uses TLS.
 func (g *Guard) FirstExpiry() (listener string, expiry time.Time) {
 	for _, name := range g.o.Config().EncryptedListeners() {
 		c, err := g.credentials(name)

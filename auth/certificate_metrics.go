@@ -18,8 +18,8 @@ type expiryCollector struct{ g *Guard }
 // Describe implements prometheus.Collector.
 func (expiryCollector) Describe(out chan<- *prometheus.Desc) { out <- certificateExpiry }
 
-// Collect implements prometheus.Collector. During a CA rotation the trust store has several certificates, and it works
-// until the last one expires.
+// Collect implements prometheus.Collector. During a CA rotation the trust store has several certificates and is usable
+// until the last of them expires, so that expiry is reported.
 func (e expiryCollector) Collect(out chan<- prometheus.Metric) {
 	g := e.g
 	for _, listener := range g.o.Config().EncryptedListeners() {
@@ -37,7 +37,7 @@ func (e expiryCollector) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// firstExpiry returns the earliest expiry in the certificate chain, after which clients reject it.
+// firstExpiry returns the earliest expiry in the certificate chain. After that time, clients reject the chain.
 func (c *credentials) firstExpiry() time.Time {
 	first := c.pair.Leaf.NotAfter
 	for _, der := range c.pair.Certificate[1:] {

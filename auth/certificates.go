@@ -26,7 +26,7 @@ type certificates struct {
 	problems   map[string]*problem
 }
 
-// problem is why a listener's new files are unusable, and how many polls have found that.
+// problem is the error that makes a listener's new files unusable, with the number of polls that returned it.
 type problem struct {
 	text  string
 	times int
@@ -42,8 +42,8 @@ type credentials struct {
 	principals     []principalRule
 }
 
-// ServerTLS returns the TLS configuration of a listener. It may be kept, because each handshake uses the current
-// certificates. For config.ClusterName, a client certificate is always required.
+// ServerTLS returns the TLS configuration of a listener. The caller may keep the result, because each handshake looks
+// up the current certificates. For config.ClusterName, a client certificate is always required.
 func (g *Guard) ServerTLS(listener string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12, SessionTicketsDisabled: true,
@@ -58,7 +58,7 @@ func (g *Guard) ServerTLS(listener string) *tls.Config {
 }
 
 // ClientTLS returns the TLS configuration for connections to other brokers, with a listener's certificates. The caller
-// must set ServerName in a copy, and call it again for each connection, because the files may have changed.
+// must set ServerName in a copy. Call ClientTLS for each connection, because the files may have changed.
 func (g *Guard) ClientTLS(listener string) *tls.Config {
 	c, err := g.credentials(listener)
 	if err != nil { // makes the handshake fail with this error
@@ -120,7 +120,7 @@ func (s *certificates) use(log *slog.Logger, listener string, c *credentials) {
 	log.Info("certificate in use", "listener", listener, "name", NameOf(c.pair.Leaf), "until", date(c.pair.Leaf.NotAfter))
 }
 
-// compareCertificates rereads the files and switches to those that have changed.
+// compareCertificates rereads each listener's files, and starts using the new certificates if the files have changed.
 func (g *Guard) compareCertificates() {
 	s := &g.certificates
 	for _, listener := range g.o.Config().EncryptedListeners() {
@@ -245,7 +245,7 @@ func readCredentials(b *config.Broker, listener string, old *credentials) (*cred
 func (c *credentials) configure(listener string) {
 	base := tls.Config{
 		Certificates: []tls.Certificate{*c.pair}, MinVersion: tls.VersionTLS12,
-		SessionTicketsDisabled:      true, // a ticket would readmit clients of a removed CA
+		SessionTicketsDisabled:      true, // with a session ticket, a client could reconnect after its CA was removed
 		DynamicRecordSizingDisabled: true,
 	}
 	switch versions := config.SplitList(c.from.Protocols); {

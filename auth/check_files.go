@@ -19,7 +19,7 @@ func CheckFiles(b *config.Broker) (problems []error) {
 	for _, listener := range b.EncryptedListeners() {
 		_, err := readCredentials(b, listener, nil)
 		add(err)
-		// The first problem hides the others, so each store is also read by itself.
+		// readCredentials stops at the first problem, so the trust store and the key store are also read separately.
 		_, err = readTruststore(b, listener)
 		add(err)
 		if certs, key, err := readKeystore(b, listener); err == nil {

@@ -26,8 +26,8 @@ func (c cores) enter(ctx context.Context) (leave func(), err error) {
 	}
 }
 
-// limitedSigner is a private key that signs only while it holds a core. Signatures are most of the work of a TLS
-// handshake.
+// limitedSigner is a private key that acquires the cores semaphore for each signature. Signatures are most of the work
+// of a TLS handshake.
 type limitedSigner struct {
 	crypto.Signer
 	cores cores
@@ -39,7 +39,8 @@ func (s limitedSigner) Sign(random io.Reader, digest []byte, o crypto.SignerOpts
 	return s.Signer.Sign(random, digest, o)
 }
 
-// limitSigning makes clients' TLS handshakes share the cores for authentication. Inter-broker handshakes are exempt.
+// limitSigning applies the CPU limit for authentication to the TLS handshakes of clients. Inter-broker handshakes are
+// exempt.
 func (g *Guard) limitSigning(listener string, c *credentials) {
 	pair := c.server.Certificates[0]
 	if key, ok := pair.PrivateKey.(crypto.Signer); ok && listener != config.ClusterName {

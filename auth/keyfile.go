@@ -33,7 +33,8 @@ var (
 type KeyFile struct {
 	Name    string
 	Content []byte
-	// Passwords are tried in order on whatever is encrypted. PasswordSetting names the setting that errors ask for.
+	// Passwords are tried in order on an encrypted key or store. PasswordSetting is the setting that an error message
+	// tells the user to set.
 	Passwords       []string
 	PasswordSetting string
 }
@@ -75,7 +76,8 @@ func (f *KeyFile) Certificates() ([]*x509.Certificate, error) {
 		}
 		list = append(list, c)
 	}
-	// encoding/pem skips damaged blocks. Without one of its CAs, a broker would refuse the clients that this CA has signed.
+	// encoding/pem silently skips damaged blocks. If a CA certificate were skipped, the broker would refuse the clients
+	// that this CA has signed.
 	if begun := bytes.Count(f.text(), []byte("-----BEGIN CERTIFICATE-----")); begun > len(list) {
 		return nil, f.problem(nil, "%d of %d certificates are cut off or damaged; is the file still being written?", begun-len(list), begun)
 	}
@@ -133,7 +135,8 @@ func (f *KeyFile) text() []byte {
 // pemArmor matches the lines that enclose a PEM block, with the white space around them.
 var pemArmor = regexp.MustCompile(`\s*(-----(?:BEGIN|END) [A-Z0-9 ]+-----)\s*`)
 
-// pemBlocks also reads blocks that are indented, or joined into one line as Java's properties files deliver them.
+// pemBlocks decodes the file's PEM blocks. It also accepts blocks that are indented, or joined into one line as in a
+// Java properties file.
 func (f *KeyFile) pemBlocks() (blocks []*pem.Block, isPEM bool) {
 	rest := pemArmor.ReplaceAll(f.text(), []byte("\n$1\n"))
 	isPEM = bytes.Contains(rest, []byte("-----BEGIN "))
@@ -195,7 +198,7 @@ func decrypt(block *pem.Block, password []byte) (key any, err error) {
 	}()
 	if block.Headers["DEK-Info"] == "" {
 		key, _, err = pkcs8.ParsePrivateKey(block.Bytes, password)
-		if err != nil && strings.Contains(err.Error(), "incorrect password") { // the library has no error value for it
+		if err != nil && strings.Contains(err.Error(), "incorrect password") { // the library exports no error value for this case
 			err = x509.IncorrectPasswordError
 		}
 		return key, err
@@ -204,7 +207,7 @@ func decrypt(block *pem.Block, password []byte) (key any, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if key, err = parseKey(der); err != nil { // the padding can be right by chance
+	if key, err = parseKey(der); err != nil { // a wrong password can produce valid padding by chance
 		return nil, x509.IncorrectPasswordError
 	}
 	return key, nil

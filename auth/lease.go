@@ -2,7 +2,8 @@ package auth
 
 import "context"
 
-// AwaitLease waits until the broker's users and ACLs are known to include every completed change. It returns an error if the broker is isolated.
+// AwaitLease waits until the broker's users and ACLs are known to include every completed change. It returns an error
+// if the broker is cut off from the cluster.
 func (g *Guard) AwaitLease(ctx context.Context) error {
 	if g.o.AwaitLease == nil {
 		return nil
@@ -10,12 +11,13 @@ func (g *Guard) AwaitLease(ctx context.Context) error {
 	return g.o.AwaitLease(ctx)
 }
 
-// NeedsLease reports whether users or ACLs decide what a client may do. Super users are exempt, so that an operator can examine an isolated broker.
+// NeedsLease reports whether a client's access depends on the stored users or ACLs, which must then be up to date.
+// Super users are exempt, so that an operator can examine a broker that is cut off from the cluster.
 func (g *Guard) NeedsLease(id Identity) bool {
 	return !g.super(id) && (id.Principal != Anonymous || !g.Everything(id))
 }
 
-// AwaitLeaseFor is AwaitLease for a client that needs the lease. It is called before each request.
+// AwaitLeaseFor calls AwaitLease if NeedsLease is true for the client. It is called before each request.
 func (g *Guard) AwaitLeaseFor(ctx context.Context, id Identity) error {
 	if !g.NeedsLease(id) {
 		return nil

@@ -16,8 +16,8 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// algorithms lists the accepted signature algorithms. All are asymmetric, so none relies on a secret that a client
-// could know.
+// algorithms lists the accepted signature algorithms. All are asymmetric, so a client cannot know the secret that signs
+// tokens.
 var algorithms = []string{
 	oidc.RS256, oidc.RS384, oidc.RS512, oidc.ES256, oidc.ES384, oidc.ES512, oidc.PS256, oidc.PS384, oidc.PS512, oidc.EdDSA,
 }
@@ -51,7 +51,8 @@ func (g *Guard) Token(ctx context.Context, listener, token string) (Identity, ti
 	return g.token(ctx, IdentityOf(ctx).Host, "", listener, token)
 }
 
-// token is Token for a client at host. If the client sent an authorization id in as, that must be the token's user.
+// token is like Token, but takes the client's address as host. The argument as is the client's authorization id. If it
+// is not empty, it must equal the token's user.
 func (g *Guard) token(ctx context.Context, host, as, listener, token string) (Identity, time.Time, error) {
 	name, until, err := g.checkToken(ctx, g.o.Config().OAuth(listener), token)
 	a := attempt{name, host, oauthBearer}
@@ -69,7 +70,7 @@ func (g *Guard) checkToken(ctx context.Context, o config.OAuth, token string) (n
 	if o.Keys == "" {
 		return "", until, errors.New("sasl.oauthbearer.jwks.endpoint.url is not set, so no token can be checked")
 	}
-	if setting := o.Missing(); setting != "" { // OAUTHBEARER was enabled after the start
+	if setting := o.Missing(); setting != "" { // possible if OAUTHBEARER was enabled at run time
 		return "", until, fmt.Errorf("%s is not set, so no token is accepted", setting)
 	}
 	t, err := g.tokens.checker(o).Verify(ctx, token)

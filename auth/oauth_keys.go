@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	fetchPause = 10 * time.Second // minimum time between fetches, which any token with an unknown key can trigger
+	fetchPause = 10 * time.Second // minimum time between fetches, because any token with an unknown key triggers a fetch
 	fetchTime  = 10 * time.Second
 	fetchSize  = 1 << 20
 	// refreshWait is how long an authentication waits for a refresh if older keys are available.

@@ -8,9 +8,9 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// PasswordSession is the result of a password authentication in a protocol without re-authentication, such as AMQP.
-// Where a Kafka client would re-authenticate, the broker checks that the session is still Valid. It does not store the
-// password.
+// PasswordSession is the result of a password authentication in a protocol without re-authentication, such as AMQP. At
+// the interval at which a Kafka client would re-authenticate, the broker calls Valid instead. The session does not
+// store the password.
 type PasswordSession struct {
 	Identity    Identity
 	g           *Guard
@@ -18,9 +18,9 @@ type PasswordSession struct {
 	credentials meta.User // at the time of the login
 }
 
-// PasswordSession is Password, and also returns a session.
+// PasswordSession authenticates a user as Password does, and returns a session.
 func (g *Guard) PasswordSession(ctx context.Context, host, name, password string) (*PasswordSession, error) {
-	before := g.credentialsOf(name) // first, so that a change during the login ends the session
+	before := g.credentialsOf(name) // read first, so that a password change during the login ends the session
 	id, err := g.Password(ctx, host, name, password)
 	if err != nil {
 		return nil, err

@@ -47,8 +47,8 @@ func credentialOf(mechanism int8, password, salt string, iterations int32) meta.
 	return meta.Credential{Iterations: iterations, Salt: salt, StoredKey: string(keys.StoredKey), ServerKey: string(keys.ServerKey)}
 }
 
-// decoyCredential returns a credential for a user who has none. No password matches it. Like a real salt, its salt is
-// the same on every broker and in every attempt.
+// decoyCredential returns a fake credential for a user who has no real one. No password matches it. Like a real salt,
+// its salt is the same on every broker and in every attempt.
 func decoyCredential(users *meta.Users, name string, mechanism int8) meta.Credential {
 	secret := ""
 	if users != nil {
@@ -130,7 +130,7 @@ var (
 	errWrongPassword = errors.New("wrong password")
 )
 
-// matches checks a password against a credential, while holding one of the cores for authentication.
+// matches checks a password against a credential. It waits for the semaphore that limits the CPU use of authentication.
 func (g *Guard) matches(ctx context.Context, c meta.Credential, mechanism int8, password string) (bool, error) {
 	leave, err := g.cores.enter(ctx)
 	if err != nil {
@@ -146,7 +146,7 @@ func (g *Guard) matches(ctx context.Context, c meta.Credential, mechanism int8, 
 type passwords struct {
 	secret [32]byte
 
-	mu    sync.Mutex // guards right and swept
+	mu    sync.Mutex // guards the fields below
 	right map[[32]byte]remembered
 	swept time.Time
 }

@@ -33,7 +33,8 @@ type rabbitAlgorithm struct {
 	new  func() hash.Hash
 }
 
-// rabbitAlgorithms are stored by their index, so new ones are appended. Index 0 marks a user without a password.
+// rabbitAlgorithms lists RabbitMQ's hash algorithms. Credentials store an index into this list, so add new algorithms
+// only at the end. Index 0 marks a user without a password.
 var rabbitAlgorithms = []rabbitAlgorithm{
 	{"", sha256.New},
 	{"rabbit_password_hashing_sha256", sha256.New},
@@ -41,8 +42,8 @@ var rabbitAlgorithms = []rabbitAlgorithm{
 	{"rabbit_password_hashing_md5", md5.New},
 }
 
-// ImportedCredential returns the meta.PlainOnly credential that accepts the password of a RabbitMQ password hash.
-// Without an algorithm, the length of the hash determines it.
+// ImportedCredential converts a RabbitMQ password hash to a meta.PlainOnly credential that accepts the same password.
+// If algorithm is empty, it is inferred from the length of the hash.
 func ImportedCredential(passwordHash, algorithm string) (meta.Credential, error) {
 	decoded, err := base64.StdEncoding.DecodeString(passwordHash)
 	if err != nil {
@@ -60,7 +61,7 @@ func ImportedCredential(passwordHash, algorithm string) (meta.Credential, error)
 	return wrapDigest(byte(index), decoded[:rabbitSaltBytes], string(decoded[rabbitSaltBytes:])), nil
 }
 
-// NoPassword returns the meta.PlainOnly credential of a user who has no password. It accepts none.
+// NoPassword returns the meta.PlainOnly credential of a user who has no password. No password matches it.
 func NoPassword() meta.Credential {
 	return wrapDigest(0, make([]byte, rabbitSaltBytes), rand.Text())
 }
@@ -82,7 +83,8 @@ func wrapDigest(algorithm byte, rabbitSalt []byte, digest string) meta.Credentia
 	return credentialOf(meta.ScramSHA256, digest, string(slices.Concat([]byte{algorithm}, rabbitSalt, random)), iterations)
 }
 
-// rabbitDigest hashes a password as RabbitMQ did for a credential. The result is empty if the salt is malformed.
+// rabbitDigest hashes a password with the RabbitMQ algorithm and salt that are encoded in the credential's salt. The
+// result is empty if that salt is malformed.
 func rabbitDigest(c meta.Credential, password string) string {
 	if len(c.Salt) <= rabbitSaltBytes || int(c.Salt[0]) >= len(rabbitAlgorithms) {
 		return ""

@@ -48,7 +48,8 @@ var decoders = map[int]encoding.Encoding{
 	asn1.TagT61String: charmap.ISO8859_1, asn1.TagBMPString: unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM),
 }
 
-// attribute is one part of a distinguished name. The name of attributeSET tells encoding/asn1 that it is a set.
+// attribute is one part of a distinguished name. The suffix SET in a type name tells encoding/asn1 to decode an ASN.1
+// set.
 type (
 	attribute struct {
 		Type  asn1.ObjectIdentifier
@@ -57,8 +58,8 @@ type (
 	attributeSET []attribute
 )
 
-// DistinguishedName formats a certificate's subject or issuer as Java does, which is the form in Kafka ACLs:
-// CN=alice,OU=Ops,O=Acme. That is RFC 2253 with more escapes. Go's pkix.Name would reorder the parts.
+// DistinguishedName formats a certificate's subject or issuer as Java does, because Kafka ACLs use that form:
+// CN=alice,OU=Ops,O=Acme. The format is RFC 2253 with additional escapes. Go's pkix.Name would reorder the parts.
 func DistinguishedName(raw []byte) string {
 	var sets []attributeSET
 	if rest, err := asn1.Unmarshal(raw, &sets); err != nil || len(rest) > 0 {
@@ -122,8 +123,8 @@ func (r principalRule) apply(name string) (user string, ok bool) {
 	return r.change(expand(r.replacement, groups)), true
 }
 
-// expand substitutes the groups into a replacement. As in Kafka, a reference uses the longest digit sequence that names
-// a group, and stays literal if there is no such group.
+// expand replaces references such as $1 with the captured groups. As in Kafka, a reference consists of as many digits
+// as still form the number of a group. A reference to a missing group is left unchanged.
 func expand(replacement string, groups []string) string {
 	var out strings.Builder
 	for i := 0; i < len(replacement); i++ {

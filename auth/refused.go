@@ -37,7 +37,8 @@ type logLimiter struct {
 	hosts map[string]int     // the number of lines about each host
 }
 
-// may reports whether a line may be logged. The result last is true if the line uses up a limit, so that later lines are left out.
+// may reports whether a line may be logged. The result last is true if this line reaches a limit, so that further lines
+// in the interval are suppressed.
 func (s *logLimiter) may(host, reason string) (may, last bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

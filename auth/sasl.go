@@ -79,7 +79,7 @@ func (l *Login) Identity() (id Identity, until time.Time, ok bool) {
 	return l.id, l.until, l.id.Principal != ""
 }
 
-// Mechanism is the one that the client has chosen.
+// Mechanism returns the SASL mechanism that the client chose.
 func (l *Login) Mechanism() string { return l.mechanism }
 
 func (l *Login) succeed(id Identity, until time.Time) {

@@ -14,8 +14,9 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// scramExchange is the server side of SCRAM (RFC 5802). The library parses the first message, but the final one is
-// parsed here. librdkafka repeats the client's part of the nonce in it, which Kafka accepts and the library rejects.
+// scramExchange is the server side of SCRAM (RFC 5802). The SCRAM library parses the client's first message, but the
+// final message is parsed here. The reason is that librdkafka repeats the client's part of the nonce in the final
+// message, which Kafka accepts but the library rejects.
 type scramExchange struct {
 	mechanism                int8
 	first                    *scram.ServerConversation
@@ -91,7 +92,7 @@ func (t *scramExchange) last(message string) (string, error) {
 	return "v=" + base64.StdEncoding.EncodeToString(sign(t.credential.ServerKey)), nil
 }
 
-// scram returns the step function of SCRAM. An unknown user gets the same messages as one with a wrong password.
+// scram returns the step function of SCRAM. An unknown user gets the same messages as a user with a wrong password.
 func (l *Login) scram(mechanism int8) func(context.Context, []byte) ([]byte, error) {
 	t := newScramExchange(mechanism, l.g.o.Image().Users, nil)
 	return func(ctx context.Context, response []byte) ([]byte, error) {
@@ -114,7 +115,8 @@ func (l *Login) scram(mechanism int8) func(context.Context, []byte) ([]byte, err
 	}
 }
 
-// missing explains why there is no credential: the user may have one for the other mechanism only.
+// missing returns the reason why a user has no credential: either the user does not exist, or has a credential only for
+// another mechanism.
 func (l *Login) missing(name string) error {
 	if users := l.g.o.Image().Users; users != nil && len(users.ByName[name]) > 0 {
 		return errors.New("the user has no password for this mechanism")

@@ -48,7 +48,7 @@ func exists(img *meta.Image, name string) bool {
 func (g *Guard) Follow(ctx context.Context, changed func() <-chan struct{}) {
 	var last *meta.Users
 	for {
-		next := changed() // before the metadata is read
+		next := changed() // get the channel before reading the metadata, so that no change is missed
 		if img := g.o.Image(); img.Users != last {
 			last = img.Users
 			g.sessions.endDeleted(img)

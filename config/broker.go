@@ -16,7 +16,7 @@ type Broker struct {
 	source               map[string]Source
 	ignored              []*Error
 
-	socketRequestMaxBytes int // pre-parsed, because every request reads them
+	socketRequestMaxBytes int // these fields are parsed in advance, because every request reads them
 	fetchMaxBytes         int
 	perAddress            map[string]int
 	superUsers            []string
@@ -74,9 +74,11 @@ func (b *Broker) Unused() []string {
 // Default returns the default broker configuration.
 func Default() *Broker { return resolveBroker(nil, nil, nil) }
 
-// With applies dynamic settings from the metadata on top of the static ones. cluster holds those for all brokers, and
-// own those for this broker, which take precedence. The result is usable even if there is an error: unknown or invalid
-// settings, which another version may have written, are skipped and named in the error.
+// With applies dynamic settings from the metadata on top of the static settings. The argument cluster holds the
+// settings for all brokers. The argument own holds the settings for this broker, which take precedence.
+//
+// The result is usable even if there is an error. Unknown or invalid settings, which another version may have written,
+// are skipped and named in the error.
 func (b *Broker) With(cluster, own map[string]string) (*Broker, error) {
 	next, errs := b.resolve(cluster, own)
 	next, left := dropConflicts(func() *Broker { return resolveBroker(b.static, next.cluster, next.own) }, func(name string) bool {
@@ -91,7 +93,8 @@ func (b *Broker) With(cluster, own map[string]string) (*Broker, error) {
 	return next, errors.Join(errs...)
 }
 
-// resolve applies dynamic settings on top of the static ones. It validates each separately and skips invalid ones.
+// resolve applies dynamic settings on top of the static settings. It validates each setting separately and skips the
+// invalid ones.
 func (b *Broker) resolve(cluster, own map[string]string) (*Broker, []error) {
 	var errs []error
 	clean := func(m map[string]string) map[string]string {
@@ -107,7 +110,7 @@ func (b *Broker) resolve(cluster, own map[string]string) (*Broker, []error) {
 		}
 		return out
 	}
-	cluster, own = clean(cluster), clean(own) // must run before errs is read
+	cluster, own = clean(cluster), clean(own) // appends to errs, so it cannot be part of the return statement
 	return resolveBroker(b.static, cluster, own), errs
 }
 
@@ -253,7 +256,7 @@ func (b *Broker) RequestPartitionLimit() int {
 	return int(b.v.long("max.request.partition.size.limit"))
 }
 
-// ConnectionsMaxIdle is negative for "never".
+// ConnectionsMaxIdle is negative if idle connections are never closed.
 func (b *Broker) ConnectionsMaxIdle() time.Duration { return b.ms("connections.max.idle.ms") }
 
 // Logs and replicas.
@@ -283,7 +286,7 @@ func (b *Broker) ScrubInterval() time.Duration        { return b.ms("balsa.scrub
 func (b *Broker) ReplicaLagTimeMax() time.Duration    { return b.ms("replica.lag.time.max.ms") }
 func (b *Broker) ProducerIDExpiration() time.Duration { return b.ms("producer.id.expiration.ms") }
 
-// LeaderThrottledRate and FollowerThrottledRate are in bytes per second; math.MaxInt64: no limit.
+// LeaderThrottledRate and FollowerThrottledRate are in bytes per second. math.MaxInt64 means no limit.
 func (b *Broker) LeaderThrottledRate() int64   { return b.v.long(LeaderThrottledRate) }
 func (b *Broker) FollowerThrottledRate() int64 { return b.v.long(FollowerThrottledRate) }
 

@@ -163,7 +163,7 @@ func oneDirectory() (func(string) error, string) {
 	}, "one directory"
 }
 
-// perAddress reads ADDRESS:NUMBER,... of max.connections.per.ip.overrides.
+// perAddress parses a value of max.connections.per.ip.overrides, which has the form ADDRESS:NUMBER,...
 func perAddress(v string) (map[string]int, error) {
 	out := map[string]int{}
 	for _, e := range SplitList(v) {

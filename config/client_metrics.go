@@ -29,7 +29,8 @@ func clientMatch() (func(string) error, string) {
 		if !ok || !slices.Contains(clientTraits, strings.TrimSpace(trait)) {
 			return errors.New("must be NAME=REGEX with a name of " + strings.Join(clientTraits, ", "))
 		}
-		_, err := syntax.Parse(strings.TrimSpace(pattern), syntax.Perl) // it is never matched, and compiling could take much memory
+		// Only check the syntax. The pattern is never used for matching, and compiling it could take much memory.
+		_, err := syntax.Parse(strings.TrimSpace(pattern), syntax.Perl)
 		return err
 	}, "[" + strings.Join(clientTraits, ", ") + "]=REGEX,..."
 }

@@ -21,7 +21,7 @@ func (b *Broker) ConsoleHosts() []string { return SplitList(b.v["balsa.console.h
 // ConsoleSession is how long a login to the console lasts.
 func (b *Broker) ConsoleSession() time.Duration { return b.ms("balsa.console.session.ms") }
 
-// ConsumerStuckAfter is how long a consumer may make no progress before the diagnosis names it.
+// ConsumerStuckAfter is how long a consumer may make no progress before the cluster diagnosis reports it as stuck.
 func (b *Broker) ConsumerStuckAfter() time.Duration { return b.ms("balsa.consumer.stuck.ms") }
 
 // OpenListener reports whether any Kafka listener serves unauthenticated clients.

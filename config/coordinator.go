@@ -108,8 +108,8 @@ func (b *Broker) VerifyTransactions() bool {
 	return b.v.bool("transaction.partition.verification.enable")
 }
 
-// AddPartitionsRetry returns the backoff and the time limit for retrying to add a partition while the previous
-// transaction is still completing.
+// AddPartitionsRetry returns the backoff and the time limit for retries of adding a partition to a transaction. The
+// broker retries while the previous transaction is still completing.
 func (b *Broker) AddPartitionsRetry() (pause, limit time.Duration) {
 	return b.ms("add.partitions.to.txn.retry.backoff.ms"), b.ms("add.partitions.to.txn.retry.backoff.max.ms")
 }

@@ -23,7 +23,8 @@ type Entry struct {
 	// Synonyms are in order of precedence, starting with the effective value.
 	Synonyms []Synonym
 	Doc      string
-	// Alias marks another name for the setting in Synonyms. Unused marks a Kafka setting that has no effect in Balsa.
+	// Alias is set if Name is only another name for the setting that Synonyms lists. Unused is set for a Kafka setting
+	// that has no effect in Balsa.
 	Alias, Unused bool
 }
 
@@ -81,7 +82,8 @@ func describe(scope Scope, own Source, overrides map[string]string, b *Broker) [
 	return out
 }
 
-// Listed reports whether listings for people show the setting. They hide aliases, and unused settings that are not set.
+// Listed reports whether human-readable listings show the setting. They hide aliases, and unused settings that are not
+// set.
 func (e *Entry) Listed() bool { return !e.Alias && (!e.Unused || e.Source != SourceDefault) }
 
 // DescribeBroker lists the effective settings of b.

@@ -106,7 +106,8 @@ type reason struct {
 	names []string // formatted as Markdown
 }
 
-// reasons groups the settings that the page lists by reason instead of in a table.
+// reasons groups the settings that have no effect by their explanation. The page shows them as a list instead of a
+// table.
 func reasons(table []*Setting) []reason {
 	var out []reason
 	for _, s := range table {

@@ -33,8 +33,8 @@ var errRabbitMQFile = fmt.Errorf("configuration file: %w: this is a configuratio
 	"Balsa does not read. Balsa's file is YAML or Kafka's server.properties; balsa.amqp.listen sets the AMQP port, and "+
 	"`balsa definitions import` takes over queues, exchanges and users", ErrInvalid)
 
-// loadFile puts the settings of a configuration file into out, and returns all its mistakes. The first setting decides the format: name=value
-// starts a Java properties file, and anything else YAML.
+// loadFile puts the settings of a configuration file into out, and returns all errors in the file. If the first setting
+// has the form name=value, the file is read as Java properties, and otherwise as YAML.
 func loadFile(file []byte, out map[string]string) []error {
 	if len(file) > maxFileBytes {
 		return []error{fmt.Errorf("configuration file: %w: larger than %d bytes", ErrInvalid, maxFileBytes)}
@@ -55,7 +55,7 @@ func loadFile(file []byte, out map[string]string) []error {
 		return []error{errRabbitMQFile}
 	}
 	if at := slices.IndexFunc(entries, fileEntry.isBrokenPEM); isProperties && at >= 0 {
-		// The other mistakes are not listed, because the lines of a private key would appear in them as unknown settings.
+		// Report only this error. The other errors would quote the lines of a private key as unknown settings.
 		return []error{fmt.Errorf("configuration file, line %d: %w: PEM text is incomplete or outside of any setting; "+
 			`in a value, every line of PEM text but the last must end with \`, entries[at].line, ErrInvalid)}
 	}

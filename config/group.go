@@ -83,7 +83,8 @@ func ResolveGroup(overrides map[string]string, b *Broker) (Group, error) {
 	}, errors.Join(errs...)
 }
 
-// InheritedByGroup is a group setting's value where a group does not override it; "" for an unknown name.
+// InheritedByGroup returns the value of a group setting for groups that do not override it. It returns "" for an
+// unknown name.
 func InheritedByGroup(name string, b *Broker) string {
 	s := groupByName[name]
 	if s == nil {

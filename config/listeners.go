@@ -65,7 +65,8 @@ func (b *Broker) ProtocolName(listener string) string {
 
 const protocolMapName = "listener.security.protocol.map"
 
-// declaredProtocol is the protocol that the map or the listener's own name gives it. It is empty if neither does.
+// declaredProtocol returns a listener's protocol according to listener.security.protocol.map or the listener's own
+// name. It is empty if neither specifies a protocol.
 func (b *Broker) declaredProtocol(listener string) string {
 	for _, e := range SplitList(b.v[protocolMapName]) {
 		if name, protocol, _ := strings.Cut(e, ":"); strings.EqualFold(name, listener) {
@@ -78,9 +79,9 @@ func (b *Broker) declaredProtocol(listener string) string {
 	return ""
 }
 
-// lacksProtocol reports whether a listener is PLAINTEXT only by default, although the configuration has a protocol map
-// or a key store. That is most likely a mistake. The implicit AMQP listener on loopback is exempt unless it has its own
-// key store.
+// lacksProtocol reports whether a listener falls back to PLAINTEXT although the configuration has a protocol map or a
+// key store, which is most likely a mistake. The default AMQP listener on loopback is exempt unless it has its own key
+// store.
 func (b *Broker) lacksProtocol(listener string) bool {
 	if b.declaredProtocol(listener) != "" {
 		return false

@@ -27,7 +27,7 @@ func propertiesEntries(file []byte) ([]fileEntry, error) {
 			i++
 		}
 		p, err := loader.LoadBytes([]byte(strings.Join(lines[first:i+1], "\n")))
-		if err != nil { // its text may quote the line, which can hold a password
+		if err != nil { // the text of err is not used, because it may quote a password
 			entries = append(entries, fileEntry{line: first + 1, err: fmt.Errorf(`%w: want name=value, with each backslash written as \\`, ErrInvalid)})
 			continue
 		}
@@ -42,8 +42,8 @@ func propertiesEntries(file []byte) ([]fileEntry, error) {
 // continues reports whether a line ends with a backslash that is not itself escaped.
 func continues(line string) bool { return (len(line)-len(strings.TrimRight(line, `\`)))%2 == 1 }
 
-// checkLiteral refuses a value with quotes around it or a comment after it. A properties file has neither, so they would silently become part
-// of a path or a name.
+// checkLiteral rejects a value with quotes around it or a comment after it. The properties format supports neither, so
+// the quotes or the comment would silently become part of a path or a name.
 func checkLiteral(name, value string) error {
 	if s := brokerSetting(strings.ToLower(name)); s == nil || s.Sensitive {
 		return nil

@@ -24,7 +24,7 @@ func (b *Broker) TLS(listener string) TLS {
 		Keystore: of("ssl.keystore.location"), Certificate: of("balsa.ssl.certificate.location"), Key: of("balsa.ssl.key.location"),
 		Truststore: of("ssl.truststore.location"), ClientAuth: strings.ToLower(of("ssl.client.auth")), Protocols: of("ssl.enabled.protocols"),
 	}
-	if _, sasl := b.Protocol(listener); sasl { // as in Kafka
+	if _, sasl := b.Protocol(listener); sasl { // as in Kafka, a SASL listener ignores the general ssl.client.auth
 		if _, own := b.of(listener, "ssl.client.auth"); !own {
 			t.ClientAuth = "none"
 		}
@@ -50,8 +50,8 @@ func (b *Broker) EncryptedListeners() []string {
 	return out
 }
 
-// SettingFor returns the name of the setting that applies to a listener: the one with the listener's prefix if it is
-// set, or else name.
+// SettingFor returns the name of the setting that applies to a listener. That is listener.name.LISTENER.NAME if it is
+// set, and otherwise the argument name.
 func (b *Broker) SettingFor(listener, name string) string {
 	if _, own := b.of(listener, name); own {
 		return listenerPrefix + strings.ToLower(listener) + "." + name
@@ -59,7 +59,8 @@ func (b *Broker) SettingFor(listener, name string) string {
 	return name
 }
 
-// of is a setting's value for one listener. own is true if it was set for that listener.
+// of returns a setting's value for one listener. The result own is true if the value was set specifically for that
+// listener.
 func (b *Broker) of(listener, name string) (value string, own bool) {
 	if v, ok := b.v[listenerPrefix+strings.ToLower(listener)+"."+name]; ok {
 		return v, true
@@ -88,14 +89,15 @@ func (b *Broker) Password(listener, name string) string {
 type OAuth struct {
 	Keys           string // JWKS URL
 	Refresh, Skew  time.Duration
-	Issuer         string // empty: any
-	Audience       string // a list; empty: any
+	Issuer         string // empty accepts any issuer
+	Audience       string // a list; empty accepts any audience
 	PrincipalClaim string
 	// AnyIssuer and AnyAudience allow Issuer and Audience to be empty.
 	AnyIssuer, AnyAudience bool
 }
 
-// Missing names a setting without which tokens that were issued for something else would be accepted. It is empty if none is missing.
+// Missing returns the name of the audience or issuer setting if it is required but not set, and otherwise "". Without
+// these settings, tokens issued for other services would be accepted.
 func (o OAuth) Missing() string {
 	switch {
 	case o.Audience == "" && !o.AnyAudience:
@@ -135,7 +137,8 @@ func (b *Broker) OAuth(listener string) OAuth {
 func (b *Broker) Mechanisms(listener string) []string {
 	v, own := b.of(listener, "sasl.enabled.mechanisms")
 	list := SplitList(strings.ToUpper(v))
-	// A configuration taken from Kafka may configure OAuth per listener, and then has no keys for the HTTP port.
+	// A configuration taken from Kafka may set up OAuth per listener. The HTTP port then has no JWKS URL and cannot
+	// offer OAUTHBEARER.
 	if listener == HTTPName && !own && len(list) > 1 && b.OAuth(listener).Keys == "" {
 		list = slices.DeleteFunc(list, func(m string) bool { return m == "OAUTHBEARER" })
 	}
@@ -301,7 +304,7 @@ func (b *Broker) checkTLS(listener string, bad func(name, format string, args ..
 		}
 	}
 	for _, name := range []string{"ssl.keystore.type", "ssl.truststore.type"} {
-		if v, _ := b.of(listener, name); !slices.Contains([]string{"PEM", "PKCS12", "JKS"}, strings.ToUpper(v)) { // Java also reads PKCS#12 as JKS
+		if v, _ := b.of(listener, name); !slices.Contains([]string{"PEM", "PKCS12", "JKS"}, strings.ToUpper(v)) { // Java also accepts PKCS#12 files under the type JKS
 			return bad(name, "%s is not supported; the file must be PEM or PKCS12", v)
 		}
 	}

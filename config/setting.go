@@ -64,8 +64,8 @@ const (
 	ReadOnly Mode = iota
 	// PerBroker may be changed for one broker or for all.
 	PerBroker
-	// ClusterWide settings are meant to be changed for all brokers. As in Kafka, a value for one broker applies only
-	// there.
+	// ClusterWide settings are meant to be changed for all brokers. As in Kafka, a value that is set for one broker
+	// applies only to that broker.
 	ClusterWide
 	// Dynamic is the mode of topic and group settings, whose changes apply immediately.
 	Dynamic
@@ -88,16 +88,16 @@ type Setting struct {
 	Scope   Scope
 	Mode    Mode
 	Default string
-	Null    bool // the default is null ("not set"), not Default
-	// Kafka is Kafka's default if Balsa's differs, and Why is the reason. Why without Kafka describes a difference in
-	// behavior. Both appear in the table of deviations.
+	Null    bool // the setting has no default value, and the field Default is ignored
+	// The field Kafka holds Kafka's default if Balsa's default differs, and Why gives the reason. If only Why is set,
+	// it describes a difference in behavior. Both appear in the documentation's table of deviations.
 	Kafka, Why string
 	Sensitive  bool
 	Doc        string
 
 	synonyms   []synonym
 	check      func(value string) error // validates the value, or each element of a list
-	valid      string                   // describes check for the documentation
+	valid      string                   // describes the valid values for the documentation
 	alone      string                   // a list element that cannot be combined with others
 	mayBeEmpty bool                     // the list may be empty although it has a default
 	fixed      bool                     // only the default is accepted
@@ -123,10 +123,11 @@ type Error struct {
 	Scope    Scope
 	Unknown  bool // there is no such setting
 	ReadOnly bool // it cannot be changed while brokers run
-	// Older means that older versions accepted the value. A broker that already has it logs a warning and uses the
-	// default.
+	// Older means that older versions accepted the value. A broker that is already configured with the value logs a
+	// warning and uses the default.
 	Older bool
-	// Kept, together with Older, means that such a broker keeps using the value, because the rest of it is valid.
+	// Kept is set only together with Older. It means that the broker keeps using the value instead of the default,
+	// because part of the value is valid.
 	Kept bool
 	Msg  string
 }

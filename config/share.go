@@ -24,8 +24,8 @@ type Share struct {
 	MaxLocks          int64
 	ReadCommitted     bool
 
-	// The group starts at the log start offset, at the first record younger than ResetAge, or by default at the log
-	// end.
+	// ResetEarliest starts the group at the log start offset, and ResetByAge at the first record younger than ResetAge.
+	// If neither is set, the group starts at the log end.
 	ResetEarliest bool
 	ResetByAge    bool
 	ResetAge      time.Duration
@@ -57,7 +57,7 @@ func shareOf(v values) Share {
 
 var isoDuration = regexp.MustCompile(`^P(?:(\d{1,5})D)?(?:T((?:\d+H)?(?:\d+M)?(?:\d+(?:\.\d+)?S)?))?$`)
 
-// resetAge reads "by_duration:" and a duration of ISO 8601 in days, hours, minutes and seconds.
+// resetAge parses "by_duration:" followed by an ISO 8601 duration in days, hours, minutes and seconds.
 func resetAge(v string) (age time.Duration, ok bool) {
 	text, ok := strings.CutPrefix(v, "by_duration:")
 	parts := isoDuration.FindStringSubmatch(strings.ToUpper(text))
@@ -76,7 +76,7 @@ func (b *Broker) ShareGroupMaxSize() int { return int(b.v.long("group.share.max.
 // ShareSessions bounds the share sessions of a broker.
 func (b *Broker) ShareSessions() int { return int(b.v.long("group.share.max.share.sessions")) }
 
-// DeadLetterPrefix is how the name of a share group's dead-letter topic must begin.
+// DeadLetterPrefix is the required prefix for the name of a share group's dead-letter topic.
 func (b *Broker) DeadLetterPrefix() string { return b.v["errors.deadletterqueue.topic.name.prefix"] }
 
 // CreateDeadLetterTopics says whether a dead-letter topic that is missing is created.

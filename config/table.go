@@ -34,7 +34,9 @@ func init() {
 		for _, y := range s.synonyms {
 			b := brokerByName[y.name]
 			must(b != nil, y.name)
-			if b.check == nil && !b.fixed { // the minimum (-1, 0 or 1) is the same in every unit
+			// The topic setting's validator also works for a broker setting in another unit, because the minimum (-1, 0
+			// or 1) is the same in every unit.
+			if b.check == nil && !b.fixed {
 				b.check, b.valid = s.check, s.valid
 			}
 			if s.inert {
@@ -127,7 +129,7 @@ func forListener(name string) (listener, setting string, ok bool) {
 }
 
 // brokerSetting returns the named broker setting, or nil. For a per-listener setting it returns a renamed copy of the
-// general one.
+// general setting.
 func brokerSetting(name string) *Setting {
 	if s := brokerByName[name]; s != nil {
 		return s
@@ -155,7 +157,8 @@ func forMechanism(setting string) (mechanism, bare string) {
 	return "", setting
 }
 
-// allowedFor reports whether the setting may be given for one listener and, unless mechanism is empty, for one of its mechanisms.
+// allowedFor reports whether the setting may be set per listener. If mechanism is not empty, it reports whether the
+// setting may be set for that SASL mechanism of a listener.
 func (s *Setting) allowedFor(mechanism string) bool {
 	switch sasl := strings.HasPrefix(s.Name, "sasl."); {
 	case mechanism == "":
@@ -214,12 +217,12 @@ func nearest(scope Scope, name string) string {
 	return best
 }
 
-// values are resolved, checked values by setting name; an absent name is null.
+// values maps setting names to their resolved and validated values. A setting that is absent is null.
 type values map[string]string
 
 func (v values) bool(name string) bool { return v[name] == "true" }
 
-// float panics on a value that is not a number, as long does.
+// float panics if the value is not a number, which is a bug because all values are validated first.
 func (v values) float(name string) float64 {
 	f, err := strconv.ParseFloat(v[name], 64)
 	must(err == nil, name)

@@ -3,7 +3,8 @@ package config
 // standardAuthorizer is the only class that authorizer.class.name can name.
 const standardAuthorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
-// passwordRow is the password of a listener's file. Secrets are never stored in the metadata, so only the static value applies.
+// passwordRow defines a setting for the password of a key or store. Secrets are never stored in the metadata, so only
+// the static value applies.
 func passwordRow(name, doc string) *Setting {
 	s := nullRow(name, Password, PerBroker, doc+" Only the value from the configuration file, the environment or the command line applies.")
 	s.Sensitive = true
@@ -17,7 +18,7 @@ func (s *Setting) perListener() *Setting {
 }
 
 // securitySettings cover encryption, authentication and authorization; see docs/security.md. Older versions accepted
-// any value for Kafka's settings among them, so a value is validated only if a listener uses it (checkSecurity).
+// any value for the settings that come from Kafka, so checkSecurity validates a value only if a listener uses it.
 var securitySettings = []*Setting{
 	nullRow("ssl.keystore.location", String, PerBroker, "A PEM or PKCS#12 file with a private key and its certificate chain.").any().perListener(),
 	nullRow("balsa.ssl.certificate.location", String, PerBroker, "A file with the certificate chain, as certificate managers write it. Use it with balsa.ssl.key.location instead of a key store.").any().perListener(),

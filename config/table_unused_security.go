@@ -1,7 +1,7 @@
 package config
 
-// unusedSecurity are Kafka's authentication and encryption settings that have no effect. Those that would promise a
-// protection are rejected if a listener relies on them; see checkTLS and checkSASL.
+// unusedSecurity are Kafka's authentication and encryption settings that have no effect. A setting that promises a
+// protection is rejected if a listener would rely on it; see checkTLS and checkSASL.
 var unusedSecurity = []unusedSet{
 	{"Kafka's delegation tokens and principal builder class. Use OAUTHBEARER instead.", []*Setting{
 		unusedRow("delegation.token.expiry.check.interval.ms", Long, ReadOnly, "3600000"),

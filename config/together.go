@@ -5,11 +5,11 @@ import (
 	"slices"
 )
 
-// order is a pair of broker settings: low must not be above high.
+// order is a pair of broker settings. The value of low must not exceed the value of high.
 type order struct {
 	low, high string
-	// drop names the setting to ignore if the order is violated. It is set where older versions accepted a violation,
-	// so that an existing cluster may have one.
+	// drop names the setting to ignore if the order is violated. It is set only if older versions accepted the
+	// violation, so that an existing cluster may have such values.
 	drop string
 	// static means that the order is checked only at startup. Kafka and older versions accept a violation in a dynamic
 	// change.
@@ -73,8 +73,9 @@ func (b *Broker) conflicts() []conflict {
 	return out
 }
 
-// ValidateTogether checks that the changed settings do not contradict any other effective setting, given the new
-// dynamic settings for all brokers and for this one. An existing contradiction does not block unrelated changes.
+// ValidateTogether checks that the changed settings do not contradict any other effective setting. The arguments
+// cluster and own are the new dynamic settings for all brokers and for this broker. An existing contradiction does not
+// block unrelated changes.
 func (b *Broker) ValidateTogether(cluster, own map[string]string, changed func(name string) bool) error {
 	next, _ := b.resolve(cluster, own) // ValidateBroker reports invalid values
 	for _, c := range next.conflicts() {

@@ -34,7 +34,7 @@ type Topic struct {
 	LogAppendTime      bool
 	TimestampBeforeMax time.Duration
 	TimestampAfterMax  time.Duration
-	// If neither is set, only DeleteRecords removes records.
+	// If neither CleanupDelete nor CleanupCompact is set, only DeleteRecords removes records.
 	CleanupDelete, CleanupCompact bool
 	DeleteRetention               time.Duration
 	MinCompactionLag              time.Duration
@@ -131,7 +131,7 @@ func ResolveTopic(overrides map[string]string, b *Broker) (Topic, error) {
 		CleanupDelete:      slices.Contains(SplitList(v["cleanup.policy"]), "delete"),
 		CleanupCompact:     slices.Contains(SplitList(v["cleanup.policy"]), "compact"),
 		DeleteRetention:    millis(v.long("delete.retention.ms")),
-		MinCompactionLag:   millis(min(v.long("min.compaction.lag.ms"), v.long("max.compaction.lag.ms"))), // the broker's values may have changed
+		MinCompactionLag:   millis(min(v.long("min.compaction.lag.ms"), v.long("max.compaction.lag.ms"))), // an inherited limit may have changed since the topic was validated
 		MaxCompactionLag:   millis(v.long("max.compaction.lag.ms")),
 		MinCleanableRatio:  v.float("min.cleanable.dirty.ratio"),
 		FileDeleteDelay:    millis(v.long("file.delete.delay.ms")),
@@ -148,8 +148,8 @@ func ResolveTopic(overrides map[string]string, b *Broker) (Topic, error) {
 	return t, errors.Join(errs...)
 }
 
-// inherited returns the value of a setting that is not overridden: that of the first broker synonym that is set, or
-// else the default.
+// inherited returns the value of a setting that is not overridden. The value comes from the first of its broker
+// settings (s.synonyms) that is set, or else from the default.
 func (s *Setting) inherited(b *Broker) (string, Source) {
 	for _, y := range s.synonyms {
 		if src, ok := b.source[y.name]; ok && src != SourceDefault {
@@ -169,7 +169,8 @@ func (s *Setting) effectiveLong(overrides map[string]string, b *Broker) int64 {
 	return n
 }
 
-// InheritedByTopic is a topic setting's value where a topic does not override it; "" for an unknown name.
+// InheritedByTopic returns the value of a topic setting for topics that do not override it. It returns "" for an
+// unknown name.
 func InheritedByTopic(name string, b *Broker) string {
 	s := topicByName[name]
 	if s == nil {

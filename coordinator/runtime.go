@@ -37,13 +37,14 @@ type Node interface {
 	Image() *meta.Image
 	Leader(t meta.TopicID, p int32) (cluster.Leader, bool)
 	CreateTopics(ctx context.Context, specs []cluster.TopicSpec, validateOnly bool) ([]*meta.Topic, []error)
-	// Clock returns the offset of the cluster's median clock from this broker's. An error means that nothing may expire
-	// now (safety rule 19).
+	// Clock returns the offset of the cluster's median clock from this broker's clock. An error means that nothing may
+	// expire now (safety rule 19).
 	Clock() (offset time.Duration, err error)
 }
 
-// Stamp returns the timestamp for data that expires by age: the later of this broker's time and the cluster's. A
-// timestamp from a slow clock would expire too early once the clock is corrected or another broker takes over.
+// Stamp returns the timestamp for data that expires by age: the later of this broker's time and the cluster's median
+// time. With a timestamp from a slow clock, the data would expire too early once the clock is corrected or another
+// broker takes over.
 func Stamp(now time.Time, clock func() (offset time.Duration, err error)) time.Time {
 	offset, _ := clock()
 	return now.Add(max(offset, 0))
@@ -56,7 +57,7 @@ type Tenant interface {
 	Attach(n Node)
 }
 
-// Machines is cluster.Options.Machine for these tenants.
+// Machines returns a function for cluster.Options.Machine that creates the state machines of these tenants.
 func Machines(tenants ...Tenant) func(topic *meta.Topic, p int32) partition.StateMachine {
 	return func(topic *meta.Topic, p int32) partition.StateMachine {
 		for _, t := range tenants {
@@ -90,7 +91,7 @@ type Runtime[S State] struct {
 
 	mu       sync.RWMutex
 	leads    map[int32]*Lead[S]
-	loading  map[int32]bool // led partitions whose Begin has not returned
+	loading  map[int32]bool // partitions that this broker leads, but for which Options.Begin has not returned yet
 	attached chan struct{}
 
 	creating chan struct{} // a lock (capacity 1) held while creating the topic
@@ -110,7 +111,7 @@ func New[S State](o Options[S]) *Runtime[S] {
 // Topic is the internal topic's name.
 func (r *Runtime[S]) Topic() string { return r.o.Topic }
 
-// Attach gives the runtime its node. Call it once, as soon as there is one.
+// Attach gives the runtime its node. Call it once, as soon as the node exists.
 func (r *Runtime[S]) Attach(n Node) {
 	r.node = n
 	close(r.attached)
@@ -130,8 +131,8 @@ func (r *Runtime[S]) Machine(p int32) partition.StateMachine {
 	return &Shard[S]{runtime: r, number: p, state: r.o.NewState(), locks: make(map[string]*keyLock)}
 }
 
-// Lead returns this broker's leadership of the partition for key. It fails with NOT_COORDINATOR,
-// COORDINATOR_LOAD_IN_PROGRESS or, if the topic does not exist yet, COORDINATOR_NOT_AVAILABLE.
+// Lead returns the Lead of the partition to which key belongs, if this broker leads that partition. Otherwise it fails
+// with NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS or, if the topic does not exist yet, COORDINATOR_NOT_AVAILABLE.
 func (r *Runtime[S]) Lead(key string) (*Lead[S], error) {
 	t, err := r.topic()
 	if err != nil {
@@ -152,7 +153,8 @@ func (r *Runtime[S]) Lead(key string) (*Lead[S], error) {
 	return nil, ErrNotCoordinator
 }
 
-// Leads returns this broker's leaderships in partition order. complete is false while another one is loading.
+// Leads returns the Lead of each partition that this broker leads, in partition order. The result complete is false
+// while a partition is still loading.
 func (r *Runtime[S]) Leads() (leads []*Lead[S], complete bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()

@@ -48,7 +48,7 @@ type Shard[S State] struct {
 	mu    sync.RWMutex
 	state S
 
-	// Used only by Leads, which runs on the partition's loop.
+	// lead and last are used only by the method Leads, which runs on the partition's event loop.
 	lead *Lead[S]
 	last chan struct{} // closed when the previous Begin or End has returned
 
@@ -58,7 +58,7 @@ type Shard[S State] struct {
 
 var _ partition.StateMachine = (*Shard[State])(nil)
 
-// Apply replays a committed batch. Commands are not used.
+// Apply replays a committed batch. It ignores other entries, because internal topics use no commands.
 func (s *Shard[S]) Apply(e segment.Entry, data []byte) any {
 	if e.Type != segment.Batch {
 		return nil
@@ -171,7 +171,7 @@ type Lead[S State] struct {
 	Local any
 
 	partition *partition.Partition
-	ctx       context.Context // ends with the leadership
+	ctx       context.Context // ends when this broker stops leading the partition
 	cancel    context.CancelFunc
 
 	queue appendQueue
@@ -183,11 +183,11 @@ func (l *Lead[S]) Partition() int32 { return l.number }
 // Log is the partition itself.
 func (l *Lead[S]) Log() *partition.Partition { return l.partition }
 
-// Context ends with the leadership.
+// Context returns a context that ends when this broker stops leading the partition.
 func (l *Lead[S]) Context() context.Context { return l.ctx }
 
-// Verify returns nil once a majority has confirmed the leadership at some time after the call. Call it before a
-// response that cannot be taken back (safety rule 16).
+// Verify returns nil once a majority has confirmed, at some time after the call, that this broker is still the leader.
+// Call it before a response that cannot be taken back (safety rule 16).
 func (l *Lead[S]) Verify(ctx context.Context) error {
 	if err := l.partition.VerifyLeader(ctx); err != nil {
 		return l.kafkaError(err)
@@ -198,9 +198,9 @@ func (l *Lead[S]) Verify(ctx context.Context) error {
 	return nil
 }
 
-// Decide runs f with the lock of key held, and returns its result. Decisions on one key are serialized, and each sees
-// the records of the previous one applied, unless the leadership has ended. If ctx ends first, Decide returns
-// REQUEST_TIMED_OUT. f is then skipped if it has not started, and otherwise runs to completion.
+// Decide runs f with the lock of key held, and returns its result. Decisions on one key are serialized. Each decision
+// sees the records of the previous decision applied, unless this broker is no longer the leader. If ctx ends first,
+// Decide returns REQUEST_TIMED_OUT. f is then skipped if it has not started, and otherwise runs to completion.
 func Decide[S State, T any](ctx context.Context, l *Lead[S], key string, f func() (T, error)) (T, error) {
 	type outcome struct {
 		v   T
@@ -226,13 +226,14 @@ func Decide[S State, T any](ctx context.Context, l *Lead[S], key string, f func(
 	}
 }
 
-// keyLock is locked while held contains a token. users counts the holder and the waiters.
+// keyLock is the lock of one key. It is locked while the channel held contains a token. The field users counts the
+// holder and the waiters.
 type keyLock struct {
 	held  chan struct{}
 	users int
 }
 
-// lock acquires the lock of key. It gives up when ctx or the leadership ends.
+// lock acquires the lock of key. It gives up when ctx ends or this broker stops being the leader.
 func (l *Lead[S]) lock(ctx context.Context, key string) (unlock func(), err error) {
 	s := l.Shard
 	s.lockMu.Lock()
@@ -281,13 +282,14 @@ const (
 	maxDecision = 64 << 20
 	// maxWaiting limits the queued decisions. Beyond it, clients are told to retry.
 	maxWaiting = 20_000
-	// noTimeout makes an append wait for as long as the leadership lasts, because its outcome must be known.
+	// noTimeout makes an append wait for as long as this broker leads the partition, because the append's outcome must
+	// be known.
 	noTimeout = 365 * 24 * time.Hour
 )
 
 // Append atomically logs the records of one decision, and returns once they are durable on a majority and applied
-// locally. After an error, either nothing was logged, or the leadership has ended and only the next leader knows the
-// outcome. Concurrent appends share a batch. The caller may reuse the records afterwards.
+// locally. After an error, either nothing was logged, or this broker is no longer the leader and only the next leader
+// knows the outcome. Concurrent appends share a batch. The caller may reuse the records afterwards.
 func (l *Lead[S]) Append(records ...Record) error {
 	done := make(chan error, 1)
 	l.Start(func(err error) { done <- err }, records...)
@@ -360,7 +362,7 @@ func (l *Lead[S]) flush() {
 	}
 }
 
-// Await waits for an append of this leadership and returns its outcome as a Kafka error.
+// Await waits for an append that was made in this leader epoch, and returns its outcome as a Kafka error.
 func (l *Lead[S]) Await(p *partition.Pending) error {
 	select {
 	case <-p.Done():
@@ -385,8 +387,9 @@ func (l *Lead[S]) kafkaError(err error) error {
 	return fmt.Errorf("coordinator: %w", err)
 }
 
-// ListCode is Code for requests that list everything on a broker. It turns NOT_COORDINATOR into a code that clients
-// retry. Java's client treats other errors as final, and MirrorMaker then considers the missing groups deleted.
+// ListCode is like Code, for requests that list all groups or transactions of a broker. It turns NOT_COORDINATOR into
+// COORDINATOR_LOAD_IN_PROGRESS, which clients retry. Java's client treats other errors as final, and MirrorMaker then
+// considers the missing groups deleted.
 func ListCode(err error) int16 {
 	if errors.Is(err, ErrNotCoordinator) {
 		err = ErrLoading

@@ -21,7 +21,8 @@ type Rights struct {
 	over    atomic.Pointer[func() *meta.Image]
 }
 
-// Over makes the guard see the topics and queues of a broker's metadata. Without it, every name is a resource of its own.
+// Over makes the guard resolve names against the topics and queues in a broker's metadata. Otherwise the guard treats
+// every name as a separate resource.
 func (r *Rights) Over(metadata func() *meta.Image) { r.over.Store(&metadata) }
 
 // Guard returns a guard that enforces these ACLs.

@@ -84,7 +84,7 @@ func (s *shard) describe(g *group) (l listed, ok bool) {
 // listLimit is the timeout of ListGroups.
 const listLimit = 10 * time.Second
 
-// ListGroups (versions 0-5) lists the groups that this broker coordinates, by state and type if wanted.
+// ListGroups (versions 0-5) lists the groups that this broker coordinates, optionally filtered by state and type.
 func (c *Coordinator) ListGroups(ctx context.Context, req *kmsg.ListGroupsRequest) *kmsg.ListGroupsResponse {
 	resp := kmsg.NewPtrListGroupsResponse()
 	shards, complete := c.leads()
@@ -98,13 +98,14 @@ func (c *Coordinator) ListGroups(ctx context.Context, req *kmsg.ListGroupsReques
 	ctx, cancel := context.WithTimeout(ctx, listLimit)
 	defer cancel()
 	for _, s := range shards {
-		// The response must reflect everything that the caller has seen completed (rule 16).
+		// Confirm that this broker is still the leader, so that the response includes every change that the caller has
+		// seen completed (safety rule 16).
 		if err := s.lead.Verify(ctx); err != nil {
 			resp.ErrorCode, resp.Groups = coordinator.ListCode(err), nil
 			return resp
 		}
 		groups := s.list(ctx)
-		// The list is incomplete: a group is blocked on the log, or the leadership has moved.
+		// The list is incomplete, because a group is blocked on an append or this broker is no longer the leader.
 		if ctx.Err() != nil || s.lead.Context().Err() != nil {
 			resp.ErrorCode, resp.Groups = kerr.CoordinatorLoadInProgress.Code, nil
 			return resp

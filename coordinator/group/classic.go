@@ -136,11 +136,11 @@ func (k *classic) enter(p phase, now time.Time) {
 func (k *classic) idle() bool { return len(k.members) == 0 && len(k.pending) == 0 }
 
 // accepts reports whether the group has room for a joining member. During a rebalance only the members that have
-// rejoined count, so an oversized group rejects the last ones to rejoin.
+// rejoined are counted, so an oversized group rejects the members that rejoin last.
 func (k *classic) accepts(memberID string, size int) bool {
 	m := k.members[memberID]
 	if m == nil && k.pending[memberID] == nil && len(k.pending) >= size {
-		return false // too many issued ids have not joined
+		return false // too many member ids were issued to clients that have not joined yet
 	}
 	switch k.phase {
 	case phaseEmpty:
@@ -199,7 +199,7 @@ func (k *classic) insert(m *member) {
 	k.forget(m.id)
 }
 
-// count adds n to the support of each of m's protocols, counting duplicate names once.
+// count adds n to k.support for each of the member's protocols. A protocol that the member lists twice is counted once.
 func (k *classic) count(m *member, n int) {
 	for i := range m.protocols {
 		name := m.protocols[i].Name
@@ -254,7 +254,8 @@ func (k *classic) rejoin(m *member, protocols []kmsg.JoinGroupRequestProtocol, r
 	k.await(m, wait)
 }
 
-// await makes wait the member's waiting JoinGroup. An earlier one gets REBALANCE_IN_PROGRESS.
+// await stores the response channel of the member's waiting JoinGroup. If an earlier JoinGroup is still waiting, it
+// gets REBALANCE_IN_PROGRESS.
 func (k *classic) await(m *member, wait chan<- *kmsg.JoinGroupResponse) {
 	if m.join != nil {
 		m.join <- joinError(m.id, kerr.RebalanceInProgress)
@@ -286,7 +287,7 @@ func (k *classic) answerSync(m *member, resp *kmsg.SyncGroupResponse) bool {
 	return true
 }
 
-// replaceStatic gives a static member a new id and fences the requests with the old one.
+// replaceStatic gives a static member a new id. Waiting requests with the old id get FENCED_INSTANCE_ID.
 func (k *classic) replaceStatic(instance, oldID, newID string) *member {
 	m := k.members[oldID]
 	k.answerJoin(m, joinError(oldID, kerr.FencedInstanceID))
@@ -324,7 +325,8 @@ func (k *classic) electJoined() bool {
 // allJoined reports whether every member and pending id has joined.
 func (k *classic) allJoined() bool { return k.joining == len(k.members) && len(k.pending) == 0 }
 
-// choose selects the protocol that most members prefer among those that all support. The earliest member breaks ties.
+// choose selects, among the protocols that all members support, the protocol that most members prefer. In a tie, the
+// preference of the earliest member wins.
 func (k *classic) choose() string {
 	votes := map[string]int{}
 	best := ""
@@ -397,7 +399,8 @@ func (k *classic) rebalanceTimeout() time.Duration {
 	return d
 }
 
-// joined builds a member's JoinGroup response for the current generation. The leader's includes the member list.
+// joined builds a member's JoinGroup response for the current generation. The response to the group leader includes the
+// member list.
 func (k *classic) joined(m *member) *kmsg.JoinGroupResponse {
 	resp := kmsg.NewPtrJoinGroupResponse()
 	resp.MemberID, resp.Generation, resp.LeaderID = m.id, k.generation, k.leader
@@ -459,7 +462,7 @@ func joinError(memberID string, err error) *kmsg.JoinGroupResponse {
 }
 
 func syncError(err error) *kmsg.SyncGroupResponse {
-	if errors.Is(err, coordinator.ErrLoading) { // clients treat that code as fatal in SyncGroup
+	if errors.Is(err, coordinator.ErrLoading) { // clients treat COORDINATOR_LOAD_IN_PROGRESS as fatal in SyncGroup
 		err = kerr.RebalanceInProgress
 	}
 	resp := kmsg.NewPtrSyncGroupResponse()

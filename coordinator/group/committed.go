@@ -7,9 +7,9 @@ type Committed struct {
 	Offsets map[Partition]int64 // offsets of the next records to read
 }
 
-// Committed returns the logged state of the groups that this broker coordinates, in no particular order. It excludes
-// offsets in open transactions, and counts the members of a classic group's last completed generation. A nil wanted
-// selects all groups. The caller owns the result.
+// Committed returns the committed offsets of the groups that this broker coordinates, in no particular order. It
+// excludes offsets in open transactions. For a classic group, it counts the members of the last completed generation.
+// If the filter wanted is nil, all groups are returned. The caller owns the result.
 func (c *Coordinator) Committed(wanted func(group string) bool) []Committed {
 	var out []Committed
 	shards, _ := c.leads()

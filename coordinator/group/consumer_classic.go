@@ -18,8 +18,8 @@ import (
 // member epoch, JoinGroup acts as a full heartbeat, SyncGroup returns the assignment, and REBALANCE_IN_PROGRESS tells
 // them to reconcile.
 
-// upgrade converts the classic group to KIP-848. Any members keep their partitions. switchProtocol later tells their
-// waiting requests to retry.
+// upgrade converts the classic group to KIP-848. Existing members keep their partitions. Later, switchProtocol answers
+// their waiting requests with REBALANCE_IN_PROGRESS.
 func (d *draft) upgrade() error {
 	k := d.classic
 	if len(k.members) > 0 {
@@ -91,8 +91,8 @@ func (d *draft) adoptClassicMembers(k *classic) error {
 	return nil
 }
 
-// subscription returns the member's metadata for the group's protocol. If none is chosen yet, it uses the first,
-// because the subscription is the same in all of them.
+// subscription returns the member's metadata for the group's protocol. If no protocol is chosen yet, it uses the
+// member's first protocol, because all protocols carry the same subscription.
 func (m *member) subscription(protocol string) []byte {
 	if b := m.metadata(protocol); len(b) > 0 {
 		return b
@@ -142,7 +142,8 @@ func (d *draft) downgrade() bool {
 	}
 	k.phase, k.since, k.subscribed = phaseStable, d.now.UnixMilli(), k.subscriptions()
 	record := k.record()
-	record.Leader = "" // no leader assigned this generation, so the next coordinator also rebalances
+	// No group leader assigned this generation. An empty Leader makes the next coordinator rebalance too.
+	record.Leader = ""
 	d.records = append(append(d.records, d.c.tombstones(d.id)...), classicRecord(d.id, record))
 	d.downgraded = k
 	return true
@@ -301,8 +302,8 @@ func (c *ConsumerGroup) findClassicMember(memberID string, instance *string) (*M
 	return m, nil
 }
 
-// classicRequest validates a classic request and runs f on its member. Every error except REBALANCE_IN_PROGRESS makes
-// the draft final. On success, f decides whether it is.
+// classicRequest validates a classic request and calls f with the requesting member. Every error except
+// REBALANCE_IN_PROGRESS sets draft.final. On success, f decides whether to set it.
 func (s *shard) classicRequest(g *group, memberID string, instance *string, generation int32, f func(*draft, *Member) error) (m *Member, err error) {
 	_, failed := s.draft(g, nil, func(d *draft) {
 		d.updateTarget() // in case topics have changed
@@ -330,7 +331,7 @@ func (s *shard) syncConsumers(g *group, req *kmsg.SyncGroupRequest, wait chan<- 
 		case differs(req.ProtocolType, consumerProtocol), differs(req.Protocol, m.Classic.Protocols[0].Name):
 			return kerr.InconsistentGroupProtocol
 		case d.c.Epoch > m.Epoch && m.State != unrevoked:
-			return kerr.RebalanceInProgress // the member is behind and has no partitions to revoke first
+			return kerr.RebalanceInProgress // the member's epoch is outdated, and it has no partitions to revoke first
 		}
 		a := kmsg.NewConsumerMemberAssignment()
 		a.Topics = d.named(m.Assigned.partitions())

@@ -41,8 +41,9 @@ type draftInput struct {
 	group     config.Group
 	// refresh requests a check for topic changes even if no subscription has changed.
 	refresh bool
-	// sees maps each regular expression to the topic authorization of the subscriber that sent the latest heartbeat.
-	// The map belongs to consumerLeaderState and outlives the draft.
+	// sees maps each regular expression to a function that reports whether a topic may be described. The function
+	// belongs to the subscriber that sent the latest heartbeat. The map is owned by consumerLeaderState and outlives
+	// the draft.
 	sees map[string]func(topic string) bool
 
 	// classic is the group's in-memory classic state, or nil if it is not a classic group.
@@ -57,16 +58,16 @@ type draft struct {
 	draftInput
 	id      string
 	c       *ConsumerGroup
-	private bool // c is the draft's own copy
+	private bool // d.c is the draft's own copy and may be modified
 	records []Record
 	bump    bool // the group needs a new epoch and target assignment
 	removed bool // members were removed
 
-	// final means that the response cannot be taken back, such as an assignment or a fencing error. The leadership must
-	// then be verified even if there are no records.
+	// final means that the response cannot be taken back, such as an assignment or a fencing error. The coordinator
+	// must then verify that it is still the leader, even if there are no records to append.
 	final bool
 
-	upgraded   bool     // from a classic group
+	upgraded   bool     // the draft converts a classic group to KIP-848
 	downgraded *classic // the resulting classic group, after a downgrade
 }
 
@@ -143,7 +144,9 @@ func (d *draft) resolve() (changed bool) {
 	for _, regex := range slices.Sorted(maps.Keys(d.c.regexes())) {
 		re, err := pattern.Compile(regex)
 		if err != nil {
-			continue // heartbeats validate it, so only another implementation's log can have it
+			// Heartbeats validate patterns, so only a log written by another implementation can contain an invalid
+			// pattern.
+			continue
 		}
 		sees, have := d.sees[regex], d.c.Regexes[regex]
 		if sees == nil {
@@ -164,7 +167,8 @@ func (d *draft) resolve() (changed bool) {
 	return changed
 }
 
-// subscription returns a member's named and matched topics, sorted, including those that do not exist.
+// subscription returns the sorted topics that a member subscribes to by name or by regular expression. It includes
+// topics that do not exist.
 func (c *ConsumerGroup) subscription(m *Member) []string {
 	if m.Regex == nil || *m.Regex == "" {
 		return m.Topics
@@ -253,8 +257,8 @@ func (c *ConsumerGroup) assignor(known []string) string {
 	return slices.MaxFunc(known, func(a, b string) int { return cmp.Compare(votes[a], votes[b]) })
 }
 
-// advance reconciles a member one step toward its target. owned is the partitions that it reports, or nil if it sent
-// none.
+// advance reconciles a member one step toward its target assignment. The argument owned holds the partitions that the
+// member reported, or is nil if it sent no list.
 func (d *draft) advance(id string, owned assignor.Partitions) {
 	m := d.c.Members[id]
 	next := reconcile(&m.currentAssignment, d.c.AssignmentEpoch, d.c.Target[id], owned, func(tp topicPartition) bool {

@@ -19,7 +19,8 @@ func newConsumerID() string {
 	return base64.RawURLEncoding.EncodeToString(id[:])
 }
 
-// Special member epochs. A static member that leaves temporarily sends leaveStaticEpoch, and keeps it until it returns.
+// Special member epochs. A static member that leaves temporarily sends leaveStaticEpoch, and keeps that epoch until it
+// returns.
 const (
 	joinEpoch        = 0
 	leaveEpoch       = -1
@@ -180,8 +181,8 @@ func deref(s *string) string {
 	return *s
 }
 
-// find returns the member that sent a heartbeat, or nil for a new one. A static member that replaces one that left
-// temporarily inherits its state.
+// find returns the member that sent a heartbeat, or nil for a new member. If the sender replaces a static member that
+// left temporarily, it inherits that member's state.
 func (d *draft) find(h *heartbeat, join bool) (*Member, error) {
 	r := h.req
 	m := d.c.Members[h.member]
@@ -283,7 +284,7 @@ func (d *draft) leave(h *heartbeat) error {
 		gone := m.currentAssignment
 		gone.Epoch, gone.Revoking = leaveStaticEpoch, partitionEpochs{}
 		if m.State == unrevoked {
-			gone.State = stable // its replacement has nothing to revoke
+			gone.State = stable // the member that replaces it will have nothing to revoke
 		}
 		d.put(currentRecord(d.id, m.ID, &gone))
 	} else {
@@ -301,11 +302,11 @@ func response(r *kmsg.ConsumerGroupHeartbeatRequest) *kmsg.ConsumerGroupHeartbea
 	return resp
 }
 
-// respond reconciles the member and builds its response. The assignment is included for a full request and if it
-// changed.
+// respond reconciles the member and builds its response. The response includes the assignment if the assignment has
+// changed or the member sent a full heartbeat.
 func (d *draft) respond(h *heartbeat) {
 	r := h.req
-	if d.c.Members[h.member] == nil { // another heartbeat in the batch removed it
+	if d.c.Members[h.member] == nil { // another heartbeat in the batch removed the member
 		h.err = refuse(kerr.UnknownMemberID, "Member %s is not a member of group %s.", h.member, d.id)
 		return
 	}

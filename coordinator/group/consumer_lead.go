@@ -32,7 +32,7 @@ type timerKind int8
 
 const (
 	sessionTimer   timerKind = iota // the member must send a heartbeat
-	rebalanceTimer                  // it must revoke partitions or, if classic, rejoin
+	rebalanceTimer                  // the member must revoke partitions, or rejoin if it is a classic member
 	syncTimer                       // a classic member must fetch its assignment
 )
 
@@ -175,7 +175,8 @@ func (s *shard) draft(g *group, beats []*heartbeat, f func(*draft)) (*draft, err
 		d = newDraft(w, g.id, c)
 		f(d)
 		for _, h := range beats {
-			h.after = d.c.Members[h.member] // read it now: after View, a new leader's records may change a shared d.c
+			// Read the member inside View. If d.c is not a private copy, a new leader's records may change it later.
+			h.after = d.c.Members[h.member]
 		}
 		if c == nil && d.c.AssignmentEpoch > 0 || c != nil && d.c.AssignmentEpoch > c.AssignmentEpoch {
 			divided = true
@@ -204,8 +205,8 @@ func (s *shard) draft(g *group, beats []*heartbeat, f func(*draft)) (*draft, err
 	return d, nil
 }
 
-// commitDraft appends the draft's records. If there are none but the response is final, a majority must confirm the
-// leadership instead (safety rule 16).
+// commitDraft appends the draft's records. If there are no records but d.final is set, it instead asks a majority to
+// confirm that this broker is still the leader (safety rule 16).
 func (s *shard) commitDraft(d *draft) error {
 	switch {
 	case len(d.records) > 0:
@@ -226,7 +227,7 @@ func (d *draft) expire(k timerKey) {
 }
 
 // setTimers restarts a member's session timer after a heartbeat. It also starts the rebalance timeout when the member
-// is told to revoke partitions. before is the member's previous state, or nil.
+// is told to revoke partitions. The argument before is the member's previous state, or nil.
 func (s *shard) setTimers(g *group, d *draft, before, m *Member) {
 	if m.Epoch != leaveStaticEpoch { // the session of an absent static member keeps running
 		s.setTimer(g, timerKey{m.ID, sessionTimer}, m.session(d.group))
@@ -271,7 +272,7 @@ func (s *shard) timeOut(g *group, k timerKey) {
 	}
 	s.c.log.Info("Removing a group member that timed out", "group", g.id, "member", k.member, "timer", k.kind)
 	if _, err := s.draft(g, nil, func(d *draft) { d.expire(k); d.finish() }); err != nil {
-		s.setTimer(g, k, timeOutRetry) // the append failed
+		s.setTimer(g, k, timeOutRetry) // the append failed, so retry later
 		return
 	}
 	g.consumer.stop(k)

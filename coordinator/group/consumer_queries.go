@@ -18,7 +18,7 @@ func (s *shard) hasConsumers(g *group) (yes bool) {
 	return yes
 }
 
-// memberCount returns the number of members. An empty group may become a classic one.
+// memberCount returns the number of members. A group without members may be converted to a classic group.
 func (c *ConsumerGroup) memberCount() int { return len(c.Members) }
 
 // subscribes reports whether a member may be consuming the topic.

@@ -9,14 +9,14 @@ import (
 // reconcile returns a member's state after one step toward the target assignment of an epoch, or the same state if no
 // step is possible. It corresponds to Kafka's CurrentAssignmentBuilder (KIP-848, Member Epoch and Reconciliation).
 //
-//	STABLE    -> UNREVOKED:  the target lacks partitions that the member owns
-//	UNREVOKED -> UNRELEASED: they are revoked, but others still own partitions of the target
-//	STABLE    -> UNRELEASED: the same, with nothing to revoke
+//	STABLE    -> UNREVOKED:  the member owns partitions that are not in its target
+//	UNREVOKED -> UNRELEASED: it has revoked them, but other members still own partitions of its target
+//	STABLE    -> UNRELEASED: it has nothing to revoke, but other members still own partitions of its target
 //	any       -> STABLE:     nothing is left to revoke, and all partitions of the target are free
 //
-// A member keeps its epoch until it has revoked its partitions, and only then may others get them. That prevents two
-// members from owning one partition. owned is the partitions that the member reports, or nil. free reports whether a
-// partition has no owner.
+// A member keeps its epoch until it has revoked its partitions, and only then may other members get them. That prevents
+// two members from owning one partition. The argument owned holds the partitions that the member reported, or is nil.
+// The function free reports whether a partition has no owner.
 func reconcile(m *currentAssignment, epoch int32, target, owned assignor.Partitions, free func(topicPartition) bool) currentAssignment {
 	switch m.State {
 	case stable:
@@ -29,7 +29,8 @@ func reconcile(m *currentAssignment, epoch int32, target, owned assignor.Partiti
 		}
 	case unreleased:
 	default:
-		// A state written by a later version. checkEpoch has ensured that the member owns nothing, so it starts over.
+		// This state was written by a later version. checkEpoch has ensured that the member owns no partitions, so it
+		// starts with an empty assignment.
 		m = &currentAssignment{Epoch: m.Epoch, PreviousEpoch: m.PreviousEpoch, Assigned: partitionEpochs{}, Revoking: m.Revoking}
 	}
 	next := currentAssignment{Epoch: epoch, PreviousEpoch: m.Epoch, State: stable, Assigned: partitionEpochs{}, Revoking: partitionEpochs{}}
@@ -52,7 +53,7 @@ func reconcile(m *currentAssignment, epoch int32, target, owned assignor.Partiti
 			if _, have := m.Assigned.find(id, p); have {
 				continue
 			}
-			// A partition that this member was revoking has no other owner, so it can take it back.
+			// A partition that this member was revoking has no other owner yet, so the member can take it back.
 			if _, own := m.Revoking.find(id, p); !own && !free(topicPartition{id, p}) {
 				next.State = unreleased
 				continue
@@ -65,7 +66,7 @@ func reconcile(m *currentAssignment, epoch int32, target, owned assignor.Partiti
 		}
 	}
 	if next.Epoch == m.Epoch && next.State == m.State && next.Assigned.equal(m.Assigned) && next.Revoking.equal(m.Revoking) {
-		return *m // a change of only the previous epoch needs no record
+		return *m // no record is needed if only PreviousEpoch would change
 	}
 	return next
 }

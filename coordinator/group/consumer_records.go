@@ -38,7 +38,8 @@ const (
 	tagSince = 1000
 )
 
-// consumerKey encodes a key. of is the member id or regular expression, for the kinds that have one.
+// consumerKey encodes a key. The argument `of` is the member id or regular expression, for the kinds of key that
+// contain one.
 func consumerKey(kind int16, group, of string) []byte {
 	b := kbin.AppendInt16(nil, kind)
 	b = kbin.AppendString(b, group)
@@ -99,7 +100,7 @@ func appendStrings(b []byte, list []string) []byte {
 
 const noTags = 0
 
-// ConsumerGroupMetadataValue.
+// groupEpochRecord encodes a ConsumerGroupMetadataValue.
 func groupEpochRecord(group string, e groupEpoch) Record {
 	b := kbin.AppendInt32(version0(), e.Epoch)
 	n, tags := byte(0), []byte(nil)
@@ -137,7 +138,7 @@ func readWhole[T any](outer *protocol.Reader, b []byte, read func(*protocol.Read
 	return v
 }
 
-// ConsumerGroupMemberMetadataValue.
+// memberRecord encodes a ConsumerGroupMemberMetadataValue.
 func memberRecord(group, member string, m *memberMetadata) Record {
 	b := kbin.AppendCompactNullableString(version0(), m.InstanceID)
 	b = kbin.AppendCompactNullableString(b, m.RackID)
@@ -196,7 +197,7 @@ func readClassicMetadata(r *protocol.Reader) *classicMetadata {
 	return c
 }
 
-// ConsumerGroupTargetAssignmentMetadataValue.
+// assignmentEpochRecord encodes a ConsumerGroupTargetAssignmentMetadataValue.
 func assignmentEpochRecord(group string, epoch int32) Record {
 	return Record{
 		Key:   consumerKey(kindConsumerTarget, group, ""),
@@ -216,7 +217,7 @@ func sortedTopics[V any](m map[assignor.TopicID]V) []assignor.TopicID {
 	return slices.SortedFunc(maps.Keys(m), func(a, b assignor.TopicID) int { return slices.Compare(a[:], b[:]) })
 }
 
-// ConsumerGroupTargetAssignmentMemberValue.
+// targetRecord encodes a ConsumerGroupTargetAssignmentMemberValue.
 func targetRecord(group, member string, target assignor.Partitions) Record {
 	b := kbin.AppendCompactArrayLen(version0(), len(target))
 	for _, id := range sortedTopics(target) {
@@ -250,7 +251,7 @@ func decodeTarget(b []byte) (assignor.Partitions, error) {
 	return target, err
 }
 
-// ConsumerGroupCurrentMemberAssignmentValue, with the per-partition epochs of KIP-1251.
+// currentRecord encodes a ConsumerGroupCurrentMemberAssignmentValue, with the per-partition epochs of KIP-1251.
 func currentRecord(group, member string, c *currentAssignment) Record {
 	b := kbin.AppendInt32(version0(), c.Epoch)
 	b = kbin.AppendInt32(b, c.PreviousEpoch)
@@ -324,7 +325,7 @@ func readPartitionEpochs(r *protocol.Reader, epoch int32) partitionEpochs {
 
 func byPartition(a, b partitionEpoch) int { return cmp.Compare(a.partition, b.partition) }
 
-// ConsumerGroupRegularExpressionValue.
+// regexRecord encodes a ConsumerGroupRegularExpressionValue.
 func regexRecord(group, regex string, v resolved) Record {
 	b := appendStrings(version0(), v.Topics)
 	b = kbin.AppendInt64(b, v.Version)

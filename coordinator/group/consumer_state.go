@@ -9,8 +9,8 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// ConsumerGroup is the logged state of a KIP-848 group. Replay modifies it in place, but replaces the values in
-// Members, Target and Regexes instead of changing them, so callers may keep those.
+// ConsumerGroup is the logged state of a KIP-848 group. Replay modifies the group in place. The values in Members,
+// Target and Regexes are replaced and never modified, so callers may keep those values.
 type ConsumerGroup struct {
 	groupEpoch
 	// AssignmentEpoch is the group epoch that Target was computed for.
@@ -30,7 +30,7 @@ type ConsumerGroup struct {
 type groupEpoch struct {
 	// Epoch is bumped by every change of members, subscriptions or topics that needs a new assignment.
 	Epoch int32
-	// Hash digests the subscribed topics at that epoch.
+	// Hash is a digest of the subscribed topics at Epoch.
 	Hash int64
 	// Since is when the last member left, in Unix ms. It is 0 if there are members or the record lacks the field.
 	Since int64
@@ -77,7 +77,7 @@ type currentAssignment struct {
 	Epoch, PreviousEpoch int32
 	State                memberState
 	Assigned             partitionEpochs // partitions that the member may consume
-	Revoking             partitionEpochs // partitions that it must revoke before its epoch advances
+	Revoking             partitionEpochs // partitions that the member must revoke before its epoch advances
 }
 
 // memberState as in Kafka's MemberState.
@@ -109,7 +109,7 @@ func (h partitionEpochs) equal(o partitionEpochs) bool {
 	return maps.EqualFunc(h, o, slices.Equal)
 }
 
-// partitions without their epochs.
+// partitions returns the partitions without their epochs.
 func (h partitionEpochs) partitions() assignor.Partitions {
 	p := make(assignor.Partitions, len(h))
 	for id, list := range h {
@@ -146,8 +146,8 @@ func (c *ConsumerGroup) empty() bool {
 	return !c.hasEpoch && !c.hasAssignment && len(c.Members)+len(c.Target)+len(c.Regexes) == 0
 }
 
-// replay applies one record. of is the member id or regular expression in its key. It must not depend on earlier
-// records, because compaction may have removed them.
+// replay applies one record. The argument `of` is the member id or regular expression in the record's key. The result
+// must not depend on earlier records, because compaction may have removed them.
 func (c *ConsumerGroup) replay(kind int16, of string, b []byte) error {
 	switch kind {
 	case kindConsumer:
@@ -330,7 +330,7 @@ func (c *ConsumerGroup) tombstones(group string) []Record {
 	return append(to, tombstone(kindConsumer, group, ""))
 }
 
-// stateName of the group as Kafka lists it.
+// stateName returns Kafka's name for the group's state.
 func (c *ConsumerGroup) stateName() string {
 	switch {
 	case len(c.Members) == 0:

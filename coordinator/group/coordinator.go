@@ -48,11 +48,11 @@ type Options struct {
 // Coordinator coordinates the groups whose partition of __consumer_offsets this broker leads.
 type Coordinator struct {
 	config  func() *config.Broker
-	clock   func() time.Time // this broker's clock; logged timestamps use now instead
+	clock   func() time.Time // this broker's clock; timestamps in records use c.now instead
 	log     *slog.Logger
 	runtime *coordinator.Runtime[*State]
-	// lead returns a group's shard, or a Kafka error if this broker is not its coordinator. leads returns all shards;
-	// complete is false while one is loading. Tests replace both.
+	// lead returns a group's shard, or a Kafka error if this broker is not the group's coordinator. leads returns all
+	// shards; its result complete is false while a shard is loading. Tests replace both functions.
 	lead  func(id string) (*shard, error)
 	leads func() (shards []*shard, complete bool)
 	node  atomic.Pointer[coordinator.Node] // set by Attach
@@ -112,7 +112,7 @@ func New(o Options) *Coordinator {
 
 var _ coordinator.Tenant = (*Coordinator)(nil)
 
-// Topic, Machine and Attach make it a coordinator.Tenant.
+// Topic, Machine and Attach implement coordinator.Tenant.
 func (c *Coordinator) Topic() string { return Topic }
 
 func (c *Coordinator) Machine(p int32) partition.StateMachine { return c.runtime.Machine(p) }
@@ -130,7 +130,7 @@ func (c *Coordinator) now() time.Time {
 	return c.clock()
 }
 
-// image is the newest metadata; empty before there is any.
+// image returns the newest metadata, or an empty image if there is no metadata yet.
 func (c *Coordinator) image() *meta.Image {
 	if n := c.node.Load(); n != nil {
 		if img := (*n).Image(); img != nil {
@@ -213,7 +213,7 @@ func (s *shard) begin() {
 	go s.janitor()
 }
 
-// end stops all timers after the leadership has ended.
+// end stops all timers after this broker has stopped leading the partition.
 func (s *shard) end() {
 	s.mu.Lock()
 	groups := slices.Collect(maps.Values(s.groups))
@@ -237,7 +237,7 @@ func (s *shard) end() {
 type group struct {
 	id   string
 	sem  *semaphore.Weighted
-	dead bool       // removed from the shard's map; look the group up again
+	dead bool       // the group was removed from shard.groups and must be looked up again
 	mu   sync.Mutex // serializes the holders of the shared lock
 
 	classic  *classic
@@ -344,9 +344,9 @@ func (s *shard) withExclusive(g *group, f func(*group)) {
 	}
 }
 
-// withShared runs f with the group's shared lock, and appends the records that f returns. The append starts under g.mu,
-// so the log has records in the order in which they were validated. The lock is held until they are applied or the
-// append fails. f must not block.
+// withShared runs f with the group's shared lock, and appends the records that f returns. f must not block. The append
+// starts while g.mu is held, so records are logged in the order in which they were validated. The shared lock is held
+// until the records are applied or the append fails.
 func (s *shard) withShared(ctx context.Context, id string, f func(*group) ([]Record, error)) error {
 	return s.withSharedAppend(ctx, id, func(g *group) (func(func(error)), error) {
 		records, err := f(g)
@@ -357,8 +357,8 @@ func (s *shard) withShared(ctx context.Context, id string, f func(*group) ([]Rec
 	})
 }
 
-// withSharedAppend is like withShared for a custom append. f returns nil or a function that starts the append, which
-// must call done once the append is applied or has failed.
+// withSharedAppend is like withShared, but the caller performs the append. f returns nil or a function that starts the
+// append. That function must call done once the append is applied or has failed.
 func (s *shard) withSharedAppend(ctx context.Context, id string, f func(*group) (start func(done func(error)), err error)) error {
 	g, err := s.lock(ctx, id, 1)
 	switch {
@@ -404,9 +404,9 @@ type alarm struct {
 // maxCatchUp limits how long a late timer waits for delayed heartbeats.
 const maxCatchUp = 10 * time.Second
 
-// arm runs f with the group's exclusive lock after d, unless the alarm is rearmed or stopped first. A late alarm means
-// that the broker was paused or the group was blocked on the log. Heartbeats may then be waiting, so f is delayed to
-// let them be handled first.
+// arm runs f with the group's exclusive lock after the duration d, unless the alarm is rearmed or stopped first. If the
+// alarm fires late, the broker was paused or the group was blocked on an append. Heartbeats may then be waiting, so f
+// is delayed until they have had time to be handled.
 func (s *shard) arm(g *group, a *alarm, d time.Duration, f func()) {
 	a.stop()
 	n, due := a.n, time.Now().Add(d)

@@ -44,7 +44,7 @@ func (c *Coordinator) JoinGroup(ctx context.Context, client Client, req *kmsg.Jo
 	if req.Version < 1 {
 		req.RebalanceTimeoutMillis = req.SessionTimeoutMillis
 	}
-	id := req.MemberID // copied, because a decision that outlives ctx may change it
+	id := req.MemberID // copied, because the function below may change req.MemberID after ctx has ended
 	wait := make(chan *kmsg.JoinGroupResponse, 1)
 	err = s.decide(ctx, req.Group, func(g *group) error {
 		if ctx.Err() != nil {
@@ -58,7 +58,9 @@ func (c *Coordinator) JoinGroup(ctx context.Context, client Client, req *kmsg.Jo
 		resp, err = answered(ctx, s, wait)
 	}
 	if err != nil {
-		if ctx.Err() != nil { // returns at once; the cleanup runs after any join in progress
+		// Because ctx has ended, decide returns at once. The cleanup runs in the background, after any join in
+		// progress.
+		if ctx.Err() != nil {
 			_ = s.decide(ctx, req.Group, func(g *group) error { s.abandoned(g, wait); return nil })
 		}
 		return joinError(id, err)
@@ -193,7 +195,7 @@ func (s *shard) addMember(g *group, client Client, req *kmsg.JoinGroupRequest, i
 	s.rebalance(g, "a member joins", "member", id)
 }
 
-// replaceStatic gives a new member id to a static member that rejoins without one (KIP-345). A stable group does not
+// replaceStatic gives a new member id to a static member that rejoins without an id (KIP-345). A stable group does not
 // rebalance unless its protocol changes; only the new id is logged.
 func (s *shard) replaceStatic(g *group, req *kmsg.JoinGroupRequest, oldID, newID string, wait chan<- *kmsg.JoinGroupResponse) {
 	k := g.classic
@@ -205,7 +207,7 @@ func (s *shard) replaceStatic(g *group, req *kmsg.JoinGroupRequest, oldID, newID
 	s.session(g, m, m.session)
 	switch {
 	case k.phase == phaseCompleting:
-		// The leader may be assigning to the old id.
+		// The group leader may be computing an assignment with the old member id.
 		s.prepare(g, "a static member rejoins", "member", m.id)
 	case k.phase == phaseStable && k.choose() == k.protocol:
 		err := s.lead.Append(classicRecord(g.id, k.record()))
@@ -262,7 +264,8 @@ func (s *shard) prepare(g *group, why string, about ...any) {
 	}
 }
 
-// waitInitial delays the first generation. It extends the delay while new members keep joining, by at most remaining.
+// waitInitial delays the first generation. While new members keep joining, it extends the delay, in total by at most
+// the argument remaining.
 func (s *shard) waitInitial(g *group, delay, remaining time.Duration) {
 	k := g.classic
 	s.arm(g, &k.joinAlarm, delay, func() {
@@ -315,8 +318,8 @@ func (s *shard) session(g *group, m *member, d time.Duration) {
 	s.arm(g, &m.alarm, d, func() { s.expire(g, m) })
 }
 
-// expire removes a member whose session has expired. A member with a waiting JoinGroup or SyncGroup does not expire,
-// unless it is new, because then its client may have disconnected.
+// expire removes a member whose session has expired. A member with a waiting JoinGroup or SyncGroup does not expire.
+// New members are the exception, because their client may have disconnected.
 func (s *shard) expire(g *group, m *member) {
 	left := time.Until(m.deadline)
 	if left <= 0 && !m.isNew && (m.join != nil || m.sync != nil) {

@@ -27,7 +27,7 @@ func (c *Coordinator) LeaveGroup(ctx context.Context, req *kmsg.LeaveGroupReques
 			return nil
 		})
 	}
-	if err != nil { // the decision may still be writing to resp
+	if err != nil { // do not use resp, because the function above may still be writing to it
 		return &kmsg.LeaveGroupResponse{ErrorCode: code(err)}
 	}
 	if req.Version < 3 {

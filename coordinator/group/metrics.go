@@ -15,7 +15,7 @@ var (
 	expiredDesc    = prometheus.NewDesc("balsa_group_expired_offsets_total", "Committed offsets that expired on this broker.", nil, nil)
 )
 
-// scrapeTimeout limits the wait for groups that are locked by a decision. After it, they are not counted.
+// scrapeTimeout limits how long a scrape waits for locked groups. Groups that are still locked are not counted.
 const scrapeTimeout = 2 * time.Second
 
 // collector exports a coordinator's metrics. It counts the groups on each scrape.

@@ -96,7 +96,7 @@ func (c *Coordinator) commitRecord(group string, t *meta.Topic, partition int32,
 
 // longerThan measures s in UTF-16 code units, because Kafka applies offset.metadata.max.bytes to Java characters.
 func longerThan(s string, most int) bool {
-	if len(s) <= most { // each unit takes a byte or more
+	if len(s) <= most { // a string never has more UTF-16 code units than bytes
 		return false
 	}
 	n := 0
@@ -215,7 +215,7 @@ func (c *Coordinator) OffsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequ
 		}
 		return resp
 	}
-	// The older form is a batch of one.
+	// Before version 8, a request names a single group. Convert it to the newer form.
 	rg := kmsg.NewOffsetFetchRequestGroup()
 	rg.Group, rg.MemberEpoch = req.Group, -1
 	if req.Topics != nil || req.Version < 2 {
@@ -251,7 +251,8 @@ func noOffset(p int32, code int16) kmsg.OffsetFetchResponseGroupTopicPartition {
 	return kmsg.OffsetFetchResponseGroupTopicPartition{Partition: p, Offset: -1, LeaderEpoch: -1, Metadata: new(""), ErrorCode: code}
 }
 
-// fetchOffsets returns one group's offsets. verified caches the leadership checks of this request by shard.
+// fetchOffsets returns one group's offsets. The map verified caches the result of Verify for each shard, so that a
+// request checks each shard only once.
 func (c *Coordinator) fetchOffsets(
 	ctx context.Context, req *kmsg.OffsetFetchRequestGroup, stable bool, version int16, verified map[*shard]error,
 ) kmsg.OffsetFetchResponseGroup {
@@ -308,8 +309,8 @@ func (c *Coordinator) fetchOffsets(
 	return resp
 }
 
-// answer returns the group's committed offset for a partition. It ignores an offset of a deleted topic with the same
-// name.
+// answer returns the group's committed offset for a partition. It ignores an offset that was committed for an earlier,
+// deleted topic with the same name.
 func (g *Group) answer(img *meta.Image, p Partition, stable bool) kmsg.OffsetFetchResponseGroupTopicPartition {
 	if stable && g.unstable(p) {
 		return noOffset(p.ID, kerr.UnstableOffsetCommit.Code)

@@ -170,7 +170,7 @@ func decodeClassic(b []byte) (*Classic, error) {
 	if version >= 2 {
 		c.StateTime = r.Int64()
 	}
-	n := r.Array(flexible, 5) // each member has at least five lengths
+	n := r.Array(flexible, 5) // each member takes at least five bytes for its length fields
 	if n > 0 {
 		c.Members = make([]ClassicMember, 0, n)
 	}
@@ -188,7 +188,7 @@ func decodeClassic(b []byte) (*Classic, error) {
 			m.RebalanceTimeoutMillis = r.Int32()
 		}
 		m.SessionTimeoutMillis = r.Int32()
-		if version < 1 { // version 0 has one timeout for both
+		if version < 1 { // in version 0 the session timeout is also the rebalance timeout
 			m.RebalanceTimeoutMillis = m.SessionTimeoutMillis
 		}
 		m.Subscription, m.Assignment = bytes.Clone(r.Bytes(flexible)), bytes.Clone(r.Bytes(flexible))

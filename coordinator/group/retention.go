@@ -9,10 +9,10 @@ import (
 )
 
 // Committed offsets are deleted with their topic, or offsets.retention.minutes after their group became empty. If the
-// group never had members or no longer subscribes to the topic, that time starts at the commit. An empty group is
-// deleted with its last offset. The coordinator logs these deletions as tombstones.
+// group never had members or no longer subscribes to the topic, the retention period starts at the commit. An empty
+// group is deleted with its last offset. The coordinator logs these deletions as tombstones.
 
-// janitor deletes expired offsets and the offsets of deleted topics until the leadership ends.
+// janitor deletes expired offsets and the offsets of deleted topics, for as long as this broker leads the partition.
 func (s *shard) janitor() {
 	c := s.c
 	look, poll := time.NewTimer(c.config().OffsetsRetentionCheckInterval()), time.NewTicker(c.imagePoll)
@@ -42,7 +42,8 @@ func (s *shard) janitor() {
 	}
 }
 
-// checkClock returns an error if this broker's clock is too far from the others' to expire anything (safety rule 19).
+// checkClock returns an error if this broker's clock differs so much from the other brokers' clocks that nothing may
+// expire (safety rule 19).
 func (c *Coordinator) checkClock() error {
 	n := c.node.Load()
 	if n == nil {
@@ -66,9 +67,11 @@ func deletedTopics(older, newer *meta.Image) map[meta.TopicID]struct{} {
 	return gone
 }
 
-// unknownTopics deletes the offsets of topics that were unknown at the previous check and still are; they were deleted
-// while this partition had no leader. One check is not enough, because this broker may not know a new topic yet. Checks
-// without a controller do not count, because the metadata may be stale. It returns the topics that are unknown now.
+// unknownTopics deletes the offsets of topics that are missing from the metadata in two consecutive checks. Such topics
+// were deleted while this partition had no leader. It returns the topics that are missing now, for the next check.
+//
+// One check is not enough, because this broker may not know a new topic yet. The check is skipped while there is no
+// controller, because the metadata may be stale.
 func (s *shard) unknownTopics(before map[meta.TopicID]struct{}) map[meta.TopicID]struct{} {
 	n := s.c.node.Load()
 	if n == nil {
@@ -106,9 +109,9 @@ func (s *shard) unknownTopics(before map[meta.TopicID]struct{}) map[meta.TopicID
 	return now
 }
 
-// forgetTopics deletes the offsets of deleted topics. It skips partitions with a pending transactional offset, because
-// the tombstone would also delete that offset, which may belong to a new topic with the same name. unknownTopics
-// removes what remains after the transaction.
+// forgetTopics deletes the offsets of deleted topics. It skips partitions with a pending transactional offset. That
+// offset may belong to a new topic with the same name, and the tombstone would delete it too. After the transaction,
+// unknownTopics removes the skipped offsets.
 func (s *shard) forgetTopics(gone map[meta.TopicID]struct{}) {
 	s.forgetShareTopics(gone)
 	of := func(g *Group) (ps []Partition) {
@@ -139,7 +142,8 @@ func (s *shard) forgetTopics(gone map[meta.TopicID]struct{}) {
 	}
 }
 
-// tombstones returns tombstones for the group's offsets that which selects. It requires the group's exclusive lock.
+// tombstones returns a tombstone for each offset that the function `which` selects. It requires the group's exclusive
+// lock.
 func (s *shard) tombstones(id string, which func(*Group) []Partition) (records []Record) {
 	s.lead.View(func(st *State) {
 		if r := st.Group(id); r != nil {
@@ -189,11 +193,11 @@ func (s *shard) expireGroup(g *group, now time.Time) {
 	}
 }
 
-// offsetExpired reports whether an offset's retention has run out. The retention starts
-//   - at the commit, if the group never had members, or if it is a stable consumer group or a KIP-848 group that does
-//     not subscribe to the topic;
-//   - when the group became empty, or at the commit if that was later;
-//   - never, in other groups with members.
+// offsetExpired reports whether an offset's retention period has ended.
+//
+// In an empty group, the period starts when the group became empty, or at the commit if that was later. If the group
+// never had members, it starts at the commit. It also starts at the commit in a stable consumer group or a KIP-848
+// group that does not subscribe to the topic. In other groups with members, offsets do not expire.
 func (s *shard) offsetExpired(g *group, r *Group, topic string, o Offset, now time.Time) bool {
 	k := g.classic
 	if s.subscribed(g, r, topic) {

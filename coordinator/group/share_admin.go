@@ -16,8 +16,8 @@ import (
 )
 
 // The coordinator logs where a share group starts in each partition, and the partition's leader follows that record
-// (rule S4). Altering or deleting offsets is therefore a single decision here. The leaders are notified afterwards, and
-// one that misses the notification asks the coordinator itself.
+// (rule S4). Altering or deleting offsets is therefore a single decision of the coordinator. The partition leaders are
+// notified afterwards. A leader that misses the notification asks the coordinator.
 
 // Shares is the coordinator's interface to the partition leaders. *share.Service implements it.
 type Shares interface {
@@ -36,8 +36,8 @@ func (c *Coordinator) standings(ctx context.Context, id string, keys []meta.Part
 	return c.shares.GroupOffsets(ctx, id, keys)
 }
 
-// viewShare verifies the leadership (safety rule 16) and calls f with the group's logged state, or nil if there is
-// none.
+// viewShare verifies that this broker is still the coordinator (safety rule 16). It then calls f with the group's
+// logged state, or with nil if the group does not exist.
 func (c *Coordinator) viewShare(ctx context.Context, id string, f func(*Group) error) error {
 	s, err := c.shareShard(id)
 	if err == nil {
@@ -49,7 +49,7 @@ func (c *Coordinator) viewShare(ctx context.Context, id string, f func(*Group) e
 	return err
 }
 
-// ShareGrant tells the leader of a partition whether a share group reads it, and from where.
+// ShareGrant tells a partition's leader whether a share group reads the partition, and from which offset.
 func (c *Coordinator) ShareGrant(ctx context.Context, id string, key meta.PartitionKey) (grant share.Grant, err error) {
 	err = c.viewShare(ctx, id, func(g *Group) error {
 		if g != nil && g.Share != nil {
@@ -190,8 +190,8 @@ func hasPartition(t *meta.Topic, p int32) bool {
 	return t != nil && p >= 0 && int(p) < len(t.Partitions)
 }
 
-// changeShareOffsets runs f on an empty share group, logs its records and notifies the leaders of the partitions that
-// it returns.
+// changeShareOffsets runs f on a share group, which must have no members. It logs the records that f returns, and
+// notifies the leaders of the partitions that f returns.
 func (c *Coordinator) changeShareOffsets(ctx context.Context, id string, f func(*ShareGroup) ([]Record, []meta.PartitionKey, error)) error {
 	var changed []meta.PartitionKey
 	err := c.decideShare(ctx, id, func(s *shard, _ *group, sg *ShareGroup) error {
@@ -211,8 +211,8 @@ func (c *Coordinator) changeShareOffsets(ctx context.Context, id string, f func(
 	return err
 }
 
-// AlterShareGroupOffsets (version 0) resets a group's start offsets; -1 means share.auto.offset.reset. It creates the
-// group if needed. The coordinator takes ownership of r.
+// AlterShareGroupOffsets (version 0) resets a group's start offsets. The offset -1 means that share.auto.offset.reset
+// applies. It creates the group if needed. The coordinator takes ownership of r.
 func (c *Coordinator) AlterShareGroupOffsets(ctx context.Context, r *kmsg.AlterShareGroupOffsetsRequest) *kmsg.AlterShareGroupOffsetsResponse {
 	var topics []kmsg.AlterShareGroupOffsetsResponseTopic
 	err := c.changeShareOffsets(ctx, r.GroupID, func(sg *ShareGroup) (records []Record, keys []meta.PartitionKey, _ error) {

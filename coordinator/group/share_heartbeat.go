@@ -89,8 +89,8 @@ func (s *shard) isShare(g *group) (yes bool) {
 	return yes
 }
 
-// decideShare runs f on a copy of a share group, with the exclusive lock. Before it returns a rejection, a majority
-// must confirm the leadership (safety rule 16).
+// decideShare runs f on a copy of a share group, with the exclusive lock. Before a request is rejected, a majority must
+// confirm that this broker is still the leader (safety rule 16).
 func (c *Coordinator) decideShare(ctx context.Context, id string, f func(*shard, *group, *ShareGroup) error) error {
 	s, err := c.shareShard(id)
 	if err != nil {
@@ -201,8 +201,8 @@ func (s *shard) shareHeartbeat(g *group, sg *ShareGroup, client Client, r *kmsg.
 	return nil
 }
 
-// logShare appends records that change the members. It adds records for newly subscribed topics, and a new epoch if
-// members or topics have changed.
+// logShare appends the given member records. It also logs newly subscribed topics, and a new group epoch if members or
+// topics have changed.
 func (s *shard) logShare(g *group, sg *ShareGroup, img *meta.Image, records []Record) error {
 	if len(records) == 0 && g.share.seen == img.Version {
 		return nil
@@ -238,7 +238,7 @@ func newShareTopic(t *meta.Topic) *shareTopic {
 	return &shareTopic{id: newGrantID(), partitions: int32(len(t.Partitions))}
 }
 
-// readable returns those of the named topics that exist and that a group can read.
+// readable returns the named topics that exist and that the group can read.
 func readable(img *meta.Image, group string, names []string) (topics []*meta.Topic) {
 	for _, name := range names {
 		if t := img.Topics[name]; t != nil && share.Readable(img, group, t) == nil {
@@ -284,7 +284,7 @@ func (s *shard) awaitShareMember(g *group, member string, within time.Duration) 
 		if err != nil || sg.Members[member] == nil {
 			g.share.stop(member)
 		} else if s.dropShareMember(g, sg, member) != nil {
-			s.awaitShareMember(g, member, timeOutRetry) // the append failed
+			s.awaitShareMember(g, member, timeOutRetry) // the append failed, so retry later
 		}
 	})
 }

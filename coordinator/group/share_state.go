@@ -43,7 +43,7 @@ type shareMember struct {
 
 // shareTopic is a topic that the group reads, or has read. Immutable.
 type shareTopic struct {
-	id uint64 // the grant ID of its partitions, unless they are altered
+	id uint64 // the share.Grant ID of every partition that is not in the map altered
 	// partitions is the partition count when the group first subscribed. Partitions added later are read from the
 	// start.
 	partitions int32
@@ -59,7 +59,7 @@ func (g *ShareGroup) stateName() string {
 	return phaseStable.String()
 }
 
-// grant reports whether the group reads a partition, and from where.
+// grant returns whether the group reads a partition, and from which offset.
 func (g *ShareGroup) grant(key meta.PartitionKey) share.Grant {
 	t := g.Topics[key.Topic]
 	if t == nil {

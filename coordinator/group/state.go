@@ -22,8 +22,8 @@ type Offset struct {
 	CommitTime  int64    // Unix ms, by the coordinator's clock
 	ExpireTime  int64    // Unix ms if the commit set its own retention, or -1
 	TopicID     [16]byte // zero in records that predate topic IDs
-	// At is the log offset of the commit's record. When a transaction commits, its offsets do not replace those with a
-	// later record.
+	// At is the log offset of the commit's record. When a transaction commits, its pending offset replaces the
+	// committed offset only if its At is higher.
 	At int64
 }
 
@@ -64,9 +64,9 @@ func (g *Group) empty() bool {
 	return len(g.Offsets) == 0 && len(g.Pending) == 0 && g.Classic == nil && g.Consumer == nil && g.Share == nil
 }
 
-// State is the replicated state of one partition of __consumer_offsets, a pure function of its committed records and
-// markers. Its methods require the shard's lock. So does reading a Group, except for the values documented as
-// immutable.
+// State is the replicated state of one partition of __consumer_offsets. It is a pure function of the partition's
+// committed records and markers. The shard's lock must be held to call its methods or to read a Group, except for the
+// values that are documented as immutable.
 type State struct {
 	groups map[string]*Group
 	open   map[int64]map[string]struct{} // groups in which a producer's transaction has pending offsets

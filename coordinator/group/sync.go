@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// SyncGroup (versions 0-5) returns a member's assignment, which the group leader supplies in its own SyncGroup. Like
-// JoinGroup, it waits, and takes ownership of req.
+// SyncGroup (versions 0-5) returns a member's assignment, which the group leader supplies in its own SyncGroup. It
+// waits until the assignment is available. The coordinator takes ownership of req.
 func (c *Coordinator) SyncGroup(ctx context.Context, req *kmsg.SyncGroupRequest) *kmsg.SyncGroupResponse {
 	if req.Group == "" {
 		return syncError(kerr.InvalidGroupID)
@@ -73,8 +73,8 @@ func (s *shard) sync(g *group, req *kmsg.SyncGroupRequest, wait chan<- *kmsg.Syn
 // differs reports whether the client named a different protocol. Older clients name none.
 func differs(theirs *string, ours string) bool { return theirs != nil && *theirs != ours }
 
-// assign logs the leader's assignments and sends them to the waiting members. A member that the leader omitted gets an
-// empty one.
+// assign logs the group leader's assignments and sends them to the waiting members. A member that the leader omitted
+// gets an empty assignment.
 func (s *shard) assign(g *group, assignments []kmsg.SyncGroupRequestGroupAssignment) {
 	k := g.classic
 	for _, m := range k.order {

@@ -21,8 +21,8 @@ type Transactions interface {
 	AddPartitions(ctx context.Context, txnID string, producerID int64, epoch int16, verifyOnly bool, parts map[string][]int32) map[string]map[int32]int16
 }
 
-// The first versions of TxnOffsetCommit in which clients know TRANSACTION_ABORTABLE, the broker adds the offsets
-// partition to the transaction (KIP-890), and topics are given by ID.
+// Versions of TxnOffsetCommit. From txnOffsetsAbortable, clients know TRANSACTION_ABORTABLE. From txnOffsetsImplicit,
+// the broker adds the offsets partition to the transaction (KIP-890). From txnOffsetsByID, topics are identified by ID.
 const (
 	txnOffsetsAbortable = 4
 	txnOffsetsImplicit  = 5
@@ -96,8 +96,8 @@ func (c *Coordinator) commitTxn(ctx context.Context, req *kmsg.TxnOffsetCommitRe
 	if req.Version < 3 {
 		by.Generation = -1
 	}
-	// With KIP-890, the marker of the producer's previous transaction may arrive meanwhile and void the verification,
-	// which is then repeated.
+	// With KIP-890, the marker of the producer's previous transaction may arrive during the verification and invalidate
+	// it. In that case, verify again.
 	var guard partition.TxnGuard
 	for try := 0; try == 0 || req.Version >= txnOffsetsImplicit && try < maxVerifications && log.Voided(guard); try++ {
 		if guard, err = c.verifyTxn(ctx, log, l.Partition(), req); err != nil {
@@ -109,7 +109,8 @@ func (c *Coordinator) commitTxn(ctx context.Context, req *kmsg.TxnOffsetCommitRe
 			return nil, err
 		}
 		return func(done func(error)) {
-			// The append may block. The shared lock holds off decisions on the group until its outcome is known.
+			// The append may block, so it runs in a goroutine. The shared lock delays decisions on the group until the
+			// append's outcome is known.
 			go func() { done(awaitTxn(l, log.AppendTxnIn(l.Epoch, b.Build(), guard, noTimeout))) }()
 		}, nil
 	})
@@ -118,7 +119,7 @@ func (c *Coordinator) commitTxn(ctx context.Context, req *kmsg.TxnOffsetCommitRe
 		c.commits.Add(int64(len(records)))
 	case kerr.RequestTimedOut.Code:
 		return kerr.CoordinatorNotAvailable
-	case kerr.StaleMemberEpoch.Code: // as Kafka reports it to producers
+	case kerr.StaleMemberEpoch.Code: // Kafka reports this to producers as ILLEGAL_GENERATION
 		return kerr.IllegalGeneration
 	}
 	return err
@@ -141,7 +142,7 @@ func (c *Coordinator) verifyTxn(ctx context.Context, log *partition.Partition, n
 	return guard, txnError(kerr.ErrorForCode(codes[Topic][number]), req.Version)
 }
 
-// noTimeout makes an append wait for as long as the leadership lasts.
+// noTimeout makes an append wait for as long as this broker leads the partition.
 const noTimeout = 365 * 24 * time.Hour
 
 // awaitTxn waits for a transactional append and returns its outcome as a Kafka error.

@@ -32,13 +32,13 @@ func (l Log) next() int64 {
 	return l[len(l)-1].Offset + 1
 }
 
-// until is the log below an offset.
+// until returns the entries below an offset.
 func (l Log) until(offset int64) Log {
 	i, _ := slices.BinarySearchFunc(l, offset, func(e Entry, at int64) int { return cmp.Compare(e.Offset, at) })
 	return l[:i]
 }
 
-// Append adds copies of records to a producer's transaction, or outside of any if producer is -1.
+// Append adds copies of records to a producer's transaction. If producer is -1, the records are not transactional.
 func (l *Log) Append(producer int64, records ...coordinator.Record) {
 	for _, r := range records {
 		*l = append(*l, Entry{Offset: l.next(), Record: coordinator.Record{Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value)}, Producer: producer})
@@ -50,7 +50,7 @@ func (l *Log) End(producer int64, commit bool) {
 	*l = append(*l, Entry{Offset: l.next(), Producer: producer, Marker: true, Commit: commit})
 }
 
-// Stable is the last stable offset: nothing from there on is compacted.
+// Stable returns the last stable offset. Entries from that offset on are never compacted.
 func (l Log) Stable() int64 {
 	open := map[int64]int64{}
 	for _, e := range l {
@@ -67,7 +67,7 @@ func (l Log) Stable() int64 {
 	return stable
 }
 
-// Replay applies the entries from offset from on.
+// Replay applies the entries to s, starting at the given offset.
 func (l Log) Replay(s coordinator.State, from int64) {
 	for _, e := range l {
 		switch {
@@ -97,9 +97,9 @@ func (l Log) aborted() map[int64]bool {
 	return out
 }
 
-// Compact returns the log after compaction up to end, which must not exceed Stable. It keeps the last committed record
-// of each key, and the log's last entry. Below horizon it drops tombstones, and markers whose transaction has no
-// records left, except for each producer's last marker.
+// Compact returns the log after compaction up to the offset end, which must not exceed l.Stable(). It keeps the last
+// committed record of each key, and the log's last entry. Below the offset horizon, it also drops tombstones and the
+// markers of transactions that have no records left. Each producer's last marker is kept.
 func (l Log) Compact(end, horizon int64) Log {
 	aborted, last, lastMarker := l.aborted(), map[string]int64{}, map[int64]int64{}
 	for _, e := range l {

@@ -30,30 +30,31 @@ type Node interface {
 	Leader(t meta.TopicID, p int32) (cluster.Leader, bool)
 	Forward(ctx context.Context, node int32, req kmsg.Request) (kmsg.Response, error)
 	ProducerIDs(ctx context.Context) (first int64, count int, err error)
-	// Clock returns the offset of the cluster's median clock from this broker's. An error means that nothing may expire
-	// now (safety rule 19).
+	// Clock returns the offset of the cluster's median clock from this broker's clock. An error means that nothing may
+	// expire now (safety rule 19).
 	Clock() (offset time.Duration, err error)
 }
 
 var _ Node = (*cluster.Node)(nil)
 
-// Log is one leadership of a partition of the topic, with its applied state. It abstracts coordinator.Lead.
+// Log is a partition of __transaction_state and its applied state, for one leader epoch. It abstracts coordinator.Lead.
 type Log interface {
 	Epoch() int32
 	View(f func(*State))
 	// Decide runs f with the lock of key held, on a state that includes all earlier decisions. If ctx ends first, it
 	// returns while f runs to completion.
 	Decide(ctx context.Context, key string, f func() error) error
-	// Append logs records and waits until they are applied. After an error, nothing was logged or the leadership has
-	// ended.
+	// Append logs records and waits until they are applied. After an error, either nothing was logged or this broker is
+	// no longer the leader.
 	Append(records ...coordinator.Record) error
-	// Verify confirms the leadership with a majority.
+	// Verify asks a majority to confirm that this broker is still the leader.
 	Verify(ctx context.Context) error
-	// Context ends with the leadership.
+	// Context returns a context that ends when this broker stops leading the partition.
 	Context() context.Context
 }
 
-// Logs finds coordinators and leaderships. It abstracts coordinator.Runtime.
+// Logs finds the coordinator of a transactional id, and the partitions that this broker leads. It abstracts
+// coordinator.Runtime.
 type Logs interface {
 	Find(ctx context.Context, id string) (node int32, err error)
 	Lead(id string) (*Lead, error)
@@ -71,8 +72,8 @@ type Options struct {
 }
 
 // Coordinator serves the transactional ids whose partition of __transaction_state this broker leads, and forwards
-// requests for the others. It must be created before the node, whose replicas hold its state, and works after Start. It
-// is safe for concurrent use. Its methods return Kafka error codes.
+// requests for other ids. It must be created before the cluster node, because the node's replicas hold its state. It
+// serves requests after Start. It is safe for concurrent use. Its methods return Kafka error codes.
 type Coordinator struct {
 	config func() *config.Broker
 	now    func() time.Time
@@ -208,8 +209,8 @@ func (r runtimeLogs) Leads() (leads []*Lead, complete bool) {
 	return leads, complete
 }
 
-// Lead is one leadership with its in-memory state: the transactions that are being completed, and the deadlines of the
-// ongoing ones. mu guards both maps.
+// Lead is a Log with the leader's in-memory state: the transactions that are being completed, and the deadlines of the
+// ongoing transactions. mu guards both maps.
 type Lead struct {
 	Log
 	c *Coordinator
@@ -242,7 +243,7 @@ func (l *Lead) resume() {
 	}
 }
 
-// setDeadline sets the deadline of a transaction that has been open for age.
+// setDeadline sets the deadline of a transaction. The argument age is how long the transaction has already been open.
 func (l *Lead) setDeadline(t *Txn, age time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -304,14 +305,14 @@ const (
 	// endWait is how long a request waits for the previous transaction to complete before it gets
 	// CONCURRENT_TRANSACTIONS.
 	endWait = 500 * time.Millisecond
-	// maxTxnBytes bounds the record of an ongoing transaction, and so its partitions.
+	// maxTxnBytes limits the record size of an ongoing transaction, and thereby its number of partitions.
 	maxTxnBytes = 900 << 10
-	// maxIDs bounds the transactional ids of one partition of the topic.
+	// maxIDs limits the transactional ids in one partition of __transaction_state.
 	maxIDs = 200_000
 )
 
-// decide makes a decision about id and returns once it is applied. It calls f with the id's state, an unused producer
-// id if f has asked for one, and the time.
+// decide makes a decision about a transactional id and returns once the decision is applied. It calls f with the id's
+// state and the current time. If f sets needID, f is called again with an unused producer id in the argument fresh.
 func (c *Coordinator) decide(ctx context.Context, id string, f func(t *Txn, fresh, now int64) decision) decision {
 	if !c.started() {
 		return refuse(protocol.CoordinatorNotAvailable)
@@ -378,12 +379,13 @@ func (c *Coordinator) median() int64 {
 
 var errTooLarge = errors.New("txn: the record is too large")
 
-// append logs a decision about an id whose previous state was t. If it prepares a commit or abort, the markers are
-// started.
+// append logs a decision about an id whose previous state was t. If the decision prepares a commit or abort, append
+// also starts writing the markers.
 func (l *Lead) append(t *Txn, d *decision) error {
 	d.next.Updated = max(d.next.Updated, coordinator.Stamp(l.c.now(), l.c.node.Clock).UnixMilli())
 	value := d.next.encode()
-	if d.next.Status == Ongoing && len(value) > maxTxnBytes { // never for a Prepare: an open transaction must be able to end
+	// Records that prepare a commit or abort are exempt, because an open transaction must be able to end.
+	if d.next.Status == Ongoing && len(value) > maxTxnBytes {
 		l.c.log.Warn("A transaction has too many partitions", "transactional_id", d.next.ID, "partitions", len(d.next.Partitions))
 		return errTooLarge
 	}
@@ -414,7 +416,7 @@ func (l *Lead) append(t *Txn, d *decision) error {
 }
 
 // InitProducerID makes the caller the only producer of a transactional id. It fences earlier producers and aborts their
-// open transaction. known is the identity that the producer sent, or None.
+// open transaction. The argument known is the identity that the producer sent, or None.
 func (c *Coordinator) InitProducerID(ctx context.Context, id string, timeoutMillis int32, known Identity) (Identity, int16) {
 	switch {
 	case id == "", (known.ID < 0) != (known.Epoch < 0):
@@ -434,8 +436,8 @@ func (c *Coordinator) InitProducerID(ctx context.Context, id string, timeoutMill
 	return d.answer, 0
 }
 
-// Add adds partitions to the transaction of who, starting one if needed. version is the client's transaction version (2
-// for KIP-890). The partitions must exist in the metadata.
+// Add adds partitions to the producer's transaction, starting a transaction if needed. The argument version is the
+// client's transaction version (2 for KIP-890). The partitions must exist in the metadata.
 func (c *Coordinator) Add(ctx context.Context, id string, who Identity, parts []TopicPartition, version int16) int16 {
 	if id == "" {
 		return protocol.InvalidRequest
@@ -457,7 +459,7 @@ func partitionExists(img *meta.Image, p TopicPartition) bool {
 	return t != nil && p.Partition >= 0 && int(p.Partition) < len(t.Partitions)
 }
 
-// Verify checks for each partition that it exists and belongs to the ongoing transaction of who.
+// Verify checks that each partition exists and belongs to the producer's ongoing transaction.
 func (c *Coordinator) Verify(ctx context.Context, id string, who Identity, parts []TopicPartition) map[TopicPartition]int16 {
 	codes := make(map[TopicPartition]int16, len(parts))
 	set := func(f func(TopicPartition) int16) map[TopicPartition]int16 {
@@ -492,8 +494,8 @@ func (c *Coordinator) Verify(ctx context.Context, id string, who Identity, parts
 	if len(in) == 0 || img.Version <= t.Seen {
 		return codes
 	}
-	// A topic may have been recreated since. Log the newer metadata version, so that the transaction covers the current
-	// topic.
+	// A topic may have been recreated since its partition was added. Log the newer metadata version, so that the
+	// transaction covers the current topic.
 	d := c.decide(ctx, id, func(t *Txn, _, now int64) decision {
 		for _, p := range in {
 			if code := decideVerify(t, who, p); code != 0 {
@@ -508,8 +510,8 @@ func (c *Coordinator) Verify(ctx context.Context, id string, who Identity, parts
 	return codes
 }
 
-// End commits or aborts a transaction. It returns once the decision is durable; the markers are written afterwards.
-// With bump (EndTxn version 5, KIP-890), the producer continues with the returned identity.
+// End commits or aborts a transaction. It returns once the decision is durable; the markers are written afterwards. If
+// bump is set (EndTxn version 5, KIP-890), the producer gets a new epoch and continues with the returned identity.
 func (c *Coordinator) End(ctx context.Context, id string, who Identity, commit, bump bool) (Identity, int16) {
 	if id == "" {
 		return None, protocol.InvalidRequest
@@ -542,8 +544,8 @@ func (c *Coordinator) Describe(ctx context.Context, id string) (*Txn, int16) {
 	return t, 0
 }
 
-// List returns, sorted, this broker's transactional ids for which keep is true. A majority first confirms each
-// leadership (safety rule 16).
+// List returns this broker's transactions for which keep returns true, sorted by id. For each partition, a majority
+// first confirms that this broker is still the leader (safety rule 16).
 func (c *Coordinator) List(ctx context.Context, keep func(*Txn) bool) ([]*Txn, int16) {
 	leads, complete := c.logs.Leads()
 	if !complete {

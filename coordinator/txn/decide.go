@@ -10,15 +10,16 @@ import (
 // They are pure, so tests can try every interleaving. They follow Apache Kafka 4's coordinator, and comments mark where
 // they are stricter.
 
-// decision is the result of a decision function. next is the state to log, if any. The client then gets answer, or code
-// if that is not 0.
+// decision is the result of a decision function. The field next is the state to log, or nil. The client gets the error
+// in the field code, or the identity in the field answer if code is 0.
 type decision struct {
 	next   *Txn
 	code   int16
 	answer Identity
 	// needID asks the caller to repeat the decision with an unused producer id.
 	needID bool
-	// wait means that the previous transaction is still completing. The client gets code only if that takes too long.
+	// wait means that the previous transaction is still completing. The client gets the error code only if the
+	// completion takes too long.
 	wait bool
 }
 
@@ -35,9 +36,9 @@ func (t *Txn) step(status Status, now int64) *Txn {
 	return &next
 }
 
-// decideInit handles InitProducerId. known is the identity that the producer sent, or None. fresh is an unused producer
-// id, or -1. If an open transaction must be aborted first, next is its PrepareAbort and code is
-// CONCURRENT_TRANSACTIONS.
+// decideInit handles InitProducerId. The argument known is the identity that the producer sent, or None. The argument
+// fresh is an unused producer id, or -1. If an open transaction must be aborted first, the decision logs PrepareAbort
+// and has the code CONCURRENT_TRANSACTIONS.
 func decideInit(t *Txn, id string, timeoutMillis int32, known Identity, fresh, now int64) decision {
 	if t == nil {
 		if fresh < 0 {
@@ -49,7 +50,8 @@ func decideInit(t *Txn, id string, timeoutMillis int32, known Identity, fresh, n
 		}
 		return decision{next: next, answer: next.Producer}
 	}
-	// After the epochs ran out, a producer that missed the response still sends its previous id.
+	// When a producer id runs out of epochs, it is replaced. A producer that missed that response still sends the
+	// previous id.
 	rotated := known.ID == t.PrevProducerID && known.Epoch >= lastEpoch
 	if known != None && known.ID != t.Producer.ID && !rotated {
 		return refuse(protocol.ProducerFenced)
@@ -65,8 +67,8 @@ func decideInit(t *Txn, id string, timeoutMillis int32, known Identity, fresh, n
 		if known != None && !owner {
 			return refuse(protocol.ProducerFenced)
 		}
-		// A new producer never gets the epoch of the abort: it retries and gets the next one. Only the current
-		// producer, when it reinitializes, gets this one.
+		// The abort raises the epoch. A new producer never gets that epoch: it retries and gets the following epoch.
+		// Only the current producer gets the abort's epoch, when it reinitializes.
 		return decision{next: t.fence(now, owner), code: protocol.ConcurrentTransactions, answer: None, wait: true}
 	}
 	next := t.step(Empty, now)
@@ -94,9 +96,9 @@ func decideInit(t *Txn, id string, timeoutMillis int32, known Identity, fresh, n
 	return decision{next: next, answer: next.Producer}
 }
 
-// fence aborts an ongoing transaction with a higher epoch, which fences its producer in all its partitions. If owned is
-// set, the producer may recover through InitProducerId with its old epoch, because it only timed out or is the caller
-// itself.
+// fence aborts an ongoing transaction with a higher epoch, which fences its producer in all its partitions. Set the
+// argument owned if the producer only timed out or is itself the caller. The producer may then recover through
+// InitProducerId with its old epoch.
 func (t *Txn) fence(now int64, owned bool) *Txn {
 	next := t.step(PrepareAbort, now)
 	if next.Version = 0; t.Producer.Epoch < math.MaxInt16 {
@@ -126,8 +128,8 @@ func ownerOnly(t *Txn, who Identity) (decision, bool) {
 	return decision{}, true
 }
 
-// decideAdd adds partitions to the transaction of who, starting one if needed. seen is a metadata version that contains
-// them, and version is the client's transaction version.
+// decideAdd adds partitions to the producer's transaction, starting a transaction if needed. The argument seen is a
+// metadata version that contains the partitions, and version is the client's transaction version.
 func decideAdd(t *Txn, who Identity, parts []TopicPartition, seen uint64, version int16, now int64) decision {
 	if d, ok := ownerOnly(t, who); !ok {
 		return d
@@ -144,7 +146,7 @@ func decideAdd(t *Txn, who Identity, parts []TopicPartition, seen uint64, versio
 	return decision{next: next, answer: who}
 }
 
-// decideVerify checks that who has an ongoing transaction that includes p.
+// decideVerify checks that the producer has an ongoing transaction that includes partition p.
 func decideVerify(t *Txn, who Identity, p TopicPartition) int16 {
 	if d, ok := ownerOnly(t, who); !ok {
 		return d.code
@@ -155,7 +157,7 @@ func decideVerify(t *Txn, who Identity, p TopicPartition) int16 {
 	return 0
 }
 
-// decideEnd handles EndTxn. With bump (version 5, KIP-890), the client gets a new epoch after every transaction.
+// decideEnd handles EndTxn. If bump is set (version 5, KIP-890), the client gets a new epoch after every transaction.
 func decideEnd(t *Txn, who Identity, commit, bump bool, fresh, now int64) decision {
 	if t == nil {
 		return refuse(protocol.InvalidProducerIDMapping)
@@ -169,7 +171,7 @@ func decideEnd(t *Txn, who Identity, commit, bump bool, fresh, now int64) decisi
 	retry := (t.Producer.ID == who.ID || rotated) && t.LastEpoch >= 0 && who.Epoch == t.LastEpoch
 	switch {
 	case t.preparing() && who == t.next():
-		return busy() // the producer has moved on, but the previous transaction is still completing
+		return busy() // the producer already uses its new identity, but the previous transaction is still completing
 	case who.ID != t.Producer.ID && !rotated:
 		return refuse(protocol.InvalidProducerIDMapping)
 	case retry && t.preparing():
@@ -186,8 +188,8 @@ func decideEnd(t *Txn, who Identity, commit, bump bool, fresh, now int64) decisi
 		case fresh < 0:
 			return decision{needID: true}
 		}
-		// The transaction timed out in the last usable epoch, and the abort took the reserved one, so the producer
-		// needs a new id.
+		// The transaction timed out in the last usable epoch, and the abort used the reserved epoch above it, so the
+		// producer needs a new id.
 		next := t.step(t.Status, now)
 		next.Producer = Identity{fresh, 0}
 		return decision{next: next, answer: next.Producer}
@@ -243,7 +245,7 @@ func decideEndOld(t *Txn, who Identity, commit bool, now int64) decision {
 	return decision{next: next, answer: who}
 }
 
-// next is the identity that the producer has after a Prepare.
+// next returns the identity that the producer has after PrepareCommit or PrepareAbort.
 func (t *Txn) next() Identity {
 	if t.NextProducerID >= 0 {
 		return Identity{t.NextProducerID, 0}
@@ -251,7 +253,7 @@ func (t *Txn) next() Identity {
 	return t.Producer
 }
 
-// complete returns the state that follows a Prepare once all markers are written.
+// complete returns the state that follows PrepareCommit or PrepareAbort once all markers are written.
 func (t *Txn) complete(now int64) *Txn {
 	next := t.step(CompleteAbort, now)
 	if t.Status == PrepareCommit {

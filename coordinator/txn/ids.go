@@ -20,7 +20,7 @@ type IDs struct {
 // blockTime bounds the wait for a block.
 const blockTime = 10 * time.Second
 
-// NewIDs returns an IDs that gets its blocks from more.
+// NewIDs returns an IDs that calls the function more to get each block of ids.
 func NewIDs(more func(context.Context) (first int64, count int, err error)) *IDs {
 	return &IDs{more: more}
 }

@@ -20,16 +20,16 @@ type ending struct {
 	done chan struct{}
 }
 
-// markerSender sends markers to the partition leaders, batched by broker. It retries each marker until it is written or
-// its topic is deleted. When a leadership ends, the next leader writes the remaining ones. mu guards the fields below
-// it.
+// markerSender sends markers to the partition leaders, batched by broker. It retries each marker until the marker is
+// written or its topic is deleted. If this broker stops being the coordinator, the next coordinator writes the
+// remaining markers. mu guards the fields below it.
 type markerSender struct {
 	c *Coordinator
 
 	mu     sync.Mutex
 	queues map[int32]*markerQueue // by broker; noLeader holds the markers that wait for a retry
 	count  int                    // markers that are queued or in flight
-	late   int                    // those among them whose first attempt failed
+	late   int                    // queued or in-flight markers whose first attempt failed
 
 	stopped bool // no new goroutines may start
 }
@@ -39,7 +39,7 @@ type markerQueue struct {
 	busy  int
 }
 
-// marker of one transaction in one partition.
+// marker is the commit or abort marker of one transaction in one partition.
 type marker struct {
 	e    *ending
 	p    TopicPartition
@@ -202,8 +202,8 @@ func (s *markerSender) send(node int32, ms []marker) {
 				"topic", m.p.Topic, "partition", m.p.Partition, "producer_id", m.e.txn.Producer.ID, "epoch", m.e.txn.Producer.Epoch)
 			s.doneLocked(m)
 		default:
-			// Retry. The leader has moved or is missing, or, with TRANSACTION_COORDINATOR_FENCED, this leadership is
-			// about to end.
+			// Retry. The partition's leader has moved or is missing. With TRANSACTION_COORDINATOR_FENCED, this broker
+			// is about to stop being the coordinator.
 			s.enqueueLocked(noLeader, m)
 		}
 	}

@@ -77,7 +77,7 @@ func decode(id string, b []byte) (*Txn, error) {
 	t := &Txn{ID: id, LastEpoch: -1, PrevProducerID: -1, NextProducerID: -1}
 	t.Producer = Identity{r.Int64(), r.Int16()}
 	t.TimeoutMillis, t.Status = r.Int32(), kmsg.TransactionState(r.Int8())
-	for range r.Array(flexible, 2) { // each topic has at least two lengths
+	for range r.Array(flexible, 2) { // each topic takes at least two bytes for its length fields
 		topic := string(r.String(flexible))
 		for range r.Array(flexible, 4) {
 			t.Partitions = append(t.Partitions, TopicPartition{topic, r.Int32()})

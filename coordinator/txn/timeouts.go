@@ -74,7 +74,8 @@ func (c *Coordinator) expireIDs() {
 	})
 }
 
-// sweep calls decide, with the id's lock held, for each id that find returns in each local leadership.
+// sweep calls find for each partition that this broker leads. For each id that find returns, it calls decide with the
+// id's lock held.
 func (c *Coordinator) sweep(find func(*Lead) []string, decide func(*Lead, *Txn) error) {
 	leads, _ := c.logs.Leads()
 	ctx, cancel := context.WithTimeout(c.ctx, sweepTime)

@@ -34,7 +34,7 @@ type Identity struct {
 // None stands for no producer identity.
 var None = Identity{ID: -1, Epoch: -1}
 
-// lastEpoch is the highest epoch that a client gets. The one above it is reserved for fencing.
+// lastEpoch is the highest epoch that a client gets. The epoch above it is reserved for fencing.
 const lastEpoch = math.MaxInt16 - 1
 
 // TopicPartition names a partition that a transaction has touched.
@@ -53,20 +53,20 @@ type Txn struct {
 	ID       string
 	Producer Identity
 	Status   Status
-	// LastEpoch is the previous epoch if the same producer received the current one, so that its retries are
-	// recognized. It is -1 if no older epoch is accepted.
+	// LastEpoch is the producer's previous epoch, which identifies its retries. It is set only if the same producer
+	// received the current epoch. It is -1 if no older epoch is accepted.
 	LastEpoch int16
-	// PrevProducerID is the producer id before the last step. NextProducerID replaces the id when the transaction that
-	// exhausted its epochs completes. Both are -1 if unset.
+	// PrevProducerID is the producer id before the last state change. NextProducerID is set when the producer id has
+	// run out of epochs, and replaces that id when the transaction completes. Both are -1 if unset.
 	PrevProducerID, NextProducerID int64
 	TimeoutMillis                  int32
 	Partitions                     []TopicPartition // sorted, without duplicates
 	Started, Updated               int64            // Started is -1 if there is no transaction
-	// Version is the transaction.version of the last step. In a Prepare, 2 (KIP-890) means that the markers have a
-	// higher epoch than the transaction's batches.
+	// Version is the transaction.version of the last state change. In PrepareCommit and PrepareAbort, version 2
+	// (KIP-890) means that the markers have a higher epoch than the transaction's batches.
 	Version int16
-	// Seen is a metadata version that contained all of Partitions. A partition that is missing from a later version was
-	// deleted, whereas one missing from an earlier version was not created yet.
+	// Seen is a metadata version that contained all of the transaction's partitions. If a partition is missing from a
+	// later version, it was deleted. If it is missing from an earlier version, it was not created yet.
 	Seen uint64
 }
 

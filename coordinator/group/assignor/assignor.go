@@ -19,13 +19,13 @@ type Partitions map[TopicID][]int32
 // Member is one member of the group as an assignor sees it.
 type Member struct {
 	ID string
-	// InstanceID identifies a static member, and is empty for a dynamic one. It determines the member's position in the
-	// order, so that a static member gets the same partitions when it returns with a new member id.
+	// InstanceID identifies a static member, and is empty for a dynamic member. Members are sorted by InstanceID, so
+	// that a static member gets the same partitions when it returns with a new member id.
 	InstanceID string
 	// Topics are the topics that the member is subscribed to, in any order. Topics that Spec.Topics lacks are ignored.
 	Topics []TopicID
-	// Current is the member's previous assignment. Partitions that it cannot keep are ignored: those of deleted or
-	// unsubscribed topics, and those that an earlier member also has.
+	// Current is the member's previous assignment. A partition in it is ignored if its topic was deleted or is no
+	// longer subscribed, or if a member that sorts earlier also has it.
 	Current Partitions
 }
 
@@ -58,7 +58,7 @@ type problem struct {
 	members []Member
 	topics  []TopicID
 	count   []int32 // partitions per topic
-	// subscribed has the topics of a member, subscribers the members of a topic, both ascending.
+	// subscribed lists each member's topics, and subscribers lists each topic's members. Both are in ascending order.
 	subscribed  [][]int
 	subscribers [][]int
 	// owner[topic][partition] is the member that has the partition, or -1.

@@ -4,8 +4,8 @@ import (
 	"slices"
 )
 
-// Range gives each subscriber of a topic an equal range of its partitions. If they do not divide evenly, some members
-// get one more.
+// Range gives each subscriber of a topic an equal range of its partitions. If the partitions do not divide evenly, some
+// members get one extra partition.
 //
 // Topics with the same subscribers and partition count are co-partitioned: one member has partition n of all of them. A
 // member keeps its current partitions up to its share, so after changes its partitions may no longer be contiguous.
@@ -32,7 +32,8 @@ func Range(spec Spec) Assignment {
 	return p.assignment()
 }
 
-// rangeOf assigns co-partitioned topics. The current owner of partition n is the member that has it in most of them.
+// rangeOf assigns co-partitioned topics. The member that has partition n in most of the topics counts as its current
+// owner.
 func (p *problem) rangeOf(topics []int) []int {
 	subscribers := p.subscribers[topics[0]]
 	owner := make([]int, p.count[topics[0]])

@@ -27,7 +27,8 @@ func Uniform(spec Spec) Assignment {
 
 type topicPartition struct{ topic, partition int }
 
-// held lists each member's partitions, interleaved by topic, so that truncating a list takes evenly from its topics.
+// held lists each member's partitions. The topics are interleaved, so that truncating a list removes partitions evenly
+// from all topics.
 func (p *problem) held() [][]topicPartition {
 	held := make([][]topicPartition, len(p.members))
 	rank := make(map[topicPartition]int)
@@ -56,12 +57,12 @@ func (p *problem) uniformSame() {
 	for _, n := range p.count {
 		total += int(n)
 	}
-	share, extra := total/len(p.members), total%len(p.members) // extra: how many members have one more
+	share, extra := total/len(p.members), total%len(p.members) // extra is the number of members that get one more partition
 	quota := make([]int, len(p.members))
 	held := p.held()
 	for m := range held {
 		quota[m] = share
-		// Giving the extra partitions to members that already have more minimizes the moves.
+		// Give the extra partitions to members that already exceed their share, which minimizes the moves.
 		if len(held[m]) > share && extra > 0 {
 			quota[m]++
 			extra--
@@ -98,7 +99,8 @@ func (p *problem) uniformSame() {
 type mixed struct {
 	*problem
 	load []int
-	// has holds each member's partitions by topic. Newly assigned ones are last, so they are the first to move again.
+	// has holds each member's partitions by topic. Newly assigned partitions are at the end, so they are the first to
+	// move again.
 	has []map[int][]int
 }
 
@@ -145,11 +147,11 @@ func (x *mixed) pass(from, to, topic int) {
 	x.give(to, topic, partition)
 }
 
-// balance moves partitions until no member can pass one, along any chain, to a member with at least two fewer. It
-// terminates because each move reduces the sum of the squared loads.
+// balance moves partitions until no member can pass a partition, directly or along a chain of members, to a member with
+// at least two fewer partitions. It terminates because each move reduces the sum of the squared loads.
 func (x *mixed) balance() {
-	// A member is settled if no chain from it improves the balance. Its load is at most one below that of any unsettled
-	// member, so no chain through it helps either.
+	// A member is settled if no chain that starts at it improves the balance. A settled member has at most one
+	// partition fewer than any unsettled member, so a chain that passes through it cannot help either.
 	settled := make([]bool, len(x.members))
 	for {
 		from := -1
@@ -176,8 +178,8 @@ func (x *mixed) balance() {
 
 type step struct{ from, to, topic int }
 
-// path finds the shortest chain, avoiding settled members, to a member with at least two partitions fewer than from. If
-// there is none, it returns nil and all the members that it reached.
+// path finds the shortest chain from the member `from` to a member with at least two partitions fewer, avoiding settled
+// members. If there is no such chain, it returns nil and all the members that it reached.
 func (x *mixed) path(from int, settled []bool) (path []step, reached []int) {
 	came := map[int]step{from: {from: -1}}
 	topics := make(map[int]bool)
