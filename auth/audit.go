@@ -61,8 +61,8 @@ func (g *Guard) Check(id Identity, api string, op kmsg.ACLOperation, t kmsg.ACLR
 }
 
 // CheckAny is like Authorize, but any one of the permissions is enough. The last permission must be for the resource
-// that the request names. A deny rule on that resource overrides the other permissions, and a denial is logged for that
-// resource.
+// that the request names, and a denial is logged for that resource. A deny rule on it overrides the other permissions,
+// unless the resource is the cluster.
 func (g *Guard) CheckAny(id Identity, api string, rights ...Right) bool {
 	if !g.Checks(id) {
 		return true

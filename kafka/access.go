@@ -31,7 +31,8 @@ type accessCheck struct {
 	s   *Server
 	r   *requestContext
 	req kmsg.Request
-	// done means that the handler is skipped. The response is then refusal, or else an empty one, as edited by after.
+	// done means that the handler is skipped. The client then gets q.refusal, or an empty response if that is nil. In
+	// either case, the functions in q.after edit the response.
 	done    bool
 	refusal kmsg.Response
 	after   []func(kmsg.Response)
@@ -77,7 +78,7 @@ func (q *accessCheck) may(op kmsg.ACLOperation, t kmsg.ACLResourceType, name str
 	return q.s.guard.Check(q.r.identity, kmsg.NameForKey(q.req.Key()), op, t, name)
 }
 
-// codeFor is like may, but returns 0 or the authorization error code.
+// codeFor is like q.may, but returns 0 or the authorization error code.
 func (q *accessCheck) codeFor(op kmsg.ACLOperation, t kmsg.ACLResourceType, name string) int16 {
 	if q.may(op, t, name) {
 		return 0
@@ -85,7 +86,7 @@ func (q *accessCheck) codeFor(op kmsg.ACLOperation, t kmsg.ACLResourceType, name
 	return authorizationFailed(t)
 }
 
-// mayAny is like may, but any one of the permissions is enough.
+// mayAny is like q.may, but any one of the permissions is enough.
 func (q *accessCheck) mayAny(rights ...auth.Right) bool {
 	return q.s.guard.CheckAny(q.r.identity, kmsg.NameForKey(q.req.Key()), rights...)
 }
@@ -101,9 +102,10 @@ func (q *accessCheck) refuse(code int16) {
 	q.done, q.after, q.refusal = true, nil, errorResponse(q.req, code)
 }
 
-// filterList removes the entries for which code returns an error from the request's field named list, and arranges for
-// the response's field named into to report them. If no entry remains, the handler is skipped, because an empty list
-// may mean "all".
+// filterList removes unauthorized entries from a list in the request, and later adds their errors to a list in the
+// response. The arguments `list` and `into` are the names of these two fields. The function code returns an entry's
+// error code, or 0 to keep the entry. If no entry remains, the handler is skipped, because an empty list may mean
+// "all".
 func (q *accessCheck) filterList(list, into string, code func(entry reflect.Value) int16) {
 	all := reflect.ValueOf(q.req).Elem().FieldByName(list)
 	kept, refused := q.split(all, code)
@@ -135,7 +137,8 @@ func (q *accessCheck) split(all reflect.Value, code func(reflect.Value) int16) (
 	return kept, refused
 }
 
-// topicName returns the topic's name from an entry that has the name or, in newer versions, its ID. It returns false if no topic has the ID.
+// topicName returns the name of the topic that a request entry identifies by name or, in newer versions, by ID. It
+// returns false if no topic has the ID.
 func (q *accessCheck) topicName(entry reflect.Value) (name string, known bool) {
 	if id := entry.FieldByName("TopicID"); id.IsValid() {
 		if id := meta.TopicID(id.Interface().([16]byte)); id != (meta.TopicID{}) {
@@ -209,7 +212,7 @@ func echoFields(r refusedEntry, to reflect.Value) {
 	for _, name := range identifying {
 		from, field := r.entry.FieldByName(name), to.FieldByName(name)
 		if name == "Name" && !field.IsValid() {
-			field = to.FieldByName("User") // SCRAM credentials
+			field = to.FieldByName("User") // responses about SCRAM credentials call this field User
 		}
 		switch {
 		case !from.IsValid() || !field.IsValid():

@@ -11,8 +11,8 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// change describes the audit log entries of an API. list names the response field that has an entry for each changed
-// resource. If list is empty, the whole request is one change.
+// change describes the audit log entries of an API. The field list names the response field that has an entry for each
+// changed resource. If it is empty, the whole request is logged as one change.
 type change struct{ did, list string }
 
 // changes lists the audited APIs. The ACL and user handlers write their own, more detailed entries.
@@ -68,8 +68,8 @@ func (s *Server) audit(r *requestContext, req kmsg.Request, resp kmsg.Response) 
 	}
 }
 
-// succeeded reports whether a part of a response has no error and, if it lists topics or partitions, at least one of
-// those succeeded.
+// succeeded reports whether a part of a response has no error. If the part lists topics or partitions, at least one of
+// them must also have succeeded.
 func succeeded(v reflect.Value) bool {
 	if code := v.FieldByName("ErrorCode"); code.IsValid() && code.Int() != 0 {
 		return false

@@ -22,9 +22,9 @@ const amqpHeader = "amqp"
 // minInspectBytes is the decompressed record size that can always be inspected, even if max.message.bytes is lower.
 const minInspectBytes = 17 << 20
 
-// checkMessages checks the records of a batch as AMQP consumers will see them. A record must not claim another user's
-// user_id, or have a routing key that would dead-letter it to a queue that the client is denied. The batch is read only
-// if one of these checks applies to the client.
+// checkMessages checks the records of a batch as AMQP consumers will see them. A record must not have another user's
+// name in user_id. Its routing key must not dead-letter it to a queue on which the client is denied Write. The batch is
+// decoded only if one of these checks applies to the client.
 func (s *Server) checkMessages(id auth.Identity, t *meta.Topic, tc *config.Topic, batch record.Batch, hasAMQPHeader bool) error {
 	claims, routes := hasAMQPHeader && !s.guard.MayCopy(id), s.guard.ChecksRecords(id, t)
 	if !claims && !routes {
@@ -54,8 +54,8 @@ func (s *Server) checkMessages(id auth.Identity, t *meta.Topic, tc *config.Topic
 
 var errDeniedTarget = errors.New("the queue can pass the record on to a topic that the client is denied")
 
-// checkShadowing rejects a queue or stream with the AMQP name of an existing topic, because it would receive that
-// topic's messages.
+// checkShadowing rejects a new queue or stream if AMQP clients already use its name for an existing topic. The queue
+// would otherwise receive the messages that are meant for that topic.
 func checkShadowing(img *meta.Image, spec *cluster.TopicSpec) error {
 	q, _ := meta.ParseQueue(spec.Name, spec.Configs) // a malformed setting is refused when the topic is created
 	if q == nil {

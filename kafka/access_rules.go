@@ -87,8 +87,9 @@ func (q *accessCheck) mayDeclare(t kmsg.CreateTopicsRequestTopic) bool {
 // privilegeSettings are the settings with which a user could grant themselves all permissions.
 var privilegeSettings = []string{"super.users", "allow.everyone.if.no.acl.found", "balsa.authorizer.dry.run"}
 
-// checkPrivilegeSettings requires Alter on the cluster, like an ACL change, for changes to privilegeSettings. That
-// includes an AlterConfigs request that would remove them by not naming them.
+// checkPrivilegeSettings requires Alter on the cluster for changes to privilegeSettings, as for a change of ACLs. An
+// AlterConfigs request replaces all settings, so it also counts as a change if it omits a privilege setting that is
+// currently set.
 func checkPrivilegeSettings(q *accessCheck) {
 	_, replaces := q.req.(*kmsg.AlterConfigsRequest)
 	q.filterList("Resources", "Resources", func(entry reflect.Value) int16 {
@@ -106,8 +107,8 @@ func checkPrivilegeSettings(q *accessCheck) {
 	})
 }
 
-// hasPrivilegeSettings reports whether any of privilegeSettings is set for a broker or, if broker is empty, for the
-// cluster.
+// hasPrivilegeSettings reports whether any of privilegeSettings is set for a broker. An empty broker id means the
+// cluster-wide settings.
 func (s *Server) hasPrivilegeSettings(broker string) bool {
 	img := s.image()
 	set := img.ClusterConfig
@@ -178,7 +179,8 @@ func checkInitProducerID(q *accessCheck) {
 	}
 }
 
-// checkAddPartitions authorizes all partitions of a request or none. Versions 4 and later are inter-broker requests.
+// checkAddPartitions rejects all partitions of a request if any of them is not authorized. Versions 4 and later are
+// inter-broker requests.
 func checkAddPartitions(q *accessCheck) {
 	req := q.req.(*kmsg.AddPartitionsToTxnRequest)
 	if req.Version >= 4 {

@@ -142,7 +142,7 @@ func onTxn(op kmsg.ACLOperation) accessRule {
 	return onOne("TransactionalID", "transactional id", aTxn, op)
 }
 
-// onNamed requires op on each resource in a list of names.
+// onNamed requires op on each resource in a list of names. For the arguments `list` and `into`, see filterList.
 func onNamed(list, into string, t kmsg.ACLResourceType, op kmsg.ACLOperation) accessRule {
 	what := map[kmsg.ACLResourceType]string{aGroup: "group", aTxn: "transactional id"}[t]
 	return accessRule{opName(op) + " on each " + what, func(q *accessCheck) {
@@ -152,8 +152,8 @@ func onNamed(list, into string, t kmsg.ACLResourceType, op kmsg.ACLOperation) ac
 	}}
 }
 
-// onTopics requires op on each topic, or else one of the permissions in or. It also checks topics that do not exist,
-// unless they are requested by ID.
+// onTopics requires op on each topic. Any of the permissions in the argument `or` is accepted instead. Topics that do
+// not exist are checked too, unless they are requested by ID.
 func onTopics(op kmsg.ACLOperation, or ...auth.Right) accessRule {
 	return accessRule{opName(op) + " on each topic", func(q *accessCheck) {
 		q.filterList("Topics", "Topics", func(entry reflect.Value) int16 {

@@ -31,7 +31,7 @@ func newACLFilter(f kmsg.DeleteACLsRequestFilter) (aclFilter, error) {
 		return aclFilter{}, apiError(protocol.InvalidRequest, "Unknown entryFilter: the operation or the permission is unknown.")
 	}
 	if f.ResourceName != nil {
-		f.ResourceName = new(detach(*f.ResourceName)) // it outlives the request frame
+		f.ResourceName = new(detach(*f.ResourceName)) // copy the name, because it outlives the request frame
 	}
 	if f.Host != nil {
 		f.Host = new(auth.NormalHost(*f.Host))

@@ -152,7 +152,7 @@ type deletion struct {
 	acls    *meta.ACLs
 	claimed map[meta.ACL]bool
 	all     []meta.ACL
-	walks   int // filters without a name, which scan all ACLs
+	walks   int // the number of filters without a name; each of them scans all ACLs
 }
 
 // maxWalks bounds the filters without a name in one request.
@@ -208,9 +208,9 @@ func (s *Server) logACLs(r *requestContext, api, done string, rules []meta.ACL) 
 	}
 }
 
-// withoutLevel reports an error caused by a low feature level as SECURITY_DISABLED if there is no authorizer. Clients
-// tolerate that code, which they also received before the upgrade. The message still names the command that raises the
-// level.
+// withoutLevel converts the error for a cluster whose feature level is too low for ACLs. If there is no authorizer, it
+// returns SECURITY_DISABLED, which clients tolerate and also received before the upgrade. The message still names the
+// command that raises the level.
 func (s *Server) withoutLevel(err error) error {
 	if disabled := s.withoutACLs(); disabled != nil && s.node.Image().NeedsSecurityLevel() != nil {
 		return apiError(protocol.SecurityDisabled, disabled.Error()+". "+err.Error())

@@ -19,7 +19,7 @@ const offsetsTopic = group.Topic
 func handleAddOffsetsToTxn(s *Server, r *requestContext, req *kmsg.AddOffsetsToTxnRequest, resp *kmsg.AddOffsetsToTxnResponse) {
 	part, ok := s.offsetsPartition(req.Group)
 	if !ok && req.Group != "" && s.txn != nil {
-		_, _ = s.groups.Find(r.ctx, req.Group) // only to create the topic; it needs no leader yet
+		_, _ = s.groups.Find(r.ctx, req.Group) // called only to create the topic, so a missing leader does not matter
 		part, ok = s.offsetsPartition(req.Group)
 	}
 	switch {

@@ -15,8 +15,8 @@ import (
 // the node.
 
 const (
-	// defaultAdminTimeout replaces a timeout_ms of zero or less. An immediate response would be useless, because a
-	// topic is usable only once its partitions have leaders, and clients that send 0 have no preference.
+	// defaultAdminTimeout replaces a timeout_ms of zero or less. Clients that send 0 have no preference. Responding
+	// immediately would be useless, because a new topic is usable only once its partitions have leaders.
 	defaultAdminTimeout = 30 * time.Second
 	// maxAdminTimeout bounds how long a request may hold its connection.
 	maxAdminTimeout = 5 * time.Minute

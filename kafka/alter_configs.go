@@ -95,7 +95,7 @@ type target struct {
 	together func(next map[string]string, changed func(name string) bool) error
 }
 
-// alter validates and applies the change that want computes.
+// alter validates and applies a change to a resource's settings. The function want computes the change.
 func (s *Server) alter(ctx context.Context, res resource, twice, validateOnly, replaceAll bool, want func(target) (map[string]*string, error)) error {
 	if twice {
 		return apiError(protocol.InvalidRequest, "Each resource must appear at most once.")

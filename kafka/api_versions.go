@@ -31,7 +31,7 @@ func handleAPIVersions(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Re
 		resp.ErrorCode, resp.ApiKeys = protocol.InvalidRequest, nil
 		return resp, nil
 	}
-	// A client of the local socket deliberately uses it for every broker.
+	// A client of the local socket deliberately sends the requests for every broker there, so it is not misrouted.
 	if code := s.misrouted(req); code != 0 && r.listener != LocalListener {
 		resp.ErrorCode, resp.ApiKeys = code, nil
 		return resp, nil

@@ -29,8 +29,8 @@ type requestContext struct {
 	throttle time.Duration
 }
 
-// apiHandler serves one API in versions min to max. A connection's requests are handled one at a time, in order, except
-// that Produce starts as soon as it is read.
+// apiHandler serves one API, from version min to version max. A connection's requests are handled one at a time, in
+// order, except that a Produce request starts as soon as it is read.
 type apiHandler struct {
 	key, min, max int16
 	// handle serves a request. If it returns nil and no error, no response is sent. An error is logged and closes the
@@ -46,7 +46,7 @@ type apiHandler struct {
 
 type handler func(s *Server, r *requestContext, req kmsg.Request) (kmsg.Response, error)
 
-// typed turns a function that fills in an API's empty response into a handler.
+// typed builds a handler from a function that fills in an API's empty response.
 func typed[Req kmsg.Request, Resp kmsg.Response](fill func(*Server, *requestContext, Req, Resp)) handler {
 	return func(s *Server, r *requestContext, req kmsg.Request) (kmsg.Response, error) {
 		resp := req.ResponseKind().(Resp)
@@ -58,8 +58,8 @@ func typed[Req kmsg.Request, Resp kmsg.Response](fill func(*Server, *requestCont
 const (
 	// defaultMaxBytes limits a request that carries no records.
 	defaultMaxBytes = 512 << 10
-	// decodedFactor multiplies such a request's size when it is charged to the memory budget, because a few bytes can
-	// declare an array that decodes to that many times more.
+	// decodedFactor multiplies the size of a request without records when it is charged to the memory budget. A few
+	// encoded bytes can declare an array that takes this many times more memory when decoded.
 	decodedFactor = 64
 )
 
@@ -73,7 +73,7 @@ var dataAPIs = []apiHandler{
 	{key: protocol.ListOffsets, handle: typed(handleListOffsets), maxBytes: 4 << 20}, // tools name every partition
 	{key: protocol.Metadata, handle: withOperations(typed(handleMetadata))},
 	{key: protocol.ApiVersions, handle: handleAPIVersions},
-	{key: protocol.SaslHandshake, handle: refuseLogin}, // expected logins are in login.go
+	{key: protocol.SaslHandshake, handle: refuseLogin}, // login.go handles the SASL requests that arrive when expected
 	{key: protocol.SaslAuthenticate, handle: refuseLogin},
 	{key: protocol.DeleteRecords, handle: typed(handleDeleteRecords)},
 	{key: protocol.InitProducerID, handle: typed(handleInitProducerID)},

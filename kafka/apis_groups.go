@@ -9,19 +9,19 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// groupAPIs are the APIs of consumer groups and committed offsets. Those that do more than call the coordinator have
-// their own files.
+// groupAPIs are the APIs of consumer groups and committed offsets. A handler that does more than call the coordinator
+// has its own file.
 var groupAPIs = []apiHandler{
 	// From version 10 on the topics are named by ID. A commit is as durable as any record.
 	{key: protocol.OffsetCommit, handle: byGroups((*group.Coordinator).OffsetCommit), maxBytes: 1 << 20},
 	{key: protocol.OffsetFetch, handle: handleOffsetFetch},
 	{key: protocol.FindCoordinator, handle: typed(handleFindCoordinator)},
-	{key: protocol.JoinGroup, handle: handleJoinGroup, maxBytes: 2 << 20}, // a member names its topics several times
+	{key: protocol.JoinGroup, handle: handleJoinGroup, maxBytes: 2 << 20}, // a member repeats its topic list for each protocol
 	{key: protocol.Heartbeat, handle: byGroups((*group.Coordinator).Heartbeat)},
 	{key: protocol.LeaveGroup, handle: byGroups((*group.Coordinator).LeaveGroup)},
 	{key: protocol.SyncGroup, handle: handleSyncGroup, maxBytes: 4 << 20}, // the leader sends all members' assignments
-	// Up to version 4 the client has added the group to the transaction (AddOffsetsToTxn), and the coordinator verifies that. From
-	// version 5 on (KIP-890) the coordinator adds it.
+	// Up to version 4, the client first adds the group to the transaction (AddOffsetsToTxn), and the coordinator only
+	// verifies that it did. From version 5 (KIP-890), the coordinator adds the group itself.
 	{key: protocol.TxnOffsetCommit, handle: byGroups((*group.Coordinator).TxnOffsetCommit), maxBytes: 1 << 20},
 	{key: protocol.DescribeGroups, handle: withOperations(handleDescribeGroups)},
 	// ListGroups names the groups that this broker coordinates. Clients ask every broker.

@@ -11,11 +11,11 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// A request passes through two memory budgets. While it is arriving, the client controls how long that takes, so it
-// uses the budget for partial input, which evicts stalled clients. Only a complete request is charged to
-// queued.max.request.bytes, for which other clients wait.
+// A request passes through two memory budgets. While the request is arriving, the client controls how long that takes,
+// so the request uses the budget for partial input, which disconnects stalled clients. Only a complete request is
+// charged to queued.max.request.bytes, because other clients have to wait when that budget is full.
 
-// firstStep is the memory with which a large frame starts when the budget for partial input is tight.
+// firstStep is the initial buffer size for a large frame when the budget for partial input has little room.
 const firstStep = 2 * readBuffer
 
 // progressReader reports received bytes to the connection's memory account.
@@ -27,15 +27,17 @@ func (r progressReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// receive reads the frame of a request, and charges cost to the request's budget. After an error nothing is charged.
+// receive reads the frame of a request, and charges cost bytes to the request's budget. After an error nothing is
+// charged.
 func (k *conn) receive(r *request, size int, cost int64, afterClose bool) (*protocol.Frame, error) {
-	// A declared length alone must not take memory from other clients, so wait for all of a small frame or the start of
-	// a large one.
+	// A client must not be able to reserve memory just by declaring a length, so first wait for all of a small frame or
+	// the start of a large frame.
 	if _, err := k.br.Peek(min(size, readBuffer)); err != nil {
 		return nil, err
 	}
 	if size <= readBuffer {
-		// Read these requests ahead, so that they are handled even if the client disconnects meanwhile.
+		// Read the requests in completeAfterClose without waiting for earlier requests, so that they are handled even
+		// if the client disconnects meanwhile.
 		readAhead := afterClose && size <= smallRequestCost/32 && r.budget.TryAcquire(cost)
 		if !readAhead {
 			if err := k.charge(r.budget, cost); err != nil {
@@ -61,7 +63,8 @@ func (k *conn) receive(r *request, size int, cost int64, afterClose bool) (*prot
 	return frame, err
 }
 
-// chargeArrived charges a complete frame, which still holds memory of the budget for partial input.
+// chargeArrived charges a fully received frame to a request budget. Meanwhile the frame still counts against the budget
+// for partial input.
 func (k *conn) chargeArrived(budget *semaphore.Weighted, cost int64) error {
 	if budget.TryAcquire(cost) {
 		return nil
@@ -74,9 +77,9 @@ func (k *conn) chargeArrived(budget *semaphore.Weighted, cost int64) error {
 	return nil
 }
 
-// readLarge reads a frame that does not fit the connection's buffer. The caller must release taken bytes from the
-// connection's account, even after an error. If the budget has plenty of room, a frame of normal size is allocated at
-// once. Otherwise the buffer grows as data arrives.
+// readLarge reads a frame that does not fit the connection's buffer. The result taken is the number of bytes that the
+// caller must release from the connection's memory account, even after an error. If the budget has plenty of room, a
+// frame of normal size is allocated at once. Otherwise the buffer grows as data arrives.
 func (k *conn) readLarge(size int) (frame *protocol.Frame, taken int, err error) {
 	memory := k.link.Memory
 	memory.Expect(size)
@@ -94,15 +97,15 @@ func (k *conn) readLarge(size int) (frame *protocol.Frame, taken int, err error)
 			return err
 		}
 		taken = capacity
-		return k.allowTimeFor(size) // the wait for memory must not count against the client
+		return k.allowTimeFor(size) // restart the timeout, because the wait for memory is not the client's fault
 	})
 	return frame, taken, err
 }
 
-// allowTimeFor gives the client time to send a frame. It fails if the connection is stopping.
+// allowTimeFor sets the read deadline for a frame of the given size. It fails if the connection is stopping.
 func (k *conn) allowTimeFor(size int) error {
 	_ = k.nc.SetReadDeadline(time.Now().Add(frameTime + time.Duration(size>>20)*time.Second))
-	if k.stopping() { // checked after the deadline was set, because stopReading sets its own
+	if k.stopping() { // must follow SetReadDeadline, which could overwrite the deadline of stopReading
 		return net.ErrClosed
 	}
 	return nil

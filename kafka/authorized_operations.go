@@ -31,8 +31,8 @@ func withOperations(handle handler) handler {
 	}
 }
 
-// operations returns the subset of all that the client may perform on a resource. For the cluster, it returns none
-// unless the client has Describe.
+// operations returns the operations that the client may perform on a resource, out of those in the argument `all`. For
+// the cluster, it returns none unless the client has Describe.
 func (s *Server) operations(r *requestContext, t kmsg.ACLResourceType, name string, all auth.Operations) int32 {
 	allowed := s.guard.Allowed(r.identity, t, name)
 	if t == aCluster && !allowed.Has(opDescribe) {
@@ -54,7 +54,7 @@ func (s *Server) addOperations(r *requestContext, req kmsg.Request, resp kmsg.Re
 				t.AuthorizedOperations = s.operations(r, aTopic, *t.Topic, topicOperations)
 			}
 		}
-	case *kmsg.DescribeTopicPartitionsResponse: // always, as in Kafka
+	case *kmsg.DescribeTopicPartitionsResponse: // as in Kafka, this API always includes the operations
 		for i := range resp.Topics {
 			if t := &resp.Topics[i]; t.ErrorCode == 0 {
 				t.AuthorizedOperations = s.operations(r, aTopic, *t.Topic, topicOperations)

@@ -28,9 +28,9 @@ const (
 	readBuffer        = 16 << 10 // per connection, even if idle
 	flushAt           = 64 << 10
 	maxRetainedBuffer = 128 << 10        // largest response buffer that a connection keeps
-	frameTime         = 30 * time.Second // to receive a frame after its length, plus a second per MiB
-	writeTime         = 30 * time.Second // for a client to read one chunk of a response
-	smallRequestCost  = 32 << 10         // requests up to this cost never wait for earlier ones; see charge
+	frameTime         = 30 * time.Second // time to receive a frame after its length prefix; one second per MiB is added
+	writeTime         = 30 * time.Second // time for a client to read one chunk of a response
+	smallRequestCost  = 32 << 10         // requests up to this cost do not wait for earlier requests; see conn.charge
 )
 
 // conn is one client connection. Its reader goroutine decodes frames and starts Produce requests. Its writer goroutine
@@ -40,7 +40,7 @@ type conn struct {
 	s        *Server
 	link     *listener.Conn
 	socket   net.Conn // any goroutine may close it or interrupt a read
-	nc       net.Conn // socket, or its TLS wrapper; only for the reader and the writer
+	nc       net.Conn // k.socket or its TLS wrapper; used only by the reader and the writer
 	listener string
 	identity auth.Identity // constant once requests are being read
 	session  session
@@ -83,7 +83,7 @@ type request struct {
 	start     time.Time         // when it was fully read
 	produce   *produceCall      // set for Produce
 	sender    *partition.Sender // identifies the connection to partitions
-	barrier   chan struct{}     // set for a barrier, which the writer closes after all earlier responses
+	barrier   chan struct{}     // if set, this is no real request; the writer closes the channel after all earlier responses
 	work      time.Duration     // the reader's time spent on a Produce; measured only with quotas
 	// unsupported marks an ApiVersions request of an unknown version.
 	unsupported bool
@@ -143,7 +143,7 @@ func (k *conn) logClientError(err error) {
 		return
 	case errors.Is(err, protocol.ErrSpeaksTLS):
 		k.s.guard.Refused(k.nc.RemoteAddr(), k.listener, err)
-	case !errors.Is(err, auth.ErrLogin) && !errors.Is(err, listener.ErrEvicted): // the guard has logged those
+	case !errors.Is(err, auth.ErrLogin) && !errors.Is(err, listener.ErrEvicted): // these errors are already logged
 		k.log.Warn("closing the connection", "err", err)
 	}
 	k.s.m.malformed.Inc()
@@ -174,7 +174,7 @@ func (k *conn) setUp() (err error) {
 	if closed := k.link.EndLogin(); closed != nil {
 		err = closed
 	}
-	if err != nil && !errors.Is(err, auth.ErrLogin) && !errors.Is(err, auth.ErrMechanism) { // the guard has logged those
+	if err != nil && !errors.Is(err, auth.ErrLogin) && !errors.Is(err, auth.ErrMechanism) { // the guard has already logged these errors
 		k.s.guard.Refused(k.nc.RemoteAddr(), k.listener, err)
 	}
 	return err
@@ -226,7 +226,8 @@ func (k *conn) read() (err error) {
 		if r.produce == nil {
 			k.nonProduce.Add(1)
 		}
-		select { // even if the client has disconnected; see completeAfterClose
+		// Queue the request even if the client has disconnected; see completeAfterClose.
+		select {
 		case k.queue <- r:
 		case <-k.s.ctx.Done():
 			k.finish(r, false)
@@ -350,8 +351,8 @@ func (k *conn) readRequest() (*request, error) {
 }
 
 // charge takes n bytes from one of the server's budgets. While it waits for room, nothing is read from this client. A
-// large request first waits until only Produce requests precede it on the connection. Otherwise it would hold memory
-// that all clients need for as long as the client lets an earlier Fetch wait.
+// large request first waits until the connection's earlier requests, except Produce, are answered. Otherwise it could
+// wait behind a long Fetch while holding memory that all clients need.
 func (k *conn) charge(budget *semaphore.Weighted, n int64) error {
 	if (n <= smallRequestCost || k.nonProduce.Load() == 0) && budget.TryAcquire(n) {
 		return nil
@@ -366,7 +367,7 @@ func (k *conn) charge(budget *semaphore.Weighted, n int64) error {
 	if err := budget.Acquire(k.s.ctx, n); err != nil {
 		return context.Canceled
 	}
-	// The wait for memory must not count against the client.
+	// Restart the read timeout, because the wait for memory is not the client's fault.
 	if k.allowTimeFor(int(n)) != nil {
 		budget.Release(n)
 		return context.Canceled
@@ -374,8 +375,8 @@ func (k *conn) charge(budget *semaphore.Weighted, n int64) error {
 	return nil
 }
 
-// finish releases the request's budget. If reuse is true, nothing references the frame any more, and it returns to the
-// pool.
+// finish releases the request's budget. If reuse is true, nothing references the frame any more, and the frame is
+// returned to the pool.
 func (k *conn) finish(r *request, reuse bool) {
 	if r.frame != nil && reuse {
 		r.frame.Release()
@@ -422,8 +423,8 @@ func (k *conn) write() {
 			close(r.barrier)
 			continue
 		}
-		// Respond even while the connection is muted. A later Produce may already be in the log, and delaying its
-		// response would hold its memory and make the client resend it.
+		// Respond even while the connection is throttled (muted). A later Produce may already be in the log. Delaying
+		// its response would hold its memory and make the client resend it.
 		k.handle(r)
 		if len(k.queue) == 0 || len(k.out) >= flushAt {
 			k.flush()
@@ -441,15 +442,15 @@ func (k *conn) write() {
 
 // completeAfterClose lists the requests that some clients send just before disconnecting, without waiting for the
 // response. As in Kafka, they are still handled; otherwise a departed member would keep its partitions until its
-// session timed out. The value is the maximum age of such a request, because the client may since have sent a newer one
-// on another connection.
+// session timed out. The value is the maximum age at which such a request is handled, because the client may since have
+// sent a newer request on another connection.
 var completeAfterClose = map[kmsg.Key]time.Duration{
 	kmsg.LeaveGroup: time.Minute, kmsg.ConsumerGroupHeartbeat: time.Minute, kmsg.ShareGroupHeartbeat: time.Minute,
 	kmsg.ShareAcknowledge: time.Minute,
 	kmsg.OffsetCommit:     time.Second, kmsg.TxnOffsetCommit: time.Second, kmsg.EndTxn: time.Second,
 }
 
-// afterCloseTimeout limits the handling of those requests.
+// afterCloseTimeout limits the time for handling a request that completeAfterClose lists.
 const afterCloseTimeout = 30 * time.Second
 
 // handle serves one request, and buffers its response in k.out or sends it.

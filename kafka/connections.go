@@ -72,7 +72,7 @@ func loadText(p *atomic.Pointer[string]) string {
 // clientList holds the connections of authenticated Kafka clients, for operators. The zero value is empty.
 type clientList struct {
 	mu    sync.Mutex           // guards conns and local
-	conns map[*conn]ClientInfo // the fields that never change
+	conns map[*conn]ClientInfo // only the fields of ClientInfo that never change
 	local int                  // numbers the connections to the local socket, which have no address
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 func handleConsumerGroupHeartbeat(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	id := r.identity // the group retains Sees, which must not reference the request
+	id := r.identity // copied, because the group retains the function Sees, which must not reference the request
 	client := group.Client{ID: r.clientID, Host: "/" + id.Host, Sees: func(topic string) bool { return s.guard.Allows(id, opDescribe, aTopic, topic) }}
 	return s.groups.ConsumerGroupHeartbeat(r.ctx, client, kreq.(*kmsg.ConsumerGroupHeartbeatRequest)), nil
 }

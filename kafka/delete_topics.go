@@ -88,7 +88,7 @@ func handleDeleteTopics(s *Server, r *requestContext, req *kmsg.DeleteTopicsRequ
 		rt := &resp.Topics[at[i]]
 		rt.ErrorCode, rt.ErrorMessage = adminError(err)
 		if rt.ErrorCode == protocol.UnknownTopicID && asked[at[i]].Topic != nil {
-			rt.ErrorCode = protocol.UnknownTopicOrPartition // deleted meanwhile
+			rt.ErrorCode = protocol.UnknownTopicOrPartition // the topic was deleted meanwhile
 		}
 	}
 }

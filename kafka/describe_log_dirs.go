@@ -62,7 +62,8 @@ func handleDescribeLogDirs(s *Server, _ *requestContext, req *kmsg.DescribeLogDi
 	resp.Dirs = append(resp.Dirs, dir)
 }
 
-// addReplicas appends the topic's wanted replicas that are open on this broker. A nil wanted selects all.
+// addReplicas appends the topic's replicas that are open on this broker. If the map wanted is not nil, only the
+// partitions in it are included.
 func (s *Server) addReplicas(to []kmsg.DescribeLogDirsResponseDirTopic, t *meta.Topic, wanted map[int32]bool) []kmsg.DescribeLogDirsResponseDirTopic {
 	rt := kmsg.NewDescribeLogDirsResponseDirTopic()
 	rt.Topic = t.Name

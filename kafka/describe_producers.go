@@ -34,7 +34,7 @@ func handleDescribeProducers(s *Server, _ *requestContext, req *kmsg.DescribePro
 				s.m.failed(op.ErrorCode)
 				continue
 			}
-			err := partition.ErrNotLeader // unless this broker has a replica
+			err := partition.ErrNotLeader // the error if this broker has no replica
 			if p, ok := s.node.Partition(t.ID, number); ok {
 				states, serr := p.Producers()
 				err = serr

@@ -40,7 +40,7 @@ func (s *Server) describeTopicPartitions(r *requestContext, req *kmsg.DescribeTo
 	var names []string
 	if len(req.Topics) == 0 {
 		names = slices.Sorted(maps.Keys(img.Topics))
-		if !s.guard.Everything(r.identity) { // filter before paging, so that pages are full and the cursor reveals no topic
+		if !s.guard.Everything(r.identity) { // filter before paging, so that pages are full and the cursor reveals no hidden topic
 			names = slices.DeleteFunc(names, func(name string) bool { return !s.guard.Allows(r.identity, opDescribe, aTopic, name) })
 		}
 	} else {

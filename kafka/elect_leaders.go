@@ -22,8 +22,8 @@ import (
 
 const uncleanElection = 1
 
-// leaderChangeWait is how long an election waits for a leader change to reach this broker. A partition that still has
-// no leader afterwards has lost its majority.
+// leaderChangeWait is how long an election waits for this broker to learn of a leader change. If a partition still has
+// no leader afterwards, a majority of its replicas is lost.
 const leaderChangeWait = 2 * time.Second
 
 // election is one partition of a request.
@@ -81,8 +81,8 @@ func handleElectLeaders(s *Server, r *requestContext, req *kmsg.ElectLeadersRequ
 	}
 }
 
-// elect runs the elections of the partitions that this broker leads. If forward is set, it forwards the others to their
-// leaders.
+// elect runs the elections of the partitions that this broker leads. If forward is set, it forwards the other elections
+// to their partitions' leaders.
 func (s *Server) elect(ctx context.Context, img *meta.Image, all []*election, kind int8, forward bool) {
 	elsewhere := map[int32][]*election{}
 	for _, e := range all {

@@ -39,7 +39,7 @@ var errorCodes = []struct {
 	{partition.ErrInvalidTxnState, protocol.InvalidTxnState},
 	{partition.ErrCoordinatorFenced, protocol.TransactionCoordinatorFenced},
 	{partition.ErrUnknownCoordinator, protocol.InvalidRequest},
-	// For ErrOverloaded: Kafka has no code for "busy", but clients retry a timeout with backoff.
+	// Kafka has no code for "busy", so ErrOverloaded is reported as a timeout, which clients retry with backoff.
 	{partition.ErrUnsettled, protocol.PolicyViolation},
 	{partition.ErrOverloaded, protocol.RequestTimedOut},
 	{partition.ErrDiskFull, protocol.KafkaStorageError},
@@ -55,7 +55,7 @@ var errorCodes = []struct {
 	{record.ErrCodec, protocol.UnsupportedCompressionType},
 	{record.ErrInvalid, protocol.InvalidRecord},
 	{record.ErrShort, protocol.InvalidRecord},
-	// Where a share consumer should retry, these are codes that Java's consumer retries.
+	// Share group errors. Those that a consumer should retry map to codes that Java's consumer retries.
 	{share.ErrNotHeld, protocol.InvalidRecordState},
 	{queue.ErrConsumerEnded, protocol.InvalidRecordState},
 	{share.ErrNoRenew, protocol.InvalidRecordState},

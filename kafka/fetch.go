@@ -23,8 +23,8 @@ import (
 // Deviation from Kafka: only the leader serves a fetch, whatever its version and replica id, unless
 // replica.selector.class enables reading from followers (fetch_follower.go).
 
-// maxFetchWait caps the client's max wait. Later requests on the connection wait behind the fetch, and while the reader
-// is blocked on them it cannot detect a disconnect.
+// maxFetchWait caps the client's max wait. Later requests on the connection wait behind the fetch. Once they block the
+// reader goroutine, it cannot detect a disconnect.
 const maxFetchWait = 5 * time.Minute
 
 // fetchResult is the outcome for one partition.
@@ -93,8 +93,8 @@ func (c *fetchCall) limit(r *requestContext) {
 }
 
 // charge records the response's size against the client's quota. As in Kafka, a client over its quota gets an empty
-// response with a throttle time. A new session is dropped too, because clients ignore the session of an empty response
-// and request another.
+// response with a throttle time. If the request created a fetch session, the session is dropped, because clients ignore
+// the session id in an empty response and request a new session.
 func (c *fetchCall) charge(r *request, took time.Duration) {
 	if c.s.quotas.None() {
 		return
@@ -170,9 +170,9 @@ func (c *fetchCall) poll(ctx context.Context) {
 		if !time.Now().Before(c.deadline) || ctx.Err() != nil || c.k.stopping() {
 			return
 		}
-		c.releaseRanges() // nothing stays pinned while waiting
+		c.releaseRanges() // do not keep segments pinned while waiting
 		began := time.Now()
-		if scan > 0 { // woken with too little data, which can happen on every append
+		if scan > 0 { // the last wake-up found too little data, which can happen after every append
 			w.backOff(ctx, c.k.stop, min(backoffFactor*began.Sub(scanned), maxBackoff))
 		}
 		w.wait(ctx, c.k.stop)
@@ -190,10 +190,12 @@ func (c *fetchCall) releaseRanges() {
 	}
 }
 
-// readAll reads each partition once, in order, until the response is full. answer is true if the response should be
-// sent regardless of min_bytes: there is an error or a redirect to report, or more records exist than fit (whole
-// batches rarely fill a response exactly). Missing partitions trigger a response only if there are no other partitions,
-// because a client that keeps fetching a deleted topic would otherwise spin.
+// readAll reads each partition once, in order, until the response is full.
+//
+// The result answer is true if the response should be sent regardless of min_bytes. That is the case if there is an
+// error or a redirect to report, or if more records exist than fit (whole batches rarely fill a response exactly). A
+// missing partition causes an immediate response only if there are no other partitions. Otherwise a client that keeps
+// fetching a deleted topic would spin.
 func (c *fetchCall) readAll(w *waiter) (bytes int, answer bool) {
 	img := c.s.image()
 	c.checked = c.s.guard.Checks(c.k.identity) // on every pass, because ACLs can change during the wait
@@ -241,7 +243,7 @@ func (c *fetchCall) readOne(img *meta.Image, r *fetchResult, w *waiter, used int
 		r.leader, r.hasHint = c.hints.add(t.ID, p.partition)
 		return
 	}
-	w.add(local.Changed()) // before Read, so that no change is missed
+	w.add(local.Changed()) // get the channel before reading, so that no change is missed
 	read, err := local.Read(c.readRequest(p, used))
 	c.setResult(t, r, local, read, err)
 }
@@ -270,8 +272,8 @@ func (c *fetchCall) setResult(t *meta.Topic, r *fetchResult, local *partition.Pa
 	r.read.Release()
 	r.read = partition.ReadResult{}
 	if r.code = codeOf(err); r.code == protocol.RequestTimedOut {
-		// A majority did not confirm the leader. Report that as lost leadership, because Java's consumer throws on a
-		// timeout.
+		// A majority did not confirm the leader in time. Report NOT_LEADER_OR_FOLLOWER, because Java's consumer throws
+		// an exception on a timeout.
 		r.code = protocol.NotLeaderOrFollower
 	}
 	switch r.code {
@@ -306,8 +308,8 @@ func hasZstd(ranges []segment.Range) bool {
 	return false
 }
 
-// changed reports whether an incremental response must include the partition, and records the offsets that it will
-// report.
+// changed reports whether an incremental response must include the partition. It also stores the reported offsets in
+// the session.
 func (r *fetchResult) changed() bool {
 	sp := r.session
 	hw, start := r.read.HighWatermark, r.read.LogStartOffset
@@ -518,7 +520,8 @@ func (e *encoder) endpoints(brokers []endpoint) {
 	e.b = append(e.b, in.b...)
 }
 
-// waiter waits for one of several partitions to change. No goroutines: a select for few, reflect.Select for many.
+// waiter waits for one of several partitions to change, without starting goroutines. It uses a select statement for a
+// few partitions and reflect.Select for many.
 type waiter struct {
 	deadline time.Time
 	timer    *time.Timer
@@ -527,14 +530,14 @@ type waiter struct {
 
 const fewChans = 8
 
-// A fetch with a large min_bytes on many partitions would rescan all of them after every append. So it backs off for
-// backoffFactor times the duration of the last scan, up to maxBackoff.
+// A fetch with a large min_bytes on many partitions would rescan all of them after every append. To avoid that, it
+// pauses for the duration of the last scan multiplied by backoffFactor, but at most for maxBackoff.
 const (
 	backoffFactor = 9
 	maxBackoff    = 20 * time.Millisecond
 )
 
-// backOff returns after d, at the deadline, or when ctx or stop ends.
+// backOff sleeps for the duration d. It returns earlier at the deadline, when ctx ends or when stop is closed.
 func (w *waiter) backOff(ctx context.Context, stop <-chan struct{}, d time.Duration) {
 	t := time.NewTimer(min(d, time.Until(w.deadline)))
 	defer t.Stop()
@@ -555,7 +558,7 @@ func (w *waiter) stop() {
 	}
 }
 
-// wait returns when a partition changed, at the deadline, or when ctx or stop end.
+// wait returns when a partition changes, the deadline passes, ctx ends or stop is closed.
 func (w *waiter) wait(ctx context.Context, stop <-chan struct{}) {
 	if w.timer == nil {
 		w.timer = time.NewTimer(time.Until(w.deadline))

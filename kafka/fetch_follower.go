@@ -14,13 +14,13 @@ import (
 //
 // It applies to Fetch version 11 and later with a rack id, if replica.selector.class is the rack-aware selector.
 //
-// A leader outside the client's rack responds with a preferred read replica and no records, if a live, in-sync follower
-// in that rack has the log up to the fetch offset. The follower serves the records that it knows are committed. If it
-// is out of sync or has no leader, it redirects the client in the same way. It returns no error, because some clients
-// stay with a follower despite errors.
+// A leader outside the client's rack looks for a live, in-sync follower in that rack that has the log up to the fetch
+// offset. If there is one, the leader names it as the preferred read replica and sends no records. The follower serves
+// the records that it knows are committed. If the follower is out of sync or has no leader, it redirects the client in
+// the same way. It returns no error, because some clients stay with a follower despite errors.
 //
 // Deviations from Kafka: followers serve fetches only if the selector is set. An out-of-sync follower redirects its
-// consumers. A client that returns to the leader within redirectCooldown is served by the leader for that long.
+// consumers. For the time redirectCooldown after a redirect, the leader serves a returning client itself.
 
 const (
 	redirectCooldown = 30 * time.Second
@@ -28,8 +28,9 @@ const (
 	maxRedirected = maxFetchParts
 )
 
-// routeByRack handles a partition for a client that names its rack. A leader may redirect to a follower, and a follower
-// reads or redirects to the leader. It returns false if the partition should be read normally. local may be nil.
+// routeByRack handles a partition for a client that names its rack. A leader may redirect the client to a follower. A
+// follower serves the read or redirects the client to the leader. It returns false if the partition should be read
+// normally. The argument local is this broker's replica, or nil.
 func (c *fetchCall) routeByRack(img *meta.Image, t *meta.Topic, r *fetchResult, local *partition.Partition, w *waiter, used int) bool {
 	p := r.part
 	if local != nil {
@@ -41,7 +42,7 @@ func (c *fetchCall) routeByRack(img *meta.Image, t *meta.Topic, r *fetchResult, 
 	switch {
 	case leader.Node == c.s.node.Self():
 		return false
-	case !known: // this broker may be isolated, and another may know the leader
+	case !known: // this broker may be isolated, and another replica may know the leader
 		return c.redirectToAnyReplica(img, t, r)
 	case p.currentEpoch >= 0 && p.currentEpoch < leader.Epoch: // older clients send -1
 		r.code = protocol.FencedLeaderEpoch
@@ -52,7 +53,7 @@ func (c *fetchCall) routeByRack(img *meta.Image, t *meta.Topic, r *fetchResult, 
 		return true
 	}
 	if local != nil && slices.Contains(c.s.node.InSync(t.ID, p.partition), c.s.node.Self()) {
-		w.add(local.Changed()) // before the read, so that no change is missed
+		w.add(local.Changed()) // get the channel before reading, so that no change is missed
 		read, err := local.ReadFollower(c.readRequest(p, used))
 		if !errors.Is(err, partition.ErrNotServing) {
 			c.setResult(t, r, local, read, err)

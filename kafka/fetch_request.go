@@ -20,14 +20,15 @@ type fetchRequest struct {
 	rack                              string // the client's rack, if given
 }
 
-// fetchKey names a partition as the request did: by topic id from v13 on, by name before.
+// fetchKey identifies a partition as the request did: by topic id from version 13, and by topic name in earlier
+// versions.
 type fetchKey struct {
 	id        meta.TopicID
 	name      string
 	partition int32
 }
 
-// fetchPart is what a client asks of one partition.
+// fetchPart holds a client's fetch parameters for one partition.
 type fetchPart struct {
 	fetchKey
 	currentEpoch     int32

@@ -31,7 +31,7 @@ const (
 	firstIncremental = 1
 )
 
-// sessionPart is what a session knows of one partition.
+// sessionPart is a session's state for one partition.
 type sessionPart struct {
 	fetchPart
 	// The values last reported to the client.
@@ -39,8 +39,8 @@ type sessionPart struct {
 	elem                    *list.Element
 }
 
-// fetchSession is one incremental fetch session. The cache's lock guards last, lru and size. mu guards the other
-// mutable fields and is held for the duration of a fetch.
+// fetchSession is one incremental fetch session. sessionCache.mu guards the fields last, lru and size. mu guards the
+// other mutable fields and is held for the duration of a fetch.
 type fetchSession struct {
 	id   int32
 	byID bool // partitions are named by topic id
@@ -48,7 +48,7 @@ type fetchSession struct {
 	lru  *list.Element
 
 	mu    sync.Mutex
-	epoch int32 // expected next
+	epoch int32 // the epoch that the next request must have
 	parts map[fetchKey]*sessionPart
 	order *list.List // of *sessionPart; a partition that returned data moves to the end, for fairness
 	size  int        // len(parts) as counted by the cache

@@ -27,9 +27,9 @@ const (
 	coordinatorOfTxn   = 1
 )
 
-// coordinatorWait limits the wait for a coordinator; a failover usually takes less. Waiting is better than an error,
-// after which the client backs off and may ask the dead broker next. Some clients abandon their group after two such
-// failures in a row.
+// coordinatorWait limits the wait for a coordinator; a failover usually takes less time. Waiting is better than
+// returning an error, after which the client backs off and may ask the dead broker next. Some clients abandon their
+// group after two such failures in a row.
 const coordinatorWait = 500 * time.Millisecond
 
 func handleFindCoordinator(s *Server, r *requestContext, req *kmsg.FindCoordinatorRequest, resp *kmsg.FindCoordinatorResponse) {
@@ -45,7 +45,7 @@ func handleFindCoordinator(s *Server, r *requestContext, req *kmsg.FindCoordinat
 	}
 }
 
-// findCoordinator looks up the coordinator of one key, retrying until wait ends.
+// findCoordinator looks up the coordinator of one key, and retries until the context `wait` ends.
 func (s *Server) findCoordinator(r *requestContext, wait context.Context, kind int8, key string) kmsg.FindCoordinatorResponseCoordinator {
 	for pause := 5 * time.Millisecond; ; pause += pause / 4 {
 		out := s.lookForCoordinator(r, kind, key)

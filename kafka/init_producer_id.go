@@ -46,8 +46,8 @@ func handleInitProducerID(s *Server, r *requestContext, req *kmsg.InitProducerID
 	default:
 		id, err := s.ids.Take(ctx)
 		if err != nil {
-			// As in Kafka. Clients retry this code, whereas COORDINATOR_NOT_AVAILABLE makes Java's client look up the
-			// coordinator of a null id.
+			// Use the same code as Kafka. Clients retry it, whereas COORDINATOR_NOT_AVAILABLE makes Java's client look
+			// up the coordinator of a null transactional id.
 			resp.ErrorCode = protocol.CoordinatorLoadInProgress
 			s.log.Warn("no producer ids from the controller", "err", err)
 			break

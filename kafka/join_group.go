@@ -15,7 +15,7 @@ import (
 
 func handleJoinGroup(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
 	req := kreq.(*kmsg.JoinGroupRequest)
-	for i := range req.Protocols { // they outlive the frame
+	for i := range req.Protocols { // copy the metadata, because it outlives the frame
 		req.Protocols[i].Metadata = bytes.Clone(req.Protocols[i].Metadata)
 	}
 	r.releaseFrame()

@@ -11,9 +11,9 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// After a leader fails, its partition is leaderless for some tenths of a second. Kafka's controller names the next
-// leader in the same step, so clients do not expect that state: librdkafka caches it for five minutes and reports the
-// partition as unknown. Responses that describe partitions therefore wait for elections.
+// After a leader fails, its partition is leaderless for some tenths of a second. Clients do not expect that state,
+// because Kafka's controller replaces a leader in a single step. librdkafka caches the state for five minutes and
+// reports the partition as unknown. Responses that describe partitions therefore wait for elections.
 
 // leaderTime is how long a response waits for elections.
 const leaderTime = 2 * time.Second
@@ -59,8 +59,8 @@ func (l *leaderless) forget(gone func(partitionKey) bool) {
 	maps.DeleteFunc(l.timedOut, func(p partitionKey, _ struct{}) bool { return gone(p) })
 }
 
-// withLeaders calls answer, which builds a response and returns the partitions that are electing a leader. If there are
-// any, it waits for the elections and calls answer again.
+// withLeaders calls the function answer, which builds a response and returns the partitions that are electing a leader.
+// If there are any, withLeaders waits for the elections and builds the response again.
 func (s *Server) withLeaders(ctx context.Context, answer func() []partitionKey) {
 	led := func(p partitionKey) bool {
 		l, known := s.node.Leader(p.topic, p.partition)

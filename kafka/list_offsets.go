@@ -131,7 +131,8 @@ func (s *Server) listOffset(ctx context.Context, t *meta.Topic, rp *kmsg.ListOff
 	}
 	switch rp.Timestamp {
 	case latestTimestamp:
-		// Clients start from this offset and never read earlier ones, so a deposed leader must not respond (rule 16).
+		// Clients start from this offset and never read earlier records, so a leader that has been replaced must not
+		// respond (safety rule 16).
 		if err := p.VerifyLeader(ctx); err != nil {
 			return code(err)
 		}

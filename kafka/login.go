@@ -34,7 +34,7 @@ type session struct {
 	until     time.Time   // expiry time, or zero
 	forget    func()      // stops watching for the user's deletion; may be nil
 	deleted   atomic.Bool // the user was deleted, which ends the session
-	unleased  bool        // a step of the current authentication ran without the metadata lease
+	unleased  bool        // during this authentication, the broker could not confirm that its metadata was current
 }
 
 // checkExpiry returns an error if the session has ended, after which no request may be handled.
@@ -104,7 +104,7 @@ func (k *conn) reauthenticate() (again bool, err error) {
 	})
 }
 
-// within bounds the time that f may wait for the client.
+// within runs f and limits the time that f may wait for the client.
 func (k *conn) within(limit time.Duration, f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(k.ctx, limit)
 	defer cancel()
@@ -169,7 +169,8 @@ func (k *conn) readLogin() (*loginRequest, error) {
 	return l, nil
 }
 
-// readLoginFrame reads a frame whose size must be between least and sasl.server.max.receive.size.
+// readLoginFrame reads a frame during authentication. The argument least is its minimum size, and
+// sasl.server.max.receive.size is its maximum size.
 func (k *conn) readLoginFrame(least int) ([]byte, error) {
 	head, err := k.br.Peek(protocol.FrameLenSize)
 	if err != nil {
@@ -317,8 +318,8 @@ func (k *conn) answerStep(ctx context.Context, l *loginRequest, login *auth.Logi
 	return k.reply(l, resp, l.header.Version)
 }
 
-// stepLogin passes one message to the mechanism. An isolated broker may have outdated passwords, so it admits only
-// super users. It closes other connections without a response, because clients then try another broker, whereas they
+// stepLogin passes one message to the SASL mechanism. An isolated broker may have outdated passwords, so it admits only
+// super users. It closes other connections without a response. Clients then try another broker, whereas they would
 // treat an authentication error as fatal.
 func (k *conn) stepLogin(ctx context.Context, login *auth.Login, message []byte) ([]byte, error) {
 	if k.s.guard.AwaitLease(ctx) != nil {

@@ -38,8 +38,9 @@ func (s *Server) image() *meta.Image {
 	return &meta.Image{}
 }
 
-// alive reports whether clients should be directed to a broker. That excludes a broker that has just stopped
-// responding: a client that timed out on it would wait for it again, instead of polling the others for a new leader.
+// alive reports whether clients should be directed to a broker. It is false for a broker that has just stopped
+// responding. Otherwise a client whose request to that broker timed out would wait for it again, instead of asking the
+// other brokers for the new leader.
 func (s *Server) alive(img *meta.Image, id int32) bool {
 	if id == s.node.Self() {
 		return true
@@ -47,8 +48,8 @@ func (s *Server) alive(img *meta.Image, id int32) bool {
 	return img.Brokers[id] != nil && s.node.Alive(id) && !s.node.Silent(id)
 }
 
-// advertisedBrokers returns the sorted ids of the live brokers. If fewer than half appear alive, this broker is
-// probably the isolated one and returns all of them. Clients replace their broker list with each response, and would
+// advertisedBrokers returns the sorted ids of the live brokers. If fewer than half appear alive, this broker itself is
+// probably isolated, so it returns all brokers. Clients replace their broker list with each response, and would
 // otherwise never contact the working brokers again.
 func (s *Server) advertisedBrokers(img *meta.Image) []int32 {
 	all := slices.Sorted(maps.Keys(img.Brokers))
@@ -61,7 +62,7 @@ func (s *Server) advertisedBrokers(img *meta.Image) []int32 {
 
 func handleMetadata(s *Server, r *requestContext, req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) {
 	resp.AuthorizedOperations = math.MinInt32
-	// Version 0 asks for all topics by an empty array, later ones by null.
+	// A request for all topics has an empty array in version 0, and null in later versions.
 	all := req.Topics == nil || req.Version == 0 && len(req.Topics) == 0
 	created := map[string]int16{}
 	if !all && s.config().AutoCreateTopics() && (req.AllowAutoTopicCreation || req.Version < 4) {
@@ -121,8 +122,8 @@ type metadataAnswer struct {
 	electing []partitionKey   // partitions that are electing a leader
 }
 
-// requested describes one requested topic. An ID takes precedence, because Java's client sends an empty name with it
-// and others send null.
+// requested describes one requested topic. If the request has a topic ID, the name is ignored: Java's client sends an
+// empty name with an ID, and other clients send null.
 func (a *metadataAnswer) requested(rt *kmsg.MetadataRequestTopic) kmsg.MetadataResponseTopic {
 	out := kmsg.NewMetadataResponseTopic()
 	out.AuthorizedOperations = math.MinInt32
@@ -206,8 +207,9 @@ type leadership struct {
 	electing      bool // there is no leader, but a majority is alive to elect one
 }
 
-// advertisedReplicas returns the replica list for clients. It omits the leftovers of a cancelled reassignment, which
-// are removed within a second, because tools save this list as the assignment to roll back to.
+// advertisedReplicas returns the replica list for clients. It omits replicas that are left over from a cancelled
+// reassignment, because tools save this list as the assignment to roll back to. Such replicas are removed within a
+// second.
 func advertisedReplicas(p *meta.Partition, leader int32) []int32 {
 	all := p.Members()
 	if left := all[len(p.Replicas):]; p.Reassign == nil && !slices.Contains(left, leader) {

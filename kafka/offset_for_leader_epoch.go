@@ -14,7 +14,7 @@ import (
 //
 // Returns the end offset of a leader epoch, with which consumers detect log truncation. Only leaders respond.
 
-// epochTimeout bounds the wait for majorities to confirm their leaders.
+// epochTimeout limits the wait for a majority of each partition's replicas to confirm its leader.
 const epochTimeout = 10 * time.Second
 
 func handleOffsetForLeaderEpoch(s *Server, r *requestContext, req *kmsg.OffsetForLeaderEpochRequest, resp *kmsg.OffsetForLeaderEpochResponse) {

@@ -30,7 +30,8 @@ import (
 const (
 	// clientTag is the tagged field with the identity of a forwarded request's client. It is trusted only from brokers.
 	clientTag = 64_402
-	// maxOperatorPath limits the path, which is logged before authorization. The HTTP port has the same limit.
+	// maxOperatorPath limits the URL path of a tunneled request, because the path is logged before authorization. The
+	// HTTP port has the same limit.
 	maxOperatorPath = 16 << 10
 	// maxOperatorAnswer limits a response body. Clients read at most 100 MiB.
 	maxOperatorAnswer = 64 << 20
@@ -108,7 +109,7 @@ func encodeAnswer(status int, header http.Header, body []byte) []byte {
 	answer := http.Response{
 		StatusCode: status, ProtoMajor: 1, ProtoMinor: 1, Header: header, ContentLength: int64(len(body)), Body: io.NopCloser(bytes.NewReader(body)),
 	}
-	_ = answer.Write(&b) // neither the body nor the buffer can fail
+	_ = answer.Write(&b) // reading from and writing to memory cannot fail
 	return b.Bytes()
 }
 

@@ -47,13 +47,13 @@ type produceCall struct {
 type producedTopic struct {
 	name  string
 	id    meta.TopicID
-	parts int // number of its entries in parts
+	parts int // the number of this topic's entries in produceCall.parts
 }
 
 type producedPart struct {
 	partition int32
 	topic     *meta.Topic
-	pending   *partition.Pending // nil if the append was not started; see code
+	pending   *partition.Pending // nil if the append was not started; the field code then has the error
 	size      int
 	records   int32
 	code      int16
@@ -150,7 +150,7 @@ func (s *Server) startProduce(r *request) (*produceCall, error) {
 		case code != 0:
 			p.code, p.message = code, message
 		case p.code != 0:
-		case p.topic.Internal: // only brokers may write to it
+		case p.topic.Internal: // only brokers may write to internal topics
 			p.code = protocol.InvalidTopicException
 		default:
 			s.startAppend(r.identity, c, p, s.topicConfig(img, p.topic), all[i], &t)
@@ -162,7 +162,7 @@ func (s *Server) startProduce(r *request) (*produceCall, error) {
 	return c, nil
 }
 
-// nameOf returns the name of the found topic, or the requested name if found is nil.
+// nameOf returns the topic's name, or the requested name if the topic was not found.
 func nameOf(found *meta.Topic, asked string) string {
 	if found != nil {
 		return found.Name
@@ -170,7 +170,8 @@ func nameOf(found *meta.Topic, asked string) string {
 	return asked
 }
 
-// startAppend validates one partition's records and starts their append. It adds a transactional batch to t instead.
+// startAppend validates one partition's records and starts their append. A transactional batch is not appended yet, but
+// added to t.parts.
 func (s *Server) startAppend(id auth.Identity, c *produceCall, p *producedPart, tc *config.Topic, records []byte, t *txnProduce) {
 	part, ok := s.node.Partition(p.topic.ID, p.partition)
 	if !ok {
@@ -348,7 +349,7 @@ func (k *conn) awaitAppend(c *produceCall, p *producedPart, out *kmsg.ProduceRes
 	select {
 	case <-p.pending.Done():
 	default:
-		k.flush() // earlier responses must not wait for this one
+		k.flush() // send earlier responses first, so that they do not wait for this append
 		if !k.wait(p.pending.Done(), time.Until(c.deadline)) {
 			c.reuse = false
 			p.code = protocol.RequestTimedOut
@@ -357,7 +358,7 @@ func (k *conn) awaitAppend(c *produceCall, p *producedPart, out *kmsg.ProduceRes
 	}
 	res := p.pending.Result()
 	if res.Err != nil {
-		// After some errors the entry may still be being sent to a follower.
+		// After some errors, replication may still be reading the batch from the request's frame.
 		c.reuse = false
 		p.code, p.message = codeOf(res.Err), res.Err.Error()
 		return
@@ -370,7 +371,8 @@ func (k *conn) awaitAppend(c *produceCall, p *producedPart, out *kmsg.ProduceRes
 	t.producedRecords.Add(int64(p.records))
 }
 
-// wait waits up to d for done. It returns false on a timeout or if the client disconnects.
+// wait waits for the channel done to close, for at most the duration d. It returns false on a timeout or if the client
+// disconnects.
 func (k *conn) wait(done <-chan struct{}, d time.Duration) bool {
 	if k.timer == nil {
 		k.timer = time.NewTimer(d)

@@ -25,9 +25,9 @@ type Transactions interface {
 }
 
 const (
-	// lastOldErrors is the last version of clients that do not know TRANSACTION_ABORTABLE.
+	// lastOldErrors is the last Produce version whose clients do not know TRANSACTION_ABORTABLE.
 	lastOldErrors = 10
-	// firstImplicit is the first version that adds partitions to a transaction implicitly.
+	// firstImplicit is the first Produce version that adds partitions to a transaction implicitly.
 	firstImplicit = 12
 )
 
@@ -46,7 +46,8 @@ type txnPart struct {
 	asked bool
 }
 
-// checkTransactional performs Kafka's request-level checks on transactional batches, which are not validated yet.
+// checkTransactional performs Kafka's request-level checks on transactional batches. The batches have not been
+// validated yet.
 func (s *Server) checkTransactional(r *request, id []byte, all [][]byte) (code int16, message string) {
 	var first record.Batch
 	for _, b := range all {
@@ -77,13 +78,13 @@ func (s *Server) checkTransactional(r *request, id []byte, all [][]byte) (code i
 // maxVerifications limits the coordinator calls for one batch.
 const maxVerifications = 16
 
-// startTxn appends transactional batches, after consulting the coordinator about those that are the first in their
-// partition.
+// startTxn appends transactional batches. For a transaction's first batch in a partition, it first verifies the
+// transaction with the coordinator.
 //
-// A KIP-890 client starts its next transaction as soon as the previous one is decided. The previous marker can
-// therefore arrive during the verification and void it, and the broker then asks again. For older clients a voided
-// verification is final, because their next transaction can have the same epoch and a late batch would join it. As in
-// Kafka, the broker also retries for a while if the previous transaction is still completing.
+// A KIP-890 client starts its next transaction as soon as the previous one is decided. The previous transaction's
+// marker can therefore arrive during the verification and invalidate it, and the broker then verifies again. For older
+// clients it does not verify again, because their next transaction can have the same epoch, and a late batch would
+// become part of it. As in Kafka, the broker also retries for a while if the previous transaction is still completing.
 func (s *Server) startTxn(ctx context.Context, c *produceCall, t *txnProduce) {
 	pause, limit := s.config().AddPartitionsRetry()
 	retryUntil := time.Now().Add(limit)
@@ -96,8 +97,9 @@ func (s *Server) startTxn(ctx context.Context, c *produceCall, t *txnProduce) {
 	}
 }
 
-// tryTxn makes one attempt and returns the parts to retry, which are none if last is set. busy means that the previous
-// transaction is still completing; that is retried only if patient is set.
+// tryTxn makes one attempt and returns the batches to retry. If the argument last is set, it returns none. The result
+// busy means that the previous transaction is still completing. That case is retried only if the argument patient is
+// set.
 func (s *Server) tryTxn(ctx context.Context, c *produceCall, t *txnProduce, last, patient bool) (again []txnPart, busy bool) {
 	verifyOnly := t.version < firstImplicit
 	ask := map[string][]int32{}
@@ -152,7 +154,7 @@ func txnCode(code, version int16) (int16, string) {
 	switch code {
 	case protocol.NetworkException, protocol.RequestTimedOut, protocol.CoordinatorLoadInProgress, protocol.CoordinatorNotAvailable,
 		protocol.NotCoordinator,
-		protocol.OperationNotAttempted: // the coordinator does not know another partition of the request
+		protocol.OperationNotAttempted: // another partition of the request is unknown to the coordinator
 		return protocol.NotEnoughReplicas, retry
 	case protocol.ConcurrentTransactions:
 		if version < firstImplicit {

@@ -28,7 +28,8 @@ import (
 )
 
 const (
-	// relayTag is the tagged field with the request or response frame, and relayedTag is the one with the Relayed.
+	// relayTag is the tagged field that holds the request or response frame. relayedTag holds the client's identity, as
+	// a Relayed value in JSON.
 	relayTag   = 64_410
 	relayedTag = 64_411
 	// maxRelayAnswer limits a response. Inter-broker calls are limited to 32 MiB.
@@ -41,8 +42,8 @@ type Relayed struct {
 	Listener string // the listener whose addresses the response contains
 }
 
-// Relay has a broker serve a Kafka request frame as if the client had sent it, and returns the response frame. Both
-// frames include their length prefix.
+// Relay passes a Kafka request frame to a broker, which serves it as if the client had sent it. It returns the response
+// frame. Both frames include their length prefix.
 func (s *Server) Relay(ctx context.Context, node int32, from Relayed, frame []byte) ([]byte, error) {
 	if node == s.node.Self() {
 		return s.serveRelayed(ctx, from, frame)
@@ -65,8 +66,8 @@ func (s *Server) Relay(ctx context.Context, node int32, from Relayed, frame []by
 	return answer, nil
 }
 
-// ServeBroker serves a request from another broker (cluster.Node.OnForwarded), either its own or one that it relays for
-// a client.
+// ServeBroker serves a request from another broker (cluster.Node.OnForwarded). The other broker sends it either for
+// itself or on behalf of a client.
 func (s *Server) ServeBroker(ctx context.Context, from int32, req kmsg.Request) (kmsg.Response, error) {
 	carrier, ok := req.(*kmsg.DescribeClusterRequest)
 	if !ok || api.TagValue(&carrier.UnknownTags, relayedTag) == nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// piece is a list of file ranges to insert into a response after its first upTo bytes.
+// piece is a list of file ranges to insert into a response, at the byte position upTo.
 type piece struct {
 	upTo   int
 	ranges []segment.Range
@@ -24,7 +24,7 @@ const (
 	// In a larger response, ranges of at most gatherBelow bytes are copied and written with their neighbors. That helps
 	// consumers that get a little data from many partitions.
 	gatherBelow = 16 << 10
-	// sendChunk is how much a client must read within writeTime.
+	// sendChunk is the number of bytes that a client must read within writeTime.
 	sendChunk = 1 << 20
 )
 
@@ -75,7 +75,7 @@ func (k *conn) sendPieces(b []byte, pieces []piece) {
 	k.writeAll(buf)
 }
 
-// readFull fills b; io.EOF together with the last byte is no error.
+// readFull fills b. It ignores an io.EOF that is returned together with the last byte.
 func readFull(f io.ReaderAt, b []byte, pos int64) error {
 	n, err := f.ReadAt(b, pos)
 	if n == len(b) {
@@ -140,7 +140,8 @@ func (k *conn) sendfile(tc *net.TCPConn, f *os.File, pos int64, n int) (sent int
 	return sent, nil
 }
 
-// sendFailed closes the connection. Usually the client has disconnected, so only a truncated file is logged.
+// sendFailed closes the connection. It logs an error only if the file was truncated, because the usual cause is that
+// the client has disconnected.
 func (k *conn) sendFailed(r segment.Range, err error) {
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		k.unreadable(r, err)

@@ -30,7 +30,7 @@ import (
 	"github.com/balsa-broker/balsa/queue/share"
 )
 
-// Node is what the server needs of the cluster. *cluster.Node implements it, and tests use simpler ones.
+// Node is what the server needs of the cluster. *cluster.Node implements it, and tests use simpler implementations.
 type Node interface {
 	Self() int32
 	Image() *meta.Image
@@ -69,7 +69,7 @@ const LocalListener = listener.Local
 // Options of a Server.
 type Options struct {
 	Node Node
-	// Listener has the quotas and the memory budget that all protocols share. Nil: the server has its own.
+	// Listener has the quotas and the memory budget that all protocols share. If it is nil, the server creates its own.
 	Listener *listener.Server
 	// Config returns the broker's current configuration. If it is nil, the defaults apply.
 	Config func() *config.Broker

@@ -42,7 +42,7 @@ type shareCall struct {
 // sharePart is the outcome for one partition.
 type sharePart struct {
 	key     meta.PartitionKey
-	include bool // the response includes it even without records or an error
+	include bool // the response includes the partition even without records or an error
 
 	acks    []ackBatch
 	ackWait share.Wait
@@ -137,7 +137,8 @@ func (c *shareCall) finish(ctx context.Context) {
 	}
 }
 
-// readAcks checks the batches of one partition. A batch has one type for all its offsets, or one for each.
+// readAcks validates and converts the acknowledgement batches of one partition. A batch has either one acknowledge type
+// for all its offsets, or one type per offset.
 func readAcks(batches []ackBatch, renews bool) (acks []share.Ack, _ error) {
 	highest := share.Reject
 	if renews {
@@ -192,7 +193,8 @@ func (c *shareCall) explain(err error) (code int16, message *string) {
 	return code, message
 }
 
-// leader returns a partition's leader and epoch if either code is NOT_LEADER_OR_FOLLOWER, and otherwise -1, -1.
+// leader returns a partition's leader and epoch if one of the two error codes is NOT_LEADER_OR_FOLLOWER, and otherwise
+// -1, -1.
 func (c *shareCall) leader(key meta.PartitionKey, code, other int16) (node, epoch int32) {
 	if code == protocol.NotLeaderOrFollower || other == protocol.NotLeaderOrFollower {
 		if l, ok := c.hints.add(key.Topic, key.Partition); ok && l.Node != c.s.node.Self() {

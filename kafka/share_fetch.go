@@ -64,7 +64,7 @@ func (k *conn) serveShareFetch(r *request) error {
 	}()
 	began := time.Now()
 	err := c.begin(req, r.start)
-	k.finish(r, true) // a long poll does not hold the frame
+	k.finish(r, true) // release the frame, so that a long poll does not hold it
 	work := time.Since(began)
 	if err == nil {
 		work += c.poll()
@@ -143,7 +143,8 @@ func (c *shareFetchCall) begin(req *kmsg.ShareFetchRequest, start time.Time) err
 	return nil
 }
 
-// poll acquires records, waiting for some until the deadline. It returns the time spent working, for the request quota.
+// poll acquires records. If none are available, it waits until the deadline. It returns the time spent working rather
+// than waiting, for the request quota.
 func (c *shareFetchCall) poll() (work time.Duration) {
 	w := waiter{deadline: c.deadline}
 	defer w.stop()
@@ -171,7 +172,8 @@ func (c *shareFetchCall) poll() (work time.Duration) {
 	return work
 }
 
-// visited reports whether the fetch acquired records, or found without any error that none were ready.
+// visited reports whether the fetch either acquired records, or checked all its partitions without an error and found
+// no record ready.
 func (c *shareFetchCall) visited() bool {
 	failed := false
 	for _, p := range c.wanted {
@@ -192,8 +194,8 @@ func isClosed(ch <-chan struct{}) bool {
 	}
 }
 
-// open checks the partitions, and opens those that are new to the session or whose leadership has changed. It checks
-// ACLs on every call, because they can change during the wait.
+// open checks the partitions, and opens those that are new to the session or have had a leader change. It checks ACLs
+// on every call, because they can change during the wait.
 func (c *shareFetchCall) open() {
 	img := c.s.image()
 	var closed []*sharePart
@@ -263,7 +265,7 @@ func (c *shareFetchCall) ledElsewhere(key meta.PartitionKey) bool {
 	return ok && l.Node != c.s.node.Self()
 }
 
-// shorten brings the deadline forward to d from now, unless it is earlier.
+// shorten moves the deadline to now plus d, unless the deadline is already earlier.
 func (w *waiter) shorten(d time.Duration) {
 	if time.Until(w.deadline) > d {
 		w.stop()
@@ -271,7 +273,8 @@ func (w *waiter) shorten(d time.Duration) {
 	}
 }
 
-// await waits for the commits. Records whose acquisition is not committed are not sent.
+// await waits until the acquisitions and acknowledgements are committed. Records whose acquisition is not committed are
+// not sent.
 func (c *shareFetchCall) await() {
 	ctx, cancel := context.WithTimeout(c.r.ctx, cmp.Or(c.s.shareTimeout, shareCommitTime))
 	defer cancel()
@@ -343,7 +346,7 @@ func (c *shareFetchCall) appendError(e *encoder, err error) int16 {
 }
 
 func (c *shareFetchCall) appendPartition(e *encoder, p *sharePart, pieces []piece) []piece {
-	if shareCode(p.err) == protocol.RequestTimedOut { // Java's consumer throws on a timeout
+	if shareCode(p.err) == protocol.RequestTimedOut { // Java's consumer throws an exception on a timeout
 		p.err = share.ErrNotLeader
 	}
 	e.i32(p.key.Partition)

@@ -93,7 +93,7 @@ func checkShareOffsets(q *accessCheck) {
 		return q.codeFor(opDescribe, aGroup, g.FieldByName("GroupID").String())
 	})
 	named := map[string]bool{}
-	for _, g := range slices.Backward(q.req.(*kmsg.DescribeShareGroupOffsetsRequest).Groups) { // a group's first entry wins
+	for _, g := range slices.Backward(q.req.(*kmsg.DescribeShareGroupOffsetsRequest).Groups) { // iterate backward, so that the first entry of a repeated group wins
 		named[g.GroupID] = g.Topics != nil
 	}
 	editResponse(q, func(resp *kmsg.DescribeShareGroupOffsetsResponse) {

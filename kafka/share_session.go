@@ -42,7 +42,7 @@ func (t *shareSessions) count() int {
 	return len(t.all)
 }
 
-// open begins a session, and ends the member's earlier one.
+// open begins a session, and ends the member's previous session.
 func (t *shareSessions) open(k *conn, key shareMember) (*shareSession, error) {
 	t.mu.Lock()
 	old := t.all[key]
@@ -81,7 +81,8 @@ func (t *shareSessions) use(key shareMember, epoch int32) (*shareSession, error)
 	return session, nil
 }
 
-// update changes the partitions of a session, and returns them in the order for this fetch. It returns false if they would be too many.
+// update changes the partitions of a session, and returns them in the order for this fetch. It returns false if the
+// session would have too many partitions.
 func (t *shareSessions) update(session *shareSession, add, forget []meta.PartitionKey) ([]meta.PartitionKey, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

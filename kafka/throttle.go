@@ -24,8 +24,8 @@ var blockingAPIs = map[kmsg.Key]bool{
 
 const maxBlockingCharge = time.Millisecond
 
-// throttled charges a request's work to request_percentage. It returns the resulting throttle time or the handler's,
-// whichever is longer.
+// throttled charges a request's processing time to the request_percentage quota. It returns the longer of that quota's
+// throttle time and the throttle time that the handler set.
 func (k *conn) throttled(r *request, work time.Duration) time.Duration {
 	q := k.s.quotas
 	if q.None() {
@@ -35,9 +35,10 @@ func (k *conn) throttled(r *request, work time.Duration) time.Duration {
 		work = min(work, maxBlockingCharge)
 	}
 	_, size := k.s.config().QuotaWindows()
-	byWork := min(q.Record(meta.QuotaRequestPercent, r.quotaClient(), work.Seconds()*100), size) // at most one sample, as in Kafka
+	byWork := min(q.Record(meta.QuotaRequestPercent, r.quotaClient(), work.Seconds()*100), size) // as in Kafka, throttle for at most the length of one quota sample
 	k.s.m.throttled(throttleRequest, byWork)
-	if byWork > 0 && r.produce == nil { // the times of requests that were already read add up
+	// Several requests may have been read already, so add up their throttle times.
+	if byWork > 0 && r.produce == nil {
 		k.muted.Store(max(k.muted.Load(), k.s.uptime()) + int64(byWork))
 	}
 	return max(byWork, r.throttle)
@@ -88,7 +89,8 @@ func (r *requestContext) quotaClient() quota.Client {
 	return quota.Client{Principal: r.identity.Principal, ID: r.clientID}
 }
 
-// mutations returns the quota of a request that creates or deletes partitions. A forwarded request was counted by the first broker.
+// mutations returns the controller_mutation_rate quota for a request that creates or deletes partitions. A forwarded
+// request is exempt, because the broker that forwarded it has already counted it.
 func (s *Server) mutations(r *requestContext, strict bool) *quota.Mutations {
 	if r.forwarded {
 		return new(quota.Mutations)

@@ -88,8 +88,9 @@ func userChanges(req *kmsg.AlterUserSCRAMCredentialsRequest) []meta.UserChange {
 	return changes
 }
 
-// deletePlainOnly lets the deletion of a SCRAM credential delete a user who has a meta.PlainOnly one instead. Kafka's
-// clients refuse to send a mechanism that they do not know.
+// deletePlainOnly rewrites the deletion of a SCRAM credential for users who have a meta.PlainOnly credential, so that
+// it deletes that credential. Kafka's clients cannot request this directly, because they refuse to send a mechanism
+// that they do not know.
 func deletePlainOnly(users *meta.Users, changes []meta.UserChange) {
 	if users == nil {
 		return
@@ -101,7 +102,8 @@ func deletePlainOnly(users *meta.Users, changes []meta.UserChange) {
 	}
 }
 
-// checkUserChanges returns the changes of the users whose changes are all valid, and an error for each other user.
+// checkUserChanges returns the changes that may be applied, and an error for each user who has an invalid change. None
+// of that user's changes are applied.
 func (s *Server) checkUserChanges(changes []meta.UserChange) (valid []meta.UserChange, errs map[string]error) {
 	type credential struct {
 		name      string

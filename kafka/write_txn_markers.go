@@ -22,8 +22,8 @@ import (
 const (
 	// markerTime limits the wait for a marker. Coordinators retry.
 	markerTime = 15 * time.Second
-	// markersAtOnce limits the concurrent markers of one request. A coordinator never sends more, so a hanging marker
-	// cannot delay the others.
+	// markersAtOnce limits the markers of one request that are written concurrently. A coordinator never sends more
+	// markers in a request, so a hanging marker cannot delay the others.
 	markersAtOnce = 5000
 )
 

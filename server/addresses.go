@@ -18,7 +18,8 @@ type Listener struct {
 // Addresses holds the listen and advertised addresses of one broker.
 type Addresses struct {
 	Kafka []Listener
-	// Cluster and Gossip are advertised to other brokers. They are empty if they equal the listen addresses.
+	// Cluster and Gossip are the addresses that are advertised to other brokers. They are empty if they equal the
+	// listen addresses.
 	Cluster, Gossip string
 }
 
@@ -75,7 +76,7 @@ func kafkaListeners(b *config.Broker) ([]Listener, error) {
 	return out, nil
 }
 
-// peerAddress checks the listening and the advertised address for other brokers, and returns the latter.
+// peerAddress validates an inter-broker listen address and its advertised address, and returns the advertised address.
 func peerAddress(kind, listen, advertise string) (string, error) {
 	if advertise != "" {
 		return advertise, reachable(kind+"-advertise", advertise)

@@ -46,7 +46,7 @@ func (s *Server) listenAMQP() (sockets []namedSocket, err error) {
 	return sockets, nil
 }
 
-// serveAMQP makes the AMQP server and opens its own ports. The caller holds mu.
+// serveAMQP creates the AMQP server and opens the AMQP-only ports. The caller holds mu.
 func (s *Server) serveAMQP(node *cluster.Node) (err error) {
 	s.amqp, err = amqp.New(amqp.Options{
 		Queues: s.queues, Cluster: s.queues, Guard: s.guard, Logger: s.o.Logger, Registry: s.registry, Version: s.o.Version,
@@ -65,7 +65,7 @@ func (s *Server) serveAMQP(node *cluster.Node) (err error) {
 	return err
 }
 
-// closeClients ends the connections of all clients, within the time of ctx.
+// closeClients closes the connections of all clients. Requests in progress may finish until ctx ends.
 func closeClients(ctx context.Context, kafka *kafka.Server, amqp *amqp.Server) {
 	var both sync.WaitGroup
 	both.Go(func() { _ = kafka.Close(ctx) }) // clients retry interrupted requests on another broker

@@ -9,9 +9,9 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// CheckFiles reads the files that a configuration names, as a starting broker would. mistakes would stop the broker or
-// lock clients out. warnings are for files that this user may not read, and for a missing file of initial users, which
-// only a new cluster needs.
+// CheckFiles reads the files that a configuration names, as a starting broker would. The errors in mistakes would stop
+// the broker or lock clients out. The warnings are about files that the current user may not read, and about a missing
+// file of initial users, which only a new cluster needs.
 func CheckFiles(b *config.Broker) (mistakes, warnings []error) {
 	problems := auth.CheckFiles(b)
 	if b.ClusterSecurity() != "plaintext" {

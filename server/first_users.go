@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// firstUsersTime is how long a broker waits for the controller to create the initial users before it does so
-	// itself. The controller may not have the file.
+	// firstUsersTime is how long a broker waits for the controller to create the initial users. After that the broker
+	// creates them itself, because the controller may not have the file.
 	firstUsersTime = 5 * time.Second
 	firstUsersSize = 1 << 20 // limit on the file size
 )
@@ -38,7 +38,7 @@ func (s *Server) createFirstUsers(ctx context.Context, node *cluster.Node) error
 
 func (s *Server) createFirstUsersLater(ctx context.Context, node *cluster.Node, file string) {
 	for {
-		changed := node.Changed() // before the metadata is read
+		changed := node.Changed() // get the channel before reading the metadata, so that no change is missed
 		if node.Image().NeedsSecurityLevel() == nil {
 			break
 		}

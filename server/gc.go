@@ -13,7 +13,7 @@ import (
 const (
 	// gcStep is how often the GC target is adjusted.
 	gcStep = time.Second
-	// quietSteps is the number of steps without records after which a broker counts as idle.
+	// quietSteps is the number of gcStep intervals without records after which a broker counts as idle.
 	quietSteps = 30
 	// quietPercent is the GC percentage of an idle broker.
 	quietPercent = 20
@@ -21,10 +21,10 @@ const (
 
 // gcPercent returns the value for debug.SetGCPercent.
 //
-// A broker with a thousand partitions has a small heap but about 6,000 goroutines, whose stacks every collection scans.
-// With Go's default of 100, that delayed 1 % of appends by 100 ms. A busy broker therefore collects less often the more
-// goroutines it has, up to 400 at 4,000 goroutines. An idle broker collects early, so that the runtime returns memory
-// to the system.
+// A broker with a thousand partitions has a small heap but about 6,000 goroutines, and every collection scans their
+// stacks. With Go's default percentage of 100, collections delayed 1 % of appends by 100 ms. A busy broker therefore
+// raises the percentage with its number of goroutines, up to 400 at 4,000 goroutines. An idle broker collects early, so
+// that the runtime returns memory to the system.
 func gcPercent(goroutines, quietFor int) int {
 	if quietFor >= quietSteps {
 		return quietPercent

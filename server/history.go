@@ -13,7 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/kafka"
 )
 
-// keepHistory records a sample for the console's charts at every step, until the broker stops.
+// keepHistory records a sample for the console's charts every api.HistoryStep, until the broker stops.
 func (s *Server) keepHistory(n *cluster.Node) {
 	tick := time.NewTicker(api.HistoryStep)
 	defer tick.Stop()

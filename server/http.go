@@ -15,7 +15,7 @@ import (
 var errStarting = errors.New("the broker is starting")
 
 // startHTTP creates the HTTP server, and listens if an address is configured. Its routes are available before the node
-// has started. The Kafka listeners serve the same routes to operators.
+// has started. Clients can also reach these routes by tunneling HTTP through a Kafka listener (kafka/operator.go).
 func (s *Server) startHTTP() error {
 	encrypted, login := s.o.Config.HTTPSecurity()
 	security := admin.Security{Guard: s.guard, TLS: encrypted, Login: login}
@@ -64,7 +64,7 @@ func (s *Server) startHTTP() error {
 	return nil
 }
 
-// whenStarted returns a function that calls ask with the node, or returns nil if the node has not started yet.
+// whenStarted wraps a function that needs the cluster node. The wrapper returns nil while the node has not started.
 func (s *Server) whenStarted(ask func(*cluster.Node) any) func() any {
 	return func() any {
 		if n := s.node.Load(); n != nil {

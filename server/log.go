@@ -21,7 +21,7 @@ func NewLogger(b *config.Broker, w io.Writer) (*slog.Logger, *logtail.Tail) {
 			return a
 		}
 		switch a.Key {
-		case "error": // one key makes searching easier
+		case "error": // log all errors under the key "err", which makes searching easier
 			a.Key = "err"
 		case slog.LevelKey:
 			if l, ok := a.Value.Any().(slog.Level); ok && l < slog.LevelDebug {

@@ -15,8 +15,9 @@ import (
 const lookupTimeout = 2 * time.Second
 
 // LoopbackNames returns a warning for each inter-broker address whose host name resolves to loopback on this machine.
-// Debian puts such a line into /etc/hosts: 127.0.1.1 HOSTNAME. Other brokers would receive that address and keep losing
-// contact with this one. lookup is net.DefaultResolver.LookupNetIP, except in tests.
+// This happens on Debian, whose /etc/hosts has the line "127.0.1.1 HOSTNAME". Other brokers would receive the loopback
+// address and keep losing contact with this broker. The argument lookup is net.DefaultResolver.LookupNetIP, except in
+// tests.
 func LoopbackNames(ctx context.Context, b *config.Broker, lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)) (warnings []string) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()

@@ -13,17 +13,18 @@ import (
 
 const (
 	// MemoryLimit is the Go runtime's soft memory limit, unless GOMEMLIMIT or --memory-limit sets another. A broker
-	// aims to stay below 512 MiB resident. The difference covers what the runtime does not count: the binary's pages,
-	// the mapped votes file and the overshoot of a burst.
+	// aims to stay below 512 MiB of resident memory. The remaining 128 MiB cover the binary's pages and the
+	// memory-mapped file of Raft votes, which the runtime does not count, and bursts above the limit.
 	MemoryLimit = 384 << 20
 	// fewFiles is the open-file limit below which a broker warns. Each partition keeps a few files open.
 	fewFiles = 4096
-	// tooFewFiles is the limit below which it refuses to start.
+	// tooFewFiles is the open-file limit below which a broker refuses to start.
 	tooFewFiles = 256
 )
 
 // PrepareProcess configures what all brokers in a process share: the open-file limit, memory and timers. memoryLimit is
-// in bytes; 0 keeps the runtime's. It keeps tuning the timers and garbage collection until ctx ends.
+// in bytes; 0 leaves the runtime's limit unchanged. Background goroutines keep tuning the timers and garbage collection
+// until ctx ends.
 func PrepareProcess(ctx context.Context, logger *slog.Logger, memoryLimit int64) error {
 	go wake.Gather(ctx)
 	go paceGC(ctx)

@@ -37,7 +37,7 @@ import (
 )
 
 const (
-	// stopTimeout limits a graceful stop, which hands over leaderships, finishes requests and closes the logs.
+	// stopTimeout limits a graceful stop, which transfers partition leadership, finishes requests and closes the logs.
 	stopTimeout = 30 * time.Second
 	// drainTimeout is the part of stopTimeout for finishing requests.
 	drainTimeout = 3 * time.Second
@@ -63,7 +63,7 @@ type Server struct {
 	o          Options
 	addresses  Addresses
 	registry   *prometheus.Registry
-	node       atomic.Pointer[cluster.Node] // nil until it has started
+	node       atomic.Pointer[cluster.Node] // nil until the node has started
 	groups     *group.Coordinator
 	txn        *txn.Coordinator
 	queues     *queue.Service
@@ -91,8 +91,9 @@ type Server struct {
 }
 
 // Start starts a broker and returns before it is ready. HTTP starts first, so that the startup can be monitored. The
-// cluster node follows, and the client listeners open once it is ready. Until then, connections are refused and clients
-// try another broker. A broker without current metadata would tell them that their topics do not exist.
+// cluster node follows, and the client listeners open once the node is ready. Until then, connections are refused and
+// clients try another broker. If the listeners opened earlier, the broker's outdated metadata would tell clients that
+// their topics do not exist.
 //
 // All ports are tested first, so that a port in use is reported immediately. An error that the user can fix in the
 // configuration is a *SettingError.
@@ -233,7 +234,7 @@ func (s *Server) config() *config.Broker {
 	return s.o.Config
 }
 
-// image returns the newest metadata that this broker knows; empty before its node has started.
+// image returns the newest metadata that this broker knows, or an empty image before its node has started.
 func (s *Server) image() *meta.Image {
 	if n := s.node.Load(); n != nil {
 		return n.Image()
@@ -255,7 +256,7 @@ func (s *Server) awaitLease(ctx context.Context) error {
 var noMetadata = meta.NewImage()
 
 // serveClients opens the client listeners as soon as the node can serve. It does not wait until all replicas are open,
-// because those already open may be leaders.
+// because the replicas that are already open may be leaders.
 func (s *Server) serveClients(addresses []Listener) (err error) {
 	node := s.node.Load()
 	tick := time.NewTicker(readyPoll)
@@ -377,8 +378,8 @@ func (s *Server) WaitReady(ctx context.Context) error {
 	return nil
 }
 
-// Stop shuts the broker down gracefully within stopTimeout. It hands over its leaderships while still serving clients,
-// finishes the requests that have arrived, closes the logs and leaves the cluster.
+// Stop shuts the broker down gracefully within stopTimeout. It first transfers the leadership of its partitions while
+// still serving clients. It then finishes the requests that have arrived, closes the logs and leaves the cluster.
 func (s *Server) Stop() error {
 	s.stopping.Store(true)
 	s.cancel()

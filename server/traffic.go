@@ -28,7 +28,7 @@ type GroupTraffic struct {
 	Group     string `json:"group"`
 	Members   int    `json:"members"`
 	Committed int64  `json:"committed_offsets"` // sum of the committed offsets
-	Lag       int64  `json:"lag"`               // only of partitions whose leaders responded
+	Lag       int64  `json:"lag"`               // counts only the partitions whose leaders responded
 }
 
 // trafficTime bounds the wait for the leaders of the groups' partitions.
@@ -79,7 +79,8 @@ func (s *Server) topicTraffic(server *kafka.Server) []kafka.TopicTraffic {
 }
 
 // groupLogs returns the groups that this broker coordinates, and queries the leaders of their partitions for the log
-// offsets. logOf returns nil if a partition's leader did not respond, and false if the partition does not exist.
+// offsets. The returned function logOf looks up a partition's offsets. It returns nil if the leader did not respond,
+// and false if the partition does not exist.
 func (s *Server) groupLogs(n *cluster.Node) (_ []group.Committed, logOf func(group.Partition) (*cluster.Offsets, bool)) {
 	ctx, cancel := context.WithTimeout(s.ctx, trafficTime)
 	defer cancel()
