@@ -28,7 +28,8 @@ type TopicSpec struct {
 	ReplicationFactor int16
 	Assignment        map[int32][]int32
 	Configs           map[string]string
-	Temporary         bool // a temporary queue: its Assignment may name a drained broker
+	// Temporary marks the topic of a temporary queue, whose Assignment may name a drained broker.
+	Temporary bool
 }
 
 // CreateTopics validates the topics against the newest image and proposes them to the controller. It returns one error
@@ -64,7 +65,8 @@ func (n *Node) CreateTopics(ctx context.Context, specs []TopicSpec, validateOnly
 	if len(created) == 0 {
 		return topics, errs
 	}
-	incomplete := n.Everywhere(ctx) // AMQP's default exchange routes to every topic by its name
+	// Every broker must know the new topics, because AMQP's default exchange routes to any topic by its name.
+	incomplete := n.Everywhere(ctx)
 	for i, err := range n.awaitLeaders(ctx, created) {
 		errs[at[i]] = cmp.Or(err, incomplete)
 	}
@@ -116,8 +118,9 @@ func (d *newTopicsDraft) add(ctx context.Context, s TopicSpec) (meta.Command, *m
 	return cmd, t, nil
 }
 
-// renew waits briefly and restarts the draft from the newest image, because a broker that has just joined may be alive
-// but not yet registered in this image. It returns false if there is no such broker or the grace period is over.
+// renew waits briefly and then restarts the draft from the newest image. A broker that has just joined may be alive but
+// missing from the draft's image. renew returns false if no live broker is waiting for its registration, or if
+// registrationGrace has passed.
 func (d *newTopicsDraft) renew(ctx context.Context) bool {
 	if d.deadline.IsZero() {
 		d.deadline = time.Now().Add(registrationGrace)
@@ -275,7 +278,6 @@ func (n *Node) answerConfirm(payload []byte) ([]byte, error) {
 	return out, nil
 }
 
-// DeleteTopics deletes topics by id.
 func (n *Node) DeleteTopics(ctx context.Context, ids []meta.TopicID) []error {
 	cmds := make([]meta.Command, len(ids))
 	for i, id := range ids {
@@ -362,7 +364,8 @@ func (n *Node) AlterConfigs(ctx context.Context, resourceType int8, resource str
 		}
 		cmd = meta.SetGroupConfigs{Group: resource, Set: set, ReplaceAll: replaceAll}
 		if img.Features.Epoch == 0 {
-			// Apply rejects the command, which older brokers could not decode.
+			// Brokers that predate feature levels could not decode the command. meta.Apply returns the error for this
+			// case.
 			_, _, err := meta.Apply(img, img.Version+1, cmd)
 			return err
 		}
@@ -371,8 +374,8 @@ func (n *Node) AlterConfigs(ctx context.Context, resourceType int8, resource str
 	}
 	_, err := n.ctl.Propose(ctx, cmd)
 	if err == nil && (resourceType == ResourceGroup || resourceType == ResourceBroker) {
-		// Wait for all brokers: a share group's first fetch at any broker fixes its start offset, and settings such as
-		// super.users control access.
+		// Wait until every broker has the new settings. A share group's start offset is fixed by its first fetch, which
+		// any broker may serve, and broker settings such as super.users control access.
 		err = n.Everywhere(ctx)
 	}
 	return err

@@ -8,8 +8,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/wire"
 )
 
-// askEach sends each broker its request concurrently, and returns when all have answered or failed. It calls heard for
-// each successful response, one call at a time.
+// askEach sends each broker its request concurrently, and returns when all have answered or failed. It passes each
+// successful response to the callback heard, one response at a time.
 func askEach(questions map[int32][]byte, call func(node int32, question []byte) ([]byte, error), heard func(node int32, answer []byte)) {
 	var mu sync.Mutex
 	var calls sync.WaitGroup

@@ -14,8 +14,8 @@ import (
 const (
 	// maxRebalanceMoves limits the partitions that are copied at the same time.
 	maxRebalanceMoves = 4
-	// imbalanceRatio is the difference between two brokers' replica counts, relative to the mean, above which automatic
-	// rebalancing begins.
+	// imbalanceRatio is the threshold for automatic rebalancing. Rebalancing begins when the replica counts of two
+	// brokers differ by more than this fraction of the mean count.
 	imbalanceRatio = 0.2
 )
 
@@ -50,7 +50,8 @@ func (pl *planner) autoRebalanceLoop(ctx context.Context) {
 }
 
 // rebalanceMoves returns the moves to start now, the number of moves that remain, and whether the imbalance exceeds
-// imbalanceRatio. A move in progress counts at its destination, and against maxRebalanceMoves.
+// imbalanceRatio. A partition that is already moving is treated as if it had arrived. While it copies its log, it
+// counts against maxRebalanceMoves.
 func (pl *planner) rebalanceMoves(img *meta.Image) (next []meta.SetReplicas, left int, uneven bool) {
 	var brokers []plan.Broker
 	for id, b := range img.Brokers {

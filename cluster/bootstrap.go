@@ -28,11 +28,13 @@ import (
 type bootstrapView struct {
 	HasState  bool   `json:"has_state"`
 	ClusterID string `json:"cluster_id,omitempty"` // empty until known
-	Proposal  string `json:"proposal"`             // a proposed cluster ID; that of the lowest node is used
-	Expect    int    `json:"expect"`
+	// Proposal is the cluster ID that this broker proposes. The proposal of the member with the lowest node ID is used.
+	Proposal string `json:"proposal"`
+	Expect   int    `json:"expect"`
 	// Features lists what the broker supports. It is empty for versions that predate feature levels.
 	Features map[string]meta.FeatureRange `json:"features,omitempty"`
-	// The sorted initial members: proposed, or written if HasState.
+	// Members lists the initial members in order. If HasState is true, the broker has written this list to its Raft
+	// log. Otherwise the list is only proposed.
 	Members []controller.Member `json:"founders"`
 }
 
@@ -41,11 +43,13 @@ type bootstrapper struct {
 	expect   int
 	proposal string
 
-	mu          sync.Mutex          // guards the fields below
-	met         map[int32]bool      // whether each broker belonged to a cluster when last seen
-	named       []controller.Member // the list that this broker reports
-	since, told time.Time           // when named was first and last reported
-	written     []controller.Member // a list with this broker that another member has written
+	mu    sync.Mutex          // guards the fields below
+	met   map[int32]bool      // whether each broker belonged to a cluster when last seen
+	named []controller.Member // the list that this broker reports
+	// since and told are the times at which the list in the field named was first and last reported.
+	since, told time.Time
+	// written is a list that includes this broker and that another member has already written to its Raft log.
+	written []controller.Member
 }
 
 func newBootstrapper(self controller.Member, expect int) *bootstrapper {
@@ -61,7 +65,7 @@ func (f *bootstrapper) initialMembers(known map[int32]gossip.Member) (list []con
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for id, m := range known {
-		f.met[id] = m.ClusterID != "" // reset if the broker returns with an empty disk
+		f.met[id] = m.ClusterID != "" // becomes false if the broker returns with an empty disk
 	}
 	list = []controller.Member{f.self}
 	var silent []controller.Member
@@ -78,7 +82,8 @@ func (f *bootstrapper) initialMembers(known map[int32]gossip.Member) (list []con
 		}
 	}
 	if f.expect == 1 && slices.Contains(slices.Collect(maps.Values(f.met)), true) {
-		return nil, false // gossip forgets a broker after a minute of silence
+		// A cluster was seen earlier. It may still exist, because gossip forgets a broker after a minute of silence.
+		return nil, false
 	}
 	if len(list) < f.expect {
 		list = append(list, silent...)
@@ -95,8 +100,9 @@ func (f *bootstrapper) initialMembers(known map[int32]gossip.Member) (list []con
 // configuration.
 const promiseDuration = bootstrapCallTimeout + time.Second
 
-// list returns the members to report: a list that another member has written, or else initialMembers. A reported list
-// is kept for at least promiseDuration, and a different one is reported only when no broker can rely on the old one.
+// list returns the initial members that this broker reports to others. A list that another member has written takes
+// precedence over the result of initialMembers. Once reported, a list is kept for at least promiseDuration. A different
+// list is reported only when no broker can still rely on the old list.
 func (f *bootstrapper) list(known map[int32]gossip.Member) ([]controller.Member, bool) {
 	next, ok := f.initialMembers(known)
 	if f.expect == 1 { // a single broker needs no agreement
@@ -131,7 +137,8 @@ func (f *bootstrapper) list(known map[int32]gossip.Member) ([]controller.Member,
 	return f.named, slices.Contains(f.named, f.self)
 }
 
-// others returns the brokers to ask: the members of list, and all other live brokers that expect the same number.
+// others returns the brokers to send bootstrap requests to: the members of list, and all other live brokers with the
+// same --bootstrap-expect.
 func (f *bootstrapper) others(known map[int32]gossip.Member, list []controller.Member) []controller.Member {
 	all := slices.Clone(list)
 	for id, m := range known {
@@ -154,8 +161,8 @@ func (f *bootstrapper) follow(views map[int32]bootstrapView) {
 	}
 }
 
-// conflicts reports whether another broker proposes a list that is disjoint from this one, so that two clusters could
-// form. A list that is already written takes precedence.
+// conflicts reports whether another broker proposes a list that shares no member with the given list, so that two
+// clusters could form. A list that a member has already written never conflicts.
 func (f *bootstrapper) conflicts(list []controller.Member, views map[int32]bootstrapView) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -180,7 +187,8 @@ func (f *bootstrapper) agree(list []controller.Member, views map[int32]bootstrap
 				return "", false
 			}
 		}
-		// A member that has already written its configuration reports that list, which includes this broker's disk.
+		// The check also applies to a member that has already written its configuration. That member reports the
+		// written list, which identifies this broker by its disk.
 		if !slices.Equal(v.Members, list) {
 			return "", false
 		}
@@ -257,8 +265,9 @@ func (n *Node) bootstrapLoop(ctx context.Context) {
 	}
 }
 
-// electFirstController runs on the lowest initial member. It starts an election as soon as all members have the initial
-// configuration, without waiting for Raft's timers. If a member fails meanwhile, those timers elect the controller.
+// electFirstController runs on the initial member with the lowest node ID. It starts an election as soon as all members
+// have the initial configuration, without waiting for Raft's timers. If a member fails meanwhile, Raft's timers start
+// the election.
 func (n *Node) electFirstController(ctx context.Context, list []controller.Member) {
 	for range 20 {
 		ready := n.ctl.HasState()
@@ -303,7 +312,7 @@ func (n *Node) fetchViews(ctx context.Context, list []controller.Member) map[int
 
 const bootstrapCallTimeout = 2 * time.Second // per request
 
-// ask returns the views of the members of list that respond.
+// ask sends a bootstrap request to the other members of list, and returns the responses by node ID.
 func (f *bootstrapper) ask(
 	ctx context.Context, list []controller.Member, call func(ctx context.Context, node int32) ([]byte, error),
 ) map[int32]bootstrapView {

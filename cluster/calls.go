@@ -38,8 +38,8 @@ func (n *Node) Ended(id int32) bool {
 	return ended
 }
 
-// EndedAfter reports whether a broker's process was found to have ended after a topic was created. A newer topic may
-// belong to the broker's next process, which this broker has not seen yet.
+// EndedAfter reports whether this broker detected the end of a broker's process after the topic was created. A topic
+// that was created later may belong to a new process of that broker, which this broker has not seen yet.
 func (n *Node) EndedAfter(id int32, topic meta.TopicID) bool {
 	img, ended := n.ended.Load(id)
 	return ended && img.(*meta.Image).TopicsByID[topic] != nil

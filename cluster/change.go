@@ -28,8 +28,8 @@ func (n *Node) changeEverywhere(ctx context.Context, cmds ...meta.Command) error
 	return n.Everywhere(ctx)
 }
 
-// OnChange sets a function that puts the newest image into effect. A broker calls it before it reports that it has a change. It must return when
-// its context ends, and may be called concurrently.
+// OnChange sets a function that puts the newest metadata into effect. This broker calls f before it confirms a metadata
+// change to another broker. f must return when its context ends, and may be called concurrently.
 func (n *Node) OnChange(f func(context.Context)) { n.onChange.Store(&f) }
 
 func (n *Node) applyChange(ctx context.Context) {
@@ -41,8 +41,9 @@ func (n *Node) applyChange(ctx context.Context) {
 	}
 }
 
-// Everywhere waits until no broker can serve a request by older metadata than this one has now: each broker has that metadata, is not running,
-// or has lost its metadata lease (rule Q9). After an error the metadata may still take effect later.
+// Everywhere waits until this broker's current metadata is in effect on every broker (rule Q9). When it returns, each
+// broker has applied that metadata, is not running, or has lost its metadata lease and so cannot serve requests with
+// older metadata. After an error the metadata may still take effect later.
 func (n *Node) Everywhere(ctx context.Context) error {
 	img := n.Image()
 	if n.holders.isComplete(img.Version) {
@@ -70,8 +71,9 @@ func (n *Node) notifyLiveBrokers(ctx context.Context, img *meta.Image) {
 	n.askEach(ctx, n.timing.MetadataLease, wire.KindVersion, questions, func(int32, []byte) {})
 }
 
-// awaitLeaseExpiry waits for all brokers to apply an image. It stops waiting for unresponsive brokers one lease period
-// after a majority of the voters has applied the image, because from then on no lease can be renewed without it.
+// awaitLeaseExpiry waits for all brokers to apply img. Once a majority of the voters has applied img, no broker can
+// renew its metadata lease without applying img too. The wait for unresponsive brokers therefore ends one lease period
+// later.
 func (n *Node) awaitLeaseExpiry(ctx context.Context, img *meta.Image) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

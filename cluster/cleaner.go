@@ -19,8 +19,8 @@ type cleanerHost interface {
 	askEach(context.Context, time.Duration, wire.Kind, map[int32][]byte, func(node int32, answer []byte))
 }
 
-// cleaner compacts the local replicas (docs/design/compaction.md). It takes the dirtiest logs first, and limits both
-// the number of concurrent compactions and their total I/O rate.
+// cleaner compacts the local replicas (docs/design/compaction.md). It starts with the logs that have the highest dirty
+// ratio, and limits both the number of concurrent compactions and their total I/O rate.
 type cleaner struct {
 	local
 	node cleanerHost
@@ -83,8 +83,8 @@ func (c *cleaner) run(ctx context.Context) {
 	}
 }
 
-// dirtiest returns the next replica to compact, or nil if none is due. Overdue replicas come first, then the highest
-// dirty ratio.
+// dirtiest returns the next replica to compact, or nil if none is due. It prefers overdue replicas, and then the
+// replica with the highest dirty ratio.
 func (c *cleaner) dirtiest() *replica {
 	if !c.replicas.current.Load() {
 		return nil
@@ -120,7 +120,6 @@ func (c *cleaner) dirtiest() *replica {
 	return best
 }
 
-// clean compacts one replica.
 func (c *cleaner) clean(ctx context.Context, r *replica, backoff time.Duration) {
 	wait := backoff
 	begin := time.Now()
@@ -185,7 +184,7 @@ func (c *cleaner) pacer(ctx context.Context) func(int, <-chan struct{}) error {
 }
 
 // maintain rolls active segments that are due for compaction. For each partition that this broker leads, it also finds
-// out how far all replicas are compacted, so that tombstones can be removed (safety rule 20).
+// the offset up to which all replicas are compacted, so that tombstones below it can be removed (safety rule 20).
 func (c *cleaner) maintain(ctx context.Context) {
 	asks := map[int32][]partition.Replica{}
 	var leaders []*replica
@@ -245,7 +244,8 @@ func (c *cleaner) askCleaned(ctx context.Context, asks map[int32][]partition.Rep
 	return out
 }
 
-// answerCleaned responds, for each requested replica, with its compacted offset plus one, or with 0 if it is not open.
+// answerCleaned handles a request from askCleaned. For each requested replica it returns the compacted offset plus one,
+// or 0 if the replica is not open.
 func (c *cleaner) answerCleaned(payload []byte) ([]byte, error) {
 	var out []byte
 	for r := (&wire.Reader{Rest: payload}); len(r.Rest) > 0; {

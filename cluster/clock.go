@@ -13,16 +13,17 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// clusterClock measures the wall clocks of the other brokers by ping. A measurement is a range as wide as the round
-// trip, and advances with the local monotonic clock. A jump of the local wall clock is therefore visible immediately,
-// and a jump of a peer's clock at the next ping. The measurements have two uses:
+// clusterClock measures the wall clocks of the other brokers by ping. Each measurement is a range of times whose width
+// is the ping's round-trip time. Between pings, the range advances with the local monotonic clock. A jump of the local
+// wall clock is therefore visible immediately, and a jump of a peer's clock is visible after the next ping.
 //
-//   - trusted checks the local wall clock before data is deleted by age (safety rule 19).
-//   - update estimates the median of all clocks, by which queues delay and expire messages (rule Q16).
+// The method trusted uses the measurements to check the local wall clock before data is deleted by age (safety rule
+// 19). The method update uses them to estimate the median of all clocks, which queues use to delay and expire messages
+// (rule Q16).
 type clusterClock struct {
 	origin       time.Time                  // reference point on the monotonic clock
 	estimate     atomic.Pointer[clockRange] // the median; nil until the first estimate
-	failedRounds int                        // rounds that gave no first estimate; used only by update
+	failedRounds int                        // calls of update that produced no first estimate
 
 	limit func() time.Duration // maximum offset from other clocks; 0 disables the check
 	alive func() []int32       // the other live brokers
@@ -32,13 +33,15 @@ type clusterClock struct {
 	suspended bool
 }
 
-// offsetOf returns a peer's clock minus now. It counts only the part that exceeds the measurement error.
+// offsetOf returns how far a peer's clock is ahead of the local time now. The result excludes any difference that is
+// within the measurement error.
 func (c *clusterClock) offsetOf(peer clockRange, now time.Time) time.Duration {
 	own := time.Duration(now.UnixNano()) - time.Since(c.origin)
 	return min(max(own, peer.earliest), peer.latest) - own
 }
 
-// record stores the clock in a peer's response to a ping that was sent at the given time, and returns it.
+// record stores and returns the clock reading in a peer's response to a ping. The argument sent is the time at which
+// the ping was sent.
 func (c *clusterClock) record(node int32, answer []byte, sent time.Time) (clockRange, error) {
 	if len(answer) != 8 {
 		return clockRange{}, wire.ErrMalformed
@@ -50,8 +53,9 @@ func (c *clusterClock) record(node int32, answer []byte, sent time.Time) (clockR
 	return r, nil
 }
 
-// trusted returns nil if a majority of the live brokers, including this one, have a clock within the limit of now. The
-// caller passes the local time that it is about to use. A peer that has not been measured counts as disagreeing.
+// trusted returns nil if a majority of the live brokers, including this one, have a clock that differs from the
+// argument now by at most c.limit. The caller passes the local time that it is about to use. A peer that has not been
+// measured counts as disagreeing.
 func (c *clusterClock) trusted(now time.Time) error {
 	limit := c.limit()
 	if limit <= 0 {
@@ -77,8 +81,8 @@ func (c *clusterClock) trusted(now time.Time) error {
 	return nil
 }
 
-// offset returns the median of the live brokers' clocks minus the local one, or 0 without peers. Measurement error is
-// excluded, or the median would jump with each round on a busy machine.
+// offset returns the median of the live brokers' clocks minus the local clock, or 0 if there are no peers. It excludes
+// the measurement error, because on a busy machine the median would otherwise change with every measurement.
 func (c *clusterClock) offset(now time.Time) time.Duration {
 	peers := c.alive()
 	all := []time.Duration{0}
@@ -90,7 +94,7 @@ func (c *clusterClock) offset(now time.Time) time.Duration {
 	}
 	c.mu.Unlock()
 	slices.Sort(all)
-	return all[(len(all)-1)/2] // the earlier one if the count is even
+	return all[(len(all)-1)/2] // the lower of the two middle values if the count is even
 }
 
 // measuredAll reports whether the clock of every live peer has been measured.
@@ -101,7 +105,8 @@ func (c *clusterClock) measuredAll() bool {
 	return !slices.ContainsFunc(peers, func(node int32) bool { _, ok := c.peers[node]; return !ok })
 }
 
-// changed records the result of trusted, and reports whether it differs from that of the previous call.
+// changed records err, a result of the method trusted. It reports whether the clock has lost or regained trust since
+// the previous call.
 func (c *clusterClock) changed(err error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -112,7 +117,7 @@ func (c *clusterClock) changed(err error) bool {
 
 // clockLoop measures the peers' clocks periodically, and logs when the local clock loses or regains trust.
 func (n *Node) clockLoop(ctx context.Context) {
-	// A broker that has just started finds its peers one by one, so the first rounds follow each other quickly.
+	// A broker that has just started finds its peers one by one, so it measures more often at first.
 	early := retry.Backoff{Min: 100 * time.Millisecond, Max: n.timing.Clock}
 	for {
 		n.measureClocks(ctx)
@@ -153,8 +158,8 @@ func (n *Node) measureClocks(ctx context.Context) {
 	n.updateMedian(round)
 }
 
-// Clock returns the median of the live brokers' wall clocks minus the local one. If distrust is not nil, it explains
-// why nothing may be deleted by age.
+// Clock returns the median of the live brokers' wall clocks minus the local clock. If the result distrust is not nil,
+// it explains why nothing may be deleted by age.
 func (n *Node) Clock() (offset time.Duration, distrust error) {
 	now := n.opt.Now()
 	return n.clock.offset(now), n.clock.trusted(now)

@@ -32,7 +32,7 @@ type clusterView interface {
 	currentImage() (*meta.Image, error)
 }
 
-// clusterClient adds requests to other brokers and to the controller. Node implements it.
+// clusterClient extends clusterView with requests to other brokers and to the controller. Node implements it.
 type clusterClient interface {
 	clusterView
 	Call(ctx context.Context, node int32, k wire.Kind, payload []byte) ([]byte, error)
@@ -83,7 +83,7 @@ func newWorkerPool(maxWait time.Duration) *workerPool {
 	return &workerPool{slots: make(chan struct{}, parallelMembers), maxWait: maxWait}
 }
 
-// run waits for a free slot and starts f in a goroutine that is added to all.
+// run waits for a free slot and then calls f in a new goroutine, which it adds to the WaitGroup all.
 func (c *workerPool) run(all *sync.WaitGroup, f func()) {
 	c.slots <- struct{}{}
 	done := make(chan struct{})

@@ -81,8 +81,9 @@ func (n *Node) aliveMembers() []controller.Member {
 	return list
 }
 
-// replaceController is called when a broker is down. If that was the controller, the live voter with the lowest ID
-// starts an election; undrained brokers are preferred. If it loses, Raft's timers elect a controller after 2 s.
+// replaceController is called when a broker is down. If that broker was the controller, the live voter with the lowest
+// ID starts an election; brokers that are not drained are preferred. If the election fails, Raft's timers start another
+// after 2 s.
 func (n *Node) replaceController(gone int32) {
 	if id, ok := n.ctl.Leader(); !ok || id != gone {
 		return
@@ -109,8 +110,9 @@ func (n *Node) replaceController(gone int32) {
 	}
 }
 
-// controllerLoop does the controller's periodic work. It fences dead brokers and unfences live ones, empties brokers
-// that are leaving, raises replication factors, and adjusts the membership of the controller group.
+// controllerLoop does the controller's periodic work. It marks dead brokers as fenced and clears that mark for live
+// brokers. It also moves replicas off brokers that are leaving, raises replication factors, and adjusts the membership
+// of the controller group.
 func (n *Node) controllerLoop(ctx context.Context) {
 	var featuresAgain time.Time
 	deadSince := make(map[int32]time.Time)
@@ -126,7 +128,7 @@ func (n *Node) controllerLoop(ctx context.Context) {
 			if alive {
 				delete(deadSince, id)
 			} else if lost, _ := n.alive.DownSince(id); deadSince[id].IsZero() || lost.After(deadSince[id]) {
-				// It may have been up since the last iteration.
+				// The broker may have been up since the last iteration, so its downtime starts now.
 				deadSince[id] = now
 			}
 			var cmd meta.Command
@@ -171,7 +173,6 @@ func (n *Node) aliveAs(id int32, incarnation uint64) bool {
 	return !ok || m.Incarnation == incarnation
 }
 
-// propose proposes a command with a timeout.
 func (n *Node) propose(ctx context.Context, limit time.Duration, c meta.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

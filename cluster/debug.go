@@ -5,7 +5,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/transport"
 )
 
-// RaftStatus describes Raft on this broker: the controller group, the traffic of all groups, and the failover driver.
+// RaftStatus describes Raft on this broker: the controller group, the traffic of all groups, and partition elections.
 // For a single partition, see Partition.Status.
 type RaftStatus struct {
 	Controller controller.RaftStatus `json:"controller"`

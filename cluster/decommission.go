@@ -10,8 +10,9 @@ import (
 
 // The controller moves the replicas off brokers that are being decommissioned (docs/design/operate.md).
 
-// planner runs on the controller and decides which replicas move: off brokers that are leaving, onto new brokers, and
-// to raise replication factors. It has no state of its own, so a new controller continues where the old one stopped.
+// planner runs on the controller and decides which replicas to move or add. It empties brokers that are leaving, fills
+// new brokers, and raises replication factors. It has no state of its own, so a new controller continues where the old
+// one stopped.
 type planner struct {
 	local
 	node         plannerHost
@@ -47,7 +48,8 @@ func (pl *planner) evacuate(ctx context.Context, img *meta.Image, lost func(int3
 			if copied+len(begin)-len(ev.Again) >= pl.node.Config().DecommissionMoves() {
 				break
 			}
-			if _, led := pl.node.Leader(c.Topic, c.Partition); led { // a move without a leader would only occupy a slot
+			// A partition without a leader cannot be copied, so its move would only occupy a slot.
+			if _, led := pl.node.Leader(c.Topic, c.Partition); led {
 				begin = append(begin, c)
 			}
 		}
@@ -59,8 +61,8 @@ func (pl *planner) evacuate(ctx context.Context, img *meta.Image, lost func(int3
 	}
 }
 
-// copying reports whether a new replica of the partition is copying the log. A move that waits for a leader or for its
-// target broker, possibly forever, does not count against the limit.
+// copying reports whether a new replica of the partition is copying the log. Only such moves count against the limit on
+// concurrent moves, because a move that waits for a leader or for its target broker may wait forever.
 func (pl *planner) copying(t *meta.Topic, p *meta.Partition) bool {
 	_, led := pl.node.Leader(t.ID, p.ID)
 	return led && slices.ContainsFunc(p.AddingNodes(), pl.node.Alive)
@@ -72,7 +74,7 @@ func (pl *planner) retire(ctx context.Context, b *meta.Broker) {
 		return
 	}
 	deleting, cancel := context.WithTimeout(ctx, 2*time.Second)
-	// If a temporary queue remains, the retirement is refused and tried again.
+	// If a temporary queue cannot be deleted, the controller rejects RetireBroker, and a later call tries again.
 	pl.node.DeleteTopics(deleting, pl.node.Image().TemporaryOn(b.ID))
 	cancel()
 	if err := pl.node.propose(ctx, 2*time.Second, meta.RetireBroker{ID: b.ID, Incarnation: b.Incarnation}); err != nil {

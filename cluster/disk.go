@@ -15,10 +15,10 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// diskGuard monitors free space on the data disk. Produce requests are rejected below a threshold (mark), and accepted
-// again at a quarter above it (safety rule 14). Other work continues, and leadership moves to brokers that have space
-// (see Balancer). Near the threshold, appends trigger additional checks, because a fast producer could fill the disk
-// between two periodic ones.
+// diskGuard monitors free space on the data disk. Produce requests are rejected when free space falls below a threshold
+// (the field mark), and accepted again at 125 % of the threshold (safety rule 14). Other work continues, and leadership
+// moves to brokers that have space (see Balancer). Near the threshold, appends trigger additional checks, because a
+// fast producer could fill the disk between two periodic checks.
 type diskGuard struct {
 	fs        vfs.FS
 	dir       string
@@ -40,10 +40,11 @@ type diskGuard struct {
 const (
 	diskCheckTight = 10 * time.Millisecond
 	lowSpaceMargin = 1 << 30
-	// reserveAfter is the time that leaders need to learn of a full disk, and followers to store the entries in flight.
+	// reserveAfter is how long a disk must be full before followers reject client records. In that time, leaders learn
+	// that the disk is full and followers store the entries in flight.
 	reserveAfter = time.Second
-	// maxLagEntries is how far a voter may lag behind the commit index and still count as having space. Normal load
-	// causes a lag of up to this size.
+	// maxLagEntries is how far a voter may lag behind the commit index and still be counted by majorityHasSpace. Normal
+	// load causes a lag of up to this size.
 	maxLagEntries = 512
 )
 
@@ -59,19 +60,19 @@ func (d *diskGuard) isFull() bool {
 // isTight reports whether space is too low for preallocation.
 func (d *diskGuard) isTight() bool { return d.tight.Load() }
 
-// check measures the free space once.
 func (d *diskGuard) check() (full bool, free uint64, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.checkLocked()
 }
 
-// checkLocked measures the free space and sets the flags. A full disk counts as full until free space is a quarter
-// above the threshold.
+// checkLocked measures the free space and updates the flags. A full disk counts as full until free space reaches 125 %
+// of the threshold.
 //
-// The space below half of the threshold is reserved, so that this broker can still become leader if another one fails.
-// The reservation begins only after reserveAfter. Otherwise commands, including those of retention, would be stuck
-// behind records that are in flight.
+// When free space falls below half of the threshold, followers reject client records (d.reserved). This keeps enough
+// space for this broker to become leader if another broker fails. The rejection begins only after the disk has been
+// full for reserveAfter. Otherwise commands, including retention commands, would be stuck behind records that are in
+// flight.
 func (d *diskGuard) checkLocked() (full bool, free uint64, err error) {
 	defer func() {
 		d.reserved.Store(d.full.Load() && d.free.Load() < d.mark.Load()/2 &&
@@ -79,7 +80,7 @@ func (d *diskGuard) checkLocked() (full bool, free uint64, err error) {
 	}()
 	d.checkedAt.Store(time.Now().UnixNano())
 	if !d.full.Load() {
-		d.fullSince.Store(d.checkedAt.Load()) // in case this check finds it full
+		d.fullSince.Store(d.checkedAt.Load()) // in case this check finds the disk full
 	}
 	free, total, err := d.fs.Free(d.dir)
 	if err != nil {
@@ -101,8 +102,8 @@ func (d *diskGuard) checkLocked() (full bool, free uint64, err error) {
 	return d.full.Load(), free, nil
 }
 
-// watch checks frequently while the disk is nearly full. Followers' appends read only the flags, and a fast producer
-// could fill the disk between two checks of diskLoop.
+// watch checks the free space frequently while the disk is nearly full. Appends on followers do not trigger a check,
+// and a fast producer could fill the disk between two checks of diskLoop.
 func (d *diskGuard) watch(ctx context.Context, idle time.Duration) {
 	for {
 		wait := idle
@@ -118,8 +119,8 @@ func (d *diskGuard) watch(ctx context.Context, idle time.Duration) {
 	}
 }
 
-// ping returns the payload of a ping: one byte if the disk is full, and otherwise nothing, as older brokers send. It
-// uses the last check, so that a ping never waits for the disk.
+// ping returns the payload of a ping. The payload is one byte if the disk is full. Otherwise it is empty, like the
+// pings of older brokers. ping uses the result of the last check, so that it never waits for the disk.
 func (d *diskGuard) ping() []byte {
 	if d.full.Load() {
 		return []byte{1}
@@ -147,8 +148,8 @@ func (n *Node) DiskFull(node int32) bool {
 	return full
 }
 
-// majorityHasSpace returns the voters whose disks are full. enough is true if there are none, or if a majority of the
-// voters is alive, is nearly caught up and has space.
+// majorityHasSpace returns the brokers of the partition's voters that have a full disk. The result enough is true if no
+// disk is full, or if a majority of the voters is alive, is nearly caught up and has space.
 func (d *diskGuard) majorityHasSpace(node clusterView, r *replica) (full []int32, enough bool) {
 	p := r.Partition()
 	if p == nil || !d.isFull() && d.othersFull.Load() == 0 {
@@ -168,9 +169,9 @@ func (d *diskGuard) majorityHasSpace(node clusterView, r *replica) (full []int32
 	return full, len(full) == 0 || room > len(voters)/2
 }
 
-// diskFull returns an error if a partition that this broker leads must reject produce requests. Without a majority that
-// has space, records would use up the reserve of the full disks. Then nothing could be committed, not even the
-// retention commands that free space.
+// diskFull returns an error if a partition that this broker leads must reject produce requests. Unless a majority of
+// the voters has space, new records would use up the remaining space on the full disks. Then nothing could be
+// committed, not even the retention commands that free space.
 func (n *Node) diskFull(r *replica) error {
 	full, enough := n.disk.majorityHasSpace(n, r)
 	if enough && !slices.Contains(full, n.self) {
@@ -179,8 +180,8 @@ func (n *Node) diskFull(r *replica) error {
 	return fmt.Errorf("%w: on brokers %v", partition.ErrDiskFull, full)
 }
 
-// followLogStarts asks the leaders for their log start offsets, and makes the local followers delete up to them. The
-// retention commands themselves may be stuck behind records that these followers rejected.
+// followLogStarts asks the leaders for their log start offsets, and makes the local followers delete the records before
+// those offsets. The followers may not receive the retention commands, which can be stuck behind rejected records.
 func (n *Node) followLogStarts(ctx context.Context) {
 	followers := map[meta.PartitionKey]*partition.Partition{}
 	for _, r := range n.replicas.open() {
@@ -193,8 +194,8 @@ func (n *Node) followLogStarts(ctx context.Context) {
 	}
 }
 
-// forgetRemoved drops the disk state and the addresses of brokers that were removed from the cluster. Those of a broker
-// that is merely down are kept.
+// forgetRemoved drops the disk state and the addresses of brokers that were removed from the cluster. It keeps the data
+// of brokers that are merely down.
 func (n *Node) forgetRemoved() {
 	brokers := n.Image().Brokers
 	if n.replicas.current.Load() { // older metadata may lack brokers that have joined since
@@ -208,13 +209,13 @@ func (n *Node) forgetRemoved() {
 	})
 }
 
-// diskLoop checks the free space, and that the data directory still exists. If it does not, the broker stops.
+// diskLoop periodically checks the free space. It also stops the broker if the data directory no longer exists.
 func (n *Node) diskLoop(ctx context.Context) {
 	failed, was := false, false
 	for {
 		if err := n.store.folder.Check(n.opt.FS); err != nil {
 			n.log.Error("The broker stops: its data directory is missing", "err", err)
-			go n.opt.OnFailure(err) // it may call Close, which waits for this goroutine
+			go n.opt.OnFailure(err) // OnFailure may call Close, which waits for this goroutine
 			return
 		}
 		full, free, err := n.disk.check()

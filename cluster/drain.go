@@ -12,12 +12,12 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// A drained broker (docs/design/operate.md) transfers each leadership to another in-sync replica as soon as it acquires
-// it, and comes last in the order of preferred leaders. When it is undrained, the other brokers give its leaderships
-// back.
+// Whenever a drained broker (docs/design/operate.md) leads a partition, it transfers leadership to another in-sync
+// replica. It also comes last in the order of preferred leaders. When the broker is undrained, the other brokers
+// transfer leadership back to it.
 //
-// A broker with a full disk also transfers its leaderships, to brokers that have space. Preferred leader balancing
-// returns them later.
+// A broker with a full disk also transfers leadership, to brokers that have space. Preferred leader balancing transfers
+// it back later.
 
 // Balancer moves partition leadership: away from a broker that is drained, full or stopping, and back to the preferred
 // replicas.
@@ -31,8 +31,8 @@ type Balancer struct {
 }
 
 const (
-	// giveBackPeriod is how long leadership is offered to a broker after it is undrained. It may need to catch up
-	// first.
+	// giveBackPeriod is how long other brokers try to return leadership to a broker after it is undrained. The broker
+	// may need to catch up first.
 	giveBackPeriod = time.Minute
 	// drainRetry is the pause between two transfer attempts for a partition. Appends are blocked during an attempt.
 	drainRetry = 2 * time.Second
@@ -46,7 +46,7 @@ func (b *Balancer) wakeDrain(img *meta.Image) {
 	signal(b.wake)
 }
 
-// noteUndrained remembers the brokers that are drained in the old image and not in the next.
+// noteUndrained records the brokers that were undrained between the two images.
 func (b *Balancer) noteUndrained(old, next *meta.Image) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -101,7 +101,8 @@ func (b *Balancer) drainLoop(ctx context.Context) {
 	}
 }
 
-// drainOnce transfers every leadership that has a suitable target. It skips a partition until its time in retryAt.
+// drainOnce transfers the leadership of each partition that has a suitable new leader. It skips a partition until the
+// partition's time in retryAt.
 func (b *Balancer) drainOnce(ctx context.Context, retryAt map[meta.PartitionKey]time.Time) {
 	img, now := b.node.Image(), time.Now()
 	b.handOver(ctx, func(r *replica, p *partition.Partition) (target partition.Replica, ok bool) {
@@ -127,7 +128,8 @@ func (b *Balancer) drainOnce(ctx context.Context, retryAt map[meta.PartitionKey]
 	}
 }
 
-// handOver transfers leaderships concurrently. target chooses each new leader, and is called from one goroutine.
+// handOver transfers the leadership of this broker's partitions concurrently. The function target chooses each new
+// leader, and is called from one goroutine.
 func (b *Balancer) handOver(
 	ctx context.Context, target func(*replica, *partition.Partition) (partition.Replica, bool),
 ) {
@@ -154,13 +156,14 @@ func (b *Balancer) handOver(
 	_ = transfers.Wait()
 }
 
-// undrained returns those replicas whose brokers are not drained.
+// undrained returns the replicas in list whose brokers are not drained.
 func undrained(img *meta.Image, list []partition.Replica) []partition.Replica {
 	return slices.DeleteFunc(slices.Clone(list), func(x partition.Replica) bool { return img.Draining(x.Node) })
 }
 
-// leaderTiers returns three sets of candidates for leadership, best first: the replicas on undrained brokers that have
-// disk space, those on undrained brokers, and all of them.
+// leaderTiers returns three sets of candidates for leadership, best first. The first has the replicas on brokers that
+// are not drained and have disk space. The second adds the replicas on brokers that are not drained but full. The third
+// is the whole list.
 func leaderTiers(node clusterView, list []partition.Replica) [][]partition.Replica {
 	free := undrained(node.Image(), list)
 	fit := slices.DeleteFunc(slices.Clone(free), func(x partition.Replica) bool { return node.DiskFull(x.Node) })
@@ -182,8 +185,8 @@ func transferTarget(node clusterView, r *replica, lists ...[]partition.Replica) 
 	return partition.Replica{}, false
 }
 
-// mostCaughtUp returns the live voter with the highest match index among the given replicas. ok is false if there is
-// none, or if the live voters are too few to elect a leader.
+// mostCaughtUp returns the live voter with the highest match index among the given replicas. ok is false if there is no
+// such voter, or if too few voters are alive to elect a leader.
 func mostCaughtUp(node clusterView, r *replica, among []partition.Replica) (target partition.Replica, ok bool) {
 	voters := r.Voters()
 	living := 0

@@ -11,7 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// Security says how a broker encrypts its traffic with others.
+// Security returns how a broker encrypts its traffic with other brokers.
 func (n *Node) Security(id int32) api.Security {
 	if id == n.self {
 		refused := n.mux.Insecure()
@@ -56,7 +56,8 @@ func gossipEncryption(c *config.Broker, log *slog.Logger) gossip.Encryption {
 	return gossip.Encryption{KeyFile: c.GossipKeys(), Send: s == api.SecuritySend || s == api.SecurityRequire, Require: s == api.SecurityRequire}
 }
 
-// securityTag returns the value to gossip. Plaintext is omitted, because space for gossip tags is limited.
+// securityTag returns the security mode to publish in a gossip tag. It returns "" for plaintext, because space for
+// gossip tags is limited.
 func securityTag(c *config.Broker) string {
 	if s := c.ClusterSecurity(); s != api.SecurityPlain {
 		return s

@@ -14,9 +14,10 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// The initial members finalize the first feature levels from what all of them support. A cluster that predates feature
-// levels finalizes them once all its brokers support them, and until then writes nothing that an older broker could not
-// decode. Afterwards UpdateFeatures changes the levels, and a broker that does not support them cannot register.
+// A new cluster starts with the feature levels that all its initial members support. A cluster that predates feature
+// levels finalizes its first levels once all its brokers support them. Until then it writes nothing that an older
+// broker could not decode. Afterwards UpdateFeatures changes the levels, and a broker that does not support them cannot
+// register.
 
 // commonFeatures returns the initial levels for these brokers, or nil if one of them predates feature levels.
 func (n *Node) commonFeatures(list []controller.Member, views map[int32]bootstrapView) map[string]int16 {
@@ -33,7 +34,7 @@ func (n *Node) commonFeatures(list []controller.Member, views map[int32]bootstra
 	return levels
 }
 
-// firstFeatures tries to finalize the initial levels. It runs on the controller while there are none.
+// firstFeatures tries to finalize the initial feature levels. The controller calls it while no levels are finalized.
 func (n *Node) firstFeatures(ctx context.Context, img *meta.Image) {
 	var list []controller.Member
 	for _, id := range slices.Sorted(maps.Keys(img.Brokers)) {
@@ -73,8 +74,9 @@ func (n *Node) UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate,
 	return n.changeEverywhere(ctx, cmd)
 }
 
-// checkStreamPolicies refuses to raise balsa.version to meta.TrustLevel while that would change the settings of a stream. Policies apply
-// to streams from that level on, so a policy that was written for queues would delete their messages.
+// checkStreamPolicies refuses to raise balsa.version to meta.TrustLevel if doing so would change the settings of a
+// stream. From that level on, policies also apply to streams, so a policy that was written for queues could delete a
+// stream's messages.
 func checkStreamPolicies(img *meta.Image, updates []meta.FeatureUpdate) error {
 	reaches := func(u meta.FeatureUpdate) bool { return u.Name == meta.FeatureBalsa && u.Level >= meta.TrustLevel }
 	if img.Feature(meta.FeatureBalsa) >= meta.TrustLevel || !slices.ContainsFunc(updates, reaches) {
@@ -82,7 +84,7 @@ func checkStreamPolicies(img *meta.Image, updates []meta.FeatureUpdate) error {
 	}
 	upgraded := *img
 	upgraded.Features.Levels = map[string]int16{meta.FeatureBalsa: meta.TrustLevel}
-	streams := map[string][]string{} // by the description of their policy
+	streams := map[string][]string{} // policy description -> stream names
 	for name, t := range img.Queues {
 		if !maps.Equal(img.EffectiveConfigs(t), upgraded.EffectiveConfigs(t)) {
 			policy, _ := upgraded.PolicyOf(t)
@@ -103,7 +105,7 @@ func checkStreamPolicies(img *meta.Image, updates []meta.FeatureUpdate) error {
 		meta.TrustLevel, firstFew(policies))}
 }
 
-// firstFew sorts the items, and lists the first of them for an error message.
+// firstFew sorts the items and joins at most three of them for an error message.
 func firstFew(items []string) string {
 	const shown = 3
 	slices.Sort(items)
@@ -114,8 +116,8 @@ func firstFew(items []string) string {
 }
 
 // validateTopic checks a topic's settings, including whether every broker understands them. Brokers below balsa.version
-// 4 treat an empty cleanup.policy and a retention.bytes below -1 as invalid. They would use the default instead, and as
-// leaders delete records that should be kept.
+// 4 treat an empty cleanup.policy and a retention.bytes below -1 as invalid. Such a broker would use the default
+// instead, and as a leader it would delete records that should be kept.
 func validateTopic(img *meta.Image, configs map[string]string, b *config.Broker) error {
 	if err := config.ValidateTopic(configs, b); err != nil || img.Feature(meta.FeatureBalsa) >= 4 {
 		return err

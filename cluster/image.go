@@ -10,8 +10,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// pruneAfter is how long the leaders of deleted topics stay in the leader table. The delay lets their replicas resign
-// first. It also protects the entries of new topics that this broker's metadata does not have yet.
+// pruneAfter is how long the leaders of deleted topics stay in the leader table. The delay lets the replicas of those
+// topics resign first. It also keeps the entries of new topics that this broker's metadata does not have yet.
 const pruneAfter = 10 * time.Second
 
 // imageLoop applies each new image: it adopts the cluster ID and the settings, and reconciles the local replicas.
@@ -22,7 +22,8 @@ func (n *Node) imageLoop(ctx context.Context) {
 	defer tick.Stop()
 	for {
 		changed := n.ctl.Changed()
-		current := n.registered.Load() // read first, so that the image is at least as new
+		// Read the flag before the image. If the flag is set, the image then includes this broker's registration.
+		current := n.registered.Load()
 		img := n.Image()
 		if img != seen && n.adopt(img) {
 			old := seen
@@ -30,7 +31,8 @@ func (n *Node) imageLoop(ctx context.Context) {
 				old = meta.NewImage()
 			}
 			n.followSettings()
-			policies := old.Policies != img.Policies || old.Features.Epoch != img.Features.Epoch // they set the retention of streams
+			// Policies set the retention of streams, and the feature level decides whether they apply.
+			policies := old.Policies != img.Policies || old.Features.Epoch != img.Features.Epoch
 			n.replicas.configsChanged(old, img, policies || n.settingsDiffer(old, img))
 			n.Balancer.noteUndrained(old, img)
 			if lacksTopics(old, img) {
@@ -54,7 +56,8 @@ func (n *Node) imageLoop(ctx context.Context) {
 			return
 		case <-changed:
 		case <-n.replicas.again:
-			// Each replica that opens requests another pass over all replicas, so batch these requests.
+			// Each replica that opens requests another pass over all replicas. The pause combines these requests into
+			// one pass.
 			_ = retry.Sleep(ctx, reconcilePause)
 		case <-tick.C:
 		}
@@ -63,18 +66,18 @@ func (n *Node) imageLoop(ctx context.Context) {
 
 // deletions schedules the pruning of deleted topics from the leader table.
 type deletions struct {
-	last  time.Time // of the most recent deletion
+	last  time.Time // when a topic was last deleted
 	prune time.Time // when to prune next; zero if nothing is pending
 }
 
-// add notes that a topic was deleted.
 func (d *deletions) add(now time.Time) {
 	if d.last = now; d.prune.IsZero() {
 		d.prune = now.Add(pruneAfter)
 	}
 }
 
-// due reports whether to prune now. If more topics were deleted after the first one, it schedules another pruning.
+// due reports whether to prune now. If another topic was deleted less than pruneAfter ago, it also schedules the next
+// pruning.
 func (d *deletions) due(now time.Time) bool {
 	if d.prune.IsZero() || !now.After(d.prune) {
 		return false
@@ -85,7 +88,8 @@ func (d *deletions) due(now time.Time) bool {
 	return true
 }
 
-// lacksTopics reports whether a topic of the old image is missing from the next. A recreated topic has a new ID.
+// lacksTopics reports whether a topic was deleted between the two images. That includes a topic that was recreated,
+// because it has a new ID.
 func lacksTopics(old, next *meta.Image) bool {
 	for id := range old.TopicsByID {
 		if next.TopicsByID[id] == nil {
@@ -127,7 +131,6 @@ func (n *Node) adopt(img *meta.Image) bool {
 	return true
 }
 
-// topicConfig resolves a topic's configuration.
 func (n *Node) topicConfig(t *meta.Topic) config.Topic {
 	c, err := config.ResolveTopic(n.Image().EffectiveConfigs(t), n.Config())
 	if err != nil {

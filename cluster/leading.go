@@ -31,7 +31,8 @@ func (n *Node) onLeader(r *replica, p *partition.Partition, leading bool, epoch 
 }
 
 // liveVoters returns the brokers that a new leader announces as in sync before all followers have responded. It
-// excludes a broker that returned with an empty disk, whose old replica is lost and whose new one is not a voter yet.
+// excludes a broker that returned with an empty disk: that broker's old replica is lost, and its new replica is not a
+// voter yet.
 func (n *Node) liveVoters(k meta.PartitionKey, p *partition.Partition) (nodes []int32) {
 	img := n.Image()
 	_, mp, ok := img.Lookup(k.Topic, k.Partition)
@@ -88,9 +89,10 @@ func (n *Node) leadersLoop(ctx context.Context) {
 	}
 }
 
-// unconfirmed reports whether a follower has not been seen caught up since the connection to its broker last changed.
-// That broker may have restarted, even with an empty disk, so a rolling restart must not proceed on the follower's
-// earlier state. min.insync.replicas ignores this, because a connection may break only briefly.
+// unconfirmed reports whether the connection to a follower's broker was lost or established after the follower was last
+// caught up. That broker may have restarted, even with an empty disk, so a rolling restart must not rely on the
+// follower's earlier state. The check of min.insync.replicas still counts such a follower, because a connection may
+// break only briefly.
 func (n *Node) unconfirmed(r *replica, x partition.Replica) bool {
 	at, ok := n.links.Load(x.Node)
 	e := r.endpoint.Load()
@@ -101,7 +103,7 @@ func (n *Node) unconfirmed(r *replica, x partition.Replica) bool {
 	return last.Before(at.(time.Time))
 }
 
-// inSyncNodes are the brokers of the in-sync replicas in the order of the metadata.
+// inSyncNodes returns the brokers of the in-sync replicas, in the order of the metadata.
 func inSyncNodes(r *replica, inSync []partition.Replica) []int32 {
 	out := make([]int32, 0, len(inSync))
 	for _, x := range failover.OrderVoters(inSync, r.Order.Load()) {

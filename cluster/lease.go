@@ -15,8 +15,9 @@ import (
 var ErrIsolated = errors.New("this broker cannot verify that its metadata is current: it does not reach a majority of the controller's voters, " +
 	"or it lags behind them")
 
-// metadataLease is this broker's permission to route messages and to authorize requests by its own copy of the metadata. While the lease is
-// valid, the image includes every change for which Everywhere has returned on any broker. docs/design/lease.md has the argument.
+// metadataLease is this broker's permission to route messages and to authorize requests with its own copy of the
+// metadata. While the lease is valid, the image includes every change for which Everywhere has returned on any broker.
+// docs/design/lease.md explains why.
 type metadataLease struct {
 	origin time.Time    // reference point on the monotonic clock
 	until  atomic.Int64 // a time.Duration since origin
@@ -28,7 +29,8 @@ type metadataLease struct {
 
 func (l *metadataLease) valid() bool { return int64(time.Since(l.origin)) < l.until.Load() }
 
-// extend never shortens the lease: renewals overlap, and may finish in any order.
+// extend moves the end of the lease to the given time. It never shortens the lease, because renewals overlap and may
+// finish in any order.
 func (l *metadataLease) extend(until time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -69,13 +71,13 @@ func (n *Node) Isolated() (isolated bool, changed <-chan struct{}) {
 	return l.isolated, l.changed
 }
 
-// usesLeases reports whether all brokers support leases and relays. Older brokers neither renew a lease nor wait for
-// its expiry. Leases begin before the feature level is raised, because a broker that is cut off during the upgrade
-// would never learn that it needs one.
+// usesLeases reports whether all brokers support metadata leases and relayed connections. Older brokers neither renew a
+// lease nor wait for a lease to expire. Leases are used even before the feature level is raised. Otherwise a broker
+// that is cut off during the upgrade would never learn that it needs a lease.
 func usesLeases(img *meta.Image) bool {
 	for _, b := range img.Brokers {
 		if b.Features[meta.FeatureBalsa].Max < meta.TrustLevel {
-			// An initial member first registers without its features.
+			// The first registration of an initial member lists no features, so use the cluster's feature level.
 			return img.Feature(meta.FeatureBalsa) >= meta.TrustLevel
 		}
 	}
@@ -88,7 +90,8 @@ func (n *Node) Leased() bool {
 	return n.lease.valid() || (n.registered.Load() && !usesLeases(n.Image()))
 }
 
-// AwaitLease waits until Leased is true. It returns ErrIsolated after a few seconds without a lease, and from then on immediately.
+// AwaitLease waits until Leased is true. Once the broker has been without a lease for a few seconds, AwaitLease returns
+// ErrIsolated without waiting.
 func (n *Node) AwaitLease(ctx context.Context) error {
 	if n.Leased() {
 		return nil
@@ -121,7 +124,7 @@ func (n *Node) leaseLoop(ctx context.Context) {
 		case n.Leased():
 			without = 0
 		case without < n.timing.Isolation:
-			step /= 10 // clients are waiting
+			step /= 10 // retry sooner, because clients are waiting
 			if registered {
 				without += step
 			}
@@ -129,7 +132,8 @@ func (n *Node) leaseLoop(ctx context.Context) {
 			n.log.Error("This broker is isolated: it closes its AMQP connections and is not ready", "err", ErrIsolated)
 		}
 		if n.registered.Load() && usesLeases(n.Image()) {
-			n.wg.Go(func() { n.renewLease(ctx) }) // an attempt that waits for a dead connection must not delay the next one
+			// Each attempt has its own goroutine, so that a dead connection does not delay the next attempt.
+			n.wg.Go(func() { n.renewLease(ctx) })
 		}
 		if retry.Sleep(ctx, step) != nil {
 			return
@@ -137,7 +141,8 @@ func (n *Node) leaseLoop(ctx context.Context) {
 	}
 }
 
-// renewLease asks all brokers for the versions of their metadata, and extends the lease when this broker has caught up with enough of them.
+// renewLease asks all brokers for their metadata versions. It extends the lease once this broker has applied the
+// versions that enough of them reported.
 func (n *Node) renewLease(ctx context.Context) {
 	until := time.Now().Add(n.timing.MetadataLease)
 	ctx, cancel := context.WithDeadline(ctx, until)
@@ -157,7 +162,8 @@ func (n *Node) renewLease(ctx context.Context) {
 			answers <- a
 		}()
 	}
-	// accounted: every other broker has answered or is not running. oldest: the lowest version among the votes.
+	// The variable accounted stays true while each broker has either answered or is not running. The variable oldest is
+	// the lowest version that a counted voter reported.
 	accounted, oldest := true, img.Version
 	for ; pending > 0 && !voters.majority(); pending-- {
 		a := <-answers
@@ -166,15 +172,15 @@ func (n *Node) renewLease(ctx context.Context) {
 			oldest = min(oldest, a.version)
 		}
 	}
-	// Without a majority, a stopped broker may have completed a change earlier. This broker is sure to know of that
-	// change only if its lease never lapsed.
+	// If no majority answered, this broker may have missed a change that was completed by a broker that has since
+	// stopped. Only a lease that has not expired rules that out.
 	if !voters.majority() && (!accounted || !n.lease.valid()) {
 		return
 	}
 	if voters.majority() && oldest == img.Version {
 		n.holders.majorityHas(img, n.timing.MetadataLease)
 	}
-	// Changes do not wait for a broker that is fenced or removed.
+	// A fenced or removed broker must not extend its lease, because metadata changes do not wait for such a broker.
 	if b := n.Image().Brokers[n.self]; b != nil && !b.Fenced && b.Incarnation == n.identity.Incarnation {
 		n.followSettings()
 		n.lease.extend(until)

@@ -7,18 +7,20 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// leaseHolders knows which other brokers may hold a metadata lease. A broker cannot renew its lease once a majority of the voters knows that it is
-// fenced or removed. So a broker that stays down delays changes only until its last lease has ended.
+// leaseHolders tracks which other brokers may hold a metadata lease. A broker cannot renew its lease once a majority of
+// the voters knows that the broker is fenced or removed. A broker that stays down therefore delays metadata changes
+// only until its last lease has ended.
 type leaseHolders struct {
 	mu        sync.Mutex // guards all fields
-	version   uint64     // of the newest image that a majority is known to have
+	version   uint64     // version of the newest image that a majority is known to have
 	brokers   map[int32]leaseHolder
 	completed uint64 // the newest version for which Everywhere has returned
 }
 
-// leaseHolder is a broker's registration, and the time since which a majority is known to have it.
+// leaseHolder is a broker's registration, and the time at which a majority of the voters was first known to have
+// applied that registration.
 type leaseHolder struct {
-	broker *meta.Broker // nil: it was removed
+	broker *meta.Broker // nil if the broker was removed
 	since  time.Time
 }
 
@@ -49,7 +51,7 @@ func (h *leaseHolders) majorityHas(img *meta.Image, lease time.Duration) {
 	}
 }
 
-// candidates returns the brokers of an image, and those that were removed so recently that they may still hold a lease.
+// candidates returns the brokers that may hold a lease: the brokers in img, and any that were removed recently.
 func (h *leaseHolders) candidates(img *meta.Image) map[int32]bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -63,8 +65,8 @@ func (h *leaseHolders) candidates(img *meta.Image) map[int32]bool {
 	return ids
 }
 
-// lastRenewal returns the latest time at which any of the given brokers can have begun a renewal without learning of
-// img. known is the time since which a majority has had img.
+// lastRenewal returns the latest time at which one of the given brokers could have started a lease renewal without
+// receiving img. The argument known is the time since which a majority of the voters has had img.
 func (h *leaseHolders) lastRenewal(img *meta.Image, ids map[int32]bool, known time.Time) (last time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

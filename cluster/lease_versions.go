@@ -9,17 +9,17 @@ import (
 	"github.com/balsa-broker/balsa/cluster/wire"
 )
 
-// One call serves both sides of the metadata lease. A broker that renews its lease asks for version 0, and one that has
-// made a change asks for the version of that change. The response is sent when the receiver's metadata has reached the
-// version.
+// The KindVersion request serves two purposes. A broker that renews its metadata lease asks for version 0. A broker
+// that has changed the metadata asks for the version of that change. The receiver responds once it has applied the
+// requested version.
 //
 //	request:  version uvarint
 //	response: version uvarint | the names of the controller's voters, as the responding broker knows them
 //
-// A broker that has not registered since its start names no voters, because its image may be older than one that it
-// reported before. Brokers that do not support balsa.version 9 send an empty response.
+// A broker that has not registered since its start lists no voters, because its metadata may be older than a version
+// that it reported before the restart. Brokers that do not support balsa.version 9 send an empty response.
 
-// versionAnswer is the result of one such call.
+// versionAnswer is the result of a KindVersion request.
 type versionAnswer struct {
 	node    int32
 	version uint64
@@ -59,12 +59,13 @@ func (n *Node) answerVersion(ctx context.Context, _ int32, payload []byte) ([]by
 		}
 		n.applyChange(ctx)
 	}
-	voters := n.newQuorum().names // read before the image, which is then at least as new as the registration
+	// Read the voters before the image. If voters are listed, the image then includes this broker's registration.
+	voters := n.newQuorum().names
 	return append(binary.AppendUvarint(nil, n.Image().Version), voters...), nil
 }
 
-// quorum counts the responses of the controller's voters. A response counts only if it names the same set of voters.
-// Any two majorities counted in this way overlap, even while voters are being replaced.
+// quorum counts the responses of the controller's voters. A response counts only if it lists the same voters that this
+// broker knows. Any two majorities counted in this way overlap, even while voters are being replaced.
 type quorum struct {
 	names  string // empty if this broker has not registered since its start
 	voters []int32
@@ -87,7 +88,8 @@ func (n *Node) newQuorum() *quorum {
 	return q
 }
 
-// add counts a broker's answer, and reports whether it is a vote. Each broker may be added once.
+// add counts a broker's answer if it is a valid response from a voter, and reports whether it did. Call it at most once
+// per broker.
 func (q *quorum) add(a versionAnswer) bool {
 	if a.err != nil || a.voters != q.names || !slices.Contains(q.voters, a.node) {
 		return false

@@ -6,14 +6,15 @@ import (
 )
 
 const (
-	// firstEstimateRounds is how many rounds a starting broker waits for missing clocks while the measured ones
-	// disagree.
+	// firstEstimateRounds is how many times a starting broker postpones its first estimate because some clocks are
+	// unmeasured and the measured clocks disagree.
 	firstEstimateRounds = 30
-	// disagreement is the difference between clocks above which the broker waits.
+	// disagreement is how far clocks may differ before the first estimate is postponed.
 	disagreement = time.Second
 )
 
-// clockRange bounds what a wall clock showed at clusterClock.origin, as the time since 1970.
+// clockRange is the range of times that a wall clock may have shown at the instant clusterClock.origin. Both bounds are
+// durations since the Unix epoch.
 type clockRange struct{ earliest, latest time.Duration }
 
 func (r clockRange) overlaps(o clockRange, tolerance time.Duration) bool {
@@ -25,21 +26,22 @@ func (r clockRange) within(limit time.Duration) bool {
 	return limit <= 0 || r.latest-r.earliest <= limit
 }
 
-// reading converts a wall clock that was read at some moment between the local times from and to.
+// reading converts the wall clock value wall to a clockRange. The arguments from and to are the local times between
+// which the value was read.
 func (c *clusterClock) reading(wall, from, to time.Time) clockRange {
 	t := time.Duration(wall.UnixNano())
 	return clockRange{t - to.Sub(c.origin), t - from.Sub(c.origin)}
 }
 
-// update revises the median from one round of measurements. clocks[0] is the local clock, and brokers is the size of
-// the cluster. The estimate advances with the monotonic clock between rounds, so neither a jump of the local wall clock
-// nor the loss of peers changes it, and measurements from different rounds never form a majority.
+// update revises the estimated median from one set of measurements. clocks[0] is the local clock, and brokers is the
+// size of the cluster. Between updates, the estimate advances with the monotonic clock, so neither a jump of the local
+// wall clock nor the loss of peers changes it. Measurements from different calls are never combined into a majority.
 func (c *clusterClock) update(clocks []clockRange, brokers int, limit time.Duration) {
 	previous, own := c.estimate.Load(), clocks[0]
 	median, certain := medianRange(clocks, brokers, limit)
 	switch {
 	case previous != nil && (!certain || !median.within(limit)):
-		return // this round cannot tell which clocks are right
+		return // these measurements do not show which clocks are right
 	case !slices.ContainsFunc(clocks, func(r clockRange) bool { return !r.overlaps(own, 0) }):
 		median = own // no clock differs measurably, and the local one is the most precise
 	case previous == nil && len(clocks) < brokers && !median.within(disagreement) &&
@@ -53,8 +55,9 @@ func (c *clusterClock) update(clocks []clockRange, brokers int, limit time.Durat
 	c.estimate.Store(&median)
 }
 
-// medianRange bounds the median of all brokers' clocks for any values of the unmeasured ones. If too many are
-// unmeasured, or if no majority agrees within limit, it returns the range of all measured clocks and false.
+// medianRange returns a range that contains the median of all brokers' clocks, whatever the unmeasured clocks show. If
+// too many clocks are unmeasured, or if no majority agrees within limit, it returns the range of all measured clocks
+// and false.
 func medianRange(clocks []clockRange, brokers int, limit time.Duration) (median clockRange, certain bool) {
 	var earliest, latest []time.Duration
 	for _, r := range clocks {
@@ -80,11 +83,12 @@ func medianRange(clocks []clockRange, brokers int, limit time.Duration) (median 
 	return median, true
 }
 
-// TimeRange is the cluster's time: the median of the brokers' wall clocks lies between Earliest and Latest. A time that starts a delay or a time to
-// live is taken from Latest, and a time that ends one from Earliest, so that nothing happens early.
+// TimeRange is the cluster's time: the median of the brokers' wall clocks lies between Earliest and Latest. Use Latest
+// to start a delay or a time to live, and Earliest to check whether it has ended. That way nothing happens early.
 type TimeRange struct {
 	Earliest, Latest time.Time
-	// Known is false after a start, until a majority of the clocks has been measured. The times are then those of this broker's clock.
+	// Known is false from the broker's start until a majority of the clocks has been measured. Until then, Earliest and
+	// Latest come from this broker's clock.
 	Known bool
 	// Trusted means that the time is known, and that the range is within balsa.clock.max.offset.ms.
 	Trusted bool

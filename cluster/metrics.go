@@ -2,9 +2,9 @@ package cluster
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// collector reports this broker's metrics (docs/metrics.md). Those named balsa_cluster_* describe the whole cluster as
-// this broker sees it; all others must be summed over the brokers. No label contains a name chosen by clients. A scrape
-// takes a few hundred nanoseconds per replica and waits for none of their goroutines.
+// collector reports this broker's metrics (docs/metrics.md). The metrics named balsa_cluster_* describe the whole
+// cluster as this broker sees it; all others must be summed over the brokers. No label contains a name chosen by
+// clients. A scrape takes a few hundred nanoseconds per replica and never waits for a replica's goroutines.
 type collector struct{ n *Node }
 
 // allDescs holds every descriptor of the collector.

@@ -45,7 +45,7 @@ type Node struct {
 	self     int32
 	log      *slog.Logger
 	timing   timing.Settings
-	identity datadir.Identity       // its ClusterID is not updated; see cluster
+	identity datadir.Identity       // its ClusterID is not updated; use the field cluster
 	cluster  atomic.Pointer[string] // the cluster ID, once known
 	config   atomic.Pointer[config.Broker]
 	settings followedSettings
@@ -74,7 +74,7 @@ type Node struct {
 
 	kafka     atomic.Pointer[ServeForwarded]
 	onChange  atomic.Pointer[func(context.Context)]
-	won, lost atomic.Uint64 // partition leaderships since the start
+	won, lost atomic.Uint64 // how often a local replica gained or lost leadership
 
 	registration meta.Broker
 	features     map[string]meta.FeatureRange // supported by this broker
@@ -83,7 +83,7 @@ type Node struct {
 	started chan struct{} // closed when the fields above are set; handlers and callbacks wait for it
 	links   sync.Map      // broker ID -> when its connection was last lost or established
 	ended   sync.Map      // broker ID -> the *meta.Image when its process was found to have ended
-	linked  chan struct{} // signals a change of links
+	linked  chan struct{} // signalled when the map links changes
 
 	mu       sync.Mutex // guards refused and imageErr
 	refused  error      // result of the last registration
@@ -95,7 +95,7 @@ type Node struct {
 	once   sync.Once
 }
 
-// Leader is the leader of a partition, as it announced itself. The highest epoch wins.
+// Leader is the leader of a partition, as announced by that leader. The announcement with the highest epoch applies.
 type Leader struct {
 	Node  int32
 	Epoch int32
@@ -174,7 +174,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	n.wg.Go(func() {
 		select {
 		case <-n.ctl.Failed():
-			go n.opt.OnFailure(n.ctl.Err()) // it may call Close, which waits for this goroutine
+			go n.opt.OnFailure(n.ctl.Err()) // OnFailure may call Close, which waits for this goroutine
 		case <-n.ctx.Done():
 		}
 	})
@@ -294,7 +294,7 @@ func (n *Node) Kill() {
 	})
 }
 
-// stop ends the loops and closes everything, dependencies last.
+// stop ends the background loops and closes all components, each before the components that it depends on.
 func (n *Node) stop() error {
 	n.cancel()
 	n.wg.Wait()
@@ -346,7 +346,7 @@ var errOldMetadata = errors.New("this broker has not reached the controller sinc
 	"another broker")
 
 // currentImage returns the newest image, or errOldMetadata until the broker has registered. Before the registration,
-// the image may be older than the start of this process.
+// the image may lack changes that were made while this broker was down.
 func (n *Node) currentImage() (*meta.Image, error) {
 	if !n.registered.Load() {
 		return nil, errOldMetadata
@@ -361,14 +361,14 @@ func (n *Node) Config() *config.Broker { return n.config.Load() }
 func (n *Node) Alive(id int32) bool { return n.alive.IsAlive(id) }
 
 // Silent reports whether a broker still counts as alive but has just stopped sending pings, so that a request to it may
-// time out. The state ends when the broker responds or is declared down, or after a few seconds if other brokers can
-// still reach it.
+// time out. A broker stops being silent when it responds or is declared down. If other brokers can still reach it, it
+// stops being silent after a few seconds.
 func (n *Node) Silent(id int32) bool { return n.alive.Silent(id) }
 
 // DownSince returns when a broker went down. The time is known only if this broker saw it alive before.
 func (n *Node) DownSince(id int32) (at time.Time, known bool) { return n.alive.DownSince(id) }
 
-// Partition is the local replica, if there is one and it is open.
+// Partition returns the local replica of a partition, if that replica exists and is open.
 func (n *Node) Partition(t meta.TopicID, p int32) (*partition.Partition, bool) {
 	r, ok := n.replicas.find(meta.PartitionKey{Topic: t, Partition: p})
 	if !ok {

@@ -14,9 +14,9 @@ import (
 // openSync batches the syncs of replicas that are opened at the same time. Each replica would otherwise sync several
 // small files and directories, and each sync commits the file system's journal.
 //
-// A new replica is created in a staging directory and shares two syncs with the others: one of the whole file system
-// and one of the parent directory. An existing replica still syncs its own files, but after a shared sync, so little
-// remains to be written. Once a replica is open, its syncs are not batched.
+// A new replica is created in a staging directory. It needs only two syncs, both shared with other replicas: a sync of
+// the whole file system and a sync of the parent directory. An existing replica still syncs its own files, but after a
+// shared sync, so little remains to be written. Once a replica is open, its syncs are not batched.
 type openSync struct {
 	fs  vfs.FS
 	dir string // the topics directory, which may be a file system of its own
@@ -36,9 +36,10 @@ const (
 	batchDelay = time.Millisecond
 )
 
-// begin returns the file system to open one replica with. The caller calls end when the replica is open.
+// begin returns the file system to use for opening one replica. The caller must call the function end when the replica
+// is open.
 func (s *openSync) begin() (fsys vfs.FS, end func()) {
-	// Open the volume before any write, because it reports only later failures.
+	// Open the volume before any write, because a volume reports only the write errors that occur after it was opened.
 	s.once.Do(func() { s.whole = vfs.OpenVolume(s.fs, s.dir) })
 	s.opening.Add(1)
 	o := &openFS{FS: s.fs, s: s}

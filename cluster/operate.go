@@ -20,7 +20,7 @@ import (
 
 const maxWaits = 100
 
-// ErrNoMajority means that half of the controller's voters or more are down: nothing in the metadata can change.
+// ErrNoMajority means that at least half of the controller's voters are down, so the metadata cannot change.
 var ErrNoMajority = errors.New("the controller has no majority")
 
 // Voters returns the brokers that vote for the controller, as this broker knows them.
@@ -68,8 +68,9 @@ func (n *Node) Drain(ctx context.Context, node int32, on bool) error {
 	return err
 }
 
-// Decommission starts moving all replicas off a broker, alive or dead, and then removes it from the cluster. With
-// cancel it stops a decommission. It is refused if no other broker could take one of the replicas.
+// Decommission starts moving all replicas off a broker, alive or dead, and then removes the broker from the cluster. If
+// cancel is true, it stops a decommission instead. The request is refused if no other broker could take one of the
+// replicas.
 func (n *Node) Decommission(ctx context.Context, node int32, cancel bool) error {
 	img, err := n.currentImage()
 	if err != nil {
@@ -87,14 +88,15 @@ func (n *Node) Decommission(ctx context.Context, node int32, cancel bool) error 
 	}
 	_, err = n.operate(ctx, meta.DecommissionBroker{ID: node, Cancel: cancel})
 	if !cancel && errors.Is(err, meta.ErrUnknownBroker) && wasRetired(n.Image(), node) {
-		return nil // a repeated request; only the controller knows that the ID has not been reused
+		// The request was repeated. It was still proposed, because only the controller knows that the ID has not been
+		// reused.
+		return nil
 	}
 	return err
 }
 
-// BrokerState returns the state of a registered or decommissioned broker. It requires current metadata. An image from
-// before the start may lack the broker's flag, so that an operator would consider the decommission finished and wipe
-// the disk.
+// BrokerState returns the state of a registered or decommissioned broker. It requires current metadata. Stale metadata
+// may not show that the broker is still being decommissioned, and an operator might then wipe its disk too early.
 func (n *Node) BrokerState(node int32) (*api.BrokerState, error) {
 	img, err := n.currentImage()
 	if err != nil {
@@ -163,7 +165,7 @@ func (n *Node) canHandOver(img *meta.Image, t *meta.Topic, p *meta.Partition, no
 	return slices.ContainsFunc(n.InSync(t.ID, p.ID), func(id int32) bool { return id != node && !img.Draining(id) && n.Alive(id) })
 }
 
-// whyNotEmpty calls wait for each obstacle to moving the replicas off a broker.
+// whyNotEmpty calls the function wait for each obstacle to moving the replicas off a broker.
 func (n *Node) whyNotEmpty(img *meta.Image, ev meta.Evacuation, wait func(meta.Waiting)) {
 	for _, w := range ev.Stuck {
 		wait(w)

@@ -27,18 +27,18 @@ type Options struct {
 	DataDir string
 	FS      vfs.FS // default: the operating system's
 
-	// ClusterListen is the address for inter-broker traffic, and GossipListen (TCP and UDP) that for membership. Port 0
-	// selects a free port. Other brokers connect to the advertised addresses, and resolve host names on each dial.
-	// These default to the listen addresses, which then must not be wildcards.
+	// ClusterListen is the address for inter-broker traffic, and GossipListen (TCP and UDP) is the address for
+	// membership. Port 0 selects a free port. Other brokers connect to the advertised addresses, and resolve host names
+	// on each dial. An advertised address defaults to the listen address, which then must not be a wildcard.
 	ClusterListen, ClusterAdvertise string
 	GossipListen, GossipAdvertise   string
 
 	Join            []string // gossip addresses, retried indefinitely
 	BootstrapExpect int      // size of a new cluster; 0 if this broker never bootstraps one
 
-	// Machine, if set, creates the state machine of a local replica. One that implements Leading is notified of
-	// leadership changes. The topic may come from stale metadata, so Machine may use only its immutable properties,
-	// such as the name and the setting balsa.queue.
+	// Machine, if set, creates the state machine of a local replica. A state machine that implements Leading is
+	// notified of leadership changes. The topic may come from stale metadata, so Machine may use only the topic's
+	// immutable properties, such as the name and the setting balsa.queue.
 	Machine func(t *meta.Topic, partition int32) partition.StateMachine
 	// Shares, if set, creates the share group state of a local replica, under the same rules as Machine.
 	Shares func(t *meta.Topic, partition int32) partition.Shares
@@ -67,10 +67,10 @@ type Options struct {
 	// The remaining fields are for simulations.
 	//
 	// Listen and Dial carry inter-broker traffic (default: TCP), and GossipTransport carries gossip (default: TCP and
-	// UDP on GossipListen). BootID identifies the machine's current boot (default: the kernel's). ReserveBytes is the
-	// space that the votes file and the controller's log each preallocate to keep working on a full disk (default: 16
-	// and 8 MiB). JournalFrom is how many appends must be waiting for the disk before small ones are journaled
-	// (default: 4). ControllerStore is called before each write to the controller's log.
+	// UDP on GossipListen). BootID identifies the machine's current boot (default: the kernel's boot ID). ReserveBytes
+	// is the space that the votes file and the controller's log each preallocate to keep working on a full disk
+	// (default: 16 and 8 MiB). JournalFrom is how many appends must be waiting for the disk before small appends are
+	// journaled (default: 4). ControllerStore is called before each write to the controller's log.
 	Listen          func(addr string) (net.Listener, error)
 	Dial            func(ctx context.Context, addr string) (net.Conn, error)
 	GossipTransport memberlist.Transport
@@ -130,7 +130,8 @@ func (o Options) withDefaults() (Options, error) {
 	def(&t.Election, c.RaftElection())
 	def(&t.Lease, c.RaftLeaderLease())
 	def(&t.Commit, c.RaftCommit())
-	// An idle follower stays in sync only through repeats of the commit index, so these must be frequent enough.
+	// An idle follower stays in sync only because the leader resends the commit index, so the leader must resend it
+	// several times within the maximum replica lag.
 	lag := c.ReplicaLagTimeMax()
 	t.Commit = min(t.Commit, max(lag/6, 10*time.Millisecond))
 	def(&t.Repeat, min(lag/3, 10*time.Second))

@@ -25,8 +25,8 @@ func (b *Balancer) rebalanceLoop(ctx context.Context) {
 	}
 }
 
-// rebalance transfers up to limit leaderships, one at a time, to preferred replicas whose broker is wanted. It returns
-// the number of transfers.
+// rebalance transfers the leadership of up to limit partitions, one at a time, to their preferred replicas. It skips
+// brokers for which the function wanted returns false. It returns the number of transfers.
 func (b *Balancer) rebalance(ctx context.Context, limit int, wanted func(node int32) bool) (moved int) {
 	for _, r := range b.replicas.open() {
 		if moved >= limit || ctx.Err() != nil {
@@ -60,15 +60,16 @@ func (b *Balancer) rebalance(ctx context.Context, limit int, wanted func(node in
 }
 
 // canTakeLeadership reports whether leadership may return to a replica. Being in sync is not enough, because a replica
-// stays in sync for 30 seconds after its broker stops. Appends would block while it catches up.
+// stays in sync for 30 seconds after its broker stops. A transfer to a lagging replica would block appends until the
+// replica caught up.
 func canTakeLeadership(s partition.Status, to partition.Replica, isCaughtUp func() bool) bool {
 	return slices.Contains(s.InSync, to) && slices.Contains(s.Voters, to) && isCaughtUp()
 }
 
-// ElectPreferred transfers this broker's leadership of a partition to the preferred replica, the first of the replica
-// set. Errors are *meta.Error with Kafka's codes: ELECTION_NOT_NEEDED if that replica already leads,
-// PREFERRED_LEADER_NOT_AVAILABLE if it is not in sync or its broker is drained or has a full disk, and
-// NOT_LEADER_OR_FOLLOWER if this broker does not lead.
+// ElectPreferred transfers the leadership of a partition from this broker to the preferred replica, which is the first
+// in the replica list. Errors are *meta.Error with Kafka's codes. ELECTION_NOT_NEEDED means that the preferred replica
+// already leads. PREFERRED_LEADER_NOT_AVAILABLE means that it is not in sync, or that its broker is drained or has a
+// full disk. NOT_LEADER_OR_FOLLOWER means that this broker does not lead the partition.
 func (b *Balancer) ElectPreferred(ctx context.Context, t *meta.Topic, part int32) error {
 	r, p, leads := b.replicas.led(meta.PartitionKey{Topic: t.ID, Partition: part})
 	var to partition.Replica

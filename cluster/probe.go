@@ -14,9 +14,9 @@ type prober struct {
 	replicas *replicaTable
 }
 
-// isRunning asks whether a replica is running and clean right now. It must be called before making a quorum depend on
-// the replica, because all other signs lag: a dead broker is detected after seconds, a replica lost on a live broker
-// not at all, and the in-sync set covers the last 30 seconds.
+// isRunning asks a replica's broker whether the replica is running with an intact log. Call it before making a quorum
+// depend on the replica, because other information may be out of date. Detecting a dead broker takes seconds, and does
+// not reveal a lost replica on a live broker. The in-sync set covers the last 30 seconds.
 func (pr *prober) isRunning(ctx context.Context, r partition.Replica) bool {
 	if !pr.node.Alive(r.Node) {
 		return false

@@ -7,8 +7,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// maxRaises limits the partitions whose replication factor is raised at the same time, because each copies its whole
-// log.
+// maxRaises limits how many partitions have their replication factor raised at the same time, because each new replica
+// copies the whole log.
 const maxRaises = 4
 
 // raiseFactors adds replicas to topics that were created with the default replication factor, until they have as many

@@ -24,8 +24,8 @@ func (n *Node) Ready() error {
 }
 
 // Serves returns nil if clients may connect: the broker has joined and has opened its replicas of internal topics.
-// Without those it would respond as if there were no groups or transactions. Other replicas may still be opening, which
-// can take minutes after a crash.
+// Without these replicas, the broker would respond as if there were no groups or transactions. Other replicas may still
+// be opening, which can take minutes after a crash.
 func (n *Node) Serves() error {
 	if err := n.Joined(); err != nil {
 		return err

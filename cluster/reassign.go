@@ -10,15 +10,15 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// SetReplicas sets a partition's target replicas, and the partition's leader then moves it (see reassigner). epoch is
-// the partition epoch on which the decision is based.
+// SetReplicas sets a partition's target replicas. The partition's leader then carries out the move (see reassigner).
+// The argument epoch is the partition epoch on which the caller based its decision.
 func (n *Node) SetReplicas(ctx context.Context, topic meta.TopicID, part, epoch int32, nodes []int32) error {
 	_, err := n.ctl.Propose(ctx, meta.SetReplicas{Topic: topic, Partition: part, Epoch: epoch, Nodes: nodes})
 	return err
 }
 
-// Reassignment requests a new replica set for a partition, preferred leader first. Nil Nodes cancel the reassignment in
-// progress.
+// Reassignment requests a new replica set for a partition, preferred leader first. If Nodes is nil, the reassignment in
+// progress is cancelled.
 type Reassignment struct {
 	Topic     string
 	Partition int32
@@ -34,8 +34,8 @@ func (n *Node) Reassign(ctx context.Context, r Reassignment, factorMayChange boo
 	if err != nil {
 		return err
 	}
-	// Skip a target that is already set, so that resending a large plan resumes it. Only the controller's image is sure
-	// to be the newest.
+	// Skip the proposal if the partition already has this target, so that resending a large plan resumes the plan. Only
+	// the controller may skip it, because the image of another broker may be out of date.
 	if s, ok := c.(meta.SetReplicas); ok && n.ctl.IsLeader() {
 		if _, p, ok := img.Lookup(s.Topic, s.Partition); ok && slices.Equal(p.Nodes(), s.Nodes) {
 			return nil

@@ -17,12 +17,12 @@ import (
 type memberStep struct {
 	do             memberAction
 	replica        partition.Replica
-	learners       []partition.Replica // memberPromote: the candidates; replica is the first
-	pair           bool                // memberPromote: wait until a second learner has caught up
-	leaving        []partition.Replica // memberRemove: the candidates; replica is the first
-	unwanted       bool                // memberDrop: the chosen replica is being removed
+	learners       []partition.Replica // for memberPromote: the candidates, starting with replica
+	pair           bool                // for memberPromote: wait until a second learner has caught up
+	leaving        []partition.Replica // for memberRemove: the candidates, starting with replica
+	unwanted       bool                // for memberDrop: the recovery's source replica is being removed
 	added, removed []uint64
-	epoch          int32 // memberReport and memberDrop: the partition epoch
+	epoch          int32 // for memberReport and memberDrop: the partition epoch
 }
 
 type memberAction uint8
@@ -34,17 +34,20 @@ const (
 	memberTransfer // transfer leadership, because the leader is being removed
 	memberRemove
 	memberReport // tell the controller which replicas became voters or were removed
-	memberDrop   // cancel a recovery from replica's log, because the partition has a leader again
+	memberDrop   // cancel a recovery, because the partition has a leader again
 )
 
-// nextStep returns the next membership change. The steps have this order:
+// nextStep returns the next membership change. It chooses the first of these steps that applies.
 //
-//  1. Report replicas that have left the group. While the metadata lists one, it could return with its old disk,
-//     although tombstone removal no longer waits for it (safety rule 20).
-//  2. Remove a lost replica, which still counts as a voter, before adding others (safety rule 1).
-//  3. Add learners, and promote them when they have caught up. A single voter waits until two learners are ready,
-//     because two voters are less available than one.
-//  4. Remove the old replicas that still run.
+// First, it reports replicas that have left the group to the controller. While the metadata lists such a replica, the
+// replica could return with its old disk, although tombstone removal no longer waits for it (safety rule 20).
+//
+// Second, it removes a lost replica, which still counts as a voter, before other replicas are added (safety rule 1).
+//
+// Third, it adds learners, and promotes them when they have caught up. A group with a single voter waits until two
+// learners are ready, because two voters are less available than one.
+//
+// Last, it removes the old replicas that are still running.
 func nextStep(img *meta.Image, self partition.Replica, p *meta.Partition, servers []raft.Server) memberStep {
 	if r, leaving, ok := img.OtherChosen(p, self.ID); ok {
 		if own, _, member := p.Find(self.ID); !member || own.Incarnation == 0 {
@@ -137,7 +140,7 @@ type reassigner struct {
 	probe prober
 }
 
-// run repeats each step until it succeeds, so after a crash at any point the next leader continues.
+// run repeats each membership change until it succeeds. After a crash at any point, the next leader continues the work.
 func (m *reassigner) run(ctx context.Context) {
 	for retry.Sleep(ctx, m.timing.Members) == nil {
 		m.changeMembers(ctx)
@@ -154,8 +157,9 @@ func (m *reassigner) changeMembers(ctx context.Context) {
 	c := newWorkerPool(memberTimeout)
 	defer c.wg.Wait()
 	for _, r := range m.replicas.open() {
-		// Skip a group whose change is pending, which can last forever without a quorum. Check this before reading the
-		// configuration, which includes the pending change even if that later fails.
+		// Skip a group that has a pending membership change, which can last forever without a quorum. Check this before
+		// reading the Raft configuration, because the configuration includes a pending change even if the change later
+		// fails.
 		if r.stepping.Load() {
 			continue
 		}
@@ -168,7 +172,7 @@ func (m *reassigner) changeMembers(ctx context.Context) {
 			continue
 		}
 		if mp.Created && len(mp.Removing) == 0 && mp.Recovery == nil {
-			continue // unchanged since its creation
+			continue // the replica set has not changed since the partition was created
 		}
 		ra, index := p.Raft(), p.ConfigurationIndex()
 		f := ra.GetConfiguration()
@@ -194,8 +198,8 @@ var (
 	errNoMajorityLeft = errors.New("cluster: removing the replica would leave no in-sync majority")
 )
 
-// A promoted learner counts towards the quorum immediately. It must therefore have been caught up within catchUpTime,
-// or lag by at most catchUpLag entries and catchUpBytes.
+// A promoted learner counts towards the quorum immediately. A learner is therefore promoted only if it was fully caught
+// up within the last catchUpTime, or if it lags by at most catchUpLag entries and catchUpBytes.
 const (
 	catchUpLag   = 64
 	catchUpBytes = 1 << 20
@@ -209,8 +213,8 @@ func caughtUp(r *replica, p *partition.Partition, learner partition.Replica) boo
 	return ok && nearlyCaughtUp(match, p.Raft().LastIndex(), whole, p.SizeFrom)
 }
 
-// nearlyCaughtUp applies the catch-up limits to a follower's match index. last is the leader's last index, and whole is
-// when the follower was last fully caught up.
+// nearlyCaughtUp applies the catch-up limits to a follower's match index. The argument last is the leader's last index.
+// The argument whole is the time at which the follower was last fully caught up.
 func nearlyCaughtUp(match, last uint64, whole time.Time, sizeFrom func(index uint64) (int64, error)) bool {
 	if !whole.IsZero() && time.Since(whole) <= catchUpTime {
 		// On a busy partition the newest entries are always in flight.
@@ -236,7 +240,8 @@ func (m *reassigner) takeStep(
 		return change(func(ra *raft.Raft) raft.IndexFuture { return ra.AddNonvoter(id, addr, index, memberTimeout) })
 	case memberPromote:
 		ready := func(l partition.Replica) bool { return caughtUp(r, p, l) && runs(l) }
-		i := slices.IndexFunc(s.learners, ready) // not always the first, whose broker may be down
+		// Promote any learner that is ready, because the broker of the first learner may be down.
+		i := slices.IndexFunc(s.learners, ready)
 		if i < 0 {
 			return errBehind
 		}
@@ -255,7 +260,8 @@ func (m *reassigner) takeStep(
 		defer cancel()
 		return p.TransferLeadership(ctx, target)
 	case memberRemove:
-		// Not always the first: removing a live replica before the dead ones could lose the quorum.
+		// Choose a replica that is safe to remove. Removing a live replica before the dead replicas could lose the
+		// quorum.
 		status := p.Status()
 		i := slices.IndexFunc(s.leaving,
 			func(x partition.Replica) bool { return !m.node.Alive(x.Node) || keepsMajority(status, x, runs) })
@@ -268,11 +274,12 @@ func (m *reassigner) takeStep(
 	case memberDrop:
 		ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 		defer cancel()
-		if err := p.VerifyLeader(ctx); err != nil { // it may just have lost its quorum, which caused the recovery
+		// The recovery may have begun because this leader has just lost its quorum.
+		if err := p.VerifyLeader(ctx); err != nil {
 			return err
 		}
 		if !keepsMajority(p.Status(), s.replica, runs) {
-			// The quorum needs the chosen replica, so the recovery continues.
+			// The quorum needs the replica that was chosen as the recovery's source, so the recovery continues.
 			return errNoMajorityLeft
 		}
 		drop := meta.ReplaceReplica{Topic: r.key.Topic, Partition: r.key.Partition, Epoch: s.epoch, ID: s.replica.ID}
@@ -287,7 +294,7 @@ func (m *reassigner) takeStep(
 		return err
 	case memberReport:
 		if m.node.Image().Feature(meta.FeatureBalsa) < 2 {
-			s.epoch = 0 // older brokers could not decode it
+			s.epoch = 0 // older brokers could not decode the epoch
 		}
 		if len(s.added) > 0 {
 			return m.node.propose(ctx, memberTimeout,

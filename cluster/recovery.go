@@ -46,9 +46,10 @@ type recoveryHost interface {
 	recoverPartition(r *replica, t *meta.Topic, c *meta.Recovery, cfg func() config.Topic) error
 }
 
-// run queries the other replicas of each unclean local replica and proposes the resulting commands, which the
-// controller serializes. Each step is repeated until it succeeds. It requires current metadata, because an image from
-// before the start may contain a recovery that has since finished.
+// run looks for unclean local replicas, whose logs may have lost acknowledged entries in a power loss. It queries the
+// other replicas of their partitions and proposes recovery commands, which the controller serializes. Each step is
+// repeated until it succeeds. run requires current metadata, because stale metadata may contain a recovery that has
+// since finished.
 func (rc *Recoverer) run(ctx context.Context) {
 	for retry.Sleep(ctx, rc.timing.Recovery) == nil {
 		img, err := rc.node.currentImage()
@@ -77,7 +78,7 @@ func newRecoveryQuery(img *meta.Image, r *replica, t *meta.Topic, p *meta.Partit
 	return &recoveryQuery{r: r, t: t, p: p, present: present(img, p), heard: make(map[uint64]replicaReport)}
 }
 
-// uncleanReplicas returns a query for each unclean local replica.
+// uncleanReplicas returns a query for each local replica that is waiting for recovery after a power loss.
 func (rs *replicaTable) uncleanReplicas(img *meta.Image) (out []*recoveryQuery) {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
@@ -140,15 +141,15 @@ func (rc *Recoverer) proposeAll(ctx context.Context, asked []*recoveryQuery) {
 	_ = proposals.Wait()
 }
 
-// chosenLogShrank reports whether the chosen log has lost entries since it was chosen. Its recovery has then not begun,
-// and a log must be chosen again.
+// chosenLogShrank reports whether the log that was chosen as the recovery's source has since lost entries. In that case
+// the recovery has not begun, and a log must be chosen again.
 func (q *recoveryQuery) chosenLogShrank() bool {
 	s := q.heard[q.p.Recovery.Replica]
 	return s.state != reportNone && s.end().Before(q.p.Recovery.Last)
 }
 
-// nextCommand returns the command that this broker should propose for a partition, if any, and what its replica is
-// waiting for.
+// nextCommand returns the command that this broker should propose for a partition, or nil. It also returns a
+// description of what the local replica is waiting for.
 func (rc *Recoverer) nextCommand(q *recoveryQuery, j recoveryDecision) (meta.Command, string) {
 	if c := q.p.Recovery; c != nil && !q.chosenLogShrank() {
 		return nil, fmt.Sprintf("the partition is being recovered from the log of broker %d, which is not ready",
@@ -200,14 +201,14 @@ func (rc *Recoverer) choice(q *recoveryQuery, j recoveryDecision) meta.ChooseRep
 		term = max(term, uint64(l.Epoch)+1)
 	}
 	if c := q.p.Recovery; c != nil {
-		term = max(term, c.Term+1) // the replica may have rejected the earlier term
+		term = max(term, c.Term+1) // the chosen replica may have rejected the term of the previous recovery
 	}
 	loss := j.loss
 	loss.At = rc.now().UnixMilli()
 	return meta.ChooseReplica{Topic: q.t.ID, Partition: q.p.ID, Epoch: q.p.Epoch, ID: j.best.ID, Term: term, Last: j.last, Loss: loss}
 }
 
-// setRecoveryWait records what an unclean replica is waiting for.
+// setRecoveryWait records why a replica has not been recovered yet.
 func (rs *replicaTable) setRecoveryWait(r *replica, why string) {
 	rs.mu.Lock()
 	changed := r.unclean != nil && r.waits != why
@@ -222,7 +223,7 @@ func (rs *replicaTable) setRecoveryWait(r *replica, why string) {
 	}
 }
 
-// startChosen starts the recovery of the local replicas whose logs were chosen.
+// startChosen starts the recovery of each local replica whose log was chosen as the source of a recovery.
 func (rc *Recoverer) startChosen(ctx context.Context, img *meta.Image) {
 	rs := rc.replicas
 	rs.mu.Lock()
@@ -241,10 +242,10 @@ func (rc *Recoverer) startChosen(ctx context.Context, img *meta.Image) {
 	}
 }
 
-// overruled reports whether the partition is being recovered, or has been recovered, from another replica's log. While
-// that replica's broker hangs, lost replicas may return and elect this one. Such a leader accepts no records until it
-// has cancelled the recovery (memberDrop). The controller orders the cancellation and FinishRecovery, and neither order
-// loses a record.
+// overruled reports whether the partition of r is being recovered, or has been recovered, from another replica's log.
+// If the broker of that other replica hangs, lost replicas may return and elect r. As leader, r then accepts no records
+// until it has cancelled the recovery (memberDrop). The controller applies either the cancellation or FinishRecovery
+// first, and no record is lost in either case.
 func overruled(img *meta.Image, r *replica) bool {
 	_, p, ok := img.Lookup(r.key.Topic, r.key.Partition)
 	if !ok {
@@ -255,8 +256,8 @@ func overruled(img *meta.Image, r *replica) bool {
 	return other || !ok || self.Incarnation == 0
 }
 
-// overrule updates the overruled flag of the given replicas, or of all if none is given. It reads the image under the
-// lock, so that an older image never overwrites the result of a newer one.
+// overrule updates the flag replica.overruled of the given replicas, or of all replicas if none is given. It reads the
+// image while holding the lock, so that an older image never overwrites the result of a newer image.
 func (rs *replicaTable) overrule(newest func() *meta.Image, some ...*replica) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -271,8 +272,8 @@ func (rs *replicaTable) overrule(newest func() *meta.Image, some ...*replica) {
 	}
 }
 
-// overruleLoop updates the overruled flags on each metadata change. It is a separate loop so that no other work delays
-// the update while appends continue.
+// overruleLoop calls overrule on each metadata change. It has its own goroutine so that no other work delays the
+// update, because appends continue until the flag is set.
 func (rc *Recoverer) overruleLoop(ctx context.Context) {
 	for {
 		changed := rc.ctl.Changed()
@@ -285,8 +286,8 @@ func (rc *Recoverer) overruleLoop(ctx context.Context) {
 	}
 }
 
-// recoverReplica makes a chosen replica the only voter of its group, and reports that to the controller. Every step is
-// idempotent. The replica is not opened until the metadata includes the report.
+// recoverReplica makes the replica whose log was chosen the only voter of its group, and then proposes FinishRecovery.
+// Every step is idempotent. The replica is not opened until this broker has applied FinishRecovery.
 func (rc *Recoverer) recoverReplica(
 	ctx context.Context, r *replica, t *meta.Topic, c *meta.Recovery, cfg func() config.Topic,
 ) {
@@ -294,7 +295,7 @@ func (rc *Recoverer) recoverReplica(
 	err := func() error {
 		rc.replicas.slots <- struct{}{}
 		defer func() { <-rc.replicas.slots }()
-		if p := r.Running.Swap(nil); p != nil { // it was running without a quorum
+		if p := r.Running.Swap(nil); p != nil { // the replica was running without a quorum
 			if err := p.Close(); err != nil {
 				return err
 			}
@@ -302,10 +303,11 @@ func (rc *Recoverer) recoverReplica(
 		return rc.node.recoverPartition(r, t, c, cfg)
 	}()
 	if err == nil {
-		// This holds no slot of the replica table, so that other replicas can open while there is no controller.
+		// The slot in rc.replicas.slots has been released, so other replicas can open while this proposal waits for a
+		// controller.
 		rc.finishing <- struct{}{}
-		// No timeout: if the command were applied after one, nothing would retry, and the replica would stay closed
-		// forever.
+		// The proposal has no timeout. If the command were applied after a timeout, nothing would retry, and the
+		// replica would stay closed forever.
 		_, err = rc.ctl.Propose(ctx, meta.FinishRecovery{
 			Topic: r.key.Topic, Partition: r.key.Partition, ID: c.Replica, Term: c.Term,
 		})

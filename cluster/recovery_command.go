@@ -26,9 +26,9 @@ func DescribeLoss(l *meta.Loss) api.RecoveryLoss {
 }
 
 // RecoverPartition is an operator's command for a partition that cannot elect a leader (safety rule 13). It queries all
-// replicas and plans a recovery from the log on node, or from the best log that was reported if node is -1. If accept
-// is set, the plan is carried out, and all other replicas start empty. It is refused while the partition has or can
-// elect a leader. A recovery in progress continues unless a different node is given.
+// replicas and plans a recovery from the log on the given node. If node is -1, it uses the best log that was reported.
+// If accept is set, the plan is carried out, and all other replicas start empty. The command is refused while the
+// partition has a leader or can elect one. A recovery in progress continues unless a different node is given.
 func (rc *Recoverer) RecoverPartition(
 	ctx context.Context, topic string, part, node int32, accept bool,
 ) (*api.RecoveryPlan, error) {
@@ -49,9 +49,10 @@ func (rc *Recoverer) RecoverPartition(
 	return plan, rc.choose(ctx, q, j, plan)
 }
 
-// RecoverPartitions calls RecoverPartition with the best log for each partition of a topic that cannot elect a leader,
-// and omits the other partitions. An empty topic selects all topics, including internal ones. A partition is refused if
-// a live broker has not opened its replica yet, because that log may be longer.
+// RecoverPartitions recovers each partition of a topic that cannot elect a leader from its best log, as
+// RecoverPartition does. Other partitions are omitted from the result. An empty topic name selects all topics,
+// including internal topics. A partition's recovery is refused if a live broker has not opened its replica yet, because
+// that replica's log may be longer.
 func (rc *Recoverer) RecoverPartitions(ctx context.Context, topic string, accept bool) ([]*api.RecoveryPlan, error) {
 	img, err := rc.node.currentImage()
 	if err != nil {
@@ -161,8 +162,9 @@ func (rc *Recoverer) planRecovery(q *recoveryQuery, node int32) (*api.RecoveryPl
 	return plan, j
 }
 
-// chooseEmpty returns an empty, running replica to recover from when no reporting replica has a log. If a missing
-// replica may still have a log on a disk that was not replaced, the operator must name the broker explicitly.
+// chooseEmpty returns an empty, running replica to recover from when no replica has reported a log. A replica that did
+// not report may still have a log, unless its disk was replaced. In that case the operator must name the broker
+// explicitly.
 func (rc *Recoverer) chooseEmpty(
 	q *recoveryQuery, missing []meta.Replica, node int32,
 ) (r meta.Replica, refused string) {

@@ -19,10 +19,10 @@ type replicaReport struct {
 type reportState uint8
 
 const (
-	reportNone    reportState = iota // no response, not open yet, or damaged: its log is unknown
-	reportUnclean                    // its log may lack entries that it acknowledged
-	reportClean                      // running as a follower or candidate
-	reportLeader                     // running as the leader
+	reportNone    reportState = iota // the replica did not respond, is not open yet, or is damaged
+	reportUnclean                    // the replica's log may lack entries that it acknowledged
+	reportClean                      // running with an intact log, as a follower or candidate
+	reportLeader                     // running with an intact log, as the leader
 )
 
 func (s replicaReport) clean() bool { return s.state == reportClean || s.state == reportLeader }
@@ -33,24 +33,25 @@ func (s reportState) String() string {
 	return [...]string{"not heard", "unclean", "clean", "clean, leader"}[s]
 }
 
-// recoveryDecision is what to do about a partition with unclean replicas. The same reports give the same decision on
-// every broker.
+// recoveryDecision is what to do about a partition whose replicas may have lost entries in a power loss. The same
+// reports give the same decision on every broker.
 type recoveryDecision struct {
 	do      recoveryAction
 	missing []meta.Replica // replicas that did not report and may return
-	best    meta.Replica   // has the highest (last term, last index); zero if all logs are empty
-	last    meta.LogEnd    // the end of best's log
-	term    uint64         // higher than every reported term
-	loss    meta.Loss      // the loss of a recovery from best; At is not set
+	// best is the replica with the most recent log, by last term and then last index. It is zero if all logs are empty.
+	best meta.Replica
+	last meta.LogEnd // the end of the best replica's log
+	term uint64      // higher than every reported term
+	loss meta.Loss   // what a recovery from the best log would lose; At is not set
 }
 
 type recoveryAction uint8
 
 const (
 	recoveryWait    recoveryAction = iota // a missing replica may have a longer log
-	recoveryElect                         // clean voters can elect a leader, so wait for that
-	recoveryReplace                       // a leader and a majority are clean, so replace the unclean replicas
-	recoveryChoose                        // all replicas reported and none can be elected, so recover from best
+	recoveryElect                         // voters with intact logs can elect a leader, so wait for them
+	recoveryReplace                       // a leader and a majority have intact logs, so replace the other replicas
+	recoveryChoose                        // all replicas reported and none can be elected, so use the best log
 )
 
 // termMargin is added to the term if some replicas did not report, because they may have seen a higher term.
@@ -70,7 +71,8 @@ func onReplacedDisk(img *meta.Image, r meta.Replica) bool {
 	return b != nil && r.Incarnation != b.Incarnation
 }
 
-// decideRecovery evaluates the reports, by replica ID, of the replicas that are present.
+// decideRecovery decides how to recover a partition. The argument present lists the replicas that may still respond,
+// and heard holds their reports by replica ID.
 func decideRecovery(present []meta.Replica, heard map[uint64]replicaReport) recoveryDecision {
 	j := recoveryDecision{do: recoveryChoose, loss: meta.Loss{Known: -1}}
 	elect, lead := false, false
@@ -120,9 +122,11 @@ func cleanMajority(voters []partition.Replica, heard map[uint64]replicaReport) b
 	return n > len(voters)/2
 }
 
-// durableBefore returns a time, in Unix milliseconds, before which every acknowledged entry is in the best log, or 0 if
-// none is known. Such an entry was stored by a majority, so a reporting voter had synced it by its Flushed time, and
-// the best log is at least as long as that voter's.
+// durableBefore returns a time, in Unix milliseconds, such that the best log contains every entry that was acknowledged
+// earlier. It returns 0 if no such time is known.
+//
+// An acknowledged entry was stored by a majority, which includes a voter that has reported. That voter synced
+// everything that it stored before its Flushed time, and the best log is at least as long as that voter's log.
 func durableBefore(voters []partition.Replica, heard map[uint64]replicaReport) int64 {
 	since, n := int64(0), 0
 	for _, v := range voters {

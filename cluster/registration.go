@@ -24,7 +24,7 @@ const (
 func (n *Node) registerLoop(ctx context.Context) {
 	pause, limit := retry.Backoff{Min: 50 * time.Millisecond, Max: 2 * time.Second}, registerLimit
 	last := ""
-	asked := false // the controller requires the supported features
+	asked := false // true once the controller has required this broker's feature ranges
 	for {
 		img := n.Image()
 		if b := img.Brokers[n.self]; b == nil || !n.registeredAs(b, img) || !n.registered.Load() {

@@ -41,7 +41,7 @@ type Repairer struct {
 	mu            sync.Mutex                       // guards the fields below
 	inProgress    map[meta.PartitionKey]rebuilding // local replicas that are being rebuilt
 	others        map[int32]failureList            // the failures that each other broker last broadcast
-	told          bool                             // the last broadcast was not empty
+	told          bool                             // whether the last broadcast listed any failures
 	nextBroadcast time.Time
 }
 
@@ -64,8 +64,8 @@ type damageReport struct {
 	Reason    string       `json:"reason"`
 }
 
-// damageAnswer is the response to a damageReport. Waits is empty if the replica is being replaced, and otherwise says
-// why not.
+// damageAnswer is the response to a damageReport. Waits is empty if the replica is being replaced. Otherwise it gives
+// the reason for the delay.
 type damageAnswer struct {
 	Waits string `json:"waits,omitempty"`
 }
@@ -82,8 +82,8 @@ const (
 	noLeaderKnown            = "the partition has no leader: a majority of its replicas has to answer first"
 )
 
-// run handles replicas that have stopped or failed to open. It also rebuilds replicas that work but could not be copied
-// to a new replica, because their first checkpoint is lost.
+// run handles replicas that have stopped or failed to open. It also rebuilds a working replica that has lost its first
+// checkpoint, because such a replica cannot be copied to a new one.
 func (rp *Repairer) run(ctx context.Context) {
 	var refilled time.Time
 	for retry.Sleep(ctx, rp.timing.Repair) == nil {
@@ -126,7 +126,7 @@ func (rp *Repairer) rebuildUnusableSource(ctx context.Context, r *replica) {
 		return // the replacement would have no space
 	}
 	if _, stays := rp.stays(r); !stays {
-		return // it has been replaced already
+		return // the replica has already been replaced
 	}
 	b, err := rp.requestRebuild(ctx,
 		rebuildRequest{Topic: r.key.Topic, Partition: r.key.Partition, Node: rp.self, Do: true})
@@ -153,7 +153,7 @@ func (rp *Repairer) stays(r *replica) (*meta.Partition, bool) {
 func (rp *Repairer) reportDamage(ctx context.Context, r *replica) {
 	mp, stays := rp.stays(r)
 	if !stays {
-		return // already replaced; reconcile quarantines it
+		return // the replica has already been replaced, and reconcile will quarantine it
 	}
 	rp.mu.Lock()
 	rp.inProgress[r.key] = rebuilding{r.Self.ID, time.Now()} // recorded first, because the response may be lost
@@ -243,7 +243,8 @@ func (rp *Repairer) replaceDamaged(ctx context.Context, from int32, d damageRepo
 	if other, ok := rebuildWaitsFor(mp.Replicas, old, f.Configuration().Servers); ok {
 		return fmt.Errorf("replica %s is not a voter yet: only one replica is rebuilt or moved at a time", other)
 	}
-	// The damaged replica does not respond, so this verifies a majority without it, which has every acknowledged entry.
+	// The damaged replica does not respond, so VerifyLeader confirms a majority of the other replicas. That majority
+	// has every acknowledged entry.
 	if err := p.VerifyLeader(ctx); err != nil {
 		return fmt.Errorf("no majority of the replicas answers: %w", err)
 	}
@@ -258,9 +259,9 @@ func (rp *Repairer) replaceDamaged(ctx context.Context, from int32, d damageRepo
 	return nil
 }
 
-// rebuildWaitsFor returns another replica that must become a voter before a damaged one is replaced. A damaged learner
-// is replaced immediately: no quorum depends on it, and other learners may be promoted only together with its
-// replacement.
+// rebuildWaitsFor returns another replica that must become a voter before the damaged replica is replaced. A damaged
+// learner is replaced immediately, because no quorum depends on it, and because the promotion of other learners may
+// have to wait for its replacement.
 func rebuildWaitsFor(target []meta.Replica, damaged meta.Replica, servers []raft.Server) (r meta.Replica, ok bool) {
 	if !isVoter(damaged, servers) {
 		return meta.Replica{}, false
@@ -268,7 +269,7 @@ func rebuildWaitsFor(target []meta.Replica, damaged meta.Replica, servers []raft
 	return notVoting(target, damaged.ID, servers)
 }
 
-// notVoting returns a replica of target that is not a voter, ignoring the replica with the ID but.
+// notVoting returns a replica in target that is not a voter. It skips the replica whose ID is the argument but.
 func notVoting(target []meta.Replica, but uint64, servers []raft.Server) (r meta.Replica, ok bool) {
 	for _, r := range target {
 		if r.ID != but && !isVoter(r, servers) {
@@ -288,7 +289,7 @@ func isVoter(r meta.Replica, servers []raft.Server) bool {
 // that they replaced.
 func (rp *Repairer) noteRebuilt() {
 	img := rp.node.Image()
-	whole := func(r *replica) bool { // it is a voter, and the replica that it replaced is removed
+	whole := func(r *replica) bool { // reports whether r is a voter and its predecessor has been removed
 		p := r.Partition()
 		_, mp, ok := img.Lookup(r.key.Topic, r.key.Partition)
 		return ok && p != nil && p.Err() == nil && failover.IsVoter(p.Raft(), r.Self) &&
@@ -313,7 +314,9 @@ func (rp *Repairer) noteRebuilt() {
 		}
 	}
 	rp.mu.Unlock()
-	if rp.disk.isFull() { // the replacements need the space, and a majority has the data
+	// On a full disk, delete the quarantined directories early. The replacements need the space, and a majority has the
+	// data.
+	if rp.disk.isFull() {
 		whole = func(*replica) bool { return true }
 	}
 	if rp.replicas.current.Load() { // older metadata may lack the topic

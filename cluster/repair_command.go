@@ -31,11 +31,11 @@ const (
 )
 
 // RebuildReplica replaces a replica at an operator's request, even if it is not damaged. The replacement is on the same
-// broker and copies the log from the leader. If do is false, RebuildReplica only reports what it would do.
+// broker and copies the log from the leader. If the argument do is false, RebuildReplica only reports what it would do.
 //
 // The rebuild is refused unless the other replicas are running, in-sync voters that form a majority, because only then
-// do they have all acknowledged records. The old replica is deleted when its replacement becomes a voter. If it is the
-// leader, leadership is transferred first; ctx limits the wait for that.
+// do they have all acknowledged records. The old replica is deleted when its replacement becomes a voter. If the old
+// replica is the leader, leadership is transferred first; ctx limits the wait for the transfer.
 func (rp *Repairer) RebuildReplica(ctx context.Context, topic string, part, node int32, do bool) (*api.Rebuild, error) {
 	t := rp.node.Image().Topics[topic]
 	if t == nil || part < 0 || int(part) >= len(t.Partitions) {
@@ -51,8 +51,8 @@ func (rp *Repairer) RebuildReplica(ctx context.Context, topic string, part, node
 	return b, nil
 }
 
-// rebuildSteps repeats the request until the last step succeeds or is refused. For transferGrace after a leadership
-// transfer it retries refusals, because the transfer itself may be their cause.
+// rebuildSteps repeats the request until the replacement has been proposed or is refused. A refusal within
+// transferGrace after a leadership transfer is retried, because the transfer may have caused it.
 func rebuildSteps(ctx context.Context, do bool, ask func() (*api.Rebuild, error)) (*api.Rebuild, error) {
 	var settled time.Time
 	for {

@@ -20,19 +20,19 @@ type replica struct {
 	endpoint  atomic.Pointer[transport.Endpoint]
 	stepping  atomic.Bool // a membership change is pending
 	retaining atomic.Bool // retention is running, or its command is not committed yet
-	overruled atomic.Bool // the partition is recovered from another log; see overruled
+	overruled atomic.Bool // another replica's log was chosen for recovery; see func overruled
 
 	// The remaining fields are guarded by replicaTable.mu.
-	found    bool // its directory existed at startup, so stale metadata may open it
-	old      bool // it was opened from stale metadata
+	found    bool // the directory existed at startup, so stale metadata may open the replica
+	old      bool // the replica was opened from stale metadata
 	busy     bool // being opened, closed or restarted
 	err      error
 	retryAt  time.Time
 	damaged  bool                   // reopening cannot fix err, so the replica must be rebuilt
-	waits    string                 // why it has not been rebuilt or recovered yet
+	waits    string                 // why the replica has not been rebuilt or recovered yet
 	failures int                    // consecutive write failures, for the backoff
-	unclean  *partition.LogPosition // set while it waits for recovery after a power loss
-	refused  uint64                 // the term of a recovery that it rejected
+	unclean  *partition.LogPosition // set while the replica waits for recovery after a power loss
+	refused  uint64                 // the term of a recovery that the replica rejected
 }
 
 // led returns the partition, and whether this replica serves as its leader.
@@ -43,8 +43,8 @@ func (r *replica) led() (p *partition.Partition, ok bool) {
 	return p, ok
 }
 
-// preference is the order in which a partition's replicas are to lead. It is the order of the metadata, but replicas on drained
-// brokers come last.
+// preference returns a partition's replicas in their order of preference as leader. This is the order in the metadata,
+// except that replicas on drained brokers come last.
 func preference(img *meta.Image, p *meta.Partition) []partition.Replica {
 	order := make([]partition.Replica, 0, len(p.Replicas))
 	for _, drained := range []bool{false, true} {
@@ -57,8 +57,8 @@ func preference(img *meta.Image, p *meta.Partition) []partition.Replica {
 	return order
 }
 
-// progress returns the match index of another replica of a group that this replica leads, and when that replica was
-// last caught up.
+// progress returns a follower's match index, and the time at which the follower was last caught up. r must be the
+// leader.
 func (r *replica) progress(id uint64) (match uint64, caughtUp time.Time, ok bool) {
 	if e := r.endpoint.Load(); e != nil {
 		return e.Progress(id)

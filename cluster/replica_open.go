@@ -38,8 +38,8 @@ func (n *Node) openPartition(r *replica, t *meta.Topic, bootstrap []partition.Re
 	if made == nil {
 		return partition.Open(o)
 	}
-	// Commit the directory before the group gets a transport. Until then the replica has promised nothing, so a crash
-	// may lose it.
+	// Commit the staging directory before the replica gets a transport. Without a transport the replica has
+	// acknowledged nothing to other replicas, so losing it in a crash is safe.
 	transport := o.NewTransport
 	o.NewTransport = func(p *partition.Partition) (raft.Transport, error) {
 		if err := made.Commit(); err != nil {

@@ -64,7 +64,7 @@ const (
 	deletedSuffix   = ".deleted"
 	parallelOpens   = 128
 	parallelDeletes = 4
-	maxTopicInName  = 180 // a file name has at most 255 bytes; the replica ID keeps it unique
+	maxTopicInName  = 180 // file names are limited to 255 bytes; the replica ID keeps a cut name unique
 	replicaRetry    = 5 * time.Second
 	reconcilePause  = 20 * time.Millisecond
 	closeAllTimeout = 30 * time.Second
@@ -103,7 +103,8 @@ func newReplicaTable(
 			rs.deleteInBackground(filepath.Join(dir, name))
 			continue
 		}
-		if strings.HasSuffix(name, staging.Suffix) { // not in the background: the name may be reused immediately
+		// Delete a staging directory synchronously, because its name may be reused immediately.
+		if strings.HasSuffix(name, staging.Suffix) {
 			if err := fsys.RemoveAll(filepath.Join(dir, name)); err != nil {
 				return nil, fmt.Errorf("cluster: %w", err)
 			}
@@ -181,7 +182,8 @@ func (rs *replicaTable) configLocked(t *meta.Topic) *atomic.Pointer[config.Topic
 	return c
 }
 
-// configsChanged resolves the configurations of topics again: of those whose settings differ between the images, or of all.
+// configsChanged resolves the configuration of each topic again whose settings differ between the two images. If the
+// argument all is true, it does so for every topic.
 func (rs *replicaTable) configsChanged(old, next *meta.Image, all bool) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -194,12 +196,12 @@ func (rs *replicaTable) configsChanged(old, next *meta.Image, all bool) {
 	}
 }
 
-// reconcile starts the work that an image requires and returns. The work runs in the background, and requests another
-// pass when it ends.
+// reconcile starts opening and deleting replicas as img requires, and returns without waiting. The work runs in the
+// background, and requests another call of reconcile when it ends.
 //
-// current is false for an image that may predate this broker's start. Such an image may list a replica that has since
-// moved away, and whose log and votes are deleted. Recreated, it could vote twice in a term (safety rule 1). A stale
-// image therefore only opens replicas that exist on disk.
+// The argument current is false if img may predate this broker's start. Such an image may list a replica that has since
+// moved away, and whose log and votes are deleted. If that replica were recreated, it could vote twice in a term
+// (safety rule 1). With a stale image, reconcile therefore opens only replicas that exist on disk.
 func (rs *replicaTable) reconcile(img *meta.Image, current bool) {
 	if img.Version == 0 || img.ClusterID == "" {
 		return // no cluster exists yet
@@ -231,8 +233,8 @@ func (rs *replicaTable) reconcile(img *meta.Image, current bool) {
 		}
 	}
 	for id, name := range rs.onDisk {
-		// IDs are assigned in order and never reused. An unlisted ID below NextReplicaID belongs to a deleted replica,
-		// and a higher one to metadata that this broker has not received yet.
+		// Replica IDs are assigned in order and never reused. If the image does not list an ID below NextReplicaID,
+		// that replica was deleted. A higher ID comes from metadata that this broker has not received yet.
 		if wanted[id] || id >= img.NextReplicaID {
 			continue
 		}
@@ -256,7 +258,7 @@ func (rs *replicaTable) wantLocked(
 			key:     meta.PartitionKey{Topic: t.ID, Partition: p.ID}, topic: t.Name, dir: filepath.Join(rs.dir, replicaDirName(t.Name, p.ID, mr.ID)),
 		}
 		_, r.found = rs.onDisk[mr.ID]
-		delete(rs.onDisk, mr.ID) // byID tracks it from now on, so it is not deleted while it opens
+		delete(rs.onDisk, mr.ID) // rs.byID tracks the replica now, so it is not deleted while it opens
 		rs.byID[mr.ID] = r
 		rs.byKey[r.key] = r
 	}
@@ -267,7 +269,7 @@ func (rs *replicaTable) wantLocked(
 		return
 	}
 	if c := p.Recovery; c != nil && c.Replica == mr.ID && c.Term != r.refused {
-		return // Recoverer first makes it the only voter
+		return // Recoverer must first make this replica the only voter
 	}
 	r.busy, r.old = true, !current
 	var bootstrap []partition.Replica
@@ -329,7 +331,8 @@ func (rs *replicaTable) openOne(r *replica, t *meta.Topic, bootstrap []partition
 	rs.reconcileSoon()
 }
 
-// restart closes a replica and opens it again. That ends a candidacy that does not win (safety rule 17).
+// restart closes a replica and opens it again. This turns a candidate that cannot win its election back into a follower
+// (safety rule 17).
 func (rs *replicaTable) restart(r *replica) {
 	rs.mu.Lock()
 	if rs.closed || r.busy || r.Running.Load() == nil {
@@ -359,7 +362,7 @@ func (rs *replicaTable) closeAll() error {
 		all = append(all, r)
 	}
 	rs.mu.Unlock()
-	rs.wg.Wait() // opens and removals in progress
+	rs.wg.Wait() // wait for opens and removals in progress
 	errs := make([]error, len(all))
 	var closing errgroup.Group
 	closing.SetLimit(parallelOpens)
@@ -391,14 +394,14 @@ func (rs *replicaTable) openingInternal(img *meta.Image) (opening int) {
 	return opening
 }
 
-// state counts the replicas that the metadata places here, those that are not open yet, and the damaged ones.
+// state returns the number of local replicas, how many of them are not open yet, and how many are damaged.
 func (rs *replicaTable) state() (total, opening, damaged int) {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
 	for _, r := range rs.byID {
 		total++
 		switch {
-		case r.err != nil: // reported by failures
+		case r.err != nil: // rs.failures lists these replicas
 			if r.damaged {
 				damaged++
 			}

@@ -15,7 +15,9 @@ func (rs *replicaTable) remove(r *replica) {
 	delete(rs.byID, r.Self.ID)
 	if rs.byKey[r.key] == r {
 		delete(rs.byKey, r.key)
-	} else if r.unclean == nil { // after a power loss all replicas are replaced, and two copies may not fit
+		// The replica has a replacement on this broker. It is not quarantined after a power loss, because all replicas are
+		// replaced then, and two copies of each may not fit on the disk.
+	} else if r.unclean == nil {
 		rebuilt = true
 	}
 	rs.mu.Unlock()
@@ -55,8 +57,8 @@ func (rs *replicaTable) discard(id uint64, dir string) {
 	rs.log.Debug("Replica deleted", "folder", dir)
 }
 
-// deleteInBackground deletes a directory file by file, which can take minutes. If the broker stops meanwhile, the next
-// start continues.
+// deleteInBackground deletes a directory file by file, which can take minutes. If the broker stops meanwhile, the
+// deletion resumes after the next start.
 func (rs *replicaTable) deleteInBackground(gone string) {
 	stopped := func() bool {
 		rs.mu.RLock()

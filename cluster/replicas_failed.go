@@ -16,8 +16,8 @@ import (
 
 // This file has the part of replicaTable that handles failed replicas and their directories.
 
-// damagedSuffix marks the directory of a replica that has been replaced. It is kept for inspection only. The newest
-// such directory of a partition remains until the replacement becomes a voter.
+// damagedSuffix marks the directory of a replica that has been replaced. Such a quarantined directory is kept for
+// inspection only. A partition's newest quarantined directory remains until the replacement becomes a voter.
 const damagedSuffix = ".damaged"
 
 // quarantineKey is the part of a replica's directory name that all replicas of its partition share.

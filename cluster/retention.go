@@ -15,10 +15,10 @@ type retention struct {
 	settled chan *replica // see retainSoon
 }
 
-// run applies time and size retention to the partitions that this broker leads. The pause between two steps lets the
-// clocks be compared again. Nothing is deleted until the topic settings are current, because retention may have been
-// extended while this broker was down. A queue that keeps no settled messages is also processed as soon as it has some
-// to delete.
+// run applies time and size retention to the partitions that this broker leads. It pauses between two deletions from a
+// partition, so that the brokers' clocks can be compared again. Nothing is deleted until the topic settings are
+// current, because retention may have been extended while this broker was down. A queue that does not retain settled
+// messages is also processed as soon as it has messages to delete.
 func (rt *retention) run(ctx context.Context) {
 	due := time.NewTimer(rt.timing.Retention)
 	defer due.Stop()
@@ -58,7 +58,8 @@ func (rt *retention) retain(ctx context.Context, c *workerPool, r *replica) {
 	})
 }
 
-// retainSoon schedules retention for a partition. The request is dropped if many are pending; the partition repeats it.
+// retainSoon schedules retention for a partition. If many requests are pending, this request is dropped, and the
+// partition repeats it later.
 func (rt *retention) retainSoon(r *replica) {
 	select {
 	case rt.settled <- r:
@@ -66,8 +67,8 @@ func (rt *retention) retainSoon(r *replica) {
 	}
 }
 
-// repeatSteps calls step, with a pause between calls, until it returns false. A retention step is bounded, and a
-// partition may grow faster than one step per check interval could delete.
+// repeatSteps calls step, with a pause between calls, until step returns false. One retention step deletes a limited
+// amount, so a single step per check interval might not keep up with a growing partition.
 func repeatSteps(ctx context.Context, pause time.Duration, step func() (more bool)) {
 	for step() && retry.Sleep(ctx, pause) == nil {
 	}

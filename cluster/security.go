@@ -7,7 +7,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// aclBytes bounds the ACLs of one command. Large commands need fewer syncs, and one fits into meta.MaxCommand.
+// aclBytes limits the total size of the ACLs in one command. Large commands need fewer syncs, but each must fit into
+// meta.MaxCommand.
 const aclBytes = meta.MaxCommand / 2
 
 // ChangeUsers changes credentials atomically. It returns when the change is in effect on every broker.
@@ -43,7 +44,7 @@ func aclCommands(remove, add []meta.ACL, limit int) []meta.Command {
 	var next meta.SetACLs
 	size := 0
 	take := func(to *[]meta.ACL, a meta.ACL) {
-		const rest = 16 // the other fields and the lengths of names
+		const rest = 16 // bytes for the other fields and for the string lengths
 		more := len(a.Name) + len(a.Principal) + len(a.Host) + rest
 		if size > 0 && size+more > limit {
 			cmds, next, size = append(cmds, next), meta.SetACLs{}, 0

@@ -18,8 +18,8 @@ func (n *Node) settingsDiffer(a, b *meta.Image) bool {
 	return !maps.Equal(a.ClusterConfig, b.ClusterConfig) || !maps.Equal(a.BrokerConfig[n.self], b.BrokerConfig[n.self])
 }
 
-// followSettings applies the dynamic settings of the newest image. Some of them control access, so the metadata lease
-// covers them.
+// followSettings applies the dynamic settings of the newest image. Some settings control access, so they must be
+// applied before the metadata lease is extended or a change is confirmed.
 func (n *Node) followSettings() {
 	f := &n.settings
 	f.mu.Lock()

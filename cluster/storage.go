@@ -34,8 +34,8 @@ type storage struct {
 	opens     *openSync
 }
 
-// quarantine durably appends ".damaged" to the name of a file or directory in the data directory, replacing an older
-// one of that name. The result is kept for inspection only.
+// quarantine durably appends ".damaged" to the name of a file or directory in the data directory. It first deletes
+// anything that already has the new name. The renamed file is kept for inspection only.
 func (st *storage) quarantine(name string) error {
 	from := filepath.Join(st.opt.DataDir, name)
 	if err := st.opt.FS.RemoveAll(from + damagedSuffix); err != nil {
@@ -62,7 +62,8 @@ func (st *storage) openJournal(bytes int64) (*segment.Journal, error) {
 		return nil, err
 	}
 	from := st.opt.JournalFrom
-	if bytes == 0 { // disabled; entries from an earlier run are still replayed when their log is opened
+	// The journal is disabled. Entries from an earlier run are still replayed when their log is opened.
+	if bytes == 0 {
 		from = -1
 	}
 	st.syncer.UseJournal(j, from)
@@ -91,9 +92,8 @@ func (st *storage) markReplicasUnclean() error {
 }
 
 // openVotes opens the file of terms and votes. A damaged file is quarantined, because no replica may vote based on it.
-// Each local replica then has a log but no votes, so it counts as lost and is rebuilt under a new ID (safety rule 1),
-// unless it is its partition's only replica. A missing file also counts as lost if the disk already belongs to a
-// cluster.
+// Each local replica then has a log but no votes. Unless it is its partition's only replica, it counts as lost and is
+// rebuilt under a new ID (safety rule 1). A missing file has the same effect if the disk already belongs to a cluster.
 func (st *storage) openVotes(inCluster bool) (*votes.Store, error) {
 	o := votes.Options{Logger: st.log, ReserveBytes: st.opt.ReserveBytes, Lost: inCluster, OnFailure: st.opt.OnFailure}
 	s, err := votes.Open(filepath.Join(st.opt.DataDir, datadir.VotesFile), o)
@@ -107,9 +107,9 @@ func (st *storage) openVotes(inCluster bool) (*votes.Store, error) {
 	return votes.Open(filepath.Join(st.opt.DataDir, datadir.VotesFile), o)
 }
 
-// votesKnown must be called with current metadata before replicas are created from it. If the votes were lost, any
-// replica assigned so far may have voted, and votesKnown stores that bound. If it cannot, it returns false, and no
-// replica may be created.
+// votesKnown must be called with current metadata before replicas are created from that metadata. If the votes file was
+// lost, any replica with an ID below img.NextReplicaID may have voted, and votesKnown stores that ID. If it cannot
+// store the ID, it returns false, and no replica may be created.
 func (st *storage) votesKnown(img *meta.Image) bool {
 	if st.votes.ForgottenBelow() != votes.AllForgotten {
 		return true
@@ -122,9 +122,10 @@ func (st *storage) votesKnown(img *meta.Image) bool {
 	return true
 }
 
-// openController starts this broker's member of the controller group. If its log is damaged, the broker rejoins as an
-// empty member of the next generation and copies the log from the leader, which removes the old member first. A broker
-// that knows no other broker fails instead, because it has the only copy of the metadata.
+// openController starts this broker's member of the controller group. If the member's log is damaged, the broker
+// rejoins under a new member ID (the next generation) and copies the log from the leader. The leader removes the old
+// member first. If no other broker is known, openController fails instead, because this broker has the only copy of the
+// metadata.
 func (n *Node) openController() (*controller.Controller, error) {
 	c, err := n.startController()
 	if !errors.Is(err, votes.ErrDamaged) && !errors.Is(err, controller.ErrLost) && !errors.Is(err, meta.ErrCorrupt) {
@@ -155,7 +156,8 @@ func (n *Node) alone() bool {
 	return len(n.opt.Join) == 0 && len(gossip.LoadHints(n.opt.FS, n.opt.DataDir)) == 0
 }
 
-// isNew reports whether this disk never had the replica: it has no directory and no votes, and none were lost.
+// isNew reports whether this disk never had the replica. That is the case if the replica has no directory and no votes,
+// and its votes cannot have been lost.
 func (st *storage) isNew(r *replica) bool {
 	if r.found || st.votes.Has(r.Self.ID) || r.Self.ID < st.votes.ForgottenBelow() {
 		return false

@@ -19,8 +19,9 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// The replication throttle (KIP-73) limits the traffic to out-of-sync replicas that the topic's settings list. For each
-// chunk, the leader takes tokens from its own bucket and, by a request, from the receiving broker's bucket.
+// The replication throttle (KIP-73) limits the traffic to out-of-sync replicas that are listed in the topic's settings.
+// For each chunk, the leader takes tokens from its own broker's bucket, and requests tokens from the receiving broker's
+// bucket.
 
 // throttler holds a broker's two buckets.
 type throttler struct {
@@ -56,7 +57,8 @@ func stepOf(perSecond int64) int {
 	return int(min(max(perSecond/8, minThrottleStep), maxThrottleStep))
 }
 
-// take grants up to n bytes, which may be sent after wait. If it grants none, the caller retries after wait.
+// take grants up to n bytes, which may be sent after the returned delay. If it grants no bytes, the caller should retry
+// after that delay.
 func (b *bucket) take(n int) (given int, wait time.Duration) {
 	perSecond := b.rate()
 	if perSecond == 0 {
@@ -73,8 +75,8 @@ func (b *bucket) take(n int) (given int, wait time.Duration) {
 	return n, wait
 }
 
-// reserve reserves n bytes if they are available within throttleAhead. Reservations are serialized, because cancelling
-// one returns all its tokens only if no later one exists.
+// reserve reserves n bytes if they are available within throttleAhead. Reservations are serialized, because a cancelled
+// reservation returns all its tokens only if no later reservation exists.
 func (b *bucket) reserve(perSecond int64, n int) (wait time.Duration, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -121,7 +123,8 @@ type throttle struct {
 	r   *replica
 	cfg func() config.Topic
 	c   transport.Copying
-	// Bytes of the current step granted so far by the leader's bucket and by the follower's.
+	// The fields own and theirs count the bytes of the current chunk that the leader's bucket and the follower's bucket
+	// have granted so far.
 	own, theirs int
 }
 
@@ -142,8 +145,8 @@ func (t *throttle) sides() (byLeader, byFollower bool) {
 	return c.LeaderThrottled.Has(t.r.key.Partition, t.self), c.FollowerThrottled.Has(t.r.key.Partition, t.c.Node)
 }
 
-// A voter that lags by no more than a busy leader has in flight is exempt, because right after an election no follower
-// is known to be in sync.
+// A voter within these limits is not throttled. A busy leader can have this much data in flight, and right after an
+// election no follower is known to be in sync.
 const (
 	exemptEntries = 512
 	exemptBytes   = 64 << 20

@@ -38,7 +38,7 @@ type Controller struct {
 	endpoint  *transport.Endpoint
 	raft      atomic.Pointer[raft.Raft]
 	leading   atomic.Bool
-	voteFloor atomic.Uint64          // see wipe.go; 0: none
+	voteFloor atomic.Uint64          // index to apply before voting again (see wipe.go); 0 if there is none
 	clusterID atomic.Pointer[string] // the ID passed to Bootstrap
 	features  atomic.Pointer[meta.FinalizeFeatures]
 
@@ -56,7 +56,7 @@ type Controller struct {
 
 	failure        atomic.Pointer[error]
 	failedCh       chan struct{}
-	marked         atomic.Bool  // the member file names this member
+	marked         atomic.Bool  // whether the member file has been written for this member
 	membersMu      iolock.Mutex // serializes membership changes, and guards absent and transferFailed
 	absent         map[raft.ServerID]time.Time
 	transferFailed map[Member]time.Time // time of the last failed leadership transfer to each member
@@ -123,7 +123,8 @@ func (c *Controller) openDir() (err error) {
 		return err
 	}
 	id := string(c.self.ServerID())
-	if member == "" && c.o.WasMember && !c.HasState() { // the member file was lost too; restore it for GenerationIn
+	// The log and the member file were both lost. Restore the member file, so that GenerationIn can read it.
+	if member == "" && c.o.WasMember && !c.HasState() {
 		if err := markMember(dir, id); err != nil {
 			return err
 		}
@@ -148,7 +149,7 @@ func (c *Controller) openDir() (err error) {
 	return c.dropBelowSnapshot()
 }
 
-// mark writes the member file. It must be durable before Raft acknowledges the first entry.
+// mark writes the member file (see memberFile). The file must be durable before Raft acknowledges the first entry.
 func (c *Controller) mark() error {
 	if c.marked.Load() {
 		return nil
@@ -211,8 +212,8 @@ func (c *Controller) timeoutNow() {
 	}
 }
 
-// stopRaft returns when Raft's goroutines have ended. It closes the endpoint first, because they may be waiting for
-// other brokers.
+// stopRaft returns when Raft's goroutines have ended. It closes the endpoint before waiting, because those goroutines
+// may be waiting for other brokers.
 func (c *Controller) stopRaft() error {
 	f := c.raft.Load().Shutdown()
 	return errors.Join(c.endpoint.Close(), f.Error())
@@ -225,19 +226,21 @@ func (c *Controller) raftConfig() *raft.Config {
 	conf.HeartbeatTimeout, conf.ElectionTimeout = t.Heartbeat, t.Heartbeat
 	conf.LeaderLeaseTimeout, conf.CommitTimeout = t.Lease, t.Commit
 	conf.SnapshotInterval, conf.SnapshotThreshold, conf.TrailingLogs = t.SnapshotInterval, t.SnapshotThreshold, t.TrailingLogs
-	conf.MaxAppendEntries = 256   // not BatchApplyCh: requests in that buffer are never answered at shutdown
+	// BatchApplyCh stays off, because requests in its buffer are never answered at shutdown.
+	conf.MaxAppendEntries = 256
 	conf.ShutdownOnRemove = false // a removed member may be added again, and its image stays readable
 	conf.NoLegacyTelemetry = true
 	conf.Logger = raftlog.New(loglevel.For(c.logger, loglevel.Raft))
 	return conf
 }
 
-// Bootstrap creates a cluster with the given voters. All of them must call it with the same members and with the
-// feature levels that all support (nil to finalize them later). It returns ErrHasState if this member has any state.
+// Bootstrap creates a cluster with the given voters. Every voter must call it with the same members, and with the
+// feature levels that all of them support. If features is nil, the levels are finalized later. Bootstrap returns
+// ErrHasState if this member has any state.
 //
-// On return the configuration is on disk. The first leader then logs its own clusterID, or a new one if that is empty,
-// so the image may get a different ID from the one passed here. A member that stops before that continues at its next
-// start.
+// On return the configuration is on disk. The first leader then logs the cluster ID that was passed to its own
+// Bootstrap call, or a new ID if it has none. The cluster may therefore get a different ID from the argument clusterID.
+// If a member stops before the ID is logged, it continues the bootstrap at its next start.
 func (c *Controller) Bootstrap(ctx context.Context, members []Member, clusterID string, features map[string]int16) error {
 	if c.HasState() {
 		return ErrHasState
@@ -336,8 +339,7 @@ func (c *Controller) Raft() RaftStatus {
 	}
 }
 
-// IsLeader reports whether this broker is the controller and has passed its barrier, so that its image includes all
-// earlier decisions.
+// IsLeader reports whether this broker is the controller and has applied all entries of earlier leaders.
 func (c *Controller) IsLeader() bool { return c.leading.Load() }
 
 // Failed returns a channel that is closed if this member had to stop. The broker should then restart.
@@ -361,11 +363,13 @@ func (c *Controller) fail(err error) {
 	c.logger.Error("the controller's member stops", "err", err)
 	close(c.failedCh)
 	if r := c.raft.Load(); r != nil {
-		r.Shutdown() // not awaited: this may be Raft's own goroutine, and one that found damage never ends
+		// Do not wait for the shutdown. This may be one of Raft's own goroutines, and a Raft goroutine that found
+		// damage never finishes.
+		r.Shutdown()
 	}
 }
 
-// watchLeadership follows raft's leadership.
+// watchLeadership keeps c.leading up to date as Raft gains and loses leadership.
 func (c *Controller) watchLeadership() {
 	r := c.raft.Load()
 	told := false
@@ -394,7 +398,7 @@ func (c *Controller) watchLeadership() {
 }
 
 // propagateCommits makes followers apply new commands immediately. Raft sends the commit index only with the next entry
-// or after CommitTimeout, so it appends a barrier.
+// or after CommitTimeout, so propagateCommits appends a barrier entry after each command.
 func (c *Controller) propagateCommits() {
 	for {
 		select {
@@ -405,12 +409,14 @@ func (c *Controller) propagateCommits() {
 			return
 		}
 		if len(c.servers()) > 1 {
-			_ = c.wait(context.Background(), c.raft.Load().Barrier(proposeTimeout)) // on failure, CommitTimeout applies
+			// If the barrier fails, followers receive the commit index after CommitTimeout.
+			_ = c.wait(context.Background(), c.raft.Load().Barrier(proposeTimeout))
 		}
 	}
 }
 
-// becomeLeader retries lead for as long as Raft is the leader, because Raft reports an election only once.
+// becomeLeader retries c.lead for as long as this member is the Raft leader, because Raft reports an election only
+// once.
 func (c *Controller) becomeLeader(r *raft.Raft) bool {
 	if c.o.elected != nil {
 		c.o.elected()
@@ -450,7 +456,7 @@ func (c *Controller) lead(r *raft.Raft) error {
 		made := NewClusterID()
 		id = &made
 	}
-	// Log the features first, so that a broker that knows the cluster ID also knows them.
+	// Log the feature levels first, so that a broker that knows the cluster ID also knows the levels.
 	if f := c.features.Load(); f != nil {
 		if _, err := c.apply(context.Background(), encodeEntry(*f)); err != nil {
 			return err
@@ -466,8 +472,8 @@ func NewClusterID() string {
 	return base64.RawURLEncoding.EncodeToString(u[:])
 }
 
-// wait waits for a Raft future. A future that is committed but not applied when Raft shuts down never completes, and
-// leaks the goroutine.
+// wait waits for a Raft future. If Raft shuts down after an entry is committed but before it is applied, the entry's
+// future never completes, and the waiting goroutine leaks.
 func (c *Controller) wait(ctx context.Context, f raft.Future) error {
 	done := make(chan error, 1)
 	go func() { done <- f.Error() }()
@@ -483,8 +489,8 @@ func (c *Controller) wait(ctx context.Context, f raft.Future) error {
 	}
 }
 
-// Campaign starts an election immediately. Call it only when the leader is known to be down, because it deposes a
-// healthy one (safety rule 17).
+// Campaign starts an election immediately. Call it only when the leader is known to be down, because it would depose a
+// healthy leader (safety rule 17).
 func (c *Controller) Campaign() error {
 	r := c.raft.Load()
 	if r.State() != raft.Follower || !c.mayVote() {

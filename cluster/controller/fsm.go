@@ -16,11 +16,11 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // maxImage bounds a snapshot that is read back.
 const maxImage = 1 << 30
 
-// encodeEntry is a command as an entry of the controller's log holds it:
+// encodeEntry encodes a command as an entry of the controller's log:
 //
-//	+---------------------------+----------------------+
-//	| CRC-32C, 4 bytes, of this | the command (meta)   |
-//	+---------------------------+----------------------+
+//	+---------------------------------+--------------------------+
+//	| CRC-32C of the command, 4 bytes | meta.EncodeCommand(c)    |
+//	+---------------------------------+--------------------------+
 func encodeEntry(c meta.Command) []byte {
 	cmd := meta.EncodeCommand(c)
 	b := make([]byte, 4, 4+len(cmd))
@@ -35,7 +35,7 @@ func decodeEntry(b []byte) (meta.Command, error) {
 	return meta.DecodeCommand(b[4:])
 }
 
-// applied is what the FSM answers to each command.
+// applied is the result of applying one command.
 type applied struct {
 	result any
 	err    error
@@ -47,7 +47,7 @@ type fsm struct{ c *Controller }
 func (f fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 
 // ApplyBatch applies all commands and publishes one image. An entry that cannot be decoded stops the member, because
-// skipping it would make its image diverge permanently.
+// skipping the entry would make this member's image diverge permanently.
 func (f fsm) ApplyBatch(logs []*raft.Log) []any {
 	answers := make([]any, len(logs))
 	indexes := make([]uint64, 0, len(logs))
@@ -88,7 +88,7 @@ func (f fsm) Snapshot() (raft.FSMSnapshot, error) {
 	return snapshot{f.c.Image()}, nil
 }
 
-// Restore stops the member when it fails, see snapshots.Open.
+// Restore replaces the image with a snapshot. If that fails, it stops the member; snapshots.Open explains why.
 func (f fsm) Restore(r io.ReadCloser) error {
 	img, err := readImage(r)
 	if err != nil {

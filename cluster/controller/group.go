@@ -17,7 +17,7 @@ func (g group) LastIndex() uint64 {
 	return max(g.c.store.lastIndex.Load(), g.c.snapshots.newest().Index)
 }
 
-// Term knows the log's entries and the newest snapshot's last.
+// Term returns the term of an entry in the log, or of the newest snapshot's last entry.
 func (g group) Term(index uint64) (uint64, bool) {
 	if s := g.c.snapshots.newest(); index > 0 && index == s.Index {
 		return s.Term, true
@@ -45,7 +45,7 @@ func (g group) Voter() raft.ServerID {
 	return ""
 }
 
-// Stalled implements transport.Group. It allows several heartbeat timeouts, because this group's are short.
+// Stalled implements transport.Group. A write may take five heartbeat timeouts, because this group's timeout is short.
 func (g group) Stalled() bool { return g.c.store.storing.Longer(5 * g.c.o.Timing.Heartbeat) }
 
 // Verifying implements transport.Group. This group's heartbeats are too frequent ever to be batched.

@@ -8,14 +8,14 @@ import (
 	"github.com/balsa-broker/balsa/cluster/transport"
 )
 
-// guarded is a transport that keeps a wiped member from campaigning until it has caught up. The endpoint itself keeps
-// it from voting, by Group.HasConfiguration.
+// guarded is a transport that keeps a member whose log was wiped from starting an election until it has caught up. The
+// endpoint separately keeps that member from voting, by checking Group.HasConfiguration.
 type guarded struct {
 	*transport.Endpoint
 	mayVote func() bool
 }
 
-var _ raft.WithPreVote = (*guarded)(nil) // without it raft drops pre-vote silently
+var _ raft.WithPreVote = (*guarded)(nil) // without this interface, Raft silently disables pre-vote
 
 var errMayNotVote = errors.New("controller: this member lost entries and may not stand for election yet")
 

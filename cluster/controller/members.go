@@ -81,7 +81,7 @@ func (c *Controller) Remove(ctx context.Context, m Member) error {
 }
 
 // HandOver transfers leadership to a voter. It does nothing unless this member leads. The caller chooses the target,
-// because Raft might choose a dead one and wait for it.
+// because Raft might choose a dead voter and wait for it.
 func (c *Controller) HandOver(ctx context.Context, to Member) error {
 	r := c.raft.Load()
 	if r.State() != raft.Leader {
@@ -93,8 +93,8 @@ func (c *Controller) HandOver(ctx context.Context, to Member) error {
 	return nil
 }
 
-// Follows reports whether a member was recently caught up with this leader. A member whose disk hangs is alive, but
-// could not take over.
+// Follows reports whether a member was recently caught up with this leader. Liveness alone is not enough: a member
+// whose disk hangs is alive, but could not take over as leader.
 func (c *Controller) Follows(m Member) bool {
 	_, last, ok := c.endpoint.Progress(m.ReplicaID())
 	return ok && time.Since(last) < 8*c.o.Timing.Heartbeat // an idle follower confirms only every ten seconds
@@ -148,17 +148,17 @@ func registered(img *meta.Image, m Member) bool {
 	return b != nil && m.OnDisk(b.Incarnation)
 }
 
-// replaced reports whether the member's broker runs a later generation on the same disk. Gossip may still list an
-// earlier one, which is ignored.
+// replaced reports whether a newer member (a later generation) has replaced m on the same disk. Gossip may still list
+// an earlier generation, which is ignored.
 func replaced(m Member, disk uint64, alive []Member) bool {
 	return slices.ContainsFunc(alive, func(a Member) bool {
 		return a.Node == m.Node && a.OnDisk(disk) && a.generation(disk) > m.generation(disk)
 	})
 }
 
-// caughtUp queries the candidates concurrently, and returns those that have nearly the whole log, in their original
-// order. An empty member is excluded: it has no configuration and grants no votes, so if the leader failed before it
-// caught up, the group might never elect another.
+// caughtUp queries the candidates concurrently, and returns the candidates that have nearly the whole log, in their
+// original order. A member with an empty log is excluded, because it has no configuration and grants no votes. If the
+// leader failed before such a voter caught up, the group might never elect another leader.
 func (c *Controller) caughtUp(ctx context.Context, candidates []Member) []Member {
 	candidates = candidates[:min(len(candidates), 2*c.wantedVoters())]
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -190,7 +190,7 @@ func (c *Controller) handleStatus(context.Context, int32, []byte) ([]byte, error
 	return binary.BigEndian.AppendUint64(b, c.raft.Load().AppliedIndex()), nil
 }
 
-// noteAbsent records since when this leader has seen each member down.
+// noteAbsent records, for each member that is down, when this leader first saw it down.
 func (c *Controller) noteAbsent(members []MemberStatus, alive []Member) {
 	seen := map[raft.ServerID]bool{}
 	for _, m := range members {

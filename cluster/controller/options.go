@@ -12,13 +12,13 @@ import (
 	"github.com/balsa-broker/balsa/cluster/transport"
 )
 
-// Options of a Controller. Zero values of the optional ones are replaced by what their comment says.
+// Options configures a Controller. The comments of optional fields give their defaults.
 type Options struct {
 	Dir         string // holds raft.db and snapshots/
 	Node        int32
 	Incarnation uint64 // of the data dir: 1 to 2^63-1
 	Mux         *transport.Mux
-	// WasMember is set if the disk already has a cluster ID, so that an empty log means a lost one.
+	// WasMember is set if the disk already has a cluster ID. An empty log then means that the log was lost.
 	WasMember bool
 
 	Timing Timing
@@ -33,8 +33,8 @@ type Options struct {
 	// OnStore, if set, is called before each write to the log. Simulations use it to slow the disk.
 	OnStore func()
 
-	// Test hooks. elected runs between an election and the first command. The others replace the result of that
-	// command, and of a forwarded proposal.
+	// Test hooks. The hook elected runs between an election and the first command. The hook firstCommand replaces the
+	// result of that command, and the hook forwarded replaces the result of a forwarded proposal.
 	elected      func()
 	firstCommand func(error) error
 	forwarded    func(error) error
@@ -45,13 +45,13 @@ type Options struct {
 
 // Timing of the controller group.
 type Timing struct {
-	Heartbeat time.Duration // heartbeat and election timeout, 1 s: a dead controller is replaced in 1 to 2 s
-	Lease     time.Duration // half the heartbeat timeout
-	Commit    time.Duration // 50 ms: how far the followers' images may lag when nothing else happens
+	Heartbeat time.Duration // heartbeat and election timeout; default 1 s, which replaces a dead controller in 1 to 2 s
+	Lease     time.Duration // leader lease; default: half of Heartbeat
+	Commit    time.Duration // how long followers' images may lag in an idle group; default 50 ms
 
-	SnapshotInterval  time.Duration // how often to check whether a snapshot is due: 2 min
-	SnapshotThreshold uint64        // number of new entries that make a snapshot due: 4096
-	TrailingLogs      uint64        // entries kept before a snapshot: 4096
+	SnapshotInterval  time.Duration // how often to check whether a snapshot is due; default 2 min
+	SnapshotThreshold uint64        // number of new entries that make a snapshot due; default 4096
+	TrailingLogs      uint64        // entries kept before a snapshot; default 4096
 }
 
 func (t Timing) withDefaults() Timing {
@@ -81,14 +81,15 @@ type Member struct {
 	Incarnation uint64
 }
 
-// A disk whose controller log is damaged rejoins as a new member of the next generation. The generation is XORed into
-// the disk's incarnation, starting at generationBit.
+// If a disk's controller log is damaged, the broker rejoins the group as a new member. The generation counts these
+// rejoins. It is XORed into the disk's incarnation, starting at bit number generationBit.
 const (
 	Generations   = 1 << 8
 	generationBit = 54
 )
 
-// MemberOf returns a disk's member in a generation. Generation 0 has the disk's own incarnation.
+// MemberOf returns the member for a disk's incarnation and a generation. In generation 0, the member's incarnation
+// equals the disk's.
 func MemberOf(node int32, disk uint64, generation uint8) Member {
 	return Member{Node: node, Incarnation: disk ^ uint64(generation)<<generationBit}
 }

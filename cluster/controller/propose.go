@@ -16,14 +16,14 @@ import (
 )
 
 const (
-	// Kinds of calls between brokers; the controller group has 16 to 31.
+	// Kinds of requests between brokers. The numbers 16 to 31 are reserved for the controller group.
 	kindPropose = 16
 	kindStatus  = 17
 
 	retryMin = 10 * time.Millisecond
 	retryMax = 200 * time.Millisecond
 
-	// proposeTimeout bounds what a forwarded proposal may take at the leader, and an attempt to forward one.
+	// proposeTimeout limits both an attempt to forward a proposal and the leader's work on a forwarded proposal.
 	proposeTimeout = 10 * time.Second
 )
 
@@ -31,7 +31,8 @@ const (
 // is returned immediately as a *meta.Error.
 //
 // Without a leader or a response, Propose retries until ctx ends, so a command may be applied twice. Commands are
-// therefore idempotent, except that AllocateProducerIDs wastes a block and ReplaceReplica is rejected.
+// therefore idempotent, with two exceptions: a repeated AllocateProducerIDs wastes a block of IDs, and a repeated
+// ReplaceReplica is rejected.
 func (c *Controller) Propose(ctx context.Context, cmd meta.Command) (any, error) {
 	entry := encodeEntry(cmd)
 	if len(entry) > meta.MaxCommand {
@@ -61,12 +62,15 @@ func (c *Controller) Propose(ctx context.Context, cmd meta.Command) (any, error)
 				}
 			}
 			if a.refused != nil {
-				if ambiguous { // an earlier attempt may have succeeded; let the caller see that
+				// An earlier attempt may have succeeded. Wait briefly, so that the caller can see its effect in the
+				// image.
+				if ambiguous {
 					short, cancel := context.WithTimeout(ctx, time.Second)
 					_ = c.WaitVersion(short, a.version)
 					cancel()
 				}
-				return nil, a.refused // no wait, because a rejected broker receives no metadata
+				// Do not wait for the image, because a broker whose registration was rejected receives no metadata.
+				return nil, a.refused
 			}
 			if err := c.WaitVersion(ctx, a.version); err != nil {
 				return nil, err
@@ -86,8 +90,8 @@ func (c *Controller) Propose(ctx context.Context, cmd meta.Command) (any, error)
 // maxProposals limits the concurrent commands of one ProposeAll. Raft stores up to that many in one write.
 const maxProposals = 256
 
-// ProposeAll concurrently proposes commands whose order does not matter. The leader batches them, so a hundred cost
-// about two commits. Results and errors are in the order of the commands. A nil command is skipped.
+// ProposeAll concurrently proposes commands whose order does not matter. The leader batches them, so a hundred commands
+// cost about two commits. Results and errors are in the order of the commands. A nil command is skipped.
 func (c *Controller) ProposeAll(ctx context.Context, cmds []meta.Command) ([]any, []error) {
 	results, errs := make([]any, len(cmds)), make([]error, len(cmds))
 	var wg sync.WaitGroup
@@ -122,8 +126,8 @@ func (c *Controller) pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// target returns the broker to send a proposal to: this one if it leads, else the hinted one, the known leader, or each
-// peer in turn.
+// target returns the broker to send a proposal to. In order of preference, that is this broker if it leads, the leader
+// that the last response named (hint), the leader that Raft knows, or each peer in turn.
 func (c *Controller) target(hint int32, hinted bool, peer int) (int32, bool) {
 	if c.raft.Load().State() == raft.Leader {
 		return c.self.Node, true
@@ -148,16 +152,16 @@ func (c *Controller) target(hint int32, hinted bool, peer int) (int32, bool) {
 
 // answer is the response to a proposal.
 type answer struct {
-	version uint64 // of the image that includes the command
+	version uint64 // version of the image that includes the command
 	result  any
 	refused error // a *meta.Error
 	leader  int32 // with ErrNotLeader: the leader, or -1 if unknown
 }
 
-// applyHere appends an entry as the leader. After ErrNotLeader it was certainly not appended; after other errors that
-// is unknown.
+// applyHere appends an entry as the leader. If it returns ErrNotLeader, the entry was not appended. After any other
+// error, the entry may or may not have been appended.
 func (c *Controller) applyHere(ctx context.Context, cmd meta.Command, entry []byte) (answer, error) {
-	if !c.leading.Load() { // Raft may lead already, but lead must finish first
+	if !c.leading.Load() { // Raft may already be the leader, but c.lead must finish first
 		a := answer{leader: -1}
 		if node, ok := c.Leader(); ok && node != c.self.Node {
 			a.leader = node
@@ -176,8 +180,9 @@ func (c *Controller) applyHere(ctx context.Context, cmd meta.Command, entry []by
 	return c.apply(ctx, entry)
 }
 
-// deletions remembers recently deleted topics, so that a late retry of CreateTopic does not recreate one. Each member
-// keeps its own list in memory, because adding it to the image would change the format and prevent downgrades.
+// deletions remembers recently deleted topics, so that a late retry of CreateTopic does not recreate a deleted topic.
+// Each member keeps its own list in memory, because adding the list to the image would change the format and prevent
+// downgrades.
 type deletions struct {
 	mu  sync.Mutex // guards the fields below
 	ids []meta.TopicID
@@ -233,14 +238,14 @@ func (c *Controller) apply(ctx context.Context, entry []byte) (answer, error) {
 	return a, nil
 }
 
-// An answer on the wire, big endian:
+// An answer on the wire, big endian. The first byte is one of these constants, and sizes are in bytes:
 //
-//	+------+--------------------------------------------------+
-//	| 0 ok | version 8 | result (meta.EncodeResult)           |
-//	| 1 no | version 8 | Kafka error code 2 | message         |  refused by the metadata
-//	| 2 go | leader 4 (-1 unknown)                            |  not the leader
-//	| 3 ?  | message                                          |  failed, perhaps applied
-//	+------+--------------------------------------------------+
+//	replyDone       | version 8 | result (meta.EncodeResult)
+//	replyRefused    | version 8 | Kafka error code 2 | message
+//	replyNotLeader  | leader 4 (-1 if unknown)
+//	replyFailed     | message
+//
+// After replyFailed, the command may still have been applied.
 const (
 	replyDone      = 0
 	replyRefused   = 1

@@ -7,8 +7,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// recent caches the newest recentEntries log entries of up to recentBytes each. The leader reads the last entry once
-// per follower and CommitTimeout, and each member reads what it has just stored in order to apply it.
+// recent caches the newest log entries: up to recentEntries entries of at most recentBytes each. These entries are read
+// often. The leader reads the last entry for each follower at every CommitTimeout, and each member reads the entries
+// that it has just stored in order to apply them.
 //
 // Only the log's writer adds entries, so that a truncated entry can never reappear.
 type recent struct {

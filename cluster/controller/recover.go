@@ -27,11 +27,12 @@ import (
 // Survivor is the state on the disk of a stopped member.
 type Survivor struct {
 	Term                uint64 // the highest term that it knows
-	LastTerm, LastIndex uint64 // of its log
-	// Promised is not 0 if the member was being rebuilt after a wipe. Entries up to that index may be missing.
+	LastTerm, LastIndex uint64 // the end of the member's log
+	// Promised is nonzero if the member was being rebuilt after its log was wiped. Entries up to that index may be
+	// missing.
 	Promised uint64
-	Members  []MemberStatus // of the last configuration in its log
-	Image    *meta.Image    // the whole log applied, including entries not known to be committed
+	Members  []MemberStatus // the last configuration in the member's log
+	Image    *meta.Image    // the result of applying the whole log, including entries that may not be committed
 }
 
 // ReadSurvivor reads a member's directory, which must not be in use. It returns fs.ErrNotExist if there is no log.
@@ -91,7 +92,7 @@ func readSurvivor(s *store, dir string, logger *slog.Logger) (*Survivor, error) 
 			if err != nil {
 				return nil, fmt.Errorf("entry %d of the controller's log: %w", i, err)
 			}
-			l.Image, _, _ = meta.Apply(l.Image, i, c) // one that was refused changes nothing
+			l.Image, _, _ = meta.Apply(l.Image, i, c) // a rejected command changes nothing
 		case raft.LogConfiguration:
 			if conf, err = raftconf.Decode(e.Data); err != nil {
 				return nil, fmt.Errorf("entry %d of the controller's log: %w", i, err)
@@ -112,12 +113,13 @@ func readSurvivor(s *store, dir string, logger *slog.Logger) (*Survivor, error) 
 	return l, nil
 }
 
-// termMargin is added to the term, because a lost member may have seen a higher one.
+// termMargin is added to the term, because a lost member may have seen a higher term.
 const termMargin = 1000
 
-// WriteRecovered creates a directory for a new group whose only voter is self, with the survivor's metadata under a new
-// cluster ID. The state is one snapshot, at an index and term that the old group never had, and later members start
-// from it. Everything is durable on return, except the directory's own name.
+// WriteRecovered creates the directory of a new controller group whose only voter is self. The group has the survivor's
+// metadata under a new cluster ID. Its state is a single snapshot, at an index and term that the old group never
+// reached; members that join later start from that snapshot. On return everything is durable, except the directory's
+// entry in its parent.
 func WriteRecovered(dir string, self Member, left *Survivor, clusterID string, logger *slog.Logger) (err error) {
 	if err := vfs.OS().MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("make the controller's directory: %w", err)
@@ -173,13 +175,13 @@ func skips() (replicas uint64, producerBlocks int64, err error) {
 // MarkMember writes the member file next to dir.
 func MarkMember(dir string, m Member) error { return markMember(dir, string(m.ServerID())) }
 
-// SuccessorID returns the ID of a cluster that is recovered from a log ending at term and index. It looks random, but
-// given the old ID, RecoveredFrom can verify it and extract the position:
+// SuccessorID returns the ID of a cluster that is recovered from a log that ends at the given term and index. The ID
+// looks random, but RecoveredFrom can use the old ID to verify it and to extract the term and index:
 //
 //	| random, 4 bytes | term, 3 bytes | index, 5 bytes | check, 4 bytes |
 //
-// Term and index saturate, and are masked. The mask and the check are the SHA-256 of the preceding bytes and the old
-// ID.
+// A term or index that is too large is stored as the maximum value. Both are XORed with a mask. The mask and the check
+// are each taken from the SHA-256 of the bytes before them and the old ID.
 func SuccessorID(old string, term, index uint64) (string, error) {
 	for {
 		b := make([]byte, 4, 16)
@@ -189,7 +191,7 @@ func SuccessorID(old string, term, index uint64) (string, error) {
 		end := min(term, maxTerm)<<40 | min(index, maxIndex)
 		b = binary.BigEndian.AppendUint64(b, end^binary.BigEndian.Uint64(digest(b, old)))
 		b = append(b, digest(b, old)[:4]...)
-		if id := base64.RawURLEncoding.EncodeToString(b); id[0] != '-' { // it is passed as the value of a flag
+		if id := base64.RawURLEncoding.EncodeToString(b); id[0] != '-' { // an ID that begins with '-' would look like a command-line flag
 			return id, nil
 		}
 	}

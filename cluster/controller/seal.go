@@ -54,7 +54,7 @@ func checkEntry(index uint64, l *raft.Log) error {
 	return nil
 }
 
-// seal appends the CRC-32C of key and value to a value.
+// seal returns v followed by the CRC-32C of key and v.
 func seal(key string, v []byte) []byte {
 	return binary.BigEndian.AppendUint32(v, crc32.Update(crc32.Checksum([]byte(key), castagnoli), castagnoli, v))
 }

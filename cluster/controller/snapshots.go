@@ -68,8 +68,9 @@ func (s *snapshots) Create(version raft.SnapshotVersion, index, term uint64, c r
 	return &sinkDone{SnapshotSink: sink, s: s, meta: raft.SnapshotMeta{ID: sink.ID(), Index: index, Term: term}}, nil
 }
 
-// Open stops a follower that cannot read a received snapshot. The leader already counts the snapshot as installed and
-// sends the entries after it, which the member must not apply without it. The next start reads the snapshot again.
+// Open opens a snapshot, and stops the member if it is a follower and the snapshot cannot be read. The leader already
+// counts a received snapshot as installed and sends the entries that follow it. The member must not apply those entries
+// without the snapshot. The next start reads the snapshot again.
 func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	m, r, err := s.SnapshotStore.Open(id)
 	if err != nil && !s.leads() {
@@ -78,8 +79,8 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return m, r, err
 }
 
-// sinkDone completes a snapshot when it is closed. Both the state machine and Raft close it, and both get the first
-// result.
+// sinkDone completes a snapshot when it is closed. Both the state machine and Raft call Close, and both get the result
+// of the first call.
 type sinkDone struct {
 	raft.SnapshotSink
 	s      *snapshots
@@ -101,7 +102,8 @@ func (d *sinkDone) complete() error {
 	if err == nil {
 		err = d.s.first()
 	}
-	if err != nil { // otherwise Raft's store would retain it and delete a complete one
+	// Delete the failed snapshot. Raft's store would otherwise retain it and delete a complete snapshot instead.
+	if err != nil {
 		at := filepath.Join(d.s.dir, "snapshots", d.ID())
 		return errors.Join(err, os.RemoveAll(at), os.RemoveAll(at+unfinished))
 	}
@@ -111,12 +113,12 @@ func (d *sinkDone) complete() error {
 	return nil
 }
 
-// Raft's store has a CRC of the state, but none of meta.json, which holds the index and term. So one more file is
+// Raft's store has a CRC of the state, but no CRC of meta.json, which holds the index and term. So one more file is
 // written last:
 //
 //	meta.sum  | CRC-32C of meta.json, 4 bytes |
 //
-// A snapshot without it is incomplete, and was never acknowledged.
+// A snapshot without this file is incomplete, and was never acknowledged.
 const (
 	snapshotMeta = "meta.json"
 	snapshotSum  = "meta.sum"
@@ -136,7 +138,7 @@ func sealSnapshot(dir, id string) error {
 	return nil
 }
 
-// checkSnapshots removes incomplete snapshots, and returns ErrDamaged if one is corrupt.
+// checkSnapshots removes incomplete snapshots, and returns ErrDamaged if a snapshot is corrupt.
 func checkSnapshots(dir string) error {
 	dir = filepath.Join(dir, "snapshots")
 	names, err := vfs.OS().ReadDir(dir)

@@ -35,13 +35,13 @@ type store struct {
 	snapshot func() *raft.SnapshotMeta
 	// onStore, if set, is called before each write to the log.
 	onStore func()
-	// leads reports whether raft leads with this store.
+	// leads reports whether this member is the Raft leader.
 	leads func() bool
 	// stop stops the member after an error that Raft cannot handle (safety rule 7).
 	stop func(error)
 
 	writing               sync.Mutex // serializes appends and Raft's concurrent log compaction
-	truncated             bool       // a suffix was cut since the last append
+	truncated             bool       // the end of the log was truncated since the last append
 	firstIndex, lastIndex atomic.Uint64
 	recent                recent
 	storing               stopwatch.Watch // times the current StoreLogs
@@ -49,14 +49,14 @@ type store struct {
 	mu       sync.Mutex // guards the fields below; Raft's vote and heartbeat paths run concurrently
 	term     uint64
 	hasTerm  bool
-	voteTerm uint64 // of the vote on disk
+	voteTerm uint64 // the term of the vote on disk
 	voteCand []byte
-	heldTerm uint64 // LastVoteTerm as raft set it, not yet on disk
+	heldTerm uint64 // LastVoteTerm as Raft set it, not yet on disk
 	held     bool
-	dead     error // a term could not be stored
+	dead     error // set if a term could not be stored
 }
 
-// Keys of the stable store. raft's LastVoteTerm and LastVoteCand live in one key, see Set.
+// Keys of the stable store. Raft's LastVoteTerm and LastVoteCand are stored together under one key; see Set.
 const (
 	keyTerm     = "CurrentTerm"
 	keyVoteTerm = "LastVoteTerm"
@@ -73,7 +73,7 @@ func openStore(dir string, reserve int64) (*store, error) {
 	path := filepath.Join(dir, "raft.db")
 	// bbolt grows the file to at least the size of its memory map, so both use the same size.
 	options := &bbolt.Options{Timeout: time.Second, InitialMmapSize: int(reserve)}
-	buckets := []string{"conf", "logs"} // raft-boltdb's
+	buckets := []string{"conf", "logs"} // the buckets that raft-boltdb uses
 	if err := votes.Prepare(path, 0o600, options, buckets, func(*bbolt.Tx) error { return nil }); err != nil {
 		return nil, fmt.Errorf("open the controller's log %s: %w", path, err)
 	}
@@ -96,7 +96,7 @@ func openStore(dir string, reserve int64) (*store, error) {
 	return s, nil
 }
 
-// load reads and verifies the term, the vote and all entries. It returns ErrDamaged if one is corrupt.
+// load reads and verifies the term, the vote and all entries. It returns ErrDamaged if any of them is corrupt.
 func (s *store) load() (err error) {
 	defer func() { // raft-boltdb panics on a key or a number of less than eight bytes
 		if r := recover(); r != nil {
@@ -143,10 +143,10 @@ func (s *store) LastIndex() (uint64, error)  { return s.lastIndex.Load(), nil }
 
 func (s *store) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// GetLog also returns a placeholder with the term of the newest snapshot's last entry. After a snapshot is installed,
-// Raft looks in the log for the entry before the first one; without it, it would reject every append and receive the
-// same snapshot forever. The placeholder is never replicated, because a leader first reads the entry before it, which
-// is missing.
+// GetLog reads an entry. For the last index of the newest snapshot, which may not be in the log, it returns a
+// placeholder with the right term. Raft looks up that index to check the first append after it installs a snapshot.
+// Without the placeholder, Raft would reject every append and receive the same snapshot forever. The placeholder is
+// never replicated, because a leader first reads the preceding entry, which is missing.
 func (s *store) GetLog(index uint64, l *raft.Log) error {
 	if s.recent.get(index, l) {
 		return nil
@@ -162,7 +162,8 @@ func (s *store) GetLog(index uint64, l *raft.Log) error {
 		return nil
 	}
 	if errors.Is(err, bolterrors.ErrDatabaseNotOpen) {
-		runtime.Goexit() // a failed member is closed before Raft has ended, and Raft would panic
+		// A failed member closes the store before Raft has ended, and returning the error would make Raft panic.
+		runtime.Goexit()
 	}
 	if errors.Is(err, raft.ErrLogNotFound) && index > 1 && s.snapshot != nil {
 		if m := s.snapshot(); m.Index == index {
@@ -215,13 +216,13 @@ func (s *store) StoreLogs(logs []*raft.Log) error {
 // unusableAfter reports whether a failure to store logs leaves Raft's state inconsistent with the disk.
 func (s *store) unusableAfter(logs []*raft.Log) bool {
 	if s.truncated {
-		return true // Raft believes that the entries that were cut are still there
+		return true // Raft believes that the truncated entries still exist
 	}
 	if s.leads() && slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration }) {
 		return true // a leader applies the new configuration even if storing it failed
 	}
-	// If only bbolt's last sync failed, the entries are there. Later ones would overwrite a part of them.
-	last, err := s.bolt.LastIndex() // it fails only on a closed file
+	// If only bbolt's last sync failed, the entries are in the file. Later appends would overwrite only some of them.
+	last, err := s.bolt.LastIndex() // LastIndex fails only on a closed file
 	return err == nil && last != s.lastIndex.Load()
 }
 
@@ -254,7 +255,7 @@ func (s *store) termAt(index uint64) (uint64, bool) {
 	return l.Term, true
 }
 
-// SetUint64 keeps LastVoteTerm back until the candidate is known.
+// SetUint64 stores the term. It only remembers LastVoteTerm, which Set later writes together with the candidate.
 func (s *store) SetUint64(key []byte, v uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -267,8 +268,8 @@ func (s *store) SetUint64(key []byte, v uint64) error {
 			return nil
 		}
 		if s.hasTerm && v < s.term {
-			// Only a race of the heartbeat handler with a newer term could cause this, and Endpoint.Stable prevents it.
-			// The handler would panic, which the transport recovers from.
+			// The term could decrease only if the heartbeat handler raced with a newer term, and Endpoint.Stable
+			// prevents that race. The error would make the handler panic, and the transport recovers from that panic.
 			return fmt.Errorf("%w: the controller's, from %d to %d", votes.ErrTermBack, s.term, v)
 		}
 		if err := s.save(v, true, s.voteTerm, s.voteCand); err != nil {
@@ -301,7 +302,7 @@ func (s *store) save(term uint64, hasTerm bool, voteTerm uint64, cand []byte) er
 	return nil
 }
 
-// Set writes a vote with the term that was held back.
+// Set writes a vote: the candidate, together with the vote term that SetUint64 remembered.
 func (s *store) Set(key, v []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -326,7 +327,7 @@ func (s *store) Set(key, v []byte) error {
 	return nil
 }
 
-// Get returns durable values only. A vote term that is held back is not visible.
+// Get returns durable values only. A vote term that SetUint64 has only remembered is not visible.
 func (s *store) Get(key []byte) ([]byte, error) {
 	if string(key) == keyVoteCand {
 		s.mu.Lock()
@@ -357,8 +358,8 @@ func (s *store) GetUint64(key []byte) (uint64, error) {
 	return s.bolt.GetUint64(key)
 }
 
-// forgetTerm undoes a bootstrap that wrote only the term, which would make Raft reject another one. Nothing was stored
-// or voted in that term.
+// forgetTerm resets the term after an interrupted bootstrap that wrote only the term, because Raft would otherwise
+// refuse to bootstrap again. No entry or vote was stored in that term.
 func (s *store) forgetTerm() error {
 	if !s.hasTerm || s.term == 0 || s.lastIndex.Load() > 0 || len(s.voteCand) > 0 {
 		return nil

@@ -14,11 +14,11 @@ type memberState struct {
 	Member
 	voter    bool
 	alive    bool
-	lost     time.Duration // how long it has been down, once that exceeds the voter timeout; else 0
-	eligible bool          // its broker is registered with this disk
-	unready  bool          // cannot take over leadership now
-	drained  bool          // is a voter only if there are no others
-	leaving  bool          // must stop being a voter
+	lost     time.Duration // how long the member has been down, if longer than the voter timeout; otherwise 0
+	eligible bool          // the member's broker is registered with this disk
+	unready  bool          // the member cannot take over leadership now
+	drained  bool          // the member should vote only if no other member can
+	leaving  bool          // the member must stop being a voter
 	rack     string
 }
 
@@ -30,21 +30,27 @@ type voterStep struct {
 	handOver *Member // the target of a leadership transfer
 }
 
-// nextVoter returns the next change of the voters. It promotes before it demotes, and demotes only if a majority of the
-// remaining voters is alive. A healthy member is one that is not lost, drained or leaving. The first step that applies
-// is taken:
+// nextVoter returns the next change of the voters. The argument want is the target number of voters, and is odd.
+// nextVoter promotes before it demotes, and demotes only if a majority of the remaining voters is alive. A member is
+// healthy unless it is lost, drained or leaving. The first of these steps that applies is taken.
 //
-//  1. A leader that is drained or leaving transfers leadership.
-//  2. If there are too many voters, the worst one is demoted.
-//  3. If there are too few healthy voters, or an unhealthy one, a healthy member is promoted. If there is none and the
-//     voters are too few, a drained member is promoted.
-//  4. A leaving voter is demoted. So is a lost or drained one if the number of voters is even.
-//  5. If two voters share a rack, a healthy member in a rack without a voter is promoted.
+// First, a leader that is drained or leaving transfers leadership.
 //
-// A single voter is extended only when two more are ready, because two voters are less available than one. want is odd.
+// Second, if there are too many voters, the worst voter is demoted.
+//
+// Third, if there are too few healthy voters, or if any voter is unhealthy, a healthy member is promoted. If there are
+// too few voters and no healthy candidates, a drained member is promoted.
+//
+// Fourth, a leaving voter is demoted. If the number of voters is even, a lost or drained voter is demoted too.
+//
+// Last, if two voters share a rack, a healthy member in a rack without a voter is promoted.
+//
+// A group with a single voter grows only when two more members are ready, because two voters are less available than
+// one.
 func nextVoter(self Member, want int, states []memberState) voterStep {
 	var voters, good, spare []memberState
-	usable, healthy := 0, 0 // voters that are not lost or leaving, and how many of them are not drained
+	// The variable usable counts the voters that are not lost or leaving; healthy also excludes drained voters.
+	usable, healthy := 0, 0
 	for _, s := range states {
 		switch {
 		case s.voter:
@@ -119,7 +125,7 @@ func nextLeader(self Member, voters []memberState) *Member {
 
 // Penalties rank the voters for demotion.
 const (
-	penaltySameRack = 1 // its rack has another voter
+	penaltySameRack = 1 // the voter's rack has another voter
 	penaltyDrained  = 2
 	penaltyLost     = 3
 	penaltyLeaving  = 4
@@ -142,8 +148,9 @@ func penalty(s memberState, voters []memberState) int {
 	return 0
 }
 
-// rank sorts voters, worst first: by penalty, then longest lost, down before alive, followers before the leader, and
-// highest node ID.
+// rank sorts voters, worst first. It compares penalties first, and then how long the voters have been lost. Among
+// equals, a voter that is down comes before a live voter, a follower before the leader, and a higher node ID before a
+// lower one.
 func rank(self Member, voters []memberState) []memberState {
 	return slices.SortedFunc(slices.Values(voters), func(a, b memberState) int {
 		return -cmp.Or(
@@ -163,8 +170,8 @@ func compareBool(a, b bool) int {
 	return -1
 }
 
-// demotion demotes the worst voter whose penalty is at least least, provided that a majority of the others is alive.
-// The leader never demotes itself.
+// demotion returns a step that demotes the worst voter whose penalty is not below the argument least. A majority of the
+// remaining voters must be alive. The leader never demotes itself.
 func demotion(self Member, ranked []memberState, least int) voterStep {
 	alive := 0
 	for _, s := range ranked {
@@ -223,7 +230,6 @@ func (c *Controller) states(img *meta.Image, members []MemberStatus, alive []Mem
 	return list
 }
 
-// takeVoterStep carries a step out.
 func (c *Controller) takeVoterStep(ctx context.Context, s voterStep) (changed bool, err error) {
 	switch {
 	case s.handOver != nil:

@@ -12,11 +12,12 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// A member whose log provably diverges from the leader's snapshot (safety rule 6) is wiped. That takes a restart,
-// because Raft caches its last entry: the member records the intent and stops, and Open finishes the wipe. The member
-// then neither votes nor campaigns until it has applied the snapshot's index.
+// If a member's log provably diverges from the leader's snapshot (safety rule 6), the member is wiped: its log and
+// snapshots are deleted. That needs a restart, because Raft caches the last entry. The member records the intent and
+// stops, and Open finishes the wipe. The member then neither votes nor starts elections until it has applied the
+// snapshot's index.
 //
-//	"Wipe" -> | index of the snapshot, 8 bytes big endian | 0: to be wiped, 1: wiped, waits for that index | CRC-32C 4 |
+//	"Wipe" -> | index of the snapshot, 8 bytes big endian | wipeAsked or wipeDone, 1 byte | CRC-32C 4 |
 const (
 	wipeAsked = 0
 	wipeDone  = 1
@@ -37,7 +38,8 @@ func (c *Controller) wipeForSnapshot(lastIndex, lastTerm uint64) error {
 	return errWiped
 }
 
-// readWipe returns the index below which the member does not vote, 0 when it was not wiped, and whether the wipe is done.
+// readWipe returns the index that this member must apply before it votes again, or 0 if its log was not wiped. The
+// result done is false if the log and snapshots have yet to be deleted.
 func readWipe(s *store) (floor uint64, done bool, err error) {
 	v, err := s.bolt.Get([]byte(keyWipe))
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) || err == nil && len(v) == 0 {
@@ -55,7 +57,8 @@ func readWipe(s *store) (floor uint64, done bool, err error) {
 	return binary.BigEndian.Uint64(v), v[8] == wipeDone, nil
 }
 
-// finishWipe is called at Open, before anything is read. It returns the index below which the member does not vote.
+// finishWipe deletes the log and the snapshots if wipeForSnapshot requested that before the restart. Open calls it
+// before reading anything. It returns the index that this member must apply before it votes again.
 func finishWipe(s *store, dir string) (floor uint64, err error) {
 	floor, done, err := readWipe(s)
 	if done || err != nil {
@@ -75,7 +78,8 @@ func finishWipe(s *store, dir string) (floor uint64, err error) {
 	return floor, nil
 }
 
-// mayVote reports whether the member has a configuration (safety rule 1) and has caught up after any wipe.
+// mayVote reports whether the member may vote. It must have a Raft configuration (safety rule 1), and if its log was
+// wiped, it must have caught up.
 func (c *Controller) mayVote() bool {
 	if c.store.lastIndex.Load() == 0 && c.snapshots.newest().Index == 0 {
 		return false
@@ -95,8 +99,8 @@ func (c *Controller) mayVote() bool {
 	return true
 }
 
-// memberFile returns the path of the file that records that this member's log has had entries. If it exists, an empty
-// log is a lost one.
+// memberFile returns the path of the member file, which records that this member's log has had entries. If the file
+// exists and the log is empty, the log was lost.
 func memberFile(dir string) string { return filepath.Join(dir, "..", "controller.member") }
 
 // wasMember reads the member file.

@@ -20,9 +20,9 @@ type Held struct {
 	format int          // the directory has at least this format; guarded by mu
 }
 
-// MarkQueues durably raises the directory to format 3. It must be called before any ledger data is stored (rule Q14),
-// so that older versions refuse the directory instead of silently skipping ledger commands. A directory that never had
-// a queue can still be downgraded.
+// MarkQueues durably raises the directory to format 3. It must be called before any data of a queue's ledger (its
+// delivery state) is stored (rule Q14). Older versions then refuse the directory instead of silently skipping ledger
+// commands. A directory that never had a queue can still be downgraded.
 func (h *Held) MarkQueues(fsys vfs.FS) error { return h.mark(fsys, QueuesFormat) }
 
 // MarkShares durably raises the directory to format 4. It must be called before any share group data is stored (rule
@@ -48,15 +48,15 @@ func (h *Held) mark(fsys vfs.FS, format int) error {
 	return nil
 }
 
-// Check returns ErrGone if the directory was deleted, or replaced by another one such as a backup. Writes to deleted
-// files succeed, so the broker would otherwise acknowledge records that vanish when it exits.
+// Check returns ErrGone if the directory was deleted, or replaced by another directory such as a backup. Writes to
+// deleted files succeed, so the broker would otherwise acknowledge records that vanish when it exits.
 //
-// A lock file other than the one held means that the directory was replaced. A missing lock file alone is not enough;
-// the identity files must be missing too.
+// The directory counts as replaced if its lock file is not the file that this process holds. It counts as deleted if
+// both identity files are missing. A missing lock file alone is not an error.
 func (h *Held) Check(fsys vfs.FS) error {
 	ours, err := h.lock.Stat()
 	if errors.Is(err, os.ErrClosed) {
-		return nil // released
+		return nil // the lock was released
 	}
 	if there, err := os.Stat(filepath.Join(h.dir, lockFile)); err == nil && ours != nil && !os.SameFile(ours, there) {
 		return fmt.Errorf("%w: %s was replaced while the broker ran", ErrGone, h.dir)

@@ -39,15 +39,15 @@ const (
 )
 
 // Formats of a data directory, as stored in balsa.meta. The format is raised before the first write that an older
-// version would mistake for damage, so that this version refuses to start instead (docs/upgrade.md). A change that is
-// gated by an operator or a feature level does not raise it.
+// version would mistake for damage, so that the older version refuses to start instead (docs/upgrade.md). A change that
+// an operator or a feature level must enable does not raise the format.
 //
 //	1  no transactions
 //	2  checkpoint version 3 and log state version 2 (transactions, compaction); the journal
 //	3  ledger commands and state; only once the directory has a queue replica (Held.MarkQueues)
 //	4  share group commands and checkpoint version 4; only once a share group has read a replica (Held.MarkShares)
 //
-// While Recover is at work, the directory has a special format on which no version starts.
+// While Recover runs, the directory has a special format with which no broker starts.
 const (
 	FormatVersion = 2
 	QueuesFormat  = 3
@@ -56,8 +56,8 @@ const (
 
 	formatRecovers = 1001 // Recover makes this disk's member the only voter of the controller group
 	formatJoins    = 1002 // Recover prepares this disk to join the recovered cluster
-	withQueues     = 2    // added to either if the directory has format 3
-	withShares     = 4    // added to either if it has format 4
+	withQueues     = 2    // added to formatRecovers or formatJoins if the directory has format 3
+	withShares     = 4    // added to formatRecovers or formatJoins if the directory has format 4
 )
 
 // Errors of opening a data directory.
@@ -75,7 +75,7 @@ var (
 )
 
 // Identity names the broker and the cluster to which a data directory belongs. A wiped disk gets a new incarnation, so
-// it never votes under the replica IDs of the old one (safety rule 1).
+// the broker never votes under the replica IDs that it used before the wipe (safety rule 1).
 type Identity struct {
 	Format      int    `json:"format"`
 	NodeID      int32  `json:"node_id"`
@@ -83,11 +83,11 @@ type Identity struct {
 	ClusterID   string `json:"cluster_id,omitempty"`
 	// Generation is incremented each time this disk must rejoin the controller group as a new member.
 	Generation uint8  `json:"controller_generation,omitempty"`
-	Check      string `json:"check"` // CRC-32C of the others, see sum
+	Check      string `json:"check"` // CRC-32C of the other fields; see sum
 }
 
-// sum is the CRC-32C of the other fields. Without it a flipped digit would turn this disk into another one, and the cluster
-// would delete its replicas.
+// sum returns the CRC-32C of all fields except Check. Without a checksum, a corrupted digit would make this disk look
+// like a different disk, and the cluster would delete its replicas.
 func (id Identity) sum() string {
 	s := fmt.Sprintf("%d %d %d %q %d", id.Format, id.NodeID, id.Incarnation, id.ClusterID, id.Generation)
 	return fmt.Sprintf("%08x", crc32.Checksum([]byte(s), crc32.MakeTable(crc32.Castagnoli)))
@@ -107,7 +107,7 @@ func (id Identity) recovery() (doing, then int) {
 	return 0, id.Format
 }
 
-// Member is the name of this disk's member of the controller group.
+// Member returns this disk's identity in the controller group.
 func (id Identity) Member() controller.Member {
 	return controller.MemberOf(id.NodeID, id.Incarnation, id.Generation)
 }
@@ -142,7 +142,7 @@ func Load(fsys vfs.FS, dir string, node int32) (Identity, error) {
 }
 
 // ensureCopy rewrites the identity unless both files contain it, because an interrupted Save may have left a different
-// one in the copy. If the copy cannot be written, for example on a full disk, it is removed.
+// identity in the copy. If the copy cannot be written, for example on a full disk, it is removed.
 func (id Identity) ensureCopy(fsys vfs.FS, dir string) error {
 	says := func(name string) bool {
 		kept, err := readIdentityFile(fsys, filepath.Join(dir, name))
@@ -231,7 +231,8 @@ func newIncarnation() (uint64, error) {
 	}
 }
 
-// WrongCluster returns the error for receiving metadata of the cluster got on a disk of the cluster have.
+// WrongCluster returns the error for metadata that belongs to another cluster. The argument have is the disk's cluster
+// ID, and got is the metadata's.
 func WrongCluster(dir, have, got string) error {
 	return fmt.Errorf("%w: the data directory %s belongs to cluster %s, the controller to cluster %s",
 		ErrWrongCluster, dir, have, got)

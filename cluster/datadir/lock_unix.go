@@ -33,7 +33,7 @@ func Lock(dir string) (*Held, error) {
 		return nil, fmt.Errorf("%w: %s", ErrLocked, dir)
 	}
 	_ = f.Truncate(0)
-	_, _ = f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0) // for the message above only
+	_, _ = f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0) // the PID is used only in the error message above
 	return &Held{dir: dir, lock: f}, nil
 }
 

@@ -13,12 +13,12 @@ import (
 )
 
 // If a majority of the controller's voters is lost permanently, an operator recovers the cluster from one surviving
-// disk, and the other survivors join it. Recover prepares the data directories while their brokers are stopped
-// (docs/design/metadata.md).
+// disk, and the other survivors join the recovered cluster. Recover prepares the data directories while their brokers
+// are stopped (docs/design/metadata.md).
 //
-// The cluster gets a new ID, so the lost brokers cannot connect to it if they return (safety rule 3). The disk's
-// controller member also gets the next generation, so that an old member that never learned a cluster ID cannot reach
-// it either.
+// The cluster gets a new ID, so the lost brokers cannot connect to it if they return (safety rule 3). Each surviving
+// disk also gets a new member ID in the controller group (the next generation). That keeps out an old member that never
+// learned a cluster ID.
 
 // beforeSuffix marks the controller's directory from before the recovery. It is kept for inspection only.
 const beforeSuffix = ".before-recovery"
@@ -33,9 +33,9 @@ type Recovery struct {
 	// up to date.
 	LastTerm  uint64 `json:"last_term"`
 	LastIndex uint64 `json:"last_index"`
-	// The log was being rebuilt, and may lack entries up to this one.
+	// Promised is nonzero if the log was being rebuilt. The log may then lack entries up to this index.
 	Promised   uint64  `json:"may_lack_up_to,omitempty"`
-	Voters     []int32 `json:"voters"` // of the group, as this disk knows it
+	Voters     []int32 `json:"voters"` // the controller's voters, according to this disk
 	Brokers    int     `json:"brokers"`
 	Topics     int     `json:"topics"`
 	Partitions int     `json:"partitions"`
@@ -57,9 +57,10 @@ type RecoverOptions struct {
 // ErrRecovery means that the data directory cannot be recovered as requested. The wrapping error says why.
 var ErrRecovery = errors.New("cluster: not recovered")
 
-// Recover plans the recovery of a cluster whose controller group has lost its majority, and carries it out if Accept is set. It
-// returns ErrLocked while the broker runs. Each step is durable before the next one begins. From the first step to the last the
-// broker does not start. If Recover is interrupted, a call with the same options finishes the work.
+// Recover plans the recovery of a cluster whose controller group has lost its majority, and carries out the plan if
+// Accept is set. It returns ErrLocked while the broker runs. Each step is durable before the next one begins. After the
+// first step, the broker refuses to start until the last step is done. If Recover is interrupted, a call with the same
+// options finishes the work.
 func Recover(o RecoverOptions) (_ *Recovery, err error) {
 	fsys := vfs.OS()
 	if o.Logger == nil {
@@ -68,7 +69,8 @@ func Recover(o RecoverOptions) (_ *Recovery, err error) {
 	if o.BeforeStep == nil {
 		o.BeforeStep = func() error { return nil }
 	}
-	if _, err := Read(fsys, o.DataDir); errors.Is(err, fs.ErrNotExist) { // before the lock makes a file there
+	// Check the directory before Lock creates a file in it.
+	if _, err := Read(fsys, o.DataDir); errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%w: %s is not the data directory of a broker: %w", ErrRecovery, o.DataDir, err)
 	}
 	folder, err := Lock(o.DataDir)
@@ -99,7 +101,7 @@ type recoverer struct {
 	o      RecoverOptions
 	fs     vfs.FS
 	id     Identity
-	dir    string // of the controller
+	dir    string // the controller's directory
 	format int    // the directory's format during the recovery
 	begun  bool   // an earlier attempt was interrupted
 	left   *controller.Survivor
@@ -135,7 +137,7 @@ func (w *recoverer) plan() (*Recovery, error) {
 	left, err := controller.ReadSurvivor(dir, w.o.Logger)
 	switch {
 	case err == nil:
-	case join != "": // only its replicas are needed to join
+	case join != "": // a joining broker needs only its replicas, not the controller's log
 		w.o.Logger.Warn("The controller's log on this disk cannot be read", "err", err)
 		return p, nil
 	default:
@@ -164,7 +166,8 @@ func (w *recoverer) plan() (*Recovery, error) {
 	return p, nil
 }
 
-// moved reports whether this recovery has renamed the old log. begin removes any left by an earlier recovery.
+// moved reports whether this recovery has renamed the old controller directory. A renamed directory from an earlier
+// recovery is not mistaken for it, because w.begin deletes that directory.
 func (w *recoverer) moved() bool {
 	_, err := w.fs.Stat(w.dir + beforeSuffix)
 	return err == nil
@@ -256,8 +259,9 @@ func (w *recoverer) end() error {
 }
 
 // forgetVotes makes replicas without a log count as lost (safety rule 1). The cluster may have been recovered from old
-// metadata that lists a replica whose log and votes this broker has since deleted. Recreated, that replica could vote
-// twice in a term. Only IDs that this disk's own metadata knew are affected; newer replicas have higher ones.
+// metadata that lists a replica whose log and votes this broker has since deleted. If that replica were recreated, it
+// could vote twice in a term. Only replica IDs that this disk's own metadata had allocated are affected; newer replicas
+// have higher IDs.
 func (w *recoverer) forgetVotes() error {
 	s, err := votes.Open(filepath.Join(w.o.DataDir, VotesFile), votes.Options{Logger: w.o.Logger, Lost: true})
 	if errors.Is(err, votes.ErrDamaged) {

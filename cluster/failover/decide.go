@@ -5,9 +5,10 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// In a round, a broker queries the other voters of each group that has lost its leader, and decides whether its own
-// replica should start an election (safety rule 17). The same answers give the same verdict on every broker, so of two
-// survivors one campaigns and the other waits.
+// When a partition's Raft group has lost its leader, a broker polls the group's other voters; one such poll is called a
+// round. From the answers, the broker decides whether its own replica should start an election (safety rule 17). The
+// same answers give the same decision on every broker, so if two replicas survive, one starts an election and the other
+// waits.
 
 // answer is the state that a broker reports for one replica.
 type answer struct {
@@ -16,8 +17,8 @@ type answer struct {
 	term      uint64
 	lastTerm  uint64
 	lastIndex uint64
-	leader    partition.Replica // as its Raft knows it; zero: none
-	lost      bool              // it knows no leader, or considers the leader's broker down
+	leader    partition.Replica // the leader that the replica knows; zero if it knows none
+	lost      bool              // the replica knows no leader, or considers the leader's broker down
 }
 
 type replicaState uint8
@@ -29,7 +30,7 @@ const (
 	stateLeader
 )
 
-// verdict is the result of a round for one group.
+// verdict is what a replica should do after polling the other voters of its group.
 type verdict uint8
 
 const (
@@ -37,12 +38,12 @@ const (
 	verdictCampaign                 // start an election now
 	verdictDefer                    // another replica is better: wait for it, then ask again
 	verdictLed                      // the group has a leader
-	verdictRestart                  // this replica is a candidate that does not win: restart it if that persists
+	verdictRestart                  // this replica is a candidate that cannot win: restart it if that persists
 	verdictCandidate                // an election is in progress: give it time
 )
 
-// decide returns the verdict for one group. voters includes self, and its order breaks ties. answers lacks the voters
-// that did not respond. grace is true while a candidate still has time to win.
+// decide returns the verdict for one group. The slice voters includes self, and its order breaks ties. The map answers
+// lacks the voters that did not respond. The argument grace is true while a candidate still has time to win.
 func decide(self partition.Replica, voters []partition.Replica, answers map[partition.Replica]answer, grace bool) verdict {
 	me, ok := answers[self]
 	if !ok || me.state == stateUnknown {
@@ -95,8 +96,8 @@ func decide(self partition.Replica, voters []partition.Replica, answers map[part
 	return verdictCampaign
 }
 
-// isGone reports whether a replica's known leader is void: there is none, or it reported in this round that it does not
-// lead.
+// isGone reports whether the leader that a replica knows can be ruled out. That is the case if the replica knows no
+// leader, or if that leader itself answered that it does not lead.
 func isGone(leader partition.Replica, answers map[partition.Replica]answer) bool {
 	if leader == (partition.Replica{}) {
 		return true

@@ -14,12 +14,12 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// Driver triggers elections without waiting for Raft's slow timers (safety rule 17). A group is an orphan if it knows
-// no leader, or if its leader's broker is down. The driver runs rounds for orphans until they have a leader, with one
-// request per peer for all groups.
+// Driver triggers elections without waiting for Raft's slow timers (safety rule 17). A Raft group is called an orphan
+// if its local replica knows no leader, or if the leader's broker is down. The driver polls the voters of each orphan
+// until the group has a leader. One request per peer covers all groups.
 //
-// The driver decides only when a replica campaigns, and Raft decides who wins. A wrong guess therefore costs a term,
-// never data.
+// The driver decides only when a replica starts an election, and Raft decides who wins. A wrong guess therefore costs a
+// term, never data.
 type Driver struct {
 	net      network
 	brokers  liveness
@@ -57,14 +57,14 @@ type replicaTable interface {
 type orphan struct {
 	r         *Replica
 	next      time.Time
-	rounds    int       // since the group last had a leader
-	candidate time.Time // since when an election has been in progress
+	rounds    int       // polls since the group last had a leader
+	candidate time.Time // when the election in progress began
 	suspect   suspicion
 	busy      bool
 }
 
-// leaderGone is called when the known leader's broker is down. The first round starts immediately; after that, each
-// verdict schedules the next.
+// leaderGone is called when the broker of the known leader is down. It schedules the first poll of the voters
+// immediately. Later polls are scheduled by Driver.conclude.
 func (o *orphan) leaderGone(now time.Time) {
 	if o.rounds == 0 {
 		o.next = now
@@ -72,14 +72,14 @@ func (o *orphan) leaderGone(now time.Time) {
 }
 
 // suspicion marks a known leader that may no longer lead, because its broker has reconnected or announced its
-// resignation. It lasts until the term changes.
+// resignation. The suspicion lasts until the term changes.
 type suspicion struct {
 	leader partition.Replica
 	term   uint64
 }
 
 const (
-	maxRoundGroups  = 1400 // 64 KB: a larger request would wait behind records
+	maxRoundGroups  = 1400 // groups per request, about 64 KB; a larger request would queue behind records
 	maxRetry        = 500 * time.Millisecond
 	campaignTimeout = 30 * time.Second
 )
@@ -126,7 +126,8 @@ func (f *Driver) Kick() {
 	}
 }
 
-// due returns the orphans whose next round is due, and marks them as busy. If there is none it returns how long to wait.
+// due returns the leaderless groups whose next poll is due, and marks them as busy. If no poll is due, it returns how
+// long to wait.
 func (f *Driver) due(now time.Time) (batch []*orphan, wait time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -148,7 +149,7 @@ func (f *Driver) due(now time.Time) (batch []*orphan, wait time.Duration) {
 	return batch, wait
 }
 
-// scan checks every local replica, and updates the set of orphans.
+// scan checks every local replica, and updates f.orphans, the set of groups without a live leader.
 func (f *Driver) scan() {
 	now := time.Now()
 	for _, r := range f.replicas.Open() {
@@ -171,11 +172,11 @@ func (f *Driver) scan() {
 	f.Kick()
 }
 
-// NodeDown is called when a broker is down. All groups that it led become orphans immediately.
+// NodeDown is called when a broker is down. The groups that it led are marked as leaderless immediately.
 func (f *Driver) NodeDown() { f.scan() }
 
-// NodeUp is called when a connection to a broker is established. The broker may have restarted, so a round checks that
-// it still leads its groups.
+// NodeUp is called when a connection to a broker is established. The broker may have restarted, so the driver asks
+// whether it still leads its groups.
 func (f *Driver) NodeUp(node int32) {
 	now := time.Now()
 	f.mu.Lock()
@@ -193,7 +194,8 @@ func (f *Driver) NodeUp(node int32) {
 }
 
 // Resigned is called when a live broker announces that it no longer leads r's group. If no new leader appears within
-// the time that a transfer takes, a round starts. Raft itself would notice a stopped leader only after seconds.
+// the time that a leadership transfer takes, the driver polls the voters. Raft itself would notice a stopped leader
+// only after seconds.
 func (f *Driver) Resigned(r *Replica, node int32) {
 	ra := r.Raft()
 	if ra == nil {
@@ -209,7 +211,7 @@ func (f *Driver) Resigned(r *Replica, node int32) {
 	f.Kick()
 }
 
-// suspectLocked schedules a round that asks whether the leader of a local replica still leads.
+// suspectLocked schedules a poll of the voters, to check whether the leader of a local replica still leads.
 func (f *Driver) suspectLocked(r *Replica, s suspicion, at time.Time) {
 	o := f.orphans[r.Self.ID]
 	if o == nil {
@@ -220,7 +222,8 @@ func (f *Driver) suspectLocked(r *Replica, s suspicion, at time.Time) {
 	o.next, o.suspect = at, s
 }
 
-// isLed is a cheap check that a replica has the same leader as at the last inspection, on a live broker.
+// isLed is a cheap check that a replica has the same leader as at the last call of inspect, and that the leader's
+// broker is alive.
 func (f *Driver) isLed(r *Replica) bool {
 	ra := r.Raft()
 	if ra == nil {

@@ -7,8 +7,8 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// question asks for the state of one replica. It includes the asker's log position, so that the receiver can promise to
-// wait for a more up-to-date replica.
+// question asks for the state of one replica. It includes the asking replica's log position, so that the receiver can
+// postpone its own election if the asking replica is more up to date.
 type question struct {
 	group  uint64 // the asked replica's id
 	asker  partition.Replica

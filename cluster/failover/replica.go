@@ -46,7 +46,7 @@ func (r *Replica) PreferredLeader() (partition.Replica, bool) {
 }
 
 // Voters returns the voters of the Raft configuration in the order of the metadata. That order is the same on every
-// broker, so all break ties alike.
+// broker, so all brokers break ties in the same way.
 func (r *Replica) Voters() []partition.Replica {
 	ra := r.Raft()
 	if ra == nil {
@@ -63,7 +63,7 @@ func (r *Replica) setLastLeader(leader partition.Replica) {
 	r.lastLeader.Store(&seenLeader{id: leader.ServerID(), node: leader.Node})
 }
 
-// OrderVoters sorts voters by their position in order. Those missing from order come last.
+// OrderVoters sorts voters by their position in the argument order. Voters that are not listed there come last.
 func OrderVoters(voters []partition.Replica, order *[]partition.Replica) []partition.Replica {
 	if order == nil {
 		return voters

@@ -13,14 +13,14 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// asked holds one group's answers in a round.
+// asked holds the answers of one group's voters to one poll.
 type asked struct {
 	o       *orphan
 	voters  []partition.Replica
 	answers map[partition.Replica]answer
 }
 
-// round asks the peers about the other voters of the groups, and acts on the answers.
+// round polls the other voters of the groups in batch, and acts on the answers.
 func (f *Driver) round(ctx context.Context, batch []*orphan) {
 	groups := make([]*asked, 0, len(batch))
 	perNode := make(map[int32][]int) // node -> groups to ask it about, by position in groups
@@ -104,14 +104,15 @@ func (f *Driver) question(g *asked, node int32) question {
 // campaign sends each replica a TimeoutNow. It does not wait, because Raft may be busy.
 func (f *Driver) campaign(stand []*Replica) {
 	for _, r := range stand {
-		// Allow only one pending TimeoutNow: a second one would depose the replica after it has won.
+		// Allow only one pending TimeoutNow, because a second request would depose the replica after it has won.
 		ra := r.Raft()
 		was := r.electing.Load()
 		if ra == nil || was == ra || !r.electing.CompareAndSwap(was, ra) {
 			continue
 		}
 		over := func() { r.electing.CompareAndSwap(ra, nil) }
-		if ra.State() != raft.Follower { // checked after the swap, because the previous election may have been won
+		// Check the state after the swap, because the replica may have won the previous election.
+		if ra.State() != raft.Follower {
 			over()
 			continue
 		}
@@ -122,7 +123,7 @@ func (f *Driver) campaign(stand []*Replica) {
 				f.log.Debug("Starting an election", "replica", r.Self.String(), "err", err)
 			}
 			if errors.Is(err, transport.ErrTimeout) {
-				time.AfterFunc(campaignTimeout, over) // it may still be in Raft's inbox
+				time.AfterFunc(campaignTimeout, over) // the TimeoutNow may still be in Raft's inbox
 				return
 			}
 			over()
@@ -138,7 +139,7 @@ func (f *Driver) conclude(g *asked) (stand bool) {
 	defer f.mu.Unlock()
 	o.busy = false
 	o.rounds++
-	if len(g.voters) == 0 { // closed meanwhile
+	if len(g.voters) == 0 { // the replica was closed in the meantime
 		delete(f.orphans, o.r.Self.ID)
 		return false
 	}
@@ -209,8 +210,8 @@ func (f *Driver) answerFor(r *Replica) (answer, bool) {
 	return s, true
 }
 
-// Answer responds to another broker's round. A follower that has also lost its leader promises to wait for a more
-// up-to-date asker, so that the two do not split the vote.
+// Answer responds to another broker's poll. If a local follower has also lost its leader and the asking replica is more
+// up to date, the follower postpones its own election, so that the two do not split the vote.
 func (f *Driver) Answer(payload []byte) ([]byte, error) {
 	qs, err := decodeQuestions(payload)
 	if err != nil {
@@ -223,7 +224,7 @@ func (f *Driver) Answer(payload []byte) ([]byte, error) {
 		if r, ok := f.replicas.Get(q.group); ok {
 			if s, ok = f.answerFor(r); ok && s.state != stateLeader {
 				if s.leader == q.asker {
-					s.lost = true // a leader would not ask
+					s.lost = true // the known leader is the one asking, so it no longer leads
 				}
 				f.mu.Lock()
 				mine := answer{lastTerm: s.lastTerm, lastIndex: s.lastIndex}
@@ -244,8 +245,9 @@ func (f *Driver) promisedLocked(self partition.Replica, now time.Time) bool {
 	return ok && now.Before(p.until)
 }
 
-// promiseLocked records a promise, unless the previous one has only just expired. An asker that can never win must not
-// block this replica forever.
+// promiseLocked postpones a replica's election in favor of another replica. It does nothing if the previous
+// postponement is still in effect or has only just expired, because a replica that can never win must not block this
+// one forever.
 func (f *Driver) promiseLocked(group uint64, to partition.Replica, now time.Time) {
 	if p, ok := f.promises[group]; ok && now.Before(p.until.Add(f.t.DeferFor)) {
 		return
@@ -253,7 +255,7 @@ func (f *Driver) promiseLocked(group uint64, to partition.Replica, now time.Time
 	f.promises[group] = promise{to: to, until: now.Add(f.t.DeferFor)}
 }
 
-// promise keeps a replica from campaigning before until, in favor of a more up-to-date one.
+// promise keeps a replica from starting an election for a while, in favor of a more up-to-date replica.
 type promise struct {
 	to    partition.Replica
 	until time.Time

@@ -61,7 +61,7 @@ func (g *Membership) onlyItself(ctx context.Context, targets []string) bool {
 		ip := net.ParseIP(host)
 		if ip != nil && !ip.IsUnspecified() {
 			own = append(own, ip)
-		} else if all, err := net.InterfaceAddrs(); err == nil { // it listens on every address
+		} else if all, err := net.InterfaceAddrs(); err == nil { // the broker listens on every address
 			for _, a := range all {
 				if n, ok := a.(*net.IPNet); ok {
 					own = append(own, n.IP)
@@ -72,8 +72,8 @@ func (g *Membership) onlyItself(ctx context.Context, targets []string) bool {
 	return leadsOnlyTo(ctx, targets, own, int(local.Port), net.DefaultResolver.LookupIP)
 }
 
-// leadsOnlyTo reports whether all targets resolve only to addresses in own, with the given port. It is false if a name
-// cannot be resolved.
+// leadsOnlyTo reports whether every target has the given port and resolves only to addresses in the slice own. It
+// returns false if a name cannot be resolved.
 func leadsOnlyTo(ctx context.Context, targets []string, own []net.IP, port int, lookup func(ctx context.Context, network, host string) ([]net.IP, error)) bool {
 	for _, target := range targets {
 		host, p, err := SplitHostPort(target)

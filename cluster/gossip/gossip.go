@@ -30,9 +30,9 @@ import (
 // A member's name is "<node>.<incarnation>.<run>", so each process is a new member. A broker that restarts at another
 // address does not conflict with its previous process.
 type Membership struct {
-	// Asked is closed when every --join address has been tried once, and the brokers that responded are known. For a
-	// broker that would bootstrap a cluster alone, it stays open until another broker has responded, because the
-	// network may come up after the broker.
+	// Asked is closed when every --join address has been tried once, and the brokers that responded are known. If this
+	// broker would bootstrap a cluster alone, Asked stays open until another broker has responded, because the network
+	// may come up later than the broker.
 	Asked chan struct{}
 
 	opt  Options
@@ -60,14 +60,14 @@ type Membership struct {
 type Options struct {
 	Self      Member // this broker, as advertised
 	Listen    string
-	Advertise string // host:port; empty: the listener's
+	Advertise string // host:port; defaults to the listen address
 	Join      []string
 	Hints     map[int32]Hint
 	Timing    timing.Settings
-	Transport memberlist.Transport // nil: TCP and UDP on listen
+	Transport memberlist.Transport // nil selects TCP and UDP on the listen address
 	Encryption
-	broadcast time.Duration // how long to wait until changed tags are sent; 0: a second
-	keysEvery time.Duration // how often the key file is checked; 0: keysEvery
+	broadcast time.Duration // how long to wait until changed tags are sent; default 1 s
+	keysEvery time.Duration // how often the key file is checked; defaults to the constant keysEvery
 	// OnChange is called after a member has joined, changed or left. It must not block.
 	OnChange func(node int32)
 	// OnHints is called with the known addresses when they change.
@@ -143,7 +143,7 @@ func Start(ctx context.Context, opt Options) (_ *Membership, err error) {
 	cfg.BroadcastTimeout = cmp.Or(opt.broadcast, time.Second)
 	cfg.LeavePropagateDelay = 300 * time.Millisecond
 	cfg.ReconnectInterval = t.GossipReconnect
-	cfg.ReconnectTimeout = time.Minute // after that, joinLoop keeps trying
+	cfg.ReconnectTimeout = time.Minute // Serf then gives up, but joinLoop keeps trying
 	cfg.TombstoneTimeout = time.Minute
 	cfg.LogOutput = nil
 	cfg.Logger = stdlog.New(logFilter{g, raftlog.New(opt.Logger).StandardWriter(nil)}, "", 0)
@@ -218,7 +218,7 @@ func (g *Membership) setTags(change map[string]string) error {
 	}
 	if err := g.serf.SetTags(next); err != nil {
 		// The tags are in effect once the local member has them. A broadcast timeout is not an error, because later
-		// messages carry them too.
+		// gossip messages also carry the tags.
 		if maps.Equal(g.serf.LocalMember().Tags, next) {
 			g.log.Debug("Gossip of changed tags is slow", "err", err)
 			return nil
@@ -228,8 +228,8 @@ func (g *Membership) setTags(change map[string]string) error {
 	return nil
 }
 
-// Known returns one member for each other broker: the newest live process, or else the newest dead one. The map must
-// not be modified.
+// Known returns one member for each other broker: the broker's newest live process, or its newest dead process if none
+// is alive. The map must not be modified.
 func (g *Membership) Known() map[int32]Member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -328,7 +328,8 @@ func (g *Membership) apply(t serf.EventType, sm serf.Member) {
 	}
 }
 
-// joinLoop keeps trying to join the addresses of --join and of previously seen brokers that are not members.
+// joinLoop keeps trying to join brokers that are not live members. It uses the --join addresses and the addresses of
+// previously seen brokers.
 func (g *Membership) joinLoop(ctx context.Context) {
 	pause := retry.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
 	last := ""
@@ -361,8 +362,8 @@ func (g *Membership) joinLoop(ctx context.Context) {
 	}
 }
 
-// eventsPending reports whether Serf has members whose event has not been processed. Even one that has since failed may
-// reveal an existing cluster.
+// eventsPending reports whether Serf has members that eventLoop has not processed yet. Even a member that has since
+// failed may reveal an existing cluster.
 func (g *Membership) eventsPending() bool {
 	members := g.serf.Members()
 	g.mu.Lock()
@@ -373,8 +374,8 @@ func (g *Membership) eventsPending() bool {
 	})
 }
 
-// Targets returns the addresses at which no live member is known. Those of --join come first, because addresses are
-// tried in order and former peers may be gone permanently.
+// Targets returns the addresses to join: those at which no live member is known. The --join addresses come first,
+// because addresses are tried in order and former peers may be gone permanently.
 func (g *Membership) Targets() []string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -404,8 +405,9 @@ func (g *Membership) Targets() []string {
 	return out
 }
 
-// Forget drops the addresses of dead brokers for which gone is true, so that joinLoop stops trying them. Their members
-// are kept until Serf reaps them, because eventsPending compares the two lists.
+// Forget drops the addresses of dead brokers for which the function gone returns true, so that joinLoop stops trying
+// them. Their entries in g.members are kept until Serf reaps them, because eventsPending compares g.members with Serf's
+// list.
 func (g *Membership) Forget(gone func(node int32) bool) {
 	g.mu.Lock()
 	alive := make(map[int32]bool)

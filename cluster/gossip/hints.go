@@ -11,7 +11,7 @@ import (
 func LoadHints(fsys vfs.FS, dir string) map[int32]Hint {
 	hints := make(map[int32]Hint)
 	if b, err := vfs.ReadFile(fsys, filepath.Join(dir, datadir.PeersFile), maxHintsSize); err == nil {
-		_ = json.Unmarshal(b, &hints) // only hints, so a damaged file is ignored
+		_ = json.Unmarshal(b, &hints) // the addresses are only hints, so a damaged file is ignored
 	}
 	return hints
 }

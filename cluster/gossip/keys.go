@@ -26,7 +26,7 @@ type Encryption struct {
 const (
 	// keysEvery is how often the key file is checked. File watchers miss changes of mounted secrets.
 	keysEvery    = 10 * time.Second
-	maxKeys      = 16 // every message may be tried with each of them
+	maxKeys      = 16 // decrypting a message may try every key
 	maxKeysBytes = 16 << 10
 )
 
@@ -50,7 +50,8 @@ func openKeyring(file string) (*keyring, error) {
 // errSame means that the file has not changed.
 var errSame = errors.New("no change")
 
-// read returns the keys in the file, or errSame. A file with an error is reported once.
+// read returns the keys in the file, or errSame if the file has not changed. An invalid file is therefore reported only
+// once.
 func (k *keyring) read() ([][]byte, error) {
 	b, err := vfs.ReadFile(vfs.OS(), k.file, maxKeysBytes)
 	if err != nil {
@@ -115,8 +116,8 @@ func (k *keyring) replace(keys [][]byte) error {
 	if err := k.UseKey(keys[0]); err != nil {
 		return err
 	}
-	// RemoveKey shifts the keys behind the removed one in a slice that memberlist may be reading. So the old keys are moved to the end, and the
-	// last one is removed first.
+	// RemoveKey shifts all later keys within a slice that memberlist may be reading. To avoid that, move the old keys
+	// to the end, and remove them last to first.
 	if !slices.EqualFunc(k.GetKeys()[:len(keys)], keys, bytes.Equal) {
 		for _, key := range slices.Backward(keys) {
 			if err := k.UseKey(key); err != nil {

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// Liveness tracks which brokers are alive. A broker is down if it refuses connections, or if gossip considers it failed
-// and it has also sent no ping for a while. Both are required because a slow broker still sends pings, and a broker
-// that only this one cannot reach is still alive in gossip.
+// Liveness tracks which brokers are alive. A broker is down if it refuses connections. It is also down if gossip
+// considers it failed and it has sent no ping for a while. Neither of these two signs is enough alone: a slow broker
+// may fail in gossip but still send pings, and a broker that is cut off only from this broker is still alive in gossip.
 type Liveness struct {
 	self    int32
 	silence time.Duration
@@ -55,8 +55,9 @@ func (l *Liveness) List() []int32 {
 }
 
 // Silent reports whether a broker has stopped sending pings but has not been declared down yet. This is the earliest
-// sign of failure, and keeps a client that has just given up on the broker from being sent back to it. If the silence
-// lasts, only the link to this broker has failed, and Silent becomes false again.
+// sign of failure. It is used to avoid sending a client back to a broker that the client has just given up on. If the
+// pings stay away but the broker is not declared down, only its link to this broker has failed, and Silent returns
+// false again.
 func (l *Liveness) Silent(node int32) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -64,7 +65,8 @@ func (l *Liveness) Silent(node int32) bool {
 	return quiet >= l.silence*2/3 && quiet <= 3*l.silence
 }
 
-// Tick advances the silence of all brokers by every. It is called once per ping interval.
+// Tick adds the ping interval, given as the argument every, to each broker's time since the last contact. It is called
+// once per interval.
 func (l *Liveness) Tick(every time.Duration) {
 	l.mu.Lock()
 	for id := range l.quiet {

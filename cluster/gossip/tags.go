@@ -37,7 +37,7 @@ type Member struct {
 	ClusterID   string
 	Expect      int    // --bootstrap-expect
 	HasState    bool   // has controller state, so will never bootstrap
-	Generation  uint8  // of its member of the controller group
+	Generation  uint8  // the generation of the broker's member of the controller group
 	Security    string // balsa.cluster.security; empty for plaintext and older versions
 	Alive       bool
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// Announcer distributes partition leadership among the brokers in three ways, each of which repairs what the previous
-// one missed: a batch within milliseconds of a change, a pull of the whole table on each new connection, and digests
-// every few seconds.
+// Announcer tells all brokers which broker leads each partition. It uses three mechanisms, each of which repairs what
+// the previous one missed. It sends changes in batches within milliseconds. It pulls a peer's whole table on each new
+// connection. Every few seconds, it sends a digest for peers to compare with their tables.
 type Announcer struct {
 	net      caller
 	brokers  brokers
@@ -32,7 +32,7 @@ type Announcer struct {
 	wg    sync.WaitGroup
 }
 
-// caller sends a request to another broker: the transport.
+// caller sends a request to another broker. The transport implements it.
 type caller interface {
 	Call(ctx context.Context, node int32, k wire.Kind, payload []byte) ([]byte, error)
 }
@@ -133,8 +133,8 @@ func (a *Announcer) send(node int32) {
 	}
 }
 
-// Receive handles announcements, and returns an empty response. A new claim in this broker's own name comes from an
-// earlier process, so it announces a resignation.
+// Receive handles announcements, and returns an empty response. A new announcement that names this broker as leader
+// must come from an earlier process of this broker, so Receive announces a resignation for that partition.
 func (a *Announcer) Receive(payload []byte) ([]byte, error) {
 	ls, err := decodeLeaderships(payload)
 	for _, l := range ls {
@@ -168,7 +168,7 @@ func (a *Announcer) AnswerPull(payload []byte) ([]byte, error) {
 	return append(binary.AppendUvarint(nil, shard), body...), nil
 }
 
-// Pull fetches a peer's table. It does not block. If it is called during a pull, another one follows.
+// Pull fetches a peer's table. It does not block. If a pull is already running, a second pull follows it.
 func (a *Announcer) Pull(node int32) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -216,8 +216,9 @@ func (a *Announcer) pullAll(node int32) error {
 	return nil
 }
 
-// Compare sends a digest of what this broker leads to every live peer. A peer that disagrees pulls. If a live peer cannot be reached
-// from here, this broker pulls from another one, which knows what that peer leads.
+// Compare sends every live peer a digest of the partitions that this broker leads. A peer whose table differs pulls
+// this broker's table. If some live peer is unreachable, this broker pulls the table of a reachable peer, to learn
+// which partitions the unreachable peer leads.
 func (a *Announcer) Compare() {
 	count, sum := a.table.digest(a.self)
 	payload := binary.LittleEndian.AppendUint64(nil, count)
@@ -237,7 +238,8 @@ func (a *Announcer) Compare() {
 	a.wg.Go(func() {
 		calls.Wait()
 		if n := len(answered); n > 0 && n < len(peers) {
-			for range rand.IntN(n) { // a random one, because the first may be cut off too
+			// Choose a random peer, because the first to answer may also be cut off from the unreachable peer.
+			for range rand.IntN(n) {
 				<-answered
 			}
 			a.Pull(<-answered)

@@ -13,8 +13,9 @@ import (
 )
 
 // Table holds the newest announcement for each partition, and is safe for concurrent use. It is not persisted; a
-// starting broker pulls it from the others. The highest epoch wins. Within an epoch a resignation wins, and otherwise
-// the higher sequence number, which has the newer in-sync set.
+// starting broker pulls it from the other brokers. The announcement with the highest epoch wins. Within an epoch, a
+// resignation wins. Otherwise the announcement with the higher sequence number wins, because it has the newer in-sync
+// set.
 type Table struct {
 	shards [leaderShards]leaderShard
 }
@@ -117,7 +118,8 @@ func (t *Table) ledBy(node int32) (out []*Leadership) {
 	return out
 }
 
-// digest returns a checksum of a broker's leaderships. It is equal on two brokers whose tables agree about them.
+// digest returns the number of partitions that a broker leads, and a checksum of their announcements. Two tables that
+// agree about these partitions return the same result.
 func (t *Table) digest(node int32) (count, sum uint64) {
 	for _, l := range t.ledBy(node) {
 		h := uint64(14695981039346656037)
@@ -136,7 +138,7 @@ func (t *Table) digest(node int32) (count, sum uint64) {
 	return count, sum
 }
 
-// The wire form of an announcement; a message is a row of them.
+// encode appends an announcement to a message, which is a sequence of announcements:
 //
 //	topic id 16 | partition uvarint | node uvarint | epoch uvarint | flags 1 (bit 0: resigned) | seq uvarint
 //	| n uvarint | n x in-sync node uvarint

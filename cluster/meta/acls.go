@@ -36,7 +36,8 @@ type ACL struct {
 	ACLRule
 }
 
-// String reads "ALLOW READ on TOPIC orders for User:alice from *"; a prefix reads "TOPIC orders...".
+// String returns a description such as "ALLOW READ on TOPIC orders for User:alice from *". A prefix is followed by
+// three dots.
 func (a ACL) String() string {
 	permission, more := "DENY", ""
 	if a.Allow {
@@ -52,8 +53,8 @@ func (a ACL) String() string {
 type ACLs struct {
 	ByResource map[ACLResource][]ACLRule // sorted by principal, never empty
 	Count      int
-	// Prefixes lists the lengths of all prefixes in use, so that a few lookups in ByResource find those that match a
-	// name.
+	// Prefixes lists the lengths of all prefixes in use, so that a few lookups in ByResource find every prefix that
+	// matches a name.
 	Prefixes []PrefixLength
 }
 
@@ -146,7 +147,8 @@ func compareBool(a, b bool) int {
 	return -1
 }
 
-// note updates Prefixes for a resource that was added (by is 1) or removed (by is -1).
+// note updates Prefixes after a resource was added or removed. The argument by is 1 for an addition and -1 for a
+// removal.
 func (a *ACLs) note(s ACLResource, by int) {
 	if !s.Prefixed {
 		return
@@ -217,7 +219,7 @@ func (c SetACLs) apply(e *edit) (any, error) {
 			return nil, err
 		}
 		if a.Operation == ACLOperationTwoPhaseCommit && e.img.Feature(FeatureBalsa) < TrustLevel {
-			return nil, refuse(kerr.InvalidRequest, "Invalid operation") // as older versions answer
+			return nil, refuse(kerr.InvalidRequest, "Invalid operation") // the same error that older versions return
 		}
 	}
 	next := &ACLs{ByResource: map[ACLResource][]ACLRule{}}

@@ -19,8 +19,9 @@ func OperationName(op kmsg.ACLOperation) string {
 	return op.String()
 }
 
-// CheckNew is Check for a rule that a client adds. It also refuses rules that could never match. Stored rules and entries of the
-// metadata log only have to pass Check, because older versions accepted them.
+// CheckNew validates a rule that a client adds. In addition to the checks of Check, it refuses rules that could never
+// match. Stored rules and entries of the metadata log only have to pass Check, because older versions accepted such
+// rules.
 func (a ACL) CheckNew() error {
 	if err := a.Check(); err != nil {
 		return err

@@ -30,7 +30,8 @@ func Apply(img *Image, index uint64, c Command) (next *Image, result any, err er
 	return e.img, result, err
 }
 
-// Batch applies commands one after another, copying what they touch only once; done is called with each result.
+// Batch applies commands one after another, and copies each changed part of the image only once. It calls the function
+// done with each result.
 func Batch(img *Image, indexes []uint64, cs []Command, done func(i int, result any, err error)) *Image {
 	e := newEdit(img)
 	for i, c := range cs {
@@ -47,10 +48,9 @@ type Draft struct{ e *edit }
 // NewDraft returns a draft of img, which is not modified.
 func NewDraft(img *Image) Draft { return Draft{newEdit(img)} }
 
-// Image is valid until the next Apply.
+// Image returns the draft's image, which is valid until the next call of Apply.
 func (d Draft) Image() *Image { return d.e.img }
 
-// Apply applies a command to the draft.
 func (d Draft) Apply(c Command) (any, error) { return d.e.apply(d.e.img.Version+1, c) }
 
 // edit is an image under construction. It shares its maps with the old image, and copies each on the first write.
@@ -107,7 +107,8 @@ func (e *edit) newPartition(id int32, nodes []int32) Partition {
 	return Partition{ID: id, Replicas: rs, Initial: rs, Created: true}
 }
 
-// checkNodes validates the brokers of one partition. A drained broker is allowed only if it is listed in has.
+// checkNodes validates the brokers of one partition. A drained broker is allowed only if it is listed in the argument
+// has.
 func (i *Image) checkNodes(nodes []int32, has ...int32) error {
 	if len(nodes) == 0 || len(nodes) > HardMaxReplicas {
 		return refuse(kerr.InvalidReplicaAssignment, "a partition has 1 to %d replicas, not %d", HardMaxReplicas, len(nodes))
@@ -189,7 +190,8 @@ func (c CreateTopic) apply(e *edit) (any, error) {
 	return t, nil
 }
 
-// checkGrowth checks the limits for adding more partitions to a topic that has the given number.
+// checkGrowth checks the limits for adding partitions to a topic. The argument have is the topic's current number of
+// partitions, and more is the number to add.
 func (i *Image) checkGrowth(name string, have, more, perTopic, perCluster int) error {
 	switch {
 	case more <= 0:
@@ -286,8 +288,8 @@ func checkConfigs(m map[string]string) error {
 	return nil
 }
 
-// Altered returns a copy of m with the changes in set: a nil value removes its key. With replaceAll, keys that set does
-// not name are removed too.
+// Altered returns a copy of m with the changes in the map set. A nil value removes its key. If replaceAll is true, keys
+// that are not in that map are removed too.
 func Altered[V any](m map[string]V, set map[string]*V, replaceAll bool) map[string]V {
 	next := map[string]V{}
 	if !replaceAll {

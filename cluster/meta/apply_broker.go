@@ -19,7 +19,7 @@ func (c RegisterBroker) apply(e *edit) (any, error) {
 		return nil, err
 	}
 	if e.img.Features.Epoch == 0 {
-		b.Features = nil // the image format has no place for them yet
+		b.Features = nil // the image format cannot store features until they are finalized
 	}
 	if e.img.retired(b.ID, b.Incarnation) {
 		return nil, refuse(kerr.StaleBrokerEpoch,
@@ -71,10 +71,13 @@ func checkBroker(b *Broker) error {
 	return nil
 }
 
-// replaceDisk replaces each of the broker's replicas that belongs to another disk with a new, empty one. If an earlier
-// disk returns, for example because it was only unmounted, its replicas that have not yet been removed from their
-// groups are reinstated, so a partition whose only log is there continues. Topics are processed in name order, so that
-// replica IDs are allocated deterministically.
+// replaceDisk is called when a broker registers with a different disk. It replaces each of the broker's replicas on
+// another disk with a new, empty replica.
+//
+// An earlier disk may return, for example because it was only unmounted. Its replicas are then reinstated if they have
+// not yet been removed from their groups, so a partition whose only log is on that disk continues.
+//
+// Topics are processed in name order, so that replica IDs are allocated deterministically.
 func (e *edit) replaceDisk(node int32) {
 	incarnation := e.img.Brokers[node].Incarnation
 	for _, name := range slices.Sorted(maps.Keys(e.img.Topics)) {
@@ -106,14 +109,16 @@ func (e *edit) replaceDisk(node int32) {
 	}
 }
 
-// replaceLost returns the partition with a new replica in place of old, which can never be reinstated.
+// replaceLost returns the partition with a new replica in place of the replica old. It marks the old replica as lost,
+// so that it can never be reinstated.
 func (e *edit) replaceLost(p Partition, old Replica) Partition {
 	p = e.replaceReplica(p, old, e.newReplica(old.Node))
 	p.Removing[len(p.Removing)-1].Incarnation = 0
 	return p
 }
 
-// replaceReplica returns the partition with successor in place of old, which moves to Removing.
+// replaceReplica returns the partition with the replica successor in place of the replica old. The old replica moves to
+// Removing.
 func (e *edit) replaceReplica(p Partition, old, successor Replica) Partition {
 	p.Replicas = slices.Clone(p.Replicas)
 	p.Replicas[slices.Index(p.Replicas, old)] = successor
@@ -194,7 +199,8 @@ func (c RemoveBroker) apply(e *edit) (any, error) {
 	return nil, nil
 }
 
-// putPartition replaces one partition of a topic. When its reassignment ends, so does its replication throttle.
+// putPartition replaces one partition of a topic. If the partition's reassignment has ended, its replication throttle
+// is removed.
 func (e *edit) putPartition(t *Topic, p Partition) {
 	next := *t
 	next.Partitions = slices.Clone(t.Partitions)
@@ -245,8 +251,8 @@ func (c RaiseFactor) apply(e *edit) (any, error) {
 	return nil, e.setReplicas(SetReplicas(c), true)
 }
 
-// setReplicas sets a partition's target replicas. Changing their number clears the topic's DefaultFactor, unless the
-// controller raised it.
+// setReplicas sets a partition's target replicas. Changing their number clears the topic's DefaultFactor flag, unless
+// the change comes from RaiseFactor (raised is true).
 func (e *edit) setReplicas(c SetReplicas, raised bool) error {
 	t, p, ok := e.img.Lookup(c.Topic, c.Partition)
 	if !ok {
@@ -284,7 +290,8 @@ func (e *edit) setReplicas(c SetReplicas, raised bool) error {
 			a.Adding = append(a.Adding, r.ID)
 		}
 	}
-	// The reassignment is cancelled after some old replicas were removed, so these must be recreated.
+	// The reassignment was cancelled after some of the original replicas had been removed, so those replicas must be
+	// added again.
 	if next.Reassign == nil && e.img.NextReplicaID > first {
 		next.Reassign = &Reassignment{Before: slices.Clone(c.Nodes)}
 		for _, r := range next.Replicas {
@@ -306,8 +313,8 @@ func (e *edit) setReplicas(c SetReplicas, raised bool) error {
 	return nil
 }
 
-// reassignment returns the reassignment to a new target, or nil if the target is the replica set from before the
-// reassignment in progress.
+// reassignment returns the reassignment that moves the partition to the given brokers. It returns nil if they are the
+// brokers that the partition had before the reassignment in progress.
 func (p *Partition) reassignment(nodes []int32) *Reassignment {
 	before := p.Nodes()
 	if p.Reassign != nil {
@@ -327,7 +334,7 @@ func (p *Partition) endReassignment() {
 	}
 }
 
-// checkEpoch rejects a command that was decided in another partition epoch. An epoch of -1 matches any.
+// checkEpoch rejects a command that is based on a different partition epoch. An epoch of -1 matches every epoch.
 func (p *Partition) checkEpoch(t *Topic, epoch int32) error {
 	if epoch >= 0 && epoch != p.Epoch {
 		return refuse(kerr.InvalidReplicaAssignment, "the replicas of %s-%d changed meanwhile (epoch %d, not %d)", t.Name, p.ID, p.Epoch, epoch)
@@ -335,7 +342,8 @@ func (p *Partition) checkEpoch(t *Topic, epoch int32) error {
 	return nil
 }
 
-// checkReport rejects a leader's report from another partition epoch. An epoch of 0 means that the report has none.
+// checkReport rejects a leader's report from another partition epoch. An epoch of 0 means that the report has no epoch,
+// and is accepted.
 func (p *Partition) checkReport(t *Topic, epoch int32) error {
 	if epoch == 0 {
 		return nil

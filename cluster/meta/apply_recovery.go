@@ -30,9 +30,10 @@ func (c ChooseReplica) apply(e *edit) (any, error) {
 	return nil, nil
 }
 
-// OtherChosen returns the replica that was chosen for a partition's recovery, unless that is self. leaving is true if
-// the chosen replica is being removed or has been removed. Below balsa.version 3 such a choice cannot be cancelled, and
-// ok is false.
+// OtherChosen returns the replica whose log was chosen for a partition's recovery. ok is false if there is no recovery,
+// or if the chosen replica has the ID self. The result leaving is true if the chosen replica is being removed or has
+// been removed. Below balsa.version 3, a recovery from such a replica cannot be cancelled, so ok is false in that case
+// too.
 func (i *Image) OtherChosen(p *Partition, self uint64) (r Replica, leaving, ok bool) {
 	if p.Recovery == nil || p.Recovery.Replica == self {
 		return Replica{}, false, false

@@ -70,8 +70,8 @@ func (s Bindings) with(b *Binding) Bindings {
 	return next
 }
 
-// without removes the run of adjacent bindings that starts at or after from and for which remove is true. It returns
-// the remaining set and the removed bindings.
+// without removes a run of adjacent bindings. The run starts at the position of the argument from, and continues while
+// the function remove returns true. without returns the remaining set and the removed bindings.
 func (s Bindings) without(from *Binding, remove func(*Binding) bool) (rest Bindings, gone []*Binding) {
 	part, at, _ := s.find(from)
 	rest.parts = slices.Clone(s.parts[:part])
@@ -97,8 +97,8 @@ func (s Bindings) without(from *Binding, remove func(*Binding) bool) (rest Bindi
 	return rest, gone
 }
 
-// Changes returns the bindings that were added to and removed from an older set. ok is false if there are more than
-// limit. Parts that both sets share are not compared.
+// Changes returns the bindings that were added and removed since an older set. ok is false if there are more than limit
+// changes. Parts that both sets share are not compared.
 func (s Bindings) Changes(old Bindings, limit int) (added, removed []*Binding, ok bool) {
 	shared := make(map[**Binding]int, len(old.parts)) // address of a part's first element -> its length
 	for _, p := range old.parts {

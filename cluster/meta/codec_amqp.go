@@ -55,7 +55,8 @@ func (r *reader) exchange() Exchange {
 	return x
 }
 
-// binding writes the target exchange, the topic ID (16 bytes) if that is empty, the key and the arguments.
+// binding writes the name of the target exchange, the routing key and the arguments. If the target is a topic, the name
+// is empty and is followed by the topic ID (16 bytes).
 func (w *writer) binding(b *Binding) {
 	w.string(b.Exchange)
 	if b.Exchange == "" {

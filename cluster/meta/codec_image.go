@@ -46,7 +46,7 @@ func EncodeImage(img *Image) []byte {
 		version = 6
 	case img.Feature(FeatureBalsa) >= SecurityLevel: // even without users, to keep older brokers out
 		version = 5
-	case img.Feature(FeatureBalsa) >= QueuesLevel: // likewise
+	case img.Feature(FeatureBalsa) >= QueuesLevel: // even without queues, to keep older brokers out
 		version = 4
 	case len(marks)+len(img.Retired) > 0:
 		version = 3
@@ -98,7 +98,7 @@ func EncodeImage(img *Image) []byte {
 	return binary.BigEndian.AppendUint32(w.b, crc32.Checksum(w.b, castagnoli))
 }
 
-// DecodeImage is EncodeImage's inverse. The image does not alias b.
+// DecodeImage decodes the output of EncodeImage. The image does not alias b.
 func DecodeImage(b []byte) (*Image, error) {
 	if len(b) < len(imageMagic)+1+4 || string(b[:len(imageMagic)]) != imageMagic {
 		return nil, fmt.Errorf("%w: not a metadata image", ErrCorrupt)
@@ -140,7 +140,7 @@ func DecodeImage(b []byte) (*Image, error) {
 	}
 	if version >= 2 {
 		if img.Features = (Features{Epoch: r.uvarint(), Levels: r.levels()}); img.Features.Epoch == 0 {
-			r.fail("features") // version 1 encodes this case
+			r.fail("features") // an image without finalized features must use version 1
 		}
 		for _, id := range slices.Sorted(maps.Keys(img.Brokers)) {
 			img.Brokers[id].Features = r.ranges()
@@ -159,7 +159,7 @@ func DecodeImage(b []byte) (*Image, error) {
 			b.Drained, b.Leaving = m.drained, m.leaving
 		}
 		if img.Retired = r.retired(); version == 3 && len(marks)+len(img.Retired) == 0 {
-			r.fail("marks") // version 2 encodes this case
+			r.fail("marks") // without drained or retired brokers, the version must be 2
 		}
 	}
 	if version >= 4 {

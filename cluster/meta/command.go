@@ -60,7 +60,8 @@ const commandVersion = 1
 const registerVersion = 2
 
 // Versions of CreateTopic. Version 2 implies DefaultFactor, and needs balsa.version 1. Version 3 creates a queue or
-// stream, which a broker below balsa.version 5 would mistake for a plain topic, and encodes DefaultFactor explicitly.
+// stream, and encodes DefaultFactor explicitly. Without a new version, a broker below balsa.version 5 would mistake a
+// queue for a plain topic.
 const (
 	createVersion      = 2
 	createQueueVersion = 3
@@ -76,9 +77,10 @@ const MaxCommand = 8 << 20
 // SetClusterID is the first command of a cluster's log.
 type SetClusterID struct{ ClusterID string }
 
-// RegisterBroker records a broker as alive. Another incarnation of an unfenced broker is rejected. Otherwise a new
-// incarnation means a new disk, and every replica of the old disk is replaced under a new ID (safety rule 1). A broker
-// that does not support the finalized features is rejected with UNSUPPORTED_VERSION.
+// RegisterBroker records a broker as alive. If the broker ID is registered with a different incarnation, the command is
+// rejected unless that broker is fenced. If it is fenced, the new incarnation means a new disk, and every replica of
+// the old disk is replaced under a new ID (safety rule 1). A broker that does not support the finalized features is
+// rejected with UNSUPPORTED_VERSION.
 type RegisterBroker struct{ Broker Broker }
 
 // FenceBroker records that a broker was found dead.
@@ -134,9 +136,10 @@ type SetReplicas struct {
 // flag.
 type RaiseFactor SetReplicas
 
-// ReplaceReplica replaces a replica whose log or votes are lost (safety rule 1) with a new one on the same broker. It
-// is rejected if the replica is already being removed. Epoch is the partition epoch on which the decision is based, or
-// -1 for any; a replica that was dispensable in an earlier epoch may be the only one now. Result: the new Replica.
+// ReplaceReplica replaces a replica whose log or votes are lost (safety rule 1) with a new replica on the same broker.
+// It is rejected if the replica is already being removed. Epoch is the partition epoch on which the decision is based,
+// or -1 for any. The epoch matters because a replica that was safe to replace in an earlier epoch may now be the only
+// replica. Result: the new Replica.
 type ReplaceReplica struct {
 	Topic     TopicID
 	Partition int32
@@ -144,10 +147,11 @@ type ReplaceReplica struct {
 	ID        uint64
 }
 
-// ChooseReplica chooses the replica from whose log a partition is recovered when it cannot elect a leader (safety rule
-// 13). Epoch makes the second of two concurrent choices fail. Term is higher than every reported term. Last is the end
-// of the chosen log; if the log has shrunk since, the replica refuses the recovery. The other replicas are untouched
-// until FinishRecovery, and until then another choice may replace this one.
+// ChooseReplica chooses the replica from whose log a partition is recovered when the partition cannot elect a leader
+// (safety rule 13). Epoch is the partition epoch, which makes the second of two concurrent choices fail. Term is higher
+// than every reported term. Last is the end of the chosen log; if the log has shrunk since, the replica refuses the
+// recovery. The other replicas are untouched until FinishRecovery, and until then another ChooseReplica may replace
+// this choice.
 type ChooseReplica struct {
 	Topic     TopicID
 	Partition int32
@@ -158,8 +162,8 @@ type ChooseReplica struct {
 	Loss      Loss
 }
 
-// FinishRecovery reports that the chosen replica has durably made itself the only voter. All other replicas are
-// replaced with empty ones. ID and Term must match the choice.
+// FinishRecovery reports that the replica named by ChooseReplica has durably made itself the only voter. All other
+// replicas are replaced with empty replicas. ID and Term must match those of ChooseReplica.
 type FinishRecovery struct {
 	Topic     TopicID
 	Partition int32
@@ -167,9 +171,9 @@ type FinishRecovery struct {
 	Term      uint64
 }
 
-// DropChoice cancels a recovery because the partition has a leader again. It is for a chosen replica that is being
-// removed, to which ReplaceReplica does not apply. The replica can never be reinstated, because its log may already
-// make it the only voter. It needs balsa.version 3.
+// DropChoice cancels a recovery because the partition has a leader again. It is used if the recovery's source replica
+// is being removed, because ReplaceReplica rejects such a replica. That replica can never be reinstated, because its
+// log may already make it the only voter. DropChoice needs balsa.version 3.
 type DropChoice struct {
 	Topic     TopicID
 	Partition int32
@@ -177,9 +181,9 @@ type DropChoice struct {
 	ID        uint64
 }
 
-// ReplicasRemoved is the leader's report that replicas have left the Raft configuration. It applies only in Epoch,
-// because it may arrive after the replicas were reinstated and scheduled for removal again. Epoch is 0 below
-// balsa.version 2.
+// ReplicasRemoved is the leader's report that replicas have left the Raft configuration. It is rejected unless Epoch is
+// the current partition epoch, because it may arrive after the replicas were reinstated and scheduled for removal
+// again. Epoch is 0 below balsa.version 2.
 type ReplicasRemoved struct {
 	Topic     TopicID
 	Partition int32
@@ -241,15 +245,15 @@ func (SetTopicConfigs) kind() kind     { return kindSetTopicConfigs }
 func (SetBrokerConfigs) kind() kind    { return kindSetBrokerConfigs }
 func (AllocateProducerIDs) kind() kind { return kindAllocateProducerIDs }
 
-// EncodeCommand is a command as the controller's log holds it:
+// EncodeCommand encodes a command for the controller's log:
 //
 //	+------+---------+--------------------------+
 //	| kind | version | fields, in order         |
 //	+------+---------+--------------------------+
 //	   1        1
 //
-// A field is never added to a version: a reader refuses what it does not know, and bytes left over, instead of
-// applying half of a command.
+// Adding a field requires a new version. A reader rejects unknown versions and trailing bytes, so it never applies half
+// of a command.
 func EncodeCommand(c Command) []byte {
 	w := &writer{b: make([]byte, 0, 64)}
 	w.byte(byte(c.kind()))
@@ -392,7 +396,7 @@ func (r *reader) report(version byte) ReplicasRemoved {
 	c := ReplicasRemoved{Topic: r.topicID(), Partition: r.int32(), IDs: r.ids()}
 	if version == reportVersion {
 		if c.Epoch = r.int32(); c.Epoch == 0 {
-			r.fail("epoch") // version 1 encodes this case
+			r.fail("epoch") // a report without an epoch must use version 1
 		}
 	}
 	return c
@@ -412,8 +416,8 @@ func (c SetBrokerConfigs) encode(w *writer) {
 
 func (c AllocateProducerIDs) encode(w *writer) { w.varint(int64(c.Node)) }
 
-// DecodeCommand is EncodeCommand's inverse; ErrTooNew for a kind or version that this broker does not know. The
-// command does not alias b.
+// DecodeCommand decodes the output of EncodeCommand. It returns ErrTooNew for a kind or version that this broker does
+// not know. The command does not alias b.
 func DecodeCommand(b []byte) (Command, error) {
 	if len(b) < 2 || len(b) > MaxCommand {
 		return nil, fmt.Errorf("%w: a command of %d bytes", ErrCorrupt, len(b))
@@ -440,7 +444,7 @@ func DecodeCommand(b []byte) (Command, error) {
 		b := r.broker()
 		if version == registerVersion {
 			if b.Features = r.ranges(); len(b.Features) == 0 {
-				r.fail("features") // version 1 encodes this case
+				r.fail("features") // a registration without features must use version 1
 			}
 		}
 		c = RegisterBroker{Broker: *b}
@@ -551,7 +555,7 @@ func EncodeResult(result any) []byte {
 		w.byte(resultReplica)
 		w.replicas([]Replica{x})
 	default:
-		panic(fmt.Sprintf("meta: a result of type %T", result)) // a bug: Apply returns only these
+		panic(fmt.Sprintf("meta: a result of type %T", result)) // a bug: Apply returns only the types above
 	}
 	return w.b
 }

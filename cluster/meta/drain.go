@@ -26,8 +26,8 @@ type RetireBroker struct {
 	Incarnation uint64
 }
 
-// maxRetired limits the list of barred disks. A disk that has dropped off the list could register again, but only as an
-// empty broker, because its replica IDs no longer exist.
+// maxRetired limits the list of decommissioned disks that may not register again. A disk that has dropped off the list
+// could register, but only as an empty broker, because its replica IDs no longer exist.
 const maxRetired = 1000
 
 func (DrainBroker) kind() kind        { return kindDrainBroker }

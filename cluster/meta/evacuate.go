@@ -12,7 +12,7 @@ type Evacuation struct {
 	Next     []SetReplicas // moves that can start, sorted by topic and partition
 	Again    []SetReplicas // new targets for moves whose target broker is lost
 	Stuck    []Waiting     // moves that cannot start, with the reason
-	Nowhere  []Waiting     // the part of Stuck for which no broker can take the replica
+	Nowhere  []Waiting     // the entries of Stuck for which no broker can take the replica
 }
 
 // Waiting names a partition and says what it waits for.
@@ -22,19 +22,19 @@ type Waiting struct {
 	Reason    string `json:"reason,omitempty"`
 }
 
-// Evacuate chooses a new broker for each replica on a broker. The target is alive, undrained and has no replica of the
-// partition. Evacuate prefers the rack with the fewest of the partition's other replicas, then the broker with the
-// fewest replicas (counting earlier choices), then the lowest ID. The replication factor and the position in the
-// preferred order are kept.
+// Evacuate chooses a new broker for each replica on the given broker. The target is alive, is not drained and has no
+// replica of the partition. Evacuate prefers the rack with the fewest of the partition's other replicas, then the
+// broker with the fewest replicas (counting earlier choices), then the lowest ID. The replication factor and the
+// replica's position in the preferred order are kept.
 //
-// A replica that is still being added to the broker is redirected immediately, and so is a move to a broker for which
-// lost is true. The result is deterministic, and takes O(replicas x brokers) time.
+// A replica that is still being added to the given broker gets a new target immediately. So does a move whose target
+// broker is reported by the function lost. The result is deterministic, and takes O(replicas x brokers) time.
 func Evacuate(img *Image, node int32, alive, lost func(int32) bool) Evacuation {
 	var out Evacuation
 	loads, _ := img.loads(alive)
 	for _, name := range slices.Sorted(maps.Keys(img.Topics)) {
 		t := img.Topics[name]
-		if t.Temporary() { // it is deleted when the broker is retired
+		if t.Temporary() { // a temporary queue is deleted when the broker is retired
 			continue
 		}
 		for i := range t.Partitions {
@@ -54,7 +54,7 @@ func Evacuate(img *Image, node int32, alive, lost func(int32) bool) Evacuation {
 					}
 					if to := img.pickTarget(loads, p, r.Node); to != nil {
 						out.Again = append(out.Again, p.replaced(t, k, to))
-						break // one at a time
+						break // redirect one replica of the partition at a time
 					}
 				}
 			case p.Recovery != nil:
@@ -75,7 +75,7 @@ func Evacuate(img *Image, node int32, alive, lost func(int32) bool) Evacuation {
 	return out
 }
 
-// replaced returns the command that moves the replica at an index to another broker, and adds it to that broker's load.
+// replaced returns the command that moves p.Replicas[at] to another broker, and adds the replica to that broker's load.
 func (p *Partition) replaced(t *Topic, at int, to *load) SetReplicas {
 	to.replicas++
 	nodes := p.Nodes()

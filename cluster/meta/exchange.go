@@ -15,7 +15,7 @@ const (
 	MaxBindings  = 1_000_000
 )
 
-// Exchange is an exchange with the bindings whose source it is. It is immutable, so an unchanged pointer means
+// Exchange is an AMQP exchange together with its outgoing bindings. It is immutable, so an unchanged pointer means
 // unchanged bindings.
 type Exchange struct {
 	Type                          string
@@ -207,7 +207,8 @@ func (i *Image) noExchange(x QueueName) error {
 	return refuse(kerr.ResourceNotFound, "no exchange '%s' in vhost '%s'", x.Name, x.VHost)
 }
 
-// noteSource indexes a binding's source by its target, so that deleting the target can find the binding.
+// noteSource records in e.img.sources that an exchange has a binding to b's target, so that deleting the target can
+// find the binding.
 func (e *edit) noteSource(source QueueName, b *Binding) {
 	to := b.target(source.VHost)
 	old := e.img.sources[to]
@@ -217,7 +218,7 @@ func (e *edit) noteSource(source QueueName, b *Binding) {
 	}
 }
 
-// forgetSource removes the entry of noteSource once the source has no more bindings to the target.
+// forgetSource undoes noteSource once the source exchange has no more bindings to b's target.
 func (e *edit) forgetSource(source QueueName, b *Binding) {
 	to := b.target(source.VHost)
 	if !slices.Contains(e.img.sources[to], source) {
@@ -271,7 +272,7 @@ func (e *edit) unbind(source QueueName, from *Binding, remove func(*Binding) boo
 	}
 	e.img.BindingCount -= len(gone)
 	e.putExchange(source, &next)
-	e.forgetSource(source, gone[0]) // all have the same target
+	e.forgetSource(source, gone[0]) // all removed bindings have the same target
 	if next.AutoDelete && next.Bindings.Len() == 0 {
 		e.dropExchange(source)
 	}

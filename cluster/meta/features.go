@@ -11,14 +11,14 @@ import (
 
 // Features that Balsa knows, with Kafka's names and levels.
 const (
-	// FeatureMetadata gates the contents of the controller's log, because a command that an older broker cannot decode
-	// stops that broker. It is finalized at MetadataLevel once all brokers support it.
+	// FeatureMetadata controls which commands the controller's log may contain, because a command that an older broker
+	// cannot decode stops that broker. It is finalized at MetadataLevel once all brokers support that level.
 	FeatureMetadata    = "metadata.version"
 	FeatureGroup       = "group.version"       // 1: consumer groups of KIP-848
 	FeatureTransaction = "transaction.version" // 2: KIP-890 in full
 	FeatureShare       = "share.version"
 	FeatureStreams     = "streams.version"
-	// FeatureBalsa gates the contents of the log that have no counterpart in Kafka. Its levels add:
+	// FeatureBalsa controls which metadata without a counterpart in Kafka the log may contain. Its levels add:
 	//
 	//	1  Topic.DefaultFactor and RaiseFactor
 	//	2  the epoch in ReplicasRemoved and ReplicasAdded
@@ -35,8 +35,9 @@ const (
 // BalsaLevel is the balsa.version of this version of Balsa.
 const BalsaLevel = 9
 
-// TrustLevel is the balsa.version at which every broker understands address ranges in ACLs, replicas on drained brokers, and the RabbitMQ
-// arguments, policy keys and exchange types that older versions refused. Brokers that support it route under a metadata lease.
+// TrustLevel is the balsa.version that adds address ranges in ACLs and new replicas on drained brokers. It also adds
+// the RabbitMQ arguments, policy keys and exchange types that older versions refused. Brokers that support this level
+// route messages only while they hold a metadata lease.
 const TrustLevel = 9
 
 // MetadataLevel is the metadata.version of this version of Balsa, in Kafka's numbering (29 is 4.2-IV1). It adds
@@ -50,7 +51,7 @@ const (
 	UnsafeDowngrade int8 = 3
 )
 
-// maxFeatures bounds a registration and the finalized features.
+// maxFeatures limits the number of features in a registration, and the number of finalized features.
 const maxFeatures = 64
 
 // FeatureRange is the range of a feature's levels that a broker supports.
@@ -72,12 +73,13 @@ type Features struct {
 // Feature is the finalized level of a feature, 0 when it is off or unknown.
 func (i *Image) Feature(name string) int16 { return i.Features.Levels[name] }
 
-// FinalizeFeatures sets the initial feature levels: those that all initial members support, or all brokers of a cluster
-// that predates feature levels. It has no effect once features are finalized.
+// FinalizeFeatures sets the initial feature levels. In a new cluster, these are the levels that all initial members
+// support. In a cluster that predates feature levels, all brokers must support them. The command has no effect once
+// features are finalized.
 type FinalizeFeatures struct{ Levels map[string]int16 }
 
-// UpdateFeatures changes feature levels atomically. Every registered broker must support the new levels, even one that
-// is down, or it could not register again.
+// UpdateFeatures changes feature levels atomically. Every registered broker must support the new levels. That includes
+// brokers that are down, which otherwise could not register again.
 type UpdateFeatures struct{ Updates []FeatureUpdate }
 
 // FeatureUpdate asks for a level; Type is Upgrade, SafeDowngrade or UnsafeDowngrade.

@@ -19,14 +19,14 @@ type SetGroupConfigs struct {
 	ReplaceAll bool
 }
 
-// clientMetrics is the prefix under which client metrics subscriptions are stored among the group settings, where every
-// version can decode them. Clients may not configure a group with this prefix.
+// clientMetrics is the prefix of the group names under which client metrics subscriptions are stored. They are kept
+// among the group settings because every version can decode those. Clients may not configure a group with this prefix.
 const clientMetrics = "\x00client-metrics/"
 
 // ClientMetricsKey is the group under which the settings of a subscription to client metrics are kept.
 func ClientMetricsKey(subscription string) string { return clientMetrics + subscription }
 
-// ClientMetricsName is ClientMetricsKey's inverse; false for a real group.
+// ClientMetricsName returns the subscription name in a key from ClientMetricsKey. ok is false for a real group.
 func ClientMetricsName(group string) (subscription string, ok bool) {
 	return strings.CutPrefix(group, clientMetrics)
 }

@@ -58,12 +58,12 @@ type Partition struct {
 	ID       int32
 	Replicas []Replica // preferred leader first
 	// Initial lists the voters, with their disks, with which the Raft group bootstraps. Any other replica starts as a
-	// learner (safety rule 1). Initial never changes, and shares its array with Replicas while Created is set.
+	// learner (safety rule 1). Initial never changes. While Created is set, Initial and Replicas share one array.
 	Initial []Replica
 	Created bool // Replicas still equals Initial
-	// Removing lists replicas that are no longer wanted but may still be in the Raft configuration. A replica stays
-	// listed, and must not be deleted, until the leader reports its removal (ReplicasRemoved), because until then it
-	// counts towards the quorum. Incarnation 0 marks a lost replica. One with the incarnation of an earlier disk is
+	// Removing lists replicas that are no longer wanted but may still be in the Raft configuration. Such a replica
+	// counts towards the quorum until the leader reports its removal (ReplicasRemoved). Until then it stays listed and
+	// must not be deleted. Incarnation 0 marks a lost replica. A replica with the incarnation of an earlier disk is
 	// reinstated if that disk returns.
 	Removing []Replica
 	Epoch    int32 // incremented by each change of Replicas or Recovery
@@ -78,7 +78,7 @@ type Partition struct {
 
 // Reassignment describes a change of a partition's replica set that is in progress. It is immutable.
 type Reassignment struct {
-	Before []int32  // the brokers to which a cancellation returns, preferred leader first
+	Before []int32  // the original brokers, preferred leader first; a cancellation restores them
 	Adding []uint64 // IDs of the new replicas that are not yet reported as voters
 }
 
@@ -100,13 +100,15 @@ func (l LogEnd) Before(o LogEnd) bool {
 
 // Loss describes the data that a recovery lost. Times are in Unix milliseconds.
 type Loss struct {
-	Node    int32 // of the chosen replica
+	Node    int32 // the broker of the replica whose log was chosen
 	Replica uint64
 	At      int64
 	LogEnd  int64 // the first offset that the chosen log lacks
-	Known   int64 // highest offset known to be acknowledged, or -1; records from LogEnd up to it are lost
-	// Since bounds the possible loss beyond Known: everything acknowledged before this time is in the chosen log. It is
-	// 0 if unknown.
+	// Known is the highest offset that is known to have been acknowledged, or -1. The records from LogEnd up to Known
+	// are lost.
+	Known int64
+	// Since limits how much more may have been lost: everything that was acknowledged before this time is in the chosen
+	// log. It is 0 if unknown.
 	Since int64
 	// Unheard is how many replicas did not respond when an operator forced the recovery.
 	Unheard int32
@@ -212,7 +214,7 @@ type Image struct {
 	Brokers        map[int32]*Broker
 	Topics         map[string]*Topic
 	TopicsByID     map[TopicID]*Topic
-	Queues         map[QueueName]*Topic        // topics with Topic.Queue; may be nil. See Image.Queue
+	Queues         map[QueueName]*Topic        // the topics whose Queue field is set; may be nil. See Image.Queue
 	ClusterConfig  map[string]string           // cluster-wide dynamic broker configs
 	BrokerConfig   map[int32]map[string]string // per broker
 	NextReplicaID  uint64                      // from 1 to below 1<<63; higher IDs belong to the controller group
@@ -282,7 +284,8 @@ type PartitionKey struct {
 
 // Recovered returns the image with which a cluster restarts, under a new cluster ID, after losing the majority of its
 // controller group. The lost members may have allocated replica and producer IDs that must never be reused, so both
-// counters skip ahead. The skips should be random, because the cluster may be recovered twice from different members.
+// counters skip ahead. The amounts to skip should be random, because the cluster may be recovered twice from different
+// members.
 func (i *Image) Recovered(clusterID string, version, skipReplicas uint64, skipProducerBlocks int64) *Image {
 	next := *i
 	next.Version, next.ClusterID = version, clusterID

@@ -142,7 +142,7 @@ func (i *Image) checkParameter(p Parameter) error {
 	return nil
 }
 
-// parameters: a count, then component, virtual host, user, name and value of each.
+// parameters writes the number of parameters, and then the component, virtual host, user, name and value of each.
 func (w *writer) parameters(list []Parameter) {
 	w.uvarint(uint64(len(list)))
 	for _, p := range list {
@@ -175,7 +175,7 @@ func (r *reader) allParameters() *Parameters {
 		values[p.ParameterKey] = p.Value
 	}
 	if len(list) == 0 {
-		r.fail("parameters") // an image without parameters has an older version
+		r.fail("parameters") // an image without parameters must use an older version
 	}
 	return newParameters(values)
 }

@@ -5,12 +5,12 @@ import (
 	"strconv"
 )
 
-// Components of the runtime parameters that brokers act on. The management API keeps further ones for itself.
+// Components of the runtime parameters that brokers act on. The management API stores other components for its own use.
 const (
-	GlobalParameter = "global"         // by name; any JSON
-	VHostMetadata   = "vhost-metadata" // by virtual host; a VHostSettings
-	VHostLimit      = "vhost-limits"   // by virtual host and name; a whole number
-	UserLimit       = "user-limits"    // by user and name; a whole number
+	GlobalParameter = "global"         // keyed by name; the value is any JSON
+	VHostMetadata   = "vhost-metadata" // keyed by virtual host; the value is a VHostSettings
+	VHostLimit      = "vhost-limits"   // keyed by virtual host and name; the value is an integer
+	UserLimit       = "user-limits"    // keyed by user and name; the value is an integer
 )
 
 // Names of limits.

@@ -9,13 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// Policy holds the configured defaults and limits for new topics. Zero values select the defaults shown.
+// Policy holds the configured defaults and limits for new topics.
 type Policy struct {
-	DefaultPartitions        int32 // 1
-	DefaultReplicationFactor int16 // 1
-	MaxTopics                int   // 10,000
-	MaxPartitionsPerTopic    int   // 10,000
-	MaxPartitions            int   // 100,000, in the cluster
+	DefaultPartitions        int32 // default 1
+	DefaultReplicationFactor int16 // default 1
+	MaxTopics                int   // default 10,000
+	MaxPartitionsPerTopic    int   // default 10,000
+	MaxPartitions            int   // in the whole cluster; default 100,000
 }
 
 func (p Policy) withDefaults() Policy {
@@ -39,8 +39,9 @@ type TopicSpec struct {
 	Temporary bool
 }
 
-// ValidateCreate checks a request and returns the brokers of each partition, preferred leader first. If alive is nil,
-// unfenced brokers count as alive. It changes nothing, and checks only the number and size of the settings.
+// ValidateCreate checks a request and returns the brokers of each partition, preferred leader first. If the function
+// alive is nil, unfenced brokers count as alive. ValidateCreate changes nothing. Of the topic's settings, it checks
+// only their number and size.
 func ValidateCreate(img *Image, spec TopicSpec, alive func(int32) bool, policy Policy) ([][]int32, error) {
 	policy = policy.withDefaults()
 	if alive == nil {
@@ -87,9 +88,10 @@ func ValidateCreate(img *Image, spec TopicSpec, alive func(int32) bool, policy P
 	return parts, img.checkAssignment(parts, len(parts[0]), alive, spec.Temporary)
 }
 
-// ValidateReassign checks a reassignment request (KIP-455) and returns its command. nodes lists the preferred leader
-// first; nil cancels the reassignment in progress. An existing replica may stay on a broker that is down, but a new one
-// cannot be placed there. Unless factorMayChange is set, the number of replicas must stay the same.
+// ValidateReassign checks a reassignment request (KIP-455) and returns its command. The argument nodes lists the
+// preferred leader first; nil cancels the reassignment in progress. An existing replica may stay on a broker that is
+// down, but a new replica cannot be placed there. Unless factorMayChange is set, the number of replicas must stay the
+// same.
 func ValidateReassign(img *Image, topic string, part int32, nodes []int32, factorMayChange bool, alive func(int32) bool) (Command, error) {
 	t := img.Topics[topic]
 	if t == nil || part < 0 || int(part) >= len(t.Partitions) {
@@ -191,7 +193,7 @@ func (i *Image) checkAssignment(parts [][]int32, factor int, alive func(int32) b
 	return nil
 }
 
-// load counts a broker's replicas and preferred leaderships during placement.
+// load counts a broker's replicas during placement, and how many of them are preferred leaders.
 type load struct {
 	id       int32
 	rack     string
@@ -202,9 +204,9 @@ type load struct {
 }
 
 // Place deterministically chooses the brokers of count new partitions. Each partition is spread over as many racks as
-// possible. Within that, replicas and preferred leaders go to the brokers that have the fewest. Dead brokers are used
-// only if there are no others, and never for a majority of a partition. Drained brokers are used only if the others are
-// too few, and leaving brokers never.
+// possible. Subject to that, replicas go to the brokers with the fewest replicas, and preferred leaders to the brokers
+// with the fewest leaders. Dead brokers are used only if there are no others, and never for a majority of a partition's
+// replicas. Drained brokers are used only if there are too few others. Leaving brokers are never used.
 func Place(img *Image, count, factor int, alive func(int32) bool) ([][]int32, error) {
 	if factor <= 0 || factor > HardMaxReplicas {
 		return nil, refuse(kerr.InvalidReplicationFactor, "Replication factor must be between 1 and %d.", HardMaxReplicas)
@@ -261,10 +263,10 @@ func (i *Image) loadsOf(alive func(int32) bool, usable func(*Broker) bool) (load
 	return loads, living
 }
 
-// placeOne extends a partition's brokers (nodes) to factor, and updates loads and the partition's count per rack. The
-// leader goes to the broker with the fewest leaders. Each follower goes to the rack with the fewest replicas of this
-// partition, and there to the broker with the fewest replicas. Ties are broken round-robin from the previous choice, so
-// that the same brokers do not always share partitions.
+// placeOne adds brokers to nodes until the partition has factor replicas. It updates loads, and the partition's replica
+// count per rack in racks. The leader goes to the broker with the fewest leaders. Each follower goes to the rack with
+// the fewest replicas of this partition, and within that rack to the broker with the fewest replicas. Ties are broken
+// round-robin from the previous choice, so that the same brokers do not always share partitions.
 func placeOne(loads []load, nodes []int32, racks map[string]int, factor int) []int32 {
 	taken := make([]bool, len(loads))
 	last := len(loads) - 1

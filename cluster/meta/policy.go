@@ -53,7 +53,7 @@ func (p *Policies) Names() []QueueName {
 	return slices.SortedFunc(maps.Keys(p.byName), compareQueueNames)
 }
 
-// with returns the policies after one was set, or removed (nil).
+// with returns a copy of the policies in which the named policy is set. A nil policy removes it.
 func (p *Policies) with(name QueueName, policy *QueuePolicy) *Policies {
 	next := &Policies{byName: map[QueueName]*QueuePolicy{}}
 	if p != nil {
@@ -76,8 +76,8 @@ type SetPolicy struct {
 	Policy QueuePolicy
 }
 
-// parsed returns a copy with the pattern compiled and the definition decoded. Check validated both before they were
-// logged.
+// parsed returns a copy of the policy with the pattern compiled and the definition decoded. It ignores errors, because
+// Check validated both before the policy was proposed.
 func (p *QueuePolicy) parsed() *QueuePolicy {
 	q := *p
 	q.matches, _ = regexp.Compile(p.Pattern)
@@ -96,7 +96,7 @@ func definition(text string) (map[string]any, bool) {
 	return values, ok
 }
 
-// Check validates a policy before it is proposed. Logged policies are never validated again.
+// Check validates a policy before it is proposed. Policies in the metadata log are never validated again.
 func (p *QueuePolicy) Check() error {
 	no := func(format string, args ...any) error { return refuse(kerr.InvalidConfig, format, args...) }
 	if _, err := pattern.CompileSearch(p.Pattern); err != nil {
