@@ -12,16 +12,18 @@ import (
 )
 
 const (
-	// allowance is the partial input that a connection may hold without charge. It keeps small messages away from the budget's lock, and
-	// they never wait.
+	// allowance is how many bytes of partial input a connection may hold outside the budget. Small messages therefore
+	// never take the budget's lock, and never wait.
 	allowance = 16 << 10
 	// stallTimeout is how long a connection may hold memory without progress while others wait for it.
 	stallTimeout = 400 * time.Millisecond
-	// progressShare defines progress: the input has grown by this fraction (1/16) of the memory that it holds.
+	// A connection makes progress when its input has grown by 1/progressShare of the memory that it holds.
 	progressShare = 16
-	// A connection that makes progress is evicted only if it holds hogFactor times more than a waiting one needs or expects, and hogFactor MiB at least.
+	// A connection that makes progress can still be evicted for its size. It must hold at least hogFactor MiB, and
+	// hogFactor times the memory that a waiting connection needs or expects.
 	hogFactor = 4
-	// alertTime is how long the budget stays on alert after a connection has held memory without finishing its input.
+	// alertTime is how long the budget evicts connections at once, instead of letting new input wait, after a
+	// connection has held memory without finishing its input.
 	alertTime = 10 * time.Second
 	// arbitrationInterval is how often the budget looks for connections to evict while some are waiting.
 	arbitrationInterval = 50 * time.Millisecond
@@ -33,34 +35,37 @@ var (
 	ErrEvicted    = errors.New("the broker needs the memory that the partly sent input of this connection holds (balsa.partial.input.max.bytes)")
 )
 
-// budget limits the memory for input that clients have begun to send and not finished. Clients decide how long they hold such memory, so a
-// budget that only made others wait would let one client stop all. This one evicts the connections that do not make progress.
+// budget limits the memory for input that clients have begun to send and not finished. Clients decide how long they
+// hold such memory, so if the other connections simply waited, one client could block them all. The budget therefore
+// evicts connections that make no progress.
 //
-// When the pool is full, one connection at a time may continue outside of it, in the overflow. Otherwise well-behaved connections could all
-// wait for each other with half a message each. The memory in use is therefore at most twice the limit.
+// When the shared pool is full, one connection at a time (b.overflow) may continue outside the pool. Otherwise
+// well-behaved connections could all wait for each other with half a message each. The memory in use is therefore at
+// most twice the limit.
 //
-// Waiting is right for an overload, because the input ahead will finish. Once a connection has proved otherwise, the budget is on alert for a
-// while: newer input then evicts the oldest at once, since finding each further stalled connection would cost everybody another wait.
+// Under plain overload, waiting works because the earlier input will finish. Once a connection has failed to finish its
+// input, the budget is on alert for alertTime. New input then evicts the oldest input at once, because detecting each
+// further stalled connection would make all connections wait again.
 type budget struct {
 	setting   func() int64
-	started   time.Time // the origin of clock
+	started   time.Time // the time from which b.clock counts
 	evictions atomic.Int64
 
-	mu         sync.Mutex        // guards all below, and the fields of accounts that say so
-	limit      int64             // the setting when memory was last requested
-	pooled     int64             // bytes charged to all accounts except the overflow
-	holders    list.List         // of *Account: those with a charge, the oldest input first
-	byHost     map[string]*int64 // the sum of the charges of each client address that has any
+	mu         sync.Mutex        // guards the following fields, and part of each Account
+	limit      int64             // the result of b.setting when memory was last requested
+	pooled     int64             // bytes charged to all accounts except b.overflow
+	holders    list.List         // the *Accounts that use budget memory, ordered by the age of their input, oldest first
+	byHost     map[string]*int64 // bytes charged to each client address; no entry if 0
 	alertUntil time.Time
 	overflow   *Account
-	waiters    []*waiter   // those that need least come first
+	waiters    []*waiter   // sorted by the memory that they need, smallest first
 	timer      *time.Timer // runs arbitrate; nil while nobody waits
 }
 
 // waiter is a call of Take that found no room.
 type waiter struct {
 	account *Account
-	needs   int64 // the account's charge if the call succeeds
+	needs   int64 // the bytes charged to the account if the call succeeds
 	since   time.Time
 	done    chan struct{} // closed when the waiter is removed from the list
 }
@@ -74,18 +79,18 @@ type Account struct {
 	held   atomic.Int64 // bytes that were taken and not released, including the allowance
 
 	// The progress of the input is recorded without a lock (progress.go). Times are those of budget.clock.
-	arrived    atomic.Int64 // bytes received since progressed, less those consumed
+	arrived    atomic.Int64 // bytes received minus bytes consumed since the input last made progress
 	progressed atomic.Int64 // when the input last made progress
-	pausedAt   atomic.Int64 // when the broker began to keep the input waiting; 0 if it does not
+	pausedAt   atomic.Int64 // when the broker paused this input; 0 if it is not paused
 
 	expected atomic.Int64 // see Expect
 	proven   atomic.Bool  // the connection has completed an input that was larger than the allowance
 
-	// b.mu guards the rest.
+	// b.mu guards the following fields.
 	charged int64
-	place   *list.Element // in holders
-	ofHost  *int64        // the entry of byHost, while charged is not 0
-	gained  int64         // growth of the charge since it last counted as progress
+	place   *list.Element // the account's element in b.holders
+	ofHost  *int64        // the account's entry in b.byHost; valid while charged is not 0
+	gained  int64         // bytes added to a.charged since the last increase that counted as progress
 	waiter  *waiter
 	closed  bool
 	evict   func()
@@ -108,8 +113,8 @@ func (b *budget) inUse() int64 {
 	return b.pooled
 }
 
-// OnEvict replaces the function that ends the connection when the budget evicts it. By default the socket is closed. The budget counts the
-// memory as free from then on, so end must cause it to be dropped promptly.
+// OnEvict replaces the function that ends the connection when the budget evicts it. By default the socket is closed.
+// The budget counts the memory as free from then on, so the function must cause the memory to be released promptly.
 func (a *Account) OnEvict(end func()) {
 	a.b.mu.Lock()
 	defer a.b.mu.Unlock()
@@ -131,7 +136,8 @@ func (a *Account) Take(ctx context.Context, n int) error {
 	return err
 }
 
-// request charges the account for what it holds, or returns its place among the waiters.
+// request charges the bytes that the account holds to the budget. If there is no room, it queues a waiter and returns
+// it.
 func (a *Account) request() (*waiter, error) {
 	b := a.b
 	b.mu.Lock()
@@ -210,7 +216,8 @@ func (a *Account) Release(n int) {
 	b.grant()
 }
 
-// Close releases everything. Later calls of Take beyond the allowance fail.
+// Close releases all of the account's memory. Afterwards, Take fails unless the account stays within the uncharged
+// allowance.
 func (a *Account) Close() {
 	a.b.mu.Lock()
 	defer a.b.mu.Unlock()
@@ -218,15 +225,15 @@ func (a *Account) Close() {
 	a.b.grant()
 }
 
-// due is the charge for what the account holds.
+// due returns the bytes to charge to the budget: what the account holds beyond the uncharged allowance.
 func (a *Account) due() int64 { return max(0, a.held.Load()-allowance) }
 
-// The caller of the following methods holds b.mu.
+// The following methods require that the caller holds b.mu.
 
-// fits reports whether the pool stays within limit if the account is charged for what it holds.
+// fits reports whether the pool stays within limit if it is charged with all bytes that the account holds.
 func (b *budget) fits(a *Account, limit int64) bool { return b.pooled+a.due()-a.charged <= limit }
 
-// charge sets the charge of an account.
+// charge sets how many bytes of the budget an account uses.
 func (b *budget) charge(a *Account, to int64) {
 	change := to - a.charged
 	switch {
@@ -257,7 +264,7 @@ func (b *budget) charge(a *Account, to int64) {
 	}
 }
 
-// grant serves the waiters for which there is room.
+// grant gives memory to the waiting accounts for which there is room.
 func (b *budget) grant() {
 	for len(b.waiters) > 0 {
 		a := b.waiters[0].account
@@ -265,7 +272,7 @@ func (b *budget) grant() {
 			if b.overflow != nil {
 				return
 			}
-			a = b.waiters[len(b.waiters)-1].account // the largest, because moving it frees the most room in the pool
+			a = b.waiters[len(b.waiters)-1].account // moving the largest waiter out of the pool frees the most room
 			b.overflow = a
 			b.pooled -= a.charged
 		}
@@ -273,17 +280,17 @@ func (b *budget) grant() {
 	}
 }
 
-// admit ends the wait of an account successfully.
+// admit gives a waiting account the memory that it has requested.
 func (b *budget) admit(a *Account) {
 	b.dismiss(a)
 	b.charge(a, a.due())
-	if a == b.overflow && a.charged == 0 { // it has released its memory while it waited
+	if a == b.overflow && a.charged == 0 { // the account released its memory while it waited
 		b.overflow = nil
 	}
 	a.progressed.Store(b.clock())
 }
 
-// dismiss removes an account from the waiters, if it is one.
+// dismiss removes an account from b.waiters, if it is waiting.
 func (b *budget) dismiss(a *Account) {
 	w := a.waiter
 	if w == nil {

@@ -8,14 +8,15 @@ import (
 	"github.com/balsa-broker/balsa/internal/tlsconn"
 )
 
-// Conn is a client connection as a front end receives it: admitted, and encrypted if its listener uses TLS. Read starts with the client's first
-// byte, even if the port has already read it to detect the protocol.
+// Conn is a client connection as a front end receives it. It has passed the connection limits, and is encrypted if its
+// listener uses TLS. Read starts with the client's first byte, even if the port has already read that byte to detect
+// the protocol.
 type Conn struct {
 	// Conn is the socket, or the TLS connection on top of it. A front end may write to it directly, for example with sendfile.
 	net.Conn
 	// Socket is the connection below TLS. Closing it never blocks.
 	Socket net.Conn
-	// Listener is the name under which the configuration knows the port.
+	// Listener is the listener's name in the configuration.
 	Listener string
 	// Identity is who the client is before it authenticates with SASL: anonymous, or the subject of its certificate.
 	Identity auth.Identity

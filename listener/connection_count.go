@@ -13,7 +13,7 @@ type connectionCount struct {
 	byHost map[string]int
 }
 
-// add counts a connection, unless that would exceed a limit. It then returns the name of the setting.
+// add counts a connection. If that would exceed a limit, it counts nothing and returns the name of the limit's setting.
 func (t *connectionCount) add(host string, c *config.Broker) (exceeded string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -14,20 +14,22 @@ func (b *budget) evict(a *Account) {
 	b.close(a)
 	b.evictions.Add(1)
 	end := a.evict
-	go func() { // the front end's locks come before the budget's
+	go func() { // in a goroutine, because a front end's locks must not be taken under b.mu
 		a.report()
 		end()
 	}()
 }
 
-// worthEvicting spares accounts below half the average: evicting a small open transaction would harm a client and free next to nothing.
+// worthEvicting returns false for a pooled account that holds less than half the average. Evicting a small open
+// transaction would harm a client and free almost nothing.
 func (b *budget) worthEvicting(a *Account) bool {
 	return a == b.overflow || 2*a.charged*int64(b.holders.Len()) >= b.pooled
 }
 
-// precedence is positive if a, which needs memory, has a better claim to it than holder, and negative if holder has the
-// better claim. Between addresses, the one that holds less comes first. Within one address, a connection that has
-// completed large input before comes first, because clients that flood the broker are evicted and have to reconnect.
+// precedence compares two accounts' claims to memory. The result is positive if account a, which needs memory, wins
+// over holder, and negative if holder wins. Of two client addresses, the address that holds less memory wins. Within
+// one address, a connection that has already completed a large input wins, because clients that flood the broker are
+// evicted and return on new connections.
 func (b *budget) precedence(a, holder *Account) int {
 	if a.host != holder.host {
 		needs := a.due() - a.charged
@@ -45,8 +47,9 @@ func (b *budget) precedence(a, holder *Account) int {
 	return -1
 }
 
-// makeRoom reports whether the pool has room for an account. On alert, it first evicts other input if necessary: input
-// of lower precedence, and older input that has stalled or has the same precedence.
+// makeRoom reports whether the pool has room for an account. Until b.alertUntil, it first evicts other connections if
+// necessary. It evicts connections with lower precedence. It also evicts connections with older input, if they have
+// stalled or have the same precedence.
 func (b *budget) makeRoom(a *Account) bool {
 	if b.fits(a, b.limit) {
 		return true
@@ -55,7 +58,7 @@ func (b *budget) makeRoom(a *Account) bool {
 	if now.After(b.alertUntil) {
 		return false
 	}
-	older := true // whether the input at place is older than that of a
+	older := true // the holder's input is older than the input of account a
 	for place := b.holders.Front(); place != nil; {
 		holder := place.Value.(*Account)
 		place = place.Next()
@@ -77,7 +80,8 @@ func (b *budget) makeRoom(a *Account) bool {
 	return false
 }
 
-// arbitrate evicts connections as long as that serves a waiter. It runs periodically while there are waiters.
+// arbitrate evicts stalled and oversized connections until no account is waiting for memory. It runs periodically while
+// accounts are waiting.
 func (b *budget) arbitrate() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

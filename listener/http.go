@@ -16,9 +16,10 @@ import (
 )
 
 const (
-	// maxHTTPRequests limits the requests that handlers work on at once. Further ones wait.
+	// maxHTTPRequests limits the requests that handlers work on at once. Further requests wait.
 	maxHTTPRequests = 128
-	// maxHTTPConnections limits the open connections. It exceeds maxHTTPRequests, so a new connection can always replace one that only waits.
+	// maxHTTPConnections limits the open connections. It exceeds maxHTTPRequests, so a new connection can always
+	// replace a connection whose request is not being handled.
 	maxHTTPConnections = 512
 )
 
@@ -28,7 +29,8 @@ type HTTP struct {
 	// are applied to a connection's only request.
 	Server *http.Server
 	TLS    bool
-	// Probe reports whether a request is a health check. Those are exempt from all limits, so their handlers must be cheap.
+	// Probe reports whether a request is a health check. Health checks are exempt from all limits, so their handlers
+	// must be cheap.
 	Probe func(*http.Request) bool
 }
 
@@ -40,11 +42,11 @@ type httpPort struct {
 	ctx   context.Context // ends when the port is closed
 	ready chan net.Conn
 	slots chan struct{} // one element for each request that a handler works on
-	// requests counts connections from their request on. It is separate from that of the other ports, so that monitoring still works when
-	// clients have used up max.connections.
+	// requests counts the connections whose request has arrived. The other ports have a separate count, so that
+	// monitoring still works when clients have used up max.connections.
 	requests connectionCount
 
-	mu    sync.Mutex  // guards conns, and their field working
+	mu    sync.Mutex  // guards conns, and httpConn.working of each element
 	conns []*httpConn // oldest first
 }
 
@@ -52,7 +54,7 @@ type httpPort struct {
 type httpConn struct {
 	*Conn
 	port    *httpPort
-	working bool // it has one of the port's slots
+	working bool // the connection's request holds one of the port's handler slots
 }
 
 // httpsConn lets net/http see the TLS state of a connection.

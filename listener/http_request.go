@@ -35,7 +35,7 @@ func (p *httpPort) limit(next http.Handler) http.Handler {
 		if request.takeSlot() != nil {
 			panic(http.ErrAbortHandler) // the connection is closed
 		}
-		r = r.WithContext(context.WithValue(r.Context(), requestKey{}, request)) // a copy: net/http inspects the body of its own request
+		r = r.WithContext(context.WithValue(r.Context(), requestKey{}, request)) // copied, because net/http inspects the body of the original request
 		if r.Body != http.NoBody {
 			r.Body = request
 		}
@@ -45,9 +45,10 @@ func (p *httpPort) limit(next http.Handler) http.Handler {
 
 type requestKey struct{}
 
-// Acquire adds an element to a handler's own semaphore, or returns the error of ctx. If ctx belongs to a request of the HTTP port, the request
-// gives up its handler slot while it waits. Handlers must not wait for a semaphore in any other way: its holders need a handler slot after each
-// read of their body, and would never get one if the waiting requests held them all.
+// Acquire acquires a handler's own semaphore, or returns the error of ctx. If ctx belongs to a request of the HTTP
+// port, the request gives up its handler slot while it waits. Handlers must not wait for a semaphore in any other way.
+// A request that holds the semaphore needs a handler slot after each read of its body, and would deadlock if the
+// waiting requests held all slots.
 func Acquire(ctx context.Context, semaphore chan<- struct{}) error {
 	select {
 	case semaphore <- struct{}{}:
@@ -56,7 +57,7 @@ func Acquire(ctx context.Context, semaphore chan<- struct{}) error {
 	}
 	if request, ok := ctx.Value(requestKey{}).(*httpRequest); ok {
 		request.freeSlot()
-		defer func() { _ = request.takeSlot() }() // it fails only if the request has ended, which the handler learns from its context
+		defer func() { _ = request.takeSlot() }() // fails only if the request has ended, which cancels its context
 	}
 	select {
 	case semaphore <- struct{}{}:
@@ -75,7 +76,7 @@ type httpRequest struct {
 
 	mu      sync.Mutex // guards all below. A handler may leave a goroutine behind that still reads the body.
 	hasSlot bool
-	taken   int // bytes of the connection's account
+	taken   int // bytes taken from the connection's memory account
 	ended   bool
 }
 
@@ -91,7 +92,8 @@ func (r *httpRequest) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// charge takes memory for a part of the body. After the last part, the time that the handler needs does not count against the client.
+// charge reserves memory for a part of the body. After the last part it pauses the account, so that the handler's
+// processing time is not mistaken for a stalled client.
 func (r *httpRequest) charge(n int, last bool) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -114,7 +116,7 @@ func (r *httpRequest) takeSlot() error {
 	if r.ended {
 		return http.ErrBodyReadAfterClose
 	}
-	if r.hasSlot { // another goroutine of the handler has taken it
+	if r.hasSlot { // another goroutine of the handler has already taken the slot
 		return nil
 	}
 	select {

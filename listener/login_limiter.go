@@ -24,9 +24,9 @@ var (
 	ErrTooManyLogins = errors.New("too many connections that have not logged in")
 )
 
-// loginLimiter limits the connections that have not authenticated yet. At the limit, a new connection replaces one that
-// is too slow, or one from an address that has more pending logins. A client can therefore log in even while others
-// keep idle connections open.
+// loginLimiter limits the connections that have not authenticated yet. At the limit, a new connection replaces a
+// connection that is too slow, or that comes from an address with more pending logins. A client can therefore log in
+// even while other clients keep idle connections open.
 type loginLimiter struct {
 	mu      sync.Mutex // guards all below, and the fields of each pendingLogin
 	pending map[string][]*pendingLogin
@@ -77,9 +77,10 @@ func (g *loginLimiter) busiest() (host string) {
 	return host
 }
 
-// displace closes a connection of host to make room for a client whose own address has mine pending logins. It closes
-// the oldest one if its grace period is over. Otherwise it closes the newest one, so that the earlier ones can finish,
-// but only if host still has more pending logins than the client's address afterwards.
+// displace closes a pending login of host to make room for a new client. The argument mine is the number of pending
+// logins from the new client's address. The oldest login of host is closed if its grace period is over. Otherwise the
+// newest login is closed, so that the earlier logins can finish. That happens only if host has at least two more
+// pending logins than the new client's address.
 func (g *loginLimiter) displace(host string, mine int) bool {
 	list := g.pending[host]
 	switch {

@@ -27,8 +27,9 @@ type Protocol struct {
 	Magic string
 	// Serve serves a connection until it ends, and closes it. On a listener with SASL it calls EndLogin after authentication.
 	Serve func(*Conn)
-	// Refused is called when a limit refuses a connection. throttle is positive if the limit is the connection rate. Failed is called when a
-	// connection fails before its protocol is known. Both feed metrics, are optional, and are called only for the first protocol of a port.
+	// Refused is called when a limit refuses a connection. Its argument is positive if the limit is the connection
+	// rate. Failed is called when a connection fails before its protocol is known. Both functions feed metrics, are
+	// optional, and are called only for the first protocol of a port.
 	Refused func(throttle time.Duration)
 	Failed  func(error)
 }
@@ -45,8 +46,8 @@ type Port struct {
 	busy   sync.WaitGroup // the accept loop, and connections that no front end has received yet
 }
 
-// Listen serves clients on socket until the port is closed. name selects the listener's settings. A connection goes to the protocol whose Magic it
-// starts with, and otherwise to the first one.
+// Listen serves clients on socket until the port is closed. The name selects the listener's settings. A connection goes
+// to the protocol whose Magic it starts with, or to the first protocol if no Magic matches.
 func (s *Server) Listen(socket net.Listener, name string, first Protocol, others ...Protocol) *Port {
 	p := &Port{s: s, socket: socket, name: name, protocols: append([]Protocol{first}, others...)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
@@ -191,7 +192,8 @@ func (p *Port) prepare(c *Conn) (_ *Protocol, err error) {
 	return p.detect(c)
 }
 
-// detect reads the start of the connection to tell which protocol it speaks. The limit for the wait is that of an idle connection.
+// detect reads the start of the connection to tell which protocol it speaks. It waits for at most
+// connections.max.idle.ms.
 func (p *Port) detect(c *Conn) (*Protocol, error) {
 	if idle := p.s.o.Config().ConnectionsMaxIdle(); idle >= 0 {
 		_ = c.SetReadDeadline(time.Now().Add(idle))

@@ -18,8 +18,8 @@ import (
 	"github.com/balsa-broker/balsa/listener/quota"
 )
 
-// Local is the name of the listener whose clients have every permission and are exempt from connection limits: the file mode of its socket
-// decides who may connect. No name in the configuration contains a colon.
+// Local is the name of the listener whose clients have every permission and are exempt from connection limits. The file
+// mode of its socket decides who may connect. The colon keeps the name from colliding with a configured listener.
 const Local = ":local"
 
 // Options of a Server. The zero value applies the default limits, without quotas, encryption or authentication.
@@ -40,7 +40,7 @@ type Server struct {
 	budget *budget
 
 	clients connectionCount // open connections of all ports except HTTP
-	logins  loginLimiter    // those among them that have not authenticated yet
+	logins  loginLimiter    // connections that have not authenticated yet
 	held    atomic.Int32    // connections that are kept waiting because their address is over its connection rate
 }
 

@@ -78,14 +78,14 @@ type proposal struct {
 	index       uint64
 	deadline    time.Time
 
-	committed atomic.Bool // committed, and still waiting for minReplicas
+	committed atomic.Bool // the entry is committed, but fewer than minReplicas replicas have it
 
 	producerID    int64
 	producerEpoch int16
 	seq           seqBatch
 	txn           bool // the batch is transactional
 	guard         TxnGuard
-	resent        bool    // the client has sent it again, with no earlier batch in between: see Sender
+	resent        bool    // the client has resent this batch, and no earlier batch in between: see Sender
 	marker        *Marker // nil unless the entry is a transaction marker
 
 	waiters []*Pending // guarded by Partition.mu while the proposal is in flight
@@ -122,10 +122,10 @@ func (p *Partition) Append(b record.Batch, acks int16, timeout time.Duration) *P
 	return p.appendBatch(&proposal{data: b, acks: acks, inEpoch: -1}, timeout)
 }
 
-// AppendIn is Append with acks=-1 for a decision that this replica made as the leader of epoch. In any other epoch it
-// fails with ErrNotLeader. While the epoch lasts, every error except ErrTimedOut means that nothing was logged: an
-// entry that a majority has stored succeeds, even if fewer than min.insync.replicas are in sync by then. AppendIn is
-// accepted even when the disk is full.
+// AppendIn is Append with acks=-1, for a batch that is valid only in the given leader epoch. In any other epoch it
+// fails with ErrNotLeader. While the epoch lasts, every error except ErrTimedOut means that nothing was logged. The
+// append succeeds once a majority has stored the batch, even if fewer than min.insync.replicas are in sync by then.
+// AppendIn is accepted even when the disk is full.
 func (p *Partition) AppendIn(epoch int32, b record.Batch, timeout time.Duration) *Pending {
 	return p.appendBatch(&proposal{data: b, acks: -1, inEpoch: epoch}, timeout)
 }
@@ -134,7 +134,7 @@ func (p *Partition) AppendIn(epoch int32, b record.Batch, timeout time.Duration)
 // (transport.Options.MaxFrameBytes).
 const maxEntry = 100 << 20
 
-// appendBatch appends o. The caller has set data, acks, inEpoch and guard.
+// appendBatch appends the batch in o.data. The caller must also have set o.acks, o.inEpoch and o.guard.
 func (p *Partition) appendBatch(o *proposal, timeout time.Duration) *Pending {
 	b := record.Batch(o.data)
 	if len(b) > maxEntry {
@@ -174,12 +174,11 @@ func (p *Partition) Propose(ctx context.Context, payload []byte) (any, error) {
 	return p.propose(ctx, append([]byte{cmdMachine}, payload...))
 }
 
-// ProposeIn logs a state machine command that this replica decided on as the leader of epoch. In any other epoch it
-// fails with ErrNotLeader. The payload is copied, and AppendResult.Response is the result of Apply. ProposeIn blocks
-// like Append.
+// ProposeIn logs a state machine command that is valid only in the given leader epoch. In any other epoch it fails with
+// ErrNotLeader. The payload is copied, and AppendResult.Response is the result of Apply. ProposeIn blocks like Append.
 //
-// Commands free space for batches, so they are accepted when the disk is full, and have commandSlots extra slots in
-// flight.
+// Commands free disk space for batches, so they are accepted when the disk is full. They may also exceed the limit on
+// in-flight proposals by commandSlots.
 func (p *Partition) ProposeIn(epoch int32, payload []byte, timeout time.Duration) *Pending {
 	return p.proposeIn(epoch, []byte{cmdMachine}, payload, timeout)
 }
@@ -217,7 +216,8 @@ func (p *Partition) propose(ctx context.Context, data []byte) (any, error) {
 	}
 }
 
-// submit waits for capacity, assigns o a ticket and submits it to Raft. It gives up when stop is closed.
+// submit waits for capacity, assigns the proposal a ticket (its sequence number), and submits it to Raft. It gives up
+// when the channel stop is closed.
 func (p *Partition) submit(o *proposal, timeout time.Duration, stop <-chan struct{}) *Pending {
 	o.since = time.Now()
 	o.deadline = o.since.Add(timeout)
@@ -266,9 +266,9 @@ func isFinal(err error) bool {
 		errors.Is(err, ErrInvalidTxnState) || errors.Is(err, ErrCoordinatorFenced) || errors.Is(err, ErrUnknownCoordinator)
 }
 
-// completeAfterVerify completes w with a final error, or with nil for a redundant marker, after a majority has
-// confirmed that this replica still leads. A stale leader does not know what its successor has stored or fenced (safety
-// rule 16).
+// completeAfterVerify completes w with err after a majority has confirmed that this replica still leads. err is a final
+// error (see isFinal), or nil for a redundant transaction marker. A stale leader does not know what its successor has
+// stored or fenced (safety rule 16).
 func (p *Partition) completeAfterVerify(w *Pending, err error, deadline time.Time) {
 	ctx, cancel := context.WithDeadline(context.Background(), deadline)
 	defer cancel()
@@ -343,7 +343,8 @@ func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, er
 	p.mu.Unlock()
 	p.wakeLoopSoon()
 	// The future is ignored, because Raft's futures may hang forever at shutdown. The FSM reports applied entries, and
-	// the ticket gate reports rejected ones. An entry that Raft drops is detected by the next ticket or by a fence.
+	// ticketGate reports rejected entries. If Raft drops an entry, ticketGate sees the missing number when the next
+	// entry arrives. The loop sends an empty entry (a fence) if no other entry follows.
 	p.Raft().ApplyLog(raft.Log{Data: o.data, Extensions: o.ticket.put(&o.ext)}, 0)
 	return nil, nil
 }
@@ -369,8 +370,8 @@ func (p *Partition) await(o *proposal, w *Pending) {
 	o.waiters = append(o.waiters, w)
 }
 
-// answerDuplicate answers a duplicate with the outcome of the original if that is in flight, or with the original's
-// offset if it is applied. mu must be held.
+// answerDuplicate answers a duplicate batch. If the original batch is in flight, the duplicate shares its outcome. If
+// the original is applied, the duplicate gets the original's offset. mu must be held.
 func (p *Partition) answerDuplicate(v checkResult, o *proposal, w *Pending) {
 	switch {
 	case v.dup != nil:

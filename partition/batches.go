@@ -50,17 +50,17 @@ type BatchIterator struct {
 
 	// Only with HeadersOnly.
 	pinned    []ReadResult
-	ahead     []segment.Range // the unvisited part of the last read
-	aheadEnd  int64           // the offset after the last read
-	aborted   []AbortedTxn    // the aborted transactions of the last read whose markers are still ahead
+	ahead     []segment.Range // the batches that were read ahead and are not yet visited
+	aheadEnd  int64           // the offset after the last batch that was read ahead
+	aborted   []AbortedTxn    // aborted transactions in the read-ahead whose markers are not yet visited
 	readAhead int
 }
 
-// Seek returns the batch that contains offset, or the next batch if compaction has removed that one. It returns nil if
-// no such batch begins below End, and ErrOffsetOutOfRange if offset is below the log start.
+// Seek returns the batch that contains offset, or the next batch if compaction has removed the offset. It returns nil
+// if no such batch begins below End, and ErrOffsetOutOfRange if offset is below the log start.
 //
-// The result is valid until the next call, whose offset must not be lower. An offset within the current batch costs no
-// read and never fails.
+// The result is valid until the next call. Offsets must not decrease from call to call. Seeking within the current
+// batch reads nothing and never fails.
 func (it *BatchIterator) Seek(ctx context.Context, offset int64) (*Batch, error) {
 	for it.current.Size == 0 || it.current.Last < offset {
 		it.current = Batch{}
@@ -92,8 +92,8 @@ func (it *BatchIterator) Load() (data record.Batch, err error) {
 	return b.Data, err
 }
 
-// Resume positions the iterator at a batch that an earlier iterator has read, which must not be aborted. The iterator
-// takes over the batch's memory as its buffer.
+// Resume positions the iterator at a batch that an earlier iterator has read. The batch must not belong to an aborted
+// transaction. The iterator takes over the batch's memory as its buffer.
 func (it *BatchIterator) Resume(data record.Batch) {
 	it.current, it.buf = describe(data), data
 	it.current.Data = data

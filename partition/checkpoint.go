@@ -36,7 +36,7 @@ type checkpoint struct {
 
 const (
 	checkpointSuffix = ".checkpoint"
-	installSuffix    = ".install" // a checkpoint from the leader, for which the log may not be reset yet
+	installSuffix    = ".install" // a checkpoint from the leader whose installation may be incomplete
 	maxCheckpoint    = 512 << 20
 )
 
@@ -85,7 +85,7 @@ func (c *checkpoint) encode() []byte {
 	for _, id := range slices.Sorted(maps.Keys(c.producers)) {
 		p := c.producers[id]
 		if !p.known {
-			continue // it has only in-flight batches, which are not part of the state
+			continue // the producer has only in-flight batches, which are not part of the state
 		}
 		n++
 		b = binary.BigEndian.AppendUint64(b, uint64(id))

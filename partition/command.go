@@ -41,8 +41,9 @@ func encodeHorizon(offset int64, at time.Time) []byte {
 
 func encodePurge(offset int64) []byte { return appendInt64s([]byte{cmdPurge}, offset) }
 
-// applyCommand applies one of the partition's own commands. The log start never passes needed (rule Q13). It returns
-// the markers that are missing from this replica's log, for the state machine. mu must be held.
+// applyCommand applies one of the partition's own commands. The argument needed is the lowest offset that the Ledger
+// still needs, and the log start never moves past it (rule Q13). The result lists transaction markers that are missing
+// from this replica's log, which the caller passes to the state machine. mu must be held.
 func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.Batch, err error) {
 	if len(payload) == 0 {
 		return nil, fmt.Errorf("%w: empty command", ErrCorrupt)
@@ -82,13 +83,13 @@ func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.B
 	return ended, nil
 }
 
-// expireProducer removes a producer's state, unless the producer has written at or above offset decided, after the
-// leader's decision. mu must be held.
+// expireProducer removes a producer's state, unless the producer has written since the leader decided to expire it. The
+// argument decided is the log's next offset at the time of that decision. mu must be held.
 //
-// On the leader, every transaction that began below decided had ended. If one is still open here, this replica got its
-// batch from one replica and the following entries from another, which had already compacted the marker away.
-// Compaction removes a marker only when no record of an aborted transaction is left, so this transaction was committed.
-// Its marker is appended to ended.
+// On the leader, all of the producer's earlier transactions had ended. A transaction can still be open here if this
+// replica received its batch from one leader, and the following entries from another leader that had already compacted
+// the marker away. Compaction removes an abort marker only when no record of the transaction is left, so this
+// transaction was committed. expireProducer then appends a commit marker to the slice ended.
 func (p *Partition) expireProducer(id, decided int64, ended []record.Batch) []record.Batch {
 	s := p.state.producers[id]
 	if s == nil || s.txnFirst >= decided || decided > 0 && s.n > 0 && s.batches[s.n-1].offset >= decided {

@@ -22,8 +22,8 @@ import (
 
 // purge is the replicated state that says which tombstones and markers may be removed.
 type purge struct {
-	horizon int64 // every replica has compacted past it, and readers have had delete.retention.ms
-	pending int64 // the next horizon; every replica had compacted past it at the time at, in ms
+	horizon int64 // all replicas compacted past this offset at least delete.retention.ms ago
+	pending int64 // the next horizon; the field at holds the time (ms) when all replicas had compacted past it
 	at      int64
 }
 
@@ -38,7 +38,7 @@ type Cleaner struct {
 
 // CompactionStatus describes how much of a replica's log needs compaction.
 type CompactionStatus struct {
-	Clean, Dirty int64 // bytes of closed segments that are compacted, and that are not
+	Clean, Dirty int64 // the sizes in bytes of the compacted and the uncompacted closed segments
 	// Due means that the log should be compacted. Overdue means that a segment has stayed uncompacted for longer than
 	// max.compaction.lag.ms.
 	Due, Overdue bool
@@ -60,12 +60,13 @@ type Cleaned struct {
 	Passes        int   // more than one if the keys did not fit into the key map
 }
 
-// cleanable is the part of the log that may be compacted: closed segments that are older than min.compaction.lag.ms,
-// below the last stable offset, and below the newest durable checkpoint, from which a restart replays.
+// cleanable is the part of the log that may be compacted. It consists of the closed segments that are older than
+// min.compaction.lag.ms and lie below both the last stable offset and the newest durable checkpoint. A restart replays
+// the log from that checkpoint.
 type cleanable struct {
 	CompactionStatus
-	index uint64 // its last entry
-	end   int64  // the offset after its last record
+	index uint64 // the index of the last cleanable entry
+	end   int64  // the offset after the last cleanable record
 	// last is the last stable offset if the range reaches it, otherwise -1. The record before it is always kept, so
 	// that readers can advance to that offset.
 	last int64
@@ -113,8 +114,9 @@ func (r *cleanable) judge(ratio float64, horizon int64) {
 		r.index > 0 && r.was.Left > 0 && min(horizon, r.was.Offset) > r.was.Horizon)
 }
 
-// short reports that the cleanable range ends below the part that is already compacted, because a checkpoint was lost.
-// A pass over it would lose track of which markers have been removed.
+// short reports whether the cleanable range ends below the offset up to which the log is already compacted. That
+// happens if a checkpoint was lost. Compacting such a range would lose track of which transaction markers have been
+// removed.
 func (r *cleanable) short() bool { return r.end < r.was.Offset }
 
 // CompactionStatus reports whether this replica's log needs compaction. It is zero for a topic that is not compacted.
@@ -238,11 +240,13 @@ type compactionPass struct {
 	r     cleanable
 	start int64 // the log start
 	keys  *keyMap
-	// end is the offset up to which the keys are known, and upTo is the last entry of the segment that contains it.
-	// After the pass, the log is compacted up to offset.
-	end, offset   int64
-	upTo          uint64
-	horizon, seen int64 // the horizon that this pass applies, and the one that it records as examined
+	// The key map covers the records below the offset in the field end. upTo is the last index of the segment that
+	// contains that offset. The field offset is the log's compacted offset after the pass.
+	end, offset int64
+	upTo        uint64
+	// This pass may remove tombstones and markers below the offset horizon. The field seen is the horizon that is saved
+	// as examined, even if the pass removed nothing.
+	horizon, seen int64
 	aborted       []AbortedTxn
 	remembered    map[int64]bool // base offsets of the batches that the producer state refers to
 	known         map[int64]bool // IDs of the producers in the producer state
@@ -261,7 +265,7 @@ type compactionPass struct {
 	sharesUpTo    uint64 // share group commands up to this index are obsolete
 }
 
-// openAt is a transaction that is open in the checkpoint whose next offset is next.
+// openAt identifies a transaction that is open in a checkpoint. The field next is the checkpoint's next offset.
 type openAt struct {
 	next, producerID int64
 }
@@ -305,8 +309,8 @@ func (p *Partition) newCompactionPass(r cleanable, c Cleaner) (*compactionPass, 
 			}
 		}
 	}
-	// Purge only what this replica has already compacted: below that offset, its index of aborted transactions is not
-	// needed.
+	// Remove tombstones and markers only from the part that this replica has already compacted. Readers of that part do
+	// not need the index of aborted transactions.
 	f.horizon = min(p.state.purge.horizon, r.was.Offset)
 	f.seen = f.horizon
 	p.mu.Unlock()
@@ -385,9 +389,10 @@ func (f *compactionPass) readMarkers() error {
 	})
 }
 
-// dropCheckpoints protects replays from checkpoints inside the range against the removal of tombstones and markers. If
-// the state machine is built from the records, it removes all such checkpoints except the one below the log's first
-// entry. For the checkpoints that remain, it notes the open transactions, whose markers must be kept.
+// dropCheckpoints ensures that no replay from a checkpoint needs a tombstone or marker that this pass removes. If the
+// state machine is built from the records, it deletes the checkpoints inside the compacted range, except the checkpoint
+// directly below the log's first entry. It notes the transactions that are open in the remaining checkpoints, because
+// their markers must be kept.
 func (p *Partition) dropCheckpoints(f *compactionPass) error {
 	if !f.purging {
 		return nil
@@ -454,7 +459,7 @@ func (f *compactionPass) rewrite(e segment.Entry, frame []byte) ([]byte, error) 
 	return out, nil
 }
 
-// filter keeps the records of a batch that are the latest of their keys.
+// filter removes the records of a batch that a later record with the same key has replaced.
 func (f *compactionPass) filter(b record.Batch) (record.Batch, error) {
 	if b.Count() == 0 {
 		return f.emptied(b), nil
@@ -490,8 +495,8 @@ func (f *compactionPass) filter(b record.Batch) (record.Batch, error) {
 	return out, nil
 }
 
-// emptied returns what remains of a batch whose records are all removed. That is nil, unless the producer state refers
-// to the batch, so that a replay needs its header, or it is the last readable batch.
+// emptied returns what remains of a batch whose records are all removed, which is usually nil. The header is kept if
+// the batch is the last readable one, or if the producer state refers to it, because a replay then needs the header.
 func (f *compactionPass) emptied(b record.Batch) record.Batch {
 	switch {
 	case !f.remembered[b.BaseOffset()] && b.NextOffset() != f.r.last:
@@ -517,8 +522,8 @@ func (f *compactionPass) marker(b record.Batch, frame []byte) []byte {
 	return frame
 }
 
-// captureIdle writes the checkpoint for the end of the last closed segment. Normally the next applied entry triggers
-// that, but an idle partition has none.
+// captureIdle writes the checkpoint for the end of the last closed segment. Normally that checkpoint is written when
+// the next entry is applied, but an idle partition gets no next entry.
 func (p *Partition) captureIdle() {
 	p.applyMu.Lock()
 	defer p.applyMu.Unlock()
@@ -550,9 +555,10 @@ func segmentAge(c config.Topic) time.Duration {
 	return c.SegmentAge
 }
 
-// dropCompactedAborts removes from the index the aborted transactions whose markers compaction has removed. Normally
-// the compacted offset hides them from readers. But that offset is lost with the log's state file, while the checkpoint
-// still lists them. A removed marker always leaves a gap frame, so a log without gaps is not scanned.
+// dropCompactedAborts removes aborted transactions from the index if compaction has removed their markers. Normally
+// readers do not see them, because they lie below the compacted offset. But if the log's state file is lost, the
+// compacted offset is unknown while the checkpoint still lists them. A removed marker always leaves a gap frame, so a
+// log without gaps is not scanned.
 func (p *Partition) dropCompactedAborts() error {
 	from := p.log.Cleaned().Offset
 	segments := p.log.Segments()
@@ -591,13 +597,13 @@ func (p *Partition) PurgePeers() []Replica {
 	return slices.DeleteFunc(append(voters, learners...), func(r Replica) bool { return r == p.o.Self })
 }
 
-// Purge advances the horizon below which tombstones and markers are removed (safety rule 20). It is called periodically
-// on every replica, and acts only on the leader. cleaned returns the offset up to which another replica is durably
-// compacted.
+// Purge advances the horizon, the offset below which tombstones and markers are removed (safety rule 20). It is called
+// periodically on every replica, and acts only on the leader. The function cleaned returns the offset up to which
+// another replica is durably compacted.
 //
 // When all replicas are compacted past an offset, Purge logs that offset. After delete.retention.ms it logs a second
 // command, which makes the offset the horizon. A new leader continues from the first command. A replica that joins
-// later copies the log of one of these replicas.
+// later copies a log that is already compacted past the offset.
 func (p *Partition) Purge(ctx context.Context, cleaned func(Replica) (int64, bool)) error {
 	c := p.o.Config()
 	if _, ok := p.Leading(); !ok || !c.CleanupCompact {

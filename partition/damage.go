@@ -12,9 +12,9 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// A replica that detects corruption while running records that in a file. A restart does not read the whole log, so it
-// would miss the corruption, and the replica would vote and serve again. The file contains the reason, for operators.
-// An operator who has repaired the directory by hand removes it.
+// A running replica that detects corruption writes the reason to a file. A restart does not read the whole log, so
+// without the file the replica would miss the corruption, and vote and serve again. An operator who has repaired the
+// directory by hand removes the file.
 const (
 	damagedName = "damaged"
 	maxReason   = 4 << 10

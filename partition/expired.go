@@ -12,7 +12,7 @@ import (
 type expired struct {
 	segments         int
 	newest           int64 // time of the newest record, ms
-	tooOld, tooLarge bool  // by retention.ms, by retention.bytes
+	tooOld, tooLarge bool  // whether retention.ms and retention.bytes, respectively, caused a deletion
 }
 
 func (e *expired) add(s *segment.Segment, tooOld, tooLarge bool) {

@@ -26,7 +26,8 @@ type ReadReplica struct {
 }
 
 // ReadReplicas returns the partition's offsets, and the in-sync followers that have all committed records below offset.
-// The list is empty unless this replica is the serving leader of epoch (-1: any) and offset is in range.
+// The list is empty unless this replica is the serving leader in the given epoch and offset is in range. Epoch -1
+// matches any epoch.
 func (p *Partition) ReadReplicas(offset int64, epoch int32) (ReadResult, []ReadReplica) {
 	now, err := p.serving()
 	res := p.offsets()
@@ -48,7 +49,7 @@ func (p *Partition) ReadReplicas(offset int64, epoch int32) (ReadResult, []ReadR
 // reaches reports whether a log that matches this one up to index contains all records below offset.
 func (p *Partition) reaches(index uint64, offset int64) bool {
 	if index >= p.applied.Load() {
-		return true // it has everything that is committed
+		return true // the other replica has every committed entry
 	}
 	e, err := p.log.Entry(index)
 	return err == nil && e.NextOffset >= offset
@@ -79,7 +80,7 @@ func (p *Partition) followerView() (followerState, error) {
 		// The log was wiped and is catching up. Until it has, the open and aborted transactions are not known.
 		return followerState{}, ErrNotServing
 	}
-	// Compute the last stable offset from the applied state: the published one may be older.
+	// Compute the last stable offset from the applied state, because p.stable may be older.
 	stable := p.state.txns.stableAt(hw, start)
 	offsets := ReadResult{HighWatermark: hw, LastStableOffset: stable, LogStartOffset: start}
 	return followerState{offsets, p.state.resets}, nil
@@ -89,9 +90,9 @@ func (p *Partition) followerView() (followerState, error) {
 // ReadCommitted below its last stable offset. The caller checks the leader epoch and that the replica is in sync.
 // LastFetchedEpoch is ignored.
 //
-// It fails with ErrNotServing if the client should ask the leader, with ErrOffsetOutOfRange below the log start, which
-// moves only by a committed command, and with ErrOffsetNotAvailable beyond the follower's log. An offset between the
-// high watermark and the end of the log gives an empty result.
+// ErrNotServing means that the client should ask the leader. An offset below the log start gives ErrOffsetOutOfRange,
+// which is safe because only a committed command moves the log start. An offset beyond the follower's log gives
+// ErrOffsetNotAvailable. An offset between the high watermark and the end of the log gives an empty result.
 func (p *Partition) ReadFollower(r ReadRequest) (ReadResult, error) {
 	f, err := p.followerView()
 	if err != nil {

@@ -34,7 +34,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	kick := false
 	for _, l := range logs {
 		if p.failed() != nil {
-			break // Raft considers them applied, but this replica is stopping
+			break // Raft considers the remaining entries applied, but this replica is stopping
 		}
 		e, data, t, own, err := p.entryOf(l)
 		if err == nil {
@@ -42,7 +42,8 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 			var resp any
 			if resp, err = p.apply(e, data); err == nil && own {
 				if t.kind == kindFence {
-					// After the fence this replica may serve at once, so all earlier entries must be visible.
+					// A new leader may serve as soon as its fence (an empty barrier entry) is applied, so readers must
+					// already see all earlier entries.
 					p.raiseApplied()
 				}
 				var o *proposal
@@ -146,12 +147,12 @@ func (p *Partition) apply(e segment.Entry, data []byte) (resp any, err error) {
 			break
 		}
 		var ended []record.Batch
-		needed := p.ledgerStart() // must be read first: the ledger's lock is never taken under mu
+		needed := p.ledgerStart() // read before locking p.mu: the ledger's lock is never taken under p.mu
 		p.mu.Lock()
 		ended, err = p.applyCommand(e.Payload, needed)
 		p.mu.Unlock()
 		for _, b := range ended {
-			if p.ownRecords() { // a ledger must see the same entries as on replicas that have the marker
+			if p.ownRecords() { // not for a Ledger, which must see the same entries on every replica
 				p.o.Machine.Apply(segment.Entry{Index: e.Index, Term: e.Term, Type: segment.Batch, Header: b[:record.HeaderSize]}, b)
 			}
 		}
@@ -227,15 +228,16 @@ func (p *Partition) notifyChanged() {
 	p.mu.Unlock()
 }
 
-// rolled is called by the log when a segment begins at index base. It requests a checkpoint of base-1.
+// rolled is called by the log when a new segment begins at the given index. It requests a checkpoint of the state
+// before that index.
 func (p *Partition) rolled(base uint64) {
 	p.mu.Lock()
 	p.checkpoints.rolls = append(p.checkpoints.rolls, base)
 	p.mu.Unlock()
 }
 
-// captureBefore writes the requested checkpoints that lie before index, the next entry to be applied. Unless all is
-// set, it skips a ledger's checkpoints that are not worth their cost.
+// captureBefore writes the requested checkpoints that lie before index, the next entry to be applied. If the argument
+// all is false, it skips checkpoints for which worthCapture returns false.
 func (p *Partition) captureBefore(index uint64, all bool) {
 	for {
 		p.mu.Lock()
@@ -267,7 +269,8 @@ func (p *Partition) captureBefore(index uint64, all bool) {
 	}
 }
 
-// capture encodes the current state as the checkpoint of index. No unapplied entry up to index may change the state.
+// capture encodes the current state as the checkpoint at index. Any entries up to index that are not yet applied must
+// be entries that leave the state unchanged.
 func (p *Partition) capture(index uint64) (*checkpoint, []byte, error) {
 	term, ok := p.log.Term(index)
 	if !ok {
@@ -299,8 +302,8 @@ type unsavedCheckpoint struct {
 	due   time.Time
 }
 
-// saveOrDefer writes a checkpoint. If that fails, it keeps the newest one for a retry: deleting segments depends on it,
-// and an idle partition produces no other.
+// saveOrDefer writes a checkpoint. If the write fails, it keeps the newest unsaved checkpoint for a retry. Segments
+// cannot be deleted without a checkpoint, and an idle partition produces no new checkpoint.
 func (p *Partition) saveOrDefer(index uint64, body []byte) {
 	err := p.saveCheckpoint(index, body)
 	if err == nil {
@@ -340,7 +343,7 @@ func (p *Partition) saveCheckpoint(index uint64, body []byte) error {
 	p.checkpoints.durable[index] = true
 	p.mu.Unlock()
 	p.prune()
-	p.wakeLoop() // segments may be waiting for this checkpoint to be deleted
+	p.wakeLoop() // the deletion of segments may be waiting for this checkpoint
 	return nil
 }
 

@@ -8,12 +8,13 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// A leader with a compacted log sends the whole gap frame in every request that covers an entry of the gap. The
-// follower stores the gap at the first such entry, without the prefix that it already has. That is safe because a gap
-// is committed: every future leader has its entries or the same gap. Raft only learns of the entries that the request
-// covers. When it later stores the remaining ones, they are already in the log.
+// A gap frame replaces a run of entries that compaction has removed. The leader sends the whole gap frame in every
+// request that covers one of these entries. At the first such entry the follower stores the whole gap, except any
+// prefix that it already has. That is safe because a gap is committed: every future leader has the original entries or
+// the same gap. Raft only learns of the entries that the request covers. When Raft later stores the remaining entries,
+// they are already in the log.
 
-// gapLogs returns up to n Raft log entries for the gap's indexes, starting at next.
+// gapLogs returns up to n Raft log entries for the gap's indexes. The argument next is the first index.
 func gapLogs(e segment.Entry, frame []byte, next uint64, n int) ([]*raft.Log, error) {
 	g, err := segment.ParseGap(e)
 	if err != nil {
@@ -55,7 +56,7 @@ func (s *gapStore) stored(l *raft.Log) (bool, error) {
 		ErrCorrupt, l.Index, l.Term, s.next)
 }
 
-// entry returns the part of l's gap that the log lacks. It advances next, the offset of the next record.
+// entry returns the part of l's gap that the log lacks. It advances *next, the offset of the next record.
 func (s *gapStore) entry(l *raft.Log, next *int64) (segment.NewEntry, error) {
 	bad := func(err error) (segment.NewEntry, error) {
 		return segment.NewEntry{}, fmt.Errorf("%w: the leader's gap at entry %d: %w", ErrCorrupt, l.Index, err)

@@ -30,12 +30,14 @@ func (p *Partition) Committed() uint64 {
 	return c
 }
 
-// HasConfiguration reports whether this replica may vote: it has a configuration, and it does not lack acknowledged
-// entries because of a wipe (safety rules 1 and 6).
+// HasConfiguration reports whether this replica may vote. The replica must have a Raft configuration. If its log was
+// emptied to install a snapshot, it must also have regained the entries that it had acknowledged (safety rules 1 and
+// 6).
 func (p *Partition) HasConfiguration() bool { return p.hasConf.Load() && p.mayVote() }
 
-// ConfigurationIndex returns the index of the last committed configuration. To change the members, read it before the
-// configuration and pass it to Raft, which then rejects the change if another one came in between.
+// ConfigurationIndex returns the index of the last committed configuration. To change the members, read this index
+// first, then read the configuration, and pass the index to Raft. Raft rejects the change if the configuration has
+// changed in between.
 func (p *Partition) ConfigurationIndex() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -139,8 +141,9 @@ func (p *Partition) DecodeEntries(first uint64, count int, payload []byte) ([]*r
 	return out, nil
 }
 
-// guardedTransport wraps Raft's transport. It keeps a replica whose log lacks acknowledged entries from requesting
-// votes (safety rule 6), records which requests followers have accepted (rule 16), and makes Close idempotent.
+// guardedTransport wraps Raft's transport. It blocks vote requests while this replica's log lacks entries that it has
+// acknowledged (safety rule 6). It also records which requests the followers have accepted (rule 16), and makes Close
+// idempotent.
 type guardedTransport struct {
 	raft.Transport
 	p    *Partition
@@ -202,19 +205,20 @@ func (g *guardedTransport) Close() (err error) {
 	return err
 }
 
-// Heartbeats is a transport that delivers heartbeats outside Raft's main goroutine. It wraps the stable store in order
-// to learn of each new term first.
+// Heartbeats is a transport that delivers heartbeats outside Raft's main goroutine. It wraps the stable store, so that
+// it sees each new term before the term is saved.
 type Heartbeats interface {
 	Stable(s raft.StableStore) raft.StableStore
 }
 
-// voteStore is the group's stable store. Raft panics if it cannot save a term, and a heartbeat's term is saved on the
-// transport's goroutine. So such a failure stops this group and is not reported to Raft (safety rule 7). That is safe:
-// afterwards nothing is stored and no vote is granted, and a term without a vote may be forgotten.
+// voteStore is the group's stable store. Raft panics if it cannot save a term, and it saves a heartbeat's term on the
+// transport's goroutine. So voteStore hides such a failure from Raft and stops this group instead (safety rule 7). That
+// is safe: the replica then stores nothing and grants no vote, and it may forget a term in which it has not voted.
 //
-// Raft handles heartbeats concurrently with its main goroutine, which could lower the term. The transport prevents that
-// (see Heartbeats). If it happens anyway, the newer term is kept and the group restarts. The heartbeat blocks until
-// Raft has stopped, because in the older term Raft would accept entries from a leader that this replica has voted out.
+// Raft handles heartbeats concurrently with its main goroutine, and that race could lower the term. The transport
+// prevents the race (see Heartbeats). If it happens anyway, voteStore keeps the newer term and restarts the group. The
+// heartbeat blocks until Raft has stopped, because in the older term Raft would accept entries from a leader that this
+// replica has voted out.
 type voteStore struct {
 	raft.StableStore
 	p *Partition

@@ -11,8 +11,8 @@ import (
 // This file reconstructs past states of a ledger, from a checkpoint and the entries after it. It never blocks appends
 // or the FSM for more than a moment.
 
-// Checkpoints returns, in ascending order, the indexes after which a replay can begin. 0 is the empty state before
-// entry 1.
+// Checkpoints returns, in ascending order, the indexes after which a replay can begin. Index 0 stands for the empty
+// state before entry 1.
 func (p *Partition) Checkpoints() (indexes []uint64) {
 	first, applied := p.log.FirstIndex(), p.applied.Load()
 	if first <= 1 {
@@ -42,8 +42,9 @@ func (p *Partition) LedgerAt(index uint64) ([]byte, error) {
 	return c.machine, nil
 }
 
-// ReplayLedger calls f with the entries in (after, upTo] that the ledger has applied, until f returns false. command is
-// nil for a batch. It fails with ErrOffsetOutOfRange if retention has deleted some of them.
+// ReplayLedger calls f for each entry in the index range (after, upTo] that the ledger has applied, until f returns
+// false. For a batch, f receives a nil command. ReplayLedger fails with ErrOffsetOutOfRange if retention has deleted
+// some of the entries.
 func (p *Partition) ReplayLedger(after, upTo uint64, f func(e segment.Entry, command []byte) bool) error {
 	upTo = min(upTo, p.applied.Load())
 	if after >= upTo {

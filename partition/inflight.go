@@ -7,8 +7,8 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// An in-flight proposal ends in one of three ways: it is applied, its ticket or an earlier one is rejected, or
-// leadership is lost.
+// An in-flight proposal ends in one of three ways: it is applied, the log rejects it or an earlier proposal, or this
+// replica stops being the leader.
 
 // finishProposal removes the proposal of an applied entry from the in-flight list and fills in its result. The caller
 // completes it after advancing the high watermark. A proposal that needs more than a majority is added to awaitingISR
@@ -20,7 +20,7 @@ func (p *Partition) finishProposal(t ticket, e segment.Entry, resp any) (*propos
 		p.fenceApplied(t)
 		return nil, nil
 	}
-	// It is normally the first one, unless proposals were rejected.
+	// The proposal is the first in the list, unless earlier proposals were rejected.
 	i := slices.IndexFunc(p.leader.inflight, func(o *proposal) bool {
 		return o.ticket.epoch == t.epoch && o.ticket.n == t.n
 	})
@@ -47,7 +47,8 @@ func (p *Partition) finishProposal(t ticket, e segment.Entry, resp any) (*propos
 	return o, nil
 }
 
-// untrack releases the accounting of a proposal that has left the in-flight list. mu must be held.
+// untrack removes a proposal that is no longer in flight from the byte count and from its producer's state. mu must be
+// held.
 func (p *Partition) untrack(o *proposal) {
 	p.leader.inflightBytes -= int64(len(o.data))
 	if o.producerID < 0 {
@@ -69,8 +70,8 @@ func (l *leaderState) capacityChanged() <-chan struct{} {
 	return l.capacity
 }
 
-// signalCapacity wakes the callers that wait for capacity. It begins a new ticket epoch if the current one is broken
-// and has drained. mu must be held.
+// signalCapacity wakes the callers that wait for capacity. It also begins a new ticket epoch if a proposal of the
+// current epoch was rejected and no proposals remain in flight. mu must be held.
 func (p *Partition) signalCapacity() {
 	if p.leader.broken && len(p.leader.inflight) == 0 {
 		p.newEpoch()
@@ -88,14 +89,15 @@ func (p *Partition) newEpoch() {
 	p.wakeLoop()
 }
 
-// breakEpoch fails the proposals of a ticket epoch from ticket n on, because the log has rejected them or will (safety
-// rule 15). Earlier ones are stored and continue. mu must be held.
+// breakEpoch fails the proposals of a ticket epoch whose ticket number is n or higher, because the log has rejected
+// them or will reject them (safety rule 15). Earlier proposals are already stored and are not affected. mu must be
+// held.
 func (p *Partition) breakEpoch(epoch, n uint64, err error) {
 	if epoch != p.leader.epoch || p.leader.term == 0 {
 		return
 	}
 	if n >= p.leader.nextTicket {
-		return // every ticket that was issued is stored
+		return // all submitted proposals are stored
 	}
 	p.leader.broken = true
 	p.failInflight(func(o *proposal) bool { return o.ticket.n >= n }, err)

@@ -18,7 +18,7 @@ type keyMap struct {
 
 type keySlot struct {
 	hash [16]byte
-	next int64 // offset + 1; 0: free
+	next int64 // the offset plus 1, or 0 if the slot is free
 }
 
 const (
@@ -53,7 +53,7 @@ func (m *keyMap) find(h *[16]byte) *keySlot {
 	}
 }
 
-// put records that key occurs at offset. The map grows beyond its limit if necessary, so check room first.
+// put records that key occurs at offset. The map grows beyond its limit if necessary, so call m.room first.
 func (m *keyMap) put(key []byte, offset int64) {
 	h := hashKey(key)
 	s := m.find(&h)

@@ -19,9 +19,9 @@ type captured struct {
 // checkpoints add at most a quarter to the writes, and a restart replays at most four times the ledger's size.
 const checkpointGrowth = 4
 
-// perRecord and perLedger give an upper bound for the size of a ledger's snapshot, not counting its consumers. With it,
-// a large ledger that has drained counts as small again, and its segments can be deleted without waiting for the log to
-// grow.
+// perRecord and perLedger give an upper bound for the size of a ledger's snapshot, not counting its consumers. The
+// bound shrinks when a large queue has drained, so the next checkpoint is due sooner, and segments can be deleted
+// without waiting for the log to grow.
 const (
 	perRecord = 64
 	perLedger = 64 << 10
@@ -38,9 +38,9 @@ func (p *Partition) worthCapture() bool {
 	return err != nil || n >= checkpointGrowth*size
 }
 
-// fillSegment makes the leader append a filler batch when a segment is full of commands. Segments are named by their
-// first offset, so one without a record cannot be closed. It would grow without limit, and every restart would read all
-// of it.
+// fillSegment makes the leader append a filler batch when a segment is full but contains only commands. Segments are
+// named by their first offset, so a segment without a record cannot be closed. It would grow without limit, and every
+// restart would read all of it.
 func (p *Partition) fillSegment() {
 	if (p.ledger == nil && !p.sharesEnabled.Load()) || p.log.RecordlessSize() < p.o.Config().SegmentBytes {
 		return

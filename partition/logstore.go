@@ -56,7 +56,7 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 }
 
 // missing returns the error for an entry that the log does not have. If the entry should exist, Raft would panic and
-// take down the whole broker. In that case missing stops this group and ends the calling goroutine (safety rule 7).
+// take down the whole broker. In that case this method stops the group and ends the calling goroutine (safety rule 7).
 func (s *logStore) missing(index uint64) error {
 	p := (*Partition)(s)
 	if first, last := p.log.FirstIndex(), p.log.LastIndex(); index >= first && index <= last && first > 0 {
@@ -71,9 +71,10 @@ func (s *logStore) missing(index uint64) error {
 
 func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs appends entries, and returns when they are durable (with flush.policy=fsync; markers always). On the leader
-// it accepts proposals in ticket order and stores void frames for the others (safety rule 15). On a follower it checks
-// the fields that the batch CRC does not cover.
+// StoreLogs appends entries. With flush.policy=fsync, or if an entry is a transaction marker, it returns only when they
+// are durable. On the leader it accepts proposals only in the order of submission, and stores an empty placeholder
+// (segment.Void) for any other proposal (safety rule 15). On a follower it checks the fields that the batch CRC does
+// not cover.
 func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	p := (*Partition)(s)
 	p.store.storing.Begin()
@@ -164,8 +165,8 @@ func isMarker(e segment.NewEntry) bool {
 	return e.Type == segment.Batch && record.Batch(e.Data).Control()
 }
 
-// frame converts a Raft log entry to a segment entry, and returns its ticket if it has one. It advances next, the
-// offset of the next record.
+// frame converts a Raft log entry to a segment entry. It also returns the entry's ticket, if it has one, and advances
+// *next, the offset of the next record.
 func (p *Partition) frame(l *raft.Log, next *int64) (segment.NewEntry, *ticket, error) {
 	e := segment.NewEntry{Index: l.Index, Term: l.Term, Data: l.Data}
 	if l.Term > 1<<31-1 {
@@ -203,7 +204,9 @@ func (p *Partition) frame(l *raft.Log, next *int64) (segment.NewEntry, *ticket, 
 		*next += int64(b.LastOffsetDelta()) + 1
 	case kindCommand:
 		e.Type = segment.Command
-	default: // a void entry, a fence, or an entry that this package did not create
+	// Store an empty placeholder for a rejected proposal, for a barrier entry (kindFence), and for an entry that this
+	// package did not create.
+	default:
 		e.Type, e.Data = segment.Void, nil
 		if k != kindFence {
 			// Raft passes this same Log to the FSM.
@@ -216,8 +219,8 @@ func (p *Partition) frame(l *raft.Log, next *int64) (segment.NewEntry, *ticket, 
 	return e, nil, nil
 }
 
-// stored tells the submitting side how many tickets are stored, and breaks the ticket epoch if the gate has closed it.
-// Rejected tickets of older epochs are ignored.
+// stored copies the number of stored proposals to p.leader. If the gate has rejected a proposal of the current ticket
+// epoch, stored fails that proposal and all later ones. Rejections in older epochs are ignored.
 func (p *Partition) stored() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -229,8 +232,8 @@ func (p *Partition) stored() {
 	}
 }
 
-// Writable reports whether the log has had no failed append in the last ten seconds. Otherwise another replica
-// should lead: one that wins elections but cannot store entries blocks the whole group.
+// Writable reports whether the log has had no failed append in the last ten seconds. If an append has failed, another
+// replica should lead, because a replica that wins elections but cannot store entries blocks the whole group.
 func (p *Partition) Writable() bool {
 	at := p.store.lastFailure.Load()
 	return at == nil || time.Since(*at) > 10*time.Second

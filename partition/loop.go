@@ -18,15 +18,15 @@ import (
 const (
 	reconcileEvery = 10 * time.Second
 	markEvery      = 5 * time.Second        // Kafka's replica.high.watermark.checkpoint.interval.ms
-	markSoonEvery  = time.Second            // with flush.policy=replicated, to show what a crash has lost
-	markSyncEvery  = 10 * time.Second       // how often that policy also syncs the high watermark
-	fenceEvery     = 200 * time.Millisecond // retry interval for a lost fence
-	stuckAfter     = time.Second            // an append that is not stored by then triggers a fence
+	markSoonEvery  = time.Second            // replaces markEvery with flush.policy=replicated, to detect crash losses
+	markSyncEvery  = 10 * time.Second       // how often the high watermark is synced with flush.policy=replicated
+	fenceEvery     = 200 * time.Millisecond // retry interval for a barrier entry (kindFence) that Raft has dropped
+	stuckAfter     = time.Second            // an append that is not stored after this long is checked with a barrier entry
 	isrPoll        = 5 * time.Millisecond
 	expiryEvery    = 10 * time.Minute
 	expireAtOnce   = 1000
-	// The most recent 1/keptIdleShare of MaxProducers never expire by age, because an expired producer has to send a
-	// batch twice (see Sender).
+	// The MaxProducers/keptIdleShare most recently used producers never expire by age, because an expired producer has
+	// to send its next batch twice (see Sender).
 	keptIdleShare = 100
 )
 
@@ -113,8 +113,8 @@ func (p *Partition) step() time.Duration {
 	return next
 }
 
-// leadingTerm returns the term in which r leads, or 0. It reads the term before and after the state, which is enough
-// because terms never decrease.
+// leadingTerm returns the term in which r leads, or 0. It reads the term both before and after reading r.State(). Terms
+// never decrease, so equal terms prove that the state belongs to that term.
 func leadingTerm(r *raft.Raft) uint64 {
 	before := r.CurrentTerm()
 	if r.State() != raft.Leader || r.CurrentTerm() != before {
@@ -162,22 +162,24 @@ func (p *Partition) setLeaderTerm(term uint64) {
 	}
 }
 
-// fenceWanted reports whether a fence is due now, or else how long to wait before checking again. A fence is needed in
-// three cases. A new leader uses it as Raft's barrier before it serves. After a failed leadership transfer, it shows
-// that Raft accepts entries again. And it decides whether appends that have not reached the log were dropped.
+// fenceWanted reports whether a fence (an empty barrier entry) is due now, or else how long to wait before checking
+// again. A fence is needed in three cases. A new leader must apply a fence before it serves. After a failed leadership
+// transfer, a fence shows that Raft accepts entries again. If appends have not reached the log, a fence shows whether
+// Raft has dropped them.
 func (p *Partition) fenceWanted(now time.Time) (time.Duration, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.leader.term == 0 || p.leader.broken {
 		return 0, false
 	}
-	// The disk is stalled. A fence would wait too, and Raft blocks once its queue is full.
+	// The disk is stalled. A new entry would only wait too, and Raft blocks once its queue is full.
 	if p.store.storing.Longer(stuckAfter) {
 		return stuckAfter, false
 	}
 	wait, every := time.Duration(0), fenceEvery
 	switch {
-	// Back off: the leader may be waiting for a majority with disk space, and every fence stays in the log.
+	// Retry less and less often: the new leader may be waiting until a majority has disk space, and every attempt adds
+	// an entry to the log.
 	case !p.leader.ready:
 		led := time.Duration(p.o.Now().UnixMilli()-p.leader.since) * time.Millisecond
 		every = min(max(led/8, fenceEvery), reconcileEvery)
@@ -197,7 +199,7 @@ func (p *Partition) fenceWanted(now time.Time) (time.Duration, bool) {
 	return wait, wait <= 0
 }
 
-// sendFence submits a fence to Raft, after all earlier proposals.
+// sendFence submits a fence (an empty barrier entry) to Raft, after all earlier proposals.
 func (p *Partition) sendFence() {
 	p.appendMu.Lock()
 	defer p.appendMu.Unlock()
@@ -222,8 +224,8 @@ func (p *Partition) fenceApplied(t ticket) {
 	}
 }
 
-// completeAwaitingISR completes the committed proposals that have reached min.insync.replicas or no longer can. It
-// reports whether any are still waiting.
+// completeAwaitingISR completes each committed proposal that min.insync.replicas replicas have stored, or that can no
+// longer reach that number in time. It reports whether any proposals are still waiting.
 func (p *Partition) completeAwaitingISR(now time.Time) bool {
 	p.mu.Lock()
 	late := p.leader.awaitingISR
@@ -285,13 +287,13 @@ func (p *Partition) writeMark(sync bool) error {
 	return p.loop.mark.write(k, sync)
 }
 
-// deleteSegments deletes a limited number of segments below the log start. It stops at a segment whose preceding
-// checkpoint is durable (safety rule 19).
+// deleteSegments deletes a limited number of segments below the log start. The first remaining segment must have a
+// durable checkpoint directly before it (safety rule 19).
 func (p *Partition) deleteSegments() {
 	if to, _ := p.deletableUpTo(); to < 0 {
 		return
 	}
-	p.ckptMu.Lock() // keeps that checkpoint from being removed meanwhile
+	p.ckptMu.Lock() // keeps the checkpoint for the new log start from being removed meanwhile
 	defer p.ckptMu.Unlock()
 	to, first := p.deletableUpTo()
 	if to < 0 {
@@ -319,9 +321,10 @@ func (p *Partition) deleteSegments() {
 	p.wakeLoop()
 }
 
-// FollowStart allows deleting segments below the leader's log start. A follower that rejects records
-// (Options.DiskReserved) may never receive the command that moves the log start, because it comes after those records.
-// The offset is capped at the applied records: if this log is chosen in a recovery, new records get the later offsets.
+// FollowStart allows deleting segments below the leader's log start. A follower that rejects records for lack of disk
+// space (Options.DiskReserved) may never receive the command that moves the log start, because the command follows
+// those records. The offset is capped at the end of the applied records, because a recovery that chooses this log
+// assigns the later offsets to new records.
 func (p *Partition) FollowStart(offset int64) {
 	p.mu.Lock()
 	offset = min(offset, p.state.next)
@@ -332,8 +335,8 @@ func (p *Partition) FollowStart(offset int64) {
 	}
 }
 
-// deletableUpTo returns the offset below which segments may be deleted now, and the index that then becomes the first.
-// The offset is -1 if no segment may be deleted.
+// deletableUpTo returns the offset below which segments may be deleted now, and the log's first index after that
+// deletion. The offset is -1 if no segment may be deleted.
 func (p *Partition) deletableUpTo() (to int64, first uint64) {
 	start := max(p.logStart.Load(), p.leaderStart.Load())
 	const step = 16
@@ -371,7 +374,7 @@ func (p *Partition) expireProducers(now time.Time) {
 	p.loop.evictionDue = now.Add(time.Second)
 	type candidate struct {
 		id, used int64
-		last     int64 // offset of its last batch, which orders producers after a leader change
+		last     int64 // offset of the producer's last batch; orders producers after a leader change
 	}
 	var all []candidate
 	for id, st := range p.state.producers {
@@ -409,7 +412,8 @@ func (p *Partition) expireProducers(now time.Time) {
 	})
 }
 
-// background runs f in a goroutine, unless an earlier proposal of the loop is still running.
+// background runs f, which submits a proposal, in a goroutine. It does nothing if the previous such goroutine is still
+// running.
 func (p *Partition) background(f func(ctx context.Context) error) {
 	if p.life.proposing.Swap(true) {
 		return
@@ -424,7 +428,8 @@ func (p *Partition) background(f func(ctx context.Context) error) {
 	})
 }
 
-// restartIfAsked restarts the Raft group if that was requested because Raft's in-memory view no longer matches the log.
+// restartIfAsked restarts the Raft group if requestRestart was called. A restart is needed when Raft's in-memory state
+// no longer matches the log.
 func (p *Partition) restartIfAsked() {
 	p.mu.Lock()
 	r := p.restart
@@ -491,7 +496,7 @@ func (g *group) stop() {
 // wait, because it is called on Raft's own goroutines.
 func (p *Partition) failStop(err error) {
 	select {
-	case <-p.life.closed: // a late reader: the directory may be deleted, or belong to another replica
+	case <-p.life.closed: // the replica is closed; its directory may be deleted or belong to another replica
 		return
 	default:
 	}

@@ -33,7 +33,7 @@ func (p *Partition) OffsetForTime(ctx context.Context, ts int64) (offset, timest
 
 // OffsetForMaxTime answers ListOffsets -3: the first record with the largest timestamp below the high watermark.
 func (p *Partition) OffsetForMaxTime(ctx context.Context) (offset, timestamp int64, epoch int32, err error) {
-	// Look up the maximum only once. Under steady load, the latest maximum is always in an uncommitted batch.
+	// Keep the maximum across iterations. Under steady load, a new lookup would always find an uncommitted batch.
 	ts, at := int64(-1), int64(-1)
 	for {
 		if _, err := p.serving(); err != nil {
@@ -63,14 +63,14 @@ func (p *Partition) OffsetForMaxTime(ctx context.Context) (offset, timestamp int
 	}
 }
 
-// maxTime returns the largest timestamp of the records at or above start, and an offset from which to search for its
-// record. It returns -1, -1 if there are no records.
+// maxTime returns the largest timestamp of the records at or above the offset start, and an offset from which to search
+// for the record with that timestamp. It returns -1, -1 if there are no records.
 func (p *Partition) maxTime(start int64) (ts, at int64, err error) {
 	ts, at = p.log.MaxTimestamp(start)
 	if at < 0 || at >= start {
 		return ts, at, nil
 	}
-	// That batch contains the log start, so the record with the timestamp may be deleted.
+	// The batch with the largest timestamp spans the log start, so the record with that timestamp may be deleted.
 	ts, end := -1, start
 	_, _, _, err = p.firstRecord(start, func(r *record.Record) bool {
 		if r.Offset >= start {
@@ -87,8 +87,9 @@ func (p *Partition) maxTime(start int64) (ts, at int64, err error) {
 	return ts, start, err
 }
 
-// firstRecord returns the first record that match accepts, starting with the batch that contains from. It reads only
-// the header of a batch that may rejects, because it can skip many of them.
+// firstRecord returns the first record for which the function match returns true. The search starts with the batch that
+// contains the offset in the argument from. If the function may returns false for a batch header, the batch is skipped
+// without reading its records, because there can be many such batches.
 func (p *Partition) firstRecord(from int64, match func(*record.Record) bool, may func(record.Batch) bool,
 ) (offset, timestamp int64, epoch int32, err error) {
 	offset, timestamp, epoch = -1, -1, -1
@@ -136,8 +137,8 @@ func (p *Partition) firstRecord(from int64, match func(*record.Record) bool, may
 	return offset, timestamp, epoch, nil
 }
 
-// EpochAt returns the leader epoch of the record at offset, or of the next record at the end of the log. It returns -1
-// for an offset outside the log.
+// EpochAt returns the leader epoch of the record at offset. At the end of the log, it returns the epoch that the next
+// record will have. It returns -1 for an offset outside the log.
 func (p *Partition) EpochAt(offset int64) int32 {
 	epoch, _ := p.log.EpochAt(offset)
 	return epoch
@@ -146,8 +147,8 @@ func (p *Partition) EpochAt(offset int64) int32 {
 // EpochEnd answers OffsetForLeaderEpoch on the serving leader, from committed entries. It returns the largest known
 // epoch <= epoch and its end offset (for deleted epochs, see segment.Log.EpochEnd), or -1, -1 for a future epoch.
 //
-// An end below the high watermark is final. Any other answer may make a consumer rewind, so a majority confirms the
-// leadership first (safety rule 16).
+// An end offset below the high watermark is final. Any other answer may make a consumer rewind, so a majority must
+// first confirm that this replica still leads (safety rule 16).
 func (p *Partition) EpochEnd(ctx context.Context, epoch int32) (int32, int64, error) {
 	if _, err := p.serving(); err != nil {
 		return -1, -1, err
@@ -163,7 +164,8 @@ func (p *Partition) EpochEnd(ctx context.Context, epoch int32) (int32, int64, er
 	return e, end, nil
 }
 
-// epochEnd is EpochEnd from the local state. sure means that every leader would give the same answer.
+// epochEnd computes the answer of EpochEnd from the local state. The result sure is true if every leader would give the
+// same answer.
 func (p *Partition) epochEnd(epoch int32) (e int32, end int64, sure bool) {
 	hw := p.HighWatermark()
 	if now, ok := p.Leading(); ok {
@@ -178,6 +180,6 @@ func (p *Partition) epochEnd(epoch int32) (e int32, end int64, sure bool) {
 	if e < 0 {
 		return -1, -1, false
 	}
-	// An end at the log start is only an estimate for an epoch whose records are deleted.
+	// If an epoch's records are deleted, its end offset is reported as the log start, which is only an estimate.
 	return e, min(end, hw), end < hw && end > p.LogStart()
 }

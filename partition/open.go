@@ -108,8 +108,8 @@ func newPartition(o Options) *Partition {
 }
 
 // Open recovers or creates the replica in o.Dir and starts its Raft group. It fails with ErrCorrupt if the replica is
-// corrupt and must not vote, with ErrLost if its log or its votes are missing, with *Unclean if its log may lack
-// acknowledged entries (safety rule 13), and with ErrChosen.
+// corrupt and must not vote, and with ErrLost if its log or its saved votes are missing. It fails with *Unclean if the
+// log may lack acknowledged entries (safety rule 13). See also ErrChosen.
 func Open(o Options) (*Partition, error) {
 	p := newPartition(o)
 	if err := p.open(); err != nil {
@@ -153,7 +153,8 @@ func (p *Partition) open() error {
 	return nil
 }
 
-// openLog opens the identity, the high watermark file and the log, and finishes an interrupted wipe or install.
+// openLog opens the identity file, the high watermark file and the log. It finishes any deletion of the log or
+// installation of a checkpoint that a crash has interrupted.
 func (p *Partition) openLog(voted bool) error {
 	o := p.o
 	if err := vfs.MakeDir(o.FS, o.Dir); err != nil {
@@ -187,7 +188,7 @@ func (p *Partition) openLog(voted bool) error {
 		}
 		return err
 	}
-	// This check comes first: any other error closes the log, which makes it look clean.
+	// This check must come first. Any other error closes the log, and the next start would then see a clean shutdown.
 	if err := p.checkClean(voted); err != nil {
 		p.log.Abandon()
 		return err
@@ -287,8 +288,8 @@ func (p *Partition) checkLoss(voted, termOne bool) error {
 	return nil
 }
 
-// bootstrap stores the initial configuration as entry 1 of term 1, identically on every voter. A crash in between is
-// harmless: a replica with term 1 and no log has not taken part in an election.
+// bootstrap stores the initial configuration as entry 1 of term 1, identically on every voter. A crash between saving
+// the term and storing the entry is harmless: a replica with term 1 and no log has not taken part in an election.
 func (p *Partition) bootstrap() error {
 	var conf raft.Configuration
 	self := false
@@ -325,7 +326,7 @@ func (p *Partition) recoverState() error {
 			return fmt.Errorf("%w: there is a checkpoint of entry %d, the log ends at %d", ErrCorrupt, index, last)
 		}
 		if index > last || index+1 < first {
-			continue // it belongs to a lost tail, or is a leftover that could not be removed
+			continue // the checkpoint covers lost entries, or is a leftover that could not be removed
 		}
 		p.checkpoints.durable[index] = true
 		if base != nil {
@@ -371,7 +372,7 @@ func (p *Partition) recoverState() error {
 	return p.dropCompactedAborts()
 }
 
-// removeLeftovers removes partly written checkpoints, and those older than the one below the first entry.
+// removeLeftovers removes partly written checkpoints, and checkpoints of an index lower than first-1.
 func (p *Partition) removeLeftovers(files []fs.DirEntry, first uint64) {
 	for _, left := range []struct {
 		suffix string
@@ -434,7 +435,7 @@ func (p *Partition) replay(to uint64) error {
 	if err := errors.Join(err, fail); err != nil {
 		return fmt.Errorf("replay: %w", err)
 	}
-	// The entry at index to may be a no-op, or lie inside a gap.
+	// The last replayed index may be a no-op entry, or lie inside a gap.
 	p.applied.Store(max(p.applied.Load(), to))
 	p.raiseHighWatermark(p.state.next)
 	return nil

@@ -50,8 +50,8 @@ var (
 	ErrDiskFull           = errors.New("partition: disk is full")  // KAFKA_STORAGE_ERROR, before Raft sees the batch
 	ErrCorrupt            = errors.New("partition: replica is damaged and does not serve")
 	ErrClosed             = errors.New("partition: closed")
-	// ErrLost means that the replica has a log without votes, or votes without a log. It must rejoin under a new ID
-	// (safety rule 1).
+	// ErrLost means that the replica has a log but no saved Raft votes, or saved votes but no log. It must rejoin under
+	// a new ID (safety rule 1).
 	ErrLost = errors.New("partition: replica is lost")
 	// ErrChosen means that Recover has made this replica the only voter of its group. It may start only after current
 	// metadata has confirmed that choice.
@@ -82,8 +82,8 @@ type Options struct {
 	// VotesLost means that the vote store was lost and recreated after this replica was placed here. The replica may
 	// then have voted although the store has no record of it (safety rule 1).
 	VotesLost bool
-	// OldMetadata means that the metadata that places the replica here may predate this run of the broker. See
-	// ErrChosen.
+	// OldMetadata means that the metadata that assigns the replica to this broker may be from before the broker
+	// started. See ErrChosen.
 	OldMetadata bool
 	// NewTransport registers the replica with the broker's transport. p is ready to be used as a transport.Group.
 	NewTransport func(p *Partition) (raft.Transport, error)
@@ -105,7 +105,8 @@ type Options struct {
 	// OnLeader is called, in order, when this replica becomes the serving leader (after its barrier is applied) and
 	// when it stops being one. It must not block.
 	OnLeader func(p *Partition, leading bool, epoch int32)
-	// OnSettled is called repeatedly while Retain could delete settled records immediately. It must not block.
+	// OnSettled is called repeatedly while Retain could immediately delete records that the Ledger no longer needs. It
+	// must not block.
 	OnSettled func()
 	// ReplicaLag returns how long ago a follower last acknowledged the end of the leader's log, and its match index.
 	ReplicaLag func(r Replica) (lag time.Duration, matchIndex uint64, ok bool)
@@ -120,8 +121,8 @@ type Options struct {
 
 	// The following fields are optional. The zero value selects the default.
 	ReplicaLagMax    time.Duration        // replica.lag.time.max.ms; 30 s
-	MaxInflightBytes int64                // limit of uncommitted bytes, which one batch may always exceed; 64 MiB
-	MaxProducers     int                  // beyond it the least recently used producers expire; 10,000
+	MaxInflightBytes int64                // limits uncommitted bytes, but one batch is always allowed; 64 MiB
+	MaxProducers     int                  // above this number, the least recently used expire; 10,000
 	ProducerExpiry   func() time.Duration // producer.id.expiration.ms, which may change; 24 h
 	BootID           string               // overrides the system's boot ID, for crash tests
 }
@@ -153,11 +154,11 @@ type Ledger interface {
 	// Start returns the lowest offset whose record is still needed. It must depend only on the applied entries, and be
 	// safe for concurrent use.
 	Start() int64
-	// Recovered returns the command to log after the end of the log was lost, possibly with acknowledged commands
-	// (safety rule 13, rule Q12). It must always return the same bytes.
+	// Recovered returns the command that is logged when a recovery has lost the end of the log, which may have
+	// contained acknowledged commands (safety rule 13, rule Q12). It must always return the same bytes.
 	Recovered() []byte
-	// Purge returns the command that settles the records below an offset, except unacknowledged ones. It returns nil if
-	// there is no such command.
+	// Purge returns the command that discards the records below an offset, except those that are delivered and not yet
+	// acknowledged. It returns nil if there is no such command.
 	Purge(below int64) []byte
 }
 
@@ -173,7 +174,7 @@ type Partition struct {
 
 	// Published values, which any goroutine may read without a lock.
 	group         atomic.Pointer[group]
-	quorum        atomic.Int32 // the majority of the latest applied configuration
+	quorum        atomic.Int32 // the size of a majority in the latest applied configuration
 	hw            atomic.Int64 // the high watermark; never decreases
 	stable        atomic.Int64 // the last stable offset
 	logStart      atomic.Int64 // set by replicated commands; the files may begin lower
@@ -199,7 +200,7 @@ type Partition struct {
 	restart     *restartRequest
 	changed     chan struct{} // see Changed
 
-	// Each of these has its own lock or owner.
+	// Each of the following fields has its own lock or owning goroutine.
 	store  storeState
 	loop   loopState
 	wakeup wakeupSignal
@@ -209,8 +210,8 @@ type Partition struct {
 	inSync inSyncCache
 }
 
-// appliedState is the result of applying the log. Only the FSM changes it, except that the leader also tracks its
-// in-flight proposals in producers. It is guarded by Partition.mu.
+// appliedState is the result of applying the log. Only the FSM changes it, except that the leader also adds its
+// in-flight proposals to the producers map. It is guarded by Partition.mu.
 type appliedState struct {
 	next      int64 // the offset after the last applied record
 	confIndex uint64
@@ -223,7 +224,7 @@ type appliedState struct {
 
 // checkpointSet tracks the replica's checkpoints. It is guarded by Partition.mu.
 type checkpointSet struct {
-	rolls   []uint64        // first indexes of the new segments whose preceding checkpoint is still to be captured
+	rolls   []uint64        // first indexes of the new segments that still need a checkpoint before them
 	durable map[uint64]bool // indexes of the checkpoints on disk
 	unsaved *unsavedCheckpoint
 }
@@ -236,19 +237,19 @@ func (c *checkpointSet) newest() (index uint64) {
 	return index
 }
 
-// leaderState is the state of the current leadership and its proposals. It is guarded by Partition.mu.
+// leaderState is the leader's state for its current term, including its proposals. It is guarded by Partition.mu.
 type leaderState struct {
-	term      uint64 // the term in which this replica leads; 0: it does not
+	term      uint64 // the term in which this replica leads, or 0 if it does not lead
 	since     int64  // when it became the leader, in Unix ms
-	ready     bool   // a fence of this term has been applied
+	ready     bool   // a barrier entry (kindFence) of this term has been applied
 	paused    bool   // a leadership transfer is in progress
-	refence   bool   // the transfer has failed, and appends resume after the next fence
+	refence   bool   // a transfer has failed; appends resume after the next barrier entry
 	fenceSent time.Time
 
 	epoch         uint64 // the ticket epoch; never reused in this process
 	nextTicket    uint64
 	storedTickets uint64
-	broken        bool // the ticket epoch accepts no more proposals; a new one begins when it has drained
+	broken        bool // a proposal was rejected; no more are accepted until inflight is empty
 
 	inflight      []*proposal
 	inflightBytes int64
@@ -256,7 +257,7 @@ type leaderState struct {
 	capacity      chan struct{} // closed when a blocked proposal should retry; nil if none is waiting
 
 	markers       uint64 // counts submitted transaction markers; never reset in this process
-	droppedMarker uint64 // the highest producer.marked among the dropped producers
+	droppedMarker uint64 // the highest value of producer.marked among the removed producers
 }
 
 // storeState belongs to the writer of the log, which is normally Raft's StoreLogs.
@@ -268,20 +269,20 @@ type storeState struct {
 
 	storing     stopwatch.Watch           // times the running StoreLogs
 	lastFailure atomic.Pointer[time.Time] // when an append to the log last failed
-	// stalledEntry is the last entry of a write that stalled. Another replica may lead until this entry, or one of a
-	// later term, is applied.
+	// stalledEntry is the last entry of a write that stalled. Another replica may have been elected during the stall.
+	// This replica cannot rule that out until it applies this entry or an entry of a later term.
 	stalledEntry atomic.Pointer[raft.Log]
 }
 
 // loopState belongs to the loop's goroutine. Open uses it before the loop starts, and Close after it has ended.
 type loopState struct {
-	announced      bool // the last call of OnLeader reported a leadership
+	announced      bool // the last call of OnLeader had leading set to true
 	announcedEpoch int32
 	fsynced        bool // the existing entries are known to satisfy flush.policy=fsync
 
 	mark        *hwFile
 	markDue     time.Time
-	markSyncing bool // the mark must be synced at markSyncDue
+	markSyncing bool // the high watermark file must be synced at markSyncDue
 	markSyncDue time.Time
 
 	expiryDue   time.Time // the next check for idle producers

@@ -20,20 +20,20 @@ type seqBatch struct {
 	appendTime  int64 // -1 unless the topic stamps LogAppendTime
 }
 
-// producer is the state of one producer ID. The fields up to batches follow from the log and are the same on every
-// replica. The others are used only on the leader.
+// producer is the state of one producer ID. The first group of fields is derived from the log and is the same on every
+// replica. The fields inflight, used and marked are used only on the leader.
 type producer struct {
 	known       bool // a batch or a marker was applied
 	epoch       int16
 	coordinator int32 // epoch of the coordinator that wrote the last marker; -1: none yet
 	lastTime    int64 // max timestamp of the last batch or marker, in ms
 	txnFirst    int64 // first offset of its open transaction; -1: none is open
-	n           uint8 // number of batches remembered from this epoch, oldest first
+	n           uint8 // number of valid elements in batches, which is ordered oldest first
 	batches     [rememberedBatches]seqBatch
 
 	inflight []*proposal // submitted and not yet applied, in order
 	used     int64       // time of its last append under this leader, in ms; 0: none
-	marked   uint64      // leaderState.markers after its last marker was submitted
+	marked   uint64      // the value of leaderState.markers after its last marker was submitted
 }
 
 func newProducer() *producer { return &producer{coordinator: -1, lastTime: -1, txnFirst: -1} }
@@ -122,8 +122,8 @@ func (p *producer) state() producerState {
 	return s
 }
 
-// checkResult is the outcome of checking a batch or marker. The zero value means that it may be appended. dup and
-// applied point to the original of a duplicate, in flight or in the log.
+// checkResult is the outcome of checking a batch or marker. The zero value means that it may be appended. For a
+// duplicate, the field dup points to the original if that is in flight, and the field applied if it is in the log.
 type checkResult struct {
 	dup     *proposal
 	applied *seqBatch
@@ -131,11 +131,11 @@ type checkResult struct {
 	err     error
 }
 
-// check checks batch o against the producer's state. p may be nil. verified means that the transaction coordinator has
-// confirmed the transaction that o begins (KIP-890).
+// check checks the batch in o against the producer's state. p may be nil. The argument verified is true if the
+// transaction coordinator has confirmed the transaction that the batch begins (KIP-890).
 //
-// An unknown producer must begin at sequence 0, or with a batch that its client has resent (see Sender). Kafka accepts
-// any first sequence number, even if an earlier batch was rejected.
+// An unknown producer must begin at sequence 0, or with a batch that its client has resent (see Sender). Kafka, in
+// contrast, accepts any first sequence number, even if an earlier batch was rejected.
 func (p *producer) check(o *proposal, verified bool) checkResult {
 	s := p.state()
 	epoch, first, last := o.producerEpoch, o.seq.first, o.seq.last
@@ -171,7 +171,7 @@ func (p *producer) check(o *proposal, verified bool) checkResult {
 		return checkResult{err: ErrUnknownProducer}
 	case s.end < 0 || seqBefore(s.end, last):
 		return checkResult{err: ErrOutOfOrderSequence}
-	// The batch precedes the producer's first one here, so it is not in the log.
+	// The batch precedes the first batch that this partition has from the producer, so it is not a duplicate.
 	case s.n < rememberedBatches && seqBefore(first, s.begin):
 		return checkResult{err: ErrOutOfOrderSequence}
 	default: // the whole batch is at or before the last sequence number
@@ -196,8 +196,8 @@ func (p *producer) duplicate(epoch int16, first, last int32) checkResult {
 	return checkResult{}
 }
 
-// checkMarker checks a marker against the producer's state. p may be nil: a coordinator's marker is appended even then,
-// to fence late batches from older epochs.
+// checkMarker checks a transaction marker against the producer's state. p is nil for an unknown producer. A
+// coordinator's marker is appended even for an unknown producer, to fence late batches from older epochs.
 func (p *producer) checkMarker(m *Marker) checkResult {
 	s := p.state()
 	same := s.known && m.ProducerEpoch == s.epoch

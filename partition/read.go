@@ -45,9 +45,9 @@ func (r *ReadResult) Release() {
 // verifyLimit limits the wait for a majority to confirm the leadership during a read.
 const verifyLimit = 5 * time.Second
 
-// Read returns committed batches on the serving leader. It involves Raft only to confirm the leadership before
-// reporting a divergence, or an offset above the high watermark as out of range (safety rule 16). The offsets in the
-// result are also set with ErrOffsetOutOfRange.
+// Read returns committed batches on the serving leader. It asks a majority to confirm that this replica still leads
+// only in two cases: before it reports a divergence, and when the offset is above the high watermark (safety rule 16).
+// The offsets in the result are valid even if the error is ErrOffsetOutOfRange.
 func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	epoch, err := p.serving()
 	if err != nil {
@@ -143,10 +143,12 @@ func (p *Partition) readRanges(r ReadRequest, res ReadResult, limit int64) (Read
 	return res, nil
 }
 
-// ReadBatch reads the whole batch that contains offset, or the next one if compaction has removed it. It works on any
-// replica, and uses buf if that is large enough. All records below end must be committed; end may exceed the high
-// watermark, because a ledger sees a batch before that moves. It fails with ErrOffsetOutOfRange if offset is below the
-// log start, or if there is no batch between it and end.
+// ReadBatch reads the whole batch that contains offset, or the next batch if compaction has removed the offset. It
+// works on any replica, and uses buf if buf is large enough.
+//
+// All records below the offset end must be committed. That offset may exceed the high watermark, because a Ledger sees
+// a batch before the high watermark advances. ReadBatch fails with ErrOffsetOutOfRange if offset is below the log
+// start, or if there is no batch in [offset, end).
 func (p *Partition) ReadBatch(offset, end int64, buf []byte) (record.Batch, error) {
 	switch {
 	case p.isClosing():
@@ -224,8 +226,9 @@ func (p *Partition) Leading() (epoch int32, ok bool) {
 	return e, e >= 0 && p.failed() == nil && !p.deposed()
 }
 
-// deposed reports whether a disk stall may have let the others elect a new leader. Raft does not notice that, because
-// it is blocked on the disk. The replica counts as deposed until it commits an entry again.
+// deposed reports whether the other replicas may have elected a new leader while this replica's disk was stalled. Raft
+// does not notice such an election, because it is blocked on the disk. The replica counts as deposed until it commits
+// an entry again.
 func (p *Partition) deposed() bool {
 	return (p.Stalled() || p.store.stalledEntry.Load() != nil) && p.quorum.Load() > 1
 }

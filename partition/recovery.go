@@ -49,8 +49,8 @@ func (p *Partition) LogPosition() LogPosition {
 	return s
 }
 
-// checkClean determines whether the log may have lost its end. It records that durably before anything else is written,
-// because a write would make the log look clean.
+// checkClean determines whether the log may have lost its last entries in a crash. It saves the result in the identity
+// file before anything else is written, because a write to the log would erase the evidence of the crash.
 func (p *Partition) checkClean(voted bool) error {
 	rec, was := p.log.Recovery(), p.identity
 	if voted && !rec.Clean && (was.suspect || rec.Unsynced && !rec.SameBoot) {
@@ -99,10 +99,11 @@ var ErrLogChanged = errors.New("partition: the replica's log has changed since i
 
 // Recover makes the replica in o.Dir the only voter of its group, after a recovery has chosen its log (safety rule 13).
 // It appends a configuration with at least the given term, which must exceed every term that the group has used, and
-// updates the votes. wantTerm and wantIndex are where the log ended when it was chosen. The replica must not be open.
+// saves that term in the vote store. wantTerm and wantIndex identify the log's last entry at the time of the choice.
+// The replica must not be open.
 //
-// On return the change is durable and the replica is clean, but Open still requires current metadata (see ErrChosen).
-// Recover is idempotent, so it can be called again after a crash.
+// On return the change is durable and Open no longer returns *Unclean, but Open still requires current metadata (see
+// ErrChosen). Recover is idempotent, so it can be called again after a crash.
 func Recover(o Options, term, wantTerm, wantIndex uint64) error {
 	p := newPartition(o)
 	err := p.recoverAlone(term, wantTerm, wantIndex)
@@ -145,7 +146,8 @@ func (p *Partition) recoverAlone(term, wantTerm, wantIndex uint64) error {
 		return fmt.Errorf("%w: its log ends at entry %d of term %d", ErrLogChanged, last, lastTerm)
 	}
 	if !done {
-		// The following writes must not make the log look clean before the recovery is complete.
+		// Keep the replica marked as unclean until the recovery is complete, in case a crash interrupts the following
+		// writes.
 		p.identity.unclean = true
 		if err := writeIdentity(p.o.FS, p.o.Dir, p.identity); err != nil {
 			return err
@@ -186,8 +188,9 @@ func (p *Partition) recoverAlone(term, wantTerm, wantIndex uint64) error {
 	return errors.Join(p.log.Close(), writeIdentity(p.o.FS, p.o.Dir, p.identity))
 }
 
-// recoveryCommand returns the command that tells the ledger of a recovery, or nil without a ledger. told reports
-// whether it is already the last entry. Recover appends it directly, so it precedes everything that a new leader logs.
+// recoveryCommand returns the command that notifies the Ledger of a recovery, or nil if there is no Ledger. The result
+// told is true if the command is already the last entry. Recover appends the command directly to the log, so that it
+// precedes everything that a new leader logs.
 func (p *Partition) recoveryCommand(last uint64) (command []byte, told bool, err error) {
 	if p.ledger == nil {
 		return nil, false, nil
@@ -200,9 +203,9 @@ func (p *Partition) recoveryCommand(last uint64) (command []byte, told bool, err
 	return command, e.Type == segment.Command && bytes.Equal(e.Payload, command), err
 }
 
-// checkChosen lets a replica that Recover has made the only voter start only with current metadata. Otherwise it would
-// lead and accept appends at once, and its log would no longer be the chosen one. The recovery would never finish, and
-// the other replicas would stay offline.
+// checkChosen returns ErrChosen if Recover has made this replica the only voter and the metadata may be outdated. If
+// the replica started, it would lead and accept appends at once, so its log would differ from the log that the recovery
+// chose. The recovery would never finish, and the other replicas would stay offline.
 func (p *Partition) checkChosen() error {
 	if !p.identity.chosen {
 		return nil
@@ -214,8 +217,8 @@ func (p *Partition) checkChosen() error {
 	return writeIdentity(p.o.FS, p.o.Dir, p.identity)
 }
 
-// forgetBeyond removes the high watermark and the checkpoints that refer to entries after last. Those entries are lost,
-// and new ones will reuse their indexes.
+// forgetBeyond removes the high watermark and the checkpoints if they refer to entries after the given index. Those
+// entries are lost, and new entries will reuse their indexes.
 func (p *Partition) forgetBeyond(last uint64) error {
 	kept := p.loop.mark.last
 	if term, ok := p.log.Term(kept.index); kept.index > 0 && (!ok || term != kept.term) {

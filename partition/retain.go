@@ -53,12 +53,12 @@ const retainStep = 32
 
 // Retain applies retention by time and size. It is called periodically on every replica. The leader moves the log start
 // past closed segments that are fully committed (safety rule 19). Each replica closes its active segment when all of
-// its records have expired, or with retention.bytes=0, because an idle partition would otherwise keep them forever.
-// more means that another call may delete further segments.
+// its records have expired, or with retention.bytes=0, because an idle partition would otherwise keep them forever. The
+// result more is true if another call may delete further segments.
 //
-// With a ledger, only settled records are deleted, and only they count toward retention.bytes (rule Q13). With
-// retention.ms=0 they are deleted regardless of the clock, but not before all in-sync replicas have them: a follower
-// that lacked them would need a snapshot.
+// With a Ledger, only settled records (those that it no longer needs) are deleted, and only they count toward
+// retention.bytes (rule Q13). With retention.ms=0 they are deleted regardless of the clock, but not before all in-sync
+// replicas have them: a follower that lacked them would need a snapshot.
 func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 	c := p.o.Config()
 	if p.failed() != nil || p.isClosing() {
@@ -88,7 +88,8 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 			return false, err
 		}
 	}
-	// A closed segment can be deleted only after its checkpoint, and the partition may be idle.
+	// A closed segment cannot be deleted until its checkpoint is written, which an idle partition does not do by
+	// itself.
 	p.captureIdle()
 	if _, ok := p.Leading(); !ok {
 		return false, nil
@@ -114,7 +115,8 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 		if more = steps == retainStep; more {
 			break
 		}
-		// Any number of segments may be waiting for the checkpoint of a large ledger, so they do not count.
+		// With a large ledger, many segments below the log start may be waiting for a checkpoint. They do not count
+		// toward retainStep.
 		if !waits || p.ledger == nil {
 			steps++
 		}
@@ -125,7 +127,7 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 		}
 	}
 	if p.deletesSettled() {
-		more = false // OnSettled requests the next step as soon as this one is applied
+		more = false // OnSettled triggers the next call as soon as the new log start is applied
 	}
 	if to <= from {
 		return more, nil
@@ -135,7 +137,7 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 	if _, err = p.propose(ctx, encodeLogStart(to)); errors.Is(err, ErrNotLeader) || errors.Is(err, ErrClosed) {
 		return false, nil
 	}
-	if err == nil && !p.deletesSettled() { // a queue does this every second, so it is not logged
+	if err == nil && !p.deletesSettled() { // a queue deletes segments every second, too often to log
 		gone.log(p, from, to)
 	}
 	return more, err
@@ -149,7 +151,7 @@ func (p *Partition) ledgerStart() int64 {
 	return p.ledger.Start()
 }
 
-// deletesSettled reports whether settled records are deleted immediately.
+// deletesSettled reports whether records are deleted as soon as the Ledger no longer needs them.
 func (p *Partition) deletesSettled() bool {
 	c := p.o.Config()
 	return p.ledger != nil && c.CleanupDelete && c.RetentionTime == 0
@@ -162,8 +164,8 @@ func (p *Partition) requestRetention() {
 	}
 }
 
-// closeExpired closes the active segment if it has records, all of which are older than oldest (ms) and not needed by a
-// ledger.
+// closeExpired closes the active segment if it is not empty, all of its records are older than the given time (Unix
+// ms), and no Ledger needs them.
 func (p *Partition) closeExpired(oldest int64) error {
 	segments := p.log.Segments()
 	if len(segments) == 0 {

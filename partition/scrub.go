@@ -30,8 +30,9 @@ func (p *Partition) Scrub(pace func(bytes int) error) error {
 	return writeIdentity(p.o.FS, p.o.Dir, id)
 }
 
-// scrubCheckpoints removes corrupt checkpoints. A restart then replays from an earlier one, and retention stops at
-// another segment. Only the checkpoint below the first entry has no substitute: see LacksFirstCheckpoint.
+// scrubCheckpoints removes corrupt checkpoints. A restart then replays from an earlier checkpoint, and retention
+// deletes up to a different segment. Only the checkpoint below the log's first entry has no substitute: see
+// LacksFirstCheckpoint.
 func (p *Partition) scrubCheckpoints(pace func(bytes int) error) error {
 	p.mu.Lock()
 	indexes := slices.Sorted(maps.Keys(p.checkpoints.durable))

@@ -11,10 +11,10 @@ import (
 // Sender is the state of one client connection. It remembers the batches that were rejected because the partition does
 // not know their producer, so that the producer can continue at its current sequence number.
 //
-// Such a batch may follow an earlier one that this or another broker has rejected, and that the client will resend. If
-// it were stored now, the earlier batch would be reordered or mistaken for a duplicate. After a retriable error, a
-// client resends its batches in order from the first unacknowledged one. So a batch that arrives a second time, with no
-// earlier batch in between, is that first one (safety rule 15).
+// The client may have sent an earlier batch that this or another broker has rejected, and that the client will resend.
+// If the later batch were stored now, the earlier batch would be reordered or mistaken for a duplicate. After a
+// retriable error, a client resends its unacknowledged batches in order. So if a batch arrives a second time, with no
+// earlier batch in between, it is the oldest unacknowledged batch and can be stored (safety rule 15).
 //
 // The zero value is ready to use. A Sender belongs to the goroutine that reads the connection.
 type Sender struct {
@@ -29,8 +29,8 @@ type producerKey struct {
 	epoch     int16
 }
 
-// maxRefused limits the producer keys that a Sender remembers. Beyond it a random key is evicted, by Go's map order, so
-// a client with more keys still makes progress in each round. If all keys or the oldest were evicted, a client that
+// maxRefused limits the producer keys that a Sender remembers. At the limit a random key is evicted, using Go's map
+// order, so a client with more keys still makes progress. If the oldest key or all keys were evicted, a client that
 // writes round-robin would always find its next key evicted.
 const maxRefused = 1000
 

@@ -30,8 +30,9 @@ func (p *Partition) Shares() Shares { return p.o.Shares }
 // Applied returns the index of the last applied entry.
 func (p *Partition) Applied() uint64 { return p.applied.Load() }
 
-// ProposeShares is ProposeIn for a frame of the share groups. Compaction may remove the share frames up to index
-// obsolete, because the caller has logged the whole state since. 0 allows no removal.
+// ProposeShares is ProposeIn for a share group command. The argument obsolete is an index after which the caller has
+// logged the whole share group state again. Compaction may remove the share group commands up to that index. 0 allows
+// no removal.
 func (p *Partition) ProposeShares(epoch int32, frame []byte, obsolete uint64, timeout time.Duration) *Pending {
 	return p.proposeIn(epoch, binary.AppendUvarint([]byte{cmdShares}, obsolete), frame, timeout)
 }
@@ -76,8 +77,8 @@ func (p *Partition) enableShares() error {
 	return nil
 }
 
-// noteShares is called with each command in the segments that are being compacted. Only such a command may make others
-// obsolete, because it cannot be lost with the end of the log (rule S5).
+// noteShares is called with each command in the segments that are being compacted. Only these commands may make earlier
+// commands obsolete, because a crash that loses the end of the log cannot lose them (rule S5).
 func (f *compactionPass) noteShares(command []byte) {
 	if isShares(command) {
 		upTo, _ := splitShares(command)
@@ -85,7 +86,7 @@ func (f *compactionPass) noteShares(command []byte) {
 	}
 }
 
-// obsolete reports whether compaction removes a command.
+// obsolete reports whether e is a share group command that compaction may remove.
 func (f *compactionPass) obsolete(e segment.Entry) bool {
 	return e.Index <= f.sharesUpTo && isShares(e.Payload)
 }

@@ -53,9 +53,9 @@ func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	return []*raft.SnapshotMeta{c.meta(strconv.FormatUint(c.index, 10), int64(len(body)))}, nil
 }
 
-// firstCheckpointLost handles a leader that cannot send a snapshot because its first checkpoint is lost. If the other
-// in-sync replicas are a majority, it stops so that it is rebuilt. Otherwise it tries to transfer the leadership, at
-// most once a minute.
+// firstCheckpointLost handles a leader that cannot send a snapshot because the checkpoint below its first entry is
+// lost. If the other in-sync replicas are a majority, this replica stops so that it is rebuilt. Otherwise it tries to
+// transfer the leadership, at most once a minute.
 func (p *Partition) firstCheckpointLost(err error) {
 	err = errors.Join(errFirstCheckpoint, err)
 	voters := p.lastVoters()

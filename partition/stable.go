@@ -30,7 +30,7 @@ type abortedTxn struct {
 type txnState struct {
 	open    []openTxn    // sorted by first offset
 	aborted []abortedTxn // sorted by the offset of the marker
-	floor   int64        // aborted is complete for markers at or above this offset
+	floor   int64        // the list aborted is complete for markers at or above this offset
 }
 
 // stableAt returns the last stable offset for the given high watermark and log start.
@@ -45,7 +45,8 @@ func (s *txnState) begin(producerID, first int64) {
 	s.open = append(s.open, openTxn{first, producerID})
 }
 
-// end ends the transaction that began at offset first with the marker at offset marker.
+// end closes a producer's transaction. The arguments first and marker are the offsets of its first record and its
+// marker.
 func (s *txnState) end(producerID, first, marker int64, abort bool) {
 	if i, ok := slices.BinarySearchFunc(s.open, first, func(t openTxn, at int64) int { return cmp.Compare(t.first, at) }); ok {
 		s.open = slices.Delete(s.open, i, i+1)
@@ -76,8 +77,8 @@ func (s *txnState) prune(start int64) {
 	s.aborted = append(s.aborted[:0], s.aborted[n:]...)
 }
 
-// overlapping returns the aborted transactions that may have records in [from, to), in the order of their markers. from
-// must be at least floor.
+// overlapping returns the aborted transactions that may have records in [from, to), in the order of their markers. It
+// requires from >= s.floor.
 func (s *txnState) overlapping(from, to int64) []AbortedTxn {
 	var out []AbortedTxn
 	i := sort.Search(len(s.aborted), func(i int) bool { return s.aborted[i].last >= from })
@@ -148,11 +149,11 @@ type AbortedTxn struct {
 func (p *Partition) LastStableOffset() int64 { return p.stable.Load() }
 
 // AbortedTxns returns the aborted transactions that overlap the offsets [from, to) below the high watermark, in the
-// order of their markers. FirstOffset may be below from, except for transactions that are too old for the index. It
-// fails with ErrOffsetOutOfRange if from is below the log start.
+// order of their markers. FirstOffset may lie before the range, unless the transaction is too old for the index and is
+// found by a scan. It fails with ErrOffsetOutOfRange if the range begins below the log start.
 func (p *Partition) AbortedTxns(from, to int64) ([]AbortedTxn, error) {
 	p.mu.Lock()
-	if from < p.logStart.Load() { // pruned, or about to be
+	if from < p.logStart.Load() { // the index does not keep transactions below the log start
 		p.mu.Unlock()
 		return nil, ErrOffsetOutOfRange
 	}

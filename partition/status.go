@@ -83,7 +83,7 @@ func (p *Partition) Summary() Summary {
 	b := Summary{Size: p.log.Size()}
 	_, b.Leading = p.Leading()
 	if b.Leading {
-		committed := p.Committed() // read first, because it only grows
+		committed := p.Committed() // read before LastIndex; the commit index only grows
 		b.Uncommitted = max(p.log.LastIndex(), committed) - committed
 	}
 	return b
@@ -92,7 +92,7 @@ func (p *Partition) Summary() Summary {
 // ReplicaBacklog is the amount of the leader's log that another replica does not have.
 type ReplicaBacklog struct {
 	Replica Replica
-	Bytes   int64 // measured in the leader's files; their whole size if the replica has not answered
+	Bytes   int64 // measured in the leader's files; the whole log if the replica has not answered
 }
 
 // ReplicaBacklogs returns, on the serving leader, how many bytes remain to be sent to each other replica. The figure
@@ -153,7 +153,7 @@ func split(c raft.Configuration) (voters, learners []Replica) {
 	return voters, learners
 }
 
-// InSync returns, on the leader, itself and the voters whose lag is within replica.lag.time.max.ms.
+// InSync returns the leader and the voters whose lag is within replica.lag.time.max.ms. Call it only on the leader.
 func (p *Partition) InSync() []Replica {
 	voters, _ := p.members()
 	return p.inSyncVoters(voters)

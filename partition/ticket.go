@@ -18,8 +18,8 @@ const (
 	kindBatch kind = iota + 1
 	kindCommand
 	kindVoid
-	// kindFence is an empty entry with a ticket. Once it is stored, all earlier proposals are stored or rejected. Once
-	// it is applied, all earlier entries are applied.
+	// kindFence is a fence: an empty entry with a ticket, which acts as a barrier. Once it is stored, all earlier
+	// proposals are stored or rejected. Once it is applied, all earlier entries are applied.
 	kindFence
 	// kindGap is an entry that the leader's compaction has removed. Its data is the frame of the gap that contains it.
 	kindGap
@@ -34,8 +34,9 @@ var (
 
 const ticketSize = 25
 
-// ticket orders the leader's proposals (safety rule 15). The log accepts exactly n = 0, 1, 2, ... of a ticket epoch,
-// and only in the term in which the tickets were issued. A fence has the same n as the next proposal.
+// ticket numbers the leader's proposals, so that they are stored in order and without holes (safety rule 15). Within a
+// ticket epoch, the log accepts only the sequence n = 0, 1, 2, ..., and only in the term in which the tickets were
+// issued. An entry of kindFence uses up no number: it has the same n as the next proposal.
 type ticket struct {
 	kind           kind
 	term, epoch, n uint64
@@ -70,7 +71,8 @@ type ticketGate struct {
 	void        bool // a ticket was skipped or rejected, so the rest of this epoch is rejected
 }
 
-// admit reports whether the entry with ticket t may be stored in term logTerm. Otherwise it becomes a void frame.
+// admit reports whether the entry with ticket t may be stored in term logTerm. The caller stores an empty placeholder
+// for an entry that is not admitted.
 func (g *ticketGate) admit(t ticket, logTerm uint64) bool {
 	if t.term != logTerm || t.epoch < g.epoch || (t.epoch == g.epoch && g.void) {
 		return false

@@ -40,7 +40,7 @@ func (p *Partition) TransferLeadership(ctx context.Context, r Replica) error {
 	if err == nil {
 		err = errors.New("partition: leadership did not move")
 	}
-	// Raft may reject entries for a moment longer, so appends resume only after a fence is applied.
+	// Raft may reject entries for a moment longer, so appends resume only after an empty barrier entry is applied.
 	if len(p.leader.inflight) == 0 {
 		p.newEpoch()
 	}
@@ -137,9 +137,9 @@ func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error 
 // catchUpLimit limits the wait for the target to catch up.
 const catchUpLimit = 5 * time.Second
 
-// awaitCaughtUp waits until the target has the whole log. Raft would wait for that without a time limit: with a target
-// whose disk hangs, it would reject appends in this and every later term that it leads. gone means that this replica no
-// longer leads in term.
+// awaitCaughtUp waits until the target has the whole log. Raft itself would wait without a time limit. If the target's
+// disk hung, Raft would then reject appends in this term and in every later term in which this replica leads. The
+// result gone is true if this replica no longer leads in the given term.
 func (p *Partition) awaitCaughtUp(ctx context.Context, target Replica, term uint64) (gone bool, err error) {
 	if p.o.ReplicaLag == nil {
 		return false, nil

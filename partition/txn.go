@@ -21,9 +21,9 @@ type Marker struct {
 	ProducerEpoch    int16
 	Commit           bool
 	CoordinatorEpoch int32
-	// TransactionVersion comes from WriteTxnMarkers v2. From version 2 on, a marker's epoch is above that of its
-	// transaction's batches, so a marker with an equal epoch is late and must not end the next transaction. With 0 and
-	// 1, the epochs are equal.
+	// TransactionVersion comes from WriteTxnMarkers v2. From transaction version 2 on, a marker has a higher producer
+	// epoch than the batches of its transaction. A marker with the same epoch is therefore late, and must not end the
+	// next transaction. In versions 0 and 1, the marker and the batches have the same epoch.
 	TransactionVersion int8
 	// Client means that an administrator sends the marker to end a hanging transaction. Such a marker cannot raise the
 	// producer or coordinator epoch: an epoch above the real one would fence the coordinator or the producer
@@ -35,9 +35,9 @@ type Marker struct {
 // completes when a majority has committed the marker and this replica has applied it. A transaction must always be able
 // to end, so neither min.insync.replicas nor a full disk rejects a marker.
 //
-// Unlike in Kafka, a redundant marker is not appended again. If the producer has no open transaction and the epochs are
-// the known ones, the result has BaseOffset -1, or is that of the first marker if it is still in flight. A
-// coordinator's marker for an unknown producer is appended, to fence older epochs.
+// A marker is redundant if the producer has no open transaction and the marker changes no epoch. Unlike in Kafka, a
+// redundant marker is not appended. Its result has BaseOffset -1, or is the result of the original marker if that is
+// still in flight. A coordinator's marker for an unknown producer is appended, to fence older epochs.
 //
 // Nothing is submitted after ctx has ended. The sender may have retried by then, and before transaction version 2 a
 // late marker would end the producer's next transaction.
@@ -82,9 +82,9 @@ func (p *Partition) BeginTxnVerification(producerID int64, epoch int16) TxnGuard
 	return TxnGuard{producerID: producerID, epoch: epoch, term: p.leader.term, marks: p.leader.markers}
 }
 
-// Voided reports whether a marker has invalidated g within the same leadership. The caller can then verify again with a
-// new guard. This is common with KIP-890, where a producer begins its next transaction while the previous marker is in
-// flight.
+// Voided reports whether a transaction marker has invalidated g while the leader's term stayed the same. The caller can
+// then verify again with a new guard. This is common with KIP-890, where a producer begins its next transaction while
+// the previous marker is in flight.
 func (p *Partition) Voided(g TxnGuard) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -98,7 +98,7 @@ func (p *Partition) guarded(g TxnGuard, st *producer, o *proposal) bool {
 		g.marks >= p.leader.droppedMarker && (st == nil || g.marks >= st.marked)
 }
 
-// voidGuards invalidates the producer's existing guards because of a marker. mu must be held.
+// voidGuards invalidates the producer's existing TxnGuards when a transaction marker is submitted. mu must be held.
 func (p *Partition) voidGuards(st *producer) {
 	p.leader.markers++
 	st.marked = p.leader.markers
@@ -122,8 +122,9 @@ func (p *Partition) AppendTxnIn(epoch int32, b record.Batch, guard TxnGuard, tim
 	return p.appendBatch(&proposal{data: b, acks: -1, inEpoch: epoch, guard: guard}, timeout)
 }
 
-// TxnOngoing reports whether the producer has an open transaction here in that epoch, so that no verification is
-// needed. It includes in-flight batches, which may still be lost, so take a guard before calling it.
+// TxnOngoing reports whether the producer has an open transaction in this partition with the given producer epoch, so
+// that no verification is needed. It counts in-flight batches, which may still be lost, so call BeginTxnVerification
+// first.
 func (p *Partition) TxnOngoing(producerID int64, epoch int16) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -11,8 +11,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// verifier batches calls of VerifyLeader into rounds. Calls that arrive during a round share the next one, because a
-// round that began before a call proves nothing for it.
+// verifier lets concurrent calls of VerifyLeader share one check with the followers, called a round. Calls that arrive
+// during a round wait for the next round, because a check that began before a call does not prove that the replica
+// still leads.
 type verifier struct {
 	mu            sync.Mutex
 	running, next *verifyRound
@@ -23,7 +24,7 @@ type verifyRound struct {
 	err  error
 }
 
-// VerifyLeader confirms the leadership with a majority. Concurrent calls share a round.
+// VerifyLeader asks a majority to confirm that this replica is still the leader. Concurrent calls share one check.
 func (p *Partition) VerifyLeader(ctx context.Context) error {
 	epoch, err := p.serving()
 	if err != nil {
@@ -118,8 +119,8 @@ func (w *ackTracker) accept(id raft.ServerID, term, request uint64) {
 	}
 }
 
-// majority reports whether a majority of the voters, counting self, has accepted a request numbered above since in
-// term.
+// majority reports whether a majority of the voters, counting this replica, has accepted a request in the given term
+// whose number is greater than the argument since.
 func (w *ackTracker) majority(c raft.Configuration, self raft.ServerID, term, since uint64) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -136,8 +137,8 @@ func (w *ackTracker) majority(c raft.Configuration, self raft.ServerID, term, si
 	return n > voters/2
 }
 
-// verifyRounds runs r, and then the rounds that were requested meanwhile. Raft may never answer during its shutdown, so
-// each round also waits for the end of the group, and callers for Close.
+// verifyRounds runs the leadership check r, and then the checks that were requested meanwhile. Raft may never answer
+// during its shutdown, so a check also ends when the group stops, and VerifyLeader also returns on Close.
 func (p *Partition) verifyRounds(r *verifyRound) {
 	v := &p.verify
 	for r != nil {

@@ -11,7 +11,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// restartRequest asks the loop to restart the Raft group. If floor > 0, the loop wipes the log first.
+// restartRequest asks the loop to restart the Raft group. If floor > 0, the loop first empties the log, and the replica
+// does not vote until its log reaches that index again.
 type restartRequest struct {
 	floor uint64
 	term  uint64 // the term of the leader's entry at index floor
@@ -47,8 +48,8 @@ func (p *Partition) requestRestart(r restartRequest) {
 	p.wakeLoop()
 }
 
-// startWipe records the decision to wipe durably, and then wipes the log. After a crash, the next start finishes the
-// wipe.
+// startWipe durably records the decision to empty the log, and then empties it. After a crash, the next start finishes
+// the work.
 func (p *Partition) startWipe(floor uint64) error {
 	b := binary.BigEndian.AppendUint64(nil, floor)
 	b = binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
@@ -62,7 +63,7 @@ func (p *Partition) startWipe(floor uint64) error {
 	return p.finishWipe()
 }
 
-// finishWipe carries out a wipe if the wipe file exists. Raft must not be running.
+// finishWipe deletes all log entries and checkpoints if startWipe has written its file. Raft must not be running.
 func (p *Partition) finishWipe() error {
 	name := filepath.Join(p.o.Dir, wipeName)
 	b, err := vfs.ReadFile(p.o.FS, name, 64)
@@ -137,7 +138,7 @@ func (p *Partition) install(c *checkpoint, body []byte) error {
 	return p.finishInstall()
 }
 
-// finishInstall completes the newest install that is on disk, if there is one.
+// finishInstall completes the installation of the newest checkpoint from the leader, if an install file exists.
 func (p *Partition) finishInstall() error {
 	indexes, err := listCheckpoints(p.o.FS, p.o.Dir, installSuffix)
 	if err != nil || len(indexes) == 0 {

@@ -63,8 +63,8 @@ const GrowStep = 2 << 20
 // ErrSpeaksTLS means that a client sent a TLS handshake instead of a frame.
 var ErrSpeaksTLS = fmt.Errorf("%w: the client speaks TLS to a listener without it", ErrMalformed)
 
-// StartsTLS reports whether the first bytes of a connection begin a TLS handshake. As a frame length they would mean
-// 369 MB.
+// StartsTLS reports whether the first bytes of a connection begin a TLS handshake. Read as a frame length, these bytes
+// would mean 369 MB.
 func StartsTLS(b []byte) bool { return len(b) >= 3 && b[0] == 0x16 && b[1] == 3 && b[2] <= 4 }
 
 // ReadFrameSize reads the length of the next frame and checks it against limit.
@@ -96,8 +96,9 @@ func growth(size int) int {
 	return 4
 }
 
-// ReadFrameInSteps reads a frame of n bytes into a buffer that starts with first bytes, and grows whenever it is full.
-// It calls reserve with the capacity of each buffer before allocating it, and gives up if that fails.
+// ReadFrameInSteps reads a frame of n bytes into a buffer that grows whenever it is full. The argument first is the
+// buffer's initial size. It calls reserve with the capacity of each buffer before allocating the buffer, and gives up
+// if reserve fails.
 func ReadFrameInSteps(r io.Reader, n, first int, reserve func(capacity int) error) (*Frame, error) {
 	var f *Frame
 	for size, got := min(n, first), 0; ; size, got = min(n, growth(size)*size), size {

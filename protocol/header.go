@@ -121,7 +121,7 @@ func (r *Reader) NullableString() []byte {
 	return nil
 }
 
-// CompactString reads a string with an unsigned varint length plus one; nil for null.
+// CompactString reads a string whose length plus one is encoded as an unsigned varint. It returns nil for null.
 func (r *Reader) CompactString() []byte {
 	if n := r.Uvarint(); n != 0 {
 		return r.take(int(n) - 1)
@@ -129,7 +129,7 @@ func (r *Reader) CompactString() []byte {
 	return nil
 }
 
-// String reads a string of either form; nil for null.
+// String reads a compact string if flexible is set, and otherwise a nullable string. It returns nil for null.
 func (r *Reader) String(flexible bool) []byte {
 	if flexible {
 		return r.CompactString()

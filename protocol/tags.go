@@ -198,7 +198,7 @@ func checkTags(key int16, layout string, known bool, body []byte) error {
 	return nil
 }
 
-// tagWalker walks over a message body. At a premature end or an impossible count, it sets done and stops reading.
+// tagWalker walks over a message body. At a premature end or an impossible count, it sets w.done and stops reading.
 type tagWalker struct {
 	b    []byte
 	done bool
@@ -280,7 +280,7 @@ func (w *tagWalker) fields(layout string) {
 	}
 }
 
-// closing finds the bracket that closes the one at i.
+// closing returns the position of the bracket that closes the bracket at position i.
 func closing(layout string, i int) int {
 	depth := 0
 	for ; ; i++ {

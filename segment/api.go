@@ -19,7 +19,7 @@ const (
 	Noop
 	Barrier
 	Configuration // Payload is from raft.EncodeConfiguration
-	Void          // a rejected append (safety rule 15)
+	Void          // an empty placeholder for a rejected append (safety rule 15)
 	Command       // a state machine command, which is the Payload
 	Gap           // replaces compacted entries Index..Last() and their offsets: see GapInfo
 )
@@ -47,7 +47,7 @@ type Entry struct {
 	NextOffset int64
 	// Size is the number of bytes on disk.
 	Size int
-	// Payload is the payload of a reserved frame, and nil for a batch.
+	// Payload is the payload of an entry that is not a batch. It is nil for a batch.
 	Payload []byte
 	// Header is the first record.HeaderSize bytes of a batch, and nil for other types.
 	Header []byte
@@ -59,7 +59,7 @@ type Entry struct {
 type NewEntry struct {
 	Index, Term uint64
 	Type        Type
-	Data        []byte // the whole batch, or the payload of a reserved frame
+	Data        []byte // the whole batch, or the payload of any other type of entry
 	// Stamped means that a leader has already set the batch's base offset and epoch. Append then verifies them instead
 	// of setting them.
 	Stamped bool
@@ -74,8 +74,8 @@ type Options struct {
 	// Config returns the current settings, which may change while the log is open.
 	Config func() Config
 	Now    func() time.Time
-	// DurableIndex is an index known to have been durable, from the persisted high watermark. Open fails with
-	// ErrCorrupt if the log ends before it (safety rule 12).
+	// DurableIndex is an index that the persisted high watermark shows to have been durable. Open fails with ErrCorrupt
+	// if the log ends before it (safety rule 12).
 	DurableIndex uint64
 	// ManyCommands is for logs with about as many commands as batches, such as a queue's. The log then does not track
 	// the positions of commands in memory, and Log.Type reports a command as a Batch. The state file gets format

@@ -16,15 +16,15 @@ import (
 const (
 	minChunk = 64 << 10 // the first preallocation; later ones double
 	maxChunk = 16 << 20
-	// maxUnsynced limits how much one write leaves unsynced under Config.Fsync. After a power loss, a valid frame
-	// further than this after a bad one proves corruption instead of a torn write.
+	// maxUnsynced limits how many bytes a write leaves unsynced under Config.Fsync. A torn write is therefore never
+	// longer. After a power loss, a valid frame at a greater distance after an invalid frame proves corruption.
 	maxUnsynced = 16 << 20
 )
 
 // plan holds the buffers that Append reuses.
 type plan struct {
 	bufs [][]byte
-	own  []byte // header and reserved frames
+	own  []byte // the encoded segment header and the frames that are not batches
 	part [][]byte
 }
 
@@ -40,9 +40,9 @@ func (p *plan) release() {
 	plans.Put(p)
 }
 
-// Append stamps and writes the entries. With Config.Fsync it returns when they are durable. After an error the log is
-// either unchanged or failed (ErrFailed). The indexes must continue from LastIndex, except that a new log may begin at
-// any index. Append does not retain the entries' Data.
+// Append sets the base offset and leader epoch of each batch, and writes the entries. With Config.Fsync it returns when
+// they are durable. After an error the log is either unchanged or failed (ErrFailed). The indexes must continue from
+// LastIndex, except that a new log may begin at any index. Append does not retain the entries' Data.
 func (l *Log) Append(entries []NewEntry) error {
 	if len(entries) == 0 {
 		return nil
@@ -126,8 +126,9 @@ func (l *Log) check(entries []NewEntry) (total int64, err error) {
 	return total, nil
 }
 
-// markUnclean updates the state file before the log is changed, if necessary. It clears the clean flag, records the
-// boot ID unless the last segment's header has it, and records whether appends are acknowledged before they are synced.
+// markUnclean updates the state file, if necessary, before the log is changed. It clears the flag that says that the
+// log was closed cleanly. It records the boot ID, unless the last segment's header has it. It also records whether
+// appends are acknowledged before they are synced.
 func (l *Log) markUnclean(cfg Config) error {
 	was := l.persisted.unsynced
 	if was == !cfg.Fsync && !l.persisted.clean && !l.persisted.unsure && (l.persisted.boot == l.o.BootID || len(l.segs) == 0) {
@@ -141,14 +142,14 @@ func (l *Log) markUnclean(cfg Config) error {
 	l.persisted.unsynced = !cfg.Fsync
 	if err := l.writeState(l.stateAt(l.durableEnd(), 0)); err != nil {
 		l.persisted.unsynced = was
-		// The log is unchanged. Either state file is valid, and the next append retries.
+		// The log is unchanged, and both the old and the new state file are valid. The next append retries.
 		return err
 	}
 	return nil
 }
 
 // ApplyPolicy completes a switch to Config.Fsync, as the next append would. On return the existing entries are durable,
-// and a power loss no longer makes the log suspect.
+// and Open no longer reports Recovery.Unsynced after a power loss.
 func (l *Log) ApplyPolicy() error {
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
@@ -159,7 +160,8 @@ func (l *Log) ApplyPolicy() error {
 	return l.markUnclean(cfg)
 }
 
-// durableEnd returns a frame boundary that is known to be durable: the end of the log, or else of the closed segments.
+// durableEnd returns a frame boundary that is known to be durable. That is the end of the log if the active segment is
+// fully synced, and otherwise the end of the closed segments.
 func (l *Log) durableEnd() cursor {
 	s := l.active()
 	if s == nil {
@@ -226,7 +228,7 @@ func (l *Log) create(firstIndex uint64) error {
 	}
 	if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
 		f.Close()
-		// A second sync could succeed although the directory entry is lost.
+		// Do not retry: a second sync could succeed although the directory entry is lost.
 		return l.fail("sync the directory", err)
 	}
 	s.file, s.refs = f, 1
@@ -284,7 +286,7 @@ func (l *Log) write(cfg Config, entries []NewEntry, total int64) error {
 		if e.Type == Gap {
 			offset = int64(binary.BigEndian.Uint64(e.Data[8:]))
 		}
-		p.bufs = append(p.bufs, p.own[n:]) // stays valid if own is reallocated
+		p.bufs = append(p.bufs, p.own[n:]) // the slice stays valid if p.own is reallocated
 	}
 	if err := l.reserve(cfg, at, total); err != nil {
 		return err
@@ -311,8 +313,8 @@ func (l *Log) write(cfg Config, entries []NewEntry, total int64) error {
 	return nil
 }
 
-// reserve preallocates space for n bytes at position at. The chunks grow with the segment, and exceed its size limit
-// only as far as the append requires.
+// reserve preallocates space for n bytes at the given position. The preallocated chunks grow with the segment. They
+// extend past Config.SegmentBytes only as far as the append requires.
 func (l *Log) reserve(cfg Config, at, n int64) error {
 	need := at + n
 	if need <= l.allocated {
@@ -324,7 +326,7 @@ func (l *Log) reserve(cfg Config, at, n int64) error {
 	}
 	to := max(min(l.allocated+chunk, cfg.SegmentBytes), need)
 	err := l.file.Allocate(l.allocated, to-l.allocated)
-	if err != nil && to > need { // a nearly full disk may still have this much
+	if err != nil && to > need { // a nearly full disk may still have room for the append alone
 		to = need
 		err = l.file.Allocate(l.allocated, to-l.allocated)
 	}

@@ -13,11 +13,12 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// checkedFor limits how long a verified range stays trusted: between one and two such periods. After that it is
-// verified again, because the page cache may have reread it from a failing disk.
+// A verified range stays trusted for between one and two times checkedFor. After that it is verified again, because the
+// page cache may have reread it from a failing disk.
 const checkedFor = 10 * time.Second
 
-// maxSpans limits the verified ranges that are remembered per segment. Beyond it, the lowest is dropped.
+// maxSpans limits the verified ranges that are remembered per segment. Above the limit, the range with the lowest
+// position is dropped.
 const maxSpans = 64
 
 type span struct{ from, to int64 }
@@ -26,7 +27,7 @@ type span struct{ from, to int64 }
 // outside the CRC (safety rule 11). These ranges are sent from the file to consumers without being read again.
 type checked struct {
 	mu          sync.Mutex
-	now, before []span // the current and the previous period; sorted and disjoint
+	now, before []span // the ranges verified in the current and the previous period; sorted and disjoint
 	since       time.Time
 }
 
@@ -48,7 +49,7 @@ func (k *checked) add(from, to int64, t time.Time) {
 		k.now[n-1].to = to
 		return
 	}
-	// Find the first span that ends at or after from.
+	// Find the first span that does not end before the new range begins.
 	i, _ := slices.BinarySearchFunc(k.now, from, func(s span, from int64) int { return cmp.Compare(s.to, from) })
 	j := i
 	for j < len(k.now) && k.now[j].from <= to {
@@ -61,7 +62,7 @@ func (k *checked) add(from, to int64, t time.Time) {
 	}
 }
 
-// covers reports whether the bytes from..to were verified recently.
+// covers reports whether the byte range [from, to) was verified recently.
 func (k *checked) covers(from, to int64, t time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -76,7 +77,7 @@ func (k *checked) covers(from, to int64, t time.Time) bool {
 	return true
 }
 
-// spanEnd returns the end of the span that contains at, or at if there is none.
+// spanEnd returns the end of the span that contains the given position, or the position itself if no span does.
 func spanEnd(spans []span, at int64) int64 {
 	for _, s := range spans {
 		if s.from <= at && at < s.to {
@@ -103,7 +104,8 @@ func (l *Log) checkRange(f vfs.File, c, to cursor) error {
 	return nil
 }
 
-// checkFrames verifies frames from c toward to. It stops after about step bytes, and returns where it stopped.
+// checkFrames verifies the frames between two cursors. It stops early once it has verified at least step bytes, and
+// returns the cursor at which it stopped.
 func (l *Log) checkFrames(f vfs.File, c, to cursor, step int64) (at cursor, err error) {
 	t := tails.Get().(*tail)
 	t.f, t.size, t.start, t.have = f, to.pos, 0, nil
@@ -152,9 +154,9 @@ func (l *Log) checkPosition(e Entry, c cursor) error {
 	return nil
 }
 
-// ReadFrames appends the frames of entries first..last to buf, up to maxBytes but at least one frame. n is the number
-// of requested entries that they cover; a gap may extend beyond them on both sides. The returned copy is verified, and
-// ErrCorrupt means that this replica is corrupt.
+// ReadFrames appends the frames of entries first..last to buf, up to maxBytes but at least one frame. The result n is
+// the number of requested entries that these frames cover. A gap frame may also cover entries before or after the
+// requested range. The returned copy is verified, and ErrCorrupt means that this replica is corrupt.
 func (l *Log) ReadFrames(buf []byte, first, last uint64, maxBytes int) (out []byte, n int, err error) {
 	at := len(buf)
 	err = l.withRetry(func(uint64) error {

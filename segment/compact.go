@@ -22,8 +22,8 @@ const cleanedSuffix = ".cleaned"
 type Compaction struct {
 	// UpTo limits the compaction to closed segments that end at or before this index, which must be committed.
 	UpTo uint64
-	// Rewrite returns what is kept of a batch: frame itself, a smaller batch with the same offsets, producer and term,
-	// or nil. frame is valid only during the call.
+	// Rewrite returns what is kept of a batch: the frame itself, nil, or a smaller batch with the same offsets,
+	// producer and term. The frame is valid only during the call.
 	Rewrite func(e Entry, frame []byte) ([]byte, error)
 	// Obsolete reports whether a command is removed. If it is nil, all commands are kept.
 	Obsolete func(e Entry) bool
@@ -39,10 +39,11 @@ type Compacted struct {
 
 // Cleaned is the durable record of how far the log is compacted. Reset clears it.
 type Cleaned struct {
-	// Below Offset, each key has only one record. End is how far the last pass went; the part between them must be
-	// compacted again.
+	// Below Offset, each key has only one record. End is the offset that the last pass reached. The records between
+	// Offset and End must be compacted again.
 	Offset, End int64
-	// The last pass removed tombstones and markers below Horizon. Left is the number of those that it kept.
+	// The last pass removed tombstones and markers below Horizon. Left is the number of tombstones and markers that
+	// remain.
 	Horizon, Left int64
 }
 
@@ -63,8 +64,8 @@ func (l *Log) Generation() uint64 {
 	return l.generation
 }
 
-// SetCleaned durably records how far the log is compacted. It fails with ErrMoved if generation, read before the
-// compaction, is no longer current.
+// SetCleaned durably records how far the log is compacted. The caller passes the value that Generation returned before
+// the compaction. If that value has changed, SetCleaned fails with ErrMoved.
 func (l *Log) SetCleaned(c Cleaned, generation uint64) error {
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
@@ -77,7 +78,7 @@ func (l *Log) SetCleaned(c Cleaned, generation uint64) error {
 	st := l.stateAt(l.durableEnd(), 0)
 	st.cleaned = c
 	if err := l.writeState(st); err != nil {
-		return err // the file has the old or the new value, and both are true
+		return err // the file has the old or the new value, and either is safe
 	}
 	l.mu.Lock()
 	l.cleaned = c
@@ -86,14 +87,15 @@ func (l *Log) SetCleaned(c Cleaned, generation uint64) error {
 }
 
 // Compact rewrites closed segments in order. Removed batches and obsolete commands become gap frames, which also absorb
-// adjacent no-ops, barriers and void entries. Configurations are kept. Adjacent segments that total at most
-// Config.SegmentBytes are merged. As in Kafka, their sizes before the compaction count, so segments that shrink are
+// adjacent entries of the types Noop, Barrier and Void. Configurations are kept. Adjacent segments that total at most
+// Config.SegmentBytes are merged. As in Kafka, the sizes before the compaction decide this, so segments that shrink are
 // merged by the next call. Appends and reads continue meanwhile, and existing ranges stay valid.
 //
-// Each new file is written and synced next to the old one, and the state file then lists it atomically. Only after that
-// is it renamed, and the merged segments are deleted. A crash before the state file changes leaves a leftover file.
-// After it, the next Open finishes the work, and an I/O error fails the log (ErrFailed), including reads. A bad frame
-// gives ErrCorrupt, so corruption is never copied.
+// Each new file is written and synced next to the old file. The state file is then replaced atomically to list the new
+// file. Only after that is the new file renamed, and the merged segments are deleted. A crash before the state file
+// changes only leaves an unused file. After a later crash, the next Open finishes the work. An I/O error after the
+// state file changes fails the log (ErrFailed), including reads. An invalid frame gives ErrCorrupt, so corruption is
+// never copied.
 func (l *Log) Compact(c Compaction) (Compacted, error) {
 	l.compacting.Lock()
 	defer l.compacting.Unlock()
@@ -200,7 +202,7 @@ func (r *frameReader) view(pos int64, n int) ([]byte, error) {
 	return r.have[:n], nil
 }
 
-// frames verifies each frame of s and calls f with it. frame and the entry's slices are valid only during the call.
+// frames verifies each frame of s and calls f with it. The frame and the entry's slices are valid only during the call.
 func (l *Log) frames(s *seg, from cursor, pace func(int) error, f func(e Entry, frame []byte) error) error {
 	file, err := s.pin(l.o.FS)
 	if err != nil {
@@ -254,9 +256,10 @@ func (l *Log) frames(s *seg, from cursor, pace func(int) error, f func(e Entry, 
 	return nil
 }
 
-// Frames calls f with each verified frame of the closed segments, from the segment that contains offset from to the
-// last one that ends at or before index upTo. frame and the entry's slices are valid only during the call. Frames must
-// not run concurrently with Compact. ErrNotFound or ErrMoved means that the log start has moved.
+// Frames calls f with each verified frame of the closed segments. It begins with the segment that contains the given
+// offset, and ends with the last segment that ends at or before index upTo. The frame and the entry's slices are valid
+// only during the call. Frames must not run concurrently with Compact. ErrNotFound or ErrMoved means that the log start
+// has moved.
 func (l *Log) Frames(from int64, upTo uint64, pace func(bytes int) error, f func(e Entry, frame []byte) error) error {
 	for _, s := range l.closedUpTo(upTo) {
 		if s.nextOffset <= from && s.nextOffset > s.baseOffset {
@@ -281,7 +284,8 @@ type rewriter struct {
 	buf  []byte
 	recs []indexRec
 	runs []run
-	// gap covers the entries removed since the last kept frame. If that is a single reserved frame, alone holds it.
+	// The field gap covers the entries removed since the last kept frame. If it covers only one frame, which is not a
+	// batch or a command, the fields alone and aloneE hold that frame so that it can be copied unchanged.
 	gap      GapInfo
 	alone    []byte
 	aloneE   Entry
@@ -382,8 +386,8 @@ func sameShape(out, frame []byte) error {
 	return nil
 }
 
-// drop adds an entry to the current gap. For a reserved frame the caller passes frame, which is kept unchanged if no
-// other entry joins the gap.
+// drop adds an entry to the current gap. If the argument frame is not nil and no other entry joins the gap, that frame
+// is written unchanged instead of a gap frame.
 func (w *rewriter) drop(e Entry, frame []byte) error {
 	g, err := gapOf(&e)
 	if err != nil {
@@ -454,7 +458,8 @@ func (w *rewriter) write(e Entry, frame []byte) {
 	w.pos += int64(len(frame))
 }
 
-// finish completes the new file, and makes it and its directory entry durable. last is the last segment merged into it.
+// finish completes the new file, and makes it and its directory entry durable. The argument is the last of the segments
+// that were merged into the file.
 func (w *rewriter) finish(last *seg) error {
 	if err := w.endGap(); err != nil {
 		return err
@@ -484,8 +489,8 @@ func (w *rewriter) finish(last *seg) error {
 	return nil
 }
 
-// swap durably replaces the old segments with the new one. After an error the log has either the old ones or the new
-// one.
+// swap durably replaces the old segments with the new segment. After an error the log has either all of the old
+// segments or the new segment.
 func (l *Log) swap(old []*seg, w *rewriter) error {
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
@@ -555,7 +560,7 @@ func (l *Log) position(old []*seg) int {
 // swapped reports whether the segment with this ID may be part of the log, in which case its file must not be removed.
 func (l *Log) swapped(id uint64) bool {
 	if l.failedNow() {
-		return true // only the next Open can tell
+		return true // only the next Open can tell whether the swap took effect
 	}
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -617,7 +622,7 @@ func (l *Log) headerOf(name string) (fileHeader, error) {
 	return (&tail{f: f, size: size, read: &l.rec.BytesRead}).header()
 }
 
-// renameCleaned durably renames the compacted file of the segment at base to the segment's name.
+// renameCleaned durably renames the compacted file of the segment with this base offset to the segment's name.
 func (l *Log) renameCleaned(base int64) error {
 	s := &seg{dir: l.o.Dir, segInfo: segInfo{baseOffset: base}}
 	if err := l.o.FS.Rename(s.logPath()+cleanedSuffix, s.logPath()); err != nil {
@@ -626,7 +631,8 @@ func (l *Log) renameCleaned(base int64) error {
 	return l.o.FS.SyncDir(l.o.Dir)
 }
 
-// spliceRuns replaces the runs in the indexes [first, next). Runs that cross those bounds are cut.
+// spliceRuns replaces the runs in the index range [first, next) by the given runs. A run that crosses a bound of the
+// range is cut there.
 func spliceRuns(runs []run, first, next uint64, with []run) []run {
 	var out []run
 	put := func(r run, from, to uint64) {

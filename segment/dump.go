@@ -36,7 +36,7 @@ type DumpEntry struct {
 	Type       string `json:"type"`
 	BaseOffset int64  `json:"base_offset"`
 
-	LastIndex     uint64 `json:"last_index,omitempty"` // of a gap
+	LastIndex     uint64 `json:"last_index,omitempty"` // set only for a gap
 	LastTerm      uint64 `json:"last_term,omitempty"`
 	NextOffset    *int64 `json:"next_offset,omitempty"`
 	LastOffset    *int64 `json:"last_offset,omitempty"`
@@ -64,9 +64,9 @@ type DumpSummary struct {
 	Index        string `json:"index"`
 }
 
-// Dump describes the segment file at path, with one line or JSON object per entry. sound reports that all frames are in
-// order with valid CRCs, and that the index agrees with them. err is only for I/O errors. On a running broker, the file
-// may end with a write in progress.
+// Dump describes the segment file at path, with one line or JSON object per entry. The result sound is true if all
+// frames are in order with valid CRCs, and the index agrees with them. An error is returned only for I/O errors. On a
+// running broker, the file may end with a write in progress.
 func Dump(w io.Writer, fsys vfs.FS, path string, asJSON bool) (sound bool, err error) {
 	base, err := strconv.ParseInt(strings.TrimSuffix(filepath.Base(path), logSuffix), 10, 64)
 	if err != nil || !strings.HasSuffix(path, logSuffix) || base < 0 {
@@ -171,7 +171,8 @@ func (d *dumper) dump(t *tail, path string) error {
 	return d.summary()
 }
 
-// compare checks the index records up to the boundary c. e is the frame at c, or nil at the end.
+// compare checks the index records up to the cursor c against the log. e is the frame at c, or nil at the end of the
+// segment.
 func (d *dumper) compare(c cursor, e *Entry) {
 	for d.recErr == "" && d.rec < d.recs {
 		r, err := readRec(d.index, d.s.id, d.rec)

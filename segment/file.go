@@ -40,7 +40,7 @@ type segInfo struct {
 type seg struct {
 	segInfo
 	dir         string
-	firstAppend time.Time // when this process appended its first batch; if zero, created is used
+	firstAppend time.Time // when this process appended its first batch; if zero, the creation time is used
 
 	rebuild iolock.Mutex // serializes rebuilds of the index
 	checked checked
@@ -57,7 +57,7 @@ func (s *seg) logPath() string { return filepath.Join(s.dir, segmentName(s.baseO
 
 func (s *seg) indexPath() string { return filepath.Join(s.dir, segmentName(s.baseOffset)+indexSuffix) }
 
-// pin opens the log file, or shares it if it is open, until unpin.
+// pin returns the log file, and opens it if necessary. The file stays open until the matching call of unpin.
 func (s *seg) pin(fsys vfs.FS) (vfs.File, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,7 +75,7 @@ func (s *seg) pin(fsys vfs.FS) (vfs.File, error) {
 	return s.file, nil
 }
 
-// open opens the log file. A missing file is corruption, because a segment is marked as gone before it is deleted.
+// open opens the log file. A missing file is corruption, because setGone is called before a segment is deleted.
 func (s *seg) open(fsys vfs.FS, flag int) (vfs.File, error) {
 	f, err := fsys.OpenFile(s.logPath(), flag, 0)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -165,10 +165,11 @@ func ParseFrame(b []byte) (e Entry, frameLen int, err error) {
 }
 
 // ParseFrames parses contiguous frames, as ReadIndexes returns them and brokers exchange them. It calls f with each
-// entry and its bytes, which alias b. The first frame is entry first, or the gap that contains it.
+// entry and its bytes, which alias b. The argument first is the index of the first frame, or an index inside it if that
+// frame is a gap.
 //
-// It verifies the CRCs, that indexes and offsets are consecutive, that terms never decrease, and that only reserved
-// frames change the term. The caller checks the first frame against its own log; see NewEntry.Stamped.
+// It verifies the CRCs, that indexes and offsets are consecutive, that terms never decrease, and that no batch begins a
+// new term. The caller checks the first frame against its own log; see NewEntry.Stamped.
 func ParseFrames(first uint64, b []byte, f func(e Entry, frame []byte) error) error {
 	var prev Entry
 	for index := first; len(b) > 0; index = prev.Last() + 1 {
@@ -201,7 +202,7 @@ func ParseFrames(first uint64, b []byte, f func(e Entry, frame []byte) error) er
 	return nil
 }
 
-// follows checks e against the previous entry. A previous term of 0 means unknown.
+// follows returns an error if e cannot follow the entry prev. A term of 0 in prev means that the term is unknown.
 func follows(prev, e Entry) error {
 	if e.BaseOffset != prev.NextOffset {
 		return fmt.Errorf("base offset %d, not %d", e.BaseOffset, prev.NextOffset)

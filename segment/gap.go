@@ -31,7 +31,7 @@ const (
 // GapInfo is a gap frame's content.
 type GapInfo struct {
 	First, Last uint64
-	// BaseOffset is the offset of the next record at First, and NextOffset the offset of the next record after Last.
+	// BaseOffset and NextOffset delimit the offsets of the removed records. NextOffset is exclusive.
 	BaseOffset, NextOffset int64
 	// Terms lists the terms in the gap in order, beginning with the term of First.
 	Terms []TermStart
@@ -174,7 +174,7 @@ func (l *Log) HasGapFrom(index uint64) bool {
 	return false
 }
 
-// join extends g by e, which directly follows it.
+// join extends g by the gap e, which must directly follow g.
 func (g *GapInfo) join(e *GapInfo) {
 	if len(g.Terms) == 0 {
 		*g = *e

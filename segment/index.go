@@ -43,12 +43,12 @@ const (
 	indexVersion = 1
 	recSize      = 48
 
-	// flushRecords is how many records are buffered before they are written, followed by a mark.
+	// flushRecords is how many index records are buffered before they are written to the file.
 	flushRecords = 32
 	// maxPending limits the buffered records while the log waits for a background sync.
 	maxPending = 1024
-	// markBytes is the number of durable bytes after which a mark is written in any case. It limits how much a restart
-	// after a crash has to read.
+	// markBytes is how many durable bytes may accumulate before the index gets a new mark, the record that declares
+	// them durable. It limits how much a restart after a crash has to read.
 	markBytes = 1 << 20
 )
 
@@ -118,25 +118,26 @@ func encodeIndex(id uint64, recs []indexRec) []byte {
 	return buf
 }
 
-// indexWriter appends to the index of the active segment. The writer changes its fields under the log's mu, under which
-// readers access pending.
+// indexWriter appends to the index of the active segment. The writer changes its fields under the log's mu, because
+// readers access the field pending under that lock.
 type indexWriter struct {
-	s       *seg     // the segment being indexed; if nil, openActive resumes the active one's index
+	s       *seg     // the segment being indexed; if nil, openActive reopens the active segment's index
 	f       vfs.File // nil until the first record is written
 	written int      // records in the file
 	pending []indexRec
 	lastPos int64 // position of the last record, or of the first frame
 	endPos  int64 // position of the last record in the file
-	markPos int64 // position of the last mark in the file
+	markPos int64 // position of the last recDurable record in the file
 }
 
-// flushIndex writes the pending records below d.pos, followed by the mark d. If d is nil, it writes all pending records
-// and no mark. The index is advisory, so an error only needs to be logged. wmu must be held.
+// flushIndex writes the pending records below d.pos, followed by d, which declares the segment durable up to there. If
+// d is nil, it writes only the pending records. The index can be rebuilt, so an error only needs to be logged. wmu must
+// be held.
 func (l *Log) flushIndex(d *indexRec) error {
 	w, s := &l.idx, l.active()
 	n := len(w.pending)
 	if d != nil && d.pos < w.endPos {
-		d, n = nil, 0 // later records are already written, so wait for the next mark
+		d, n = nil, 0 // later records are already written, so wait for a later durable position
 	}
 	if d != nil {
 		for n > 0 && w.pending[n-1].pos >= d.pos {
@@ -189,7 +190,7 @@ func (l *Log) flushIndex(d *indexRec) error {
 	return nil
 }
 
-// markDue reports whether a mark should be written for the durable position pos.
+// markDue reports whether the index should now record that the segment is durable up to pos.
 func (l *Log) markDue(pos int64) bool {
 	return len(l.idx.pending) >= flushRecords || pos-l.idx.markPos >= markBytes
 }
@@ -206,8 +207,8 @@ func (l *Log) takeIndex(s *seg) error {
 	return l.resumeIndex(s, n, kept, mark)
 }
 
-// openIndex opens the index of s for l.idx. The file has n records. The first kept of them end with the last mark that
-// is within s.
+// openIndex opens the index of s for l.idx. It returns n, the number of records in the file, and kept, the number of
+// records up to and including the last mark (recDurable record) that lies within s. It also returns that mark's cursor.
 func (l *Log) openIndex(s *seg) (n, kept int, mark cursor, err error) {
 	if l.idx.f != nil {
 		_ = l.idx.f.Close()
@@ -231,8 +232,9 @@ func (l *Log) openIndex(s *seg) (n, kept int, mark cursor, err error) {
 	return n, 0, s.begin(), nil
 }
 
-// resumeIndex durably cuts the file that openIndex opened to its first kept records, which end with a mark. It
-// regenerates the records from that mark to the end of s, because the next mark guarantees that none is missing.
+// resumeIndex durably truncates the file that openIndex opened, so that it ends with the given mark (recDurable
+// record). It regenerates the records from there to the end of s, because the next mark will promise that no record is
+// missing.
 func (l *Log) resumeIndex(s *seg, n, kept int, mark cursor) error {
 	f := l.idx.f
 	l.mu.Lock()
@@ -265,7 +267,7 @@ func (l *Log) resumeIndex(s *seg, n, kept int, mark cursor) error {
 	return nil
 }
 
-// records computes the index records for the frames from c to end.
+// records computes the index records for the frames from the cursor c up to the given position.
 func (l *Log) records(c cursor, end int64) (recs []indexRec, err error) {
 	interval, last := int64(l.config().IndexIntervalBytes), c.pos
 	_, err = l.walkTo(c, end, func(h *head) bool {
@@ -295,8 +297,8 @@ func readRec(f vfs.File, id uint64, i int) (indexRec, error) {
 	return r, nil
 }
 
-// searchRecs returns the last of the n records in f for which before is true, and its number, or -1. before must be
-// true for a prefix of the records.
+// searchRecs returns the number and content of the last record for which the predicate is true, or -1 if there is none.
+// It searches the first n records in f. The predicate must be true for a prefix of them, and false for the rest.
 func searchRecs(f vfs.File, id uint64, n int, before func(indexRec) bool) (at int, rec indexRec, err error) {
 	lo, hi := -1, n // before(lo) is true, before(hi) false
 	const block = 64

@@ -60,15 +60,15 @@ type Journal struct {
 	number  uint64
 	next    *journalRound
 	writing bool
-	idle    *sync.Cond // signaled when writing, reading or busy becomes false
+	idle    *sync.Cond // signaled when j.writing, j.reading or a file's busy flag becomes false
 	hurry   func()     // lifts the rate limit of the running flush, if there is one
-	spare   []byte     // the buffer of the last written round, for reuse
+	spare   []byte     // the buffer of the last written batch, for reuse
 	broken  error
 	closed  bool
 	triedAt time.Time
 
-	retiring iolock.Mutex          // serializes retiring and reading the journal
-	left     map[string][]replayed // records that could not be replayed; replaced under retiring and mu
+	retiring iolock.Mutex          // serializes removing and reading the journal's files
+	left     map[string][]replayed // records that could not be replayed; replaced only with j.retiring and j.mu held
 	proven   map[string]replayed   // where each log's last replayed record ended (see wasDurable); guarded by mu
 	work     sync.WaitGroup        // background flushes and file creation
 
@@ -107,8 +107,8 @@ const (
 	maxJournalFile = 1 << 30
 	maxJournalName = 1 << 10
 
-	// The logs of a full file are synced with this burst and rate per second, unless the file is needed soon. A
-	// thousand syncs in a row would stall all other appends.
+	// When a journal file is full, the logs that it refers to are synced with this burst and rate per second, unless
+	// the file is needed again soon. A thousand syncs in a row would stall all other appends.
 	journalFlushBurst = 100
 	journalFlushRate  = 200
 
@@ -123,10 +123,10 @@ type journalFile struct {
 	pos   int64
 	dirty map[string]journaled // logs with records here that are not yet synced in their own files
 	named map[string]bool      // logs with any record here
-	// before is named from the previous generation, which is still on disk until the first batch of this generation is
-	// durable. After that it is nil.
+	// The field before lists the logs that have records in the file's previous generation. Those records stay valid on
+	// disk until the first batch of the new generation is durable. After that the field is nil.
 	before map[string]bool
-	busy   bool // the dirty logs are being synced, or the file is being filled
+	busy   bool // the logs in dirty are being synced, or the file is being filled with zeros
 	blank  bool // never written: see fill
 }
 
@@ -136,7 +136,7 @@ type journaled interface {
 	flushJournaled() error
 }
 
-// journalRound collects the appends of one batch.
+// journalRound collects the appends that are written and synced together, as one batch of the journal.
 type journalRound struct {
 	buf   []byte
 	count uint32
@@ -179,8 +179,8 @@ type journalAppend struct {
 // append makes bytes durable that are already written to the log's own file. After ErrNoJournal they are not durable.
 func (j *Journal) append(a *journalAppend) error { return j.add(journalData, a) }
 
-// forget durably invalidates the journal's records of a log. They must be synced in the log's own files, or no longer
-// wanted. The log must not append meanwhile.
+// forget durably invalidates the journal's records of a log. Their data must already be synced in the log's own files,
+// or no longer be needed. The log must not append meanwhile.
 func (j *Journal) forget(name string) error {
 	j.mu.Lock()
 	delete(j.proven, name)
@@ -205,8 +205,8 @@ func (j *Journal) forget(name string) error {
 	return j.forgetLeft(name)
 }
 
-// waitForRoom waits while appends are rejected only temporarily: both files are still busy in generation gen, or they
-// are being read. It reports whether the journal is still usable.
+// waitForRoom waits while the journal rejects appends only temporarily. That is the case while the files are being
+// read, and while a file is busy and the generation is still gen. It reports whether the journal is still usable.
 func (j *Journal) waitForRoom(gen uint64) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -218,7 +218,7 @@ func (j *Journal) waitForRoom(gen uint64) bool {
 	return goesOn()
 }
 
-// clean records that a log needs no flush.
+// clean records that the named log's own files need no sync on behalf of the journal.
 func (j *Journal) clean(name string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -254,7 +254,7 @@ func (j *Journal) add(kind byte, a *journalAppend) error {
 		}
 	}
 	room := min(journalBatch, int(j.o.Bytes)-2*journalAlign)
-	// Reserve space for forget records. Data can fall back to a sync of its own file.
+	// Reserve space for journalForget records. An append that does not fit can sync its own file instead.
 	if kind == journalData {
 		room -= room / 16
 	}
@@ -292,7 +292,7 @@ func (r *journalRound) add(kind byte, a *journalAppend) {
 	r.logs = append(r.logs, a.log)
 }
 
-// write writes a round, and then starts writing the round that has accumulated meanwhile.
+// write writes one group of appends to the journal, and then starts on the appends that have arrived meanwhile.
 func (j *Journal) write(r *journalRound) {
 	r.err = j.writeRound(r)
 	j.mu.Lock()
@@ -330,7 +330,7 @@ func (j *Journal) writeRound(r *journalRound) error {
 		}
 	}
 	for i, l := range r.logs {
-		c.named[r.names[i]] = true // early enough, because a log never forgets while it appends
+		c.named[r.names[i]] = true // early enough, because forget is never called while the log appends
 		if l != nil {
 			c.dirty[r.names[i]] = l // set before the write; a flush that starts early is harmless
 		}
@@ -375,8 +375,8 @@ func (j *Journal) sync(f vfs.File) error {
 	return err
 }
 
-// makeRoom switches to the other file if size bytes do not fit. It returns false if both files are in use. mu must be
-// held, and no round may be being written.
+// makeRoom switches to the other file if size bytes do not fit into the current file. It returns false if both files
+// are in use. mu must be held, and no write may be in progress.
 func (j *Journal) makeRoom(size int64) bool {
 	if c := &j.files[j.current]; c.pos+size <= j.o.Bytes && (c.pos > 0 || size+journalAlign <= j.o.Bytes) {
 		return true

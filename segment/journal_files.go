@@ -16,7 +16,8 @@ import (
 func (j *Journal) path(i int) string { return filepath.Join(j.o.Dir, fmt.Sprintf("journal-%d", i)) }
 
 // removeFiles durably removes both files, whose content must be synced in the logs' own files. The older file is
-// removed first: on its own, it would restore data that logs have since truncated (safety rule 9).
+// removed first. If only the older file survived a crash, its replay would restore data that logs have since truncated
+// (safety rule 9).
 func (j *Journal) removeFiles(newest int) error {
 	for _, i := range []int{1 - newest, newest} {
 		if err := j.remove(j.path(i)); err != nil {
@@ -32,7 +33,7 @@ func (j *Journal) remove(name string) error {
 	if err := vfs.Remove(j.o.FS, name); err != nil {
 		return err
 	}
-	if err := j.o.FS.SyncDir(j.o.Dir); err != nil && !errors.Is(err, fs.ErrNotExist) { // no directory, no file
+	if err := j.o.FS.SyncDir(j.o.Dir); err != nil && !errors.Is(err, fs.ErrNotExist) { // a missing directory is fine
 		return err
 	}
 	return nil
@@ -68,8 +69,9 @@ func (j *Journal) make() (files [2]vfs.File, err error) {
 	return files, errors.Join(j.o.FS.SyncDir(j.o.Dir), j.o.FS.SyncDir(filepath.Dir(j.o.Dir)))
 }
 
-// fill writes zeros into a new file in the background, because syncing blocks that were written before is cheapest. The
-// first file is used unfilled, and the second is filled meanwhile. Small files are not worth filling. mu must be held.
+// fill writes zeros into a new file in the background, because a sync is cheapest for blocks that were written before.
+// The first file is used without this step, and the second file is filled meanwhile. Small files are not worth filling.
+// mu must be held.
 func (j *Journal) fill(o *journalFile) {
 	o.blank = false
 	if j.o.Bytes < journalBatch {

@@ -27,8 +27,8 @@ func (j *Journal) flush(o *journalFile) {
 	})
 }
 
-// flushLogs syncs the logs' own files, and returns the names of those that succeeded. The syncs are rate-limited until
-// ctx ends.
+// flushLogs syncs the logs' own files, and returns the names of the logs that were synced successfully. The syncs are
+// rate-limited until ctx ends.
 func (j *Journal) flushLogs(ctx context.Context, perSecond rate.Limit, logs map[string]journaled) []string {
 	pace := rate.NewLimiter(perSecond, journalFlushBurst)
 	return forLogs(logs, func(n string, l journaled) bool {
@@ -95,11 +95,11 @@ func (j *Journal) retire() error {
 		return nil
 	}
 	if j.broken == nil {
-		j.broken = ErrNoJournal // rejects new rounds
+		j.broken = ErrNoJournal // rejects further appends
 	}
 	j.hurry()
 	for j.writing || j.files[0].busy || j.files[1].busy {
-		j.idle.Wait() // a flush that finished later would modify the state of the next files
+		j.idle.Wait() // a flush that finished later would modify the state of the recreated files
 	}
 	logs := make(map[string]journaled)
 	for i := range j.files {
@@ -112,7 +112,7 @@ func (j *Journal) retire() error {
 		delete(logs, n)
 	}
 	newest := j.current
-	if j.files[newest].before != nil { // on disk it may still have the older generation
+	if j.files[newest].before != nil { // the file on disk may still hold its previous generation
 		newest = 1 - newest
 	}
 	j.mu.Unlock()

@@ -80,8 +80,9 @@ func (j *Journal) wasDurable(name string, s *seg, pos int64) bool {
 	return ok && last.base == s.baseOffset && pos < last.pos
 }
 
-// newestFile returns the file with the later generation. A file with only its first batch counts as the older one: that
-// batch may not have reached the disk, which then still has the previous generation.
+// newestFile returns the number of the file with the later generation. A file that has only its initial empty batch
+// counts as the older file. That batch may exist only in the page cache, while the disk still holds the previous
+// generation.
 func newestFile(scans []journalScan) int {
 	for _, s := range slices.Backward(scans) {
 		if len(s.batches) > 1 {
@@ -136,8 +137,8 @@ func (j *Journal) readPaused() (map[string][]replayed, error) {
 	return j.read()
 }
 
-// keepUnsynced saves the records of the logs that could not be synced. retiring must be held, and no round may be being
-// written.
+// keepUnsynced saves the records of the logs that could not be synced. j.retiring must be held, and no write may be in
+// progress.
 func (j *Journal) keepUnsynced(logs map[string]journaled) error {
 	if len(logs) == 0 {
 		return nil
@@ -161,7 +162,7 @@ func (j *Journal) keepUnsynced(logs map[string]journaled) error {
 	return j.keepLeft(left)
 }
 
-// forgetLeft durably drops the saved records of a log.
+// forgetLeft durably drops a log's records from j.left, the records that could not be replayed or synced.
 func (j *Journal) forgetLeft(name string) error {
 	if !j.mayContain(name) {
 		return nil
@@ -188,7 +189,7 @@ func (j *Journal) setLeft(left map[string][]replayed) {
 
 func (j *Journal) leftPath() string { return filepath.Join(j.o.Dir, "journal-left") }
 
-// keepLeft durably replaces the saved records.
+// keepLeft durably replaces j.left, the records that could not be replayed or synced.
 func (j *Journal) keepLeft(left map[string][]replayed) error {
 	if len(left) == 0 {
 		if err := j.remove(j.leftPath()); err != nil {
@@ -207,8 +208,8 @@ func (j *Journal) keepLeft(left map[string][]replayed) error {
 		return fmt.Errorf("segment: keep what is left of the journal: %d bytes", len(r.buf))
 	}
 	if err := vfs.WriteFile(j.o.FS, j.o.Dir, j.leftPath(), sealJournal(r.buf, 1, 1, r.count)); err != nil {
-		// Either the old or the new file may be on disk. Remember the logs of both, so that forget still removes their
-		// records.
+		// Either the old or the new file may be on disk. Remember the logs of both files, so that j.forget still
+		// removes their records.
 		either := maps.Clone(left)
 		maps.Copy(either, j.left)
 		j.setLeft(either)
@@ -257,7 +258,7 @@ func (j *Journal) scan() ([]journalScan, error) {
 	return scans, nil
 }
 
-// parse returns the records of the scans and the saved records, by log.
+// parse returns the records of the scanned files and of the file journal-left, grouped by log.
 func (j *Journal) parse(scans []journalScan) (map[string][]replayed, error) {
 	damage := checkScans(scans)
 	logs := make(map[string][]replayed)
@@ -283,8 +284,8 @@ func (j *Journal) parse(scans []journalScan) (map[string][]replayed, error) {
 	return logs, damage
 }
 
-// unreadable treats EIO as corruption. Other errors, such as permissions or too many open files, are for the operator
-// to fix: the journal's content must not be discarded because of them.
+// unreadable classifies an error from reading the journal. Only EIO counts as corruption. Other errors, such as missing
+// permissions or too many open files, are for the operator to fix, and must not cause the journal to be discarded.
 func unreadable(err error) error {
 	if errors.Is(err, syscall.EIO) {
 		return fmt.Errorf("%w: %w", ErrJournalDamaged, err)
@@ -292,9 +293,10 @@ func unreadable(err error) error {
 	return fmt.Errorf("segment: read the journal: %w", err)
 }
 
-// checkScans returns an error if the files, older first, lack a batch that was synced. Each batch is synced before the
-// next is written. Data after the last batch may legitimately be a torn batch, an earlier generation, or record data
-// that imitates a batch, whose generation cannot match because it cannot be guessed.
+// checkScans returns an error if a batch that was synced is missing from the files. The older file must come first.
+// Each batch is synced before the next is written, so a valid later batch proves such a loss. Other data after the last
+// batch is harmless: a torn batch, an earlier generation, or record data that imitates a batch. An imitation cannot
+// guess the generation.
 func checkScans(scans []journalScan) error {
 	newest := uint64(0)
 	for i, s := range scans {
@@ -336,7 +338,8 @@ func scanJournal(b []byte) (s journalScan) {
 	return s
 }
 
-// journalBatchAt returns the valid batch of at most longest bytes at a position, or nil.
+// journalBatchAt returns the batch at the given position, or nil if it is invalid or its size exceeds the argument
+// longest.
 func journalBatchAt(b []byte, at, longest int) (batch []byte, gen, number uint64) {
 	if at+journalHead > len(b) || string(b[at:at+4]) != journalMagic {
 		return nil, 0, 0

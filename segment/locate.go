@@ -19,8 +19,8 @@ var walkBuffers = sync.Pool{New: func() any { b := make([]byte, walkBuffer); ret
 // errBadFrame means that there is no valid frame where one is expected.
 var errBadFrame = errors.New("bad frame")
 
-// head is a frame as walk reports it: its entry, and the cursor at its start. Header and Payload alias the walk's
-// buffer, and Payload is set only if payloads were requested.
+// head describes a frame for the callback of walk: its entry, and the cursor at its start. Header and Payload alias the
+// read buffer, and Payload is set only if payloads were requested.
 type head struct {
 	Entry
 	at cursor
@@ -42,8 +42,8 @@ func batchTime(e *Entry) int64 {
 	return -1
 }
 
-// walk calls visit with the frames from c on, until visit returns false or position end is reached. It returns the
-// cursor after the last frame for which visit returned true.
+// walk calls visit with each frame from the cursor c on, until visit returns false or the given end position is
+// reached. It returns the cursor after the last frame for which visit returned true.
 func walk(f vfs.File, c cursor, end int64, payloads bool, visit func(*head) bool) (cursor, error) {
 	bp := walkBuffers.Get().(*[]byte)
 	buf := *bp
@@ -53,7 +53,7 @@ func walk(f vfs.File, c cursor, end int64, payloads bool, visit func(*head) bool
 		}
 		walkBuffers.Put(bp)
 	}()
-	var have []byte // the buffered bytes of the file, from position start
+	var have []byte // the buffered bytes of the file; start is their position
 	start := c.pos
 	fill := func(n int) error { // buffers at least n bytes from c.pos
 		if off := c.pos - start; off >= 0 && off+int64(n) <= int64(len(have)) {
@@ -125,8 +125,8 @@ func (c cursor) accepts(e *Entry, end int64) error {
 	return nil
 }
 
-// floor returns the last indexed boundary of s for which before is true, or else the beginning of s. before must be
-// true for a prefix of the boundaries.
+// floor returns the cursor of the last index record of s for which the predicate is true, or else the beginning of s.
+// The predicate must be true for a prefix of the records, and false for the rest.
 func (l *Log) floor(s *seg, before func(indexRec) bool) cursor {
 	c := s.begin()
 	l.mu.RLock()
@@ -168,7 +168,8 @@ func (r indexRec) cursor(s *seg) cursor {
 	return cursor{s: s, pos: r.pos, index: r.index, offset: r.offset, maxTS: r.maxTS}
 }
 
-// segmentFor returns the last segment for which starts is true and the cursor at its end, or nil.
+// segmentFor returns the last segment for which the predicate is true, and the cursor at its end. It returns nil if
+// there is no such segment.
 func (l *Log) segmentFor(starts func(*seg) bool) (s *seg, end cursor) {
 	i := sort.Search(len(l.segs), func(i int) bool { return !starts(l.segs[i]) })
 	if i == 0 {
@@ -184,8 +185,8 @@ func (l *Log) segmentFor(starts func(*seg) bool) (s *seg, end cursor) {
 // must be held.
 func (l *Log) layoutVersion() uint64 { return l.generation + l.swaps }
 
-// withRetry runs find, and runs it again if it failed during a truncation or compaction. A bad frame seen then is not
-// corruption, and the entries of a replaced segment are in its successor.
+// withRetry runs the function find, and runs it again if it failed during a truncation or compaction. An invalid frame
+// at such a time is not corruption, and the entries of a replaced segment can be found in the new segment.
 func (l *Log) withRetry(find func(gen uint64) error) error {
 	for try := 0; ; try++ {
 		l.mu.RLock()
@@ -245,8 +246,8 @@ func (l *Log) locateIndex(index uint64) (c cursor, err error) {
 	return c, err
 }
 
-// locateOffset returns the cursor at the batch that contains offset, or at the end of the log. Reserved frames may lie
-// between the cursor and the batch.
+// locateOffset returns the cursor at the batch that contains offset, or at the end of the log. Frames that are not
+// batches may lie between the cursor and the batch.
 func (l *Log) locateOffset(offset int64) (c cursor, err error) {
 	err = l.withRetry(func(uint64) error {
 		l.mu.RLock()
@@ -279,7 +280,7 @@ func (l *Log) locateOffset(offset int64) (c cursor, err error) {
 	return c, err
 }
 
-// walkTo walks from c while pass is true.
+// walkTo advances the cursor c over the frames for which the function pass returns true.
 func (l *Log) walkTo(c cursor, end int64, pass func(*head) bool) (cursor, error) {
 	f, err := c.s.pin(l.o.FS)
 	if err != nil {
@@ -293,8 +294,8 @@ func (r *ringEntry) cursor(s *seg, index uint64) cursor {
 	return cursor{s: s, pos: r.pos, index: index, offset: r.baseOffset, maxTS: r.maxTS}
 }
 
-// floorOffset returns the cursor at the batch that contains offset, or at the end of s if offset is the next one. It
-// returns the zero cursor if the ring does not reach back to offset.
+// floorOffset returns the cursor at the batch that contains offset, or at the end of s if no record has that offset
+// yet. It returns the zero cursor if offset is older than the entries in the ring.
 func (r *ring) floorOffset(s *seg, offset int64) cursor {
 	if r.n == 0 || r.at(0).baseOffset > offset {
 		return cursor{}

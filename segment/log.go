@@ -23,7 +23,7 @@ type Log struct {
 	rec  Recovery
 	name string // its name in the journal; empty if it is not journaled
 
-	// wmu serializes the writers, and guards the fields down to distrusted.
+	// wmu serializes the writers, and guards the following fields up to and including the field distrusted.
 	wmu       iolock.Mutex
 	file      vfs.File // the pinned file of the active segment; nil until the first append
 	allocated int64    // size of the active file, including preallocated space
@@ -33,8 +33,9 @@ type Log struct {
 	flushing  bool // a background flush has been started
 	closed    bool
 	failed    error
-	broken    atomic.Bool // failed is set, or is about to be
-	// distrusted means that Open found the distrust file: the log has failed since the machine booted.
+	broken    atomic.Bool // l.failed is set, or is about to be set
+	// distrusted means that Open found the file that l.distrust creates: a write or sync has failed since the machine
+	// booted.
 	distrusted bool
 
 	// mu guards the in-memory view of the log, in the following fields. It is never held during I/O. Changes also
@@ -50,7 +51,7 @@ type Log struct {
 	flushed     time.Time // everything appended before this time is durable
 	terms       []termStart
 	runs        []run
-	noCommands  atomic.Bool  // runs omits commands (Options.ManyCommands, ExpectCommands); never unset
+	noCommands  atomic.Bool  // l.runs omits commands (Options.ManyCommands, ExpectCommands); never unset
 	emptyEnd    atomic.Int64 // the offset after the last known empty batch (read_empty.go)
 	configs     []configEntry
 	recent      ring
@@ -67,8 +68,8 @@ type persisted struct {
 	valid bool
 	next  uint64
 	clean bool
-	// unsure means that the file may differ, because it could not be read or replaced. It is rewritten before the next
-	// change.
+	// unsure means that the state file may differ from these fields, because it could not be read or replaced. The file
+	// is rewritten before the next change of the log.
 	unsure bool
 	// unsynced means that entries may have been acknowledged before they were synced (Config.Fsync off).
 	unsynced bool
@@ -125,7 +126,7 @@ func (l *Log) usable() error {
 	if l.failed != nil {
 		return fmt.Errorf("%w: %w", ErrFailed, l.failed)
 	}
-	if l.broken.Load() { // a background sync has failed, and is about to set failed
+	if l.broken.Load() { // a background sync has failed, and is about to set l.failed
 		return ErrFailed
 	}
 	return nil
@@ -142,9 +143,10 @@ func (l *Log) fail(what string, err error) error {
 	return fmt.Errorf("%w: %w", ErrFailed, l.failed)
 }
 
-// distrust leaves a file that warns the next Open: the page cache may show entries as clean that never reached the disk
-// (safety rule 8). Open then rewrites everything that is not known to be durable. The file need not be durable, because
-// a reboot clears the page cache. If it cannot be created, other writes are unlikely to succeed either.
+// distrust creates a file that warns the next Open of a failed write or sync. After such a failure, the page cache may
+// show entries as written although they never reached the disk (safety rule 8). Open then rewrites everything that is
+// not known to be durable. The file need not be durable, because a reboot clears the page cache. If the file cannot be
+// created, other writes are unlikely to succeed either.
 func (l *Log) distrust() {
 	f, err := l.o.FS.OpenFile(l.distrustPath(), os.O_RDWR|os.O_CREATE, 0o644)
 	if err == nil {
@@ -238,8 +240,8 @@ func (l *Log) Type(index uint64) (t Type, payload []byte, ok bool) {
 	return t, payload, true
 }
 
-// ConfigurationAt returns the last configuration at or below index, or 0 and nil. The last one before FirstIndex is
-// retained, in memory and in the state file.
+// ConfigurationAt returns the last configuration at or below index, or 0 and nil. The last configuration before
+// FirstIndex is still available, because it is kept in memory and in the state file.
 func (l *Log) ConfigurationAt(index uint64) (at uint64, payload []byte) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

@@ -33,7 +33,7 @@ func (l *Log) publish(cfg Config, s *seg, entries []NewEntry, end int64) {
 		} else {
 			f.Payload = e.Data
 			f.Size = reservedSize + len(e.Data)
-			if e.Type == Gap { // already validated by check
+			if e.Type == Gap { // l.check has already validated the gap
 				_ = parseGapHead(&f, appendReserved(nil, Gap, e.Index, e.Term, f.BaseOffset, e.Data))
 			}
 		}
@@ -91,7 +91,7 @@ func (l *Log) note(s *seg, e Entry, pos int64, interval int) {
 	l.nextIndex, l.nextOffset = s.nextIndex, s.nextOffset
 }
 
-// noteGap adds a gap. It clears the ring, which can hold only frames of one entry each.
+// noteGap adds a gap to the in-memory view. It clears l.recent, which cannot hold a frame that covers several entries.
 func (l *Log) noteGap(s *seg, e *Entry, pos int64) {
 	l.recent.clear()
 	l.addRec(indexRec{

@@ -65,8 +65,8 @@ func (h *head) clone() Entry {
 	return e
 }
 
-// Scan calls f with each entry in order, starting at index first or the gap that contains it, until f returns false. f
-// may keep the entry's slices. Of a batch, only the header is read.
+// Scan calls f with each entry in order, until f returns false. It starts at the given index, or at the gap that
+// contains it. f may keep the entry's slices. For a batch, only the header is read.
 func (l *Log) Scan(first uint64, f func(Entry) bool) error {
 	index, more := first, true
 	for more {
@@ -109,8 +109,8 @@ func (l *Log) Scan(first uint64, f func(Entry) bool) error {
 	return nil
 }
 
-// SizeFrom returns the size in bytes of the entries from index on. It is the whole size below the first entry, and 0
-// after the last.
+// SizeFrom returns the size in bytes of the entries from index on. It returns the size of the whole log if index is at
+// or below FirstIndex, and 0 if index is above LastIndex.
 func (l *Log) SizeFrom(index uint64) (int64, error) {
 	switch {
 	case index > l.LastIndex():
@@ -159,8 +159,9 @@ func (l *Log) ReadIndexes(first, last uint64, maxBytes int) (Range, error) {
 }
 
 // ReadOffsets returns ranges of batches, starting with the batch that contains offset. It includes only batches that
-// end at or below limit, up to maxBytes in total; with minOne, the first batch may be larger. Ranges never contain
-// reserved frames. There are at most maxRanges of them, so a read of a compacted log may stop before both limits.
+// end at or below limit, up to maxBytes in total; with minOne, the first batch may be larger. The ranges contain only
+// batches. At most maxRanges ranges are returned, so a read of a compacted log may stop before it reaches limit or
+// maxBytes.
 //
 // An offset outside StartOffset..NextOffset gives ErrNotFound, and NextOffset itself gives no ranges. Bytes that this
 // process has not recently written or verified are verified first (checked.go), and ErrCorrupt means that this replica
@@ -216,13 +217,13 @@ func (l *Log) ReadOffsets(offset, limit int64, maxBytes int, minOne bool) ([]Ran
 	return out, err
 }
 
-// nextBatches advances c over reserved frames and segment ends to the next batch. last is the index of the last
-// consecutive batch from there. At the end of the log, the cursor has no segment.
+// nextBatches advances c to the next batch, skipping other frames and crossing segment boundaries. It also returns the
+// last index of the run of batches that begins there. At the end of the log, the cursor has no segment.
 func (l *Log) nextBatches(c cursor) (at cursor, last uint64, err error) {
 	for {
 		l.mu.RLock()
 		end := c.s.end()
-		skip := uint64(0) // the first index after the reserved frames at c
+		skip := uint64(0) // the first index after the non-batch frames at c
 		if c.index >= end.index {
 			s, to := l.segmentFor(func(s *seg) bool { return s.firstIndex <= c.index })
 			switch {
@@ -263,8 +264,9 @@ func (l *Log) nextBatches(c cursor) (at cursor, last uint64, err error) {
 	}
 }
 
-// reach returns the furthest boundary after c such that the entries in between end at or before index last and offset
-// limit, and total at most maxBytes. With minOne the first entry may be larger. It returns c if nothing fits.
+// reach returns the furthest frame boundary that a read from the cursor c can reach. The entries up to that boundary
+// must end at or before both the given index and the given offset limit, and total at most maxBytes. With minOne the
+// first entry may be larger. It returns c if nothing fits.
 func (l *Log) reach(c cursor, last uint64, limit int64, maxBytes int, minOne bool) (cursor, error) {
 	stop := c.pos + int64(max(maxBytes, 0))
 	// within reports whether everything before a boundary fits.
@@ -311,8 +313,8 @@ func (l *Log) reach(c cursor, last uint64, limit int64, maxBytes int, minOne boo
 	})
 }
 
-// rangeOf pins the frames between two cursors of one segment, and remembers the end as a hint. gen is the layout
-// version in which the cursors were found.
+// rangeOf pins the frames between two cursors of one segment, and remembers the end cursor for the reader's next read.
+// gen is the layoutVersion at the time when the cursors were found.
 func (l *Log) rangeOf(c, to cursor, gen uint64) (Range, error) {
 	r, err := c.rangeTo(l.o.FS, to)
 	if err == nil {

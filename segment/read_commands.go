@@ -20,14 +20,14 @@ type stretch struct{ from, to cursor }
 type collector struct {
 	limit  int64 // batches must end at or below this offset
 	left   int   // remaining bytes
-	minOne bool  // the first batch may exceed left
-	room   int   // remaining number of stretches
+	minOne bool  // the first batch may exceed the remaining bytes
+	room   int   // how many more stretches may be added
 	found  []stretch
 	inside bool // the previous frame was selected
 	full   bool // a limit is reached
 
 	skipEmpty bool    // skip batches without records
-	skipped   stretch // the last batch that was skipped, unless a batch below limit follows it
+	skipped   stretch // the last empty batch that was skipped; zero if a batch below the limit follows it
 }
 
 // take examines one frame. It returns false when a limit is reached.
@@ -93,7 +93,7 @@ func (l *Log) collect(c cursor, g *collector, gen uint64) (out []Range, err erro
 
 // visit calls f with the frames from c to the end of its segment, until f returns false. It returns the cursor after
 // the last frame for which f returned true. Recent entries are served from memory under mu, so f must neither block nor
-// keep the head.
+// keep its argument.
 func (l *Log) visit(c cursor, f func(*head) bool) (cursor, error) {
 	l.mu.RLock()
 	end, r := c.s.end(), &l.recent

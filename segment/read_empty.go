@@ -7,9 +7,9 @@ import "github.com/balsa-broker/balsa/protocol/record"
 // them.
 //
 // Skipping requires the header of every batch, which an ordinary read does not need. The log therefore tracks the end
-// of the last empty batch that it has seen, and reads above that offset take the ordinary path. Nothing is stored for
-// this purpose: every frame is written or checked by this process before it is served (checked.go), and both call
-// noteEmpty.
+// of the last empty batch that it has seen, and reads above that offset take the ordinary path. That offset need not be
+// stored on disk: this process writes or verifies every frame before serving it (checked.go), and calls noteEmpty in
+// both cases.
 
 // empty reports whether e is a batch without records.
 func (e *Entry) empty() bool { return e.Type == Batch && e.Size == record.HeaderSize }

@@ -40,7 +40,7 @@ func (r *ring) get(index uint64) *ringEntry {
 	return r.at(int(index - r.first))
 }
 
-// push adds the entry after the last one, and returns it for the caller to fill in.
+// push appends an entry to the ring, and returns it for the caller to fill in.
 func (r *ring) push(index uint64) *ringEntry {
 	if r.n == 0 {
 		r.first = index

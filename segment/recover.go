@@ -52,7 +52,7 @@ func (l *Log) open() error {
 	if err != nil {
 		return err
 	}
-	// This value is used only if the state file was lost. A log written without Fsync always has one.
+	// This value is used only if the state file was lost. A log that was written without Fsync always has a state file.
 	l.rec.Unsynced = !l.config().Fsync
 	if st != nil {
 		l.applyState(st)
@@ -85,7 +85,7 @@ func (l *Log) open() error {
 		if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
 			return fmt.Errorf("sync the directory: %w", err)
 		}
-		if st == nil { // the same may be true of the directory itself
+		if st == nil { // the log directory's own entry may not be durable either
 			if err := l.o.FS.SyncDir(filepath.Dir(l.o.Dir)); err != nil {
 				return fmt.Errorf("sync the parent directory: %w", err)
 			}
@@ -140,7 +140,7 @@ func (l *Log) flushJournaled() error {
 	}
 	f, err := s.pin(l.o.FS)
 	if errors.Is(err, ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
-		return nil // removed by a truncation, which synced the rest, or deleted with the log
+		return nil // a truncation removed the segment and synced the rest, or the log was deleted
 	}
 	if err != nil {
 		return err
@@ -210,7 +210,7 @@ func (l *Log) listFiles(st *state, stateErr error) ([]int64, error) {
 		}
 	}
 	slices.Sort(bases)
-	if len(swaps) > 0 && isIO(stateErr) { // only the state file knows which file of a compaction is current
+	if len(swaps) > 0 && isIO(stateErr) { // only the state file says whether the old or the compacted file is current
 		return nil, stateErr
 	}
 	if err := l.finishSwaps(st, swaps); err != nil {
@@ -247,8 +247,8 @@ func (l *Log) applyState(st *state) {
 	l.rec.SameBoot = st.boot == l.o.BootID && st.boot != ""
 }
 
-// recoverSegments recovers the files in order: those that the state file covers, the one that it covers partly, and the
-// later ones.
+// recoverSegments recovers the segment files in order. The state file may cover each of them completely, partly or not
+// at all.
 func (l *Log) recoverSegments(st *state, bases []int64) error {
 	covered := 0
 	if st != nil {

@@ -19,8 +19,8 @@ func (l *Log) Roll() error {
 	return l.roll()
 }
 
-// roll closes the active segment and creates an empty one. On return the old segment is durable, has no preallocated
-// space and a complete index, and is covered by the state file. This costs four syncs.
+// roll closes the active segment and creates an empty one. On return the old segment is durable, its preallocated space
+// is released, its index is complete, and the state file covers it. This costs four syncs.
 func (l *Log) roll() error {
 	if err := l.openActive(0); err != nil {
 		return err
@@ -118,7 +118,7 @@ func (l *Log) Sync() error {
 		return l.fail("sync", err)
 	}
 	if l.closed || l.active() != s || l.generation != gen || l.synced >= m.pos {
-		return nil // rolled, truncated or closed meanwhile, each of which syncs
+		return nil // the log was rolled, truncated or closed meanwhile, which synced it
 	}
 	l.mu.Lock()
 	l.synced, l.flushed = m.pos, begin
@@ -140,7 +140,8 @@ func (l *Log) flushBackground() {
 	}
 }
 
-// Abandon closes the files without marking the log as clean, so the next Open reports the same Recovery as this one.
+// Abandon closes the files without recording a clean shutdown, so the next Open reports the same Recovery as the
+// previous Open.
 func (l *Log) Abandon() {
 	l.o.Sync.forget(l)
 	l.wmu.Lock()
@@ -164,8 +165,8 @@ func (l *Log) closeFiles() {
 	}
 }
 
-// Close syncs the log, releases preallocated space, marks the log as clean, and closes the files. Existing ranges stay
-// readable until they are released. A failed log is not marked as clean, and Close returns its error.
+// Close syncs the log, releases preallocated space, records a clean shutdown, and closes the files. Existing ranges
+// stay readable until they are released. For a failed log, Close records no clean shutdown and returns the log's error.
 func (l *Log) Close() error {
 	l.o.Sync.forget(l)
 	l.wmu.Lock()

@@ -9,7 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// scrubStep is roughly how many bytes are read between two calls of pace.
+// scrubStep is roughly how many bytes are read between two calls of the rate-limiting callback.
 const scrubStep = 256 << 10
 
 // Scrub verifies every byte of the log: headers, frames, and the indexes of closed segments. It rebuilds corrupt
@@ -26,7 +26,7 @@ func (l *Log) Scrub(pace func(bytes int) error) error {
 			read := 0
 			err := l.withRetry(func(uint64) (err error) {
 				from, read, done, err = l.scrubFrom(s, from)
-				if err != nil && s.isGone() { // another file may have its name now
+				if err != nil && s.isGone() { // the file name may belong to another segment now
 					return errGone
 				}
 				return err
@@ -48,7 +48,7 @@ func (l *Log) Scrub(pace func(bytes int) error) error {
 	return nil
 }
 
-// scrubFrom verifies the next step of a segment. If from is nil, it begins with the header.
+// scrubFrom verifies about scrubStep bytes of a segment. If the cursor is nil, it begins with the segment's header.
 func (l *Log) scrubFrom(s *seg, from *cursor) (to *cursor, read int, done bool, err error) {
 	f, err := s.open(l.o.FS, os.O_RDONLY)
 	if err != nil {
@@ -78,7 +78,7 @@ func (l *Log) scrubFrom(s *seg, from *cursor) (to *cursor, read int, done bool, 
 		}
 	}
 	if c.pos > end.pos {
-		return from, 0, true, nil // truncated meanwhile; this process wrote everything after that
+		return from, 0, true, nil // truncated meanwhile; this process has written any later bytes itself
 	}
 	now := l.o.Now()
 	next, err := l.checkFrames(f, c, end, scrubStep)

@@ -56,7 +56,7 @@ type termStart struct {
 	offset int64  // the offset of the next record at that entry
 }
 
-// run is a sequence of adjacent reserved frames of one type.
+// run is a sequence of adjacent entries of the same type, other than Batch.
 type run struct {
 	first uint64
 	n     uint32
@@ -80,7 +80,7 @@ type state struct {
 	segs        []segInfo
 	terms       []termStart
 	runs        []run
-	noCommands  bool // runs omits commands
+	noCommands  bool // the field runs omits commands
 	configs     []configEntry
 	cleaned     Cleaned
 }

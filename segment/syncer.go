@@ -33,16 +33,16 @@ type Syncer struct {
 	mu    sync.Mutex
 	files map[vfs.File]*fileSync
 	dirty map[*Log]bool // waiting for the background flush
-	timer *time.Timer   // runs while dirty is not empty
+	timer *time.Timer   // running while the map dirty is not empty
 
 	syncs, waits, nanos, failures atomic.Uint64
 }
 
-// fileSync coordinates the syncs of one file: at most one is running and one is waiting. A caller that arrives during a
-// sync joins the waiting one, because only a sync that starts after a write covers it.
+// fileSync coordinates the syncs of one file: at most one sync is running and one is waiting. A caller that arrives
+// during a sync joins the waiting sync, because only a sync that starts after a write covers that write.
 //
-// After a failed sync, all later syncs of the file fail too. The kernel reports the error only once, and marks the lost
-// pages as clean (safety rule 8).
+// After a failed sync, all later syncs of the file fail too, because the kernel reports the error only once and marks
+// the lost pages as clean (safety rule 8).
 type fileSync struct {
 	running bool
 	next    *syncRound
@@ -64,14 +64,14 @@ type Append struct {
 const (
 	// journalFrom is how many appends must be waiting at once before the journal is created. An idle broker needs none.
 	journalFrom = 4
-	// maxJournaled is the size of the largest journaled append. Writing a larger one twice costs more than its own
-	// sync.
+	// maxJournaled is the size of the largest journaled append. For a larger append, writing the data twice costs more
+	// than syncing its own file.
 	maxJournaled = 32 << 10
 )
 
-// UseJournal makes the Syncer use j for small appends, starting when from appends are waiting at once (0: the default;
-// negative: never). In any case, logs recover their saved records from j when they are opened. Call it before opening
-// any log.
+// UseJournal makes the Syncer use j for small appends. The second argument is how many appends must be waiting at once
+// before the journal is first used (0: the default; negative: never). Regardless of that argument, logs recover their
+// saved records from j when they are opened. Call UseJournal before opening any log.
 func (s *Syncer) UseJournal(j *Journal, from int) {
 	s.journal, s.journalFrom = j, int32(cmp.Or(from, journalFrom))
 	j.onSync = s.OnSync
@@ -101,7 +101,7 @@ func (s *Syncer) syncAppend(l *Log, pos int64, data [][]byte, size int, whole bo
 	return s.Sync(Append{File: l.file, Pos: pos, Len: size})
 }
 
-// NewSyncer returns a Syncer that runs at most parallel file syncs at once (0: 16).
+// NewSyncer returns a Syncer that runs at most the given number of file syncs at once. 0 selects 16.
 func NewSyncer(parallel int) *Syncer {
 	if parallel <= 0 {
 		parallel = 16
@@ -147,7 +147,7 @@ func (s *Syncer) Sync(a Append) error {
 	return r.err
 }
 
-// after finishes a sync that ended with err, and starts the waiting one if there is any.
+// after finishes a sync that ended with err, and starts the file's waiting sync, if there is one.
 func (s *Syncer) after(f vfs.File, fs *fileSync, err error) {
 	s.mu.Lock()
 	if err != nil {
@@ -170,7 +170,7 @@ func (s *Syncer) after(f vfs.File, fs *fileSync, err error) {
 	go func() {
 		s.slots <- struct{}{}
 		s.mu.Lock()
-		r := fs.next // callers could join until now
+		r := fs.next // from here on, new callers wait for a later sync
 		fs.next = nil
 		s.mu.Unlock()
 		r.err = s.sync(f)

@@ -12,8 +12,9 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// recoverSegment adds a segment file that the state file does not cover completely to the in-memory view. If covered is
-// set, s is already in l.segs. Only the last segment may end with a torn write.
+// recoverSegment adds a segment file to the in-memory view, for a segment that the state file does not describe
+// completely. The argument covered is true if the state file lists the segment, so that s is already in l.segs. Only
+// the last segment may end with a torn write.
 func (l *Log) recoverSegment(s *seg, covered, last bool) error {
 	f, err := s.pin(l.o.FS)
 	if err != nil {
@@ -24,7 +25,7 @@ func (l *Log) recoverSegment(s *seg, covered, last bool) error {
 	if err != nil {
 		return err
 	}
-	// DataEnd comes before any read, because a hole that was read is reported as data.
+	// Call DataEnd before any read, because the file system reports a hole as data once it has been read.
 	t := &tail{f: f, size: size, hole: size - max(vfs.DataEnd(f, s.size, size), min(s.size, size)), read: &l.rec.BytesRead}
 	if covered && s.size == 0 { // it was empty when the state was written
 		s.segInfo = segInfo{baseOffset: s.baseOffset, maxTS: -1, maxTSOffset: -1}
@@ -129,7 +130,8 @@ func (l *Log) recoverHeadless(s *seg, t *tail, cause error) error {
 	return nil
 }
 
-// indexedDurably reports whether the index of s, whose header is unreadable, contains a mark.
+// indexedDurably reports whether the index of s declares any entries durable. It does not need the segment's header,
+// which is unreadable.
 func (l *Log) indexedDurably(s *seg) (bool, error) {
 	f, err := l.o.FS.OpenFile(s.indexPath(), os.O_RDONLY, 0)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -182,7 +184,7 @@ func (l *Log) replayIndex(s *seg, f vfs.File, size int64) error {
 	if err != nil {
 		return err
 	}
-	var seen []indexRec // reserved frames since the last mark
+	var seen []indexRec // the non-batch frames since the last recDurable record
 	prev := int64(0)
 	buf := make([]byte, 0, 128*recSize)
 	for i := kept; i < n; i++ {
@@ -203,7 +205,7 @@ func (l *Log) replayIndex(s *seg, f vfs.File, size int64) error {
 		}
 		prev = r.pos
 		switch {
-		case r.kind == recReserved && r.pos >= s.size: // the state file covers the earlier ones
+		case r.kind == recReserved && r.pos >= s.size: // the state file already covers earlier frames
 			seen = append(seen, r)
 		case r.kind == recDurable && r.pos > size:
 			return fmt.Errorf("%w: %d bytes were durable, there are %d", ErrCorrupt, r.pos, size)
@@ -219,7 +221,8 @@ func (l *Log) replayIndex(s *seg, f vfs.File, size int64) error {
 	return l.resumeIndex(s, n, kept, mark)
 }
 
-// replay adds the entries up to the mark end to the in-memory view. seen lists the reserved frames among them.
+// replay adds entries to the in-memory view, up to the position that the index record end declares durable. The
+// argument seen lists the index records of the non-batch frames among these entries.
 func (l *Log) replay(s *seg, f vfs.File, seen []indexRec, end indexRec) error {
 	if len(l.terms) == 0 && end.index > s.nextIndex { // the index lacks the term of a log's first batch
 		_, err := walk(f, s.end(), end.pos, false, func(h *head) bool {
@@ -309,7 +312,8 @@ func (l *Log) recoverTail(s *seg, t *tail, last bool) error {
 	return nil
 }
 
-// tailEnd handles the bad frame at c, which is the end of the data, a torn write to truncate, or corruption.
+// tailEnd handles an invalid frame at c. It may be the end of the data, a torn write that must be truncated, or
+// corruption.
 func (l *Log) tailEnd(s *seg, t *tail, c cursor, last bool, cause error) error {
 	used, err := t.used(c.pos)
 	if err != nil || used == 0 {
@@ -329,10 +333,10 @@ func (l *Log) tailEnd(s *seg, t *tail, c cursor, last bool, cause error) error {
 	return nil
 }
 
-// checkTorn returns ErrCorrupt if the bad frame at c cannot be a torn write, because it was known to be durable or
-// because of what follows it. Without a reboot, any later valid frame proves corruption. After a power loss with
-// Config.Fsync, a later append in the journal does, or a valid frame more than maxUnsynced later. Without Fsync nothing
-// does, because pages reach the disk in any order.
+// checkTorn returns ErrCorrupt if the invalid frame at c cannot be a torn write. That is the case if the frame was
+// known to be durable, or if later data proves it. Without a reboot, any later valid frame is proof. After a power loss
+// with Config.Fsync, the proof is a later append in the journal, or a valid frame more than maxUnsynced bytes later.
+// After a power loss without Fsync there is no proof, because pages reach the disk in any order.
 func (l *Log) checkTorn(t *tail, c cursor, cause error) error {
 	if l.o.DurableIndex >= max(c.index, 1) {
 		return fmt.Errorf("%w: %w, and entries up to %d were durable", ErrCorrupt, cause, l.o.DurableIndex)

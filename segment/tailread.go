@@ -27,7 +27,7 @@ type tail struct {
 	read       *int64
 
 	buf   []byte
-	start int64 // the file position of have
+	start int64 // the file position of the buffered bytes in t.have
 	have  []byte
 }
 
@@ -60,7 +60,7 @@ func (t *tail) view(pos int64, n int) ([]byte, error) {
 	return t.have[:n], nil
 }
 
-// rewrite writes the verified bytes from..to again in place, so that the next sync must write them to the disk.
+// rewrite writes the verified byte range [from, to) again in place, so that the next sync must write it to the disk.
 func (t *tail) rewrite(from, to int64) error {
 	buf := make([]byte, tailBuffer)
 	for at := from; at < to; {
@@ -197,9 +197,9 @@ func (t *tail) used(pos int64) (int64, error) {
 	return end - pos, nil
 }
 
-// search returns the position of the first valid frame at or after from that could follow c, or -1. Record data may
-// itself look like frames. So within the length that the bad frame at c claims, only a chain of frames that reaches the
-// end of the data counts.
+// search returns the position of the first valid frame that could follow the invalid frame at c, or -1. It begins at
+// the given position. Record data may itself look like frames. So inside the length that the invalid frame claims, a
+// frame counts only if it begins a chain of valid frames that reaches the end of the data.
 func (t *tail) search(from int64, c cursor, term uint64) (int64, error) {
 	claimed := from
 	if b, err := t.view(c.pos, record.HeaderSize); err != nil {
@@ -241,7 +241,8 @@ func (t *tail) search(from int64, c cursor, term uint64) (int64, error) {
 	return -1, nil
 }
 
-// chain returns the end of the consecutive valid frames that begin at pos. Unless all is set, it checks only the first.
+// chain returns the end of the consecutive valid frames that begin at pos. If the argument all is false, it checks only
+// the first frame.
 func (t *tail) chain(pos int64, all bool, end int64) (int64, error) {
 	var prev Entry
 	for first := true; pos < end && (first || all); first = false {

@@ -64,7 +64,8 @@ func (l *Log) OffsetForTime(ts int64) (offset int64, ok bool, err error) {
 	return offset, ok, err
 }
 
-// firstAtTime finds the first batch in a segment that ends after start and has a timestamp of at least ts.
+// firstAtTime finds the first batch in a segment that has a timestamp of at least ts and ends after the offset in the
+// argument start.
 func (l *Log) firstAtTime(end cursor, ts, start int64) (offset int64, ok bool, err error) {
 	from := l.floor(end.s, func(r indexRec) bool { return r.maxTS < ts })
 	if from.offset < start {
@@ -81,8 +82,8 @@ func (l *Log) firstAtTime(end cursor, ts, start int64) (offset int64, ok bool, e
 	return offset, ok, err
 }
 
-// maxTimestampAfter finds the largest timestamp among a segment's batches that end after from, and the first batch with
-// it.
+// maxTimestampAfter finds the largest timestamp among a segment's batches that end after the given offset. It also
+// returns the base offset of the first batch with that timestamp.
 func (l *Log) maxTimestampAfter(end cursor, from int64) (ts, offset int64, err error) {
 	ts, offset = -1, -1
 	_, err = l.walkTo(l.floor(end.s, func(r indexRec) bool { return r.offset <= from }), end.pos, func(h *head) bool {
@@ -94,8 +95,8 @@ func (l *Log) maxTimestampAfter(end cursor, from int64) (ts, offset int64, err e
 	return ts, offset, err
 }
 
-// MaxTimestamp returns the largest timestamp among the batches that end after offset from, and the base offset of the
-// first batch with it. It returns -1, -1 if there is no such batch.
+// MaxTimestamp returns the largest timestamp among the batches that end after the given offset, and the base offset of
+// the first batch with that timestamp. It returns -1, -1 if there is no such batch.
 func (l *Log) MaxTimestamp(from int64) (ts, offset int64) {
 	_ = l.withRetry(func(uint64) error {
 		var err error
@@ -105,7 +106,8 @@ func (l *Log) MaxTimestamp(from int64) (ts, offset int64) {
 	return ts, offset
 }
 
-// maxTimestamp returns no error but errGone. It logs other errors, and then gives an approximate result.
+// maxTimestamp implements MaxTimestamp. The only error that it returns is errGone. It logs other errors, and then gives
+// an approximate result.
 func (l *Log) maxTimestamp(from int64) (ts, offset int64, _ error) {
 	l.mu.RLock()
 	ts, offset = -1, -1
@@ -114,7 +116,7 @@ func (l *Log) maxTimestamp(from int64) (ts, offset int64, _ error) {
 		switch {
 		case s.nextOffset <= from || s.maxTS <= ts:
 		case s.baseOffset < from && s.maxTSOffset < from:
-			split = s.end() // the segment's maximum may be in a batch before from
+			split = s.end() // the segment's maximum may be in a batch below the requested offset
 		default:
 			ts, offset, at = s.maxTS, s.maxTSOffset, s.end()
 		}

@@ -12,13 +12,13 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// TruncateSuffix durably removes the entries from index first on (safety rule 9). If first is below FirstIndex, it
-// removes all entries.
+// TruncateSuffix durably removes the entry with the given index and all later entries (safety rule 9). If the index is
+// below FirstIndex, it removes all entries.
 //
-// The order makes a crash harmless: it updates the state file, deletes the later segments (newest first), truncates the
-// index, and then truncates the log file. Entries may reappear after a crash only if TruncateSuffix had not returned.
-// Existing ranges may then contain different entries, so a reader beyond the high watermark must check the epoch,
-// offset and CRC of what it reads.
+// The order of its steps makes a crash harmless: it updates the state file, deletes the later segments (newest first),
+// truncates the index, and then truncates the log file. Entries may reappear after a crash only if TruncateSuffix had
+// not returned. After a truncation, an existing Range may contain different entries. So a reader beyond the high
+// watermark must check the epoch, offset and CRC of what it reads.
 func (l *Log) TruncateSuffix(first uint64) error {
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
@@ -37,7 +37,7 @@ func (l *Log) TruncateSuffix(first uint64) error {
 		return fmt.Errorf("%w: truncate at %d, inside a gap that begins at %d", ErrInvalid, first, c.index)
 	}
 	journaled := l.name != "" && l.o.Sync.journal.mayContain(l.name)
-	if journaled || c.s == l.active() && l.synced < c.pos { // the state file may cover only durable entries
+	if journaled || c.s == l.active() && l.synced < c.pos { // the state file must cover only durable entries
 		if err := l.syncActive(); err != nil {
 			return err
 		}
@@ -82,7 +82,8 @@ func (l *Log) TruncateSuffix(first uint64) error {
 	return nil
 }
 
-// dropTail removes the entries from c on from the in-memory view. It returns the segments after that of c, in order.
+// dropTail removes the entries at and after the cursor c from the in-memory view. It returns the segments that follow
+// c's segment, in order.
 func (l *Log) dropTail(c cursor) (behind []*seg) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -152,10 +153,11 @@ func (l *Log) remove(s *seg) error {
 }
 
 // AdvanceStart durably moves the log start to offset, for retention and DeleteRecords. It deletes the closed segments
-// entirely below offset, after Config.FileDeleteDelay, and FirstIndex becomes that of the first remaining segment. The
-// active segment is never deleted, so call Roll first if it should be.
+// entirely below offset, after Config.FileDeleteDelay, and FirstIndex moves to the first remaining segment. The active
+// segment is never deleted, so call Roll first to include it.
 //
-// first is the expected new FirstIndex, or 0 for any. If a compaction has merged that segment, the error is ErrMoved.
+// The argument first is the expected new FirstIndex, or 0 to accept any. If compaction has merged the segment that
+// began there, the error is ErrMoved.
 func (l *Log) AdvanceStart(offset int64, first uint64) error {
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
@@ -266,9 +268,9 @@ func (l *Log) retire(s *seg, delay time.Duration) error {
 	return nil
 }
 
-// Reset durably empties the log. The next entry gets index next and the given offset, and follows an entry of term
-// prevTerm. It is used for a wipe (safety rule 6) and to install a checkpoint. It first sets a flag in the state file,
-// so that Open finishes the reset after a crash.
+// Reset durably empties the log. The arguments give the index and offset of the next entry, and the term of the entry
+// before it. Reset is used to discard a log that differs from the leader's (safety rule 6), and to install a
+// checkpoint. It first sets a flag in the state file, so that Open finishes the reset after a crash.
 func (l *Log) Reset(next uint64, offset int64, prevTerm uint64) error {
 	l.wmu.Lock()
 	defer l.wmu.Unlock()

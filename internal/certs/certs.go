@@ -40,7 +40,7 @@ func NewAuthority(name string, from, until time.Time) (*Authority, error) {
 	return &Authority{c, key}, err
 }
 
-// ReadAuthority parses the certificate and key that PEM returned.
+// ReadAuthority parses a certificate and key in the format that Authority.PEM returns.
 func ReadAuthority(certificate, key []byte) (*Authority, error) {
 	certBlock, _ := pem.Decode(certificate)
 	keyBlock, _ := pem.Decode(key)
@@ -101,7 +101,7 @@ func (a *Authority) Issue(subject pkix.Name, hosts []string, from, until time.Ti
 func encodeKey(key *ecdsa.PrivateKey) []byte {
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
-		panic(err) // the key was generated here or parsed from this format
+		panic(err) // cannot happen: the key was generated here or parsed from PKCS #8
 	}
 	return encode("PRIVATE KEY", der)
 }

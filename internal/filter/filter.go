@@ -25,7 +25,8 @@ const (
 // Filter is a compiled expression. It is immutable.
 type Filter struct{ root node }
 
-// Match reports whether a message matches. get returns the message's properties, and the zero Value for a missing one.
+// Match reports whether a message matches. The function get returns a property of the message, or the zero Value if the
+// property is missing.
 func (f *Filter) Match(get func(name string) Value) bool { return f.root.eval(get).truth() == yes }
 
 // SyntaxError describes an error in an expression.
@@ -36,7 +37,7 @@ type SyntaxError struct {
 
 func (e *SyntaxError) Error() string { return fmt.Sprintf("at character %d: %s", e.Place+1, e.Msg) }
 
-// TagProperty is the property that Tags matches. RocketMQ clients set it on messages.
+// TagProperty is the message property that a filter from Tags checks. RocketMQ clients set it on messages.
 const TagProperty = "TAGS"
 
 // Tags compiles a list of tags, "a || b". The tag * matches every message, including one without a tag.

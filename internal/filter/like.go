@@ -12,9 +12,9 @@ const (
 	anyCharacter rune = -2
 )
 
-// like compares a value with a pattern, which is split at each %. The first segment must match at the start of the
-// value and the last one at its end. Each other segment takes its leftmost match, so the search never returns to an
-// earlier segment.
+// like compares a value with a LIKE pattern, which is split into segments at each %. The first segment must match at
+// the start of the value, and the last segment at its end. Each other segment takes its leftmost match, so the search
+// never backtracks to an earlier segment.
 type like struct {
 	x        node
 	segments []segment
@@ -74,8 +74,8 @@ func (n like) matches(s string) bool {
 	return ok
 }
 
-// passes returns how often matches may read each character of a value. Only a segment with _ between two % is tried at
-// every position.
+// passes returns how many times n.matches may read each character of a value. Only a segment that contains the wildcard
+// _ and lies between two % wildcards is tried at every position.
 func (n like) passes() int {
 	passes := 1
 	for i, s := range n.segments {
@@ -86,7 +86,7 @@ func (n like) passes() int {
 	return passes
 }
 
-// cutPrefix returns what follows the segment, if s begins with it.
+// cutPrefix returns the rest of s if s begins with the segment.
 func (g segment) cutPrefix(s string) (rest string, ok bool) {
 	for _, want := range g.runes {
 		r, size := utf8.DecodeRuneInString(s)

@@ -24,7 +24,7 @@ type not struct{ x node }
 func (n not) eval(get func(string) Value) Value { return (-n.x.eval(get).truth()).value() }
 func (n not) walk(f func(node))                 { f(n); n.x.walk(f) }
 
-// every is an AND of conditions, and some is an OR.
+// The type every is an AND of conditions, and the type some is an OR.
 type (
 	every []node
 	some  []node
@@ -61,7 +61,8 @@ func walk[N ~[]node](n N, f func(node)) {
 	}
 }
 
-// comparison is true if the ordering of a and b is in accept, a bit set of less, equal and greater.
+// comparison compares two operands. The field accept is a bit set of the outcomes (less, equal, greater) that make it
+// true.
 type comparison struct {
 	a, b   node
 	accept uint8
@@ -77,7 +78,7 @@ func (n comparison) eval(get func(string) Value) Value {
 	return ordered(n.a.eval(get), n.b.eval(get), n.accept).value()
 }
 
-// ordered reports whether the ordering of a and b is in accept.
+// ordered compares a with b, and reports whether the outcome is in the bit set accept.
 func ordered(a, b Value, accept uint8) logic {
 	c, ok := compare(a, b)
 	if !ok {
@@ -90,7 +91,8 @@ func sign(c int) int { return min(max(c, -1), 1) }
 
 func (n comparison) walk(f func(node)) { n.a.walk(f); n.b.walk(f) }
 
-// between evaluates x once. Two comparisons would double the work at each level of nesting.
+// between implements BETWEEN, and evaluates x only once. Two separate comparisons would double the work at each level
+// of nesting.
 type between struct{ x, low, high node }
 
 func (n between) eval(get func(string) Value) Value {
@@ -105,8 +107,8 @@ type isNull struct{ x node }
 func (n isNull) eval(get func(string) Value) Value { return boolean(n.x.eval(get).kind == null) }
 func (n isNull) walk(f func(node))                 { n.x.walk(f) }
 
-// in is true if x equals one of the strings or numbers. It is unknown whenever the equivalent OR of comparisons would
-// be.
+// in implements IN, which is true if x equals one of the strings or numbers. The result is unknown whenever the
+// equivalent OR of comparisons would be unknown.
 type in struct {
 	x       node
 	texts   map[string]bool

@@ -59,7 +59,7 @@ func (p *parser) fail(format string, args ...any) {
 	p.now, p.at = token{place: p.now.place}, len(p.text)
 }
 
-// advance reads the next token into now.
+// advance reads the next token into p.now.
 func (p *parser) advance() {
 	rest := strings.TrimLeftFunc(p.text[p.at:], unicode.IsSpace)
 	p.at = len(p.text) - len(rest)
@@ -117,7 +117,7 @@ func numberLength(s string) int {
 	return i
 }
 
-// quoted reads up to the closing quote. Two quotes stand for one.
+// quoted reads up to the closing quote. A doubled quote stands for one quote character.
 func (p *parser) quoted(quote byte) {
 	var b strings.Builder
 	for i := p.at + 1; i < len(p.text); i++ {
@@ -346,7 +346,7 @@ func (p *parser) chain(depth int, operand func(int) node, a, b string) node {
 	return x
 }
 
-// reserved words are property names only in double quotes.
+// reserved lists the keywords. They can be used as property names only in double quotes.
 var reserved = []string{"AND", "OR", "NOT", "IS", "NULL", "BETWEEN", "IN", "LIKE", "ESCAPE", "CONTAINS", "STARTSWITH", "ENDSWITH"}
 
 func (p *parser) factor(depth int) node {

@@ -111,7 +111,7 @@ func (v Value) float() float64 {
 	return v.f
 }
 
-// compareNumbers compares exactly, even integers that a float64 cannot represent. ok is false for NaN.
+// compareNumbers compares two numbers exactly, including integers that a float64 cannot represent. ok is false for NaN.
 func compareNumbers(a, b Value) (c int, ok bool) {
 	switch {
 	case a.kind == integer && b.kind == integer:
@@ -135,8 +135,8 @@ func compareNumbers(a, b Value) (c int, ok bool) {
 	return cmp.Compare(a.f, whole), true
 }
 
-// compare compares two values. They are compared as strings if one is a string literal, or if both are string
-// properties and one is not numeric. ok is false if one is NULL or they are not comparable.
+// compare compares two values. They are compared as strings if either is a string literal, or if both are string
+// properties and at least one of them is not numeric. ok is false if either value is NULL or they are not comparable.
 func compare(a, b Value) (c int, ok bool) {
 	switch {
 	case a.kind == null || b.kind == null:

@@ -1,5 +1,6 @@
-// Package goexit protects a goroutine from runtime.Goexit. A log store exits the goroutine that reads a corrupt entry,
-// because hashicorp/raft would panic on an error. That suits Raft's own goroutines, but other callers must survive it.
+// Package goexit protects a goroutine from runtime.Goexit. A log store calls Goexit when it reads a corrupt entry,
+// because hashicorp/raft would panic on an error. That is fine for Raft's own goroutines, but other callers must keep
+// running.
 package goexit
 
 // Contain runs f on a new goroutine and waits for it. It returns false if f ended through runtime.Goexit.

@@ -16,7 +16,8 @@ const (
 	buckets = (64 - subBits + 1) * sub
 )
 
-// Histogram is not safe for concurrent use: give each goroutine one and Merge them. The zero value is empty.
+// Histogram counts durations. It is not safe for concurrent use: give each goroutine its own Histogram and Merge them.
+// The zero value is empty.
 type Histogram struct {
 	counts [buckets]uint64
 	total  uint64
@@ -60,7 +61,7 @@ func (h *Histogram) RecordN(d time.Duration, n uint64) {
 	h.sum += d * time.Duration(n)
 }
 
-// Merge adds what other has counted.
+// Merge adds the counts of another histogram to h.
 func (h *Histogram) Merge(other *Histogram) {
 	if other.total == 0 {
 		return

@@ -1,5 +1,5 @@
 // Package loglevel gives each component of a broker a logger whose level can be changed at run time. A component
-// follows the root level until its own is set. A suppressed message costs one atomic load.
+// follows the root level until its own level is set. A suppressed message costs one atomic load.
 package loglevel
 
 import (
@@ -73,7 +73,7 @@ type part struct {
 	own     bool // guarded by Levels.mu
 }
 
-// New returns levels that all start at root.
+// New returns Levels in which every logger starts at the given level.
 func New(root slog.Level) *Levels {
 	l := &Levels{parts: map[string]*part{}}
 	for _, name := range Names() {

@@ -67,7 +67,7 @@ func (t *Tail) WriteTo(w io.Writer) (n int64, err error) {
 func (t *Tail) Warnings() uint64 { return t.warnings.Load() }
 func (t *Tail) Errors() uint64   { return t.errors.Load() }
 
-// Handler counts what passes through h.
+// Handler wraps h so that warnings and errors are counted.
 func (t *Tail) Handler(h slog.Handler) slog.Handler { return handler{h, t} }
 
 type handler struct {

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// Any returns a listen address with port 0 on a loopback IP that is unique to this test, on systems that have more than
-// one. Brokers keep dialing a killed peer, and must not reach another test's broker that has reused the port.
+// Any returns a listen address with port 0. On Linux its loopback IP is unique to this test, because brokers keep
+// dialing a killed peer and must not reach another test's broker that has reused the port.
 func Any(t testing.TB) string {
 	if runtime.GOOS != "linux" {
 		return "127.0.0.1:0"

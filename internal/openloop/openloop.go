@@ -8,9 +8,9 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// Each calls f for i = 0, 1, 2 and so on, perSecond times a second, until f returns false or ctx ends. The first call is due at
-// start. If a call is late, the next ones follow at once. Each pauses for at least pause when nothing is due, so that at high rates
-// several calls share a wake-up.
+// Each calls f for i = 0, 1, 2 and so on, perSecond times a second, until f returns false or ctx ends. The first call
+// is due at the given start time. If a call is late, the following calls are made without waiting. The argument pause
+// is the minimum length of a sleep, so that at high rates several calls share one wake-up.
 func Each(ctx context.Context, start time.Time, perSecond float64, pause time.Duration, f func(i int64, due time.Time) bool) {
 	now := time.Now()
 	for i := int64(0); ctx.Err() == nil; i++ {

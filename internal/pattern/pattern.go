@@ -41,8 +41,8 @@ func check(expr string) error {
 	return nil
 }
 
-// size estimates the size of an expression with its repetitions expanded. Literals are cheap to match but use memory,
-// so they count a little.
+// size estimates the size of an expression with its repetitions expanded. Literal characters are cheap to match but use
+// memory, so 16 of them count as one unit.
 func size(re *syntax.Regexp) int {
 	n := 1 + len(re.Rune)/16
 	for _, sub := range re.Sub {

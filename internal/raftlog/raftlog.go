@@ -39,7 +39,7 @@ func levelOf(level hclog.Level) slog.Level {
 }
 
 // perPeer lists Raft's messages about one peer of one group, which are logged at debug level. Otherwise thousands of
-// groups would repeatedly report one lost broker, which packages transport and cluster report once.
+// groups would repeatedly report the same lost broker. The packages transport and cluster already report it once.
 var perPeer = []string{
 	"failed to contact", // but not "failed to contact quorum of nodes, stepping down"
 	"failed to heartbeat to", "failed to appendEntries to", "failed to pipeline appendEntries", "failed to make requestVote RPC",

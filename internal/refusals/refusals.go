@@ -26,8 +26,8 @@ type refusal struct {
 	last, news time.Time
 }
 
-// Add records that a peer was rejected. It reports whether to log the rejection: the reason has changed, or was last
-// logged over a minute ago.
+// Add records that a peer was rejected. It returns true if the rejection should be logged, because the reason has
+// changed or was last logged over a minute ago.
 func (l *List) Add(who, why string) (news bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

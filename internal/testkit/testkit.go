@@ -3,7 +3,8 @@ package testkit
 
 import "time"
 
-// Timeout is how long a test waits for a condition. It only ends a test that has failed, and is far longer than a busy machine needs.
+// Timeout is how long a test waits for a condition. It is far longer than a busy machine needs, so only a failing test
+// reaches it.
 const Timeout = 5 * time.Minute
 
 const pollInterval = 2 * time.Millisecond

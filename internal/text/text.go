@@ -24,7 +24,7 @@ const Binary = "binary"
 type NotUTF8 struct {
 	Line   int    // starting at 1
 	Byte   byte   // the invalid byte
-	Before string // a few words that precede it on the line
+	Before string // a few words that precede the invalid byte on its line
 }
 
 func (e *NotUTF8) Error() string {
@@ -125,9 +125,9 @@ func binary(b []byte) bool {
 // sniffBytes is the most that is read from a stream to detect its encoding.
 const sniffBytes = 64 << 10
 
-// NewReader decodes a stream in the named encoding, such as windows-1252. Binary disables decoding. If name is empty,
-// UTF-8 or UTF-16 is detected from the start of the stream, and text in a code page there is a *NotUTF8 error. Binary
-// data, and invalid bytes later in the stream, pass through unchanged.
+// NewReader decodes a stream in the named encoding, such as windows-1252. The name Binary disables decoding. If name is
+// empty, UTF-8 or UTF-16 is detected from the start of the stream, and a start in any other text encoding gives a
+// *NotUTF8 error. Binary data, and invalid bytes later in the stream, pass through unchanged.
 //
 // NewReader blocks only until the first bytes arrive.
 func NewReader(in io.Reader, name string) (io.Reader, error) {

@@ -65,7 +65,7 @@ func (c *Conn) Write(b []byte) (int, error) {
 	if len(b) <= recordBytes {
 		return c.Conn.Write(b)
 	}
-	if err := c.Handshake(); err != nil { // handshake records must not be buffered with those of b
+	if err := c.Handshake(); err != nil { // handshake records must not be buffered together with b
 		return 0, err
 	}
 	c.below.begin()

@@ -26,11 +26,14 @@ var (
 	}
 )
 
-// Moment reads a point in time:
-//   - Unix seconds, milliseconds, microseconds or nanoseconds, told by their size: 1714564800, 1714564800000
-//   - RFC 3339 and its shorter forms, in UTC where no zone is given: 2024-05-01T12:00:00+02:00, 2024-05-01 12:00, 2024-05-01
-//   - a duration before now, with or without a minus: 2h, -2h, 7d; +2h is after now
-//   - now
+// Moment parses a point in time in one of these forms:
+//
+//	1714564800, 1714564800000        Unix time; the magnitude selects s, ms, µs or ns
+//	2024-05-01T12:00:00+02:00        RFC 3339
+//	2024-05-01 12:00, 2024-05-01     its shorter forms, in UTC if no zone is given
+//	2h, -2h, 7d                      that long ago
+//	+2h                              that far in the future
+//	now
 func Moment(s string, now time.Time) (time.Time, error) {
 	text := strings.TrimSpace(s)
 	if strings.EqualFold(text, "now") {

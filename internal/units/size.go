@@ -20,8 +20,8 @@ var sizeUnits = map[string]float64{
 	"T": 1 << 40, "TIB": 1 << 40, "TB": 1e12,
 }
 
-// Size reads a number of bytes: 1048576, 50MB, 512MiB, 1.5 GB. The units K, KiB, M, MiB and so on are powers of 1024, and KB, MB, GB
-// and TB powers of 1000. Upper and lower case are the same.
+// Size parses a number of bytes: 1048576, 50MB, 512MiB, 1.5 GB. The units K, KiB, M, MiB and so on are powers of 1024.
+// KB, MB, GB and TB are powers of 1000. Units are case-insensitive.
 func Size(s string) (int64, error) {
 	parts := sizePattern.FindStringSubmatch(strings.TrimSpace(s))
 	if parts == nil {
@@ -33,7 +33,7 @@ func Size(s string) (int64, error) {
 	}
 	digits := strings.ReplaceAll(parts[1], "_", "")
 	if n, err := strconv.ParseInt(digits, 10, 64); err == nil && n <= MaxSize/int64(unit) {
-		return n * int64(unit), nil // exact, where a float64 would round
+		return n * int64(unit), nil // integer arithmetic is exact; a float64 would round
 	}
 	n, err := strconv.ParseFloat(digits, 64)
 	if n *= unit; err != nil || n > MaxSize {

@@ -25,7 +25,8 @@ func allocate(f *os.File, off, n int64) error {
 	return err
 }
 
-// blockSize is the unit in which statfs counts blocks. Bsize is the preferred size of a transfer: on virtiofs it is 256 times as large.
+// blockSize is the unit in which statfs counts blocks. It prefers Frsize, because Bsize is the preferred transfer size,
+// which on virtiofs is 256 times as large.
 func blockSize(st *unix.Statfs_t) uint64 {
 	if st.Frsize > 0 {
 		return uint64(st.Frsize)

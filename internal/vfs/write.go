@@ -10,8 +10,8 @@ import (
 )
 
 // WriteBuffers writes bufs consecutively at off, using pwritev where available and otherwise one WriteAt of the joined
-// buffers. It does not issue a write per buffer, of which a crash could keep only the later ones. It modifies the slice
-// headers in bufs, but not the bytes.
+// buffers. It avoids a separate write per buffer, because a crash could then keep only the later buffers. It modifies
+// the slice headers in bufs, but not the bytes.
 func WriteBuffers(f File, bufs [][]byte, off int64) (int64, error) {
 	if len(bufs) == 1 {
 		n, err := f.WriteAt(bufs[0], off)
@@ -24,9 +24,9 @@ func WriteBuffers(f File, bufs [][]byte, off int64) (int64, error) {
 	return int64(n), err
 }
 
-// DataEnd returns a position at or after off beyond which f holds only preallocated space that was never written. size
-// is the size of f, and is returned if the system cannot tell without reading. Unwritten pages that have been read may
-// count as data.
+// DataEnd returns a position at or after off beyond which f holds only preallocated space that was never written. The
+// argument size is the size of f. It is returned if the system cannot find the position without reading the file.
+// Unwritten pages that have been read may count as data.
 func DataEnd(f File, off, size int64) int64 {
 	if o := f.OS(); o != nil && off < size {
 		return dataEnd(o, off, size)

@@ -19,11 +19,13 @@ const (
 	busySlack = 50 * time.Microsecond
 	// step is how long the broker must be idle before timers are coalesced, and how often that is checked.
 	step = 100 * time.Millisecond
-	// The first many calls of Busy reach all working threads. After those, one call in share sets the slack.
+	// The constant many is how many calls of Busy always set the slack, which is enough to reach all working threads.
+	// After that, only every share-th call sets it.
 	many, share = 1 << 12, 1 << 6
 )
 
-// busy counts the calls of Busy since the last idle step. It is global because timer slack affects the whole process.
+// busy counts the calls of Busy since the broker was last found idle. It is global because timer slack affects the
+// whole process.
 var busy atomic.Uint64
 
 // Busy signals that a client is waiting for this goroutine, and makes its thread's timers precise. It is cheap enough
@@ -40,8 +42,8 @@ func Busy() {
 // Quiet reports whether Busy has not been called recently.
 func Quiet() bool { return busy.Load() == 0 }
 
-// Gather coalesces timers that are due within idleSlack of each other whenever Busy is not being called. It returns
-// when ctx ends.
+// Gather lets the kernel coalesce timers that are due within idleSlack of each other, as long as Busy is not being
+// called. It returns when ctx ends.
 func Gather(ctx context.Context) {
 	tick := time.NewTicker(step)
 	defer tick.Stop()
@@ -55,9 +57,9 @@ func Gather(ctx context.Context) {
 	}
 }
 
-// settle sets idleSlack on the calling thread unless Busy was called since the previous call, which returned seen.
-// Gather wakes on varying threads, so it eventually reaches all of them. Go's sysmon thread runs no goroutines and
-// stays precise.
+// settle sets idleSlack on the calling thread, unless Busy was called since the previous call of settle. The argument
+// is the result of that previous call. Gather wakes on varying threads, so it eventually reaches all of them. Go's
+// sysmon thread runs no goroutines, so its timers stay precise.
 func settle(seen uint64) uint64 {
 	if n := busy.Load(); n != seen || !busy.CompareAndSwap(n, 0) {
 		return n

@@ -62,7 +62,7 @@ func Name(s string) string {
 	return strconv.Quote(s)
 }
 
-// Shell returns s as one word of a shell. Nothing in it is expanded, and the result has no control characters.
+// Shell quotes s as a single shell word. The shell expands nothing in it, and the result has no control characters.
 func Shell(s string) string {
 	switch {
 	case plainWord.MatchString(s):
@@ -81,8 +81,8 @@ func Shell(s string) string {
 	return "$'" + b.String() + "'"
 }
 
-// Command returns a shell command line of the form "verb operands flags". complete adds the program name and the
-// connection flags. If an operand starts with a dash, the operands are placed last, after "--".
+// Command returns a shell command line of the form "verb operands flags". The function complete adds the program name
+// and the connection flags. If an operand starts with a dash, the operands are placed last, after "--".
 func Command(complete func(string) string, verb string, operands []string, flags ...string) string {
 	quoted := func(list []string) string {
 		var b strings.Builder

@@ -13,8 +13,8 @@ import (
 )
 
 // Quotas measures clients against the quotas in the metadata. As in Kafka, each broker enforces a quota separately, so
-// a client that uses three brokers gets it three times. A client that exceeds its quota receives a throttle time, and
-// the broker does not read its connection for that long (KIP-219).
+// a client that uses three brokers gets three times the quota. A client that exceeds its quota receives a throttle
+// time, and the broker does not read its connection for that long (KIP-219).
 //
 // If no quota is set, nothing is measured. Otherwise each user and client to which a quota applies has a meter.
 type Quotas struct {
@@ -50,8 +50,8 @@ type Client struct {
 // None reports whether no quota is set.
 func (q *Quotas) None() bool { return q.image().ClientQuotas == nil }
 
-// limit finds the quota that applies, in Kafka's order of precedence: the named user, the default user, and no user;
-// and for each of these the named client ID, the default client ID, and no client ID.
+// limit finds the quota that applies, in Kafka's order of precedence. It tries the named user, then the default user,
+// then no user. For each of these it tries the named client ID, then the default client ID, then no client ID.
 func (q *Quotas) limit(quota, user, client string) (limit float64, key meterKey, ok bool) {
 	set := q.image().ClientQuotas
 	if set == nil {
@@ -200,7 +200,6 @@ func (q *Quotas) meter(key meterKey, now time.Time, num int, size time.Duration)
 	return m
 }
 
-// evict makes room for a meter.
 func (q *Quotas) evict(now time.Time, num int, size time.Duration) {
 	for k, m := range q.meters {
 		m.mu.Lock()
@@ -232,7 +231,7 @@ type meter struct {
 	samples []sample // oldest first
 
 	tokens float64
-	filled time.Time // when tokens was last updated; zero means a full bucket
+	filled time.Time // when the tokens were last refilled; zero means a full bucket
 }
 
 type sample struct {
@@ -240,7 +239,7 @@ type sample struct {
 	sum   float64
 }
 
-// total drops the samples that are too old, and adds up the others.
+// total drops the samples that are too old, and returns the sum of the remaining samples.
 func (m *meter) total(now time.Time, num int, size time.Duration) (sum float64) {
 	drop := 0
 	for drop < len(m.samples) && now.Sub(m.samples[drop].start) >= time.Duration(num)*size {
@@ -299,8 +298,8 @@ type Mutations struct {
 	over   bool
 }
 
-// Mutations returns the quota of a request that creates or deletes partitions. strict must be false for request
-// versions before KIP-599, which do not know the error.
+// Mutations returns the quota of a request that creates or deletes partitions. The argument strict must be false for
+// request versions before KIP-599, whose clients do not know THROTTLING_QUOTA_EXCEEDED.
 func (q *Quotas) Mutations(r Client, strict bool) *Mutations {
 	c := &Mutations{strict: strict}
 	if q.None() {

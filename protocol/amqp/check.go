@@ -13,10 +13,10 @@ const FrameMax = 128 << 10
 // the class, the weight and the size of the body.
 const maxProperties = FrameMax - FrameOverhead - 12
 
-// The functions in this file validate values that did not arrive over an AMQP connection, where the encoding itself
-// bounds them. The Append functions would silently truncate a value that is too long.
+// The functions in this file validate values that did not arrive over an AMQP connection, so that the AMQP encoding has
+// not limited their size. The Append functions would silently truncate a value that is too long.
 
-// CheckShort returns an error if s does not fit into a short string. what names the value in the error.
+// CheckShort returns an error if s does not fit into a short string. The argument what names the value in the error.
 func CheckShort(what, s string) error {
 	if len(s) > math.MaxUint8 {
 		return Errorf(SyntaxError, "%s has %d bytes, and AMQP allows at most %d", what, len(s), math.MaxUint8)

@@ -29,7 +29,8 @@ func (id MethodID) String() string {
 	return fmt.Sprintf("method %d.%d", id.Class(), id.Method())
 }
 
-// method is a row of the method table. init derives name, typ and fields from the type of zero.
+// method is a row of the method table. The field zero holds a zero value of the method's struct, from which init
+// derives the remaining fields.
 type method struct {
 	class, id uint16
 	zero      any
@@ -138,7 +139,7 @@ func ReadTable(b []byte) (t Table, rest []byte, err error) {
 	return t, rest, syntaxError(err)
 }
 
-// syntaxError gives an error of package fieldtable its reply code. It returns nil for nil.
+// syntaxError wraps an error of package fieldtable in an *Error with the code SyntaxError. It returns nil for nil.
 func syntaxError(err error) error {
 	if err == nil {
 		return nil

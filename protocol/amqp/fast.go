@@ -59,8 +59,8 @@ func ReadDeliver(b []byte) (d Deliver, err error) {
 	return d, nil
 }
 
-// ReadAck reads the arguments of basic.ack, basic.nack and basic.reject. The first flag is multiple for ack and nack,
-// and requeue for reject. The second flag is the requeue of nack.
+// ReadAck reads the arguments of basic.ack, basic.nack and basic.reject. The first flag is "multiple" for ack and nack,
+// and "requeue" for reject. The second flag is "requeue" for nack.
 func ReadAck(b []byte) (tag uint64, first, second bool, err error) {
 	if len(b) < 9 {
 		return 0, false, false, truncated(IDAck)
@@ -88,7 +88,8 @@ func AppendDeliver(dst []byte, channel uint16, consumerTag string, tag uint64, r
 	return endFrame(fieldtable.AppendShort(fieldtable.AppendShort(dst, exchange), routingKey), at)
 }
 
-// AppendGetOk appends basic.get-ok. ready is how many messages the queue still has. AppendContent appends the message that must follow.
+// AppendGetOk appends basic.get-ok. The argument ready is how many messages the queue still has. AppendContent appends
+// the message that must follow.
 func AppendGetOk(dst []byte, channel uint16, tag uint64, redelivered bool, exchange, routingKey string, ready uint32) []byte {
 	at := len(dst)
 	dst = binary.BigEndian.AppendUint64(beginMethod(dst, channel, IDGetOk), tag)

@@ -78,9 +78,9 @@ func AppendHeartbeat(dst []byte) []byte {
 	return append(dst, FrameHeartbeat, 0, 0, 0, 0, 0, 0, frameEnd)
 }
 
-// AppendContent appends the content that follows publish, return, deliver and get-ok: a header frame, then body frames
-// of at most frameMax bytes. An empty body has no body frame. properties is a property list as ReadHeader returns it,
-// or nil.
+// AppendContent appends the content that follows basic.publish, basic.return, basic.deliver and basic.get-ok: a header
+// frame, then body frames of at most frameMax bytes. An empty body has no body frame. The argument properties is a
+// property list as ReadHeader returns it, or nil.
 func AppendContent(dst []byte, channel uint16, properties, body []byte, frameMax int) []byte {
 	at := len(dst)
 	dst = append(beginFrame(dst, FrameHeader, channel), 0, classBasic, 0, 0)

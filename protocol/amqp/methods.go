@@ -38,7 +38,7 @@ type (
 	ConnectionClose  struct {
 		ReplyCode         uint16
 		ReplyText         string
-		ClassID, MethodID uint16 // of the method that failed, or 0
+		ClassID, MethodID uint16 // identify the method that failed, or are 0
 	}
 	ConnectionCloseOk      struct{}
 	ConnectionBlocked      struct{ Reason string }
@@ -198,8 +198,8 @@ type (
 
 const classBasic = 60
 
-// methods has the class, the number and the type of every method. Its name is made from that of the type. A message follows the methods
-// with content.
+// methods lists the class, the number and the Go type of every method. A method's name is derived from the name of its
+// type. If the field content is set, a message follows the method.
 var methods = []method{
 	{class: 10, id: 10, zero: ConnectionStart{}},
 	{class: 10, id: 11, zero: ConnectionStartOk{}},

@@ -44,8 +44,8 @@ const (
 	properties
 )
 
-// Scanned holds the encoded value of each property: a string without its length prefix, or a table with it. A missing
-// property is nil.
+// Scanned holds the encoded value of each property. A string is stored without its length prefix, and a table with its
+// prefix. A missing property is nil.
 type Scanned [properties][]byte
 
 // ScanProperties validates a property list and locates its properties. It does not allocate.

@@ -277,7 +277,8 @@ func Skip(b []byte) (rest []byte, err error) { return skipTable(b, 1) }
 // Decode decodes a table that Skip has validated.
 func Decode(b []byte) Table { return table(b[4:]) }
 
-// ReadShort reads a string with a one-byte length. If ok is false because an earlier read failed, it fails too.
+// ReadShort reads a string with a one-byte length. The argument ok is the result of the previous read, so that calls
+// can be chained: if it is false, this read fails too.
 func ReadShort(b []byte, ok bool) (s, rest []byte, still bool) {
 	if !ok || len(b) < 1 || len(b) < 1+int(b[0]) {
 		return nil, nil, false

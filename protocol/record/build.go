@@ -94,9 +94,9 @@ func (b *Builder) Build() Batch {
 	return h
 }
 
-// Seal writes the header into the first HeaderSize bytes of b, which the records must follow. The partition sets the
-// base offset and leader epoch later. Timestamps are in milliseconds, and those of the records are deltas to base.
-// Without a producer, its ID, epoch and sequence are -1.
+// Seal writes the header into the first HeaderSize bytes of b. The records must already follow these bytes. The
+// partition sets the base offset and leader epoch later. Timestamps are in milliseconds, and the records hold deltas
+// from the base timestamp. For a batch without a producer, pass -1 as the producer ID, epoch and sequence.
 func (b Batch) Seal(attributes int16, count int32, base, latest int64, producerID int64, producerEpoch int16, sequence int32) {
 	b.SetBaseOffset(0)
 	binary.BigEndian.PutUint32(b[8:], uint32(len(b)-Overhead))
@@ -117,8 +117,8 @@ func (b Batch) setProducer(id int64, epoch int16, seq int32) {
 	binary.BigEndian.PutUint32(b[53:], uint32(seq))
 }
 
-// BuildFiller builds a control batch without meaning, for a segment that needs a record. Kafka does not define its
-// type, -1, so clients skip it.
+// BuildFiller builds a control batch that has no effect, for a segment that needs a record. Kafka does not define its
+// control type, -1, so clients skip it.
 func BuildFiller(timestamp int64) Batch {
 	b := Builder{control: true}
 	b.Add(timestamp, []byte{0, 0, 0xff, 0xff}, nil)

@@ -15,10 +15,10 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// Limits of decompression. max.message.bytes limits only the compressed size of a batch, so payloads are streamed, and
-// a walk needs only the memory of one decoder.
+// Limits of decompression. max.message.bytes limits only the compressed size of a batch, so payloads are streamed.
+// Iterating over a batch's records then needs only the memory of one decoder.
 const (
-	// windowSize is how much of the decompressed stream a walk buffers.
+	// windowSize is how much of the decompressed stream is buffered at a time.
 	windowSize = 64 << 10
 	// maxSnappyBlock limits a snappy block, which is decoded as a whole. A megabyte of snappy decodes to at most about
 	// 22 MiB.
@@ -27,8 +27,8 @@ const (
 	keepSnappy = 1 << 20
 )
 
-// decoder holds the state for one walk over a compressed payload. The process has a fixed number of them, which limits
-// the total memory of all walks. A walk waits for a free decoder.
+// decoder holds the state for decompressing one batch. The process has a fixed number of decoders, which limits the
+// total memory for decompression. Callers wait for a free decoder.
 type decoder struct {
 	window [windowSize]byte
 	stream io.Reader
@@ -113,8 +113,9 @@ func decodeError(err error) error {
 
 const lz4Magic = 0x184D2204
 
-// checkLZ4 rejects data that our decoder accepts but Java's does not: other frame formats, dependent blocks (on which
-// the Java consumer throws at every poll), and data after the first frame, which Java ignores.
+// checkLZ4 rejects data that our decoder accepts but Java's does not read correctly. That includes other frame formats,
+// and dependent blocks, which make the Java consumer throw an exception at every poll. It also includes data after the
+// first frame, which Java ignores.
 //
 //	magic (4), flags, block size, content size (8, if flag 8), header checksum
 //	blocks: length (4, top bit: not compressed), bytes, checksum (4, if flag 16); then length 0, checksum (4, if flag 4)
@@ -216,7 +217,7 @@ func (s *snappyReader) Read(p []byte) (int, error) {
 }
 
 // encoders pools idle encoders by codec and level, because a new one allocates a megabyte or more.
-var encoders sync.Map // encoderKind to *sync.Pool of resettable
+var encoders sync.Map // maps an encoderKind to a *sync.Pool of resettable encoders
 
 type encoderKind struct {
 	codec int8

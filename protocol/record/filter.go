@@ -7,11 +7,11 @@ import (
 	"math"
 )
 
-// Filter returns b with only the records that keep accepts, and their number. b must have passed Validate. The records
-// keep their offsets and timestamps, and the batch keeps its offset range, producer and codec. Its count, max
-// timestamp, length and CRC are updated.
+// Filter returns b with only the records for which the function keep returns true, and the number of these records. b
+// must have passed Validate. The records keep their offsets and timestamps, and the batch keeps its offset range,
+// producer and codec. Its count, max timestamp, length and CRC are updated.
 //
-// If all records are kept, the result is b itself. If none is, it is Emptied(b).
+// If all records are kept, the result is b itself. If no record is kept, the result is Emptied(b).
 func Filter(b Batch, limits Limits, keep func(*Record) bool) (out Batch, kept int, err error) {
 	stay := make([]bool, 0, b.Count())
 	latest := int64(-1)

@@ -8,7 +8,7 @@ import (
 // ValidateOptions specify what a leader accepts from a client.
 type ValidateOptions struct {
 	Now int64 // Unix ms
-	// LogAppendTime means that the broker sets the timestamps, so the client's are not checked.
+	// LogAppendTime means that the broker sets the timestamps, so the client's timestamps are not checked.
 	LogAppendTime bool
 	// BeforeMax and AfterMax limit how far a timestamp may be before and after Now. A value <= 0 means no limit.
 	BeforeMax, AfterMax time.Duration
@@ -21,8 +21,8 @@ type ValidateOptions struct {
 	MaxRecordBytes int
 	// NoZstd means that the client's protocol version predates zstd.
 	NoZstd bool
-	// Limits apply to the walk. Limits.MaxRecordBytes matters only with Compacted, because validation never buffers a
-	// large record.
+	// Limits apply while the records are read. Limits.MaxRecordBytes matters only with Compacted, because validation
+	// never buffers a large record.
 	Limits Limits
 	// FirstHeader is an optional header name to look for. See Info.HasFirstHeader.
 	FirstHeader string
@@ -38,7 +38,7 @@ type Info struct {
 
 // Fault describes an invalid record.
 type Fault struct {
-	Index   int32 // of the record in the batch
+	Index   int32 // the record's position in the batch
 	Message string
 }
 

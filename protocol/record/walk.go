@@ -31,7 +31,7 @@ type Record struct {
 // Header is a record header. Its slices alias the record's buffer.
 type Header struct{ Key, Value []byte }
 
-// Headers calls f with each header until it returns false. They were checked when the record was parsed.
+// Headers calls f with each header until f returns false. The headers were validated when the record was parsed.
 func (r *Record) Headers(f func(Header) bool) {
 	b := r.headers
 	for range r.NumHeaders {
@@ -57,7 +57,7 @@ func lengthBytes(b []byte) ([]byte, int) {
 	return b[n : n+size : n+size], n + size
 }
 
-// Limits restrict the memory and work of a walk over a batch. Zero values select the defaults.
+// Limits restrict the memory and work for iterating over a batch's records. Zero values select the defaults.
 type Limits struct {
 	// MaxRecordBytes is the size of the largest record that is buffered whole (default 128 MiB).
 	MaxRecordBytes int
@@ -66,8 +66,8 @@ type Limits struct {
 	MaxDecompressedBytes int64
 }
 
-// maxHeaders limits the total number of headers in a batch's large, skipped records. A batch of a few kilobytes can
-// expand to half a gigabyte of empty headers, which would take seconds to walk.
+// maxHeaders limits the total number of headers in those records of a batch that are too large to buffer. A batch of a
+// few kilobytes can expand to half a gigabyte of empty headers, which would take seconds to parse.
 const maxHeaders = 1 << 20
 
 const (
@@ -88,14 +88,14 @@ func (l Limits) orDefault() Limits {
 // ForEach calls f with each record of b, in order, until f returns false. b must have passed Check. The record and its
 // slices are valid only during the call.
 //
-// A compressed batch needs a decoder, and a buffer of one window or the largest record. The number of decoders is
-// limited, so f must not wait for another ForEach or Validate.
+// A compressed batch needs a decoder, and a buffer of windowSize bytes or of the size of the largest record. The number
+// of decoders is limited, so f must not wait for another ForEach or Validate.
 func ForEach(b Batch, limits Limits, f func(*Record) bool) error {
 	return forEach(b, limits, true, f)
 }
 
-// Scan is ForEach for callers that need only offsets and timestamps. Records larger than the window are reported
-// without key, value and headers, so memory stays bounded.
+// Scan is ForEach for callers that need only offsets and timestamps. Compressed records larger than windowSize are
+// reported without key, value and headers, so memory stays bounded.
 func Scan(b Batch, limits Limits, f func(*Record) bool) error {
 	return forEach(b, limits, false, f)
 }
@@ -113,23 +113,23 @@ func forEach(b Batch, limits Limits, whole bool, f func(*Record) bool) error {
 	})
 }
 
-// walker iterates over the records of one batch. It reads an uncompressed payload in place. Of a compressed payload it
-// buffers a window, which grows to the size of a record only if whole is set.
+// walker iterates over the records of one batch. It reads an uncompressed payload in place. It reads a compressed
+// payload through a buffer (the window), which grows to the size of a record only if the field whole is set.
 type walker struct {
 	batch  Batch
 	limits Limits
 	whole  bool  // buffer records larger than the window; otherwise skip their content
 	bound  bool  // reject records above Limits.MaxRecordBytes even when skipping them
-	most   int64 // larger records are invalid; 0: no limit
-	// varint is the maximum length of a varint other than the timestamp delta. Java accepts only javaVarint, but stored
-	// batches may have longer ones.
+	most   int64 // records larger than this many bytes are invalid; 0: no limit
+	// varint is the maximum length in bytes of a varint other than the timestamp delta. Java accepts at most javaVarint
+	// bytes, but stored batches may have longer varints.
 	varint int
-	// found is set when a record's first header has the name sought, unless sought is empty.
+	// If sought is not empty, the walker sets the field found when a record's first header has that name.
 	sought string
 	found  bool
 
-	src     io.Reader // nil if the batch is uncompressed and entirely in buf
-	buf     []byte    // window; [r:n] is unread
+	src     io.Reader // nil if the batch is uncompressed and entirely in w.buf
+	buf     []byte    // the window; buf[r:n] is unread
 	r, n    int
 	raw     []byte // the last parsed record, including its length
 	headers int64  // number of headers in the skipped records
@@ -228,7 +228,7 @@ func (w *walker) next(rec *Record) error {
 	return nil
 }
 
-// seek sets found if the header at the start of b has the sought name.
+// seek sets w.found if the header at the start of b has the name w.sought.
 func (w *walker) seek(b []byte) {
 	if w.sought == "" {
 		return
@@ -246,7 +246,8 @@ func (w *walker) malformed(what string) error {
 	return fmt.Errorf("%w: record %s", ErrInvalid, what)
 }
 
-// more reads from the stream into the window. It returns false at the end, or after an error, which is in srcErr.
+// more reads from the stream into w.buf. It returns false at the end of the stream, or after an error, which it stores
+// in w.srcErr.
 func (w *walker) more() bool {
 	if w.eof {
 		return false
@@ -371,7 +372,8 @@ func (w *walker) skipLarge(rec *Record, size int) error {
 	return nil
 }
 
-// parseRecord parses the fields of a record after its length, which must fill b exactly. most is walker.varint.
+// parseRecord parses the fields that follow a record's length. They must fill b exactly. The argument most is the
+// maximum length of a varint in bytes (walker.varint).
 func parseRecord(b []byte, rec *Record, most int) bool {
 	if len(b) < 6 {
 		return false
@@ -379,7 +381,7 @@ func parseRecord(b []byte, rec *Record, most int) bool {
 	p := 1
 	var v uint64
 	var n int
-	// The one-byte case is handled inline, so that the compiler keeps the walk in registers.
+	// A one-byte varint is decoded inline, so that the compiler keeps the parser's variables in registers.
 	if c := b[p]; c < 0x80 {
 		v, n = uint64(c), 1
 	} else if v, n = uvarint(b[p:], anyVarint); n <= 0 {
@@ -479,8 +481,8 @@ func parseHeaders(b []byte, rec *Record, most int) bool {
 	return p == len(b)
 }
 
-// uvarint is binary.Uvarint with a fast path for short values. n <= 0 if b is truncated or the value has more than most
-// bytes.
+// uvarint is binary.Uvarint with a fast path for short values. The result n is <= 0 if b is truncated, or if the varint
+// has more bytes than the argument most allows.
 func uvarint(b []byte, most int) (v uint64, n int) {
 	if len(b) > 1 {
 		if b[0] < 0x80 {

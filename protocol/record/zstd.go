@@ -17,17 +17,18 @@ import (
 // the process has a large window at a time.
 type zstdReader struct {
 	src    []byte
-	header zstd.Header // of the first frame
+	header zstd.Header // the header of the first frame
 	step   int
 	read   int64
 
-	small, large *zstd.Decoder // small is reused for the next stream
+	small, large *zstd.Decoder // the small decoder is reused for the next stream
 }
 
-// zstdWindows are the window sizes to try, as powers of two. The last is the limit of Java's and the reference decoder.
+// zstdWindows are the window sizes to try, as powers of two. The last size is the limit of both the Java decoder and
+// the reference decoder.
 var zstdWindows = []int{23, 25, 27}
 
-// wideZstd is held by the reader that has a large window.
+// wideZstd is a semaphore, held by the one reader that has a large window.
 var wideZstd = make(chan struct{}, 1)
 
 func newZstdDecoder(windowLog int) (*zstd.Decoder, error) {

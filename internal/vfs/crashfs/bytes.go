@@ -28,7 +28,7 @@ func (c *content) read(off int64) []byte {
 	return b[off%blockSize : min(blockSize, off%blockSize+c.size-off)]
 }
 
-// own is like read, but first makes the block private so that the caller may modify it.
+// own is like c.read, but first copies a shared block, so that the caller may modify the result.
 func (c *content) own(off int64) []byte {
 	x := &c.blocks[off/blockSize]
 	switch {
@@ -76,7 +76,6 @@ func (c *content) resize(size int64) {
 
 func blocksOf(size int64) int { return int((size + blockSize - 1) / blockSize) }
 
-// clone returns a copy.
 func (c *content) clone() content {
 	for i := range c.blocks {
 		c.blocks[i].mine = false
@@ -84,7 +83,7 @@ func (c *content) clone() content {
 	return content{c.size, append([]block(nil), c.blocks...)}
 }
 
-// put copies sector s from another content, up to the size of the shorter one.
+// put copies sector s from another file's content. It copies nothing beyond the end of either content.
 func (c *content) put(from *content, s int64) {
 	off := s * Sector
 	n := min(Sector, c.size-off, from.size-off)
@@ -114,7 +113,7 @@ func (s *sectors) add(from, to int64) {
 
 func (s sectors) remove(i int64) { s[i/64] &^= 1 << (i % 64) }
 
-// each calls f with the sectors in order. f may remove the one it was called with.
+// each calls f with the sector numbers in order. f may remove the current sector.
 func (s sectors) each(f func(int64)) {
 	for i, w := range s {
 		for ; w != 0; w &= w - 1 {

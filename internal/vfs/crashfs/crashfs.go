@@ -69,7 +69,7 @@ type world struct {
 	hook    func(op Op, name string) error
 	space   int64 // capacity in bytes; -1 for unlimited
 	used    int64
-	group   int // numbers the groups of directory operations that survive together
+	group   int // the last dirOp.group that was assigned
 }
 
 // New returns an empty file system. seed determines what a crash loses.
@@ -98,7 +98,7 @@ func (f *FS) CrashAt(n int) {
 	}
 }
 
-// Crashed says whether CrashAt's point was reached.
+// Crashed reports whether the power loss that CrashAt scheduled has happened.
 func (f *FS) Crashed() bool {
 	f.w.mu.Lock()
 	defer f.w.mu.Unlock()

@@ -19,7 +19,8 @@ type node struct {
 	dirty sectors // sectors of data that the next sync writes
 }
 
-// dirOp sets a name, or removes it (node nil). Operations of one group survive together.
+// dirOp sets a name in a directory, or removes the name if node is nil. Operations with the same group number survive a
+// crash together or not at all.
 type dirOp struct {
 	name  string
 	node  *node

@@ -187,7 +187,7 @@ func (f *FS) Stat(name string) (fs.FileInfo, error) {
 	return n.info(filepath.Base(name)), nil
 }
 
-// SyncDir makes a directory's entries durable. If the hook fails it, nothing becomes durable.
+// SyncDir makes a directory's entries durable. If the hook returns an error, nothing becomes durable.
 func (f *FS) SyncDir(name string) error {
 	if err := f.enter(OpSyncDir, name); err != nil {
 		return lie(err)

@@ -1,6 +1,6 @@
 // Package staging creates a directory atomically. The directory is built under a temporary name and renamed once it is
-// durable, so after a crash it is either complete or absent. Syncs are deferred until then, so the cost is a few syncs,
-// or a share of one file system sync, however often the files are synced.
+// durable, so after a crash it is either complete or absent. All syncs are deferred until the rename. However often the
+// caller syncs, the cost is only a few file syncs, or one shared sync of the whole file system.
 package staging
 
 import (
@@ -15,7 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// Suffix marks a directory under construction. One that remains after a crash can be deleted.
+// Suffix marks a directory under construction. Such a directory can be deleted if it remains after a crash.
 const Suffix = ".new"
 
 // Options control how the directory is made durable. The zero value works.
@@ -110,7 +110,7 @@ func (s *Dir) Discard() error {
 	return errors.Join(s.release(), s.FS.RemoveAll(s.at))
 }
 
-// name translates a final path to the current one.
+// name translates a final path to the path at which the file currently is.
 func (s *Dir) name(name string) string {
 	if s.committed.Load() {
 		return name
@@ -162,7 +162,7 @@ func (s *Dir) SyncDir(name string) error {
 type file struct {
 	vfs.File
 	s                *Dir
-	deferred, closed bool // the sync is deferred; Close was called meanwhile. Guarded by s.mu.
+	deferred, closed bool // the sync is deferred; Close was called before the sync. Guarded by s.mu.
 }
 
 func (f *file) Sync() error {
