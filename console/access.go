@@ -12,10 +12,12 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// ChangeHeader must be "yes" in a POST to /v1/console. A page of another site cannot make a browser send it.
+// ChangeHeader is the header that a POST to /v1/console must set to "yes". A page on another site cannot make a browser
+// send this header.
 const ChangeHeader = "X-Balsa-Console"
 
-// identify authenticates the visitor by the session cookie, or else in the same way as all other routes of the port.
+// identify authenticates the visitor by the session cookie. Without a valid session, it authenticates the request in
+// the same way as the other routes of the HTTP port.
 func (v *visit) identify() (err error) {
 	if cookie, err := v.r.Cookie(v.c.cookieName()); err == nil && v.r.Header.Get("Authorization") == "" {
 		if v.session = v.c.sessions.find(cookie.Value, time.Now()); v.session != nil {

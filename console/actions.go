@@ -18,9 +18,9 @@ import (
 const (
 	maxFieldBytes = 4 << 10
 	maxAreaBytes  = 1 << 20
-	maxFormBytes  = 8 << 20 // larger, because form encoding expands text areas
+	maxFormBytes  = 8 << 20 // larger than maxAreaBytes, because form encoding expands the text
 	actionTime    = time.Minute
-	maxPreview    = 200 // rows
+	maxPreview    = 200 // the maximum number of table rows in a preview
 )
 
 // action is a change that the console can make. The user fills in its form, sees a preview, and confirms it.
@@ -57,14 +57,14 @@ const (
 
 // Change is what an action would do, or has done.
 type Change struct {
-	Says    string     `json:"says"`    // is also logged, so it must not contain record data
+	Says    string     `json:"says"`    // a description that is also logged, so it must not contain record data
 	Command string     `json:"command"` // the equivalent shell command
 	Columns []string   `json:"columns,omitempty"`
 	Rows    [][]string `json:"rows,omitempty"` // at most maxPreview
 	More    int        `json:"more_rows,omitempty"`
 	Done    string     `json:"done,omitempty"` // the outcome; empty in a preview
 
-	back string // the page that shows the effect
+	back string // the URL of the page that shows the effect of the change
 	do   func() (done string, err error)
 }
 
@@ -106,7 +106,8 @@ func checkFields(fields []field, in url.Values) error {
 	return nil
 }
 
-// execute prepares the action and, if do is true, applies it. An applied action is logged whether it succeeds or fails.
+// execute prepares the action, and applies it if the argument `do` is true. An applied action is logged whether it
+// succeeds or fails.
 func (a *action) execute(v *visit, in url.Values, do bool) (c *Change, err error) {
 	if err := checkFields(a.fields, in); err != nil {
 		return nil, err
@@ -147,7 +148,8 @@ func (a *action) serveJSON(w http.ResponseWriter, v *visit) error {
 	}
 	in := url.Values{}
 	for name, value := range body {
-		// Reject unknown fields, because a misspelled one could widen the change.
+		// Reject unknown fields. If a misspelled field were ignored, the action could affect more than the user
+		// intended.
 		if !slices.ContainsFunc(a.fields, func(f field) bool { return f.name == name }) {
 			return operations.Invalid("there is no field %q", name)
 		}

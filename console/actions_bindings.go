@@ -43,12 +43,13 @@ func endsOf(in url.Values) bindingEnds {
 	return bindingEnds{vhostOf(in), in.Get("exchange"), in.Get("destination-type"), in.Get("destination")}
 }
 
-// path returns the parts of the path of the bindings between the ends.
+// path returns the segments of the management API path for the bindings between this source and destination.
 func (e bindingEnds) path(more ...string) []string {
 	return append([]string{"bindings", e.vhost, "e", e.source, e.kind[:1], e.destination}, more...)
 }
 
-// change returns a change of a binding between the ends. verb is "bind" or "unbind".
+// change returns the Change that adds or removes a binding between this source and destination. The verb is "bind" or
+// "unbind".
 func (e bindingEnds) change(v *visit, verb, key string, argumentFlags []string) *Change {
 	flags := vhostFlags(e.vhost)
 	if key != "" {
@@ -68,7 +69,8 @@ func (e bindingEnds) text(key string) string {
 		words.Name(e.source), e.kind, words.Name(e.destination), words.Name(key), inVHost(e.vhost))
 }
 
-// existing returns the bindings between the ends. It fails if one of the ends does not exist, and names it.
+// existing returns the bindings between this source and destination. If either does not exist, it returns an error that
+// says which one.
 func (e bindingEnds) existing(v *visit) (all []Binding, err error) {
 	err = v.adm.API().Get(v.ctx, api.Path(e.path()...), &all)
 	if statusOf(err) == http.StatusNotFound {

@@ -142,8 +142,8 @@ func removeThrottle(v *visit, _ url.Values) (*Change, error) {
 	}, nil
 }
 
-// mayRebalance checks the permission that reassignments need. The brokers also check it for each move, but only after
-// the action has returned.
+// mayRebalance checks in advance that the visitor may reassign partitions. The brokers check that permission for each
+// move too, but the moves start only after the action has returned.
 func (v *visit) mayRebalance() error {
 	guard := v.c.o.Security.Guard
 	if guard.Checks(v.id) && !guard.Check(v.id, "console rebalance", kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster, auth.ClusterName) {

@@ -68,7 +68,7 @@ func (v *visit) call(method string, body any, path ...string) error {
 	return err
 }
 
-// inVHost names a virtual host in a sentence, unless it is the default one.
+// inVHost returns the phrase " in the virtual host NAME" for use in a sentence, or "" for the default virtual host.
 func inVHost(vhost string) string {
 	if vhost == "/" {
 		return ""
@@ -85,7 +85,8 @@ func nameOf(in url.Values, field string) (string, error) {
 	return name, nil
 }
 
-// declare completes the change that declares a queue or an exchange. kind is "queue" or "exchange".
+// declare fills in the remaining fields of c, a Change that declares a queue or an exchange. The kind is "queue" or
+// "exchange".
 func (v *visit) declare(c *Change, kind, vhost, name string, body map[string]any) *Change {
 	done := fmt.Sprintf("The %s %s was declared.", kind, words.Name(name))
 	if v.call(http.MethodGet, nil, kind+"s", vhost, name) == nil {
@@ -235,7 +236,7 @@ func deleteExchange(v *visit, in url.Values) (*Change, error) {
 		return nil, err
 	}
 	for _, b := range incoming {
-		if b.Source != name { // a binding to itself is in both lists
+		if b.Source != name { // a binding from the exchange to itself is in both lists
 			outgoing = append(outgoing, b)
 		}
 	}

@@ -78,7 +78,7 @@ func resetTarget(in url.Values) (t operations.ResetTarget, flags []string, err e
 			return t, nil, err
 		}
 		t.Number, at = moment.UnixMilli(), moment.UTC().Format("2006-01-02T15:04:05.999Z")
-		in.Set("at", at) // so that the confirmation uses the previewed time
+		in.Set("at", at) // so that confirming the action uses the same time as the preview
 	default:
 		if t.Number, err = strconv.ParseInt(at, 10, 62); err != nil {
 			return t, nil, operations.Invalid("the %s is a number, not %q", to, at)

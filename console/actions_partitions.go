@@ -15,7 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// partitionActions change the partitions of a topic and what they store.
+// partitionActions returns the actions that add partitions to a topic and delete its records.
 func partitionActions() []*action {
 	return []*action{
 		{

@@ -137,7 +137,8 @@ func produce(v *visit, in url.Values) (*Change, error) {
 	}, nil
 }
 
-// produceCommand returns the equivalent shell command. It passes a single-line value as text, and any other as JSON.
+// produceCommand returns the shell command that produces the same record. A value that is a single line of text is
+// passed as text, and any other value as JSON.
 func (v *visit) produceCommand(r *kgo.Record, flags []string) string {
 	line := string(r.Value)
 	if !isLine(line) {
@@ -155,7 +156,7 @@ func (v *visit) produceCommand(r *kgo.Record, flags []string) string {
 	return piped(line, v.command("produce", []string{r.Topic}, flags...))
 }
 
-// write produces a record. With partition -1 the key selects the partition.
+// write produces a record. If partition is -1, the record's key selects the partition.
 func (v *visit) write(r *kgo.Record, partition int32) (string, error) {
 	opts := []kgo.Opt{kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(4 * maxAreaBytes), kgo.ProducerBatchCompression(kgo.NoCompression())}
 	if partition >= 0 {

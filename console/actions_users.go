@@ -47,7 +47,9 @@ func (v *visit) mechanismsOf(user string) (mechanisms []kadm.ScramMechanism, err
 		return nil, operations.BrokerError("user "+words.Name(user), d.Err, d.ErrMessage)
 	}
 	for _, c := range described[user].CredInfos {
-		if int8(c.Mechanism) == meta.PlainOnly { // an imported user: any SCRAM mechanism replaces or deletes the credential
+		// The user was imported from RabbitMQ. A request for any SCRAM mechanism replaces or deletes the imported
+		// credential.
+		if int8(c.Mechanism) == meta.PlainOnly {
 			c.Mechanism = kadm.ScramSha256
 		}
 		mechanisms = append(mechanisms, c.Mechanism)
@@ -66,7 +68,8 @@ func (v *visit) alterUser(user string, deletions []kadm.DeleteSCRAM, upsertions 
 	return nil
 }
 
-// storePassword gives a user the password of a form. A request in JSON need not repeat it.
+// storePassword sets a user's password to the one entered in a form. A JSON request may omit the field that repeats the
+// password.
 func (v *visit) storePassword(user string, mechanisms []kadm.ScramMechanism, in url.Values) error {
 	password := in.Get("password")
 	switch {

@@ -14,7 +14,8 @@ type Argument struct {
 	NoEffect    bool
 }
 
-// listArguments sorts arguments by name. noEffect names those that the broker stores but does not act on.
+// listArguments returns the arguments sorted by name. The list noEffect names the arguments that the broker stores but
+// ignores.
 func listArguments(arguments map[string]any, noEffect []string) []Argument {
 	var all []Argument
 	for _, name := range slices.Sorted(maps.Keys(arguments)) {

@@ -36,7 +36,8 @@ func newChart(c api.Series) chart {
 	return out
 }
 
-// svgPaths returns the paths of a series' line and of the area below it, in a box that is steps samples wide.
+// svgPaths returns the SVG paths for the line of a series and for the area below the line. The argument `steps` is the
+// width of the chart in samples.
 func svgPaths(c api.Series, steps int, scale func(value float64) float64) (linePath, areaPath string) {
 	x := func(i int) float64 { return chartWidth * float64(steps-len(c)+1+i) / float64(steps) }
 	y := func(i int) float64 { return scale(c[i]) }

@@ -30,7 +30,8 @@ import (
 const (
 	// optionalTimeout bounds the wait for the optional parts of a page.
 	optionalTimeout = 2 * time.Second
-	// metadataAge lets the requests of one page share the metadata. For a large topic, metadata is the maxPause request.
+	// metadataAge is how long the client reuses cluster metadata, so that the requests of one page share it. For a
+	// large topic, the metadata request is the slowest one.
 	metadataAge = 2 * time.Second
 	// silencePoll is how often a pending request checks whether its broker has stopped responding.
 	silencePoll = 250 * time.Millisecond
@@ -39,16 +40,16 @@ const (
 	maxFrame   = 8 << 20
 )
 
-// handledLocally lists the requests that any broker can handle. This broker handles them no matter which broker the
-// client chose, so that no page waits for a controller that has just died.
+// handledLocally lists the requests that any broker can handle. This broker handles them itself, whichever broker the
+// Kafka client addressed, so that no page waits for a controller that has just died.
 var handledLocally = []kmsg.Key{
 	kmsg.ApiVersions, kmsg.Metadata, kmsg.FindCoordinator, kmsg.DescribeCluster, kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.IncrementalAlterConfigs,
 	kmsg.ListPartitionReassignments, kmsg.AlterPartitionAssignments, kmsg.DescribeClientQuotas, kmsg.AlterClientQuotas, kmsg.ElectLeaders,
 	kmsg.CreatePartitions, kmsg.DescribeACLs, kmsg.CreateACLs, kmsg.DeleteACLs, kmsg.DescribeUserSCRAMCredentials, kmsg.AlterUserSCRAMCredentials,
 }
 
-// versions limits ApiVersions to version 4. Later versions name the intended broker, so this broker would reject the
-// request.
+// versions limits ApiVersions requests to version 4. Later versions name the broker that they are meant for, so this
+// broker would reject such a request when it answers in place of another broker.
 var versions = sync.OnceValue(func() *kversion.Versions {
 	all := kversion.Tip()
 	all.SetMaxKeyVersion(int16(kmsg.ApiVersions), 4)
@@ -71,8 +72,8 @@ func (v *visit) client(ctx context.Context, id auth.Identity, opts ...kgo.Opt) (
 	return adm, nil
 }
 
-// listener returns the Kafka listener whose addresses the pages show. It prefers a listener that all brokers have, and
-// then one on the host name that the browser used.
+// listener returns the Kafka listener whose addresses the pages show. It prefers the listener that the most brokers
+// have. Among those, it prefers a listener with the host name that the browser used.
 func (v *visit) listener() meta.Listener {
 	n := v.c.o.Node()
 	if n == nil {
@@ -124,7 +125,8 @@ func (v *visit) command(verb string, operands []string, flags ...string) string 
 	return words.Command(v.complete, verb, operands, flags...)
 }
 
-// relay carries the frames of one client to the brokers (kafka/relay.go).
+// relay passes the requests of one in-process Kafka client to the brokers, and returns their responses. See
+// kafka/relay.go.
 type relay struct {
 	ctx   context.Context
 	node  *cluster.Node

@@ -24,17 +24,17 @@ import (
 const (
 	pageRoot = "/console/"
 	jsonRoot = "/v1/console/"
-	// maxVisits bounds the views and actions that run concurrently. Further ones wait.
+	// maxVisits limits how many views and actions run concurrently. Further requests wait.
 	maxVisits = 8
 	viewTime  = 20 * time.Second
 )
 
 // Options configure a Console. All fields are required. The functions may be called concurrently.
 type Options struct {
-	Security admin.Security // that of the HTTP port, including the guard
+	Security admin.Security // the security settings of the HTTP port, including the guard
 	Config   func() *config.Broker
-	// Node and Kafka return nil while the broker is starting. Kafka returns nil until the broker has first found a
-	// controller.
+	// Node and Kafka return nil while the broker is starting. Kafka keeps returning nil until the broker has found a
+	// controller for the first time.
 	Node  func() *cluster.Node
 	Kafka func() *kafka.Server
 	// API is the HTTP API of this broker. It reads the client's identity from the request context.
@@ -60,7 +60,7 @@ func New(o Options) *Console {
 	return &Console{o: o, key: []byte(rand.Text()), visits: make(chan struct{}, maxVisits), streams: make(chan struct{}, maxStreams)}
 }
 
-// Before returns a handler that serves the console's routes and passes all other requests to others.
+// Before returns a handler that serves the console's routes and passes all other requests to the given handler.
 func (c *Console) Before(others http.Handler) http.Handler {
 	own := c.routes()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -79,7 +79,8 @@ func (c *Console) Before(others http.Handler) http.Handler {
 	})
 }
 
-// isOwn reports whether a request is for the console. That includes the root and the manual if the client accepts HTML.
+// isOwn reports whether a request is for the console. Requests for "/" and for the manual also go to the console if the
+// client accepts HTML.
 func isOwn(r *http.Request) bool {
 	path := r.URL.Path
 	if strings.HasPrefix(path+"/", pageRoot) || strings.HasPrefix(path, jsonRoot) {

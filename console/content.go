@@ -23,8 +23,8 @@ const (
 
 // Content is a key, a value or a header, or the beginning of one.
 type Content struct {
-	// Kind is null, text, json or bytes. For a truncated value it is based on the part shown, and in a list it is then
-	// never json.
+	// Kind is "null", "text", "json" or "bytes". For a truncated value, it is detected from the part that is shown. A
+	// truncated value in a list never has the kind "json".
 	Kind  string `json:"kind"`
 	Size  int    `json:"size"` // the full size
 	Cut   bool   `json:"cut,omitempty"`
@@ -32,7 +32,7 @@ type Content struct {
 	Bytes []byte `json:"base64,omitempty"`
 }
 
-// contentOf copies at most limit bytes.
+// contentOf copies at most limit bytes of b into a Content, and detects its kind.
 func contentOf(b []byte, limit int) Content {
 	if b == nil {
 		return Content{Kind: "null"}
@@ -69,8 +69,8 @@ func (c Content) Hex() string { return fmt.Sprintf("% x", c.Bytes) }
 // Dump returns the bytes in the format of hexdump -C.
 func (c Content) Dump() string { return hex.Dump(c.Bytes) }
 
-// highlight indents valid JSON, or the beginning of it, and marks its keys, strings and numbers. Every piece of the input is escaped. Numbers, escapes
-// and the order of keys stay as they were written.
+// highlight turns valid JSON, which may be truncated, into indented HTML with its keys, strings and numbers marked. All
+// input is HTML-escaped. Numbers, escape sequences and the order of keys stay as they were written.
 func highlight(text string) template.HTML {
 	var out strings.Builder
 	depth := 0

@@ -8,12 +8,12 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
-// DeadLetters are the dead-lettered messages among those that a queue delivers next.
+// DeadLetters lists the dead-lettered messages at the front of a queue.
 type DeadLetters struct {
 	Queue    string       `json:"queue"`
 	VHost    string       `json:"vhost"`
-	Examined int          `json:"examined"` // messages read; Letters has those with an x-death header
-	Ready    *int64       `json:"ready"`    // messages in the queue
+	Examined int          `json:"examined"` // the number of messages read; Letters holds those with an x-death header
+	Ready    *int64       `json:"ready"`    // the number of ready messages in the queue
 	Letters  []DeadLetter `json:"dead_letters"`
 	// Target is where this queue dead-letters its own messages, or nil if it drops them.
 	Target *DeadLetterTarget `json:"target"`
@@ -22,12 +22,12 @@ type DeadLetters struct {
 // DeadLetter is a message with the latest entry of its x-death header.
 type DeadLetter struct {
 	Offset     int64     `json:"offset"`
-	Time       time.Time `json:"time"` // when it was first dead-lettered from that queue for that reason
+	Time       time.Time `json:"time"` // when Origin first dead-lettered the message for this reason
 	Reason     string    `json:"reason"`
-	Count      int64     `json:"count"`  // how often that has happened
-	Origin     string    `json:"origin"` // the queue that dead-lettered it
+	Count      int64     `json:"count"`  // how often Origin has dead-lettered the message for this reason
+	Origin     string    `json:"origin"` // the queue that dead-lettered the message
 	Exchange   string    `json:"exchange"`
-	RoutingKey string    `json:"routing_key"` // the key with which it reached Origin
+	RoutingKey string    `json:"routing_key"` // the routing key with which the message reached Origin
 	Body       Content   `json:"body"`
 }
 

@@ -143,7 +143,8 @@ func (l *layout) spread() {
 	}
 }
 
-// connect draws an arrow. earlier is the number of labels that the target already has. Only two labels fit.
+// connect draws an arrow between two boxes. The argument `earlier` is the number of labeled arrows that already point
+// at the target. Only the first two labels are drawn, because no more fit.
 func (l *layout) connect(from, to *box, class, label string, earlier int) {
 	a := arrow{Class: class, Title: from.Name + " → " + to.Name}
 	y1, y2 := from.Y+boxHeight/2, to.Y+boxHeight/2

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// fetcher fetches records of one topic from the leaders of its partitions, within a budget.
+// fetcher fetches records of one topic from the leaders of its partitions, up to a limit on the total bytes read.
 type fetcher struct {
 	kafka     *kgo.Client
 	topic     string
@@ -40,10 +40,11 @@ type fetched struct {
 	err     error
 }
 
-// fetch sends one request to each leader concurrently. It returns one result for each of requests.
+// fetch combines the requests into one Fetch per leader, and sends these concurrently. It returns one result for each
+// element of the slice, in the same order.
 func (f *fetcher) fetch(ctx context.Context, requests []fetchRequest) []fetched {
 	out := make([]fetched, len(requests))
-	byLeader := map[int32]map[int32]int{} // by leader and partition: the index in requests
+	byLeader := map[int32]map[int32]int{} // leader -> partition -> index in the slice of requests
 	for i, w := range requests {
 		if byLeader[w.leader] == nil {
 			byLeader[w.leader] = map[int32]int{}
@@ -101,7 +102,7 @@ func (f *fetcher) fetchFrom(ctx context.Context, leader int32, indexes map[int32
 			if errors.Is(got.Err, errBudget) { // keep the batches that were decoded within the budget
 				out[i].err = nil
 			}
-		case some: // only the first partition with records may exceed its size limit
+		case some: // this partition got no room: only the first partition with records may exceed its size limit
 			out[i].noRoom = true
 		default:
 			out[i].next = math.MaxInt64

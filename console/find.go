@@ -15,8 +15,8 @@ import (
 
 const (
 	foundPerPage = 20
-	// searchBatch is how many messages a body search fetches at a time. A page shows all matches of its last batch,
-	// even if they exceed foundPerPage.
+	// searchBatch is how many messages a body search fetches at a time. A page shows all matches of its last batch, so
+	// it may have more than foundPerPage messages.
 	searchBatch = 200
 )
 
@@ -82,12 +82,12 @@ func (m *foundEntry) body() []byte {
 	if m.Encoding != "base64" {
 		return []byte(m.Payload)
 	}
-	body, _ := base64.StdEncoding.DecodeString(m.Payload) // the broker's encoding is valid
+	body, _ := base64.StdEncoding.DecodeString(m.Payload) // cannot fail, because the broker encoded the payload
 	return body
 }
 
-// searchBodies repeats a query with untruncated bodies, and keeps the messages that match. It stops at a full page, or
-// at the same byte and time limits as a page of a topic's records.
+// searchBodies runs a query for whole message bodies, batch by batch, and keeps the messages whose bodies match. It
+// stops when it has a full page, or when it reaches the limit readBytes or readTime.
 func (v *visit) searchBodies(path string, query url.Values, match func([]byte) bool) (all findResponse, err error) {
 	query.Del("truncate")
 	if !strings.HasSuffix(path, "/trace") { // tracing is expensive, so its batches stay small
@@ -163,7 +163,8 @@ func readFind(v *visit) (*Found, error) {
 	return out, nil
 }
 
-// decoded decodes the strings of an object. Other values stay as they were written, so large numbers keep all of their digits.
+// decoded converts the JSON strings in an object to Go strings. Other values stay raw JSON, so that large numbers keep
+// all of their digits.
 func decoded(object map[string]json.RawMessage) map[string]any {
 	out := map[string]any{}
 	for name, raw := range object {

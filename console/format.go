@@ -107,8 +107,8 @@ func durationText(d time.Duration) string {
 	return fmt.Sprintf("%d s", max(0, d/time.Second))
 }
 
-// sentence turns an error text into a sentence. It capitalizes the first word only if that consists of letters, because
-// anything else may be a name.
+// sentence turns an error text into a sentence. It capitalizes the first word only if that word consists entirely of
+// lowercase letters, because any other word may be a name.
 func sentence(s string) string {
 	first, _, _ := strings.Cut(s, " ")
 	if first != "" && strings.Trim(first, "abcdefghijklmnopqrstuvwxyz") == "" {
@@ -117,7 +117,7 @@ func sentence(s string) string {
 	return strings.TrimSuffix(s, ".") + "."
 }
 
-// step is one remedy of a finding: a text, a command, or both.
+// step is one suggested next step of an operations.Finding: a text, a command, or both.
 type step struct{ Text, Command string }
 
 func splitStep(next string) step {

@@ -36,7 +36,7 @@ type input struct {
 	Required                 bool
 }
 
-// form returns the form of an action with the values of in.
+// form returns the form of an action, filled in with the given values.
 func (a *action) form(in url.Values) *form {
 	f := &form{Verb: a.verb, Danger: a.danger, Cancel: link(cmp.Or(a.list, a.section), "vhost", in.Get("vhost"))}
 	var given []any
@@ -61,8 +61,8 @@ func (a *action) form(in url.Values) *form {
 	return f
 }
 
-// show renders the confirmation page for a change, or else the form with the error. A confirmation page that asks for a
-// secret is shown again after an error.
+// show renders the confirmation page of a change. After an error it renders the form with the error instead, unless the
+// confirmation page asks for a password; then that page is shown again.
 func (a *action) show(w http.ResponseWriter, v *visit, in url.Values, c *Change, err error) {
 	f, status := a.form(in), http.StatusOK
 	if err != nil {
@@ -136,8 +136,8 @@ func (a *action) servePost(w http.ResponseWriter, v *visit) error {
 	return nil
 }
 
-// notices holds the outcomes of recent actions. The URL of the next page contains only a key, so a crafted link cannot
-// inject text into a page.
+// notices holds the result messages of recent actions. The URL of the page after an action contains only the key of its
+// message, so a crafted link cannot inject text into a page.
 type notices struct {
 	mu   sync.Mutex // guards all fields
 	ring [64]notice

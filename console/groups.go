@@ -29,7 +29,7 @@ type Groups struct {
 type GroupRow struct {
 	operations.ListedGroup
 	Members int      `json:"members"`
-	Topics  []string `json:"topics,omitempty"` // the first three
+	Topics  []string `json:"topics,omitempty"` // the first three topics that the group reads
 	Lag     *int64   `json:"lag"`              // nil if unknown
 }
 
@@ -67,7 +67,8 @@ func readGroups(v *visit) (*Groups, error) {
 }
 
 // rank sorts groups by the lag that their coordinators last sampled, because querying the current lag of thousands of
-// groups would take seconds. The order is unchanged for a visitor who may not describe the cluster.
+// groups would take seconds. If the visitor lacks Describe on the cluster, the samples are unavailable and the order
+// stays unchanged.
 func (v *visit) rank(rows []GroupRow) {
 	coordinators, lags := map[int32]bool{}, map[string]int64{}
 	for _, g := range rows {
@@ -79,7 +80,7 @@ func (v *visit) rank(rows []GroupRow) {
 	sorting[GroupRow]{descending("lag", func(g GroupRow) int64 { return lags[g.Group] })}.apply(v, rows)
 }
 
-// describeRows adds members and lag.
+// describeRows fills in the member count, topics and lag of each row.
 func (v *visit) describeRows(rows []GroupRow, problems *Partial) {
 	if len(rows) == 0 {
 		return
@@ -112,7 +113,7 @@ func (v *visit) describeRows(rows []GroupRow, problems *Partial) {
 	}
 }
 
-// Group is a group with one page of its partitions. Those with the most lag come first.
+// Group is a group with one page of its partitions, sorted by descending lag.
 type Group struct {
 	Partial
 	Paging
@@ -162,9 +163,9 @@ func readGroup(v *visit) (*Group, error) {
 	return out, nil
 }
 
-// addLagHistory fetches the lag history of the partitions that the visitor was just allowed to see. The request uses
-// the broker's own identity, because a group's user may have no permission on the cluster. The total is shown only if
-// the visitor can see all partitions that it covers.
+// addLagHistory fetches the lag history of the partitions in g, which the visitor has already been allowed to see. The
+// request uses the broker's own identity, because a user of a group may have no permission on the cluster. The history
+// of the total lag is added only if the visitor can see every partition that it covers.
 func (v *visit) addLagHistory(g *Group, visible int) error {
 	adm, err := v.client(v.ctx, auth.Identity{Operator: true})
 	if err != nil {

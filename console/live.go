@@ -11,10 +11,12 @@ import (
 )
 
 const (
-	// maxStreams leaves most connections of the HTTP port free for probes and scrapes.
+	// maxStreams limits the open event streams, so that most connections of the HTTP port stay free for health probes
+	// and metrics scrapes.
 	maxStreams = 32
-	// pauseFactor is the pause after an update as a multiple of the update's duration. Garbage collection makes an
-	// update cost several times its measured duration. The goal is that an open page uses less than 1% of a core.
+	// pauseFactor sets the pause after a page update, as a multiple of the time that the update took. The goal is that
+	// an open page uses less than 1% of a core. The factor is well above 100 because garbage collection makes an update
+	// cost several times its measured time.
 	pauseFactor = 400
 	// minPause is added to every pause. It covers the costs that are not measured, such as authentication and the
 	// write.
@@ -22,7 +24,7 @@ const (
 	eventTime = 30 * time.Second // the write timeout for one event
 )
 
-// errUnchanged is returned by a view in an event stream if it knows that its output would be the same.
+// errUnchanged is returned by a view during a live update if the view knows that its output has not changed.
 var errUnchanged = errors.New("nothing has changed")
 
 // serveEvents sends the live part of a page as a server-sent event whenever it has changed. The data of an event is a
@@ -88,14 +90,14 @@ func (w *view) livePart(v *visit) (string, error) {
 	return html.String(), err
 }
 
-// pace holds the durations of the last updates. The shortest is closest to the CPU time, because the others include
-// waiting.
+// pace holds the durations of the latest page updates. The shortest duration is the best estimate of an update's CPU
+// time, because the longer ones include waiting.
 type pace struct{ took []time.Duration }
 
 const paceUpdates = 6
 
-// after returns the pause after an update. The first pauses are capped, because a single slow update is not
-// representative.
+// after records the duration of an update and returns how long to pause before the next one. The first few pauses are
+// capped, because a single slow update is not representative.
 func (p *pace) after(took, maxPause time.Duration) time.Duration {
 	p.took = append(p.took[max(0, len(p.took)+1-paceUpdates):], took)
 	return min(minPause+pauseFactor*slices.Min(p.took), minPause<<len(p.took), maxPause)

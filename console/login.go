@@ -14,7 +14,8 @@ import (
 
 const maxLoginForm = 16 << 10
 
-// cookieName differs between brokers, because browsers send a host's cookies to all of its ports.
+// cookieName returns the name of the session cookie. The name includes the broker ID, because browsers send a host's
+// cookies to all of its ports.
 func (c *Console) cookieName() string { return fmt.Sprintf("balsa-session-%d", c.o.Config().NodeID()) }
 
 // setCookie sets the cookie of a session. A negative age removes it.

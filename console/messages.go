@@ -27,7 +27,7 @@ const (
 	messagesPerPage = 50
 	listedHeaders   = 4
 	shownHeaders    = 200
-	// maxCursor bounds the partitions in a cursor, which must fit into a URL.
+	// maxCursor limits the number of partitions in a paging cursor, because the cursor must fit into a URL.
 	maxCursor = 600
 )
 
@@ -52,8 +52,8 @@ type Messages struct {
 	Partitions int       `json:"partitions"`
 	Messages   []Message `json:"messages"`
 	Scanned    int64     `json:"scanned"` // the number of offsets examined
-	// Stopped is true if the page reached its read limit. Other partitions may then have records that belong between
-	// these.
+	// Stopped is true if the page reached its read limit. Some partitions may then have unread records that would sort
+	// between the listed records.
 	Stopped bool   `json:"stopped,omitempty"`
 	Next    string `json:"next,omitempty"` // the cursor of the next page, if there is one
 	Tail    bool   `json:"tail,omitempty"`
@@ -78,8 +78,8 @@ type Header struct {
 	Value Content `json:"value"`
 }
 
-// messageOf copies at most limit bytes of the value. The key and header values get a sixteenth of that, but at least
-// listedBytes.
+// messageOf converts a record for display, and truncates its value to limit bytes. The key and each header value are
+// truncated to limit/16 bytes, or to listedBytes if that is more.
 func messageOf(r *kgo.Record, limit, headers int) Message {
 	small := max(listedBytes, limit/16)
 	m := Message{Partition: r.Partition, Offset: r.Offset, Time: timeOf(r.Timestamp.UnixMilli()), Key: contentOf(r.Key, small), Value: contentOf(r.Value, limit)}
@@ -227,8 +227,9 @@ func parseCursor(text string) (map[int32]int64, error) {
 	return cursor, nil
 }
 
-// nextCursor adds the merger's positions to the cursor of the request. For a topic with many partitions it lists only
-// those from which records were shown. It returns "" if even those are too many.
+// nextCursor returns the cursor of the next page: the cursor of the request, updated with the merger's positions. If
+// the topic has more than maxCursor partitions, it adds only the partitions whose position has changed. It returns ""
+// if the cursor would still be too long.
 func nextCursor(m *merger, cursor map[int32]int64) string {
 	for _, s := range m.spans {
 		if at := m.position(s); at != s.began || len(m.spans) <= maxCursor {

@@ -13,8 +13,8 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// firstRate is how long a page waits before it samples new reassignments again. A rate and a remaining time need two
-// samples.
+// firstRate is how long a page waits before it takes a second sample of new reassignments. Two samples are needed to
+// compute a rate and the remaining time.
 const firstRate = 400 * time.Millisecond
 
 // Operations lists the changes to the cluster that are in progress.
@@ -35,7 +35,7 @@ type BrokerChange struct {
 	Leaving bool   `json:"decommissioning"`
 }
 
-// Waited returns the reasons of the first blocked partitions.
+// Waited returns, for up to three blocked steps of the drain or decommission, the reason why each is blocked.
 func (b BrokerChange) Waited() (lines []string) {
 	for i := range min(len(b.Waits), 3) {
 		lines = append(lines, operations.WaitLine(&b.BrokerState, i))
@@ -81,7 +81,7 @@ func (v *visit) progress() ([]operations.Progress, error) {
 // Plan lists the moves that would balance the cluster.
 type Plan struct {
 	Paging
-	Cost   string      `json:"cost"` // as text; empty if nothing has to move
+	Cost   string      `json:"cost"` // a description of what the moves copy; empty if nothing has to move
 	Moves  []plan.Move `json:"moves"`
 	Before []plan.Load `json:"before"`
 	After  []plan.Load `json:"after"`

@@ -64,7 +64,7 @@ func readOverview(v *visit) (*Overview, error) {
 		Damaged: s.Damaged[:min(len(s.Damaged), maxTroubled)], Stuck: s.Stuck[:min(len(s.Stuck), maxTroubled)],
 	}
 	for i, f := range o.Diagnosis {
-		if f.Start { // `balsa cluster status` needs no such hint: it prints the brokers
+		if f.Start { // `balsa cluster status` omits this hint, because it prints the brokers itself
 			o.Diagnosis[i].Next = slices.Insert(f.Next, 1, "see in a shell which brokers are down: "+v.complete("cluster nodes"))
 		}
 	}
@@ -124,11 +124,12 @@ func (o *Overview) add(p *api.Pulse) {
 	}
 }
 
-// mayDescribe returns an error if the visitor may not describe the cluster. Such a user would see only part of the
+// mayDescribe returns an error if the visitor lacks Describe on the cluster. Such a user would see only part of the
 // cluster and could mistake it for the whole.
 func (v *visit) mayDescribe() error { return v.local("/v1/access", new(api.AccessStatus)) }
 
-// status collects the same data as `balsa cluster status`. A broker that does not serve clients reports its local view.
+// status collects the same data as `balsa cluster status`. If this broker does not serve clients, it returns the
+// broker's local view instead.
 func (v *visit) status() (*operations.Status, error) {
 	if err := v.mayDescribe(); err != nil {
 		return nil, err
@@ -136,7 +137,7 @@ func (v *visit) status() (*operations.Status, error) {
 	if v.serves() {
 		return operations.ReadHealth(v.ctx, v.adm)
 	}
-	known := api.ClusterStatus{Controller: -1} // unchanged if the node has not started yet
+	known := api.ClusterStatus{Controller: -1} // keeps this value if the cluster node has not started yet
 	if err := v.local("/v1/cluster?local=false", &known); err != nil {
 		return nil, err
 	}

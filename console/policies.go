@@ -42,7 +42,7 @@ func (p Policy) Lines() string {
 	for _, a := range listArguments(p.Definition, nil) {
 		text, isText := p.Definition[a.Name].(string)
 		if isText && typedValue(text) == any(text) && isLine(text) && text == strings.TrimSpace(text) {
-			a.Value = text // it needs no quotes
+			a.Value = text // this string needs no quotes
 		}
 		lines = append(lines, a.Name+"="+a.Value)
 	}

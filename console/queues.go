@@ -30,7 +30,7 @@ type Queues struct {
 	VHosts    []string   `json:"vhosts"`
 	Queues    []QueueRow `json:"queues"`
 	Exchanges []Exchange `json:"exchanges"` // at most rowsPerPage; those with bindings first
-	Bindings  []Binding  `json:"bindings"`  // to these queues or to exchanges; at most maxBindings
+	Bindings  []Binding  `json:"bindings"`  // bindings to these queues or to exchanges; at most maxBindings
 }
 
 // QueueRow summarizes a queue. The counts are nil for a stream.
@@ -152,7 +152,8 @@ func readQueues(v *visit) (*Queues, error) {
 	return out, nil
 }
 
-// keep adds the bindings and exchanges that the page shows.
+// keep stores in out the bindings and exchanges that the page shows. The map `leaving` holds the number of outgoing
+// bindings of each exchange.
 func (out *Queues) keep(exchanges []Exchange, bindings []Binding, leaving map[string]int) {
 	shown := map[string]bool{}
 	for _, q := range out.Queues {
@@ -176,7 +177,7 @@ type Queue struct {
 	Clients  []Consumer       `json:"consumer_details"` // at most maxMembers
 	Bindings []Binding        `json:"bindings"`
 	Curves   api.QueueHistory `json:"curves"` // the last hour; empty for a stream
-	// OperatorPolicy names the operator policy whose limits are part of the effective definition.
+	// OperatorPolicy names the operator policy that applies to the queue. Its limits are included in the field Policy.
 	OperatorPolicy string `json:"operator_policy,omitempty"`
 	// NoEffect names the arguments and the keys of the policy that Balsa stores but does not act on.
 	NoEffect []string `json:"no_effect,omitempty"`
@@ -216,8 +217,9 @@ func (v *visit) queue(vhost, name string) (q QueueRow, err error) {
 	return q, missingIn(err, vhost, "queue", name)
 }
 
-// addQueueHistory fetches from the leaders the history of a queue that the visitor was just allowed to see. The request
-// uses the broker's own identity, because a queue's user may have no permission on the cluster.
+// addQueueHistory fetches the history of a queue from the leaders of its partitions. The visitor has already been
+// allowed to see the queue. The request uses the broker's own identity, because a user of a queue may have no
+// permission on the cluster.
 func (v *visit) addQueueHistory(q *Queue) error {
 	adm, err := v.client(v.ctx, auth.Identity{Operator: true})
 	if err != nil {

@@ -14,22 +14,23 @@ import (
 )
 
 // A log can only be read forwards, and the newest records of a topic are spread over many partitions. To list the
-// newest first, a merger reads each partition in windows: first its last record, then growing ranges before it. It
-// always takes the newest of the loaded records, and reads another window only for a partition whose loaded records are
-// used up. Reading forwards works in the same way.
+// newest records first, a merger reads each partition in windows, which are ranges of offsets. The first window is the
+// last record, and each further window is a larger range just before the previous one. The merger always outputs the
+// newest of the loaded records, and reads a partition's next window only when that partition's loaded records are used
+// up. Reading forwards merges the partitions in the same way.
 
 const (
 	// readBytes bounds the bytes that one page reads, after decompression. tailBytes bounds one update of a live tail.
 	readBytes = 64 << 20
 	tailBytes = 16 << 20
-	// fetchBytes bounds one fetch response, unless that is a single batch.
+	// fetchBytes limits the size of one fetch response. A response with a single batch may be larger.
 	fetchBytes        = 8 << 20
 	windowBytes       = 1 << 20
 	minPartitionBytes = 16 << 10
 	readTime          = 5 * time.Second
 )
 
-// span is the range of one partition that a merger has not read yet, from low up to but excluding high.
+// span is the offset range [low, high) of one partition that a merger has not read yet.
 type span struct {
 	partition, leader int32
 	low, high         int64
@@ -38,7 +39,7 @@ type span struct {
 
 	// When reading backwards, one window may need several fetches.
 	window     int64 // the width of the window in offsets
-	from, next int64 // the window's first offset, and the next to fetch or -1 between windows
+	from, next int64 // the window's first offset, and the next offset to fetch (-1 between windows)
 	found      []*kgo.Record
 	bytes      int
 	maxBytes   int32 // the size limit of the next fetch
@@ -60,8 +61,8 @@ func (m *merger) add(partition, leader int32, low, high int64) {
 	m.spans = append(m.spans, s)
 }
 
-// position returns where the next page continues in a partition: at its first record when reading forwards, and at the
-// offset after that record when reading backwards.
+// position returns the offset at which the next page continues in a partition. When reading forwards, this is the
+// offset of the next record to show. When reading backwards, it is that offset plus one.
 func (m *merger) position(s *span) int64 {
 	switch {
 	case len(s.loaded) > 0 && m.backwards:
@@ -79,7 +80,8 @@ func (m *merger) more() bool {
 	return slices.ContainsFunc(m.spans, func(s *span) bool { return len(s.loaded) > 0 || s.low < s.high })
 }
 
-// read returns up to limit records. If the budget runs out first, it returns those found so far, and stopped is true.
+// read returns up to m.limit records. If it reaches the byte or time limit first, it returns the records found so far
+// and sets the result `stopped`.
 func (m *merger) read(ctx context.Context, problems *Partial) (out []Message, stopped bool, err error) {
 	out = []Message{}
 	deadline := time.Now().Add(readTime)
@@ -123,7 +125,7 @@ func (m *merger) fill(ctx context.Context, dry []*span, problems *Partial) error
 			requests[i] = fetchRequest{offset: s.low, keepFrom: s.low}
 		case s.next < 0:
 			s.from = max(s.low, s.high-s.window)
-			// Keep the earlier records of the first batch, which is fetched anyway.
+			// The fetch returns the whole batch that contains s.from, so keep that batch's earlier records too.
 			requests[i] = fetchRequest{offset: s.from, keepFrom: s.low}
 		default:
 			requests[i] = fetchRequest{offset: s.next, keepFrom: s.next}
@@ -160,7 +162,8 @@ func (m *merger) matching(records []*kgo.Record, high int64) []*kgo.Record {
 	return slices.DeleteFunc(records, func(r *kgo.Record) bool { return r.Offset >= high || (m.match != nil && !m.match(r)) })
 }
 
-// takeBackwards adds fetched records to the window, and loads the window once it is complete.
+// takeBackwards adds fetched records to the current window. Once the window has been read completely, it moves the
+// window's records to s.loaded, newest first.
 func (m *merger) takeBackwards(s *span, got fetched) {
 	if len(got.records) > 0 {
 		s.from = min(s.from, got.records[0].Offset)

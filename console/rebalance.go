@@ -16,7 +16,7 @@ import (
 
 const (
 	rebalanceLines = 8
-	// rebalanceStep equals the default of --timeout for `balsa cluster rebalance`.
+	// rebalanceStep limits one step of a rebalance. It equals the default of --timeout for `balsa cluster rebalance`.
 	rebalanceStep = 30 * time.Second
 )
 

@@ -24,11 +24,11 @@ type page struct {
 	Template string
 	Title    string
 	Section  string // the section of the navigation bar
-	Live     string // the URL of its event stream; empty if the page is not live
-	JSON     string // the URL of its data as JSON
+	Live     string // the URL of the page's event stream; empty if the page is not live
+	JSON     string // the URL of the page's data as JSON
 	D        any    // the data of the view or form
 	v        *visit
-	sort     field // the parameter that sorts its list, if it has one
+	sort     field // the parameter that sorts the page's list, if there is one
 }
 
 // The following methods are called by the templates.
@@ -56,8 +56,8 @@ func (p *page) With(pairs ...any) string {
 	return pageRoot + p.Template + queryText(query)
 }
 
-// link returns the URL of a page. pairs are the names and values of its query parameters. User-chosen names are never
-// put into the path, where ".." and "/" have a meaning.
+// link returns the URL of a page. The variadic arguments are alternating names and values of query parameters.
+// User-chosen names never go into the path, because ".." and "/" have a special meaning there.
 func link(name string, pairs ...any) string {
 	query := url.Values{}
 	setPairs(query, pairs)
@@ -70,8 +70,8 @@ func setPairs(query url.Values, pairs []any) {
 	}
 }
 
-// queryText encodes the nonempty parameters. It omits "done", because the notice of an action is shown on one page
-// only.
+// queryText encodes the nonempty parameters as a query string. It omits the parameter "done", so that the result
+// message of an action is shown only once.
 func queryText(query url.Values) string {
 	kept := maps.Clone(query)
 	maps.DeleteFunc(kept, func(name string, _ []string) bool { return query.Get(name) == "" || name == "done" })
@@ -81,11 +81,11 @@ func queryText(query url.Values) string {
 	return "?" + kept.Encode()
 }
 
-// templates has a template set for each page. They are parsed on first use, so that commands do not pay for it at
-// startup.
+// templates returns the template set of each page. The templates are parsed on first use, so that they do not slow the
+// start of every balsa command.
 var templates = sync.OnceValue(func() map[string]*template.Template {
 	base := template.Must(template.New("").Funcs(templateFuncs()).ParseFS(files, "templates/_*.html"))
-	names, _ := fs.Glob(files, "templates/[a-z]*.html") // the pattern is valid
+	names, _ := fs.Glob(files, "templates/[a-z]*.html") // cannot fail, because the pattern is valid
 	all := map[string]*template.Template{}
 	for _, file := range names {
 		all[strings.TrimSuffix(path.Base(file), ".html")] = template.Must(template.Must(base.Clone()).ParseFS(files, file))
@@ -111,7 +111,7 @@ func (v *visit) render(w http.ResponseWriter, status int, p *page) {
 // staticVersion is a hash of the static files. It is part of their URLs, so browsers can cache them indefinitely.
 var staticVersion = sync.OnceValue(func() string {
 	sum := sha256.New()
-	names, _ := fs.Glob(files, "static/*") // the pattern is valid, and the files are in the binary
+	names, _ := fs.Glob(files, "static/*") // cannot fail: the pattern is valid, and the files are embedded
 	for _, name := range names {
 		content, _ := files.ReadFile(name)
 		sum.Write(content)

@@ -21,7 +21,7 @@ type session struct {
 	until     time.Time
 }
 
-// sessions holds the sessions of this broker. They are sessionEntry in memory, so a restart ends them.
+// sessions holds the sessions of this broker. They are kept in memory, so a restart ends them.
 type sessions struct {
 	mu  sync.Mutex // guards the map
 	all map[[sha256.Size]byte]sessionEntry
@@ -32,7 +32,8 @@ type sessionEntry struct {
 	forget func() // stops watching for the deletion of the user
 }
 
-// begin creates a session and returns the value of its cookie. endWithUser is auth.Guard.EndWithUser.
+// begin creates a session and returns the value of its cookie. The caller passes auth.Guard.EndWithUser as endWithUser,
+// so that the session ends when its user is deleted.
 func (s *sessions) begin(principal string, until time.Time, endWithUser func(name string, end func()) (forget func())) string {
 	secret := rand.Text()
 	n := &session{key: sha256.Sum256([]byte(secret)), principal: principal, until: until}
@@ -47,7 +48,7 @@ func (s *sessions) begin(principal string, until time.Time, endWithUser func(nam
 
 	forget := endWithUser(strings.TrimPrefix(principal, "User:"), func() {
 		if forget := s.remove(n); forget != nil {
-			go forget() // the guard holds its lock during this callback
+			go forget() // needs its own goroutine, because the guard holds its lock during this callback
 		}
 	})
 	s.mu.Lock()
@@ -97,7 +98,7 @@ func (s *sessions) find(secret string, now time.Time) *session {
 	return nil
 }
 
-// remove deletes a session from the map. It returns nil if the session was not there.
+// remove deletes a session from the map and returns its forget function, or nil if the session was not there.
 func (s *sessions) remove(n *session) (forget func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -43,8 +43,8 @@ type settingGroups struct {
 	Hidden            int
 }
 
-// Groups separates changed settings from defaults. Unless all is true, it hides the unchanged settings that have no
-// effect.
+// Groups separates changed settings from those with default values. Unless the argument `all` is true, it hides the
+// unchanged settings that have no effect.
 func (s *Settings) Groups(all bool) (g settingGroups) {
 	for _, setting := range s.Settings {
 		switch {

@@ -14,17 +14,17 @@ type sortColumn[T any] struct {
 	compare    func(a, b T) int
 }
 
-// ascending is a column that starts with the smallest value, as names do.
+// ascending returns a column that sorts the smallest value first by default, which suits names.
 func ascending[T any, K cmp.Ordered](name string, key func(T) K) sortColumn[T] {
 	return sortColumn[T]{name, false, func(a, b T) int { return cmp.Compare(key(a), key(b)) }}
 }
 
-// descending is a column that starts with the largest value, as counts and rates do.
+// descending returns a column that sorts the largest value first by default, which suits counts and rates.
 func descending[T any, K cmp.Ordered](name string, key func(T) K) sortColumn[T] {
 	return sortColumn[T]{name, true, func(a, b T) int { return cmp.Compare(key(b), key(a)) }}
 }
 
-// params returns the other parameters of a view, followed by those that choose the order.
+// params returns the given parameters of a view, followed by the parameters sort and reverse.
 func (s sorting[T]) params(others ...field) []field {
 	by := field{name: "sort"}
 	for _, c := range s {
@@ -55,8 +55,8 @@ type sortHeader struct {
 	Numeric     bool
 }
 
-// Sort returns the header of a column for the template "sort". Its link sorts by the column, or reverses the order if the
-// table is sorted by it already.
+// Sort returns the header of a column for the template "sort". The header's link sorts the table by that column, or
+// reverses the order if the table is already sorted by that column.
 func (p *page) Sort(column, label string) sortHeader {
 	h := sortHeader{Label: label, Link: p.With("sort", column, "reverse", "", "page", "")}
 	if cmp.Or(p.Get("sort"), p.sort.choices[0]) != column {

@@ -36,9 +36,9 @@ type TopicRow struct {
 	// Leaderless and UnderReplicated count partitions.
 	Leaderless      int        `json:"leaderless"`
 	UnderReplicated int        `json:"under_replicated"`
-	Bytes           *int64     `json:"bytes"` // counting one replica of each partition
+	Bytes           *int64     `json:"bytes"` // the size, counting one replica of each partition
 	Rates           *api.Rates `json:"rates"`
-	Retention       string     `json:"retention"` // as text
+	Retention       string     `json:"retention"` // the retention settings, formatted for display
 	// Queue is the queue or stream that the topic stores.
 	Queue *operations.TopicQueue `json:"queue,omitempty"`
 }
@@ -84,8 +84,8 @@ func orZero[T any](p *T) (value T) {
 	return value
 }
 
-// topicRows returns the topics in the metadata with their sizes and rates, sorted by name. sizes returns the replica
-// sizes of a partition.
+// topicRows returns the topics in the metadata with their sizes and rates, sorted by name. The function `sizes` returns
+// the replica sizes of a partition.
 func (v *visit) topicRows(m kadm.Metadata, sizes func(*operations.PartitionState) map[int32]int64) []TopicRow {
 	pulses := operations.Pulses(v.ctx, v.adm, m.Brokers.NodeIDs(), "topics=true")
 	var rows []TopicRow
@@ -139,7 +139,8 @@ func (v *visit) addRetention(rows []TopicRow, problems *Partial) {
 	}
 }
 
-// markQueues marks the topics that store a queue or a stream. Retention settings do not limit how long a queue keeps a message.
+// markQueues marks the topics that store a queue or a stream. For a queue it also replaces the retention text, because
+// retention settings do not limit how long a queue keeps a message.
 func (v *visit) markQueues(rows []TopicRow, problems *Partial) {
 	var names []string
 	for _, row := range rows {
@@ -191,7 +192,7 @@ type Topic struct {
 	Partial
 	Paging
 	Summary TopicRow `json:"summary"`
-	// Records is the end minus the start offset, summed over the partitions that responded.
+	// Records is the end offset minus the start offset, summed over the partitions whose leaders responded.
 	Records    int64                       `json:"records"`
 	Partitions []operations.PartitionState `json:"partitions"`
 }

@@ -9,12 +9,12 @@ import (
 	"time"
 )
 
-// view is a page of the console that only reads. GET /v1/console/NAME returns the result of read as JSON, and GET
-// /console/NAME renders the same result with the template NAME.html.
+// view is a read-only page of the console. GET /v1/console/NAME returns the result of the view's read function as JSON,
+// and GET /console/NAME renders the same result with the template NAME.html.
 type view struct {
 	name    string
 	section string // the section of the navigation bar
-	title   string // prefixed with the first parameter's value if that is required
+	title   string // if the first parameter is required, its value is shown before the title
 	about   string
 	params  []field
 	records bool // the view shows message contents

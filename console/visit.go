@@ -34,7 +34,7 @@ type visit struct {
 	ctx context.Context
 	adm operations.Client
 
-	// seen is a live view's own summary of what it showed last.
+	// seen is state that a live view keeps between updates: a summary of what it showed last.
 	seen string
 }
 
@@ -74,8 +74,8 @@ func statusOf(err error) int {
 	return http.StatusConflict
 }
 
-// handle authenticates a request, calls serve, and renders the error that serve returns. serve must not have written
-// anything in that case.
+// handle authenticates a request, calls the function `serve`, and renders any error that it returns. That function must
+// not write to the response if it returns an error.
 func (c *Console) handle(serve func(http.ResponseWriter, *visit) error) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		v := &visit{c: c, r: r, query: r.URL.Query()}
@@ -133,7 +133,7 @@ func (v *visit) run(limit time.Duration, f func() error) error {
 	return f()
 }
 
-// serves reports whether the broker serves clients. Only then is adm usable.
+// serves reports whether the broker serves clients. Only then is v.adm usable.
 func (v *visit) serves() bool { return v.adm.Kafka != nil }
 
 // local calls this broker's HTTP API in-process. It works even while the broker does not serve clients.
@@ -160,7 +160,8 @@ type responseRecorder struct {
 func (r *responseRecorder) Header() http.Header    { return r.header }
 func (r *responseRecorder) WriteHeader(status int) { r.status = status }
 
-// number parses an integer parameter in the range from least to most. It returns absent if the parameter is empty.
+// number parses an integer parameter and checks that it is in the range [least, most]. If the parameter is empty, it
+// returns the default value `absent`.
 func number(values url.Values, name string, absent, least, most int64) (int64, error) {
 	text := strings.TrimSpace(values.Get(name))
 	if text == "" {

@@ -35,8 +35,8 @@ type AnyBroker struct {
 // Timeout tells kgo how much longer than usual to wait for the response.
 func (a AnyBroker) Timeout() int32 { return int32(a.Within.Milliseconds()) }
 
-// ControllerWait is how long askController waits for the controller. Other brokers may still report one that has just
-// died.
+// ControllerWait is how long askController waits for the controller. The limit is needed because other brokers may
+// still name a controller that has just died.
 const ControllerWait = 5 * time.Second
 
 // askController sends a read request to the controller, which has the latest metadata. If that fails, it asks any

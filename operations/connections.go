@@ -12,8 +12,9 @@ import (
 	"github.com/balsa-broker/balsa/api"
 )
 
-// ListConnections returns the client connections of all protocols on all live brokers, sorted by broker and name. With
-// an error it still returns those of the brokers that responded. It needs Describe on the cluster.
+// ListConnections returns the client connections of all protocols on all live brokers, sorted by broker and name. If
+// some brokers fail, it returns an error together with the connections of the other brokers. It needs Describe on the
+// cluster.
 func ListConnections(ctx context.Context, adm Client) ([]api.Connection, error) {
 	all := []api.Connection{}
 	m, err := adm.BrokerMetadata(ctx)

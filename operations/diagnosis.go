@@ -14,9 +14,10 @@ import (
 // Finding is one thing that an operator should know.
 type Finding struct {
 	Says string `json:"says"`
-	// Next lists the steps to take, mostly commands. It is empty if there are none, or if an earlier finding has them.
+	// Next lists the steps to take, mostly commands. It is empty if there is nothing to do, or if an earlier finding
+	// already lists the steps.
 	Next []string `json:"next,omitempty"`
-	// Trouble is true if no further broker should be stopped now.
+	// Trouble is true if this finding makes it unsafe to stop another broker.
 	Trouble bool `json:"trouble"`
 	// Warning is true if clients need attention although the brokers are healthy.
 	Warning bool `json:"warning,omitempty"`
@@ -26,8 +27,9 @@ type Finding struct {
 	Start bool `json:"-"`
 }
 
-// Diagnose sets Diagnosis, with causes before their effects, and Healthy. program is the name of the balsa executable.
-// command returns a balsa command line that reaches the same brokers.
+// Diagnose sets r.Diagnosis and r.Healthy. The findings are ordered so that causes come before their effects. The
+// argument `program` is the name of the balsa executable, and the function `command` turns a subcommand into a command
+// line that reaches the same brokers.
 func (r *Status) Diagnose(now time.Time, program string, command func(string) string) {
 	slices.SortFunc(r.Brokers, func(a, b Broker) int { return cmp.Compare(a.ID, b.ID) })
 	d := &diagnosis{r: r, now: now, program: program, command: command, up: map[int32]bool{}}
@@ -178,8 +180,8 @@ func (d *diagnosis) damaged() {
 	}
 }
 
-// underReplicated reports replicas that are out of sync. It separates those that are catching up from those on brokers
-// that are down.
+// underReplicated reports replicas that are out of sync. It distinguishes replicas that are catching up from replicas
+// on brokers that are down.
 func (d *diagnosis) underReplicated() {
 	behind, slow, short := 0, map[int32]bool{}, 0
 	for _, p := range d.r.UnderReplicated {
@@ -222,7 +224,7 @@ func (d *diagnosis) inProgress() {
 	}
 }
 
-// fewNames lists a few partitions, those of internal topics last.
+// fewNames names up to three partitions and counts the rest. Partitions of internal topics come last.
 func fewNames(list []Partition) string {
 	const most = 3
 	list = usersFirst(list)

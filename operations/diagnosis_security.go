@@ -10,10 +10,11 @@ import (
 )
 
 // securitySteps lists the values of balsa.cluster.security in the order in which a running cluster enables encryption.
-// Brokers may be one step apart.
+// Two brokers can communicate if their values are at most one step apart.
 var securitySteps = []string{api.SecurityPlain, api.SecurityAccept, api.SecuritySend, api.SecurityRequire}
 
-// securityWords describes the brokers at each step, in the singular and the plural.
+// securityWords has, for each entry of securitySteps, a phrase that describes such brokers, in the singular and the
+// plural.
 var securityWords = [][2]string{
 	{"accepts only plaintext", "accept only plaintext"},
 	{"accepts encrypted connections", "accept encrypted connections"},
@@ -40,7 +41,7 @@ func (d *diagnosis) unauthenticated() {
 // security reports the next safe step while a cluster enables encryption between brokers. It reports nothing while a
 // broker is down, because that broker's setting is unknown.
 func (d *diagnosis) security() {
-	at := make([][]int32, len(securitySteps)) // brokers by step
+	at := make([][]int32, len(securitySteps)) // the broker IDs for each entry of securitySteps
 	for _, b := range d.r.Brokers {
 		step := slices.Index(securitySteps, cmp.Or(b.Cluster, api.SecurityPlain))
 		if !b.Up || step < 0 {

@@ -26,7 +26,8 @@ func BrokerError(what string, err error, message string) error {
 	return rewordedError{fmt.Sprintf("%s: %s (%s)", what, message, ke.Message), err}
 }
 
-// causes replaces those of Kafka's error descriptions that describe the protocol rather than the user's mistake.
+// causes holds replacement texts for the Kafka errors whose standard description explains the protocol rather than the
+// user's mistake.
 var causes = map[int16]string{
 	kerr.UnknownTopicOrPartition.Code:            "there is no such topic or partition; balsa partition list shows those that exist",
 	kerr.UnknownTopicID.Code:                     "the topic was deleted",
@@ -83,8 +84,8 @@ func errNoGroup(group string) error {
 	return Missing("there is no group %s", group)
 }
 
-// These are the kinds of errors for which the Kafka protocol has no code. Test for them with errors.Is. They do not
-// appear in an error's text.
+// These errors classify failures for which the Kafka protocol has no code. Test for them with errors.Is. Their own text
+// does not appear in the errors that wrap them.
 var (
 	ErrNotFound    = errors.New("not found")
 	ErrInvalid     = errors.New("wrong input")

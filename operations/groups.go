@@ -24,8 +24,8 @@ type ListedGroup struct {
 	Coordinator int32  `json:"coordinator"`
 }
 
-// ListGroups asks every broker for the groups that it coordinates. With an error it still returns those of the brokers
-// that responded.
+// ListGroups asks every broker for the groups that it coordinates. If some brokers fail, it returns an error together
+// with the groups of the other brokers.
 func ListGroups(ctx context.Context, adm Client, states, types []string) ([]ListedGroup, error) {
 	req := kmsg.NewPtrListGroupsRequest()
 	req.StatesFilter, req.TypesFilter = states, types
@@ -46,8 +46,8 @@ func ListGroups(ctx context.Context, adm Client, states, types []string) ([]List
 	return groups, errors.Join(failures...)
 }
 
-// GroupState describes a group of any type. `balsa group describe` prints it, and lag and offset resets are based on
-// it.
+// GroupState describes a group of any type. `balsa group describe` prints it, and it is the input for computing lag and
+// planning offset resets.
 type GroupState struct {
 	Group       string        `json:"group"`
 	Type        string        `json:"type"`

@@ -13,7 +13,8 @@ import (
 
 // GroupLag is how far a group is behind, partition by partition.
 type GroupLag struct {
-	// Total is the sum of the known lags. It is nil if that sum is 0 and some lag is unknown, or without partitions.
+	// Total is the sum of the known lags. It is nil if the group has no partitions, or if the sum is 0 while the lag of
+	// some partition is unknown.
 	Total      *int64         `json:"total_lag"`
 	Unknown    int            `json:"unknown_partitions"` // the number of partitions with unknown lag
 	Partitions []PartitionLag `json:"partitions"`
@@ -24,8 +25,8 @@ type PartitionLag struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Committed *int64 `json:"committed"` // nil if no offset is committed
-	Start     *int64 `json:"start"`     // nil if unknown, as without a leader
-	End       *int64 `json:"end"`       // nil if unknown, as without a leader
+	Start     *int64 `json:"start"`     // nil if unknown, for example if there is no leader
+	End       *int64 `json:"end"`       // nil if unknown, for example if there is no leader
 	Lag       *int64 `json:"lag"`       // nil if unknown
 	// BeyondEnd is true if the committed offset is past the end of the log, because records were lost or the topic was
 	// recreated. The group will continue according to auto.offset.reset.
@@ -34,8 +35,9 @@ type PartitionLag struct {
 	Client    string `json:"client,omitempty"`
 }
 
-// computeLag sets Lag to the number of retained offsets from the committed one to the end. Without a commit the lag is
-// known only for an empty partition, because the members' settings decide where they start.
+// computeLag sets p.Lag to the number of offsets between the committed offset and the end of the log, not counting
+// deleted offsets. If nothing is committed, the lag is known only for an empty partition, because the consumers' own
+// settings decide where they start.
 func (p *PartitionLag) computeLag() {
 	switch {
 	case p.End == nil || p.Lag != nil: // the lag of a share group is already set
@@ -73,7 +75,8 @@ func LagOf(ctx context.Context, adm Client, s *GroupState) (*GroupLag, error) {
 	return s.Lag, nil
 }
 
-// LagsOf sets the lag of many groups with one request for offsets to each broker. It returns the errors by group.
+// LagsOf sets the field Lag of many groups at once, with batched offset requests to each broker. It returns the errors
+// by group.
 func LagsOf(ctx context.Context, adm Client, groups []*GroupState) map[string]error {
 	var names []string
 	for _, s := range groups {
@@ -180,14 +183,14 @@ func CommittedOffsets(ctx context.Context, adm Client, group string) ([]kadm.Off
 	return all[group], failures[group]
 }
 
-// CommittedByGroup is CommittedOffsets for many groups. It returns the errors by group.
+// CommittedByGroup returns the committed offsets of many groups, and the errors, both by group.
 func CommittedByGroup(ctx context.Context, adm Client, groups ...string) (map[string][]kadm.Offset, map[string]error) {
 	all, failures := fetchCommitted(ctx, adm, groups)
 	addShareOffsets(ctx, adm, groups, all, failures)
 	return all, failures
 }
 
-// fetchCommitted is CommittedByGroup without share groups.
+// fetchCommitted is like CommittedByGroup, but does not look up the offsets of share groups.
 func fetchCommitted(ctx context.Context, adm Client, groups []string) (map[string][]kadm.Offset, map[string]error) {
 	all, failures := map[string][]kadm.Offset{}, map[string]error{}
 	for name, g := range adm.FetchManyOffsets(ctx, groups...) {

@@ -29,7 +29,7 @@ type PartitionState struct {
 	Moving    bool            `json:"-"`            // a reassignment is in progress
 	Start     *int64          `json:"start_offset"` // nil if unknown
 	End       *int64          `json:"end_offset"`
-	Sizes     map[int32]int64 `json:"bytes"`                   // by broker, for those that responded
+	Sizes     map[int32]int64 `json:"bytes"`                   // replica sizes by broker, for the brokers that responded
 	Lacks     map[int32]int64 `json:"bytes_lacking,omitempty"` // bytes behind the leader, by broker
 	Health    string          `json:"health"`
 
@@ -99,8 +99,9 @@ func newPartitionState(p kadm.PartitionDetail, moves Reassignments) PartitionSta
 	return s
 }
 
-// PartitionStates returns the state of the partitions of the given topics, or of all topics if there are none. The
-// result is sorted by topic and partition. With an error it still has the topics that could be described.
+// PartitionStates returns the state of the partitions of the given topics, or of all topics if none are given. The
+// result is sorted by topic and partition. If some topics cannot be described, it returns an error together with the
+// other topics.
 func PartitionStates(ctx context.Context, adm Client, topics []string) ([]PartitionState, error) {
 	states := []PartitionState{}
 	details, err := adm.ListTopicsWithInternal(ctx, topics...)
@@ -147,7 +148,7 @@ func PartitionStates(ctx context.Context, adm Client, topics []string) ([]Partit
 // LogSize holds the sizes of the logs of one partition.
 type LogSize struct {
 	Sizes map[int32]int64           // by broker
-	lacks map[int32]map[int32]int64 // by reporting broker, then by replica: bytes behind
+	lacks map[int32]map[int32]int64 // reporting broker -> replica's broker -> bytes behind
 }
 
 // LogSizes asks every broker for its log sizes, and returns them by TOPIC:PARTITION. Brokers that do not respond are

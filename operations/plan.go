@@ -43,7 +43,8 @@ func (o *PlanOptions) Plan(v *View) (plan.Plan, error) {
 		}
 		parts = append(parts, plan.Partition{
 			Topic: p.Topic, ID: p.Partition, Replicas: p.target(), Bytes: p.Size(),
-			// Adding and Removing differ in length while the controller raises the replication factor.
+			// Adding and Removing differ in length while the controller raises the replication factor. The plan must
+			// not move such a partition.
 			Fixed: p.Leader < 0 || len(p.Adding) != len(p.Removing) || v.temporary[p.Topic],
 		})
 	}
@@ -108,8 +109,8 @@ func costOf(moves []plan.Move) (partitions, replicas int, size int64) {
 	return partitions, replicas, size
 }
 
-// splitMoves separates the moves that copy data from those that only reorder replicas. It sorts the copies by urgency:
-// first those that empty a broker, then those that spread replicas over racks.
+// splitMoves separates the moves that copy data from the moves that only reorder replicas. It sorts the first kind by
+// urgency: moves that empty a decommissioned broker come first, followed by moves that spread replicas over racks.
 func splitMoves(moves []plan.Move) (copies, orders []plan.Move) {
 	urgency := []plan.Reason{plan.Leaving, plan.Racks, plan.Replicas, plan.Leaders, plan.Topics, plan.Bytes}
 	for _, m := range moves {

@@ -32,8 +32,9 @@ type sample struct {
 // ProgressMeter keeps the samples of the last seconds and computes rates from them.
 type ProgressMeter struct{ seen map[string][]sample }
 
-// Update returns the progress of each reassignment. The rate counts the bytes that the new replicas received. The
-// remaining time is based on how fast their lag shrinks, which is slower than the rate while producers write.
+// Update returns the progress of each reassignment. The rate is based on the bytes that the new replicas received. The
+// remaining time is based on how fast their lag shrinks instead, because the lag shrinks more slowly while producers
+// keep writing.
 func (m *ProgressMeter) Update(states []PartitionState, now time.Time) []Progress {
 	next := map[string][]sample{}
 	out := make([]Progress, 0, len(states))
@@ -59,7 +60,8 @@ func (m *ProgressMeter) Update(states []PartitionState, now time.Time) []Progres
 	return out
 }
 
-// copied returns how many bytes of the leader's log the added replicas have, and how many they lack. Both are 0 if the leader does not report them.
+// copied returns how many bytes of the leader's log the added replicas have, and how many they still lack. Both results
+// are 0 if the leader does not report sizes.
 func (s *PartitionState) copied() (have, lack int64) {
 	all := s.Sizes[s.Leader]
 	for _, node := range s.Adding {

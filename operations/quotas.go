@@ -12,8 +12,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/units"
 )
 
-// DescribeQuotas returns the quotas of an entity. With exact it omits more specific entities, such as one client ID of
-// a user.
+// DescribeQuotas returns the quotas of an entity. If exact is true, it omits the quotas of more specific entities, such
+// as one client ID of the user.
 func DescribeQuotas(ctx context.Context, adm *kadm.Client, entity kadm.ClientQuotaEntity, exact bool) (kadm.DescribedClientQuotas, error) {
 	var filter []kadm.DescribeClientQuotaComponent
 	for _, p := range entity {
@@ -63,7 +63,7 @@ func QuotaText(e kadm.ClientQuotaEntity) string {
 	return strings.Join(parts, ", ")
 }
 
-// AlterQuotas changes the quotas of an entity. With validateOnly the brokers only check the change.
+// AlterQuotas changes the quotas of an entity. If validateOnly is true, the brokers only check the change.
 func AlterQuotas(ctx context.Context, adm *kadm.Client, entity kadm.ClientQuotaEntity, ops []kadm.AlterClientQuotaOp, validateOnly bool) error {
 	alter := adm.AlterClientQuotas
 	if validateOnly {

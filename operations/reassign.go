@@ -24,8 +24,9 @@ type Move struct {
 // Name returns TOPIC:PARTITION.
 func (m *Move) Name() string { return fmt.Sprintf("%s:%d", m.Topic, m.Partition) }
 
-// CompletePlan fills in the current replicas of each move. It also adds a move to nodes for each partition that args
-// names as TOPIC or TOPIC:PARTITION. If nodes is nil, the added moves cancel reassignments.
+// CompletePlan fills in the current replicas of each move in the plan. It also adds a move for each partition that args
+// names as TOPIC or TOPIC:PARTITION. The target brokers of the added moves are in the argument `nodes`; if that is nil,
+// the added moves cancel reassignments.
 func CompletePlan(ctx context.Context, adm Client, plan []Move, args []string, nodes []int32) ([]Move, error) {
 	var topics []string
 	for _, m := range plan {
@@ -98,7 +99,7 @@ func CompletePlan(ctx context.Context, adm Client, plan []Move, args []string, n
 	return plan, nil
 }
 
-// SubmitMoves submits the moves, and stores the error of each rejected one in the plan.
+// SubmitMoves submits the moves, and stores the error of each rejected move in the plan.
 func SubmitMoves(ctx context.Context, adm Client, plan []Move) error {
 	var req kadm.AlterPartitionAssignmentsReq
 	for _, m := range plan {
@@ -138,8 +139,8 @@ func NodeIDs(flag, s string) ([]int32, error) {
 	return nodes, nil
 }
 
-// ThrottleMoves sets a rate in bytes per second for the moves of a plan that is about to start, and for those in
-// progress.
+// ThrottleMoves limits the copy rate, in bytes per second, for the moves of a plan that is about to start and for the
+// reassignments in progress.
 func ThrottleMoves(ctx context.Context, adm Client, plan []Move, rate int64) (Throttle, error) {
 	now, err := ListReassignments(ctx, adm)
 	if err != nil {
@@ -149,7 +150,8 @@ func ThrottleMoves(ctx context.Context, adm Client, plan []Move, rate int64) (Th
 	return th, th.Set(ctx, adm, rate)
 }
 
-// SubmitMoves submits the moves, and removes the rejected ones from the throttle. The zero Throttle throttles nothing.
+// SubmitMoves submits the moves, and removes the rejected moves from the throttle. It also works on the zero Throttle,
+// which throttles nothing.
 func (t Throttle) SubmitMoves(ctx context.Context, adm Client, plan []Move) error {
 	failed := SubmitMoves(ctx, adm, plan)
 	if failed == nil {

@@ -13,14 +13,15 @@ import (
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
-// leaderWait is how long a rebalance waits for a missing leader or broker before it finishes without it.
+// leaderWait is how long a rebalance waits for a broker that is down or a partition that has no leader. After that
+// time, the rebalance finishes without them.
 const leaderWait = 10 * time.Second
 
-// maxPlans bounds the plans of one rebalance.
+// maxPlans limits how many plans one rebalance makes while the cluster keeps changing.
 const maxPlans = 10
 
-// unpreferred returns up to maxOrders partitions whose preferred replica is available but not the leader. leaderless
-// counts separately those of them that have no leader at all.
+// unpreferred finds the partitions whose preferred replica is available but is not the leader. It returns up to
+// maxOrders of those that have another leader, and the number of those that have no leader.
 func (o *PlanOptions) unpreferred(v *View) (set kadm.TopicsSet, leaderless int) {
 	up := map[int32]bool{}
 	for _, n := range v.Nodes {
@@ -44,9 +45,9 @@ func (o *PlanOptions) unpreferred(v *View) (set kadm.TopicsSet, leaderless int) 
 	return set, leaderless
 }
 
-// replan reports whether there is more to do before the elections. It waits up to leaderWait for missing brokers and
-// leaders, because a plan omits them. Then it plans again, because brokers may have returned and partitions or their
-// sizes may have changed.
+// replan reports whether the rebalance has more to do before it elects the preferred leaders. It first waits up to
+// leaderWait for brokers that are down and for leaderless partitions, because a plan leaves these out. Then it makes a
+// new plan, because brokers may have returned and partitions or their sizes may have changed.
 func (r *Rebalancer) replan(v *View) (again bool, err error) {
 	if _, leaderless := r.Options.unpreferred(v); leaderless+v.down() > 0 && time.Since(r.progress) < leaderWait {
 		return true, nil
@@ -72,7 +73,7 @@ func (r *Rebalancer) elect(ctx context.Context) (done bool, err error) {
 	}
 	again, err := r.replan(v)
 	if again || err != nil {
-		return err != nil, err // a retry would fail in the same way
+		return err != nil, err // give up after an error, because a retry would fail in the same way
 	}
 	set, leaderless := r.Options.unpreferred(v)
 	if len(set) == 0 {

@@ -31,15 +31,15 @@ type Rebalancer struct {
 	Options *PlanOptions
 	// Out receives a line whenever there is progress. Warnings receives a line for each blocked move.
 	Out, Warnings io.Writer
-	Limit         int           // the most partitions being copied at once, including by other clients
+	Limit         int           // the maximum number of concurrent copies, including those that other clients started
 	Rate          int64         // the throttle in bytes per second and broker, or 0 for none
 	Wait          bool          // wait until all moves are done and the preferred replicas lead
-	Timeout       time.Duration // bounds one step, and the time without progress
+	Timeout       time.Duration // limits one step, and also how long Run continues without progress
 
 	Throttled      []int32 // the brokers on which the throttle was set
 	partitions     int     // the number of partitions that the plan copies
 	copies, orders []plan.Move
-	refused        map[string]error // by partition: why its last attempt was rejected
+	refused        map[string]error // by partition: why its last move or election was rejected
 	plans          int              // the number of plans so far
 	progress       time.Time        // the time of the last progress
 	underway       int              // the number of reassignments that are advancing
@@ -47,7 +47,7 @@ type Rebalancer struct {
 	shown          string           // the last line printed
 }
 
-// Follow replaces the plan that is being executed.
+// Follow makes p the plan that Run executes, replacing any earlier plan.
 func (r *Rebalancer) Follow(p plan.Plan) {
 	r.copies, r.orders = splitMoves(p.Moves)
 	r.partitions, _, _ = costOf(p.Moves)
@@ -55,8 +55,8 @@ func (r *Rebalancer) Follow(p plan.Plan) {
 	r.progress = time.Now()
 }
 
-// Run starts the moves, a few at a time. With Wait it also waits for them to finish. It retries rejected moves until
-// there has been no progress for Timeout.
+// Run starts the moves, a few at a time. If r.Wait is set, it also waits for them to finish. It retries rejected moves
+// until there has been no progress for r.Timeout.
 func (r *Rebalancer) Run(ctx context.Context) error {
 	for {
 		done, err := r.step(ctx)
@@ -71,7 +71,8 @@ func (r *Rebalancer) Run(ctx context.Context) error {
 			return err
 		}
 		limit, idle := r.Timeout, time.Since(r.progress)
-		// A step may wait leaderWait for a broker that is down.
+		// Without an error, allow at least twice leaderWait, because the rebalance may wait for leaderWait if a broker
+		// is down.
 		if (idle > limit && err != nil) || (idle > max(limit, 2*leaderWait) && r.underway == 0) {
 			var failures []error
 			for _, why := range r.refused {
@@ -83,8 +84,8 @@ func (r *Rebalancer) Run(ctx context.Context) error {
 	}
 }
 
-// observe records the reassignments in progress. One that is blocked by a missing broker or leader does not count
-// against Limit, and Run waits for it no longer than leaderWait.
+// observe records the reassignments in progress. A reassignment that is blocked by a missing broker or leader does not
+// count against r.Limit, and Run waits for it no longer than leaderWait.
 func (r *Rebalancer) observe(moving []PartitionState) {
 	r.stalled = slices.DeleteFunc(slices.Clone(moving), func(s PartitionState) bool { return len(s.waits()) == 0 })
 	if n := len(moving) - len(r.stalled); n > 0 || n != r.underway {
@@ -97,7 +98,7 @@ func (r *Rebalancer) awaitsMoves() bool {
 	return r.underway > 0 || len(r.stalled) > 0 && time.Since(r.progress) < leaderWait
 }
 
-// step starts as many moves as Limit allows. Run retries after an error unless done is true.
+// step starts as many moves as r.Limit allows. If it returns an error, Run retries unless the result `done` is true.
 func (r *Rebalancer) step(ctx context.Context) (done bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
@@ -140,8 +141,8 @@ func (r *Rebalancer) step(ctx context.Context) (done bool, err error) {
 	return r.elect(ctx)
 }
 
-// unchanged returns the moves whose partitions still have the replicas that the plan started from. This avoids undoing
-// changes that an operator or the controller has made since.
+// unchanged returns the moves whose partitions still have the replicas that they had when the plan was made. Skipping
+// the other moves avoids undoing changes that an operator or the controller has made since.
 func (r *Rebalancer) unchanged(ctx context.Context, moves []plan.Move) (still []plan.Move, err error) {
 	var topics []string
 	for _, m := range moves {
@@ -166,7 +167,7 @@ func (r *Rebalancer) unchanged(ctx context.Context, moves []plan.Move) (still []
 	return still, nil
 }
 
-// begin submits moves, and returns those to retry.
+// begin submits moves, and returns the rejected moves that should be retried.
 func (r *Rebalancer) begin(ctx context.Context, moves []plan.Move) (again []plan.Move) {
 	asked := make([]Move, len(moves))
 	for i, m := range moves {
@@ -197,12 +198,12 @@ func (r *Rebalancer) begin(ctx context.Context, moves []plan.Move) (again []plan
 	}
 	if r.Rate > 0 && len(r.refused) > 0 {
 		refused := slices.DeleteFunc(asked, func(m Move) bool { return r.refused[m.Name()] == nil })
-		_ = th.Forget(ctx, r.Adm, refused) // a stale entry in a topic's list throttles nothing
+		_ = th.Forget(ctx, r.Adm, refused) // a failure is harmless: a stale entry in a throttle list has no effect
 	}
 	return again
 }
 
-// throttle sets the rate for the moves that are about to start, and for those in progress.
+// throttle limits the copy rate for the moves that are about to start and for the reassignments in progress.
 func (r *Rebalancer) throttle(ctx context.Context, moves []Move) (Throttle, error) {
 	if r.Rate == 0 {
 		return Throttle{}, nil

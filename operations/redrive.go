@@ -6,9 +6,9 @@ import (
 	"github.com/balsa-broker/balsa/api"
 )
 
-// Redrive moves up to count dead-lettered messages, or all if count is 0. A broker returns a cursor when it runs out of
-// time, so this may take several requests. send posts request to the redrive route, and receives the number of messages
-// moved so far.
+// Redrive moves up to count dead-lettered messages, or all of them if count is 0. This may take several requests,
+// because a broker that runs out of time returns a cursor from which to continue. The function `send` must post the map
+// `request` to the redrive route. Its first argument is the number of messages moved so far.
 func Redrive(count int64, request map[string]any, send func(moved int64, answer *api.RedriveResult) error) (api.RedriveResult, error) {
 	all := api.RedriveResult{Targets: map[string]int64{}, Left: []api.Left{}}
 	for {

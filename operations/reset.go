@@ -59,8 +59,8 @@ type OffsetMove struct {
 	share    bool   // the group is a share group
 }
 
-// PlanReset computes the new offsets of the wanted partitions. If wanted is empty, it uses the partitions for which the
-// target or the group has offsets. The group must have no members.
+// PlanReset computes the new offsets of the partitions in the argument `wanted`. If that is empty, it uses the
+// partitions in target.Exact, or else the partitions in which the group has offsets. The group must have no members.
 func PlanReset(ctx context.Context, adm Client, group string, target ResetTarget, wanted WantedTopics) ([]OffsetMove, error) {
 	s, err := DescribeGroup(ctx, adm, group)
 	switch {
@@ -102,7 +102,8 @@ func PlanReset(ctx context.Context, adm Client, group string, target ResetTarget
 		}
 		for _, p := range sortedKeys(logs.starts[t]) {
 			_, has := named[t][p]
-			// --topic alone means all partitions of a topic, also those without an offset.
+			// With --topic, all selected partitions are reset, even those without a committed offset. That does not
+			// apply if the new offsets come from a file or another group.
 			if whole := len(wanted) > 0 && target.Exact == nil; !wanted.Has(t, p) || (!has && !whole) {
 				continue
 			}
@@ -126,7 +127,7 @@ func PlanReset(ctx context.Context, adm Client, group string, target ResetTarget
 	return moves, nil
 }
 
-// logView holds the start, end and by-time offsets that the leaders report.
+// logView holds the offsets that the partition leaders report: the start, the end, and the offset at the target time.
 type logView struct{ starts, ends, at kadm.ListedOffsets }
 
 func listOffsets(ctx context.Context, adm Client, target ResetTarget, topics []string) (v logView, err error) {

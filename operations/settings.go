@@ -16,7 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/units"
 )
 
-// ConfigTarget is a resource that has settings. A broker without a name stands for all brokers.
+// ConfigTarget is a resource that has settings. A broker target with an empty name stands for all brokers.
 type ConfigTarget struct {
 	Kind kmsg.ConfigResourceType
 	Name string
@@ -71,7 +71,8 @@ func (d Described) Find(name string) *kmsg.DescribeConfigsResponseResourceConfig
 // maxDescribed bounds the targets of one request, because brokers limit the size of their responses.
 const maxDescribed = 500
 
-// DescribeConfigs returns the settings of targets. With an error it still returns those that could be described.
+// DescribeConfigs returns the settings of the targets. If some targets cannot be described, it returns an error
+// together with the settings of the others.
 func DescribeConfigs(ctx context.Context, adm Client, targets []ConfigTarget) ([]Described, error) {
 	var out []Described
 	var failures []error
@@ -118,8 +119,8 @@ type SettingChange struct {
 	Value *string
 }
 
-// AlterConfigs changes the settings of targets. With validateOnly the brokers only check the change. It returns the
-// errors by target.
+// AlterConfigs changes the settings of the targets. If validateOnly is true, the brokers only check the change. It
+// returns the errors by target.
 func AlterConfigs(ctx context.Context, adm Client, targets []ConfigTarget, changes []SettingChange, validateOnly bool) map[ConfigTarget]error {
 	failures := map[ConfigTarget]error{}
 	for _, t := range targets {
@@ -138,7 +139,8 @@ func AlterConfigs(ctx context.Context, adm Client, targets []ConfigTarget, chang
 		req.Resources = append(req.Resources, r)
 		var err error
 		if t.Kind == kmsg.ConfigResourceTypeBroker && t.oneBroker() {
-			// Any Balsa broker accepts the settings of another, even of one that is down. Apache Kafka rejects them.
+			// Any Balsa broker can change the settings of another broker, even of a broker that is down. Apache Kafka
+			// rejects such a request, so it is then sent to the target broker itself.
 			if err = alteredConfigs(adm.Kafka.Request(ctx, AnyBroker{Request: req})); !errors.Is(err, kerr.InvalidRequest) {
 				failures[t] = err
 				continue

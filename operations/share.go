@@ -13,7 +13,8 @@ import (
 // TypeShare is the type of a share group (KIP-932). Its start offsets take the place of committed offsets.
 const TypeShare = "share"
 
-// describeShareGroups checks whether the groups that were not found are share groups, and removes those from failures.
+// describeShareGroups retries the groups that failed with "not found", in case they are share groups. It returns the
+// share groups that it finds, and removes their entries from the map of failures.
 func describeShareGroups(ctx context.Context, adm Client, failures map[string]error) (states []*GroupState) {
 	var names []string
 	for name, err := range failures {
@@ -58,7 +59,8 @@ func listed(set kadm.TopicsSet) map[string][]int32 {
 	return lists
 }
 
-// addShareOffsets adds the start offsets of those groups that have no commits and turn out to be share groups.
+// addShareOffsets checks whether the groups without committed offsets are share groups. If so, it adds their start
+// offsets to the map `all`.
 func addShareOffsets(ctx context.Context, adm Client, groups []string, all map[string][]kadm.Offset, failures map[string]error) {
 	var names []string
 	for _, name := range groups {
@@ -84,8 +86,8 @@ func addShareOffsets(ctx context.Context, adm Client, groups []string, all map[s
 	}
 }
 
-// shareLag returns the partitions of a share group with the number of unsettled records, as their leaders report it. It
-// lists no members, because every member reads every partition.
+// shareLag returns the partitions of a share group, each with the number of unsettled records that its leader reports.
+// It assigns no member to a partition, because every member reads every partition.
 func shareLag(ctx context.Context, adm Client, group string) (*GroupLag, error) {
 	described, err := adm.DescribeShareGroupOffsets(ctx, group)
 	if err = cmp.Or(err, described[group].Err); err != nil {

@@ -43,8 +43,8 @@ func stateText(up, leaving, drained, full bool) string {
 	return state
 }
 
-// RaisedText counts the reassignments that only add replicas. Brokers start these automatically when a cluster has
-// grown.
+// RaisedText returns a note on how many reassignments only raise the replication factor, or "" if none do. Brokers
+// start such reassignments automatically when a cluster has grown.
 func RaisedText(moving []Partition) string {
 	n := 0
 	for _, p := range moving {
@@ -146,7 +146,7 @@ type Partition struct {
 	Leader    int32   `json:"leader"`
 	Replicas  []int32 `json:"replicas"`
 	InSync    []int32 `json:"in_sync"`
-	Adding    []int32 `json:"adding,omitempty"` // those of Replicas that are copying the log or have just finished
+	Adding    []int32 `json:"adding,omitempty"` // the new replicas, which are copying the log or have just finished
 	Removing  []int32 `json:"removing,omitempty"`
 }
 
@@ -294,12 +294,12 @@ type DamagedReplica struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Replica   uint64 `json:"replica"`
-	Damaged   bool   `json:"damaged"` // it must be rebuilt; otherwise the broker keeps trying to reopen it
+	Damaged   bool   `json:"damaged"` // the replica must be rebuilt; if false, the broker keeps trying to reopen it
 	// NeedsRecovery is true if the machine lost power under flush.policy=replicated. The replica waits until all other
 	// replicas have reported their logs.
 	NeedsRecovery bool   `json:"needs_recovery,omitempty"`
 	Reason        string `json:"reason"`
-	Waits         string `json:"waits,omitempty"` // why it has not been rebuilt yet
+	Waits         string `json:"waits,omitempty"` // why the replica has not been rebuilt yet
 }
 
 // DamagedReplicas lists the damaged replicas of all brokers.
@@ -340,7 +340,8 @@ func (r *Status) AddDisks(ctx context.Context, adm Client) {
 	wg.Wait()
 }
 
-// Troubled lists the leaderless partitions, then the under-replicated ones. Those of internal topics come last.
+// Troubled lists the leaderless partitions, then the under-replicated partitions. Partitions of internal topics come
+// last.
 func (r *Status) Troubled() []Partition {
 	list := slices.Clone(r.Leaderless)
 	for _, p := range r.UnderReplicated {

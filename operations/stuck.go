@@ -14,17 +14,18 @@ import (
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
-// StuckGroup is a group that does not advance.
+// StuckGroup is a consumer group that has lag but does not advance its offsets.
 type StuckGroup struct {
 	api.StuckGroup
 	// Member is the member to which the first partition is assigned, or nil if there is none or it is unknown.
 	Member *GroupMember `json:"member,omitempty"`
 }
 
-// maxStuckNamed bounds the groups, and the queues, that a diagnosis names.
+// maxStuckNamed limits how many stuck groups, and how many stuck queues, a diagnosis names.
 const maxStuckNamed = 5
 
-// Pulses returns the load of brokers. query is that of /v1/pulse. Brokers that do not respond in time are omitted.
+// Pulses returns the load of the given brokers. The query string is passed to /v1/pulse. Brokers that do not respond in
+// time are omitted.
 func Pulses(ctx context.Context, adm Client, brokers []int32, query string) []*api.Pulse {
 	ctx, cancel := context.WithTimeout(ctx, adm.optionalTimeout())
 	defer cancel()
@@ -50,7 +51,7 @@ func (r *Status) addStuck(ctx context.Context, adm Client) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, adm.optionalTimeout())
 	defer cancel()
-	states, _ := DescribeGroups(ctx, adm, names...) // a group that cannot be described is listed unfiltered
+	states, _ := DescribeGroups(ctx, adm, names...) // a group that cannot be described keeps all its partitions
 	for _, g := range all {
 		stuck := StuckGroup{StuckGroup: g}
 		if i := slices.IndexFunc(states, func(s *GroupState) bool { return s.Group == g.Group }); i >= 0 {

@@ -18,16 +18,16 @@ import (
 	"github.com/balsa-broker/balsa/internal/units"
 )
 
-// Throttle lists the replicas and brokers that a reassignment throttle applies to, in the way of
-// kafka-reassign-partitions.sh. Existing replicas are throttled as leaders and new ones as followers, and the brokers
-// of both get a rate.
+// Throttle lists the replicas and brokers to which a reassignment throttle applies. As in kafka-reassign-partitions.sh,
+// each topic gets two lists of throttled replicas: existing replicas are in the leader list, and new replicas are in
+// the follower list. Every broker that hosts any of these replicas gets a rate limit.
 type Throttle struct {
-	leaders, followers map[string][]string // by topic: partition:broker
+	leaders, followers map[string][]string // by topic; each entry has the form PARTITION:BROKER
 	Brokers            []int32
 }
 
-// ThrottleOf returns the throttle for a plan and for the reassignments in progress. It needs both, because the lists of
-// a topic are replaced as a whole.
+// ThrottleOf returns the throttle for a plan and for the reassignments in progress. It must include both, because
+// setting a topic's lists of throttled replicas replaces the previous lists.
 func ThrottleOf(plan []Move, now Reassignments) Throttle {
 	t := Throttle{leaders: map[string][]string{}, followers: map[string][]string{}}
 	add := func(topic string, part int32, from, to []int32) {
@@ -81,8 +81,8 @@ func listOf(replicas []string) string {
 	return "*"
 }
 
-// Set sets the lists of the topics, then the rate of every broker in bytes per second. It does not change a list that
-// is "*".
+// Set stores each topic's lists of throttled replicas, and then sets every broker's rate limit in bytes per second. It
+// does not change a list that is currently "*".
 func (t Throttle) Set(ctx context.Context, adm Client, perSecond int64) error {
 	if len(t.Brokers) == 0 {
 		return nil // nothing is copied
@@ -111,7 +111,7 @@ func (t Throttle) Set(ctx context.Context, adm Client, perSecond int64) error {
 	return AlterRates(ctx, adm, t.Brokers, &rate)
 }
 
-// Forget removes the partitions of rejected moves from the lists.
+// Forget removes the partitions of rejected moves from their topics' lists of throttled replicas.
 func (t Throttle) Forget(ctx context.Context, adm Client, refused []Move) error {
 	var errs []error
 	for _, m := range refused {
@@ -145,7 +145,8 @@ func altered(responses kadm.AlterConfigsResponses, err error) error {
 	return errors.Join(errs...)
 }
 
-// throttledTopics returns the lists of throttled replicas, by topic and setting. A nil topics means all topics.
+// throttledTopics returns the lists of throttled replicas, by topic and setting. If the slice of topics is nil, it
+// covers all topics.
 func throttledTopics(ctx context.Context, adm Client, topics []string) (map[string]map[string]string, error) {
 	if topics == nil {
 		details, err := adm.ListTopicsWithInternal(ctx)
@@ -212,7 +213,8 @@ func AlterRates(ctx context.Context, adm Client, brokers []int32, rate *string) 
 	return errors.Join(errs...)
 }
 
-// RemoveThrottle removes the lists of all topics and the rates of all brokers. It returns how many topics had lists, and the brokers.
+// RemoveThrottle removes the lists of throttled replicas from all topics, and the rate limits from all brokers. It
+// returns the number of topics that had such lists, and the IDs of the brokers.
 func RemoveThrottle(ctx context.Context, adm Client) (topics int, brokers []int32, err error) {
 	lists, err := throttledTopics(ctx, adm, nil)
 	if err != nil {
@@ -243,7 +245,8 @@ func ParseRate(s string) (int64, error) {
 	return n, nil
 }
 
-// EndThrottle removes the rates that a move needed, unless other reassignments still need them.
+// EndThrottle removes the rate limits from the given brokers after a move has ended. If other reassignments are in
+// progress, it keeps the limits and prints a warning.
 func EndThrottle(ctx context.Context, warnings io.Writer, adm Client, brokers []int32) error {
 	now, err := ListReassignments(ctx, adm)
 	if err != nil {

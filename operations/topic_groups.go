@@ -12,8 +12,8 @@ type TopicGroup struct {
 	Group   string `json:"group"`
 	Type    string `json:"type"`
 	State   string `json:"state"`
-	Members int    `json:"members"` // those assigned a partition of the topic
-	Lag     *int64 `json:"lag"`     // in this topic; nil if it is unknown for every partition
+	Members int    `json:"members"` // the number of members that are assigned a partition of the topic
+	Lag     *int64 `json:"lag"`     // the lag in this topic; nil if it is unknown for every partition
 }
 
 // GroupsOfTopic returns the groups that read a topic, sorted by name. With an error it still returns the groups that
@@ -23,7 +23,8 @@ func GroupsOfTopic(ctx context.Context, adm Client, topic string) ([]TopicGroup,
 	return byTopic[topic], err
 }
 
-// GroupsOfTopics is GroupsOfTopic for several topics. Kafka's protocol has no such request, so it describes every group that the user may see.
+// GroupsOfTopics returns the groups that read each of the topics. The Kafka protocol has no request for this, so it
+// describes every group that the user may see.
 func GroupsOfTopics(ctx context.Context, adm Client, topics ...string) (map[string][]TopicGroup, error) {
 	byTopic := map[string][]TopicGroup{}
 	for _, topic := range topics {

@@ -13,8 +13,8 @@ import (
 // QueueRetention describes how long the topic of a queue keeps a message. The topic's retention settings do not apply to unacknowledged messages.
 const QueueRetention = "until acknowledged"
 
-// TopicQueue names the queue or stream that a topic stores. The two names differ in a virtual host other than "/", and if Kafka does not allow the
-// queue's name, such as %DLQ%mails.
+// TopicQueue names the queue or stream that a topic stores. The queue's name differs from the topic's name if the
+// virtual host is not "/", or if the queue's name is not a valid Kafka topic name, such as %DLQ%mails.
 type TopicQueue struct {
 	Name  string `json:"name"`
 	VHost string `json:"vhost"`
@@ -80,7 +80,8 @@ func QueuesOfTopics(ctx context.Context, adm Client, topics ...string) (map[stri
 	return queues, nil
 }
 
-// addListedQueues finds queues for a user who lacks DescribeConfigs. The management API needs only Describe, but it reports on every queue.
+// addListedQueues finds the queues of topics for a user who lacks the DescribeConfigs permission. It uses the
+// management API, which needs only Describe but always lists every queue.
 func addListedQueues(ctx context.Context, adm Client, topics map[string]bool, queues map[string]*TopicQueue) {
 	ctx, cancel := context.WithTimeout(ctx, adm.optionalTimeout())
 	defer cancel()

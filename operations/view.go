@@ -71,7 +71,7 @@ func ViewNodes(ctx context.Context, adm Client) (*View, error) {
 	v := &View{ID: resp.ClusterID, Controller: resp.ControllerID}
 	for _, b := range resp.Brokers {
 		n := Node{ID: b.NodeID, Address: fmt.Sprintf("%s:%d", b.Host, b.Port), Rack: TextOf(b.Rack), Up: !b.IsFenced}
-		// The field is absent for Apache Kafka, and may differ for another version.
+		// Ignore the error: Apache Kafka does not send this tag, and another Balsa version may send different content.
 		_ = json.Unmarshal(api.TagValue(&b.UnknownTags, api.NodeTag), &n.NodeInfo)
 		v.Nodes = append(v.Nodes, n)
 	}
@@ -108,7 +108,8 @@ func ViewCluster(ctx context.Context, adm Client) (*View, error) {
 	return v, v.findTemporary(ctx, adm)
 }
 
-// findTemporary finds the temporary queues among the topics with a single replica. They cannot move to another broker.
+// findTemporary finds the topics of temporary queues, which cannot move to another broker. It checks only topics with a
+// single replica.
 func (v *View) findTemporary(ctx context.Context, adm Client) error {
 	var single []string
 	for _, p := range v.Partitions {
@@ -134,7 +135,7 @@ func (v *View) down() (count int) {
 	return count
 }
 
-// count adds up the replicas, leaderships and bytes of each broker.
+// count adds up, for each broker, its replicas, the partitions that it leads, and its bytes.
 func (v *View) count(logs kadm.DescribedAllLogDirs) {
 	type key struct {
 		topic string
@@ -182,7 +183,7 @@ func (s *PartitionState) target() []int32 {
 	return slices.DeleteFunc(slices.Clone(s.Replicas), func(id int32) bool { return slices.Contains(s.Removing, id) })
 }
 
-// Size returns the size of the leader's replica, or of the largest that is known.
+// Size returns the size of the leader's replica. If that is unknown, it returns the largest known replica size.
 func (s *PartitionState) Size() int64 {
 	if n, ok := s.Sizes[s.Leader]; ok {
 		return n
