@@ -403,7 +403,7 @@ func TestOnlyLogIsLost(t *testing.T) {
 	})
 }
 
-// hungFS holds every sync of a partition's files while its gate is shut: a disk that testkit.Timeout, under a process that lives.
+// hungFS holds every sync of a partition's files while its gate is shut: the disk hangs while the process keeps running.
 type hungFS struct {
 	vfs.FS
 	gate *sync.RWMutex
@@ -474,7 +474,7 @@ func TestHungLeaderIsReplaced(t *testing.T) {
 	})
 }
 
-// A broker's disk testkit.Timeout, and a partition that needs it for a majority is to move: that change is not answered. Another partition of the
+// A broker's disk hangs, and a partition that needs it for a majority is to move: that change is not answered. Another partition of the
 // same leader moves all the same.
 func TestOneHungChangeHoldsNobodyUp(t *testing.T) {
 	t.Parallel()

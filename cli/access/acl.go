@@ -368,7 +368,7 @@ func checkRuleUser(user string) error {
 	case strings.EqualFold(kind, "user") && name != "":
 		return base.Usagef("%s matches no user; write %s or User:%s", user, name, name)
 	case strings.Contains(user, "*") || (strings.Contains(user, ",") && !strings.Contains(user, "=")) || strings.TrimSpace(user) != user:
-		return base.Usagef("a rule is for one user, or * foreverybody; if a user has the name %q, write %q",
+		return base.Usagef("a rule is for one user, or * for all users; if a user has the name %q, write %q",
 			user, "User:"+user)
 	}
 	return nil

@@ -1,11 +1,20 @@
 // Package testkit holds the assertions and polling functions that the tests of all packages share.
 package testkit
 
-import "time"
+import (
+	"os"
+	"time"
+)
 
 // Timeout is how long a test waits for a condition. It is far longer than a busy machine needs, so only a failing test
 // reaches it.
-const Timeout = 5 * time.Minute
+// The environment variable BALSA_TEST_TIMEOUT overrides it, for runs in which tests are expected to fail.
+var Timeout = func() time.Duration {
+	if d, err := time.ParseDuration(os.Getenv("BALSA_TEST_TIMEOUT")); err == nil {
+		return d
+	}
+	return 5 * time.Minute
+}()
 
 const pollInterval = 2 * time.Millisecond
 

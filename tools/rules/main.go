@@ -204,6 +204,8 @@ func runTests(ctx context.Context, root string, r *removal, overlay string, time
 	}
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir = root
+	// A test that waits for a condition must give up before go test ends the whole run.
+	cmd.Env = append(os.Environ(), "BALSA_TEST_TIMEOUT="+(timeout/2).String())
 	out, runErr := cmd.Output()
 	var exit *exec.ExitError
 	if runErr != nil && !errors.As(runErr, &exit) {
