@@ -40,7 +40,8 @@ func (c *conn) allowed(id wire.MethodID, rights ...auth.Right) error {
 
 // allowedRead checks the methods that take messages out of a queue.
 func (c *conn) allowedRead(id wire.MethodID, name string) error {
-	if id == idConsume && name == queue.ReplyTo { // this opens a mailbox, even if a topic has the name
+	// Consuming from this name opens a mailbox for direct replies, even if a topic has the same name.
+	if id == idConsume && name == queue.ReplyTo {
 		return nil
 	}
 	return c.allowed(id, auth.OnQueue(kmsg.ACLOperationRead, c.vhost, name))
@@ -99,8 +100,8 @@ func (ch *channel) allowedPublish() error {
 		&message.Message{Exchange: m.exchange, RoutingKey: m.key, Properties: m.properties})
 }
 
-// allowedCommit checks the messages of a transaction again, because a permission may have been revoked since they
-// arrived.
+// allowedCommit checks the permissions for the messages of a transaction again, because a permission may have been
+// revoked since the messages arrived.
 func (ch *channel) allowedCommit(tx *transaction) error {
 	var p auth.Publisher
 	for i := range tx.messages {
@@ -129,7 +130,8 @@ func (c *conn) allowedMessage(p *auth.Publisher, m *message.Message) error {
 	return nil
 }
 
-// permissionsInterval is how soon consumers are checked after a change of the ACLs or the settings.
+// permissionsInterval is how often the server looks for changed ACLs or settings, which may revoke a consumer's
+// permission.
 const permissionsInterval = 500 * time.Millisecond
 
 // watchPermissions cancels the consumers of clients that have lost the permission to read their queues.
@@ -184,7 +186,7 @@ func (k *consumer) revoke() {
 	if !known {
 		return
 	}
-	_ = k.queue.Cancel(c.ctx) // it fails only if the connection is closing
+	_ = k.queue.Cancel(c.ctx) // fails only if the connection is closing
 	c.mu.Lock()
 	k.stopped = true
 	k.unlockAndCloseIfDone()
@@ -207,7 +209,7 @@ func (ch *channel) auditedChange(id wire.MethodID, method any, name string) erro
 	if t := cmp.Or(was, is); t != nil && t.Queue != nil && t.Queue.Exclusive {
 		return nil
 	}
-	// An exchange is immutable: another pointer means that it, or one of its bindings, has changed.
+	// An exchange is immutable, so a different pointer means that the exchange or one of its bindings has changed.
 	changed := func(exchange string) bool {
 		return before.Exchange(c.vhost, exchange) != after.Exchange(c.vhost, exchange)
 	}

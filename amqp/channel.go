@@ -13,33 +13,37 @@ import (
 // flushTime bounds how long a client waits for a queue to commit, for example while it has no leader.
 const flushTime = time.Second
 
-// channel is one channel of a connection. The fields before closed belong to the reader, or to the channel's
-// asynchronous method while one runs.
+// channel is one channel of a connection. The fields above the field `closed` belong to the connection's reader
+// goroutine. While an asynchronous method runs (see runAsync), they belong to that method.
 type channel struct {
-	c         *conn
-	id        uint16
-	busy      chan struct{}    // closed when the asynchronous method is done; nil if none is running
-	pending   fifo[wire.Frame] // frames that arrived while busy; only the reader changes it, and locks to add
-	lastQueue string           // the last queue declared, which an empty queue name stands for
-	prefetch  int              // for future consumers
-	tx        *transaction     // nil unless the channel is transactional
-	mailbox   string           // the name of the channel's mailbox for direct replies, if it has one
+	c    *conn
+	id   uint16
+	busy chan struct{} // closed when the asynchronous method is done; nil if none is running
+	// pending holds the frames that arrived while the channel was busy. Only the reader goroutine changes it, and it
+	// holds the connection's lock when it adds a frame.
+	pending   fifo[wire.Frame]
+	lastQueue string       // the last queue declared; used if a method names no queue
+	prefetch  int          // the prefetch for consumers that start later
+	tx        *transaction // nil unless the channel is transactional
+	mailbox   string       // the name of the channel's mailbox for direct replies, if it has one
 	content   content
 	permitted auth.Publisher // caches the last destination that the channel may publish to
 	returned  []*consumer    // consumers that have requeued or rejected messages since the last flush
 
 	// The connection's lock guards the fields below.
-	closed    bool // by either side; frames are then ignored until channel.close-ok
+	closed    bool // either side has closed the channel; frames are ignored until channel.close-ok
 	confirms  *confirms
 	answering bool   // the channel is in output.answers
 	lastTag   uint64 // the last delivery tag
 	unacked   unacked
 	overdue   overdueTimer
-	unwritten int                    // no-ack deliveries that are being written
-	delivered int                    // unacknowledged deliveries of consumers, not counting basic.get
-	limit     int                    // the global prefetch of basic.qos, which bounds delivered; 0 for none
-	consumers map[string]*consumer   // by consumer tag, until they are cancelled
-	open      map[*consumer]struct{} // also cancelled consumers and gets that have unacknowledged deliveries
+	unwritten int                  // no-ack deliveries that are being written
+	delivered int                  // unacknowledged deliveries of consumers, not counting basic.get
+	limit     int                  // the global prefetch of basic.qos, which limits ch.delivered; 0 for none
+	consumers map[string]*consumer // the consumers that are not cancelled, by consumer tag
+	// open holds the running consumers, and also the cancelled consumers and gets that still have unacknowledged
+	// deliveries.
+	open map[*consumer]struct{}
 }
 
 // handle processes a frame, or queues it while its channel is busy. An error closes the connection.
@@ -69,7 +73,8 @@ func (c *conn) handle(f wire.Frame) error {
 
 // handle processes a frame of a channel that is not busy.
 func (ch *channel) handle(f wire.Frame) error {
-	if ch.closed { // needs no lock: only the reader and the asynchronous method set it
+	// Reading ch.closed needs no lock here, because only the reader goroutine and the asynchronous method set it.
+	if ch.closed {
 		return ch.handleClosed(f)
 	}
 	if f.Kind != wire.FrameMethod {
@@ -142,7 +147,7 @@ func (ch *channel) handleClosed(f wire.Frame) error {
 		return nil
 	}
 	ch.forget()
-	if id == idChannelClose { // the client closed it at the same time
+	if id == idChannelClose { // both sides closed the channel at the same time
 		ch.c.send(ch.id, &wire.ChannelCloseOk{})
 	}
 	return nil
@@ -196,8 +201,8 @@ func (ch *channel) close() []*consumer {
 	return returned
 }
 
-// flush waits for up to flushTime until the consumers' outcomes are committed. A client that requeues messages and then
-// gets a reply can rely on other consumers seeing them.
+// flush waits for up to flushTime until the consumers' acknowledgements and requeues are committed. Once a client gets
+// the reply to its next method, other consumers can therefore receive the messages that it has requeued.
 func (s *Server) flush(returned []*consumer) {
 	if len(returned) == 0 {
 		return
@@ -226,7 +231,8 @@ func (ch *channel) runAsync(id wire.MethodID, run func() error) {
 		defer func() {
 			ch.c.mu.Lock()
 			defer ch.c.mu.Unlock()
-			resume := ch.pending.len() > 0 // read it before close(done) lets the reader change it
+			// After close(done), the reader goroutine may change ch.pending, so read it first.
+			resume := ch.pending.len() > 0
 			close(done)
 			if resume {
 				_ = ch.c.nc.SetReadDeadline(time.Unix(1, 0)) // wakes the reader

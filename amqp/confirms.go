@@ -10,17 +10,19 @@ import (
 // confirms tracks which published messages of a channel the queues have not answered yet, and which confirms remain to
 // be written. Tags start at 1. The connection's lock guards it.
 type confirms struct {
-	ch      *channel
-	on      bool            // the channel is in confirm mode
-	last    uint64          // the tag of the last message
-	window  fifo[published] // in tag order: all unanswered or unwritten messages, and some finished ones
-	done    int             // the length of the answered prefix of window
-	early   []uint64        // tags answered out of order and not yet written
-	written int             // out-of-order confirms written since the last call of compact
-	failed  bool            // a message was refused
+	ch   *channel
+	on   bool   // the channel is in confirm mode
+	last uint64 // the tag of the last message
+	// window lists messages in tag order. It has every message whose confirm is not written yet, and may still have
+	// some whose confirm is written.
+	window  fifo[published]
+	done    int      // the number of messages at the start of c.window that the queues have answered
+	early   []uint64 // tags answered out of order and not yet written
+	written int      // out-of-order confirms written since the last call of compact
+	failed  bool     // a message was refused
 }
 
-// published is a message in the window. Its size counts against the connection's limit of unconfirmed bytes.
+// published is an entry of confirms.window. Its size counts against the connection's limit of unconfirmed bytes.
 type published struct {
 	tag   uint64
 	size  uint32
@@ -86,7 +88,8 @@ func (c *confirms) answered(tag uint64, ok bool) int {
 	return int(list[i].size)
 }
 
-// find returns the index of a tag. The index follows from the tag unless compact has removed entries.
+// find returns the index of a tag in list. Tags are consecutive unless compact has removed entries, so a search is
+// rarely needed.
 func find(list []published, tag uint64) int {
 	i := tag - list[0].tag
 	if i < uint64(len(list)) && list[i].tag == tag {
@@ -101,10 +104,11 @@ func (c *confirms) unanswered() bool { return c.done < c.window.len() }
 
 // appendTo appends the acks and nacks that are not written yet, if the channel is in confirm mode.
 //
-// One ack with the multiple flag covers a run of messages below the first unanswered one. It never covers a nacked
-// message, even if the nack was already written, because amqp091-go would treat that message as acked.
+// One ack with the multiple flag covers consecutive messages before the first unanswered message. Such an ack never
+// covers a nacked message, even if the nack was already written, because the client amqp091-go would treat that message
+// as acked.
 func (c *confirms) appendTo(dst []byte, channel uint16) []byte {
-	var last uint64 // the last of a run of count unwritten acks
+	var last uint64 // the highest tag of the consecutive acks that are not written yet
 	count := 0
 	flush := func() {
 		if count > 0 {
@@ -115,7 +119,7 @@ func (c *confirms) appendTo(dst []byte, channel uint16) []byte {
 	list := c.window.list()
 	if c.on {
 		for i, p := range list[:c.done] {
-			if i > 0 && p.tag != list[i-1].tag+1 { // a removed message may have been nacked
+			if i > 0 && p.tag != list[i-1].tag+1 { // compact has removed a message here, which may have been nacked
 				flush()
 			}
 			switch p.state {
@@ -160,8 +164,8 @@ func (c *confirms) appendTo(dst []byte, channel uint16) []byte {
 	return dst
 }
 
-// compact removes the messages whose confirms are written. While one message waits for its queue, the client may publish
-// millions to other queues.
+// compact removes the messages whose confirms are written. Without it the window could grow very large: while one
+// message waits for its queue, the client may publish millions to other queues.
 func (c *confirms) compact() {
 	var kept []published
 	for _, p := range c.window.list() {

@@ -26,13 +26,13 @@ const (
 	heartbeat  = 60 * time.Second // offered to clients, which make the final choice
 
 	idleBuffer    = 4 << 10   // the size of the read buffer of a quiet connection
-	readBuffer    = 256 << 10 // and of a busy one
+	readBuffer    = 256 << 10 // the size of the read buffer of a busy connection
 	evictionTime  = 500 * time.Millisecond
 	handshakeTime = 10 * time.Second
-	closeTimeout  = 10 * time.Second // the wait for close-ok, or for the client to close its socket
+	closeTimeout  = 10 * time.Second // how long to wait for close-ok, or for the client to close its socket
 )
 
-// conn is a client's connection. Its reader goroutine runs serve and owns the fields before mu.
+// conn is a client's connection. Its reader goroutine runs conn.serve and owns the fields above mu.
 type conn struct {
 	s           *Server
 	nc          *listener.Conn
@@ -52,32 +52,34 @@ type conn struct {
 	opened     bool            // the handshake is complete
 	recent     *channel        // the channel of the last frame
 	message    message.Message // the message being published; reused to avoid an allocation
-	inCharged  int             // bytes of in that are charged to the budget for partial input
+	inCharged  int             // bytes of c.in that are charged to the listener's memory budget
 	unmetered  int             // bytes of published messages that quotas have not counted yet
 	pending    int             // bytes of the frames that are queued in busy channels
 	settling   []delivery      // scratch space for settle
 	numbers    []uint64
 
 	// These fields are written only during the handshake.
-	user, vhost       string
-	properties        wire.Table
-	capabilities      wire.Table
-	channelMax        uint16
-	frameMax          int
-	heartbeat         time.Duration
-	reads, bytesRead  atomic.Uint64
-	reading, midFrame atomic.Bool // the reader is blocked in Read; it has a partial frame
+	user, vhost      string
+	properties       wire.Table
+	capabilities     wire.Table
+	channelMax       uint16
+	frameMax         int
+	heartbeat        time.Duration
+	reads, bytesRead atomic.Uint64
+	// reading is set while the reader goroutine is blocked in Read. midFrame is set while it has an incomplete frame.
+	reading, midFrame atomic.Bool
 
 	session atomic.Pointer[auth.PasswordSession] // set if the login must be checked again periodically
 
-	admitted bool // it counts against the limits of its user and vhost; guarded by Server.mu
+	admitted bool // counted in the connection limits of its user and vhost; guarded by Server.mu
 
 	stopped  chan struct{} // closed by stop
 	stopOnce sync.Once
 	reason   error // why stop was called; written before stopped is closed
 
-	mu       sync.Mutex // guards the fields below, and the shared fields of channels and consumers
-	changed  sync.Cond  // signalled when unconfirmed or pending output shrinks, and at the end
+	mu sync.Mutex // guards the fields below, and the shared fields of channels and consumers
+	// changed is signalled when c.unconfirmed or the pending output shrinks, and when the connection ends.
+	changed  sync.Cond
 	channels map[uint16]*channel
 	output
 	unconfirmed int // bytes of published messages that await their outcome
@@ -86,7 +88,7 @@ type conn struct {
 	ended       bool // nothing more is written
 	tick        *time.Timer
 	ticks       heartbeatState
-	reauth      *time.Timer // checks the session
+	reauth      *time.Timer // periodically checks that the client's password is still valid
 	throttle    *time.Timer // set while deliveries are paused by a quota
 }
 
@@ -108,7 +110,8 @@ func (c *conn) serve() {
 	switch {
 	case code == wire.ConnectionForced:
 		c.awaitConfirms()
-	case errors.Is(err, errClosedByClient): // the client may next ask another broker for what it has published
+	// Wait until the client's messages are stored, because it may next try to read them through another broker.
+	case errors.Is(err, errClosedByClient):
 		c.await(flushTime, func() bool { return c.unconfirmed == 0 })
 	case code == 0:
 		c.kill() // the socket has failed
@@ -170,7 +173,7 @@ func (c *conn) read() (err error) {
 	}
 }
 
-// next returns the next frame. It is valid until the next call.
+// next returns the next frame, which is valid until the next call.
 func (c *conn) next() (wire.Frame, error) {
 	for {
 		// frame-max includes the frame overhead. Some clients ignore that, and RabbitMQ tolerates it.
@@ -211,7 +214,7 @@ func (c *conn) fill() error {
 		if errors.Is(err, os.ErrDeadlineExceeded) && c.opened {
 			_ = c.nc.SetReadDeadline(time.Time{})
 		}
-		if c.stopping() { // checked after clearing the deadline, because stop sets its own
+		if c.stopping() { // check this after clearing the deadline, which may have come from c.stop
 			return c.reason
 		}
 		if !errors.Is(err, os.ErrDeadlineExceeded) || !c.opened {
@@ -299,9 +302,9 @@ func (c *conn) noteClose(code uint16, err error) {
 
 var closeOk = wire.AppendMethod(nil, 0, &wire.ConnectionCloseOk{})
 
-// discard reads until the input ends with connection.close-ok, the client's last frame. It compares bytes, because
-// frame boundaries may have been lost. Closing the socket earlier would make the kernel discard data that the client
-// has not read.
+// discard reads and drops input until it ends with connection.close-ok, the client's last frame. It compares raw bytes,
+// because frame boundaries may have been lost. Closing the socket earlier would make the kernel discard data that the
+// client has not read.
 func (c *conn) discard() {
 	for !bytes.HasSuffix(c.in[c.start:c.end], closeOk) {
 		c.start = max(c.start, c.end-len(closeOk))
@@ -318,7 +321,7 @@ func (c *conn) discard() {
 // report a lost connection, and those that still write buffered frames would get a reset instead of connection.close-ok.
 func (c *conn) awaitHangUp() {
 	_ = c.nc.SetReadDeadline(time.Now().Add(closeTimeout))
-	if !c.stopping() { // checked after the deadline was set, because stop sets its own
+	if !c.stopping() { // check this after setting the deadline, which may replace that of c.stop
 		_, _ = io.Copy(io.Discard, c.nc)
 	}
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/balsa-broker/balsa/queue/options"
 )
 
-// consumer is a basic.consume, or a basic.get that found a message. The connection's lock guards the fields after get.
+// consumer is the state of a basic.consume, or of a basic.get that found a message. The connection's lock guards the
+// fields below the field `get`.
 type consumer struct {
 	ch        *channel
 	tag       string
@@ -29,15 +30,15 @@ type consumer struct {
 	timeout    time.Duration // how long the client may leave a delivery unacknowledged
 
 	prefetch  int  // the basic.qos value when the consumer began; 0 for no limit
-	limit     int  // the prefetch given to the queue: the lower of prefetch and the channel's limit
+	limit     int  // the prefetch passed to the queue: the lower of k.prefetch and ch.limit
 	active    bool // consume-ok was sent, and the consumer gets messages
-	awake     bool // it is in output.awake, or is added when it becomes active
-	starved   bool // it was skipped because of the channel's limit
-	stopped   bool // it gets no more deliveries, and ends when all are settled
-	unsettled int  // unsettled deliveries
+	awake     bool // the consumer is in output.awake, or will be added when it becomes active
+	starved   bool // the channel's global prefetch has held back its deliveries
+	stopped   bool // the consumer gets no more deliveries, and ends when all are settled
+	unsettled int  // the number of unsettled deliveries
 }
 
-// wake makes the writer take deliveries for the consumer. It is queue.Consume.Wake.
+// wake makes the writer goroutine fetch the consumer's deliveries. It is the callback queue.Consume.Wake.
 func (k *consumer) wake() {
 	k.ch.c.mu.Lock()
 	k.wakeNow()
@@ -52,7 +53,8 @@ func (k *consumer) wakeNow() {
 	k.awake = true
 }
 
-// credit returns how many messages the consumer may get now, up to most. The caller holds the lock.
+// credit returns how many messages the consumer may receive now, limited by the argument `most`. The caller holds the
+// lock.
 func (k *consumer) credit(most int) int {
 	if !k.active || k.ch.closed {
 		return 0
@@ -65,7 +67,7 @@ func (k *consumer) credit(most int) int {
 	return min(most, room)
 }
 
-// wakeStarved wakes the consumers that the channel's limit has blocked. The caller holds the lock.
+// wakeStarved wakes the consumers that the channel's global prefetch has blocked. The caller holds the lock.
 func (ch *channel) wakeStarved() {
 	if ch.limit > 0 && ch.delivered >= ch.limit {
 		return
@@ -137,7 +139,7 @@ func (ch *channel) consume(id wire.MethodID, m *wire.BasicConsume) error {
 		ch.reply(m.NoWait, &wire.BasicConsumeOk{ConsumerTag: k.tag})
 		c.mu.Lock()
 		ch.consumers[k.tag], ch.open[k] = k, struct{}{}
-		if k.stopped { // cancelled meanwhile
+		if k.stopped { // the queue has already cancelled the consumer
 			ch.notifyCancelled(k)
 		} else if k.active = true; k.awake {
 			k.awake = false
@@ -161,7 +163,8 @@ func lower(a, b int) int {
 }
 
 // limitConsumers passes the channel's global prefetch to the queues. Each consumer gets the whole limit, because it is
-// not known which queue has messages. Deliveries beyond the total stay buffered on this broker.
+// not known which queue has messages. If the queues together deliver more than the limit, the excess stays buffered on
+// this broker.
 func (ch *channel) limitConsumers() {
 	c := ch.c
 	c.mu.Lock()
@@ -178,7 +181,7 @@ func (ch *channel) limitConsumers() {
 	}
 }
 
-// cancelled is queue.Consume.Cancelled: the queue was deleted, or has refused the consumer.
+// cancelled is the callback queue.Consume.Cancelled. It runs if the queue was deleted or has refused the consumer.
 func (k *consumer) cancelled(error) {
 	k.ch.c.mu.Lock()
 	defer k.ch.c.mu.Unlock()
@@ -196,12 +199,12 @@ func (ch *channel) notifyCancelled(k *consumer) {
 	}
 	delete(ch.consumers, k.tag)
 	if ch.removeIfDone(k) {
-		go k.queue.Close() // the engine may be the caller, and hold one of its own locks
+		go k.queue.Close() // the queue engine may be calling this function with one of its locks held
 	}
 }
 
-// removeIfDone removes k if it gets no more deliveries and all are settled, and reports whether it did. The caller holds the
-// lock, and must then close k.queue without it.
+// removeIfDone removes k from the channel if k is stopped and all its deliveries are settled. The caller holds the
+// lock. If the result is true, the caller must release the lock and then close k.queue.
 func (ch *channel) removeIfDone(k *consumer) bool {
 	if _, open := ch.open[k]; !open || !k.stopped || k.unsettled > 0 {
 		return false
@@ -322,7 +325,8 @@ func (ch *channel) recover(requeue bool, reply any) error {
 	return nil
 }
 
-// settleWithQueues settles deliveries with their queues. numbers is scratch space, which it returns for reuse.
+// settleWithQueues reports the outcome of deliveries to their queues. The argument `numbers` is a scratch buffer, which
+// is returned for reuse.
 func (ch *channel) settleWithQueues(ds []delivery, o queue.Outcome, numbers []uint64) []uint64 {
 	for len(ds) > 0 {
 		k := ds[0].consumer

@@ -7,22 +7,22 @@ import (
 	"github.com/balsa-broker/balsa/queue"
 )
 
-// writerRound is the work of one iteration of the writer. Only the writer uses it.
+// writerRound holds the work of one iteration of the writer goroutine. No other goroutine uses it.
 type writerRound struct {
 	gets    []getReply
 	awake   []*consumer
-	noAck   []noAckRun // settled once they are written
+	noAck   []noAckRun // deliveries to acknowledge once they are written
 	numbers []uint64
 }
 
-// noAckRun is a run of no-ack deliveries to one consumer.
+// noAckRun is a series of consecutive no-ack deliveries to one consumer.
 type noAckRun struct {
 	consumer *consumer
 	count    int // how many entries of writerRound.numbers belong to it
 }
 
-// appendDeliveries appends the answers to gets and the deliveries of awake consumers. Consumers that may have more, or
-// that did not get a turn, stay awake.
+// appendDeliveries appends the responses to basic.get and the deliveries of the consumers in r.awake. A consumer is
+// scheduled again if it may have more deliveries, or if the buffer was full before its turn.
 func (r *writerRound) appendDeliveries(c *conn, b []byte) []byte {
 	for i := range r.gets {
 		g := &r.gets[i]
@@ -56,7 +56,8 @@ func (r *writerRound) take(k *consumer, b []byte) []byte {
 		c.mu.Unlock()
 		return b
 	}
-	k.unsettled++ // keeps a consumer that is cancelled now from ending while the writer has its messages
+	// This extra count keeps a concurrent cancellation from closing the consumer while the writer has its messages.
+	k.unsettled++
 	c.mu.Unlock()
 	defer k.taken()
 	ds := k.queue.Take(limit)
@@ -78,15 +79,15 @@ func (r *writerRound) take(k *consumer, b []byte) []byte {
 	return b
 }
 
-// taken releases the hold that take has put on the consumer.
+// taken undoes the increment of k.unsettled in writerRound.take.
 func (k *consumer) taken() {
 	k.ch.c.mu.Lock()
 	k.unsettled--
 	k.unlockAndCloseIfDone()
 }
 
-// assignTags assigns delivery tags and returns the first. It returns 0 if the channel was closed, which has requeued the
-// messages.
+// assignTags assigns delivery tags and returns the first tag. It returns 0 if the channel is closed, in which case the
+// messages have already been requeued.
 func (r *writerRound) assignTags(k *consumer, ds []queue.Delivery) (first uint64) {
 	ch := k.ch
 	ch.c.mu.Lock()

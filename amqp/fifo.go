@@ -3,7 +3,7 @@ package amqp
 // fifo is a slice-backed queue that reuses its memory.
 type fifo[T any] struct {
 	buf  []T
-	head int // buf[head:] is the list
+	head int // the elements are buf[head:]
 }
 
 func (q *fifo[T]) list() []T { return q.buf[q.head:] }

@@ -16,7 +16,7 @@ import (
 // handshake brings the connection to the point where channels can be opened.
 func (c *conn) handshake() error {
 	_ = c.nc.SetReadDeadline(time.Now().Add(handshakeTime))
-	if c.stopping() { // checked after setting the deadline, because stop sets its own
+	if c.stopping() { // check this after setting the deadline, which may replace that of c.stop
 		return c.reason
 	}
 	if err := c.readPreamble(); err != nil {
@@ -51,9 +51,9 @@ func (c *conn) handshake() error {
 	return nil
 }
 
-// failedHandshake returns the error that ends the connection. Clients treat connection.close during the handshake as a
-// refusal and do not retry, so it is sent only for a refused login, limit or virtual host. Other faults just close the
-// socket, as in RabbitMQ.
+// failedHandshake returns the error that ends the connection. Clients do not retry if they receive connection.close
+// during the handshake. The broker therefore sends it only if it refuses the login or the virtual host, or if a limit
+// is exceeded. Other errors just close the socket, as in RabbitMQ.
 func (c *conn) failedHandshake(err error) error {
 	code, _ := replyOf(err)
 	if code == 0 || c.opened || code == wire.AccessRefused || code == wire.NotAllowed {
@@ -72,10 +72,11 @@ func (c *conn) clientContext() context.Context {
 	return queue.WithClient(c.ctx, api.ConsumerInfo{Connection: c.name(), Label: label, User: c.user})
 }
 
-// preamble09 is the protocol header of some clients that do speak 0-9-1, such as AnyEvent::RabbitMQ.
+// preamble09 is a nonstandard protocol header that some AMQP 0-9-1 clients send, such as AnyEvent::RabbitMQ.
 const preamble09 = "AMQP\x01\x01\x00\x09"
 
-// readPreamble reads the protocol header. A client that asks for another version of AMQP gets ours in reply.
+// readPreamble reads the protocol header. A client that asks for another version of AMQP receives the 0-9-1 header in
+// reply.
 func (c *conn) readPreamble() error {
 	for c.end < len(wire.Preamble) {
 		if err := c.fill(); err != nil {
@@ -149,7 +150,7 @@ func expect[M any](c *conn) (*M, error) {
 type heartbeatState struct {
 	reads, written uint64
 	silent         int // consecutive ticks in which the client sent nothing
-	stalled        int // consecutive ticks in which it read none of the pending output
+	stalled        int // consecutive ticks in which the client read none of the pending output
 }
 
 // interval returns the period of the heartbeat timer, which is half the heartbeat.
@@ -168,8 +169,8 @@ func (c *conn) startTicking() {
 	}
 }
 
-// onTick sends a heartbeat if nothing else was sent, and closes the connection of a dead client. With heartbeats
-// disabled, silence counts only in the middle of a frame.
+// onTick sends a heartbeat if nothing else was sent, and closes the connection of an unresponsive client. If heartbeats
+// are disabled, a silent client is disconnected only if it stopped in the middle of a frame.
 func (c *conn) onTick() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -201,7 +202,7 @@ func (c *conn) onTick() {
 		reason = "the client read nothing for too long"
 	case !moved && !c.writing && c.heartbeat > 0 && !c.final:
 		c.out = wire.AppendHeartbeat(c.buffer())
-		c.ticks.written += wire.FrameOverhead // so that the next tick does not mistake it for other traffic
+		c.ticks.written += wire.FrameOverhead // so that the next tick does not count this heartbeat as other traffic
 		c.startWriter()
 	}
 	if reason != "" {

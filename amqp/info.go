@@ -21,7 +21,7 @@ type ConnectionInfo struct {
 	Received, Sent   uint64 // bytes
 	Unconfirmed      int    // bytes of published messages that await their outcome
 	Blocked          bool
-	Channels         []ChannelInfo // by number
+	Channels         []ChannelInfo // sorted by number
 }
 
 // ChannelInfo describes a channel.
@@ -31,7 +31,7 @@ type ChannelInfo struct {
 	Unacked     int
 	GlobalLimit int // the global prefetch of basic.qos; 0 for none
 	Confirms    bool
-	Consuming   []ConsumerInfo // by tag
+	Consuming   []ConsumerInfo // sorted by tag
 }
 
 // ConsumerInfo describes a consumer.
@@ -42,7 +42,7 @@ type ConsumerInfo struct {
 	NoAck, Exclusive bool
 }
 
-// Connections lists the clients that have opened a virtual host, by name.
+// Connections lists the connections that have completed the handshake, sorted by name.
 func (s *Server) Connections() []ConnectionInfo {
 	s.mu.Lock()
 	conns := slices.Collect(maps.Keys(s.conns))
@@ -64,7 +64,7 @@ func (s *Server) CloseConnection(name, reason string) bool {
 	defer s.mu.Unlock()
 	for c := range s.conns {
 		if c.name() == name {
-			// RabbitMQ sends an operator's reason as it is.
+			// As in RabbitMQ, the operator's reason is sent unchanged.
 			c.stop(&wire.Error{Code: wire.ConnectionForced, Text: reason})
 			return true
 		}
@@ -80,7 +80,7 @@ func (c *conn) info() (i ConnectionInfo, open bool) {
 	if c.tick == nil { // the handshake is still writing the fields that are read below
 		return i, false
 	}
-	if c.final || c.stopping() { // closed, although the client may not have closed its socket yet
+	if c.final || c.stopping() { // the connection is closing, although the client's socket may still be open
 		return i, false
 	}
 	i = ConnectionInfo{

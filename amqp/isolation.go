@@ -8,12 +8,13 @@ type Cluster interface {
 	AwaitLease(ctx context.Context) error
 	// Isolated returns why the broker cannot serve clients, or nil. The channel is closed when the answer may have changed.
 	Isolated() (changed <-chan struct{}, reason error)
-	// OnOwnerLost sets a function that receives the owner of an exclusive queue that another broker has deleted.
+	// OnOwnerLost sets a callback for when another broker deletes an exclusive queue. Its argument identifies the
+	// connection that owned the queue.
 	OnOwnerLost(func(owner string))
 }
 
-// awaitLease is called after each read from the socket. The frames that were read are then handled with bindings, users
-// and permissions at least as new as those in effect when the client sent them.
+// awaitLease waits until the broker's metadata is current. It is called after each read from the socket, so that frames
+// are handled with bindings, users and permissions that are at least as new as when the client sent the frames.
 func (c *conn) awaitLease() error {
 	if c.s.o.Cluster == nil {
 		return nil
@@ -23,7 +24,8 @@ func (c *conn) awaitLease() error {
 	return c.s.o.Cluster.AwaitLease(c.ctx)
 }
 
-// watchIsolation closes all connections when the broker becomes isolated, so that clients that only wait for messages move to another broker too.
+// watchIsolation closes all connections when the broker is cut off from the cluster. Otherwise, clients that only wait
+// for messages would not move to another broker.
 func (s *Server) watchIsolation() {
 	for {
 		changed, reason := s.o.Cluster.Isolated()
@@ -38,7 +40,8 @@ func (s *Server) watchIsolation() {
 	}
 }
 
-// closeOwner closes the connection that has lost an exclusive queue. Its client then connects again and declares a new one.
+// closeOwner closes the connection whose exclusive queue was deleted. The client then reconnects and declares a new
+// queue.
 func (s *Server) closeOwner(owner string) {
 	reason := forced("an exclusive queue of this connection was deleted, for example while this broker was unreachable")
 	s.stopEach(reason, func(c *conn) bool { return c.owner == owner })

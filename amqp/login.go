@@ -15,19 +15,20 @@ import (
 // external is the mechanism that identifies a client by its certificate.
 const external = "EXTERNAL"
 
-// anonymous is the mechanism without credentials, for listeners that require none. The client gets RabbitMQ's user name for it.
+// anonymous is the mechanism without credentials, for listeners that require no authentication. As in RabbitMQ, such a
+// client gets the user name anonymousUser.
 const anonymous, anonymousUser = "ANONYMOUS", "guest"
 
 // parsers has a function for each password mechanism that parses the client's response.
 var parsers = map[string]func(response []byte) (user, password string, ok bool){
-	"PLAIN": func(b []byte) (string, string, bool) { // an identity (which RabbitMQ ignores), 0, user, 0, password
+	"PLAIN": func(b []byte) (string, string, bool) { // identity NUL user NUL password; RabbitMQ ignores the identity
 		parts := bytes.Split(b, []byte{0})
 		if len(parts) != 3 {
 			return "", "", false
 		}
 		return string(parts[1]), string(parts[2]), true
 	},
-	"AMQPLAIN": func(b []byte) (string, string, bool) { // a table without its size
+	"AMQPLAIN": func(b []byte) (string, string, bool) { // a field table without its length prefix
 		t, _, err := wire.ReadTable(append([]byte{byte(len(b) >> 24), byte(len(b) >> 16), byte(len(b) >> 8), byte(len(b))}, b...))
 		user, ok := t["LOGIN"].(string)
 		password, _ := t["PASSWORD"].(string)
@@ -150,7 +151,7 @@ func (c *conn) watchSession(session *auth.PasswordSession) {
 
 // updateSecret handles connection.update-secret, with which a client keeps its connection after a password change.
 func (c *conn) updateSecret(m *wire.ConnectionUpdateSecret) error {
-	if c.session.Load() != nil { // otherwise nothing depends on the secret
+	if c.session.Load() != nil { // without a session, the password is never checked again
 		session, err := c.s.o.Guard.PasswordSession(c.ctx, c.nc.RemoteAddr().String(), c.user, string(m.NewSecret))
 		if err != nil {
 			return notAllowed("New secret was refused. For details see the broker logfile.")

@@ -6,7 +6,7 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
-// metrics of the AMQP server. No label comes from a client.
+// metrics holds the metrics of the AMQP server. No label value comes from a client.
 type metrics struct {
 	published, returned, delivered prometheus.Counter
 	refused, silent, overdue       prometheus.Counter

@@ -11,25 +11,25 @@ import (
 
 const (
 	writeAt    = 64 << 10  // the bytes of deliveries that are collected for one write
-	maxOut     = 256 << 10 // the pending output at which the reader waits
+	maxOut     = 256 << 10 // the reader goroutine waits while more bytes than this are unwritten
 	keepOut    = 256 << 10 // the largest buffer that is reused
-	takeAtOnce = 256       // the deliveries of one consumer before the next gets its turn
+	takeAtOnce = 256       // the most deliveries written for one consumer before the next has its turn
 	stallTime  = 30 * time.Minute
 )
 
 // output is what a connection still has to write. The connection's lock guards it.
 //
-// The writer goroutine runs only while there is something to write, so an idle connection needs neither its stack nor
-// its buffers.
+// The writer goroutine runs only while there is something to write, so an idle connection needs no memory for the
+// writer's stack and buffers.
 type output struct {
 	out     []byte      // frames, in order
 	final   bool        // connection.close or close-ok was queued, and nothing may follow
 	answers []*channel  // channels with confirms to write
-	unread  int         // the number of those confirms
+	unread  int         // the number of confirms that are not written yet
 	gets    []getReply  // answers to basic.get
 	awake   []*consumer // consumers that may have deliveries
 	writing bool
-	written uint64 // bytes
+	written uint64 // bytes written so far
 }
 
 // getReply is the answer to a basic.get.
@@ -106,8 +106,8 @@ func (c *conn) startWriter() {
 
 // write is the writer goroutine. It writes all pending output with as few system calls as possible, and then exits.
 func (c *conn) write() {
-	var free []byte      // the buffer of the previous round
-	var todo writerRound // reused between rounds
+	var free []byte      // the buffer of the previous iteration
+	var todo writerRound // reused between iterations
 	defer func() {
 		if p := recover(); p != nil {
 			c.log.Error("panic while writing to an AMQP client", "panic", p, "stack", string(debug.Stack()))

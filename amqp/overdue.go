@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// requeued replaces the number of a delivery that was requeued after a consumer timeout.
+	// requeued is the value of delivery.number for a delivery that was requeued after a consumer timeout.
 	requeued = math.MaxUint64
-	// overduePause is the minimum time between two checks of a channel, each of which scans all its unacknowledged
-	// deliveries.
+	// overduePause is the minimum time between two checks of a channel for consumer timeouts. Each check scans all
+	// unacknowledged deliveries of the channel.
 	overduePause = 100 * time.Millisecond
 )
 
@@ -21,7 +21,7 @@ const (
 // it.
 type overdueTimer struct {
 	timer *time.Timer
-	at    time.Duration // measured from the start of the connection; 0 if the timer is not running
+	at    time.Duration // when the timer fires, measured from the start of the connection; 0 if it is not running
 }
 
 func (o *overdueTimer) stop() {
@@ -31,7 +31,8 @@ func (o *overdueTimer) stop() {
 	o.at = 0
 }
 
-// checkOverdueBy schedules a check of the channel's deliveries no later than at. The caller holds the lock.
+// checkOverdueBy ensures that the channel's deliveries are checked for timeouts no later than the given time. The
+// caller holds the lock.
 func (ch *channel) checkOverdueBy(at time.Duration) {
 	o := &ch.overdue
 	if o.at != 0 && o.at <= at {
@@ -115,7 +116,7 @@ func (k *consumer) timedOut(numbers []uint64) {
 			return
 		}
 		_ = k.queue.Cancel(c.ctx)
-		// Otherwise the client would wait for messages forever.
+		// A client that does not accept basic.cancel would wait for messages forever, so close its connection.
 		if wants, _ := c.capabilities["consumer_cancel_notify"].(bool); !wants {
 			c.stop(preconditionFailed("delivery acknowledgement on channel %d timed out. Timeout value used: %d ms", k.ch.id, timeout.Milliseconds()))
 		}

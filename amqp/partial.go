@@ -12,9 +12,11 @@ import (
 // the usual size is never charged.
 
 const (
-	// readAheadAll is the memory that all connections share for reading ahead. It is not charged, because it only makes connections faster.
+	// readAheadAll is the memory that all connections share for reading ahead. It is not charged to the budget, because
+	// reading ahead is only an optimization.
 	readAheadAll = 32 << 20
-	// freeProperties is the capacity of a channel's buffer for properties that is not charged, and keepProperties the largest that is reused.
+	// A channel's buffer for message properties is charged to the budget only for its capacity above freeProperties. A
+	// buffer larger than keepProperties is not reused.
 	freeProperties = 512
 	keepProperties = 8 << 10
 )
@@ -30,7 +32,7 @@ func (c *conn) reserve(bytes int) error {
 
 func overBudget(err error) error { return &wire.Error{Code: wire.ResourceError, Text: err.Error()} }
 
-// recharge changes a reservation from *charged to to bytes, and updates *charged.
+// recharge grows or shrinks a memory reservation. *charged is the current size, and is set to the new size.
 func (c *conn) recharge(charged *int, to int) error {
 	if to <= *charged {
 		c.nc.Memory.Release(*charged - to)
@@ -50,8 +52,8 @@ func (s *Server) readAhead() int {
 	return size
 }
 
-// inputSize is the size of the buffer for the next read. The buffer grows while the client fills it. Beyond the connection's share it grows only
-// for a frame that does not fit.
+// inputSize returns the size of the buffer for the next read. The buffer grows while the client keeps filling it. It
+// exceeds the connection's share of readAheadAll only for a frame that would not fit otherwise.
 func (c *conn) inputSize() int {
 	size, share, unhandled := len(c.in), c.s.readAhead(), c.end-c.start
 	switch {
@@ -97,7 +99,9 @@ func (ch *channel) setProperties(properties []byte) error {
 	return ch.c.recharge(&m.propertiesCharged, max(0, cap(m.properties)-freeProperties))
 }
 
-// appendBody adds a frame to the body of the incoming message. m.missing no longer includes it. Memory follows what arrives, not the announced size.
+// appendBody adds a frame's payload to the body of the incoming message. The caller has already subtracted it from
+// m.missing. The buffer grows with the bytes that arrive, instead of being allocated at the size that the client
+// announced.
 func (ch *channel) appendBody(part []byte) error {
 	m := &ch.content
 	if size := len(m.body) + len(part); size > cap(m.body) {
@@ -116,7 +120,7 @@ func (ch *channel) appendBody(part []byte) error {
 // publishContent publishes the message that is now complete, and frees its memory.
 func (ch *channel) publishContent(body []byte) error {
 	c, m := ch.c, &ch.content
-	c.nc.Memory.Release(cap(m.body)) // the queues or the transaction account for it from here on
+	c.nc.Memory.Release(cap(m.body)) // from here on, the queues or the transaction account for this memory
 	c.nc.Memory.Consumed(len(m.body))
 	m.body = nil
 	err := ch.publish(body)

@@ -8,21 +8,22 @@ import (
 )
 
 const (
-	// maxPending bounds the bytes of frames that a connection queues for its busy channels. With many connections,
-	// unconfirmedLimit is lower and applies instead.
+	// maxPending bounds the bytes of frames that a connection queues for its busy channels. If Server.unconfirmedLimit
+	// is lower, as it is with many connections, that limit applies instead.
 	maxPending = 1 << 20
 	// finishTime is how long asynchronous methods may still wait after the client has left.
 	finishTime = 2 * time.Second
 )
 
-// enqueue queues a frame for a busy channel. It returns false if the channel's method is done or too much is queued.
+// enqueue queues a frame for a busy channel. It returns false if the channel's asynchronous method has finished or too
+// many bytes are queued.
 func (ch *channel) enqueue(f wire.Frame) bool {
 	c := ch.c
 	size := len(f.Payload) + messageCost
 	if c.pending+size > min(maxPending, c.s.unconfirmedLimit()) {
 		return false
 	}
-	c.mu.Lock() // so that the method sees the frame when it ends
+	c.mu.Lock() // so that the asynchronous method sees this frame when it finishes
 	defer c.mu.Unlock()
 	if isClosed(ch.busy) || !c.nc.Memory.TryTake(size) {
 		return false
@@ -67,8 +68,8 @@ func (c *conn) resume() (resumed bool, err error) {
 	return resumed, nil
 }
 
-// finish handles all queued frames after the client has left, and returns the reason. After finishTime, methods no
-// longer wait for the queues.
+// finish handles all queued frames after the client has disconnected, and returns the reason for closing the
+// connection. After finishTime, methods stop waiting for the queues.
 func (c *conn) finish(reason error) error {
 	if code, _ := replyOf(reason); code != 0 {
 		return reason // the broker is closing the connection, so the frames are dropped

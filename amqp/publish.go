@@ -11,9 +11,9 @@ import (
 const (
 	// maxMessage is the default and the minimum of balsa.amqp.message.max.bytes.
 	maxMessage = 16 << 20
-	// maxUnconfirmed bounds the bytes of a connection's messages that await their outcome. At the limit, the broker
-	// stops reading from the client. All connections share maxUnconfirmedAll, but each may have at least
-	// leastUnconfirmed.
+	// maxUnconfirmed bounds the bytes of a connection's messages that the queues have not confirmed yet. At the limit,
+	// the broker stops reading from the client. With many connections the limit is lower: each connection gets an equal
+	// share of maxUnconfirmedAll, but at least leastUnconfirmed.
 	maxUnconfirmed    = 16 << 20
 	maxUnconfirmedAll = 256 << 20
 	leastUnconfirmed  = 64 << 10
@@ -39,7 +39,7 @@ const (
 // content is an incoming message: basic.publish, a header frame, and any number of body frames.
 type content struct {
 	state             contentState
-	exchange, key     string // kept between messages, because the next one often has the same
+	exchange, key     string // kept between messages, because the next message often has the same values
 	mandatory         bool
 	properties        []byte
 	propertiesCharged int    // bytes charged to the budget for partial input
@@ -164,9 +164,9 @@ func (ch *channel) route(m *message.Message, mandatory bool) error {
 			c.mu.Unlock()
 			return c.reason
 		}
-		// While the reader waits for the queues, it cannot complete the partial input of other channels. That is not
-		// the client's fault, so its memory account is paused. Unread confirms are the client's fault, and a commit
-		// does not block the reader.
+		// While the reader goroutine waits for the queues, it cannot finish reading other channels' messages. That is
+		// not the client's fault, so its memory account is paused. The account is not paused for unread confirms, which
+		// are the client's fault, or during tx.commit, which does not block the reader.
 		if ch.tx == nil && c.unread <= maxUnread {
 			c.nc.Memory.Pause(true)
 			c.changed.Wait()
@@ -222,7 +222,7 @@ func (c *conn) awaitConfirms() {
 	c.await(shutdownTime, func() bool { return c.unconfirmed == 0 && !c.writing })
 }
 
-// await waits on c.changed until done returns true or the limit has passed. done is called with the lock held.
+// await waits on c.changed until done() returns true or the time limit has passed. It calls done() with the lock held.
 func (c *conn) await(limit time.Duration, done func() bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -264,7 +264,7 @@ func (s *Server) watchBlocked() {
 		if reason, blocked := s.q.Blocked(); blocked {
 			now = &reason
 		}
-		s.blocked.Store(now) // stored before the loop, for clients that publish for the first time
+		s.blocked.Store(now) // clients that start to publish after the loop below read this value
 		s.mu.Lock()
 		for c := range s.conns {
 			c.mu.Lock()
@@ -280,8 +280,8 @@ func (s *Server) watchBlocked() {
 	}
 }
 
-// notifyBlocked sends connection.blocked with the reason, or connection.unblocked for nil, to a publisher that has the
-// capability. The caller holds mu.
+// notifyBlocked sends connection.blocked, or connection.unblocked if reason is nil. Only clients that have published
+// and have the capability connection.blocked are notified. The caller holds mu.
 func (c *conn) notifyBlocked(reason *string) {
 	if !c.published || c.blocked == (reason != nil) {
 		return

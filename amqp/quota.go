@@ -31,7 +31,8 @@ func (c *conn) throttlePublisher() error {
 	if pause == 0 {
 		return nil
 	}
-	// The account is not paused: a throttled client could otherwise hold a partial message for as long as it likes.
+	// The memory account is not paused here. Otherwise a throttled client could keep an incomplete message in memory
+	// indefinitely.
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
 	select {

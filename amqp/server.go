@@ -25,15 +25,15 @@ import (
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
-// Options of a Server.
+// Options configures a Server.
 type Options struct {
 	Queues Queues
-	// Cluster says when the broker may serve clients. If it is nil, the broker always may.
+	// Cluster says when the broker may serve clients. If it is nil, clients are always served.
 	Cluster Cluster
 	// Guard authenticates and authorizes clients. If it is nil, everything is allowed.
 	Guard *auth.Guard
-	// Listener has the quotas and the memory budget that all protocols share. If it is nil, the server uses its own
-	// with the defaults.
+	// Listener has the quotas and the memory budget that all protocols share. If it is nil, the server creates a
+	// listener.Server with default settings.
 	Listener    *listener.Server
 	Logger      *slog.Logger          // nil: nothing is logged
 	Registry    prometheus.Registerer // for the metrics; may be nil
@@ -99,8 +99,8 @@ func New(o Options) (*Server, error) {
 	return s, nil
 }
 
-// Protocol returns the hook with which a listener hands AMQP clients to the server. Read as the length of a Kafka
-// request, the magic bytes would mean more than 1 GB, so both protocols can share a port.
+// Protocol returns the hook with which a listener hands AMQP clients to the server. AMQP and Kafka can share a port,
+// because no Kafka request starts with the bytes "AMQP": they would be a request length of more than 1 GB.
 func (s *Server) Protocol() listener.Protocol {
 	return listener.Protocol{Magic: "AMQP", Serve: s.serveConn, Refused: func(time.Duration) { s.m.refused.Inc() }}
 }
@@ -158,8 +158,8 @@ func (s *Server) Close(ctx context.Context) error {
 	return err
 }
 
-// forced returns the error with which the broker closes a connection through no fault of the client, which then
-// reconnects.
+// forced returns the error for a connection that the broker closes although the client did nothing wrong. Clients
+// reconnect after this error.
 func forced(reason string) error {
 	return &wire.Error{Code: wire.ConnectionForced, Text: fmt.Sprintf("broker forced connection closure with reason '%s'", reason)}
 }

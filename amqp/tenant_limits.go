@@ -2,8 +2,8 @@ package amqp
 
 import "github.com/balsa-broker/balsa/cluster/meta"
 
-// The limits of virtual hosts and users that RabbitMQ's management API sets. Each broker counts its own clients. Nothing
-// is counted while no limit is set.
+// This file enforces the limits of virtual hosts and users that are set through RabbitMQ's management API. Each broker
+// counts only its own clients, and only while a limit is set.
 
 // admit refuses a connection that would exceed the limit of its virtual host or of its user.
 func (c *conn) admit() error {

@@ -45,7 +45,7 @@ func (ch *channel) topology(id wire.MethodID, method any) error {
 		return err
 	}
 	if m, ok := method.(*wire.QueueDeclare); ok {
-		m.Queue = spelled // for declare-ok
+		m.Queue = spelled // declare-ok repeats the name as the client sent it
 	}
 	ch.runAsync(id, func() error { return ch.auditedChange(id, method, name) })
 	return nil

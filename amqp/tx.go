@@ -10,8 +10,8 @@ import (
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
-// transaction holds a channel's publishes and acknowledgements since tx.select, tx.commit or tx.rollback. The commit
-// applies them in that order, so a crash during the commit can duplicate messages but loses none.
+// transaction holds a channel's publishes and acknowledgements since the last tx.select, tx.commit or tx.rollback. A
+// commit applies the publishes first, so a crash during the commit can duplicate messages but cannot lose any.
 type transaction struct {
 	messages []txMessage
 	size     int // bytes of the messages, which are charged to the budget for partial input
@@ -61,8 +61,8 @@ func (ch *channel) selectTx() error {
 	return nil
 }
 
-// commit publishes the transaction's messages, and settles its deliveries once the queues have stored them. It answers
-// when both are committed.
+// commit publishes the transaction's messages. Once the queues have stored them, it applies the transaction's
+// acknowledgements. It sends commit-ok when both steps are committed.
 func (ch *channel) commit(id wire.MethodID) error {
 	if ch.tx == nil {
 		return preconditionFailed("channel is not transactional")
@@ -111,7 +111,7 @@ func (ch *channel) rollback() error {
 	for _, s := range ch.tx.settled {
 		ch.unacked.putBack(s.deliveries)
 	}
-	if len(ch.tx.settled) > 0 { // their consumer timeouts apply again
+	if len(ch.tx.settled) > 0 { // the consumer timeouts of these deliveries apply again
 		ch.checkOverdueBy(time.Since(ch.c.started) + overduePause)
 	}
 	ch.c.mu.Unlock()
@@ -121,8 +121,9 @@ func (ch *channel) rollback() error {
 	return nil
 }
 
-// storeOutcomes settles the deliveries of a transaction and waits until their queues have stored the outcomes. It fails if a queue
-// had already reclaimed one of the messages, because that message is delivered again whatever the transaction says.
+// storeOutcomes settles the deliveries of a transaction and waits until their queues have stored the outcomes. It fails
+// if a queue has already requeued one of the messages, because that message is redelivered regardless of the
+// transaction.
 func (ch *channel) storeOutcomes(list []txOutcome) error {
 	numbers := map[*consumer][]uint64{}
 	for _, s := range list {

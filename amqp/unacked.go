@@ -10,21 +10,21 @@ import (
 type delivery struct {
 	tag      uint64
 	number   uint64        // identifies the delivery to the queue
-	consumer *consumer     // nil once it is settled
+	consumer *consumer     // nil once the delivery is settled
 	at       time.Duration // when it was sent, measured from the start of the connection
 }
 
 // unacked holds the unsettled deliveries of a channel, in tag order. The connection's lock guards it.
 type unacked struct {
 	fifo[delivery]
-	dead int // settled entries still in the list; never the first or the last
+	dead int // the number of settled entries in the list; the first and last entries are never settled
 }
 
 // count returns the number of unsettled deliveries.
 func (u *unacked) count() int { return u.len() - u.dead }
 
-// take removes the delivery with this tag and, with multiple, all earlier ones. Tag 0 with multiple means all. It
-// appends them to dst, and returns false if the tag is unknown.
+// take removes the delivery with the given tag and appends it to dst. If multiple is set, it also takes all earlier
+// deliveries, and tag 0 means all deliveries. It returns false if the tag is unknown.
 func (u *unacked) take(dst []delivery, tag uint64, multiple bool) ([]delivery, bool) {
 	list := u.list()
 	i, found := len(list)-1, true

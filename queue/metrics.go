@@ -7,8 +7,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Collector returns metrics of the queues that this broker leads, and of the publishers that are connected to it. No label is a queue's name,
-// because clients could grow the registry by declaring queues.
+// Collector returns metrics of the queues that this broker leads, and of the publishers that are connected to it. Queue
+// names are not used as labels, because clients could then grow the registry by declaring queues.
 func (s *Service) Collector() prometheus.Collector { return collector{s} }
 
 type collector struct{ s *Service }

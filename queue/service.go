@@ -20,7 +20,7 @@ import (
 	"github.com/balsa-broker/balsa/queue/topology"
 )
 
-// maintainEvery is the period of the parts' periodic work.
+// maintainEvery is how often the Maintain methods of the engine's parts are called.
 const maintainEvery = 500 * time.Millisecond
 
 // Options configure a Service. The zero value of each field selects its default.
@@ -96,7 +96,7 @@ func (s *Service) NewOffsetConsumer(
 	return s.AttachAtLeader(ctx, l, key, tag, wake)
 }
 
-// The types of the Service's API, so that a front end need not know which part defines them.
+// Aliases for the types in the Service's API, so that a front end need not know which subpackage defines them.
 type (
 	Error     = refusal.Error
 	Confirmer = message.Confirmer

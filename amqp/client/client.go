@@ -13,24 +13,27 @@ import (
 
 const (
 	channel = 1
-	// maxOut is how many bytes may wait to be written before Publish waits.
+	// maxOut is the number of unwritten bytes above which Publish blocks.
 	maxOut = 1 << 20
 	// defaultFrameMax is used if the server names no limit.
 	defaultFrameMax = 128 << 10
 )
 
-// Options of a connection. The functions may be nil. They run on the goroutine that reads the connection, one at a time, and must not wait for
-// an answer of the server. What they get is good until they return.
+// Options configures a connection. The callbacks may be nil. They run one at a time on the goroutine that reads the
+// connection, so they must not wait for a response from the server. Their arguments are valid only until they return.
 type Options struct {
-	VHost          string // "": /
-	User, Password string // "": guest
-	Name           string // shown by the broker's list of connections
+	VHost          string // the default is "/"
+	User, Password string // the default for both is "guest"
+	Name           string // shown in the broker's list of connections
 
 	Delivered func(*Delivery)
-	Confirmed func(tag uint64, ok bool)        // once for each message that was published after Confirm
-	Returned  func(reason string, m *Delivery) // a mandatory message that no queue takes
-	Blocked   func(reason string)              // the server takes no messages for now; "": it takes them again
-	Read      func()                           // all that has arrived was handled, and the client is about to wait: the place to acknowledge many messages at once
+	Confirmed func(tag uint64, ok bool)        // called once for each message published after Client.Confirm
+	Returned  func(reason string, m *Delivery) // called for an unroutable mandatory message
+	// Blocked is called with a reason when the server blocks publishing, and with "" when the server unblocks it.
+	Blocked func(reason string)
+	// Read is called when all received frames have been handled, before the client waits for more. Use it to
+	// acknowledge many messages at once.
+	Read func()
 }
 
 // Delivery is one message from the server.
@@ -38,31 +41,31 @@ type Delivery struct {
 	Tag                  uint64
 	Redelivered          bool
 	Exchange, RoutingKey []byte
-	Properties           []byte // for wire.ReadProperties
+	Properties           []byte // encoded; decode them with wire.ReadProperties
 	Body                 []byte
 }
 
-// Client is one connection with one channel. All methods may be called by several goroutines. After the first error every call fails with it,
-// because an error closes the channel.
+// Client is one connection with one channel. Its methods are safe for concurrent use. An error closes the channel, so
+// after the first error every call returns that error.
 type Client struct {
 	conn    net.Conn
 	options Options
-	replies chan any      // answers to Call
+	replies chan any      // the server's responses to Call
 	ended   chan struct{} // closed after err is set
 
-	calling sync.Mutex // held by Call: AMQP answers in order and names no request
+	calling sync.Mutex // serializes calls, because AMQP responses carry no request ID
 
 	mu        sync.Mutex
-	changed   sync.Cond // out or err
-	out       []byte    // waits to be written
+	changed   sync.Cond // signalled when c.out or c.err changes
+	out       []byte    // frames that are not written yet
 	err       error
 	published uint64
-	frameMax  int // set by the reader, which needs no lock to read it
+	frameMax  int // only the reader goroutine writes it, so that goroutine reads it without the lock
 
-	confirms confirms // used by the reader only
+	confirms confirms // used only by the reader goroutine
 }
 
-// Error is why the server closed the channel or the connection.
+// Error is the reason that the server gave for closing the channel or the connection.
 type Error struct {
 	Code uint16
 	Text string
@@ -70,7 +73,7 @@ type Error struct {
 
 func (e *Error) Error() string { return fmt.Sprintf("%s (%d)", e.Text, e.Code) }
 
-// New opens AMQP on conn, which it owns from now on.
+// New performs the AMQP handshake on conn and opens a channel. The client takes ownership of conn.
 func New(ctx context.Context, conn net.Conn, options Options) (*Client, error) {
 	c := &Client{conn: conn, options: options, frameMax: defaultFrameMax, replies: make(chan any, 1), ended: make(chan struct{})}
 	c.changed.L = &c.mu
@@ -130,12 +133,12 @@ func reply[M any](ctx context.Context, c *Client) (M, error) {
 	case m = <-c.replies:
 	case <-c.ended:
 		select {
-		case m = <-c.replies: // it came just before the end
+		case m = <-c.replies: // the response arrived just before the connection ended
 		default:
 			return none, c.err
 		}
 	case <-ctx.Done():
-		c.fail(context.Cause(ctx)) // the answer would be taken for that of the next call
+		c.fail(context.Cause(ctx)) // otherwise the next call would receive this call's response
 		return none, context.Cause(ctx)
 	}
 	if answer, ok := m.(M); ok {
@@ -146,13 +149,14 @@ func reply[M any](ctx context.Context, c *Client) (M, error) {
 	return none, err
 }
 
-// Confirm asks for confirms: Options.Confirmed hears of all messages that are published from now on.
+// Confirm enables publisher confirms. Options.Confirmed is then called for every message that is published.
 func (c *Client) Confirm(ctx context.Context) error {
 	_, err := Call[*wire.ConfirmSelectOk](ctx, c, &wire.ConfirmSelect{})
 	return err
 }
 
-// Publish sends a message and returns its number, which counts from 1. It waits only while much is unwritten.
+// Publish sends a message and returns its sequence number, starting at 1. It blocks only while more than maxOut bytes
+// are unwritten.
 func (c *Client) Publish(exchange, routingKey string, mandatory bool, properties, body []byte) (uint64, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -169,7 +173,7 @@ func (c *Client) Publish(exchange, routingKey string, mandatory bool, properties
 	return c.published, nil
 }
 
-// Ack acknowledges a delivery, with multiple also all before it.
+// Ack acknowledges a delivery. If multiple is set, it also acknowledges all earlier deliveries.
 func (c *Client) Ack(tag uint64, multiple bool) {
 	c.send(func(b []byte) []byte { return wire.AppendAck(b, channel, tag, multiple) })
 }
@@ -179,7 +183,8 @@ func (c *Client) Nack(tag uint64, multiple bool) {
 	c.send(func(b []byte) []byte { return wire.AppendNack(b, channel, tag, multiple, true) })
 }
 
-// Close says goodbye, so that everything sent before has reached the server, and ends the connection.
+// Close performs the closing handshake, which ensures that the server has received everything sent before, and then
+// closes the connection.
 func (c *Client) Close(ctx context.Context) error {
 	c.calling.Lock()
 	defer c.calling.Unlock()
@@ -189,7 +194,7 @@ func (c *Client) Close(ctx context.Context) error {
 	return err
 }
 
-// Ended is closed when the connection has ended; then Err says why.
+// Ended returns a channel that is closed when the connection has ended. Err then returns the reason.
 func (c *Client) Ended() <-chan struct{} { return c.ended }
 
 // Err returns the error that ended the connection, or nil.
@@ -203,7 +208,7 @@ func (c *Client) method(channel uint16, m any) {
 	c.send(func(b []byte) []byte { return wire.AppendMethod(b, channel, m) })
 }
 
-// send has append add bytes to what is written next.
+// send calls add to append frames to the output buffer, and wakes the writer goroutine.
 func (c *Client) send(add func([]byte) []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -213,7 +218,7 @@ func (c *Client) send(add func([]byte) []byte) {
 	}
 }
 
-// fail ends the connection. Only the first error counts.
+// fail ends the connection. Only the first error is kept.
 func (c *Client) fail(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -225,7 +230,7 @@ func (c *Client) fail(err error) {
 	}
 }
 
-// write sends what waits. While it does, more gathers: so many messages go out together.
+// write is the writer goroutine. Frames that are queued during one write are sent together in the next write.
 func (c *Client) write() {
 	var b []byte
 	for {

@@ -10,10 +10,10 @@ import (
 // content is a message that arrives in several frames: its method, its header, its body.
 type content struct {
 	delivery Delivery
-	then     func(*Delivery) // called when the body is complete; nil: no message is under way
+	then     func(*Delivery) // called when the body is complete; nil between messages
 	header   bool            // the header has arrived
 	size     uint64
-	body     []byte // of messages with more than one body frame
+	body     []byte // collects a body that spans several frames
 }
 
 func (c *Client) read() {
@@ -89,7 +89,7 @@ func (m *content) done(body []byte) {
 	then(&m.delivery)
 }
 
-// keep copies what the message under way has from the buffer, which is about to be overwritten.
+// keep copies the fields of a partly received message out of the read buffer, which is about to be overwritten.
 func (m *content) keep() {
 	if m.then != nil {
 		d := &m.delivery

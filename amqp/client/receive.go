@@ -13,7 +13,7 @@ type Get struct {
 	Left uint32 // ready messages that remain in the queue
 }
 
-// receive acts on one method. Those of each message come first.
+// receive handles one method frame. Deliveries and confirms are the most frequent methods, so they are checked first.
 func (c *Client) receive(f wire.Frame, m *content) error {
 	id, arguments, err := wire.ReadMethodID(f.Payload)
 	if err != nil {
@@ -95,13 +95,13 @@ func (c *Client) blocked(reason string) {
 	}
 }
 
-// confirms knows which messages the server has confirmed.
+// confirms tracks which messages the server has confirmed.
 type confirms struct {
-	below uint64              // all messages up to this one are confirmed
-	above map[uint64]struct{} // those after it
+	below uint64              // all tags up to and including this value are confirmed
+	above map[uint64]struct{} // higher tags that were confirmed out of order
 }
 
-// confirmed tells Options.Confirmed of each message that a confirm is about.
+// confirmed calls Options.Confirmed for each message that an ack or nack covers.
 func (c *Client) confirmed(tag uint64, multiple, ok bool) error {
 	c.mu.Lock()
 	published := c.published
@@ -121,7 +121,7 @@ func (c *Client) confirmed(tag uint64, multiple, ok bool) error {
 	return nil
 }
 
-// add returns false if the message was confirmed before.
+// add marks a tag as confirmed. It returns false if the tag was already confirmed.
 func (c *confirms) add(tag uint64) bool {
 	if _, again := c.above[tag]; again || tag <= c.below {
 		return false

@@ -18,16 +18,19 @@ type Consume struct {
 	VHost, Queue string
 	Tag          string // the consumer tag
 	Owner        string // the client's connection, which may consume from its own exclusive queues
-	Prefetch     int    // the maximum of unacknowledged messages; 0 is no limit, or 2,000 in a quorum queue
-	NoAck        bool
-	Exclusive    bool
-	Arguments    fieldtable.Table
-	Wake         func()      // called when Take may have deliveries; must not block
-	Cancelled    func(error) // called once if the queue is deleted or the broker cancels the consumer
+	// Prefetch is the maximum number of unacknowledged messages. 0 means no limit, except in a quorum queue, where it
+	// means 2,000.
+	Prefetch  int
+	NoAck     bool
+	Exclusive bool
+	Arguments fieldtable.Table
+	Wake      func()      // called when Take may have deliveries; must not block
+	Cancelled func(error) // called once if the queue is deleted or the broker cancels the consumer
 }
 
-// ZeroWindow is a prefetch with which a consumer stays attached, but Take returns nothing. A prefetch of 0 means no
-// limit. The smallest prefetch of a ledger is 1, so each partition of a queue still reserves one message for it.
+// ZeroWindow is a prefetch value that pauses a consumer: the consumer stays attached, but Take returns nothing. (A
+// prefetch of 0 would mean no limit.) A ledger's minimum prefetch is 1, so each partition still reserves one message
+// for the consumer.
 const ZeroWindow = -1
 
 // Consumer receives the messages of one queue or stream. Its methods may be called concurrently.
@@ -37,7 +40,8 @@ type Consumer interface {
 	Take(limit int) []rpc.Delivery
 	// Settle reports the outcome of deliveries. It does not wait: the gateway retries until the outcome is committed.
 	Settle(o Outcome, numbers ...uint64)
-	// Cancel stops new deliveries. Messages that were already taken can still be settled, and the others are requeued.
+	// Cancel stops new deliveries. Messages that Take has returned can still be settled. Messages that are still
+	// buffered are requeued.
 	Cancel(ctx context.Context) error
 	// Close ends the consumer. Its unsettled messages are requeued and count as failed deliveries.
 	Close()
@@ -46,8 +50,8 @@ type Consumer interface {
 	// Flush waits until all outcomes so far are committed, so that other consumers see the requeued messages. It may be
 	// called after Close.
 	Flush(ctx context.Context) error
-	// Reclaimed reports whether the queue has requeued any of these deliveries because it lost contact with this broker. If it
-	// returns false after Settle and Flush, the outcomes are stored.
+	// Reclaimed reports whether the queue has requeued any of these deliveries because it lost contact with this
+	// broker. If Reclaimed returns false after Settle and Flush, the outcomes are stored.
 	Reclaimed(numbers ...uint64) bool
 }
 
@@ -95,7 +99,8 @@ func (s *Consumers) Consume(ctx context.Context, o Consume) (Consumer, error) {
 	return c, nil
 }
 
-// attach attaches c to the given partitions and waits for the commit. once makes it a get of a single message.
+// attach attaches c to the given partitions and waits for the commit. If the argument `once` is set, c receives a
+// single message, as basic.get does.
 func (s *Consumers) attach(ctx context.Context, c *queueConsumer, keys []meta.PartitionKey, once bool) (err error) {
 	c.prefetch.Store(int64(c.o.Prefetch))
 	waits := make([]<-chan error, len(keys))
@@ -143,8 +148,8 @@ func (s *Consumers) attach(ctx context.Context, c *queueConsumer, keys []meta.Pa
 	return err
 }
 
-// Get takes one message from a queue. d is nil if no message is ready; otherwise the caller settles it with c. ready is
-// the number of messages that remain.
+// Get takes one message from a queue. If no message is ready, d is nil. Otherwise the caller settles d with c. The
+// result `ready` is the number of messages that remain.
 func (s *Consumers) Get(
 	ctx context.Context, vhost, queue, owner string,
 ) (d *rpc.Delivery, c Consumer, ready int64, err error) {
@@ -162,8 +167,9 @@ func (s *Consumers) Get(
 	for i := 0; i < len(t.Partitions); {
 		key := meta.PartitionKey{Topic: t.ID, Partition: int32(i)}
 		s.awaitPublishes(ctx, key)
-		// Ask for the status first, which logs nothing. With pending outcomes the status may be stale, because the
-		// client may have just requeued the message that it now asks for.
+		// First check whether a message is ready, because a status request writes nothing to the log. Skip the check
+		// while this broker has uncommitted outcomes: the client may have just requeued the message that it now asks
+		// for.
 		if !s.hasPendingAcks(key) {
 			st, err := s.rpc.Status(ctx, key)
 			if err != nil {
@@ -171,7 +177,7 @@ func (s *Consumers) Get(
 			}
 			if st.Ready == 0 {
 				i++
-				continue // a majority has confirmed the leader, so the partition is empty
+				continue // a majority has confirmed the leader, so its status is current
 			}
 		}
 		d, c, err := s.getFrom(ctx, queue, key)

@@ -24,11 +24,11 @@ const (
 	// bufferLimit bounds the deliveries that a broker buffers for all its clients. Each consumer may exceed it by one
 	// message.
 	bufferLimit = 256 << 20
-	// bufferShare divides the free part of that buffer to give the window of one consumer.
+	// One consumer may buffer 1/bufferShare of the free space below bufferLimit.
 	bufferShare = 256
 	// creditBytes is how many bytes a consumer must receive before the gateway grants the leader new credit.
 	creditBytes = rpc.WindowBytes / 2
-	// gatherChanges is the minimum time between two comparisons of the sessions with the metadata.
+	// gatherChanges is the minimum time between two checks for deleted queues.
 	gatherChanges = 10 * time.Millisecond
 )
 
@@ -49,8 +49,8 @@ type Consumers struct {
 	pollers  map[int32]*deliveryPoller
 
 	freshMu   sync.RWMutex       // guards lastPolls and stale
-	lastPolls map[int32]lastPoll // by broker
-	stale     map[*session]int32 // sessions that wait for an answer from the given broker
+	lastPolls map[int32]lastPoll // by broker ID
+	stale     map[*session]int32 // sessions that wait for their leader to answer a poll, with that leader's ID
 }
 
 // New returns the consumers of a broker. awaitPublishes waits until this broker's pending publishes to a partition are
@@ -69,7 +69,7 @@ func (s *Consumers) Start() {
 	s.Go(s.watchDeletions)
 }
 
-// Maintain starts and stops pollers as brokers come and go. It is called periodically.
+// Maintain starts and stops pollers as brokers join and leave the cluster. It is called periodically.
 func (s *Consumers) Maintain() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -87,8 +87,9 @@ func (s *Consumers) newSessionNumber() uint64 {
 	return s.Incarnation.Load()<<rpc.SessionBits + s.sessionCount.Add(1)
 }
 
-// raiseIncarnation raises this process's incarnation above that of the given session. An earlier process can have the
-// higher incarnation if the clock was set back before the restart.
+// raiseIncarnation ensures that this process's incarnation (see host.Host.Incarnation) is not below the incarnation in
+// the given session number. An earlier process can have a higher incarnation if the clock was set back before the
+// restart.
 func (s *Consumers) raiseIncarnation(session uint64) {
 	for {
 		run := s.Incarnation.Load()
@@ -149,9 +150,9 @@ func (s *Consumers) dropSession(x *session) {
 	s.freshMu.Unlock()
 }
 
-// updatePollersLocked keeps one poller for each live broker while any queue exists. It polls even without consumers,
-// because the polls tell a leader that this broker's previous process has ended. The leader then requeues that
-// process's messages immediately.
+// updatePollersLocked keeps one poller for each live broker while any queue exists. This broker polls even if it has no
+// consumers, because a poll tells a leader that this broker has restarted. The leader then immediately requeues the
+// unacknowledged messages of the previous process.
 func (s *Consumers) updatePollersLocked() {
 	img := s.Node.Image()
 	for id := range img.Brokers {
@@ -197,8 +198,8 @@ func (s *Consumers) watchDeletions() {
 	}
 }
 
-// ConsumerTimeout returns how long the consumers of a queue may leave a message unacknowledged. It is the lower one of the queue's
-// x-consumer-timeout and its policy's consumer-timeout, or the broker's setting if the queue has neither.
+// ConsumerTimeout returns how long the consumers of a queue may leave a message unacknowledged. This is the lower of
+// the queue's x-consumer-timeout and its policy's consumer-timeout. If neither is set, the broker's setting applies.
 func (s *Consumers) ConsumerTimeout(vhost, name string) time.Duration {
 	img := s.Node.Image()
 	var own, ofPolicy time.Duration
@@ -209,8 +210,8 @@ func (s *Consumers) ConsumerTimeout(vhost, name string) time.Duration {
 	return cmp.Or(min(own, ofPolicy), own, ofPolicy, s.Node.Config().AMQPConsumerTimeout(), options.NoTimeout)
 }
 
-// A ledger identifies a consumer only by its broker and a number. So that traces can show more, each gateway remembers
-// its most recent consumers in memory.
+// A ledger identifies a consumer only by its broker and a number. Each gateway keeps the client details of its most
+// recent consumers in memory, so that message traces can show them.
 
 type clientKey struct{}
 
@@ -220,8 +221,7 @@ func WithClient(ctx context.Context, c api.ConsumerInfo) context.Context {
 }
 
 const (
-	// keptNames is the minimum number of recent consumers that a broker remembers, and likewise of gets. It remembers
-	// at most twice as many.
+	// A broker remembers between keptNames and 2*keptNames recent consumers, and the same number of recent gets.
 	keptNames = 10_000
 	// maxLabel bounds the stored length of a client's connection name.
 	maxLabel = 100
@@ -234,7 +234,7 @@ type clientNames struct {
 	consumers, gets generations
 }
 
-// generations is a bounded map. When the newer generation is full, it replaces the older one.
+// generations is a map of bounded size. When g.newer is full, it replaces g.older, and a new map is started.
 type generations struct{ newer, older map[nameKey]namedClient }
 
 // nameKey is unique within a process: a session never reuses a consumer ID, even after it is restarted.
@@ -275,7 +275,8 @@ func (s *Consumers) rememberClient(ctx context.Context, p *partitionConsumer) {
 // ClientsOf returns the clients of current or recent consumers of this broker.
 func (s *Consumers) ClientsOf(key meta.PartitionKey, holders []api.TraceConsumer) []api.ConsumerInfo {
 	clients := make([]api.ConsumerInfo, len(holders))
-	// The name of a long-lived consumer may have been evicted, but its session still has the tag.
+	// The details of a long-lived consumer may have been evicted from s.names, but its session still has the consumer
+	// tag.
 	if session := s.knownSession(key); session != nil {
 		session.mu.Lock()
 		for i, h := range holders {

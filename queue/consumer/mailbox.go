@@ -43,7 +43,7 @@ type Mailbox struct {
 // Name returns the routing key with which servers reach the client.
 func (m *Mailbox) Name() string { return m.name }
 
-// openMailbox is Consume for ReplyTo.
+// openMailbox implements Consume for the pseudo-queue message.ReplyTo.
 func (s *Consumers) openMailbox(o Consume) (*Mailbox, error) {
 	if !o.NoAck {
 		return nil, refusal.Errorf(refusal.Invalid, "reply consumer cannot acknowledge")
@@ -58,7 +58,8 @@ func (s *Consumers) openMailbox(o Consume) (*Mailbox, error) {
 	return m, nil
 }
 
-// receive buffers a reply for the client. It waits briefly if the mailbox is full, and then drops the reply.
+// receive buffers a reply for the client. If the mailbox is full, it waits briefly for space, and drops the reply if
+// none becomes free.
 func (m *Mailbox) receive(ctx context.Context, x message.Message) {
 	timer := time.NewTimer(mailboxWait)
 	defer timer.Stop()
@@ -93,8 +94,8 @@ func (m *Mailbox) receive(ctx context.Context, x message.Message) {
 	}
 }
 
-// fullLocked reports whether the mailbox is full. Mailboxes may use half of the broker's delivery buffer, so a client
-// that pauses loses nothing and the consumers of queues keep the other half.
+// fullLocked reports whether the mailbox is full. Mailboxes may use up to half of the broker's delivery buffer, so that
+// a client can pause without losing replies. The other half remains for the consumers of queues.
 func (m *Mailbox) fullLocked() bool {
 	return m.bytes > mailboxBytes && m.s.buffered.Load() > m.s.bufferLimit/2
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/queue/topology"
 )
 
-// Leadership is this broker's leadership of a partition of a queue.
+// Leadership represents the period in which this broker leads a partition of a queue.
 type Leadership interface {
 	Active() bool
 	Context() context.Context
@@ -21,8 +21,8 @@ type Leadership interface {
 }
 
 // OffsetConsumer consumes one partition of a queue that this broker leads. It returns offsets instead of messages, so
-// that a share group can send the records straight from the log. It ends with the leadership. Its methods may be called
-// concurrently.
+// that a share group can send the records straight from the log. The consumer ends when this broker stops leading the
+// partition. Its methods may be called concurrently.
 type OffsetConsumer struct {
 	c      *queueConsumer
 	l      Leadership
@@ -31,7 +31,7 @@ type OffsetConsumer struct {
 	end    context.CancelFunc
 }
 
-// OffsetDelivery is a message that an OffsetConsumer holds.
+// OffsetDelivery is a message that was delivered to an OffsetConsumer.
 type OffsetDelivery struct {
 	Offset int64
 	Number uint64 // identifies the delivery in Settle
@@ -79,8 +79,8 @@ func (s *Consumers) AttachAtLeader(
 	return t, nil
 }
 
-// detach detaches the consumer and requeues its messages. They do not count as failed: either the leadership has ended,
-// or the caller has already reported the failures.
+// detach detaches the consumer and requeues its messages. They do not count as failed deliveries, because either this
+// broker is no longer the leader or the caller has already reported the failures.
 func (t *OffsetConsumer) detach() {
 	t.c.mu.Lock()
 	t.c.closed = true
@@ -91,7 +91,7 @@ func (t *OffsetConsumer) detach() {
 // Close ends the consumer. Its unsettled messages are requeued and do not count as failed.
 func (t *OffsetConsumer) Close() { t.end() }
 
-// Attached reports whether the consumer still holds its messages. It ends a consumer that the ledger has detached.
+// Attached reports whether the consumer is still attached to the ledger. If it is not, Attached also ends the consumer.
 func (t *OffsetConsumer) Attached() bool {
 	attached := false
 	t.l.View(func(state *ledger.Ledger) { attached = state.Attached(t.holder) })
@@ -114,7 +114,8 @@ func (t *OffsetConsumer) Take(limit int) (taken []OffsetDelivery) {
 	p.session.mu.Lock()
 	base, same := p.base, p.session.idLocked() == t.holder.Session
 	p.session.mu.Unlock()
-	if !same { // the ledger has ended the session, and these numbers belong to the next one
+	// The ledger has ended the consumer's session, so these delivery numbers belong to the next session.
+	if !same {
 		t.end()
 		return nil
 	}
@@ -131,7 +132,7 @@ func (t *OffsetConsumer) Take(limit int) (taken []OffsetDelivery) {
 			return len(byNumber) > 0
 		})
 	})
-	for _, d := range byNumber { // already requeued by the ledger, so this only frees the prefetch slot
+	for _, d := range byNumber { // the ledger has requeued these messages, so this only frees prefetch slots
 		t.c.Settle(Released, d.Number)
 	}
 	return taken
@@ -144,7 +145,8 @@ func (t *OffsetConsumer) Settle(o Outcome, numbers ...uint64) {
 	}
 }
 
-// Flush returns nil once all outcomes are committed, provided that the consumer held the messages until then.
+// Flush waits until all outcomes are committed. It returns ErrConsumerEnded if the consumer was detached in the
+// meantime.
 func (t *OffsetConsumer) Flush(ctx context.Context) error {
 	if err := t.c.Flush(ctx); err != nil {
 		return err

@@ -11,22 +11,22 @@ type partitionConsumer struct {
 	consumer *queueConsumer
 	index    int // in queueConsumer.parts
 	id       uint64
-	once     bool // it is a get of a single message
+	once     bool // the consumer is a get of a single message
 
-	attachedIn uint64 // the number of the session in which it was last attached
+	attachedIn uint64 // the number of the session in which the consumer was last attached
 	base       uint64 // added to the ledger's delivery numbers, which restart with each session
 	received   uint64 // the ledger's number of the last delivery received
 	buffer     []rpc.Delivery
 	unsettled  int                                 // deliveries received and not yet settled
 	arrived    int                                 // bytes received since credit was last granted
 	full       bool                                // the leader is waiting for credit
-	settled    [ledger.Rejected + 1][]ledger.Range // numbers not yet in a command, by outcome
-	isListed   bool                                // it is in session.settling
-	cancelled  bool                                // it gets no new deliveries
+	settled    [ledger.Rejected + 1][]ledger.Range // delivery numbers to send in the next Settle command, by outcome
+	isListed   bool                                // the consumer is in session.settling
+	cancelled  bool                                // the consumer gets no new deliveries
 	refused    error
 }
 
-// attached returns a channel that yields the result of committing the current session's commands.
+// attached returns a channel that receives the result once the session's pending commands are committed.
 func (p *partitionConsumer) attached() <-chan error {
 	x := p.session
 	x.mu.Lock()
@@ -136,7 +136,7 @@ func (p *partitionConsumer) settle(o Outcome, numbers []uint64) {
 	for _, public := range numbers {
 		n := public & (1<<numberBits - 1)
 		if n <= p.base || n > p.base+p.received {
-			continue // the delivery belongs to an earlier session, and was requeued when that ended
+			continue // the delivery belongs to an earlier session, and was requeued when that session ended
 		}
 		n -= p.base
 		p.unsettled--
@@ -189,14 +189,15 @@ func (p *partitionConsumer) releaseBufferLocked() {
 	p.takeSettledLocked()
 }
 
-// restartLocked attaches the consumer in a new session. It returns false if there is nothing to attach.
+// restartLocked attaches the consumer in a new session. It returns false for a get or a cancelled consumer, which are
+// not attached again.
 func (p *partitionConsumer) restartLocked() bool {
 	p.dropLocked(len(p.buffer))
 	p.base, p.received, p.unsettled, p.arrived, p.full, p.isListed = p.base+p.received, 0, 0, 0, false, false
 	clear(p.settled[:])
 	if p.once {
 		p.refused = rpc.ErrSessionEnded
-		p.consumer.o.Wake() // this is getFrom's function, which takes no lock
+		p.consumer.o.Wake() // safe under the lock, because the callback that getFrom has set takes no lock
 	}
 	if p.once || p.cancelled {
 		return false

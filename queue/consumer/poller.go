@@ -14,14 +14,15 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// deliveryPoller long-polls one broker for deliveries. Its peer on that broker is a delivery feed in package leader.
+// deliveryPoller long-polls one broker for deliveries. That broker keeps the state of a series of polls in a feed
+// (deliveryFeed in package leader).
 type deliveryPoller struct {
 	s      *Consumers
 	node   int32
 	cancel context.CancelFunc
 
-	// Only run uses the fields below.
-	incarnation uint64 // the value with which the current feed was opened
+	// Only the method run uses the fields below.
+	incarnation uint64 // this process's incarnation when the current feed was opened
 	feed        uint64
 	poll        uint64
 	sent        time.Time         // when the last poll was sent
@@ -33,8 +34,8 @@ func (k *deliveryPoller) run(ctx context.Context) {
 	pause := host.Backoff()
 	for ctx.Err() == nil {
 		sent := time.Now()
-		// After a long silence, the leader may have requeued this broker's messages. A new feed repeats the state of
-		// every queue.
+		// After a long gap between polls, the leader may have requeued this broker's messages. Start a new feed, so
+		// that the leader sends the state of every queue again.
 		if run := k.s.Incarnation.Load(); k.poll == 0 || run != k.incarnation || sent.Sub(k.sent) >= rpc.FreshFor {
 			k.incarnation, k.feed, k.poll = run, rand.Uint64(), 0
 		}
@@ -123,7 +124,7 @@ func (k *deliveryPoller) receiveFor(x *session, epoch int32, number uint64, open
 			x.s.wakeOnAnswer(x, k.node)
 		}
 		if number != x.number {
-			x = nil // the items belong to another session than the current one
+			x = nil // the items do not belong to the current session
 		} else if !open {
 			x.restartLocked(number)
 			x.sendLocked(true)
@@ -185,8 +186,8 @@ func (x *session) receiveLocked(id uint64, d rpc.Delivery) *queueConsumer {
 		return nil
 	}
 	if p == nil || p.cancelled {
-		// The consumer has ended, so release the message. Pending outcomes go first, because the client may already
-		// have acknowledged it.
+		// The consumer has ended, so requeue the message. Pending outcomes are sent first, because the client may
+		// already have acknowledged this message.
 		x.takeSettledLocked()
 		x.addLocked(ledger.Command{
 			Kind: ledger.Settle, Consumer: id, Outcome: ledger.Released,
@@ -206,7 +207,7 @@ func (x *session) receiveLocked(id uint64, d rpc.Delivery) *queueConsumer {
 }
 
 // skipLocked handles a delivery that the leader has settled itself, for example because the message expired. If a get
-// was waiting for it, skipLocked returns that consumer.
+// was waiting for that delivery, skipLocked returns the get's consumer, which the caller must wake.
 func (x *session) skipLocked(id, number uint64) *queueConsumer {
 	p := x.parts[id]
 	if p == nil || number <= p.received {
@@ -230,8 +231,9 @@ func (x *session) leaderGone(node, epoch int32) {
 	}
 }
 
-// freshLocked reports whether deliveries may be written to clients, which requires a recent confirmation from the
-// leader that this broker's consumers still hold them (rule Q3). If not, the consumers are woken after the next one.
+// freshLocked reports whether buffered deliveries may be written to clients. This requires that the leader has recently
+// answered a poll, which confirms that it has not requeued them (rule Q3). If the result is false, the consumers are
+// woken after the leader's next answer.
 func (x *session) freshLocked() bool {
 	if x.leader >= 0 && x.s.isFresh(x.leader, x.feed) {
 		return true
@@ -240,7 +242,7 @@ func (x *session) freshLocked() bool {
 	return false
 }
 
-// grantCreditLocked asks the leader for more messages once the client has taken all that were buffered.
+// grantCreditLocked asks the leader for more messages once the client has taken all buffered messages.
 func (p *partitionConsumer) grantCreditLocked() {
 	if len(p.buffer) > 0 || p.arrived < creditBytes && !p.full {
 		return
@@ -295,8 +297,8 @@ func (s *Consumers) pollAnswered(broker int32, feed uint64, sent time.Time) {
 	}
 }
 
-// isFresh reports whether a broker has recently answered a poll of the given feed. A newer feed does not count, because
-// it may not have reported on every queue yet.
+// isFresh reports whether a broker has recently answered a poll of the given feed. An answer in a newer feed is not
+// enough, because that feed may not have reported the state of every queue yet.
 func (s *Consumers) isFresh(broker int32, feed uint64) bool {
 	s.freshMu.RLock()
 	defer s.freshMu.RUnlock()
@@ -304,8 +306,8 @@ func (s *Consumers) isFresh(broker int32, feed uint64) bool {
 	return f.feed == feed && time.Since(f.sent) < rpc.FreshFor
 }
 
-// wakeOnAnswer wakes the consumers of x after the leader's next answer. If there is no leader, the first answer of the
-// next one wakes them.
+// wakeOnAnswer wakes the consumers of x after the leader next answers a poll. If there is no leader, they are woken by
+// the first answer of the next leader.
 func (s *Consumers) wakeOnAnswer(x *session, leader int32) {
 	s.freshMu.Lock()
 	defer s.freshMu.Unlock()

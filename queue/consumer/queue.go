@@ -20,7 +20,7 @@ type queueConsumer struct {
 	nacked     Outcome              // what Nacked means in this queue
 	prefetch   atomic.Int64         // as requested by the client
 	grows      bool                 // a prefetch of 0 is truly unlimited, as in RabbitMQ's classic queues
-	extra      atomic.Int64         // if grows is set, what is added to the constant unlimited
+	extra      atomic.Int64         // if c.grows is set, the ledger's prefetch is `unlimited` plus this value
 	parts      []*partitionConsumer // one for each partition; immutable
 
 	mu      sync.Mutex // guards the fields below
@@ -31,7 +31,7 @@ type queueConsumer struct {
 }
 
 const (
-	numberBits = 48 // the higher bits of a delivery number are the partition
+	numberBits = 48 // the bits of a delivery number above these hold the partition index
 
 	// maxPrefetch is the highest prefetch, as in RabbitMQ.
 	maxPrefetch = 1<<16 - 1
@@ -64,8 +64,9 @@ func (c *queueConsumer) Take(limit int) (list []rpc.Delivery) {
 	return list
 }
 
-// growPrefetchLocked keeps the prefetch of a consumer without a limit ahead of what its client has. The ledger is not given an unlimited
-// prefetch, because it would assign the whole backlog to a client that may never read it.
+// growPrefetchLocked adjusts the ledger's prefetch for a consumer without a limit, so that it stays above the client's
+// number of unacknowledged messages. With an unlimited prefetch, the ledger would assign the whole backlog to a client
+// that may never read it.
 func (c *queueConsumer) growPrefetchLocked() {
 	extra, taken := c.extra.Load(), int64(c.taken)
 	if !c.grows || c.prefetch.Load() != 0 || (taken < extra+unlimited/2 && taken > extra-unlimited) {
@@ -93,7 +94,7 @@ func (c *queueConsumer) Settle(o Outcome, numbers ...uint64) {
 	c.released(len(numbers))
 }
 
-// released records that the client has settled n deliveries, and wakes it if it was starved.
+// released records that the client has settled n deliveries, and wakes the consumer if its prefetch was exhausted.
 func (c *queueConsumer) released(n int) {
 	c.mu.Lock()
 	c.taken -= n
@@ -204,7 +205,7 @@ func (c *queueConsumer) Flush(ctx context.Context) error {
 	closed := c.closed
 	c.mu.Unlock()
 	if closed && c.autoDelete {
-		c.awaitAutoDelete(context.WithoutCancel(ctx)) // it has its own, longer timeout
+		c.awaitAutoDelete(context.WithoutCancel(ctx)) // awaitAutoDelete has its own, longer timeout
 		return ctx.Err()
 	}
 	return nil
@@ -223,15 +224,15 @@ func (c *queueConsumer) cancelByServer(err error) {
 	if over {
 		return
 	}
-	c.detach(ledger.Modified) // other partitions may still have the consumer
+	c.detach(ledger.Modified) // the consumer may still be attached to other partitions
 	if c.o.Cancelled != nil {
 		c.o.Cancelled(err)
 	}
 }
 
-// awaitAutoDelete is called after the end of a consumer is committed. If that was the last consumer of an auto-delete queue, it waits until the
-// queue and its auto-delete exchanges are deleted on all brokers, so that the client's next declarations are not undone. Without a controller the
-// deletion finishes later.
+// awaitAutoDelete is called after the removal of a consumer is committed. If it was the last consumer of an auto-delete
+// queue, awaitAutoDelete waits until all brokers have deleted the queue and its auto-delete exchanges. Otherwise the
+// deletion could undo the client's next declarations. If there is no controller, the deletion finishes later.
 func (c *queueConsumer) awaitAutoDelete(ctx context.Context) {
 	if !c.autoDelete {
 		return
@@ -240,11 +241,11 @@ func (c *queueConsumer) awaitAutoDelete(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, topology.CloseWait)
 	defer cancel()
 	if s.Node.Image().TopicsByID[id] != nil {
-		// The leader does not answer for a queue that it is about to delete, so this returns once the queue is in use
-		// or deleted.
+		// The leader does not answer for a queue that it is about to delete. Status therefore succeeds only if the
+		// queue is still in use, and fails once the queue is deleted.
 		if _, err := s.rpc.Status(ctx, meta.PartitionKey{Topic: id}); err == nil {
 			return
 		}
 	}
-	_ = s.Node.Everywhere(ctx) // the consumer has ended in any case
+	_ = s.Node.Everywhere(ctx) // ignore errors, because the consumer has ended either way
 }

@@ -15,14 +15,15 @@ import (
 
 const (
 	// gatherAcks is how long acknowledgements are collected before they are sent. They are sent immediately if the
-	// consumer needs the room in its prefetch.
+	// consumer is getting close to its prefetch limit.
 	gatherAcks = 20 * time.Millisecond
 	// sendAtOnce bounds the commands in one request.
 	sendAtOnce = 5_000
 )
 
-// session is this broker's session with the ledger of one partition, shared by all its consumers. It keeps each command
-// until it is committed, and resends it after a failure or a change of leader (rule Q4).
+// session is this broker's session with the ledger of one partition. All of this broker's consumers of the partition
+// share it. The session keeps each command until it is committed, and resends it after a failure or a change of leader
+// (rule Q4).
 type session struct {
 	s   *Consumers
 	key meta.PartitionKey
@@ -33,14 +34,14 @@ type session struct {
 	ready    int64                         // the number of ready messages at the last commit
 	commands []ledger.Command              // not committed yet
 	settling []*partitionConsumer          // consumers with outcomes that are not yet in a command
-	sending  bool                          // send is running
-	urgent   chan struct{}                 // ends the wait of gatherAcks early
+	sending  bool                          // the goroutine session.send is running
+	urgent   chan struct{}                 // tells session.send to stop waiting for more acknowledgements
 	parts    map[uint64]*partitionConsumer // by consumer ID
 	nextID   uint64
 	waiters  []waiter
 	deleted  bool
 
-	// The leader, according to the answers to polls.
+	// The following fields describe the partition's leader, as reported in the answers to polls.
 	leader int32 // -1 if unknown
 	epoch  int32
 	feed   uint64 // the feed in which the leader last reported on the session
@@ -213,14 +214,15 @@ func (x *session) refuseLocked(list []rpc.AttachRefusal) {
 			continue
 		}
 		p.refused = r.Reason.Err(p.consumer.o.Queue)
-		if p.base > 0 || p.received > 0 { // it was attached in an earlier session, so no caller awaits the error
+		// The consumer was attached in an earlier session, so no call of Consume is waiting for this error.
+		if p.base > 0 || p.received > 0 {
 			delete(x.parts, p.id)
 			x.s.Go(func() { p.consumer.cancelByServer(p.refused) })
 		}
 	}
 }
 
-// commitLocked drops the commands up to last.
+// commitLocked drops the committed commands, whose sequence numbers are at most `last`, and notifies their waiters.
 func (x *session) commitLocked(last uint64) {
 	n := 0
 	for n < len(x.commands) && x.commands[n].Seq <= last {
@@ -240,8 +242,8 @@ func (x *session) commitLocked(last uint64) {
 	x.waiters = kept
 }
 
-// restartLocked opens a new session after the ledger has ended this one and requeued its messages. seen is the latest
-// session number that the ledger knows, or 0.
+// restartLocked opens a new session after the ledger has ended the current session and requeued its messages. The
+// argument `seen` is the latest session number that the ledger knows, or 0.
 func (x *session) restartLocked(seen uint64) {
 	for _, w := range x.waiters {
 		w.done <- rpc.ErrSessionEnded

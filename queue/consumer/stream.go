@@ -25,8 +25,8 @@ type streamConsumer struct {
 	filter []byte // see options.Consumer
 	ctx    context.Context
 	cancel context.CancelFunc
-	// reading is the number of partitions being read, or MaxInt if the consumer chose one. Only the reader of partition
-	// 0 uses it.
+	// reading is the number of partitions being read, or MaxInt if the consumer reads only one chosen partition. Only
+	// the goroutine that reads partition 0 uses this field.
 	reading int
 
 	mu      sync.Mutex
@@ -54,7 +54,8 @@ func (s *Consumers) consumeStream(ctx context.Context, o Consume, t *meta.Topic)
 	begin := make([]int64, len(t.Partitions))
 	for i := range begin {
 		begin[i] = parsed.At
-		// Fix the offset now, so that no message that is published after the return is missed.
+		// Look up the end offset now, so that the consumer misses no message that is published after consumeStream
+		// returns.
 		if where == rpc.FromNext && (only < 0 || only == i) {
 			if begin[i], err = s.streamEnd(ctx, meta.PartitionKey{Topic: t.ID, Partition: int32(i)}); err != nil {
 				return nil, rpc.Explain(err, o.Queue)
@@ -146,7 +147,7 @@ func (f *streamConsumer) readNewPartitions(s *Consumers, topic meta.TopicID) {
 	}
 }
 
-// receive buffers the messages of an answer. They alias the answer.
+// receive buffers the messages of a response. The messages share memory with the response.
 func (f *streamConsumer) receive(r *fields.Reader, partition uint64) error {
 	list, err := rpc.ReadDeliveries(r)
 	if len(list) == 0 {

@@ -26,7 +26,7 @@ type Death struct {
 // Letter is a dead-lettered message, ready to be published.
 type Letter struct {
 	Message message.Message
-	deaths  []any // the header x-death: tables, the latest death first
+	deaths  []any // the entries of the header x-death, the most recent first
 }
 
 const (
@@ -45,8 +45,8 @@ var reasons = map[ledger.Reason]string{
 	ledger.ReasonUnanswered:    "unanswered",
 }
 
-// New builds the dead-lettered form of m. Its header x-death has one entry, with a count, for each queue and reason.
-// The expiration of m moves into that entry, so that the message does not expire again.
+// New builds the dead-lettered form of m. Its header x-death has one entry, with a count, for each combination of queue
+// and reason. The expiration of m moves into the entry, so that the message does not expire again.
 func New(m *message.Message, d Death) (*Letter, error) {
 	p, err := wire.ReadProperties(m.Properties)
 	if err != nil {
@@ -57,7 +57,7 @@ func New(m *message.Message, d Death) (*Letter, error) {
 	}
 	reason := reasons[d.Reason]
 	l := &Letter{}
-	if m.Letter { // otherwise a client wrote the header, and it is not trusted
+	if m.Letter { // otherwise any x-death header comes from a client and is not trusted
 		l.deaths, _ = p.Headers[deathHeader].([]any)
 	}
 	if len(l.deaths) == 0 {
@@ -70,7 +70,8 @@ func New(m *message.Message, d Death) (*Letter, error) {
 	delete(p.Headers, message.HeaderLetterAt)
 
 	key := m.RoutingKey
-	delete(p.Headers, bccHeader) // only a Kafka client that imitates the stored form can have set it
+	// A stored message has a BCC header only if a Kafka client wrote a record in the broker's format.
+	delete(p.Headers, bccHeader)
 	if d.Key != nil {
 		key = *d.Key
 		delete(p.Headers, ccHeader)
@@ -81,11 +82,11 @@ func New(m *message.Message, d Death) (*Letter, error) {
 	return l, nil
 }
 
-// Of returns a stored message as a Letter. A message that was never dead-lettered has no deaths.
+// Of returns a stored message as a Letter. If the message was never dead-lettered, the Letter has no x-death entries.
 func Of(m *message.Message) *Letter {
 	l := &Letter{Message: *m}
 	if m.Letter {
-		p, _ := wire.ReadProperties(m.Properties) // malformed properties yield no deaths
+		p, _ := wire.ReadProperties(m.Properties) // malformed properties yield no entries
 		l.deaths, _ = p.Headers[deathHeader].([]any)
 	}
 	return l
@@ -124,8 +125,8 @@ func (l *Letter) count(m *message.Message, p *wire.Properties, d Death, reason s
 	others[0], l.deaths = entry, others
 }
 
-// Cycles reports whether routing the message to a queue would form an endless cycle: that queue has dead-lettered it
-// before, and no client has rejected it since.
+// Cycles reports whether routing the message to a queue would form an endless cycle. That is the case if the queue has
+// dead-lettered the message before, and no client has rejected the message since.
 func (l *Letter) Cycles(queue string) bool {
 	for _, death := range l.deaths {
 		t, _ := death.(fieldtable.Table)
@@ -143,8 +144,8 @@ func (l *Letter) Cycles(queue string) bool {
 const RedrivenHeader = "balsa-redriven"
 
 // Revive undoes New. It returns the message with the exchange and routing key that it had before it was last
-// dead-lettered, and the queue that dead-lettered it. The headers about deaths and delivery counts are removed, and the
-// expiration is not restored. queue is empty if m was never dead-lettered.
+// dead-lettered, and the queue that dead-lettered it. The dead-letter headers and the delivery count are removed. The
+// expiration is not restored. The queue name is empty if m was never dead-lettered.
 func Revive(m *message.Message) (revived message.Message, queue string, err error) {
 	p, err := wire.ReadProperties(m.Properties)
 	if err != nil {

@@ -11,9 +11,9 @@ import (
 // exactly.
 const ClockJitter = 1000
 
-// Clock returns the earliest estimate of the cluster's time in Unix ms. Delays and TTLs end by this clock, but only
-// while it is trusted (rule Q16). Small backward steps are hidden, because a message would appear to be stored in the
-// future.
+// Clock returns the lower bound of the cluster's time in Unix ms. Delays and TTLs expire by this clock, but only while
+// it is trusted (rule Q16). Clock hides small backward steps, which would make a message appear to have been stored in
+// the future.
 func (h *Host) Clock() (ms int64, trusted bool) {
 	now := h.Node.MedianTime()
 	ms = now.Earliest.UnixMilli()
@@ -26,8 +26,8 @@ func (h *Host) Clock() (ms int64, trusted bool) {
 	return ms, now.Trusted
 }
 
-// StartTime returns the latest estimate of the cluster's time, at which delays and TTLs begin, so that none ends early.
-// On a broker that has just started, it waits until the clocks have been compared.
+// StartTime returns the upper bound of the cluster's time. Delays and TTLs begin at this time, so that they never
+// expire early. On a broker that has just started, StartTime waits until the brokers' clocks have been compared.
 func (h *Host) StartTime(ctx context.Context) (time.Time, error) {
 	for pause := Backoff(); ; {
 		if now := h.Node.MedianTime(); now.Known {

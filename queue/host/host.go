@@ -24,20 +24,21 @@ type Host struct {
 	Self int32           // this broker's ID, set by Attach
 	Ctx  context.Context // ends with Stop
 
-	// Incarnation identifies this process among the processes of this broker. It is the start time in Unix ms, and is
-	// raised if a leader knows a higher value, because the clock was set back before the start.
+	// Incarnation distinguishes this process from earlier runs of the same broker. It is the start time in Unix ms. If
+	// the clock was set back before the start, a leader may know a higher value, and Incarnation is then raised above
+	// it.
 	Incarnation atomic.Uint64
 
 	cancel   context.CancelFunc
 	serving  atomic.Bool
 	lastTime atomic.Int64 // the last result of Clock
 
-	mu      sync.Mutex // guards stopped, and orders Go before Wait
+	mu      sync.Mutex // guards h.stopped, so that no goroutine starts after Wait was called
 	stopped bool
 	wg      sync.WaitGroup
 }
 
-// ErrStopping is the result of a wait that Stop has ended.
+// ErrStopping is returned by a wait that Stop has interrupted.
 var ErrStopping = errors.New("queue: the broker stops")
 
 // New returns a Host without a node. The logger may be nil.
@@ -54,7 +55,7 @@ func (h *Host) Attach(n *cluster.Node) {
 	h.serving.Store(true)
 }
 
-// Serving reports whether Attach was called. Ledgers are opened before that, while the node starts.
+// Serving reports whether Attach was called. Ledgers are opened earlier, while the node starts.
 func (h *Host) Serving() bool { return h.serving.Load() }
 
 // Stop ends Ctx. It does not wait.
@@ -109,8 +110,9 @@ func (h *Host) Isolated() (changed <-chan struct{}, reason error) {
 	return changed, nil
 }
 
-// OwnerStopped reports whether a topic is a temporary queue of another broker whose process has ended. Such a queue counts as deleted, although it
-// stays in the metadata until the controller has fenced that broker.
+// OwnerStopped reports whether a topic is a temporary queue that belongs to another broker whose process has ended.
+// Such a queue counts as deleted, although it stays in the metadata until the controller has marked that broker as down
+// (fenced).
 func (h *Host) OwnerStopped(t *meta.Topic) bool {
 	return t.Temporary() && t.Queue.Broker != h.Self && h.Node.EndedAfter(t.Queue.Broker, t.ID)
 }

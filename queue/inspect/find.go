@@ -143,8 +143,8 @@ func setStates(l *leader.Leadership, found []Found) {
 	}
 }
 
-// cursor holds the offsets that remain to be searched in each partition. Their ends are fixed when the search begins,
-// so it finishes however fast new messages arrive.
+// cursor holds the range of offsets that remains to be searched in each partition. The end of each range is fixed when
+// the search begins, so the search finishes even while new messages arrive.
 type cursor []span
 
 // span is a half-open range of offsets.
@@ -165,7 +165,8 @@ func (c cursor) text(t *meta.Topic) string {
 	return base64.RawURLEncoding.EncodeToString(b)
 }
 
-// cursorOf decodes a cursor. For an empty text it returns a cursor up to the current end of each partition.
+// cursorOf decodes a cursor. If text is empty, it returns a new cursor that covers each partition up to its current
+// end.
 func (s *Inspector) cursorOf(ctx context.Context, t *meta.Topic, text string) (c cursor, err error) {
 	if text != "" {
 		return readCursor(t, text)

@@ -1,7 +1,7 @@
 // Package inspect lets operators find messages, trace what happened to them, and redrive dead-lettered messages.
 //
 // Any broker accepts such a request and runs it as a series of short steps, each on the leader of a partition. The
-// methods of localPartition are those steps. They are rare, so they are encoded as JSON:
+// methods of localPartition implement the steps. Such requests are rare, so steps are simply encoded as JSON:
 //
 //	request:  topic (16), partition (4), stepRequest
 //	response: stepResponse
@@ -38,11 +38,11 @@ type Inspector struct {
 	producers *producer.Producers
 	consumers *consumer.Consumers
 	leaders   *leader.Leaders
-	time      time.Duration // see lookupTime
-	slots     chan struct{} // one for each step that is reading a log
+	time      time.Duration // how long a request runs before it returns a cursor
+	slots     chan struct{} // a semaphore for the steps that read logs
 
 	mu     sync.Mutex                  // guards claims
-	claims map[meta.PartitionKey]claim // on the partitions that this broker leads
+	claims map[meta.PartitionKey]claim // the redrives in progress on partitions that this broker leads
 }
 
 // Totals are the metrics of an Inspector.
@@ -71,7 +71,7 @@ type stepRequest struct {
 	Scan  *scanRequest        `json:"scan,omitempty"`
 	Drop  *dropRequest        `json:"drop,omitempty"`
 	Trace *int64              `json:"trace,omitempty"` // return the history of this offset
-	Names []api.TraceConsumer `json:"names,omitempty"` // sent to these consumers' gateway, not to the leader
+	Names []api.TraceConsumer `json:"names,omitempty"` // return these consumers' client details; sent to their gateway
 }
 
 // stepResponse holds either Refused or the field that answers the request.
@@ -87,7 +87,7 @@ type stepResponse struct {
 const (
 	// maxLookups bounds the steps that read logs on one broker at the same time. Other steps wait.
 	maxLookups = 2
-	// lookupTime is how long a request keeps taking steps. It then returns a cursor, from which the next request
+	// lookupTime is how long a request runs by default. It then returns a cursor, from which the next request
 	// continues.
 	lookupTime = 10 * time.Second
 	// lookupTimeout bounds a whole request, including the wait for leaders.
@@ -106,8 +106,8 @@ func (s *Inspector) acquireSlot(ctx context.Context) error {
 
 func (s *Inspector) releaseSlot() { <-s.slots }
 
-// searchable returns the topic of a queue or stream if the cluster's feature level allows the request. what names the
-// feature in the error, in the plural.
+// searchable returns the topic of a queue or stream if the cluster's feature level allows the request. The argument
+// `what` is a plural noun that names the feature in the error message.
 func (s *Inspector) searchable(vhost, name, what string) (*meta.Topic, error) {
 	t, err := topology.Lookup(s.Node.Image(), vhost, name, "")
 	if err != nil {
@@ -135,8 +135,8 @@ func (s *Inspector) runStep(ctx context.Context, key meta.PartitionKey, q stepRe
 	return a, nil
 }
 
-// serveLookup runs one step for any broker. The caller retries after an error, so final errors are returned in
-// stepResponse.Refused instead.
+// serveLookup runs one step for any broker. The calling broker retries if the call fails, so errors that must not be
+// retried are returned in stepResponse.Refused.
 func (s *Inspector) serveLookup(ctx context.Context, _ int32, payload []byte) ([]byte, error) {
 	key, rest, err := rpc.ReadKey(payload)
 	if err != nil {

@@ -86,7 +86,7 @@ func (s *Inspector) checkRedrive(o *Redrive) (*meta.Topic, error) {
 	return t, err
 }
 
-// mover runs one Redrive on one goroutine. Other goroutines may read only moved.
+// mover runs one Redrive on one goroutine. Other goroutines may read only the field `moved`.
 type mover struct {
 	s     *Inspector
 	o     Redrive
@@ -94,7 +94,8 @@ type mover struct {
 	id    uint64
 	began time.Time
 
-	refusing map[string]bool // targets that have refused a message; they get no later ones, to keep the order
+	// refusing holds the targets that have refused a message. They get no further messages, so that the order is kept.
+	refusing map[string]bool
 	done     api.RedriveResult
 	moved    atomic.Int64
 }
@@ -130,8 +131,8 @@ func (m *mover) run(ctx context.Context) error {
 
 func (m *mover) timeIsUp() bool { return time.Since(m.began) >= m.s.time }
 
-// partition moves the messages of one partition. It takes at least one step, and continues until none is left or the
-// time is up.
+// partition moves the messages of one partition. It runs at least one step, and continues until no message is left or
+// the time is up.
 func (m *mover) partition(ctx context.Context, key meta.PartitionKey, todo *span) error {
 	q := scanRequest{Selection: m.o.Selection, Below: todo.below, Waiting: true}
 	if !m.o.DryRun {
@@ -153,8 +154,8 @@ func (m *mover) partition(ctx context.Context, key meta.PartitionKey, todo *span
 	}
 }
 
-// renewClaim renews the claim on a partition or, if last is set, releases it. If the request is lost, the claim
-// expires.
+// renewClaim renews this mover's reservation of a partition, or releases it if `last` is set. If the request is lost,
+// the reservation expires.
 func (m *mover) renewClaim(key meta.PartitionKey, last bool) {
 	ctx, cancel := context.WithTimeout(m.s.Ctx, time.Second)
 	defer cancel()
@@ -170,7 +171,7 @@ type moving struct {
 	message message.Message
 }
 
-// step moves the messages of one scan, and counts those that must stay.
+// step moves the messages that one scan has found, and counts the messages that cannot be moved.
 func (m *mover) step(key meta.PartitionKey, found []Found) error {
 	allowed := map[string]bool{} // cached only for one step, because permissions can be revoked
 	for len(found) > 0 && m.remaining() > 0 {
@@ -199,7 +200,7 @@ func (m *mover) count(list []moving) {
 	}
 }
 
-// resolveTarget returns the target of a message, or the reason why it must stay.
+// resolveTarget returns the target of a message, or the reason why the message cannot be moved.
 func (m *mover) resolveTarget(f *Found, allowed map[string]bool) (letter moving, reason string) {
 	revived, origin, err := deadletter.Revive(&message.Message{
 		Exchange: string(f.Exchange), RoutingKey: string(f.RoutingKey), Properties: f.Properties, Body: f.Body, Letter: f.Letter,
@@ -271,8 +272,9 @@ func (o *moveConfirmer) Confirmed(tags []uint64, err error) {
 	}
 }
 
-// move publishes messages and removes those that are confirmed. It waits without a timeout, because a producer stores
-// the message whenever its target has a leader again, and the message must then leave the dead-letter queue.
+// move publishes messages to their targets, and removes the confirmed messages from the dead-letter queue. It waits
+// without a timeout: the producer keeps retrying until a target has a leader again, and a message that is stored late
+// must still be removed.
 func (m *mover) move(key meta.PartitionKey, list []moving) error {
 	if len(list) == 0 {
 		return nil
@@ -299,7 +301,7 @@ func (m *mover) move(key meta.PartitionKey, list []moving) error {
 	drop := dropRequest{Mover: m.id}
 	for i, l := range list {
 		switch {
-		// A producer also confirms the messages for a queue that was deleted.
+		// The producer also confirms messages whose target queue was deleted, so check for that first.
 		case m.s.Node.Image().TopicsByID[l.topic.ID] == nil:
 			m.done.Leave(api.Left{Target: l.target, Reason: api.LeftNoQueue, Count: 1})
 		case heard.errs[i] != nil:

@@ -12,11 +12,12 @@ import (
 	"github.com/balsa-broker/balsa/queue/topology"
 )
 
-// This file has the steps of a redrive that run on the leader of the dead-letter queue. The messages are not assigned
-// to a consumer: the leader reads them, and removes those that their targets have confirmed. All others keep their
-// position, their delivery count and their redelivered flag.
+// This file has the steps of a redrive that run on the leader of the dead-letter queue. A redrive does not act as a
+// consumer: the leader reads the messages, and removes a message once its target has confirmed it. All other messages
+// keep their position, their delivery count and their redelivered flag.
 
-// claim reserves a partition for one mover. Two concurrent movers would publish the same messages twice.
+// claim reserves a partition for one mover (a running redrive). Two concurrent movers would publish the same messages
+// twice.
 type claim struct {
 	mover uint64
 	until time.Time
@@ -42,8 +43,8 @@ func (s *Inspector) claim(key meta.PartitionKey, mover uint64, d time.Duration) 
 // waitingAtOnce bounds the messages that one step chooses from.
 const waitingAtOnce = 20_000
 
-// waiting returns the next offsets of messages that wait for a consumer and can be removed. rest is the offset at which
-// the next step begins.
+// waiting returns the next offsets of messages that wait for a consumer and can be removed. The result `rest` is the
+// offset at which the next step begins.
 func (at *localPartition) waiting(ctx context.Context, q *scanRequest) (offsets []int64, rest int64, err error) {
 	l := at.leadership
 	if l == nil {
@@ -58,7 +59,7 @@ func (at *localPartition) waiting(ctx context.Context, q *scanRequest) (offsets 
 	l.View(func(state *ledger.Ledger) {
 		rest, limit = state.AdmissionEnd(), state.Setting(ledger.PendingLimit)
 		if state.Setting(ledger.NeedsAdmission) != 0 {
-			rest = state.Next() // later messages are not admitted yet, and may be delayed
+			rest = state.Next() // the leader has not examined later messages yet, and they may be delayed
 		}
 		if rest >= state.End() || rest > q.Below {
 			rest = q.Below
@@ -94,7 +95,7 @@ func (at *localPartition) drop(ctx context.Context, q *dropRequest) (dropped int
 	if q.Last {
 		keep = 0
 	}
-	at.s.claim(at.key, q.Mover, keep) // even without the claim, the moved messages must be removed
+	at.s.claim(at.key, q.Mover, keep) // remove the moved messages even if another mover now has the claim
 	if len(q.Offsets) == 0 {
 		return 0, nil
 	}
@@ -109,8 +110,8 @@ func (at *localPartition) drop(ctx context.Context, q *dropRequest) (dropped int
 			ranges = append(ranges, ledger.Range{First: uint64(offset), Last: uint64(offset)})
 		}
 	}
-	// A ledger stores its backlog as a range, so it can remove only the head of the backlog. With admission it tracks
-	// each message separately.
+	// A ledger stores its backlog as one range of offsets, so it can remove only the first messages of the backlog. To
+	// remove others, turn on admission, with which the ledger tracks each message separately.
 	l, last := at.leadership, ranges[len(ranges)-1]
 	var next int64
 	l.View(func(state *ledger.Ledger) { next = state.Next() })

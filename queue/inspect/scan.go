@@ -83,10 +83,10 @@ type Found struct {
 	RoutingKey []byte `json:"routing_key"`
 	Properties []byte `json:"properties"`
 	Body       []byte `json:"body"`
-	Size       int    `json:"size"`             // of the whole body
+	Size       int    `json:"size"`             // the size of the whole body, even if Body is truncated
 	Letter     bool   `json:"letter,omitempty"` // the message was dead-lettered
 
-	State   string   `json:"state,omitempty"`   // only in a queue; see stateNames
+	State   string   `json:"state,omitempty"`   // empty for a stream; see stateNames for the values
 	History *History `json:"history,omitempty"` // only with Search.Trace
 }
 
@@ -126,8 +126,8 @@ type scanner struct {
 	selector *selector
 	parser   message.Parser
 	below    int64
-	only     []int64 // with q.Waiting, the wanted offsets from Next on
-	bytes    int     // the size of Found
+	only     []int64 // if q.Waiting is set, the remaining offsets to examine
+	bytes    int     // the total size of the messages found
 }
 
 func (at *localPartition) scan(ctx context.Context, q *scanRequest) (scanResponse, error) {
@@ -198,7 +198,7 @@ func (r *scanner) read(ctx context.Context) error {
 		whole := true
 		if !b.Control && !b.Aborted && (since == 0 || b.Data.MaxTimestamp() >= since) {
 			err = record.ForEach(b.Data, record.Limits{}, func(rec *record.Record) bool {
-				// Evaluating a condition on one large batch can take longer than a step may.
+				// Evaluating the filter on one large batch can exceed scanTime, so check the time for each record.
 				late := r.selector.filter != nil && r.Read > 0 && (ctx.Err() != nil || time.Since(began) >= scanTime)
 				whole = !late && r.visit(rec)
 				return whole

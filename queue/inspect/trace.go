@@ -23,9 +23,9 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// Tracing stores nothing. A ledger is a function of the log, so the leader restores a second ledger from a checkpoint,
-// replays the log, and checks the message's state after each entry. If two checkpoints show the same state, nothing
-// happened to the message between them, and that part of the log is skipped.
+// Tracing needs no extra stored data, because the log determines the state of a ledger. The leader restores a second
+// ledger from a checkpoint, replays the log, and checks the message's state after each entry. If two checkpoints show
+// the same state, nothing happened to the message between them, and that part of the log is skipped.
 
 // History is what happened to a message, the oldest event first.
 type History struct {

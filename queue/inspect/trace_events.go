@@ -127,7 +127,7 @@ func (m *transition) removal() api.TraceEvent {
 		return api.TraceEvent{What: "removed", Reason: "filtered"}
 	case c.Kind == ledger.EndDelay && c.Discard:
 		if m.from.Due >= leader.Undecided {
-			// A half message that was rolled back, or a decision.
+			// This is a half message that was rolled back, or the message that carried a commit or rollback decision.
 			return api.TraceEvent{What: "removed", Reason: "decided"}
 		}
 		return api.TraceEvent{What: "removed", Reason: "cancelled"}

@@ -16,22 +16,23 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// admitter reads the new messages of a queue and logs their priorities, delays and keys (ledger.Admit). The ledger
-// assigns no message before that. Only queues with priorities, delayed messages, order by key, a filter or Kafka
-// transactions need admission. mu guards running, step and needs.
+// admitter performs admission: it reads the new messages of a queue, and logs their priorities, delays and keys in
+// ledger.Admit commands. The ledger delivers a message only after it is admitted. Only queues with priorities, delayed
+// messages, ordering by key, a filter or Kafka transactions need admission. The mutex guards x.running, x.step and
+// x.needs.
 type admitter struct {
 	mu      sync.Mutex
 	running bool
 	step    chan struct{} // closed when the current step ends; nil if there is no waiter
 	needs   int64         // the last stable offset that the next step waits for, or 0
 
-	heldBack atomic.Int64 // the messages below this offset may have waited for a transaction
+	heldBack atomic.Int64 // messages below this offset may have been held back by an open transaction
 }
 
 const (
 	// admitBytes bounds the bytes read in one step, so that the first messages of a long backlog are delivered soon.
 	admitBytes = 4 << 20
-	// admitSize bounds the admissions of one step.
+	// admitSize bounds the admissions (ledger.Admission values) that one step logs.
 	admitSize = ledger.MaxRanges / 2
 	// readRetry is the pause after messages could not be read.
 	readRetry = time.Second
@@ -48,7 +49,7 @@ func (l *Leadership) startAdmitting() {
 	}
 }
 
-// admitAll admits messages until the ledger accepts no more.
+// admitAll admits messages until none is left or the ledger has reached its pending limit.
 func (l *Leadership) admitAll() {
 	x := &l.admitter
 	for {
@@ -98,10 +99,11 @@ func (l *Leadership) admitStep() (next int64, err error) {
 // admitCommands collects the commands of one step.
 type admitCommands struct {
 	commands []ledger.Command
-	size     int // admissions and other commands
+	size     int // the number of admissions and Relocate commands
 }
 
-// add admits n records in the same way. offset must directly follow the records that were added before.
+// add applies the admission a to n records, starting at the given offset. That offset must directly follow the records
+// that were added before.
 func (x *admitCommands) add(offset, n int64, a ledger.Admission) {
 	if len(x.commands) == 0 || x.commands[len(x.commands)-1].Kind != ledger.Admit {
 		x.commands = append(x.commands, ledger.Command{Kind: ledger.Admit, First: offset})
@@ -119,7 +121,7 @@ func (x *admitCommands) add(offset, n int64, a ledger.Admission) {
 	x.size++
 }
 
-// admit adds the commands that admit the messages from offset next on to x.
+// admit reads the messages from the offset `next` on, and adds the commands that admit them to x.
 func (l *Leadership) admit(x *admitCommands, limits *options.Queue, next, end int64) error {
 	absent := ledger.Admission{Discard: true}
 	match := router.Matcher(limits.Filter)
@@ -227,15 +229,15 @@ func (l *Leadership) RequireAdmission() bool {
 	defer l.maintenance.settingsMu.Unlock()
 	return l.propose(&proposal{commands: []ledger.Command{
 		{Kind: ledger.Set, Setting: ledger.NeedsAdmission, Value: 1},
-		{Kind: ledger.Set, Setting: ledger.MaxLength, Value: -1}, // see enforceMaxLength
+		{Kind: ledger.Set, Setting: ledger.MaxLength, Value: -1}, // the leader enforces the limit instead; see enforceMaxLength
 		{Kind: ledger.Set, Setting: ledger.PendingLimit, Value: limits.PendingLimit()},
 		// A new queue may not have its settings yet.
 		{Kind: ledger.Set, Setting: ledger.Forward, Value: limits.Ledger[ledger.Forward]},
 	}}) == nil
 }
 
-// AwaitAdmitted waits until the messages stored so far are admitted or the ledger accepts no more, so that a client can
-// read what it has just published. It does not wait for an open transaction.
+// AwaitAdmitted waits until the messages stored so far are admitted, so that a client can read what it has just
+// published. It returns early if the ledger has reached its pending limit or a transaction is open.
 func (l *Leadership) AwaitAdmitted(ctx context.Context) {
 	x := &l.admitter
 	l.startAdmitting()
@@ -271,22 +273,24 @@ func (l *Leadership) AwaitAdmitted(ctx context.Context) {
 // record. The leader admits such a record when its transaction commits, and discards it when the transaction aborts
 // (rule Q21). Later messages wait, as they do for a read_committed Kafka consumer.
 
-// errOpenTransaction means that the next message is at or beyond the last stable offset.
+// errOpenTransaction means that the next message is at or beyond the last stable offset, so its transaction may not be
+// decided yet.
 var errOpenTransaction = errors.New("queue: a transaction is open")
 
 // ExpectTransaction prepares a partition of a queue for transactional records. It returns false if this broker does not
-// lead it.
+// lead the partition.
 func (s *Leaders) ExpectTransaction(key meta.PartitionKey) bool {
 	l := s.LeadershipOf(key)
 	if l == nil {
 		return false
 	}
-	// Older brokers have no admission. Until the feature level is raised, the queue delivers every record, as they do.
+	// Older brokers do not support admission. Until the feature level is raised, the queue behaves as it does on those
+	// brokers and delivers every record.
 	return s.Node.Image().Feature(meta.FeatureBalsa) < meta.PrioritiesLevel || l.RequireAdmission()
 }
 
-// aborted reports whether a batch belongs to an aborted transaction. It returns errOpenTransaction while that is not
-// known.
+// aborted reports whether a batch belongs to an aborted transaction. It returns errOpenTransaction while the outcome is
+// not known.
 func (l *Leadership) aborted(b record.Batch) (bool, error) {
 	if b.Transactional() && !b.Control() && b.NextOffset() > l.log.LastStableOffset() {
 		return false, errOpenTransaction
@@ -294,7 +298,7 @@ func (l *Leadership) aborted(b record.Batch) (bool, error) {
 	return l.log.Aborted(b)
 }
 
-// awaitStable returns when the last stable offset has reached a value, or the leadership has ended.
+// awaitStable waits until the last stable offset has reached the given offset, or this broker is no longer the leader.
 func (l *Leadership) awaitStable(offset int64) {
 	for {
 		changed := l.log.Changed()

@@ -58,7 +58,8 @@ func (s *Leaders) serveAppend(ctx context.Context, _ int32, payload []byte) ([]b
 			return rpc.AppendNotStored.Answer(data[0]), nil
 		}
 		if data[0]&rpc.FlagResent == 0 && l.fullOfDelayed(limits) {
-			// Dead-lettered messages are exempt from x-max-delayed, because no publisher could send them again.
+			// Dead-lettered messages are exempt from x-max-delayed, because they have no publisher that could retry
+			// after a refusal.
 			letters, count := l.deadLetterPrefix(batch)
 			if count < batch.Count() && data[0]&rpc.FlagSplittable != 0 {
 				return rpc.SplitAnswer(count), nil
@@ -118,8 +119,9 @@ func (s *Leaders) appendBatch(
 	}
 }
 
-// fittingPrefix reports whether the first message of a batch fits into the queue, and how many leading messages have
-// the same result. The caller holds l.appendMu until the batch is stored, so that no other gateway uses the same room.
+// fittingPrefix reports whether the first message of a batch fits into the queue's limits. It also counts the leading
+// messages that all fit, or that all do not fit. The caller holds l.appendMu until the batch is stored, so that another
+// gateway's batch cannot take the same free space.
 func (l *Leadership) fittingPrefix(limits *options.Queue, b record.Batch) (fits bool, count int32) {
 	messages := int64(b.Count())
 	if limits.MaxLength >= 0 {
@@ -150,8 +152,8 @@ func (l *Leadership) fittingPrefix(limits *options.Queue, b record.Batch) (fits 
 	return fits, count
 }
 
-// deadLetterPrefix reports whether the first message of a batch is dead-lettered, and how many leading messages have
-// the same result.
+// deadLetterPrefix reports whether the first message of a batch is a dead-lettered message. It also counts the leading
+// messages that are all dead-lettered, or all not dead-lettered.
 func (l *Leadership) deadLetterPrefix(b record.Batch) (letters bool, count int32) {
 	parser := l.parser()
 	_ = record.ForEach(b, record.Limits{}, func(r *record.Record) bool { // already validated
@@ -166,17 +168,19 @@ func (l *Leadership) deadLetterPrefix(b record.Batch) (letters bool, count int32
 	return letters, count
 }
 
-// headerRoom is what a queue accepts beyond the largest message. A record repeats the headers as text, and
-// dead-lettering repeats the routing keys of CC in x-death.
+// headerRoom is how many bytes a stored batch may exceed the maximum message size by. A record repeats the message's
+// headers as text, and dead-lettering copies the routing keys from the header CC to the header x-death.
 const headerRoom = 1 << 20
 
 // maxMessageSetting is the highest value of balsa.amqp.message.max.bytes.
 const maxMessageSetting = 96 << 20
 
-// acceptsSize reports whether a topic accepts a gateway's batch of this size. limit is the topic's max.message.bytes. A
-// queue or stream that still has its default limit accepts anything up to the maximum of balsa.amqp.message.max.bytes.
-// The current value of that setting applies only to publishers, because a message that was stored under a higher value
-// must still be dead-lettered or forwarded.
+// acceptsSize reports whether a topic accepts a gateway's batch of the given size. The argument `limit` is the topic's
+// max.message.bytes.
+//
+// If a queue or stream still has the default limit, it accepts batches up to the highest allowed value of
+// balsa.amqp.message.max.bytes. The current value of that setting applies only to publishers: a message that was stored
+// while the value was higher must still be dead-lettered or forwarded.
 func (s *Leaders) acceptsSize(id meta.TopicID, size, limit int) bool {
 	if size <= limit {
 		return true

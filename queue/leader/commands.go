@@ -108,8 +108,8 @@ func refusals(state *ledger.Ledger, commands []ledger.Command) (list []rpc.Attac
 	return list
 }
 
-// cancelDelayed removes the delayed message that was published at an offset or, if offset is negative, all with the
-// given message ID.
+// cancelDelayed removes the delayed message that was published at the given offset. If the offset is negative, it
+// removes all delayed messages with the given message ID.
 func (l *Leadership) cancelDelayed(offset int64, id string) (removed int64, err error) {
 	l.AwaitAdmitted(l.ctx)
 	for {
@@ -120,7 +120,8 @@ func (l *Leadership) cancelDelayed(offset int64, id string) (removed int64, err 
 		p := &proposal{commands: commands, alone: true}
 		err = l.propose(p)
 		removed += p.removed
-		if err != nil || p.removed == int64(len(commands)) { // otherwise one may have been relocated meanwhile
+		// If fewer messages were removed, one may have been relocated to a new offset in the meantime, so search again.
+		if err != nil || p.removed == int64(len(commands)) {
 			return removed, err
 		}
 	}
@@ -142,7 +143,7 @@ func (l *Leadership) cancellations(offset int64, id string) (commands []ledger.C
 			return o != offset
 		})
 	})
-	// In offset order, each batch is read only once.
+	// Sort by offset, so that each batch is read only once.
 	slices.SortFunc(list, func(a, b delayed) int { return cmp.Compare(a.offset, b.offset) })
 	for _, d := range list {
 		m, err := l.messages.read(l, d.offset, end)

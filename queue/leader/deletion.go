@@ -11,16 +11,19 @@ import (
 )
 
 const (
-	// closedTimeout is the time after which a leader reopens a closed queue, because its deletion must have failed.
+	// A queue is closed to new consumers while it is being deleted. If it is still closed after closedTimeout, the
+	// deletion must have failed, and the leader reopens the queue.
 	closedTimeout = 3 * topology.DeletionTimeout
-	// endedTimeout replaces it if the deleting process has ended. Its last request may still be in flight.
+	// endedTimeout applies instead of closedTimeout if the process that was deleting the queue has ended. The leader
+	// still waits briefly, because the last request of that process may be in flight.
 	endedTimeout = 2 * time.Second
 )
 
 // deleteRetry is the pause after a failed attempt to delete an unused queue.
 const deleteRetry = time.Second
 
-// reattachTime is how long a queue waits for its consumers after its log was recovered.
+// reattachTime is how long a queue waits for its consumers to attach again after its log was recovered. Until then, the
+// queue is not deleted for being unused.
 const reattachTime = 10 * time.Second
 
 // markUsed restarts the timer of x-expires.

@@ -32,8 +32,8 @@ func (m *stored) deadline(l *options.Queue) int64 {
 	return from + ttl
 }
 
-// expired reports whether an assigned message has expired and must not be delivered. A message that was assigned as
-// soon as it was stored does not expire, unless a transaction held it back.
+// expired reports whether an assigned message has expired and must not be delivered. A message that was assigned to a
+// consumer as soon as it was stored does not expire, unless it had to wait for an open transaction.
 func (l *Leadership) expired(d *ledger.Delivery, m *stored) bool {
 	limits := l.maintenance.limits.Load()
 	if (d.Immediate && d.Offset >= l.admitter.heldBack.Load()) || limits == nil {
@@ -47,7 +47,7 @@ func (l *Leadership) expired(d *ledger.Delivery, m *stored) bool {
 	return trusted && deadline <= now
 }
 
-// expireNow removes expired and excess messages, so that the status that follows does not count them.
+// expireNow removes expired messages and messages over the length limit, so that a status request does not count them.
 func (l *Leadership) expireNow(ctx context.Context) {
 	limits, ready := l.syncSettings(), int64(0)
 	l.View(func(state *ledger.Ledger) { ready = state.Ready() })
@@ -97,8 +97,8 @@ func (t *maintenance) setHead(h head) {
 	t.head = h
 }
 
-// findExpired returns the expired messages at the head of the queue, and the offsets there that have no message. next
-// is the deadline of the first remaining message.
+// findExpired examines the head of the queue. It returns the offsets of expired messages in `gone`, the offsets without
+// a message in `absent`, and the deadline of the first remaining message in `next`.
 func (l *Leadership) findExpired(
 	ctx context.Context, limits *options.Queue, now int64,
 ) (gone, absent []ledger.Range, next int64) {
@@ -128,7 +128,7 @@ func (l *Leadership) findExpired(
 				l.maintenance.setHead(head{int64(offset), next, limits})
 				return gone, absent, next
 			}
-			// The queue's TTL has also expired all older messages.
+			// This message has exceeded the queue's TTL, so remove all messages of that age without reading each one.
 			if !needsAdmission && limits.TTL >= 0 && m.time+limits.TTL <= now {
 				return l.storedUntil(ctx, now-limits.TTL, end), absent, 0
 			}
@@ -138,7 +138,8 @@ func (l *Leadership) findExpired(
 	return gone, absent, 0
 }
 
-// storedUntil returns the oldest ready messages below end that were stored at or before the given time.
+// storedUntil returns the oldest ready messages that were stored at or before the given time and have offsets below
+// `end`.
 func (l *Leadership) storedUntil(ctx context.Context, time, end int64) (ranges []ledger.Range) {
 	newer, _, _, err := l.log.OffsetForTime(ctx, time+1)
 	if err != nil {

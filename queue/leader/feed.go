@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// answerBytes is the size at which an answer to a poll is closed.
+	// answerBytes is the size at which no more deliveries are added to the answer to a poll.
 	answerBytes = 64 << 10
 	// deliverAtOnce bounds the deliveries that an answer takes from one queue before it turns to the next.
 	deliverAtOnce = 1000
@@ -34,12 +34,12 @@ type deliveryFeed struct {
 
 	poll uint64 // the number of the last poll; guarded by Leaders.mu
 
-	// replaced is set when the gateway has opened a newer feed. This one must then stop draining new assignments from
-	// the ledgers, because each is reported only once.
+	// replaced is set when the gateway has opened a newer feed. This feed must then stop calling Ledger.DrainAssigned,
+	// which reports each new assignment only once.
 	replaced atomic.Bool
 
 	mu      sync.Mutex    // guards dirty, queued and credits
-	dirty   []*Leadership // leaderships that may have something to send
+	dirty   []*Leadership // partitions that may have something to send
 	queued  map[*Leadership]bool
 	wake    chan struct{}
 	credits []credit // granted by the gateway and not yet applied
@@ -47,7 +47,8 @@ type deliveryFeed struct {
 	queues map[*Leadership]*feedState // used only by the goroutine that answers a poll
 }
 
-// credit lets the leader resume a consumer's deliveries after the last one that its gateway has received.
+// credit is a gateway's permission to send more deliveries to a consumer, starting after the last delivery that the
+// gateway has received.
 type credit struct {
 	l                           *Leadership
 	session, consumer, received uint64
@@ -60,7 +61,7 @@ type feedState struct {
 	sent      map[uint64]sentState // by consumer
 	pending   []uint64             // consumers with unsent deliveries, without duplicates
 	isPending map[uint64]bool
-	pruneAt   int // the size of sent at which prune next runs
+	pruneAt   int // prune runs when t.sent has this many entries
 }
 
 // sentState is the number of the last delivery sent to a consumer, and the bytes sent since its last credit.
@@ -70,7 +71,8 @@ type sentState struct {
 	full   bool // ItemWindowFull was sent
 }
 
-// appendFull tells the gateway, once, that a consumer's window is full.
+// appendFull tells the gateway that a consumer has used up its byte limit (window), unless the gateway was already
+// told.
 func (t *feedState) appendFull(b []byte, consumer uint64, window int) []byte {
 	was := t.sent[consumer]
 	if was.full || window >= rpc.WindowBytes {
@@ -85,7 +87,8 @@ func newFeedState(session uint64) *feedState {
 	return &feedState{session: session, sent: map[uint64]sentState{}, isPending: map[uint64]bool{}, pruneAt: pruneSent}
 }
 
-// pruneSent is how much feedState.sent may grow between two prunes. It grows because every get is a new consumer.
+// pruneSent is how many entries feedState.sent may gain between two calls of prune. The map keeps growing because every
+// basic.get is a new consumer.
 const pruneSent = 1000
 
 // prune forgets the consumers that the ledger no longer has.
@@ -213,7 +216,8 @@ func (w *deliveryFeed) applyCredits() {
 	}
 }
 
-// collect appends the unsent deliveries of all dirty leaderships to an answer, up to window bytes for each consumer.
+// collect appends the unsent deliveries of all partitions in w.dirty to an answer. The argument `window` limits the
+// bytes for each consumer.
 func (w *deliveryFeed) collect(b []byte, window int) []byte {
 	w.applyCredits()
 	var again []*Leadership
@@ -259,7 +263,8 @@ type assigned struct {
 	ledger.Delivery
 }
 
-// deliver appends the unsent deliveries of one partition. more reports whether some did not fit.
+// deliver appends the unsent deliveries of one partition. The result `more` reports whether some deliveries did not
+// fit.
 func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, more bool) {
 	t := w.queues[l]
 	var full []uint64
@@ -286,7 +291,7 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 			delete(t.isPending, id)
 			if t.sent[id].bytes >= window {
 				full = append(full, id)
-				continue // applyCredits adds it again
+				continue // the window is full; applyCredits puts the consumer back in t.pending
 			}
 			consumer := ledger.Consumer{Session: ledger.Session{Broker: w.broker, Number: session}, ID: id}
 			state.EachUnacked(consumer, t.sent[id].number, func(d ledger.Delivery) bool {
@@ -356,7 +361,7 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 	}
 	l.s.volumes.delivered(l.key.Topic, delivered)
 	if len(skipped) > 0 {
-		// If this fails, the next leader skips them again.
+		// If the proposal fails, the next leader skips these messages again.
 		l.s.Go(func() { _ = l.propose(&proposal{commands: skipped}) })
 	}
 	known := w.queues[l]
@@ -369,14 +374,14 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 	return b, more
 }
 
-// resume leaves unsent deliveries for the next answer.
+// resume marks the consumers of unsent deliveries as pending, so that the next answer includes those deliveries.
 func (t *feedState) resume(rest []assigned) {
 	for _, a := range rest {
 		t.add(a.consumer)
 	}
 }
 
-// notifyFeeds tells the feeds of all gateways that the ledger has changed or the leadership has ended.
+// notifyFeeds tells the feeds of all gateways that the ledger has changed or that this broker is no longer the leader.
 func (l *Leadership) notifyFeeds() {
 	for _, w := range l.s.allFeeds() {
 		w.markDirty(l)

@@ -11,19 +11,19 @@ import (
 const (
 	// tickEvery is how often the pause detector ticks.
 	tickEvery = 250 * time.Millisecond
-	// pauseGap is the gap between two ticks that shows that the process was paused.
+	// If two ticks are more than pauseGap apart, the process is assumed to have been paused.
 	pauseGap = 2 * time.Second
 )
 
-// pauseDetector notices when the process was paused, for example by SIGSTOP or a suspended machine. Other brokers may
-// have taken over its queues meanwhile without its knowledge.
+// pauseDetector notices when the process was paused, for example by SIGSTOP or a suspended machine. During the pause,
+// other brokers may have become the leaders of this broker's queues.
 type pauseDetector struct {
 	mu            sync.Mutex
 	last, resumed time.Time
 }
 
-// tick returns the time at which the process last resumed from a pause. A leadership that was last confirmed before
-// then must be confirmed again (rule Q3).
+// tick returns the time at which the process last resumed from a pause. After that time, a majority must confirm again
+// that this broker is a partition's leader (rule Q3).
 func (p *pauseDetector) tick() time.Time {
 	now := time.Now()
 	p.mu.Lock()
@@ -41,7 +41,8 @@ func (s *Leaders) detectPauses() {
 	}
 }
 
-// predatesPause reports whether a feed was opened before the last pause. The gateway must then open a new one.
+// predatesPause reports whether a feed was opened before the process was last paused. The gateway must then open a new
+// feed.
 func (s *Leaders) predatesPause(w *deliveryFeed) bool { return w.began.Before(s.pauses.tick()) }
 
 // contact is the last request from a broker's gateway.
@@ -78,7 +79,7 @@ func (s *Leaders) processOf(broker int32) int64 {
 	if incarnation == 0 {
 		return 0
 	}
-	// Incarnations are start times, so two brokers can have the same one.
+	// An incarnation is a start time, which two brokers can share, so mix in the broker ID.
 	return int64((incarnation*1_000_003 + uint64(broker)) & (1<<56 - 1))
 }
 
@@ -98,7 +99,8 @@ func (s *Leaders) hasEnded(process int64) bool {
 	return true
 }
 
-// detachSilent ends the sessions of silent gateways and of processes that have ended, which requeues their messages.
+// detachSilent ends the sessions of gateways that have stopped polling or whose process has ended. This requeues their
+// unacknowledged messages.
 func (l *Leadership) detachSilent(now time.Time) {
 	if l.detaching.Load() {
 		return
@@ -112,7 +114,8 @@ func (l *Leadership) detachSilent(now time.Time) {
 			outcome := ledger.Released // the clients may still be working, so this is not a failed delivery
 			heard, incarnation := l.s.lastContact(s.Broker)
 			if incarnation < rpc.IncarnationOf(s.Number) {
-				heard = time.Time{} // the contact was with another process, whose clock may have been set back
+				// The last request came from a different process of that broker, whose clock may have been set back.
+				heard = time.Time{}
 			}
 			switch {
 			case incarnation > rpc.IncarnationOf(s.Number) || l.s.Node.Ended(s.Broker):

@@ -14,14 +14,17 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// A half queue has two kinds of records: half messages, and decisions that commit or roll back the half messages of one
-// transaction. The ledger admits both as delayed records that never become due. The leader reads them in log order. For
-// a decision, it logs EndDelay for the preceding half messages, and only then removes the decision (rule Q19). A new
-// leader therefore finds all unfinished work in the ledger.
+// A half message is a message that is not delivered until its sender commits it, as in RocketMQ's transactional
+// messages. A half queue has two kinds of records: half messages, and decisions that commit or roll back the half
+// messages of one transaction. The ledger admits both kinds as delayed records that never become due. If no decision
+// arrives, the leader asks the sender for one by publishing a check.
+//
+// The leader reads the records in log order. For a decision, it logs EndDelay for the preceding half messages, and only
+// then removes the decision (rule Q19). A new leader therefore finds all unfinished work in the ledger.
 
 const (
-	// Undecided is the due time of a record in a half queue, far in the future. The number of checks sent for the
-	// record is added to it.
+	// Undecided is the due time of a record in a half queue, far in the future. The ledger counts the checks that were
+	// sent for a record by adding their number to this time.
 	Undecided = 1 << 61
 	// examineAtOnce bounds the records that are read for one proposal.
 	examineAtOnce = 5000
@@ -29,14 +32,14 @@ const (
 
 // halves is the leader's index of the undecided records in its ledger. Only maintainOnce uses it.
 type halves struct {
-	next     int64   // the first offset that was never added to unread
-	unread   []*half // sorted by offset
+	next     int64   // the first offset that was not yet added to x.unread
+	unread   []*half // records that the leader has not read yet, sorted by offset
 	byID     map[string][]*half
 	schedule checkHeap
 	checks   checksInFlight
 
-	// The next checks are those that were due at asOf. They wait until all records below stored, the end of the log at
-	// that time, have been read.
+	// The next checks to send are those that were due at the time x.asOf. They are sent only after the leader has read
+	// all records below x.stored, which was the end of the log at that time.
 	asOf   time.Time // zero if no checks are waiting
 	stored int64
 }
@@ -47,7 +50,7 @@ type half struct {
 	id        string    // the transaction ID; if it is empty, the message is dead-lettered
 	checks    int64     // the number of checks that the ledger has counted
 	at        time.Time // the time of the next check
-	heapIndex int       // -1 while it is not in the heap
+	heapIndex int       // -1 while the record is not in halves.schedule
 	decided   bool
 }
 
@@ -74,8 +77,9 @@ func (l *Leadership) maintainHalves(c *options.HalfCheck) {
 	case err != nil:
 	case len(t.halves.unread) > 0:
 		l.schedule(0)
-	case l.unexamined(t.halves): // an open transaction delays records; their admission triggers the next run
-	default: // every decision that was stored at asOf has been applied (rule Q20)
+	// An open transaction is holding records back. Their admission triggers the next run.
+	case l.unexamined(t.halves):
+	default: // all decisions stored before halves.asOf are applied (rule Q20)
 		err = l.sendChecks(t.halves, c, t.halves.asOf)
 		t.halves.asOf = time.Time{}
 	}
@@ -85,7 +89,8 @@ func (l *Leadership) maintainHalves(c *options.HalfCheck) {
 	}
 }
 
-// unexamined reports whether some records that were stored at x.asOf are not admitted or not listed yet.
+// unexamined reports whether any record that was stored before x.asOf is not yet admitted, or not yet added to
+// x.unread.
 func (l *Leadership) unexamined(x *halves) (some bool) {
 	l.View(func(state *ledger.Ledger) { some = x.next < min(x.stored, state.Next()+state.Unadmitted()) })
 	return some
@@ -93,7 +98,7 @@ func (l *Leadership) unexamined(x *halves) (some bool) {
 
 // loadHalves lists the undecided records in the ledger.
 func (l *Leadership) loadHalves() (*halves, error) {
-	if err := l.propose(&proposal{}); err != nil { // a barrier: all earlier commands are then applied
+	if err := l.propose(&proposal{}); err != nil { // an empty proposal waits until all earlier commands are applied
 		return nil, err
 	}
 	x := &halves{byID: map[string][]*half{}}
@@ -124,7 +129,7 @@ func (l *Leadership) examine(x *halves, c *options.HalfCheck) error {
 	n := min(len(x.unread), examineAtOnce)
 	for _, h := range x.unread[:n] {
 		m, err := l.messages.read(l, h.offset, end)
-		if errors.Is(err, rpc.ErrNoMessage) { // it was purged
+		if errors.Is(err, rpc.ErrNoMessage) { // the record was purged
 			continue
 		}
 		if err != nil {
@@ -163,7 +168,7 @@ func (x *halves) decide(h *half, id, decision string) (commands []ledger.Command
 		hasten.Discard = decision == message.Rollback
 		commands = append(commands, hasten)
 		waiting.decided = true
-		if waiting.heapIndex >= 0 { // otherwise a check for it is in flight
+		if waiting.heapIndex >= 0 { // a message is not in the heap while a check for it is in flight
 			heap.Remove(&x.schedule, waiting.heapIndex)
 		}
 	}
@@ -176,7 +181,7 @@ func (x *halves) decide(h *half, id, decision string) (commands []ledger.Command
 // firstCheck returns the time of this leader's first check for a half message.
 func (l *Leadership) firstCheck(h *half, m *stored, c *options.HalfCheck) time.Time {
 	if h.checks > 0 {
-		return time.Now().Add(c.Interval) // the previous leader may have just sent one
+		return time.Now().Add(c.Interval) // the previous leader may have just sent a check
 	}
 	now, _ := l.s.Clock()
 	age := time.Duration(max(now-m.time, 0)) * time.Millisecond
@@ -231,11 +236,11 @@ func (s *checkHeap) Pop() any {
 	return h
 }
 
-// checksInFlight tracks the checks that are being published to the check queue. They have the same limits as
-// dead-lettered messages.
+// checksInFlight tracks the checks that are being published to the check queue. They are limited by maxInFlight and
+// maxInFlightBytes, as dead-lettered messages are.
 type checksInFlight struct {
 	count int   // used only by maintainOnce
-	bytes int64 // likewise
+	bytes int64 // used only by maintainOnce
 
 	mu      sync.Mutex // guards arrived
 	arrived []*halfCheck
@@ -249,8 +254,8 @@ type halfCheck struct {
 	bytes int64
 }
 
-// Confirmed queues the check for logChecks. A check counts even if the check queue is full or missing, as if the sender
-// had not answered.
+// Confirmed passes the finished check to logChecks. The check counts toward the limit even if the check queue is full
+// or missing, as if the sender had not answered.
 func (q *halfCheck) Confirmed([]uint64, error) {
 	q.of.mu.Lock()
 	q.of.arrived = append(q.of.arrived, q)
@@ -258,8 +263,8 @@ func (q *halfCheck) Confirmed([]uint64, error) {
 	q.l.schedule(0)
 }
 
-// sendChecks sends the checks that are due at now. A half message is dead-lettered when the interval after its last
-// check has passed.
+// sendChecks sends the checks that are due at the given time. A half message that has used up its checks is
+// dead-lettered one interval after the last check.
 func (l *Leadership) sendChecks(x *halves, c *options.HalfCheck, now time.Time) error {
 	if err := l.logChecks(x, c); err != nil {
 		return err
@@ -278,7 +283,7 @@ func (l *Leadership) sendChecks(x *halves, c *options.HalfCheck, now time.Time) 
 				state.End()
 		})
 		switch {
-		case !waits: // it was purged or cancelled
+		case !waits: // the message was purged or cancelled
 			x.forget(h)
 		case h.checks >= c.Limit || h.id == "":
 			dead = append(dead, h.command(ledger.DeadLetterDelayed))
@@ -323,7 +328,7 @@ func (l *Leadership) sendCheck(a *checksInFlight, c *options.HalfCheck, h *half,
 	return nil
 }
 
-// logChecks counts the finished checks in the ledger, and schedules the next ones.
+// logChecks records the finished checks in the ledger, and schedules the next check for each message.
 func (l *Leadership) logChecks(x *halves, c *options.HalfCheck) error {
 	a := &x.checks
 	a.mu.Lock()

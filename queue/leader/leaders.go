@@ -34,11 +34,11 @@ type Publisher interface {
 type Counters struct {
 	DeadLettersStored, DeadLettersDropped     atomic.Int64
 	Forwarded, Relocated, Filtered            atomic.Int64
-	Committed, RolledBack, Unanswered, Checks atomic.Int64 // half messages
+	Committed, RolledBack, Unanswered, Checks atomic.Int64 // metrics of half queues
 }
 
-// Leaders holds all leaderships of this broker, and serves the requests of gateways. Its methods may be called
-// concurrently.
+// Leaders manages the queue partitions that this broker leads, and serves the requests of gateways. Its methods may be
+// called concurrently.
 type Leaders struct {
 	*host.Host
 	Counters Counters
@@ -55,14 +55,14 @@ type Leaders struct {
 
 	mu          sync.Mutex // guards the maps
 	leaderships map[meta.PartitionKey]*Leadership
-	feeds       map[int32]*deliveryFeed // by gateway
-	contacts    map[int32]contact       // by gateway
+	feeds       map[int32]*deliveryFeed // by the gateway's broker ID
+	contacts    map[int32]contact       // by the gateway's broker ID
 
-	feedList atomic.Pointer[[]*deliveryFeed] // the values of feeds, for readers without the lock
+	feedList atomic.Pointer[[]*deliveryFeed] // the values of s.feeds, readable without the lock
 }
 
-// New returns the leaders of a broker. Machine may be called before Start. reopenAfter is how long a queue stays closed
-// if its deletion is never finished; 0 selects the default.
+// New returns the Leaders of a broker. Its method Machine may be called before Start. The argument reopenAfter is how
+// long a queue stays closed if its deletion is never finished; 0 selects the default.
 func New(h *host.Host, p Publisher, t *topology.Topology, reopenAfter time.Duration) *Leaders {
 	s := &Leaders{
 		Host: h, publisher: p, topology: t, closedTimeout: cmp.Or(reopenAfter, closedTimeout),
@@ -86,7 +86,7 @@ func (s *Leaders) Start() {
 	s.Go(s.detectPauses)
 }
 
-// Maintain does the periodic work of all leaderships.
+// Maintain does the periodic work for all partitions that this broker leads.
 func (s *Leaders) Maintain() {
 	now := time.Now()
 	for _, l := range s.all() {
@@ -99,7 +99,9 @@ func (s *Leaders) Maintain() {
 				s.Go(l.messages.evictIdle)
 			}
 		} else if l.ctx.Err() == nil {
-			l.notifyFeeds() // tell the gateways now, because a hung disk can delay Replica.Leads
+			// Tell the gateways now that this broker is no longer the leader, because a hung disk can delay
+			// Replica.Leads.
+			l.notifyFeeds()
 		}
 	}
 }
@@ -110,7 +112,7 @@ func (s *Leaders) all() []*Leadership {
 	return slices.Collect(maps.Values(s.leaderships))
 }
 
-// register adds a leadership of this broker.
+// register adds l to s.leaderships until l ends.
 func (s *Leaders) register(l *Leadership) {
 	s.mu.Lock()
 	s.leaderships[l.key] = l

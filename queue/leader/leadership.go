@@ -19,7 +19,7 @@ type Leadership struct {
 	log   *partition.Partition
 	epoch int32
 	began time.Time
-	ctx   context.Context // ends with the leadership
+	ctx   context.Context // ends when this broker stops being the leader
 	end   context.CancelFunc
 
 	messages    messageCache
@@ -33,20 +33,20 @@ type Leadership struct {
 
 	appendMu iolock.Mutex // serializes appends to a queue with an exact limit; see fittingPrefix
 
-	commandMu sync.Mutex // guards waiting and logging
+	commandMu sync.Mutex // guards l.waiting and l.logging
 	waiting   []*proposal
 	logging   bool
 
 	detaching atomic.Bool // the commands of detachSilent are in flight
 
 	verifyMu sync.Mutex
-	verified time.Time // when the leadership began or a majority last confirmed it; guarded by verifyMu
+	verified time.Time // when this term began or a majority last confirmed the leader; guarded by verifyMu
 }
 
 // proposal is a group of commands that are logged together, in order.
 type proposal struct {
 	commands []ledger.Command
-	alone    bool // it shares its frame with no other proposal, so that removed is exact
+	alone    bool // log the commands in a frame of their own, so that p.removed is exact
 	removed  int64
 	done     chan error
 }
@@ -59,17 +59,18 @@ func newLeadership(m *Replica, p *partition.Partition, epoch int32) *Leadership 
 	return l
 }
 
-// Active reports whether the leadership continues. Raft ends it when no majority has answered for the length of the
-// leader lease.
+// Active reports whether this broker is still the leader in this term. A Raft leader steps down when no majority has
+// answered for the duration of the leader lease.
 func (l *Leadership) Active() bool {
 	epoch, ok := l.log.Leading()
 	return ok && epoch == l.epoch && l.ctx.Err() == nil
 }
 
-// Context returns a context that ends with the leadership.
+// Context returns a context that ends when this broker stops being the leader.
 func (l *Leadership) Context() context.Context { return l.ctx }
 
-// Remove removes the messages in the given offset ranges that no consumer holds, and returns how many there were.
+// Remove removes the messages in the given offset ranges, except those that are assigned to a consumer. It returns the
+// number of removed messages.
 func (l *Leadership) Remove(ranges ...ledger.Range) (removed int64, err error) {
 	p := &proposal{alone: true, commands: []ledger.Command{{Kind: ledger.Remove, Reason: ledger.ReasonPurged, Ranges: ranges}}}
 	if err := l.propose(p); err != nil {
@@ -78,7 +79,7 @@ func (l *Leadership) Remove(ranges ...ledger.Range) (removed int64, err error) {
 	return p.removed, nil
 }
 
-// verify asks a majority of the replicas to confirm the leadership.
+// verify asks a majority of the replicas to confirm that this broker is still the leader.
 func (l *Leadership) verify(ctx context.Context) error {
 	asked := time.Now()
 	if err := l.log.VerifyLeader(ctx); err != nil || !l.Active() {
@@ -97,7 +98,8 @@ func (l *Leadership) verifiedSince(t time.Time) bool {
 }
 
 // propose logs commands and returns when this replica has applied them. After an error, the commands may still have
-// been logged. One frame is in flight at a time, and proposals that arrive meanwhile share the next one.
+// been logged. Only one frame (a log entry with commands) is in flight at a time. Proposals that arrive meanwhile share
+// the next frame.
 func (l *Leadership) propose(p *proposal) error {
 	l.submit(p)
 	select {
@@ -171,21 +173,21 @@ const (
 	maxGathered = 10_000
 	// commandTimeout bounds the wait for the commit of a frame. After a timeout, the gateway resends its commands.
 	commandTimeout = 30 * time.Second
-	// A leader waits for the leader lease, rpc.FreshFor and silentMargin, 10 s by default, before it requeues the
-	// messages of a silent gateway. By then that gateway has stopped delivering, even what it received from an earlier
-	// leader (rule Q3).
+	// Before a leader requeues the messages of a gateway that has stopped polling, it waits for the sum of the leader
+	// lease, rpc.FreshFor and silentMargin: 10 s by default. By then the gateway has stopped delivering messages,
+	// including those from an earlier leader (rule Q3).
 	silentMargin = 2 * time.Second
 )
 
-// clock returns the cluster's time for the leader's decisions. It is not trusted without the metadata lease, because a
-// policy may have changed.
+// clock returns the cluster's time for the leader's decisions. It reports the time as untrusted while this broker has
+// no metadata lease, because the broker may have missed a policy change.
 func (l *Leadership) clock() (ms int64, trusted bool) {
 	ms, trusted = l.s.Clock()
 	return ms, trusted && l.s.Node.Leased()
 }
 
-// frameTime returns the time for a new frame. It is 0 while the clock is not trusted, so that the ledger's time stands
-// still.
+// frameTime returns the time for a new frame. It returns 0 while the clock is not trusted, so that the ledger's time
+// does not advance.
 func (l *Leadership) frameTime() int64 {
 	if now, trusted := l.clock(); trusted {
 		return now

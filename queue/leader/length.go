@@ -8,13 +8,15 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// admitted counts the ready messages below Next.
+// admitted counts the ready messages with offsets below Ledger.Next.
 func admitted(state *ledger.Ledger) int64 { return state.Ready() - (state.End() - state.Next()) }
 
 // countedBelow returns the offset below which messages count against the length limit of a queue that drops its oldest
-// messages. Messages that await admission do not count, because they may be delayed, filtered or aborted. The exception
-// is a ledger that has stopped admitting at its PendingLimit and is filled mostly by ready messages: its whole backlog
-// counts.
+// messages.
+//
+// Messages that await admission normally do not count, because they may turn out to be delayed, filtered or aborted.
+// They do count if admission has stopped at the ledger's PendingLimit and the ledger has at least as many admitted
+// ready messages as delayed messages.
 func countedBelow(state *ledger.Ledger) int64 {
 	if state.Setting(ledger.NeedsAdmission) != 0 && (state.Unadmitted() > 0 || state.Delayed() > admitted(state)) {
 		return state.Next()
@@ -22,7 +24,7 @@ func countedBelow(state *ledger.Ledger) int64 {
 	return state.End()
 }
 
-// counted is the number of ready messages below countedBelow.
+// counted returns the number of ready messages that count against the length limit. See countedBelow.
 func counted(state *ledger.Ledger) int64 { return admitted(state) + countedBelow(state) - state.Next() }
 
 // knownBelow returns the offset below which the ledger knows which records are ready.
@@ -33,8 +35,9 @@ func knownBelow(state *ledger.Ledger) int64 {
 	return state.End()
 }
 
-// enforceMaxLength drops the excess messages of a queue that needs admission. Other queues use the ledger's own
-// MaxLength, which cannot be used here because it would also count messages that turn out to be delayed.
+// enforceMaxLength drops the messages over the length limit of a queue that needs admission. Other queues use the
+// ledger's MaxLength setting. That setting does not work here, because it would also count messages that turn out to be
+// delayed.
 func (l *Leadership) enforceMaxLength(limits *options.Queue) {
 	for l.Active() {
 		var gone []ledger.Range
@@ -50,11 +53,11 @@ func (l *Leadership) enforceMaxLength(limits *options.Queue) {
 }
 
 const (
-	// measureAtOnce bounds the bytes that one run reads to measure messages. A new leader has to read the whole
-	// backlog.
+	// measureAtOnce bounds the bytes that one maintenance run reads to measure the size of messages. A new leader has
+	// to read the whole backlog.
 	measureAtOnce = 32 << 20
-	// sampleSize bounds the requeued or admitted messages that are measured individually. The others are assumed to
-	// have their average size.
+	// sampleSize is how many of the requeued or admitted messages are measured. The rest are assumed to have the
+	// average size of this sample.
 	sampleSize = 100
 )
 
@@ -118,13 +121,13 @@ func (l *Leadership) enforceMaxBytes(limits *options.Queue) {
 	}
 }
 
-// sum returns the total body size of the messages from offset next up to below. more reports that the measurement is
-// incomplete. end is the end of the ledger.
+// sum returns the total body size of the messages with offsets in [next, below). The result `more` reports that the
+// measurement is incomplete. The argument `end` is the end of the ledger.
 func (w *backlogBytes) sum(l *Leadership, next, below, end int64) (total int64, more bool) {
 	for len(w.batches) > 0 && w.batches[0].next <= next {
 		w.batches = w.batches[1:]
 	}
-	if w.next = max(w.next, next); len(w.batches) > 0 { // part of the first batch may have been assigned since
+	if w.next = max(w.next, next); len(w.batches) > 0 { // part of the first batch may have been assigned since it was measured
 		if b, err := l.messages.batch(l, next, end); err == nil {
 			w.batches[0].bytes = b.bytes(next)
 		}
@@ -148,7 +151,7 @@ func (w *backlogBytes) sum(l *Leadership, next, below, end int64) (total int64, 
 	return total, false
 }
 
-// bytes returns the size of the bodies from an offset on.
+// bytes returns the total body size of the batch's messages, starting at the given offset.
 func (b *cachedBatch) bytes(from int64) (sum int64) {
 	for i := range b.stored {
 		if b.stored[i].offset >= from {
@@ -158,7 +161,7 @@ func (b *cachedBatch) bytes(from int64) (sum int64) {
 	return sum
 }
 
-// eachBodySize calls f with the size of each body until it returns false.
+// eachBodySize calls f with the offset and body size of each message in the ranges, until f returns false.
 func (l *Leadership) eachBodySize(ranges []ledger.Range, end int64, f func(offset uint64, bytes int64) bool) {
 	for _, r := range ranges {
 		for offset := r.First; offset <= r.Last; offset++ {

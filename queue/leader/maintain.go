@@ -16,24 +16,24 @@ import (
 // messages, expiring messages, enforcing limits and dead-lettering. The work runs when something is due, and never
 // concurrently with itself.
 type maintenance struct {
-	mu      sync.Mutex // guards the fields down to head
+	mu      sync.Mutex // guards the five fields below
 	timer   *time.Timer
 	planned int64 // when the timer fires, in Unix ms; 0 if it is not running
 	running bool
 	again   bool
 	head    head
 
-	// headChecked is set once an expiry check was scheduled after the queue became non-empty. Messages expire only at
-	// the head of the queue.
+	// headChecked is set once an expiry check has been scheduled for a non-empty queue, and is cleared when the queue
+	// is empty. Messages expire only at the head of the queue.
 	headChecked atomic.Bool
 	limits      atomic.Pointer[options.Queue]
 
-	image atomic.Pointer[meta.Image] // the metadata from which limits was parsed
-	// maintained is the metadata at the last maintainOnce. It can be older than image, because requests also update the
-	// limits.
+	image atomic.Pointer[meta.Image] // the metadata from which the field above was parsed
+	// maintained is the metadata that the last call of maintainOnce saw. It can be older than t.image, which requests
+	// also update.
 	maintained atomic.Pointer[meta.Image]
-	// settingsMu is held while ledger settings are compared and logged, so that MaxLength is never set after
-	// NeedsAdmission.
+	// settingsMu is held while ledger settings are compared and logged, so that the setting MaxLength is never turned
+	// on after NeedsAdmission.
 	settingsMu iolock.Mutex
 
 	used      atomic.Int64 // when a client last used the queue, in Unix ns
@@ -56,7 +56,7 @@ const (
 	expireAtOnce = 10_000
 )
 
-// schedule runs maintain after d, unless it is already scheduled earlier.
+// schedule runs l.maintain after the duration d, unless an earlier run is already scheduled.
 func (l *Leadership) schedule(d time.Duration) {
 	t := &l.maintenance
 	at := time.Now().Add(d).UnixMilli()
@@ -73,12 +73,12 @@ func (l *Leadership) schedule(d time.Duration) {
 	}
 }
 
-// scheduleIn is schedule for a delay in ms, which may overflow a Duration.
+// scheduleIn calls l.schedule with a delay in ms. It caps the delay, which could otherwise overflow a time.Duration.
 func (l *Leadership) scheduleIn(ms int64) {
 	l.schedule(time.Duration(min(max(ms, 0), time.Hour.Milliseconds())) * time.Millisecond)
 }
 
-// scheduleAt is schedule for a time on the cluster's clock, in Unix ms.
+// scheduleAt calls l.schedule for a time on the cluster's clock, in Unix ms.
 func (l *Leadership) scheduleAt(ms int64) {
 	if l.s.Serving() {
 		now, _ := l.s.Clock()
@@ -86,7 +86,8 @@ func (l *Leadership) scheduleAt(ms int64) {
 	}
 }
 
-// maintain does all work that is due. A call that arrives while it runs makes it run once more.
+// maintain does all work that is due. If it is called while it is already running, the running call repeats the work
+// once more.
 func (l *Leadership) maintain() {
 	t := &l.maintenance
 	t.mu.Lock()
@@ -112,7 +113,7 @@ func (l *Leadership) maintainOnce() {
 	if !l.Active() {
 		return
 	}
-	if !l.s.Node.Leased() { // a policy may have changed
+	if !l.s.Node.Leased() { // without the metadata lease, this broker may have missed a policy change
 		l.schedule(clockRetry)
 		return
 	}
@@ -136,7 +137,7 @@ func (l *Leadership) maintainOnce() {
 	l.reopenAbandoned()
 }
 
-// ledgerSummary holds the counts by which a leader decides what work a change of the ledger requires.
+// ledgerSummary holds the counts that the leader uses to decide what to do after the ledger has changed.
 type ledgerSummary struct {
 	ready, dead int64
 	due         int64 // when the next delayed message is due, or 0
@@ -180,8 +181,8 @@ func (l *Leadership) ledgerChanged(a ledgerSummary) {
 	}
 }
 
-// scheduleIfStale schedules maintain if the metadata has changed, if the queue has messages and its head may have
-// changed, or if a deletion is in progress and may have been abandoned.
+// scheduleIfStale schedules l.maintain in three cases: the metadata has changed; the queue has messages, so its first
+// message may have changed; or a deletion is in progress and may have been abandoned.
 func (l *Leadership) scheduleIfStale() {
 	t, img := &l.maintenance, l.s.Node.Image()
 	if t.headChecked.Load() || t.closed.Load() > 0 || t.image.Load() != img || t.maintained.Load() != img {
@@ -189,10 +190,10 @@ func (l *Leadership) scheduleIfStale() {
 	}
 }
 
-// clockRetry is the pause before a leader checks again whether its clock is trusted and it has the lease.
+// clockRetry is the pause before a leader checks again whether its clock is trusted and it has the metadata lease.
 const clockRetry = 100 * time.Millisecond
 
-// releaseDue makes the delayed messages that are due ready, and schedules the next check.
+// releaseDue ends the delay of the messages that are due, and schedules the next check.
 func (l *Leadership) releaseDue(now int64, trusted bool) {
 	var due int64
 	l.View(func(state *ledger.Ledger) { due, _ = state.NextDue() })
@@ -220,10 +221,10 @@ func (l *Leadership) limits() *options.Queue {
 	if known := l.maintenance.limits.Load(); known != nil {
 		return known
 	}
-	return options.ForQueue(l.s.Node.Image(), l.key.Topic) // this leadership has just begun
+	return options.ForQueue(l.s.Node.Image(), l.key.Topic) // this broker has only just become the leader
 }
 
-// initSettings logs the settings of a new queue before any other command of its first leader.
+// initSettings logs the ledger settings of a new queue, before its first leader logs any other command.
 func (l *Leadership) initSettings() {
 	if !l.s.Serving() {
 		return // the queue is being reopened at startup, so it is not new
@@ -240,8 +241,8 @@ func (l *Leadership) initSettings() {
 	}
 }
 
-// syncSettings parses the queue's options if the metadata has changed, and logs the ledger settings that differ from
-// them.
+// syncSettings parses the queue's options again if the metadata has changed, and logs commands that update the ledger's
+// settings to match.
 func (l *Leadership) syncSettings() *options.Queue {
 	if l.maintenance.image.Load() == l.s.Node.Image() {
 		return l.maintenance.limits.Load()
@@ -268,8 +269,9 @@ func (l *Leadership) syncSettings() *options.Queue {
 	return limits
 }
 
-// applyPolicies makes the queues that this broker leads log the settings of the newest policies. A policy change waits
-// for this, so it also applies to the records of Kafka producers once its request returns.
+// applyPolicies logs the settings from the newest policies in all queues that this broker leads. A request that changes
+// a policy waits for this function. Once the request returns, the policy therefore also applies to records from Kafka
+// producers.
 func (s *Leaders) applyPolicies(ctx context.Context) {
 	img := s.Node.Image()
 	if applied := s.policiesApplied.Load(); applied != nil && applied.Policies == img.Policies {
@@ -293,8 +295,8 @@ func (s *Leaders) applyPolicies(ctx context.Context) {
 	}
 }
 
-// acceptsAppends reports whether the ledger's settings reflect every completed policy change. Otherwise a limit that
-// was removed could still drop a message.
+// acceptsAppends reports whether the ledger's settings reflect every completed policy change. If they do not, a limit
+// that has been removed could still drop a new message.
 func (l *Leadership) acceptsAppends() bool {
 	if !l.s.Node.Leased() {
 		return false
@@ -305,9 +307,9 @@ func (l *Leadership) acceptsAppends() bool {
 	return logged != nil && logged.Version >= img.Version
 }
 
-// limitsCurrent reports whether limits reflects every completed policy change. It is called after choosing the messages
-// that a limit removes and before logging their removal, so that a deleted limit never removes a message that was
-// confirmed later.
+// limitsCurrent reports whether the given options reflect every completed policy change. Call it after choosing the
+// messages that exceed a limit, and before logging their removal. This ensures that a limit never removes a message
+// that was confirmed after the limit was deleted.
 func (l *Leadership) limitsCurrent(limits *options.Queue) bool {
 	if l.s.Node.Leased() && l.syncSettings() == limits {
 		return true

@@ -42,8 +42,8 @@ type stored struct {
 	origin  *origin // nil unless the record is a relocated copy
 }
 
-// read returns the message at a committed offset. The message aliases an immutable batch. end is the offset after the
-// last one that is known to be committed.
+// read returns the message at a committed offset. The message shares memory with an immutable batch. All offsets below
+// `end` must be committed.
 func (m *messageCache) read(l *Leadership, offset, end int64) (stored, error) {
 	if kept, ok := m.ahead.find(offset); ok {
 		return kept, nil
@@ -92,7 +92,7 @@ func (m *messageCache) find(l *Leadership, offset, end int64) (*cachedBatch, err
 	b := &cachedBatch{base: min(offset, data.BaseOffset()), next: data.NextOffset(), data: data}
 	if !data.Control() {
 		b.stored = make([]stored, 0, data.Count())
-		// Uncompressed, so the records alias data.
+		// The batch is uncompressed, so the records point into its memory and stay valid.
 		err = record.ForEach(data, record.Limits{}, func(r *record.Record) bool {
 			s, _ := asStored(&m.parser, data, r)
 			b.stored = append(b.stored, s)
@@ -118,8 +118,8 @@ func uncompressed(b record.Batch) (record.Batch, error) {
 	return record.Rewrite(b, record.CodecNone, 0, record.Limits{})
 }
 
-// eachStored calls f with the message and the record at each of the sorted offsets. Both are valid until f returns. It
-// reads each batch once, and returns false if f returns false or the log cannot be read.
+// eachStored calls f with the message and the record at each of the sorted offsets. Both are valid until f returns.
+// eachStored reads each batch only once. It returns false if f returns false or the log cannot be read.
 func (l *Leadership) eachStored(offsets []int64, end int64, f func(*stored, *record.Record) bool) (complete bool) {
 	parser, batches := l.parser(), partition.BatchIterator{Log: l.log, End: end}
 	skip := func(below int64) {
@@ -135,7 +135,8 @@ func (l *Leadership) eachStored(offsets []int64, end int64, f func(*stored, *rec
 		}
 		var data record.Batch
 		if err == nil {
-			data, err = uncompressed(b.Data) // f may block, and must not hold one of the few shared decoders meanwhile
+			// Decompress first, because f may block and must not hold one of the few shared decompressors meanwhile.
+			data, err = uncompressed(b.Data)
 		}
 		if err == nil && !b.Control {
 			err = record.ForEach(data, record.Limits{}, func(r *record.Record) bool {
@@ -182,9 +183,9 @@ type Peeked struct {
 // peekBytes is the total size of messages at which Peek stops.
 const peekBytes = 8 << 20
 
-// Peek returns up to limit messages of a partition that no consumer holds, in the order in which they will be delivered
-// or forwarded. It returns fewer if they are large, and does not affect the queue. led is false if this broker does not
-// lead the partition.
+// Peek returns up to `limit` messages of a partition that are not assigned to a consumer, in the order in which they
+// will be delivered or forwarded. It returns fewer messages if they are large, and does not affect the queue. The
+// result `led` is false if this broker does not lead the partition.
 func (s *Leaders) Peek(key meta.PartitionKey, limit int) (list []Peeked, led bool, err error) {
 	l := s.LeadershipOf(key)
 	if l == nil || !l.Active() {

@@ -11,11 +11,11 @@ import (
 	"github.com/balsa-broker/balsa/queue/ledger"
 )
 
-// Delayed messages become ready in the order of their due times, so consecutive ones may be in different batches.
-// Reading a whole batch for each would be too slow. Instead, the leader reads the messages that are due soon in one
-// pass over the log, and caches copies of them.
+// Delayed messages become ready in the order of their due times, so consecutive deliveries may come from different
+// batches. Reading a whole batch for each message would be too slow. Instead, the leader reads the messages that are
+// due soon in one pass over the log, and caches copies of them.
 const (
-	// aheadTime is how far one pass looks ahead. The next pass begins after half of that time.
+	// A pass reads the messages that are due within aheadTime. The next pass begins after half of that time.
 	aheadTime = 3 * time.Second
 	// aheadKept is how long the copies of a pass are kept.
 	aheadKept = 2 * aheadTime
@@ -29,9 +29,9 @@ const (
 	copyOverhead = 256
 )
 
-// readAheadCache holds the copies for one partition. Readers take no lock.
+// readAheadCache holds the copies of one partition's messages that are due soon. Readers take no lock.
 type readAheadCache struct {
-	mu     sync.Mutex                   // serializes changes of passes
+	mu     sync.Mutex                   // serializes changes to a.passes
 	passes atomic.Pointer[[]*aheadPass] // nil if there are none
 
 	running atomic.Bool
@@ -66,12 +66,13 @@ func (a *readAheadCache) change(f func([]*aheadPass) []*aheadPass) {
 	a.passes.Store(&passes)
 }
 
-// nextPass returns when the next pass should begin, in Unix ms. due is when the next delayed message becomes ready.
+// nextPass returns when the next pass should begin, in Unix ms. The argument is the due time of the next delayed
+// message.
 func (a *readAheadCache) nextPass(due int64) int64 {
 	return max(due, a.horizon.Load()) - aheadTime.Milliseconds()/2
 }
 
-// readAhead begins a pass if it is time for one. due is when the next delayed message becomes ready.
+// readAhead begins a pass if it is time for one. The argument `due` is the due time of the next delayed message.
 func (l *Leadership) readAhead(now, due int64) {
 	a, span := &l.messages.ahead, aheadTime.Milliseconds()
 	from := a.horizon.Load()
@@ -100,8 +101,9 @@ func (l *Leadership) readAhead(now, due int64) {
 	})
 }
 
-// cacheMessages caches copies of messages for aheadKept, within the memory limits. It reads each batch once. A message
-// that is not cached is read when it is needed, and any error is reported then.
+// cacheMessages caches copies of the messages at the given offsets for the duration aheadKept, within the memory
+// limits. It reads each batch once. It ignores errors, because a message that is not cached is read again when it is
+// needed.
 func (l *Leadership) cacheMessages(offsets []int64, end int64) {
 	a := &l.messages.ahead
 	offsets = slices.DeleteFunc(offsets, func(offset int64) bool { _, ok := a.find(offset); return ok })

@@ -14,39 +14,39 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// A log cannot be truncated past its oldest unsettled message, so one message that is delayed for a year would retain
-// everything published after it. The leader therefore copies such messages to the end of the log. A copy takes effect
-// only when a Relocate command makes it replace its original (rule Q18). That command is logged when the copy is
-// admitted, so a later leader can also do it.
+// A log cannot be truncated past its oldest unsettled message, so one message that is delayed for a year would keep all
+// later messages on disk. The leader therefore copies such messages to the end of the log. A copy takes effect only
+// when a Relocate command replaces the original with it (rule Q18). That command is logged when the copy is admitted,
+// so a later leader can finish the relocation.
 
 const (
 	// relocateEvery is how often a leader checks whether relocation would free space.
 	relocateEvery = time.Minute
-	// relocateBeyond is the remaining delay below which a message is not worth copying.
+	// A message is copied only if its remaining delay is longer than relocateBeyond.
 	relocateBeyond = 10 * time.Minute
-	// relocateGain is the factor by which the log must exceed a segment, its unsettled messages, and the copies of the
-	// last round.
+	// Messages are relocated only if the log is at least relocateGain times as large as each of these: one segment, the
+	// log's unsettled messages, and the copies that the previous relocation wrote.
 	relocateGain = 4
-	// headerCopyOf is the last header of a copy. Its value is an origin.
+	// headerCopyOf is the last header of a copy. Its value is the fields of the struct origin, as text.
 	headerCopyOf = "balsa-copy-of"
 )
 
 // origin identifies the message of which a record is a copy.
 type origin struct {
-	offset, due int64 // of the record that it replaces, which may itself be a copy
+	offset, due int64 // identify the record to replace, which may itself be a copy
 	first, time int64 // the offset and time at which the message was first published
 }
 
 // relocation is the state of a leader's relocation of delayed messages.
 type relocation struct {
 	running atomic.Bool
-	looked  time.Time // the time of the last check; guarded by running
-	copied  int64     // the bytes copied in the last round; guarded by running
+	looked  time.Time // the time of the last check; guarded by x.running
+	copied  int64     // the bytes that the last relocation copied; guarded by x.running
 }
 
-// asStored parses a record, and also returns it without the copy header. For a copy, the result has the offset and time
-// of the original in its headers. Records with a producer ID are never copies, so they are not searched for that
-// header.
+// asStored parses a record. It also returns the record as it was first published: for a relocated copy, that is without
+// headerCopyOf and with the original offset and time. Records with a producer ID are never copies, so their headers are
+// not searched.
 func asStored(p *message.Parser, b record.Batch, r *record.Record) (stored, *record.Record) {
 	m := stored{offset: r.Offset, time: r.Timestamp, key: r.Key}
 	if r.NumHeaders > 0 && b.ProducerID() < 0 {
@@ -84,8 +84,8 @@ func (m *stored) first() int64 {
 	return m.offset
 }
 
-// replaces reports whether a copy may replace its original. Kafka clients can also write the copy header, so the two
-// messages must be identical. Otherwise a publisher could alter the messages of others.
+// replaces reports whether the copy c may replace its original. The two messages must be identical, because Kafka
+// clients can also write headerCopyOf and could otherwise alter other publishers' messages.
 func (l *Leadership) replaces(c *stored, end int64) bool {
 	waits := false
 	l.View(func(state *ledger.Ledger) { waits = state.DelayedUntil(c.origin.offset, c.origin.due) })
@@ -100,7 +100,7 @@ func (l *Leadership) replaces(c *stored, end int64) bool {
 		bytes.Equal(message.AppendRecord(nil, 0, 0, nil, &old.message), message.AppendRecord(nil, 0, 0, nil, &c.message))
 }
 
-// relocateIfDue starts a round of relocation at most once per relocateEvery.
+// relocateIfDue starts l.relocate in the background, at most once per relocateEvery.
 func (l *Leadership) relocateIfDue(now time.Time) {
 	x := &l.relocation
 	if l.half || x.running.Swap(true) {
@@ -160,7 +160,7 @@ func (l *Leadership) relocate() {
 		r.Headers(func(h record.Header) bool { headers = append(headers, h); return true })
 		from := fmt.Appendf(nil, "%d %d %d %d", m.offset, dues[m.offset], m.first(), m.time)
 		if batch.Bytes()+m.message.Size() > rpc.BatchBytes && !flush() {
-			return false // the next round continues
+			return false // the next relocation copies the remaining messages
 		}
 		batch.Add(now, r.Key, r.Value, append(headers, record.Header{Key: []byte(headerCopyOf), Value: from})...)
 		return true
@@ -170,8 +170,8 @@ func (l *Leadership) relocate() {
 	}
 }
 
-// pinningMessages returns the due times, by offset, of the messages in the older half of the log that are delayed past
-// beyond. It returns none unless most of the log is settled.
+// pinningMessages returns a map from offset to due time for the delayed messages in the older half of the log that are
+// due after the time `beyond`. It returns no messages unless at least three quarters of the log is settled.
 func (l *Leadership) pinningMessages(beyond int64) (dues map[int64]int64, start, end int64) {
 	l.View(func(state *ledger.Ledger) {
 		start, end = state.Start(), state.End()

@@ -22,7 +22,7 @@ type Replica struct {
 
 	autoDelete bool // the queue is deleted with its last consumer
 	forwards   bool // the queue forwards its messages
-	half       bool // it is a half queue
+	half       bool // the queue is a half queue; see half.go
 
 	mu     sync.Mutex // guards ledger
 	ledger *ledger.Ledger
@@ -42,7 +42,8 @@ func NewReplica(s *Leaders, t *meta.Topic, p int32) *Replica {
 }
 
 // Apply applies a batch of new records, or a frame of commands, to the ledger. For a frame it returns the number of
-// removed records, or an error. An error stops the replica, because its ledger would differ from the others (rule Q5).
+// removed records, or an error. An error stops the replica, because its ledger would differ from those of the other
+// replicas (rule Q5).
 func (m *Replica) Apply(e segment.Entry, frame []byte) any {
 	m.mu.Lock()
 	var response any

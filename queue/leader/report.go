@@ -13,18 +13,19 @@ import (
 type Report struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	Stored    int64  `json:"stored"`            // messages since the queue was declared
+	Stored    int64  `json:"stored"`            // messages stored since the queue was declared
 	Ready     int64  `json:"ready"`             // messages that wait for a consumer
 	Held      int64  `json:"held"`              // unacknowledged messages
 	Delayed   int64  `json:"delayed,omitempty"` // messages that are not due yet
-	Behind    int64  `json:"behind,omitempty"`  // messages that wait for an older one with the same key
+	Behind    int64  `json:"behind,omitempty"`  // messages that wait for an older message with the same key
 	Dead      int64  `json:"dead,omitempty"`    // messages that are being dead-lettered
 	Consumers int    `json:"consumers"`         // consumers that are not cancelled
 	Memory    int64  `json:"-"`                 // the size of the ledger in bytes
 	// Oldest is when the oldest message was stored, or zero if there is none. If the queue has delayed messages, it is
 	// when the next message to be delivered became ready.
 	Oldest time.Time `json:"oldest,omitzero"`
-	// Total counts publishes since the queue was declared, and the rest since the leader's broker started.
+	// Total.Published counts from the declaration of the queue. The other totals count from the start of the leader's
+	// broker.
 	Total     Traffic `json:"total"`
 	PerSecond Traffic `json:"per_second"` // averaged over rateTime
 }
@@ -87,9 +88,9 @@ func (o *oldestCache) at(l *Leadership, offset, end int64) time.Time {
 	}
 	b, err := l.log.ReadBatch(offset, end, nil)
 	if err != nil {
-		return time.Time{} // it was settled meanwhile, or the log is closed
+		return time.Time{} // the message was settled meanwhile, or the log is closed
 	}
-	k := &storedAt{offset, time.UnixMilli(b.MaxTimestamp())} // queues have LogAppendTime
+	k := &storedAt{offset, time.UnixMilli(b.MaxTimestamp())} // queues use LogAppendTime, so this is when the batch was stored
 	o.known.Store(k)
 	return k.time
 }
@@ -114,10 +115,10 @@ func trafficOf(state *ledger.Ledger) Traffic {
 // rateTime is the time over which a rate is measured.
 const rateTime = 5 * time.Second
 
-// meter derives a partition's rates from the ledger's totals, so the delivery path counts nothing for it.
+// meter derives a partition's rates from the ledger's totals, so that the delivery path needs no extra counters.
 type meter struct {
 	mu    sync.Mutex // guards the fields below
-	at    time.Time  // when total was read
+	at    time.Time  // when m.total was read
 	total Traffic
 	rate  Traffic
 }
@@ -187,7 +188,8 @@ func (v *volumes) delivered(id meta.TopicID, bytes int) {
 	}
 }
 
-// Volumes returns the counters since the broker started, in no order. It forgets those of deleted topics.
+// Volumes returns each topic's counters since the broker started, in no particular order. It discards the counters of
+// deleted topics.
 func (s *Leaders) Volumes() []Volume {
 	img := s.Node.Image()
 	var list []Volume

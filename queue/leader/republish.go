@@ -20,20 +20,20 @@ import (
 const (
 	// maxInFlight bounds the messages of one partition that are being republished.
 	maxInFlight = 1000
-	// maxInFlightBytes is the size of unconfirmed messages at which a partition stops republishing. A target without a
-	// leader may not confirm them for a long time.
+	// A partition stops republishing when its unconfirmed messages reach maxInFlightBytes. The limit is needed because
+	// a target without a leader may not confirm messages for a long time.
 	maxInFlightBytes = 16 << 20
 	// republishRetry is the pause before a failed attempt is repeated.
 	republishRetry = time.Second
 )
 
-// republisher publishes the messages that the ledger assigns to ledger.Republisher: those that are dead-lettered or
-// forwarded. It settles each one when all its targets have confirmed it. If the leader fails first, the next leader
-// publishes it again.
+// republisher publishes the messages that must be dead-lettered or forwarded. The ledger assigns these messages to the
+// built-in consumer ledger.Republisher. A message is settled when all its targets have confirmed it. If the leader
+// fails before that, the next leader publishes the message again.
 type republisher struct {
 	inFlight atomic.Int64 // messages taken from the ledger and not yet settled
 	bytes    atomic.Int64 // the size of the messages that are published and not yet confirmed
-	warned   atomic.Bool  // a message that is too large was logged
+	warned   atomic.Bool  // the warning about an oversized message was already logged
 
 	mu      sync.Mutex // guards the fields below
 	after   uint64     // the delivery number of the last message taken
@@ -61,7 +61,8 @@ func (l *Leadership) publishDeadLetters(limits *options.Queue) {
 		})
 		b.inFlight.Add(int64(len(list)))
 	})
-	if limits.Forwarding != nil && !l.half { // they come in the order of their due times, from scattered batches
+	// Forwarded messages are ordered by due time and scattered over many batches, so read them in one pass.
+	if limits.Forwarding != nil && !l.half {
 		offsets := make([]int64, len(list))
 		for i := range list {
 			offsets[i] = list[i].Offset
@@ -85,7 +86,7 @@ func (l *Leadership) publishDeadLetters(limits *options.Queue) {
 	}
 }
 
-// republish makes one attempt to forward or dead-letter a message, and reports the outcome to confirm.
+// republish makes one attempt to forward or dead-letter a message, and reports the outcome to the given republication.
 func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 	if l.ctx.Err() != nil {
 		return
@@ -126,7 +127,8 @@ func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 			routed, err = l.s.publisher.Route(vhost, &letter.Message, letter.Cycles, confirm, d.Number)
 		}
 		if !routed {
-			// Unroutable messages would pile up and stop the forwarding, so use the queue's own DLQ.
+			// Unroutable messages would pile up and block forwarding, so send them to the queue's own dead-letter
+			// queue.
 			if limits.Forwarding != nil {
 				confirm.destination = toOwnQueue
 			}
@@ -145,8 +147,8 @@ func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 	})
 }
 
-// deadLetterRefused dead-letters the messages that a full queue with reject-publish-dlx has refused. Each is tried
-// once, and dropped if too many are in flight, because its publisher has already received a nack.
+// deadLetterRefused dead-letters the messages that a full queue with reject-publish-dlx has refused. Their publishers
+// receive a nack, so each message is tried only once, and is dropped if too many bytes are in flight.
 func (l *Leadership) deadLetterRefused(b record.Batch) {
 	limits := l.maintenance.limits.Load()
 	if limits == nil || !limits.DeadLetterRejected || !limits.DeadLetters {
@@ -205,7 +207,7 @@ type destination int
 const (
 	toTarget   destination = iota // forward the message
 	toExchange                    // dead-letter it to the dead-letter exchange
-	toOwnQueue                    // dead-letter it to the queue's own DLQ
+	toOwnQueue                    // dead-letter it to the queue's own dead-letter queue
 )
 
 // republication is the state of republishing one message, across all attempts. The attempts are sequential.
@@ -214,10 +216,10 @@ type republication struct {
 	limits      *options.Queue
 	delivery    ledger.Delivery
 	end         int64
-	size        int64       // its share of republisher.bytes
-	destination destination // of the current attempt
+	size        int64       // the bytes that this message has added to republisher.bytes
+	destination destination // where the current attempt sends the message
 
-	storedIn sync.Map // with several targets, those that have the message and are skipped in retries
+	storedIn sync.Map // the IDs of the target topics that have stored the message; retries skip them
 }
 
 // targetConfirmer records that one of several targets has stored a message.
@@ -253,7 +255,7 @@ func (c *republication) Confirmed(_ []uint64, err error) {
 	case c.destination == toTarget:
 		if errors.Is(err, errNoTarget) || errors.Is(err, rpc.ErrTooLarge) {
 			c.destination = toExchange
-			c.storedIn.Clear() // the dead-lettered message is a different one
+			c.storedIn.Clear() // no target has the dead-lettered form of the message yet
 		}
 		c.retry()
 		return
@@ -335,8 +337,8 @@ func (l *Leadership) settleRepublished() {
 // errNoTarget means that a message that is to be forwarded has no target.
 var errNoTarget = errors.New("queue: the forwarded message is unroutable")
 
-// forward publishes a message that is due or committed, with the key and headers of its record. After an error, c is
-// not called.
+// forward publishes a message that is due or committed, with the key and headers of its record. If forward returns an
+// error, the confirmer is not called.
 func (l *Leadership) forward(f *options.Forwarding, from *stored, c message.Confirmer) (err error) {
 	vhost, m := l.name().VHost, &message.Message{}
 	*m = from.message
@@ -356,7 +358,8 @@ func (l *Leadership) forward(f *options.Forwarding, from *stored, c message.Conf
 		}
 		to = slices.DeleteFunc(to, forwards) // another forwarding queue could form an endless loop
 	}
-	if m.Letter { // it stays marked as dead-lettered, so that the next queue can also detect cycles
+	// The message stays marked as dead-lettered, so that the next queue can also detect cycles.
+	if m.Letter {
 		letter := deadletter.Of(m)
 		to = slices.DeleteFunc(to, func(t router.Target) bool { return t.Topic.Queue != nil && letter.Cycles(t.Topic.Queue.Name) })
 	}
@@ -384,8 +387,9 @@ func (l *Leadership) forward(f *options.Forwarding, from *stored, c message.Conf
 	return nil
 }
 
-// queueTarget returns the named queue or stream as the only target, unless it is a forwarding queue. It bypasses the
-// default exchange, which would also follow the header CC to queues for which no permission was checked.
+// queueTarget returns the named queue or stream as the only target. It returns nil if the queue is missing or is itself
+// a forwarding queue. It bypasses the default exchange, which would also route by the header CC, to queues for which no
+// permission was checked.
 func (s *Leaders) queueTarget(vhost, name string) []router.Target {
 	t := s.Node.Image().Queue(vhost, name)
 	if t == nil || t.Queue.Forwards() {

@@ -60,7 +60,7 @@ func (s *Leaders) serveStream(ctx context.Context, _ int32, request []byte) ([]b
 		if err != nil {
 			return nil, clusterwire.ErrMalformed
 		}
-		f, err := router.CompileFilter(arguments) // the gateway has checked its cost
+		f, err := router.CompileFilter(arguments) // the gateway has already checked that the filter is not too expensive
 		if err != nil {
 			return nil, err
 		}
@@ -133,14 +133,14 @@ type streamReader struct {
 	parser  message.Parser
 	next    int64
 	out     []byte
-	partial record.Batch // a batch that was already read and contains the offset next, or nil
+	partial record.Batch // a batch that was already read and contains the offset r.next, or nil
 
 	filter  *router.Filter // nil if all messages pass
 	due     time.Time      // when filtering stops, so that the answer arrives before the gateway times out
 	skipped int            // the bytes that the filter has examined
 }
 
-// skippedBytes bounds what a filter examines for one answer. The next request continues from there.
+// skippedBytes bounds the bytes that a filter examines for one answer. The next request continues from there.
 const skippedBytes = 64 << 20
 
 func (r *streamReader) read(ctx context.Context) error {
@@ -199,16 +199,16 @@ func (r *streamReader) filteredEnough(ctx context.Context) bool {
 	return r.filter != nil && (ctx.Err() != nil || (!r.due.IsZero() && time.Now().After(r.due)))
 }
 
-// partialBatches caches stream batches of which an answer has used only a part. One batch can fill sixteen answers, and
-// each request would otherwise read all of it again. Its methods may be called concurrently.
+// partialBatches caches stream batches that did not fit completely into an answer. One batch can fill sixteen answers,
+// and each request would otherwise read the whole batch again. Its methods may be called concurrently.
 type partialBatches struct {
 	mu      sync.Mutex // guards the fields below
 	batches map[streamPosition]partialBatch
 	bytes   int
 }
 
-// streamPosition is where a reader continues. It includes the epoch, because after a recovery another leader may have
-// different records there.
+// streamPosition is the position at which a reader continues. It includes the leader epoch, because after a recovery
+// another leader may have different records at the same offset.
 type streamPosition struct {
 	key    meta.PartitionKey
 	epoch  int32
@@ -221,7 +221,7 @@ type partialBatch struct {
 }
 
 const (
-	// partialBytes bounds the cache. Readers beyond it read their batches again.
+	// partialBytes bounds the size of the cache. A batch that does not fit is read again by the next request.
 	partialBytes = 32 << 20
 	// partialTime is how long a batch is cached for the next request.
 	partialTime = 2 * time.Second

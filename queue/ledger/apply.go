@@ -8,10 +8,10 @@ import (
 	"github.com/balsa-broker/balsa/internal/fields"
 )
 
-// The rules in this file define what a log means, so they never change once released (rule Q5). New behavior needs a
-// new command or setting.
+// The code in this file defines the effect of each log entry, so its behavior must never change once released (rule
+// Q5). New behavior needs a new command or setting.
 
-// Extend reports that the log has records up to end, and assigns ready records.
+// Extend tells the ledger that the log has records up to the given offset, and assigns ready records to consumers.
 func (l *Ledger) Extend(end int64) {
 	l.stored, l.end = l.end, max(l.end, end)
 	l.assign()
@@ -19,8 +19,9 @@ func (l *Ledger) Extend(end int64) {
 	l.trim()
 }
 
-// Skip reports that the log has a batch without messages up to end. The batch is settled immediately, unless older
-// records are still waiting. In that case the leader removes it when its turn comes.
+// Skip tells the ledger that the log has a batch without messages, which ends at the given offset. The batch is settled
+// immediately, unless older records are still waiting. In that case the leader removes the batch when it reaches the
+// head of the queue.
 func (l *Ledger) Skip(end int64) {
 	if l.next == l.end {
 		l.next = max(l.next, end)
@@ -28,8 +29,8 @@ func (l *Ledger) Skip(end int64) {
 	l.end = max(l.end, end)
 }
 
-// Apply applies one frame, and assigns ready records. removed is the number of records that its commands removed. After
-// an error the ledger must not be used.
+// Apply applies one frame of commands, and assigns ready records to consumers. It returns the number of records that
+// the commands removed. After an error the ledger must not be used.
 func (l *Ledger) Apply(frame []byte) (removed int64, err error) {
 	d := &l.decoder
 	*d = decoder{r: fields.Reader{Rest: frame}, ranges: d.ranges}
@@ -68,8 +69,8 @@ func (l *Ledger) Apply(frame []byte) (removed int64, err error) {
 	return removed, nil
 }
 
-// accept checks that a session's command is the next in sequence, and counts it (rule Q1). The leader's own commands
-// have no sequence number.
+// accept reports whether a command is the next in its session's sequence, and if so advances the sequence (rule Q1).
+// The leader's own commands have no sequence number.
 func (l *Ledger) accept(c *Command) bool {
 	if c.Seq == 0 {
 		return c.Kind != Open
@@ -85,7 +86,8 @@ func (l *Ledger) accept(c *Command) bool {
 	return c.Seq == 1 && c.Session.Number > 0 && (s == nil || s.number < c.Session.Number)
 }
 
-// apply executes a command. If follows is set, its only range is relative to the consumer's lastSettled.
+// apply executes a command. If the argument `follows` is set, the command is a Settle with one range, which is relative
+// to the consumer's lastSettled.
 func (l *Ledger) apply(c *Command, follows bool) {
 	s := l.session(c.Session.Broker)
 	switch c.Kind {
@@ -151,8 +153,8 @@ func (l *Ledger) apply(c *Command, follows bool) {
 	}
 }
 
-// relocate replaces a delayed record with its copy at next. The copy inherits the due time, priority, failures and key
-// (rule Q18).
+// relocate replaces a delayed record with its copy at the offset l.next. The copy inherits the due time, priority,
+// failure count and key (rule Q18).
 func (l *Ledger) relocate(offset, due int64) {
 	r, ok := l.delayed.remove(due, offset)
 	if !ok {
@@ -215,9 +217,11 @@ func (l *Ledger) attach(s *session, a *Command) {
 func (l *Ledger) settle(c *consumer, s *Command) {
 	outcome := s.Outcome
 	if c.session == nil && outcome != Released {
-		outcome = Acked // a dead record cannot be dead-lettered again
+		// The consumer without a session is the Republisher. Its records cannot be dead-lettered a second time.
+		outcome = Acked
 	}
-	// A record that the Republisher releases may be reassigned to it at once, and must not be settled again.
+	// A record that the Republisher releases may be reassigned to it at once. Ignore such new deliveries, so that this
+	// command does not settle them too.
 	last := c.last
 	ended := l.ended[:0]
 	for _, r := range s.Ranges {
@@ -226,7 +230,7 @@ func (l *Ledger) settle(c *consumer, s *Command) {
 			switch {
 			case c.unacked.list[i].offset == settled:
 			case c.session == nil:
-				ended = append(ended, c.unacked.end(i)) // finish may modify the list
+				ended = append(ended, c.unacked.end(i)) // collected first, because l.finish may modify the list
 			default:
 				l.unacked--
 				if outcome == Acked {
@@ -249,7 +253,7 @@ func (l *Ledger) settle(c *consumer, s *Command) {
 	l.forget(c)
 }
 
-// finish applies an outcome to a record that a consumer held.
+// finish applies an outcome to a record whose delivery has ended.
 func (l *Ledger) finish(r record, outcome Outcome, due int64) {
 	switch outcome {
 	case Acked:
@@ -275,8 +279,8 @@ func (l *Ledger) finish(r record, outcome Outcome, due int64) {
 	l.offer(r, due)
 }
 
-// offer makes a record ready, or delays it until due. With the Forward setting, a ready record is assigned to the
-// Republisher.
+// offer makes a record ready, or delays it if the due time is in the future. With the Forward setting, a record is
+// assigned to the Republisher instead of becoming ready.
 func (l *Ledger) offer(r record, due int64) {
 	switch {
 	case due > l.time:
@@ -289,21 +293,21 @@ func (l *Ledger) offer(r record, due int64) {
 	}
 }
 
-// markSettled settles a record.
 func (l *Ledger) markSettled(offset int64) {
 	l.unsettled.remove(offset)
 	l.unblockKey(offset)
 }
 
-// unblockKey offers the next record with the same key as the one at offset, which has left the queue.
+// unblockKey is called when the record at the given offset has left the queue. It releases the next record with the
+// same key.
 func (l *Ledger) unblockKey(offset int64) {
 	if p, ok := l.keys.next(offset); ok {
 		l.offer(p.record, p.due)
 	}
 }
 
-// admit applies the leader's admissions to the records from Next on. It stops at the pending limit, and the leader
-// later continues from Next.
+// admit applies the leader's admissions to the records from l.next on. It stops at the pending limit; the leader admits
+// the remaining records later.
 func (l *Ledger) admit(list []Admission) {
 	l.stored = min(l.stored, l.next)
 	for _, a := range list {
@@ -337,8 +341,8 @@ func (l *Ledger) deadLetter(r record, reason Reason) {
 	l.unblockKey(r.offset)
 }
 
-// remove removes the ready records in a range. A purge also removes the delayed and blocked ones. Records that were
-// never assigned are removed only if the range includes Next.
+// remove removes the ready records in a range. A purge also removes delayed and blocked records. Records that were
+// never assigned are removed only if the range includes l.next.
 func (l *Ledger) remove(r Range, reason Reason) {
 	if r.First >= uint64(l.end) {
 		return
@@ -399,12 +403,12 @@ func (l *Ledger) trim() {
 	}
 }
 
-// pending counts the unsettled records below next that no consumer holds.
+// pending counts the unsettled records below l.next that are not assigned to a client's consumer.
 func (l *Ledger) pending() int {
 	return l.ready.n + l.delayed.n + l.keys.waiting + l.republisher.unacked.n
 }
 
-// takeNext returns the record at next, and advances next.
+// takeNext returns the record at the offset l.next, and advances l.next.
 func (l *Ledger) takeNext(reason Reason) record {
 	r := record{offset: l.next, mark: mark(reason)}
 	if r.offset < l.redeliveredBelow {
@@ -421,8 +425,8 @@ func (c *consumer) give(r record) {
 	c.unacked.push(delivery{c.last, r})
 }
 
-// assign assigns ready records to consumers. The record with the highest priority and lowest offset goes to the
-// consumer with the highest priority that has waited longest.
+// assign assigns ready records to consumers. Records are taken by priority and then by offset. Each record goes to the
+// consumer with the highest priority, and among equals to the consumer that has waited longest.
 func (l *Ledger) assign() {
 	for l.waiting.first() != nil && l.ready.n > 0 && l.unacked < l.unackedLimit {
 		l.deliver(l.waiting.first(), l.ready.shift())
@@ -435,7 +439,8 @@ func (l *Ledger) assign() {
 	}
 }
 
-// deliver assigns a record to the waiting consumer c. If c has credit left, it moves to the back of its priority level.
+// deliver assigns a record to the waiting consumer c. If c can take more records, it moves behind the other consumers
+// of its priority.
 func (l *Ledger) deliver(c *consumer, r record) {
 	r.count = min(r.count, 1<<32-2) + 1
 	if r.offset >= l.stored {

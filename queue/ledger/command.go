@@ -12,17 +12,17 @@ import (
 type Kind uint8
 
 const (
-	Open              Kind = iota + 1 // begins a session; the broker's older session ends with Modified
+	Open              Kind = iota + 1 // begins a session, and ends the broker's older session with the outcome Modified
 	Attach                            // adds a consumer, or changes its prefetch; see Command.Once
 	Detach                            // removes a consumer, or ends the session; deliveries end with Command.Outcome
 	Settle                            // ends a consumer's deliveries, identified by their numbers
-	Remove                            // removes records that no consumer holds, identified by their offsets
+	Remove                            // removes records that are not assigned to a consumer, identified by their offsets
 	Set                               // changes a setting
-	Admit                             // leader only: admits the records from Next on; requires NeedsAdmission
+	Admit                             // leader only: admits the records from Ledger.Next on; requires NeedsAdmission
 	EndDelay                          // leader only: makes a delayed record ready, or discards it
-	Reschedule                        // leader only: gives a delayed record a new due time (balsa.version 8)
-	DeadLetterDelayed                 // leader only: dead-letters a delayed record with ReasonUnanswered (version 8)
-	Relocate                          // leader only: replaces a delayed record with its copy at Next (version 8)
+	Reschedule                        // leader only: gives a delayed record a new due time (since balsa.version 8)
+	DeadLetterDelayed                 // leader only: dead-letters a delayed record with ReasonUnanswered (since version 8)
+	Relocate                          // leader only: replaces a delayed record with its copy at Ledger.Next (since version 8)
 )
 
 // Outcome is how a delivery ended. The values are stored in the log and never change.
@@ -45,7 +45,7 @@ const (
 	ReasonExpired
 	ReasonMaxLength
 	ReasonDeliveryLimit
-	ReasonForward    // not dead: the Republisher forwards it (the Forward setting)
+	ReasonForward    // the record is forwarded, not dead-lettered; see the Forward setting
 	ReasonUnanswered // the leader has stopped waiting for the decision on a half message
 )
 
@@ -53,36 +53,41 @@ const (
 type Setting uint8
 
 const (
-	// DeliveryLimit dead-letters a record that has failed more often. 65,535 or more, the default, means no limit.
+	// DeliveryLimit is the number of failed deliveries above which a record is dead-lettered. 65,535 or more, the
+	// default, means no limit.
 	DeliveryLimit Setting = iota + 1
-	// DeadLetters assigns dead records to the Republisher if it is 1. By default they are settled.
+	// If DeadLetters is 1, dead records are assigned to the Republisher. By default they are settled.
 	DeadLetters
-	// SingleActive delivers only to the first attached consumer if it is 1.
+	// If SingleActive is 1, only the first attached consumer receives records.
 	SingleActive
-	// Closed rejects new consumers unless it is 0. See CloseAlways, CloseUnused and CloseEmpty.
+	// If Closed is not 0, the ledger rejects new consumers. See CloseAlways, CloseUnused and CloseEmpty.
 	Closed
-	// Start rewinds or skips: records below this offset become settled, and all others ready.
+	// Start rewinds the queue or skips ahead: records below the given offset become settled, and all others become
+	// ready.
 	Start
 	// Recovered reports that the end of the log was lost. All sessions end, and all records count as redelivered.
 	Recovered
 	// UnackedLimit limits the unacknowledged records of all consumers together.
 	UnackedLimit
-	// PendingLimit stops taking new records while this many are requeued, admitted, delayed, blocked or dead.
+	// PendingLimit limits the total of requeued, admitted, delayed, blocked and dead records. At the limit, the ledger
+	// takes no new records from the backlog.
 	PendingLimit
-	// MaxLength dead-letters the oldest ready record while more are ready. Negative, the default, means no limit.
+	// MaxLength limits the ready records. Above the limit, the oldest are dead-lettered. A negative value, the default,
+	// means no limit.
 	MaxLength
-	// RetryOn selects the outcomes that delay a requeued record: RetryReleased and RetryModified. By default none do.
+	// RetryOn selects the outcomes after which a requeued record is delayed: RetryReleased, RetryModified, or both. By
+	// default, requeued records are not delayed.
 	RetryOn
 	// RetryDelay is the base delay in ms. See RetryBackoff.
 	RetryDelay
 	// RetryDelayLimit caps the delay, in ms. 0, the default, means no limit.
 	RetryDelayLimit
-	// NeedsAdmission holds back each record until an Admit command covers it, if it is 1. This and the following
+	// If NeedsAdmission is 1, a record is not assigned until an Admit command covers it. This and the following
 	// settings need balsa.version 7.
 	NeedsAdmission
-	// OrderByKey blocks each record until the older records with its key have left the queue, if it is 1.
+	// If OrderByKey is 1, each record is blocked until the older records with its key have left the queue.
 	OrderByKey
-	// Forward assigns ready records to the Republisher instead of consumers, if it is 1.
+	// If Forward is 1, ready records are assigned to the Republisher instead of consumers.
 	Forward
 	// RetryBackoff selects how the delay grows with each failure: see BackoffLinear. It needs balsa.version 8.
 	RetryBackoff
@@ -104,12 +109,14 @@ const (
 	BackoffRocketMQ    = 2 // RocketMQ's table, from 10 s to 2 h; RetryDelay is ignored
 )
 
-// Values of the Closed setting. The last two can be combined. If a condition is not met, the ledger stays open.
+// Values of the Closed setting. CloseUnused and CloseEmpty can be combined. If a condition is not met, the ledger stays
+// open.
 const (
 	CloseAlways = 1
-	CloseUnused = 2 // only if it has no consumer
-	CloseEmpty  = 4 // only if it has no ready, delayed or dead records
-	// CloseBits is the number of bits that the conditions use. The higher bits identify the closer, for ClosedBy.
+	CloseUnused = 2 // close only if the ledger has no consumer
+	CloseEmpty  = 4 // close only if the ledger has no ready, delayed or dead records
+	// CloseBits is the number of bits that the conditions use. The higher bits identify the process that closes the
+	// ledger; see Ledger.ClosedBy.
 	CloseBits = 3
 )
 
@@ -125,8 +132,9 @@ type Consumer struct {
 	ID uint64
 }
 
-// Republisher is the built-in consumer that receives all dead records. It runs on the leader, which settles each record
-// when its dead-lettered message is confirmed. It is always attached, and has no prefetch limit.
+// Republisher is the built-in consumer that receives all dead records. The leader publishes each of these records as a
+// dead-lettered message, and settles the record when that message is confirmed. The Republisher is always attached, and
+// has no prefetch limit.
 var Republisher = Consumer{}
 
 // Range is an inclusive range of delivery numbers or offsets.
@@ -134,35 +142,45 @@ type Range struct{ First, Last uint64 }
 
 // Command is one change to a ledger. The comment of each field names the kinds that use it.
 type Command struct {
-	Kind     Kind
-	Session  Session // the sender; for a leader's command, the session of the consumer concerned
-	Seq      uint64  // the sequence number within the session, 1 for Open; 0 for a leader's command
-	Consumer uint64  // Attach, Detach, Settle: the ID. 0 is the whole session (Detach) or the Republisher (Settle)
+	Kind    Kind
+	Session Session // the sending session; in a leader's command, the session of the affected consumer
+	Seq     uint64  // the sequence number within the session, 1 for Open; 0 for a leader's command
+	// Consumer is the consumer's ID, for Attach, Detach and Settle. In Detach, 0 means the whole session. In Settle, 0
+	// means the Republisher.
+	Consumer uint64
 
-	Prefetch  uint32 // Attach: the limit of unacknowledged records
-	Once      bool   // Attach: assign up to Prefetch records now and none later (basic.get; with 0, basic.cancel)
-	Exclusive bool   // Attach: it must be the only consumer
-	Priority  int32  // Attach: consumers with a higher priority are served first. Needs balsa.version 7 unless 0
+	Prefetch uint32 // Attach: the limit of unacknowledged records
+	// Once makes an Attach assign up to Prefetch records now and none later. This implements basic.get and, with a
+	// Prefetch of 0, basic.cancel.
+	Once      bool
+	Exclusive bool  // Attach: the consumer must be the queue's only consumer
+	Priority  int32 // Attach: higher priorities are served first; values other than 0 need balsa.version 7
 
 	Outcome Outcome // Settle, Detach
-	Due     int64   // Settle: the earliest redelivery in Unix ms, or 0 for the retry settings. Reschedule: the new time
-	Reason  Reason  // Remove
-	Ranges  []Range // Settle: delivery numbers. Remove: offsets. At most MaxRanges
+	// Due is a time in Unix ms. For Settle, it is the earliest redelivery, or 0 to use the retry settings. For
+	// Reschedule, it is the new due time.
+	Due    int64
+	Reason Reason  // Remove
+	Ranges []Range // Settle: delivery numbers. Remove: offsets. At most MaxRanges
 
 	Setting Setting // Set
 	Value   int64   // Set
 
-	First    int64       // Admit: the first offset, which must be Next. Commands on a delayed record: its offset
+	// First is an offset. For Admit, it is the first record to admit, and must equal Ledger.Next. For commands on a
+	// delayed record, it identifies that record.
+	First    int64
 	Admitted []Admission // Admit: at most MaxRanges
-	Until    int64       // commands on a delayed record: its current due time, which must match
+	Until    int64       // commands on a delayed record: must equal the record's current due time
 	Discard  bool        // EndDelay: settle the record instead of making it ready
-	Copy     int64       // Relocate: the offset of the copy, which must be Next. It is settled if the original is gone
+	// Copy is the offset of the copy, for Relocate. It must equal Ledger.Next. If the original no longer exists, the
+	// copy is settled.
+	Copy int64
 }
 
 // Admission is the leader's decision on one or more consecutive records.
 type Admission struct {
 	N        uint32 // number of records
-	Discard  bool   // settle them, and ignore the other fields
+	Discard  bool   // settle the records, and ignore the fields below
 	Priority uint8  // higher priorities are delivered first
 	Due      int64  // the earliest delivery in Unix ms; 0: immediately
 	Key      uint64 // the hash of the ordering key, for OrderByKey; 0: no key
@@ -227,12 +245,12 @@ const (
 	admitKey      = 8
 )
 
-// AppendFrame appends a frame for Apply to dst. time is the leader's clock in Unix ms. It encodes commands until the
-// frame is full, and returns their number, which is at least one if there are any. A frame without commands only
-// advances the time, which releases delayed records.
+// AppendFrame appends a frame for Apply to dst. The argument `time` is the leader's clock in Unix ms. AppendFrame
+// encodes commands until the frame is full, but always at least one, and returns how many it encoded. A frame without
+// commands only advances the time, which releases delayed records.
 //
-// In-order settlements are encoded in three bytes, relative to this ledger's state. The frame is also valid for every
-// later state.
+// A Settle for a consumer's next deliveries in order takes only three bytes, because it is encoded relative to this
+// ledger's state. The frame is also valid for every later state.
 func (l *Ledger) AppendFrame(dst []byte, time int64, commands []Command) (frame []byte, n int) {
 	begin := len(dst)
 	dst = append(dst, version)
@@ -271,17 +289,19 @@ func ReadCommands(b []byte) ([]Command, error) {
 	return commands, d.err
 }
 
-// encoder tracks the session and sequence number that the next command has implicitly.
+// encoder encodes commands. It tracks the current session and sequence number, so that consecutive commands of a
+// session need not repeat them.
 type encoder struct {
 	session Session
 	seq     uint64
-	ledger  *Ledger // nil when encoding for ReadCommands
+	ledger  *Ledger // nil in AppendCommands
 }
 
-// follows reports whether c can use the short encoding: it settles one range that begins directly after the consumer's
-// lastSettled, and lastSettled will not change before c is applied. The latter holds if the frame contains all earlier
-// unapplied commands of the session and none of them settles for this consumer, because a ledger accepts a session's
-// commands once and in order (rule Q1).
+// follows reports whether c can use the short encoding of Settle. There are two conditions: c settles one range that
+// begins directly after the consumer's lastSettled, and lastSettled will not change before c is applied.
+//
+// A ledger accepts a session's commands once and in order (rule Q1). The second condition therefore holds if this frame
+// contains all earlier unapplied commands of the session, and none of them is a Settle for this consumer.
 func (e *encoder) follows(c *Command) bool {
 	if e.ledger == nil || c.Seq == 0 {
 		return false
@@ -401,7 +421,8 @@ func appendRanges(b []byte, ranges []Range) []byte {
 	return b
 }
 
-// decoder decodes items. next stores each command in c, whose slices are valid until the following call.
+// decoder decodes the items of a frame. Its method next stores each command in d.c, whose slices are valid until the
+// following call.
 type decoder struct {
 	r       fields.Reader
 	c       Command
@@ -413,7 +434,7 @@ type decoder struct {
 	err     error
 }
 
-// next returns false at the end, or after an error, which is in d.err.
+// next decodes the next command. It returns false at the end of the data, or after an error, which it stores in d.err.
 func (d *decoder) next() bool {
 	for len(d.r.Rest) > 0 {
 		item := d.r.Byte()

@@ -12,7 +12,7 @@ type consumer struct {
 	session     *session // nil for the Republisher
 	id          uint64
 	prefetch    int
-	until       uint64 // for Once: the last delivery number that it may get in this frame; otherwise 0
+	until       uint64 // for Command.Once: the highest delivery number allowed in this frame; otherwise 0
 	exclusive   bool
 	priority    int32
 	last        uint64 // the number of its last delivery
@@ -20,7 +20,7 @@ type consumer struct {
 	unacked     deliveries
 
 	links [3]link
-	frame uint64 // the last encoded frame with a Settle for it: see encoder.follows
+	frame uint64 // the last encoded frame with a Settle for this consumer; see encoder.follows
 }
 
 // session is the latest session of a broker.
@@ -32,7 +32,8 @@ type session struct {
 	consumers map[uint64]*consumer
 	fresh     list // consumers with new deliveries, for DrainAssigned; not replicated
 
-	frame, framed uint64 // the last encoded frame with a command of this session, and that command's number
+	// frame is the last encoded frame with a command of this session, and framed is that command's sequence number.
+	frame, framed uint64
 }
 
 func (s *session) sorted() []*consumer {
@@ -182,8 +183,9 @@ func (l *Ledger) wants(c *consumer) bool {
 	return c.until > c.last || c.prefetch > c.unacked.n && (!l.single || c == l.active && c == l.attached.first())
 }
 
-// chooseActive selects the active consumer for SingleActive: the first one with the highest priority. The previous one
-// stays active until it has settled all its records, so that two consumers never work at the same time.
+// chooseActive selects the active consumer for SingleActive: the first attached consumer with the highest priority. The
+// previous active consumer stays active until it has settled all its records, so that two consumers never work at the
+// same time.
 func (l *Ledger) chooseActive() {
 	first, before := l.attached.first(), l.active
 	if before == nil || before.unacked.n == 0 || !before.links[attached].in {
@@ -196,7 +198,8 @@ func (l *Ledger) chooseActive() {
 	}
 }
 
-// refresh adds c to the waiting list or removes it. It must be called whenever the result of wants may have changed.
+// refresh adds c to the waiting list or removes it. It must be called whenever the result of l.wants(c) may have
+// changed.
 func (l *Ledger) refresh(c *consumer) {
 	if c == l.active && c.unacked.n == 0 && c != l.attached.first() && c.links[attached].in {
 		l.chooseActive() // this refreshes c too
@@ -209,7 +212,7 @@ func (l *Ledger) refresh(c *consumer) {
 	}
 }
 
-// retire stops assignments to c. The caller must call forget afterwards.
+// retire stops assigning records to c. The caller must call l.forget afterwards.
 func (l *Ledger) retire(c *consumer) {
 	if c.links[attached].in {
 		l.attached.drop(c)
@@ -220,7 +223,7 @@ func (l *Ledger) retire(c *consumer) {
 	l.waiting.drop(c)
 }
 
-// forget removes c if it is retired and holds no records.
+// forget removes c if it receives no more records and has none that are unacknowledged.
 func (l *Ledger) forget(c *consumer) {
 	if c.prefetch == 0 && c.until == 0 && c.unacked.n == 0 && c.session != nil {
 		c.session.fresh.drop(c)
@@ -242,7 +245,8 @@ func (l *Ledger) release(c *consumer, outcome Outcome) {
 	l.forget(c)
 }
 
-// endSession releases all consumers of s. The order is fixed, because it determines the order of dead letters.
+// endSession releases all consumers of s. It uses a fixed order, because the order determines the order of
+// dead-lettered records.
 func (l *Ledger) endSession(s *session, outcome Outcome) {
 	s.open = false
 	for _, c := range s.sorted() {

@@ -2,11 +2,11 @@ package ledger
 
 import "sort"
 
-// record is the state of an unsettled record below Next.
+// record is the state of an unsettled record whose offset is below Ledger.Next.
 type record struct {
 	offset   int64
 	count    uint32 // number of deliveries
-	failures uint16 // number of failed deliveries, saturating
+	failures uint16 // number of failed deliveries; stops growing at the maximum
 	priority uint8
 	mark     mark
 }
@@ -20,7 +20,8 @@ const immediate mark = 1 << 7
 func (m mark) reason() Reason    { return Reason(m &^ immediate) }
 func (m mark) isImmediate() bool { return m&immediate != 0 }
 
-// delivery is a record that was assigned to a consumer. When the delivery ends, its offset is set to settled.
+// delivery is a record that was assigned to a consumer. When the delivery ends, its offset is replaced by the constant
+// `settled`.
 type delivery struct {
 	number uint64
 	record
@@ -28,11 +29,11 @@ type delivery struct {
 
 const settled = -1
 
-// deliveries lists one consumer's deliveries by number. Ended ones stay in the list until they reach its head or
-// outnumber the others, so a lookup by number is usually a direct index.
+// deliveries lists one consumer's deliveries by number. Ended deliveries stay in the list until they reach its head or
+// outnumber the unacknowledged deliveries, so a lookup by number is usually a direct index.
 type deliveries struct {
 	list []delivery
-	head int // all earlier deliveries have ended
+	head int // all deliveries before this index have ended
 	n    int
 }
 
@@ -67,7 +68,8 @@ func (d *deliveries) end(i int) record {
 	return r
 }
 
-// compact drops ended deliveries from the head of the list, or all of them if they outnumber the others.
+// compact drops ended deliveries from the head of the list. If they outnumber the unacknowledged deliveries, it drops
+// all ended deliveries.
 func (d *deliveries) compact() {
 	if d.n == 0 {
 		d.list, d.head = d.list[:0], 0
@@ -91,7 +93,7 @@ func (d *deliveries) compact() {
 	d.list, d.head = kept, 0
 }
 
-// each calls f for the unacknowledged deliveries from number on, until f returns false.
+// each calls f for the unacknowledged deliveries, starting at the given delivery number, until f returns false.
 func (d *deliveries) each(number uint64, f func(*delivery) bool) {
 	for i := d.from(number); i < len(d.list); i++ {
 		if d.list[i].offset != settled && !f(&d.list[i]) {

@@ -15,8 +15,8 @@ type State uint8
 
 const (
 	StateAbsent  State = iota // not in the log yet
-	StateNew                  // at or above Next: neither assigned nor admitted yet
-	StateReady                // below Next, and available to any consumer
+	StateNew                  // at or above Ledger.Next: neither assigned nor admitted yet
+	StateReady                // below Ledger.Next, and available to any consumer
 	StateBlocked              // waiting for an older record with its key
 	StateDelayed              // waiting for its due time
 	StateUnacked              // assigned to a consumer
@@ -58,7 +58,7 @@ func (l *Ledger) Locate(offsets []int64) []Location {
 		case !l.unsettled.has(offset):
 			places[i].State = StateSettled
 		default:
-			places[i].State = StateBlocked // unless it is found in one of the lists
+			places[i].State = StateBlocked // overwritten below if the record is in one of the lists
 			missing++
 		}
 	}
@@ -112,7 +112,8 @@ func (l *Ledger) eachHolder(f func(Consumer, *consumer)) {
 	}
 }
 
-// Waiting returns, in order, up to limit offsets in [from, below) whose records are new, ready or blocked.
+// Waiting returns the offsets in [from, below) whose records are new, ready or blocked. It returns at most `limit`
+// offsets, in order.
 func (l *Ledger) Waiting(from, below int64, limit int) (offsets []int64) {
 	below = min(below, l.end)
 	busy := map[int64]bool{}
@@ -144,7 +145,7 @@ func (l *Ledger) Waiting(from, below int64, limit int) (offsets []int64) {
 // AdmissionEnd returns the offset up to which the pending limit allows records to be admitted.
 func (l *Ledger) AdmissionEnd() int64 { return l.next + int64(max(l.pendingLimit-l.pending(), 0)) }
 
-// from returns the blocks, starting with the one that would contain offset.
+// from returns the blocks, starting with the block that would contain the given offset.
 func (u *unsettled) from(offset int64) []block {
 	rest := u.blocks[u.head:]
 	return rest[sort.Search(len(rest), func(i int) bool { return rest[i].number >= uint64(offset)/64 }):]
@@ -162,12 +163,13 @@ type Tracker struct {
 
 	died uint64 // the Republisher's last delivery number at the last Update
 
-	// The lastSettled of the consumer that held the record at the last Update.
+	// lastSettled is copied from the consumer that had the record at the last Update.
 	lastSettled uint64
-	last        uint64 // the last command of that consumer's session
+	last        uint64 // the sequence number of the last command in that consumer's session
 }
 
-// Update locates the record after the ledger has changed, and reports whether it has moved. It is fast if it has not.
+// Update locates the record after the ledger has changed, and reports whether the record has moved. The common case, in
+// which it has not moved, is fast.
 func (t *Tracker) Update(l *Ledger) (moved bool) {
 	if !t.stays(l) {
 		before := t.Location
@@ -212,9 +214,9 @@ func (t *Tracker) stays(l *Ledger) bool {
 	return false
 }
 
-// Cause returns the command in frame that moved the record from its location before the frame. Its Kind is 0 if no
-// command did, which means that time passed, a consumer had credit, or the queue was too long. For an Admit, only
-// Discard is set, and refers to this record.
+// Cause returns the command in a frame that moved the record away from t.Location, its location before the frame. If no
+// command moved the record, the result's Kind is 0: the cause was then the passing of time, a consumer with free
+// prefetch, or the length limit. For an Admit command, the result has only Kind and Discard set.
 func (t *Tracker) Cause(frame []byte) Command {
 	d := decoder{r: fields.Reader{Rest: frame}}
 	d.r.Byte()

@@ -2,15 +2,17 @@ package ledger
 
 import "slices"
 
-// keys serializes the records that share a key (OrderByKey). The oldest record of a key is its head. The others are
-// blocked until the head has left the queue, even while it is delayed after a failure.
+// keys makes the records that share a key be delivered one at a time (OrderByKey). The oldest record of a key is the
+// key's head. The other records are blocked until the head has left the queue, even while the head is delayed after a
+// failure.
 type keys struct {
 	heads   map[int64]uint64           // the key of each head, by offset
 	blocked map[uint64][]blockedRecord // the blocked records of each key; every key with a head has an entry
 	waiting int                        // total number of blocked records
 }
 
-// blockedRecord waits for an older record with its key. due comes from its admission.
+// blockedRecord is a record that waits for an older record with its key. The field `due` is the due time from its
+// Admission.
 type blockedRecord struct {
 	record
 	due int64
@@ -51,7 +53,7 @@ func (k *keys) next(offset int64) (p blockedRecord, ok bool) {
 	return p, true
 }
 
-// cut removes the blocked records with offsets from first to last, and calls f for each, in no particular order.
+// cut removes the blocked records with offsets in [first, last], and calls f for each, in no particular order.
 func (k *keys) cut(first, last int64, f func(record)) {
 	if k.waiting == 0 {
 		return

@@ -54,9 +54,9 @@ type Ledger struct {
 	sessions    []*session // sorted by broker
 	republisher consumer   // holds the dead records
 	attached    ranked     // consumers that receive records, in the order in which they attached
-	waiting     ranked     // consumers with credit; the first of a priority has waited longest
+	waiting     ranked     // consumers that can take a record; within a priority, the longest waiting is first
 	active      *consumer  // see chooseActive
-	hadConsumer bool       // it has ever had a consumer
+	hadConsumer bool       // the ledger has had a consumer at some time
 
 	ready   pendingList // sorted by priority: see pendingRecord
 	delayed pendingList
@@ -65,13 +65,13 @@ type Ledger struct {
 	// Derived from the fields above.
 	unsettled unsettled
 	unacked   int // records held by consumers, not counting the Republisher
-	consumers int // length of attached
+	consumers int // the number of consumers in l.attached
 	known     int // consumers in all sessions, including canceled ones
 
 	once     []*consumer // consumers attached for the current frame only
-	ended    []record    // scratch space for settle
+	ended    []record    // scratch space for l.settle
 	removed  int64       // records removed by the current frame
-	stored   int64       // records from this offset on are just arriving: see Delivery.Immediate
+	stored   int64       // the first offset of the records being added; see Delivery.Immediate
 	decoder  decoder
 	frames   uint64 // number of frames that this replica has encoded
 	closedBy int64  // see ClosedBy
@@ -91,12 +91,14 @@ func New() *Ledger {
 
 // Delivery is an unacknowledged record of a consumer.
 type Delivery struct {
-	Number    uint64 // the consumer's delivery number, counted from 1
-	Offset    int64
-	Count     uint32 // number of deliveries, including this one
-	Failures  uint32 // earlier deliveries that count toward the delivery limit
-	Reason    Reason // why it is dead, for the Republisher's records
-	Immediate bool   // a consumer was waiting when it arrived, so it does not expire, whatever its TTL
+	Number   uint64 // the consumer's delivery number, counted from 1
+	Offset   int64
+	Count    uint32 // number of deliveries, including this one
+	Failures uint32 // earlier deliveries that count toward the delivery limit
+	Reason   Reason // for the Republisher: why the record is dead-lettered
+	// Immediate is set if a consumer was already waiting when the record arrived. Such a record is delivered regardless
+	// of its TTL.
+	Immediate bool
 }
 
 // Start returns the lowest offset that is not settled.
@@ -107,28 +109,29 @@ func (l *Ledger) Start() int64 {
 	return l.next
 }
 
-func (l *Ledger) Next() int64 { return l.next } // no record from here on was ever assigned
+func (l *Ledger) Next() int64 { return l.next } // the offset from which no record was ever assigned
 func (l *Ledger) End() int64  { return l.end }  // the offset after the last record
 func (l *Ledger) Time() int64 { return l.time } // the latest time of a frame, in Unix ms
 
 // Ready counts the records that are available to consumers, including those that the leader has not admitted yet.
 func (l *Ledger) Ready() int64 { return int64(l.ready.n) + l.end - l.next }
 
-func (l *Ledger) Unacked() int64    { return int64(l.unacked) }               // held by consumers
-func (l *Ledger) Delayed() int64    { return int64(l.delayed.n) }             // not due yet
-func (l *Ledger) Blocked() int64    { return int64(l.keys.waiting) }          // waiting for their key
-func (l *Ledger) Dead() int64       { return int64(l.republisher.unacked.n) } // held by the Republisher
-func (l *Ledger) Consumers() int    { return l.consumers }                    // attached, and not canceled
+func (l *Ledger) Unacked() int64    { return int64(l.unacked) }               // records assigned to consumers
+func (l *Ledger) Delayed() int64    { return int64(l.delayed.n) }             // records that are not due yet
+func (l *Ledger) Blocked() int64    { return int64(l.keys.waiting) }          // records that wait for an older record with their key
+func (l *Ledger) Dead() int64       { return int64(l.republisher.unacked.n) } // records assigned to the Republisher
+func (l *Ledger) Consumers() int    { return l.consumers }                    // attached consumers that are not canceled
 func (l *Ledger) HadConsumer() bool { return l.hadConsumer }
 func (l *Ledger) Closed() bool      { return l.closed }
 
 // Traffic returns the number of deliveries and acknowledgements since this replica was opened.
 func (l *Ledger) Traffic() (delivered, done uint64) { return l.traffic.delivered, l.traffic.done }
 
-// ClosedBy returns the identifier in the command that closed the ledger, or 0 if it is unknown. Snapshots omit it.
+// ClosedBy returns the process ID from the command that closed the ledger, or 0 if it is unknown. Snapshots do not
+// store it.
 func (l *Ledger) ClosedBy() int64 { return l.closedBy }
 
-// Memory estimates the ledger's size in bytes. Records at or above Next cost nothing.
+// Memory estimates the ledger's size in bytes. Records at or above l.next need no memory.
 func (l *Ledger) Memory() int64 {
 	const perRecord, perKey, perConsumer = 32, 200, 300 // including the spare capacity of lists
 	return perRecord*int64(l.unacked+l.pending()) + perKey*int64(len(l.keys.heads)) + perConsumer*int64(l.known)
@@ -147,13 +150,14 @@ func (l *Ledger) EachDelayed(f func(offset, due int64) bool) {
 	l.delayed.each(func(r *pendingRecord) bool { return f(r.offset, r.due) })
 }
 
-// DelayedUntil reports whether the record at offset is delayed until exactly due.
+// DelayedUntil reports whether the record at the given offset is delayed and has exactly the given due time.
 func (l *Ledger) DelayedUntil(offset, due int64) bool {
 	_, _, ok := l.delayed.locate(due, offset)
 	return ok
 }
 
-// NextDue returns the earliest due time of a delayed record. The first frame with at least that time releases it.
+// NextDue returns the earliest due time of a delayed record. The record is released by the first frame whose time is
+// not earlier.
 func (l *Ledger) NextDue() (ms int64, ok bool) {
 	if l.delayed.n == 0 {
 		return 0, false
@@ -176,8 +180,8 @@ func (l *Ledger) EachSession(f func(s Session, open bool)) {
 	}
 }
 
-// CheckAttach returns the reason why an Attach would be refused now, or nil. A basic.get (once) is never exclusive, and
-// is allowed even if there is an exclusive consumer.
+// CheckAttach returns the reason why an Attach would be refused now, or nil. The argument `once` is set for a
+// basic.get, which is never exclusive and is allowed even if there is an exclusive consumer.
 func (l *Ledger) CheckAttach(exclusive, once bool) error {
 	switch {
 	case l.closed:
@@ -219,8 +223,8 @@ func (l *Ledger) DrainAssigned(broker int32, f func(id uint64)) {
 	}
 }
 
-// EachUnacked calls f for c's unacknowledged records with delivery numbers above after, in order, until f returns
-// false.
+// EachUnacked calls f, in order, for c's unacknowledged records whose delivery numbers are greater than the argument
+// `after`. It stops when f returns false.
 func (l *Ledger) EachUnacked(c Consumer, after uint64, f func(Delivery) bool) {
 	found := l.consumer(c)
 	if found == nil || after >= found.last {
@@ -234,8 +238,9 @@ func (l *Ledger) EachUnacked(c Consumer, after uint64, f func(Delivery) bool) {
 	})
 }
 
-// OldestReady returns up to n of the first ready records below offset below, as ranges for a Remove command. A command
-// has a limited number of ranges, so call it again after that is applied.
+// OldestReady returns the first n ready records whose offsets are less than the argument `below`, as ranges for a
+// Remove command. It may return fewer, because a command has a limited number of ranges. Call it again after that
+// command is applied.
 func (l *Ledger) OldestReady(n, below int64) (ranges []Range) {
 	l.ready.each(func(r *pendingRecord) bool {
 		if n <= 0 || r.offset >= below {

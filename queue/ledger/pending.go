@@ -7,8 +7,8 @@ import (
 	"sort"
 )
 
-// pendingRecord is a ready or delayed record below Next. For a delayed record, due is its due time. For a ready record
-// it is the negated priority, so that the highest priority sorts first.
+// pendingRecord is a ready or delayed record below Ledger.Next. For a delayed record, the field `due` is the due time.
+// For a ready record it is the negated priority, so that the highest priority sorts first.
 type pendingRecord struct {
 	due int64
 	record
@@ -21,8 +21,9 @@ func (r *pendingRecord) before(due, offset int64) bool {
 // chunkSize limits the length of a chunk, and so the number of records that an insertion moves.
 const chunkSize = 256
 
-// pendingList is a list of records sorted by due and then by offset, stored in non-empty chunks. New records are
-// buffered in late until the list is next read, because the end of a session may requeue a million in any order.
+// pendingList is a list of records sorted by pendingRecord.due and then by offset, stored in non-empty chunks. New
+// records are buffered in l.late and sorted when the list is next read, because ending a session may requeue a million
+// records in any order.
 type pendingList struct {
 	chunks [][]pendingRecord
 	late   []pendingRecord
@@ -34,7 +35,7 @@ func (l *pendingList) insert(r pendingRecord) {
 	l.n++
 }
 
-// sort moves the late records into the chunks. Every reader of the list calls it first.
+// sort moves the records from l.late into the chunks. Every method that reads the list calls it first.
 func (l *pendingList) sort() {
 	if len(l.late) == 0 {
 		return
@@ -55,7 +56,7 @@ func (l *pendingList) sort() {
 	}
 }
 
-// merge rebuilds all chunks, merging in the late records.
+// merge rebuilds all chunks, merging in the records from l.late.
 func (l *pendingList) merge() {
 	old, late := l.chunks, l.late
 	l.chunks = make([][]pendingRecord, 0, l.n/chunkSize+1)
@@ -83,7 +84,8 @@ func (l *pendingList) merge() {
 	l.chunks = append(l.chunks, chunk)
 }
 
-// find returns the position of the first record at or after (due, offset). chunk is len(chunks) if there is none.
+// find returns the position of the first record at or after (due, offset). If there is none, the chunk index is
+// len(l.chunks).
 func (l *pendingList) find(due, offset int64) (chunk, i int) {
 	chunk = sort.Search(len(l.chunks), func(k int) bool {
 		c := l.chunks[k]
@@ -99,7 +101,7 @@ func (l *pendingList) find(due, offset int64) (chunk, i int) {
 // place inserts one record.
 func (l *pendingList) place(r pendingRecord) {
 	k, i := l.find(r.due, r.offset)
-	if k == len(l.chunks) { // after all others
+	if k == len(l.chunks) { // the record sorts last
 		if k == 0 || len(l.chunks[k-1]) >= chunkSize {
 			l.chunks = append(l.chunks, []pendingRecord{r})
 			return
@@ -119,8 +121,8 @@ func (l *pendingList) place(r pendingRecord) {
 	}
 }
 
-// withRoom copies a chunk with a little spare capacity. append would double it, which is costly with a million delayed
-// records.
+// withRoom copies a chunk with a little spare capacity. The built-in append would double the capacity, which is costly
+// with a million delayed records.
 func withRoom(c []pendingRecord) []pendingRecord {
 	return append(make([]pendingRecord, 0, len(c)+chunkSize/8), c...)
 }
@@ -144,7 +146,7 @@ func (l *pendingList) shift() record {
 	return r
 }
 
-// cut removes the ready records with offsets from first to last, and calls f for each. f may insert records.
+// cut removes the ready records with offsets in [first, last], and calls f for each. f may insert records.
 func (l *pendingList) cut(first, last int64, f func(record)) {
 	l.sort()
 	for due := int64(-math.MaxUint8); due <= 0; due++ {

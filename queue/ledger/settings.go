@@ -125,9 +125,9 @@ func (l *Ledger) close(condition int64) {
 	}
 }
 
-// restart settles all records below start and makes the others ready, as if they had never been assigned. Only the
-// Republisher keeps its records below start. Delivery numbers are not reused, so a late settlement has no effect (rule
-// Q2).
+// restart implements the Start setting. It settles all records below the given offset and makes the others ready, as if
+// they had never been assigned. Only the Republisher keeps its records below that offset. Delivery numbers are not
+// reused, so a late Settle for an old delivery has no effect (rule Q2).
 func (l *Ledger) restart(start int64) {
 	l.redeliveredBelow = max(l.redeliveredBelow, l.next)
 	l.next, l.unacked = start, 0

@@ -128,7 +128,7 @@ func flag(set bool, bit byte) byte {
 
 type writer struct {
 	b        []byte
-	extended bool // version 2
+	extended bool // write snapshot version 2
 }
 
 func (w *writer) keys(k *keys) {
@@ -209,11 +209,12 @@ func (l *Ledger) Restore(b []byte) error {
 	return nil
 }
 
-// reader decodes and validates a snapshot. It accepts only states that a log could produce, or that behave like one.
+// reader decodes and validates a snapshot. It accepts only states that applying a log could produce, and states that
+// are equivalent to them.
 type reader struct {
 	fields.Reader
 	l        *Ledger
-	extended bool    // version 2
+	extended bool    // the snapshot has version 2
 	offsets  []int64 // the offsets of all unsettled records
 	places   []*consumer
 }
@@ -224,7 +225,7 @@ func (r *reader) must(ok bool) {
 	}
 }
 
-// number reads a number that must not exceed most.
+// number reads a number, and fails if it exceeds the given maximum.
 func (r *reader) number(most uint64) uint64 {
 	n := r.Uvarint()
 	r.must(n <= most)
@@ -360,7 +361,8 @@ func (r *reader) session() {
 	}
 }
 
-// lists reads the order of the consumers, and checks that each is in the lists that the rest of the state implies.
+// lists reads the order of the attached and the waiting consumers. It checks that each consumer is in exactly the lists
+// that its state requires.
 func (r *reader) lists() {
 	l := r.l
 	for range r.Count(r.Uvarint(), 1) {

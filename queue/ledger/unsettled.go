@@ -6,12 +6,13 @@ import (
 	"sort"
 )
 
-// unsettled is the set of unsettled offsets below Next. The lowest one is the ledger's Start. Offsets are added only at
-// the end, because a requeued record never leaves the set.
+// unsettled is the set of unsettled offsets below Ledger.Next. The lowest offset in it is Ledger.Start. Offsets are
+// added only at the end, because a requeued record never leaves the set.
 type unsettled struct {
-	blocks []block // sorted by number; empty ones stay until they reach the head or outnumber the others
+	// blocks is sorted by block number. Empty blocks stay until they reach the head or outnumber the non-empty blocks.
+	blocks []block
 	head   int
-	empty  int // number of empty blocks after head
+	empty  int // number of empty blocks after the index u.head
 }
 
 // block has a bit for each of 64 offsets.
@@ -53,7 +54,7 @@ func (u *unsettled) remove(offset int64) {
 	if at := number - u.blocks[u.head].number; at < uint64(i-u.head) {
 		i = u.head + int(at)
 	}
-	if u.blocks[i].number != number { // some numbers are missing, so the block is at a lower index
+	if u.blocks[i].number != number { // some blocks were dropped, so this block is at a lower index
 		rest := u.blocks[u.head:i]
 		i = u.head + sort.Search(len(rest), func(k int) bool { return rest[k].number >= number })
 	}

@@ -21,7 +21,8 @@ const (
 	HeaderXDelay     = "x-delay"           // the delay in ms, for exchanges of type x-delayed-message
 )
 
-// HeaderLetterAt is HeaderDeliverAt for a dead letter that a delayed exchange has routed. Only brokers set it.
+// HeaderLetterAt replaces HeaderDeliverAt in a dead-lettered message that a delayed exchange has routed. Only brokers
+// set it.
 const HeaderLetterAt = "balsa-deliver-letter-at"
 
 // MaxDelay is the longest delay of a message.
@@ -42,9 +43,9 @@ func MayDelay(properties []byte) bool {
 		(bytes.Contains(properties, []byte(HeaderDelay[:len("balsa-de")])) || bytes.Contains(properties, []byte(HeaderXDelay)))
 }
 
-// DeliverAt returns the delivery time of a message that is published at now, in Unix ms, or 0 for immediate delivery.
-// x-delay is honoured only if x is set. A relative delay overrides an absolute time, because an application that
-// republishes a message also copies its old delivery time.
+// DeliverAt returns the delivery time of a message that is published at the given time, both in Unix ms. It returns 0
+// for immediate delivery. The header x-delay is honoured only if the argument x is true. A relative delay overrides an
+// absolute time, because an application that republishes a message also copies its old delivery time.
 func (m *Message) DeliverAt(now int64, x bool) (int64, error) {
 	if !MayDelay(m.Properties) {
 		return 0, nil
@@ -75,7 +76,7 @@ func (m *Message) DeliverAt(now int64, x bool) (int64, error) {
 				return false
 			}
 		}
-		*to = n // the last header of a name wins, as it does for clients
+		*to = n // if a header is repeated, the last value applies, as in clients
 		return true
 	})
 	switch {
@@ -130,13 +131,13 @@ func (m *Message) XDelay() int64 {
 	return min(max(n, 0), MaxDelay.Milliseconds())
 }
 
-// Delay returns a copy of m with its delivery time in a header. As in RabbitMQ, x-delay is negated, so that a consumer
-// can republish the message with the same headers without delaying it again.
+// Delay returns a copy of m with its delivery time in a header. As in RabbitMQ, the value of x-delay is negated, so
+// that a consumer can republish the message with the same headers without delaying it again.
 func (m *Message) Delay(at int64) *Message {
 	d := *m
 	d.Delayed = true
 	d.Properties = AddInt64(m.Properties, m.dueHeader(), at)
-	scanned, _ := wire.ScanProperties(d.Properties) // AddInt64 has made a copy
+	scanned, _ := wire.ScanProperties(d.Properties) // AddInt64 has copied the properties, so they may be modified
 	otherType := false
 	fieldtable.Each(scanned[wire.Headers], func(name, value []byte) bool {
 		switch {
@@ -180,9 +181,9 @@ func negate(b []byte) {
 	}
 }
 
-// StoredDelay returns the delivery time of a message that was stored at time, in Unix ms, or 0 for immediate delivery.
-// own means that the queue also honours the delay headers of Kafka clients, which no gateway has converted to a
-// delivery time.
+// StoredDelay returns the delivery time of a message that was stored at the given time, both in Unix ms. It returns 0
+// for immediate delivery. If the argument `own` is set, the delay headers of Kafka clients are also honoured. No
+// gateway has converted those headers to a delivery time.
 func (m *Message) StoredDelay(time int64, own bool) int64 {
 	if !MayDelay(m.Properties) {
 		return 0

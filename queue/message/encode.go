@@ -121,7 +121,7 @@ type textHeaders struct {
 	bytes   []byte
 	count   int
 	hidden  []byte // a table with the header BCC, if there is one
-	scratch []byte // one number as text
+	scratch []byte // a buffer for formatting numbers
 }
 
 var pool = sync.Pool{New: func() any { return new(textHeaders) }}

@@ -9,8 +9,8 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// Kafka holds the original headers of a record that a Kafka client wrote. AppendRecord stores such a message as the
-// same record again.
+// Kafka holds the original headers of a record that a Kafka client wrote. AppendRecord uses them to store the record
+// again unchanged.
 type Kafka struct{ Headers []record.Header }
 
 // Clone returns a deep copy of m.

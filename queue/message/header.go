@@ -9,8 +9,8 @@ import (
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
 )
 
-// AddHeader returns properties with one more header, which overrides earlier headers of the same name because clients
-// keep the last one. value includes its type tag, as in a field table. Malformed properties are returned unchanged.
+// AddHeader returns the properties with one more header. It overrides earlier headers of the same name, because clients
+// keep the last one. The value includes its type tag, as in a field table. Malformed properties are returned unchanged.
 func AddHeader(properties []byte, name string, value []byte) []byte {
 	if len(properties) == 0 {
 		properties = []byte{0, 0}
@@ -49,7 +49,7 @@ func AddInt64(properties []byte, name string, value int64) []byte {
 }
 
 // HeaderText returns a header as text, in the form that AppendRecord writes for Kafka clients. It returns false if the
-// header is missing, void, an array or a table.
+// header is missing, null, an array or a table.
 func HeaderText(properties []byte, name string) (text string, ok bool) {
 	scanned, err := wire.ScanProperties(properties)
 	if err != nil {
@@ -59,7 +59,7 @@ func HeaderText(properties []byte, name string) (text string, ok bool) {
 	return t.header(scanned[wire.Headers], name)
 }
 
-// header returns the first header of a name in a field table as text.
+// header looks up the first header with the given name in a field table, and returns its value as text.
 func (t *textHeaders) header(table []byte, name string) (text string, ok bool) {
 	fieldtable.Each(table, func(n, value []byte) bool {
 		if string(n) != name {
@@ -83,7 +83,7 @@ func Headers(properties []byte) (fieldtable.Table, error) {
 // missing.
 func Property(properties []byte, name string) []byte {
 	p, known := names[name]
-	if name == "timestamp" { // filters cannot name it
+	if name == "timestamp" { // not in the map, because filters cannot use this property
 		p, known = wire.Timestamp, true
 	}
 	if !known {
@@ -112,7 +112,8 @@ var names = map[string]wire.Property{
 	"expiration": wire.Expiration, "message_id": wire.MessageID, "type": wire.Type, "user_id": wire.UserID, "app_id": wire.AppID, "priority": wire.Priority,
 }
 
-// Get returns a header, or the property of this name if there is no such header: content_type and so on, priority, exchange and routing_key.
+// Get returns the header with the given name. If there is no such header, it returns the property of that name (such as
+// content_type or priority), or the message's exchange or routing_key.
 func (f *Fields) Get(name string) (text string, ok bool) {
 	if text, ok := f.text.header(f.scanned[wire.Headers], name); ok {
 		return text, true
@@ -134,7 +135,7 @@ func (f *Fields) Get(name string) (text string, ok bool) {
 	return string(b), true
 }
 
-// Headers of half messages.
+// Headers of half messages, which are not delivered until a second message (the decision) commits their transaction.
 const (
 	HeaderHalfID       = "balsa-half-id"       // the transaction ID, on half messages and on decisions
 	HeaderHalfDecision = "balsa-half-decision" // marks a message as the decision of a transaction

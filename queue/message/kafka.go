@@ -8,8 +8,9 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// Limits on the headers of a message that a Kafka client wrote. AMQP sends all properties in one frame, which is rarely
-// larger than 128 KiB. Headers beyond a limit are omitted and counted.
+// Limits on the headers of a message that a Kafka client wrote. AMQP sends all properties in one frame, and the maximum
+// frame size is rarely above 128 KiB. Headers beyond a limit are omitted, and their number is reported in
+// headerLeftOut.
 const (
 	maxKafkaHeaders     = 1000
 	maxKafkaHeaderBytes = 64 << 10
@@ -82,7 +83,7 @@ func kafkaProperties(r *record.Record, partition int32) []byte {
 	}
 	if r.Timestamp >= 0 {
 		flags |= flagTimestamp
-		out = binary.BigEndian.AppendUint64(out, uint64(r.Timestamp/1000)) // AMQP has seconds
+		out = binary.BigEndian.AppendUint64(out, uint64(r.Timestamp/1000)) // AMQP timestamps are in seconds
 	}
 	binary.BigEndian.PutUint16(out, flags)
 	return out
@@ -92,7 +93,8 @@ func appendName(dst []byte, name string) []byte {
 	return append(append(dst, byte(len(name))), name...)
 }
 
-// appendText appends a field whose value is a long string, a byte array if value is not UTF-8, or void if it is nil.
+// appendText appends a field to a field table. The field's type is a long string, a byte array if the value is not
+// UTF-8, or void (null) if the value is nil.
 func appendText(dst, name, value []byte) []byte {
 	dst = append(append(dst, byte(len(name))), name...)
 	if value == nil {

@@ -41,8 +41,8 @@ type Message struct {
 	Letter bool
 	// Delayed is set if the message must wait in its queue until the time in balsa-deliver-at. Parse does not set it.
 	Delayed bool
-	// Undecided is set if the message must wait for a commit or rollback in the targets that are half queues. Parse
-	// does not set it.
+	// Undecided is set for a half message: in targets that are half queues, it must wait for a commit or rollback.
+	// Parse does not set it.
 	Undecided bool
 	// BCC is the value of the header BCC: routing keys that are hidden from consumers. Parse sets it. AppendRecord
 	// ignores it and reads the header from the properties.
@@ -112,8 +112,9 @@ const maxName = 255
 // ReplyTo is the pseudo-queue from which a client consumes direct replies.
 const ReplyTo = "amq.rabbitmq.reply-to"
 
-// CheckPublished checks the properties of a message that a client publishes, over AMQP or over HTTP. user is the name
-// with which the client has logged in, and hasMailbox says that the client consumes direct replies. It does not allocate.
+// CheckPublished checks the properties of a message that a client publishes, over AMQP or over HTTP. The argument
+// `user` is the client's login name, and hasMailbox says whether the client consumes direct replies. CheckPublished
+// does not allocate.
 func CheckPublished(p *wire.Scanned, user string, hasMailbox bool) error {
 	if claimed := p[wire.UserID]; claimed != nil && string(claimed) != user {
 		return wire.Errorf(wire.PreconditionFailed, "user_id property set to '%s' but authenticated user was '%s'", claimed, user)
@@ -139,8 +140,9 @@ type Confirmer interface {
 type OffsetConfirmer interface {
 	Confirmer
 
-	// Stored is called before Confirmed for messages that were stored at consecutive offsets from first on. first is -1
-	// if the leader is too old to report it. Stored is not called for a message with several targets.
+	// Stored is called before Confirmed, for messages that were stored at consecutive offsets. The argument `first` is
+	// the first offset, or -1 if the leader's version is too old to report it. Stored is not called for a message with
+	// several targets.
 	Stored(tags []uint64, partition int32, first int64)
 }
 

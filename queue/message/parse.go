@@ -10,14 +10,15 @@ import (
 type Parser struct {
 	Queue     string // the routing key of records that Kafka clients wrote
 	Partition int32
-	KeepKafka bool // sets Message.Kafka
+	KeepKafka bool // whether Parse sets Message.Kafka
 
-	// The exchange and routing key of the previous message. Most messages repeat them, which saves two allocations.
+	// The exchange and routing key of the previous message. Most messages repeat them, and reusing the strings saves
+	// two allocations.
 	exchange, routingKey string
 }
 
-// Parse returns the message stored in r. Its properties are always well-formed. Its body, and usually its properties,
-// alias r.
+// Parse returns the message stored in r. The message's properties are always well-formed. Its body, and usually its
+// properties, share memory with r.
 func (p *Parser) Parse(r *record.Record) Message {
 	if m, ok := p.published(r); ok {
 		return m
@@ -31,8 +32,8 @@ func (p *Parser) Parse(r *record.Record) Message {
 	return m
 }
 
-// published decodes a record that AppendRecord wrote. Kafka clients can also write a header "amqp", so it is fully
-// validated. A malformed one is treated as an ordinary header.
+// published decodes a record that AppendRecord wrote. Kafka clients can also write a header "amqp", so that header is
+// fully validated. If it is malformed, it is treated as an ordinary header.
 func (p *Parser) published(r *record.Record) (Message, bool) {
 	var b []byte
 	r.Headers(func(h record.Header) bool {

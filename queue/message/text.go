@@ -30,7 +30,8 @@ func (t *textHeaders) fill(properties []byte) []byte {
 		}
 		return true
 	})
-	// Kafka clients use the last header of a name, so the properties are written after the headers.
+	// If a header is repeated, Kafka clients use the last value. The properties are written last, so that they override
+	// headers of the same name.
 	if p := scanned[wire.Priority]; p != nil {
 		t.scratch = strconv.AppendUint(t.scratch[:0], uint64(p[0]), 10)
 		t.bytes = appendBytes(appendBytes(t.bytes, headerPriority), t.scratch)
@@ -51,7 +52,7 @@ func (t *textHeaders) fill(properties []byte) []byte {
 }
 
 // text formats a field value: strings and byte arrays unchanged, numbers in decimal, and times in Unix seconds. It
-// returns false for tables, arrays and void. The result is valid until the next call.
+// returns false for tables, arrays and null. The result is valid until the next call.
 func (t *textHeaders) text(value []byte) ([]byte, bool) {
 	b, out := value[1:], t.scratch[:0]
 	switch value[0] {

@@ -51,7 +51,8 @@ func ForStreamConsumer(img *meta.Image, t *meta.Topic, arguments fieldtable.Tabl
 	return c, err
 }
 
-// CheckFilterLevel refuses filters while a broker may be too old for them, because it would let every message pass.
+// CheckFilterLevel refuses filters until the cluster's feature level supports them, because an older broker would
+// ignore a filter and let every message pass.
 func CheckFilterLevel(img *meta.Image) error {
 	return refusal.Of(img.NeedsLevel(meta.PrioritiesLevel, "Filters"))
 }

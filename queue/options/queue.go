@@ -20,21 +20,21 @@ type Queue struct {
 	Quorum bool // the queue was declared as a quorum queue
 
 	RejectPublish      bool  // a full queue refuses new messages instead of dropping the oldest
-	DeadLetterRejected bool  // it also dead-letters them (reject-publish-dlx)
+	DeadLetterRejected bool  // refused messages are also dead-lettered (reject-publish-dlx)
 	MaxLength          int64 // x-max-length, or -1
-	MaxBytes           int64 // x-max-length-bytes, which counts the bodies of ready messages, or -1
+	MaxBytes           int64 // x-max-length-bytes, or -1; counts the bodies of ready messages
 
 	DeadLetters bool // the queue has a dead-letter exchange
 	AtLeastOnce bool // dead-lettering is retried until the targets have the message
 
-	Delayed     bool  // the leader reads the delay headers of all records, including Kafka's
+	Delayed     bool  // the leader honours delay headers, even in records from Kafka clients
 	MaxPriority int64 // x-max-priority, or -1
 
 	MaxDelayed int64 // x-max-delayed
 
 	Filter     *filter.Filter // nil if the queue accepts all messages
 	Forwarding *Forwarding    // nil unless the queue forwards its messages
-	HalfCheck  *HalfCheck     // nil unless it is a half queue
+	HalfCheck  *HalfCheck     // nil unless the queue is a half queue
 
 	OwnDLQ             bool // messages are dead-lettered to a queue that the broker declares
 	DeadLetterExchange string
@@ -136,7 +136,7 @@ func (a arguments) parse() *Queue {
 	return l
 }
 
-// number is like lowest, but with a default.
+// number returns the result of a.lowest, or the given default if the option is not set.
 func (a arguments) number(name string, otherwise int64) int64 {
 	if n := a.lowest(name); n >= 0 {
 		return n
@@ -144,8 +144,8 @@ func (a arguments) number(name string, otherwise int64) int64 {
 	return otherwise
 }
 
-// retries reads x-retries. The delays are RocketMQ's, unless x-delayed-retry-min sets a first delay, which then
-// doubles.
+// retries reads x-retries. By default, the retry delays are those of RocketMQ. If x-delayed-retry-min is set, it is the
+// first delay, and each further delay is twice as long.
 func (a arguments) retries(l *Queue) {
 	retries, ok := a.own["x-retries"].(int64)
 	if !ok {
@@ -181,7 +181,7 @@ func (a arguments) forwarding(l *Queue) {
 	}
 }
 
-// ensureDLQ gives a queue without a dead-letter exchange a dead-letter queue of its own.
+// ensureDLQ gives a queue its own dead-letter queue if it has no dead-letter exchange.
 func (a arguments) ensureDLQ(l *Queue) {
 	if !l.DeadLetters {
 		*l = *l.WithOwnDLQ(a.queue)
@@ -196,8 +196,9 @@ func (l *Queue) WithOwnDLQ(queue string) *Queue {
 	return &own
 }
 
-// PendingLimit returns the ledger setting of that name for a queue that needs admission. It leaves room for other
-// messages beside the delayed ones. A half queue has no practical limit, because it must always accept decisions.
+// PendingLimit returns the value of ledger.PendingLimit for a queue that needs admission. The value is above
+// x-max-delayed, to leave room for messages that are not delayed. A half queue gets the highest possible value, because
+// it must always accept commits and rollbacks.
 func (l *Queue) PendingLimit() int64 {
 	if l.HalfCheck != nil {
 		return ledger.MaxLimit
@@ -212,8 +213,8 @@ func boolSetting(b bool) int64 {
 	return 0
 }
 
-// normalize replaces the wanted settings by the values that a ledger would store for them, so that Changes can compare
-// the two.
+// normalize replaces the values in l.Ledger with the values that a ledger would store for them, so that Changes can
+// compare them with a ledger's settings.
 func (l *Queue) normalize() {
 	state := ledger.New()
 	frame, _ := state.AppendFrame(nil, 0, l.Changes(state))
@@ -248,7 +249,7 @@ func (l *Queue) Changes(state *ledger.Ledger) (commands []ledger.Command) {
 	wanted[ledger.NeedsAdmission] = max(wanted[ledger.NeedsAdmission], state.Setting(ledger.NeedsAdmission))
 	wanted[ledger.PendingLimit] = ledger.DefaultLimit
 	if wanted[ledger.NeedsAdmission] != 0 {
-		wanted[ledger.MaxLength] = -1 // the leader enforces it instead
+		wanted[ledger.MaxLength] = -1 // the leader enforces the length limit instead of the ledger
 		wanted[ledger.PendingLimit] = l.PendingLimit()
 	}
 	for _, s := range ledgerSettings {
@@ -278,7 +279,8 @@ func (l *Queue) ExactLimit() bool {
 	return l != nil && l.RejectPublish && !l.Quorum && (l.MaxLength >= 0 || l.MaxBytes >= 0)
 }
 
-// Excess returns how many of the counted messages the leader must drop to enforce x-max-length.
+// Excess returns how many messages the leader must drop to enforce x-max-length, given the number of messages that
+// count against the limit.
 func (l *Queue) Excess(counted int64) int64 {
 	if l.MaxLength < 0 || l.RejectPublish {
 		return 0
@@ -289,16 +291,16 @@ func (l *Queue) Excess(counted int64) int64 {
 // NormalPriority is the highest priority that a quorum queue without x-max-priority treats as normal, as in RabbitMQ 4.2.
 const NormalPriority = 4
 
-// TwoPriorities reports whether the queue delivers messages above NormalPriority first. It needs admission from the
-// first such message on. The feature is off below TrustLevel, because the next leader may be an older broker that
-// ignores these priorities.
+// TwoPriorities reports whether the queue delivers messages above NormalPriority first. Such a queue turns on admission
+// when the first of these messages arrives. The feature is off below the feature level meta.TrustLevel, because the
+// next leader may be an older broker that ignores these priorities.
 func (l *Queue) TwoPriorities(img *meta.Image) bool {
 	return l != nil && l.Quorum && l.MaxPriority < 0 && l.Forwarding == nil &&
 		img.Feature(meta.FeatureBalsa) >= meta.TrustLevel
 }
 
-// DeliveryLimit returns how often a queue redelivers a message that has failed, by its arguments, its policy and its
-// type. The result is negative if there is no limit.
+// DeliveryLimit returns how many times a queue redelivers a failed message, according to the queue's arguments, policy
+// and type. The result is negative if there is no limit.
 func DeliveryLimit(img *meta.Image, t *meta.Topic) int64 {
 	l := ForQueue(img, t.ID)
 	if l == nil {
@@ -313,7 +315,7 @@ func ReadsDelays(t *meta.Topic) bool {
 	return t.Queue != nil && (FlagsOf(t.Queue.Arguments).Delayed || t.Queue.Forwards())
 }
 
-// Flags are the switches that only a queue's declaration can set. They are cheap to read, unlike ForQueue.
+// Flags are the options that only a queue's declaration can set, not a policy. FlagsOf is much cheaper than ForQueue.
 type Flags struct {
 	Retries      bool // x-retries
 	Delayed      bool // x-delayed

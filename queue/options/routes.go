@@ -8,14 +8,14 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// The broker declares two kinds of derived queues when they get their first message. As in RocketMQ, the name is a
-// prefix followed by the name of the original.
+// The broker itself declares two kinds of queues, called derived queues, when the first message for one arrives. As in
+// RocketMQ, the name is a prefix followed by the name of the original queue, stream or topic.
 const (
 	DLQPrefix   = "%DLQ%"   // holds the dead-lettered messages of a queue that retries or forwards
 	DelayPrefix = "%DELAY%" // holds the delayed messages of a stream or topic
 )
 
-// DerivedName joins a prefix and a name. A result that is too long is truncated and ends in a hash.
+// DerivedName joins a prefix and a name. If the result is too long, it is truncated and a hash of the name is appended.
 func DerivedName(prefix, name string) string {
 	whole := prefix + name
 	if len(whole) <= meta.MaxQueueName {
@@ -34,8 +34,9 @@ type Route struct {
 	Forwards bool // the route is for forwarding, not for dead-lettering
 }
 
-// Routes lists where the messages of a queue can go next, according to its arguments and its policy. The queue's own %DLQ% queue is
-// not listed. Routes evaluates the patterns of all policies, so callers keep the result for as long as the image is the same.
+// Routes lists where the messages of a queue can go next, according to its arguments and its policy. The queue's own
+// %DLQ% queue is not listed. Routes evaluates the patterns of all policies, so callers cache the result until the
+// metadata changes.
 func Routes(img *meta.Image, t *meta.Topic) []Route {
 	if !t.HasLedger() {
 		return nil
@@ -44,7 +45,7 @@ func Routes(img *meta.Image, t *meta.Topic) []Route {
 	return arguments{own: t.Queue.Arguments, policy: policy}.routes()
 }
 
-// DeclaredRoutes is Routes for the arguments of a declaration, in the form that PlainTable returns.
+// DeclaredRoutes is like Routes, but reads only the arguments of a declaration, in the form that PlainTable returns.
 func DeclaredRoutes(own map[string]any) []Route { return arguments{own: own}.routes() }
 
 func (a arguments) routes() (list []Route) {

@@ -19,7 +19,8 @@ func (s *Producers) applyDelays(vhost string, m *message.Message, to []router.Ta
 		s.delayDeadLetter(vhost, m, to)
 		return nil
 	}
-	versions := map[bool]*message.Message{} // by whether x-delay applies; nil means no delay
+	// The key is whether x-delay applies to a target. The value is the delayed copy of m, or nil if m is not delayed.
+	versions := map[bool]*message.Message{}
 	for i := range to {
 		x := to[i].Delays || options.ReadsDelays(to[i].Topic)
 		version, known := versions[x]
@@ -47,8 +48,9 @@ func (s *Producers) applyDelays(vhost string, m *message.Message, to []router.Ta
 	return nil
 }
 
-// delayDeadLetter is applyDelays for a dead-lettered message, which only x-delay at a delayed exchange can delay. If
-// the delay cannot be applied, the message is delivered immediately rather than lost.
+// delayDeadLetter does the work of applyDelays for a dead-lettered message. Such a message is delayed only if it has
+// the header x-delay and passes through a delayed exchange. If the delay cannot be applied, the message is delivered
+// immediately rather than lost.
 func (s *Producers) delayDeadLetter(vhost string, m *message.Message, to []router.Target) {
 	delay := m.XDelay()
 	applies := delay > 0 && slices.ContainsFunc(to, func(t router.Target) bool { return t.Delays })
@@ -73,7 +75,8 @@ func (s *Producers) delayDeadLetter(vhost string, m *message.Message, to []route
 	}
 }
 
-// deliverAt returns the delivery time of a message, or 0 for immediate delivery. x-delay is honoured only if x is set.
+// deliverAt returns the delivery time of a message, or 0 for immediate delivery. The header x-delay is honoured only if
+// the argument x is true.
 func (s *Producers) deliverAt(m *message.Message, x bool) (int64, error) {
 	start, err := s.StartTime(s.Ctx)
 	if err != nil {
@@ -81,7 +84,8 @@ func (s *Producers) deliverAt(m *message.Message, x bool) (int64, error) {
 	}
 	at, err := m.DeliverAt(start.UnixMilli()+1, x) // rounded up
 	if at == 0 && err == nil {
-		now, _ := s.Clock() // a delivery time has passed only if the earliest estimate says so
+		// Treat an absolute delivery time as past only if it is also past by the lower bound of the cluster's time.
+		now, _ := s.Clock()
 		at, err = m.DeliverAt(now, x)
 	}
 	if err != nil {
@@ -90,8 +94,9 @@ func (s *Producers) deliverAt(m *message.Message, x bool) (int64, error) {
 	return at, nil
 }
 
-// CheckDelays refuses a Kafka batch for a queue that reads delays if a record has an invalid delay header. The record
-// would otherwise be delivered immediately. The error wraps record.ErrInvalid.
+// CheckDelays refuses a Kafka batch in which a record has an invalid delay header, because that record would be
+// delivered immediately. It checks only batches for queues that honour delay headers. The error wraps
+// record.ErrInvalid.
 func CheckDelays(t *meta.Topic, b record.Batch) error {
 	if !options.ReadsDelays(t) {
 		return nil

@@ -16,7 +16,8 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// idleTimeout is how long an unused producer is kept. It is far below the time after which a partition forgets one.
+// idleTimeout is how long an unused producer is kept. It is far shorter than the time after which a partition forgets a
+// producer ID.
 const idleTimeout = time.Hour
 
 // producer appends the messages of all this broker's publishers to one partition. It is an idempotent producer with one
@@ -25,22 +26,22 @@ const idleTimeout = time.Hour
 type producer struct {
 	s         *Producers
 	key       meta.PartitionKey
-	queue     *meta.Queue // as it was declared; nil for a plain topic
+	queue     *meta.Queue // the queue's declaration; nil for a plain topic
 	temporary bool
 
-	mu         sync.Mutex // guards the fields down to batchLimit
+	mu         sync.Mutex // guards the fields below, up to and including p.batchLimit
 	full       []batch    // closed batches that wait to be sent
 	next       batch      // the open batch
 	free       []batch    // empty batches for reuse
 	running    bool
-	used       time.Time       // when run last ended
+	used       time.Time       // when the goroutine p.run last ended
 	sending    int32           // the number of messages in flight
 	waiters    []chan struct{} // closed when the batch in flight is finished
 	since      time.Time       // when the batch in flight was first sent
 	retired    bool
 	batchLimit batchLimit
 
-	// Only run uses the fields below.
+	// Only the method run uses the fields below.
 	producerID int64 // -1 until an ID is assigned
 	sequence   int32
 }
@@ -71,7 +72,7 @@ type batch struct {
 	offset int64 // of the first record once it is stored, or -1 if the leader did not report it
 }
 
-// confirmRun is a run of consecutive messages in a batch that have the same confirmer.
+// confirmRun is a series of consecutive messages in a batch that have the same confirmer.
 type confirmRun struct {
 	c     message.Confirmer
 	count int
@@ -86,7 +87,8 @@ func (o *batch) reset() {
 	o.flags = 0
 }
 
-// add appends a message, or returns false if the batch would exceed limit bytes. An empty batch accepts any message.
+// add appends a message, or returns false if the batch would exceed the given limit in bytes. An empty batch accepts
+// any message.
 func (o *batch) add(key []byte, m *message.Message, c message.Confirmer, tag uint64, limit int) bool {
 	if o.count > 0 && len(o.data)+m.Size() > rpc.BatchBytes {
 		return false
@@ -122,8 +124,8 @@ func (o *batch) confirm(err error) {
 	}
 }
 
-// add copies a message into the open batch. Another goroutine confirms it. add returns false if the producer is
-// retired.
+// add copies a message into the open batch. Another goroutine later confirms the message. add returns false if the
+// producer was retired (see p.retire).
 func (p *producer) add(key []byte, m *message.Message, c message.Confirmer, tag uint64) bool {
 	p.mu.Lock()
 	if p.retired {
@@ -146,7 +148,8 @@ func (p *producer) add(key []byte, m *message.Message, c message.Confirmer, tag 
 	return true
 }
 
-// flushed returns a channel that is closed when all current messages are finished, or nil if there are none.
+// flushed returns a channel that is closed when all messages added so far are stored or refused. It returns nil if no
+// message is pending.
 func (p *producer) flushed() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -166,7 +169,8 @@ func (p *producer) flushed() <-chan struct{} {
 	return done
 }
 
-// retire retires the producer if it is idle and either was not used for idleTimeout or has lost its queue.
+// retire stops an idle producer from accepting messages, if it was unused for idleTimeout or its queue was deleted. It
+// reports whether it did so.
 func (p *producer) retire() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -217,11 +221,11 @@ func (p *producer) run() {
 	}
 }
 
-// send returns when the batch is committed or finally refused. Without a leader, it retries for as long as the queue
-// exists.
+// send sends a batch, and returns when the batch is committed or permanently refused. If there is no leader, it retries
+// for as long as the queue exists.
 func (p *producer) send(out *batch) error {
 	if len(out.data) > meta.MaxQueueBatch {
-		return rpc.ErrTooLarge // no request could carry it, and it would block all later messages
+		return rpc.ErrTooLarge // no request can carry this batch, and retrying would block all later messages
 	}
 	defer p.s.diskFull.set(p, false)
 	payload := make([]byte, 0, 21+len(out.data))
@@ -284,7 +288,7 @@ func (p *producer) send(out *batch) error {
 	}
 }
 
-// appendFlags returns the flags that a message requires of its batch. An older leader ignores flags that it does not
+// appendFlags returns the flags that a batch must have if it contains m. An older leader ignores flags that it does not
 // know.
 func appendFlags(m *message.Message) (flags byte) {
 	if m.Delayed {

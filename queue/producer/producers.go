@@ -26,10 +26,10 @@ type Producers struct {
 
 	ids      producerIDs
 	diskFull diskFull
-	replies  sync.Map      // *replySender by broker
+	replies  sync.Map      // maps a broker ID to its *replySender
 	keyless  atomic.Uint64 // counts the messages without a key, to spread them over partitions
 
-	mu        sync.RWMutex // guards producers
+	mu        sync.RWMutex // guards s.producers
 	producers map[meta.PartitionKey]*producer
 }
 
@@ -72,7 +72,7 @@ func (s *Producers) producerOf(key meta.PartitionKey) *producer {
 	return p
 }
 
-// dropIdle removes the producers that can be retired.
+// dropIdle removes the producers that have been idle for long or whose queues were deleted.
 func (s *Producers) dropIdle() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -127,11 +127,11 @@ func (s *Producers) Unconfirmed() (messages int64, longest time.Duration) {
 	return messages, longest
 }
 
-// Store appends a batch without a producer ID to a partition on any broker, and returns when it is committed. After an
-// error, the batch may still have been stored.
+// Store appends a batch that has no producer ID to a partition, whose leader may be any broker. It returns when the
+// batch is committed. After an error, the batch may still have been stored.
 func (s *Producers) Store(ctx context.Context, key meta.PartitionKey, batch record.Batch) error {
 	for pause := host.Backoff(); ctx.Err() == nil; {
-		// Raft may keep the bytes of a request, so each attempt builds a new one.
+		// Raft may keep the bytes of a request, so each attempt builds a new request.
 		answer, err := s.rpc.Ask(ctx, clusterwire.KindAppend, append(rpc.Request(key, 0), batch...), rpc.Retry)
 		if err != nil {
 			return err
@@ -181,7 +181,7 @@ func (b *diskFull) set(p *producer, wait bool) {
 	}
 }
 
-// Blocked reports whether publishers are waiting because a disk is full. reason is a text for clients.
+// Blocked reports whether publishers are waiting because a disk is full. The reason is shown to clients.
 func (s *Producers) Blocked() (reason string, blocked bool) {
 	b := &s.diskFull
 	b.mu.Lock()

@@ -14,9 +14,9 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// Publish routes a message to queues and streams, and later reports the outcome to c. If routed is false or there is an
-// error, c is not called. The message is copied. Messages from one goroutine keep their order in each partition.
-// Publish waits while the broker has no metadata lease.
+// Publish routes a message to queues and streams, and later reports the outcome to c. If the message is unroutable or
+// there is an error, c is not called. The message is copied. Messages from one goroutine keep their order in each
+// partition. Publish waits while the broker has no metadata lease.
 func (s *Producers) Publish(
 	vhost string, m *message.Message, c message.Confirmer, tag uint64,
 ) (routed bool, err error) {
@@ -26,7 +26,8 @@ func (s *Producers) Publish(
 	return s.Route(vhost, m, nil, c, tag)
 }
 
-// Route is Publish without the wait for the lease. It skips the queues for which without, if not nil, returns true.
+// Route is like Publish, but does not wait for the metadata lease. If the function `without` is not nil, Route skips
+// the queues for which it returns true.
 func (s *Producers) Route(
 	vhost string, m *message.Message, without func(queue string) bool, c message.Confirmer, tag uint64,
 ) (routed bool, err error) {
@@ -65,8 +66,8 @@ func (s *Producers) Route(
 	return len(to) > 0, nil
 }
 
-// PublishTo is Publish for one named partition of a queue or stream, without routing. key is the record key and may be
-// nil. To learn the offset, pass a message.OffsetConfirmer.
+// PublishTo is like Publish, but sends the message to one given partition of a queue or stream, without routing. The
+// record key may be nil. To learn the offset, pass a message.OffsetConfirmer.
 func (s *Producers) PublishTo(
 	vhost, queue string, partition int32, key []byte, m *message.Message, c message.Confirmer, tag uint64,
 ) error {
@@ -81,7 +82,7 @@ func (s *Producers) PublishTo(
 		return refusal.Errorf(refusal.Invalid, "queue '%s' has no partition %d", queue, partition)
 	}
 	if !t.HasLedger() && message.MayDelay(m.Properties) {
-		if at, _ := s.deliverAt(m, false); at > 0 { // prepare reports the error
+		if at, _ := s.deliverAt(m, false); at > 0 { // s.prepare below reports any error
 			return refusal.Errorf(refusal.Unsupported, "a delayed message cannot choose its partition in stream '%s'",
 				queue)
 		}
@@ -108,8 +109,8 @@ func (s *Producers) prepare(vhost string, m *message.Message, to []router.Target
 	return m, nil
 }
 
-// CheckHalf validates a message for a half queue. It marks a half message as undecided, because half messages count
-// against x-max-delayed and decisions do not.
+// CheckHalf validates a message for a half queue. It returns a copy in which Undecided is set, unless the message is a
+// commit or rollback. The distinction matters because commits and rollbacks do not count against x-max-delayed.
 func CheckHalf(m *message.Message) (*message.Message, error) {
 	_, decision, err := m.Half()
 	if err != nil {
@@ -154,7 +155,8 @@ func (s *Producers) Send(to []router.Target, m *message.Message, c message.Confi
 	}
 }
 
-// forTarget returns the version of a message for one target. An undecided message is delayed only in half queues.
+// forTarget returns the version of a message for one target. A half message (Message.Undecided) is marked as delayed
+// only if the target is a half queue.
 func forTarget(t *meta.Topic, m *message.Message) *message.Message {
 	if !m.Undecided || !t.Queue.Half() {
 		return m
@@ -210,8 +212,8 @@ func (s *fanoutConfirmer) Confirmed(tags []uint64, err error) {
 	s.c.Confirmed(s.tag[:], err)
 }
 
-// MaxMessageBytes returns the setting balsa.amqp.message.max.bytes. It has no effect below TrustLevel, because older brokers refuse
-// the large calls that carry such messages.
+// MaxMessageBytes returns the setting balsa.amqp.message.max.bytes. The setting has no effect below the feature level
+// meta.TrustLevel, because older brokers refuse requests that are large enough for such messages.
 func (s *Producers) MaxMessageBytes() int {
 	if s.Node.Image().Feature(meta.FeatureBalsa) < meta.TrustLevel {
 		return rpc.MaxMessage

@@ -13,8 +13,8 @@ import (
 // repliesBytes is the size at which a batch of direct replies is closed.
 const repliesBytes = 1 << 20
 
-// replySender sends direct replies to one broker. One request is in flight, and replies that arrive meanwhile form the
-// next one.
+// replySender sends direct replies to one broker. One request is in flight at a time, and replies that arrive meanwhile
+// form the next request.
 type replySender struct {
 	s  *Producers
 	to int32

@@ -12,11 +12,12 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// A leader stores or refuses a batch as a whole. A classic queue with reject-publish must not exceed its limit, so its
-// leader asks the producer to split a batch of which only some messages fit. A queue that has reached x-max-delayed
-// does the same, to separate dead-lettered messages from those that it refuses.
+// A leader stores or refuses a batch as a whole. A classic queue with reject-publish must not exceed its limit, so if
+// only some messages of a batch fit, the leader asks the producer to split the batch. The leader of a queue that has
+// reached x-max-delayed does the same, because it still accepts dead-lettered messages but refuses the others.
 
-// splitError means that nothing was stored, and that the first count messages must be sent as a batch of their own.
+// splitError means that nothing was stored, and that the batch must be split. The field `count` is the number of
+// messages in the first part.
 type splitError struct{ count int32 }
 
 func (splitError) Error() string { return "queue: the batch has to be split" }
@@ -42,8 +43,8 @@ func (p *producer) sendInParts(out *batch) {
 			continue
 		}
 		p.finish(&part, err)
-		// Keep the next part close to the size that fitted. Otherwise the whole remainder would be sent again for each
-		// small part while consumers make room.
+		// Keep the next part close to the size that was just accepted. Otherwise, while consumers slowly make room, the
+		// whole remainder would be sent again for each small part.
 		rest, size = behind, 2*part.count
 		if err != nil {
 			size = rest.count
@@ -76,8 +77,8 @@ func (o *batch) reportOffsets(partition int32) {
 	}
 }
 
-// cut returns the first n messages as a new batch, and the rest. It does not change o. The rest aliases o, and can only
-// be cut again, not sent.
+// cut splits the batch after n messages, without changing o. The first part is a new batch. The second part shares
+// memory with o, and can only be cut again, not sent.
 func (o *batch) cut(n int32) (first, rest batch) {
 	first = batch{data: make([]byte, record.HeaderSize), count: n, tags: o.tags[:n], flags: o.flags}
 	rest = batch{data: o.data, count: o.count - n, tags: o.tags[n:], flags: o.flags}
@@ -115,8 +116,8 @@ func appendRenumbered(dst, records []byte, delta int32) (out []byte, size int) {
 	return append(append(append(dst, head...), number...), tail...), lengthSize + len(body)
 }
 
-// reroute handles a batch whose queue was deleted while the batch was in flight. If a queue of the same name exists
-// again, it gets the messages that its bindings select. Other targets already have their copies. Every message is
+// reroute handles a batch whose queue was deleted while the batch was in flight. If a new queue has the same name, the
+// messages are routed again, but only to that queue: other targets already have their copies. Every message is
 // eventually confirmed.
 func (p *producer) reroute(out *batch) {
 	img := p.s.Node.Image()
@@ -133,7 +134,7 @@ func (p *producer) reroute(out *batch) {
 	err := record.ForEach(out.data, record.Limits{}, func(r *record.Record) bool {
 		m, c, tag := parser.Parse(r), confirmers[next], out.tags[next]
 		next++
-		to, _ := router.RouteLetter(img, successor.Queue.VHost, &m, nil) // a deleted exchange selects nothing
+		to, _ := router.RouteLetter(img, successor.Queue.VHost, &m, nil) // if the exchange was deleted, there are no targets
 		to = slices.DeleteFunc(to, func(t router.Target) bool { return t.Topic != successor })
 		if len(to) == 0 {
 			c.Confirmed([]uint64{tag}, nil)

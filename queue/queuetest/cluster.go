@@ -21,7 +21,7 @@ import (
 	"github.com/balsa-broker/balsa/queue/leader"
 )
 
-// Broker is a broker without a front door: its part of the cluster and its queues.
+// Broker is a cluster node with a queue engine, but without protocol listeners.
 type Broker struct {
 	*queue.Service
 	ID   int32
@@ -31,10 +31,10 @@ type Broker struct {
 
 	options queue.Options
 
-	SetBack uint64 // ms by which its clock was set back before its start
+	SetBack uint64 // simulates a clock that was set back by this many ms before the start
 }
 
-// Hangs bounds waits that only a fault can make longer.
+// Hangs is the timeout after which a test assumes that an operation hangs.
 const Hangs = 90 * time.Second
 
 func Logger() *slog.Logger {
@@ -74,7 +74,7 @@ func Cluster(t testing.TB, size int, options ...queue.Options) []*Broker {
 	return ClusterWith(t, size, nil, options...)
 }
 
-// ClusterWith starts a cluster whose last broker has another clock.
+// ClusterWith starts a cluster whose last broker uses the given clock.
 func ClusterWith(t testing.TB, size int, now func() time.Time, options ...queue.Options) []*Broker {
 	t.Helper()
 	var brokers []*Broker
@@ -100,7 +100,7 @@ func ClusterWith(t testing.TB, size int, now func() time.Time, options ...queue.
 	return brokers
 }
 
-// OneBroker starts a cluster of one broker, at a feature level.
+// OneBroker starts a cluster of one broker at the given feature level.
 func OneBroker(t testing.TB, level int16, options ...queue.Options) *queue.Service {
 	t.Helper()
 	o := append(options, queue.Options{})[0]
@@ -179,7 +179,7 @@ func SetForCluster(t *testing.T, s *queue.Service, name, value string) {
 	testkit.Until(t, name+" applies", func() bool { return s.Node.Config() != before })
 }
 
-// NewQueue makes a queue with one replica on each broker.
+// NewQueue declares a queue with one replica on each broker.
 func NewQueue(t testing.TB, b *Broker, name string) meta.PartitionKey {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), Hangs)
@@ -190,7 +190,7 @@ func NewQueue(t testing.TB, b *Broker, name string) meta.PartitionKey {
 	return meta.PartitionKey{Topic: b.Node.Image().Queue("/", name).ID}
 }
 
-// LedQueue declares a queue on a single broker, and returns its partition once that has a leader.
+// LedQueue declares a queue on a single broker, waits until it has a leader, and returns its partition.
 func LedQueue(t *testing.T, s *queue.Service, name string) meta.PartitionKey {
 	t.Helper()
 	DeclareWithDLQ(t, s, name, fieldtable.Table{})
@@ -215,7 +215,7 @@ func DeclareDurable(t *testing.T, s *queue.Service, name string, arguments field
 	}
 }
 
-// DeclareWithDLQ makes a queue whose dead letters go to the queue "dead".
+// DeclareWithDLQ declares a queue whose dead-lettered messages go to the queue "dead".
 func DeclareWithDLQ(t *testing.T, s *queue.Service, name string, arguments fieldtable.Table) {
 	t.Helper()
 	for _, d := range []queue.Declare{{Name: "dead"}, {Name: name, Arguments: arguments}} {

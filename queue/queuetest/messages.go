@@ -26,7 +26,7 @@ import (
 
 const Never = int64(time.Hour / time.Millisecond)
 
-// Confirms collects what a publisher hears.
+// Confirms collects the confirms that a publisher receives.
 type Confirms struct {
 	mu   sync.Mutex
 	Errs map[uint64]error
@@ -71,7 +71,7 @@ func SendOne(t *testing.T, s *queue.Service, exchange, key, body string, p wire.
 	return nil
 }
 
-// PublishBodies publishes messages to a name, and returns when they are confirmed.
+// PublishBodies publishes messages to the named queue, and returns when they are confirmed.
 func PublishBodies(t *testing.T, s *queue.Service, name, expiration string, bodies ...string) {
 	t.Helper()
 	var heard Confirms
@@ -85,7 +85,8 @@ func PublishBodies(t *testing.T, s *queue.Service, name, expiration string, bodi
 	testkit.Until(t, "all are confirmed", func() bool { return heard.Count() == len(bodies) })
 }
 
-// PublishNumbered publishes the messages first to last to a queue. The number is the body, the message ID and the header n.
+// PublishNumbered publishes one message for each number in [first, last] to a queue. The number is used as the body,
+// the message ID and the header "n".
 func PublishNumbered(t *testing.T, s *queue.Service, name string, first, last int, expiration string) {
 	t.Helper()
 	var heard Confirms
@@ -107,7 +108,7 @@ func PublishAll(t *testing.T, b *Broker, key meta.PartitionKey, bodies ...[]byte
 	testkit.Until(t, "all messages are confirmed", func() bool { return heard.Count() == len(bodies) })
 }
 
-// KafkaBatch is a batch of a Kafka client with one record, which has one header.
+// KafkaBatch returns a batch as a Kafka client writes it. It has one record with one header.
 func KafkaBatch(body, header, value string) record.Batch {
 	var b record.Builder
 	b.Add(time.Now().UnixMilli(), nil, []byte(body), record.Header{Key: []byte(header), Value: []byte(value)})
@@ -129,7 +130,7 @@ func TakeOne(t *testing.T, c queue.Consumer, wake <-chan struct{}) queue.Deliver
 	}
 }
 
-// GetOne takes the next message of a name, and settles it.
+// GetOne waits for the next message of the named queue, and settles it.
 func GetOne(t *testing.T, s *queue.Service, name string, o queue.Outcome) (d queue.Delivery) {
 	t.Helper()
 	testkit.Until(t, "a message comes to "+name, func() bool {
@@ -147,7 +148,7 @@ func GetOne(t *testing.T, s *queue.Service, name string, o queue.Outcome) (d que
 	return d
 }
 
-// GetDue takes the next message, which must not come before its time.
+// GetDue takes the next message, and checks its body and that it was not delivered before its due time.
 func GetDue(t *testing.T, s *queue.Service, name, body string) queue.Delivery {
 	t.Helper()
 	d := GetOne(t, s, name, queue.Acked)
@@ -174,7 +175,7 @@ func WantEmpty(t *testing.T, s *queue.Service, name string) {
 	}
 }
 
-// WantDeadLetter checks the body and the latest death of a dead letter.
+// WantDeadLetter checks the body and the most recent x-death entry of a dead-lettered message.
 func WantDeadLetter(t *testing.T, d queue.Delivery, body, name, reason string) {
 	t.Helper()
 	p, err := wire.ReadProperties(d.Message.Properties)
@@ -191,7 +192,7 @@ func WantDeadLetter(t *testing.T, d queue.Delivery, body, name, reason string) {
 	}
 }
 
-// WantRefusal checks that an error is a refusal with a code, whose text contains some words.
+// WantRefusal checks that an error is a *refusal.Error of the given kind, whose text contains the given words.
 func WantRefusal(t *testing.T, err error, code refusal.Kind, words string) {
 	t.Helper()
 	var e *refusal.Error
@@ -233,7 +234,7 @@ func AwaitDrained(t *testing.T, s *queue.Service, name string) {
 	})
 }
 
-// AwaitReady waits until so many messages of a queue are ready, and none is held.
+// AwaitReady waits until a queue has the given number of ready messages and no unacknowledged messages.
 func AwaitReady(t *testing.T, s *queue.Service, name string, want int64) {
 	t.Helper()
 	testkit.Until(t, fmt.Sprintf("%s has %d messages", name, want), func() bool {

@@ -14,7 +14,7 @@ import (
 type Kind uint16
 
 const (
-	Isolated    Kind = 320 // this broker is cut off from the cluster, and the client must connect to another one
+	Isolated    Kind = 320 // this broker is cut off from the cluster; the client must use another broker
 	Forbidden   Kind = 403 // the name is reserved, or the request conflicts with an exclusive consumer
 	NotFound    Kind = 404 // the queue, exchange or policy does not exist
 	Locked      Kind = 405 // another connection or request has exclusive use of the queue
@@ -24,7 +24,8 @@ const (
 	Unavailable Kind = 541 // a leader or the controller does not answer, or storage has failed
 )
 
-// Error is a refused request. Text is shown to clients, and many texts are RabbitMQ's, which clients parse.
+// Error is the reason why a request was refused. Text is shown to clients. Many texts are the same as RabbitMQ's,
+// because clients parse them.
 type Error struct {
 	Kind Kind `json:"Code"`
 	Text string

@@ -16,12 +16,13 @@ import (
 // exchange is the compiled, immutable form of an exchange and its bindings. It is built on first use after a change.
 //
 // Building tables for many bindings takes milliseconds, and an exchange may gain a binding for every client that
-// connects. The main tables are therefore reused, and changes are kept beside them until there are too many.
+// connects. The main tables are therefore reused. Added and removed bindings are stored separately, until there are so
+// many that a full rebuild pays off.
 type exchange struct {
 	alternate string // the argument alternate-exchange
 	main      *tables
-	later     *tables                // bindings added since main was built; nil if there are none
-	gone      map[*meta.Binding]bool // bindings of main that were removed
+	later     *tables                // bindings added since c.main was built; nil if there are none
+	gone      map[*meta.Binding]bool // bindings in c.main that have since been removed
 }
 
 // tables index bindings in the form that the exchange type needs.
@@ -41,7 +42,7 @@ type binding struct {
 	exchange string
 	topic    meta.TopicID
 	source   keySource
-	header   string // if source is fromHeader
+	header   string // the header's name, if b.source is fromHeader
 	filter   *filter.Filter
 }
 
@@ -65,7 +66,7 @@ const (
 // Delayed is the type of exchanges that delay messages. They route like the type in their argument x-delayed-type.
 const Delayed = meta.DelayedExchange
 
-// Kind is the type by which an exchange routes.
+// Kind returns the type by which an exchange routes. For a delayed exchange, this is its x-delayed-type.
 func Kind(x *meta.Exchange) string {
 	if x.Type != Delayed {
 		return x.Type
@@ -104,15 +105,16 @@ func recordKeySource(arguments fieldtable.Table) (source keySource, header strin
 	return 0, "", fmt.Errorf("invalid %s '%v': expected is routing-key, none or header:NAME", recordKeyArgument, value)
 }
 
-// compile builds the tables of an exchange. before is its previous compiled form (an *exchange) or nil. The bindings
-// were validated when they were created.
+// compile builds the tables of an exchange. The argument `before` is the previous compiled form (an *exchange), or nil.
+// The bindings were validated when they were created.
 func compile(x *meta.Exchange, before any) any {
 	c := &exchange{}
 	c.alternate, _ = readArguments(x.Arguments)[alternateArgument].(string)
 	kind := Kind(x)
 	// A consistent hash exchange chooses among all its bindings, so they must be in one table.
 	if old, ok := before.(*exchange); ok && old.main.kind == kind && kind != meta.HashExchange {
-		// This limit balances the cost of the frequent small rebuilds against that of the rare full ones.
+		// This limit on the number of changes balances the cost of frequent small rebuilds against the cost of rare
+		// full rebuilds.
 		limit := int(math.Sqrt(float64(2 * old.main.of.Len())))
 		if added, removed, ok := x.Bindings.Changes(old.main.of, limit); ok {
 			c.main = old.main
@@ -208,7 +210,8 @@ func (c *tables) match(r *run) {
 	}
 }
 
-// recordKey returns the record key that the binding gives to the message. key is the routing key that matched.
+// recordKey returns the record key that the binding gives to the message. The argument `key` is the routing key that
+// matched.
 func (b *binding) recordKey(r *run, key string) (text string, keyed bool) {
 	switch b.source {
 	case fromHeader:

@@ -11,7 +11,7 @@ import (
 // Filter arguments of bindings, queues and stream consumers.
 const (
 	SQLArgument  = "x-filter-sql"  // a condition over the properties of messages
-	TagsArgument = "x-filter-tags" // "a || b"
+	TagsArgument = "x-filter-tags" // a list of tags, such as "a || b"
 )
 
 // Filters reports whether the arguments contain a filter.
@@ -41,7 +41,7 @@ func NewFilter(arguments fieldtable.Table) (*Filter, error) {
 	return Matcher(f), nil
 }
 
-// Matcher returns a Filter for a compiled expression, or nil for nil.
+// Matcher returns a Filter for a compiled expression, or nil if f is nil.
 func Matcher(f *filter.Filter) *Filter {
 	if f == nil {
 		return nil

@@ -14,8 +14,8 @@ import (
 
 // hashTable holds the bindings of a consistent hash exchange. It uses weighted rendezvous hashing: each binding derives
 // a score from the hashed value and its target, and the best score wins. The result does not depend on the order of the
-// bindings, and adding or removing a binding moves only the values that this binding wins. All brokers must make the
-// same choice, so the hash functions must never change.
+// bindings. Adding or removing a binding affects only the values for which that binding has the best score. All brokers
+// must make the same choice, so the hash functions must never change.
 type hashTable struct {
 	source  hashSource
 	entries []hashEntry
@@ -89,7 +89,8 @@ func (t *hashTable) match(r *run) {
 	r.follow(winner, r.m.RoutingKey)
 }
 
-// hash returns the same number for all messages that lack the header or property.
+// hash hashes the configured header or property of a message, or its routing key. All messages that lack the header or
+// property get the same hash.
 func (s hashSource) hash(m *message.Message) uint64 {
 	switch {
 	case s.header != "":

@@ -72,8 +72,8 @@ func (r *run) readHeaders() map[string]any {
 // encoded is a table or an array in its encoded form, which is comparable.
 type encoded string
 
-// plain normalizes a value for comparison. The number 5 is equal in every width and as a float, and a byte array equals
-// the same string.
+// plain normalizes a value for comparison. Equal numbers compare as equal whatever their integer or float type, and a
+// byte array equals the string with the same bytes.
 func plain(v any) any {
 	if n, ok := fieldtable.Integer(v); ok {
 		return n

@@ -2,7 +2,7 @@ package router
 
 import "encoding/binary"
 
-// Partition chooses the partition of a record key among n, as Kafka's Java client does.
+// Partition chooses one of n partitions for a record key, as Kafka's Java client does.
 func Partition(key string, n int) int32 {
 	return int32(murmur2(key)&0x7fffffff) % int32(n)
 }

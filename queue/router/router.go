@@ -24,7 +24,7 @@ import (
 // Target is a queue or stream that gets a copy of the message.
 type Target struct {
 	Topic *meta.Topic
-	// Key is the key of the record, if Keyed. It chooses the partition.
+	// Key is the record key, which determines the partition. It is used only if Keyed is set.
 	Key   string
 	Keyed bool
 	// Delays says that every route to the target leads through an exchange of the type x-delayed-message.
@@ -32,7 +32,8 @@ type Target struct {
 	// Message lets the caller give this target its own version of the message. The router leaves it nil.
 	Message *message.Message
 
-	// by is the binding that chose the key: the first matching one, in an order that is the same on all brokers.
+	// The field `by` is the binding that determined Key. If several bindings match, it is the first in an order that is
+	// the same on all brokers.
 	by *meta.Binding
 }
 
@@ -41,7 +42,7 @@ var (
 	ErrInternal   = errors.New("the exchange is internal")
 )
 
-// Route appends the targets of m to the empty slice to.
+// Route appends the targets of m to the given slice, which must be empty.
 func Route(img *meta.Image, vhost string, m *message.Message, to []Target) ([]Target, error) {
 	x := img.Exchange(vhost, m.Exchange)
 	if x == nil {
@@ -57,9 +58,9 @@ func Route(img *meta.Image, vhost string, m *message.Message, to []Target) ([]Ta
 	return route(img, vhost, m, more, x, to), nil
 }
 
-// RouteLetter is Route for messages that the broker itself publishes, such as dead-lettered ones. They may go to
-// internal exchanges, and a missing exchange yields no targets. Invalid keys in CC and BCC are ignored, because there
-// is no publisher to correct them and a Kafka client may use these header names for something else.
+// RouteLetter is like Route, but for messages that the broker itself publishes, such as dead-lettered messages. They
+// may go to internal exchanges, and a missing exchange yields no targets. Invalid keys in the headers CC and BCC are
+// ignored: there is no publisher to correct them, and a Kafka client may use these header names for something else.
 func RouteLetter(img *meta.Image, vhost string, m *message.Message, to []Target) ([]Target, error) {
 	x := img.Exchange(vhost, m.Exchange)
 	if x == nil {
@@ -105,16 +106,18 @@ type run struct {
 	m       *message.Message
 	more    []string // routing keys from CC and BCC
 	headers map[string]any
-	get     func(string) filter.Value // for filters; nil: not needed yet
+	get     func(string) filter.Value // looks up a header or property for filters; nil until it is needed
 	targets []Target
-	known   map[*meta.Topic]int // the index of each target, once there are many
+	known   map[*meta.Topic]int // the index of each target in r.targets; nil while there are few
 
-	pending []string               // exchanges still to visit
-	visited map[string]bool        // exchanges that were ever added to pending
-	delays  bool                   // the current exchange is delayed, or is reachable only through a delayed one
-	taken   map[*binding]bool      // with several routing keys: the binding lists already followed, by first element
-	fits    bool                   // a binding of the current exchange has matched
-	gone    map[*meta.Binding]bool // removed bindings that the current tables still contain
+	pending []string        // exchanges still to visit
+	visited map[string]bool // exchanges that were ever added to r.pending
+	delays  bool            // the current exchange is delayed, or is reachable only through a delayed exchange
+	// taken marks the lists of bindings that were already followed, each identified by its first element. It is used
+	// only if the message has several routing keys.
+	taken map[*binding]bool
+	fits  bool                   // a binding of the current exchange has matched
+	gone  map[*meta.Binding]bool // removed bindings that the current tables still contain
 }
 
 // through applies the bindings of one exchange.
@@ -136,7 +139,8 @@ func (r *run) through(name string, x *meta.Exchange) {
 
 // follow routes the message along bindings that have matched.
 func (r *run) follow(bindings []binding, key string) {
-	if len(r.more) > 0 && len(bindings) > 0 { // no filter runs twice, however many keys match
+	// Follow each list only once, so that no filter runs twice when several routing keys match.
+	if len(r.more) > 0 && len(bindings) > 0 {
 		if r.taken[&bindings[0]] {
 			return
 		}

@@ -37,7 +37,7 @@ func (n *node) at(pattern string) *node {
 					n.words = map[string]*node{}
 				}
 				child = &node{}
-				n.words[strings.Clone(word)] = child // the pattern itself need not stay in memory
+				n.words[strings.Clone(word)] = child // copied, so that the map does not keep the whole pattern in memory
 			}
 			next = &child
 		}
@@ -49,11 +49,12 @@ func (n *node) at(pattern string) *node {
 	return n
 }
 
-// places is the set of nodes that match the words read so far. It has no duplicates, so the work per word is bounded by
-// the size of the trie. Only a # node can be reached in two ways.
+// places is the set of trie nodes that match the words read so far. It has no duplicates, so the work per word is
+// bounded by the size of the trie. Only # nodes need a check for duplicates, because no other node can be reached in
+// two ways.
 type places struct {
 	nodes []*node
-	seen  map[*node]bool // the # nodes, once there are many places
+	seen  map[*node]bool // the # nodes in the set; used only when the set is large
 }
 
 // Below fewPlaces nodes, a linear search is faster than a map.

@@ -26,11 +26,11 @@ type AppendOutcome byte
 const (
 	AppendStored          AppendOutcome = iota
 	AppendRetry                         // the batch may or may not be stored; resend it, perhaps to another leader
-	AppendUnknownProducer               // the partition has forgotten the producer ID; resend with a new one
+	AppendUnknownProducer               // the partition has forgotten the producer ID; resend with a new ID
 	AppendTooLarge                      // the batch can never be stored
 	AppendDiskFull                      // resend when the leader's disk has room
 	AppendRefused                       // the queue is full (reject-publish or x-max-delayed)
-	AppendSplit                         // nothing was stored; send the first n messages separately
+	AppendSplit                         // nothing was stored; the answer says where to split the batch
 	AppendNotStored                     // this attempt stored nothing; resend without adding FlagResent
 )
 

@@ -27,7 +27,7 @@ type Client struct {
 	*host.Host
 
 	// Flush waits until the leader of a partition has all publishes and acknowledgements that this broker has accepted
-	// so far. A client then reads its own writes.
+	// so far. This lets a client read its own writes.
 	Flush func(context.Context, meta.PartitionKey) error
 }
 
@@ -37,7 +37,7 @@ type Mode int
 const (
 	Retry    Mode = iota // try again until a leader answers, the queue is deleted or the context ends
 	Once                 // return the error, because the caller rebuilds its request for each attempt
-	LongPoll             // like Once, for a request that the leader may hold for PollTime
+	LongPoll             // like Once, for a request that the leader may take PollTime to answer
 )
 
 // Request returns a request for the leader of a partition.

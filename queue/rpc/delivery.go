@@ -11,14 +11,16 @@ import (
 )
 
 const (
-	// PollTime is how long a leader holds a poll that has nothing to return.
+	// PollTime is how long a leader waits before it answers a poll for which it has nothing to return.
 	PollTime = time.Second
-	// FreshFor is how long the answer to a poll allows a gateway to deliver messages, counted from when the poll was
-	// sent (rule Q3).
+	// After a leader has answered a poll, the gateway may deliver messages until FreshFor after the poll was sent (rule
+	// Q3).
 	FreshFor = 3 * time.Second
-	// WindowBytes is the most that a leader sends for one consumer before it waits for credit from the gateway.
+	// WindowBytes is the maximum number of bytes that a leader sends for one consumer before it waits for the gateway
+	// to grant more credit.
 	WindowBytes = 1 << 20
-	// SessionBits is the number of low bits that count the sessions of a process. The high bits are its incarnation.
+	// SessionBits is the number of low bits in a session number that count the sessions of a process. The high bits are
+	// the process's incarnation (see host.Host.Incarnation).
 	SessionBits = 20
 )
 
@@ -53,7 +55,7 @@ func IncarnationOf(session uint64) uint64 { return session >> SessionBits }
 // Delivery is one message for a consumer.
 type Delivery struct {
 	Number  uint64 // identifies the delivery in Consumer.Settle
-	Count   uint32 // the delivery count; above 1 the message is redelivered
+	Count   uint32 // the delivery count; greater than 1 for a redelivery
 	Failed  uint32 // earlier deliveries that count against the delivery limit (x-delivery-count)
 	Message message.Message
 }
@@ -73,7 +75,8 @@ func AppendDelivery(b []byte, consumer uint64, a *ledger.Delivery, m *message.Me
 	return append(b, m.Body...)
 }
 
-// ReadDelivery reads an item of AppendDelivery, after its first byte. The message aliases the input.
+// ReadDelivery reads an item that AppendDelivery wrote. The caller has already read its first byte. The message shares
+// memory with the input.
 func ReadDelivery(r *fields.Reader, name func([]byte) string) (consumer uint64, d Delivery) {
 	consumer = r.Uvarint()
 	d = Delivery{Number: r.Uvarint(), Count: uint32(r.Uvarint()), Failed: uint32(r.Uvarint())}
@@ -92,12 +95,12 @@ const (
 	FromOffset = 0 // from this offset, or from the log start if that is higher
 	FromFirst  = 1
 	FromLast   = 2 // from the last batch
-	FromNext   = 3 // from the end; the answer is immediate and has no messages
+	FromNext   = 3 // from the end; the answer is immediate and contains only the offset
 	FromTime   = 4 // from the first record at or after this time in Unix ms
 	OnlyLength = 5 // the answer is only the number of retained offsets; needs meta.TrustLevel
 )
 
-// ReadDeliveries reads Message items until the input ends. The messages alias the input.
+// ReadDeliveries reads Message items until the input ends. The messages share memory with the input.
 func ReadDeliveries(r *fields.Reader) (list []Delivery, err error) {
 	for len(r.Rest) > 0 {
 		item := r.Byte()

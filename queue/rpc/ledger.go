@@ -19,10 +19,12 @@ const (
 	OpCommands      = 1 // ledger commands of the gateway's session; answered after their commit
 	OpStatus        = 2 // answered after a majority has confirmed the leader
 	OpPurge         = 3 // removes all ready messages
-	OpClose         = 4 // condition (varint): refuses new consumers if the condition is met
+	OpClose         = 4 // takes a condition (varint); refuses new consumers if it is met
 	OpReopen        = 5 // accepts consumers again
-	OpCancelDelayed = 7 // offset (varint), or -1 and a message ID: removes delayed messages
-	OpGrantCredit   = 6 // epoch, session, consumer, number (varints): resumes after this delivery
+	OpCancelDelayed = 7 // takes an offset (varint), or -1 and a message ID; removes delayed messages
+	// OpGrantCredit takes the epoch, session, consumer and delivery number (varints). The leader resumes sending after
+	// that delivery.
+	OpGrantCredit = 6
 )
 
 // Status is the state of a partition's ledger, as its leader reports it.
@@ -34,7 +36,7 @@ type Status struct {
 	Ready       int64
 	Unacked     int64
 	Consumers   int64
-	Removed     int64 // by OpPurge or OpCancelDelayed
+	Removed     int64 // messages removed by OpPurge or OpCancelDelayed
 	Refusals    []AttachRefusal
 }
 
@@ -120,8 +122,8 @@ func ReadStatus(b []byte) (st Status, err error) {
 	return st, nil
 }
 
-// Ledger runs an operation on the leader of a partition, after all earlier publishes and acknowledgements of this
-// broker's clients.
+// Ledger runs an operation on the leader of a partition. It first waits until the leader has all earlier publishes and
+// acknowledgements of this broker's clients.
 func (s *Client) Ledger(ctx context.Context, key meta.PartitionKey, op ...byte) (Status, error) {
 	if err := s.Flush(ctx, key); err != nil {
 		return Status{}, err

@@ -22,7 +22,8 @@ const (
 	mailboxTimeout  = 5 * time.Second
 )
 
-// MailboxBroker returns the broker that has a mailbox. ok is false if name is not the name of a mailbox.
+// MailboxBroker returns the ID of the broker that has the named mailbox. It returns false if the name is not a mailbox
+// name.
 func MailboxBroker(name string) (id int32, ok bool) {
 	rest, ok := strings.CutPrefix(name, MailboxPrefix)
 	if !ok {
@@ -33,8 +34,8 @@ func MailboxBroker(name string) (id int32, ok bool) {
 	return int32(n), ok && err == nil
 }
 
-// MailboxExists asks a mailbox's broker whether it still exists. Before slow work, a server can check in this way that
-// the caller is still connected.
+// MailboxExists asks a mailbox's broker whether the mailbox still exists. Before slow work, a server can check in this
+// way that the caller is still connected.
 func (s *Client) MailboxExists(ctx context.Context, name string) (bool, error) {
 	id, ok := MailboxBroker(name)
 	if !ok || len(name) > maxMailbox || s.Node.Image().Brokers[id] == nil {

@@ -17,13 +17,13 @@ const (
 	Renew                  // the consumer needs more time
 )
 
-// Ack acknowledges the offsets from First to Last.
+// Ack acknowledges the offsets in [First, Last].
 type Ack struct {
 	First, Last int64
 	Outcome     Outcome
 }
 
-// Wait returns nil when a change is committed. After an error, it may or may not be committed.
+// Wait waits until a change is committed, and then returns nil. After an error, the change may or may not be committed.
 type Wait func(ctx context.Context) error
 
 func (b *sharePartition) acknowledge(c *Session, acks []Ack, set *settings) (Wait, error) {
@@ -42,7 +42,7 @@ func (b *sharePartition) acknowledge(c *Session, acks []Ack, set *settings) (Wai
 	for _, a := range acks {
 		for _, s := range b.ledger.within(a.First, a.Last) {
 			if s.holder != c {
-				continue // below the start offset
+				continue // the session does not hold these records, which are below the start offset
 			}
 			b.applyAck(s, a.Outcome, until, set)
 			if a.Outcome == Reject && set.DeadLetterTopic != "" {
@@ -62,7 +62,7 @@ func (b *sharePartition) acknowledge(c *Session, acks []Ack, set *settings) (Wai
 	}, nil
 }
 
-// holds reports whether a session holds all records from first to last.
+// holds reports whether a session has acquired all records in [first, last].
 func (b *sharePartition) holds(c *Session, first, last int64) bool {
 	spans := b.ledger.spans
 	for i := b.ledger.from(first); first <= last; i++ {
@@ -89,7 +89,7 @@ func (b *sharePartition) applyAck(s span, outcome Outcome, until time.Time, set 
 		b.archive(s, rejected, set)
 	case Renew:
 		s.until = until
-		b.ledger.write(s) // locks are not logged
+		b.ledger.write(s) // only in memory, because locks are not written to the log
 		b.scheduleExpiry(until)
 	}
 }

@@ -14,7 +14,7 @@ const maxScan = 4 << 20
 // Limits restrict what a session acquires from a partition.
 type Limits struct {
 	Records int64
-	Strict  bool // stop at exactly Records; otherwise the last batch is acquired to its end
+	Strict  bool // acquire at most l.Records records; otherwise the last batch is acquired to its end
 	Bytes   int
 	MinOne  bool // the first batch may be larger than Bytes
 }
@@ -29,7 +29,7 @@ type Acquired struct {
 type Delivery struct {
 	Acquired []Acquired
 	Records  int64
-	Batches  []segment.Range // the batches with the acquired records; pinned until Release
+	Batches  []segment.Range // the batches with the acquired records; readable until Release is called
 	Bytes    int
 	Wait     Wait
 
@@ -65,7 +65,8 @@ func (d *Delivery) add(b *partition.Batch, a Acquired) {
 	}
 }
 
-// Release unpins the batches. It may be called on a zero Delivery, and more than once.
+// Release gives up the references that keep d.Batches readable. It may be called on a zero Delivery, and more than
+// once.
 func (d *Delivery) Release() {
 	d.batches.Release()
 	d.Batches = nil
@@ -162,7 +163,7 @@ func (a *acquisition) run() error {
 	return nil
 }
 
-// candidate returns the first span at or after offset at that may be acquired.
+// candidate returns the first span that may be acquired, starting at the given offset.
 func (a *acquisition) candidate(at int64) (span, bool) {
 	ledger := a.b.ledger
 	for i := ledger.from(at); i < len(ledger.spans); i++ {
@@ -175,7 +176,8 @@ func (a *acquisition) candidate(at int64) (span, bool) {
 	return fresh, fresh.first <= fresh.last && ledger.unsettled < a.set.MaxLocks
 }
 
-// defersToOthers reports whether the session must leave ready records to other sessions for now. See othersFirst.
+// defersToOthers reports whether this session has just failed the records, and must leave them to other sessions for
+// now. See othersFirst.
 func (a *acquisition) defersToOthers(s *span) bool {
 	if s.failed != a.holder || len(a.b.sessions) == 1 || !time.Now().Before(s.until) {
 		return false
@@ -209,7 +211,7 @@ func (a *acquisition) takeMatches(want span, b *partition.Batch) error {
 	return nil
 }
 
-// take acquires as many of the wanted records of a batch as the limits allow. If some remain, it sets full.
+// take acquires as many of the wanted records of a batch as the limits allow. If some remain, it sets a.full.
 func (a *acquisition) take(want span, b *partition.Batch) {
 	n := want.size()
 	if want.first >= a.b.ledger.next {
@@ -233,8 +235,9 @@ func (a *acquisition) take(want span, b *partition.Batch) {
 }
 
 // portion returns how many records of a batch may be delivered together. Records that have failed repeatedly are
-// suspect. They are delivered without other records, in shrinking groups, and alone on their last attempt. So a poison
-// message does not use up the deliveries of its neighbors.
+// suspected of being poison messages. They are delivered apart from other records, in groups that shrink with each
+// failure, and singly on their last attempt. This keeps a poison message from using up the delivery attempts of its
+// neighbors.
 func (a *acquisition) portion(want span, b *partition.Batch) (n int64, suspect bool) {
 	failures, limit := int(want.failures), a.set.DeliveryLimit
 	from := max(2, (limit+1)/2)

@@ -13,16 +13,16 @@ import (
 	"github.com/balsa-broker/balsa/queue"
 )
 
-// queueBridge connects a session to one partition of an AMQP queue, as a consumer of that queue. The group has no
-// ledger there: the queue's ledger assigns the messages, with its priorities, delays and retries. The bridge maps
-// offsets to delivery numbers, and keeps the acquisition locks.
+// queueBridge connects a session to one partition of an AMQP queue, as a consumer of that queue. The share group has no
+// ledger of its own for such a partition: the queue's ledger assigns the messages, with its priorities, delays and
+// retries. The bridge maps offsets to delivery numbers, and keeps the acquisition locks.
 type queueBridge struct {
 	c     *Session
 	key   meta.PartitionKey
 	log   *partition.Partition
 	taker *queue.OffsetConsumer
 
-	wakeMu  sync.Mutex // guards changed
+	wakeMu  sync.Mutex // guards st.changed
 	changed chan struct{}
 
 	mu       iolock.Mutex           // guards the following fields, and is held while batches are read
@@ -89,7 +89,7 @@ func (st *queueBridge) acquire(c *Session, limits Limits) (Delivery, error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	st.fetched = time.Now()
-	// Clients fetch more before they acknowledge, so the prefetch covers both.
+	// Clients fetch new records before they acknowledge the previous records, so the prefetch must cover both.
 	if n := int(min(int64(len(st.locks))+limits.Records, set.MaxLocks)); n != st.prefetch {
 		st.prefetch = n
 		st.taker.Limit(n)
@@ -122,7 +122,7 @@ func (st *queueBridge) acquire(c *Session, limits Limits) (Delivery, error) {
 		return d, nil // if there was an error, the next call will report it
 	}
 	d.Release()
-	if err != nil { // requeue the waiting messages instead of holding them forever
+	if err != nil { // closing the consumer requeues the waiting messages, which would otherwise be stuck
 		st.taker.Close()
 	}
 	return d, err
@@ -168,7 +168,7 @@ func (st *queueBridge) settle(o Outcome, numbers []uint64) {
 	st.taker.Settle(queueOutcomes[o].outcome, numbers...)
 }
 
-// failLocks releases the messages for whose locks which returns true, and returns their number.
+// failLocks releases the messages whose locks match the predicate, and returns how many it released.
 func (st *queueBridge) failLocks(which func(lock) bool) int {
 	var numbers []uint64
 	for offset, l := range st.locks {

@@ -24,14 +24,14 @@ import (
 //	KindShares:  coordinator to leader -> for each partition: start ±, lag ±, leader epoch ± (-1: unknown)
 
 const (
-	// maxAsked limits the partitions in one request, and atOnce those that a leader handles concurrently.
+	// maxAsked limits the partitions in one request. atOnce limits the partitions that a leader handles concurrently.
 	maxAsked = 1000
 	atOnce   = 32
 	// callTimeout limits one call from a coordinator to a leader.
 	callTimeout = 2 * askTimeout
 )
 
-// ErrNoLeader is the error of a GroupOffsets if no leader has answered in time.
+// ErrNoLeader is the value of GroupOffsets.Err if no leader has answered in time.
 var ErrNoLeader = errors.New("the leader of the partition does not answer")
 
 func appendRequest(group string, keys ...meta.PartitionKey) []byte {
@@ -57,8 +57,8 @@ func readRequest(b []byte) (group string, keys []meta.PartitionKey, err error) {
 	return group, keys, nil
 }
 
-// askGrant asks the group's coordinator for its grant. The error wraps only ErrNoCoordinator, so that callers do not
-// mistake the cause for an error of this partition.
+// askGrant asks the group's coordinator for the group's Grant for a partition. The error wraps only ErrNoCoordinator,
+// so that callers do not mistake the underlying cause for an error of this partition.
 func (s *Service) askGrant(ctx context.Context, group string, key meta.PartitionKey) (Grant, error) {
 	grant, err := s.callCoordinator(ctx, group, key)
 	if err != nil {
@@ -139,7 +139,8 @@ func (s *Service) GroupOffsets(ctx context.Context, group string, keys []meta.Pa
 	}
 }
 
-// askOffsets returns the offsets that one broker can provide.
+// askOffsets asks one broker for the group's offsets. The result omits the partitions that the broker could not answer
+// for.
 func (s *Service) askOffsets(ctx context.Context, node int32, group string, keys []meta.PartitionKey) map[meta.PartitionKey]GroupOffsets {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

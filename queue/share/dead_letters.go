@@ -14,15 +14,15 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// A rejected or exhausted record stays in the ledger until it is committed to the dead-letter topic (rule S6). If the
-// leader fails in between, the next leader writes it again.
+// A record that was rejected or has reached the delivery limit stays in the ledger until it is committed to the
+// dead-letter topic (rule S6). If the leader fails before the record is settled, the next leader writes it again.
 
 const (
-	// letterTimeout limits one attempt to store a batch of dead letters.
+	// letterTimeout limits one attempt to store a batch in the dead-letter topic.
 	letterTimeout = 15 * time.Second
 	// maxLetterPause limits the backoff between attempts.
 	maxLetterPause = 10 * time.Second
-	// maxLetterBatch limits the size of a batch of dead letters, unless a single one is larger.
+	// maxLetterBatch limits the size of a batch for the dead-letter topic, unless a single record is larger.
 	maxLetterBatch = 512 << 10
 	// recordOverhead allows for a record's length fields and the batch header.
 	recordOverhead = 128
@@ -35,7 +35,7 @@ func (b *sharePartition) startDeadLetters() {
 	}
 }
 
-// writeLetters runs until no record awaits dead-lettering, or the leadership ends.
+// writeLetters runs until no record awaits dead-lettering, or this broker stops being the leader.
 func (b *sharePartition) writeLetters() {
 	backoff := retry.Backoff{Min: retryPause, Max: maxLetterPause}
 	for {
@@ -80,7 +80,8 @@ func (b *sharePartition) writeLetters() {
 	}
 }
 
-// sendLetters stores one batch with the first dead records, and returns the offset of the last one that it covers.
+// sendLetters writes one batch to the dead-letter topic, with as many of the given records as fit. It returns the
+// offset up to which the records were handled.
 func (b *sharePartition) sendLetters(dead []span) (upTo int64, err error) {
 	s := b.l.s
 	set := s.settings(b.group)
@@ -107,7 +108,8 @@ func (b *sharePartition) sendLetters(dead []span) (upTo int64, err error) {
 	return upTo, nil
 }
 
-// findLetterTopic creates the topic if it is missing and the broker's settings allow that.
+// findLetterTopic returns the dead-letter topic. It creates the topic if it is missing and the broker's settings allow
+// that.
 func (s *Service) findLetterTopic(ctx context.Context, name string) (*meta.Topic, error) {
 	t, err := letterTopic(name, s.node.Image(), s.node.Config())
 	if t != nil || err != nil {
@@ -119,7 +121,7 @@ func (s *Service) findLetterTopic(ctx context.Context, name string) (*meta.Topic
 	return made[0], errs[0]
 }
 
-// letterWriter builds one batch of dead letters.
+// letterWriter builds one batch for the dead-letter topic.
 type letterWriter struct {
 	b       *sharePartition
 	copies  bool
@@ -128,8 +130,8 @@ type letterWriter struct {
 	batch   record.Builder
 }
 
-// writeAll adds dead letters until the batch is full, and returns the last offset that it has handled. It skips offsets
-// without a record. For a record that retention has deleted, it adds a dead letter without key and value.
+// writeAll adds dead-lettered records until the batch is full, and returns the last offset that it has handled. It
+// skips offsets without a record. A record that retention has deleted is added without its key and value.
 func (w *letterWriter) writeAll(dead []span) (upTo int64, err error) {
 	log := w.b.l.log
 	it := partition.BatchIterator{Log: log, End: log.HighWatermark(), HeadersOnly: true}
@@ -166,8 +168,8 @@ func (w *letterWriter) writeAll(dead []span) (upTo int64, err error) {
 	return maxOffset, nil
 }
 
-// add adds a dead letter, or returns false if the batch is full. It omits the key and value if they are too large for
-// the target topic.
+// add adds a dead-lettered record, or returns false if the batch is full. It omits the key and value if they are too
+// large for the target topic.
 func (w *letterWriter) add(st state, rec *record.Record) bool {
 	why := "Offset rejected by client."
 	if st.status == exhausted {
@@ -199,9 +201,9 @@ func (w *letterWriter) add(st state, rec *record.Record) bool {
 	return true
 }
 
-// awaitLetters delays the response to a rejection until the dead letters are written, which is normally a matter of
-// milliseconds. It gives up at the deadline or when an attempt fails: the rejection is committed, and the letters
-// follow later (rule S6).
+// awaitLetters delays the response to a rejection until the rejected records are in the dead-letter topic, which
+// normally takes milliseconds. It gives up at the deadline or when a write fails. That is safe, because the rejection
+// is committed and the records are written later (rule S6).
 func (b *sharePartition) awaitLetters(ctx context.Context, deadline time.Time, of *ledger, rejected []span) {
 	if len(rejected) == 0 {
 		return

@@ -31,7 +31,8 @@ const (
 
 	// maxOffset is above every real offset, and leaves room for arithmetic without overflow.
 	maxOffset = 1 << 62
-	// maxDeliveries caps the counts, because the Kafka protocol has an int16 for them.
+	// maxDeliveries caps the delivery and failure counts, because the Kafka protocol sends the delivery count as an
+	// int16.
 	maxDeliveries = 1<<15 - 1
 )
 
@@ -116,9 +117,9 @@ func readSpans(r *fields.Reader, l *ledger) {
 // ledgers holds the ledgers of one partition, by ID.
 type ledgers map[uint64]*ledger
 
-// apply applies a frame. Every frame is valid in every state: a replica that copies a compacted log lacks the older
-// frames, and is corrected by the "whole" and "roster" items that made them obsolete. After an error the ledgers must
-// not be used.
+// apply applies a frame. Any frame may be applied in any state, because a replica that copies a compacted log lacks the
+// older frames. The "whole" and "roster" items that made those frames obsolete then correct the replica's state. After
+// an error the ledgers must not be used.
 func (all ledgers) apply(frame []byte) error {
 	r := &fields.Reader{Rest: frame}
 	if v := r.Byte(); v != version {

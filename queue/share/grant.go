@@ -5,11 +5,13 @@ import (
 	"time"
 )
 
-// Grant is the coordinator's record that a group reads a partition. The leader keeps its ledger in line with it.
+// Grant is the coordinator's record that a group reads a partition. The partition's leader creates, resets or drops the
+// group's ledger to match it.
 type Grant struct {
-	// ID changes whenever the group's state in the partition must be reset. 0 means that the group does not read it.
+	// ID changes whenever the group's state in the partition must be reset. 0 means that the group does not read the
+	// partition.
 	ID uint64
-	// Start is the group's initial offset, BySetting or Earliest.
+	// Start is the group's initial offset, or one of the constants BySetting and Earliest.
 	Start int64
 }
 
@@ -26,9 +28,11 @@ const (
 	askTimeout = 3 * time.Second
 )
 
-// syncGrant asks the coordinator for the group's grant and applies it, unless a request after the tick since has
-// already done so. If the grant has no explicit start offset, only a fetch creates the ledger. So the returned share
-// partition may have no ledger.
+// syncGrant asks the coordinator for the group's Grant and applies it. The argument `since` is a value of Service.tick:
+// if the answer to a later request was already applied, syncGrant does not ask again.
+//
+// If the Grant has no explicit start offset, only a fetch creates the ledger. The returned share partition may
+// therefore have no ledger.
 func (l *leadership) syncGrant(ctx context.Context, group string, since uint64, fetch bool) (*sharePartition, error) {
 	b := l.enter(group)
 	defer l.leave(b)
@@ -62,7 +66,8 @@ func (l *leadership) syncGrant(ctx context.Context, group string, since uint64, 
 	return b, b.begin(ctx, grant)
 }
 
-// enter returns the group's share partition, creating it if necessary. It is not removed before leave is called.
+// enter returns the group's share partition, creating it if necessary. The share partition is not removed until l.leave
+// is called.
 func (l *leadership) enter(group string) *sharePartition {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -121,14 +126,14 @@ func (b *sharePartition) firstOffset(ctx context.Context, grant Grant) (int64, e
 
 // GroupOffsets holds a group's start offset and lag in one partition.
 type GroupOffsets struct {
-	Start int64 // the lowest unsettled offset; -1 if the group has not begun
-	Lag   int64 // number of unsettled records; -1 if the group has not begun
+	Start int64 // the lowest unsettled offset; -1 if the group has not started reading
+	Lag   int64 // number of unsettled records; -1 if the group has not started reading
 	Epoch int32 // the leader epoch
 	Err   error
 }
 
-// offsets applies the group's current grant and returns its offsets, after a majority has confirmed the leadership
-// (safety rule 16).
+// offsets applies the group's current Grant and returns the group's offsets. Before it returns, a majority confirms
+// that this broker is still the leader (safety rule 16).
 func (l *leadership) offsets(ctx context.Context, group string) GroupOffsets {
 	st := GroupOffsets{Epoch: l.epoch}
 	if l.m.queue {

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// fullFrame is the size at which a new frame is started. One change can exceed it only by an amount that the
-	// group's lock limit bounds.
+	// fullFrame is the size at which a new frame is started. The last change added to a frame can take it above this
+	// size, but the group's lock limit bounds the size of one change.
 	fullFrame = 256 << 10
 	// commitTimeout limits the wait for the commit of a frame.
 	commitTimeout = 30 * time.Second
@@ -21,15 +21,15 @@ const (
 	retryPause = 200 * time.Millisecond
 )
 
-// leadership is one period in which this broker leads a partition for share groups. Its share partitions are ahead of
-// the committed ledgers by the uncommitted frames. So no response is sent before its frame is committed, and the first
-// failed frame ends the leadership (rule S2).
+// leadership is the share group state of a partition during one period in which this broker leads it. Its share
+// partitions include changes that are not committed yet. A response is therefore sent only after its frame is
+// committed, and the first frame that fails ends the period (rule S2).
 type leadership struct {
 	m     *machine
 	s     *Service
 	log   *partition.Partition
 	epoch int32
-	ctx   context.Context // canceled when the leadership ends
+	ctx   context.Context // canceled when this period ends
 	stop  context.CancelFunc
 
 	mu      sync.Mutex                 // guards the following fields; taken after a share partition's mu
@@ -37,7 +37,7 @@ type leadership struct {
 	waiting []*commit                  // frames that are not proposed yet
 	last    *commit                    // the latest frame, or nil
 	logging bool
-	grown   int // bytes of frames since the last logSnapshots
+	grown   int // bytes of frames logged since l.logSnapshots last ran
 }
 
 // commit is a frame that is waiting to be committed.
@@ -59,14 +59,16 @@ func (c *commit) wait(ctx context.Context) error {
 	case <-ctx.Done():
 	}
 	select {
-	case <-c.done: // prefer the result: another partition of the request may have used up the time
+	// If the result is also ready, prefer it. The request may have spent all its time waiting for another partition.
+	case <-c.done:
 		return c.err
 	default:
 		return ctx.Err()
 	}
 }
 
-// newLeadership starts from the committed ledgers, in which no record is acquired. m.mu must be held.
+// newLeadership starts from the committed ledgers. Locks are not replicated, so no record is acquired at first. m.mu
+// must be held.
 func newLeadership(m *machine) *leadership {
 	l := &leadership{m: m, s: m.s, log: m.log, epoch: m.epoch, groups: map[string]*sharePartition{}}
 	l.ctx, l.stop = context.WithCancel(m.s.ctx)
@@ -76,7 +78,7 @@ func newLeadership(m *machine) *leadership {
 		}
 	}
 	if len(l.groups) > 0 {
-		l.grown = l.s.snapshotEvery // how much earlier leaders have logged is unknown
+		l.grown = l.s.snapshotEvery // a snapshot may be due, because earlier leaders logged an unknown amount
 	}
 	l.s.leads.Store(l, nil)
 	l.s.spawn(l.maintain)
@@ -88,7 +90,7 @@ func (l *leadership) end() {
 	l.s.leads.Delete(l)
 }
 
-// leads reports whether the leadership is still valid.
+// leads reports whether this broker is still the leader and l has not ended.
 func (l *leadership) leads() bool {
 	epoch, ok := l.log.Leading()
 	return ok && epoch == l.epoch && l.ctx.Err() == nil
@@ -107,7 +109,8 @@ func (l *leadership) sharePartitions() []*sharePartition {
 	return slices.Collect(maps.Values(l.groups))
 }
 
-// submit calls add, under l.mu, to append items to the newest unproposed frame. It returns that frame's commit.
+// submit calls the given function, with l.mu held, to append items to the newest frame that is not proposed yet. It
+// returns that frame's commit.
 func (l *leadership) submit(add func(c *commit)) *commit {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -164,8 +167,9 @@ func (l *leadership) failWaiting() {
 	l.waiting, l.logging = nil, false
 }
 
-// recover runs after a frame has failed, although it may still be committed. Once a later empty frame is applied, the
-// committed ledgers are final, and a new leadership can start from them.
+// recover runs after the proposal of a frame has failed. That frame may still be committed, so recover logs an empty
+// frame after it. Once the empty frame is applied, the committed ledgers are final, and a new value of the type
+// leadership is built from them.
 func (l *leadership) recover() {
 	for l.log.ProposeShares(l.epoch, []byte{version}, 0, commitTimeout).Result().Err != nil {
 		l.m.mu.Lock()

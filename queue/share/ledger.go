@@ -10,8 +10,8 @@ import (
 type status uint8
 
 const (
-	settled   status = iota // it is never delivered again
-	open                    // acquired by a consumer, or ready for one
+	settled   status = iota // the record is never delivered again
+	open                    // acquired by a consumer, or ready to be acquired
 	rejected                // awaits dead-lettering, because a consumer rejected it
 	exhausted               // awaits dead-lettering, because it reached the delivery limit
 )
@@ -32,8 +32,9 @@ type span struct {
 	claim
 }
 
-// claim is the part of a record's state that only the leader has. Up to the time until, the record is locked by holder,
-// or else withheld from the session that failed it last.
+// claim is the part of a record's state that only the leader has. If c.holder is set, that session has the record's
+// lock until the time c.until. Otherwise the record is withheld until that time from c.failed, the session that last
+// failed it.
 type claim struct {
 	holder, failed *Session
 	until          time.Time
@@ -44,13 +45,13 @@ func (s *span) size() int64 { return s.last - s.first + 1 }
 // ready reports whether a consumer may acquire the records.
 func (s *span) ready() bool { return s.status == open && s.holder == nil }
 
-// cut returns the part of s from first to last.
+// cut returns the part of s that is within [first, last].
 func (s span) cut(first, last int64) span {
 	s.first, s.last = max(s.first, first), min(s.last, last)
 	return s
 }
 
-// joins reports whether next directly follows s and can be merged with it.
+// joins reports whether the given span directly follows s and can be merged with it.
 func (s *span) joins(next *span) bool {
 	return s.last+1 == next.first && s.state == next.state && s.claim == next.claim
 }
@@ -64,7 +65,7 @@ type ledger struct {
 	group     string
 	next      int64
 	spans     []span // sorted, with mergeable neighbors merged
-	unsettled int64  // number of records in spans
+	unsettled int64  // number of records in l.spans
 }
 
 // start returns the lowest offset that is not settled.
@@ -80,7 +81,7 @@ func (l *ledger) from(offset int64) int {
 	return sort.Search(len(l.spans), func(i int) bool { return l.spans[i].last >= offset })
 }
 
-// within returns copies of the spans, cut to the offsets from first to last.
+// within returns copies of the spans, cut to the offsets in [first, last].
 func (l *ledger) within(first, last int64) []span {
 	var found []span
 	for i := l.from(first); i < len(l.spans) && l.spans[i].first <= last; i++ {
@@ -89,8 +90,8 @@ func (l *ledger) within(first, last int64) []span {
 	return found
 }
 
-// write sets the state of the records in s. Records between next and s become settled. This is the only rule for
-// applying a span, and it must never change (rule Q5).
+// write sets the state of the records in s. Records between l.next and s become settled. Replicas apply every logged
+// span with this function, so its behavior must never change (rule Q5).
 func (l *ledger) write(s span) {
 	l.next = max(l.next, s.last+1)
 	// Rewrite the neighbors too, because they may merge with s.

@@ -8,7 +8,7 @@ import (
 )
 
 // machine holds the committed ledgers of one replica. The partition applies frames on one goroutine, and any goroutine
-// may ask for the leadership.
+// may call m.leading.
 type machine struct {
 	s     *Service
 	key   meta.PartitionKey
@@ -52,7 +52,7 @@ func (m *machine) Restore(state []byte) error {
 	return nil
 }
 
-// Leads is called, in order, when the replica becomes the serving leader and when it stops being one.
+// Leads is called, in order, when the replica starts and stops serving as the leader.
 func (m *machine) Leads(p *partition.Partition, leading bool, epoch int32) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -63,12 +63,12 @@ func (m *machine) Leads(p *partition.Partition, leading bool, epoch int32) {
 	if leading {
 		m.log = p
 	}
-	if leading && len(m.ledgers) > 0 { // the previous leader may have left dead letters to write
+	if leading && len(m.ledgers) > 0 { // the previous leader may have left records to dead-letter
 		m.lead = newLeadership(m)
 	}
 }
 
-// leading returns the current leadership, creating it if necessary. It returns nil if this replica does not lead.
+// leading returns m.lead, creating it if necessary. It returns nil if this replica is not the leader.
 func (m *machine) leading() *leadership {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -81,7 +81,7 @@ func (m *machine) leading() *leadership {
 	return m.lead
 }
 
-// renew replaces a failed leadership, if the replica still leads in the same epoch.
+// renew rebuilds m.lead after a frame has failed, if the replica is still the leader in the same epoch.
 func (m *machine) renew(failed *leadership) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -4,13 +4,11 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// This file contains the leader's background maintenance.
-
-// checkEvery is after how many maintenance rounds the leader asks for the grants, so that it learns of a deleted group
-// even if the coordinator's call was lost.
+// The leader asks the coordinators for the groups' grants once in every checkEvery maintenance runs. It thereby learns
+// that a group was deleted even if the coordinator's notification was lost.
 const checkEvery = 30
 
-// maintain runs until the leadership ends.
+// maintain does the leader's background work, until l ends.
 func (l *leadership) maintain() {
 	select {
 	case <-l.s.started:
@@ -25,7 +23,7 @@ func (l *leadership) maintain() {
 	for round := 1; retry.Sleep(l.ctx, l.s.maintainEvery) == nil; round++ {
 		if round%checkEvery == 0 {
 			for _, b := range l.sharePartitions() {
-				_, _ = l.syncGrant(l.ctx, b.group, l.s.tick(), false) // a later round retries
+				_, _ = l.syncGrant(l.ctx, b.group, l.s.tick(), false) // after an error, a later iteration tries again
 			}
 		}
 		if l.log.Config().CleanupCompact {
@@ -34,8 +32,8 @@ func (l *leadership) maintain() {
 	}
 }
 
-// logSnapshots logs each whole ledger, followed by the list of ledgers. That makes all older frames obsolete, so
-// compaction can remove them (rule S5). It does nothing until enough frames have accumulated.
+// logSnapshots logs the complete state of each ledger, followed by the list of ledgers. This makes all older frames
+// obsolete, so compaction can remove them (rule S5). It does nothing until enough frames have accumulated.
 func (l *leadership) logSnapshots() {
 	l.mu.Lock()
 	due := l.grown >= l.s.snapshotEvery
@@ -61,7 +59,7 @@ func (l *leadership) logSnapshots() {
 			}
 		}
 		c.frame, c.obsolete = appendRoster(c.frame, ids), obsolete
-		// Do not count these frames, and log large ledgers less often.
+		// Start below zero, so that the snapshot's own frames are not counted and large ledgers are logged less often.
 		l.grown = -2 * size
 	})
 }

@@ -6,28 +6,28 @@ import (
 	"github.com/balsa-broker/balsa/internal/iolock"
 )
 
-// sharePartition is the leader's working copy of one group's ledger, together with the acquisition locks. flush logs
-// its changes.
+// sharePartition is the leader's working copy of one group's ledger, together with the acquisition locks. Its method
+// flush writes the changes to the log.
 type sharePartition struct {
 	l     *leadership
 	group string
 
-	// Guarded by the leadership's mu.
-	id       uint64 // the ledger's ID as of the submitted frames; 0: there is no ledger
+	// These two fields are guarded by b.l.mu.
+	id       uint64 // the ledger's ID once all submitted frames are applied; 0 if there is no ledger
 	checkers int    // number of running calls of syncGrant
 
-	grantMu iolock.Mutex // held from a grant request until its response is applied (rule S4)
+	grantMu iolock.Mutex // held while the group's Grant is requested and applied (rule S4)
 
 	mu            iolock.Mutex // guards the following fields, and is held while batches are read
 	ledger        *ledger      // nil until the group begins to read the partition
-	checked       uint64       // the tick taken before the last grant request that was applied
+	checked       uint64       // Service.tick just before the request for the last applied Grant
 	unlogged      []span
 	sessions      map[*Session]bool // open sessions that have fetched
-	changed       chan struct{}     // see changes
+	changed       chan struct{}     // see the method changes
 	timer         *time.Timer       // fires when a lock may have expired; nil if not scheduled
 	timerAt       time.Time
 	deadLettering bool // writeLetters is running
-	stalled       bool // the last dead-letter write failed or was late, so rejections do not wait
+	stalled       bool // the last dead-letter write failed or was slow, so rejections do not wait for it
 }
 
 func (b *sharePartition) alive() bool { return b.l.leads() }
@@ -37,10 +37,10 @@ func (b *sharePartition) release(c *Session) {
 	defer b.mu.Unlock()
 	delete(b.sessions, c)
 	b.failHeld(func(s *span) bool { return s.holder == c })
-	b.wake() // a single remaining session no longer defers to others
+	b.wake() // if only one session remains, it may now acquire the records that it has failed
 }
 
-// write changes the state of records, and queues the change for flush.
+// write changes the state of records, and queues the change for b.flush.
 func (b *sharePartition) write(s span) {
 	b.ledger.write(s)
 	s.claim = claim{}
@@ -107,8 +107,8 @@ func (b *sharePartition) fail(s span, set *settings) {
 	b.write(s)
 }
 
-// archive ends all deliveries of records. If the group has a dead-letter topic, they stay in the ledger until they are
-// written to it.
+// archive ensures that records are never delivered again. If the group has a dead-letter topic, the records stay in the
+// ledger until they are written to that topic.
 func (b *sharePartition) archive(s span, why status, set *settings) {
 	if set.DeadLetterTopic == "" {
 		b.settle(s.first, s.last)
@@ -118,7 +118,7 @@ func (b *sharePartition) archive(s span, why status, set *settings) {
 	b.write(s)
 }
 
-// failHeld fails the acquired records for which which returns true.
+// failHeld fails the deliveries of the acquired records that match the predicate.
 func (b *sharePartition) failHeld(which func(*span) bool) {
 	if b.ledger == nil || b.l.ctx.Err() != nil {
 		return
@@ -135,7 +135,7 @@ func (b *sharePartition) failHeld(which func(*span) bool) {
 	b.publish()
 }
 
-// scheduleExpiry makes sure that expire runs no later than until.
+// scheduleExpiry ensures that b.expire runs no later than the given time.
 func (b *sharePartition) scheduleExpiry(until time.Time) {
 	if b.timer != nil {
 		if !until.Before(b.timerAt) {

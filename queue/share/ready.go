@@ -26,31 +26,33 @@ import (
 const (
 	// maxWatch limits how long a session is watched for one fetch.
 	maxWatch = 5 * time.Minute
-	// maxExtraRedirects limits the doubling of the delay in serveWake. Later fetches wait for their full time.
+	// maxExtraRedirects limits how many times serveWake doubles its delay. After that, fetches are no longer ended
+	// early.
 	maxExtraRedirects = 9
 )
 
 type memberKey struct{ group, member string }
 
-// rotation is the state of a session whose client may fetch from one broker at a time. It is guarded by the session's
-// mu.
+// rotation is the state of a session whose client may fetch from one broker at a time. It is guarded by Session.mu.
 type rotation struct {
 	member     string              // empty until Announce
-	partitions []meta.PartitionKey // replaced, never modified
+	partitions []meta.PartitionKey // the slice is replaced on a change, never modified in place
 	visits     uint64
 
-	// Used while this broker is idle:
-	waiting   chan struct{}       // closed to end the waiting fetch; nil if there is none
-	ending    chan struct{}       // the waiting channel of the last fetch that a report has ended, or is about to end
-	redirects map[int32]redirects // by the broker that had records
+	// These fields are used while a fetch waits on this broker.
+	waiting chan struct{} // closed to end the waiting fetch; nil if there is none
+	// ending is the value of r.waiting for the last fetch that serveWake has ended or is about to end.
+	ending    chan struct{}
+	redirects map[int32]redirects // by the ID of the broker that reported ready records
 
-	// Used while another broker is idle:
-	watchers map[int32]time.Time // brokers to wake, and until when
-	watching bool                // watch is running
-	poke     chan struct{}       // tells watch that the session has changed; not replaced after Announce
+	// These fields are used while a fetch waits on another broker.
+	watchers map[int32]time.Time // the brokers to notify of ready records, each with its deadline
+	watching bool                // the goroutine Session.watch is running
+	poke     chan struct{}       // tells Session.watch that the session has changed; constant after Announce
 }
 
-// redirects counts the fetches that ended early between two visits of the member at another broker.
+// redirects counts the fetches on this broker that were ended early since the member last fetched from the broker that
+// has ready records.
 type redirects struct {
 	visits uint64
 	count  int
@@ -74,7 +76,8 @@ func (c *Session) Announce(member string, partitions []meta.PartitionKey) {
 		r.member, r.poke = member, make(chan struct{}, 1)
 		r.redirects, r.watchers = map[int32]redirects{}, map[int32]time.Time{}
 		c.s.announced.Store(memberKey{c.group, member}, c)
-		for _, node := range c.s.peers() { // a fetch there may have started waiting before this session existed
+		// A fetch on another broker may have started waiting before this session existed.
+		for _, node := range c.s.peers() {
 			c.addWatcher(node, time.Second)
 		}
 	}
@@ -89,7 +92,7 @@ func (c *Session) Visited() {
 }
 
 // ReadyElsewhere returns a channel that is closed if the member could acquire a record at another broker within the
-// given time. The fetch calls stop when it ends. Announce must have been called.
+// given time. The caller must call stop() when the fetch ends. Announce must have been called.
 func (c *Session) ReadyElsewhere(within time.Duration) (ready <-chan struct{}, stop func()) {
 	waiting := make(chan struct{})
 	c.mu.Lock()
@@ -107,7 +110,7 @@ func (c *Session) ReadyElsewhere(within time.Duration) (ready <-chan struct{}, s
 	}
 }
 
-// peers returns the other brokers, if the feature level says that all of them support the two calls.
+// peers returns the other brokers, or nil if the feature level is too low for KindShareWant and KindShareWake.
 func (s *Service) peers() (nodes []int32) {
 	img := s.node.Image()
 	if img.Feature(meta.FeatureBalsa) < meta.TrustLevel {
@@ -121,7 +124,7 @@ func (s *Service) peers() (nodes []int32) {
 	return nodes
 }
 
-// tell makes one of the two calls in the background. c.mu must be held.
+// tell sends KindShareWant or KindShareWake to a broker in the background. c.mu must be held.
 func (c *Session) tell(node int32, kind wire.Kind, number uint64) {
 	payload := binary.AppendUvarint(appendString(appendString(nil, c.group), c.rotation.member), number)
 	c.s.spawn(func() {
@@ -131,8 +134,8 @@ func (c *Session) tell(node int32, kind wire.Kind, number uint64) {
 	})
 }
 
-// serveSession returns the handler of one of the two calls. It runs f under the mu of the member's session, if there is
-// one.
+// serveSession returns a handler for KindShareWant or KindShareWake. If the member has a session, the handler calls f
+// with the session's lock held.
 func (s *Service) serveSession(f func(c *Session, from int32, number uint64)) func(context.Context, int32, []byte) ([]byte, error) {
 	return func(_ context.Context, from int32, payload []byte) ([]byte, error) {
 		r := &fields.Reader{Rest: payload}
@@ -155,14 +158,16 @@ func (c *Session) serveWant(from int32, millis uint64) {
 	c.addWatcher(from, time.Duration(min(millis, uint64(maxWatch.Milliseconds())))*time.Millisecond)
 }
 
-// serveWake ends the waiting fetch. A client that takes its partitions in turn reaches the other broker after one fetch
-// for each partition of this session, or a few more while it has acknowledgements in flight there. Those further
-// fetches end after a delay that doubles each time. Otherwise a client that never goes there, for example because it
-// has paused those partitions, would send empty fetches in a tight loop.
+// serveWake ends the waiting fetch, because another broker has ready records.
+//
+// A client that fetches its partitions in turn moves on to that broker after one fetch for each partition of this
+// session. It may need a few more fetches while it has acknowledgements in flight to that broker. These extra fetches
+// are ended after a delay that doubles each time. Without the delay, a client that never moves on, for example because
+// it has paused the other partitions, would send empty fetches in a tight loop.
 func (c *Session) serveWake(from int32, visits uint64) {
 	r := &c.rotation
 	waiting := r.waiting
-	if waiting == nil || waiting == r.ending { // several reports may arrive for one fetch, which counts once
+	if waiting == nil || waiting == r.ending { // several notifications may arrive for one fetch; count it only once
 		return
 	}
 	used := r.redirects[from]
@@ -189,7 +194,7 @@ func (c *Session) serveWake(from int32, visits uint64) {
 	})
 }
 
-// addWatcher arranges to wake a broker once if a record becomes ready within the given time. c.mu must be held.
+// addWatcher arranges to notify a broker, once, if a record becomes ready within the given time. c.mu must be held.
 func (c *Session) addWatcher(node int32, within time.Duration) {
 	r := &c.rotation
 	if until := time.Now().Add(within); until.After(r.watchers[node]) {
@@ -201,7 +206,7 @@ func (c *Session) addWatcher(node int32, within time.Duration) {
 	}
 }
 
-// watch runs while the session has watchers, and wakes them when a record is ready.
+// watch runs while other brokers wait for a notification about this session, and notifies them when a record is ready.
 func (c *Session) watch() {
 	r := &c.rotation
 	timer := time.NewTimer(maxWatch)
@@ -236,14 +241,15 @@ func (c *Session) watch() {
 	}
 }
 
-// anyReady reports whether a fetch may find a record. If not, it returns the events after which that may have changed.
+// anyReady reports whether a fetch may find a record. If not, it also returns select cases for the events that may make
+// a record ready.
 func (c *Session) anyReady(partitions []meta.PartitionKey) (bool, []reflect.SelectCase) {
 	var changes []reflect.SelectCase
 	for _, key := range partitions {
 		from := c.source(key)
 		if from == nil {
 			if _, err := c.s.lead(key); err == nil {
-				return true, nil // only a fetch can open the partition and find out
+				return true, nil // the partition is not open yet, so only a fetch can tell
 			}
 			continue
 		}

@@ -7,11 +7,11 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// eachRecord calls f with the records of the current batch from offset first to last, until f returns false. It skips
-// control batches.
+// eachRecord calls f with the records of the current batch whose offsets are in [first, last], until f returns false.
+// It skips control batches.
 //
-// A compressed record may be too large to buffer. It and the rest of the batch are then reported with only their
-// offsets, and with whole set to false.
+// A compressed record may be too large to buffer. That record and the rest of the batch are then passed to f with only
+// their offsets, and with the argument `whole` set to false.
 func eachRecord(it *partition.BatchIterator, first, last int64, f func(rec *record.Record, whole bool) bool) error {
 	data, err := it.Load()
 	if err != nil || data.Control() {
@@ -32,8 +32,8 @@ func eachRecord(it *partition.BatchIterator, first, last int64, f func(rec *reco
 	})
 }
 
-// matchingSpans returns the parts of want whose records match the group's filter. more means that it stopped at the
-// lock limit. A record that is too large to examine counts as a match.
+// matchingSpans returns the parts of the given span whose records match the group's filter. The result `more` is true
+// if the search stopped at the group's lock limit. A record that is too large to examine counts as a match.
 func matchingSpans(it *partition.BatchIterator, want span, set *settings) (found []span, more bool, err error) {
 	n := int64(0)
 	err = eachRecord(it, want.first, want.last, func(rec *record.Record, whole bool) bool {

@@ -52,13 +52,15 @@ type Options struct {
 	Logger *slog.Logger // default: none
 	// Queues provides the AMQP queues that groups may read.
 	Queues *queue.Service
-	// Store appends a batch of dead letters to a partition. The default is Queues.Store.
+	// Store appends a batch to a partition of a dead-letter topic. The default is Queues.Store.
 	Store func(context.Context, meta.PartitionKey, record.Batch) error
-	// LetterWait limits how long the response to a rejection waits for the dead letter. The default is one second.
+	// LetterWait limits how long the response to a rejection waits for the write to the dead-letter topic. The default
+	// is one second.
 	LetterWait time.Duration
 	// MaintainEvery is the interval of the leader's maintenance. The default is ten seconds.
 	MaintainEvery time.Duration
-	// SnapshotEvery is after how many bytes of frames a compacted partition logs its whole ledgers (default 1 MiB).
+	// SnapshotEvery is the number of bytes of frames after which a compacted partition logs the complete state of its
+	// ledgers. The default is 1 MiB.
 	SnapshotEvery int
 }
 
@@ -68,8 +70,8 @@ type Service struct {
 	queues *queue.Service
 	store  func(context.Context, meta.PartitionKey, record.Batch) error
 
-	node        *cluster.Node // set before started is closed
-	coordinator Coordinator   // set before started is closed
+	node        *cluster.Node // set before s.started is closed
+	coordinator Coordinator   // set before s.started is closed
 	started     chan struct{}
 
 	letterWait    time.Duration
@@ -88,7 +90,7 @@ type Service struct {
 	wg      sync.WaitGroup
 }
 
-// New returns a Service. Machine may be called at once, and everything else after Start.
+// New returns a Service. Only its method Machine may be called before Start.
 func New(o Options) *Service {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -141,7 +143,7 @@ func (s *Service) spawn(f func()) bool {
 // tick returns a strictly increasing number, for ordering events.
 func (s *Service) tick() uint64 { return s.ticks.Add(1) }
 
-// lead returns this broker's leadership of a partition.
+// lead returns the leader's state for a partition, or ErrNotLeader if this broker is not the leader.
 func (s *Service) lead(key meta.PartitionKey) (*leadership, error) {
 	if p, ok := s.node.Partition(key.Topic, key.Partition); ok {
 		if m, ok := p.Shares().(*machine); ok {

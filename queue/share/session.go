@@ -13,7 +13,7 @@ import (
 type Session struct {
 	s     *Service
 	group string
-	began uint64 // the tick at which it was created
+	began uint64 // the value of Service.tick when the session was created
 
 	mu       sync.Mutex                   // guards the following fields; taken after a source's lock
 	sources  map[meta.PartitionKey]source // the opened partitions
@@ -52,7 +52,8 @@ func (c *Session) source(key meta.PartitionKey) source {
 }
 
 // Open prepares a partition for Acquire. It asks the group's coordinator, so that the session sees all earlier changes
-// of the group's offsets. The group's first fetch determines its start offset, which is committed when Open returns.
+// of the group's offsets. The group's first fetch from a partition determines the start offset, which is committed by
+// the time Open returns.
 func (c *Session) Open(ctx context.Context, key meta.PartitionKey) error {
 	l, err := c.s.lead(key)
 	if err != nil {
@@ -94,8 +95,8 @@ func (c *Session) openSharePartition(ctx context.Context, l *leadership) (*share
 	return b, l.latest().wait(ctx)
 }
 
-// Acquire locks ready records for the session. On a topic, these are the ones with the lowest offsets. It fails with
-// ErrNotOpen if Open must be called first.
+// Acquire locks ready records for the session. In a topic, it chooses the records with the lowest offsets. It fails
+// with ErrNotOpen if Open must be called first.
 func (c *Session) Acquire(key meta.PartitionKey, limits Limits) (Delivery, error) {
 	from := c.source(key)
 	if from == nil {
@@ -104,9 +105,10 @@ func (c *Session) Acquire(key meta.PartitionKey, limits Limits) (Delivery, error
 	return from.acquire(c, limits)
 }
 
-// Acknowledge ends deliveries or renews their locks. The acks must be sorted and must not overlap. They are applied all
-// or none. The session must hold all the records, except those below the ledger's start offset (rule S3). Wait returns
-// nil once the acknowledgements are committed, even if rejected records could not be dead-lettered yet.
+// Acknowledge ends deliveries or renews their locks. The acks must be sorted and must not overlap. Either all of them
+// are applied, or none. The session must have acquired all the records, except those below the ledger's start offset
+// (rule S3). The returned Wait succeeds once the acknowledgements are committed, even if rejected records could not be
+// dead-lettered yet.
 func (c *Session) Acknowledge(key meta.PartitionKey, acks []Ack) (Wait, error) {
 	l, err := c.s.lead(key)
 	if err != nil {
@@ -140,8 +142,8 @@ func (c *Session) isClosed() bool {
 	return c.closed
 }
 
-// Close ends the session, and fails the deliveries of all records that it holds. Call the Wait of any acknowledgement
-// first.
+// Close ends the session, and fails the deliveries of all records that it has acquired. Before closing, call the Wait
+// functions that Acknowledge has returned.
 func (c *Session) Close() {
 	c.mu.Lock()
 	sources := c.sources

@@ -17,7 +17,7 @@ import (
 type settings struct {
 	config.Share
 	filters []*filter.Filter // a record must match all of them
-	err     error            // a filter is invalid, so the group receives nothing rather than unwanted records
+	err     error            // set if a filter is invalid; the group then receives no records at all
 }
 
 func newSettings(overrides map[string]string, b *config.Broker) *settings {
@@ -33,7 +33,7 @@ func newSettings(overrides map[string]string, b *config.Broker) *settings {
 	return set
 }
 
-// compile returns nil for an empty expression.
+// compile compiles the filter expression of a setting. It returns nil for an empty expression.
 func compile(setting, expression string) (*filter.Filter, error) {
 	switch {
 	case strings.TrimSpace(expression) == "":
@@ -121,7 +121,7 @@ func CheckSetting(name, value string, img *meta.Image, b *config.Broker) error {
 	return nil
 }
 
-// takesLetters is the topic setting that allows its use as a dead-letter topic.
+// takesLetters is the setting that allows a topic to be used as a dead-letter topic.
 const takesLetters = "errors.deadletterqueue.group.enable"
 
 // letterTopic validates and returns a dead-letter topic. It returns nil, nil if the topic should be created.

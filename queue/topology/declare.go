@@ -28,13 +28,15 @@ import (
 
 // Declare is a request to declare a queue or stream.
 type Declare struct {
-	VHost, Name string // if Name is empty, the broker generates one
+	VHost, Name string // if Name is empty, the broker generates a name
 	// Passive only checks that the queue exists.
 	Passive, Durable, Exclusive, AutoDelete bool
 	Arguments                               fieldtable.Table
 	Owner                                   string // the client's connection, which owns an exclusive queue
 
-	byBroker bool // it is a derived queue, to which no default queue type or queue limit applies
+	// byBroker is set for a %DLQ% or %DELAY% queue that the broker declares. The default queue type and the limit on
+	// the number of queues do not apply to it.
+	byBroker bool
 }
 
 // Info is the result of a declaration.
@@ -49,8 +51,8 @@ const reserved = "amq."
 // brokerWait is how long a declaration waits for enough live brokers to place the replicas.
 const brokerWait = 5 * time.Second
 
-// DeclareQueue creates a queue or stream, or checks that the existing one is equivalent. It returns when the queue has
-// a leader that all live brokers know.
+// DeclareQueue creates a queue or stream, or checks that the existing queue is equivalent. It returns when the queue
+// has a leader that all live brokers know.
 func (s *Topology) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
 	// Some clients declare every queue that they consume from, including this pseudo-queue. Nothing is created.
 	if d.Name == message.ReplyTo && d.Owner != "" {
@@ -97,7 +99,8 @@ func (s *Topology) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
 		if !errors.Is(err, meta.ErrTopicExists) {
 			return Info{}, refusal.Of(fmt.Errorf("declare queue '%s' in vhost '%s': %w", d.Name, d.VHost, err))
 		}
-		// Another client has just created this queue, or a topic of the same name. This broker may not know it yet.
+		// Another client has just created this queue, or a topic of the same name. This broker's metadata may not show
+		// it yet.
 		if info, exists, err := s.declareExisting(ctx, d); exists {
 			return info, err
 		}
@@ -192,8 +195,8 @@ func (s *Topology) redeclareQueue(ctx context.Context, topic *meta.Topic, d Decl
 // errDeleting means that a queue is closed for deletion.
 var errDeleting = errors.New("queue: it is being deleted")
 
-// declareExisting answers a declaration if the queue exists. If the queue is being deleted, it waits until the queue is
-// gone or reopened; a passive declaration treats it as missing.
+// declareExisting answers a declaration if the queue exists. If the queue is being deleted, declareExisting waits until
+// the deletion has finished or was abandoned. A passive declaration does not wait, and treats such a queue as missing.
 func (s *Topology) declareExisting(ctx context.Context, d Declare) (info Info, exists bool, err error) {
 	for {
 		changed := s.Node.Changed()
@@ -206,7 +209,7 @@ func (s *Topology) declareExisting(ctx context.Context, d Declare) (info Info, e
 			continue // deleted meanwhile, and perhaps created again
 		}
 		switch {
-		case err == nil: // another client's declaration may not be complete yet
+		case err == nil: // wait for all brokers, because another client's declaration may be in progress
 			return info, true, refusal.Of(s.Node.Everywhere(ctx))
 		case !errors.Is(err, errDeleting):
 			return info, true, err
@@ -248,7 +251,7 @@ func (s *Topology) withDefaultType(d Declare) Declare {
 // counted.
 func checkQueueLimit(img *meta.Image, d *Declare) error {
 	limit, ok := img.VHostLimit(d.VHost, meta.MaxQueuesLimit)
-	if !ok || d.byBroker { // dead letters and delayed messages must not be lost for lack of their queue
+	if !ok || d.byBroker { // refusing a %DLQ% or %DELAY% queue would lose messages
 		return nil
 	}
 	queues := 0
@@ -293,6 +296,6 @@ func (s *Topology) StreamLength(ctx context.Context, t *meta.Topic) int64 {
 			return err
 		})
 	}
-	_ = group.Wait() // the sum of the partitions that answered is the best estimate
+	_ = group.Wait() // after an error, the sum over the other partitions is the best estimate
 	return total.Load()
 }

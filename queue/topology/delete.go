@@ -13,7 +13,8 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// DeletionTimeout is how long a broker tries to delete a closed queue before it reopens the queue.
+// DeletionTimeout is how long a broker tries to delete a queue that it has closed to new consumers. It then reopens the
+// queue.
 const DeletionTimeout = 10 * time.Second
 
 // DeleteQueue deletes a queue and returns how many messages it had. It succeeds if the queue does not exist. A stream
@@ -31,8 +32,8 @@ func (s *Topology) DeleteQueue(
 	return s.DeleteTopic(ctx, topic, ifUnused, ifEmpty)
 }
 
-// DeleteTopic deletes the topic of a queue or stream. A queue is closed first, so that no consumer can attach between
-// the check of the conditions and the deletion (rule Q11).
+// DeleteTopic deletes the topic of a queue or stream. A queue is first closed to new consumers, so that none can attach
+// between the check of ifUnused and ifEmpty and the deletion (rule Q11).
 func (s *Topology) DeleteTopic(
 	ctx context.Context, topic *meta.Topic, ifUnused, ifEmpty bool,
 ) (messages int64, err error) {
@@ -65,7 +66,7 @@ func (s *Topology) DeleteTopic(
 	return messages, refusal.Of(err)
 }
 
-// PurgeQueue removes the messages of a queue that no consumer holds, and returns how many there were.
+// PurgeQueue removes the messages of a queue that are not assigned to a consumer, and returns how many it removed.
 func (s *Topology) PurgeQueue(ctx context.Context, vhost, name, owner string) (messages int64, err error) {
 	topic, err := Lookup(s.Node.Image(), vhost, name, owner)
 	if err != nil {
@@ -79,8 +80,9 @@ func (s *Topology) PurgeQueue(ctx context.Context, vhost, name, owner string) (m
 	return messages, refusal.Of(err)
 }
 
-// closeQueue closes the ledgers of a queue before its deletion (rule Q11), and returns its number of ready messages. It
-// fails with a *refusal.Error if ifUnused or ifEmpty is set and does not hold.
+// closeQueue closes the ledgers of a queue to new consumers before the queue is deleted (rule Q11), and returns the
+// number of ready messages. It fails with a *refusal.Error if the condition ifUnused or ifEmpty is requested and not
+// met.
 func (s *Topology) closeQueue(ctx context.Context, t *meta.Topic, ifUnused, ifEmpty bool) (messages int64, err error) {
 	condition := uint64(ledger.CloseAlways)
 	if ifUnused || ifEmpty {

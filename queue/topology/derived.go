@@ -13,7 +13,8 @@ import (
 	"github.com/balsa-broker/balsa/queue/router"
 )
 
-// Ensure returns a derived queue, declaring it if necessary. Concurrent calls for the same queue share one declaration.
+// Ensure returns a derived queue (a %DLQ% or %DELAY% queue), declaring it if necessary. Concurrent calls for the same
+// queue share one declaration.
 func (s *Topology) Ensure(vhost, name string, arguments fieldtable.Table) (*meta.Topic, error) {
 	if t := s.Node.Image().Queue(vhost, name); t != nil {
 		return t, nil
@@ -27,7 +28,7 @@ func (s *Topology) Ensure(vhost, name string, arguments fieldtable.Table) (*meta
 		return t, nil
 	}
 	if err == nil {
-		err = refusal.NoQueue(vhost, name) // it was deleted immediately
+		err = refusal.NoQueue(vhost, name) // the queue was deleted right after its declaration
 	}
 	return nil, err
 }
@@ -64,8 +65,8 @@ func (s *Topology) RedirectDelayed(vhost string, to []router.Target) (err error)
 	return nil
 }
 
-// Origin returns the name of the queue, stream or topic that a derived queue belongs to: "orders" for "%DLQ%orders" and for
-// "%DELAY%orders". It returns false for any other name. Neither of the two has to exist.
+// Origin returns the name of the queue, stream or topic that a derived queue belongs to: "orders" for "%DLQ%orders" and
+// for "%DELAY%orders". It returns false for any other name. Neither the derived queue nor its origin has to exist.
 func Origin(img *meta.Image, vhost, name string) (origin string, ok bool) {
 	prefix := options.DLQPrefix
 	if strings.HasPrefix(name, options.DelayPrefix) {
@@ -75,7 +76,7 @@ func Origin(img *meta.Image, vhost, name string) (origin string, ok bool) {
 	if !ok || origin == "" {
 		return "", false
 	}
-	const hashLength = 13 // of the suffix that DerivedName appends to a truncated name
+	const hashLength = 13 // the length of the suffix that DerivedName appends to a truncated name
 	if len(name) <= meta.MaxQueueName-utf8.UTFMax || len(name) > meta.MaxQueueName || name[len(name)-hashLength] != '-' {
 		return origin, true
 	}

@@ -27,8 +27,8 @@ var exchangeTypes = []string{"direct", "fanout", "topic", "headers", meta.HashEx
 
 const alternateExchange = meta.AlternateArgument
 
-// DeclareExchange creates an exchange, or checks that the existing one is equivalent. It returns when every broker
-// knows it.
+// DeclareExchange creates an exchange, or checks that the existing exchange is equivalent. It returns when every broker
+// knows the exchange.
 func (s *Topology) DeclareExchange(ctx context.Context, x Exchange) error {
 	img := s.Node.Image()
 	if old := img.Exchange(x.VHost, x.Name); old != nil && (x.Name != "" || x.Passive) {
@@ -62,7 +62,8 @@ func (s *Topology) DeclareExchange(ctx context.Context, x Exchange) error {
 	err = s.propose(ctx, meta.SetExchange{Name: meta.QueueName{VHost: x.VHost, Name: x.Name}, Exchange: meta.Exchange{
 		Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: arguments,
 	}})
-	for errors.Is(err, meta.ErrExists) { // another client was faster, and this broker may not know it yet
+	// Another client has just created the exchange. Wait until this broker's metadata shows it.
+	for errors.Is(err, meta.ErrExists) {
 		changed := s.Node.Changed()
 		if old := s.Node.Image().Exchange(x.VHost, x.Name); old != nil {
 			return s.redeclareExchange(ctx, old, &x)
@@ -85,7 +86,7 @@ func (s *Topology) redeclareExchange(ctx context.Context, old *meta.Exchange, x 
 	return refusal.Of(s.Node.Everywhere(ctx))
 }
 
-// checkType refuses a type that the cluster cannot route by, and arguments that do not suit the type.
+// checkType refuses an exchange type that the cluster does not support, and arguments that are invalid for the type.
 func (x *Exchange) checkType(img *meta.Image) error {
 	kind, all := x.Type, strings.Join(exchangeTypes, ", ")
 	if x.Type == router.Delayed {
@@ -182,8 +183,8 @@ type Binding struct {
 	Arguments             fieldtable.Table
 }
 
-// Bind creates a binding unless it exists. It returns when every broker routes by it (rule Q9). owner is the client's
-// connection, which is needed to bind an exclusive queue.
+// Bind creates a binding unless it exists. It returns when the binding is in effect on every broker (rule Q9). The
+// argument `owner` identifies the client's connection, which is needed to bind an exclusive queue.
 func (s *Topology) Bind(ctx context.Context, b Binding, owner string) error {
 	img := s.Node.Image()
 	x := img.Exchange(b.VHost, b.Source)

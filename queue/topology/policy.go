@@ -17,7 +17,7 @@ type Policy struct {
 	ApplyTo     string // queues, classic_queues, quorum_queues, streams, exchanges or all; empty: all
 	Priority    int32  // of several matching policies, the highest priority wins
 	Definition  map[string]any
-	Operator    bool // an operator policy bounds what arguments and ordinary policies set
+	Operator    bool // an operator policy limits the values from arguments and ordinary policies
 }
 
 // policyKey returns the key under which the metadata stores a policy.

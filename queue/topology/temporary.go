@@ -10,21 +10,22 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// A queue that is exclusive or not durable is temporary. Its only replica is on the broker that declared it. It is
-// deleted when that broker's process ends or, if it is exclusive, when its connection closes. The broker deletes such
-// orphans itself after a restart. If it does not return, the controller deletes them once it has fenced the broker.
+// A queue that is exclusive or not durable is temporary. Its only replica is on the broker that declared it. The queue
+// is deleted when that broker's process ends or, if the queue is exclusive, when its connection closes. After a
+// restart, the broker deletes the temporary queues of its previous process. If the broker stays down, the controller
+// deletes them once it has marked the broker as down (fenced).
 
 const (
 	orphansEvery = time.Second
-	// CloseWait bounds how long closing a connection or a consumer waits for the deletions that it causes. They then
-	// continue in the background.
+	// CloseWait bounds how long closing a connection or a consumer waits for the resulting queue deletions. After that
+	// time, the deletions continue in the background.
 	CloseWait = 5 * time.Second
 	// closedFor is how long a closed connection is remembered, because one of its declarations may still be in
 	// progress.
 	closedFor = 5 * time.Minute
 )
 
-// owners tracks the connections that own exclusive queues. mu guards all fields.
+// owners tracks the connections that own exclusive queues. Its mutex guards all fields.
 type owners struct {
 	mu     sync.Mutex
 	open   map[string]bool
@@ -34,15 +35,16 @@ type owners struct {
 }
 
 // OnOwnerLost sets a function to call for a connection whose exclusive queue was deleted by another broker, usually
-// because this one was paused or cut off. The connection must be closed, or its client would wait for messages forever.
+// because this broker was paused or cut off. The connection must be closed, or its client would wait for messages
+// forever.
 func (s *Topology) OnOwnerLost(f func(owner string)) {
 	s.owners.mu.Lock()
 	defer s.owners.mu.Unlock()
 	s.owners.lost = f
 }
 
-// track starts to watch an exclusive queue of this process, which must already be in the metadata image. It ignores
-// other topics.
+// track records an exclusive queue of this process, so that reportLostOwners notices if it is deleted. The queue must
+// already be in this broker's metadata. Other topics are ignored.
 func (s *Topology) track(t *meta.Topic) {
 	if !t.Temporary() || !t.Queue.Exclusive || t.Queue.Broker != s.Self || t.Queue.Run != s.process {
 		return
@@ -55,7 +57,7 @@ func (s *Topology) track(t *meta.Topic) {
 	s.owners.queues[t.ID] = t.Queue.Owner
 }
 
-// untrack is called before this broker deletes a queue.
+// untrack undoes s.track. It is called before this broker itself deletes a queue.
 func (s *Topology) untrack(t *meta.Topic) {
 	s.owners.mu.Lock()
 	defer s.owners.mu.Unlock()
@@ -67,7 +69,7 @@ func (s *Topology) reportLostOwners() {
 	o := &s.owners
 	var lost []string
 	o.mu.Lock()
-	// The image is read under the lock, so it is at least as new as every tracked queue.
+	// Read the metadata under the lock, so that it is new enough to include every tracked queue that still exists.
 	topics, report := s.Node.Image().TopicsByID, o.lost
 	for id, owner := range o.queues {
 		if topics[id] != nil {
@@ -113,7 +115,7 @@ func (o *owners) isClosed(owner string) bool {
 	return ok
 }
 
-// prune forgets the connections that closed long ago, and reports whether any closed ones remain.
+// prune forgets the connections that closed more than closedFor ago, and reports whether any closed connections remain.
 func (o *owners) prune() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -121,8 +123,8 @@ func (o *owners) prune() bool {
 	return len(o.closed) > 0
 }
 
-// placeTemporary assigns a new temporary queue to this process, and places its replicas in spec. It ignores other
-// queues.
+// placeTemporary assigns a new temporary queue to this process, and sets the replica placement in spec. It ignores
+// other queues.
 func (s *Topology) placeTemporary(q *meta.Queue, spec *cluster.TopicSpec) {
 	if q.Stream || q.Durable && !q.Exclusive {
 		return
@@ -144,7 +146,8 @@ func (s *Topology) placeTemporary(q *meta.Queue, spec *cluster.TopicSpec) {
 	spec.Partitions, spec.ReplicationFactor = -1, -1
 }
 
-// orphaned reports whether a temporary queue has lost its process or its connection, as far as this broker knows.
+// orphaned reports whether the process or connection that owns a temporary queue has ended, as far as this broker
+// knows.
 func (s *Topology) orphaned(img *meta.Image, t *meta.Topic) bool {
 	q := t.Queue
 	switch {
@@ -164,10 +167,10 @@ func (s *Topology) ConnectionClosed(owner string) {
 	ctx, cancel := context.WithTimeout(s.Ctx, CloseWait)
 	defer cancel()
 	s.deleteOrphans(ctx, func(q *meta.Queue) bool { return q.Exclusive && q.Owner == owner })
-	_ = s.Node.Everywhere(ctx) // the client may reconnect to another broker and declare them again
+	_ = s.Node.Everywhere(ctx) // the client may reconnect to another broker and declare the queues again
 }
 
-// watchOrphans periodically deletes the temporary queues that have lost their process or their connection.
+// watchOrphans periodically deletes the temporary queues whose process or connection has ended.
 func (s *Topology) watchOrphans() {
 	var seen *meta.Image
 	led := false
@@ -185,7 +188,7 @@ func (s *Topology) watchOrphans() {
 	}
 }
 
-// deleteOrphans deletes the orphaned queues that some selects. It returns false if a deletion failed.
+// deleteOrphans deletes the orphaned temporary queues that match the predicate. It returns false if a deletion failed.
 func (s *Topology) deleteOrphans(ctx context.Context, some func(*meta.Queue) bool) bool {
 	img := s.Node.Image()
 	var ids []meta.TopicID

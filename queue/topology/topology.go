@@ -26,7 +26,7 @@ type Topology struct {
 	declaring singleflight.Group // see Ensure
 }
 
-// New returns a Topology. Start makes it serve.
+// New returns a Topology. Call Start to begin its background work.
 func New(c *rpc.Client) *Topology {
 	return &Topology{Host: c.Host, rpc: c, process: uint64(time.Now().UnixNano())}
 }
@@ -34,7 +34,8 @@ func New(c *rpc.Client) *Topology {
 // Start begins to delete the temporary queues whose owners are gone.
 func (s *Topology) Start() { s.Go(s.watchOrphans) }
 
-// Lookup returns the topic of a queue or stream that the connection owner may use.
+// Lookup returns the topic of a queue or stream. It refuses an exclusive queue unless the argument `owner` identifies
+// the connection that owns the queue.
 func Lookup(img *meta.Image, vhost, name, owner string) (*meta.Topic, error) {
 	t := img.Queue(vhost, name)
 	if t == nil {
@@ -130,8 +131,9 @@ func hasLineBreak(name string) bool { return strings.ContainsAny(name, "\r\n") }
 
 var lineBreaks = strings.NewReplacer("\r", "", "\n", "")
 
-// CleanName removes line breaks from the name of a queue or exchange, as RabbitMQ does when one is declared, bound or deleted. It keeps
-// the name if an older version has created something under it. Permissions must be checked on the result.
+// CleanName removes line breaks from the name of a queue or exchange, as RabbitMQ does when one is declared, bound or
+// deleted. It returns the name unchanged if a queue or exchange already has that name, which an older version of Balsa
+// may have allowed. Permissions must be checked on the result.
 func (s *Topology) CleanName(vhost, name string) string {
 	if img := s.Node.Image(); !hasLineBreak(name) || img.Queue(vhost, name) != nil || img.Exchange(vhost, name) != nil {
 		return name
