@@ -39,15 +39,13 @@ const (
 
 // nextStep returns the next membership change. It chooses the first of these steps that applies.
 //
-// First, it reports replicas that have left the group to the controller. While the metadata lists such a replica, the
-// replica could return with its old disk, although tombstone removal no longer waits for it (safety rule 20).
-//
-// Second, it removes a lost replica, which still counts as a voter, before other replicas are added (safety rule 1).
-//
-// Third, it adds learners, and promotes them when they have caught up. A group with a single voter waits until two
-// learners are ready, because two voters are less available than one.
-//
-// Last, it removes the old replicas that are still running.
+//  1. Cancel a recovery from another replica's log, because the partition has a leader again.
+//  2. Report replicas that have left the group to the controller. While the metadata lists such a replica, the replica
+//     could return with its old disk, although tombstone removal no longer waits for it (safety rule 20).
+//  3. Remove a lost replica, which still counts as a voter, before other replicas are added (safety rule 1).
+//  4. Add learners, and promote them when they have caught up. A group with a single voter waits until two learners are
+//     ready, because two voters are less available than one.
+//  5. Remove the old replicas that are still running.
 func nextStep(img *meta.Image, self partition.Replica, p *meta.Partition, servers []raft.Server) memberStep {
 	if r, leaving, ok := img.OtherChosen(p, self.ID); ok {
 		if own, _, member := p.Find(self.ID); !member || own.Incarnation == 0 {

@@ -191,7 +191,7 @@ func SuccessorID(old string, term, index uint64) (string, error) {
 		end := min(term, maxTerm)<<40 | min(index, maxIndex)
 		b = binary.BigEndian.AppendUint64(b, end^binary.BigEndian.Uint64(digest(b, old)))
 		b = append(b, digest(b, old)[:4]...)
-		if id := base64.RawURLEncoding.EncodeToString(b); id[0] != '-' { // an ID that begins with '-' would look like a command-line flag
+		if id := base64.RawURLEncoding.EncodeToString(b); id[0] != '-' { // '-' would look like a command-line flag
 			return id, nil
 		}
 	}

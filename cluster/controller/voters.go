@@ -34,16 +34,12 @@ type voterStep struct {
 // nextVoter promotes before it demotes, and demotes only if a majority of the remaining voters is alive. A member is
 // healthy unless it is lost, drained or leaving. The first of these steps that applies is taken.
 //
-// First, a leader that is drained or leaving transfers leadership.
-//
-// Second, if there are too many voters, the worst voter is demoted.
-//
-// Third, if there are too few healthy voters, or if any voter is unhealthy, a healthy member is promoted. If there are
-// too few voters and no healthy candidates, a drained member is promoted.
-//
-// Fourth, a leaving voter is demoted. If the number of voters is even, a lost or drained voter is demoted too.
-//
-// Last, if two voters share a rack, a healthy member in a rack without a voter is promoted.
+//  1. A leader that is drained or leaving transfers leadership.
+//  2. If there are too many voters, the worst voter is demoted.
+//  3. If there are too few healthy voters, or if any voter is unhealthy, a healthy member is promoted. If there are too
+//     few voters and no healthy candidates, a drained member is promoted.
+//  4. A leaving voter is demoted. If the number of voters is even, a lost or drained voter is demoted too.
+//  5. If two voters share a rack, a healthy member in a rack without a voter is promoted.
 //
 // A group with a single voter grows only when two more members are ready, because two voters are less available than
 // one.

@@ -37,8 +37,8 @@ func (i *Image) AlternateExchange(x QueueName) string {
 	return name
 }
 
-// EffectiveConfigs returns the settings of a topic with those that a policy gives to its stream. Of two retention limits the lower
-// one applies. The result must not be changed.
+// EffectiveConfigs returns a topic's settings. For a declared stream, it adds the settings from the stream's policy. If
+// both set a retention limit, the lower limit applies. The result must not be changed.
 func (i *Image) EffectiveConfigs(t *Topic) map[string]string {
 	if t.Queue == nil || !t.Queue.Stream {
 		return t.Configs
@@ -58,13 +58,14 @@ func (i *Image) EffectiveConfigs(t *Topic) map[string]string {
 	return configs
 }
 
-// subject is a queue or an exchange, with the two values of ApplyTo that include it besides "all".
+// subject is a queue or an exchange to match policies against. A policy can apply to it if the policy's ApplyTo equals
+// the field class, the field kind, or "all".
 type subject struct {
 	QueueName
 	class, kind string
 }
 
-// match is the policy of a subject. The zero value means that no policy matches.
+// match is the policy that applies to a queue or an exchange. The zero value means that no policy matches.
 type match struct {
 	name       string
 	operator   string // the name of the operator policy
@@ -80,7 +81,7 @@ type matchCache struct {
 	known map[subject]match
 }
 
-// of returns the policy of a subject.
+// of returns the policy that applies to a queue or an exchange.
 func (p *Policies) of(s subject) match {
 	if p == nil {
 		return match{}
@@ -102,8 +103,8 @@ func (p *Policies) of(s subject) match {
 	return m
 }
 
-// search finds the matching policy, or operator policy, with the highest priority. Of several with that priority it returns the first
-// by name.
+// search finds the matching policy with the highest priority, and breaks ties by name. It searches the operator
+// policies if the argument operator is true, and the ordinary policies otherwise.
 func (p *Policies) search(s subject, operator bool) (m match) {
 	var best *QueuePolicy
 	for n, policy := range p.byName {

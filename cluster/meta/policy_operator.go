@@ -20,7 +20,7 @@ var operatorKeys = []string{
 	"overflow", "queue-version", "target-group-size",
 }
 
-// CheckOperator refuses what an ordinary policy may have, but an operator policy may not.
+// CheckOperator rejects keys that are valid in an ordinary policy but not in an operator policy.
 func (p *QueuePolicy) CheckOperator(img *Image) error {
 	values, _ := definition(p.Definition)
 	for _, key := range slices.Sorted(maps.Keys(values)) {
@@ -34,8 +34,8 @@ func (p *QueuePolicy) CheckOperator(img *Image) error {
 // OperatorPolicyOf returns the name of the operator policy that matches a queue, or "".
 func (i *Image) OperatorPolicyOf(t *Topic) string { return i.matchOf(t).operator }
 
-// bounded returns a match with an operator policy applied to it. Of two numbers the lower one applies, where a negative
-// number means no limit. For other values the operator policy wins.
+// bounded returns m with an operator policy applied to it. If both set a key to a number, the lower number applies, and
+// a negative number means no limit. For other values the operator policy wins.
 func (m match) bounded(operator match) match {
 	if operator.name == "" {
 		return m

@@ -14,14 +14,16 @@ import (
 // QueuesLevel is the balsa.version at which a cluster may have queues, exchanges, bindings, policies and vhosts.
 const QueuesLevel = 5
 
-// PrioritiesLevel is the balsa.version at which the ledgers of queues may have priorities, delayed messages, keys, and priorities of consumers.
+// PrioritiesLevel is the balsa.version at which queues may have message priorities, consumer priorities, delayed
+// messages and ordering by key.
 const PrioritiesLevel = 7
 
 // ShareLevel is the balsa.version at which a cluster may have share groups, half messages, retry schedules, queue
 // filters, and delayed messages for plain topics.
 const ShareLevel = 8
 
-// NeedsLevel refuses a feature while balsa.version is below level. what names the feature, in the plural.
+// NeedsLevel returns an error while balsa.version is below the given level. The argument what names the feature for the
+// error message, in the plural.
 func (i *Image) NeedsLevel(level int16, what string) error {
 	if i.Feature(FeatureBalsa) >= level {
 		return nil
@@ -31,14 +33,14 @@ func (i *Image) NeedsLevel(level int16, what string) error {
 
 // Settings of topics that AMQP clients declared. They can be set only when the topic is created.
 const (
-	QueueConfig  = "balsa.queue"  // the topic is a queue: it has a ledger
+	QueueConfig  = "balsa.queue"  // the topic is a queue, with delivery state for each message
 	StreamConfig = "balsa.stream" // a plain topic that was declared with x-queue-type=stream
 )
 
 // DefaultVHost is the virtual host that every cluster has.
 const DefaultVHost = "/"
 
-// Limits of AMQP's short strings, and of what a queue, exchange or binding is declared with.
+// Limits on the names and the arguments of queues, exchanges and bindings. A name is an AMQP short string.
 const (
 	MaxQueueName = 255
 	MaxArguments = 32 << 10 // bytes, encoded
@@ -60,7 +62,7 @@ type Queue struct {
 	Owner  string `json:"owner,omitempty"`
 	Broker int32  `json:"broker,omitempty"`
 	Run    uint64 `json:"run,omitempty"`
-	// Arguments are string, bool, int64, float64, nil, []any and map[string]any.
+	// The values in Arguments have the types string, bool, int64, float64, nil, []any and map[string]any.
 	Arguments map[string]any `json:"arguments,omitempty"`
 	// Stream is not stored in the JSON. It is true if the setting is balsa.stream.
 	Stream bool `json:"-"`
@@ -111,7 +113,7 @@ func ParseQueue(topic string, configs map[string]string) (*Queue, error) {
 	d.DisallowUnknownFields()
 	d.UseNumber()
 	if err := d.Decode(q); err != nil {
-		// The text of err is left out, because it may differ between brokers.
+		// The message omits the text of err, because that text may differ between brokers.
 		return no("it is no JSON of a queue, such as {\"durable\":true}")
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
@@ -185,7 +187,7 @@ func (i *Image) Queue(vhost, name string) *Topic {
 // HasLedger reports whether the topic is a queue. AMQP clients see all other topics as streams.
 func (t *Topic) HasLedger() bool { return t.Queue != nil && !t.Queue.Stream }
 
-// declare sets Queue of a topic that is being created.
+// declare sets the field Queue of a topic that is being created.
 func (t *Topic) declare(img *Image) error {
 	q, err := ParseQueue(t.Name, t.Configs)
 	if q == nil {
@@ -204,8 +206,8 @@ func (t *Topic) declare(img *Image) error {
 // NoQueues is the error message for a cluster below QueuesLevel.
 const NoQueues = "this cluster has no queues yet: upgrade all brokers, then run `balsa feature upgrade`"
 
-// KeepQueue rejects a change of balsa.queue or balsa.stream from was to next. If a full replacement omits them, it
-// copies them into next.
+// KeepQueue rejects a change of balsa.queue or balsa.stream. The arguments was and next are the topic's old and new
+// settings. If replaceAll is set and the new settings omit either key, KeepQueue copies its old value.
 func KeepQueue(was, next map[string]string, replaceAll bool) error {
 	for _, name := range []string{QueueConfig, StreamConfig} {
 		old, had := was[name]

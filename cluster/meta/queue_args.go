@@ -18,19 +18,20 @@ import (
 // argument is one `x-` argument that a queue, a stream or both may be declared with.
 type argument struct {
 	queue, stream bool
-	// policy: a policy may set the argument, under its name without `x-`.
+	// policy is true if a policy may set the argument, under its name without `x-`.
 	policy bool
-	// initial: the argument matters only at creation, so a redeclaration may give another value.
+	// initial is true if the argument matters only at creation, so that a redeclaration may give another value.
 	initial bool
-	// ignored: the argument is checked and stored, but has no effect.
+	// ignored is true if the argument is checked and stored, but has no effect.
 	ignored bool
-	// lenient: an invalid value is stored and has no effect, because RabbitMQ does not check the argument.
+	// lenient is true if an invalid value is stored and has no effect, because RabbitMQ does not check the argument.
 	lenient bool
-	// forwarding: a queue that forwards its messages may have it.
+	// forwarding is true if a queue that forwards its messages may have the argument.
 	forwarding bool
 	// level is the balsa.version that the argument needs.
 	level int16
-	// needs names an argument that this one requires, and excludes one that it conflicts with.
+	// The field needs names another argument that this argument requires. The field excludes names an argument that
+	// conflicts with it.
 	needs, excludes string
 	check           func(v any) error
 }
@@ -49,7 +50,8 @@ const (
 	minStreamSegment   = 1 << 20
 )
 
-// arguments are those that Balsa or RabbitMQ checks. Any other argument is stored and has no effect, as in RabbitMQ.
+// arguments lists the arguments that Balsa or RabbitMQ checks. Any other argument is stored and has no effect, as in
+// RabbitMQ.
 var arguments = map[string]argument{
 	"x-queue-type":                    {queue: true, stream: true, forwarding: true, check: oneOf("classic", "quorum", "stream")},
 	"x-message-ttl":                   {queue: true, policy: true, check: intRange(0, maxMillis)},
@@ -170,8 +172,8 @@ func ParseAge(s string) (time.Duration, error) {
 	return 0, fmt.Errorf("expected is a number with one of the units Y, M, D, h, m, s, such as 7D")
 }
 
-// Check validates a declaration before it is proposed, and returns a *Error. Logged declarations are never validated
-// again, so the rules may change between versions.
+// Check validates a declaration before it is proposed. Errors are of type *Error. Declarations in the metadata log are
+// never validated again, so the rules may change between versions.
 func (q *Queue) Check() error {
 	kind := "queue"
 	if q.Stream {

@@ -18,14 +18,16 @@ const (
 	HashPropertyArgument = "hash-property"
 )
 
-// ignoredPolicyKeys are accepted in a policy with any value. They control the mirroring of RabbitMQ 3 and the placement and storage of
-// replicas, and Balsa replicates every durable queue by its own settings.
+// ignoredPolicyKeys are accepted in a policy with any value, and have no effect. In RabbitMQ they control mirroring
+// (version 3) and the placement and storage of replicas. Balsa replicates every durable queue according to its own
+// settings.
 var ignoredPolicyKeys = []string{
 	"ha-mode", "ha-params", "ha-sync-mode", "ha-sync-batch-size", "ha-promote-on-shutdown", "ha-promote-on-failure",
 	"target-group-size", "initial-cluster-size", "stream-filter-size-bytes",
 }
 
-// NoEffect lists the arguments of a queue or stream, and then the keys of its policy, that have no effect on it.
+// NoEffect lists the settings that have no effect on a queue or stream: first its arguments, then the keys of its
+// policy.
 func (i *Image) NoEffect(t *Topic) []string {
 	q := t.Queue
 	if q == nil {

@@ -11,7 +11,9 @@ import (
 const (
 	ForwardExchange = "x-forward-exchange"
 	ForwardKey      = "x-forward-routing-key"
-	HalfCheck       = "x-half-check" // holds half messages, and sends status checks to the named queue or stream
+	// HalfCheck makes the queue hold half messages, which wait for the producer's commit or rollback. Its value names
+	// the queue or stream that receives the status checks.
+	HalfCheck = "x-half-check"
 )
 
 // Forwards reports whether the queue republishes each message when it is due or committed.
@@ -20,8 +22,8 @@ func (q *Queue) Forwards() bool { return q != nil && q.Arguments[ForwardExchange
 // Half reports whether the queue holds half messages.
 func (q *Queue) Half() bool { return q != nil && q.Arguments[HalfCheck] != nil }
 
-// checkCombination rejects arguments that conflict or lack a required one. It returns the name of the offending
-// argument.
+// checkCombination rejects arguments that conflict with each other, or that require a missing argument. It returns the
+// name of the offending argument.
 func (q *Queue) checkCombination() (name string, err error) {
 	for _, name := range slices.Sorted(maps.Keys(q.Arguments)) {
 		switch a := arguments[name]; {
@@ -46,7 +48,7 @@ func (q *Queue) checkCombination() (name string, err error) {
 }
 
 // ForwardingPolicy returns the part of a policy's definition that applies to a forwarding queue. Length limits and TTLs
-// do not, because they would drop messages that were never offered to a consumer.
+// do not apply, because they would drop messages that were never offered to a consumer.
 func ForwardingPolicy(definition map[string]any) map[string]any {
 	part := maps.Clone(definition)
 	maps.DeleteFunc(part, func(name string, _ any) bool { return !arguments["x-"+name].forwarding })

@@ -13,11 +13,12 @@ import (
 // settled messages early.
 const maxQueueMessage = 16 << 20
 
-// MaxQueueBatch bounds a batch of a queue after decompression, whatever the settings of its topic say. The leader holds such a batch in memory, and
-// sends each of its messages to another broker in one frame.
+// MaxQueueBatch limits the uncompressed size of a batch in a queue, regardless of the topic's settings. The leader
+// holds such a batch in memory, and sends each of its messages to another broker in one frame.
 const MaxQueueBatch = 120 << 20
 
-// TopicConfigs returns the settings of a new topic for the queue or stream, except for the one that Config returns.
+// TopicConfigs returns the settings of a new topic for the queue or stream. It omits the setting that stores the
+// declaration; see Config.
 func (q *Queue) TopicConfigs() map[string]string {
 	size := strconv.Itoa(maxQueueMessage)
 	if q.Stream {
@@ -30,7 +31,7 @@ func (q *Queue) TopicConfigs() map[string]string {
 	}
 }
 
-// ArgumentConfigs returns the topic's settings that the arguments of a stream ask for.
+// ArgumentConfigs converts the arguments of a stream to topic settings.
 func (q *Queue) ArgumentConfigs() map[string]string {
 	configs := map[string]string{}
 	if v := q.Arguments["x-max-age"]; v != nil {
@@ -85,8 +86,8 @@ func (q QueueName) Resource() string {
 	return q.VHost + "." + q.Name
 }
 
-// NewTopicName returns an unused name for the topic of a new queue. It is the queue's Resource name if that is valid
-// and free. Otherwise invalid characters are replaced and a hash is appended.
+// NewTopicName returns an unused name for the topic of a new queue. It returns q.Resource() if that is a valid, unused
+// topic name. Otherwise it replaces invalid characters and appends a hash.
 func (i *Image) NewTopicName(q QueueName) string {
 	name := q.Resource()
 	if !strings.HasPrefix(name, "__") && i.checkNewName(name) == nil { // this prefix is reserved for internal topics

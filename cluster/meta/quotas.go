@@ -36,7 +36,7 @@ const (
 	QuotaConsumerRate   = "consumer_byte_rate"       // bytes per second
 	QuotaRequestPercent = "request_percentage"       // time of one CPU, in percent
 	QuotaMutationRate   = "controller_mutation_rate" // partitions created or deleted per second
-	QuotaConnectionRate = "connection_creation_rate" // connections per second; of IP addresses
+	QuotaConnectionRate = "connection_creation_rate" // connections per second from an IP address
 )
 
 // HardMaxQuotas bounds the entities that have quotas.
@@ -160,7 +160,7 @@ func (c SetClientQuotas) apply(e *edit) (any, error) {
 	return nil, nil
 }
 
-// needsMetadataLevel refuses what an older broker could not read.
+// needsMetadataLevel returns an error while the cluster may have brokers that cannot decode quotas or group settings.
 func (i *Image) needsMetadataLevel() error {
 	if i.Feature(FeatureMetadata) < MetadataLevel {
 		return refuse(kerr.UnsupportedVersion,

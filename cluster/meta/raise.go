@@ -6,12 +6,13 @@ import (
 	"strings"
 )
 
-// Raise deterministically plans additional replicas for topics with DefaultFactor, up to factor, on live undrained
-// brokers. Below factor it raises only to odd numbers, because an even number tolerates no more failures and needs a
-// larger quorum.
+// Raise deterministically plans additional replicas for topics with DefaultFactor, up to the given replication factor.
+// It uses only live brokers that are not drained. If they are too few to reach that factor, it stops at an odd number
+// of replicas, because one more replica would need a larger quorum and tolerate no more failures.
 //
-// Internal topics come first, then the others by name, until limit partitions are being copied. Partitions without a
-// leader are skipped. Replicas are placed as by Place, and the preferred leader changes if that balances leadership.
+// Raise handles internal topics first and then the other topics by name, until the number of partitions being copied
+// reaches the argument limit. Partitions without a leader are skipped. Replicas are placed by the rules of Place, and
+// the preferred leader changes if that balances leadership.
 func Raise(img *Image, factor, limit int, alive func(int32) bool, led func(TopicID, int32) bool) []RaiseFactor {
 	factor = min(factor, HardMaxReplicas)
 	var topics []*Topic
@@ -60,7 +61,7 @@ func Raise(img *Image, factor, limit int, alive func(int32) bool, led func(Topic
 	return out
 }
 
-// raised returns the partition's brokers extended with brokers from loads, which it updates.
+// raised returns the partition's brokers, followed by additional brokers chosen from loads. It updates loads.
 func (p *Partition) raised(img *Image, loads []load, factor int) []int32 {
 	nodes := make([]int32, 0, factor)
 	racks := map[string]int{}
@@ -80,7 +81,8 @@ func (p *Partition) raised(img *Image, loads []load, factor int) []int32 {
 		return nodes
 	}
 	nodes = placeOne(loads, nodes, racks, reach)
-	// Indexes in loads of the preferred leader, and of the replica's broker with the fewest preferred leaderships.
+	// Both variables are indexes into loads. The variable first is the preferred leader. The variable least is the
+	// partition's broker that is the preferred leader of the fewest partitions.
 	first, least := -1, -1
 	for n := range loads {
 		k := slices.Index(nodes, loads[n].id)

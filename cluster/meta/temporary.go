@@ -23,7 +23,8 @@ func (i *Image) TemporaryOn(node int32) (ids []TopicID) {
 // PlacesOnDrained reports whether a new partition may have a replica on a drained broker. Older brokers refuse such a command.
 func (i *Image) PlacesOnDrained() bool { return i.Feature(FeatureBalsa) >= TrustLevel }
 
-// checkNewNodes checks the brokers of a new partition. Whether a drained broker is needed was decided when the partition was placed.
+// checkNewNodes checks the brokers of a new partition. If the cluster allows it, drained brokers are accepted, because
+// the placement has already decided that they are needed.
 func (i *Image) checkNewNodes(nodes []int32) error {
 	if i.PlacesOnDrained() {
 		return i.checkNodes(nodes, nodes...)

@@ -20,9 +20,9 @@ const (
 	ScramSHA512 int8 = 2
 )
 
-// PlainOnly replaces the mechanism for a user whose password the cluster has never seen: one imported with a RabbitMQ
-// password hash, or one without a password. SCRAM cannot use such a credential, and a user has either it or SCRAM
-// credentials. It needs TrustLevel.
+// PlainOnly takes the place of a SCRAM mechanism for a user whose password the cluster has never seen. Such a user was
+// imported with a RabbitMQ password hash, or has no password. SCRAM cannot use this credential. A user has either a
+// PlainOnly credential or SCRAM credentials, never both. PlainOnly needs TrustLevel.
 const PlainOnly int8 = 100
 
 // Limits of SCRAM's iterations, which are Kafka's.
@@ -31,7 +31,8 @@ const (
 	MaxIterations = 16384
 )
 
-// Credential checks a password without containing it (RFC 5802). Salt and keys are bytes.
+// Credential is what SCRAM stores to verify a password without keeping the password (RFC 5802). The salt and the keys
+// are raw bytes.
 type Credential struct {
 	Iterations                 int32
 	Salt, StoredKey, ServerKey string
@@ -53,8 +54,8 @@ type SetUsers struct {
 	Changes []UserChange
 }
 
-// UserChange sets a user's credential for one mechanism. A nil Credential removes it, and succeeds even if there is
-// none, because the command may be retried. A user without credentials is deleted.
+// UserChange sets a user's credential for one mechanism. A nil Credential removes the credential. Removing a missing
+// credential succeeds, because the command may be retried. A user without credentials is deleted.
 type UserChange struct {
 	Name       string
 	Mechanism  int8

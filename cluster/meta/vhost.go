@@ -27,7 +27,8 @@ func (i *Image) HasVHost(name string) bool {
 	return ok
 }
 
-// OwnerOf is the inverse of QueueName.Resource. The virtual host with the longest name that fits owns a resource name.
+// OwnerOf is the inverse of QueueName.Resource. If the names of several virtual hosts are prefixes of the resource
+// name, the longest name is used.
 func (i *Image) OwnerOf(resource string) QueueName {
 	for dot := strings.LastIndexByte(resource, '.'); dot > 0; dot = strings.LastIndexByte(resource[:dot], '.') {
 		if vhost := resource[:dot]; vhost != DefaultVHost && i.HasVHost(vhost) {

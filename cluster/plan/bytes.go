@@ -9,7 +9,9 @@ import (
 // evenBytes swaps replicas while a broker's bytes are outside the tolerance. It terminates, because each swap narrows
 // the gap between two brokers by at least a quarter of the tolerance.
 func (s *state) evenBytes() {
-	useless := map[[2]int][2]int{} // broker pairs without a useful swap -> their change counters at the time
+	// The map useless holds the pairs of brokers for which no swap was found, with the values of both brokers' change
+	// counters at that time.
+	useless := map[[2]int][2]int{}
 	for s.bytesStep(useless) {
 	}
 }
@@ -52,7 +54,7 @@ func (s *state) bytesStep(useless map[[2]int][2]int) bool {
 	return false
 }
 
-// trySwap calls swap, unless that found nothing before and neither broker has changed since.
+// trySwap calls swap for two brokers, unless an earlier call found nothing and neither broker has changed since.
 func (s *state) trySwap(useless map[[2]int][2]int, from, to int, want, gap, slack int64) bool {
 	pair, changes := [2]int{from, to}, [2]int{s.brokers[from].changes, s.brokers[to].changes}
 	if before, ok := useless[pair]; ok && before == changes {
@@ -65,8 +67,9 @@ func (s *state) trySwap(useless map[[2]int][2]int, from, to int, want, gap, slac
 	return false
 }
 
-// swap moves about want bytes from one broker to another, whose bytes differ by gap. It moves one replica if the
-// replica counts allow it, and otherwise exchanges one for a smaller one. It returns false if no move helps.
+// swap moves roughly the number of bytes in the argument want from one broker to another. The argument gap is the
+// difference between the two brokers' bytes. swap moves a single replica if the replica counts allow it, and otherwise
+// exchanges a replica for a smaller replica. It returns false if no move helps.
 func (s *state) swap(from, to int, want, gap, slack int64) bool {
 	least := max(1, slack/4)
 	helps := func(moved int64) bool { return moved >= least && gap-moved >= least }

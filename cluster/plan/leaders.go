@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// countSole marks the partitions that only one broker can lead, and computes each broker's fair share of leaderships.
+// countSole marks the partitions that only one broker can lead. It also computes s.share, the number of partitions that
+// each broker should lead.
 func (s *state) countSole() {
 	led := 0
 	for i := range s.parts {
@@ -28,12 +29,12 @@ func (s *state) countSole() {
 	s.share = (led + len(s.open) - 1) / max(1, len(s.open))
 }
 
-// fair reports whether a broker may get a partition without becoming the only possible leader of more
-// partitions than its share.
+// fair reports whether a broker may receive partition i. It may not if it would then be the only possible leader of
+// more than s.share partitions.
 func (s *state) fair(i, to int) bool { return !s.parts[i].sole || s.brokers[to].sole < s.share }
 
-// evenSole relieves a broker that is the only possible leader of more partitions than its share, which no reordering
-// could fix. It swaps such partitions for others of similar size.
+// evenSole handles brokers that are the only possible leader of more than s.share partitions, which reordering replicas
+// cannot fix. It swaps such partitions for other partitions of similar size.
 func (s *state) evenSole() {
 	for _, from := range s.open {
 		for _, to := range s.open {
@@ -63,11 +64,11 @@ func (s *state) swapSole(from, to int) bool {
 	return false
 }
 
-// evenLeaders reorders replicas so that all open brokers are the preferred leader equally often, with few changes. A
-// preferred leader that is down is kept, and takes over when it returns.
+// evenLeaders reorders replicas, with few changes, so that all available brokers (s.open) are the preferred leader
+// equally often. A preferred leader that is down is kept, and takes over when it returns.
 func (s *state) evenLeaders() {
 	leads := make([]int, len(s.brokers))
-	// can[a][b] lists the partitions led by a that b could lead. Entries may be stale.
+	// can[a][b] lists the partitions that broker a leads and broker b could lead. Entries may be stale.
 	can := make([][][]int, len(s.brokers))
 	for i := range can {
 		can[i] = make([][]int, len(s.brokers))
@@ -130,7 +131,7 @@ func (s *state) evenLeaders() {
 	}
 }
 
-// arrange keeps unmoved replicas at their positions in the list, and puts new ones in the vacated positions.
+// arrange keeps unmoved replicas at their positions in the list, and puts new replicas in the vacated positions.
 func (p *part) arrange() {
 	came := slices.DeleteFunc(slices.Clone(p.now), func(b int) bool { return slices.Contains(p.home, b) })
 	next := slices.Clone(p.home)
@@ -151,8 +152,8 @@ func (s *state) lead(p *part, b int) {
 	}
 }
 
-// leaderChain returns the shortest chain of brokers along which a leadership can pass to one with at least two fewer,
-// or nil.
+// leaderChain returns the shortest chain of brokers in which each can hand a partition's leadership to the next, and
+// the last broker leads at least two partitions fewer than the first. It returns nil if there is no such chain.
 func (s *state) leaderChain(leads []int, can [][][]int) []int {
 	order := slices.SortedFunc(slices.Values(s.open), func(a, b int) int {
 		return cmp.Or(cmp.Compare(leads[b], leads[a]), cmp.Compare(a, b))
@@ -184,7 +185,8 @@ func (s *state) leaderChain(leads []int, can [][][]int) []int {
 	return nil
 }
 
-// canLead reports whether a partition led by one broker could be led by another, and drops stale entries from can.
+// canLead reports whether a partition led by one broker could be led by another. It drops stale entries from the table
+// can.
 func (s *state) canLead(can [][][]int, from, to int) bool {
 	list := can[from][to]
 	for len(list) > 0 && s.parts[list[len(list)-1]].now[0] != from {

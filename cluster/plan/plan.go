@@ -7,8 +7,9 @@ import (
 	"slices"
 )
 
-// Broker is a registered broker. Alive is false if it is down or drained; nothing is then moved to or from it, because
-// it may return. A leaving broker is emptied even if it is down, as far as other brokers can take its replicas.
+// Broker is a registered broker. Alive is false if the broker is down or drained. Nothing is moved to or from such a
+// broker, because it may return. A leaving broker is emptied even if it is down, provided that other brokers can take
+// its replicas.
 type Broker struct {
 	ID      int32
 	Rack    string // the empty name counts as a rack too
@@ -22,7 +23,7 @@ type Partition struct {
 	Topic    string
 	ID       int32
 	Replicas []int32
-	Bytes    int64 // of one replica
+	Bytes    int64 // the size of one replica
 	Fixed    bool  // counted, but never moved
 }
 
@@ -32,7 +33,7 @@ type Options struct {
 	// GiB), whichever is more.
 	Tolerance  float64
 	SlackBytes int64
-	// EvenTopics adds swaps that balance each heavy topic by itself.
+	// EvenTopics adds swaps that balance each large topic (at least 1 % of all bytes) on its own.
 	EvenTopics bool
 }
 
@@ -43,13 +44,13 @@ const (
 	Leaving  Reason = "leaving"  // a broker is being emptied
 	Racks    Reason = "racks"    // replicas shared a rack unnecessarily
 	Replicas Reason = "replicas" // replica counts were imbalanced
-	Topics   Reason = "topics"   // a heavy topic was imbalanced
+	Topics   Reason = "topics"   // a large topic was imbalanced
 	Bytes    Reason = "bytes"    // bytes were imbalanced
-	Leaders  Reason = "leaders"  // preferred leaderships were imbalanced; usually only the order changes
+	Leaders  Reason = "leaders"  // preferred leaders were imbalanced; usually only the order changes
 )
 
-// Move gives a partition another replica set, preferred leader first. Added are the brokers that copy the partition, and Bytes is what they copy
-// together. Both are empty if only the order changes.
+// Move gives a partition a new replica set, preferred leader first. Added lists the brokers that must copy the
+// partition, and Bytes is the total that they copy. Both are empty if only the order changes.
 type Move struct {
 	Topic     string   `json:"topic"`
 	Partition int32    `json:"partition"`
@@ -60,7 +61,7 @@ type Move struct {
 	Reasons   []Reason `json:"reasons"`
 }
 
-// Load is what a broker holds. Leaders counts the partitions whose preferred leader it is.
+// Load is what a broker holds. Leaders counts the partitions for which the broker is the preferred leader.
 type Load struct {
 	Broker   int32 `json:"broker"`
 	Replicas int   `json:"replicas"`
@@ -75,15 +76,15 @@ type Plan struct {
 	After  []Load `json:"after"`
 }
 
-// Make computes a plan in these steps, each of which preserves the results of the earlier ones:
+// Make computes a plan in six steps, each of which preserves the results of the earlier steps.
 //
 //  1. Empty the leaving brokers, and spread each partition's replicas over racks as evenly as possible.
 //  2. Balance the replica counts to within one, as far as replication factors and racks allow.
-//  3. Limit the partitions that only one broker can lead to that broker's share of all leaderships.
-//  4. With EvenTopics, balance the replicas of each heavy topic, as far as swaps can.
+//  3. Move partitions so that no broker is the only possible leader of more than its fair share of them.
+//  4. With EvenTopics, balance the replicas of each large topic, as far as swaps can.
 //  5. Bring the bytes within the tolerance, as far as whole replicas allow.
-//  6. Balance the preferred leaders by reordering replicas, which copies nothing. With EvenTopics, do so for each
-//     heavy topic too.
+//  6. Balance the preferred leaders by reordering replicas, which copies nothing. With EvenTopics, do so for each large
+//     topic too.
 //
 // Replication factors never change. Planning again on the result gives no moves.
 func Make(brokers []Broker, partitions []Partition, o Options) Plan {

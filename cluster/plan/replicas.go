@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// release removes replicas from leaving brokers, as far as open brokers can take them, and from racks that have more
-// replicas of a partition than necessary.
+// release takes replicas off leaving brokers, as far as the available brokers (s.open) can take them. It also takes
+// replicas out of racks that have more replicas of a partition than necessary. The method place then assigns them.
 func (s *state) release() {
 	room := make([]int, s.racks)
 	for _, b := range s.open {
@@ -41,7 +41,7 @@ func (s *state) release() {
 					}
 				}
 				if most < 0 {
-					break // they are on brokers that are down
+					break // the excess replicas are on brokers that are down
 				}
 				s.free(i, most, Racks)
 			}
@@ -55,7 +55,7 @@ func (s *state) free(i, from int, why Reason) {
 }
 
 // place assigns the released replicas, largest first, to the broker with the fewest replicas and then the fewest bytes.
-// The choice of cap guarantees that one is eligible.
+// The partition's limit per rack (part.cap) is chosen so that some broker is always eligible.
 func (s *state) place() {
 	slices.SortStableFunc(s.pending, func(a, b int) int { return cmp.Compare(s.parts[b].Bytes, s.parts[a].Bytes) })
 	for _, i := range s.pending {
@@ -75,15 +75,17 @@ func (s *state) place() {
 	s.pending = nil
 }
 
-// evenReplicas moves replicas until no broker can pass one to a broker with at least two fewer, even through a chain of
-// others. That minimizes the sum of the squared counts. Chains are needed only with racks.
+// evenReplicas balances the replica counts. It stops when no broker can pass a replica, directly or through a chain of
+// brokers, to a broker that has at least two replicas fewer. That minimizes the sum of the squared counts. Chains are
+// needed only with racks.
 func (s *state) evenReplicas() {
 	stuck := map[[2]int]bool{}
 	for s.evenStep(stuck) || s.evenChain(stuck) {
 	}
 }
 
-// evenStep makes one move, and returns false if there is none. stuck has the pairs of brokers between which nothing can move.
+// evenStep makes one move, and returns false if no move is possible. The map stuck holds the pairs of brokers between
+// which nothing can move.
 func (s *state) evenStep(stuck map[[2]int]bool) bool {
 	order := s.byLoad()
 	for _, from := range order {
@@ -104,7 +106,8 @@ func (s *state) evenStep(stuck map[[2]int]bool) bool {
 	return false
 }
 
-// shift moves a replica to balance the counts, and removes the broker pairs from stuck that the move has unblocked.
+// shift moves a replica to balance the counts. It removes the broker pairs that the move has unblocked from the map
+// stuck.
 func (s *state) shift(i, from, to int, stuck map[[2]int]bool) {
 	s.move(i, from, to, Replicas)
 	for _, b := range s.parts[i].now {
@@ -119,9 +122,9 @@ func (s *state) shift(i, from, to int, stuck map[[2]int]bool) {
 	}
 }
 
-// choose returns the partition to move between two brokers, or -1. It prefers one that the plan already moves, then one
-// that helps to balance leaders, then one that helps to balance a heavy topic. Among those it picks the size that just
-// brings both brokers' bytes within the tolerance, so that the least is copied.
+// choose returns the partition to move between two brokers, or -1. It prefers partitions that the plan already moves,
+// then partitions that help to balance leaders, then partitions that help to balance a large topic. Among equals, it
+// picks the size that just brings both brokers' bytes within the tolerance, so that as little as possible is copied.
 func (s *state) choose(from, to int) int {
 	mean, slack := s.mean()
 	replicas := 0
@@ -146,9 +149,9 @@ func (s *state) choose(from, to int) int {
 	return -1
 }
 
-// evenChain finds and applies the cheapest chain of moves that takes a replica to a broker with at least two fewer. It
-// is a breadth-first search over brokers, in which redirecting an already planned move is free. The moves of a cheapest
-// chain cannot conflict, or the chain could be shortened.
+// evenChain finds and applies the cheapest chain of moves that shifts one replica to a broker with at least two
+// replicas fewer. It uses a breadth-first search over brokers, in which redirecting an already planned move costs
+// nothing. The moves of a cheapest chain cannot conflict, because a chain with a conflict could be shortened.
 func (s *state) evenChain(stuck map[[2]int]bool) bool {
 	type step struct{ from, part, cost int }
 	order := s.byLoad()

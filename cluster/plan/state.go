@@ -15,7 +15,7 @@ type state struct {
 	open    []int // the brokers that are alive and not leaving
 	racks   int
 	pending []int // partitions with an unplaced replica, once per replica
-	share   int   // an open broker's fair number of leaderships, rounded up
+	share   int   // the number of partitions that each available broker should lead, rounded up
 	heavy   []*spread
 }
 
@@ -25,11 +25,12 @@ type broker struct {
 	rack       int  // -1: not known
 	open       bool // alive and not leaving
 	load       int  // number of replicas, including fixed ones
-	sole       int  // partitions that only this one can lead
+	sole       int  // number of partitions that only this broker can lead
 	bytes      int64
-	held       []int // its movable partitions, sorted by bytes
-	moved      []int // those of held that this plan moved here; moving them again is free
-	changes    int   // counts the moves of partitions that it has or had
+	held       []int // the broker's movable partitions, sorted by bytes
+	// moved lists the partitions that this plan has moved to the broker. Moving them again costs nothing.
+	moved   []int
+	changes int // number of moves so far of partitions that the broker has or had
 }
 
 type part struct {
@@ -37,9 +38,10 @@ type part struct {
 	home []int // the original brokers
 	now  []int // the planned brokers, preferred leader first; -1 for an unplaced replica
 	cap  int   // maximum replicas per rack
-	sole bool  // only one open broker has a replica
+	sole bool  // only one available broker has a replica
 	why  []Reason
-	// spread is the distribution of its topic, or nil if the topic is not heavy.
+	// spread is the distribution of the partition's topic over the brokers, or nil unless the topic is large (see
+	// heavyShare).
 	spread *spread
 }
 
@@ -91,7 +93,7 @@ func newState(brokers []Broker, partitions []Partition, o Options) *state {
 	return s
 }
 
-// byBytes orders partitions by size, and then by their place.
+// byBytes orders partitions by size, and then by index.
 func (s *state) byBytes(a, b int) int {
 	return cmp.Or(cmp.Compare(s.parts[a].Bytes, s.parts[b].Bytes), cmp.Compare(a, b))
 }
@@ -106,9 +108,9 @@ func (s *state) inRack(p *part, rack int) (n int) {
 	return n
 }
 
-// capOf returns the lowest limit of replicas per rack at which all replicas of a partition fit. room is the number of
-// open brokers per rack. The result is cached by replication factor if no replica is pinned to a broker that is not
-// open.
+// capOf returns the lowest limit of replicas per rack at which all replicas of a partition fit. The argument room is
+// the number of available brokers in each rack. The result is cached by replication factor, unless a replica must stay
+// on an unavailable broker.
 func (s *state) capOf(p *part, room []int, cache map[int]int) int {
 	var stay []int
 	factor := len(p.now)
@@ -116,7 +118,7 @@ func (s *state) capOf(p *part, room []int, cache map[int]int) int {
 		switch {
 		case b < 0 || s.brokers[b].open:
 		case s.brokers[b].rack < 0:
-			factor-- // its rack is unknown
+			factor-- // the broker's rack is unknown
 		default:
 			stay = append(stay, s.brokers[b].rack)
 		}
@@ -153,7 +155,7 @@ func (s *state) may(i, from, to int) bool {
 	return from >= 0 && s.brokers[from].rack == rack || s.inRack(p, rack) < p.cap
 }
 
-// move moves a partition's replica between brokers. -1 means unplaced.
+// move moves a partition's replica between brokers. A broker index of -1 stands for a replica that is not placed.
 func (s *state) move(i, from, to int, why Reason) {
 	p := &s.parts[i]
 	p.now[slices.Index(p.now, from)] = to
@@ -207,8 +209,8 @@ func (s *state) without(list []int, i int) []int {
 	return list
 }
 
-// nearest returns the partition accepted by ok whose size is closest to size, or -1 if none differs by less than
-// within. list must be sorted by bytes.
+// nearest returns the partition in list whose size is closest to the argument size, among those that the function ok
+// accepts. It returns -1 unless the difference is less than the argument within. The list must be sorted by bytes.
 func (s *state) nearest(list []int, size, within int64, ok func(i int) bool) int {
 	up, _ := slices.BinarySearchFunc(list, size, func(i int, size int64) int { return cmp.Compare(s.parts[i].Bytes, size) })
 	down := up - 1
@@ -236,14 +238,14 @@ func (s *state) nearest(list []int, size, within int64, ok func(i int) bool) int
 	return -1
 }
 
-// byLoad returns the open brokers, those with most replicas first.
+// byLoad returns the available brokers, sorted by descending replica count.
 func (s *state) byLoad() []int {
 	return slices.SortedFunc(slices.Values(s.open), func(a, b int) int {
 		return cmp.Or(cmp.Compare(s.brokers[b].load, s.brokers[a].load), cmp.Compare(a, b))
 	})
 }
 
-// mean returns the mean bytes of the open brokers, and the allowed deviation from it.
+// mean returns the mean bytes of the available brokers, and the allowed deviation from that mean.
 func (s *state) mean() (mean, slack int64) {
 	for _, b := range s.open {
 		mean += s.brokers[b].bytes

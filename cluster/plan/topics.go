@@ -5,17 +5,18 @@ import (
 	"slices"
 )
 
-// heavyShare is the fraction of all bytes from which a topic is heavy, and is balanced by itself. So there are at most
-// a hundred heavy topics, and idle ones are not moved.
+// heavyShare is the fraction of all bytes at which a topic counts as large ("heavy") and is balanced on its own. There
+// can thus be at most a hundred heavy topics, and idle topics are not moved.
 const heavyShare = 0.01
 
-// spread is the distribution of one heavy topic's replicas and leaders over the brokers.
+// spread is the distribution of one large topic's replicas and leaders over the brokers.
 type spread struct {
 	parts           []int
 	replicas, leads []int // by broker
 }
 
-// findHeavyTopics finds the heavy topics, the heaviest first. Without any sizes, replicas count as bytes.
+// findHeavyTopics finds the topics that reach heavyShare, largest first. If all sizes are zero, it uses replica counts
+// instead of bytes.
 func (s *state) findHeavyTopics() {
 	weight, all := map[string]int64{}, int64(0)
 	for _, sized := range []bool{true, false} {
@@ -71,13 +72,13 @@ func (s *state) unevenness(i, from, to int) int {
 	return t.replicas[to] - t.replicas[from] + 1
 }
 
-// keepsTopics reports whether two partitions can swap brokers without unbalancing a heavy topic.
+// keepsTopics reports whether two partitions can swap brokers without unbalancing a large topic.
 func (s *state) keepsTopics(i, j, from, to int) bool {
 	return !s.EvenTopics || s.parts[i].spread == s.parts[j].spread || s.unevenness(i, from, to)+s.unevenness(j, to, from) <= 0
 }
 
-// evenTopics swaps replicas of a heavy topic for those of others while that improves the topics' balance. It reports
-// whether it swapped any.
+// evenTopics swaps replicas of a large topic for replicas of other topics, as long as that improves the topics'
+// balance. It reports whether it swapped any.
 func (s *state) evenTopics() (moved bool) {
 	for again := true; again; {
 		again = false
@@ -107,7 +108,8 @@ func (s *state) topicStep(t *spread) bool {
 	return false
 }
 
-// swapTopic moves a replica of the topic, and moves one of another topic back if the replica counts require it.
+// swapTopic moves a replica of the topic. If the replica counts require it, a replica of another topic moves in the
+// opposite direction.
 func (s *state) swapTopic(t *spread, from, to int) bool {
 	for _, i := range t.parts {
 		p := &s.parts[i]
@@ -132,8 +134,8 @@ func (s *state) swapTopic(t *spread, from, to int) bool {
 	return false
 }
 
-// evenTopicLeaders reorders replicas to balance each heavy topic's preferred leaders. Each broker's total stays the
-// same.
+// evenTopicLeaders reorders replicas to balance each large topic's preferred leaders. The number of partitions that
+// each broker leads stays the same.
 func (s *state) evenTopicLeaders() {
 	for _, t := range s.heavy {
 		clear(t.leads)
@@ -143,7 +145,7 @@ func (s *state) evenTopicLeaders() {
 			}
 		}
 	}
-	led := make([][]int, len(s.brokers)) // by leader: the partitions whose leader can change
+	led := make([][]int, len(s.brokers)) // for each broker, the partitions that it leads and could hand over
 	for i := range s.parts {
 		if p := &s.parts[i]; !p.Fixed && len(p.now) > 1 && s.brokers[p.now[0]].open {
 			led[p.now[0]] = append(led[p.now[0]], i)

@@ -12,8 +12,8 @@ import (
 // Settings holds all timeouts and intervals of the cluster layer (safety rule 18). A zero field selects its default.
 // docs/design/timing.md derives the failover times from them.
 type Settings struct {
-	// Raft timeouts of a partition. They are long, so that thousands of idle groups cost little; the failover driver
-	// detects failures.
+	// Raft timeouts of a partition. They are long, so that thousands of idle groups cost little. Package failover
+	// detects failed leaders sooner.
 	Heartbeat, Election, Lease, Commit time.Duration
 
 	// Repeat is how often an idle leader resends an unchanged commit index. Gather is the interval within which
@@ -23,29 +23,32 @@ type Settings struct {
 	// Controller holds the shorter Raft timeouts of the controller group.
 	Controller controller.Timing
 
-	// Gossip declares a broker failed after about one probe round, one more interval and the suspicion time.
+	// Gossip declares a broker failed after roughly the time to probe every broker once, plus one more probe interval,
+	// plus the suspicion timeout.
 	GossipProbeInterval    time.Duration
 	GossipProbeTimeout     time.Duration
 	GossipSuspicionMult    int
 	GossipSuspicionMaxMult int
 
-	// Gossip is the interval of gossip messages, GossipExchange that of full state exchanges, and GossipReconnect that
-	// of attempts to reach a failed member.
+	// Gossip is the interval between gossip messages. GossipExchange is the interval between full state exchanges.
+	// GossipReconnect is the interval between attempts to reach a failed member.
 	Gossip, GossipExchange, GossipReconnect time.Duration
 
 	// An inter-broker connection is pinged every ConnPing, and closed after ConnSilence without any data.
 	ConnPing, ConnSilence time.Duration
 
-	// Ping is how often each broker pings every other. A broker that gossip considers failed is down only after Silence
-	// without a ping, so that a busy broker is not mistaken for a dead one.
+	// Ping is how often each broker pings every other broker. A broker that gossip considers failed counts as down only
+	// when it has sent no ping for the duration Silence. This keeps a busy broker from being mistaken for dead.
 	Ping, Silence time.Duration
 
-	// Failover driver: RoundTimeout limits a round's requests, and an undecided round is repeated after RoundRetry. A
-	// candidate has CandidateGrace to win, and is restarted after CandidateStuck (Raft's own timer would take 10 to 20
-	// s). A replica waits DeferFor for a more up-to-date one.
+	// These are used by package failover, which polls the voters of leaderless partitions. RoundTimeout limits the
+	// requests of one poll, and RoundRetry is the pause before an undecided poll is repeated. CandidateGrace is the
+	// time that a candidate has to win. A candidate is restarted after CandidateStuck, because Raft's own timer would
+	// take 10 to 20 s. DeferFor is how long a replica waits for a more up-to-date replica to start an election.
 	RoundTimeout, RoundRetry, CandidateGrace, CandidateStuck, DeferFor time.Duration
-	// ColdPreferred and ColdOther are the delays from opening a leaderless replica to its first round, for the
-	// preferred leader and for the others. Scan is how often all local replicas are checked.
+	// ColdPreferred is the delay from opening a leaderless replica to its first poll of the voters, if the replica is
+	// the preferred leader. ColdOther is that delay for the other replicas. Scan is how often all local replicas are
+	// checked.
 	ColdPreferred, ColdOther, Scan time.Duration
 
 	// Announce is the batching delay of leader announcements. ISRAnnounce is how often changed in-sync sets are
@@ -56,8 +59,9 @@ type Settings struct {
 	// controller's periodic work.
 	FenceAfter, Duties time.Duration
 
-	// MetadataLease is how long a broker may route and authorize after it has compared its metadata with the others', and LeaseRenewal how
-	// often it compares. After Isolation without a lease it sends its clients away. All brokers must have the same MetadataLease.
+	// MetadataLease is how long a broker may route messages and authorize requests after it has compared its metadata
+	// with that of the other brokers. All brokers must use the same value. LeaseRenewal is the interval between
+	// comparisons. Isolation is how long a broker may be without a lease before it sends its clients away.
 	MetadataLease, LeaseRenewal, Isolation time.Duration
 
 	// Even is the interval of automatic replica rebalancing.
@@ -76,7 +80,7 @@ type Settings struct {
 	// Clock is how often the peers' wall clocks are measured, and Disk how often free space is checked.
 	Clock, Disk time.Duration
 
-	// Retention and Rebalance: log.retention.check.interval.ms and leader.imbalance.check.interval.seconds.
+	// Retention is log.retention.check.interval.ms, and Rebalance is leader.imbalance.check.interval.seconds.
 	Retention, Rebalance time.Duration
 }
 
@@ -92,8 +96,8 @@ func (t Settings) WithDefaults() Settings {
 	def(&t.Commit, 2*time.Second)
 	def(&t.Repeat, 10*time.Second)
 	def(&t.Gather, 100*time.Millisecond)
-	// A busy disk or CPU can stall a controller for a second. A dead one is replaced by replaceController, without
-	// waiting for this timer.
+	// A busy disk or CPU can stall a controller for a second. A dead controller is replaced without waiting for this
+	// timer; see Node.replaceController.
 	def(&t.Controller.Heartbeat, 2*time.Second)
 	def(&t.GossipProbeInterval, 500*time.Millisecond)
 	def(&t.GossipProbeTimeout, 250*time.Millisecond)

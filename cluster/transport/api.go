@@ -11,41 +11,43 @@ import (
 )
 
 // Group is the transport's view of one Raft group's log. partition.Partition and the controller group implement it.
-// From Register on, all methods may be called concurrently with Raft. They must answer from memory, except for
-// EncodeEntries and WipeForSnapshot.
+// Once the group is registered, all methods may be called concurrently with Raft. They must answer from memory, except
+// for EncodeEntries and WipeForSnapshot.
 type Group interface {
 	// FirstIndex and LastIndex bound the local log. Both are 0 if it is empty.
 	FirstIndex() uint64
 	LastIndex() uint64
-	// Term returns the term of a local entry. It also knows that of the checkpoint just before the log, even if the log
-	// is empty.
+	// Term returns the term of a local entry. It also returns the term at the checkpoint just before the log, even if
+	// the log is empty.
 	Term(index uint64) (term uint64, ok bool)
-	// Committed is the highest index known committed and held locally (applied, or kept high watermark).
+	// Committed returns the highest local index that is known to be committed, either because it was applied or from
+	// the saved high watermark.
 	Committed() uint64
 	// HasConfiguration reports whether the log contains or has contained a configuration. Without one, no vote is
 	// granted (rule 1).
 	HasConfiguration() bool
 	// Voter returns any voter of the local configuration, or "" if there is none.
 	Voter() raft.ServerID
-	// Stalled reports whether a write has taken so long that the disk is considered hung and this replica must not
-	// lead. Raft's main goroutine is then blocked and does not check its lease, while its other goroutines would keep
-	// sending heartbeats.
+	// Stalled reports whether a write has taken so long that the disk is considered hung, so that this replica must not
+	// lead. Raft does not step down by itself in that case: its main goroutine is blocked and does not check the leader
+	// lease, while its other goroutines keep sending heartbeats.
 	Stalled() bool
 	// Verifying reports whether a leadership verification is pending. Heartbeats are then sent without batching.
 	Verifying() bool
 	// Leads reports whether this replica is still the leader of the given term.
 	Leads(term uint64) bool
-	// EncodeEntries appends as many of the contiguous entries to buf as fit in maxBytes, and at least one. It returns
-	// the buffer and their number.
+	// EncodeEntries appends as many of the contiguous entries to buf as fit in maxBytes, and at least one entry. It
+	// returns the buffer and the number of entries encoded.
 	EncodeEntries(buf []byte, entries []*raft.Log, maxBytes int) (out []byte, n int, err error)
-	// DecodeEntries is the inverse of EncodeEntries, and checks the CRC, the indexes and that the epoch equals the
-	// term. count is the number of entries that the sender encoded, because one frame may represent several. The logs
-	// may alias payload, which is reused once Raft has responded.
+	// DecodeEntries is the inverse of EncodeEntries. It checks the CRC and the indexes, and that each leader epoch
+	// equals the entry's term. The argument count is the number of entries that the sender encoded; it is needed
+	// because one frame may represent several entries. The returned entries may alias payload, which is reused once
+	// Raft has responded.
 	DecodeEntries(first uint64, count int, payload []byte) ([]*raft.Log, error)
-	// WipeForSnapshot durably empties a log that diverges from the leader's snapshot (rule 6), and restarts the group's
-	// Raft instance, which caches its last index. All earlier requests of the group have been answered, and no other is
-	// delivered until it returns. The snapshot is rejected with ErrWiped, and the leader resends it. WipeForSnapshot
-	// must not wait for the endpoint to close.
+	// WipeForSnapshot durably empties a log that diverges from the leader's snapshot (rule 6). It also restarts the
+	// group's Raft instance, which caches its last index. When it is called, all earlier requests of the group have
+	// been answered, and no new request is delivered until it returns. The snapshot is then rejected with ErrWiped, and
+	// the leader resends it. WipeForSnapshot must not wait for the endpoint to close.
 	WipeForSnapshot(lastIndex, lastTerm uint64) error
 }
 
@@ -71,7 +73,8 @@ var (
 	ErrWiped = errors.New("transport: log wiped, send the snapshot again")
 	// ErrNoHandler means that the broker has no handler for this kind of call.
 	ErrNoHandler = errors.New("transport: no handler for this kind of call")
-	// ErrRefused means that a handshake was rejected: for another cluster, a duplicate node ID or no common version.
+	// ErrRefused means that a handshake was rejected, because the peer belongs to another cluster, has a duplicate node
+	// ID or shares no protocol version.
 	ErrRefused = errors.New("transport: handshake refused")
 	// ErrTooLarge means that a payload exceeds its limit.
 	ErrTooLarge = errors.New("transport: payload too large")
@@ -110,7 +113,8 @@ func codeOf(err error) errorCode {
 	return codeOther
 }
 
-// RemoteError is an error returned by another broker. errors.Is matches the sentinel that it wrapped there.
+// RemoteError is an error returned by another broker. errors.Is matches the sentinel error that the original error
+// wrapped.
 type RemoteError struct {
 	Node int32
 	Code uint8

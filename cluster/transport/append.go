@@ -10,13 +10,14 @@ import (
 )
 
 // sendAppend encodes and queues an AppendEntries in one or more parts, and blocks while too many bytes are in flight.
-// Unless it returns an error, done is called once from the connection's reader, and must not block.
+// Unless sendAppend returns an error, the connection's reader calls the callback done exactly once. The callback must
+// not block.
 func (e *Endpoint) sendAppend(c *conn, t *target, q *raft.AppendEntriesRequest, done func(raft.AppendEntriesResponse, error)) (uint64, error) {
 	f := t.follower
 	f.sent(q.Term, e.group.LastIndex(), time.Now())
 	pace := e.throttleAppend(c, t, q)
 	defer pace.close()
-	if err := pace.wait(pace.limit(e.estimate(len(q.Entries)))); err != nil { // before the request's timeout starts
+	if err := pace.wait(pace.limit(e.estimate(len(q.Entries)))); err != nil { // wait before the request's timeout starts
 		return 0, err
 	}
 	end := q.PrevLogEntry + uint64(len(q.Entries))
@@ -43,7 +44,8 @@ func (e *Endpoint) sendAppend(c *conn, t *target, q *raft.AppendEntriesRequest, 
 	part := appendPart{route: t.route, term: q.Term, prevIndex: q.PrevLogEntry, prevTerm: q.PrevLogTerm, commit: q.LeaderCommitIndex}
 	h := header{typ: frameAppend, kind: uint8(q.ProtocolVersion), id: id}
 	if len(q.Entries) == 0 {
-		h.flags = flagLazy | flagLastPart // only a commit index, which may be batched
+		// The request carries only a commit index, so it may be delayed and batched with other frames.
+		h.flags = flagLazy | flagLastPart
 		var b [appendPartSize]byte
 		if err := c.send(h, appendAppendPart(b[:0], part)); err != nil {
 			return id, e.abort(c, id, err)
@@ -53,13 +55,14 @@ func (e *Endpoint) sendAppend(c *conn, t *target, q *raft.AppendEntriesRequest, 
 	if pace != nil {
 		pace.keep = func() { c.extend(id, req) }
 	}
-	finish := func() error { // the receiver waits for the last part
+	// The function finish sends an empty last part, because the receiver responds only after the last part.
+	finish := func() error {
 		h.flags, part.count = flagLastPart, 0
 		return c.send(h, appendAppendPart(nil, part))
 	}
 	for rest, first := q.Entries, true; len(rest) > 0; first = false {
 		abandon := func(err error) (uint64, error) {
-			c.forget(id) // before the final part can trigger a response
+			c.forget(id) // unregister first, because the last part triggers a response
 			if !first {
 				_ = finish()
 			}
@@ -89,8 +92,8 @@ func (e *Endpoint) sendAppend(c *conn, t *target, q *raft.AppendEntriesRequest, 
 	return id, nil
 }
 
-// abort unregisters a request and returns err. If the connection failed first, done has already been called; callers of
-// sendAppend ignore that call when they get an error.
+// abort unregisters a request and returns err. If the connection failed first, the request's callback has already been
+// called. Callers of sendAppend ignore that callback when they get an error.
 func (e *Endpoint) abort(c *conn, id uint64, err error) error {
 	c.forget(id)
 	return err
@@ -135,7 +138,7 @@ func (e *Endpoint) encodePart(h header, part appendPart, entries []*raft.Log, ma
 		return nil, 0, err
 	}
 	if cap(out) != cap(buf.b) {
-		buf.free() // it was too small
+		buf.free() // the pooled buffer was too small, so EncodeEntries allocated another
 		buf = &buffer{}
 	}
 	buf.b = out
@@ -147,8 +150,8 @@ func (e *Endpoint) encodePart(h header, part appendPart, entries []*raft.Log, ma
 	return buf, n, nil
 }
 
-// sendPart waits for window space and queues a part whose last entry is end. It returns errRefused if an earlier part
-// was rejected.
+// sendPart waits for space in the flow control windows, and queues one part of an AppendEntries. The argument end is
+// the index of the part's last entry. sendPart returns errRefused if an earlier part was rejected.
 func (e *Endpoint) sendPart(c *conn, f *follower, id uint64, req *request, buf *buffer, end uint64) error {
 	n := min(int64(len(buf.b)), e.m.o.MaxFollowerBytes, e.m.o.MaxInFlightBytes)
 	part := sentPart{bytes: n, shared: n, end: end}
@@ -189,9 +192,9 @@ var errRefused = errors.New("transport: the follower refused entries")
 // errPipeline means that a request of the pipeline failed. Raft then falls back to single requests.
 var errPipeline = errors.New("transport: pipeline broken")
 
-// errBehind makes Raft leave the pipeline for a follower that is far behind. In a pipeline, Raft sends at most 256
-// entries per new leader entry or CommitTimeout, so catching up would take minutes. Single requests continue until the
-// follower has caught up.
+// errBehind makes Raft stop pipelining to a follower that is far behind. In a pipeline, Raft sends at most 256 entries
+// each time the leader appends an entry or CommitTimeout passes, so catching up would take minutes. Without a pipeline,
+// Raft sends one request after another until the follower has caught up.
 var errBehind = errors.New("transport: the follower is too far behind for a pipeline")
 
 // behindEntries is the lag that causes errBehind. It exceeds the leader's in-flight limit, so normal load stays in the
@@ -200,11 +203,12 @@ const behindEntries = 512
 
 // pipeline implements raft.AppendPipeline on one connection.
 //
-// Only real responses reach Consumer, because Raft treats anything there as contact with the follower and extends the
-// leader's lease. After an error the next AppendEntries fails, and Raft leaves the pipeline.
+// Only the follower's actual responses are sent on the Consumer channel, because Raft treats anything on that channel
+// as contact with the follower and extends the leader's lease. After an error the next AppendEntries fails, and Raft
+// leaves the pipeline.
 //
-// Raft sends an empty AppendEntries after each CommitTimeout. Those that carry no new information are dropped without a
-// response, except for one per Options.Repeat. Heartbeats already show that the follower is alive.
+// Raft sends an empty AppendEntries after each CommitTimeout. If such a request carries no new information, it is
+// dropped without a response, except once per Options.Repeat. Heartbeats already show that the follower is alive.
 type pipeline struct {
 	e     *Endpoint
 	c     *conn
@@ -218,7 +222,8 @@ type pipeline struct {
 	closed       chan struct{}
 }
 
-// followerView is what the follower has acknowledged: its log matches up to end, and it knows the commit index commit.
+// followerView is what the follower has acknowledged: the index up to which its log matches the leader's (end), and the
+// commit index that it knows (commit).
 type followerView struct {
 	end, commit uint64
 	at          time.Time // when the acknowledged request was sent
@@ -264,7 +269,8 @@ func (p *pipeline) AppendEntries(q *raft.AppendEntriesRequest, resp *raft.Append
 			return nil, ErrClosed
 		}
 	}
-	// out holds two windows: one of requests in flight, and one of responses that Raft has not consumed.
+	// The channel p.out has room for two windows of responses: one for the requests in flight, and one for responses
+	// that Raft has not consumed yet.
 	for len(p.out) >= p.e.m.o.Window && p.failed() == nil {
 		select {
 		case <-time.After(time.Millisecond):
@@ -331,7 +337,7 @@ func (p *pipeline) finish(f *appendFuture, r raft.AppendEntriesResponse, err err
 	}
 	close(f.done)
 	if err == nil {
-		p.out <- f // never full: see AppendEntries
+		p.out <- f // never blocks, because AppendEntries leaves room in the channel
 	}
 	<-p.slots
 }

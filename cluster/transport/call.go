@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// callSize is the size of the timeout that begins a call's body, in milliseconds (0 for none). Responses and
-// notifications contain only the payload.
+// callSize is the size of the field that begins a call's body. The field holds the timeout in milliseconds, or 0 for no
+// timeout. Responses and notifications contain only the payload.
 const callSize = 4
 
 // bigCall is the size above which requests and responses use the data connection, so that they do not delay heartbeats.
@@ -191,7 +191,7 @@ func (m *Mux) serveNotify(c *conn, h header, body []byte) {
 	}
 }
 
-// result is the outcome of a request. A waiter receives one.
+// result is the outcome of a request.
 type result struct {
 	h    header
 	body []byte
@@ -200,7 +200,7 @@ type result struct {
 
 type waiter chan result
 
-// done copies body unless it owns buf, because the reader reuses it.
+// done delivers a request's result. If buf is nil, it copies body, because the connection's reader reuses that memory.
 func (w waiter) done(h header, body []byte, buf *buffer, err error) {
 	if buf == nil && len(body) > 0 {
 		body = append([]byte(nil), body...)

@@ -20,7 +20,8 @@ const (
 	// buffers.
 	smallFrame = 4 << 10
 	chunkBytes = 32 << 10
-	// maxControlQueue limits the queued bytes other than entries, which MaxInFlightBytes limits.
+	// maxControlQueue limits the queued bytes of frames other than log entries. Entries are limited by
+	// MaxInFlightBytes.
 	maxControlQueue = 64 << 20
 )
 
@@ -44,7 +45,7 @@ type conn struct {
 	mu        sync.Mutex // guards the fields below
 	queue     []*buffer
 	queued    int
-	open      bool // more small frames may be appended to the last buffer of queue
+	open      bool // more small frames may be appended to the queue's last buffer
 	lazyArmed bool
 	lazyTimer *time.Timer
 	lastFlush time.Time
@@ -261,7 +262,7 @@ func (c *conn) write() {
 				if e, ok := c.nc.(*encrypted); ok {
 					sent, err = e.writeAll(vec)
 				} else {
-					rest := vec // WriteTo consumes it
+					rest := vec // WriteTo consumes the slice
 					sent, err = rest.WriteTo(c.nc)
 				}
 				clear(vec)
@@ -342,8 +343,8 @@ type byeError struct{ text string }
 
 func (e *byeError) Error() string { return "closed by the other side: " + e.text }
 
-// dispatch handles one frame on the reader goroutine, and must not block. body is valid only during the call, unless
-// buf is set; the callee then owns buf.
+// dispatch handles one frame on the reader goroutine, and must not block. If buf is nil, body is valid only during the
+// call. Otherwise dispatch takes ownership of buf.
 func (c *conn) dispatch(h header, body []byte, buf *buffer) error {
 	switch h.typ {
 	case framePing:
@@ -375,11 +376,11 @@ type request struct {
 	timeout  time.Duration
 	deadline int64      // unix nanoseconds
 	parts    []sentPart // unacknowledged parts, oldest first
-	follower *follower  // of an AppendEntries
-	term     uint64     // of an AppendEntries
+	follower *follower  // set only for an AppendEntries
+	term     uint64     // set only for an AppendEntries
 	refused  bool       // a part was rejected, which fails the request
-	// done is called once and must not block. body is valid only during the call, unless buf is set; done then owns
-	// buf.
+	// done is called once and must not block. If buf is nil, body is valid only during the call. Otherwise the function
+	// takes ownership of buf.
 	done func(h header, body []byte, buf *buffer, err error)
 }
 
@@ -428,7 +429,7 @@ func (c *conn) extend(id uint64, r *request) {
 	}
 }
 
-// forget removes a pending request. It returns false if its done function has been or will be called.
+// forget removes a pending request. It returns false if the request's callback has been or will be called.
 func (c *conn) forget(id uint64) bool {
 	c.mu.Lock()
 	r, ok := c.pending[id]
@@ -442,7 +443,7 @@ func (c *conn) forget(id uint64) bool {
 
 func (c *conn) answer(h header, body []byte, buf *buffer) error {
 	if h.flags&flagViaData != 0 && c.control != nil {
-		c = c.control // the call is registered there
+		c = c.control // the call is registered on the control connection
 	}
 	c.mu.Lock()
 	r, ok := c.pending[h.id]

@@ -18,8 +18,8 @@ type encrypted struct {
 	socket net.Conn
 }
 
-// newEncrypted wraps nc with begin, which is tlsconn.Client or tlsconn.Server. first holds bytes that were already read
-// from nc.
+// newEncrypted wraps nc in TLS. The argument begin is tlsconn.Client or tlsconn.Server. The argument first holds bytes
+// that were already read from nc.
 func newEncrypted(nc net.Conn, first io.Reader, config *tls.Config, begin func(net.Conn, *tls.Config) *tlsconn.Conn) *encrypted {
 	read := &buffered{Conn: nc, br: bufio.NewReaderSize(io.MultiReader(first, nc), readBufferBytes)}
 	return &encrypted{begin(read, config), nc}
@@ -28,7 +28,7 @@ func newEncrypted(nc net.Conn, first io.Reader, config *tls.Config, begin func(n
 // Close closes the socket directly. Closing the TLS session would send an alert first, which can block.
 func (e *encrypted) Close() error { return e.socket.Close() }
 
-// writeAll writes several buffers. Small ones share a record.
+// writeAll writes several buffers. It combines small buffers into one TLS record.
 func (e *encrypted) writeAll(list net.Buffers) (sent int64, err error) {
 	small := newBuffer(recordBytes)
 	defer small.free()

@@ -23,8 +23,9 @@ const inboxSize = 32
 // maxQueued limits the requests of a group that wait for Raft's channel.
 const maxQueued = 512
 
-// ControllerBit is set in the replica IDs of the controller group, so that they never collide with a partition's. That
-// group is exempt from the limits that groups share, so that partitions with a hung disk cannot block it.
+// ControllerBit is set in the replica IDs of the controller group, so that they never collide with the replica IDs of
+// partitions. The controller group is exempt from the limits that all groups share, so that partitions with a hung disk
+// cannot block it.
 const ControllerBit = 1 << 63
 
 // Endpoint is one replica's raft.Transport.
@@ -41,7 +42,7 @@ type Endpoint struct {
 	heartbeat atomic.Pointer[func(raft.RPC)]
 	term      atomic.Uint64 // term of the last AppendEntries that Raft's main goroutine accepted
 	beating   sync.Mutex    // held while the heartbeat handler runs
-	saved     atomic.Uint64 // the highest term that Raft has stored or is storing; raised under beating
+	saved     atomic.Uint64 // highest term that Raft has stored or is storing; raised with e.beating held
 	requests  serialQueue[*inbound]
 	answers   serialQueue[*pendingAnswer]
 	received  atomic.Int64 // bytes of entries that wait for Raft
@@ -60,11 +61,12 @@ var (
 	_ raft.WithClose   = (*Endpoint)(nil)
 )
 
-// Register makes a replica reachable. Its raft.ServerID and ServerAddress must be Address(nodeID, replicaID). The
-// group's methods may be called immediately; requests are queued until Raft starts.
+// Register makes a replica reachable. The replica's raft.ServerID and ServerAddress must be Address(nodeID, replicaID).
+// The group's methods may be called immediately; requests are queued until Raft starts.
 //
-// Raft closes the endpoint only after its goroutines have ended, and these may be waiting for an unreachable broker. To
-// stop a group immediately, call raft.Shutdown, then Endpoint.Close, and then wait for the future of Shutdown.
+// Raft closes the endpoint only after its goroutines have ended, and those goroutines may be waiting for an unreachable
+// broker. To stop a group immediately, call raft.Shutdown, then Endpoint.Close, and then wait for the future of
+// Shutdown.
 func (m *Mux) Register(nodeID int32, replicaID uint64, g Group) (*Endpoint, error) {
 	if nodeID != m.o.Node {
 		return nil, fmt.Errorf("transport: replica %d/%d does not belong to broker %d", nodeID, replicaID, m.o.Node)
@@ -83,7 +85,8 @@ func (m *Mux) Register(nodeID int32, replicaID uint64, g Group) (*Endpoint, erro
 	}
 	e.ctx, e.cancel = context.WithCancel(m.ctx)
 	e.requests = serialQueue[*inbound]{f: e.process, max: maxQueued, wg: &m.wg}
-	e.answers = serialQueue[*pendingAnswer]{f: e.answer, max: 1 << 30, wg: &m.wg} // bounded by requests and consumer
+	// The queue of answers needs no real limit, because e.requests and e.consumer bound its length.
+	e.answers = serialQueue[*pendingAnswer]{f: e.answer, max: 1 << 30, wg: &m.wg}
 	m.endpoints[replicaID] = e
 	return e, nil
 }
@@ -115,8 +118,8 @@ func (e *Endpoint) Close() error {
 	return nil
 }
 
-// hold accounts for n bytes of received entries. It fails if too many are waiting for Raft, in this group or in total.
-// A single part is always accepted.
+// hold accounts for n bytes of received entries. It fails if too many bytes are waiting for Raft, in this group or in
+// total. If nothing else is waiting, a part of any size is accepted.
 func (e *Endpoint) hold(n int64) error {
 	if own := e.received.Add(n); own > 2*e.m.o.MaxFollowerBytes && own > n {
 		e.received.Add(-n)
@@ -144,7 +147,7 @@ func (e *Endpoint) SetHeartbeatHandler(cb func(raft.RPC)) { e.heartbeat.Store(&c
 // follower is a leader's replication state for one other replica.
 type follower struct {
 	inFlight *semaphore.Weighted
-	unknown  atomic.Pointer[time.Time] // since when its broker has responded with ErrUnknownReplica
+	unknown  atomic.Pointer[time.Time] // when the follower's broker began to respond with ErrUnknownReplica
 	probing  atomic.Bool               // after a timeout or rejection: send one part at a time until a request succeeds
 
 	mu       sync.Mutex // guards the fields below
@@ -152,7 +155,8 @@ type follower struct {
 	term     uint64 // the term to which the progress belongs
 	match    uint64
 	caughtUp time.Time
-	// The leader's log ended at markIndex at markTime. Once the follower matches it, markTime becomes caughtUp.
+	// At markTime, the leader's log ended at markIndex. When the follower reaches that index, the field caughtUp is set
+	// to markTime.
 	markIndex uint64
 	markTime  time.Time
 	credit    int // bytes granted by a Throttle and not sent yet
@@ -169,7 +173,7 @@ func (e *Endpoint) follower(replica uint64) *follower {
 	return f
 }
 
-// sent records that an AppendEntries is sent while the leader's last index is last.
+// sent records that an AppendEntries is being sent. The argument last is the leader's last index.
 func (f *follower) sent(term, last uint64, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -181,7 +185,7 @@ func (f *follower) sent(term, last uint64, now time.Time) {
 	}
 }
 
-// matched notes that the follower's log equals the leader's up to end.
+// matched records that the follower's log equals the leader's up to the index end.
 func (f *follower) matched(term, end uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -194,9 +198,9 @@ func (f *follower) matched(term, end uint64) {
 	}
 }
 
-// Progress returns a follower's replication state in the current term. match is the highest index known to equal the
-// leader's. last is the latest time at which the follower had the leader's whole log, or zero. ok is false until the
-// follower has responded.
+// Progress returns a follower's replication state in the current term. The result match is the highest index up to
+// which the follower's log is known to equal the leader's. The result last is the latest time at which the follower had
+// the leader's whole log, or zero. ok is false until the follower has responded.
 func (e *Endpoint) Progress(target uint64) (match uint64, last time.Time, ok bool) {
 	e.mu.Lock()
 	f := e.followers[target]
@@ -234,7 +238,7 @@ func (e *Endpoint) target(a raft.ServerAddress) (*target, error) {
 	return t, nil
 }
 
-// await is peer.await for this endpoint's RPCs.
+// await waits up to ConnectWait for a link to the peer, or until the endpoint is closed.
 func (e *Endpoint) await(p *peer) (*link, error) {
 	return p.await(context.Background(), e.ctx.Done(), e.m.o.ConnectWait, false)
 }
@@ -303,7 +307,7 @@ func (e *Endpoint) TimeoutNow(_ raft.ServerID, a raft.ServerAddress, q *raft.Tim
 	return err
 }
 
-// isHeartbeat: Raft's heartbeats carry nothing but the term.
+// isHeartbeat reports whether q is one of Raft's heartbeats, which carry nothing but the term.
 func isHeartbeat(q *raft.AppendEntriesRequest) bool {
 	return q.PrevLogEntry == 0 && q.PrevLogTerm == 0 && len(q.Entries) == 0 && q.LeaderCommitIndex == 0
 }
@@ -313,7 +317,8 @@ func (e *Endpoint) AppendEntries(_ raft.ServerID, a raft.ServerAddress, q *raft.
 	if e.group.Stalled() {
 		return ErrStalled
 	}
-	if !e.group.Leads(q.Term) { // Raft's heartbeats continue until awaitReplica returns
+	// A deposed leader must stop here, because Raft keeps sending heartbeats until awaitReplica returns.
+	if !e.group.Leads(q.Term) {
 		return raft.ErrNotLeader
 	}
 	t, err := e.target(a)
@@ -340,10 +345,12 @@ const (
 	maxUnknownPause = 5 * time.Second
 )
 
-// awaitReplica waits up to ConnectWait for a broker to open a replica that it reported as unknown. Most are just being
-// opened, and Raft would retry only after up to 10 s. It polls with heartbeats, which the replica will trust, and so
-// stops when this replica no longer leads. The pauses grow with the time that the replica has been missing, because
-// some never appear.
+// awaitReplica waits up to ConnectWait for a broker to open a replica that the broker reported as unknown. Usually the
+// replica is just being opened, and after a failed request Raft would wait up to 10 s before it retries.
+//
+// awaitReplica polls with heartbeats. The new replica takes a heartbeat as proof of leadership, so polling stops when
+// this replica no longer leads. The pauses grow with the time that the replica has been missing, because some replicas
+// never appear.
 func (e *Endpoint) awaitReplica(t *target, q *raft.AppendEntriesRequest) bool {
 	start := time.Now()
 	since := t.follower.unknown.Load()
@@ -394,8 +401,8 @@ func (e *Endpoint) appendOnce(t *target, q *raft.AppendEntriesRequest, resp *raf
 	}
 }
 
-// beat sends a heartbeat. A regular one may be batched with those of other groups. An early one verifies leadership for
-// a waiting caller, and is sent immediately.
+// beat sends a heartbeat. A heartbeat at the regular interval may be batched with the heartbeats of other groups. An
+// earlier heartbeat verifies leadership for a waiting caller, and is sent immediately.
 func (e *Endpoint) beat(t *target, q *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	h := header{typ: frameHeartbeat, kind: uint8(q.ProtocolVersion)}
 	if t.follower.regular(time.Now()) && !e.group.Verifying() {
@@ -410,9 +417,9 @@ func (e *Endpoint) beat(t *target, q *raft.AppendEntriesRequest, resp *raft.Appe
 	return parseAppendAnswer(b, resp)
 }
 
-// regularBeat is the minimum gap before a heartbeat that counts as regular. Raft sends regular ones at a tenth to a
-// fifth of its heartbeat timeout, which defaults to 10 s. With a shorter timeout, all heartbeats are sent immediately,
-// which is correct but costs more.
+// regularBeat is the minimum time since the previous heartbeat for a heartbeat to count as regular, which allows
+// batching. Raft sends regular heartbeats at intervals of a tenth to a fifth of its heartbeat timeout, which defaults
+// to 10 s. With a shorter timeout, all heartbeats are sent immediately, which is correct but costs more.
 const regularBeat = 900 * time.Millisecond
 
 // regular records a heartbeat, and reports whether it comes at the regular interval.

@@ -15,10 +15,10 @@ import (
 //	offset size field
 //	     0    4 length of the body
 //	     4    1 type
-//	     5    1 flags: 1 may wait (gathered with others), 2 last part of an AppendEntries, others below
-//	     6    1 kind of a call; Raft protocol version of a Raft request; code of a refusal
+//	     5    1 flags: 1 may be delayed for batching, 2 last part of an AppendEntries; see below for the others
+//	     6    1 the kind of a call, the protocol version of a Raft request, or the code of a refusal
 //	     7    1 zero
-//	     8    8 request id: chosen by the asking side, per connection; the answer bears the same
+//	     8    8 request ID, chosen by the requesting side per connection and repeated in the response
 //	    16      body
 const headerSize = 16
 
@@ -50,12 +50,14 @@ const (
 )
 
 const (
-	flagLazy        = 1
-	flagLastPart    = 2
-	flagPartHeld    = 4 // framePartDone: the follower's log matches up to the part's end
-	flagPartRefused = 8 // framePartDone: the request has failed. Older followers set neither flag
-	// flagViaData on a call allows a large response on the data connection, and marks such a response. Older versions
-	// ignore it and respond on the control connection.
+	flagLazy     = 1
+	flagLastPart = 2
+	flagPartHeld = 4 // on framePartDone: the follower's log matches up to the part's end
+	// flagPartRefused on a framePartDone means that the request has failed. Older followers set neither this flag nor
+	// flagPartHeld.
+	flagPartRefused = 8
+	// flagViaData on a call allows the receiver to send a large response on the data connection. On a response, it
+	// means that the receiver did so. Older versions ignore the flag and respond on the control connection.
 	flagViaData = 16
 )
 
@@ -80,7 +82,7 @@ func setLength(frame []byte) { binary.BigEndian.PutUint32(frame, uint32(len(fram
 
 var errMalformed = errors.New("transport: malformed frame")
 
-// parseHeader checks a header's own fields; the limits on length depend on the type.
+// parseHeader parses and validates a header. The maximum length depends on the frame type.
 func parseHeader(b []byte, maxFrame int) (header, error) {
 	h := header{
 		length: binary.BigEndian.Uint32(b), typ: frameType(b[4]), flags: b[5], kind: b[6],
@@ -91,7 +93,7 @@ func parseHeader(b []byte, maxFrame int) (header, error) {
 	case frameAppend, frameCall, frameCallAnswer, frameNotify:
 		limit = maxFrame
 	case frameSnapshot, frameRefusal:
-		limit = 1 << 20 // a configuration; an error text
+		limit = 1 << 20 // these frames hold a Raft configuration or an error text
 	case 0:
 		return h, fmt.Errorf("%w: type 0", errMalformed)
 	}
@@ -104,7 +106,8 @@ func parseHeader(b []byte, maxFrame int) (header, error) {
 	return h, nil
 }
 
-// route begins the body of every Raft request. The source's node is the one that shook hands on the connection.
+// route begins the body of every Raft request. It omits the source's node ID, which is known from the connection's
+// handshake.
 //
 //	0 8 target replica
 //	8 8 source replica
@@ -261,7 +264,8 @@ func parseVerdict(b []byte) (term uint64, yes bool, err error) {
 	return binary.BigEndian.Uint64(b), b[8] != 0, nil
 }
 
-// An InstallSnapshot; its bytes follow on the same connection, after the follower's frameSnapshotGo, unframed.
+// The body of an InstallSnapshot frame. After the follower has sent frameSnapshotGo, the snapshot's bytes follow on the
+// same connection, without framing.
 //
 //	 0 16 route
 //	16  8 term

@@ -33,7 +33,7 @@ func (e *Endpoint) decodeAppend(it *inbound) (*raft.AppendEntriesRequest, error)
 	return q, nil
 }
 
-// checkEntries checks the invariants of any valid leader's request.
+// checkEntries checks the invariants that hold for every request from a valid leader.
 func checkEntries(p appendPart, logs []*raft.Log) error {
 	if len(logs) != int(p.count) {
 		return fmt.Errorf("%w: %d entries decoded, %d announced", errMalformed, len(logs), p.count)
@@ -56,16 +56,19 @@ func checkEntries(p appendPart, logs []*raft.Log) error {
 	return nil
 }
 
-// clampCommit implements safety rule 4: it limits the commit index to the last entry of the request. Raft limits it
-// only to the end of the local log, and so could commit a divergent tail beyond a short request.
+// clampCommit implements safety rule 4: it limits the commit index to the last entry of the request. Raft limits the
+// commit index only to the end of the local log, so it could commit divergent local entries that lie beyond the
+// request's last entry.
 func clampCommit(q *raft.AppendEntriesRequest) {
 	q.LeaderCommitIndex = min(q.LeaderCommitIndex, q.PrevLogEntry+uint64(len(q.Entries)))
 }
 
-// belowLogStart implements safety rule 5. Raft cannot check a previous entry below the local log start, and would
-// reject the request forever. Those entries are committed, and thus in the log of every current leader, so they are
-// dropped from the request. If none remain, Raft still gets an empty request and checks its term: a deposed leader must
-// not take the response as an acknowledgement of its divergent entries.
+// belowLogStart implements safety rule 5. If a request's previous entry lies before the start of the local log, Raft
+// cannot check that entry and would reject the request forever. The entries before the local log are committed, and
+// thus in the log of every current leader, so belowLogStart drops them from the request.
+//
+// If no entries remain, Raft still receives an empty request and checks its term. Otherwise a deposed leader could take
+// the response as an acknowledgement of its divergent entries.
 func belowLogStart(g Group, q *raft.AppendEntriesRequest) {
 	floor := logFloor(g)
 	if q.PrevLogEntry >= floor {
@@ -81,7 +84,7 @@ func belowLogStart(g Group, q *raft.AppendEntriesRequest) {
 	}
 	term, ok := g.Term(floor)
 	if !ok {
-		return // Raft rejects it, and the leader retries from another index
+		return // Raft rejects the request, and the leader retries from another index
 	}
 	q.Entries = q.Entries[floor-q.PrevLogEntry:]
 	q.PrevLogEntry, q.PrevLogTerm = floor, term
@@ -105,11 +108,12 @@ const (
 	snapshotInstall  snapshotVerdict = iota // pass it to Raft
 	snapshotHave                            // respond with success and change nothing
 	snapshotWipe                            // the log diverged: empty it first
-	snapshotUnproven                        // the log reaches the index, but its term there is unknown: reject
+	snapshotUnproven                        // the log has the snapshot's index, but with an unknown term: reject
 )
 
-// decideSnapshot implements safety rule 6. One failed append can move a leader's nextIndex below its first index, so
-// healthy followers receive snapshots too. Raft would then discard their logs or loop.
+// decideSnapshot decides how a follower handles a snapshot (safety rule 6). A single failed append can move a leader's
+// nextIndex below the start of its log, so healthy followers receive snapshots too. Left to itself, Raft would then
+// discard their logs, or resend the snapshot forever.
 func decideSnapshot(g Group, index, term uint64) snapshotVerdict {
 	have, known := g.Term(index)
 	switch first, last := g.FirstIndex(), g.LastIndex(); {

@@ -9,21 +9,22 @@ import (
 	"time"
 )
 
-// The dialler sends a hello, the other side answers with one of its own and a verdict:
+// hello is the handshake message. The dialing broker sends a hello, and the other broker responds with its own hello,
+// which accepts or refuses the connection:
 //
 //	 0  4 length of all that follows
 //	 4  4 "Blsa"
-//	 8  1 lowest protocol version spoken    answer: the version chosen
-//	 9  1 highest protocol version spoken   answer: 0 welcome, 1 refused
+//	 8  1 lowest supported protocol version    response: the chosen version
+//	 9  1 highest supported protocol version   response: 0 accepted, 1 refused
 //	10  1 class: 1 control, 2 data, 3 snapshot, 4 relay
 //	11  1 zero
-//	12  4 node id
-//	16  8 incarnation of the node's data dir
-//	24  8 session: random, of the process
-//	32  4 node id that the dialler wants to reach
-//	36    cluster ID, software version, reason of a refusal: each 2 bytes of length and the text
-//	    4 class relay only: node id of the broker to which the connection is to be passed on
-//	      (later versions may append; what is not understood is skipped)
+//	12  4 node ID
+//	16  8 incarnation of the node's data directory
+//	24  8 session: a random number that identifies the process
+//	32  4 node ID that the dialing broker wants to reach
+//	36    cluster ID, software version and reason for a refusal, each as 2 bytes of length and the text
+//	    4 only for class relay: node ID of the broker to relay the connection to
+//	      (later versions may append fields; unknown fields are skipped)
 type hello struct {
 	low, high          uint8
 	class              connClass
@@ -62,7 +63,7 @@ const (
 	protocolLow  = 1
 	protocolHigh = 1
 	maxHello     = 4 << 10
-	helloFixed   = 32 // after the length
+	helloFixed   = 32 // bytes of fixed-size fields after the length field
 )
 
 var helloMagic = [4]byte{'B', 'l', 's', 'a'}
@@ -88,7 +89,7 @@ func appendHello(b []byte, h hello) []byte {
 	return b
 }
 
-// parseHello reads what follows the length.
+// parseHello parses a hello without its length field.
 func parseHello(b []byte) (h hello, err error) {
 	if len(b) < helloFixed || [4]byte(b) != helloMagic {
 		return h, errors.New("transport: not a Balsa broker's handshake")
@@ -167,7 +168,8 @@ func (m *Mux) dialHandshake(nc net.Conn, own hello) (hello, error) {
 }
 
 // acceptHandshake performs the accepting side of the handshake. The returned connection is encrypted if the peer began
-// with TLS. If the peer asks for a relay, onward is called before the response is sent.
+// with TLS. If the peer asks this broker to relay the connection, the function onward is called before the response is
+// sent.
 func (m *Mux) acceptHandshake(nc net.Conn, onward func(node int32) error) (net.Conn, hello, error) {
 	_ = nc.SetDeadline(time.Now().Add(m.o.HandshakeTimeout))
 	defer func() { _ = nc.SetDeadline(time.Time{}) }()
@@ -211,7 +213,7 @@ func (m *Mux) acceptHandshake(nc net.Conn, onward func(node int32) error) (net.C
 	return nc, h, err
 }
 
-// acceptable checks the cluster and the node id against our own.
+// acceptable checks a peer's cluster ID and node ID against this broker's.
 func (m *Mux) acceptable(h hello) error {
 	if err := sameCluster(m.o.Node, m.o.ClusterID(), h.node, h.cluster); err != nil {
 		return err

@@ -13,8 +13,9 @@ import (
 // tryFastHeartbeat passes a heartbeat directly to Raft's heartbeat handler, so that a follower that is busy with its
 // disk still responds. It returns false if the heartbeat must go through Raft's channel.
 //
-// The handler runs concurrently with Raft's main goroutine, and if both changed the term it could go backwards. So the
-// fast path is used only in a term in which the main goroutine has accepted an AppendEntries. See terms.
+// The handler runs concurrently with Raft's main goroutine. If both changed the term, the term could go backwards. The
+// fast path is therefore used only in a term in which the main goroutine has accepted an AppendEntries. See also the
+// type terms.
 func (e *Endpoint) tryFastHeartbeat(it *inbound) bool {
 	if e.heartbeat.Load() == nil || it.part.term != e.term.Load() || it.part.term < e.saved.Load() {
 		it.call = &appendCall{}
@@ -32,16 +33,18 @@ type beat struct {
 	it *inbound
 }
 
-// terms serializes term changes with the heartbeat handler. On a candidate, the handler rewrites the current term,
-// first in the store and then in memory. A vote in a newer term between the two writes would be forgotten, and the
-// deposed leader's entries accepted. So a newer term waits for the handler, and no heartbeat of an older term reaches
-// the handler afterwards.
+// terms is a stable store that serializes term changes with Raft's heartbeat handler.
+//
+// On a candidate, the handler rewrites the current term, first in the store and then in memory. If the replica voted in
+// a newer term between these two writes, it would forget the vote and accept the deposed leader's entries. Storing a
+// newer term therefore waits for the handler to finish, and afterwards no heartbeat of an older term reaches the
+// handler.
 type terms struct {
 	raft.StableStore
 	e *Endpoint
 }
 
-// Stable wraps a stable store. Raft must be given the result.
+// Stable wraps a stable store, so that term changes do not race with the heartbeat handler. Pass the result to Raft.
 func (e *Endpoint) Stable(s raft.StableStore) raft.StableStore { return terms{s, e} }
 
 func (t terms) SetUint64(key []byte, v uint64) error {
@@ -131,8 +134,8 @@ func (b beat) run() {
 	}
 }
 
-// handle runs Raft's handler, unless a newer term has been stored. Raft panics if the store rejects a term; that costs
-// only this heartbeat.
+// handle runs Raft's heartbeat handler, unless a newer term has been stored. Raft panics if the store rejects a term.
+// handle recovers from that panic, so only this heartbeat is lost.
 func (b beat) handle(rpc raft.RPC) {
 	b.e.beating.Lock()
 	defer b.e.beating.Unlock()

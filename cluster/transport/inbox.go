@@ -14,7 +14,7 @@ type inbound struct {
 	h       header
 	src     []byte // the source's address, for Raft's RPC header
 	route   route
-	part    appendPart // of frameAppend and frameHeartbeat
+	part    appendPart // set for frameAppend and frameHeartbeat
 	entries []byte     // aliases buf
 	buf     *buffer
 	call    *appendCall
@@ -22,8 +22,8 @@ type inbound struct {
 	snap    *snapshotIn
 }
 
-// appendCall is the state of one AppendEntries across its parts. The connection's reader owns refused, and the
-// goroutine of Endpoint.answers owns the other fields.
+// appendCall is the state of one AppendEntries across its parts. Only the connection's reader uses the field refused.
+// Only the goroutine of Endpoint.answers uses the other fields.
 type appendCall struct {
 	refused bool
 	failed  bool
@@ -31,13 +31,14 @@ type appendCall struct {
 	resp    raft.AppendEntriesResponse
 }
 
-// pendingAnswer is a request that awaits Raft's response (resp) or already has a result. Responses are sent in the
-// order of arrival, which is also the order in which Raft responds.
+// pendingAnswer is a request whose response has not been sent yet. Either Raft will respond on the channel resp, or the
+// field result is already set. Responses are sent in the order in which the requests arrived, which is also the order
+// in which Raft responds.
 type pendingAnswer struct {
 	it     *inbound
 	resp   chan raft.RPCResponse
 	result raft.RPCResponse
-	after  func(raft.RPCResponse) // if set, receives the response instead of the peer
+	after  func(raft.RPCResponse) // if set, the response goes to this function and not to the peer
 }
 
 // serve parses a request on the connection's reader, and queues it for processing.
@@ -59,7 +60,7 @@ func (m *Mux) serve(c *conn, h header, body []byte, buf *buffer) error {
 		}
 		it.part, it.route, it.entries, it.buf = p, p.route, entries, buf
 		if len(entries) > 0 && buf == nil {
-			return errMalformed // impossible: read always puts entries into a buffer
+			return errMalformed // cannot happen: conn.read always reads entries into a buffer
 		}
 		return m.serveAppend(c, it)
 	case frameHeartbeat:
@@ -126,7 +127,7 @@ func (c *conn) source(replica uint64) []byte {
 // inlineBytes is the largest part that may be decoded on the connection's reader.
 const inlineBytes = 64 << 10
 
-// enqueue queues a request for processing. A small one is processed inline if the group's queue is empty and Raft's
+// enqueue queues a request for processing. A small request is processed inline if the group's queue is empty and Raft's
 // channel has room, which saves two goroutine switches.
 func (e *Endpoint) enqueue(it *inbound) bool {
 	if len(it.entries) <= inlineBytes && len(e.consumer) < cap(e.consumer)/2 {
@@ -202,9 +203,9 @@ func (e *Endpoint) process(it *inbound) {
 			e.finish(it, raft.RPCResponse{Error: fmt.Errorf("%w: %s, asked by %s", ErrNoConfiguration, e.addr, it.from())})
 			return
 		}
-		// The local configuration may be older than the candidate's, so only terms and logs may decide the vote. But
-		// Raft rejects a candidate ID that is not a voter here. So a vote is passed on without an ID, and a pre-vote,
-		// which needs one, with that of any voter.
+		// The local configuration may be older than the candidate's, so only terms and logs may decide the vote. Raft,
+		// however, rejects a candidate whose ID is not a voter in the local configuration. A vote request is therefore
+		// passed to Raft without an ID. A pre-vote request requires an ID, so it gets the ID of any local voter.
 		v, from := it.vote, it.rpcHeader()
 		if it.h.typ == framePreVote {
 			if id := e.group.Voter(); id != "" {
@@ -249,8 +250,8 @@ func (e *Endpoint) deliver(it *inbound, cmd any) {
 	}
 }
 
-// probe sends Raft an empty AppendEntries in the sender's term, and waits for the response, and thus for all earlier
-// ones. Success means that Raft now follows that leader in that term.
+// probe sends Raft an empty AppendEntries in the sender's term and waits for the response, which follows the responses
+// to all earlier requests. Success means that Raft now follows the sender in that term.
 func (e *Endpoint) probe(it *inbound, term uint64) (*raft.AppendEntriesResponse, error) {
 	h := it.rpcHeader()
 	q := &raft.AppendEntriesRequest{RPCHeader: h, Term: term}
@@ -342,7 +343,6 @@ func (e *Endpoint) answerPart(it *inbound, r raft.RPCResponse) {
 	it.reply(raft.RPCResponse{Response: &call.resp})
 }
 
-// reply sends the answer.
 func (it *inbound) reply(r raft.RPCResponse) {
 	if it.snap != nil {
 		it.snap.done <- r

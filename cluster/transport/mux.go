@@ -17,7 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// Mux is a broker's end of all connections between brokers. It serves the other brokers from New on.
+// Mux is a broker's end of all connections between brokers. It serves the other brokers as soon as New returns.
 type Mux struct {
 	o       Options
 	log     *slog.Logger
@@ -33,10 +33,10 @@ type Mux struct {
 	handlers    map[uint8]Handler
 	inbound     map[*conn]struct{}
 	accepted    int                    // number of open inbound connections
-	handshaking map[net.Conn]time.Time // those still in the handshake, with their accept times
+	handshaking map[net.Conn]time.Time // inbound connections still in the handshake, with their accept times
 
 	insecure   struct{ from, to refusals.List } // connections rejected because of TLS
-	evicted    refusals.List                    // hosts whose connections evictOldest closed
+	evicted    refusals.List                    // hosts whose connections were closed by evictOldest
 	received   atomic.Int64                     // bytes of entries that wait for Raft
 	calls      chan struct{}
 	vitalCalls chan struct{} // see Options.VitalKinds
@@ -180,7 +180,7 @@ func (m *Mux) accept() {
 }
 
 // evictOldest closes the connection that has been in its handshake longest, so that idle connections cannot lock
-// brokers out. It returns false if there is none. The caller holds mu.
+// brokers out. It returns false if no connection is in its handshake. The caller holds mu.
 func (m *Mux) evictOldest() bool {
 	var oldest net.Conn
 	for nc, since := range m.handshaking {
@@ -294,8 +294,8 @@ func (m *Mux) Insecure() map[string]string {
 	return out
 }
 
-// enter registers an inbound connection. It replaces an older one of the same broker and class, which the peer has
-// evidently abandoned.
+// enter registers an inbound connection. It closes any older connection of the same broker and class, which the peer
+// has evidently abandoned.
 func (m *Mux) enter(c *conn) bool {
 	m.mu.Lock()
 	if m.closed {
@@ -316,7 +316,7 @@ func (m *Mux) enter(c *conn) bool {
 	return true
 }
 
-// dataConnOf returns the inbound data connection of the link to which the control connection c belongs; nil if there is none.
+// dataConnOf returns the inbound data connection that is paired with the control connection c, or nil.
 func (m *Mux) dataConnOf(c *conn) *conn {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -334,8 +334,8 @@ func (m *Mux) leave(c *conn) {
 	m.mu.Unlock()
 }
 
-// checkDuplicate rejects a second process with the same node ID, which it recognizes by a recently active connection of
-// another session. A restarted broker is accepted, because its old connections have closed or fallen silent.
+// checkDuplicate rejects a handshake if another process with the same node ID has a recently active connection. A
+// restarted broker is accepted, because its old connections have closed or fallen silent.
 func (m *Mux) checkDuplicate(h hello) error {
 	fresh := time.Now().Add(-2 * m.o.PingInterval).UnixNano()
 	var other *conn
@@ -420,7 +420,9 @@ func (m *Mux) tick() {
 				heard[c.peer.node] = true
 			}
 		}
-		for _, c := range snapshots { // they carry no pings, and Raft is blocked while it reads one
+		// Snapshot connections carry no pings, so they are closed only if all connections from the peer are silent.
+		// They must be closed then, because Raft is blocked while it reads a snapshot.
+		for _, c := range snapshots {
 			if !heard[c.peer.node] && silent(c, m.o.SilenceTimeout+2*m.o.PingInterval) {
 				c.fail(errSilence)
 			}

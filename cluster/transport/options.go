@@ -18,27 +18,29 @@ type PeerEvent struct {
 	Up   bool
 	// Refused is set if the peer reset or closed the connection, or refused a dial. It is false after a timeout.
 	Refused bool
-	// Ended is set if a dial was refused, so that nothing listens at the address. A reset alone may come from the
-	// network.
+	// Ended is set if a dial was refused, which shows that nothing listens at the address. A reset does not show that,
+	// because it may come from the network.
 	Ended bool
-	Err   error // set unless Up
+	Err   error // the cause, if Up is false
 }
 
-// Options of a Mux. Node, ClusterID, Listener and Resolve are needed; every other zero value stands for its default.
+// Options configures a Mux. Node, ClusterID, Listener and Resolve are required. Other zero values select defaults.
 type Options struct {
 	Node        int32
-	Incarnation uint64        // of the data dir
-	ClusterID   func() string // "" before bootstrap, which accepts any peer's cluster ID
-	Version     string        // of the software, for logs
-	Listener    net.Listener  // owned by the Mux from New on
+	Incarnation uint64        // the incarnation of the data directory
+	ClusterID   func() string // returns "" before bootstrap; any peer's cluster ID is accepted then
+	Version     string        // the software version, for logs
+	Listener    net.Listener  // New takes ownership of the listener
 	// Resolve gives the current address of a peer; host names are resolved again at each dial.
 	Resolve func(node int32) (addr string, ok bool)
 	Dial    func(ctx context.Context, addr string) (net.Conn, error) // nil: net.Dialer
 	OnPeer  func(PeerEvent)                                          // must not block
 	Logger  *slog.Logger                                             // nil: none
-	// Relay reports whether a broker that cannot be reached directly may be reached through another one. Nil: never.
+	// Relay reports whether a broker that cannot be reached directly may be reached through another broker. If it is
+	// nil, connections are never relayed.
 	Relay func(node int32) bool
-	// VitalKinds are calls that have a limit of MaxConcurrentCall to themselves, so that the load of clients cannot crowd them out.
+	// VitalKinds lists the kinds of calls that client load must not crowd out. They are counted separately against
+	// MaxConcurrentCall.
 	VitalKinds []uint8
 
 	// ServerTLS and ClientTLS return the TLS configuration for inbound and outbound connections. They are called for
@@ -51,33 +53,40 @@ type Options struct {
 	// Heartbeat is the interval within which idle heartbeats and empty AppendEntries are batched into one write per
 	// connection. Default 25 ms.
 	Heartbeat time.Duration
-	// Repeat is how often an unchanged commit index is resent to a follower that is caught up. Progress may be this
-	// old. Default 10 s.
+	// Repeat is how often an unchanged commit index is resent to a follower that is caught up. The result of
+	// Endpoint.Progress may therefore be this old. Default 10 s.
 	Repeat time.Duration
 	// RPCTimeout bounds heartbeats, votes and TimeoutNow. Default 5 s.
 	RPCTimeout time.Duration
-	// AppendTimeout bounds the time without progress of an AppendEntries; it must tolerate slow fsyncs. Default 30 s.
+	// AppendTimeout is how long an AppendEntries may make no progress. It must allow for slow fsyncs. Default 30 s.
 	AppendTimeout time.Duration
-	// ConnectWait is how long heartbeats and AppendEntries wait for a lost broker before they fail. Raft backs off up
-	// to 10 s after failures, but resumes at once when a waiting RPC gets through. Default 15 s.
+	// ConnectWait is how long heartbeats and AppendEntries wait for a lost broker before they fail. Waiting is faster
+	// than failing, because Raft backs off for up to 10 s after a failure. Default 15 s.
 	ConnectWait time.Duration
 	// A connection is pinged every PingInterval, and closed after SilenceTimeout without any data. Defaults 1 s and 3
 	// s.
 	PingInterval   time.Duration
 	SilenceTimeout time.Duration
-	// HandshakeTimeout bounds the handshake, DialTimeout the connect before it. Defaults 3 s and 2 s.
+	// DialTimeout limits opening a connection, and HandshakeTimeout limits the handshake that follows. The defaults are
+	// 2 s and 3 s.
 	HandshakeTimeout time.Duration
 	DialTimeout      time.Duration
 
-	MaxFrameBytes     int   // of one frame; default 128 MiB
-	MaxPartBytes      int   // of entries in one frame, unless a single entry is larger; default 1 MiB
-	MaxInFlightBytes  int64 // of unanswered entries per peer; default 64 MiB
-	MaxFollowerBytes  int64 // of unacknowledged entries per follower, which buffers at most twice that; default 16 MiB
-	MaxReceivedBytes  int64 // of received entries that wait for Raft, all groups; more are refused; default 256 MiB
-	MaxCallBytes      int   // of a call's request or response; default 127 MiB, because a call carries a whole message of a queue
-	MaxConcurrentCall int   // concurrent inbound calls; more are rejected; default 1024
-	MaxConns          int   // connections from other brokers; default 1024
-	Window            int   // AppendEntries in flight per follower; default 128
+	MaxFrameBytes    int   // size of one frame; default 128 MiB
+	MaxPartBytes     int   // entry bytes per frame, unless a single entry is larger; default 1 MiB
+	MaxInFlightBytes int64 // unacknowledged entry bytes per peer; default 64 MiB
+	// MaxFollowerBytes limits the unacknowledged entry bytes per follower. A follower buffers at most twice as much.
+	// Default 16 MiB.
+	MaxFollowerBytes int64
+	// MaxReceivedBytes limits the received entry bytes that wait for Raft in all groups. Further entries are refused.
+	// Default 256 MiB.
+	MaxReceivedBytes int64
+	// MaxCallBytes limits a call's request or response. The default is 127 MiB, because a call may carry a whole
+	// message of a queue.
+	MaxCallBytes      int
+	MaxConcurrentCall int // concurrent inbound calls; more are rejected; default 1024
+	MaxConns          int // connections from other brokers; default 1024
+	Window            int // AppendEntries in flight per follower; default 128
 }
 
 func (o *Options) setDefaults() error {
@@ -128,7 +137,7 @@ func def[T comparable](v *T, d T) {
 	*v = cmp.Or(*v, d)
 }
 
-// keepAlive is a fallback for the pings.
+// keepAlive configures TCP keepalive, which detects dead connections in addition to the pings.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 2 * time.Second, Interval: time.Second, Count: 3}
 
 // lookupTimeout is the extra time for resolving a name and trying its further addresses. Resolvers fall back to their
@@ -155,7 +164,8 @@ func dialTCP(each time.Duration) func(ctx context.Context, addr string) (net.Con
 			}
 			failed = append(failed, err)
 		}
-		// A refusal at one address does not show that the broker is stopped while another address is silent.
+		// If one address refuses the connection and another does not respond, the broker may still be running. Report
+		// only the addresses that did not refuse.
 		if silent := slices.DeleteFunc(slices.Clone(failed), NotListening); len(silent) > 0 {
 			failed = silent
 		}

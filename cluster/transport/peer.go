@@ -19,7 +19,7 @@ import (
 type peer struct {
 	m    *Mux
 	node int32
-	kick chan struct{} // capacity 1; a waiting caller shortens the backoff
+	kick chan struct{} // capacity 1; signalled by a waiting caller to shorten the backoff
 
 	link atomic.Pointer[link]
 
@@ -27,7 +27,7 @@ type peer struct {
 	changed  chan struct{} // closed and replaced when link, failures or lastErr change
 	failures uint64        // total number of failed attempts
 	lastErr  error
-	notifies []pendingNotify // queued during the first attempt
+	notifies []pendingNotify // notifications queued during the first attempt to connect
 }
 
 type pendingNotify struct {
@@ -38,10 +38,10 @@ type pendingNotify struct {
 // link is a pair of control and data connections. If one fails, both are closed.
 type link struct {
 	control, data *conn
-	via           int32         // the broker that relays both, or direct
-	down          chan struct{} // closed when either is lost
+	via           int32         // the broker that relays both connections, or the constant direct
+	down          chan struct{} // closed when either connection is lost
 	once          sync.Once
-	err           error // readable once down is closed
+	err           error // may be read once the channel down is closed
 }
 
 func (l *link) fail(err error) {
@@ -62,7 +62,7 @@ func (l *link) alive() bool {
 	}
 }
 
-// peer returns the peer of that id, and begins to dial a new one.
+// peer returns the peer with the given node ID. If there is none yet, it creates the peer and starts dialing.
 func (m *Mux) peer(node int32) (*peer, error) {
 	if node == m.o.Node {
 		return nil, fmt.Errorf("%w: broker %d does not dial itself", ErrUnreachable, node)
@@ -94,8 +94,8 @@ func (p *peer) connected() *link {
 	return nil
 }
 
-// await returns the live link, waiting up to wait for one. With oneAttempt, it gives up as soon as a dial fails after
-// the call began.
+// await returns the live link. If there is no link, it waits at most for the duration wait. If oneAttempt is set, it
+// also gives up as soon as the next dial fails.
 func (p *peer) await(ctx context.Context, stop <-chan struct{}, wait time.Duration, oneAttempt bool) (*link, error) {
 	if l := p.connected(); l != nil {
 		return l, nil
@@ -213,7 +213,7 @@ func (p *peer) run() {
 	}
 }
 
-// pause waits for d. A kick shortens the wait, but not below minBackoff.
+// pause waits for d. A signal on p.kick shortens the wait, but not below minBackoff.
 func (p *peer) pause(d time.Duration) {
 	if retry.Sleep(p.m.ctx, minBackoff) != nil || d <= minBackoff {
 		return
@@ -227,7 +227,8 @@ func (p *peer) pause(d time.Duration) {
 	}
 }
 
-// publish stores a new link, or nil after its loss. Queued notifications are sent before any other.
+// publish stores a new link, or nil after the link was lost. It first sends the queued notifications, so that they
+// precede any new notification.
 func (p *peer) publish(l *link) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -297,7 +298,7 @@ func (c *conn) reason() error {
 	return c.err
 }
 
-// cause returns the reason why this side closed the connection, or else the reader's error.
+// cause returns the reason why this side closed the connection. If this side did not close it, cause returns err.
 func cause(c *conn, err error) error {
 	if r := c.reason(); r != nil {
 		return r
@@ -314,7 +315,8 @@ func (m *Mux) dialConn(ctx context.Context, via, node int32, class connClass) (*
 	return m.newConn(nc, class, true, h), nil
 }
 
-// connect dials the broker own.want, directly or through the broker via, and performs the handshake.
+// connect dials the broker with the ID own.want and performs the handshake. The argument via is the broker that relays
+// the connection, or the constant direct.
 func (m *Mux) connect(ctx context.Context, via int32, own hello) (nc net.Conn, h hello, err error) {
 	var addr string
 	if via == direct {

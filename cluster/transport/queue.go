@@ -2,7 +2,8 @@ package transport
 
 import "sync"
 
-// serialQueue runs f on each item in order. Its goroutine exists only while there are items, so idle groups cost none.
+// serialQueue runs f on each item in order. Its goroutine exists only while there are items, so an idle group needs no
+// goroutine.
 type serialQueue[T any] struct {
 	f   func(T)
 	max int
@@ -14,7 +15,8 @@ type serialQueue[T any] struct {
 	running bool
 }
 
-// push appends x, or returns false if max items are waiting. The caller must keep wg above zero during the call.
+// push appends x, or returns false if the queue is full. The caller must keep the counter of q.wg above zero during the
+// call.
 func (q *serialQueue[T]) push(x T) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -30,7 +32,8 @@ func (q *serialQueue[T]) push(x T) bool {
 	return true
 }
 
-// runOrPush runs f on the caller's goroutine when the queue is idle, and otherwise pushes. f must not wait then.
+// runOrPush runs f on the caller's goroutine if the queue is idle, and otherwise calls push. Use it only if f will not
+// block.
 func (q *serialQueue[T]) runOrPush(x T) bool {
 	q.mu.Lock()
 	if q.running || len(q.items) > 0 {

@@ -26,7 +26,7 @@ const direct = -1
 // still running.
 var errRelayLost = errors.New("transport: the connection through another broker ended")
 
-// errDirectAgain ends a relayed link in favor of a direct one.
+// errDirectAgain ends a relayed link in favor of a direct link.
 var errDirectAgain = errors.New("transport: the broker is reachable directly again")
 
 // relayedConn is the dialler's end of a connection through a relay.
@@ -63,7 +63,8 @@ func (m *Mux) directLink(node int32) *link {
 	return nil
 }
 
-// pickRelay chooses at random among the brokers with a direct link, because some of them may not reach the target either.
+// pickRelay chooses a broker to relay a connection to the target. It picks at random among the directly connected
+// brokers, because some of them may be unable to reach the target too.
 func (m *Mux) pickRelay(target int32) (via int32, ok bool) {
 	if m.o.Relay == nil || !m.o.Relay(target) {
 		return direct, false
@@ -82,7 +83,7 @@ func (m *Mux) pickRelay(target int32) (via int32, ok bool) {
 	return candidates[rand.IntN(len(candidates))], true
 }
 
-// tunnel returns a connection to the cluster port of node that passes through the broker via.
+// tunnel returns a connection to a broker's cluster port, relayed by the broker with the ID via.
 func (m *Mux) tunnel(ctx context.Context, via, node int32) (net.Conn, error) {
 	h := m.hello(classRelay, via)
 	h.relayTo = node
@@ -93,7 +94,7 @@ func (m *Mux) tunnel(ctx context.Context, via, node int32) (net.Conn, error) {
 	return relayedConn{nc}, nil
 }
 
-// dialTarget is the relay's side of the handshake.
+// dialTarget runs on the relaying broker, and connects to the broker that the dialing broker wants to reach.
 func (m *Mux) dialTarget(node int32) (net.Conn, error) {
 	if m.directLink(node) == nil {
 		return nil, fmt.Errorf("%w: broker %d has no direct connection to broker %d", errNoRelay, m.o.Node, node)
@@ -108,8 +109,8 @@ func (m *Mux) dialTarget(node int32) (net.Conn, error) {
 // errNoRelay is expected whenever a broker is down or isolated, and is not logged.
 var errNoRelay = errors.New("transport: cannot relay")
 
-// splice copies between two connections until either ends. Both ends notice silence by their own pings, and TCP keepalive ends a connection whose
-// other end has vanished.
+// splice copies data between two connections until either ends. It needs no timeout: both brokers detect silence with
+// their own pings, and TCP keepalive ends a connection whose other end has vanished.
 func (m *Mux) splice(a, b net.Conn) {
 	closeBoth := func() {
 		_ = a.Close()
@@ -125,12 +126,13 @@ func (m *Mux) splice(a, b net.Conn) {
 	closeBoth()
 }
 
-// dialError is the error of an attempt to open a socket, as opposed to one of the handshake.
+// dialError wraps an error from opening a socket, to distinguish it from a handshake error.
 type dialError struct{ error }
 
 func (e dialError) Unwrap() error { return e.error }
 
-// dial makes a link, through a relay if the network does not reach the broker. If there is no link, the error is that of the direct attempt.
+// dial makes a link. If the broker is not reachable directly, it tries a relay. If both fail, it returns the error of
+// the direct attempt.
 func (p *peer) dial() (*link, error) {
 	l, err := p.dialLink(direct)
 	if _, unreached := errors.AsType[dialError](err); !unreached || NotListening(err) {
@@ -154,7 +156,8 @@ func (p *peer) leaveRelay(l *link) {
 			return
 		case <-tick.C:
 		}
-		// A handshake proves that the broker answers. Connections of this class do not replace those of the link.
+		// A handshake proves that the broker answers. It uses the relay class, because a new control or data connection
+		// would replace the link's connection at the peer.
 		h := p.m.hello(classRelay, p.node)
 		h.relayTo = p.node
 		if nc, _, err := p.m.connect(p.m.ctx, direct, h); err == nil {

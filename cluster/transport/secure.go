@@ -61,8 +61,8 @@ func (m *Mux) handshakeTLS(e *encrypted, host string) error {
 	return nil
 }
 
-// secureFrom detects from its first byte whether an inbound connection uses TLS, and if so performs the handshake. The
-// hello must be read from rest, which includes that byte for plaintext.
+// secureFrom reads the first byte of an inbound connection to detect TLS, and performs the TLS handshake if needed. The
+// hello must be read from the result rest, which on a plaintext connection includes that first byte.
 func (m *Mux) secureFrom(nc net.Conn) (_ net.Conn, rest io.Reader, err error) {
 	first := make([]byte, 1)
 	if _, err := io.ReadFull(nc, first); err != nil {
@@ -80,9 +80,9 @@ func (m *Mux) secureFrom(nc net.Conn) (_ net.Conn, rest io.Reader, err error) {
 	return e, e, m.handshakeTLS(e, "")
 }
 
-// authenticate checks that an inbound peer's certificate matches the advertised host of its node ID. This excludes
-// client certificates from the same CA, which name no host. It waits briefly for gossip to deliver the address of a
-// broker that has just started or moved.
+// authenticate checks that an inbound peer's certificate matches the host that its node ID advertises. This check
+// rejects clients' certificates from the same CA, because they name no host. authenticate waits briefly for gossip to
+// deliver the address of a broker that has just started or moved.
 func (m *Mux) authenticate(nc net.Conn, node int32) error {
 	e, ok := nc.(*encrypted)
 	if !ok {
@@ -139,8 +139,8 @@ func hostsOf(c *x509.Certificate) string {
 	return strings.Join(hosts, ", ")
 }
 
-// refusedTLS describes a failed TLS handshake as an ErrRefused, since the peer is alive. The text is stable, so that it
-// is logged only once. host is the dialed host, or empty on an inbound connection.
+// refusedTLS describes a failed TLS handshake as an ErrRefused, since the peer is alive. The text is the same for each
+// attempt, so that it is logged only once. The argument host is the dialed host, or empty on an inbound connection.
 func refusedTLS(err error, host string) error {
 	return &insecure{describeTLSError(err, host)}
 }

@@ -42,7 +42,8 @@ func (e *Endpoint) InstallSnapshot(_ raft.ServerID, a raft.ServerAddress, q *raf
 	defer stop()
 	over := make(chan struct{})
 	defer close(over)
-	go func() { // otherwise a dead receiver would be detected only after minutes
+	// Abort when the link to the broker is lost. A dead receiver would otherwise be detected only after minutes.
+	go func() {
 		select {
 		case <-l.down:
 			c.fail(l.err)
@@ -190,8 +191,9 @@ func (m *Mux) serveSnapshot(c *conn) error {
 	return err
 }
 
-// processSnapshot handles a snapshot, and blocks the group's other requests meanwhile. It first probes Raft, to ensure
-// that all earlier requests are answered and that the sender still leads. A log is never wiped for a deposed leader.
+// processSnapshot handles a snapshot, and blocks the group's other requests meanwhile. It first calls e.probe, to
+// ensure that all earlier requests are answered and that the sender still leads. A snapshot from a deposed leader
+// therefore never empties a log.
 func (e *Endpoint) processSnapshot(it *inbound) {
 	q := it.snap.req
 	resp, err := e.probe(it, q.Term)

@@ -2,7 +2,7 @@ package transport
 
 import "sync/atomic"
 
-// counts are what Stats reports, since the start.
+// counts holds the counters that Stats reports.
 type counts struct {
 	sent, received                          [classSnapshot + 1]atomic.Uint64
 	lost, dialFailures, timeouts, overloads atomic.Uint64
@@ -18,7 +18,7 @@ type Stats struct {
 	DialFailures   uint64 // attempts to connect that failed
 	Timeouts       uint64 // requests to other brokers that had no answer in time
 	Overloads      uint64 // requests of other brokers that were refused because a queue or the memory for entries was full
-	WaitingBytes   int64  // of received entries that wait for Raft
+	WaitingBytes   int64  // bytes of received entries that wait for Raft
 	Calls          int    // inbound calls in progress
 }
 

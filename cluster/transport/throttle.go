@@ -14,8 +14,8 @@ import (
 type Throttle interface {
 	// Step returns the most bytes to send at once, which is above 0.
 	Step() int
-	// Take requests n bytes, at most Step. If ok, they may be sent after wait. Otherwise the caller retries after wait.
-	// An error aborts the transfer.
+	// Take requests n bytes, at most Step. If ok is true, the bytes may be sent after the returned delay. Otherwise the
+	// caller retries after that delay. An error aborts the transfer.
 	Take(ctx context.Context, n int) (wait time.Duration, ok bool, err error)
 }
 
@@ -28,9 +28,9 @@ type Copying struct {
 	Lacks   uint64 // number of entries from Next to the end of the leader's log
 }
 
-// SetThrottle sets a function that is called before entries or a snapshot are sent to a follower. If it returns nil,
-// they are not throttled. SetThrottle must be called before Raft starts. Heartbeats, votes and empty AppendEntries are
-// never throttled.
+// SetThrottle sets a function that is called before entries or a snapshot are sent to a follower. If the function
+// returns nil, the transfer is not throttled. SetThrottle must be called before Raft starts. Heartbeats, votes and
+// empty AppendEntries are never throttled.
 func (e *Endpoint) SetThrottle(f func(Copying) Throttle) { e.throttle = f }
 
 func (e *Endpoint) throttleOf(t *target, term, prev uint64) Throttle {
@@ -44,7 +44,8 @@ func (e *Endpoint) throttleOf(t *target, term, prev uint64) Throttle {
 	return e.throttle(c)
 }
 
-// acquire waits until the follower has n bytes of credit. Unused credit is kept. waited is called after each wait.
+// acquire waits until the throttle has granted the follower n bytes (f.credit). Unused bytes are kept for later. The
+// function waited is called after each wait.
 func (f *follower) acquire(ctx context.Context, th Throttle, n int, waited func()) error {
 	for {
 		f.mu.Lock()
@@ -70,7 +71,6 @@ func (f *follower) acquire(ctx context.Context, th Throttle, n int, waited func(
 	}
 }
 
-// spend uses n bytes of credit.
 func (f *follower) spend(n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -135,8 +135,8 @@ func (a *throttledAppend) sent(n int) {
 	}
 }
 
-// throttledWriter throttles a snapshot. If no credit arrives for a while, it sends one byte so that the receiver does
-// not time out.
+// throttledWriter throttles a snapshot. If the throttle grants nothing for a while, the writer sends one byte so that
+// the receiver does not time out.
 type throttledWriter struct {
 	w  io.Writer
 	th Throttle

@@ -47,16 +47,17 @@ const (
 	boltMagic   = 0xED0CDAED
 	boltVersion = 2
 	noFreelist  = 1<<64 - 1
-	maxPage     = 1 << 16 // the largest page of a machine
+	maxPage     = 1 << 16 // the largest page size on any machine
 	maxPages    = 1 << 20
 )
 
 // Prepare must be called before bbolt opens the file at path. It verifies an existing file page by page. It returns
-// ErrDamaged if bbolt would panic, loop, read outside the file or fall back to an older transaction, or if the buckets
-// differ from the given ones, because a missing bucket would silently be recreated empty.
+// ErrDamaged if bbolt would panic, loop, read outside the file or fall back to an older transaction. It also returns
+// ErrDamaged if the file's buckets differ from the given buckets, because a missing bucket would silently be recreated
+// empty.
 //
-// A missing file is created with the buckets and the contents that init writes. It is built under a temporary name, so
-// that a partial file is not mistaken for a damaged one. The final name is not durable on return.
+// A missing file is created with the buckets and with the contents that the function init writes. It is built under a
+// temporary name, so that a partial file is not mistaken for a damaged file. The rename is not yet durable on return.
 func Prepare(path string, perm fs.FileMode, o *bolt.Options, buckets []string, init func(*bolt.Tx) error) error {
 	f, err := vfs.OS().OpenFile(path, os.O_RDONLY, 0)
 	if err == nil {
@@ -93,7 +94,7 @@ func Prepare(path string, perm fs.FileMode, o *bolt.Options, buckets []string, i
 
 type checker struct {
 	b     []byte
-	size  uint64 // of a page
+	size  uint64 // page size
 	pages uint64
 	seen  []bool
 }
@@ -118,8 +119,8 @@ func checkFile(f io.ReaderAt, buckets []string) error {
 	if second.tx > m.tx {
 		m = second
 	}
-	// bbolt alternates between the two meta pages. If the newer one were bad, it would use the older one and forget a
-	// vote.
+	// bbolt alternates between the two meta pages. If the newer page were corrupt, bbolt would use the older page and
+	// forget a vote.
 	if first.size != second.size || first.tx+second.tx != 2*m.tx-1 {
 		return fmt.Errorf("meta pages of transactions %d and %d", first.tx, second.tx)
 	}
@@ -160,7 +161,7 @@ func checkMeta(b []byte, id uint64) (m boltMeta, err error) {
 	return m, nil
 }
 
-// page returns a page with its overflow, and notes that it is in use.
+// page returns a page together with its continuation (overflow) pages, and marks them as in use.
 func (c *checker) page(id uint64) (b []byte, flags uint16, count int, err error) {
 	ne := binary.NativeEndian
 	if id < 2 || id >= c.pages {
@@ -220,7 +221,7 @@ func (c *checker) tree(id uint64, lo, hi []byte, root bool) error {
 	return nil
 }
 
-// names checks that the root page, which was checked, holds these buckets and nothing else.
+// names checks that the root page holds exactly the given buckets. The page must already have been verified.
 func (c *checker) names(root uint64, buckets []string) error {
 	b := c.b[root*c.size : (root+1)*c.size]
 	count := int(binary.NativeEndian.Uint16(b[10:]))
@@ -281,8 +282,8 @@ func (c *checker) bucket(v []byte) error {
 
 type keyValue struct{ key, value []byte }
 
-// element returns key and value i of a page. pos is the offset of the position field within an element. sizes is 4 if
-// only the key size follows it, and 8 if the value size does too.
+// element returns the i-th key and value of a page. The argument pos is the offset of the position field within an
+// element. The argument sizes is 4 if only the key size follows that field, and 8 if the value size follows too.
 func element(b []byte, i, count, pos, sizes int) (e keyValue, err error) {
 	ne := binary.NativeEndian
 	if len(b) < pageHead+count*elemSize {
@@ -296,7 +297,8 @@ func element(b []byte, i, count, pos, sizes int) (e keyValue, err error) {
 	if start < uint64(pageHead+count*elemSize) || start+k+v > uint64(len(b)) {
 		return e, fmt.Errorf("key %d lies outside its page", i)
 	}
-	// bbolt leaves no gap: the first key follows the elements. A smaller count would hide the last keys.
+	// bbolt stores the first key directly after the elements. A gap means that the count is too small, which would hide
+	// the last keys.
 	if i == 0 && start != uint64(pageHead+count*elemSize) {
 		return e, fmt.Errorf("%d keys, but the first stands at %d", count, start)
 	}

@@ -25,7 +25,7 @@ type Stable struct {
 
 	mu       sync.Mutex        // guards the fields below
 	values   map[string][]byte // durable
-	heldTerm []byte            // LastVoteTerm without its LastVoteCand
+	heldTerm []byte            // a LastVoteTerm that waits to be written with the next LastVoteCand
 	highTerm uint64            // highest CurrentTerm accepted, even if not yet durable
 	deleted  bool
 }
@@ -101,7 +101,9 @@ func (r *Stable) SetUint64(key []byte, val uint64) error {
 		r.s.terms.Add(1)
 	}
 	r.highTerm = val
-	if r.deleted { // Raft is shutting down and would panic on an error; it can no longer vote
+	// Raft is shutting down and would panic on an error. Dropping the term is safe, because a deleted replica can no
+	// longer vote.
+	if r.deleted {
 		r.mu.Unlock()
 		return nil
 	}

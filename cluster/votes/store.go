@@ -51,10 +51,10 @@ type Options struct {
 	ReserveBytes int64
 	// LockTimeout is how long to wait for another process to release the file. Default 1 s.
 	LockTimeout time.Duration
-	// OnFailure is called once, when a write has failed; on a goroutine of its own.
+	// OnFailure is called once, in its own goroutine, when a write has failed.
 	OnFailure func(error)
-	// Lost is set if the file should already exist. If it has to be created, any replica may have voted; see
-	// ForgottenBelow.
+	// Lost is set if the file should already exist. If the file must be created nevertheless, any replica may have
+	// voted; see ForgottenBelow.
 	Lost bool
 	// Perm of the file. Default 0o600.
 	Perm fs.FileMode
@@ -74,7 +74,7 @@ type Store struct {
 	waiting  []*write
 	wake     chan struct{} // capacity 1
 	closed   bool
-	err      error // sticky
+	err      error // the first write error, which fails all later writes
 	done     chan struct{}
 }
 
@@ -85,8 +85,8 @@ func (s *Store) TermChanges() uint64 { return s.terms.Load() }
 type write struct {
 	s      *Stable
 	keys   []string
-	values [][]byte // same length
-	delete bool     // all keys of the replica
+	values [][]byte // one value for each key
+	delete bool     // delete all keys of the replica
 	done   chan error
 }
 
@@ -98,7 +98,8 @@ var (
 // keyForgotten is stored under replica ID 0, which no replica has.
 const keyForgotten = "ForgottenBelow"
 
-// AllForgotten is the value of ForgottenBelow until it is known which replicas were created after the loss.
+// AllForgotten means that the votes of every replica may have been lost. ForgottenBelow returns it after the loss of a
+// file, until it is known which replicas were created later.
 const AllForgotten uint64 = math.MaxUint64
 
 // hash returns the hash of a key and its value. The sum of all hashes is stored with the transaction ID, which detects
@@ -201,14 +202,14 @@ func (s *Store) load(path string) error {
 	if err != nil {
 		return fmt.Errorf("votes: read %s: %w", path, err)
 	}
-	// bbolt syncs the file, not its name.
+	// bbolt syncs the file, but not its directory entry.
 	if err := vfs.OS().SyncDir(filepath.Dir(path)); err != nil {
 		return fmt.Errorf("votes: sync the directory of %s: %w", path, err)
 	}
 	return nil
 }
 
-// Replica returns the raft.StableStore of one replica: always the same one for an id.
+// Replica returns the raft.StableStore of one replica. It always returns the same value for an ID.
 func (s *Store) Replica(replicaID uint64) *Stable {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -237,8 +238,8 @@ func (s *Store) Has(replicaID uint64) bool {
 	return len(r.values) > 0
 }
 
-// ForgottenBelow returns the replica ID below which votes may have been lost with an earlier file. It is 0 if no file
-// was lost, and AllForgotten from a loss until SetForgottenBelow is called.
+// ForgottenBelow returns the replica ID below which votes may have been lost with an earlier file. It returns 0 if no
+// file was lost. After a loss, it returns AllForgotten until SetForgottenBelow is called.
 func (s *Store) ForgottenBelow() uint64 {
 	id, err := s.Replica(0).GetUint64([]byte(keyForgotten))
 	if err != nil {
@@ -252,8 +253,8 @@ func (s *Store) SetForgottenBelow(id uint64) error {
 	return s.Replica(0).SetUint64([]byte(keyForgotten), id)
 }
 
-// Delete durably removes all keys of a replica whose group has been shut down. Later writes through its Stable store
-// nothing.
+// Delete durably removes all keys of a replica whose group has been shut down. Afterwards, the replica's Stable no
+// longer writes anything.
 func (s *Store) Delete(replicaID uint64) error {
 	r := s.Replica(replicaID)
 	r.mu.Lock()
@@ -391,7 +392,7 @@ func (s *Store) commit(batch []*write) error {
 	})
 }
 
-// Close writes what waits and closes the file. Writes that come later fail with ErrClosed.
+// Close finishes the pending writes and closes the file. Later writes fail with ErrClosed.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	if s.closed {

@@ -6,14 +6,14 @@ package wire
 type Kind = uint8
 
 const (
-	KindPing      Kind = 32 // the sender is alive, and whether its disk is full; a call returns the wall clock
+	KindPing      Kind = 32 // report liveness and a full disk; as a call, get the receiver's wall clock
 	KindRound     Kind = 33 // get the election state of replicas
-	KindAnnounce  Kind = 34 // announce new or changed leaderships
-	KindPull      Kind = 35 // get all known leaderships, by shard
-	KindDigest    Kind = 36 // compare a digest of the sender's leaderships
+	KindAnnounce  Kind = 34 // announce changes of partition leaders
+	KindPull      Kind = 35 // get all known partition leaders, by shard
+	KindDigest    Kind = 36 // compare a digest of the partitions that the sender leads
 	KindBootstrap Kind = 37 // get the receiver's view of a new cluster
 	KindRecovery  Kind = 41 // get the state of replicas for recovery after a power loss
-	KindConfirm   Kind = 38 // count the partitions of topics whose leader the receiver knows
+	KindConfirm   Kind = 38 // for each given topic, count the partitions with a known leader
 	KindDamaged   Kind = 39 // ask a partition's leader to replace a damaged replica
 	KindDamages   Kind = 40 // broadcast the sender's failed replicas
 	KindCleaned   Kind = 43 // get the offsets up to which replicas are compacted
