@@ -180,7 +180,7 @@ type Lead[S State] struct {
 // Partition is the partition's number.
 func (l *Lead[S]) Partition() int32 { return l.number }
 
-// Log is the partition itself.
+// Log returns the partition that this broker leads.
 func (l *Lead[S]) Log() *partition.Partition { return l.partition }
 
 // Context returns a context that ends when this broker stops leading the partition.

@@ -24,7 +24,7 @@ import (
 // shareCommitTime limits the wait for a share request's changes to be committed.
 const shareCommitTime = 10 * time.Second
 
-// ackBatch is the acknowledgement batch of both APIs, for which kmsg has two identical types.
+// ackBatch is an acknowledgement batch of ShareAcknowledge or ShareFetch. kmsg defines an identical type for each API.
 type ackBatch = kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch
 
 // shareCall is the state common to ShareFetch and ShareAcknowledge requests.

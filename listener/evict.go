@@ -47,9 +47,10 @@ func (b *budget) precedence(a, holder *Account) int {
 	return -1
 }
 
-// makeRoom reports whether the pool has room for an account. Until b.alertUntil, it first evicts other connections if
-// necessary. It evicts connections with lower precedence. It also evicts connections with older input, if they have
-// stalled or have the same precedence.
+// makeRoom reports whether the memory that account a needs fits in the pool. If it does not fit and b.alertUntil has
+// not passed, makeRoom evicts other connections to free memory. A connection can be evicted if it has lower precedence
+// than account a. A connection that comes earlier in b.holders can also be evicted if it has stalled or has equal
+// precedence.
 func (b *budget) makeRoom(a *Account) bool {
 	if b.fits(a, b.limit) {
 		return true
@@ -58,7 +59,8 @@ func (b *budget) makeRoom(a *Account) bool {
 	if now.After(b.alertUntil) {
 		return false
 	}
-	older := true // the holder's input is older than the input of account a
+	// b.holders is ordered oldest first, so `older` is true until the loop reaches account a.
+	older := true
 	for place := b.holders.Front(); place != nil; {
 		holder := place.Value.(*Account)
 		place = place.Next()

@@ -123,8 +123,8 @@ type journalFile struct {
 	pos   int64
 	dirty map[string]journaled // logs with records here that are not yet synced in their own files
 	named map[string]bool      // logs with any record here
-	// The field before lists the logs that have records in the file's previous generation. Those records stay valid on
-	// disk until the first batch of the new generation is durable. After that the field is nil.
+	// `before` holds the logs that had records in this file before the file was reused. Those records stay valid on
+	// disk until the first new batch is durable. `before` is then set to nil.
 	before map[string]bool
 	busy   bool // the logs in dirty are being synced, or the file is being filled with zeros
 	blank  bool // never written: see fill

@@ -224,7 +224,8 @@ func (l *Log) replayIndex(s *seg, f vfs.File, size int64) error {
 // replay adds entries to the in-memory view, up to the position that the index record end declares durable. The
 // argument seen lists the index records of the non-batch frames among these entries.
 func (l *Log) replay(s *seg, f vfs.File, seen []indexRec, end indexRec) error {
-	if len(l.terms) == 0 && end.index > s.nextIndex { // the index lacks the term of a log's first batch
+	// The index does not record the Raft term of the log's first batch, so read that term from the segment file.
+	if len(l.terms) == 0 && end.index > s.nextIndex {
 		_, err := walk(f, s.end(), end.pos, false, func(h *head) bool {
 			l.noteTerm(h.Term, h.Index, h.BaseOffset)
 			return false

@@ -14,7 +14,7 @@ import (
 // bbolt has no checksums for values, so this file adds them. Otherwise a flipped bit in an entry would be applied or
 // replicated.
 
-// checkLog verifies every entry. Snapshots keep the log short.
+// checkLog verifies every entry. This is cheap, because snapshots keep the log short.
 func (s *store) checkLog() error {
 	first, last := s.firstIndex.Load(), s.lastIndex.Load()
 	term := uint64(0)

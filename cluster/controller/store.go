@@ -221,7 +221,8 @@ func (s *store) unusableAfter(logs []*raft.Log) bool {
 	if s.leads() && slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration }) {
 		return true // a leader applies the new configuration even if storing it failed
 	}
-	// If only bbolt's last sync failed, the entries are in the file. Later appends would overwrite only some of them.
+	// If bbolt wrote the entries but its final sync failed, they are in the file although Raft believes that they are
+	// not. Later appends might overwrite some of these entries and leave the rest.
 	last, err := s.bolt.LastIndex() // LastIndex fails only on a closed file
 	return err == nil && last != s.lastIndex.Load()
 }

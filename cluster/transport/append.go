@@ -106,7 +106,8 @@ func (e *Endpoint) pacedPart(pace *throttledAppend, h header, part appendPart, e
 	}
 	buf, n, err := e.encodePart(h, part, entries, pace.limit(e.m.o.MaxPartBytes))
 	if err == nil {
-		// The estimate may have been too low, or a single entry may exceed the throttle's step.
+		// Wait again, for the actual size. The estimate may have been too low, or a single entry may be larger than the
+		// throttle allows at once.
 		if err = pace.wait(len(buf.b)); err != nil {
 			buf.free()
 		}

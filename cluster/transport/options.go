@@ -140,8 +140,8 @@ func def[T comparable](v *T, d T) {
 // keepAlive configures TCP keepalive, which detects dead connections in addition to the pings.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 2 * time.Second, Interval: time.Second, Count: 3}
 
-// lookupTimeout is the extra time for resolving a name and trying its further addresses. Resolvers fall back to their
-// second server only after seconds.
+// lookupTimeout is the additional time allowed for resolving a host name and trying each of its addresses. It is long
+// because a resolver waits several seconds before it tries its second DNS server.
 const lookupTimeout = 20 * time.Second
 
 // dialTCP returns a dialer that tries each address of a host with its own timeout, because some may be stale.

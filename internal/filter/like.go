@@ -20,7 +20,7 @@ type like struct {
 	segments []segment
 }
 
-// segment is a part of a pattern without %.
+// segment is one of the pieces that result from splitting a LIKE pattern at each %.
 type segment struct {
 	runes []rune
 	text  string // the same characters, or "" if one of them is a wildcard

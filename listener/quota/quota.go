@@ -32,8 +32,9 @@ type Quotas struct {
 // then arbitrary ones.
 const maxMeters = 20_000
 
-// meterKey identifies a meter: the name of the quota, and the clients that share it. All clients of a user share a user
-// quota, and all users of a client ID share a client ID quota. A default quota is not shared.
+// meterKey identifies a meter by quota name, user and client ID. A user quota has one meter for all clients of that
+// user. A client ID quota has one meter for that ID, whatever the user. A default quota gives each user or client ID
+// its own meter.
 type meterKey struct{ quota, user, client string }
 
 // New returns quotas that follow the metadata. log may be nil.

@@ -116,7 +116,8 @@ func (k *deliveryPoller) receiveFor(x *session, epoch int32, number uint64, open
 		if epoch > x.epoch {
 			x.epoch = epoch
 			for _, p := range x.parts {
-				p.arrived, p.full = 0, false // a new leader starts with full credit
+				// Nothing has arrived from the new leader yet, so reset the flow-control state.
+				p.arrived, p.full = 0, false
 			}
 		}
 		if epoch == x.epoch && (x.leader != k.node || x.feed != k.feed) {

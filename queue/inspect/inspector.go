@@ -94,7 +94,8 @@ const (
 	lookupTimeout = 30 * time.Second
 )
 
-// acquireSlot waits until a step may read the log. The caller must then call releaseSlot.
+// acquireSlot waits for one of the slots that limit concurrent reads of logs. If it returns nil, the caller must call
+// releaseSlot.
 func (s *Inspector) acquireSlot(ctx context.Context) error {
 	select {
 	case s.slots <- struct{}{}:

@@ -142,7 +142,8 @@ func (l *Ledger) Waiting(from, below int64, limit int) (offsets []int64) {
 	return offsets
 }
 
-// AdmissionEnd returns the offset up to which the pending limit allows records to be admitted.
+// AdmissionEnd returns the first offset that the ledger cannot start tracking yet, because it would then have more than
+// l.pendingLimit pending messages.
 func (l *Ledger) AdmissionEnd() int64 { return l.next + int64(max(l.pendingLimit-l.pending(), 0)) }
 
 // from returns the blocks, starting with the block that would contain the given offset.
