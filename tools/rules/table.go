@@ -292,7 +292,7 @@ var ofLogs = []removal{
 	},
 	{
 		8, "the files of a new replica are synced before its folder has a name", "internal/vfs/staging/staging.go",
-		"		if err := f.File.Sync(); err != nil {\n			return err\n		}\n", "",
+		"		if err := f.File.Sync(); err != nil {\n			return err\n		}\n", "		_ = f\n",
 		"internal/vfs/staging", "TestCrashAtEverySync|TestFailedSync",
 	},
 	{
