@@ -1,6 +1,6 @@
 version: "2"
 run:
-  timeout: 10m
+  timeout: 30m
 linters:
   default: none
   enable:
@@ -55,7 +55,7 @@ linters:
     generated: lax
     rules:
       # The seam itself; what reads flags and files; tests and their harness.
-      - path: ^(internal/vfs|server|cli|integration)/|_test\.go$
+      - path: ^(internal/vfs|auth/clientconf|server|cli|integration)/|_test\.go$
         linters: [forbidigo]
       - path: _test\.go$
         linters: [errcheck]

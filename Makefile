@@ -27,9 +27,9 @@ export GOFLAGS ?= -trimpath
 # The output directory of `make dist`. tools/dist describes the contents of a release and what makes it reproducible.
 DIST ?= dist
 
-.PHONY: run build demo man cross dist dist-check deploy-check test verify figures robustness robustness-ci crash flips ledger rules race lint lint-fast fmt fuzz bench integration clients runtimes browser console-picture console-bench alerts kgo kgo-share watermill amqp091 watermill-amqp rabbit-hole image up down clean help
+.PHONY: run build demo man cross dist dist-check deploy-check test verify figures robustness robustness-ci crash flips ledger drill rules race lint lint-fast fmt fuzz bench integration clients runtimes rocketmq mirrors browser console-picture console-bench alerts kgo kgo-share watermill amqp091 watermill-amqp rabbit-hole image up down clean help
 
-run: build ## build and run a single broker on 127.0.0.1:9092, with its data in ./balsa-data
+run: build ## build and run a single broker on 127.0.0.1 (Kafka 9092, AMQP 5672, RocketMQ 9876), with its data in ./balsa-data
 	exec $(BALSA) serve
 
 build: ## build the static binary bin/balsa
@@ -74,6 +74,10 @@ flips: ## flip a bit at FLIPS (1000) positions in each kind of file; no corrupt 
 ledger: ## run random faults and commands against the queue ledger, TIMES (50) as many as in `make test` (minutes)
 	BALSA_LEDGER=$(or $(TIMES),50) $(GO) test -count=1 -timeout 60m -run 'Naive|Faults' ./queue/ledger
 
+drill: build ## back up under faults, delete all disks and restore, TIMES (50) times: in the simulation, then with real processes (half an hour)
+	$(GO) test -count=1 -timeout 0 -run '^TestDrill$$' ./integration/simulation -drills $(or $(TIMES),50)
+	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -tags integration -count=1 -timeout 0 -run '^TestDrill$$' ./integration/objectstore -drills $(or $(TIMES),50)
+
 rules: ## remove each safety rule from the code and check that a test fails (half an hour; RULE=15 or Q1: one rule; LIST=1: list the tests)
 	$(GO) -C tools run ./rules $(if $(RULE),-rule $(RULE)) $(if $(LIST),-list)
 
@@ -82,7 +86,7 @@ race: ## run the short tests under the race detector (needs a C compiler)
 	CGO_ENABLED=1 $(GO) test -race -short -vet=off -timeout 30m ./cluster ./integration/simulation ./...
 
 integration: build ## test real processes with real clients and faults (kcat, iproute2 and root add tests)
-	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -tags integration,robustness -count=1 -timeout 30m -parallel 3 $$($(GO) list -tags integration,robustness ./integration/... | grep -v '/simulation$$\|/stored$$')
+	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -tags integration,robustness -count=1 -timeout 30m -parallel 3 $$($(GO) list -tags integration,robustness ./integration/... | grep -v '/simulation$$\|/stored$$\|/drill$$\|/mirrors$$')
 
 clients: build ## test common Kafka and RabbitMQ client libraries (docs/ecosystem.md)
 	export CGO_ENABLED=; cd integration/clients && $(GO) vet ./... && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -vet=off -count=1 -timeout 15m -parallel 4 -p 1 $(CLIENTS) . ./queues ./logins
@@ -90,6 +94,14 @@ clients: build ## test common Kafka and RabbitMQ client libraries (docs/ecosyste
 # A test skips and says so if its tools are missing, or if Maven Central or the npm registry is unreachable; -v shows that.
 runtimes: build ## test the Java and Node.js clients and examples, with and without TLS, while brokers are killed (needs mvn and npm)
 	cd integration/clients && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -vet=off -count=1 -timeout 15m -v $(RUNTIMES) ./runtimes
+
+# The tests run in a network namespace. They skip and say so if they cannot create one, or if Java or Maven is missing.
+rocketmq: build ## test RocketMQ's Java, Spring and Go clients, also under faults (ROCKETMQ=-peer: against Apache RocketMQ)
+	cd integration/clients/rocketmq && $(GO) vet ./... && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -vet=off -count=1 -timeout 20m -parallel 4 -v . $(ROCKETMQ)
+
+# The tests with Apache Kafka skip and say so if Java or Maven is missing, or if Maven Central is unreachable.
+mirrors: build ## test moves from Apache Kafka 3.9 and 4.4 with Java, librdkafka and Streams, and standby clusters (MIRRORS=-short: a part)
+	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -tags integration -count=1 -timeout 30m -parallel 3 -v ./integration/mirrors $(MIRRORS)
 
 # Debian ships promtool in the package prometheus. The faults need root for small disks, a changed boot ID and cut
 # links.
@@ -127,8 +139,8 @@ watermill-amqp: build ## run watermill-amqp's own test suite (WATERMILL=-short: 
 rabbit-hole: build ## run rabbit-hole's own test suite, for RabbitMQ's management API (ports 5672 and 15672 must be free)
 	cd integration/clients && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run ./suite $(RABBIT_HOLE) rabbit-hole
 
-# Both need Linux. Kafka needs java and mvn, and RabbitMQ needs micromamba; a product that cannot be installed is skipped.
-verify: build ## compare Balsa with Kafka and RabbitMQ, and check its performance targets; writes docs/benchmarks* (over an hour; VERIFY=-list)
+# Both need Linux. Kafka and RocketMQ need java and mvn, and RabbitMQ needs micromamba; a product that cannot be installed is skipped.
+verify: build ## compare Balsa with Kafka, RabbitMQ and RocketMQ, and check its performance targets; writes docs/benchmarks* (over an hour; VERIFY=-list)
 	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags verify ./integration/verify $(or $(VERIFY),-out docs)
 
 figures: build ## run the part of verify that fits into WITHIN (11m): the comparison, the sizing figures, then other checks

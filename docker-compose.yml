@@ -4,6 +4,8 @@
 # On the host:      127.0.0.1:19092, 127.0.0.1:19093, 127.0.0.1:19094   (HTTP: 19644, 19645, 19646)
 # In the network:   broker-1:9092, broker-2:9092, broker-3:9092
 # AMQP clients use the same addresses, in the network also port 5672.
+# RocketMQ clients: NAMESRV_ADDR is "127.0.0.1:19876;127.0.0.1:19877;127.0.0.1:19878" on the host, where routes lead to
+# the ports 20911, 20921 and 20931, and "broker-1:9876;broker-2:9876;broker-3:9876" in the network.
 #
 # All ports are below Linux's ephemeral range, which starts at 32768.
 #
@@ -16,7 +18,8 @@
 # deploy/compose/secure.yml.
 #
 # A second cluster on the same host needs another project name, and other names and ports from these variables:
-# CLUSTER_NAME, CLUSTER_IMAGE, CLUSTER_KAFKA_1 to _4, CLUSTER_HTTP_1 to _4, CLUSTER_PROMETHEUS and CLUSTER_GRAFANA.
+# CLUSTER_NAME, CLUSTER_IMAGE, CLUSTER_KAFKA_1 to _4, CLUSTER_ROCKETMQ_1 to _4, CLUSTER_GATEWAY_1 to _4,
+# CLUSTER_HTTP_1 to _4, CLUSTER_PROMETHEUS and CLUSTER_GRAFANA.
 
 x-broker: &broker
   image: "${CLUSTER_IMAGE:-balsa:latest}"
@@ -39,6 +42,8 @@ services:
       - --kafka-listen=INTERNAL://0.0.0.0:9092,EXTERNAL://0.0.0.0:${CLUSTER_KAFKA_1:-19092}
       - --kafka-advertise=INTERNAL://broker-1:9092,EXTERNAL://127.0.0.1:${CLUSTER_KAFKA_1:-19092}
       - --amqp-listen=0.0.0.0:${CLUSTER_AMQP:-5672}
+      - --rocketmq-listen=INTERNAL://0.0.0.0:9876,EXTERNAL://0.0.0.0:${CLUSTER_ROCKETMQ_1:-19876}
+      - --set=balsa.rocketmq.gateway.port=10911,${CLUSTER_GATEWAY_1:-20911}
       - --cluster-listen=0.0.0.0:9192
       - --cluster-advertise=broker-1:9192
       - --gossip-listen=0.0.0.0:9193
@@ -48,6 +53,8 @@ services:
       - --bootstrap-expect=3
     ports:
       - "127.0.0.1:${CLUSTER_KAFKA_1:-19092}:${CLUSTER_KAFKA_1:-19092}"
+      - "127.0.0.1:${CLUSTER_ROCKETMQ_1:-19876}:${CLUSTER_ROCKETMQ_1:-19876}"
+      - "127.0.0.1:${CLUSTER_GATEWAY_1:-20911}:${CLUSTER_GATEWAY_1:-20911}"
       - "127.0.0.1:${CLUSTER_HTTP_1:-19644}:9644"
     volumes:
       - broker-1:/var/lib/balsa
@@ -63,6 +70,8 @@ services:
       - --kafka-listen=INTERNAL://0.0.0.0:9092,EXTERNAL://0.0.0.0:${CLUSTER_KAFKA_2:-19093}
       - --kafka-advertise=INTERNAL://broker-2:9092,EXTERNAL://127.0.0.1:${CLUSTER_KAFKA_2:-19093}
       - --amqp-listen=0.0.0.0:${CLUSTER_AMQP:-5672}
+      - --rocketmq-listen=INTERNAL://0.0.0.0:9876,EXTERNAL://0.0.0.0:${CLUSTER_ROCKETMQ_2:-19877}
+      - --set=balsa.rocketmq.gateway.port=10911,${CLUSTER_GATEWAY_2:-20921}
       - --cluster-listen=0.0.0.0:9192
       - --cluster-advertise=broker-2:9192
       - --gossip-listen=0.0.0.0:9193
@@ -72,6 +81,8 @@ services:
       - --bootstrap-expect=3
     ports:
       - "127.0.0.1:${CLUSTER_KAFKA_2:-19093}:${CLUSTER_KAFKA_2:-19093}"
+      - "127.0.0.1:${CLUSTER_ROCKETMQ_2:-19877}:${CLUSTER_ROCKETMQ_2:-19877}"
+      - "127.0.0.1:${CLUSTER_GATEWAY_2:-20921}:${CLUSTER_GATEWAY_2:-20921}"
       - "127.0.0.1:${CLUSTER_HTTP_2:-19645}:9644"
     volumes:
       - broker-2:/var/lib/balsa
@@ -87,6 +98,8 @@ services:
       - --kafka-listen=INTERNAL://0.0.0.0:9092,EXTERNAL://0.0.0.0:${CLUSTER_KAFKA_3:-19094}
       - --kafka-advertise=INTERNAL://broker-3:9092,EXTERNAL://127.0.0.1:${CLUSTER_KAFKA_3:-19094}
       - --amqp-listen=0.0.0.0:${CLUSTER_AMQP:-5672}
+      - --rocketmq-listen=INTERNAL://0.0.0.0:9876,EXTERNAL://0.0.0.0:${CLUSTER_ROCKETMQ_3:-19878}
+      - --set=balsa.rocketmq.gateway.port=10911,${CLUSTER_GATEWAY_3:-20931}
       - --cluster-listen=0.0.0.0:9192
       - --cluster-advertise=broker-3:9192
       - --gossip-listen=0.0.0.0:9193
@@ -96,6 +109,8 @@ services:
       - --bootstrap-expect=3
     ports:
       - "127.0.0.1:${CLUSTER_KAFKA_3:-19094}:${CLUSTER_KAFKA_3:-19094}"
+      - "127.0.0.1:${CLUSTER_ROCKETMQ_3:-19878}:${CLUSTER_ROCKETMQ_3:-19878}"
+      - "127.0.0.1:${CLUSTER_GATEWAY_3:-20931}:${CLUSTER_GATEWAY_3:-20931}"
       - "127.0.0.1:${CLUSTER_HTTP_3:-19646}:9644"
     volumes:
       - broker-3:/var/lib/balsa
@@ -113,6 +128,8 @@ services:
       - --kafka-listen=INTERNAL://0.0.0.0:9092,EXTERNAL://0.0.0.0:${CLUSTER_KAFKA_4:-19095}
       - --kafka-advertise=INTERNAL://broker-4:9092,EXTERNAL://127.0.0.1:${CLUSTER_KAFKA_4:-19095}
       - --amqp-listen=0.0.0.0:${CLUSTER_AMQP:-5672}
+      - --rocketmq-listen=INTERNAL://0.0.0.0:9876,EXTERNAL://0.0.0.0:${CLUSTER_ROCKETMQ_4:-19879}
+      - --set=balsa.rocketmq.gateway.port=10911,${CLUSTER_GATEWAY_4:-20941}
       - --cluster-listen=0.0.0.0:9192
       - --cluster-advertise=broker-4:9192
       - --gossip-listen=0.0.0.0:9193
@@ -121,6 +138,8 @@ services:
       - --join=broker-1:9193,broker-2:9193,broker-3:9193
     ports:
       - "127.0.0.1:${CLUSTER_KAFKA_4:-19095}:${CLUSTER_KAFKA_4:-19095}"
+      - "127.0.0.1:${CLUSTER_ROCKETMQ_4:-19879}:${CLUSTER_ROCKETMQ_4:-19879}"
+      - "127.0.0.1:${CLUSTER_GATEWAY_4:-20941}:${CLUSTER_GATEWAY_4:-20941}"
       - "127.0.0.1:${CLUSTER_HTTP_4:-19647}:9644"
     volumes:
       - broker-4:/var/lib/balsa

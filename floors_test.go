@@ -17,7 +17,8 @@ const module = "github.com/balsa-broker/balsa"
 // the same name. In particular, the protocol servers kafka, amqp and admin never import each other.
 var floors = [][]string{
 	{"config", "protocol", "internal", "docs"}, // these import no other package of ours
-	{"segment"},
+	{"remote"},
+	{"segment", "tiered"},
 	{"partition"},
 	{"cluster/meta", "cluster/plan", "cluster/transport", "cluster/votes", "cluster/wire"},
 	{"api"}, // the types and the client of the HTTP API
@@ -27,8 +28,9 @@ var floors = [][]string{
 	{"cluster/leaders"},
 	{"cluster/failover"},
 	{"cluster"}, // manages the replicas of this broker
+	{"remote/keeper"},
 	{"queue/ledger", "queue/message", "queue/refusal"},
-	{"queue/deadletter", "queue/host", "queue/router"},
+	{"queue/deadletter", "queue/host", "queue/keyindex", "queue/router"},
 	{"queue/rpc"},
 	{"queue/options"},
 	{"queue/topology"},
@@ -38,15 +40,17 @@ var floors = [][]string{
 	{"queue"},
 	{"queue/share", "queue/queuetest"},
 	{"coordinator", "auth"},
+	{"mirror", "backup"},
 	{"listener"}, // shared by the protocol servers: sockets, limits, quotas
-	{"kafka", "amqp", "admin"},
+	{"rocketmq/records", "rocketmq/members", "rocketmq/offsets", "rocketmq/rocketmqtest"},
+	{"rocketmq/reader", "rocketmq/search"},
+	{"kafka", "amqp", "admin", "rocketmq"},
 	{"operations"}, // a client of the protocol servers
 	{"console"},
 	{"server"},
-	{"cli/clientconf"},
 	{"cli/base"},
 	{"cli/recordio"},
-	{"cli/topic", "cli/records", "cli/queue", "cli/cluster", "cli/access", "cli/bench", "cli/serve"}, // the commands
+	{"cli/topic", "cli/records", "cli/queue", "cli/cluster", "cli/access", "cli/bench", "cli/serve", "cli/backup", "cli/mirror"}, // the commands
 	{"cli"},
 	{""}, // main
 	{"integration", "examples"},

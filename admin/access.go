@@ -23,6 +23,9 @@ var routePermissions = map[string]kmsg.ACLOperation{
 	"GET /v1/recovery": kmsg.ACLOperationDescribe, "GET /v1/recovery/{topic}": kmsg.ACLOperationDescribe,
 	"GET /v1/recovery/{topic}/{partition}": kmsg.ACLOperationDescribe, "GET /v1/rebuild/{topic}/{partition}/{node}": kmsg.ACLOperationDescribe,
 
+	"GET /v1/remote": kmsg.ACLOperationDescribe, "POST /v1/remote/check": kmsg.ACLOperationAlter,
+	"POST /v1/remote/marker": kmsg.ACLOperationAlter, "POST /v1/remote/take-over/{cluster}": kmsg.ACLOperationAlter,
+
 	"GET /v1/config": kmsg.ACLOperationDescribeConfigs, "GET /v1/log": kmsg.ACLOperationDescribeConfigs, "GET /v1/goroutines": kmsg.ACLOperationDescribeConfigs,
 	"GET /debug/pprof/": kmsg.ACLOperationDescribeConfigs, "GET /debug/pprof/cmdline": kmsg.ACLOperationDescribeConfigs,
 	"GET /debug/pprof/profile": kmsg.ACLOperationDescribeConfigs, "GET /debug/pprof/symbol": kmsg.ACLOperationDescribeConfigs,
@@ -34,6 +37,23 @@ var routePermissions = map[string]kmsg.ACLOperation{
 	"POST /v1/brokers/{node}/decommission": kmsg.ACLOperationAlter, "DELETE /v1/brokers/{node}/decommission": kmsg.ACLOperationAlter,
 
 	"GET /v1/clients": kmsg.ACLOperationDescribe, "DELETE /v1/clients/{name}": kmsg.ACLOperationAlter,
+	"GET /v1/backups": kmsg.ACLOperationDescribe, "GET /v1/backups/status": kmsg.ACLOperationDescribe,
+	"POST /v1/backups": kmsg.ACLOperationAlter, "POST /v1/backups/{backup}/verify": kmsg.ACLOperationAlter,
+	"POST /v1/restore": kmsg.ACLOperationAlter, "DELETE /v1/restore": kmsg.ACLOperationAlter,
+
+	"GET /v1/rocketmq/groups": 0,
+
+	"GET /v1/mirrors": kmsg.ACLOperationDescribe, "GET /v1/mirrors/{name}": kmsg.ACLOperationDescribe,
+	"POST /v1/mirrors": kmsg.ACLOperationAlter, "DELETE /v1/mirrors/{name}": kmsg.ACLOperationAlter,
+	"POST /v1/mirrors/{name}/alter": kmsg.ACLOperationAlter, "POST /v1/mirrors/{name}/pause": kmsg.ACLOperationAlter,
+	"POST /v1/mirrors/{name}/resume": kmsg.ACLOperationAlter, "POST /v1/mirrors/{name}/promote": kmsg.ACLOperationAlter,
+	"POST /v1/mirrors/{name}/cancel": kmsg.ACLOperationAlter, "POST /v1/mirrors/{name}/failover": kmsg.ACLOperationAlter,
+	"POST /v1/mirrors/{name}/reverse": kmsg.ACLOperationAlter, "POST /v1/mirrors/{name}/reset": kmsg.ACLOperationAlter,
+	// The definitions include the users' SCRAM keys, so reading them needs the permission to change users.
+	"GET /v1/mirror-definitions": kmsg.ACLOperationAlter, "POST /v1/mirror-reversal": kmsg.ACLOperationAlter,
+	"POST /v1/mirror-check": kmsg.ACLOperationAlter, "POST /v1/mirror-verifications": kmsg.ACLOperationAlter,
+	"GET /v1/mirror-verifications/{id}":    kmsg.ACLOperationAlter,
+	"DELETE /v1/mirror-verifications/{id}": kmsg.ACLOperationAlter,
 
 	"/api/": 0, management.LocalQueues: 0, management.LocalQueues + "/": 0, management.LocalConnections: 0, management.LocalConnections + "/": 0,
 }
@@ -56,6 +76,13 @@ func (m *authorizingMux) Handle(pattern string, h http.Handler) {
 	}
 	m.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		id := auth.IdentityOfRequest(r)
+		// A GET route that needs Alter returns secrets or details of records, and ACLs alone do not protect those.
+		if op == kmsg.ACLOperationAlter && strings.HasPrefix(pattern, "GET ") {
+			if err := m.guard.AdmitHTTP(r, id, auth.Tools); err != nil {
+				writeForbidden(w, r, err)
+				return
+			}
+		}
 		if m.guard.Checks(id) && (!known || !m.guard.Check(id, pattern, op, kmsg.ACLResourceTypeCluster, auth.ClusterName)) {
 			writeText(w, http.StatusForbidden, strings.TrimPrefix(id.Principal, "User:")+" may not do this; it needs "+api.EnumName(op)+" on the cluster\n")
 			return

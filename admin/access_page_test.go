@@ -12,19 +12,23 @@ import (
 
 // The table in the manual gives the right permission for every path.
 func TestPageOfRights(t *testing.T) {
-	var configPaths []string
+	var configPaths, alterPaths []string
 	for pattern, op := range routePermissions {
 		path, isGet := strings.CutPrefix(pattern, "GET ")
 		switch {
 		case op == 0, isGet && op == kmsg.ACLOperationDescribe, !isGet && op == kmsg.ACLOperationAlter:
 		case isGet && op == kmsg.ACLOperationDescribeConfigs:
 			configPaths = append(configPaths, path)
+		case isGet && op == kmsg.ACLOperationAlter:
+			alterPaths = append(alterPaths, path)
 		default:
 			t.Errorf("%s needs %v, which no row of the table in docs/access.md covers", pattern, op)
 		}
 	}
 	slices.Sort(configPaths)
+	slices.Sort(alterPaths)
 	want := "| GET `" + strings.Join(configPaths, "`, `") + "` | DescribeConfigs |\n" +
+		"| GET `" + strings.Join(alterPaths, "`, `") + "` | Alter |\n" +
 		"| any other GET | Describe |\n| any other method | Alter |\n"
 	page, err := docs.Pages.ReadFile("access.md")
 	if err != nil {

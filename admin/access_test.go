@@ -20,11 +20,15 @@ func TestStranger(t *testing.T) {
 	var rights authtest.Rights
 	called := func() any { return "secret" }
 	s := New(Options{
-		Guard: rights.Guard(t), Registry: prometheus.NewRegistry(), Status: called, Summary: called, Config: called, Metadata: called, Raft: called, Traffic: called,
+		Guard: rights.Guard(t), Registry: prometheus.NewRegistry(), Status: func(StatusQuery) any { return called() },
+		Config: called, Metadata: called, Raft: called, Traffic: called,
 		Kafka: func() (KafkaNode, Committed, bool) { return nil, nil, false }, Log: strings.NewReader("secret"), Pprof: true,
 		Recovery: func(context.Context, string, int32, int32, bool) (any, error) { return "secret", nil },
 		Rebuild:  func(context.Context, string, int32, int32, bool) (any, error) { return "secret", nil },
 		Broker:   func(context.Context, int32, api.BrokerAction) (any, error) { return "secret", nil },
+		Mirrors:  func() Mirrors { return nil },
+		Backups:  func() Backups { return nil },
+		Remote:   func() Remote { return nil },
 		Management: func() http.Handler {
 			return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusTeapot) })
 		},

@@ -50,7 +50,7 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	img := c.node.Image()
 	var partitions, underReplicated, underMinISR, leaderless, offline, reassigning int
-	for _, t := range img.Topics {
+	for t := range img.Topics() {
 		partitions += len(t.Partitions)
 		need := minISROf(c.minISR, t)
 		for i := range t.Partitions {
@@ -69,7 +69,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	}{
 		{descHasController, boolToInt(c.node.Controller() >= 0)},
 		{descBrokers, len(img.Brokers)},
-		{descTopics, len(img.Topics)},
+		{descTopics, img.TopicCount()},
 		{descPartitions, partitions},
 		{descUnderReplicated, underReplicated},
 		{descUnderMinISR, underMinISR},

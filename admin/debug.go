@@ -52,8 +52,8 @@ func Metadata(n Node) *api.MetadataStatus {
 		}
 		return out
 	}
-	for _, name := range slices.Sorted(maps.Keys(img.Topics)) {
-		t := img.Topics[name]
+	for t := range img.Topics() {
+		name := t.Name
 		d := api.TopicDefinition{Name: name, ID: t.ID.String(), Configs: t.Configs}
 		for i := range t.Partitions {
 			p := &t.Partitions[i]

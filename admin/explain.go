@@ -32,7 +32,8 @@ func (s *Server) access(w http.ResponseWriter, r *http.Request) {
 	id := auth.Identity{Principal: "User:" + query.Get("user"), Host: auth.NormalHost(query.Get("host"))}
 	d, ok := explain(s.o.Guard, id, op, query)
 	if !ok {
-		writeText(w, http.StatusBadRequest, "resource is topic, queue, exchange, group, cluster, transactional-id, delegation-token or user\n")
+		writeText(w, http.StatusBadRequest,
+			"resource is topic, queue, exchange, rocketmq-topic, group, cluster, transactional-id, delegation-token or user\n")
 		return
 	}
 	out := api.Explanation{Allowed: d.Allowed, Reason: d.Reason, Authorizer: accessStatus(s.o.Guard).Authorizer}
@@ -48,6 +49,8 @@ func explain(g *auth.Guard, id auth.Identity, op kmsg.ACLOperation, query url.Va
 	vhost, name := cmp.Or(query.Get("vhost"), meta.DefaultVHost), query.Get("name")
 	publishes := op == kmsg.ACLOperationWrite
 	switch resource := query.Get("resource"); {
+	case resource == "rocketmq-topic":
+		return g.Explain(id, auth.OnRocketMQTopic(op, name)), true
 	case resource == "queue" && publishes:
 		return g.ExplainPublish(id, vhost, "", name), true
 	case resource == "queue":

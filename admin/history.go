@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/internal/tally"
 )
 
 const (
@@ -22,12 +23,16 @@ type Counters struct {
 	At          time.Time
 	Processor   time.Duration
 	Connections int
-	Topics      map[string]TopicCounters
-	Queues      []QueueCounters // for the partitions that the broker leads
+	Sleeping    int // replicas
+	// Topics has the topics with recent traffic. Idle has their counters from before that traffic, which stand in for
+	// an
+	// earlier snapshot that omits the topic.
+	Topics, Idle map[string]TopicCounters
+	Queues       []QueueCounters // for the partitions that the broker leads
 }
 
 // TopicCounters count the client traffic of one topic over all protocols.
-type TopicCounters struct{ RecordsIn, BytesIn, BytesOut int64 }
+type TopicCounters = tally.Counts
 
 // QueueCounters describe one partition of a queue.
 type QueueCounters struct {
@@ -36,6 +41,8 @@ type QueueCounters struct {
 	Ready, Held          int64
 	Acknowledged         float64
 	Published, Delivered float64 // per second
+	// Idle is true if the queue is sleeping, and was sampled only because it has a chart.
+	Idle bool
 }
 
 // History keeps the rates of a broker and the lag of its groups for an hour. The zero value is empty. All methods may be called concurrently.
@@ -80,6 +87,7 @@ func (h *History) Pulse(now Counters, curves, topics bool) *api.Pulse {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	p := &api.Pulse{Broker: now.Broker, Connections: now.Connections, Stuck: h.stuck, StuckQueues: h.stuckQueues}
+	p.Sleeping = new(now.Sleeping)
 	for _, q := range now.Queues {
 		p.Backlog = p.Backlog.Plus(api.Backlog{Ready: q.Ready, Held: q.Held})
 	}
@@ -108,7 +116,11 @@ func rates(before, now Counters) (total api.Rates, topics map[string]api.Rates) 
 	}
 	topics = map[string]api.Rates{}
 	for name, c := range now.Topics {
-		if was := before.Topics[name]; was != c {
+		was, sampled := before.Topics[name]
+		if !sampled {
+			was = now.Idle[name]
+		}
+		if was != c {
 			topics[name] = api.Rates{RecordsIn: rate(was.RecordsIn, c.RecordsIn), BytesIn: rate(was.BytesIn, c.BytesIn), BytesOut: rate(was.BytesOut, c.BytesOut)}
 			total.Add(topics[name])
 		}

@@ -3,6 +3,7 @@ package admin
 import (
 	"maps"
 	"math"
+	"slices"
 
 	"github.com/balsa-broker/balsa/api"
 )
@@ -15,14 +16,28 @@ const (
 	rateScale = 10
 )
 
-type queueHistory struct{ ready, unacknowledged, published, delivered series }
+type queueHistory struct {
+	ready, unacknowledged, published, delivered series
+
+	active uint32 // the latest step at which the queue was not idle
+}
+
+// Charted returns the topics of the queues that have a history. The next call of Record must include these queues,
+// unless they were deleted or have another leader.
+func (h *History) Charted() []string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.Collect(maps.Keys(h.queueCharts))
+}
 
 // recordQueueCharts adds a sample for each queue. It drops the history of a queue that was deleted or has another
-// leader now.
+// leader now, and of one that has been idle for an hour. If there is no room for an active queue, it drops the
+// histories of all idle queues.
 func (h *History) recordQueueCharts(partitions []QueueCounters) {
 	sums := map[string]QueueCounters{}
 	for _, p := range partitions {
 		sum := sums[p.Topic]
+		sum.Idle = p.Idle
 		sum.Ready += p.Ready
 		sum.Held += p.Held
 		sum.Published += p.Published
@@ -32,18 +47,21 @@ func (h *History) recordQueueCharts(partitions []QueueCounters) {
 	if h.queueCharts == nil {
 		h.queueCharts = map[string]*queueHistory{}
 	}
-	maps.DeleteFunc(h.queueCharts, func(topic string, _ *queueHistory) bool {
-		_, led := sums[topic]
-		return !led
+	maps.DeleteFunc(h.queueCharts, func(topic string, q *queueHistory) bool {
+		sum, led := sums[topic]
+		return !led || (sum.Idle && (len(sums) > maxQueueCharts || int(h.step-q.active) >= historyPoints))
 	})
 	for topic, sum := range sums {
 		q := h.queueCharts[topic]
 		if q == nil {
-			if len(h.queueCharts) == maxQueueCharts {
+			if sum.Idle || len(h.queueCharts) == maxQueueCharts {
 				continue
 			}
 			q = &queueHistory{}
 			h.queueCharts[topic] = q
+		}
+		if !sum.Idle {
+			q.active = h.step
 		}
 		q.ready.add(h.step, sum.Ready)
 		q.unacknowledged.add(h.step, sum.Held)
@@ -72,4 +90,24 @@ func (h *History) Queue(topic string) *api.QueueHistory {
 	return &api.QueueHistory{
 		Ready: h.expand(q.ready), Unacknowledged: h.expand(q.unacknowledged), Published: rate(q.published), Delivered: rate(q.delivered),
 	}
+}
+
+// currentQueue returns a history that has only the current state of a queue, or nil if the counters do not have it.
+func currentQueue(now Counters, topic string) *api.QueueHistory {
+	var q *api.QueueHistory
+	for _, p := range now.Queues {
+		if p.Topic != topic {
+			continue
+		}
+		if q == nil {
+			q = &api.QueueHistory{
+				Ready: api.Series{0}, Unacknowledged: api.Series{0}, Published: api.Series{0}, Delivered: api.Series{0},
+			}
+		}
+		q.Ready[0] += float64(p.Ready)
+		q.Unacknowledged[0] += float64(p.Held)
+		q.Published[0] += p.Published
+		q.Delivered[0] += p.Delivered
+	}
+	return q
 }

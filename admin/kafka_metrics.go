@@ -42,12 +42,13 @@ const (
 // Each series comes from exactly one broker, so that sums over all brokers are correct. The leader reports a partition,
 // the coordinator reports a group, and the controller reports everything else, including leaderless partitions.
 type kafkaMetrics struct {
-	source func() (n KafkaNode, groups Committed, ok bool)
-	slots  chan struct{}
+	source   func() (n KafkaNode, groups Committed, ok bool)
+	rocketMQ RocketMQ // may be nil
+	slots    chan struct{}
 }
 
-func newKafkaMetrics(source func() (n KafkaNode, groups Committed, ok bool)) *kafkaMetrics {
-	return &kafkaMetrics{source, make(chan struct{}, maxKafkaScrapes)}
+func newKafkaMetrics(source func() (n KafkaNode, groups Committed, ok bool), rocketMQ RocketMQ) *kafkaMetrics {
+	return &kafkaMetrics{source, rocketMQ, make(chan struct{}, maxKafkaScrapes)}
 }
 
 func (k *kafkaMetrics) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -74,6 +75,9 @@ func (k *kafkaMetrics) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	c := &kafkaCollector{node: node, topics: topics}
 	c.collect(r.Context(), committed(groups))
+	if k.rocketMQ != nil {
+		c.backlogs(k.rocketMQ.Backlogs(), groups)
+	}
 	if len(c.metrics) > maxKafkaSeries {
 		writeText(w, http.StatusServiceUnavailable, fmt.Sprintf("more than %d series: narrow them with ?topic=REGEX and ?group=REGEX\n", maxKafkaSeries))
 		return
@@ -186,7 +190,8 @@ func (c *kafkaCollector) brokers() {
 
 func (c *kafkaCollector) partitions() {
 	self, controls := c.node.Self(), c.node.Controller() == c.node.Self()
-	for name, t := range c.node.Image().Topics {
+	for t := range c.node.Image().Topics() {
+		name := t.Name
 		if !c.topics(name) {
 			continue
 		}
@@ -216,7 +221,7 @@ func (c *kafkaCollector) partitions() {
 func (c *kafkaCollector) lags(ctx context.Context, groups []group.Committed) {
 	img := c.node.Image()
 	key := func(p group.Partition) (meta.PartitionKey, bool) {
-		t := img.Topics[p.Topic]
+		t := img.Topic(p.Topic)
 		if t == nil || p.ID < 0 || int(p.ID) >= len(t.Partitions) || !c.topics(p.Topic) {
 			return meta.PartitionKey{}, false
 		}

@@ -52,8 +52,8 @@ func (s Security) authenticate(next http.Handler, log *slog.Logger) http.Handler
 			}
 		}
 		r = r.WithContext(auth.WithIdentity(auth.FromHTTPPort(r.Context()), id))
-		// Requests that change something must pass AdmitHTTP here. The few GET handlers that return messages call
-		// AdmitHTTP themselves.
+		// Requests that change something must pass AdmitHTTP here. The few GET routes that return messages or
+		// secrets call AdmitHTTP themselves.
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
 			if err := s.Guard.AdmitHTTP(r, id, auth.Tools); err != nil {
 				writeForbidden(w, r, err)

@@ -63,7 +63,7 @@ func newSecuredPort(t *testing.T, set map[string]string) *securedPort {
 	p.guard = auth.New(auth.Options{Config: func() *config.Broker { return c }, Image: func() *meta.Image { return img }})
 	encrypted, login := c.HTTPSecurity()
 	s := New(Options{
-		Status:   func() any { return map[string]int{"controller": 2} },
+		Status:   func(StatusQuery) any { return map[string]int{"controller": 2} },
 		Security: Security{Guard: p.guard, TLS: encrypted, Login: login},
 	})
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -12,11 +12,15 @@ const maxLagPartitions = 100
 
 func (s *Server) pulse(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
-	p := s.o.History.Pulse(s.o.Counters(), query.Get("curves") == "true", query.Get("topics") == "true")
+	now := s.o.Counters()
+	p := s.o.History.Pulse(now, query.Get("curves") == "true", query.Get("topics") == "true")
 	if query.Get("groups") == "true" {
 		p.Groups = s.o.History.Lags()
 	}
 	p.Queue = s.o.History.Queue(query.Get("queue"))
+	if p.Queue == nil { // A queue that has been sleeping for long has no history.
+		p.Queue = currentQueue(now, query.Get("queue"))
+	}
 	writeCompact(w, p)
 }
 

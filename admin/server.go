@@ -5,12 +5,17 @@
 package admin
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"log/slog"
 	"net/http"
 	"net/http/pprof"
+	"net/url"
+	"strconv"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -42,9 +47,7 @@ type Options struct {
 	// Registry provides /metrics.
 	Registry prometheus.Gatherer
 	// Status provides /v1/cluster.
-	Status func() any
-	// Summary provides /v1/cluster?local=false, which omits the local replicas. It defaults to Status.
-	Summary func() any
+	Status func(StatusQuery) any
 	// Config provides /v1/config. The result must not contain secrets.
 	Config func() any
 	// Recovery provides /v1/recovery. It plans the recovery of a partition that cannot elect a leader, and executes the
@@ -57,6 +60,10 @@ type Options struct {
 	Rebuild func(ctx context.Context, topic string, partition, node int32, do bool) (any, error)
 	// Broker provides /v1/brokers. It applies an action to a broker and returns that broker's state.
 	Broker func(ctx context.Context, node int32, do api.BrokerAction) (any, error)
+	// Backups returns the provider of /v1/backups and /v1/restore, or nil while the broker is starting.
+	Backups func() Backups
+	// Remote provides /v1/remote. It returns nil while the broker is starting.
+	Remote func() Remote
 	// Kafka provides the node and the groups for /metrics/kafka. ok is false while the broker is starting.
 	Kafka func() (n KafkaNode, groups Committed, ok bool)
 	// Metadata, Raft and Log provide /v1/metadata, /v1/raft and /v1/log. Log writes the last lines of the broker's log.
@@ -66,6 +73,12 @@ type Options struct {
 	Traffic func() any
 	// Clients provides /v1/clients.
 	Clients Clients
+	// RocketMQ provides /v1/rocketmq/groups, and the series of these groups in /metrics/kafka.
+	RocketMQ RocketMQ
+	// Mirrors provides /v1/mirrors. It returns nil while the broker is starting.
+	Mirrors func() Mirrors
+	// MirrorChecks provides /v1/mirror-check and /v1/mirror-verifications. It needs Mirrors.
+	MirrorChecks MirrorChecks
 	// History provides /v1/pulse. Counters returns the broker's current counters, which that route also needs.
 	History  *History
 	Counters func() Counters
@@ -153,16 +166,16 @@ func (s *Server) routes() http.Handler {
 		}))
 	}
 	if s.o.Kafka != nil {
-		mux.Handle("GET /metrics/kafka", newKafkaMetrics(s.o.Kafka))
+		mux.Handle("GET /metrics/kafka", newKafkaMetrics(s.o.Kafka, s.o.RocketMQ))
 	}
 	if s.o.Status != nil {
-		mux.Handle("GET /v1/cluster", s.cluster())
+		mux.Handle("GET /v1/cluster", s.json(s.cluster))
 	}
 	for path, get := range map[string]func() any{
 		"config": s.o.Config, "traffic": s.o.Traffic, "metadata": s.o.Metadata, "raft": s.o.Raft,
 	} {
 		if get != nil {
-			mux.Handle("GET /v1/"+path, s.json(get))
+			mux.Handle("GET /v1/"+path, s.json(func(url.Values) (any, error) { return get(), nil }))
 		}
 	}
 	if s.o.History != nil {
@@ -172,6 +185,15 @@ func (s *Server) routes() http.Handler {
 	if s.o.Clients != nil {
 		mux.HandleFunc("GET /v1/clients", s.listClients)
 		mux.HandleFunc("DELETE /v1/clients/{name}", s.closeClient)
+	}
+	if s.o.RocketMQ != nil {
+		mux.HandleFunc("GET /v1/rocketmq/groups", s.rocketMQGroups)
+	}
+	if s.o.Mirrors != nil {
+		s.mirrorRoutes(mux)
+	}
+	if s.o.MirrorChecks != nil {
+		s.mirrorCheckRoutes(mux)
 	}
 	if s.o.Guard != nil {
 		mux.HandleFunc("GET /v1/access", s.access)
@@ -186,6 +208,7 @@ func (s *Server) routes() http.Handler {
 			mux.HandleFunc("POST /v1/recovery"+path, s.recovery)
 		}
 	}
+	s.remoteRoutes(mux)
 	if s.o.Rebuild != nil {
 		mux.HandleFunc("GET /v1/rebuild/{topic}/{partition}/{node}", s.rebuild)
 		mux.HandleFunc("POST /v1/rebuild/{topic}/{partition}/{node}", s.rebuild)
@@ -194,6 +217,9 @@ func (s *Server) routes() http.Handler {
 		for action, route := range api.BrokerRoutes {
 			mux.HandleFunc(route.Method+" /v1/brokers/{node}"+route.Suffix, s.broker(api.BrokerAction(action)))
 		}
+	}
+	if s.o.Backups != nil {
+		s.backupRoutes(mux)
 	}
 	if s.o.Management != nil {
 		for _, path := range []string{"/api/", management.LocalQueues, management.LocalQueues + "/", management.LocalConnections, management.LocalConnections + "/"} {
@@ -250,26 +276,27 @@ func writeText(w http.ResponseWriter, status int, body string) {
 	_, _ = w.Write([]byte(body)) // fails only if the client has disconnected
 }
 
-// cluster responds with the status of the cluster. The parameter local=false omits this broker's replicas.
-func (s *Server) cluster() http.Handler {
-	whole := s.json(s.o.Status)
-	if s.o.Summary == nil {
-		return whole
+// cluster returns the parts of the cluster's status that the query selects.
+func (s *Server) cluster(query url.Values) (any, error) {
+	offset, err := strconv.Atoi(cmp.Or(query.Get("offset"), "0"))
+	if err != nil || offset < 0 {
+		return nil, errors.New("offset is the number of local replicas to skip")
 	}
-	summary := s.json(s.o.Summary)
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Query().Get("local") == "false" {
-			summary.ServeHTTP(w, r)
-			return
-		}
-		whole.ServeHTTP(w, r)
-	})
+	return s.o.Status(StatusQuery{
+		NoPartitions: query.Get("partitions") == "false", NoLocal: query.Get("local") == "false",
+		Topic: query.Get("topic"), Offset: offset,
+	}), nil
 }
 
-// json responds with the result of get. It serves at most maxStatusRequests requests at a time.
-func (s *Server) json(get func() any) http.Handler {
+// maxIndented is the size up to which a response is indented. People do not read larger ones, and indenting takes
+// longer than encoding.
+const maxIndented = 1 << 20
+
+// json responds with the result of get, whose error describes an invalid query. It serves at most maxStatusRequests
+// requests at a time.
+func (s *Server) json(get func(url.Values) (any, error)) http.Handler {
 	slots := make(chan struct{}, maxStatusRequests)
-	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
 		case slots <- struct{}{}:
 			defer func() { <-slots }()
@@ -277,7 +304,17 @@ func (s *Server) json(get func() any) http.Handler {
 			writeText(w, http.StatusTooManyRequests, "too many status requests at once\n")
 			return
 		}
-		body, err := json.MarshalIndent(get(), "", "  ")
+		value, err := get(r.URL.Query())
+		if err != nil {
+			writeText(w, http.StatusBadRequest, err.Error()+"\n")
+			return
+		}
+		body, err := json.Marshal(value)
+		if err == nil && len(body) <= maxIndented {
+			var indented bytes.Buffer
+			err = json.Indent(&indented, body, "", "  ")
+			body = indented.Bytes()
+		}
 		if err != nil {
 			s.o.Logger.Error("encoding a status", "error", err)
 			writeText(w, http.StatusInternalServerError, "cannot encode the status\n")

@@ -32,7 +32,7 @@ func TestPaths(t *testing.T) {
 			return nil
 		},
 		Registry: reg,
-		Status:   func() any { return map[string]int{"controller": 2} },
+		Status:   func(StatusQuery) any { return map[string]int{"controller": 2} },
 		Config:   func() any { return make(chan int) }, // cannot be encoded
 		Pprof:    true,
 	})
@@ -75,7 +75,7 @@ func TestPaths(t *testing.T) {
 
 func TestStatusLimit(t *testing.T) {
 	entered, leave := make(chan struct{}), make(chan struct{})
-	s := New(Options{Status: func() any { entered <- struct{}{}; <-leave; return 1 }})
+	s := New(Options{Status: func(StatusQuery) any { entered <- struct{}{}; <-leave; return 1 }})
 	done := make(chan int, maxStatusRequests)
 	for range maxStatusRequests {
 		go func() {

@@ -38,11 +38,14 @@ const maxNamed = 1000
 
 func replicaStatus(topic string, id int32, st partition.Status) api.ReplicaStatus {
 	r := api.ReplicaStatus{
-		Topic: topic, Partition: id, State: st.State, Serving: st.Serving, Epoch: st.Epoch,
+		Topic: topic, Partition: id, State: st.State, Serving: st.Serving, Sleeping: st.Asleep, Epoch: st.Epoch,
 		FirstIndex: st.FirstIndex, LastIndex: st.LastIndex, CommitIndex: st.CommitIndex,
 		LogStart: st.LogStart, LastStable: st.LastStable, HighWatermark: st.HighWatermark, LogEnd: st.LogEnd,
 		SizeBytes: st.Size, LastContactMillis: st.LastContact.Milliseconds(),
 		Voters: replicaNames(st.Voters), Learners: replicaNames(st.Learners), InSync: replicaNames(st.InSync), Error: st.Err,
+	}
+	if st.TieredEnd > 0 {
+		r.LocalStart, r.TieredEnd = st.LocalStart, st.TieredEnd
 	}
 	if st.Leader != (partition.Replica{}) {
 		r.Leader = replicaName(st.Leader)
@@ -67,16 +70,50 @@ func addAffected(t *api.AffectedPartitions, name func() api.PartitionInfo) {
 	}
 }
 
+// maxLocal limits how many local replicas one status describes.
+const maxLocal = 20_000
+
+// StatusQuery selects the parts of a status. The zero value selects everything, up to maxLocal local replicas.
+type StatusQuery struct {
+	NoPartitions bool   // omit everything that must be counted over all partitions
+	NoLocal      bool   // omit the local replicas, which account for most of the cost
+	Topic        string // if not empty, describe only the local replicas of this topic
+	Offset       int    // the number of local replicas to skip
+}
+
 // Status returns the cluster as n sees it. minISR returns a topic's min.insync.replicas. The cost grows with the number
 // of partitions.
-func Status(n Node, minISR func(*meta.Topic) int) *api.ClusterStatus {
-	s := Summary(n, minISR)
+func Status(n Node, minISR func(*meta.Topic) int, q StatusQuery) *api.ClusterStatus {
 	img := n.Image()
-	for _, name := range slices.Sorted(maps.Keys(img.Topics)) {
-		t := img.Topics[name]
+	s := brokerStatus(n, img)
+	if !q.NoPartitions {
+		countPartitions(s, n, img, minISR)
+	}
+	if !q.NoLocal {
+		addLocal(s, n, img, q)
+	}
+	return s
+}
+
+// addLocal describes the selected replicas of this broker.
+func addLocal(s *api.ClusterStatus, n Node, img *meta.Image, q StatusQuery) {
+	skip := q.Offset
+	for t := range img.TopicsFrom(q.Topic) {
+		name := t.Name
+		if q.Topic != "" && name != q.Topic {
+			return
+		}
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			if _, here := p.OnNode(n.Self()); !here {
+				continue
+			}
+			if skip > 0 {
+				skip--
+				continue
+			}
+			if len(s.Local) == maxLocal {
+				s.MoreLocal++
 				continue
 			}
 			r := api.ReplicaStatus{Topic: name, Partition: p.ID, State: "missing"}
@@ -94,22 +131,20 @@ func Status(n Node, minISR func(*meta.Topic) int) *api.ClusterStatus {
 			s.Local = append(s.Local, r)
 		}
 	}
-	return s
 }
 
-// Summary is Status without the local replicas, which account for most of the cost.
-func Summary(n Node, minISR func(*meta.Topic) int) *api.ClusterStatus {
-	img := n.Image()
+// brokerStatus returns the parts of a status that do not depend on partitions.
+func brokerStatus(n Node, img *meta.Image) *api.ClusterStatus {
 	s := &api.ClusterStatus{
 		ClusterID: img.ClusterID, Broker: n.Self(), Controller: n.Controller(), MetadataVersion: img.Version,
-		Topics: len(img.Topics), Local: []api.ReplicaStatus{},
+		Topics: img.TopicCount(), Local: []api.ReplicaStatus{},
 	}
 	offset, distrust := n.Clock()
 	s.Clock.OffsetMillis = offset.Milliseconds()
 	if distrust != nil {
 		s.Clock.Suspended = distrust.Error()
 	}
-	at, voters := map[int32]int{}, n.Voters()
+	voters := n.Voters()
 	// If this broker has restarted and there is no controller, it knows only the voters of the controller quorum.
 	ids := slices.Concat(slices.Collect(maps.Keys(img.Brokers)), voters)
 	slices.Sort(ids)
@@ -118,14 +153,22 @@ func Summary(n Node, minISR func(*meta.Topic) int) *api.ClusterStatus {
 		if b == nil {
 			b = &meta.Broker{}
 		}
-		at[id] = len(s.Brokers)
 		s.Brokers = append(s.Brokers, api.BrokerStatus{
 			ID: id, Alive: isAlive(n, id), Fenced: b.Fenced, Drained: b.Drained, Leaving: b.Leaving, Rack: b.Rack, Version: b.Version, Address: b.ClusterAddr, Kafka: b.Listeners,
 			Damaged: n.Damaged(id), Voter: slices.Contains(voters, id), DiskFull: n.DiskFull(id), Security: n.Security(id),
 		})
 	}
-	for _, name := range slices.Sorted(maps.Keys(img.Topics)) {
-		t := img.Topics[name]
+	return s
+}
+
+// countPartitions adds the health of all partitions to a status.
+func countPartitions(s *api.ClusterStatus, n Node, img *meta.Image, minISR func(*meta.Topic) int) {
+	at := map[int32]int{}
+	for i, b := range s.Brokers {
+		at[b.ID] = i
+	}
+	for t := range img.Topics() {
+		name := t.Name
 		s.Partitions += len(t.Partitions)
 		need := minISROf(minISR, t)
 		for i := range t.Partitions {
@@ -174,7 +217,6 @@ func Summary(n Node, minISR func(*meta.Topic) int) *api.ClusterStatus {
 			}
 		}
 	}
-	return s
 }
 
 // health is the state of a partition as one broker sees it.

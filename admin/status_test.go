@@ -71,7 +71,7 @@ func newView(t *testing.T) view {
 // A broker that was restarted without a controller has no metadata, but still reports the voters and which of them are
 // down.
 func TestSummaryWithoutMetadata(t *testing.T) {
-	s := Summary(view{meta.NewImage()}, nil)
+	s := Status(view{meta.NewImage()}, nil, StatusQuery{NoLocal: true})
 	if len(s.Brokers) != 2 || !s.Brokers[0].Alive || !s.Brokers[0].Voter || s.Brokers[1].ID != 3 || s.Brokers[1].Alive || !s.Brokers[1].Voter {
 		t.Errorf("%+v", s.Brokers)
 	}
@@ -82,7 +82,7 @@ func TestStatus(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := Status(newView(t), MinISR(func() *config.Broker { return two }))
+	s := Status(newView(t), MinISR(func() *config.Broker { return two }), StatusQuery{})
 	if s.Partitions != 3 || s.Leaderless.Count != 1 || s.Leaderless.Named[0].Partition != 2 || s.UnderReplicated.Count != 2 || s.UnderMinISR.Count != 2 {
 		t.Errorf("%+v", s)
 	}
@@ -131,7 +131,7 @@ func TestCollector(t *testing.T) {
 // A scrape runs every few seconds, so it must not allocate per partition.
 func TestScrapeAllocatesNothingPerPartition(t *testing.T) {
 	v := newView(t)
-	topic := v.img.Topics["t"]
+	topic := v.img.Topic("t")
 	for i := range topic.Partitions {
 		p := &topic.Partitions[i]
 		if n := testing.AllocsPerRun(100, func() { healthOf(v, topic.ID, p) }); n > 2 { // the allocations of the view itself
@@ -155,6 +155,29 @@ func TestSettings(t *testing.T) {
 		switch {
 		case s.Name == "num.partitions" && (*s.Value != "3" || s.Source != "static" || !s.ReadOnly), s.Name == "broker.rack" && s.Value != nil:
 			t.Errorf("%+v", s)
+		}
+	}
+}
+
+func TestLocalReplicasComeInPages(t *testing.T) {
+	wide := &meta.Topic{ID: meta.TopicID{2}, Name: "a"}
+	for id := range int32(maxLocal + 1) {
+		wide.Partitions = append(wide.Partitions,
+			meta.Partition{ID: id, Replicas: []meta.Replica{{Node: 1, ID: 100 + uint64(id)}}})
+	}
+	v := view{newView(t).img.WithTopics(wide)}
+	for _, c := range []struct {
+		query        StatusQuery
+		listed, more int
+	}{
+		{StatusQuery{}, maxLocal, 3},
+		{StatusQuery{Offset: maxLocal}, 3, 0},
+		{StatusQuery{Topic: "t"}, 2, 0},
+		{StatusQuery{Topic: "b"}, 0, 0},
+	} {
+		c.query.NoPartitions = true
+		if s := Status(v, nil, c.query); len(s.Local) != c.listed || s.MoreLocal != c.more {
+			t.Errorf("%+v: %d replicas and %d more", c.query, len(s.Local), s.MoreLocal)
 		}
 	}
 }

@@ -29,6 +29,8 @@ type channel struct {
 	content   content
 	permitted auth.Publisher // caches the last destination that the channel may publish to
 	returned  []*consumer    // consumers that have requeued or rejected messages since the last flush
+	// lastGet is the last basic.get that found a message. Its acknowledgement may be waiting for the next get.
+	lastGet *consumer
 
 	// The connection's lock guards the fields below.
 	closed    bool // either side has closed the channel; frames are ignored until channel.close-ok
@@ -193,7 +195,10 @@ func (ch *channel) close() []*consumer {
 	ch.open, ch.consumers, ch.unacked = nil, nil, unacked{}
 	ch.c.mu.Unlock()
 	returned := ch.returned
-	ch.returned = nil
+	if ch.lastGet != nil {
+		returned = append(returned, ch.lastGet)
+	}
+	ch.returned, ch.lastGet = nil, nil
 	for k := range open {
 		k.queue.Close()
 		returned = append(returned, k)

@@ -282,6 +282,7 @@ func (ch *channel) get(id wire.MethodID, m *wire.BasicGet) error {
 			addsDeliveryCount: c.countsFailures(name),
 		}
 		k.refreshTimeout()
+		ch.lastGet = k
 		c.mu.Lock()
 		ch.open[k] = struct{}{}
 		c.gets = append(c.gets, getReply{k, *d, uint32(ready)})

@@ -30,7 +30,7 @@ func (s *Server) watchIsolation() {
 	for {
 		changed, reason := s.o.Cluster.Isolated()
 		if reason != nil {
-			s.stopEach(reason, func(*conn) bool { return true })
+			s.stopAll(reason)
 		}
 		select {
 		case <-changed:
@@ -44,15 +44,17 @@ func (s *Server) watchIsolation() {
 // queue.
 func (s *Server) closeOwner(owner string) {
 	reason := forced("an exclusive queue of this connection was deleted, for example while this broker was unreachable")
-	s.stopEach(reason, func(c *conn) bool { return c.owner == owner })
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c := s.owners[owner]; c != nil {
+		c.stop(reason)
+	}
 }
 
-func (s *Server) stopEach(reason error, selected func(*conn) bool) {
+func (s *Server) stopAll(reason error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.conns {
-		if selected(c) {
-			c.stop(reason)
-		}
+		c.stop(reason)
 	}
 }

@@ -59,6 +59,7 @@ type Server struct {
 
 	mu      sync.Mutex // guards the fields below
 	conns   map[*conn]struct{}
+	owners  map[string]*conn // the same connections, by conn.owner
 	closing bool
 }
 
@@ -82,7 +83,7 @@ func New(o Options) (*Server, error) {
 	}
 	s := &Server{
 		o: o, q: o.Queues, log: loglevel.For(o.Logger, loglevel.AMQP), m: newMetrics(),
-		conns: map[*conn]struct{}{},
+		conns: map[*conn]struct{}{}, owners: map[string]*conn{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	if o.Registry != nil {
@@ -114,7 +115,7 @@ func (s *Server) serveConn(link *listener.Conn) {
 		return
 	}
 	c := newConn(s, link)
-	s.conns[c] = struct{}{}
+	s.conns[c], s.owners[c.owner] = struct{}{}, c
 	s.serving.Add(1)
 	s.open.Add(1)
 	s.mu.Unlock()
@@ -127,6 +128,7 @@ func (s *Server) serveConn(link *listener.Conn) {
 	s.open.Add(-1)
 	s.mu.Lock()
 	delete(s.conns, c)
+	delete(s.owners, c.owner)
 	s.mu.Unlock()
 }
 

@@ -148,8 +148,13 @@ func decodeError(status int, body []byte) *Error {
 
 // fetch calls a route without a request body and returns the decoded response.
 func fetch[T any](ctx context.Context, c Client, method, path, header string) (*T, error) {
+	return exchange[T](ctx, c, method, path, header, nil)
+}
+
+// exchange is fetch with a request body.
+func exchange[T any](ctx context.Context, c Client, method, path, header string, in any) (*T, error) {
 	var out T
-	if _, err := c.call(ctx, method, path, header, nil, &out); err != nil {
+	if _, err := c.call(ctx, method, path, header, in, &out); err != nil {
 		return nil, err
 	}
 	return &out, nil

@@ -13,6 +13,11 @@ func (c Client) Cluster(ctx context.Context) (*ClusterStatus, error) {
 	return fetch[ClusterStatus](ctx, c, http.MethodGet, "/v1/cluster?local=false", "")
 }
 
+// Brokers is like Cluster, but the broker may also omit everything that it would have to count over all partitions.
+func (c Client) Brokers(ctx context.Context) (*ClusterStatus, error) {
+	return fetch[ClusterStatus](ctx, c, http.MethodGet, "/v1/cluster?local=false&partitions=false", "")
+}
+
 // ClusterStatus is one broker's view of the cluster. It is the response of /v1/cluster.
 type ClusterStatus struct {
 	ClusterID       string             `json:"cluster_id"`
@@ -30,6 +35,8 @@ type ClusterStatus struct {
 	DataLosses      []LossStatus       `json:"data_losses,omitempty"` // the latest data loss of each partition
 	Clock           ClockStatus        `json:"clock"`
 	Local           []ReplicaStatus    `json:"local_replicas"`
+	// MoreLocal is the number of local replicas that follow those in Local. The parameter offset selects them.
+	MoreLocal int `json:"more_local_replicas,omitempty"`
 }
 
 // ClockStatus compares this broker's wall clock with those of the other brokers.
@@ -129,12 +136,15 @@ type ReplicaStatus struct {
 	// "failed" (cannot be opened), "damaged" (must be rebuilt) or "needs-recovery" (lost power).
 	State             string   `json:"state"`
 	Serving           bool     `json:"serving"`
+	Sleeping          bool     `json:"sleeping,omitempty"`
 	Epoch             int32    `json:"leader_epoch"`
 	Leader            string   `json:"leader,omitempty"`
 	FirstIndex        uint64   `json:"first_index"`
 	LastIndex         uint64   `json:"last_index"`
 	CommitIndex       uint64   `json:"commit_index"`
 	LogStart          int64    `json:"log_start"`
+	LocalStart        int64    `json:"local_start,omitempty"` // of a tiered partition: the first offset on this broker's disk
+	TieredEnd         int64    `json:"tiered_end,omitempty"`  // the offset after the last record in the object store
 	LastStable        int64    `json:"last_stable"`
 	HighWatermark     int64    `json:"high_watermark"`
 	LogEnd            int64    `json:"log_end"`

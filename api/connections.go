@@ -22,18 +22,19 @@ func (c Client) CloseConnection(ctx context.Context, name, reason string) error 
 
 // The values of Connection.Protocol.
 const (
-	ProtocolKafka = "kafka"
-	ProtocolAMQP  = "amqp"
+	ProtocolKafka    = "kafka"
+	ProtocolAMQP     = "amqp"
+	ProtocolRocketMQ = "rocketmq"
 )
 
-// Connection describes the connection of a Kafka or AMQP client to one broker.
+// Connection describes the connection of a client to one broker.
 type Connection struct {
 	Name     string `json:"name"` // both addresses: "127.0.0.1:40000 -> 127.0.0.1:9092"
 	Broker   int32  `json:"broker"`
 	Protocol string `json:"protocol"`
 	Peer     string `json:"peer"` // the client's address
 	User     string `json:"user"`
-	// Client is Kafka's client ID, or the connection name that an AMQP client has chosen.
+	// Client is the client ID of a Kafka or RocketMQ client, or the connection name that an AMQP client has chosen.
 	Client    string    `json:"client"`
 	Software  string    `json:"software"` // the client library and its version, if the client has sent them
 	Connected time.Time `json:"connected"`

@@ -18,6 +18,8 @@ type Pulse struct {
 	Rates
 	Connections int      `json:"connections"`      // client connections of all protocols
 	Backlog     *Backlog `json:"queues,omitempty"` // nil if the broker leads no queue
+	// Sleeping is the number of sleeping replicas on the broker. It is nil for an older broker.
+	Sleeping *int `json:"sleeping_replicas,omitempty"`
 	// Stuck lists the stuck groups that this broker coordinates. A long list is cut to the groups with the most lag.
 	Stuck       []StuckGroup `json:"stuck_groups,omitempty"`
 	StuckQueues []StuckQueue `json:"stuck_queues,omitempty"`

@@ -71,12 +71,15 @@ func (q evaluator) decide(r Right) verdict {
 	if v.denies() {
 		return v
 	}
+	if r.retriesOf != "" {
+		v = q.decide(r.onOwnGroup())
+	}
 	if r.direct {
 		if x := q.onDefaultExchange(r.vhost); x.denies() || (x.allows() && !v.allows()) {
 			v = x
 		}
 	}
-	if !v.allows() && !v.denies() {
+	if !v.allows() && !v.denies() && r.retriesOf == "" {
 		if c := q.byCluster(r); c.allows() {
 			v = c
 		}

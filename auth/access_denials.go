@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"maps"
 	"sync"
 	"sync/atomic"
 
@@ -39,7 +40,11 @@ func (c *denialCache) of(img *meta.Image, index *grants) *denials {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if now = c.now.Load(); now == nil || now.img != img {
-			now = newDenials(img, index)
+			if now != nil && now.holdFor(img) {
+				now = &denials{img, now.vhosts, now.restricted}
+			} else {
+				now = newDenials(img, index)
+			}
 			c.now.Store(now)
 		}
 	}
@@ -55,8 +60,8 @@ func newDenials(img *meta.Image, index *grants) *denials {
 			}
 		}
 	}
-	for _, t := range img.Topics {
-		d.addTopic(t)
+	for t := range img.Topics() {
+		d.match(img, t, func(vhosts map[string]bool, vhost string) { vhosts[vhost] = true })
 	}
 	for principal, rules := range index.writeDenials {
 		for _, rule := range rules {
@@ -68,40 +73,73 @@ func newDenials(img *meta.Image, index *grants) *denials {
 	return d
 }
 
-// addTopic records the deny rules that match a topic, for each virtual host in which Image.Queue finds the topic. It
-// tries the same names as evaluator.onResource.
-func (d *denials) addTopic(t *meta.Topic) {
+// holdFor reports whether the denials are the same for another image. It visits only the topics that differ, and may
+// return false although they are the same.
+func (d *denials) holdFor(img *meta.Image) bool {
+	if img.ACLs != d.img.ACLs || !maps.Equal(img.VHosts, d.img.VHosts) {
+		return false
+	}
+	// A request may have read its image before the image of the denials was published.
+	older, newer := d.img, img
+	if older.Version > newer.Version {
+		older, newer = newer, older
+	}
+	same := true
+	for _, c := range newer.TopicChanges(older) {
+		was, is := d.img.TopicByID(c.ID()), img.TopicByID(c.ID())
+		switch {
+		case was != nil && is != nil: // the names of a topic never change
+		case hasLongName(was) || hasLongName(is):
+			return false
+		case is != nil:
+			d.match(img, is, func(vhosts map[string]bool, vhost string) { same = same && vhosts[vhost] })
+		default: // this may have been the only topic that a rule matched
+			d.match(d.img, was, func(map[string]bool, string) { same = false })
+		}
+	}
+	return same
+}
+
+// hasLongName reports whether the names of a topic's derived queues may be truncated. The origin of such a queue
+// depends on whether the topic exists.
+func hasLongName(t *meta.Topic) bool {
+	return t != nil && len(topology.Name(t)) > meta.MaxQueueName*3/4
+}
+
+// match calls found for each deny rule that matches a topic, and each virtual host in which Image.Queue finds the
+// topic. The first argument of found is the rule's entry in d.vhosts. match tries the same names as
+// evaluator.onResource.
+func (d *denials) match(img *meta.Image, t *meta.Topic, found func(vhosts map[string]bool, vhost string)) {
+	try := func(vhost string, res resource) {
+		for _, name := range [...]string{res.name, res.alias} {
+			if name == "" {
+				continue
+			}
+			for s := range img.ACLs.About(kmsg.ACLResourceTypeTopic, name) {
+				if vhosts := d.vhosts[s]; vhosts != nil {
+					found(vhosts, vhost)
+				}
+			}
+		}
+	}
 	res := topicResource(t)
 	if t.Queue == nil {
-		d.addNames(meta.DefaultVHost, res)
+		try(meta.DefaultVHost, res)
 		for i := range len(t.Name) {
-			if t.Name[i] == '.' && d.img.HasVHost(t.Name[:i]) {
-				d.addNames(t.Name[:i], res)
+			if t.Name[i] == '.' && img.HasVHost(t.Name[:i]) {
+				try(t.Name[:i], res)
 			}
 		}
 		return
 	}
 	vhost := t.Queue.VHost
-	d.addNames(vhost, res)
+	try(vhost, res)
 	for range maxOrigins {
-		name, derived := topology.Origin(d.img, res.queue.VHost, res.queue.Name)
+		name, derived := topology.Origin(img, res.queue.VHost, res.queue.Name)
 		if !derived {
 			break
 		}
-		res = queueResource(d.img, meta.QueueName{VHost: vhost, Name: name})
-		d.addNames(vhost, res)
-	}
-}
-
-func (d *denials) addNames(vhost string, res resource) {
-	for _, name := range [...]string{res.name, res.alias} {
-		if name == "" {
-			continue
-		}
-		for s := range d.img.ACLs.About(kmsg.ACLResourceTypeTopic, name) {
-			if vhosts := d.vhosts[s]; vhosts != nil {
-				vhosts[vhost] = true
-			}
-		}
+		res = queueResource(img, meta.QueueName{VHost: vhost, Name: name})
+		try(vhost, res)
 	}
 }

@@ -1,6 +1,8 @@
 package auth
 
 import (
+	"math/rand/v2"
+	"reflect"
 	"slices"
 	"testing"
 
@@ -50,10 +52,10 @@ func TestDenyRulesRestrictOnlyTheVHostsThatTheyCanMatch(t *testing.T) {
 				}
 
 				source := queue("source", c.vhost, "source")
+				source.ID = meta.TopicID{1}
 				source.Queue.Arguments = map[string]any{"x-dead-letter-exchange": ""}
-				after := before
+				after := *before.WithTopics(c.topic, source)
 				after.Version++
-				after.Topics = map[string]*meta.Topic{c.topic.Name: c.topic, source.Name: source}
 				img = &after
 				if got := walks(); got != c.walks {
 					t.Errorf("messages are routed twice: %v", got)
@@ -67,5 +69,50 @@ func TestDenyRulesRestrictOnlyTheVHostsThatTheyCanMatch(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// The cached denials equal those that are computed from all topics, whichever images come before.
+func TestDenialsFollowTheChangesOfTopics(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	g := guard(t, enforcing,
+		rule(t, "deny alice write shop.*"), rule(t, "deny bob all q"), rule(t, "deny * write hashed"))
+	first := *g.o.Image()
+	first.VHosts = map[string]struct{}{"shop": {}}
+	index := g.granted.of(first.ACLs)
+	topics := []*meta.Topic{
+		{Name: "other"},
+		{Name: "shop.events"},
+		{Name: "q", Queue: &meta.Queue{VHost: "/", Name: "q"}},
+		{Name: "free", Queue: &meta.Queue{VHost: "/", Name: "free"}},
+		{Name: "shop.q", Queue: &meta.Queue{VHost: "shop", Name: "q"}},
+		{Name: "hashed", Queue: &meta.Queue{VHost: "/", Name: "a b"}},
+		{Name: "dlq1", Queue: &meta.Queue{VHost: "/", Name: "%DLQ%q"}},
+		{Name: "dlq2", Queue: &meta.Queue{VHost: "/", Name: "%DLQ%a b"}},
+	}
+	for i, topic := range topics {
+		topic.ID = meta.TopicID{byte(i)}
+	}
+	images, reused := []*meta.Image{&first}, 0
+	var cache denialCache
+	for range 2000 {
+		last, topic := images[len(images)-1], topics[random.IntN(len(topics))]
+		next := last.WithoutTopics(topic.ID)
+		if last.TopicByID(topic.ID) == nil {
+			next = last.WithTopics(topic)
+		}
+		next.Version++
+		images = append(images, next)
+		img := images[max(0, len(images)-1-random.IntN(3))]
+		if before := cache.now.Load(); before != nil && before.img != img && before.holdFor(img) {
+			reused++
+		}
+		got, want := cache.of(img, index), newDenials(img, index)
+		if !reflect.DeepEqual(got.vhosts, want.vhosts) || !reflect.DeepEqual(got.restricted, want.restricted) {
+			t.Fatalf("with the topics %v: %v, want %v", img.TopicNames(), got.vhosts, want.vhosts)
+		}
+	}
+	if reused == 0 {
+		t.Error("the denials are computed again for every image")
 	}
 }

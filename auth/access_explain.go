@@ -22,6 +22,9 @@ func (g *Guard) Explain(id Identity, r Right) Decision {
 	q := g.evaluatorFor(id)
 	v := q.decide(r)
 	d := v.decision()
+	if r.retriesOf != "" && v.rule.Type != kmsg.ACLResourceTypeTopic {
+		d.Reason = "a retry topic needs " + r.Describe() + ": " + d.Reason
+	}
 	if r.kind == kafkaName && r.Type == kmsg.ACLResourceTypeTopic && r.Operation == kmsg.ACLOperationWrite && !v.allows() {
 		name := r.resolve(q.img).queue
 		if name.Name == "" {

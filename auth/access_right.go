@@ -30,6 +30,8 @@ type Right struct {
 	route *options.Route
 	// administrative is set if an allow rule for Alter on the cluster grants the permission, too.
 	administrative bool
+	// retriesOf is the group whose retry topic a RocketMQ client names.
+	retriesOf string
 }
 
 // kind is the namespace of a Right's name.
@@ -149,10 +151,10 @@ func (r Right) resolve(img *meta.Image) resource {
 	case r.kind == queueName:
 		return queueResource(img, meta.QueueName{VHost: r.vhost, Name: r.Name})
 	}
-	if t := img.Topics[r.Name]; t != nil {
+	if t := img.Topic(r.Name); t != nil {
 		return topicResource(t)
 	}
-	if t := img.Queues[meta.QueueName{VHost: meta.DefaultVHost, Name: r.Name}]; t != nil {
+	if t := img.DeclaredQueue(meta.QueueName{VHost: meta.DefaultVHost, Name: r.Name}); t != nil {
 		return topicResource(t)
 	}
 	return resource{t: r.Type, name: r.Name}

@@ -1,4 +1,4 @@
-// Package auth authenticates and authorizes a broker's clients. Packages kafka, amqp and admin share it.
+// Package auth authenticates and authorizes a broker's clients. Packages kafka, amqp, rocketmq and admin share it.
 package auth
 
 import (

@@ -19,6 +19,8 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
+	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
 )
 
 var aclSeed = flag.Uint64("acl-seed", 1, "the seed of TestBrokerAndExplainAgreeAndDenyWins")
@@ -82,6 +84,9 @@ func (s *aclStage) build() []*aclResource {
 	return []*aclResource{payments, delayed, salaries, orders, letters, relay, jobs, byPolicy, outer, queue("/", "tmp:1", "tmp-1-", nil)}
 }
 
+// openGroup is a consumer group that every user may read in.
+const openGroup = "open"
+
 // accessPath is one way to carry out an operation.
 type accessPath struct {
 	name, operation string
@@ -97,6 +102,7 @@ func (s *aclStage) paths() []accessPath {
 	consumable := func(p *aclResource) bool { return stored(p) && !p.plain && p.arguments["x-forward-exchange"] == nil }
 	simple := func(p *aclResource) bool { return stored(p) && !p.plain && p.arguments == nil }
 	scratch := func(p *aclResource) bool { return p.name == "tmp:1" }
+	inDefault := func(p *aclResource) bool { return stored(p) && p.vhost == "/" }
 	message := func(key string) aclJSON { return aclJSON{"routing_key": key, "payload": "x"} }
 	view := func(user, name string, query url.Values) error {
 		return s.call(user, http.MethodGet, "/v1/console/"+name+"?"+query.Encode(), nil)
@@ -179,6 +185,15 @@ func (s *aclStage) paths() []accessPath {
 		{"/api", "delete", false, false, scratch, func(user string, p *aclResource) error {
 			return s.api(user, http.MethodDelete, nil, "queues", p.vhost, p.name)
 		}},
+		{"RocketMQ", "write", false, false, inDefault, func(user string, p *aclResource) error {
+			return s.rocketMQ(user, wire.SendMessageV2, rocketmqtest.SendFields(p.name, 0)...)
+		}},
+		{"RocketMQ", "read", false, false, inDefault, func(user string, p *aclResource) error {
+			return s.rocketMQ(user, wire.PullMessage, rocketmqtest.PullFields(openGroup, p.name, 0, 0, wire.Int("sysFlag", 0))...)
+		}},
+		{"RocketMQ", "describe", false, false, inDefault, func(user string, p *aclResource) error {
+			return s.rocketMQ(user, wire.GetRoute, wire.Text("topic", p.name))
+		}},
 	}
 }
 
@@ -243,10 +258,12 @@ func drawRules(random *rand.Rand, places []*aclResource) []drawnRule {
 
 // explains asks `balsa acl explain`. Starting the command takes most of the test's time, so unless byCommand is set, it only sends
 // the request that the command sends.
-func (s *aclStage) explains(user, operation string, p *aclResource, asTopic, byCommand bool) bool {
+func (s *aclStage) explains(user, operation string, p *aclResource, path accessPath, byCommand bool) bool {
 	kind, name, flags := "queue", p.name, " --vhost "+p.vhost
 	switch {
-	case asTopic:
+	case path.name == "RocketMQ":
+		kind, flags = "rocketmq-topic", ""
+	case path.kafka:
 		kind, name, flags = "topic", p.topic, ""
 	case p.topic == "":
 		kind = "exchange"
@@ -265,6 +282,10 @@ func (s *aclStage) explains(user, operation string, p *aclResource, asTopic, byC
 // add creates rules in one request.
 func (s *aclStage) add(rules []drawnRule) {
 	req := kmsg.NewPtrCreateACLsRequest()
+	req.Creations = []kmsg.CreateACLsRequestCreation{{
+		ResourceType: kmsg.ACLResourceTypeGroup, ResourceName: openGroup, ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+		Principal: "User:*", Host: "*", Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow,
+	}}
 	for _, r := range rules {
 		operation, err := kmsg.ParseACLOperation(r.operation)
 		s.check(err)
@@ -321,8 +342,8 @@ func TestBrokerAndExplainAgreeAndDenyWins(t *testing.T) {
 		for i, path := range paths {
 			user := drawOne(random, "alice", "bob")
 			p := drawOne(random, slices.DeleteFunc(slices.Clone(places), func(p *aclResource) bool { return !path.fits(p) })...)
-			explained := s.explains(user, path.operation, p, path.kafka, i == round%len(paths))
-			if path.describes && explained && !s.explains(user, "describe", p, path.kafka, false) {
+			explained := s.explains(user, path.operation, p, path, i == round%len(paths))
+			if path.describes && explained && !s.explains(user, "describe", p, path, false) {
 				continue // the page is about more than one permission
 			}
 			err := path.do(user, p)

@@ -30,10 +30,12 @@ import (
 	"github.com/balsa-broker/balsa/console"
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/certs"
+	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
 )
 
-// aclStage is a broker that enforces ACLs, with the users alice and bob and the super user root. They can use Kafka, AMQP, /api and
-// the console. Commands run as a super user, on a listener of their own.
+// aclStage is a broker that enforces ACLs, with the users alice and bob and the super user root. They can use Kafka, AMQP, RocketMQ,
+// /api and the console. Commands run as a super user, on a listener of their own.
 type aclStage struct {
 	commands
 	clients string // the address of the listener with SASL
@@ -42,6 +44,9 @@ type aclStage struct {
 	admin   *kadm.Client
 	kafka   map[string]*kgo.Client
 	amqp    map[string]*amqp.Connection
+	rocket  map[string]*rocketmqtest.Client
+
+	rocketAddress string
 }
 
 const stagePassword = "secret"
@@ -63,6 +68,7 @@ func newACLStage(t *testing.T) *aclStage {
 		"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT",
 		"balsa.http.listen":              "127.0.0.1:0", "balsa.http.security": "login", "ssl.keystore.location": keystore,
 		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS;User:root",
+		"balsa.rocketmq.listen": "SASL_PLAINTEXT://127.0.0.1:0", "balsa.rocketmq.gateway.port": "0",
 		"sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256", "auto.create.topics.enable": "false", "balsa.log.level": "info",
 	})
 	roots := x509.NewCertPool()
@@ -79,7 +85,33 @@ func newACLStage(t *testing.T) *aclStage {
 		s.check(errors.Join(err, done.Error()))
 		s.kafka[user] = s.kafkaClient(kgo.SeedBrokers(s.clients), kgo.SASL(scram.Auth{User: user, Pass: stagePassword}.AsSha256Mechanism()))
 	}
+	s.rocket, s.rocketAddress = map[string]*rocketmqtest.Client{}, broker.RocketMQAddress()
+	for _, user := range []string{"alice", "bob"} {
+		secret := s.generateSecret(user)
+		s.rocket[user] = rocketmqtest.Dial(t, s.rocketAddress)
+		s.rocket[user].Sign(user, secret)
+		s.check(s.rocketMQ(user, wire.GetRoute, wire.Text("topic", wire.ReplyTopic))) // an idle login would time out
+	}
 	return s
+}
+
+// generateSecret gives a user a new secret for RocketMQ's signatures, and returns it.
+func (s *aclStage) generateSecret(user string) string {
+	var rows []struct{ Secret string }
+	s.check(json.Unmarshal([]byte(s.must("user secret "+user+" --generate -o json")), &rows))
+	return rows[0].Secret
+}
+
+// rocketMQ sends a request with RocketMQ's protocol.
+func (s *aclStage) rocketMQ(user string, code wire.Code, fields ...wire.Field) error {
+	switch response := s.rocket[user].Do(code, nil, fields...); response.Code {
+	case wire.Success, wire.PullNotFound, wire.PullRetryImmediately, wire.PullOffsetMoved:
+		return nil
+	case wire.NoPermission:
+		return errRefused
+	default:
+		return errors.New(response.Remark)
+	}
 }
 
 func (s *aclStage) check(err error) {

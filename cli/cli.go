@@ -18,9 +18,11 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/access"
+	"github.com/balsa-broker/balsa/cli/backup"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/bench"
 	"github.com/balsa-broker/balsa/cli/cluster"
+	"github.com/balsa-broker/balsa/cli/mirror"
 	"github.com/balsa-broker/balsa/cli/queue"
 	"github.com/balsa-broker/balsa/cli/records"
 	"github.com/balsa-broker/balsa/cli/serve"
@@ -120,6 +122,8 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 			queue.PublishCommand(), queue.GetCommand(), queue.RequestCommand(), queue.DefinitionsCommand(),
 			cluster.ConnectionCommand(), records.GroupCommand(), records.TxnCommand(),
 			cluster.Command(), cluster.PartitionCommand(), cluster.ConfigCommand(serve.ConfigCommands()...),
+			backup.Command(), backup.RemoteCommand(),
+			mirror.Command(),
 			access.QuotaCommand(), access.UserCommand(), access.ACLCommand(),
 			cluster.FeatureCommand(), cluster.LogLevelCommand(), bench.Command(), cluster.SegmentCommand(),
 			serve.CertCommand(), cluster.TopCommand(), cluster.HealthCommand(), cluster.DebugCommand(),

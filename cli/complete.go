@@ -181,7 +181,7 @@ func (s completionState) valuesOf(word, last string, ask nameLookup) []string {
 		return access.OperationWords()
 	case "RESOURCE":
 		return append(ask("TOPIC", s.values), "cluster")
-	case "TOPIC", "GROUP", "TRANSACTIONAL-ID", "BROKER", "QUEUE", "EXCHANGE", "VHOST", "USER":
+	case "TOPIC", "GROUP", "TRANSACTIONAL-ID", "BROKER", "QUEUE", "EXCHANGE", "VHOST", "USER", "MIRROR":
 		return ask(kind, s.values)
 	}
 	return nil
@@ -198,8 +198,12 @@ func (s completionState) settings(withValue bool) []string {
 	case base.FindFlag(s.command.Flags, "set") != nil: // a broker's static configuration
 		dynamic = false
 	}
+	known := config.Settings(scope)
+	if strings.HasPrefix(s.path, " mirror ") {
+		known = config.MirrorSettings()
+	}
 	var out []string
-	for _, st := range config.Settings(scope) {
+	for _, st := range known {
 		if dynamic && st.Mode == config.ReadOnly {
 			continue
 		}
@@ -293,6 +297,11 @@ func clusterLookup(ctx context.Context) nameLookup {
 		case "TRANSACTIONAL-ID":
 			listed, _ := adm.ListTransactions(ctx, nil, nil)
 			out = base.SortedKeys(listed)
+		case "MIRROR":
+			mirrors, _ := adm.API().Mirrors(ctx)
+			for _, m := range mirrors {
+				out = append(out, m.Name)
+			}
 		case "USER":
 			users, _ := access.DescribeUsers(ctx, adm.Client)
 			out = base.SortedKeys(users)

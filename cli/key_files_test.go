@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/auth/clientconf"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/cli/clientconf"
 	"github.com/balsa-broker/balsa/internal/neterr"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )

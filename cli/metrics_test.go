@@ -73,14 +73,26 @@ func exercised(t *testing.T) string {
 	store := filepath.Join("..", "auth", "testdata", "pem", "bags.pem")
 	address, r := runBroker(t, map[string]string{
 		"balsa.http.listen": "127.0.0.1:0", "balsa.amqp.listen": "SSL://127.0.0.1:0", "ssl.keystore.location": store, "ssl.truststore.location": store,
+		"balsa.remote.url": "file://" + filepath.ToSlash(t.TempDir()),
+		"balsa.mirror.dir": "",
 	})
 	c := commands{t, address}
+	c.awaitStore()
+	c.must("backup create --wait")
 	c.must("topic create orders -p 2")
 	c.produce("orders", 0, 5)
 	c.must("consume orders --group billing")
 	c.must("consume orders --group next --group-protocol consumer")
+	c.must("queue declare %DLQ%billing")
+	c.must("mirror create old --wait --from " + testBroker(t, nil))
 	c.fails("topic describe nothing", base.ExitNotFound, "nothing")
 	return "http://" + r.HTTPAddress()
+}
+
+// awaitStore waits until the cluster has created its marker.
+func (c commands) awaitStore() {
+	c.t.Helper()
+	testkit.Until(c.t, "the check passes", func() bool { code, _, _ := c.run("remote check"); return code == 0 })
 }
 
 const pageMark = "<!-- From here on made by `go test ./cli -run TestMetricsPage -update`. -->\n"
@@ -114,13 +126,18 @@ func TestMetricsPage(t *testing.T) {
 		{"The journal of small appends", "balsa_journal_"},
 		{"The scrubber", "balsa_scrub_"},
 		{"Compaction", "balsa_compaction_"},
+		{"The object store", "balsa_remote_"},
+		{"Backups", "balsa_backup_"},
+		{"Tiered topics", "balsa_tiered_"},
 		{"Traffic between brokers", "balsa_transport_"},
+		{"Mirrors", "balsa_mirror_"},
 		{"Clients", "balsa_kafka_"},
 		{"Consumer groups", "balsa_group_"},
 		{"Share groups", "balsa_share_"},
 		{"Transactions", "balsa_txn_"},
 		{"Queues", "balsa_queue_"},
 		{"AMQP clients", "balsa_amqp_"},
+		{"RocketMQ clients", "balsa_rocketmq_"},
 		{"Other metrics", "balsa_"},
 	} {
 		all = table(s.title, s.prefix, all)

@@ -146,6 +146,9 @@ func topicOfName(c *cli.Context, name string) (string, error) {
 		// Return a name that no topic can have, because it contains a slash. The topic name that the queue would
 		// normally have might belong to an unrelated topic.
 		return vhost + "/" + name, nil
+	case strings.HasPrefix(name, "%DLQ%") && base.ExitCode(err) == base.ExitNotFound && !c.Bool("if-exists"):
+		// No topic can have this name, so the user meant a dead-letter queue.
+		return "", base.ReplaceNotFound(err, base.NoQueue(c, name))
 	case elsewhere:
 		return "", base.ReplaceNotFound(err, base.NoQueue(c, name))
 	case api.HasStatus(err, http.StatusForbidden) && meta.ValidateName(name) != nil:

@@ -106,3 +106,28 @@ func TestDelayedMessagesAreNotReady(t *testing.T) {
 	c.must("queue purge jobs --dry-run", "would be purged (3 messages)")
 	c.must("queue purge jobs", "jobs: purged (3 messages)")
 }
+
+func TestPreviewsAndListsDescribeQueues(t *testing.T) {
+	c := commands{t, testBroker(t, nil)}
+	c.must("queue declare brief --argument x-message-ttl=60000")
+	c.must("queue declare jobs mails")
+	c.must("policy set hour --pattern ^jobs message-ttl=3600000")
+	c.must("topic list", "queue brief; retention: until acknowledged or expired (TTL 1m0s)",
+		"queue jobs; retention: until acknowledged or expired (TTL 1h0m0s) mails")
+	c.must("topic describe jobs", "until acknowledged or expired (TTL 1h0m0s)")
+	c.must("policy delete hour --dry-run", "hour: would be deleted (it applies to 1 queue: jobs)")
+
+	c.fails("topic describe %DLQ%jobs", base.ExitNotFound, "there is no queue %DLQ%jobs in virtual host /")
+	c.fails("consume %DLQ%jobs", base.ExitNotFound, "there is no queue %DLQ%jobs")
+	c.must("topic delete %DLQ%jobs --if-exists", "not there")
+
+	c.feed("produce mails", "hello\n")
+	c.must("topic empty mails --dry-run", "topic mails stores queue mails, which loses its messages")
+	c.fails("topic empty mails", base.ExitUsage, "topic mails stores queue mails, which loses its messages")
+
+	c.must("topic create orders -p 1 -c retention.ms=5000 -c retention.bytes=777")
+	c.must("topic alter orders -p 3 -c retention.ms=1234 -d retention.bytes --dry-run",
+		"retention.ms from 5000 to 1234; retention.bytes from 777 to its default; partitions from 1 to 3")
+	c.fails("topic alter ord* -c retention.ms=1234", base.ExitUsage,
+		"this sets retention.ms to 1234; 1 topic would be altered")
+}

@@ -30,6 +30,8 @@ type TopicSpec struct {
 	Configs           map[string]string
 	// Temporary marks the topic of a temporary queue, whose Assignment may name a drained broker.
 	Temporary bool
+	// Origin is set for the copy of a mirror's source topic.
+	Origin *meta.MirrorOrigin
 }
 
 // CreateTopics validates the topics against the newest image and proposes them to the controller. It returns one error
@@ -48,29 +50,47 @@ func (n *Node) CreateTopics(ctx context.Context, specs []TopicSpec, validateOnly
 	if validateOnly {
 		return topics, errs
 	}
-	results, refused := n.ctl.ProposeAll(ctx, cmds)
-	var created []*meta.Topic
-	var at []int // index in specs of each created topic
+	refused := n.ctl.ProposeAll(ctx, cmds)
+	img := n.Image()
+	var created []int // indexes in specs
 	for i := range specs {
-		if errs[i] != nil {
+		if errs[i] = cmp.Or(errs[i], refused[i]); errs[i] != nil {
+			topics[i] = nil
 			continue
 		}
-		ok := false
-		if topics[i], ok = results[i].(*meta.Topic); ok {
-			created, at = append(created, topics[i]), append(at, i)
-		} else if errs[i] = refused[i]; errs[i] == nil {
-			errs[i] = fmt.Errorf("cluster: the controller answered %T", results[i])
-		}
+		topics[i] = cmp.Or(img.TopicByID(topics[i].ID), topics[i]) // the topic may have been deleted already
+		created = append(created, i)
 	}
 	if len(created) == 0 {
 		return topics, errs
 	}
 	// Every broker must know the new topics, because AMQP's default exchange routes to any topic by its name.
 	incomplete := n.Everywhere(ctx)
-	for i, err := range n.awaitLeaders(ctx, created) {
-		errs[at[i]] = cmp.Or(err, incomplete)
+	var electing []*meta.Topic
+	var at []int // index in specs of each topic in electing
+	for _, i := range created {
+		errs[i] = incomplete
+		if !n.ledWithoutElection(topics[i]) {
+			electing, at = append(electing, topics[i]), append(at, i)
+		}
+	}
+	for k, err := range n.awaitLeaders(ctx, electing) {
+		errs[at[k]] = cmp.Or(err, incomplete)
 	}
 	return topics, errs
+}
+
+// ledWithoutElection reports whether every broker that has a new topic in its metadata also knows the topic's leaders.
+func (n *Node) ledWithoutElection(t *meta.Topic) bool {
+	if t.InMemory() {
+		return true
+	}
+	for p := range int32(len(t.Partitions)) {
+		if !n.Asleep(t.ID, p) {
+			return false
+		}
+	}
+	return true
 }
 
 // registrationGrace is how long CreateTopics waits for live brokers to be registered.
@@ -89,6 +109,9 @@ func (d *newTopicsDraft) add(ctx context.Context, s TopicSpec) (meta.Command, *m
 	if err := validateTopic(d.Image(), s.Configs, d.n.Config()); err != nil {
 		return nil, nil, invalidConfig(err)
 	}
+	if err := validateTiering(d.Image(), s.Configs, d.n.Remote()); err != nil {
+		return nil, nil, invalidConfig(err)
+	}
 	if err := d.Image().CheckDeclared(s.Name, s.Configs); err != nil {
 		return nil, nil, err
 	}
@@ -105,9 +128,13 @@ func (d *newTopicsDraft) add(ctx context.Context, s TopicSpec) (meta.Command, *m
 	if err != nil {
 		return nil, nil, err
 	}
-	cmd := meta.CreateTopic{
+	create := meta.CreateTopic{
 		ID: meta.TopicID(uuid.New()), Name: s.Name, Internal: s.Internal, Partitions: nodes, Configs: s.Configs,
 		DefaultFactor: s.ReplicationFactor == -1 && len(s.Assignment) == 0 && img.Feature(meta.FeatureBalsa) > 0,
+	}
+	var cmd meta.Command = create
+	if s.Origin != nil {
+		cmd = meta.CreateMirroredTopic{CreateTopic: create, MirrorOrigin: *s.Origin}
 	}
 	result, err := d.Apply(cmd)
 	if err != nil {
@@ -171,13 +198,16 @@ const confirmGrace = 5 * time.Second
 // awaitLeaders waits until this broker knows the leader of every partition of the topics, and then up to confirmGrace
 // until the other live brokers do. It returns an error for each topic that still lacks a leader when ctx ends.
 func (n *Node) awaitLeaders(ctx context.Context, topics []*meta.Topic) []error {
+	if len(topics) == 0 {
+		return nil
+	}
 	errs := make([]error, len(topics))
 	waiting := topics
 	for pause := (retry.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond}); ; {
 		waiting = slices.DeleteFunc(slices.Clone(waiting), func(t *meta.Topic) bool {
 			// A topic that is missing from the image has been deleted in the meantime.
 			return n.countKnownLeaders(t.ID, len(t.Partitions)) == len(t.Partitions) ||
-				n.Image().TopicsByID[t.ID] == nil
+				n.Image().TopicByID(t.ID) == nil
 		})
 		if len(waiting) == 0 {
 			break
@@ -251,7 +281,7 @@ func queryLeaders(topics []*meta.Topic, ask func([]byte) ([]byte, error)) (missi
 
 // countKnownLeaders counts the partitions of a topic whose leader this broker knows. It is 0 for an unknown topic.
 func (n *Node) countKnownLeaders(id meta.TopicID, partitions int) (count int) {
-	t := n.Image().TopicsByID[id]
+	t := n.Image().TopicByID(id)
 	if t == nil {
 		return 0
 	}
@@ -283,19 +313,26 @@ func (n *Node) DeleteTopics(ctx context.Context, ids []meta.TopicID) []error {
 	for i, id := range ids {
 		cmds[i] = meta.DeleteTopic{ID: id}
 	}
-	_, errs := n.ctl.ProposeAll(ctx, cmds)
-	return errs
+	return n.ctl.ProposeAll(ctx, cmds)
 }
 
 // CreatePartitions grows a topic to count partitions. It returns when all live brokers know the new partitions'
 // leaders, or when ctx ends.
 func (n *Node) CreatePartitions(ctx context.Context, topic string, count int32, assignment [][]int32, validateOnly bool) error {
+	if err := checkNotMirrored(n.Image().Topic(topic)); err != nil {
+		return err
+	}
+	return n.GrowTopic(ctx, topic, count, assignment, validateOnly)
+}
+
+// GrowTopic is like CreatePartitions, but also accepts a mirrored topic.
+func (n *Node) GrowTopic(ctx context.Context, topic string, count int32, assignment [][]int32, validateOnly bool) error {
 	img := n.Image()
 	nodes, err := meta.ValidateGrow(img, topic, count, assignment, n.placeable(img), n.policy(img))
 	if err != nil || validateOnly {
 		return err
 	}
-	t := img.Topics[topic]
+	t := img.Topic(topic)
 	result, err := n.ctl.Propose(ctx, meta.CreatePartitions{Topic: t.ID, From: int32(len(t.Partitions)), Partitions: nodes})
 	if err != nil {
 		return err
@@ -321,7 +358,7 @@ func (n *Node) AlterConfigs(ctx context.Context, resourceType int8, resource str
 	var cmd meta.Command
 	switch resourceType {
 	case ResourceTopic:
-		t := img.Topics[resource]
+		t := img.Topic(resource)
 		if t == nil {
 			return meta.ErrUnknownTopic
 		}
@@ -332,7 +369,8 @@ func (n *Node) AlterConfigs(ctx context.Context, resourceType int8, resource str
 		if err := meta.CheckQueueTopic(next); err != nil {
 			return err
 		}
-		if err := validateTopic(img, next, n.Config()); err != nil {
+		if err := cmp.Or(validateTopic(img, next, n.Config()), config.ValidateTierChange(t.Configs, next),
+			validateTiering(img, next, n.Remote())); err != nil {
 			return invalidConfig(err)
 		}
 		cmd = meta.SetTopicConfigs{Topic: t.ID, Set: set, ReplaceAll: replaceAll}
@@ -359,7 +397,7 @@ func (n *Node) AlterConfigs(ctx context.Context, resourceType int8, resource str
 		if resourceType == ResourceClientMetrics {
 			resource, validate = meta.ClientMetricsKey(resource), config.ValidateClientMetrics
 		}
-		if err := validate(meta.Altered(img.GroupConfig[resource], set, replaceAll)); err != nil {
+		if err := validate(meta.Altered(img.GroupConfig(resource), set, replaceAll)); err != nil {
 			return invalidConfig(err)
 		}
 		cmd = meta.SetGroupConfigs{Group: resource, Set: set, ReplaceAll: replaceAll}

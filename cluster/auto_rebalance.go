@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -31,11 +30,14 @@ func (pl *planner) autoRebalanceLoop(ctx context.Context) {
 			continue
 		}
 		img := pl.node.Image()
-		next, left, uneven := pl.rebalanceMoves(img)
+		if !begun && !pl.uneven(img) {
+			continue // planning visits every partition
+		}
+		next, left := pl.rebalanceMoves(img)
 		if begun && left == 0 {
 			pl.log.Info("The brokers hold the same number of replicas")
 		}
-		if begun = left > 0 && (begun || uneven); !begun {
+		if begun = left > 0; !begun {
 			continue
 		}
 		for _, c := range next {
@@ -44,15 +46,26 @@ func (pl *planner) autoRebalanceLoop(ctx context.Context) {
 				break
 			}
 			pl.log.Info("Moving a partition to rebalance replicas",
-				"topic", img.TopicsByID[c.Topic].Name, "partition", c.Partition, "brokers", c.Nodes)
+				"topic", img.TopicByID(c.Topic).Name, "partition", c.Partition, "brokers", c.Nodes)
 		}
 	}
 }
 
-// rebalanceMoves returns the moves to start now, the number of moves that remain, and whether the imbalance exceeds
-// imbalanceRatio. A partition that is already moving is treated as if it had arrived. While it copies its log, it
-// counts against maxRebalanceMoves.
-func (pl *planner) rebalanceMoves(img *meta.Image) (next []meta.SetReplicas, left int, uneven bool) {
+// uneven reports whether the replica counts of the available brokers differ by more than imbalanceRatio.
+func (pl *planner) uneven(img *meta.Image) bool {
+	least, most, sum := math.MaxInt, 0, 0
+	for id := range img.Brokers {
+		if pl.node.placeable(img)(id) && !img.Draining(id) {
+			replicas := img.ReplicaCounts(id).Replicas
+			least, most, sum = min(least, replicas), max(most, replicas), sum+replicas
+		}
+	}
+	return float64(most-least) > max(1, imbalanceRatio*float64(sum)/float64(len(img.Brokers)))
+}
+
+// rebalanceMoves returns the moves to start now, and the number of moves that remain. A partition that is already
+// moving is treated as if it had arrived. While it copies its log, it counts against maxRebalanceMoves.
+func (pl *planner) rebalanceMoves(img *meta.Image) (next []meta.SetReplicas, left int) {
 	var brokers []plan.Broker
 	for id, b := range img.Brokers {
 		brokers = append(brokers,
@@ -60,7 +73,7 @@ func (pl *planner) rebalanceMoves(img *meta.Image) (next []meta.SetReplicas, lef
 	}
 	var parts []plan.Partition
 	room := maxRebalanceMoves
-	for name, t := range img.Topics {
+	for t := range img.Topics() {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			_, led := pl.node.Leader(t.ID, p.ID)
@@ -68,23 +81,16 @@ func (pl *planner) rebalanceMoves(img *meta.Image) (next []meta.SetReplicas, lef
 				room--
 			}
 			fixed := !led || t.Temporary() || p.Reassign != nil || p.Recovery != nil
-			parts = append(parts, plan.Partition{Topic: name, ID: p.ID, Replicas: p.Nodes(), Fixed: fixed})
+			parts = append(parts, plan.Partition{Topic: t.Name, ID: p.ID, Replicas: p.Nodes(), Fixed: fixed})
 		}
 	}
 	p := plan.Make(brokers, parts, plan.Options{SlackBytes: math.MaxInt64 / 4})
-	least, most, sum := math.MaxInt, 0, 0
-	for _, l := range p.Before {
-		if slices.ContainsFunc(brokers, func(b plan.Broker) bool { return b.ID == l.Broker && b.Alive }) {
-			least, most, sum = min(least, l.Replicas), max(most, l.Replicas), sum+l.Replicas
-		}
-	}
-	uneven = float64(most-least) > max(1, imbalanceRatio*float64(sum)/float64(len(brokers)))
 	for _, m := range p.Moves {
 		if len(next) >= room {
 			break
 		}
-		t := img.Topics[m.Topic]
+		t := img.Topic(m.Topic)
 		next = append(next, meta.SetReplicas{Topic: t.ID, Partition: m.Partition, Epoch: t.Partitions[m.Partition].Epoch, Nodes: m.To})
 	}
-	return next, len(p.Moves), uneven
+	return next, len(p.Moves)
 }

@@ -21,7 +21,7 @@ func TestEvenLoop(t *testing.T) {
 	nodes := []*Node{n, testNode(t, 2, dirs[1], 0, gossip)}
 	waitReady(t, nodes...)
 	held := func() (counts [3]int) {
-		for _, p := range n.Image().TopicsByID[topic.ID].Partitions {
+		for _, p := range n.Image().TopicByID(topic.ID).Partitions {
 			for _, r := range p.Replicas {
 				counts[r.Node-1]++
 			}
@@ -30,7 +30,8 @@ func TestEvenLoop(t *testing.T) {
 	}
 	testkit.Until(t, "both know all leaders", func() bool { return led(topic, nodes...) })
 	for _, x := range nodes {
-		if next, left, uneven := x.planner.rebalanceMoves(x.Image()); left != 4 || !uneven || len(next) != 4 {
+		next, left := x.planner.rebalanceMoves(x.Image())
+		if uneven := x.planner.uneven(x.Image()); left != 4 || !uneven || len(next) != 4 {
 			t.Errorf("%+v, %d, %v", next, left, uneven)
 		}
 	}
@@ -46,9 +47,9 @@ func TestEvenLoop(t *testing.T) {
 	waitReady(t, nodes...)
 	testkit.Until(t, "three hold the same", func() bool { return held() == [3]int{3, 3, 3} })
 	testkit.Until(t, "nothing is under way", func() bool {
-		return !slices.ContainsFunc(n.Image().TopicsByID[topic.ID].Partitions, func(p meta.Partition) bool { return p.Reassign != nil })
+		return !slices.ContainsFunc(n.Image().TopicByID(topic.ID).Partitions, func(p meta.Partition) bool { return p.Reassign != nil })
 	})
-	if _, left, uneven := n.planner.rebalanceMoves(n.Image()); left > 0 || uneven {
+	if _, left := n.planner.rebalanceMoves(n.Image()); left > 0 || n.planner.uneven(n.Image()) {
 		t.Errorf("%d moves are left", left)
 	}
 	holds(t, nodes, topic, 0, want)

@@ -42,7 +42,7 @@ func (n *Node) Ended(id int32) bool {
 // that was created later may belong to a new process of that broker, which this broker has not seen yet.
 func (n *Node) EndedAfter(id int32, topic meta.TopicID) bool {
 	img, ended := n.ended.Load(id)
-	return ended && img.(*meta.Image).TopicsByID[topic] != nil
+	return ended && img.(*meta.Image).TopicByID(topic) != nil
 }
 
 // Changed returns a channel that is closed when newer metadata may be available. Call it before Image, so that no

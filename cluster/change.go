@@ -14,8 +14,7 @@ import (
 // Change proposes metadata commands whose order does not matter. It returns one error per command, once this broker's
 // image includes them.
 func (n *Node) Change(ctx context.Context, cmds ...meta.Command) []error {
-	_, errs := n.ctl.ProposeAll(ctx, cmds)
-	return errs
+	return n.ctl.ProposeAll(ctx, cmds)
 }
 
 // changeEverywhere proposes commands one after the other, and waits until they are in effect on every broker.
@@ -46,9 +45,18 @@ func (n *Node) applyChange(ctx context.Context) {
 // older metadata. After an error the metadata may still take effect later.
 func (n *Node) Everywhere(ctx context.Context) error {
 	img := n.Image()
+	// Changes that shared a commit also share the requests to the other brokers. If those requests fail, this call
+	// sends its own.
+	if running := n.holders.completing(img.Version); running != nil {
+		select {
+		case <-running:
+		case <-ctx.Done():
+		}
+	}
 	if n.holders.isComplete(img.Version) {
 		return nil
 	}
+	defer n.holders.beginCompleting(img.Version)()
 	n.applyChange(ctx)
 	if !usesLeases(img) {
 		n.notifyLiveBrokers(ctx, img)

@@ -93,7 +93,7 @@ func (c *cleaner) dirtiest() *replica {
 	var most float64
 	due := int64(0)
 	ratio := 0.0
-	for _, r := range c.replicas.open() {
+	for _, r := range c.replicas.maintained() {
 		p := r.Partition()
 		if p == nil {
 			continue
@@ -125,6 +125,7 @@ func (c *cleaner) clean(ctx context.Context, r *replica, backoff time.Duration) 
 	begin := time.Now()
 	p := r.Partition()
 	if p != nil {
+		defer c.replicas.maintenanceDone(r, p)
 		conf := c.node.Config()
 		done, err := p.Clean(partition.Cleaner{
 			BufferBytes: conf.CleanerBufferBytes() / int64(conf.CleanerThreads()), Load: conf.CleanerLoad(),
@@ -188,13 +189,16 @@ func (c *cleaner) pacer(ctx context.Context) func(int, <-chan struct{}) error {
 func (c *cleaner) maintain(ctx context.Context) {
 	asks := map[int32][]partition.Replica{}
 	var leaders []*replica
-	for _, r := range c.replicas.open() {
+	for _, r := range c.replicas.maintained() {
 		p := r.Partition()
 		if p == nil {
 			continue
 		}
 		if err := p.RollForCompaction(); err != nil {
 			c.log.Warn("Rolling a segment for compaction", "topic", r.topic, "partition", r.key.Partition, "err", err)
+		}
+		if p.Config().CleanupCompact {
+			c.replicas.maintenanceDone(r, p)
 		}
 		if _, leads := p.Leading(); !leads {
 			continue

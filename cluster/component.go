@@ -53,9 +53,10 @@ func (n *Node) newComponents() {
 		finishing: make(chan struct{}, maxProposals),
 	}
 	n.Balancer = &Balancer{local: l, node: n, wake: make(chan struct{}, 1), undrained: map[int32]time.Time{}}
-	n.reassigner = &reassigner{local: l, node: n, probe: probe}
+	n.reassigner = &reassigner{local: l, node: n, probe: probe, woken: n.sleep.starts.inBackground}
 	n.planner = &planner{local: l, node: n, isController: n.ctl.IsLeader}
 	n.retention = &retention{local: l, settled: make(chan *replica, 64)}
+	n.tierer = newTierer(l, n, n.opt.Remote)
 	n.scrubber = &scrubber{local: l, node: n}
 	n.cleaner = &cleaner{local: l, node: n}
 	n.throttler = &throttler{local: l, node: n}

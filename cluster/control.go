@@ -40,6 +40,7 @@ func (n *Node) Controller() int32 {
 // HandOver transfers the leadership of all partitions and of the controller group to other brokers. It is the first
 // step of a graceful shutdown. The broker keeps serving meanwhile.
 func (n *Node) HandOver(ctx context.Context) {
+	n.sleep.handOver(ctx)
 	n.Balancer.handOver(ctx, n.Balancer.shutdownTarget)
 	img := n.Image()
 	for _, drained := range []bool{false, true} {

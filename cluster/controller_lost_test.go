@@ -78,7 +78,7 @@ func TestControllerGoesOnWithoutItsMajority(t *testing.T) {
 	}
 	sameFrames(t, []*Node{nodes[3], nodes[0], nodes[1]}, falls, 0)
 	sameFrames(t, []*Node{nodes[3], nodes[4], nodes[2]}, early, 0)
-	testkit.Until(t, "all know all topics", func() bool { return len(nodes[3].Image().Topics) == 5 && len(nodes[4].Image().Topics) == 5 })
+	testkit.Until(t, "all know all topics", func() bool { return nodes[3].Image().TopicCount() == 5 && nodes[4].Image().TopicCount() == 5 })
 	old := nodes[0].ClusterID()
 	if _, err := datadir.Recover(datadir.RecoverOptions{DataDir: dirs[3]}); !errors.Is(err, datadir.ErrLocked) {
 		t.Fatalf("while the broker runs: %v", err)
@@ -111,8 +111,8 @@ func TestControllerGoesOnWithoutItsMajority(t *testing.T) {
 	four := testNode(t, 4, dirs[3], 0)
 	testkit.Until(t, "the survivor is the controller", four.ctl.IsLeader)
 	waitReady(t, four)
-	if four.ClusterID() != done.Next || four.Image().ClusterID != done.Next || len(four.Image().Topics) != 5 {
-		t.Fatalf("cluster %s, %d topics", four.ClusterID(), len(four.Image().Topics))
+	if four.ClusterID() != done.Next || four.Image().ClusterID != done.Next || four.Image().TopicCount() != 5 {
+		t.Fatalf("cluster %s, %d topics", four.ClusterID(), four.Image().TopicCount())
 	}
 	_, at := four.Addresses()
 	testkit.Until(t, "an operator's word", func() bool {
@@ -149,7 +149,7 @@ func TestControllerGoesOnWithoutItsMajority(t *testing.T) {
 	}
 	waitReady(t, ghosts...)
 	create(t, ghosts[0], "ghostly", 1, 3)
-	if ghosts[0].ClusterID() != old || four.Image().Topics["ghostly"] != nil || four.Alive(1) || ghosts[0].Alive(4) {
+	if ghosts[0].ClusterID() != old || four.Image().Topic("ghostly") != nil || four.Alive(1) || ghosts[0].Alive(4) {
 		t.Fatal("the lost majority and the cluster that went on are not apart")
 	}
 	for _, g := range ghosts {

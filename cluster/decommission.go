@@ -40,7 +40,7 @@ func (pl *planner) evacuate(ctx context.Context, img *meta.Image, lost func(int3
 		}
 		begin, copied := ev.Again, 0
 		for _, m := range ev.Moving {
-			if t := img.Topics[m.Topic]; pl.copying(t, &t.Partitions[m.Partition]) {
+			if t := img.Topic(m.Topic); pl.copying(t, &t.Partitions[m.Partition]) {
 				copied++
 			}
 		}

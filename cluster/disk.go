@@ -162,7 +162,8 @@ func (d *diskGuard) majorityHasSpace(node clusterView, r *replica) (full []int32
 			continue
 		}
 		match, _, heard := r.progress(v.ID)
-		if v == r.Self || node.Alive(v.Node) && heard && match+maxLagEntries >= p.Committed() {
+		caughtUp := (heard && match+maxLagEntries >= p.Committed()) || p.PresumedInSync(v)
+		if v == r.Self || (node.Alive(v.Node) && caughtUp) {
 			room++
 		}
 	}

@@ -170,6 +170,7 @@ func TestRule14FullLeaderHandsOver(t *testing.T) {
 func TestRule14FullFollowers(t *testing.T) {
 	t.Parallel()
 	nodes, disks := smallDisks(t)
+	turnSleepOff(t, nodes) // after a sleep, a follower that was not heard is presumed to be in sync
 	topic := placed(t, nodes[0], "t", 1, 2, 3)
 	testkit.Until(t, "broker 1 leads", func() bool { l, _ := nodes[0].Leader(topic.ID, 0); return l.Node == 1 })
 	for range 5 {

@@ -34,7 +34,9 @@ func TestFailedVotesEndTheBroker(t *testing.T) {
 	breakWrites(t, filepath.Join(dir, datadir.VotesFile))
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
-	_, _ = n.CreateTopics(ctx, []TopicSpec{{Name: "t", Partitions: 1, ReplicationFactor: 1}}, false) // its replica votes for itself
+	_, _ = n.CreateTopics(ctx, []TopicSpec{{Name: "t", Partitions: 1, ReplicationFactor: 1}}, false)
+	_, p := leaderOf(t, []*Node{n}, n.Image().Topic("t"), 0)
+	_ = p.Wake(ctx) // its replica votes for itself
 	select {
 	case err := <-failed:
 		t.Log(err)
@@ -45,7 +47,7 @@ func TestFailedVotesEndTheBroker(t *testing.T) {
 	n = testNode(t, 1, dir, 1)
 	waitReady(t, n)
 	testkit.Until(t, "the partition is led", func() bool {
-		_, ok := n.Leader(n.Image().Topics["t"].ID, 0)
+		_, ok := n.Leader(n.Image().Topic("t").ID, 0)
 		return ok
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/words"
 )
 
 // A new cluster starts with the feature levels that all its initial members support. A cluster that predates feature
@@ -85,11 +86,11 @@ func checkStreamPolicies(img *meta.Image, updates []meta.FeatureUpdate) error {
 	upgraded := *img
 	upgraded.Features.Levels = map[string]int16{meta.FeatureBalsa: meta.TrustLevel}
 	streams := map[string][]string{} // policy description -> stream names
-	for name, t := range img.Queues {
+	for t := range img.Queues() {
 		if !maps.Equal(img.EffectiveConfigs(t), upgraded.EffectiveConfigs(t)) {
 			policy, _ := upgraded.PolicyOf(t)
-			policy = fmt.Sprintf("policy %q in vhost %q", policy, name.VHost)
-			streams[policy] = append(streams[policy], strconv.Quote(name.Name))
+			policy = fmt.Sprintf("policy %q in vhost %q", policy, t.Queue.VHost)
+			streams[policy] = append(streams[policy], strconv.Quote(t.Queue.Name))
 		}
 	}
 	if len(streams) == 0 {
@@ -107,18 +108,19 @@ func checkStreamPolicies(img *meta.Image, updates []meta.FeatureUpdate) error {
 
 // firstFew sorts the items and joins at most three of them for an error message.
 func firstFew(items []string) string {
-	const shown = 3
 	slices.Sort(items)
-	if len(items) <= shown {
-		return strings.Join(items, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(items[:shown], ", "), len(items)-shown)
+	return words.List(items, 3)
 }
 
 // validateTopic checks a topic's settings, including whether every broker understands them. Brokers below balsa.version
 // 4 treat an empty cleanup.policy and a retention.bytes below -1 as invalid. Such a broker would use the default
 // instead, and as a leader it would delete records that should be kept.
 func validateTopic(img *meta.Image, configs map[string]string, b *config.Broker) error {
+	if _, set := configs[config.KeyIndex]; set {
+		if err := img.NeedsLevel(meta.RocketMQLevel, "key indexes"); err != nil {
+			return &config.Error{Name: config.KeyIndex, Scope: config.ScopeTopic, Msg: err.Error()}
+		}
+	}
 	if err := config.ValidateTopic(configs, b); err != nil || img.Feature(meta.FeatureBalsa) >= 4 {
 		return err
 	}

@@ -166,8 +166,8 @@ func TestFeaturesWaitForTheLastBroker(t *testing.T) {
 	if err := b.AlterConfigs(ctxFor(t), ResourceGroup, "g", map[string]*string{"consumer.session.timeout.ms": new("50000")}, false); err != nil {
 		t.Fatal(err)
 	}
-	if b.Image().GroupConfig["g"]["consumer.session.timeout.ms"] != "50000" {
-		t.Fatal(b.Image().GroupConfig)
+	if b.Image().GroupConfig("g")["consumer.session.timeout.ms"] != "50000" {
+		t.Fatal(b.Image().GroupConfig("g"))
 	}
 }
 

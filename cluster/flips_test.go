@@ -59,7 +59,7 @@ func TestFlips(t *testing.T) {
 	flips, rebuilt := make([]int, len(flipKinds)), make([]int, len(flipKinds))
 	for round := 0; len(jobs) > 0; round++ {
 		i := round % len(nodes)
-		before := nodes[i].Image().TopicsByID[topic.ID]
+		before := nodes[i].Image().TopicByID(topic.ID)
 		now := jobs[:min(len(jobs), int(partitions))]
 		jobs = jobs[len(now):]
 		if err := nodes[i].Close(ctxFor(t)); err != nil {
@@ -77,7 +77,7 @@ func TestFlips(t *testing.T) {
 			t.Fatal(err)
 		}
 		wholeOrSay(t, nodes, topic.ID, places)
-		after := nodes[i].Image().TopicsByID[topic.ID]
+		after := nodes[i].Image().TopicByID(topic.ID)
 		for p, k := range now {
 			if replicaOn(&before.Partitions[p], nodes[i].self) != replicaOn(&after.Partitions[p], nodes[i].self) {
 				rebuilt[k]++
@@ -124,7 +124,7 @@ func envInt(name string, or int) int {
 // verifyAll reads all partitions from their leaders and compares the records. It retries a read that hits damage.
 func verifyAll(t *testing.T, nodes []*Node, id [16]byte, want [][]string, places []string) {
 	t.Helper()
-	topic := nodes[0].Image().TopicsByID[id]
+	topic := nodes[0].Image().TopicByID(id)
 	for p := range want {
 		testkit.Until(t, "read: "+strings.Join(places, ", "), func() bool {
 			_, leader := leaderOf(t, nodes, topic, int32(p))
@@ -147,5 +147,5 @@ func wholeOrSay(t *testing.T, nodes []*Node, id [16]byte, places []string) {
 			}
 		}
 	})
-	whole(t, nodes, nodes[0].Image().TopicsByID[id])
+	whole(t, nodes, nodes[0].Image().TopicByID(id))
 }

@@ -41,10 +41,11 @@ func (n *Node) imageLoop(ctx context.Context) {
 			seen = img
 		}
 		if deleted.due(time.Now()) {
-			n.leaders.Prune(func(k meta.PartitionKey) bool { return img.TopicsByID[k.Topic] != nil })
+			n.leaders.Prune(func(k meta.PartitionKey) bool { return img.TopicByID(k.Topic) != nil })
 		}
 		if seen != nil {
 			n.replicas.reconcile(seen, current && n.store.votesKnown(seen))
+			n.sleep.refresh()
 			n.replicas.reconciled.Store(true)
 			if current {
 				n.replicas.current.Store(true)
@@ -91,12 +92,8 @@ func (d *deletions) due(now time.Time) bool {
 // lacksTopics reports whether a topic was deleted between the two images. That includes a topic that was recreated,
 // because it has a new ID.
 func lacksTopics(old, next *meta.Image) bool {
-	for id := range old.TopicsByID {
-		if next.TopicsByID[id] == nil {
-			return true
-		}
-	}
-	return false
+	changes := next.TopicChanges(old)
+	return len(changes) > 0 && changes[0].New == nil // removals come first
 }
 
 // adopt durably stores the metadata's cluster ID the first time it is seen. It returns false for metadata of another
@@ -136,5 +133,6 @@ func (n *Node) topicConfig(t *meta.Topic) config.Topic {
 	if err != nil {
 		n.log.Warn("Some settings of a topic are not usable", "topic", t.Name, "err", err)
 	}
+	c.Mirror = MirrorLink(t)
 	return c
 }

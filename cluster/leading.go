@@ -11,23 +11,31 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// onLeader is called when a local replica gains or loses leadership.
+// onLeader is called when a local replica gains or loses leadership. A stand-in is not announced, because every broker
+// computes it.
 func (n *Node) onLeader(r *replica, p *partition.Partition, leading bool, epoch int32) {
-	l := &leaders.Leadership{Key: r.key, Node: n.self, Epoch: epoch, Resigned: !leading}
-	if leading {
-		n.won.Add(1)
-		r.HadLeader.Store(true)
-		l.Seq = 1
-		l.InSync = n.liveVoters(r.key, p)
-	} else {
-		n.lost.Add(1)
+	if p.SleptIn(epoch) {
+		return
 	}
 	n.log.Debug("Leadership of a partition", "topic", r.topic, "partition", r.key.Partition, "term", epoch, "leading", leading)
-	n.announce.Announce(l)
-	n.failover.Kick()
 	if leading {
-		n.Balancer.wakeDrain(n.Image())
+		n.won.Add(1)
+		n.announceLeader(r, p, epoch)
+		return
 	}
+	n.lost.Add(1)
+	n.announce.Announce(&leaders.Leadership{Key: r.key, Node: n.self, Epoch: epoch, Resigned: true})
+	n.failover.Kick()
+}
+
+// announceLeader announces that a local replica has been elected.
+func (n *Node) announceLeader(r *replica, p *partition.Partition, epoch int32) {
+	r.HadLeader.Store(true)
+	inSync := n.liveVoters(r.key, p)
+	n.announce.Announce(&leaders.Leadership{Key: r.key, Node: n.self, Epoch: epoch, Seq: 1, InSync: inSync})
+	n.sleep.starts.elected(r)
+	n.failover.Kick()
+	n.Balancer.wakeDrain(n.Image())
 }
 
 // liveVoters returns the brokers that a new leader announces as in sync before all followers have responded. It
@@ -39,7 +47,7 @@ func (n *Node) liveVoters(k meta.PartitionKey, p *partition.Partition) (nodes []
 	if !ok {
 		return nil
 	}
-	voters := failover.Voters(p.Raft())
+	voters := p.Voters()
 	for _, x := range preference(img, mp) {
 		if b := img.Brokers[x.Node]; b != nil && n.aliveAs(x.Node, b.Incarnation) && slices.Contains(voters, x) {
 			nodes = append(nodes, x.Node)
@@ -67,7 +75,7 @@ func (n *Node) leadersLoop(ctx context.Context) {
 				continue
 			}
 			epoch, leading := p.Leading()
-			if !leading {
+			if !leading || p.Asleep() {
 				continue
 			}
 			nodes := inSyncNodes(r,

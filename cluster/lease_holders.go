@@ -15,6 +15,14 @@ type leaseHolders struct {
 	version   uint64     // version of the newest image that a majority is known to have
 	brokers   map[int32]leaseHolder
 	completed uint64 // the newest version for which Everywhere has returned
+	// running is the call of Everywhere with the newest version among those in progress, or nil.
+	running *completion
+}
+
+// completion is a call of Everywhere.
+type completion struct {
+	version uint64
+	done    chan struct{} // closed when the call returns
 }
 
 // leaseHolder is a broker's registration, and the time at which a majority of the voters was first known to have
@@ -81,6 +89,35 @@ func (h *leaseHolders) lastRenewal(img *meta.Image, ids map[int32]bool, known ti
 		}
 	}
 	return last
+}
+
+// beginCompleting records that Everywhere is waiting for a version, until the returned function is called.
+func (h *leaseHolders) beginCompleting(version uint64) (end func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	c := &completion{version, make(chan struct{})}
+	if h.running == nil || h.running.version < version {
+		h.running = c
+	}
+	return func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if h.running == c {
+			h.running = nil
+		}
+		close(c.done)
+	}
+}
+
+// completing returns a channel that is closed when a call of Everywhere that covers the version returns. It returns nil
+// if there is no such call, or if the version is complete.
+func (h *leaseHolders) completing(version uint64) <-chan struct{} {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.running == nil || h.running.version < version || version <= h.completed {
+		return nil
+	}
+	return h.running.done
 }
 
 func (h *leaseHolders) complete(version uint64) {

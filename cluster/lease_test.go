@@ -26,8 +26,23 @@ func TestLeasesBeginWhenAllBrokersSupportThem(t *testing.T) {
 func TestEndOfAProcessSaysNothingOfLaterTopics(t *testing.T) {
 	old, later := meta.TopicID{1}, meta.TopicID{2}
 	n := &Node{}
-	n.ended.Store(int32(2), &meta.Image{TopicsByID: map[meta.TopicID]*meta.Topic{old: {}}})
+	n.ended.Store(int32(2), meta.NewImage().WithTopics(&meta.Topic{ID: old}))
 	if !n.EndedAfter(2, old) || n.EndedAfter(2, later) || n.EndedAfter(3, old) {
 		t.Error("only the topics from before the end of broker 2 count")
+	}
+}
+
+// A call of Everywhere may rely on another call only if that call waits for the same version or a later one.
+func TestChangesShareOnlyARoundThatCoversThem(t *testing.T) {
+	var h leaseHolders
+	end := h.beginCompleting(5)
+	running := h.completing(5)
+	if running == nil || h.completing(4) == nil || h.completing(6) != nil {
+		t.Fatal("the round for version 5 covers exactly the versions up to 5")
+	}
+	end() // without h.complete, as after a failure
+	<-running
+	if h.isComplete(5) || h.completing(5) != nil {
+		t.Error("a round that failed counts as complete or as running")
 	}
 }

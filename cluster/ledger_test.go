@@ -96,6 +96,7 @@ func TestRuleQ14FolderIsMarkedFirst(t *testing.T) {
 	create(t, n, "plain", 1, 1)
 	format(datadir.FormatVersion)
 	queue := createTopic(t, n, TopicSpec{Name: "queue", Partitions: 1, ReplicationFactor: 1, Configs: map[string]string{"retention.ms": "0"}})
+	wake(t, []*Node{n}, queue)
 	if at := fsys.queues.Load(); at != datadir.QueuesFormat {
 		t.Errorf("the first file of a queue was made in a folder of format %d", at)
 	}

@@ -28,7 +28,7 @@ func (m *moves) do(c meta.Command) error {
 	return err
 }
 
-func (m *moves) part(img *meta.Image) *meta.Partition { return &img.Topics["t"].Partitions[0] }
+func (m *moves) part(img *meta.Image) *meta.Partition { return &img.Topic("t").Partitions[0] }
 
 // there: the replica is on its broker, which deletes it as soon as the newest metadata lets it.
 func (m *moves) there(r partition.Replica) bool {

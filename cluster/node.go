@@ -59,6 +59,8 @@ type Node struct {
 	announce     *leaders.Announcer
 	failover     *failover.Driver
 	replicas     *replicaTable
+	sleep        *sleeper
+	temporary    temporaryTable
 	bootstrapper *bootstrapper
 	disk         *diskGuard
 	clock        clusterClock
@@ -68,6 +70,7 @@ type Node struct {
 	reassigner *reassigner
 	planner    *planner
 	retention  *retention
+	tierer     *tierer
 	scrubber   *scrubber
 	cleaner    *cleaner
 	throttler  *throttler
@@ -141,6 +144,10 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		n.cluster.Store(&id)
 	}
 	n.disk = &diskGuard{fs: o.FS, dir: o.DataDir, minFree: func(total int64) int64 { return n.Config().DiskMinFree(total) }}
+	n.sleep = newSleeper(n)
+	if err = n.initTemporary(); err != nil {
+		return nil, err
+	}
 	if err = n.listen(); err != nil {
 		return nil, err
 	}
@@ -154,6 +161,8 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		return nil, err
 	}
 	n.failover = failover.New(n.mux, n.alive, electable{n.replicas}, n.self, n.timing, n.log)
+	n.replicas.sleep, n.replicas.newest = n.sleep, n.Image
+	n.failover.OnPoll = n.sleep.starts.polled
 	if n.ctl, err = n.openController(); err != nil {
 		return nil, err
 	}
@@ -166,7 +175,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		n.bootstrapLoop, n.imageLoop, n.registerLoop, n.controllerLoop, n.pingLoop, n.leadersLoop, n.reassigner.run,
 		n.Balancer.rebalanceLoop, n.planner.autoRebalanceLoop, n.Balancer.drainLoop, n.retention.run, n.diskLoop,
 		n.Recovery.overruleLoop, n.Repair.run, n.scrubber.run, n.cleaner.run, n.Recovery.run, n.clockLoop, n.leaseLoop,
-		n.failover.Run,
+		n.failover.Run, n.temporaryLoop, n.sleep.run, n.sleep.start, n.sleep.watch, n.tierer.run,
 	} {
 		n.wg.Go(func() { loop(n.ctx) })
 	}
@@ -200,7 +209,7 @@ func (n *Node) listen() error {
 	to := transport.Options{
 		Node: n.self, Incarnation: n.identity.Incarnation, ClusterID: n.ClusterID, Version: n.opt.Version, Listener: l,
 		Resolve: n.resolve, Dial: n.opt.Dial, OnPeer: n.onPeer, Relay: n.mayRelay, Logger: n.log,
-		VitalKinds: []wire.Kind{wire.KindVersion, wire.KindPing},
+		VitalKinds: []wire.Kind{wire.KindVersion, wire.KindPing, wire.KindRound, wire.KindTerms},
 		Heartbeat:  n.timing.Gather, Repeat: n.timing.Repeat, PingInterval: n.timing.ConnPing, SilenceTimeout: n.timing.ConnSilence,
 	}
 	secureTransport(&to, &n.opt)
@@ -210,16 +219,23 @@ func (n *Node) listen() error {
 		return err
 	}
 	n.announce = leaders.NewAnnouncer(n.ctx, n.mux, n.alive, n.leaders, n.self, n.timing, n.resigned, n.log)
+	n.announce.OnChange = n.sleep.leaderChanged
+	n.announce.Incremental = func() bool { return supportsSleep(n.Image()) }
 	handle := func(k wire.Kind, f func(from int32, payload []byte) ([]byte, error)) {
 		n.OnCall(k, func(_ context.Context, from int32, payload []byte) ([]byte, error) { return f(from, payload) })
 	}
 	handle(wire.KindPing, func(from int32, b []byte) ([]byte, error) {
 		n.disk.recordPing(from, b)
+		if len(b) > 1 {
+			n.sleep.recordOffer(from, min(offer(b[1]), offerReady))
+		}
 		return binary.BigEndian.AppendUint64(nil, uint64(n.opt.Now().UnixMicro())), nil
 	})
 	handle(wire.KindRound, func(_ int32, b []byte) ([]byte, error) { return n.failover.Answer(b) })
 	handle(wire.KindAnnounce, func(_ int32, b []byte) ([]byte, error) { return n.announce.Receive(b) })
 	handle(wire.KindPull, func(_ int32, b []byte) ([]byte, error) { return n.announce.AnswerPull(b) })
+	handle(wire.KindChanges, func(_ int32, b []byte) ([]byte, error) { return n.announce.AnswerChanges(b) })
+	handle(wire.KindTerms, func(_ int32, b []byte) ([]byte, error) { return n.sleep.terms.answer(b) })
 	handle(wire.KindDigest, n.announce.AnswerDigest)
 	handle(wire.KindDamaged, func(from int32, b []byte) ([]byte, error) {
 		return n.Repair.answerDamaged(n.ctx, from, b)
@@ -368,14 +384,19 @@ func (n *Node) Silent(id int32) bool { return n.alive.Silent(id) }
 // DownSince returns when a broker went down. The time is known only if this broker saw it alive before.
 func (n *Node) DownSince(id int32) (at time.Time, known bool) { return n.alive.DownSince(id) }
 
-// Partition returns the local replica of a partition, if that replica exists and is open.
+// Partition returns the local replica of a partition, if that replica exists and is open or sleeps. It does not wake
+// the replica, but may have to read its files.
 func (n *Node) Partition(t meta.TopicID, p int32) (*partition.Partition, bool) {
 	r, ok := n.replicas.find(meta.PartitionKey{Topic: t, Partition: p})
 	if !ok {
+		return n.temporaryPartition(t, p)
+	}
+	pt := n.replicas.load(r)
+	if pt == nil {
 		return nil, false
 	}
-	pt := r.Partition()
-	return pt, pt != nil
+	n.sleep.standIfDue(r, pt)
+	return pt, true
 }
 
 // ReplicaError returns the reason why the local replica of a partition is not open. It is nil if there is no local
@@ -390,19 +411,45 @@ func (n *Node) ReplicaError(t meta.TopicID, p int32) error {
 	return r.err
 }
 
-// Leader returns the leader of a partition. ok is false if none is known or its broker is down.
+// Leader returns the leader of a partition, or its stand-in if it sleeps. ok is false if none is known or its broker is
+// down.
 func (n *Node) Leader(t meta.TopicID, p int32) (Leader, bool) {
 	l, ok := n.leaders.Get(meta.PartitionKey{Topic: t, Partition: p})
-	if !ok || l.Resigned || !n.Alive(l.Node) {
-		return Leader{Node: -1, Epoch: -1}, false
+	if ok && l.Asleep == nil {
+		if l.Resigned || !n.Alive(l.Node) {
+			return Leader{Node: -1, Epoch: -1}, false
+		}
+		return Leader{Node: l.Node, Epoch: l.Epoch}, true
 	}
-	return Leader{Node: l.Node, Epoch: l.Epoch}, true
+	topic, mp, ok := n.Image().Lookup(t, p)
+	switch {
+	case !ok:
+		return Leader{Node: -1, Epoch: -1}, false
+	case topic.InMemory():
+		return n.temporaryLeader(topic, p)
+	}
+	return n.standInOf(topic, mp, l)
 }
 
-// InSync returns the in-sync replicas as the leader last announced them. The caller must not change the slice.
+// InSync returns the in-sync replicas as the leader last announced them. For a sleeping partition it omits those that
+// have since failed or whose broker is down. The caller must not change the slice.
 func (n *Node) InSync(t meta.TopicID, p int32) []int32 {
-	if l, ok := n.leaders.Get(meta.PartitionKey{Topic: t, Partition: p}); ok && !l.Resigned {
+	l, ok := n.leaders.Get(meta.PartitionKey{Topic: t, Partition: p})
+	if ok && l.Resigned {
+		return nil
+	}
+	if ok && l.Asleep == nil {
 		return l.InSync
+	}
+	topic, mp, ok := n.Image().Lookup(t, p)
+	if !ok {
+		return nil
+	}
+	if topic.InMemory() {
+		return []int32{topic.Queue.Broker}
+	}
+	if at, failed := n.sleepPointOf(topic, mp, l); at != nil {
+		return n.sleep.brokers.view().inSync(mp, at, failed)
 	}
 	return nil
 }

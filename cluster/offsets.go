@@ -81,8 +81,12 @@ func (n *Node) answerOffsets(payload []byte) ([]byte, error) {
 			return nil, wire.ErrMalformed
 		}
 		start, mark := uint64(0), uint64(0)
-		if _, p, ok := n.replicas.led(k); ok {
-			start, mark = uint64(p.LogStart())+1, uint64(p.HighWatermark())
+		if r, ok := n.replicas.find(k); ok && r.stands.Load() && n.replicas.stateOf(r).rest == restUnwritten {
+			start = 1 // it is empty, and need not be loaded
+		} else if p, ok := n.Partition(k.Topic, k.Partition); ok {
+			if _, leads := p.Leading(); leads {
+				start, mark = uint64(p.LogStart())+1, uint64(p.HighWatermark())
+			}
 		}
 		out = binary.AppendUvarint(binary.AppendUvarint(out, start), mark)
 	}

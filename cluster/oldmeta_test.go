@@ -69,7 +69,7 @@ func TestOldMetadataDeletesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	if v := one.Image().TopicsByID[topic.ID].Configs["retention.bytes"]; v != "1" {
+	if v := one.Image().TopicByID(topic.ID).Configs["retention.bytes"]; v != "1" {
 		t.Fatalf("the metadata is not from before the change: %s", v)
 	}
 	_, p := leaderOf(t, []*Node{one}, topic, 0)

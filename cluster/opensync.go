@@ -50,7 +50,7 @@ func (s *openSync) begin() (fsys vfs.FS, end func()) {
 	}
 }
 
-// stage returns the staging directory of a new replica. It must be called between begin and end.
+// stage returns the staging directory of a new replica. It must be written between begin and end.
 func (s *openSync) stage(dir string) *staging.Dir {
 	return staging.New(s.fs, dir, staging.Options{
 		SyncAll: func() (bool, error) {

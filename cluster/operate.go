@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -150,8 +149,7 @@ func wasRetired(img *meta.Image, node int32) bool {
 
 // eachLed calls f for each partition that a broker leads, in the order of topic names.
 func (n *Node) eachLed(img *meta.Image, node int32, f func(*meta.Topic, *meta.Partition)) {
-	for _, name := range slices.Sorted(maps.Keys(img.Topics)) {
-		t := img.Topics[name]
+	for t := range img.Topics() {
 		for i := range t.Partitions {
 			if l, ok := n.Leader(t.ID, t.Partitions[i].ID); ok && l.Node == node {
 				f(t, &t.Partitions[i])
@@ -190,7 +188,7 @@ func (n *Node) whyNotEmpty(img *meta.Image, ev meta.Evacuation, wait func(meta.W
 		}
 	}
 	for _, m := range ev.Moving {
-		if t := img.Topics[m.Topic]; t != nil {
+		if t := img.Topic(m.Topic); t != nil {
 			check(t, &t.Partitions[m.Partition])
 		}
 	}

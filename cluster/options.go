@@ -18,6 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/remote"
 )
 
 // Options configures Start. NodeID, DataDir and the two listen addresses are required. Other zero values select
@@ -43,6 +44,9 @@ type Options struct {
 	// Shares, if set, creates the share group state of a local replica, under the same rules as Machine.
 	Shares func(t *meta.Topic, partition int32) partition.Shares
 
+	// Remote is the object store for backups and tiered topics, or nil if there is none.
+	Remote *remote.Client
+
 	Rack      string
 	Version   string
 	Listeners []meta.Listener // advertised Kafka addresses
@@ -63,6 +67,11 @@ type Options struct {
 	// OnFailure is called in its own goroutine when terms, votes or metadata can no longer be written. The broker must
 	// then be closed and restarted. By default nothing happens, and the local replicas stop one by one.
 	OnFailure func(error)
+
+	// MaxOpenFiles is the process's limit on open files, or 0 if it is not known. It limits how many idle replicas stay
+	// awake. MaxAwake replaces the other limit, which follows from the number of cores.
+	MaxOpenFiles uint64
+	MaxAwake     int
 
 	// The remaining fields are for simulations.
 	//

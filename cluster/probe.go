@@ -54,6 +54,9 @@ func (rs *replicaTable) answerReports(payload []byte) ([]byte, error) {
 }
 
 func (rs *replicaTable) report(id uint64) replicaReport {
+	if r, ok := rs.get(id); ok {
+		rs.load(r)
+	}
 	rs.mu.RLock()
 	r := rs.byID[id]
 	if r == nil || r.busy {
@@ -69,10 +72,10 @@ func (rs *replicaTable) report(id uint64) replicaReport {
 	if p == nil {
 		return replicaReport{}
 	}
-	switch p.Status().State {
-	case "leader":
+	switch s := p.Status(); {
+	case s.State == "leader" && !s.Asleep: // a stand-in may be out of date
 		return replicaReport{state: reportLeader, LogPosition: p.LogPosition()}
-	case "follower", "candidate":
+	case s.State == "leader", s.State == "follower", s.State == "candidate":
 		return replicaReport{state: reportClean, LogPosition: p.LogPosition()}
 	}
 	return replicaReport{}

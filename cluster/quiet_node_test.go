@@ -101,14 +101,17 @@ func openAgain(t *testing.T, n *Node, topic *meta.Topic) (opened func()) {
 	if !ok {
 		t.Fatalf("%s has no replica here", topic.Name)
 	}
+	n.replicas.load(r)
 	n.replicas.mu.Lock()
 	defer n.replicas.mu.Unlock()
 	r.busy = true
 	p := r.Running.Swap(nil)
+	n.replicas.trackLocked(r)
 	return func() {
 		n.replicas.mu.Lock()
 		defer n.replicas.mu.Unlock()
 		r.Running.Store(p)
 		r.busy = false
+		n.replicas.trackLocked(r)
 	}
 }

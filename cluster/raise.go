@@ -24,7 +24,7 @@ func (pl *planner) raiseFactors(ctx context.Context, img *meta.Image) {
 	}
 	led := func(t meta.TopicID, p int32) bool { _, ok := pl.node.Leader(t, p); return ok }
 	for _, cmd := range meta.Raise(img, factor, maxRaises, pl.node.placeable(img), led) {
-		t := img.TopicsByID[cmd.Topic]
+		t := img.TopicByID(cmd.Topic)
 		if err := pl.node.propose(ctx, 2*time.Second, cmd); err != nil {
 			pl.log.Debug("Raising a replication factor", "topic", t.Name, "partition", cmd.Partition, "err", err)
 			return

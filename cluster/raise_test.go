@@ -11,7 +11,7 @@ import (
 // factorOf returns the number of voting replicas of each partition of a topic. It returns -1 if the partitions differ
 // or a replica is still being added.
 func factorOf(n *Node, topic *meta.Topic) int {
-	t := n.Image().TopicsByID[topic.ID]
+	t := n.Image().TopicByID(topic.ID)
 	factor := -1
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
@@ -57,7 +57,7 @@ func TestRaiseFactors(t *testing.T) {
 	})
 	testkit.Until(t, "it has begun again", func() bool {
 		img := nodes[1].Image()
-		return slices.ContainsFunc(img.TopicsByID[auto.ID].Partitions, func(p meta.Partition) bool { return len(p.Replicas) == 3 })
+		return slices.ContainsFunc(img.TopicByID(auto.ID).Partitions, func(p meta.Partition) bool { return len(p.Replicas) == 3 })
 	})
 	first := nodes[controllerOf(t, nodes)-1]
 	first.Kill()
@@ -93,7 +93,7 @@ func TestRaiseFactors(t *testing.T) {
 	set(asked, 2, 3)
 	set(asked, 3)
 	set(auto, 2)
-	if nodes[0].Image().TopicsByID[auto.ID].DefaultFactor {
+	if nodes[0].Image().TopicByID(auto.ID).DefaultFactor {
 		t.Error("a factor that was set by hand is still a default")
 	}
 	if img := nodes[0].Image(); len(meta.Raise(img, 3, 10, img.Unfenced, func(meta.TopicID, int32) bool { return true })) > 0 {

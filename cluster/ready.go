@@ -8,8 +8,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// Ready returns nil if the broker has joined, is not isolated and has opened its replicas. Failed replicas are ignored;
-// Status reports them.
+// Ready returns nil if the broker has joined, is not isolated and has opened its replicas, except those that sleep.
+// Failed replicas are ignored; Status reports them.
 func (n *Node) Ready() error {
 	if err := n.Joined(); err != nil {
 		return err
@@ -20,7 +20,7 @@ func (n *Node) Ready() error {
 	if total, opening, _ := n.replicas.state(); opening > 0 {
 		return fmt.Errorf("%d of %d replicas are being opened", opening, total)
 	}
-	return nil
+	return n.sleep.starting()
 }
 
 // Serves returns nil if clients may connect: the broker has joined and has opened its replicas of internal topics.
@@ -33,7 +33,7 @@ func (n *Node) Serves() error {
 	if opening := n.replicas.openingInternal(n.Image()); opening > 0 {
 		return fmt.Errorf("%d replicas of internal topics are being opened", opening)
 	}
-	return nil
+	return n.sleep.starting()
 }
 
 // Joined returns nil if the broker knows a controller and has registered since its start, so that its metadata is

@@ -275,7 +275,7 @@ func TestReassignStepsAfterADeath(t *testing.T) {
 						return true
 					}
 				}
-				one.reassigner.changeMembers(t.Context())
+				one.reassigner.changeMembers(t.Context(), one.replicas.open())
 				return false
 			})
 			nodes[2].Kill()
@@ -286,7 +286,7 @@ func TestReassignStepsAfterADeath(t *testing.T) {
 				})
 			}
 			for range 3 {
-				one.reassigner.changeMembers(t.Context())
+				one.reassigner.changeMembers(t.Context(), one.replicas.open())
 			}
 			if s := p.Status(); len(s.Voters) != c.voters { // that it serves is seen below: a lease may have ended
 				t.Fatalf("%+v", s)
@@ -313,7 +313,7 @@ func TestReassignOfOneAndALostReplica(t *testing.T) {
 			return true
 		}
 		if _, q := leaderOf(t, nodes, topic, 0); len(q.Status().Learners) == 0 {
-			one.reassigner.changeMembers(t.Context())
+			one.reassigner.changeMembers(t.Context(), one.replicas.open())
 		}
 		return false
 	})
@@ -326,7 +326,7 @@ func TestReassignOfOneAndALostReplica(t *testing.T) {
 	}
 	nodes[1] = timedNode(t, 2, dir, 2, timing.Settings{}, g)
 	testkit.Until(t, "it has moved", func() bool {
-		one.reassigner.changeMembers(t.Context())
+		one.reassigner.changeMembers(t.Context(), one.replicas.open())
 		_, mp, _ := one.Image().Lookup(topic.ID, 0)
 		return mp.Reassign == nil
 	})
@@ -486,6 +486,7 @@ func TestOneHungChangeHoldsNobodyUp(t *testing.T) {
 		m, _ := one.Leader(moves.ID, 0)
 		return l.Node == 1 && m.Node == 1
 	})
+	produceOne(t, nodes, stuck, 0, "wakes it")
 	gate.Lock()
 	defer gate.Unlock()
 	reassign(t, one, Reassignment{Topic: "hangs", Nodes: []int32{1, 3}}, true)

@@ -136,25 +136,42 @@ type reassigner struct {
 	local
 	node  clusterClient
 	probe prober
+	// woken lists the replicas that were woken for background work. Other sleeping groups wait for them.
+	woken func() []*replica
 }
+
+// hurry is how much more often than usual the groups that were woken for background work take a step.
+const hurry = 20
 
 // run repeats each membership change until it succeeds. After a crash at any point, the next leader continues the work.
 func (m *reassigner) run(ctx context.Context) {
-	for retry.Sleep(ctx, m.timing.Members) == nil {
-		m.changeMembers(ctx)
+	for m.pause(ctx) == nil {
+		m.changeMembers(ctx, m.replicas.open())
 	}
 }
 
-// changeMembers starts the next step for each partition that this broker leads. It requires current metadata, because
-// an image from before the start may list replicas that have been deleted.
-func (m *reassigner) changeMembers(ctx context.Context) {
+// pause waits until the next pass over all groups. Meanwhile, the groups that were woken for a change take their steps.
+func (m *reassigner) pause(ctx context.Context) error {
+	end := time.Now().Add(m.timing.Members)
+	for woken := m.woken(); len(woken) > 0 && time.Now().Before(end); woken = m.woken() {
+		if err := retry.Sleep(ctx, m.timing.Members/hurry); err != nil {
+			return err
+		}
+		m.changeMembers(ctx, woken)
+	}
+	return retry.Sleep(ctx, time.Until(end))
+}
+
+// changeMembers starts the next step for each of the given replicas that is a leader. It requires current metadata,
+// because an image from before the start may list replicas that have been deleted.
+func (m *reassigner) changeMembers(ctx context.Context, replicas []*replica) {
 	img, err := m.node.currentImage()
 	if err != nil {
 		return
 	}
 	c := newWorkerPool(memberTimeout)
 	defer c.wg.Wait()
-	for _, r := range m.replicas.open() {
+	for _, r := range replicas {
 		// Skip a group that has a pending membership change, which can last forever without a quorum. Check this before
 		// reading the Raft configuration, because the configuration includes a pending change even if the change later
 		// fails.
@@ -173,6 +190,9 @@ func (m *reassigner) changeMembers(ctx context.Context) {
 			continue // the replica set has not changed since the partition was created
 		}
 		ra, index := p.Raft(), p.ConfigurationIndex()
+		if ra == nil {
+			continue // it sleeps, and the sleeper wakes it
+		}
 		f := ra.GetConfiguration()
 		if f.Error() != nil || ra.State() != raft.Leader {
 			continue // a follower's configuration may never be committed
@@ -208,7 +228,7 @@ const (
 // caughtUp reports whether a follower is close enough to the local leader to become a voter or the leader.
 func caughtUp(r *replica, p *partition.Partition, learner partition.Replica) bool {
 	match, whole, ok := r.progress(learner.ID)
-	return ok && nearlyCaughtUp(match, p.Raft().LastIndex(), whole, p.SizeFrom)
+	return ok && nearlyCaughtUp(match, p.LastIndex(), whole, p.SizeFrom)
 }
 
 // nearlyCaughtUp applies the catch-up limits to a follower's match index. The argument last is the leader's last index.

@@ -82,7 +82,7 @@ func newRecoveryQuery(img *meta.Image, r *replica, t *meta.Topic, p *meta.Partit
 func (rs *replicaTable) uncleanReplicas(img *meta.Image) (out []*recoveryQuery) {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
-	for _, r := range rs.byID {
+	for r := range rs.pending {
 		if r.unclean == nil || r.busy {
 			continue
 		}
@@ -231,12 +231,13 @@ func (rc *Recoverer) startChosen(ctx context.Context, img *meta.Image) {
 	if rs.closed {
 		return
 	}
-	for id, r := range rs.byID {
+	for r := range rs.chosen {
+		id := r.Self.ID
 		t, p, ok := img.Lookup(r.key.Topic, r.key.Partition)
 		if !ok || p.Recovery == nil || p.Recovery.Replica != id || r.busy || r.refused == p.Recovery.Term || time.Now().Before(r.retryAt) {
 			continue
 		}
-		r.busy = true
+		r.busy, r.classified = true, true
 		cfg := rs.configLocked(t)
 		rs.wg.Go(func() { rc.recoverReplica(ctx, r, t, p.Recovery, func() config.Topic { return *cfg.Load() }) })
 	}
@@ -275,15 +276,36 @@ func (rs *replicaTable) overrule(newest func() *meta.Image, some ...*replica) {
 // overruleLoop calls overrule on each metadata change. It has its own goroutine so that no other work delays the
 // update, because appends continue until the flag is set.
 func (rc *Recoverer) overruleLoop(ctx context.Context) {
+	var seen *meta.Image
 	for {
 		changed := rc.ctl.Changed()
-		rc.replicas.overrule(rc.node.Image)
+		img := rc.node.Image()
+		if seen == nil || seen.Features.Epoch != img.Features.Epoch {
+			rc.replicas.overrule(rc.node.Image)
+		} else if some := rc.replicas.changedBetween(seen, img); len(some) > 0 {
+			rc.replicas.overrule(rc.node.Image, some...)
+		}
+		seen = img
 		select {
 		case <-ctx.Done():
 			return
 		case <-changed:
 		}
 	}
+}
+
+// changedBetween returns the local replicas whose partitions differ between two images.
+func (rs *replicaTable) changedBetween(old, next *meta.Image) (out []*replica) {
+	for _, change := range next.TopicChanges(old) {
+		for was, p := range change.Partitions() {
+			for _, mr := range append(rs.own(was), rs.own(p)...) {
+				if r, ok := rs.get(mr.ID); ok {
+					out = append(out, r)
+				}
+			}
+		}
+	}
+	return out
 }
 
 // recoverReplica makes the replica whose log was chosen the only voter of its group, and then proposes FinishRecovery.
@@ -295,7 +317,7 @@ func (rc *Recoverer) recoverReplica(
 	err := func() error {
 		rc.replicas.slots <- struct{}{}
 		defer func() { <-rc.replicas.slots }()
-		if p := r.Running.Swap(nil); p != nil { // the replica was running without a quorum
+		if p := rc.replicas.take(r); p != nil { // the replica was asleep, or running without a quorum
 			if err := p.Close(); err != nil {
 				return err
 			}
@@ -340,7 +362,7 @@ func lossAttrs(l *meta.Loss) []any {
 
 // losses counts the data-loss events that the metadata knows of.
 func losses(img *meta.Image) (count uint64) {
-	for _, t := range img.Topics {
+	for t := range img.Topics() {
 		for i := range t.Partitions {
 			count += uint64(t.Partitions[i].Losses)
 		}

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -36,7 +35,7 @@ func (rc *Recoverer) RecoverPartition(
 	if err != nil {
 		return nil, err
 	}
-	t := img.Topics[topic]
+	t := img.Topic(topic)
 	if t == nil || part < 0 || int(part) >= len(t.Partitions) {
 		return nil, meta.ErrUnknownTopic
 	}
@@ -58,12 +57,12 @@ func (rc *Recoverer) RecoverPartitions(ctx context.Context, topic string, accept
 	if err != nil {
 		return nil, err
 	}
-	if topic != "" && img.Topics[topic] == nil {
+	if topic != "" && img.Topic(topic) == nil {
 		return nil, meta.ErrUnknownTopic
 	}
 	var asked []*recoveryQuery
-	for _, name := range slices.Sorted(maps.Keys(img.Topics)) {
-		t := img.Topics[name]
+	for t := range img.Topics() {
+		name := t.Name
 		for i := range t.Partitions {
 			if topic == "" || topic == name {
 				asked = append(asked, newRecoveryQuery(img, nil, t, &t.Partitions[i]))

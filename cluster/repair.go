@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/balsa-broker/balsa/api"
-	"github.com/balsa-broker/balsa/cluster/failover"
+
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/votes"
@@ -219,6 +219,7 @@ func (rp *Repairer) replaceDamaged(ctx context.Context, from int32, d damageRepo
 	if !ok {
 		return fmt.Errorf("broker %d has no replica of the partition", rp.self)
 	}
+	rp.replicas.load(r)
 	p, leads := r.led()
 	if !leads {
 		return fmt.Errorf("broker %d is not the partition's leader", rp.self)
@@ -236,11 +237,8 @@ func (rp *Repairer) replaceDamaged(ctx context.Context, from int32, d damageRepo
 	case !ok || old.Node != from:
 		return fmt.Errorf("broker %d has no replica %d of the partition", from, d.Replica)
 	}
-	f := p.Raft().GetConfiguration()
-	if err := f.Error(); err != nil {
-		return err
-	}
-	if other, ok := rebuildWaitsFor(mp.Replicas, old, f.Configuration().Servers); ok {
+
+	if other, ok := rebuildWaitsFor(mp.Replicas, old, p.Configuration().Servers); ok {
 		return fmt.Errorf("replica %s is not a voter yet: only one replica is rebuilt or moved at a time", other)
 	}
 	// The damaged replica does not respond, so VerifyLeader confirms a majority of the other replicas. That majority
@@ -292,7 +290,7 @@ func (rp *Repairer) noteRebuilt() {
 	whole := func(r *replica) bool { // reports whether r is a voter and its predecessor has been removed
 		p := r.Partition()
 		_, mp, ok := img.Lookup(r.key.Topic, r.key.Partition)
-		return ok && p != nil && p.Err() == nil && failover.IsVoter(p.Raft(), r.Self) &&
+		return ok && p != nil && p.Err() == nil && slices.Contains(p.Voters(), r.Self) &&
 			!slices.ContainsFunc(mp.Removing, func(x meta.Replica) bool { return x.Node == rp.self })
 	}
 	rp.mu.Lock()

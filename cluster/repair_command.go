@@ -37,7 +37,7 @@ const (
 // do they have all acknowledged records. The old replica is deleted when its replacement becomes a voter. If the old
 // replica is the leader, leadership is transferred first; ctx limits the wait for the transfer.
 func (rp *Repairer) RebuildReplica(ctx context.Context, topic string, part, node int32, do bool) (*api.Rebuild, error) {
-	t := rp.node.Image().Topics[topic]
+	t := rp.node.Image().Topic(topic)
 	if t == nil || part < 0 || int(part) >= len(t.Partitions) {
 		return nil, meta.ErrUnknownTopic
 	}
@@ -178,11 +178,8 @@ func (rp *Repairer) checkRebuild(
 		return nil, nil, fmt.Errorf("broker %d is down: a new replica cannot be created there", old.Node)
 	}
 	b.Replica, b.HandsOver = old.ID, old.Node == rp.self
-	f := p.Raft().GetConfiguration()
-	if err := f.Error(); err != nil {
-		return nil, nil, err
-	}
-	if other, ok := notVoting(mp.Replicas, old.ID, f.Configuration().Servers); ok {
+
+	if other, ok := notVoting(mp.Replicas, old.ID, p.Configuration().Servers); ok {
 		return nil, nil, fmt.Errorf("replica %s is not a voter yet: only one replica is rebuilt or moved at a time",
 			other)
 	}

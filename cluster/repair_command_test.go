@@ -220,7 +220,7 @@ func TestRebuildKeepsTheOldFolder(t *testing.T) {
 	}
 	testkit.Until(t, "it goes when the successor votes", func() bool {
 		for _, n := range nodes {
-			n.reassigner.changeMembers(t.Context())
+			n.reassigner.changeMembers(t.Context(), n.replicas.open())
 		}
 		return !kept()
 	})

@@ -129,7 +129,7 @@ func whole(t *testing.T, nodes []*Node, topic *meta.Topic) {
 	t.Helper()
 	testkit.Until(t, "all replicas are whole", func() bool {
 		for _, n := range nodes {
-			now := n.Image().TopicsByID[topic.ID]
+			now := n.Image().TopicByID(topic.ID)
 			if now == nil || len(n.Status().Failed) > 0 {
 				return false
 			}

@@ -7,6 +7,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/transport"
+	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -22,17 +23,38 @@ type replica struct {
 	retaining atomic.Bool // retention is running, or its command is not committed yet
 	overruled atomic.Bool // another replica's log was chosen for recovery; see func overruled
 
+	stands atomic.Bool // the replica is the stand-in of its sleeping partition
+
+	// settling serializes sleeper.settle and the loading of a resting replica. It is taken before replicaTable.mu.
+	settling iolock.Mutex
+	timer    *time.Timer // see sleeper.schedule; guarded by settling
+	queued   bool        // for sleeper.settle; guarded by sleeper.mu
+	wanted   uint8       // a bit for each startReason for which a start is queued; guarded by starter.mu
+
 	// The remaining fields are guarded by replicaTable.mu.
-	found    bool // the directory existed at startup, so stale metadata may open the replica
-	old      bool // the replica was opened from stale metadata
-	busy     bool // being opened, closed or restarted
-	err      error
-	retryAt  time.Time
-	damaged  bool                   // reopening cannot fix err, so the replica must be rebuilt
-	waits    string                 // why the replica has not been rebuilt or recovered yet
-	failures int                    // consecutive write failures, for the backoff
-	unclean  *partition.LogPosition // set while the replica waits for recovery after a power loss
-	refused  uint64                 // the term of a recovery that the replica rejected
+	point               *partition.SleepPoint // set with restStored
+	rest                restKind
+	classified          bool // rest has been decided
+	unwanted            bool // the metadata no longer lists the replica
+	isAwake, isSleeping bool // how the table counts the replica
+	found               bool // the directory existed at startup, so stale metadata may open the replica
+	old                 bool // the replica was opened from stale metadata
+	busy                bool // being opened, closed or restarted
+	err                 error
+	retryAt             time.Time
+	damaged             bool                   // reopening cannot fix err, so the replica must be rebuilt
+	waits               string                 // why the replica has not been rebuilt or recovered yet
+	failures            int                    // consecutive write failures, for the backoff
+	unclean             *partition.LogPosition // set while the replica waits for recovery after a power loss
+	refused             uint64                 // the term of a recovery that the replica rejected
+}
+
+// stopTimer cancels the timer of a sleeping replica. r.settling must be held.
+func (r *replica) stopTimer() {
+	if r.timer != nil {
+		r.timer.Stop()
+		r.timer = nil
+	}
 }
 
 // led returns the partition, and whether this replica serves as its leader.

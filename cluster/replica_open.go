@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -16,12 +17,20 @@ import (
 
 var _ partition.Heartbeats = (*transport.Endpoint)(nil)
 
-// openPartition opens or creates one replica of t.
+// openPartition opens or creates one replica of t. A resting replica is opened asleep.
 func (n *Node) openPartition(r *replica, t *meta.Topic, bootstrap []partition.Replica, cfg func() config.Topic) (*partition.Partition, error) {
-	fsys, opened := n.store.opens.begin()
-	defer opened()
+	rest := n.replicas.stateOf(r).rest
+	fsys := n.opt.FS
+	if rest != restUnwritten {
+		var opened func()
+		fsys, opened = n.store.opens.begin()
+		defer opened()
+	}
 	var made *staging.Dir
-	if n.store.isNew(r) {
+	if rest == restUnwritten {
+		made = n.store.opens.stage(r.dir)
+		fsys = made
+	} else if n.store.isNew(r) {
 		made = n.store.opens.stage(r.dir)
 		if err := made.Discard(); err != nil { // remains of an earlier attempt
 			return nil, err
@@ -29,20 +38,26 @@ func (n *Node) openPartition(r *replica, t *meta.Topic, bootstrap []partition.Re
 		fsys = made
 	}
 	o := n.partitionOptions(r, t, fsys, cfg)
-	o.Bootstrap, o.OldMetadata = bootstrap, r.old
+	o.Bootstrap, o.OldMetadata, o.Asleep = bootstrap, r.old, rest == restStored
+	if maySleep(t) {
+		o.Host = &sleepHost{s: n.sleep, r: r, staged: made}
+	}
 	if _, ok := o.Machine.(partition.Ledger); ok {
 		if err := n.store.folder.MarkQueues(n.opt.FS); err != nil {
 			return nil, err
 		}
 	}
+	if rest == restUnwritten {
+		return partition.OpenUnwritten(o), nil
+	}
 	if made == nil {
 		return partition.Open(o)
 	}
 	// Commit the staging directory before the replica gets a transport. Without a transport the replica has
-	// acknowledged nothing to other replicas, so losing it in a crash is safe.
-	transport := o.NewTransport
+	// acknowledged nothing to other replicas, so losing it in a crash is safe. Each wake gets a new transport.
+	transport, commit := o.NewTransport, sync.OnceValue(made.Commit)
 	o.NewTransport = func(p *partition.Partition) (raft.Transport, error) {
-		if err := made.Commit(); err != nil {
+		if err := commit(); err != nil {
 			return nil, err
 		}
 		return transport(p)
@@ -58,7 +73,11 @@ func (n *Node) openPartition(r *replica, t *meta.Topic, bootstrap []partition.Re
 func (n *Node) recoverPartition(r *replica, t *meta.Topic, c *meta.Recovery, cfg func() config.Topic) error {
 	fsys, done := n.store.opens.begin()
 	defer done()
-	return partition.Recover(n.partitionOptions(r, t, fsys, cfg), c.Term, c.Last.Term, c.Last.Index)
+	o := n.partitionOptions(r, t, fsys, cfg)
+	if p := &t.Partitions[r.key.Partition]; p.InitialReplica(r.Self.ID) {
+		o.Bootstrap = initialVoters(p) // the replica may never have been written
+	}
+	return partition.Recover(o, c.Term, c.Last.Term, c.Last.Index)
 }
 
 func (n *Node) partitionOptions(r *replica, t *meta.Topic, fsys vfs.FS, cfg func() config.Topic) partition.Options {
@@ -95,6 +114,7 @@ func (n *Node) partitionOptions(r *replica, t *meta.Topic, fsys vfs.FS, cfg func
 			}
 			n.onLeader(r, p, leading, epoch)
 		},
+		TierCache: n.tierer.cache, ShortMoves: func() bool { return n.Config().ShortMoves() },
 		OnSettled: func() { n.retention.retainSoon(r) },
 		ReplicaLag: func(x partition.Replica) (time.Duration, uint64, bool) {
 			match, last, ok := r.progress(x.ID)

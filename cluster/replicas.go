@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -26,12 +27,14 @@ import (
 // replicaTable holds the local replicas. It creates, opens, closes and deletes them concurrently, as the metadata
 // requires. A replica that fails is reported and does not block the others.
 type replicaTable struct {
-	host replicaHost
-	fs   vfs.FS
-	dir  string // <data>/topics
-	self int32
-	inc  uint64
-	log  *slog.Logger
+	host   replicaHost
+	sleep  sleepRules         // set before the first call of reconcile
+	newest func() *meta.Image // for catchUp; may be nil
+	fs     vfs.FS
+	dir    string // <data>/topics
+	self   int32
+	inc    uint64
+	log    *slog.Logger
 
 	mu          sync.RWMutex // guards the maps and closed, and the state of each replica
 	byID        map[uint64]*replica
@@ -39,7 +42,18 @@ type replicaTable struct {
 	onDisk      map[uint64]string // replica directories found at startup that are not in byID
 	quarantined map[string]string // directories of replaced replicas, by quarantineKey
 	configs     map[meta.TopicID]*atomic.Pointer[config.Topic]
+	configured  *meta.Image // the image that configs reflects
 	closed      bool
+	seen        *meta.Image // the newest image that reconcile has handled; nil before the first call
+	seenCurrent bool        // whether that image was received since the start
+
+	// These sets are kept by trackLocked, so that periodic work need not walk the sleeping replicas.
+	pending replicaSet // not open and not resting, or to be removed
+	active  replicaSet // see replicaTable.open
+	due     replicaSet // see replicaTable.maintained
+	chosen  replicaSet // chosen as the source of a recovery
+
+	awake, sleeping atomic.Int64 // numbers of replicas; they change with mu held
 
 	slots    chan struct{}
 	deleting chan struct{} // semaphore for deleteInBackground
@@ -85,6 +99,7 @@ func newReplicaTable(
 		byKey: make(map[meta.PartitionKey]*replica), onDisk: make(map[uint64]string),
 		quarantined: make(map[string]string),
 		configs:     make(map[meta.TopicID]*atomic.Pointer[config.Topic]), slots: make(chan struct{}, parallelOpens),
+		sleep: neverSleep{}, pending: replicaSet{}, active: replicaSet{}, due: replicaSet{}, chosen: replicaSet{},
 		again: make(chan struct{}, 1), deleting: make(chan struct{}, parallelDeletes),
 	}
 	if err := fsys.MkdirAll(dir, 0o755); err != nil {
@@ -125,23 +140,14 @@ func newReplicaTable(
 
 func (rs *replicaTable) reconcileSoon() { signal(rs.again) }
 
-func (rs *replicaTable) get(id uint64) (*replica, bool) {
-	rs.mu.RLock()
-	defer rs.mu.RUnlock()
-	r, ok := rs.byID[id]
-	return r, ok
-}
+func (rs *replicaTable) get(id uint64) (*replica, bool) { return lookUp(rs, rs.byID, id) }
 
-func (rs *replicaTable) find(k meta.PartitionKey) (*replica, bool) {
-	rs.mu.RLock()
-	defer rs.mu.RUnlock()
-	r, ok := rs.byKey[k]
-	return r, ok
-}
+func (rs *replicaTable) find(k meta.PartitionKey) (*replica, bool) { return lookUp(rs, rs.byKey, k) }
 
 // led returns the local replica of a partition if it is the leader.
 func (rs *replicaTable) led(k meta.PartitionKey) (r *replica, p *partition.Partition, ok bool) {
 	if r, ok = rs.find(k); ok {
+		rs.load(r)
 		p, ok = r.led()
 	}
 	return r, p, ok
@@ -157,24 +163,15 @@ func (rs *replicaTable) byReplica(id uint64) *partition.Partition {
 	return nil
 }
 
-// open lists the replicas whose partition is open.
-func (rs *replicaTable) open() []*replica {
-	rs.mu.RLock()
-	defer rs.mu.RUnlock()
-	out := make([]*replica, 0, len(rs.byID))
-	for _, r := range rs.byID {
-		if r.Running.Load() != nil {
-			out = append(out, r)
-		}
-	}
-	return out
-}
-
 // configLocked returns the configuration of a topic. It is resolved again only when the metadata changes.
 func (rs *replicaTable) configLocked(t *meta.Topic) *atomic.Pointer[config.Topic] {
 	c := rs.configs[t.ID]
 	if c == nil {
 		c = &atomic.Pointer[config.Topic]{}
+		// t may be from an image before the last call of configsChanged, which skipped the topic.
+		if rs.configured != nil {
+			t = cmp.Or(rs.configured.TopicByID(t.ID), t)
+		}
 		v := rs.host.topicConfig(t)
 		c.Store(&v)
 		rs.configs[t.ID] = c
@@ -187,17 +184,38 @@ func (rs *replicaTable) configLocked(t *meta.Topic) *atomic.Pointer[config.Topic
 func (rs *replicaTable) configsChanged(old, next *meta.Image, all bool) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	for id, c := range rs.configs {
-		t, was := next.TopicsByID[id], old.TopicsByID[id]
-		if t != nil && (all || was == nil || t != was && !maps.Equal(t.Configs, was.Configs)) {
-			v := rs.host.topicConfig(t)
-			c.Store(&v)
+	rs.configured = next
+	if all {
+		for id, c := range rs.configs {
+			if t := next.TopicByID(id); t != nil {
+				c.Store(new(rs.host.topicConfig(t)))
+			}
+		}
+		rs.sleep.changedAll() // retention may be due at other times
+		return
+	}
+	for _, change := range next.TopicChanges(old) {
+		t, c := change.New, rs.configs[change.ID()]
+		if t == nil || c == nil || (change.Old != nil && sameConfig(t, change.Old)) {
+			continue
+		}
+		c.Store(new(rs.host.topicConfig(t)))
+		for i := range t.Partitions {
+			if r := rs.byKey[meta.PartitionKey{Topic: t.ID, Partition: int32(i)}]; r != nil {
+				rs.sleep.changed(r)
+			}
 		}
 	}
 }
 
+// sameConfig reports whether two versions of a topic resolve to the same configuration.
+func sameConfig(a, b *meta.Topic) bool {
+	return maps.Equal(a.Configs, b.Configs) && MirrorLink(a) == MirrorLink(b)
+}
+
 // reconcile starts opening and deleting replicas as img requires, and returns without waiting. The work runs in the
-// background, and requests another call of reconcile when it ends.
+// background, and requests another call of reconcile when it ends. A call costs as much as the metadata has changed,
+// plus the replicas that are not open yet.
 //
 // The argument current is false if img may predate this broker's start. Such an image may list a replica that has since
 // moved away, and whose log and votes are deleted. If that replica were recreated, it could vote twice in a term
@@ -212,45 +230,88 @@ func (rs *replicaTable) reconcile(img *meta.Image, current bool) {
 	if rs.closed {
 		return
 	}
-	wanted := make(map[uint64]bool, len(rs.byID))
-	for _, t := range img.Topics {
-		for i := range t.Partitions {
-			p := &t.Partitions[i]
-			for _, set := range [2][]meta.Replica{p.Replicas, p.Removing} {
-				for _, mr := range set {
-					if mr.Node == rs.self && mr.Incarnation == rs.inc {
-						wanted[mr.ID] = true
-						rs.wantLocked(img, t, p, mr, now, current)
-					}
-				}
+	old := rs.seen
+	if old != nil && old.Version > img.Version {
+		img = old // see catchUp
+	}
+	rs.seen, rs.seenCurrent = img, current
+	for _, change := range img.TopicChanges(old) {
+		rs.followTopicLocked(change, now)
+	}
+	if old != nil && drainsDiffer(old, img) {
+		for _, r := range rs.byID {
+			if _, p, ok := img.Lookup(r.key.Topic, r.key.Partition); ok {
+				r.Order.Store(new(preference(img, p)))
 			}
 		}
 	}
-	for id, r := range rs.byID {
-		if !wanted[id] && id < img.NextReplicaID && !r.busy {
-			r.busy = true
-			rs.startLocked(func() { rs.remove(r) })
+	for r := range rs.pending {
+		if r.unwanted {
+			rs.removeLocked(r)
+		} else {
+			rs.tryOpenLocked(r, now)
 		}
 	}
 	for id, name := range rs.onDisk {
 		// Replica IDs are assigned in order and never reused. If the image does not list an ID below NextReplicaID,
 		// that replica was deleted. A higher ID comes from metadata that this broker has not received yet.
-		if wanted[id] || id >= img.NextReplicaID {
-			continue
-		}
-		delete(rs.onDisk, id)
-		rs.startLocked(func() { rs.discard(id, filepath.Join(rs.dir, name)) })
-	}
-	for id := range rs.configs {
-		if img.TopicsByID[id] == nil {
-			delete(rs.configs, id)
+		if id < img.NextReplicaID {
+			delete(rs.onDisk, id)
+			rs.startLocked(func() { rs.discard(id, filepath.Join(rs.dir, name)) })
 		}
 	}
 }
 
-func (rs *replicaTable) wantLocked(
-	img *meta.Image, t *meta.Topic, p *meta.Partition, mr meta.Replica, now time.Time, current bool,
-) {
+// drainsDiffer reports whether a broker is drained in only one of two images.
+func drainsDiffer(a, b *meta.Image) bool {
+	for _, img := range [2]*meta.Image{a, b} {
+		for id := range img.Brokers {
+			if a.Draining(id) != b.Draining(id) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// own returns the replicas of a partition, which may be nil, that are on this broker and on this disk.
+func (rs *replicaTable) own(p *meta.Partition) (own []meta.Replica) {
+	if p == nil {
+		return nil
+	}
+	for _, set := range [2][]meta.Replica{p.Replicas, p.Removing} {
+		for _, mr := range set {
+			if mr.Node == rs.self && mr.Incarnation == rs.inc {
+				own = append(own, mr)
+			}
+		}
+	}
+	return own
+}
+
+// followTopicLocked adds the new replicas of a topic to the table, and marks those that it no longer has.
+func (rs *replicaTable) followTopicLocked(change meta.TopicChange, now time.Time) {
+	if change.New == nil {
+		delete(rs.configs, change.ID())
+	}
+	if change.Old.InMemory() || change.New.InMemory() {
+		return // see temporaryTable
+	}
+	for was, p := range change.Partitions() {
+		wanted := rs.own(p)
+		for _, mr := range wanted {
+			rs.wantLocked(change.New, p, mr, now)
+		}
+		for _, mr := range rs.own(was) {
+			if r := rs.byID[mr.ID]; r != nil && !slices.Contains(wanted, mr) {
+				r.unwanted = true
+				rs.trackLocked(r)
+			}
+		}
+	}
+}
+
+func (rs *replicaTable) wantLocked(t *meta.Topic, p *meta.Partition, mr meta.Replica, now time.Time) {
 	r := rs.byID[mr.ID]
 	if r == nil {
 		r = &replica{
@@ -262,25 +323,48 @@ func (rs *replicaTable) wantLocked(
 		rs.byID[mr.ID] = r
 		rs.byKey[r.key] = r
 	}
-	if order := preference(img, p); r.Order.Load() == nil || !slices.Equal(*r.Order.Load(), order) {
-		r.Order.Store(&order)
-	}
+	r.unwanted = false
+	r.Order.Store(new(preference(rs.seen, p)))
+	rs.chosen.set(r, p.Recovery != nil && p.Recovery.Replica == mr.ID)
+	rs.tryOpenLocked(r, now)
+	rs.trackLocked(r)
+	rs.sleep.changed(r)
+}
+
+// tryOpenLocked starts opening a replica, or lets it rest, unless it is open or must wait.
+func (rs *replicaTable) tryOpenLocked(r *replica, now time.Time) {
+	current := rs.seenCurrent
 	if r.busy || r.damaged || r.unclean != nil || r.Running.Load() != nil || now.Before(r.retryAt) || !r.found && !current {
 		return
 	}
-	if c := p.Recovery; c != nil && c.Replica == mr.ID && c.Term != r.refused {
+	t, p, ok := rs.seen.Lookup(r.key.Topic, r.key.Partition)
+	if !ok || r.rest != restNone {
+		return
+	}
+	if c := p.Recovery; c != nil && c.Replica == r.Self.ID && c.Term != r.refused {
 		return // Recoverer must first make this replica the only voter
 	}
-	r.busy, r.old = true, !current
+	if !r.classified {
+		r.classified = true
+		r.rest, r.point = rs.sleep.kindOf(r, t, p)
+	}
+	if r.rest != restNone {
+		rs.trackLocked(r)
+		rs.sleep.changed(r)
+		return
+	}
+	rs.startLocked(rs.beginOpenLocked(r, t, p))
+}
+
+// beginOpenLocked marks a replica as busy, and returns the function that opens it.
+func (rs *replicaTable) beginOpenLocked(r *replica, t *meta.Topic, p *meta.Partition) func() {
+	r.busy, r.old = true, !rs.seenCurrent
 	var bootstrap []partition.Replica
-	if p.InitialReplica(mr.ID) {
-		bootstrap = make([]partition.Replica, len(p.Initial))
-		for i, b := range p.Initial {
-			bootstrap[i] = raftReplica(b)
-		}
+	if p.InitialReplica(r.Self.ID) {
+		bootstrap = initialVoters(p)
 	}
 	cfg := rs.configLocked(t)
-	rs.startLocked(func() { rs.openOne(r, t, bootstrap, func() config.Topic { return *cfg.Load() }) })
+	return func() { rs.openOne(r, t, bootstrap, func() config.Topic { return *cfg.Load() }) }
 }
 
 // startLocked runs f in the background, as soon as there is a slot.
@@ -305,11 +389,16 @@ func (rs *replicaTable) openOne(r *replica, t *meta.Topic, bootstrap []partition
 		if err != nil {
 			return err
 		}
+		if p.Sleeping() != nil {
+			rs.sleep.beforeUse(r, p)
+		}
 		r.Running.Store(p)
 		return nil
 	}()
 	rs.mu.Lock()
 	r.busy = false
+	again := r.rest == restNone || r.unwanted || err != nil
+	r.rest, r.point = restNone, nil
 	closed := rs.closed
 	if errors.Is(err, partition.ErrChosen) {
 		r.found = false
@@ -324,11 +413,15 @@ func (rs *replicaTable) openOne(r *replica, t *meta.Topic, bootstrap []partition
 	if u, ok := errors.AsType[*partition.Unclean](err); ok {
 		r.unclean = &u.LogPosition
 	}
+	rs.trackLocked(r)
 	rs.mu.Unlock()
 	if err == nil {
 		rs.host.replicaOpened(r)
 	}
-	rs.reconcileSoon()
+	rs.sleep.changed(r)
+	if again {
+		rs.reconcileSoon()
+	}
 }
 
 // restart closes a replica and opens it again. This turns a candidate that cannot win its election back into a follower
@@ -342,7 +435,7 @@ func (rs *replicaTable) restart(r *replica) {
 	r.busy = true
 	rs.mu.Unlock()
 	rs.log.Info("Restarting a replica whose candidacy is stuck", "topic", r.topic, "partition", r.key.Partition)
-	if p := r.Running.Swap(nil); p != nil {
+	if p := rs.take(r); p != nil {
 		if err := p.Close(); err != nil {
 			rs.log.Warn("Closing a replica", "topic", r.topic, "partition", r.key.Partition, "err", err)
 		}
@@ -367,7 +460,10 @@ func (rs *replicaTable) closeAll() error {
 	var closing errgroup.Group
 	closing.SetLimit(parallelOpens)
 	for i, r := range all {
-		p := r.Running.Swap(nil)
+		r.settling.Lock()
+		r.stopTimer()
+		r.settling.Unlock()
+		p := rs.take(r)
 		if p == nil {
 			continue
 		}
@@ -386,8 +482,8 @@ func (rs *replicaTable) closeAll() error {
 func (rs *replicaTable) openingInternal(img *meta.Image) (opening int) {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
-	for _, r := range rs.byID {
-		if t := img.Topics[r.topic]; t != nil && t.Internal && r.err == nil && r.Running.Load() == nil {
+	for r := range rs.pending {
+		if t := img.Topic(r.topic); t != nil && t.Internal && r.err == nil && r.Running.Load() == nil {
 			opening++
 		}
 	}
@@ -398,14 +494,14 @@ func (rs *replicaTable) openingInternal(img *meta.Image) (opening int) {
 func (rs *replicaTable) state() (total, opening, damaged int) {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
-	for _, r := range rs.byID {
-		total++
+	total = len(rs.byID)
+	for r := range rs.pending {
 		switch {
 		case r.err != nil: // rs.failures lists these replicas
 			if r.damaged {
 				damaged++
 			}
-		case r.Running.Load() == nil:
+		case r.Running.Load() == nil && r.rest == restNone:
 			opening++
 		}
 	}

@@ -6,10 +6,30 @@ import (
 	"path/filepath"
 )
 
+// removeLocked starts removing an unwanted replica, unless it is busy. A replica that has neither a partition nor a
+// directory is only dropped from the table.
+func (rs *replicaTable) removeLocked(r *replica) {
+	switch {
+	case r.busy:
+	case r.rest == restUnwritten || r.rest == restJoining:
+		delete(rs.byID, r.Self.ID)
+		if rs.byKey[r.key] == r {
+			delete(rs.byKey, r.key)
+		}
+		rs.trackLocked(r)
+	default:
+		r.busy = true
+		rs.startLocked(func() { rs.remove(r) })
+	}
+}
+
 // remove closes and deletes a replica that the metadata no longer assigns to this broker. If the replica is being
 // rebuilt here, its directory is quarantined until the replacement becomes a voter.
 func (rs *replicaTable) remove(r *replica) {
-	p := r.Running.Swap(nil)
+	r.settling.Lock()
+	r.stopTimer()
+	r.settling.Unlock()
+	p := rs.take(r)
 	rs.mu.Lock()
 	rebuilt := r.damaged
 	delete(rs.byID, r.Self.ID)
@@ -20,6 +40,7 @@ func (rs *replicaTable) remove(r *replica) {
 	} else if r.unclean == nil {
 		rebuilt = true
 	}
+	rs.trackLocked(r)
 	rs.mu.Unlock()
 	if rebuilt {
 		if p != nil {

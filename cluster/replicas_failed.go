@@ -107,7 +107,7 @@ func (rs *replicaTable) stopFailed(r *replica, p *partition.Partition) {
 	r.busy = true
 	rs.mu.Unlock()
 	err := p.Err()
-	r.Running.Store(nil)
+	rs.take(r)
 	if cerr := p.Close(); cerr != nil {
 		rs.log.Debug("Closing a replica that stopped", "topic", r.topic, "partition", r.key.Partition, "err", cerr)
 	}
@@ -118,6 +118,7 @@ func (rs *replicaTable) stopFailed(r *replica, p *partition.Partition) {
 	if !r.damaged {
 		r.storeFailed(time.Now())
 	}
+	rs.sleep.changed(r)
 }
 
 // storeFailed schedules the reopening of the replica. The pause doubles with each failure, and is reset if the replica
@@ -148,7 +149,7 @@ func (rs *replicaTable) failedLocked(r *replica, err error) {
 func (rs *replicaTable) dueForRepair(now time.Time) (out []*replica) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	for _, r := range rs.byID {
+	for r := range rs.pending {
 		if r.damaged && !r.busy && !rs.closed && !now.Before(r.retryAt) {
 			r.retryAt = now.Add(time.Second)
 			out = append(out, r)
@@ -177,7 +178,7 @@ func (rs *replicaTable) failures() []api.ReplicaFailure {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
 	var out []api.ReplicaFailure
-	for _, r := range rs.byID {
+	for r := range rs.pending {
 		if r.err != nil {
 			out = append(out, api.ReplicaFailure{
 				Topic: r.topic, Partition: r.key.Partition, Replica: r.Self.ID, Damaged: r.damaged, NeedsRecovery: r.unclean != nil, Reason: r.err.Error(), Waits: r.waits,

@@ -115,8 +115,7 @@ func TestReplicaIsNotRemovedWhileItIsOpened(t *testing.T) {
 		old := meta.NewImage()
 		old.Version, old.ClusterID, old.NextReplicaID = 1, "c", 12
 		mine := []meta.Replica{{Node: 1, ID: 11, Incarnation: 7}}
-		old.Topics["t"] = &meta.Topic{ID: meta.TopicID{1}, Name: "t", Partitions: []meta.Partition{{Created: true, Initial: mine, Replicas: mine}}}
-		old.TopicsByID[meta.TopicID{1}] = old.Topics["t"]
+		old = old.WithTopics(&meta.Topic{ID: meta.TopicID{1}, Name: "t", Partitions: []meta.Partition{{Created: true, Initial: mine, Replicas: mine}}})
 		next := meta.NewImage()
 		next.Version, next.ClusterID, next.NextReplicaID = 2, "c", 12
 

@@ -31,7 +31,7 @@ func (rt *retention) run(ctx context.Context) {
 			rt.retain(ctx, atOnce, r)
 		case <-due.C:
 			all := newWorkerPool(retentionMaxWait)
-			for _, r := range rt.replicas.open() {
+			for _, r := range rt.replicas.maintained() {
 				rt.retain(ctx, all, r)
 			}
 			all.wg.Wait()
@@ -48,6 +48,7 @@ func (rt *retention) retain(ctx context.Context, c *workerPool, r *replica) {
 	}
 	c.run(rt.tasks, func() {
 		defer r.retaining.Store(false)
+		defer rt.replicas.maintenanceDone(r, p)
 		repeatSteps(ctx, rt.timing.Clock, func() bool {
 			more, err := p.Retain(ctx)
 			if err != nil && !errors.Is(err, partition.ErrNotLeader) && ctx.Err() == nil {

@@ -76,10 +76,10 @@ func TestRule1ReplicasOfAnotherDisk(t *testing.T) {
 	}
 	img := meta.NewImage()
 	img.Version, img.ClusterID, img.NextReplicaID = 1, "c", 100
-	img.Topics["t"] = &meta.Topic{ID: meta.TopicID{1}, Name: "t", Partitions: []meta.Partition{
+	img = img.WithTopics(&meta.Topic{ID: meta.TopicID{1}, Name: "t", Partitions: []meta.Partition{
 		{ID: 0, Created: true, Initial: []meta.Replica{{Node: 1, ID: 11, Incarnation: 6}}, Replicas: []meta.Replica{{Node: 1, ID: 11, Incarnation: 6}}},
 		{ID: 1, Created: true, Initial: []meta.Replica{{Node: 1, ID: 12, Incarnation: 7}}, Replicas: []meta.Replica{{Node: 1, ID: 12, Incarnation: 7}}},
-	}}
+	}})
 	rs.reconcile(img, true)
 	rs.wg.Wait()
 	if !slices.Equal(h.opened, []uint64{12}) {
@@ -100,10 +100,10 @@ func TestRule1OldMetadataMakesNoReplica(t *testing.T) {
 	}
 	img := meta.NewImage()
 	img.Version, img.ClusterID, img.NextReplicaID = 1, "c", 100
-	img.Topics["t"] = &meta.Topic{ID: meta.TopicID{1}, Name: "t", Partitions: []meta.Partition{
+	img = img.WithTopics(&meta.Topic{ID: meta.TopicID{1}, Name: "t", Partitions: []meta.Partition{
 		{ID: 0, Created: true, Initial: []meta.Replica{{Node: 1, ID: 11, Incarnation: 7}}, Replicas: []meta.Replica{{Node: 1, ID: 11, Incarnation: 7}}},
 		{ID: 1, Created: true, Initial: []meta.Replica{{Node: 1, ID: 12, Incarnation: 7}}, Replicas: []meta.Replica{{Node: 1, ID: 12, Incarnation: 7}}},
-	}}
+	}})
 	for _, c := range []struct {
 		current bool
 		want    []uint64
@@ -130,7 +130,7 @@ func TestRule13ChosenIsOpenedByNewMetadata(t *testing.T) {
 	img := meta.NewImage()
 	img.Version, img.ClusterID, img.NextReplicaID = 1, "c", 100
 	only := []meta.Replica{{Node: 1, ID: 11, Incarnation: 7}}
-	img.Topics["t"] = &meta.Topic{ID: meta.TopicID{1}, Name: "t", Partitions: []meta.Partition{{Created: true, Initial: only, Replicas: only}}}
+	img = img.WithTopics(&meta.Topic{ID: meta.TopicID{1}, Name: "t", Partitions: []meta.Partition{{Created: true, Initial: only, Replicas: only}}})
 	for i, current := range []bool{false, false, true} {
 		rs.reconcile(img, current)
 		rs.wg.Wait()

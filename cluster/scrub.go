@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -27,6 +26,8 @@ type scrubber struct {
 const (
 	scrubTick    = 100 * time.Millisecond
 	minScrubRate = 64 << 10
+	// sleepingScrubPause spreads the cost of opening the files of many small logs, which the rate does not limit.
+	sleepingScrubPause = 5 * time.Millisecond
 )
 
 // run starts the first pass after a delay, and then one per interval. The settings may change at any time.
@@ -42,17 +43,24 @@ func (s *scrubber) run(ctx context.Context) {
 	}
 }
 
-// pass checks every open replica in the order of IDs. It fails only if ctx ends.
+// pass checks every replica in the order of IDs, without waking any (rule L6). It fails only if ctx ends.
 func (s *scrubber) pass(ctx context.Context) error {
 	s.done.Store(0)
 	pace := s.pacer(ctx)
-	open := s.replicas.open()
-	slices.SortFunc(open, func(a, b *replica) int { return cmp.Compare(a.Self.ID, b.Self.ID) })
-	for _, r := range open {
-		if p := r.Partition(); p != nil {
+	all := s.replicas.all()
+	slices.SortFunc(all, byReplicaID)
+	for _, r := range all {
+		if s.replicas.stateOf(r).rest == restStored {
+			s.replicas.load(r)
+		}
+		if p := r.Partition(); p != nil && !p.Unwritten() {
 			if err := p.Scrub(pace); err != nil && ctx.Err() == nil && !errors.Is(err, partition.ErrClosed) {
 				s.log.Warn("Scrubbing a replica",
 					"topic", r.topic, "partition", r.key.Partition, "replica", r.Self.String(), "err", err)
+			}
+			if p.Sleeping() != nil {
+				s.replicas.track(r) // it may need a repair now
+				_ = retry.Sleep(ctx, sleepingScrubPause)
 			}
 		}
 		if ctx.Err() != nil {

@@ -16,8 +16,12 @@ type Status struct {
 	Replicas    int
 	Opening     int
 	Leading     int
-	Leaderless  int // local replicas without a leader
-	LogBytes    int64
+	// Awake and Sleeping count the open replicas with and without a running Raft instance. Sleeps and Wakes count the
+	// changes between the two states since the start.
+	Awake, Sleeping int
+	Sleeps, Wakes   uint64
+	Leaderless      int // local replicas without a leader
+	LogBytes        int64
 	// Uncommitted entries of the partitions that this broker leads: the sum and the maximum.
 	Uncommitted, MaxUncommitted uint64
 	Failed                      []api.ReplicaFailure
@@ -41,15 +45,22 @@ func (n *Node) Status() Status {
 		Replicas: total, Opening: opening, Leaderless: n.failover.Leaderless(), DiskFull: n.disk.isFull(),
 		Failed: n.replicas.failures(), Damaged: damaged, Rebuilt: n.Repair.rebuilt.Load(),
 		FoundDamage: n.replicas.foundDamaged.Load(),
+		Awake:       int(n.replicas.awake.Load()), Sleeping: n.Sleeping(),
+		Sleeps: n.sleep.sleeps.Load(), Wakes: n.Wakes(),
 	}
 	s.ClockOffset, s.ClockErr = n.Clock()
+	n.temporary.addTo(&s)
 	for _, f := range s.Failed {
 		if f.NeedsRecovery {
 			s.NeedsRecovery++
 		}
 	}
-	for _, r := range n.replicas.open() {
-		if p := r.Partition(); p != nil {
+	for _, r := range n.replicas.all() {
+		p := r.Partition()
+		if p == nil && r.stands.Load() {
+			s.Leading++
+		}
+		if p != nil {
 			b := p.Summary()
 			if b.Leading {
 				s.Leading++

@@ -159,9 +159,14 @@ func (n *Node) alone() bool {
 // isNew reports whether this disk never had the replica. That is the case if the replica has no directory and no votes,
 // and its votes cannot have been lost.
 func (st *storage) isNew(r *replica) bool {
-	if r.found || st.votes.Has(r.Self.ID) || r.Self.ID < st.votes.ForgottenBelow() {
+	if r.found || st.mayHaveVoted(r) {
 		return false
 	}
 	_, err := st.opt.FS.Stat(r.dir)
 	return errors.Is(err, fs.ErrNotExist)
+}
+
+// mayHaveVoted reports whether the replica has votes, or may have had some in a vote file that was lost.
+func (st *storage) mayHaveVoted(r *replica) bool {
+	return st.votes.Has(r.Self.ID) || r.Self.ID < st.votes.ForgottenBelow()
 }

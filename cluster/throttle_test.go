@@ -140,7 +140,7 @@ func TestThrottledReassignment(t *testing.T) {
 			}
 		}
 		_, mp, _ := nodes[0].Image().Lookup(topic.ID, 0)
-		configs := nodes[0].Image().TopicsByID[topic.ID].Configs
+		configs := nodes[0].Image().TopicByID(topic.ID).Configs
 		if _, ok := configs[config.FollowerThrottledReplicas]; ok || mp.Reassign != nil {
 			t.Errorf("%s: %v stays after the end", side.name, configs)
 		}

@@ -115,6 +115,7 @@ func (n *Node) onPeer(e transport.PeerEvent) {
 		n.alive.SetRefused(e.Node, false)
 		n.failover.NodeUp(e.Node)
 		n.announce.Pull(e.Node)
+		n.mux.Notify(e.Node, wire.KindPing, n.ping())
 	case e.Refused:
 		n.alive.SetRefused(e.Node, true)
 	}
@@ -125,24 +126,39 @@ func (n *Node) onAlive(node int32, alive bool) {
 	if alive {
 		n.log.Info("Broker is reachable", "node", node)
 		n.announce.Pull(node)
+		n.sleep.refresh()
 		return
 	}
 	n.log.Warn("Broker is gone", "node", node)
+	n.sleep.recordOffer(node, offerNone) // it may come back as a new process
+	n.sleep.refresh()
 	n.failover.NodeDown()
 	if n.ctx.Err() == nil {
 		go n.replaceController(node)
 	}
 }
 
-// pingLoop periodically tells every known broker that this one is alive, and whether its disk is full.
+// pingLoop periodically tells every known broker that this one is alive.
 func (n *Node) pingLoop(ctx context.Context) {
 	for retry.Sleep(ctx, n.timing.Ping) == nil {
-		ping := n.disk.ping()
-		for _, id := range n.knownBrokers() {
-			n.mux.Notify(id, wire.KindPing, ping)
-		}
+		n.pingAll()
 		n.alive.Tick(n.timing.Ping)
 	}
+}
+
+func (n *Node) pingAll() {
+	ping := n.ping()
+	for _, id := range n.knownBrokers() {
+		n.mux.Notify(id, wire.KindPing, ping)
+	}
+}
+
+// ping returns the payload of a ping: 1 if the disk is full, and then the offer to stand in. Older brokers read only
+// the first byte.
+func (n *Node) ping() []byte {
+	ping := []byte{0, byte(n.sleep.brokers.own.Load())}
+	copy(ping, n.disk.ping())
+	return ping
 }
 
 func (n *Node) knownBrokers() []int32 {

@@ -280,6 +280,9 @@ func (b *Broker) CleanerBytesPerSecond() float64 {
 	return b.v.float("log.cleaner.io.max.bytes.per.second")
 }
 
+// ReplicaSleep is how long a partition must be idle before it sleeps. 0 means that no partition sleeps.
+func (b *Broker) ReplicaSleep() time.Duration { return b.ms("balsa.replica.sleep.ms") }
+
 // ScrubBytesPerSecond limits the read rate of the log scrubber; 0 disables it.
 func (b *Broker) ScrubBytesPerSecond() int64          { return b.v.long("balsa.scrub.bytes.per.second") }
 func (b *Broker) ScrubInterval() time.Duration        { return b.ms("balsa.scrub.interval.ms") }

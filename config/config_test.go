@@ -142,7 +142,7 @@ func TestValidateTopic(t *testing.T) {
 		{"cleanup.policy", "compact,shred", "must be one of"},
 		{"preallocate", "TRUE", ""},
 		{"remote.log.delete.on.disable", "true", ""}, // set on every topic whose tiered storage was disabled
-		{"remote.storage.enable", "true", "supports only false"},
+		{"remote.storage.enable", "true", ""},
 		{"unclean.leader.election.enable", "false", ""},
 		{"unclean.leader.election.enable", "true", "supports only false"},
 		{"min.cleanable.dirty.ratio", "NaN", "Not a number"},

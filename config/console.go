@@ -26,5 +26,5 @@ func (b *Broker) ConsumerStuckAfter() time.Duration { return b.ms("balsa.consume
 
 // OpenListener reports whether any Kafka listener serves unauthenticated clients.
 func (b *Broker) OpenListener() bool {
-	return slices.ContainsFunc(listenersOf(b.v["listeners"]), b.IsOpen)
+	return slices.ContainsFunc(listenersOf(b.v["listeners"], ""), b.IsOpen)
 }

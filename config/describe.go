@@ -60,7 +60,7 @@ func describe(scope Scope, own Source, overrides map[string]string, b *Broker) [
 			e.Value, e.Source = s.canonical(v), own
 			e.Synonyms = append(e.Synonyms, Synonym{Name: s.Name, Value: e.Value, Source: own})
 		} else {
-			e.Value, e.Source = s.inherited(b)
+			e.Value, e.Source = s.inheritedBy(overrides, b)
 			e.Null = s.Null && e.Source == SourceDefault
 		}
 		var defaults []Synonym

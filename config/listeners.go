@@ -34,12 +34,13 @@ const (
 	HTTPName    = "http"
 )
 
-func listenersOf(list string) []Listener {
+// listenersOf parses a list of listeners. An address without a name gets the name bare.
+func listenersOf(list, bare string) []Listener {
 	var out []Listener
 	for _, l := range SplitList(list) {
 		name, address, named := strings.Cut(l, "://")
 		if !named {
-			name, address = AMQPName, l
+			name, address = bare, l
 		}
 		out = append(out, Listener{name, address})
 	}
@@ -48,7 +49,7 @@ func listenersOf(list string) []Listener {
 
 // AMQPListeners returns the AMQP-only listeners. explicit is false if balsa.amqp.listen is not set.
 func (b *Broker) AMQPListeners() (list []Listener, explicit bool) {
-	return listenersOf(b.v["balsa.amqp.listen"]), b.source["balsa.amqp.listen"] != SourceDefault
+	return listenersOf(b.v["balsa.amqp.listen"], AMQPName), b.source["balsa.amqp.listen"] != SourceDefault
 }
 
 // Protocol reports whether a listener uses TLS and SASL, according to listener.security.protocol.map or else the
@@ -96,10 +97,10 @@ func (b *Broker) lacksProtocol(listener string) bool {
 	return !implicit && b.source[protocolMapName] != SourceDefault
 }
 
-// ClientListeners are the listeners for Kafka and AMQP clients.
+// ClientListeners are the listeners for Kafka, AMQP and RocketMQ clients.
 func (b *Broker) ClientListeners() []Listener {
 	amqp, _ := b.AMQPListeners()
-	return slices.Concat(listenersOf(b.v["listeners"]), amqp)
+	return slices.Concat(listenersOf(b.v["listeners"], ""), amqp, b.ownRocketMQListeners())
 }
 
 // IsOpen reports whether a listener serves clients that do not authenticate.

@@ -95,18 +95,19 @@ type Setting struct {
 	Sensitive  bool
 	Doc        string
 
-	synonyms   []synonym
-	check      func(value string) error // validates the value, or each element of a list
-	valid      string                   // describes the valid values for the documentation
-	alone      string                   // a list element that cannot be combined with others
-	mayBeEmpty bool                     // the list may be empty although it has a default
-	fixed      bool                     // only the default is accepted
-	inert      bool                     // stored and described as read-only, but has no effect
-	unused     bool                     // a row from table_unused*.go
-	alias      string                   // the setting for which this name is an alias
-	prefixed   bool                     // can be set per listener; see perListener
-	advice     string                   // what to use instead of a fixed setting
-	accepted   []string                 // invalid values that older versions accepted; see Error.Older
+	synonyms    []synonym
+	check       func(value string) error // validates the value, or each element of a list
+	valid       string                   // describes the valid values for the documentation
+	alone       string                   // a list element that cannot be combined with others
+	mayBeEmpty  bool                     // the list may be empty although it has a default
+	fixed       bool                     // only the default is accepted
+	inert       bool                     // stored and described as read-only, but has no effect
+	unused      bool                     // a row from table_unused*.go
+	alias       string                   // the setting for which this name is an alias
+	prefixed    bool                     // can be set per listener; see perListener
+	advice      string                   // what to use instead of a fixed setting
+	accepted    []string                 // invalid values that older versions accepted; see Error.Older
+	hideInvalid bool                     // errors do not quote the value
 }
 
 // own reports whether the setting is specific to Balsa.
@@ -156,7 +157,9 @@ const maxValueBytes = 32 << 10
 // Check validates a value for the setting.
 func (s *Setting) Check(value string) error {
 	bad := func(why string) *Error {
-		if len(value) > 200 {
+		if s.hideInvalid {
+			value = "[hidden]"
+		} else if len(value) > 200 {
 			value = value[:200] + "..."
 		}
 		return &Error{

@@ -19,7 +19,7 @@ var (
 )
 
 func init() {
-	brokerSettings = slices.Concat(brokerSettings, securitySettings, coordinatorSettings)
+	brokerSettings = slices.Concat(brokerSettings, securitySettings, coordinatorSettings, remoteSettings, tierSettings)
 	for _, t := range slices.Concat(unusedSettings, unusedSecurity, unusedGroups, unusedRemote) {
 		for _, s := range t.rows {
 			s.Doc = t.doc

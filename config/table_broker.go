@@ -62,6 +62,20 @@ var brokerSettings = []*Setting{
 		"The largest message that AMQP clients may publish to queues and declared streams. The size includes the message's properties and 66 KiB reserved for dead-letter headers.").with(between(16<<20, 96<<20)),
 	brokerRow("balsa.amqp.default.queue.type", String, ClusterWide, "classic",
 		"The type of a durable queue that is declared without x-queue-type, unless its virtual host has a default of its own.").with(oneOf("classic", "quorum", "stream")),
+	brokerRow(rocketMQListen, String, ReadOnly, "127.0.0.1:9876",
+		"The name server addresses for RocketMQ clients: `host:port`, or `NAME://host:port,...` to select a security "+
+			"protocol as for Kafka listeners. Empty disables them. If this setting is absent, the listener has the "+
+			"name and the security of the first Kafka listener. An address without a name gets those of the first "+
+			"Kafka listener that requires authentication, or else of the first one, unless "+
+			"listener.security.protocol.map lists ROCKETMQ. If all RocketMQ settings are absent and a default port "+
+			"is in use, the broker starts without the listener.").with(optionallyNamedListeners()),
+	brokerRow(rocketMQGateway, String, ReadOnly, "10911",
+		"The port at which RocketMQ clients send and pull, one for each listener in balsa.rocketmq.listen and on the "+
+			"same host. The broker also opens the port two below it, for Java clients before 4.5.1.").with(portList()),
+	brokerRow(rocketMQAdvertise, String, ReadOnly, "",
+		"The address of the gateway port that RocketMQ clients are given, one for each listener in "+
+			"balsa.rocketmq.listen. Defaults to the listener's host, or to the advertised Kafka host if the listener "+
+			"has a wildcard address.").with(advertisedHosts()),
 	brokerRow("balsa.http.listen", String, ReadOnly, "127.0.0.1:9644", "The listen address for the console, the HTTP APIs, metrics and health checks. Empty disables HTTP.").any(),
 	brokerRow("balsa.http.pprof.enable", Boolean, ReadOnly, "false", "Whether to serve Go profiles at /debug/pprof/ on the HTTP port.").any(),
 	brokerRow("balsa.console.anonymous.access", String, ReadOnly, "loopback",
@@ -88,8 +102,8 @@ var brokerSettings = []*Setting{
 	brokerRow("default.replication.factor", Int, ReadOnly, "-1",
 		"The default replication factor of new topics, including internal topics. -1 means the number of brokers (or balsa.bootstrap.expect, if that is larger), up to 3.").
 		differs("1", "A cluster replicates its topics by default.").with(replicationFactor()),
-	brokerRow("balsa.max.topics", Int, ClusterWide, "10000", "The maximum number of topics in the cluster.").with(between(1, 200_000)),
-	brokerRow("balsa.max.partitions", Int, ClusterWide, "100000", "The maximum number of partitions in the cluster.").with(between(1, 1_000_000)),
+	brokerRow("balsa.max.topics", Int, ClusterWide, "110000", "The maximum number of topics and queues in the cluster.").with(between(1, 200_000)),
+	brokerRow("balsa.max.partitions", Int, ClusterWide, "110000", "The maximum number of partitions in the cluster.").with(between(1, 1_000_000)),
 	brokerRow("balsa.max.partitions.per.topic", Int, ClusterWide, "10000", "The maximum number of partitions in one topic.").with(between(1, 100_000)),
 
 	// Topic defaults and the log cleaner.
@@ -137,7 +151,7 @@ var brokerSettings = []*Setting{
 
 	// Connections and requests.
 	brokerRow("connections.max.idle.ms", Long, ReadOnly, "600000", "Idle connections are closed after this time. -1 keeps them open.").with(orForever()).onceAccepted("0"),
-	brokerRow("max.connections", Int, ClusterWide, "10000", "The maximum number of Kafka and AMQP connections to a broker, combined. HTTP requests are counted separately against the same limit.").
+	brokerRow("max.connections", Int, ClusterWide, "12000", "The maximum number of Kafka, AMQP and RocketMQ connections to a broker, combined. HTTP requests are counted separately against the same limit.").
 		differs(maxInt, "Balsa gives every resource a finite limit.").with(atLeast(1)).onceAccepted("0"),
 	brokerRow("max.connections.per.ip", Int, ClusterWide, maxInt, "The maximum number of client connections to a broker from one IP address. 0 is allowed only if max.connections.per.ip.overrides is set.").with(atLeast(0)),
 	brokerRow("max.connections.per.ip.overrides", String, ClusterWide, "", "Per-address overrides of max.connections.per.ip, such as `127.0.0.1:200,...`.").with(addresses()),
@@ -175,6 +189,9 @@ var brokerSettings = []*Setting{
 	brokerRow("follower.replication.throttled.rate", Long, PerBroker, maxLong, "The maximum bytes per second that this broker's out-of-sync replicas receive, for the replicas in follower.replication.throttled.replicas. 0 pauses that replication.").with(atLeast(0)),
 	brokerRow("replica.alter.log.dirs.io.max.bytes.per.second", Long, PerBroker, maxLong, "In Kafka, the rate limit for moving replicas between a broker's directories.").
 		ignored("A broker has only one data directory.").with(atLeast(0)),
+	brokerRow("balsa.replica.sleep.ms", Long, ClusterWide, "30000",
+		"A partition that has had no write for this long sleeps: its replicas stop Raft and close their files until the next write. "+
+			"New partitions sleep from their creation. 0 keeps all partitions awake.").with(atLeast(0)),
 	brokerRow("balsa.scrub.bytes.per.second", Long, PerBroker, "10485760",
 		"The maximum read rate of the scrubber, which checks logs for corruption in the background. 0 pauses it.").with(atLeast(0)),
 	brokerRow("balsa.scrub.interval.ms", Long, PerBroker, "604800000",
@@ -196,6 +213,9 @@ var brokerSettings = []*Setting{
 
 	brokerRow("balsa.controller.voters", Int, ClusterWide, "3", "The number of voters in the controller quorum, once the cluster has enough brokers. Voters are placed on different racks if possible.").with(oneOf("1", "3", "5")),
 	brokerRow("balsa.controller.voter.timeout.ms", Long, ClusterWide, "60000", "How long a controller voter may be down before another broker replaces it.").with(between(1000, 86_400_000)),
+	brokerRow("balsa.mirror.dir", String, ReadOnly, "/etc/balsa/mirrors",
+		"The directory with the credentials of mirrors. The file NAME.properties holds the client properties with which "+
+			"the mirror NAME connects to its source, and the bootstrap.servers to which they may be sent.").any(),
 	brokerRow("balsa.decommission.moves", Int, ClusterWide, "8", "How many partitions move concurrently off a broker that is being decommissioned.").with(between(1, 1000)),
 
 	// Raft timing of partitions; see docs/design/timing.md.

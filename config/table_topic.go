@@ -52,6 +52,9 @@ func times(name string, n int64) synonym { return synonym{name: name, mul: n} }
 
 // topicSettings are Kafka's topic configurations, in Kafka's order (by name), and Balsa's own.
 var topicSettings = []*Setting{
+	topicRow(KeyIndex, Boolean, "false",
+		"Whether each replica indexes the keys and message IDs of its records, so that searches for them do not scan "+
+			"the log. If it is not set, the first message with keys from a RocketMQ client sets it to true.").any(),
 	declared("balsa.queue", "Marks the topic as an AMQP queue and holds its declaration as JSON: `{\"durable\":true}`. It is set when the topic is created and never changes."),
 	declared("balsa.stream", "Like balsa.queue, for a topic that an AMQP client declared with `x-queue-type=stream`."),
 	topicRow("cleanup.policy", List, "delete",
@@ -93,10 +96,14 @@ var topicSettings = []*Setting{
 		"The leaders (`partition:broker`, or `*`) to which leader.replication.throttled.rate applies when they "+
 			"send to out-of-sync replicas. A partition's entries are removed when its reassignment ends.").
 		with(throttled()).exclusive("*"),
-	topicRow("local.retention.bytes", Long, "-2", "In Kafka, the size limit of the local part of a tiered log.",
-		from("log.local.retention.bytes")).ignored("Balsa has no tiered storage.").with(atLeast(-2)),
-	topicRow("local.retention.ms", Long, "-2", "In Kafka, the age limit of the local part of a tiered log.",
-		from("log.local.retention.ms")).ignored("Balsa has no tiered storage.").with(atLeast(-2)),
+	topicRow("local.retention.bytes", Long, "-2",
+		"The size of a tiered partition's local log above which uploaded segments are deleted from the brokers' disks. "+
+			"-2 selects retention.bytes, and -1 means no limit.",
+		from("log.local.retention.bytes")).with(atLeast(-2)),
+	topicRow("local.retention.ms", Long, "-2",
+		"The age at which uploaded segments of a tiered topic are deleted from the brokers' disks. -2 selects "+
+			"retention.ms, and -1 means no limit.",
+		from("log.local.retention.ms")).with(atLeast(-2)),
 	topicRow("max.compaction.lag.ms", Long, maxLong, "The maximum time that a record in a compacted topic stays uncompacted.",
 		from("log.cleaner.max.compaction.lag.ms")).with(atLeast(1)),
 	topicRow("max.decompressed.message.bytes", Int, "2147483639", "The maximum size of a record in a compressed batch, after decompression.",
@@ -118,15 +125,22 @@ var topicSettings = []*Setting{
 		from("min.insync.replicas")).with(atLeast(1)),
 	topicRow("preallocate", Boolean, "false", "In Kafka, whether a new segment's full size is reserved on disk.",
 		from("log.preallocate")).ignored("Balsa reserves disk space for a segment in steps as the segment grows.").any(),
-	topicRow("remote.copy.lag.bytes", Long, "-1", "In Kafka, the lag in bytes after which a segment may be copied to remote storage.",
-		from("log.remote.copy.lag.bytes")).ignored("Balsa has no tiered storage.").with(atLeast(-1)),
-	topicRow("remote.copy.lag.ms", Long, "0", "In Kafka, the time after which a segment may be copied to remote storage.",
-		from("log.remote.copy.lag.ms")).ignored("Balsa has no tiered storage.").with(atLeast(-1)),
-	topicRow("remote.log.copy.disable", Boolean, "false", "In Kafka, whether copying to remote storage is stopped.").
-		ignored("Balsa has no tiered storage.").any(),
-	topicRow("remote.log.delete.on.disable", Boolean, "false", "In Kafka, whether remote data is deleted when tiered storage is disabled.").
-		ignored("Balsa has no tiered storage.").any(),
-	topicRow("remote.storage.enable", Boolean, "false", "Whether the topic uses tiered storage.").only("Balsa has no tiered storage."),
+	topicRow("remote.copy.lag.bytes", Long, "-1",
+		"A closed segment of a tiered topic is uploaded when this many bytes follow it, or when remote.copy.lag.ms is "+
+			"reached. -1 selects local.retention.bytes.",
+		from("log.remote.copy.lag.bytes")).with(atLeast(-1)),
+	topicRow("remote.copy.lag.ms", Long, "0",
+		"A closed segment of a tiered topic is uploaded when its newest record has this age, or when "+
+			"remote.copy.lag.bytes is reached. -1 selects local.retention.ms.",
+		from("log.remote.copy.lag.ms")).with(atLeast(-1)),
+	topicRow("remote.log.copy.disable", Boolean, "false",
+		"Whether a tiered topic stops uploading. The records in the object store stay readable.").any(),
+	topicRow(deleteOnDisable, Boolean, "false",
+		"Must be true to set remote.storage.enable back to false. The records that are only in the object store are "+
+			"then deleted.").any(),
+	topicRow(RemoteStorageEnable, Boolean, "false",
+		"Whether closed segments are uploaded to the object store (balsa.remote.url), so that the topic can be larger "+
+			"than the disks. Compacted topics and queues cannot be tiered.").any(),
 	topicRow("retention.bytes", Long, "-1",
 		"The size of a partition's log above which its oldest segments are deleted. A negative value means no "+
 			"limit. With 0, closed segments are deleted immediately, and the active segment is closed if it holds "+
@@ -134,7 +148,8 @@ var topicSettings = []*Setting{
 		from("log.retention.bytes")).any(),
 	topicRow("retention.ms", Long, "604800000", "The age at which segments are deleted. -1 means no limit.",
 		from("log.retention.ms"), times("log.retention.minutes", 60_000), times("log.retention.hours", 3_600_000)).with(atLeast(-1)),
-	topicRow("segment.bytes", Int, "1073741824", "The size at which a new segment is started.",
+	topicRow("segment.bytes", Int, "1073741824",
+		"The size at which a new segment is started. For a tiered topic, the default is 128 MiB.",
 		from("log.segment.bytes")).with(atLeast(minSegment)),
 	topicRow("segment.index.bytes", Int, "10485760", "In Kafka, the size of a segment's index.",
 		from("log.index.size.max.bytes")).ignored("The sparse index grows with its segment.").with(atLeast(4)),

@@ -47,21 +47,14 @@ var unusedGroups = []unusedSet{
 	}},
 }
 
-// unusedRemote are the broker settings of tiered storage (KIP-405).
+// unusedRemote are the broker settings of Kafka's tiered storage (KIP-405) that Balsa does not need.
 var unusedRemote = []unusedSet{
-	{"Kafka's tiered storage (KIP-405). Balsa has none.", []*Setting{
-		unusedRow("follower.fetch.last.tiered.offset.enable", Boolean, ClusterWide, "false"),
-		unusedRow("log.remote.copy.lag.bytes", Long, ClusterWide, "-1"),
-		unusedRow("log.remote.copy.lag.ms", Long, ClusterWide, "0"),
+	{"Tuning and plugins of Kafka's tiered storage (KIP-405). Balsa's tiered storage is built in.", []*Setting{
 		unusedRow("remote.fetch.max.wait.ms", Int, ClusterWide, "500"),
-		unusedRow("remote.list.offsets.request.timeout.ms", Long, ClusterWide, "30000"),
 		unusedRow("remote.log.index.file.cache.total.size.bytes", Long, ClusterWide, "1073741824"),
-		unusedRow("remote.log.manager.copier.thread.pool.size", Int, ClusterWide, "10"),
-		unusedRow("remote.log.manager.copy.max.bytes.per.second", Long, ClusterWide, maxLong),
 		unusedRow("remote.log.manager.copy.quota.window.num", Int, ReadOnly, "11"),
 		unusedRow("remote.log.manager.copy.quota.window.size.seconds", Int, ReadOnly, "1"),
 		unusedRow("remote.log.manager.expiration.thread.pool.size", Int, ClusterWide, "10"),
-		unusedRow("remote.log.manager.fetch.max.bytes.per.second", Long, ClusterWide, maxLong),
 		unusedRow("remote.log.manager.fetch.quota.window.num", Int, ReadOnly, "11"),
 		unusedRow("remote.log.manager.fetch.quota.window.size.seconds", Int, ReadOnly, "1"),
 		unusedRow("remote.log.manager.follower.thread.pool.size", Int, ClusterWide, "2"),
@@ -73,10 +66,8 @@ var unusedRemote = []unusedSet{
 		unusedRow("remote.log.metadata.manager.impl.prefix", String, ReadOnly, "rlmm.config."),
 		unsetRow("remote.log.metadata.manager.listener.name", String, ReadOnly),
 		unusedRow("remote.log.reader.max.pending.tasks", Int, ReadOnly, "100"),
-		unusedRow("remote.log.reader.threads", Int, ClusterWide, "10"),
 		unsetRow("remote.log.storage.manager.class.name", String, ReadOnly),
 		unsetRow("remote.log.storage.manager.class.path", String, ReadOnly),
 		unusedRow("remote.log.storage.manager.impl.prefix", String, ReadOnly, "rsm.config."),
-		unusedRow("remote.log.storage.system.enable", Boolean, ReadOnly, "false").defaultOnly(),
 	}},
 }

@@ -67,6 +67,12 @@ func (b *Broker) conflicts() []conflict {
 	if perIP, overrides := "max.connections.per.ip", "max.connections.per.ip.overrides"; b.v.long(perIP) == 0 && b.v[overrides] == "" {
 		add(true, false, perIP, perIP+" can be 0 only together with "+overrides+": it would lock every client out", overrides)
 	}
+	if b.v.bool(remoteSystemEnable) && b.RemoteURL() == "" {
+		add(false, true, remoteSystemEnable, remoteSystemEnable+"=true requires "+remoteURL, remoteURL)
+	}
+	if e := b.checkRocketMQ(); e != nil {
+		out = append(out, conflict{Error: e, static: true})
+	}
 	if e := b.checkSecurity(); e != nil {
 		out = append(out, conflict{Error: e, static: true})
 	}

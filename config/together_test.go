@@ -36,7 +36,7 @@ func TestIgnoresWhatOlderVersionsTook(t *testing.T) {
 		{"log.retention.minutes", "0", "log.retention.hours", "2", ""},
 		{"log.retention.hours", "0", "num.partitions", "3", "168"},
 		{"max.connections.per.ip", "0", "num.partitions", "3", maxInt},
-		{"max.connections", "0", "num.partitions", "3", "10000"},
+		{"max.connections", "0", "num.partitions", "3", "12000"},
 		{"connections.max.idle.ms", "0", "num.partitions", "3", "600000"},
 		{"queued.max.request.bytes", "5", "num.partitions", "3", "268435456"},
 		{"log.cleaner.min.compaction.lag.ms", "9", "log.cleaner.max.compaction.lag.ms", "8", "0"},

@@ -18,6 +18,9 @@ const (
 	FollowerThrottledRate     = "follower.replication.throttled.rate"
 )
 
+// KeyIndex is the topic setting that enables the index of keys and message IDs.
+const KeyIndex = "balsa.key.index"
+
 // Topic is a topic's configuration with every default resolved. Immutable.
 type Topic struct {
 	SegmentBytes       int64
@@ -44,6 +47,9 @@ type Topic struct {
 	Fsync                         bool // flush.policy: fsync (default) or replicated
 	// The replicas whose replication is throttled on the leader and on the follower side; nil if none.
 	LeaderThrottled, FollowerThrottled *Throttled
+
+	Mirror MirrorLink // set by the cluster from the metadata
+	Tier   Tier
 }
 
 // Throttled is an immutable set of a topic's replicas. nil is the empty set.
@@ -79,6 +85,9 @@ func ValidateTopic(overrides map[string]string, b *Broker) error {
 	if err := validateEach(ScopeTopic, overrides); err != nil {
 		return err
 	}
+	if err := validateTier(overrides, b); err != nil {
+		return err
+	}
 	const least, most = "min.compaction.lag.ms", "max.compaction.lag.ms"
 	if !has(overrides, least) && !has(overrides, most) {
 		return nil // both are inherited, and the broker's values are checked elsewhere
@@ -107,7 +116,7 @@ func ResolveTopic(overrides map[string]string, b *Broker) (Topic, error) {
 			v[s.Name] = s.canonical(o)
 			continue
 		}
-		v[s.Name], _ = s.inherited(b)
+		v[s.Name], _ = s.inheritedBy(overrides, b)
 	}
 	for name := range overrides {
 		if topicByName[name] == nil {
@@ -139,6 +148,9 @@ func ResolveTopic(overrides map[string]string, b *Broker) (Topic, error) {
 		LeaderThrottled:    newThrottled(v[LeaderThrottledReplicas]),
 		FollowerThrottled:  newThrottled(v[FollowerThrottledReplicas]),
 	}
+	t.Tier = resolveTier(v)
+	// The broker's default for cleanup.policy may have changed since the topic was validated.
+	t.CleanupCompact = t.CleanupCompact && !t.Tier.Enabled
 	switch t.CompressionType {
 	case "gzip":
 		t.CompressionLevel = max(0, int(v.long("compression.gzip.level"))) // -1: the codec's default

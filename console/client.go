@@ -72,6 +72,16 @@ func (v *visit) client(ctx context.Context, id auth.Identity, opts ...kgo.Opt) (
 	return adm, nil
 }
 
+// Client returns an in-process Kafka client that acts for the sender of an HTTP API request. The client's requests
+// end with ctx, and the caller must close it.
+func (c *Console) Client(ctx context.Context, r *http.Request) (*kgo.Client, error) {
+	if c.o.Kafka() == nil {
+		return nil, errStarting
+	}
+	adm, err := (&visit{c: c, r: r}).client(ctx, auth.IdentityOfRequest(r))
+	return adm.Kafka, err
+}
+
 // listener returns the Kafka listener whose addresses the pages show. It prefers the listener that the most brokers
 // have. Among those, it prefers a listener with the host name that the browser used.
 func (v *visit) listener() meta.Listener {

@@ -33,7 +33,7 @@ var connectionSorting = sorting[api.Connection]{
 
 var connectionParams = connectionSorting.params(
 	field{name: "q", help: "Only connections whose client, software, address or user contains this text."},
-	field{name: "protocol", choices: []string{"all", api.ProtocolKafka, api.ProtocolAMQP}},
+	field{name: "protocol", choices: []string{"all", api.ProtocolKafka, api.ProtocolAMQP, api.ProtocolRocketMQ}},
 	pageParam,
 )
 

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"net/url"
 	"slices"
 
 	"github.com/balsa-broker/balsa/api"
@@ -47,8 +48,14 @@ var exchangeSorting = sorting[Exchange]{
 }
 
 // listIn reads a list of the management API for a virtual host.
-func (v *visit) listIn(vhost, list string, out any) error {
-	return missingVHost(v.adm.API().Get(v.ctx, api.Path(list, vhost), out), vhost)
+func (v *visit) listIn(vhost, list string, query url.Values, out any) error {
+	return missingVHost(v.adm.API().Get(v.ctx, api.Path(list, vhost)+queryText(query), out), vhost)
+}
+
+// exchanges returns the exchanges of a virtual host except the default one, with their numbers of bindings.
+func (v *visit) exchanges(vhost string) (all []Exchange, err error) {
+	err = v.listIn(vhost, "exchanges", url.Values{"count_bindings": {"true"}}, &all)
+	return slices.DeleteFunc(all, func(x Exchange) bool { return x.Name == "" }), err
 }
 
 // vhosts returns the names of the virtual hosts. It takes them from the exchanges, which needs no permission on the cluster.
@@ -63,23 +70,13 @@ func (v *visit) vhosts(problems *Partial) (names []string) {
 
 func readExchanges(v *visit) (*Exchanges, error) {
 	out := &Exchanges{VHost: vhostOf(v.query)}
-	var all []Exchange
-	if err := v.listIn(out.VHost, "exchanges", &all); err != nil {
+	all, err := v.exchanges(out.VHost)
+	if err != nil {
 		return nil, err
 	}
 	out.VHosts = v.vhosts(&out.Partial)
-	var bindings []Binding
-	out.note(v.listIn(out.VHost, "bindings", &bindings))
-	leaving := map[string]int{}
-	for _, b := range bindings {
-		leaving[b.Source]++
-	}
-	all = slices.DeleteFunc(all, func(x Exchange) bool { return x.Name == "" || !v.matchesFilter(x.Name) })
-	for i := range all {
-		all[i].Bindings = leaving[all[i].Name]
-	}
+	all = slices.DeleteFunc(all, func(x Exchange) bool { return !v.matchesFilter(x.Name) })
 	exchangeSorting.apply(v, all)
-	var err error
 	out.Exchanges, out.Paging, err = pageOf(v, all, rowsPerPage)
 	return out, err
 }

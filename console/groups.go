@@ -127,6 +127,7 @@ type Group struct {
 	Lag         *int64                   `json:"lag"`     // nil if unknown
 	Curve       api.Series               `json:"curve"`   // the total lag in the last hour, if sampled
 	Partitions  []GroupPartition         `json:"partitions"`
+	Backlog     *api.GroupBacklog        `json:"backlog,omitempty"` // set for a RocketMQ group
 }
 
 // GroupPartition is the lag of a group in one partition, now and in the last hour.
@@ -144,6 +145,8 @@ func readGroup(v *visit) (*Group, error) {
 		Group: s.Group, Type: s.Type, State: s.State, Assignor: s.Assignor, Coordinator: s.Coordinator,
 		MemberCount: len(s.Members), Members: s.Members[:min(len(s.Members), maxMembers)],
 	}
+	out.note(operations.AddBacklog(v.ctx, v.adm, s))
+	out.Backlog = s.Backlog
 	lag, err := operations.LagOf(v.ctx, v.adm, s)
 	out.note(err)
 	out.Lag = orZero(lag).Total
@@ -191,6 +194,9 @@ func (v *visit) addLagHistory(g *Group, visible int) error {
 	}
 	return nil
 }
+
+// DeadLetterQueue returns the name of the queue with the dead letters of a RocketMQ group.
+func (g Group) DeadLetterQueue() string { return api.DeadLetterPrefix + g.Group }
 
 // Position returns the committed offset, for the link to the unconsumed records.
 func (p GroupPartition) Position() int64 { return orZero(p.Committed) }

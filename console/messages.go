@@ -118,6 +118,9 @@ func readMessages(v *visit) (*Messages, error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(key) > 0 && !out.Tail {
+		v.narrowByKey(m, string(key))
+	}
 	m.budget.Store(readBytes)
 	if out.Tail {
 		m.budget.Store(tailBytes)

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"os"
+	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
@@ -30,6 +31,7 @@ type operation struct {
 	query          []console.Field
 	consent        string // the header that must be "yes"
 	body           []console.Field
+	request        reflect.Type // the type of a JSON body that has no list of fields
 }
 
 func answer[T any]() []reflect.Type { return []reflect.Type{reflect.TypeFor[T]()} }
@@ -45,7 +47,11 @@ func query(names ...string) (all []console.Field) {
 // here.
 func brokerOperations() []operation {
 	all := []operation{
-		{pattern: "GET /v1/cluster", about: "Brokers, controller, unhealthy partitions and local replicas, as this broker sees them.", answers: answer[api.ClusterStatus](), query: query("local")},
+		{
+			pattern: "GET /v1/cluster",
+			about:   "Brokers, controller, unhealthy partitions and local replicas, as this broker sees them.",
+			answers: answer[api.ClusterStatus](), query: query("local", "partitions", "topic", "offset"),
+		},
 		{pattern: "GET /v1/config", about: "The effective settings, without secrets.", answers: answer[[]api.SettingStatus]()},
 		{pattern: "GET /v1/traffic", about: "Counters of records and bytes, and the lag of the groups that this broker coordinates.", answers: answer[server.Traffic]()},
 		{pattern: "GET /v1/pulse", about: "The rates and the load of this broker, and its stuck consumers.", answers: answer[api.Pulse](), query: query("curves", "topics", "groups", "queue")},
@@ -56,7 +62,11 @@ func brokerOperations() []operation {
 			pattern: "GET /v1/access", about: "Whether ACLs are enforced. With a user: whether that user is allowed an operation, and why.",
 			answers: append(answer[api.AccessStatus](), answer[api.Explanation]()...), query: query("user", "operation", "resource", "name", "host", "vhost", "key"),
 		},
-		{pattern: "GET /v1/clients", about: "The connections of Kafka and AMQP clients to this broker.", answers: answer[[]api.Connection]()},
+		{pattern: "GET /v1/clients", about: "The connections of clients to this broker.", answers: answer[[]api.Connection]()},
+		{
+			pattern: "GET /v1/rocketmq/groups", about: "The cluster's RocketMQ consumer groups that the user may describe, with their members.",
+			answers: answer[[]api.RocketMQGroup](),
+		},
 		{
 			pattern: "DELETE /v1/clients/{name}", about: "Close a client's connection to this broker.", answers: answer[api.ClosedConnection](),
 			query: query("reason"), consent: api.BrokerHeader,
@@ -73,6 +83,21 @@ func brokerOperations() []operation {
 	} {
 		all = append(all, operation{pattern: o[0], about: o[1], answers: answer[api.BrokerState](), consent: api.BrokerHeader})
 	}
+	all = append(all,
+		operation{pattern: "GET /v1/backups", about: "The backups in the object store, newest first.", answers: answer[api.BackupList](), query: query("cluster")},
+		operation{pattern: "GET /v1/backups/status", about: "The schedule, the last backup, and the progress of jobs and restores.", answers: answer[api.BackupStatus]()},
+		operation{pattern: "POST /v1/backups", about: "Start a backup.", answers: answer[api.BackupJob](), consent: api.BackupHeader},
+		operation{pattern: "POST /v1/backups/{backup}/verify", about: "Start to verify a backup.", answers: answer[api.BackupJob](), consent: api.BackupHeader},
+		operation{
+			pattern: "POST /v1/restore", about: "Start or plan a restore of the cluster, a topic or a queue.", answers: answer[api.Restore](),
+			consent: api.BackupHeader, request: reflect.TypeFor[api.RestoreRequest](),
+		},
+		operation{pattern: "DELETE /v1/restore", about: "Cancel the restore of a topic or queue.", answers: answer[api.Restore](), consent: api.BackupHeader},
+		operation{pattern: "GET /v1/remote", about: "The health of the object store on each broker, and pending uploads.", answers: answer[api.RemoteStatus]()},
+		operation{pattern: "POST /v1/remote/check", about: "Test the object store from every broker.", answers: answer[api.RemoteCheck](), consent: api.RemoteHeader},
+		operation{pattern: "POST /v1/remote/marker", about: "Create the cluster's marker in the object store.", answers: answer[api.RemoteOwner](), consent: api.RemoteHeader},
+		operation{pattern: "POST /v1/remote/take-over/{cluster}", about: "Take over the objects of a stopped cluster.", answers: answer[api.RemoteOwner](), consent: api.RemoteHeader},
+	)
 	pair := func(path, look, do, consent string, answers []reflect.Type, q ...string) {
 		all = append(all, operation{pattern: "GET " + path, about: look, answers: answers, query: query(q...)},
 			operation{pattern: "POST " + path, about: do, answers: answers, query: query(q...), consent: consent})
@@ -81,7 +106,60 @@ func brokerOperations() []operation {
 	pair("/v1/recovery", "What the recovery of all partitions without a majority would lose.", "Recover these partitions.", api.AcceptHeader, answer[[]*api.RecoveryPlan]())
 	pair("/v1/recovery/{topic}", "What the recovery of one topic would lose.", "Recover the topic.", api.AcceptHeader, answer[[]*api.RecoveryPlan]())
 	pair("/v1/recovery/{topic}/{partition}", "What the recovery of one partition would lose.", "Recover the partition.", api.AcceptHeader, answer[api.RecoveryPlan](), "node")
-	return all
+	return append(all, mirrorOperations()...)
+}
+
+func mirrorOperations() []operation {
+	all := []operation{
+		{pattern: "GET /v1/mirrors", about: "A summary of each mirror.", answers: answer[[]api.Mirror]()},
+		{
+			pattern: "GET /v1/mirrors/{name}", about: "The status of a mirror, with its topics and groups.",
+			answers: answer[api.Mirror](), query: query("partitions"),
+		},
+		{
+			pattern: "POST /v1/mirrors", about: "Create a mirror.", answers: answer[api.Mirror](),
+			consent: api.MirrorHeader, request: reflect.TypeFor[api.NewMirror](),
+		},
+	}
+	about := map[api.MirrorAction]string{
+		api.MirrorAlter:    "Change the settings of a mirror.",
+		api.MirrorPause:    "Stop all requests to the source.",
+		api.MirrorResume:   "Continue a paused mirror.",
+		api.MirrorPromote:  "Make the topics writable once everything is copied.",
+		api.MirrorCancel:   "Cancel a promotion or a reversal that is still waiting.",
+		api.MirrorFailover: "Make the topics writable now, without asking the source.",
+		api.MirrorReverse:  "Promote the topics, and let the source copy them from this cluster.",
+		api.MirrorReset:    "Delete copies, so that they are copied again.",
+		api.MirrorDelete:   "Delete a mirror.",
+	}
+	for _, do := range api.MirrorActions {
+		method, path := do.Route("/v1/mirrors/{name}")
+		all = append(all, operation{
+			pattern: method + " " + path, about: about[do], answers: answer[api.MirrorResult](),
+			consent: api.MirrorHeader, request: reflect.TypeFor[api.MirrorChange](),
+		})
+	}
+	verification := answer[api.Verification]()
+	return append(all, operation{
+		pattern: "POST /v1/mirror-check", about: "Check whether a source can be copied, without changing anything.",
+		answers: answer[api.MirrorCheck](), consent: api.MirrorHeader, request: reflect.TypeFor[api.MirrorCheckRequest](),
+	}, operation{
+		pattern: "POST /v1/mirror-verifications", about: "Start to compare a mirror with its source, on this broker.",
+		answers: verification, consent: api.MirrorHeader, query: query("mirror", "topics"),
+	}, operation{
+		pattern: "GET /v1/mirror-verifications/{id}", answers: verification,
+		about: "The progress of a comparison. It is abandoned a minute after the last request.",
+	}, operation{
+		pattern: "DELETE /v1/mirror-verifications/{id}", about: "Stop a comparison.", answers: verification,
+		consent: api.MirrorHeader,
+	}, operation{
+		pattern: "GET /v1/mirror-definitions", answers: answer[api.MirrorDefinitions](), query: query("since"),
+		about: "For a mirror in another cluster: the users, quotas, exchanges and policies of this one.",
+	}, operation{
+		pattern: "POST /v1/mirror-reversal", answers: answer[api.MirrorReversalResult](),
+		about:   "For a mirror in another cluster: close the topics of this one, or begin to copy them.",
+		consent: api.MirrorHeader, request: reflect.TypeFor[api.MirrorReversal](),
+	})
 }
 
 func viewOperations() (all []operation) {
@@ -141,6 +219,9 @@ func (o operation) describe(s schemas) object {
 	out := object{"summary": o.about, "parameters": parameters, "responses": object{
 		"200": object{"description": "The result.", "content": good}, "default": object{"description": "The reason for the failure.", "content": bad},
 	}}
+	if o.request != nil {
+		out["requestBody"] = object{"content": content("application/json", s.of(o.request))}
+	}
 	if o.body != nil {
 		properties, required := object{}, []any{}
 		for _, f := range o.body {
@@ -248,8 +329,9 @@ func TestOpenAPIHasEveryPath(t *testing.T) {
 
 // The responses of a running broker match the description that it serves, and every view has a page.
 func TestAnswersFitOpenAPI(t *testing.T) {
-	b := start(t)
+	b := start(t, "balsa.remote.url", "file://"+filepath.ToSlash(t.TempDir()))
 	b.fill("orders", "billing", "jobs", "text")
+	testkit.Until(t, "the controller serves backups", func() bool { return b.send("GET", "/v1/backups/status", "").status == http.StatusOK })
 	var description struct {
 		Paths map[string]map[string]struct {
 			Responses map[string]struct {
@@ -270,6 +352,8 @@ func TestAnswersFitOpenAPI(t *testing.T) {
 		}
 	}
 	values := map[string]string{"topic": "orders", "group": "billing", "queue": "jobs", "exchange": "jobs", "partition": "0", "offset": "0"}
+	values["mirror"] = "old"
+	verification := b.verifiedMirror("old")
 	for _, o := range viewOperations() {
 		path := strings.TrimPrefix(o.pattern, "GET ")
 		if o.answers != nil {
@@ -278,7 +362,7 @@ func TestAnswersFitOpenAPI(t *testing.T) {
 	}
 	for _, o := range brokerOperations() {
 		if path, isGet := strings.CutPrefix(o.pattern, "GET "); isGet && o.answers != nil && !strings.Contains(path, "{partition}") {
-			check("get", path, b.send("GET", strings.NewReplacer("{node}", "1", "{topic}", "orders").Replace(path)+"?curves=true&queue=jobs&topics=true&group=billing", ""), "200")
+			check("get", path, b.send("GET", strings.NewReplacer("{node}", "1", "{topic}", "orders", "{name}", "old", "{id}", verification).Replace(path)+"?curves=true&queue=jobs&topics=true&group=billing", ""), "200")
 		}
 	}
 	check("post", "/v1/console/do/reset-offsets", b.try("reset-offsets", "group", "billing"), "200")

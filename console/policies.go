@@ -60,7 +60,7 @@ func (v *visit) queuePolicies(vhost string) (all []queuePolicy, err error) {
 func readPolicies(v *visit) (*Policies, error) {
 	out := &Policies{VHost: vhostOf(v.query)}
 	var all []Policy
-	if err := v.listIn(out.VHost, "policies", &all); err != nil {
+	if err := v.listIn(out.VHost, "policies", nil, &all); err != nil {
 		return nil, err
 	}
 	out.VHosts = v.vhosts(&out.Partial)

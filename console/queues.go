@@ -86,15 +86,15 @@ func (q QueueRow) deadLetters() (exchange, key string, ok bool) {
 	return exchange, key, ok
 }
 
-var queueSorting = sorting[QueueRow]{
-	ascending("name", func(q QueueRow) string { return q.Name }),
-	descending("ready", func(q QueueRow) int64 { return orZero(q.Ready) }),
-	descending("unacknowledged", func(q QueueRow) int64 { return orZero(q.Held) }),
-	descending("delayed", func(q QueueRow) int64 { return orZero(q.Delayed) }),
-	descending("consumers", func(q QueueRow) int64 { return orZero(q.Consumers) }),
-	descending("published", func(q QueueRow) float64 { return q.Stats.Published.Rate }),
-	descending("delivered", func(q QueueRow) float64 { return q.Stats.Delivered.Rate }),
-	descending("oldest", func(q QueueRow) int64 { return -cmp.Or(orZero(q.Oldest), math.MaxInt64) }),
+var queueSorting = sorting[*QueueRow]{
+	ascending("name", func(q *QueueRow) string { return q.Name }),
+	descending("ready", func(q *QueueRow) int64 { return orZero(q.Ready) }),
+	descending("unacknowledged", func(q *QueueRow) int64 { return orZero(q.Held) }),
+	descending("delayed", func(q *QueueRow) int64 { return orZero(q.Delayed) }),
+	descending("consumers", func(q *QueueRow) int64 { return orZero(q.Consumers) }),
+	descending("published", func(q *QueueRow) float64 { return q.Stats.Published.Rate }),
+	descending("delivered", func(q *QueueRow) float64 { return q.Stats.Delivered.Rate }),
+	descending("oldest", func(q *QueueRow) int64 { return -cmp.Or(orZero(q.Oldest), math.MaxInt64) }),
 }
 
 const maxBindings = 500
@@ -117,56 +117,74 @@ func missingVHost(err error, vhost string) error {
 	return err
 }
 
+// sortColumns maps each column of queueSorting to the field of the management API that it compares.
+var sortColumns = map[string]string{
+	"ready": "messages_ready", "unacknowledged": "messages_unacknowledged", "delayed": "messages_delayed",
+	"consumers": "consumers", "published": "message_stats.publish_details.rate",
+	"delivered": "message_stats.deliver_get_details.rate", "oldest": "head_message_timestamp",
+}
+
+// queueColumns lists the fields of a QueueRow.
+const queueColumns = "name,type,state,topic,leader,messages_ready,messages_unacknowledged,messages_delayed,consumers," +
+	"head_message_timestamp,arguments,effective_policy_definition,policy,durable,exclusive,auto_delete,message_stats"
+
+// readQueues first reads only the fields that determine the order of the queues, and then all fields of one page.
 func readQueues(v *visit) (*Queues, error) {
 	out := &Queues{VHost: vhostOf(v.query)}
-	var queues []QueueRow
+	// AMQP sees every topic as a stream. List only the streams that are declared or have a binding.
+	query := url.Values{
+		"columns":      {strings.TrimSuffix("name,topic,"+sortColumns[v.query.Get("sort")], ",")},
+		"plain_topics": {"false"}, "search": {strings.TrimSpace(v.query.Get("q"))},
+	}
+	var all []*QueueRow
+	if err := v.listIn(out.VHost, "queues", query, &all); err != nil {
+		return nil, err
+	}
+	queueSorting.apply(v, all)
+	page, paging, err := pageOf(v, all, rowsPerPage)
+	if err != nil {
+		return nil, err
+	}
+	out.Paging = paging
 	var bindings []Binding
-	var exchanges []Exchange
-	if err := v.listIn(out.VHost, "queues", &queues); err != nil {
+	out.note(v.listIn(out.VHost, "bindings", url.Values{"destination_type": {"exchange"}}, &bindings))
+	toQueues, err := v.completeQueues(out, page)
+	if err != nil {
 		return nil, err
 	}
-	out.note(v.listIn(out.VHost, "bindings", &bindings))
-	out.note(v.listIn(out.VHost, "exchanges", &exchanges))
-	out.VHosts = v.vhosts(&out.Partial)
+	bindings = append(bindings, toQueues...)
+	slices.SortStableFunc(bindings, func(a, b Binding) int { return strings.Compare(a.Source, b.Source) })
+	out.Bindings = append([]Binding{}, bindings[:min(len(bindings), maxBindings)]...)
 
-	// AMQP sees every topic as a stream. List only the streams that have a binding, even if only to the default
-	// exchange.
-	bound, reached := map[string]bool{}, map[string]bool{}
-	leaving := map[string]int{}
-	for _, b := range bindings {
-		leaving[b.Source]++
-		if b.TargetType == "queue" {
-			bound[b.Target] = true
-			reached[b.Target] = reached[b.Target] || v.matchesFilter(b.Source)
-		}
-	}
-	queues = slices.DeleteFunc(queues, func(q QueueRow) bool {
-		return (q.Ready == nil && !bound[q.Name]) || (!v.matchesFilter(q.Name) && !reached[q.Name])
-	})
-	queueSorting.apply(v, queues)
-	var err error
-	if out.Queues, out.Paging, err = pageOf(v, queues, rowsPerPage); err != nil {
-		return nil, err
-	}
-	out.keep(exchanges, bindings, leaving)
+	exchanges, err := v.exchanges(out.VHost)
+	out.note(err)
+	slices.SortStableFunc(exchanges, func(a, b Exchange) int { return min(b.Bindings, 1) - min(a.Bindings, 1) })
+	out.Exchanges = append([]Exchange{}, exchanges[:min(len(exchanges), rowsPerPage)]...)
+	out.VHosts = v.vhosts(&out.Partial)
 	return out, nil
 }
 
-// keep stores in out the bindings and exchanges that the page shows. The map `leaving` holds the number of outgoing
-// bindings of each exchange.
-func (out *Queues) keep(exchanges []Exchange, bindings []Binding, leaving map[string]int) {
-	shown := map[string]bool{}
-	for _, q := range out.Queues {
-		shown[q.Name] = true
+// completeQueues sets out.Queues to the queues of a page with all their fields. It returns their bindings, sorted by
+// queue.
+func (v *visit) completeQueues(out *Queues, page []*QueueRow) (bindings []Binding, err error) {
+	type boundQueue struct {
+		QueueRow
+		Bindings []Binding `json:"bindings"`
 	}
-	bindings = slices.DeleteFunc(bindings, func(b Binding) bool { return b.Source == "" || (b.TargetType == "queue" && !shown[b.Target]) })
-	out.Bindings = append([]Binding{}, bindings[:min(len(bindings), maxBindings)]...)
-	exchanges = slices.DeleteFunc(exchanges, func(x Exchange) bool { return x.Name == "" })
-	for i := range exchanges {
-		exchanges[i].Bindings = leaving[exchanges[i].Name]
+	topics := make([]string, len(page))
+	for i, q := range page {
+		topics[i] = q.Topic
 	}
-	slices.SortStableFunc(exchanges, func(a, b Exchange) int { return min(b.Bindings, 1) - min(a.Bindings, 1) })
-	out.Exchanges = append([]Exchange{}, exchanges[:min(len(exchanges), rowsPerPage)]...)
+	listed, err := operations.ListQueues[boundQueue](v.ctx, v.adm, queueColumns+",bindings", topics)
+	out.Queues = []QueueRow{}
+	for _, topic := range topics {
+		// The queue may have been deleted since the first request.
+		if i := slices.IndexFunc(listed, func(q boundQueue) bool { return q.Topic == topic }); i >= 0 {
+			out.Queues, bindings = append(out.Queues, listed[i].QueueRow), append(bindings, listed[i].Bindings...)
+		}
+	}
+	slices.SortStableFunc(bindings, func(a, b Binding) int { return strings.Compare(a.Target, b.Target) })
+	return bindings, err
 }
 
 // Queue is a queue with its consumers and bindings.

@@ -37,6 +37,10 @@ type span struct {
 	began             int64     // the position before the first read
 	loaded            []Message // read but not yet returned, in output order
 
+	// If narrowed is set, only the records at these sorted offsets can match.
+	narrowed bool
+	only     []int64
+
 	// When reading backwards, one window may need several fetches.
 	window     int64 // the width of the window in offsets
 	from, next int64 // the window's first offset, and the next offset to fetch (-1 between windows)
@@ -89,6 +93,7 @@ func (m *merger) read(ctx context.Context, problems *Partial) (out []Message, st
 		var dry []*span
 		var best *span
 		for _, s := range m.spans {
+			m.skipToMatch(s)
 			switch {
 			case len(s.loaded) == 0 && s.low < s.high:
 				dry = append(dry, s)

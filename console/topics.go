@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -53,25 +52,28 @@ var topicSorting = sorting[TopicRow]{
 }
 
 func readTopics(v *visit) (*Topics, error) {
-	m, err := v.adm.Metadata(v.ctx)
+	m, err := operations.ReadMetadata(v.ctx, v.adm)
 	if err != nil {
 		return nil, err
 	}
-	maps.DeleteFunc(m.Topics, func(name string, t kadm.TopicDetail) bool {
-		return !v.matchesFilter(name) || (t.IsInternal && v.query.Get("internal") != "true")
+	m.Topics = slices.DeleteFunc(m.Topics, func(t kmsg.MetadataResponseTopic) bool {
+		return !v.matchesFilter(operations.TextOf(t.Topic)) || (t.IsInternal && v.query.Get("internal") != "true")
 	})
-	var logs map[string]operations.LogSize
-	if len(m.Topics) > 0 { // an empty set would request all topics
+	rows := v.topicRows(m)
+	if v.query.Get("sort") == "size" {
 		ctx, cancel := context.WithTimeout(v.ctx, 2*optionalTimeout)
 		defer cancel()
-		logs = operations.LogSizes(ctx, v.adm, m.Topics.TopicsSet())
+		sizes := operations.LeaderSizes(ctx, v.adm, m.Topics)
+		for i := range rows {
+			rows[i].Bytes = new(sizes[rows[i].Topic])
+		}
 	}
-	rows := v.topicRows(m, func(s *operations.PartitionState) map[int32]int64 { return logs[s.Name()].Sizes })
 	topicSorting.apply(v, rows)
 	out := &Topics{}
 	if out.Topics, out.Paging, err = pageOf(v, rows, rowsPerPage); err != nil {
 		return nil, err
 	}
+	v.addSizes(out.Topics, m)
 	v.addRetention(out.Topics, &out.Partial)
 	v.markQueues(out.Topics, &out.Partial)
 	return out, nil
@@ -84,32 +86,68 @@ func orZero[T any](p *T) (value T) {
 	return value
 }
 
-// topicRows returns the topics in the metadata with their sizes and rates, sorted by name. The function `sizes` returns
-// the replica sizes of a partition.
-func (v *visit) topicRows(m kadm.Metadata, sizes func(*operations.PartitionState) map[int32]int64) []TopicRow {
-	pulses := operations.Pulses(v.ctx, v.adm, m.Brokers.NodeIDs(), "topics=true")
-	var rows []TopicRow
-	for _, t := range m.Topics.Sorted() {
-		row := TopicRow{Topic: t.Topic, Internal: t.IsInternal, Partitions: len(t.Partitions), Replicas: len(t.Partitions[0].Replicas)}
+// topicRows returns the topics in the metadata with their rates, but without their sizes.
+func (v *visit) topicRows(m *kmsg.MetadataResponse) []TopicRow {
+	var brokers []int32
+	for _, b := range m.Brokers {
+		brokers = append(brokers, b.NodeID)
+	}
+	pulses := operations.Pulses(v.ctx, v.adm, brokers, "topics=true")
+	rows := make([]TopicRow, 0, len(m.Topics))
+	for _, t := range m.Topics {
+		row := TopicRow{Topic: operations.TextOf(t.Topic), Internal: t.IsInternal, Partitions: len(t.Partitions)}
 		for _, p := range t.Partitions {
+			row.Replicas = cmp.Or(row.Replicas, len(p.Replicas))
 			if p.Leader < 0 {
 				row.Leaderless++
 			} else if len(p.ISR) < len(p.Replicas) {
 				row.UnderReplicated++
 			}
-			s := operations.PartitionState{Topic: t.Topic, Partition: p.Partition, Leader: p.Leader}
-			s.Sizes = sizes(&s)
-			if len(s.Sizes) > 0 {
-				row.Bytes = new(orZero(row.Bytes) + s.Size())
-			}
+		}
+		if len(pulses) > 0 {
+			row.Rates = &api.Rates{}
 		}
 		for _, p := range pulses {
-			row.Rates = cmp.Or(row.Rates, &api.Rates{})
-			row.Rates.Add(p.Topics[t.Topic])
+			row.Rates.Add(p.Topics[row.Topic])
 		}
 		rows = append(rows, row)
 	}
 	return rows
+}
+
+// addSizes sets the size of each row. It asks all replicas, so that a partition has a size even without a leader.
+func (v *visit) addSizes(rows []TopicRow, m *kmsg.MetadataResponse) {
+	if len(rows) == 0 {
+		return // An empty set would request all topics.
+	}
+	partitions := make([][]kmsg.MetadataResponseTopicPartition, len(rows))
+	var set kadm.TopicsSet
+	for i, row := range rows {
+		at, _ := slices.BinarySearchFunc(m.Topics, row.Topic, func(t kmsg.MetadataResponseTopic, name string) int {
+			return strings.Compare(operations.TextOf(t.Topic), name)
+		})
+		partitions[i] = m.Topics[at].Partitions
+		for _, p := range partitions[i] {
+			set.Add(row.Topic, p.Partition)
+		}
+	}
+	ctx, cancel := context.WithTimeout(v.ctx, 2*optionalTimeout)
+	defer cancel()
+	logs := operations.LogSizes(ctx, v.adm, set)
+	for i := range rows {
+		rows[i].Bytes = nil
+		for _, p := range partitions[i] {
+			s := operations.PartitionState{Topic: rows[i].Topic, Partition: p.Partition, Leader: p.Leader}
+			s.Sizes = logs[s.Name()].Sizes
+			rows[i].addSize(&s)
+		}
+	}
+}
+
+func (t *TopicRow) addSize(s *operations.PartitionState) {
+	if len(s.Sizes) > 0 {
+		t.Bytes = new(orZero(t.Bytes) + s.Size())
+	}
 }
 
 // addRetention sets the Retention of each row.
@@ -148,11 +186,12 @@ func (v *visit) markQueues(rows []TopicRow, problems *Partial) {
 	}
 	queues, err := operations.QueuesOfTopics(v.ctx, v.adm, names...)
 	problems.note(err)
+	operations.AddMessageTTLs(v.ctx, v.adm, queues)
 	for i := range rows {
 		q := queues[rows[i].Topic]
 		rows[i].Queue = q
 		if q != nil && !q.Stream() {
-			rows[i].Retention = operations.QueueRetention
+			rows[i].Retention = q.Retention()
 		}
 	}
 }
@@ -214,19 +253,20 @@ func (v *visit) topicOf(name string) (kadm.Metadata, error) {
 
 func readTopic(v *visit) (*Topic, error) {
 	name := v.query.Get("topic")
-	m, err := v.topicOf(name)
+	if _, err := v.topicOf(name); err != nil {
+		return nil, err
+	}
+	m, err := operations.ReadMetadata(v.ctx, v.adm, name)
 	if err != nil {
 		return nil, err
 	}
 	out := &Topic{}
 	states, err := operations.PartitionStates(v.ctx, v.adm, []string{name})
 	out.note(err)
-	rows := v.topicRows(m, func(s *operations.PartitionState) map[int32]int64 {
-		if int(s.Partition) >= len(states) {
-			return nil
-		}
-		return states[s.Partition].Sizes
-	})
+	rows := v.topicRows(m)
+	for i := range states {
+		rows[0].addSize(&states[i])
+	}
 	v.addRetention(rows, &out.Partial)
 	v.markQueues(rows, &out.Partial)
 	out.Summary = rows[0]

@@ -79,6 +79,7 @@ func views() []*view {
 				{name: "all", help: "true: the page also shows settings without effect. The JSON always has them."},
 			},
 		},
+		backupsView(),
 		{
 			name: "groups", section: "groups", title: "Groups", about: "Groups with their state and lag.", maxPause: slow, reader: reads(readGroups),
 			params: groupSorting.params(filterParam, pageParam),
@@ -121,7 +122,7 @@ func views() []*view {
 			params: policySorting.params(vhostParam, filterParam, pageParam),
 		},
 		{
-			name: "connections", section: "clients", title: "Connections", about: "The connections of Kafka and AMQP clients to all brokers.",
+			name: "connections", section: "clients", title: "Connections", about: "The connections of clients to all brokers.",
 			maxPause: slow, reader: reads(readConnections), params: connectionParams,
 		},
 		{
@@ -135,6 +136,14 @@ func views() []*view {
 		{
 			name: "operations", section: "operations", title: "Operations", about: "Reassignments with their progress, and the state of each broker.",
 			maxPause: fast, reader: reads(readOperations), params: []field{pageParam},
+		},
+		{
+			name: "mirrors", section: "operations", title: "Mirrors", about: "The mirrors with their progress.",
+			maxPause: fast, reader: reads(readMirrors),
+		},
+		{
+			name: "mirror", section: "operations", title: "Mirror", about: "A mirror with its topics and groups.",
+			maxPause: fast, reader: reads(readMirror), params: []field{mirrorParam, pageParam},
 		},
 		{
 			name: "plan", section: "operations", title: "Plan", about: "The moves that would balance the cluster.", reader: reads(readPlan),

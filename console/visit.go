@@ -36,6 +36,8 @@ type visit struct {
 
 	// seen is state that a live view keeps between updates: a summary of what it showed last.
 	seen string
+	// backups is the list that the view of the backups showed last.
+	backups []api.Backup
 }
 
 // statusError is an error with its HTTP status.

@@ -171,7 +171,7 @@ func (r *Runtime[S]) topic() (*meta.Topic, error) {
 	if !r.isAttached() {
 		return nil, ErrNotAvailable
 	}
-	t := r.node.Image().Topics[r.o.Topic]
+	t := r.node.Image().Topic(r.o.Topic)
 	if t == nil || len(t.Partitions) == 0 {
 		return nil, ErrNotAvailable
 	}

@@ -143,7 +143,7 @@ func TestStateSurvivesARestart(t *testing.T) {
 	if l.Local != "mine" {
 		t.Fatalf("local %v", l.Local)
 	}
-	if !n.Image().Topics["__sums"].Internal {
+	if !n.Image().Topic("__sums").Internal {
 		t.Fatal("the topic is not internal")
 	}
 	// Concurrent decisions share batches, and each sees all earlier ones.

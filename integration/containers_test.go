@@ -83,6 +83,9 @@ func startContainers(t *testing.T) *containers {
 	var kafka, http []string
 	for i := range 4 {
 		c.env = append(c.env, fmt.Sprintf("CLUSTER_KAFKA_%d=%d", i+1, ports[i]), fmt.Sprintf("CLUSTER_HTTP_%d=%d", i+1, ports[4+i]))
+		nameServer, gateway, err := harness.FreeRocketMQPorts()
+		testkit.Must(t, err)
+		c.env = append(c.env, fmt.Sprintf("CLUSTER_ROCKETMQ_%d=%d", i+1, nameServer), fmt.Sprintf("CLUSTER_GATEWAY_%d=%d", i+1, gateway))
 		kafka = append(kafka, net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[i])))
 		http = append(http, net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[4+i])))
 	}

@@ -3,6 +3,7 @@
 package integration
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -46,6 +47,19 @@ func TestExamples(t *testing.T) {
 		{"queues in python", func(t *testing.T) []string {
 			return []string{pythonWith(t, "pika"), filepath.Join(examples, "python", "queues.py")}
 		}, "amqp://", queues},
+		{"queues in c", func(t *testing.T) []string {
+			probe := exec.CommandContext(t.Context(), "cc", "-E", "-")
+			probe.Stdin = strings.NewReader("#include <amqp.h>\n")
+			if probe.Run() != nil {
+				t.Skip("a C compiler or librabbitmq is missing (Debian: apt-get install gcc librabbitmq-dev)")
+			}
+			program := filepath.Join(t.TempDir(), "queues")
+			cc := exec.CommandContext(t.Context(), "cc", "-Wall", "-Wextra", "-Werror", filepath.Join(examples, "c", "queues.c"), "-o", program, "-lrabbitmq")
+			if out, err := cc.CombinedOutput(); err != nil {
+				t.Fatalf("%v\n%s", err, out)
+			}
+			return []string{program}
+		}, "amqp://", queues},
 		{"queues in java", func(t *testing.T) []string {
 			const jars = "/usr/share/java/"
 			_, noJava := exec.LookPath("java")
@@ -72,13 +86,54 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-// pythonWith finds an interpreter that has a module: Debian's packages are for its own, which may not be the first in PATH.
-func pythonWith(t *testing.T, module string) string {
+// zeroMQSender sends one message through a REQ socket and one through a PUSH socket, and prints the reply to the first.
+const zeroMQSender = `
+import sys, zmq
+context = zmq.Context()
+request, push = context.socket(zmq.REQ), context.socket(zmq.PUSH)
+request.connect(sys.argv[1])
+request.send(b"requested")
+print(request.recv().decode())
+push.connect(sys.argv[2])
+push.send_multipart([b"push", b"ed"])
+context.destroy(linger=-1)
+`
+
+func TestZeroMQBridge(t *testing.T) {
+	t.Parallel()
+	python := pythonWith(t, "zmq", "pika")
+	cluster := harness.StartForTest(t, harness.Options{Nodes: 1})
+	ports, err := harness.FreePorts(2)
+	testkit.Must(t, err)
+	rep, pull := fmt.Sprint("tcp://127.0.0.1:", ports[0]), fmt.Sprint("tcp://127.0.0.1:", ports[1])
+	bridge := exec.CommandContext(t.Context(), python, filepath.Join("..", "examples", "python", "zeromq_bridge.py"),
+		"amqp://"+cluster.Bootstrap()[0], "--queue", "jobs", "--rep", rep, "--pull", pull)
+	bridge.Stderr = t.Output()
+	testkit.Must(t, bridge.Start())
+	t.Cleanup(func() { bridge.Wait() })
+
+	ctx := deadline(t, 2*time.Minute)
+	reply, err := exec.CommandContext(ctx, python, "-c", zeroMQSender, rep, pull).CombinedOutput()
+	if err != nil || string(reply) != "stored\n" {
+		t.Fatalf("%v\n%s", err, reply)
+	}
+	testkit.Must(t, harness.Until(ctx, 50*time.Millisecond, "read the queue", func() error {
+		out, err := exec.CommandContext(ctx, cluster.Binary(), "consume", "jobs", "--brokers", cluster.Bootstrap()[0]).Output()
+		if err == nil && string(out) != "requested\npushed\n" {
+			err = fmt.Errorf("it has %q", out)
+		}
+		return err
+	}))
+}
+
+// pythonWith finds an interpreter that has the modules: Debian's packages are for its own, which may not be the first in PATH.
+func pythonWith(t *testing.T, modules ...string) string {
 	for _, python := range []string{"python3", "/usr/bin/python3"} {
-		if exec.CommandContext(t.Context(), python, "-c", "import "+module).Run() == nil {
+		if exec.CommandContext(t.Context(), python, "-c", "import "+strings.Join(modules, ",")).Run() == nil {
 			return python
 		}
 	}
-	t.Skipf("no python3 has %s (Debian: apt-get install python3-%s)", module, strings.ReplaceAll(module, "_", "-"))
+	packages := strings.ReplaceAll(strings.Join(modules, " python3-"), "_", "-")
+	t.Skipf("no python3 has %s (Debian: apt-get install python3-%s)", strings.Join(modules, " and "), packages)
 	return ""
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/balsa-broker/balsa/amqp/client"
 	"github.com/balsa-broker/balsa/integration/deliveries"
 	"github.com/balsa-broker/balsa/integration/harness"
@@ -108,4 +110,61 @@ func (u *upgrade) refusedQueue(arguments wire.Table) string {
 		u.Fatalf("the refusal names no command: %v", err)
 	}
 	return found[1]
+}
+
+// beforeSleep is the last release whose replicas never sleep.
+const beforeSleep = "1993ab0"
+
+// Topics and queues work through a rolling upgrade, and no replica sleeps until the feature level is raised (rule L7).
+// The replicas that the older version has written then sleep, survive the loss of a broker, and wake with their data.
+func TestUpgradeToSleepingReplicas(t *testing.T) {
+	t.Parallel()
+	u := startUpgrade(t, beforeSleep)
+	ctx := deadline(t, 10*time.Minute)
+	const quiet = "quiet"
+	testkit.Must(t, u.CreateTopic(ctx, quiet, 4, 3, nil))
+	producer, err := u.Client(kgo.DefaultProduceTopic(quiet), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	testkit.Must(t, err)
+	defer producer.Close()
+	write := func(value string) { // The last partition stays empty.
+		for p := range int32(3) {
+			testkit.Must(t, producer.ProduceSync(ctx, &kgo.Record{Partition: p, Value: []byte(value)}).FirstErr())
+		}
+	}
+	write("before")
+	queues, err := u.StartQueueLoad(ctx, harness.QueueLoadOptions{
+		Prefix: "jobs", Queues: 3, Styles: 3, Pace: 5 * time.Millisecond, Burst: 300 * time.Millisecond,
+	})
+	testkit.Must(t, err)
+	defer queues.Stop()
+
+	for _, n := range u.Nodes {
+		n.Set = []string{"balsa.replica.sleep.ms=100"}
+		u.restart(n, u.new)
+		testkit.Must(t, queues.WaitProgress(ctx))
+		counts, err := u.SleepCounts(ctx)
+		testkit.Must(t, err)
+		if counts != (harness.SleepCounts{}) {
+			t.Fatalf("replicas sleep before the feature level is raised: %+v", counts)
+		}
+	}
+	u.run("balsa feature upgrade")
+	testkit.Must(t, u.WaitAsleep(ctx, quiet))
+
+	testkit.Must(t, u.Nodes[0].Kill())
+	write("without broker 1")
+	testkit.Must(t, queues.WaitProgress(ctx))
+	u.restart(u.Nodes[0], u.new)
+	testkit.Must(t, u.WaitCaughtUp(ctx, quiet, 4))
+	testkit.Must(t, u.WaitAsleep(ctx, quiet))
+	final, err := u.ReadAll(ctx, quiet, 4)
+	testkit.Must(t, err)
+	for p := range int32(3) {
+		if got := final[p]; len(got) != 2 || string(got[0].Value) != "before" {
+			t.Errorf("partition %d has %v", p, got)
+		}
+	}
+	_, err = queues.Finish(ctx)
+	testkit.Must(t, err)
+	u.finish()
 }

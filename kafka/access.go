@@ -142,7 +142,7 @@ func (q *accessCheck) split(all reflect.Value, code func(reflect.Value) int16) (
 func (q *accessCheck) topicName(entry reflect.Value) (name string, known bool) {
 	if id := entry.FieldByName("TopicID"); id.IsValid() {
 		if id := meta.TopicID(id.Interface().([16]byte)); id != (meta.TopicID{}) {
-			if t := q.s.image().TopicsByID[id]; t != nil {
+			if t := q.s.image().TopicByID(id); t != nil {
 				return t.Name, true
 			}
 			return "", false

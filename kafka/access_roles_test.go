@@ -136,7 +136,7 @@ func TestPatternStandsForVisibleTopics(t *testing.T) {
 		got = client.ask(join, 1).(*kmsg.ConsumerGroupHeartbeatResponse)
 		return errCode(got.ErrorCode)
 	})
-	if a := got.Assignment; a == nil || len(a.Topics) != 1 || a.Topics[0].TopicID != s.image().Topics["orders"].ID {
+	if a := got.Assignment; a == nil || len(a.Topics) != 1 || a.Topics[0].TopicID != s.image().Topic("orders").ID {
 		t.Errorf("%+v", got)
 	}
 }
@@ -170,7 +170,7 @@ func TestFetchLosesItsRight(t *testing.T) {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 60_000, 1, 1<<20
 	topic := kmsg.NewFetchRequestTopic()
-	topic.TopicID = s.image().Topics["orders"].ID
+	topic.TopicID = s.image().Topic("orders").ID
 	part := kmsg.NewFetchRequestTopicPartition()
 	part.PartitionMaxBytes = 1 << 20
 	topic.Partitions = append(topic.Partitions, part)
@@ -202,7 +202,7 @@ func TestAutoCreateNeedsRights(t *testing.T) {
 	}
 	for _, rights := range [][]string{nil, {"describe topic fresh"}, {"create topic fresh"}} {
 		r.Only(t, rights...)
-		if code := ask(); code != protocol.TopicAuthorizationFailed || s.image().Topics["fresh"] != nil {
+		if code := ask(); code != protocol.TopicAuthorizationFailed || s.image().Topic("fresh") != nil {
 			t.Errorf("with %v: %s", rights, protocol.ErrorName(code))
 		}
 	}

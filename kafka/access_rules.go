@@ -34,7 +34,7 @@ func checkMetadata(q *accessCheck) {
 		out := kmsg.NewMetadataResponseTopic()
 		out.ErrorCode = protocol.TopicAuthorizationFailed
 		if t.TopicID != (meta.TopicID{}) || t.Topic == nil {
-			known := img.TopicsByID[t.TopicID]
+			known := img.TopicByID(t.TopicID)
 			if known == nil || q.may(opDescribe, aTopic, known.Name) {
 				return false
 			}
@@ -43,7 +43,7 @@ func checkMetadata(q *accessCheck) {
 			}
 		} else {
 			name := *t.Topic
-			if q.may(opDescribe, aTopic, name) && (!creates || img.Topics[name] != nil || q.mayCreate(name)) {
+			if q.may(opDescribe, aTopic, name) && (!creates || img.Topic(name) != nil || q.mayCreate(name)) {
 				return false
 			}
 			out.Topic = &name
@@ -157,7 +157,7 @@ func checkDeleteTopics(q *accessCheck) {
 		if t.Topic != nil {
 			return !may(*t.Topic) && refuse(t.Topic, t.TopicID)
 		}
-		known := img.TopicsByID[t.TopicID]
+		known := img.TopicByID(t.TopicID)
 		switch {
 		case known == nil || may(known.Name):
 			return false

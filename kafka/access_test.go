@@ -170,11 +170,11 @@ func TestStranger(t *testing.T) {
 	s, addr := groupServer(t, nil, withRights(t, &r))
 	prepareSecrets(t, addr)
 	r.Only(t)
-	topic := s.image().Topics[secret+"topic"]
+	topic := s.image().Topic(secret + "topic")
 	state := func() string {
 		img := s.image()
 		text := fmt.Sprint(img.Version)
-		for _, t := range img.Topics {
+		for t := range img.Topics() {
 			for i := range t.Partitions {
 				if p, ok := s.node.Partition(t.ID, int32(i)); ok {
 					text += fmt.Sprintf(" %s/%d:%d", t.Name, i, p.Status().LogEnd)

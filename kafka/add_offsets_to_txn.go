@@ -38,7 +38,7 @@ func handleAddOffsetsToTxn(s *Server, r *requestContext, req *kmsg.AddOffsetsToT
 
 // offsetsPartition returns the partition that stores a group's offsets, or false if the topic does not exist yet.
 func (s *Server) offsetsPartition(group string) (p txn.TopicPartition, ok bool) {
-	t := s.image().Topics[offsetsTopic]
+	t := s.image().Topic(offsetsTopic)
 	if t == nil || len(t.Partitions) == 0 {
 		return p, false
 	}

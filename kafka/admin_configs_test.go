@@ -89,7 +89,7 @@ func TestDescribeConfigs(t *testing.T) {
 				if text(c.Value) != "3600000" || c.Source != 4 || c.ConfigSynonyms[0].Name != "log.retention.hours" {
 					t.Errorf("version %d: %+v", version, c)
 				}
-			case "remote.storage.enable":
+			case "unclean.leader.election.enable":
 				if !c.ReadOnly || c.Source != 5 {
 					t.Errorf("version %d: %+v", version, c)
 				}
@@ -182,7 +182,7 @@ func TestIncrementalAlterConfigs(t *testing.T) {
 			t.Errorf("%q %v: %s %q", c.name, c.ops, protocol.ErrorName(got.ErrorCode), text(got.ErrorMessage))
 		}
 	}
-	if got := n.img.Topics["t"].Configs; len(got) != 2 || got["segment.bytes"] != "2000000" || got["cleanup.policy"] != "compact" {
+	if got := n.img.Topic("t").Configs; len(got) != 2 || got["segment.bytes"] != "2000000" || got["cleanup.policy"] != "compact" {
 		t.Error(got)
 	}
 	if c := describeOne(t, s, brokerRes, "1", 4, "log.segment.bytes").Configs[0]; text(c.Value) != "3000000" || c.Source != 3 {
@@ -236,7 +236,7 @@ func TestAlterConfigsReplacesAll(t *testing.T) {
 		}
 		return call[*kmsg.AlterConfigsResponse](t, s, req, 2).Resources[0]
 	}
-	if got := alter(true, "segment.ms", "1000"); got.ErrorCode != 0 || len(n.img.Topics["t"].Configs) != 2 {
+	if got := alter(true, "segment.ms", "1000"); got.ErrorCode != 0 || len(n.img.Topic("t").Configs) != 2 {
 		t.Errorf("%+v", got)
 	}
 	if got := alter(false, "segment.ms", "0"); got.ErrorCode != protocol.InvalidConfig {
@@ -251,7 +251,7 @@ func TestAlterConfigsReplacesAll(t *testing.T) {
 	if got := alter(false, "segment.ms", "1000"); got.ErrorCode != 0 {
 		t.Errorf("%+v", got)
 	}
-	if got := n.img.Topics["t"].Configs; len(got) != 1 || got["segment.ms"] != "1000" {
+	if got := n.img.Topic("t").Configs; len(got) != 1 || got["segment.ms"] != "1000" {
 		t.Error(got)
 	}
 }
@@ -307,8 +307,9 @@ func TestClientMetrics(t *testing.T) {
 			t.Errorf("version %d: %+v", version, got)
 		}
 	}
-	if got := incremental(t, s, false, kind, "m", "!metrics", "!match", "!interval.ms"); got.ErrorCode != 0 || len(n.img.GroupConfig) != 0 {
-		t.Errorf("%s %v", text(got.ErrorMessage), n.img.GroupConfig)
+	if got := incremental(t, s, false, kind, "m", "!metrics", "!match", "!interval.ms"); got.ErrorCode != 0 ||
+		n.img.GroupConfig(meta.ClientMetricsKey("m")) != nil {
+		t.Errorf("%s %v", text(got.ErrorMessage), n.img.GroupConfig(meta.ClientMetricsKey("m")))
 	}
 }
 

@@ -73,7 +73,7 @@ func TestKadm(t *testing.T) {
 	}
 	created, err := adm.CreateTopic(ctx, 2, 1, map[string]*string{"retention.ms": new("1000")}, "t")
 	fail("create", err)
-	if created.NumPartitions != 2 || *created.Configs["retention.ms"].Value != "1000" || created.ID != kadm.TopicID(n.Image().Topics["t"].ID) {
+	if created.NumPartitions != 2 || *created.Configs["retention.ms"].Value != "1000" || created.ID != kadm.TopicID(n.Image().Topic("t").ID) {
 		t.Errorf("%+v", created)
 	}
 	if _, err := adm.CreateTopic(ctx, 2, 1, nil, "t"); !errors.Is(err, kerr.TopicAlreadyExists) {
@@ -96,7 +96,7 @@ func TestKadm(t *testing.T) {
 	state, err := adm.AlterTopicConfigsState(ctx, []kadm.AlterConfig{{Name: "segment.ms", Value: new("7")}}, "t")
 	fail("replace", err)
 	fail("replace", state[0].Err)
-	if got := n.Image().Topics["t"].Configs; len(got) != 1 || got["segment.ms"] != "7" || len(n.Image().Topics["t"].Partitions) != 4 {
+	if got := n.Image().Topic("t").Configs; len(got) != 1 || got["segment.ms"] != "7" || len(n.Image().Topic("t").Partitions) != 4 {
 		t.Error(got)
 	}
 	brokers, err := adm.DescribeBrokerConfigs(ctx, 1)

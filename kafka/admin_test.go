@@ -166,7 +166,7 @@ func (n *metaNode) CreatePartitions(ctx context.Context, topic string, count int
 	if err != nil || validateOnly {
 		return err
 	}
-	t := n.img.Topics[topic]
+	t := n.img.Topic(topic)
 	_, err = n.apply(meta.CreatePartitions{Topic: t.ID, From: int32(len(t.Partitions)), Partitions: parts})
 	return err
 }
@@ -182,7 +182,7 @@ func (n *metaNode) AlterConfigs(_ context.Context, kind int8, name string, set m
 		return err
 	}
 	if kind == int8(kmsg.ConfigResourceTypeTopic) {
-		_, err := n.apply(meta.SetTopicConfigs{Topic: n.img.Topics[name].ID, Set: set, ReplaceAll: replaceAll})
+		_, err := n.apply(meta.SetTopicConfigs{Topic: n.img.Topic(name).ID, Set: set, ReplaceAll: replaceAll})
 		return err
 	}
 	node := int32(-1)
@@ -216,6 +216,10 @@ func (n *metaNode) AlterClientQuotas(_ context.Context, changes []meta.SetClient
 		}
 	}
 	return errs
+}
+
+func (n *metaNode) SetParameters(context.Context, ...meta.Parameter) error {
+	return errors.ErrUnsupported
 }
 
 func (n *metaNode) ChangeUsers(_ context.Context, changes []meta.UserChange) error {
@@ -388,11 +392,11 @@ func TestCreateTopicsAnswers(t *testing.T) {
 		if got.ErrorCode != c.code || !strings.Contains(text(got.ErrorMessage), c.msg) || got.Topic != c.topic.Topic {
 			t.Errorf("%s: %s %q, want %s %q", c.topic.Topic, protocol.ErrorName(got.ErrorCode), text(got.ErrorMessage), protocol.ErrorName(c.code), c.msg)
 		}
-		if c.code == 0 && (n.img.Topics[c.topic.Topic] == nil || got.TopicID != n.img.Topics[c.topic.Topic].ID || len(got.Configs) == 0) {
+		if c.code == 0 && (n.img.Topic(c.topic.Topic) == nil || got.TopicID != n.img.Topic(c.topic.Topic).ID || len(got.Configs) == 0) {
 			t.Errorf("%s: not created, or not told: %+v", c.topic.Topic, got)
 		}
 	}
-	if got := n.img.Topics["conf"].Configs; len(got) != 2 || got["flush.policy"] != "replicated" {
+	if got := n.img.Topic("conf").Configs; len(got) != 2 || got["flush.policy"] != "replicated" {
 		t.Error("configs do not outlive the frame:", got)
 	}
 }
@@ -416,7 +420,7 @@ func TestCreateTopicsTogether(t *testing.T) {
 			t.Errorf("version %d: %+v", version, got[0])
 		}
 	}
-	if n.img.Topics["only"] != nil {
+	if n.img.Topic("only") != nil {
 		t.Error("validate_only created a topic")
 	}
 	n.hang = true
@@ -434,7 +438,7 @@ func TestDeleteTopics(t *testing.T) {
 	for i := range 6 {
 		create(t, s, newTopic(fmt.Sprint("t", i), 1, 1))
 	}
-	id := func(name string) meta.TopicID { return n.img.Topics[name].ID }
+	id := func(name string) meta.TopicID { return n.img.Topic(name).ID }
 	byName := func(name string) kmsg.DeleteTopicsRequestTopic { return kmsg.DeleteTopicsRequestTopic{Topic: &name} }
 	t1 := id("t1")
 	req := kmsg.NewPtrDeleteTopicsRequest()
@@ -461,7 +465,7 @@ func TestDeleteTopics(t *testing.T) {
 			t.Errorf("%d: %s %s", i, protocol.ErrorName(got[i].ErrorCode), text(got[i].ErrorMessage))
 		}
 	}
-	if text(got[1].Topic) != "t1" || got[1].TopicID != t1 || n.img.Topics["t0"] != nil || n.img.Topics["t1"] != nil || n.img.Topics["t2"] == nil || n.img.Topics["t3"] == nil {
+	if text(got[1].Topic) != "t1" || got[1].TopicID != t1 || n.img.Topic("t0") != nil || n.img.Topic("t1") != nil || n.img.Topic("t2") == nil || n.img.Topic("t3") == nil {
 		t.Errorf("%+v", got[1])
 	}
 	for version := int16(1); version <= 5; version++ {
@@ -474,7 +478,7 @@ func TestDeleteTopics(t *testing.T) {
 	off := adminServer(t, n, map[string]string{"delete.topic.enable": "false"})
 	req = kmsg.NewPtrDeleteTopicsRequest()
 	req.Topics = []kmsg.DeleteTopicsRequestTopic{byName("t2")}
-	if got := call[*kmsg.DeleteTopicsResponse](t, off, req, 6).Topics[0]; got.ErrorCode != protocol.TopicDeletionDisabled || n.img.Topics["t2"] == nil {
+	if got := call[*kmsg.DeleteTopicsResponse](t, off, req, 6).Topics[0]; got.ErrorCode != protocol.TopicDeletionDisabled || n.img.Topic("t2") == nil {
 		t.Errorf("%+v", got)
 	}
 }
@@ -510,8 +514,8 @@ func TestCreatePartitions(t *testing.T) {
 		req := kmsg.NewPtrCreatePartitionsRequest()
 		req.Topics, req.ValidateOnly = c.topics, c.validate
 		got := call[*kmsg.CreatePartitionsResponse](t, s, req, int16(i%4)).Topics
-		if len(got) != 1 || got[0].ErrorCode != c.code || len(n.img.Topics["t"].Partitions) != c.parts {
-			t.Errorf("%d: %+v %q, %d partitions", i, got, text(got[0].ErrorMessage), len(n.img.Topics["t"].Partitions))
+		if len(got) != 1 || got[0].ErrorCode != c.code || len(n.img.Topic("t").Partitions) != c.parts {
+			t.Errorf("%d: %+v %q, %d partitions", i, got, text(got[0].ErrorMessage), len(n.img.Topic("t").Partitions))
 		}
 	}
 }
@@ -564,3 +568,5 @@ func TestDescribeLogDirs(t *testing.T) {
 		}
 	}
 }
+
+func (n *metaNode) Unwritten(meta.TopicID, int32) bool { return false }

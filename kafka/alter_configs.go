@@ -129,7 +129,7 @@ func (s *Server) target(res resource) (target, error) {
 		if err := meta.ValidateName(res.name); err != nil {
 			return target{}, err
 		}
-		topic := img.Topics[res.name]
+		topic := img.Topic(res.name)
 		if topic == nil {
 			return target{}, apiError(protocol.UnknownTopicOrPartition, "This server does not host this topic-partition.")
 		}
@@ -166,7 +166,7 @@ func (s *Server) target(res resource) (target, error) {
 		if _, taken := meta.ClientMetricsName(res.name); taken {
 			return target{}, apiError(protocol.InvalidGroupID, "This name is reserved.")
 		}
-		return target{scope: config.ScopeGroup, broker: b, image: img, current: img.GroupConfig[res.name], inherited: func(name string) string {
+		return target{scope: config.ScopeGroup, broker: b, image: img, current: img.GroupConfig(res.name), inherited: func(name string) string {
 			return config.InheritedByGroup(name, b)
 		}}, nil
 	case kmsg.ConfigResourceTypeClientMetrics:
@@ -174,7 +174,7 @@ func (s *Server) target(res resource) (target, error) {
 			return target{}, apiError(protocol.InvalidRequest, "Subscription name can't be empty")
 		}
 		return target{
-			scope: config.ScopeClientMetrics, current: img.GroupConfig[meta.ClientMetricsKey(res.name)],
+			scope: config.ScopeClientMetrics, current: img.GroupConfig(meta.ClientMetricsKey(res.name)),
 			inherited: func(name string) string { return config.Lookup(config.ScopeClientMetrics, name).Default },
 		}, nil
 	}
@@ -261,6 +261,9 @@ func (t target) check(set map[string]*string, replaceAll bool) error {
 	switch t.scope {
 	case config.ScopeTopic:
 		if err := meta.KeepQueue(t.current, next, replaceAll); err != nil {
+			return err
+		}
+		if err := config.ValidateTierChange(t.current, next); err != nil {
 			return err
 		}
 		return config.ValidateTopic(next, t.broker)

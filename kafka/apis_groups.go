@@ -26,7 +26,7 @@ var groupAPIs = []apiHandler{
 	{key: protocol.DescribeGroups, handle: withOperations(handleDescribeGroups)},
 	// ListGroups names the groups that this broker coordinates. Clients ask every broker.
 	{key: protocol.ListGroups, handle: byGroups((*group.Coordinator).ListGroups)},
-	{key: protocol.DeleteGroups, handle: byGroups((*group.Coordinator).DeleteGroups)},
+	{key: protocol.DeleteGroups, handle: handleDeleteGroups},
 	{key: protocol.OffsetDelete, handle: byGroups((*group.Coordinator).OffsetDelete)},
 	{key: protocol.ConsumerGroupHeartbeat, handle: handleConsumerGroupHeartbeat},
 	{key: protocol.ConsumerGroupDescribe, handle: withOperations(handleConsumerGroupDescribe)},

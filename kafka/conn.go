@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -26,6 +27,7 @@ import (
 
 const (
 	readBuffer        = 16 << 10 // per connection, even if idle
+	loginBuffer       = 512      // replaces readBuffer until the client has authenticated
 	flushAt           = 64 << 10
 	maxRetainedBuffer = 128 << 10        // largest response buffer that a connection keeps
 	frameTime         = 30 * time.Second // time to receive a frame after its length prefix; one second per MiB is added
@@ -166,11 +168,15 @@ func (k *conn) setUp() (err error) {
 		}
 	}()
 	k.link.Memory.OnEvict(k.kill)
-	k.br = bufio.NewReaderSize(progressReader{k.link}, readBuffer)
 	if _, sasl := k.s.config().Protocol(k.listener); !sasl {
+		k.br = bufio.NewReaderSize(progressReader{k.link}, readBuffer)
 		return nil
 	}
-	err = k.login()
+	k.br = bufio.NewReaderSize(progressReader{k.link}, loginBuffer)
+	if err = k.login(); err == nil {
+		sent, _ := k.br.Peek(k.br.Buffered()) // the client may have sent its first request already
+		k.br = bufio.NewReaderSize(io.MultiReader(bytes.NewReader(sent), progressReader{k.link}), readBuffer)
+	}
 	if closed := k.link.EndLogin(); closed != nil {
 		err = closed
 	}

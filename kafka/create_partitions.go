@@ -34,7 +34,7 @@ func handleCreatePartitions(s *Server, r *requestContext, req *kmsg.CreatePartit
 		for _, a := range t.Assignment {
 			assignment = append(assignment, a.Replicas)
 		}
-		topic := img.Topics[name]
+		topic := img.Topic(name)
 		if topic != nil {
 			grown += max(0, int64(t.Count)-int64(len(topic.Partitions)))
 		}

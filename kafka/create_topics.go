@@ -6,10 +6,11 @@ package kafka
 // immediately. After REQUEST_TIMED_OUT the topic may still appear.
 //
 // Deviations from Kafka: timeout_ms <= 0 waits 30 s. -1 selects the default partition count or replication factor in
-// every version. unclean.leader.election.enable=true and remote.storage.enable=true are INVALID_CONFIG.
+// every version. unclean.leader.election.enable=true is INVALID_CONFIG.
 
 import (
 	"fmt"
+	"maps"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -70,6 +71,10 @@ func handleCreateTopics(s *Server, r *requestContext, req *kmsg.CreateTopicsRequ
 		return
 	}
 	topics, errs := s.node.CreateTopics(ctx, specs, req.ValidateOnly)
+	// Describing the settings costs more than creating a topic, so consecutive topics with equal settings share the
+	// result.
+	var settings map[string]string
+	var described []kmsg.CreateTopicsResponseTopicConfig
 	for i := range specs {
 		rt := &resp.Topics[at[i]]
 		if errs[i] != nil {
@@ -77,6 +82,10 @@ func handleCreateTopics(s *Server, r *requestContext, req *kmsg.CreateTopicsRequ
 			continue
 		}
 		s.createdTopic(rt, &specs[i], topics[i], req.ValidateOnly)
+		if described == nil || !maps.Equal(specs[i].Configs, settings) {
+			settings, described = specs[i].Configs, createdConfigs(specs[i].Configs, s.config())
+		}
+		rt.Configs = described
 	}
 }
 
@@ -135,7 +144,7 @@ func topicSpec(t *kmsg.CreateTopicsRequestTopic, b *config.Broker) (cluster.Topi
 	return spec, config.ValidateTopic(spec.Configs, b)
 }
 
-// createdTopic fills in the response for a topic that was created or validated.
+// createdTopic fills in the response for a topic that was created or validated, except for its settings.
 func (s *Server) createdTopic(rt *kmsg.CreateTopicsResponseTopic, spec *cluster.TopicSpec, t *meta.Topic, validateOnly bool) {
 	rt.NumPartitions, rt.ReplicationFactor = max(spec.Partitions, int32(len(spec.Assignment))), spec.ReplicationFactor
 	if t != nil && len(t.Partitions) > 0 {
@@ -147,12 +156,17 @@ func (s *Server) createdTopic(rt *kmsg.CreateTopicsResponseTopic, spec *cluster.
 	if rt.ReplicationFactor == 2 {
 		s.log.Warn("replication factor 2 survives no failure: a majority of two is two", "topic", spec.Name)
 	}
-	rt.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
-	for _, e := range config.DescribeTopic(spec.Configs, s.config()) {
+}
+
+// createdConfigs lists the effective settings of a new topic. The result is never nil.
+func createdConfigs(overrides map[string]string, b *config.Broker) []kmsg.CreateTopicsResponseTopicConfig {
+	configs := []kmsg.CreateTopicsResponseTopicConfig{}
+	for _, e := range config.DescribeTopic(overrides, b) {
 		c := kmsg.NewCreateTopicsResponseTopicConfig()
 		c.Name, c.Value, c.ReadOnly, c.Source, c.IsSensitive = e.Name, shownValue(&e), e.ReadOnly, int8(e.Source), e.Sensitive
-		rt.Configs = append(rt.Configs, c)
+		configs = append(configs, c)
 	}
+	return configs
 }
 
 // shownValue returns a setting's value for a response, or nil if it is unset or secret.

@@ -28,7 +28,7 @@ func handleDeleteRecords(s *Server, r *requestContext, req *kmsg.DeleteRecordsRe
 		rt, out := &req.Topics[i], &resp.Topics[i]
 		out.Topic = rt.Topic
 		out.Partitions = make([]kmsg.DeleteRecordsResponseTopicPartition, len(rt.Partitions))
-		t := img.Topics[rt.Topic]
+		t := img.Topic(rt.Topic)
 		for j := range rt.Partitions {
 			rp, op := &rt.Partitions[j], &out.Partitions[j]
 			*op = kmsg.DeleteRecordsResponseTopicPartition{Partition: rp.Partition, LowWatermark: -1}

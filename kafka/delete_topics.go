@@ -95,7 +95,7 @@ func handleDeleteTopics(s *Server, r *requestContext, req *kmsg.DeleteTopicsRequ
 
 func topicOf(img *meta.Image, a *kmsg.DeleteTopicsRequestTopic) *meta.Topic {
 	if a.Topic != nil {
-		return img.Topics[*a.Topic]
+		return img.Topic(*a.Topic)
 	}
-	return img.TopicsByID[a.TopicID]
+	return img.TopicByID(a.TopicID)
 }

@@ -58,11 +58,15 @@ func (s *Server) describe(t kmsg.ConfigResourceType, name string) ([]config.Entr
 		if err := meta.ValidateName(name); err != nil {
 			return nil, err
 		}
-		topic := img.Topics[name]
+		topic := img.Topic(name)
 		if topic == nil {
 			return nil, apiError(protocol.UnknownTopicOrPartition, "This server does not host this topic-partition.")
 		}
-		return config.DescribeTopic(s.node.Image().EffectiveConfigs(topic), s.config()), nil
+		entries := config.DescribeTopic(s.node.Image().EffectiveConfigs(topic), s.config())
+		if topic.Mirrored() {
+			entries = append(entries, config.MirrorEntry(topic.Mirror.Name))
+		}
+		return entries, nil
 	case kmsg.ConfigResourceTypeBroker:
 		if name == "" {
 			return config.DescribeClusterDefaults(img.ClusterConfig), nil
@@ -80,12 +84,12 @@ func (s *Server) describe(t kmsg.ConfigResourceType, name string) ([]config.Entr
 		if name == "" {
 			return nil, apiError(protocol.InvalidRequest, "Client metrics subscription name must not be empty")
 		}
-		return config.DescribeClientMetrics(img.GroupConfig[meta.ClientMetricsKey(name)]), nil
+		return config.DescribeClientMetrics(img.GroupConfig(meta.ClientMetricsKey(name))), nil
 	case kmsg.ConfigResourceTypeGroupConfig:
 		if name == "" {
 			return nil, apiError(protocol.InvalidRequest, "Default group resources are not allowed.")
 		}
-		return config.DescribeGroup(img.GroupConfig[name], s.config()), nil
+		return config.DescribeGroup(img.GroupConfig(name), s.config()), nil
 	}
 	return nil, apiError(protocol.InvalidRequest, fmt.Sprintf("Unsupported resource type: %d", t))
 }

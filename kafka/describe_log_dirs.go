@@ -44,13 +44,13 @@ func handleDescribeLogDirs(s *Server, _ *requestContext, req *kmsg.DescribeLogDi
 	}
 	img := s.node.Image()
 	if req.Topics == nil {
-		for _, t := range img.Topics {
+		for t := range img.Topics() {
 			dir.Topics = s.addReplicas(dir.Topics, t, nil)
 		}
 	} else {
 		named := seen[string]{}
 		for _, a := range req.Topics {
-			if t := img.Topics[a.Topic]; t != nil && !named.again(t.Name) {
+			if t := img.Topic(a.Topic); t != nil && !named.again(t.Name) {
 				wanted := make(map[int32]bool, len(a.Partitions))
 				for _, p := range a.Partitions {
 					wanted[p] = true
@@ -72,13 +72,18 @@ func (s *Server) addReplicas(to []kmsg.DescribeLogDirsResponseDirTopic, t *meta.
 		if wanted != nil && !wanted[id] {
 			continue
 		}
+		rp := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
+		rp.Partition = id
+		if s.node.Unwritten(t.ID, id) { // Partition would load the replica, which then needs more memory
+			rt.Partitions = append(rt.Partitions, rp)
+			continue
+		}
 		p, ok := s.node.Partition(t.ID, id)
 		if !ok {
 			continue
 		}
 		st := p.Status()
-		rp := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
-		rp.Partition, rp.Size, rp.OffsetLag = id, st.Size, max(0, st.HighWatermark-st.LogEnd)
+		rp.Size, rp.OffsetLag = st.Size, max(0, st.HighWatermark-st.LogEnd)
 		if lacks, err := p.ReplicaBacklogs(); err == nil && len(lacks) > 0 {
 			rp.UnknownTags.Set(api.ReplicaLagTag, encodeLacks(lacks))
 		}

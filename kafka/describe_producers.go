@@ -20,7 +20,7 @@ func handleDescribeProducers(s *Server, _ *requestContext, req *kmsg.DescribePro
 		rt, out := &req.Topics[i], &resp.Topics[i]
 		out.Topic = rt.Topic
 		out.Partitions = make([]kmsg.DescribeProducersResponseTopicPartition, len(rt.Partitions))
-		t := img.Topics[rt.Topic]
+		t := img.Topic(rt.Topic)
 		for j, number := range rt.Partitions {
 			op := &out.Partitions[j]
 			*op = kmsg.DescribeProducersResponseTopicPartition{Partition: number}

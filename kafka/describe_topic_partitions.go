@@ -1,12 +1,13 @@
 package kafka
 
 import (
-	"maps"
+	"iter"
 	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
@@ -37,39 +38,22 @@ func handleDescribeTopicPartitions(s *Server, r *requestContext, req *kmsg.Descr
 func (s *Server) describeTopicPartitions(r *requestContext, req *kmsg.DescribeTopicPartitionsRequest, resp *kmsg.DescribeTopicPartitionsResponse) (electing []partitionKey) {
 	resp.Topics, resp.NextCursor = nil, nil
 	img := s.image()
-	var names []string
-	if len(req.Topics) == 0 {
-		names = slices.Sorted(maps.Keys(img.Topics))
-		if !s.guard.Everything(r.identity) { // filter before paging, so that pages are full and the cursor reveals no hidden topic
-			names = slices.DeleteFunc(names, func(name string) bool { return !s.guard.Allows(r.identity, opDescribe, aTopic, name) })
-		}
-	} else {
-		for i := range req.Topics {
-			names = append(names, req.Topics[i].Topic)
-		}
-		slices.Sort(names)
-		names = slices.Compact(names)
-	}
-	from := 0
-	if c := req.Cursor; c != nil {
-		i, _ := slices.BinarySearch(names, c.Topic)
-		names = names[i:]
-		if len(names) > 0 && names[0] == c.Topic {
-			from = int(c.Partition)
-		}
-	}
+	parts := s.leaderships(img, r.listener)
 	left := s.config().RequestPartitionLimit()
 	if req.ResponsePartitionLimit > 0 {
 		left = min(left, int(req.ResponsePartitionLimit))
 	}
-	for _, name := range names {
+	for name := range s.describedTopics(r, img, req) {
+		from := 0
+		if c := req.Cursor; c != nil && c.Topic == name {
+			from = int(c.Partition)
+		}
 		out := kmsg.NewDescribeTopicPartitionsResponseTopic()
 		out.Topic, out.AuthorizedOperations = &name, math.MinInt32
-		t := img.Topics[name]
+		t := img.Topic(name)
 		if t == nil {
 			out.ErrorCode = protocol.UnknownTopicOrPartition
 			resp.Topics = append(resp.Topics, out)
-			from = 0
 			continue
 		}
 		if left <= 0 {
@@ -80,7 +64,7 @@ func (s *Server) describeTopicPartitions(r *requestContext, req *kmsg.DescribeTo
 		}
 		out.TopicID, out.IsInternal = t.ID, t.Internal
 		for i := min(from, len(t.Partitions)); i < len(t.Partitions) && left > 0; i++ {
-			l := s.leadership(img, t, &t.Partitions[i], r.listener)
+			l := parts.of(t, &t.Partitions[i])
 			if l.electing {
 				electing = append(electing, partitionKey{t.ID, t.Partitions[i].ID})
 			}
@@ -99,7 +83,36 @@ func (s *Server) describeTopicPartitions(r *requestContext, req *kmsg.DescribeTo
 			resp.NextCursor = &next
 			break
 		}
-		from = 0
 	}
 	return electing
+}
+
+// describedTopics returns the sorted names of the requested topics, starting at the cursor. The cost of a page does not
+// depend on the number of topics before and after it.
+func (s *Server) describedTopics(
+	r *requestContext, img *meta.Image, req *kmsg.DescribeTopicPartitionsRequest,
+) iter.Seq[string] {
+	first := ""
+	if req.Cursor != nil {
+		first = req.Cursor.Topic
+	}
+	if len(req.Topics) > 0 {
+		var names []string
+		for i := range req.Topics {
+			if name := req.Topics[i].Topic; name >= first {
+				names = append(names, name)
+			}
+		}
+		slices.Sort(names)
+		return slices.Values(slices.Compact(names))
+	}
+	return func(yield func(string) bool) {
+		all := s.guard.Everything(r.identity)
+		for t := range img.TopicsFrom(first) {
+			// Filter before paging, so that pages are full and the cursor reveals no hidden topic.
+			if (all || s.guard.Allows(r.identity, opDescribe, aTopic, t.Name)) && !yield(t.Name) {
+				return
+			}
+		}
+	}
 }

@@ -9,7 +9,6 @@ package kafka
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -44,9 +43,9 @@ func handleElectLeaders(s *Server, r *requestContext, req *kmsg.ElectLeadersRequ
 	img := s.node.Image()
 	var all []*election
 	if req.Topics == nil {
-		for _, name := range slices.Sorted(maps.Keys(img.Topics)) {
-			for i := range img.Topics[name].Partitions {
-				all = append(all, &election{topic: name, id: int32(i)})
+		for t := range img.Topics() {
+			for i := range t.Partitions {
+				all = append(all, &election{topic: t.Name, id: int32(i)})
 			}
 		}
 	}
@@ -87,7 +86,7 @@ func (s *Server) elect(ctx context.Context, img *meta.Image, all []*election, ki
 	elsewhere := map[int32][]*election{}
 	for _, e := range all {
 		e.err, e.again = nil, false
-		t := img.Topics[e.topic]
+		t := img.Topic(e.topic)
 		if !knownPartition(t, e.id) {
 			e.err = apiError(protocol.UnknownTopicOrPartition, "This server does not host this topic-partition.")
 			continue

@@ -31,6 +31,8 @@ var errorCodes = []struct {
 	{partition.ErrNotEnoughReplicas, protocol.NotEnoughReplicas},
 	{partition.ErrNotEnoughAfterAppend, protocol.NotEnoughReplicasAfterAppend},
 	{partition.ErrTimedOut, protocol.RequestTimedOut},
+	{partition.ErrMirrored, protocol.PolicyViolation},
+	{partition.ErrPromoting, protocol.NotEnoughReplicas}, // retried, like the next one
 	// Clients retry this code without refreshing metadata. The error message gives the real cause.
 	{partition.ErrUnknownProducer, protocol.NotEnoughReplicas},
 	{partition.ErrOutOfOrderSequence, protocol.OutOfOrderSequenceNumber},
@@ -45,6 +47,7 @@ var errorCodes = []struct {
 	{partition.ErrDiskFull, protocol.KafkaStorageError},
 	{partition.ErrCorrupt, protocol.KafkaStorageError},
 	{partition.ErrStorage, protocol.KafkaStorageError},
+	{partition.ErrRemote, protocol.KafkaStorageError}, // clients retry it, and keep their offset (rule T7)
 	{segment.ErrCorrupt, protocol.KafkaStorageError},
 	{segment.ErrFailed, protocol.KafkaStorageError},
 	{segment.ErrClosed, protocol.NotLeaderOrFollower},

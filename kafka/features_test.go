@@ -164,8 +164,8 @@ func TestGroupConfigs(t *testing.T) {
 		req.Resources = append(req.Resources, r)
 		return call[*kmsg.DescribeConfigsResponse](t, s, req, 4).Resources[0]
 	}
-	if got := alter("g", "consumer.session.timeout.ms", "50000", kmsg.IncrementalAlterConfigOpSet); got.ErrorCode != 0 || n.img.GroupConfig["g"]["consumer.session.timeout.ms"] != "50000" {
-		t.Errorf("%+v %v", got, n.img.GroupConfig)
+	if got := alter("g", "consumer.session.timeout.ms", "50000", kmsg.IncrementalAlterConfigOpSet); got.ErrorCode != 0 || n.img.GroupConfig("g")["consumer.session.timeout.ms"] != "50000" {
+		t.Errorf("%+v %v", got, n.img.GroupConfig("g"))
 	}
 	for _, c := range describe("g").Configs {
 		want, source := "5000", kmsg.ConfigSource(5)
@@ -195,8 +195,8 @@ func TestGroupConfigs(t *testing.T) {
 			t.Errorf("%+v: %+v", c, got)
 		}
 	}
-	if got := alter("g", "consumer.session.timeout.ms", "", kmsg.IncrementalAlterConfigOpDelete); got.ErrorCode != 0 || len(n.img.GroupConfig) != 0 {
-		t.Errorf("%+v %v", got, n.img.GroupConfig)
+	if got := alter("g", "consumer.session.timeout.ms", "", kmsg.IncrementalAlterConfigOpDelete); got.ErrorCode != 0 || n.img.GroupConfig("g") != nil {
+		t.Errorf("%+v %v", got, n.img.GroupConfig("g"))
 	}
 	if got := describe("never heard of"); got.ErrorCode != 0 || len(got.Configs) != len(config.Settings(config.ScopeGroup)) {
 		t.Errorf("%+v", got)

@@ -3,10 +3,13 @@ package kafka
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"reflect"
 	"slices"
 	"strings"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -33,7 +36,7 @@ type fetchResult struct {
 	session *sessionPart // nil without a session
 	read    partition.ReadResult
 	code    int16
-	missing bool // the topic or partition does not exist, or the client may not read it
+	missing bool // the topic or partition does not exist, the client may not read it, or its object is unreadable
 	leader  cluster.Leader
 	hasHint bool
 	prefer  int32  // the preferred read replica, or -1
@@ -49,6 +52,7 @@ type fetchCall struct {
 	deadline time.Time
 	maxBytes int
 	results  []fetchResult
+	beyond   []beyondEnd
 	hints    hintSet
 	session  *fetchSession
 	full     bool // respond for every partition, even if unchanged
@@ -210,6 +214,7 @@ func (c *fetchCall) readAll(w *waiter) (bytes int, answer bool) {
 			answer = true
 		}
 	}
+	answer = c.readBeyondEnd() || answer
 	return bytes, answer || more && bytes > 0 || len(w.chans) == 0
 }
 
@@ -218,9 +223,9 @@ func (c *fetchCall) readOne(img *meta.Image, r *fetchResult, w *waiter, used int
 	var t *meta.Topic
 	missing := protocol.UnknownTopicOrPartition
 	if c.version >= 13 {
-		t, missing = img.TopicsByID[p.id], protocol.UnknownTopicID
+		t, missing = img.TopicByID(p.id), protocol.UnknownTopicID
 	} else {
-		t = img.Topics[p.name]
+		t = img.Topic(p.name)
 	}
 	if c.checked && (t != nil || c.version < 13) && !c.s.guard.Check(c.k.identity, "Fetch", opRead, aTopic, nameOf(t, p.name)) {
 		r.code, r.missing = protocol.TopicAuthorizationFailed, true
@@ -243,9 +248,49 @@ func (c *fetchCall) readOne(img *meta.Image, r *fetchResult, w *waiter, used int
 		r.leader, r.hasHint = c.hints.add(t.ID, p.partition)
 		return
 	}
-	w.add(local.Changed()) // get the channel before reading, so that no change is missed
+	w.add(local.Changed())                                                       // get the channel before reading, so that no change is missed
+	if p.offset > local.HighWatermark() && local.Asleep() && !local.Mirrored() { // a mirror waits (rule M10)
+		c.beyond = append(c.beyond, beyondEnd{topic: t, result: r, local: local})
+		return
+	}
 	read, err := local.Read(c.readRequest(p, used))
 	c.setResult(t, r, local, read, err)
+}
+
+// beyondEnd is the read of a sleeping partition at an offset above its high watermark. Such a read waits for a majority
+// to confirm the leader (rule L2).
+type beyondEnd struct {
+	topic  *meta.Topic
+	result *fetchResult
+	local  *partition.Partition
+	read   partition.ReadResult
+	err    error
+}
+
+// readBeyondEnd runs the reads in c.beyond concurrently, so that they share their requests to other brokers. It reports
+// whether there were any. They return no records, even if a partition has grown meanwhile.
+func (c *fetchCall) readBeyondEnd() bool {
+	if len(c.beyond) == 0 {
+		return false
+	}
+	var g errgroup.Group
+	g.SetLimit(checksAtOnce)
+	for i := range c.beyond {
+		b := &c.beyond[i]
+		request := c.readRequest(b.result.part, 0)
+		request.MaxBytes, request.MinOne = 0, false
+		g.Go(func() error {
+			b.read, b.err = b.local.Read(request)
+			return nil
+		})
+	}
+	_ = g.Wait()
+	for i := range c.beyond {
+		b := &c.beyond[i]
+		c.setResult(b.topic, b.result, b.local, b.read, b.err)
+	}
+	c.beyond = nil
+	return true
 }
 
 // readRequest builds a partition read that is limited to the remaining space in the response.
@@ -275,6 +320,10 @@ func (c *fetchCall) setResult(t *meta.Topic, r *fetchResult, local *partition.Pa
 		// A majority did not confirm the leader in time. Report NOT_LEADER_OR_FOLLOWER, because Java's consumer throws
 		// an exception on a timeout.
 		r.code = protocol.NotLeaderOrFollower
+	}
+	if errors.Is(err, partition.ErrRemote) { // the cache logs it, and it lasts too long for an immediate response
+		r.missing = true
+		return
 	}
 	switch r.code {
 	case protocol.NotLeaderOrFollower, protocol.FencedLeaderEpoch:

@@ -100,7 +100,19 @@ func TestFetchFromFollower(t *testing.T) {
 		t.Fatal(err)
 	}
 	td := topics["t"]
-	leader, epoch := td.Partitions[0].Leader, td.Partitions[0].LeaderEpoch
+	// The client has cached the epoch from before the partition woke.
+	leader, epoch := td.Partitions[0].Leader, int32(0)
+	testkit.Until(t, "all brokers know the elected leader", func() bool {
+		epoch = 0
+		for _, n := range nodes {
+			l, _ := n.Leader(meta.TopicID(td.ID), 0)
+			if l.Node != leader || n.Asleep(meta.TopicID(td.ID), 0) || (epoch != 0 && l.Epoch != epoch) {
+				return false
+			}
+			epoch = l.Epoch
+		}
+		return true
+	})
 	follower := leader%3 + 1
 	racks := map[int32]string{1: "a", 2: "b", 3: "c"}
 	client := cl

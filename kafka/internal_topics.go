@@ -11,7 +11,9 @@ import (
 // or delete them. Nor may clients add partitions, because the partition count determines each key's coordinator.
 // __cluster_metadata does not exist in Balsa, but its name is reserved because tools would mistake such a topic for
 // Kafka's metadata log.
-var internalTopics = map[string]bool{group.Topic: true, "__transaction_state": true, "__cluster_metadata": true}
+var internalTopics = map[string]bool{
+	group.Topic: true, "__transaction_state": true, "__queue_locks": true, "__cluster_metadata": true,
+}
 
 // refuseInternal is the error for a client that would change an internal topic.
 func refuseInternal(name string) error {

@@ -66,7 +66,7 @@ func (s *Server) withLeaders(ctx context.Context, answer func() []partitionKey) 
 		l, known := s.node.Leader(p.topic, p.partition)
 		return known && s.alive(s.image(), l.Node)
 	}
-	s.leaderless.forget(func(p partitionKey) bool { return s.image().TopicsByID[p.topic] == nil || led(p) })
+	s.leaderless.forget(func(p partitionKey) bool { return s.image().TopicByID(p.topic) == nil || led(p) })
 	parts := s.leaderless.pending(answer())
 	if len(parts) == 0 {
 		return

@@ -29,7 +29,7 @@ func (n *electing) Leader(meta.TopicID, int32) (cluster.Leader, bool) {
 func TestMetadataWaitsForAnElection(t *testing.T) {
 	n := &electing{metaNode: newMetaNode(1, 2, 3)}
 	topic := &meta.Topic{Name: "t", ID: meta.TopicID{1}, Partitions: []meta.Partition{{Replicas: []meta.Replica{{Node: 1}, {Node: 2}, {Node: 3}}}}}
-	n.img.Topics, n.img.TopicsByID = map[string]*meta.Topic{"t": topic}, map[meta.TopicID]*meta.Topic{topic.ID: topic}
+	n.img = n.img.WithTopics(topic)
 	_, addr := startServer(t, n, nil)
 	c := dialRaw(t, addr)
 	ask := map[string]func() (code int16, leader, epoch int32){

@@ -45,7 +45,7 @@ func handleListConfigResources(s *Server, _ *requestContext, req *kmsg.ListConfi
 	for _, id := range slices.Sorted(maps.Keys(img.Brokers)) {
 		brokers = append(brokers, strconv.Itoa(int(id)))
 	}
-	add(kmsg.ConfigResourceTypeTopic, slices.Sorted(maps.Keys(img.Topics)))
+	add(kmsg.ConfigResourceTypeTopic, img.TopicNames())
 	add(kmsg.ConfigResourceTypeBroker, brokers)
 	add(kmsg.ConfigResourceTypeBrokerLogger, brokers)
 	add(kmsg.ConfigResourceTypeClientMetrics, subscriptions)

@@ -18,8 +18,7 @@ import (
 // Only leaders respond. Each offset comes with the leader epoch of its record, or with the current epoch at the log
 // end. With read_committed, latest is the last stable offset, and lookups by time return only offsets below it.
 //
-// Deviation from Kafka: there is no tiered storage, so -4 (earliest local) is the log start offset, and -5 (latest
-// tiered) and -6 (earliest pending upload) return no offset.
+// Deviation from Kafka: the epoch is -1 for an offset inside an object of a tiered topic that spans several epochs.
 
 const (
 	latestTimestamp          = -1
@@ -33,6 +32,10 @@ const (
 // lookupsAtOnce bounds the partitions of one request that are looked up at the same time.
 const lookupsAtOnce = 16
 
+// checksAtOnce replaces lookupsAtOnce where a lookup mostly waits for a majority to confirm the leader. Concurrent
+// checks of sleeping partitions share one request to each broker.
+const checksAtOnce = 1024
+
 // minListOffsetsVersion is the first version that supports each special timestamp.
 var minListOffsetsVersion = map[int64]int16{
 	maxTimestamp: 7, earliestLocalTimestamp: 8, latestTieredTimestamp: 9, earliestPendingTimestamp: 11,
@@ -45,18 +48,15 @@ func (s *Server) leaderOf(t *meta.Topic, p, epoch int32) (*partition.Partition, 
 	if !ok {
 		return nil, -1, partition.ErrNotLeader
 	}
-	current, leading := local.Leading()
-	if !leading {
+	if _, leading := local.Leading(); !leading {
 		if l, ok := s.node.Leader(t.ID, p); ok && l.Node == s.node.Self() {
 			return nil, -1, partition.ErrLeaderNotReady
 		}
 		return nil, -1, partition.ErrNotLeader
 	}
-	switch {
-	case epoch >= 0 && epoch < current:
-		return nil, current, partition.ErrFencedEpoch
-	case epoch > current:
-		return nil, current, partition.ErrUnknownEpoch
+	current, err := local.CheckEpoch(epoch)
+	if err != nil {
+		return nil, current, err
 	}
 	return local, current, nil
 }
@@ -67,9 +67,9 @@ func knownPartition(t *meta.Topic, p int32) bool {
 }
 
 func handleListOffsets(s *Server, r *requestContext, req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsResponse) {
-	timeout := 30 * time.Second
+	timeout := s.config().RemoteListOffsetsTimeout()
 	if req.TimeoutMillis > 0 {
-		timeout = min(timeout, time.Duration(req.TimeoutMillis)*time.Millisecond)
+		timeout = min(max(timeout, 30*time.Second), time.Duration(req.TimeoutMillis)*time.Millisecond)
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, timeout)
 	defer cancel()
@@ -82,13 +82,14 @@ func handleListOffsets(s *Server, r *requestContext, req *kmsg.ListOffsetsReques
 	}
 	var g errgroup.Group
 	g.SetLimit(lookupsAtOnce)
+	var ends sleepingEnds
 	resp.Topics = make([]kmsg.ListOffsetsResponseTopic, len(req.Topics))
 	for i := range req.Topics {
 		rt := &req.Topics[i]
 		out := &resp.Topics[i]
 		out.Topic = rt.Topic
 		out.Partitions = make([]kmsg.ListOffsetsResponseTopicPartition, len(rt.Partitions))
-		t := img.Topics[rt.Topic]
+		t := img.Topic(rt.Topic)
 		for j := range rt.Partitions {
 			rp, op := &rt.Partitions[j], &out.Partitions[j]
 			*op = kmsg.ListOffsetsResponseTopicPartition{Partition: rp.Partition, Timestamp: -1, Offset: -1, LeaderEpoch: -1}
@@ -99,6 +100,7 @@ func handleListOffsets(s *Server, r *requestContext, req *kmsg.ListOffsetsReques
 				op.ErrorCode = protocol.UnknownTopicOrPartition
 			case req.Version < minListOffsetsVersion[rp.Timestamp] || rp.Timestamp < earliestPendingTimestamp:
 				op.ErrorCode = protocol.UnsupportedVersion
+			case rp.Timestamp == latestTimestamp && ends.add(s, t, rp, op):
 			default:
 				g.Go(func() error {
 					op.ErrorCode = s.listOffset(ctx, t, rp, op, req.IsolationLevel == 1, req.Version)
@@ -107,6 +109,7 @@ func handleListOffsets(s *Server, r *requestContext, req *kmsg.ListOffsetsReques
 			}
 		}
 	}
+	ends.answer(ctx, req.IsolationLevel == 1, req.Version)
 	_ = g.Wait()
 	for i := range resp.Topics {
 		for j := range resp.Topics[i].Partitions {
@@ -116,15 +119,7 @@ func handleListOffsets(s *Server, r *requestContext, req *kmsg.ListOffsetsReques
 }
 
 func (s *Server) listOffset(ctx context.Context, t *meta.Topic, rp *kmsg.ListOffsetsRequestTopicPartition, out *kmsg.ListOffsetsResponseTopicPartition, committed bool, version int16) int16 {
-	code := func(err error) int16 {
-		if errors.Is(err, partition.ErrLeaderNotReady) {
-			if version >= 5 {
-				return protocol.OffsetNotAvailable
-			}
-			return protocol.LeaderNotAvailable
-		}
-		return codeOf(err)
-	}
+	code := func(err error) int16 { return listOffsetsCode(err, version) }
 	p, epoch, err := s.leaderOf(t, rp.Partition, rp.CurrentLeaderEpoch)
 	if err != nil {
 		return code(err)
@@ -136,14 +131,21 @@ func (s *Server) listOffset(ctx context.Context, t *meta.Topic, rp *kmsg.ListOff
 		if err := p.VerifyLeader(ctx); err != nil {
 			return code(err)
 		}
-		out.Offset, out.LeaderEpoch = p.HighWatermark(), epoch
-		if committed {
-			out.Offset = p.LastStableOffset()
-		}
-	case earliestTimestamp, earliestLocalTimestamp:
+		out.Offset, out.LeaderEpoch = latestOffset(p, committed), epoch
+	case earliestTimestamp:
 		out.Offset = p.LogStart()
 		out.LeaderEpoch = p.EpochAt(out.Offset)
-	case latestTieredTimestamp, earliestPendingTimestamp:
+	case earliestLocalTimestamp:
+		out.Offset = p.LocalStart()
+		out.LeaderEpoch = p.EpochAt(out.Offset)
+	case latestTieredTimestamp:
+		out.Offset, out.LeaderEpoch = p.LastTiered()
+	case earliestPendingTimestamp:
+		if p.Config().Tier.Enabled {
+			last, _ := p.LastTiered()
+			out.Offset = max(last+1, p.LogStart())
+			out.LeaderEpoch = p.EpochAt(out.Offset)
+		}
 	case maxTimestamp:
 		out.Offset, out.Timestamp, out.LeaderEpoch, err = p.OffsetForMaxTime(ctx)
 	default:
@@ -157,4 +159,50 @@ func (s *Server) listOffset(ctx context.Context, t *meta.Topic, rp *kmsg.ListOff
 		out.Offset, out.Timestamp, out.LeaderEpoch = -1, -1, -1
 	}
 	return 0
+}
+
+func listOffsetsCode(err error, version int16) int16 {
+	switch {
+	case !errors.Is(err, partition.ErrLeaderNotReady):
+		return codeOf(err)
+	case version >= 5:
+		return protocol.OffsetNotAvailable
+	}
+	return protocol.LeaderNotAvailable
+}
+
+func latestOffset(p *partition.Partition, committed bool) int64 {
+	if committed {
+		return p.LastStableOffset()
+	}
+	return p.HighWatermark()
+}
+
+// sleepingEnds collects the sleeping partitions whose latest offset a request asks for. One request to each broker
+// confirms the leaders of all of them (rule L2).
+type sleepingEnds struct {
+	partitions []*partition.Partition
+	epochs     []int32
+	answers    []*kmsg.ListOffsetsResponseTopicPartition
+}
+
+// add returns false unless this broker leads the partition and the partition sleeps.
+func (e *sleepingEnds) add(
+	s *Server, t *meta.Topic, rp *kmsg.ListOffsetsRequestTopicPartition, out *kmsg.ListOffsetsResponseTopicPartition,
+) bool {
+	p, epoch, err := s.leaderOf(t, rp.Partition, rp.CurrentLeaderEpoch)
+	if err != nil || !p.Asleep() {
+		return false
+	}
+	e.partitions, e.epochs, e.answers = append(e.partitions, p), append(e.epochs, epoch), append(e.answers, out)
+	return true
+}
+
+func (e *sleepingEnds) answer(ctx context.Context, committed bool, version int16) {
+	for i, err := range partition.VerifyLeaders(ctx, e.partitions) {
+		out := e.answers[i]
+		if out.ErrorCode = listOffsetsCode(err, version); err == nil {
+			out.Offset, out.LeaderEpoch = latestOffset(e.partitions[i], committed), e.epochs[i]
+		}
+	}
 }

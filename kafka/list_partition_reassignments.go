@@ -5,9 +5,6 @@ package kafka
 // It is served from this broker's copy of the metadata.
 
 import (
-	"maps"
-	"slices"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -33,15 +30,15 @@ func handleListPartitionReassignments(s *Server, _ *requestContext, req *kmsg.Li
 		}
 	}
 	if req.Topics == nil {
-		for _, name := range slices.Sorted(maps.Keys(img.Topics)) {
-			add(img.Topics[name], func(int32) bool { return true })
+		for t := range img.Topics() {
+			add(t, func(int32) bool { return true })
 		}
 		return
 	}
 	named := seen[string]{}
 	for i := range req.Topics {
 		a := &req.Topics[i]
-		if t := img.Topics[a.Topic]; t != nil && !named.again(t.Name) {
+		if t := img.Topic(a.Topic); t != nil && !named.again(t.Name) {
 			wanted := make(map[int32]bool, len(a.Partitions))
 			for _, p := range a.Partitions {
 				wanted[p] = true

@@ -5,9 +5,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -192,12 +192,10 @@ func (k *conn) readLoginFrame(least int) ([]byte, error) {
 		}
 		return frame.B, nil // not returned to the pool, because the mechanism may retain parts of it
 	}
-	peeked, err := k.br.Peek(size)
-	if err != nil {
+	b := make([]byte, size)
+	if _, err := io.ReadFull(k.br, b); err != nil {
 		return nil, err
 	}
-	b := slices.Clone(peeked)
-	_, _ = k.br.Discard(size)
 	return b, nil
 }
 

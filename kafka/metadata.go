@@ -91,11 +91,11 @@ func handleMetadata(s *Server, r *requestContext, req *kmsg.MetadataRequest, res
 				resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: id, Host: e.host, Port: e.port, Rack: e.rack})
 			}
 		}
-		a := metadataAnswer{s: s, img: img, listener: r.listener, version: req.Version, created: created}
+		a := metadataAnswer{leaderships: s.leaderships(img, r.listener), version: req.Version, created: created}
 		if all {
-			resp.Topics = make([]kmsg.MetadataResponseTopic, 0, len(img.Topics))
-			for _, name := range slices.Sorted(maps.Keys(img.Topics)) {
-				resp.Topics = append(resp.Topics, a.topic(img.Topics[name]))
+			resp.Topics = make([]kmsg.MetadataResponseTopic, 0, img.TopicCount())
+			for t := range img.Topics() {
+				resp.Topics = append(resp.Topics, a.topic(t))
 			}
 		}
 		for i := range req.Topics {
@@ -114,9 +114,7 @@ func handleMetadata(s *Server, r *requestContext, req *kmsg.MetadataRequest, res
 
 // metadataAnswer holds the state that all topics of a response share.
 type metadataAnswer struct {
-	s        *Server
-	img      *meta.Image
-	listener string
+	*leaderships
 	version  int16
 	created  map[string]int16 // error codes of the topics that the request tried to auto-create
 	electing []partitionKey   // partitions that are electing a leader
@@ -136,14 +134,14 @@ func (a *metadataAnswer) requested(rt *kmsg.MetadataRequestTopic) kmsg.MetadataR
 		return out
 	}
 	if byID || rt.Topic == nil {
-		if t := a.img.TopicsByID[rt.TopicID]; t != nil {
+		if t := a.img.TopicByID(rt.TopicID); t != nil {
 			return a.topic(t)
 		}
 		out.TopicID, out.ErrorCode = rt.TopicID, protocol.UnknownTopicID
 		return out
 	}
 	name := *rt.Topic
-	if t := a.img.Topics[name]; t != nil {
+	if t := a.img.Topic(name); t != nil {
 		return a.topic(t)
 	}
 	out.Topic = &name
@@ -166,7 +164,7 @@ func (s *Server) autoCreate(ctx context.Context, req *kmsg.MetadataRequest) map[
 	codes := map[string]int16{}
 	for i := range req.Topics {
 		name := req.Topics[i].Topic
-		if name == nil || req.Topics[i].TopicID != (meta.TopicID{}) || img.Topics[*name] != nil || internalTopics[*name] || meta.ValidateName(*name) != nil {
+		if name == nil || req.Topics[i].TopicID != (meta.TopicID{}) || img.Topic(*name) != nil || internalTopics[*name] || meta.ValidateName(*name) != nil {
 			continue
 		}
 		if _, twice := codes[*name]; twice {
@@ -207,31 +205,66 @@ type leadership struct {
 	electing      bool // there is no leader, but a majority is alive to elect one
 }
 
-// advertisedReplicas returns the replica list for clients. It omits replicas that are left over from a cancelled
-// reassignment, because tools save this list as the assignment to roll back to. Such replicas are removed within a
-// second.
-func advertisedReplicas(p *meta.Partition, leader int32) []int32 {
-	all := p.Members()
-	if left := all[len(p.Replicas):]; p.Reassign == nil && !slices.Contains(left, leader) {
-		return all[:len(p.Replicas)]
-	}
-	return all
+// leaderships describes the partitions of one response. A response may have hundreds of thousands, so each broker is
+// looked up once, and the lists of brokers share their allocations.
+type leaderships struct {
+	s        *Server
+	img      *meta.Image
+	listener string
+	alive    map[int32]bool
+	spare    []int32
 }
 
-func (s *Server) leadership(img *meta.Image, t *meta.Topic, p *meta.Partition, listener string) leadership {
-	l := leadership{leader: -1, epoch: -1, replicas: make([]int32, 0, len(p.Replicas)), isr: []int32{}, offline: []int32{}}
-	inSync := s.node.InSync(t.ID, p.ID)
-	who, known := s.node.Leader(t.ID, p.ID)
+func (s *Server) leaderships(img *meta.Image, listener string) *leaderships {
+	x := &leaderships{s: s, img: img, listener: listener, alive: make(map[int32]bool, len(img.Brokers)+1)}
+	x.alive[s.node.Self()] = true
+	for id := range img.Brokers {
+		x.alive[id] = s.alive(img, id)
+	}
+	return x
+}
+
+// list returns an empty list with room for n brokers.
+func (x *leaderships) list(n int) []int32 {
+	if len(x.spare) < n || x.spare == nil {
+		x.spare = make([]int32, max(n, 256))
+	}
+	list := x.spare[:0:n]
+	x.spare = x.spare[n:]
+	return list
+}
+
+// replicas returns the replica list for clients. It omits replicas that are left over from a cancelled reassignment,
+// because tools save this list as the assignment to roll back to. Such replicas are removed within a second.
+func (x *leaderships) replicas(p *meta.Partition, leader int32) []int32 {
+	if len(p.Removing) > 0 {
+		all := p.Members()
+		if left := all[len(p.Replicas):]; p.Reassign != nil || slices.Contains(left, leader) {
+			return all
+		}
+	}
+	list := x.list(len(p.Replicas))
+	for _, r := range p.Replicas {
+		list = append(list, r.Node)
+	}
+	return list
+}
+
+func (x *leaderships) of(t *meta.Topic, p *meta.Partition) leadership {
+	l := leadership{leader: -1, epoch: -1, offline: []int32{}}
+	inSync := x.s.node.InSync(t.ID, p.ID)
+	who, known := x.s.node.Leader(t.ID, p.ID)
 	if known {
 		l.epoch = who.Epoch
-		if s.alive(img, who.Node) {
+		if x.alive[who.Node] {
 			l.leader = who.Node
 		}
 	}
-	for _, node := range advertisedReplicas(p, l.leader) {
-		l.replicas = append(l.replicas, node)
+	l.replicas = x.replicas(p, l.leader)
+	l.isr = x.list(len(l.replicas))
+	for _, node := range l.replicas {
 		switch {
-		case !s.alive(img, node):
+		case !x.alive[node]:
 			l.offline = append(l.offline, node)
 		case len(inSync) == 0 || slices.Contains(inSync, node) || node == l.leader:
 			l.isr = append(l.isr, node)
@@ -240,10 +273,10 @@ func (s *Server) leadership(img *meta.Image, t *meta.Topic, p *meta.Partition, l
 	switch {
 	case l.leader < 0:
 		l.code, l.electing = protocol.LeaderNotAvailable, 2*len(l.offline) < len(l.replicas)
-	case img.Brokers[l.leader] == nil:
+	case x.img.Brokers[l.leader] == nil:
 		l.code, l.leader = protocol.LeaderNotAvailable, -1
 	default:
-		if _, ok := endpointOf(img.Brokers[l.leader], listener); !ok {
+		if _, ok := endpointOf(x.img.Brokers[l.leader], x.listener); !ok {
 			l.code, l.leader = protocol.ListenerNotFound, -1
 		}
 	}
@@ -256,7 +289,7 @@ func (a *metadataAnswer) topic(t *meta.Topic) kmsg.MetadataResponseTopic {
 	out.AuthorizedOperations = math.MinInt32
 	out.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
 	for i := range t.Partitions {
-		l := a.s.leadership(a.img, t, &t.Partitions[i], a.listener)
+		l := a.of(t, &t.Partitions[i])
 		if l.electing {
 			a.electing = append(a.electing, partitionKey{t.ID, t.Partitions[i].ID})
 		}

@@ -22,13 +22,13 @@ func handleOffsetForLeaderEpoch(s *Server, r *requestContext, req *kmsg.OffsetFo
 	ctx, cancel := context.WithTimeout(r.ctx, epochTimeout)
 	defer cancel()
 	var g errgroup.Group
-	g.SetLimit(lookupsAtOnce)
+	g.SetLimit(checksAtOnce)
 	resp.Topics = make([]kmsg.OffsetForLeaderEpochResponseTopic, len(req.Topics))
 	for i := range req.Topics {
 		rt, out := &req.Topics[i], &resp.Topics[i]
 		out.Topic = rt.Topic
 		out.Partitions = make([]kmsg.OffsetForLeaderEpochResponseTopicPartition, len(rt.Partitions))
-		t := img.Topics[rt.Topic]
+		t := img.Topic(rt.Topic)
 		for j := range rt.Partitions {
 			rp, op := &rt.Partitions[j], &out.Partitions[j]
 			*op = kmsg.OffsetForLeaderEpochResponseTopicPartition{Partition: rp.Partition, LeaderEpoch: -1, EndOffset: -1}

@@ -287,7 +287,7 @@ func TestMetadataOfAMinority(t *testing.T) {
 		for _, id := range c.brokers {
 			topic.Partitions[0].Replicas = append(topic.Partitions[0].Replicas, meta.Replica{Node: id})
 		}
-		n.img.Topics = map[string]*meta.Topic{"t": topic}
+		n.img = n.img.WithTopics(topic)
 		_, addr := startServer(t, n, nil)
 		resp := dialRaw(t, addr).ask(kmsg.NewPtrMetadataRequest(), 12).(*kmsg.MetadataResponse)
 		var named []int32

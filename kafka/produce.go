@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -54,6 +55,7 @@ type producedPart struct {
 	partition int32
 	topic     *meta.Topic
 	pending   *partition.Pending // nil if the append was not started; the field code then has the error
+	prepared  <-chan bool        // see Options.PrepareQueue
 	size      int
 	records   int32
 	code      int16
@@ -88,10 +90,10 @@ func (s *Server) startProduce(r *request) (*produceCall, error) {
 		missing := protocol.UnknownTopicOrPartition
 		if r.header.Version >= 13 {
 			t.id = b.UUID()
-			topic, missing = img.TopicsByID[t.id], protocol.UnknownTopicID
+			topic, missing = img.TopicByID(t.id), protocol.UnknownTopicID
 		} else {
 			name := b.String(flex)
-			if topic = img.Topics[string(name)]; topic != nil {
+			if topic = img.Topic(string(name)); topic != nil {
 				t.name = topic.Name
 			} else {
 				t.name = string(name)
@@ -138,6 +140,9 @@ func (s *Server) startProduce(r *request) (*produceCall, error) {
 	}
 	// Append only now that the whole request has been decoded.
 	code, message := s.checkTransactional(r, txn, all)
+	if code == 0 {
+		s.prepareQueues(c.parts)
+	}
 	t := txnProduce{id: string(txn), version: r.header.Version}
 	for i := range c.parts {
 		p := &c.parts[i]
@@ -150,8 +155,10 @@ func (s *Server) startProduce(r *request) (*produceCall, error) {
 		case code != 0:
 			p.code, p.message = code, message
 		case p.code != 0:
-		case p.topic.Internal: // only brokers may write to internal topics
+		case p.topic.Internal || p.topic.Queue.RefusesClients(): // only brokers may write to these topics
 			p.code = protocol.InvalidTopicException
+		case p.prepared != nil && !awaitPrepared(r.ctx, p.prepared, c.deadline):
+			p.code = protocol.NotLeaderOrFollower
 		default:
 			s.startAppend(r.identity, c, p, s.topicConfig(img, p.topic), all[i], &t)
 		}
@@ -160,6 +167,32 @@ func (s *Server) startProduce(r *request) (*produceCall, error) {
 		s.startTxn(r.ctx, c, &t)
 	}
 	return c, nil
+}
+
+// prepareQueues starts to prepare all queues of a request, so that those that sleep wake at the same time.
+func (s *Server) prepareQueues(parts []producedPart) {
+	for i := range parts {
+		if p := &parts[i]; s.prepareQueue != nil && p.code == 0 && p.topic.HasLedger() {
+			p.prepared = s.prepareQueue(meta.PartitionKey{Topic: p.topic.ID, Partition: p.partition})
+		}
+	}
+}
+
+// awaitPrepared reports whether a queue becomes ready for an append before the deadline.
+func awaitPrepared(ctx context.Context, prepared <-chan bool, deadline time.Time) bool {
+	select {
+	case ok := <-prepared:
+		return ok
+	default:
+	}
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	select {
+	case ok := <-prepared:
+		return ok
+	case <-ctx.Done():
+		return false
+	}
 }
 
 // nameOf returns the topic's name, or the requested name if the topic was not found.
@@ -181,6 +214,13 @@ func (s *Server) startAppend(id auth.Identity, c *produceCall, p *producedPart, 
 	if _, leading := part.Leading(); !leading {
 		p.code = protocol.NotLeaderOrFollower
 		return
+	}
+	// The partition checks this too, but only after a transactional batch has added it to the transaction.
+	if p.topic.Mirror != nil {
+		if err := part.ReadOnly(); err != nil {
+			p.code, p.message = codeOf(err), err.Error()
+			return
+		}
 	}
 	batch, err := s.checkBatch(id, p.topic, tc, records, t.version)
 	if err != nil {
@@ -366,9 +406,7 @@ func (k *conn) awaitAppend(c *produceCall, p *producedPart, out *kmsg.ProduceRes
 	out.BaseOffset, out.LogStartOffset, out.LogAppendTime = res.BaseOffset, res.LogStartOffset, res.LogAppendTime
 	k.s.m.producedBytes.Add(float64(p.size))
 	k.s.m.producedBatches.Inc()
-	t := k.s.traffic.of(p.topic.ID)
-	t.producedBytes.Add(int64(p.size))
-	t.producedRecords.Add(int64(p.records))
+	k.s.traffic.In(p.topic.ID, int(p.records), p.size)
 }
 
 // wait waits for the channel done to close, for at most the duration d. It returns false on a timeout or if the client

@@ -350,7 +350,7 @@ func TestTopicsUnderAMutationQuota(t *testing.T) {
 	if got.Topics[0].ErrorCode != 0 || got.Topics[1].ErrorCode != 0 || got.Topics[2].ErrorCode != over || text(got.Topics[2].ErrorMessage) == "" {
 		t.Errorf("%+v", got.Topics)
 	}
-	if n.img.Topics["c"] != nil || n.img.Topics["b"] == nil {
+	if n.img.Topic("c") != nil || n.img.Topic("b") == nil {
 		t.Error("what was refused was created")
 	}
 	if got := ask(5, "c"); got.Topics[0].ErrorCode != 0 { // an older client is only throttled
@@ -360,7 +360,7 @@ func TestTopicsUnderAMutationQuota(t *testing.T) {
 	dt := kmsg.NewDeleteTopicsRequestTopic()
 	dt.Topic = new("a")
 	del.Topics = append(del.Topics, dt)
-	if got := call[*kmsg.DeleteTopicsResponse](t, s, del, 6); got.Topics[0].ErrorCode != over || n.img.Topics["a"] == nil {
+	if got := call[*kmsg.DeleteTopicsResponse](t, s, del, 6); got.Topics[0].ErrorCode != over || n.img.Topic("a") == nil {
 		t.Errorf("%+v", got)
 	}
 	grow := kmsg.NewPtrCreatePartitionsRequest()

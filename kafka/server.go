@@ -24,6 +24,7 @@ import (
 	"github.com/balsa-broker/balsa/coordinator/group"
 	"github.com/balsa-broker/balsa/coordinator/txn"
 	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/internal/tally"
 	"github.com/balsa-broker/balsa/listener"
 	"github.com/balsa-broker/balsa/listener/quota"
 	"github.com/balsa-broker/balsa/partition"
@@ -42,6 +43,7 @@ type Node interface {
 	Security(id int32) api.Security
 	Voters() []int32
 	Partition(t meta.TopicID, p int32) (*partition.Partition, bool)
+	Unwritten(t meta.TopicID, p int32) bool
 	Leader(t meta.TopicID, p int32) (cluster.Leader, bool)
 	InSync(t meta.TopicID, p int32) []int32
 
@@ -52,6 +54,7 @@ type Node interface {
 	UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate, validateOnly bool) error
 	AlterClientQuotas(ctx context.Context, changes []meta.SetClientQuotas, validateOnly bool) []error
 	ChangeUsers(ctx context.Context, changes []meta.UserChange) error
+	SetParameters(ctx context.Context, changes ...meta.Parameter) error
 	ChangeACLs(ctx context.Context, remove, add []meta.ACL) error
 	ProducerIDs(ctx context.Context) (first int64, count int, err error)
 	Reassign(ctx context.Context, r cluster.Reassignment, factorMayChange bool) error
@@ -82,6 +85,8 @@ type Options struct {
 	After    func(time.Duration) <-chan time.Time // the timer for throttled connections; default time.After
 	// Groups is the group coordinator. If it is nil, no coordinator is available.
 	Groups *group.Coordinator
+	// OtherMembers counts, by group, the members that use another protocol. It may be nil.
+	OtherMembers func(context.Context) map[string]int
 	// Shares delivers records to share groups. If it is nil, ShareFetch and ShareAcknowledge are rejected.
 	Shares *share.Service
 	// ShareTimeout overrides the timeouts of share requests for opening partitions (3 s) and committing (10 s).
@@ -89,6 +94,9 @@ type Options struct {
 	// ExpectTransaction is called before transactional records are appended to a queue's partition. It returns false if
 	// this broker does not lead the queue. It may be nil if no queue has consumers.
 	ExpectTransaction func(meta.PartitionKey) bool
+	// PrepareQueue is called before records are appended to a queue's partition. If it returns a channel, the append
+	// waits for its value, and is refused if that is false. It may be nil.
+	PrepareQueue func(meta.PartitionKey) <-chan bool
 	// QueueTime is the clock for the timestamps and expiry of queue messages. The default is this broker's clock.
 	QueueTime func() cluster.TimeRange
 	// Transactions verifies a transaction's first batch in each partition. The default is Txn. If both are nil,
@@ -110,7 +118,7 @@ type Server struct {
 	began  time.Time
 	m      *metrics
 
-	traffic traffic
+	traffic tally.Topics[meta.TopicID]
 	clients clientList
 
 	transactions Transactions
@@ -125,9 +133,11 @@ type Server struct {
 	sessions                   *sessionCache
 	topics                     atomic.Pointer[topicConfigs]
 	groups                     *group.Coordinator
+	otherMembers               func(context.Context) map[string]int
 	shares                     *share.Service
 	shareTimeout               time.Duration
 	expectTxn                  func(meta.PartitionKey) bool
+	prepareQueue               func(meta.PartitionKey) <-chan bool
 	queueTime                  func() cluster.TimeRange
 	shareSessions              shareSessions
 	txn                        *txn.Coordinator
@@ -179,6 +189,7 @@ func New(o Options) (*Server, error) {
 	s := &Server{
 		node: o.Node, config: o.Config, log: loglevel.For(o.Logger, loglevel.Broker), levels: loglevel.Of(o.Logger), now: o.Now, began: o.Now(), listener: o.Listener,
 		groups: o.Groups, shares: o.Shares, expectTxn: o.ExpectTransaction, queueTime: o.QueueTime,
+		prepareQueue: o.PrepareQueue, otherMembers: o.OtherMembers,
 		transactions: o.Transactions, operator: o.Operator, guard: o.Guard, txn: o.Txn, ids: txn.NewIDs(o.Node.ProducerIDs),
 		m:        newMetrics(),
 		sessions: newSessionCache(c.FetchSessionSlots()),

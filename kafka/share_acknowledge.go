@@ -92,7 +92,7 @@ func (c *shareCall) part(key meta.PartitionKey) *sharePart {
 
 // check returns an error if the client cannot use a partition.
 func (c *shareCall) check(img *meta.Image, key meta.PartitionKey) error {
-	t := img.TopicsByID[key.Topic]
+	t := img.TopicByID(key.Topic)
 	switch {
 	case t == nil:
 		return apiError(protocol.UnknownTopicID, "There is no topic with this ID.")

@@ -55,14 +55,14 @@ var onDeadLetterTopic = accessRule{"Write on a new dead-letter topic of a group,
 		if kmsg.ConfigResourceType(entry.FieldByName("ResourceType").Int()) != kmsg.ConfigResourceTypeGroupConfig {
 			return 0
 		}
-		now := strings.TrimSpace(img.GroupConfig[entry.FieldByName("ResourceName").String()][config.DeadLetterTopic])
+		now := strings.TrimSpace(img.GroupConfig(entry.FieldByName("ResourceName").String())[config.DeadLetterTopic])
 		for configs, i := entry.FieldByName("Configs"), 0; i < configs.Len(); i++ {
 			value := configs.Index(i).FieldByName("Value")
 			if configs.Index(i).FieldByName("Name").String() != config.DeadLetterTopic || value.IsNil() {
 				continue
 			}
 			topic := strings.TrimSpace(value.Elem().String())
-			if topic != "" && topic != now && (!q.may(opWrite, aTopic, topic) || (img.Topics[topic] == nil && !q.mayCreate(topic))) {
+			if topic != "" && topic != now && (!q.may(opWrite, aTopic, topic) || (img.Topic(topic) == nil && !q.mayCreate(topic))) {
 				return protocol.TopicAuthorizationFailed
 			}
 		}

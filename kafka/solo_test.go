@@ -52,7 +52,7 @@ func newSolo(t testing.TB) *soloNode {
 	n := &soloNode{
 		metaNode: newMetaNode(1), t: t, dir: t.TempDir(), fs: &faultyFS{FS: vfs.OS()}, sync: segment.NewSyncer(0),
 		parts: map[fetchKey]*partition.Partition{}, votes: map[fetchKey]raft.StableStore{},
-		image: &meta.Image{ClusterID: "solo", Brokers: map[int32]*meta.Broker{}, Topics: map[string]*meta.Topic{}, TopicsByID: map[meta.TopicID]*meta.Topic{}},
+		image: &meta.Image{ClusterID: "solo", Brokers: map[int32]*meta.Broker{}},
 	}
 	t.Cleanup(n.close)
 	return n
@@ -83,7 +83,7 @@ func (n *soloNode) change(f func(*meta.Image)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	next := *n.image
-	next.Brokers, next.Topics, next.TopicsByID = maps.Clone(next.Brokers), maps.Clone(next.Topics), maps.Clone(next.TopicsByID)
+	next.Brokers = maps.Clone(next.Brokers)
 	next.Version++
 	f(&next)
 	n.image = &next
@@ -157,7 +157,7 @@ func (n *soloNode) create(ctx context.Context, s cluster.TopicSpec) (*meta.Topic
 	n.mu.Lock()
 	n.nextID++
 	t := &meta.Topic{ID: meta.TopicID{n.nextID}, Name: s.Name, Configs: s.Configs}
-	exists := n.image.Topics[s.Name] != nil
+	exists := n.image.Topic(s.Name) != nil
 	n.mu.Unlock()
 	if exists {
 		return nil, &meta.Error{Code: 36, Message: "exists"}
@@ -174,7 +174,7 @@ func (n *soloNode) create(ctx context.Context, s cluster.TopicSpec) (*meta.Topic
 			return nil, err
 		}
 	}
-	n.change(func(img *meta.Image) { img.Topics[t.Name], img.TopicsByID[t.ID] = t, t }) // it exists, led or not
+	n.change(func(img *meta.Image) { *img = *img.WithTopics(t) }) // it exists, led or not
 	for p := range t.Partitions {
 		if err := n.awaitLeader(ctx, t, int32(p)); err != nil {
 			return nil, err

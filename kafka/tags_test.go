@@ -114,7 +114,10 @@ func TestTagsOfEveryRequest(t *testing.T) {
 // The same for the responses to forwarded requests.
 func TestTagsOfAnswersBetweenBrokers(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
-	for _, key := range []int16{protocol.AddPartitionsToTxn, protocol.WriteTxnMarkers, protocol.ElectLeaders, protocol.DescribeCluster} {
+	for _, key := range []int16{
+		protocol.AddPartitionsToTxn, protocol.WriteTxnMarkers, protocol.ElectLeaders, protocol.DescribeCluster,
+		protocol.OffsetCommit, protocol.OffsetFetch, protocol.DeleteGroups,
+	} {
 		for version := handlers[key].min; version <= handlers[key].max; version++ {
 			if !flexibleRequest(key, version) {
 				continue

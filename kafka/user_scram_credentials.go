@@ -57,6 +57,7 @@ func describedUser(users *meta.Users, name string) kmsg.DescribeUserSCRAMCredent
 
 // handleAlterUserScramCredentials updates, in one step, all users whose changes are valid. The other users get errors.
 func handleAlterUserScramCredentials(s *Server, r *requestContext, req *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse) {
+	s.alterSigningSecrets(r, req, resp)
 	changes := userChanges(req)
 	deletePlainOnly(s.node.Image().Users, changes)
 	valid, errs := s.checkUserChanges(changes)

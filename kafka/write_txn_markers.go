@@ -47,7 +47,7 @@ func handleWriteTxnMarkers(s *Server, r *requestContext, req *kmsg.WriteTxnMarke
 			rt, ot := &rm.Topics[j], &om.Topics[j]
 			ot.Topic = rt.Topic
 			ot.Partitions = make([]kmsg.WriteTxnMarkersResponseMarkerTopicPartition, len(rt.Partitions))
-			t := img.Topics[rt.Topic]
+			t := img.Topic(rt.Topic)
 			for k, number := range rt.Partitions {
 				op := &ot.Partitions[k]
 				*op = kmsg.WriteTxnMarkersResponseMarkerTopicPartition{Partition: number}

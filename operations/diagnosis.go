@@ -45,6 +45,8 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 	d.security()
 	d.refusedPeers()
 	d.unauthenticated()
+	d.objectStore()
+	d.mirrorWarnings()
 	d.stuck()
 	r.Healthy = !slices.ContainsFunc(d.found, func(f Finding) bool { return f.Trouble })
 	if r.Healthy {
@@ -62,6 +64,7 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 		}
 	}
 	d.inProgress()
+	d.mirrorNotes()
 	r.Diagnosis = d.found
 }
 

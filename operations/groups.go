@@ -12,13 +12,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/internal/words"
+)
+
+// Values of the fields Type and State.
+const (
+	typeClassic = "classic"
+	stateEmpty  = "Empty"
+	stateStable = "Stable"
 )
 
 // ListedGroup is one row of `balsa group list`.
 type ListedGroup struct {
 	Group       string `json:"group"`
-	Type        string `json:"type"`     // classic, consumer (KIP-848) or share (KIP-932)
+	Type        string `json:"type"`     // classic, consumer (KIP-848), share (KIP-932) or rocketmq
 	Protocol    string `json:"protocol"` // consumer, connect, ...; empty if the group only stores offsets
 	State       string `json:"state"`
 	Coordinator int32  `json:"coordinator"`
@@ -28,7 +36,10 @@ type ListedGroup struct {
 // with the groups of the other brokers.
 func ListGroups(ctx context.Context, adm Client, states, types []string) ([]ListedGroup, error) {
 	req := kmsg.NewPtrListGroupsRequest()
-	req.StatesFilter, req.TypesFilter = states, types
+	rocketMQ := RocketMQGroups(ctx, adm)
+	if len(rocketMQ) == 0 { // The coordinators do not know the type and the state of a RocketMQ group.
+		req.StatesFilter, req.TypesFilter = states, types
+	}
 	groups, failures := []ListedGroup{}, []error(nil)
 	for _, shard := range adm.Kafka.RequestSharded(ctx, req) {
 		err := shard.Err
@@ -42,21 +53,32 @@ func ListGroups(ctx context.Context, adm Client, states, types []string) ([]List
 			failures = append(failures, BrokerError(fmt.Sprintf("broker %d", shard.Meta.NodeID), err, ""))
 		}
 	}
+	if len(rocketMQ) > 0 {
+		groups = slices.DeleteFunc(listRocketMQGroups(ctx, adm, groups, rocketMQ), func(g ListedGroup) bool {
+			return excludes(states, g.State) || excludes(types, g.Type)
+		})
+	}
 	slices.SortFunc(groups, func(a, b ListedGroup) int { return strings.Compare(a.Group, b.Group) })
 	return groups, errors.Join(failures...)
+}
+
+// excludes reports whether a filter lacks a value. An empty filter has all values.
+func excludes(filter []string, value string) bool {
+	return len(filter) > 0 && !slices.ContainsFunc(filter, func(wanted string) bool { return strings.EqualFold(wanted, value) })
 }
 
 // GroupState describes a group of any type. `balsa group describe` prints it, and it is the input for computing lag and
 // planning offset resets.
 type GroupState struct {
-	Group       string        `json:"group"`
-	Type        string        `json:"type"`
-	State       string        `json:"state"`
-	Assignor    string        `json:"assignor"`
-	Epoch       *int32        `json:"epoch,omitempty"` // set for consumer groups (KIP-848) and share groups
-	Coordinator int32         `json:"coordinator"`
-	Members     []GroupMember `json:"members"`
-	Lag         *GroupLag     `json:"offsets,omitempty"`
+	Group       string            `json:"group"`
+	Type        string            `json:"type"`
+	State       string            `json:"state"`
+	Assignor    string            `json:"assignor"`
+	Epoch       *int32            `json:"epoch,omitempty"` // set for consumer groups (KIP-848) and share groups
+	Coordinator int32             `json:"coordinator"`
+	Members     []GroupMember     `json:"members"`
+	Lag         *GroupLag         `json:"offsets,omitempty"`
+	Backlog     *api.GroupBacklog `json:"backlog,omitempty"` // see AddBacklog
 }
 
 // GroupMember is a member of a group, with its partitions by topic.
@@ -67,6 +89,8 @@ type GroupMember struct {
 	Host       string             `json:"host"`
 	Epoch      *int32             `json:"epoch,omitempty"`
 	Partitions map[string][]int32 `json:"partitions"`
+	// Topics has the subscriptions of a RocketMQ consumer. The brokers do not know its partitions.
+	Topics []string `json:"topics,omitempty"`
 
 	Classic bool // uses the classic protocol in a KIP-848 group
 	Share   bool `json:"-"` // member of a share group
@@ -74,7 +98,7 @@ type GroupMember struct {
 
 // PartitionsText returns a text such as "orders:0,1 payments:2", or a dash.
 func (m GroupMember) PartitionsText() string {
-	var parts []string
+	parts := slices.Clone(m.Topics)
 	for _, t := range sortedKeys(m.Partitions) {
 		parts = append(parts, t+":"+words.Ints(m.Partitions[t]))
 	}
@@ -127,6 +151,7 @@ func DescribeGroups(ctx context.Context, adm Client, groups ...string) ([]*Group
 		}
 	}
 	states = append(states, describeShareGroups(ctx, adm, failures)...)
+	states = describeRocketMQGroups(ctx, adm, states, failures)
 	slices.SortFunc(states, func(a, b *GroupState) int { return strings.Compare(a.Group, b.Group) })
 	return states, failures
 }
@@ -146,7 +171,7 @@ func consumerGroup(g kadm.DescribedConsumerGroup) *GroupState {
 }
 
 func classicGroup(g kadm.DescribedGroup) *GroupState {
-	s := &GroupState{Group: g.Group, Type: "classic", State: g.State, Assignor: g.Protocol, Coordinator: g.Coordinator.NodeID, Members: []GroupMember{}}
+	s := &GroupState{Group: g.Group, Type: typeClassic, State: g.State, Assignor: g.Protocol, Coordinator: g.Coordinator.NodeID, Members: []GroupMember{}}
 	for _, m := range g.Members {
 		out := GroupMember{Member: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Partitions: map[string][]int32{}}
 		out.Instance = TextOf(m.InstanceID)

@@ -189,6 +189,12 @@ func LogSizes(ctx context.Context, adm Client, set kadm.TopicsSet) map[string]Lo
 // Reassignments holds the reassignments in progress, by TOPIC:PARTITION.
 type Reassignments map[string]kmsg.ListPartitionReassignmentsResponseTopicPartition
 
+// of returns the reassignment of a partition, if it has one.
+func (r Reassignments) of(topic string, partition int32) (kmsg.ListPartitionReassignmentsResponseTopicPartition, bool) {
+	move, ok := r[topic+":"+strconv.Itoa(int(partition))]
+	return move, ok
+}
+
 // ListReassignments asks for the reassignments of all topics.
 func ListReassignments(ctx context.Context, adm Client) (Reassignments, error) {
 	req := kmsg.NewPtrListPartitionReassignmentsRequest() // kadm cannot request all topics

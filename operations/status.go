@@ -5,12 +5,12 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/http"
 	"slices"
 	"strconv"
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/api"
@@ -74,12 +74,27 @@ type Status struct {
 	Reassigning     []Partition      `json:"reassigning"`
 	Damaged         []DamagedReplica `json:"damaged,omitempty"`
 	Queues          *QueueTotals     `json:"queues,omitempty"` // nil if there are no queues or no broker reports them
+	// Remote and Backups are nil if the cluster has no object store, or if no broker reports them.
+	Remote  *api.RemoteStatus `json:"remote,omitempty"`
+	Backups *api.BackupStatus `json:"backups,omitempty"`
 	// Access is the state of authorization on one broker, or nil if no broker reports it.
 	Access *api.AccessStatus `json:"access,omitempty"`
+
+	Mirrors []api.Mirror `json:"mirrors,omitempty"`
 
 	Stuck       []StuckGroup     `json:"stuck_groups,omitempty"`
 	StuckQueues []api.StuckQueue `json:"stuck_queues,omitempty"`
 	Pulses      []*api.Pulse     `json:"-"` // from the brokers that responded
+}
+
+// SleepingReplicas returns the number of sleeping replicas on the brokers that reported it.
+func (r *Status) SleepingReplicas() (n int) {
+	for _, b := range r.Brokers {
+		if b.Sleeping != nil {
+			n += *b.Sleeping
+		}
+	}
+	return n
 }
 
 // QueueTotals holds the sums over all queues.
@@ -96,23 +111,29 @@ func readQueues(ctx context.Context, adm Client) *QueueTotals {
 	ctx, cancel := context.WithTimeout(ctx, adm.optionalTimeout())
 	defer cancel()
 	var all []struct {
+		Queues    int    `json:"queues"`
 		Type      string `json:"type"`
-		Ready     *int64 `json:"messages_ready"`
+		Ready     int64  `json:"messages_ready"`
 		Delayed   int64  `json:"messages_delayed"`
-		Held      *int64 `json:"messages_unacknowledged"`
-		Consumers *int64 `json:"consumers"`
+		Held      int64  `json:"messages_unacknowledged"`
+		Consumers int    `json:"consumers"`
 	}
-	if err := adm.API().Get(ctx, "/api/queues?columns=type,messages_ready,messages_delayed,messages_unacknowledged,consumers", &all); err != nil {
-		return nil
+	err := adm.API().Get(ctx, "/api/queue-totals", &all)
+	if api.HasStatus(err, http.StatusNotFound) { // An older broker can only list each queue.
+		const columns = "type,messages_ready,messages_delayed,messages_unacknowledged,consumers"
+		err = adm.API().Get(ctx, "/api/queues?columns="+columns, &all)
 	}
 	t := &QueueTotals{}
 	for _, q := range all {
-		if q.Type != "stream" && q.Ready != nil && q.Held != nil && q.Consumers != nil {
-			t.Queues, t.Ready, t.Held, t.Consumers = t.Queues+1, t.Ready+*q.Ready, t.Held+*q.Held, t.Consumers+int(*q.Consumers)
+		if q.Type != "stream" {
+			t.Queues += max(q.Queues, 1)
+			t.Ready += q.Ready
 			t.Delayed += q.Delayed
+			t.Held += q.Held
+			t.Consumers += q.Consumers
 		}
 	}
-	if t.Queues == 0 {
+	if err != nil || t.Queues == 0 {
 		return nil
 	}
 	return t
@@ -125,6 +146,8 @@ type Broker struct {
 	Rack     string `json:"rack,omitempty"`
 	Leads    int    `json:"leads"`
 	Replicas int    `json:"replicas"`
+	// Sleeping is the number of the broker's replicas that are sleeping, or nil if the broker did not report it.
+	Sleeping *int `json:"sleeping,omitempty"`
 	// Up is false for a broker that is registered or has replicas, but is not among the live brokers.
 	Up   bool      `json:"up"`
 	Down time.Time `json:"down_since,omitzero"`
@@ -165,7 +188,7 @@ func ReadStatus(ctx context.Context, adm Client) (*Status, error) {
 // ReadHealth is ReadStatus without the queue totals, which require a scan of all topics and are not needed for the
 // diagnosis.
 func ReadHealth(ctx context.Context, adm Client) (*Status, error) {
-	m, err := adm.Metadata(ctx)
+	m, err := ReadMetadata(ctx, adm)
 	if err != nil {
 		return nil, err
 	}
@@ -177,7 +200,7 @@ func ReadHealth(ctx context.Context, adm Client) (*Status, error) {
 		r.AddNodes(view.Nodes)
 	}
 	r.Access = ReadAccess(ctx, adm)
-	if s, err := adm.API().Cluster(ctx); err == nil {
+	if s, err := adm.API().Brokers(ctx); err == nil {
 		r.Damaged = DamagedReplicas(s)
 	}
 	var up []int32
@@ -187,9 +210,16 @@ func ReadHealth(ctx context.Context, adm Client) (*Status, error) {
 		}
 	}
 	var wg sync.WaitGroup
+	wg.Go(func() { r.addRemote(ctx, adm) })
+	wg.Go(func() { r.Mirrors = readMirrors(ctx, adm) })
 	wg.Go(func() { r.AddDisks(ctx, adm) })
 	r.Pulses = Pulses(ctx, adm, up, "curves=true")
 	wg.Wait()
+	for _, p := range r.Pulses {
+		if i := slices.IndexFunc(r.Brokers, func(b Broker) bool { return b.ID == p.Broker }); i >= 0 {
+			r.Brokers[i].Sleeping = p.Sleeping
+		}
+	}
 	r.addStuck(ctx, adm)
 	return r, nil
 }
@@ -210,9 +240,9 @@ func (r *Status) AddNodes(nodes []Node) {
 	}
 }
 
-func statusFromMetadata(m kadm.Metadata, moves Reassignments) *Status {
+func statusFromMetadata(m *kmsg.MetadataResponse, moves Reassignments) *Status {
 	report := &Status{
-		Cluster: m.Cluster, Controller: m.Controller,
+		Cluster: TextOf(m.ClusterID), Controller: m.ControllerID,
 		UnderReplicated: []Partition{}, Leaderless: []Partition{}, Reassigning: []Partition{},
 	}
 	known := map[int32]*Broker{}
@@ -227,16 +257,18 @@ func statusFromMetadata(m kadm.Metadata, moves Reassignments) *Status {
 		s.Address, s.Up = fmt.Sprintf("%s:%d", b.Host, b.Port), true
 		s.Rack = TextOf(b.Rack)
 	}
-	for _, t := range m.Topics.Sorted() {
+	for _, t := range m.Topics {
 		report.Topics++
-		for _, p := range t.Partitions.Sorted() {
+		for _, p := range t.Partitions {
 			report.Partitions++
 			for _, r := range p.Replicas {
 				broker(r).Replicas++
 			}
-			status := Partition{Topic: t.Topic, Internal: t.IsInternal, Partition: p.Partition, Leader: p.Leader, Replicas: p.Replicas, InSync: p.ISR}
-			move, moving := moves[fmt.Sprintf("%s:%d", t.Topic, p.Partition)]
-			if moving {
+			status := Partition{
+				Topic: TextOf(t.Topic), Internal: t.IsInternal, Partition: p.Partition, Leader: p.Leader,
+				Replicas: p.Replicas, InSync: p.ISR,
+			}
+			if move, moving := moves.of(status.Topic, p.Partition); moving {
 				status.Adding, status.Removing = move.AddingReplicas, move.RemovingReplicas
 				report.Reassigning = append(report.Reassigning, status)
 			}

@@ -67,14 +67,16 @@ func (r *Status) addStuck(ctx context.Context, adm Client) {
 // keepAssigned removes the partitions that are not assigned to any member of a stable group.
 func (g *StuckGroup) keepAssigned(s *GroupState) {
 	g.Members = len(s.Members)
-	if s.State != "Stable" {
+	if s.State != stateStable {
 		return
 	}
 	owner := func(p api.StuckPartition) int {
-		return slices.IndexFunc(s.Members, func(m GroupMember) bool { return slices.Contains(m.Partitions[p.Topic], p.Partition) })
+		return slices.IndexFunc(s.Members, func(m GroupMember) bool {
+			return slices.Contains(m.Partitions[p.Topic], p.Partition) || slices.Contains(m.Topics, p.Topic)
+		})
 	}
 	g.Partitions = slices.DeleteFunc(g.Partitions, func(p api.StuckPartition) bool { return owner(p) < 0 })
-	if len(g.Partitions) > 0 {
+	if len(g.Partitions) > 0 && s.Type != TypeRocketMQ {
 		g.Member = &s.Members[owner(g.Partitions[0])]
 	}
 }

@@ -66,6 +66,9 @@ func topicsOfGroup(s *GroupState) map[string]*TopicGroup {
 		return topics[topic]
 	}
 	for _, m := range s.Members {
+		for _, topic := range m.Topics {
+			of(topic).Members++
+		}
 		for topic, partitions := range m.Partitions {
 			if len(partitions) > 0 {
 				of(topic).Members++

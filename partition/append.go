@@ -88,6 +88,8 @@ type proposal struct {
 	resent        bool    // the client has resent this batch, and no earlier batch in between: see Sender
 	marker        *Marker // nil unless the entry is a transaction marker
 
+	mirror *mirrorWriter // nil unless a mirror proposes the entry
+
 	waiters []*Pending // guarded by Partition.mu while the proposal is in flight
 	result  AppendResult
 }
@@ -116,14 +118,16 @@ func timeoutOrDefault(d time.Duration) time.Duration {
 // owns the bytes until the Pending completes. After ErrTimedOut, ErrNotLeader, ErrStorage or ErrClosed they must never
 // be reused, because Raft may still hold them.
 //
+// On a sleeping partition, Append returns without waiting for the election that wakes it.
+//
 // Every append waits for a majority. With acks=-1 it also waits for min.insync.replicas, and is rejected while fewer
 // replicas are in sync.
 func (p *Partition) Append(b record.Batch, acks int16, timeout time.Duration) *Pending {
 	return p.appendBatch(&proposal{data: b, acks: acks, inEpoch: -1}, timeout)
 }
 
-// AppendIn is Append with acks=-1, for a batch that is valid only in the given leader epoch. In any other epoch it
-// fails with ErrNotLeader. While the epoch lasts, every error except ErrTimedOut means that nothing was logged. The
+// AppendIn is Append with acks=-1, for a batch that is valid only while LeadsSince(epoch) holds. Otherwise it
+// fails with ErrNotLeader. While that holds, every error except ErrTimedOut means that nothing was logged. The
 // append succeeds once a majority has stored the batch, even if fewer than min.insync.replicas are in sync by then.
 // AppendIn is accepted even when the disk is full.
 func (p *Partition) AppendIn(epoch int32, b record.Batch, timeout time.Duration) *Pending {
@@ -152,12 +156,14 @@ func (p *Partition) appendBatch(o *proposal, timeout time.Duration) *Pending {
 	// Coordinators' writes are exempt from the disk check: readers and open transactions wait for them.
 	if o.inEpoch < 0 {
 		if err := p.o.DiskFull(); err != nil {
+			p.wakeForLaggards()
 			return failedPending(err)
 		}
 	}
 	if o.acks == -1 {
 		if least := p.o.Config().MinInsyncReplicas; least > 1 {
 			if p.inSyncCount() < least {
+				p.wakeForLaggards()
 				return failedPending(ErrNotEnoughReplicas)
 			}
 			if least > int(p.quorum.Load()) {
@@ -174,7 +180,7 @@ func (p *Partition) Propose(ctx context.Context, payload []byte) (any, error) {
 	return p.propose(ctx, append([]byte{cmdMachine}, payload...))
 }
 
-// ProposeIn logs a state machine command that is valid only in the given leader epoch. In any other epoch it fails with
+// ProposeIn logs a state machine command that is valid only while LeadsSince(epoch) holds. Otherwise it fails with
 // ErrNotLeader. The payload is copied, and AppendResult.Response is the result of Apply. ProposeIn blocks like Append.
 //
 // Commands free disk space for batches, so they are accepted when the disk is full. They may also exceed the limit on
@@ -219,6 +225,9 @@ func (p *Partition) propose(ctx context.Context, data []byte) (any, error) {
 // submit waits for capacity, assigns the proposal a ticket (its sequence number), and submits it to Raft. It gives up
 // when the channel stop is closed.
 func (p *Partition) submit(o *proposal, timeout time.Duration, stop <-chan struct{}) *Pending {
+	if p.mem != nil {
+		return p.submitMemory(o)
+	}
 	o.since = time.Now()
 	o.deadline = o.since.Add(timeout)
 	w := &Pending{done: make(chan struct{})}
@@ -292,9 +301,15 @@ func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, er
 		return nil, ErrLeaderNotReady
 	}
 	if p.leader.broken ||
-		(o.inEpoch >= 0 && uint64(o.inEpoch) != p.leader.term) || (o.guard.term != 0 && o.guard.term != p.leader.term) {
+		(o.inEpoch >= 0 && !p.continues(uint64(o.inEpoch), p.leader.term)) ||
+		(o.guard.term != 0 && !p.continues(o.guard.term, p.leader.term)) {
 		p.mu.Unlock()
 		return nil, ErrNotLeader
+	}
+	if v := p.checkWriter(o); v.err != nil || v.done {
+		defer p.mu.Unlock()
+		p.answerDuplicate(v, o, w)
+		return nil, v.err
 	}
 	var st *producer
 	if o.producerID >= 0 {
@@ -328,6 +343,9 @@ func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, er
 	p.leader.nextTicket++
 	p.leader.inflight = append(p.leader.inflight, o)
 	p.leader.inflightBytes += int64(len(o.data))
+	if o.mirror != nil && o.mirror.role.changesWriter() {
+		p.leader.writerChange = o
+	}
 	if o.producerID >= 0 {
 		if st == nil {
 			st = newProducer()
@@ -340,7 +358,12 @@ func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, er
 		st.used = p.o.Now().UnixMilli()
 	}
 	p.await(o, w)
+	held := p.sleep.held.Load()
 	p.mu.Unlock()
+	if held { // see resume
+		p.requestWake()
+		return nil, nil
+	}
 	p.wakeLoopSoon()
 	// The future is ignored, because Raft's futures may hang forever at shutdown. The FSM reports applied entries, and
 	// ticketGate reports rejected entries. If Raft drops an entry, ticketGate sees the missing number when the next
@@ -383,7 +406,8 @@ func (p *Partition) answerDuplicate(v checkResult, o *proposal, w *Pending) {
 		o.result = AppendResult{
 			BaseOffset: v.applied.offset, LogAppendTime: v.applied.appendTime, LogStartOffset: p.LogStart(),
 		}
-		if o.minReplicas == 0 {
+		// While the group sleeps, every replica that counts as in sync has the whole log.
+		if o.minReplicas == 0 || p.sleep.held.Load() {
 			w.complete(o.result)
 			return
 		}

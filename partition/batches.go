@@ -43,6 +43,8 @@ type BatchIterator struct {
 	// fetch (see Read): only on the leader, and below the high watermark. It copies only batch headers, and pins the
 	// files until Release. Otherwise it works on any replica, reads whole batches, and pins nothing.
 	HeadersOnly bool
+	// NoWait makes Seek fail with ErrDownloading instead of waiting for the object store.
+	NoWait bool
 
 	current Batch
 	buf     []byte
@@ -65,12 +67,11 @@ func (it *BatchIterator) Seek(ctx context.Context, offset int64) (*Batch, error)
 	for it.current.Size == 0 || it.current.Last < offset {
 		it.current = Batch{}
 		err := ctx.Err()
-		switch {
-		case err != nil:
-		case it.HeadersOnly:
-			err = it.readHeader(offset)
-		default:
-			err = it.readBatch(offset)
+		if err == nil {
+			err = it.read(offset)
+		}
+		if err != nil && !it.NoWait && errors.Is(err, ErrDownloading) {
+			err = it.Log.awaitTier(ctx, func() error { return it.read(offset) })
 		}
 		if err != nil || it.current.Size == 0 {
 			return nil, err
@@ -115,6 +116,13 @@ func describe(header record.Batch) Batch {
 		First: header.BaseOffset(), Last: header.LastOffset(), Size: header.Size(), Control: header.Control(),
 		Empty: header.Count() == 0,
 	}
+}
+
+func (it *BatchIterator) read(offset int64) error {
+	if it.HeadersOnly {
+		return it.readHeader(offset)
+	}
+	return it.readBatch(offset)
 }
 
 // readBatch moves to the first batch that ends after offset, if there is one.
@@ -174,6 +182,10 @@ func (it *BatchIterator) refill(offset int64) error {
 		Offset: offset, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: it.readAhead, MinOne: true,
 		ReadCommitted: it.ReadCommitted,
 	})
+	if read.Downloading {
+		it.ahead = nil
+		return ErrDownloading
+	}
 	it.pinned = append(it.pinned, read)
 	it.ahead, it.aborted = slices.Clone(read.Ranges), read.Aborted
 	if n := len(it.ahead); n > 0 {
@@ -193,12 +205,17 @@ func (it *BatchIterator) readAt(f vfs.File, pos int64, n int) (record.Batch, err
 	return it.buf, nil
 }
 
-// Aborted reports whether a batch below the last stable offset holds records of an aborted transaction.
+// Aborted reports whether a batch below the last stable offset holds records of an aborted transaction. Like
+// ReadBatch, it may fail with ErrDownloading.
 func (p *Partition) Aborted(b record.Batch) (bool, error) {
 	if !b.Transactional() || b.Control() {
 		return false, nil
 	}
-	list, err := p.AbortedTxns(max(b.BaseOffset(), p.LogStart()), b.NextOffset())
+	from := max(b.BaseOffset(), p.LogStart())
+	list, err := p.AbortedTxns(from, b.NextOffset())
+	if err != nil && p.evicted(from, nil, err) {
+		list, err = p.abortedInTier(from)
+	}
 	return indexAborted(list, b) >= 0, err
 }
 

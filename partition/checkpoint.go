@@ -32,6 +32,50 @@ type checkpoint struct {
 	purge       purge
 	machine     []byte // from StateMachine.Snapshot
 	shares      []byte // from Shares.Snapshot
+	sections    sections
+	tier        *tierList // decoded from its section
+}
+
+// sections holds the encoded optional state of a checkpoint, indexed by tag. A partition that does not use a feature
+// leaves its section empty, so that it writes a version that older releases can read.
+type sections [sectionCount][]byte
+
+// The tags of the sections. Each section begins with its own version.
+const (
+	sectionMirror = iota // the state of a mirrored partition
+	sectionTier          // the list of objects in remote storage
+	sectionCount
+)
+
+// empty reports whether the checkpoint has no optional state.
+func (s *sections) empty() bool {
+	return !slices.ContainsFunc(s[:], func(b []byte) bool { return len(b) > 0 })
+}
+
+func (s *sections) appendTo(b []byte) []byte {
+	for tag, body := range s {
+		if len(body) > 0 {
+			b = appendBytes(append(b, byte(tag)), body)
+		}
+	}
+	return b
+}
+
+// decode reads sections up to the end of d. An unknown tag is an error, because ignoring state would make this replica
+// diverge from the others.
+func (s *sections) decode(d *fields.Reader) error {
+	for last := -1; !d.Bad && len(d.Rest) > 0; {
+		tag := int(d.Byte())
+		body := d.Bytes(int(d.Uint32()))
+		if tag <= last || tag >= sectionCount || len(body) == 0 {
+			return fmt.Errorf("%w: section %d", errBadCheckpoint, tag)
+		}
+		s[tag], last = slices.Clone(body), tag
+	}
+	if s.empty() {
+		return fmt.Errorf("%w: no sections", errBadCheckpoint)
+	}
+	return nil
 }
 
 const (
@@ -49,7 +93,7 @@ var errBadCheckpoint = errors.New("invalid checkpoint")
 //
 //	offset size field
 //	     0    8 magic "BALSACKP"
-//	     8    4 version = 3, or 4 with share groups
+//	     8    4 version = 3; 4 with share groups; 5 with sections
 //	    12    8 index
 //	    20    8 term
 //	    28    8 next offset
@@ -64,7 +108,9 @@ var errBadCheckpoint = errors.New("invalid checkpoint")
 //	              8 producer id, 8 first offset, 8 offset of the marker, 8 last stable offset after it
 //	          8 purge horizon, 8 pending horizon, 8 time in ms at which all replicas had compacted past the latter
 //	          4 length, and that many bytes of state machine
-//	          4 length, and that many bytes of share groups: only in version 4
+//	          4 length, and that many bytes of share groups: only from version 4 on
+//	            the sections that are not empty, in ascending order: only in version 5. Each:
+//	              1 tag, 4 length, and that many bytes
 //	          4 CRC-32C of the above
 //
 // Producers are sorted by ID, so equal states give equal bytes. Version 2 lacks the three horizon fields. Version 1
@@ -75,6 +121,9 @@ func (c *checkpoint) encode() []byte {
 	version := uint32(3)
 	if len(c.shares) > 0 {
 		version = 4
+	}
+	if !c.sections.empty() {
+		version = 5
 	}
 	b = binary.BigEndian.AppendUint32(b, version)
 	b = appendInt64s(b, int64(c.index), int64(c.term), c.next, c.logStart, int64(c.confIndex))
@@ -107,9 +156,10 @@ func (c *checkpoint) encode() []byte {
 	}
 	b = appendInt64s(b, c.purge.horizon, c.purge.pending, c.purge.at)
 	b = appendBytes(b, c.machine)
-	if version == 4 {
+	if version >= 4 {
 		b = appendBytes(b, c.shares)
 	}
+	b = c.sections.appendTo(b)
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
@@ -148,7 +198,7 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 		return nil, fmt.Errorf("%w: no header", errBadCheckpoint)
 	}
 	version := binary.BigEndian.Uint32(b[8:])
-	if version < 1 || version > 4 {
+	if version < 1 || version > 5 {
 		return nil, fmt.Errorf("%w: version %d", errBadCheckpoint, version)
 	}
 	if crc32.Checksum(b[:len(b)-4], castagnoli) != binary.BigEndian.Uint32(b[len(b)-4:]) {
@@ -190,13 +240,25 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 	if version > 3 {
 		c.shares = slices.Clone(d.Bytes(int(d.Uint32())))
 	}
-	if d.Bad || len(d.Rest) != 0 || (version > 3 && len(c.shares) == 0) {
+	if version > 4 {
+		if err := c.sections.decode(&d); err != nil {
+			return nil, err
+		}
+	}
+	if d.Bad || len(d.Rest) != 0 || (version == 4 && len(c.shares) == 0) {
 		return nil, fmt.Errorf("%w: length", errBadCheckpoint)
+	}
+	if _, err := decodeMirrorState(c.sections[sectionMirror]); err != nil {
+		return nil, err
 	}
 	if len(c.conf) > 0 {
 		if _, err := raftconf.Decode(c.conf); err != nil {
 			return nil, fmt.Errorf("%w: %w", errBadCheckpoint, err)
 		}
+	}
+	var err error
+	if c.tier, err = decodeTierList(c.sections[sectionTier]); err != nil {
+		return nil, err
 	}
 	return c, nil
 }

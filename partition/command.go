@@ -53,9 +53,8 @@ func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.B
 	case cmdLogStart:
 		// A record below the offset may have been requeued since the leader decided.
 		offset := min(d.Int64(), needed)
-		if !d.Bad && offset > p.logStart.Load() {
-			p.logStart.Store(min(offset, p.state.next))
-			p.state.txns.prune(p.logStart.Load())
+		if !d.Bad {
+			p.moveLogStart(offset)
 		}
 	case cmdExpire:
 		ids := fields.Reader{Rest: d.Bytes(8 * int(d.Uint32()))}
@@ -66,6 +65,8 @@ func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.B
 		for !d.Bad && len(ids.Rest) > 0 {
 			ended = p.expireProducer(ids.Int64(), decided, ended)
 		}
+	case cmdRestored:
+		ended = p.applyRestored()
 	case cmdHorizon:
 		if offset, at := d.Int64(), d.Int64(); !d.Bad && offset > p.state.purge.horizon {
 			p.state.purge.pending, p.state.purge.at = offset, at
@@ -74,6 +75,8 @@ func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.B
 		if offset := d.Int64(); !d.Bad && offset == p.state.purge.pending {
 			p.state.purge = purge{horizon: offset}
 		}
+	case cmdMirrored, cmdMirrorNote, cmdCopyEnded, cmdPromoted:
+		p.applyMirrorCommand(payload[0], &d)
 	default:
 		return nil, fmt.Errorf("%w: command %d", ErrCorrupt, payload[0])
 	}

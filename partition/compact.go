@@ -77,6 +77,9 @@ func (p *Partition) cleanable() cleanable {
 	c := p.o.Config()
 	r := cleanable{was: p.log.Cleaned(), last: -1}
 	r.Offset = r.was.Offset
+	if !p.tier.list.Load().empty() {
+		return r // a tombstone must outlive the older records of its key in the object store
+	}
 	now, stable, applied := p.o.Now(), p.LastStableOffset(), p.applied.Load()
 	p.mu.Lock()
 	kept, horizon := p.checkpoints.newest(), p.state.purge.horizon
@@ -146,6 +149,7 @@ func (p *Partition) RollForCompaction() error {
 	if s.NextOffset == s.BaseOffset || p.o.Now().Sub(s.Created) <= c.MaxCompactionLag {
 		return nil
 	}
+	defer p.tidy()
 	return p.roll()
 }
 
@@ -166,6 +170,7 @@ func (p *Partition) roll() error {
 // serialized. A crash, an error from Pace or a concurrent replacement of the log leaves the log valid, and the next
 // call repeats the work. Corruption stops the replica.
 func (p *Partition) Clean(c Cleaner) (Cleaned, error) {
+	defer p.tidy()
 	p.cleanMu.Lock()
 	defer p.cleanMu.Unlock()
 	var done Cleaned
@@ -190,7 +195,7 @@ func (p *Partition) Clean(c Cleaner) (Cleaned, error) {
 func (p *Partition) cleanPass(c Cleaner, done *Cleaned) (more bool, err error) {
 	generation := p.log.Generation()
 	r := p.cleanable()
-	if r.index == 0 || r.short() {
+	if r.index == 0 || r.short() || p.held() {
 		return false, nil
 	}
 	f, err := p.newCompactionPass(r, c)
@@ -565,6 +570,9 @@ func (p *Partition) dropCompactedAborts() error {
 	i := slices.IndexFunc(segments, func(s segment.Segment) bool { return s.NextOffset > from })
 	if len(p.state.txns.aborted) == 0 || i < 0 || !p.log.HasGapFrom(segments[i].FirstIndex) {
 		return nil
+	}
+	if !p.log.HasGapFromOffset(max(from, p.state.txns.aborted[0].last)) {
+		return nil // the log of a mirror often begins with a gap
 	}
 	there := map[int64]bool{}
 	err := p.log.Scan(segments[i].FirstIndex, func(e segment.Entry) bool {

@@ -29,9 +29,9 @@ type ReadReplica struct {
 // The list is empty unless this replica is the serving leader in the given epoch and offset is in range. Epoch -1
 // matches any epoch.
 func (p *Partition) ReadReplicas(offset int64, epoch int32) (ReadResult, []ReadReplica) {
-	now, err := p.serving()
+	_, err := p.CheckEpoch(epoch)
 	res := p.offsets()
-	if err != nil || checkEpoch(epoch, now) != nil || offset < res.LogStartOffset || offset > res.HighWatermark || p.o.ReplicaLag == nil {
+	if err != nil || offset < res.LogStartOffset || offset > res.HighWatermark || p.o.ReplicaLag == nil {
 		return res, nil
 	}
 	var out []ReadReplica
@@ -39,7 +39,7 @@ func (p *Partition) ReadReplicas(offset int64, epoch int32) (ReadResult, []ReadR
 		if r == p.o.Self {
 			continue
 		}
-		if _, match, ok := p.o.ReplicaLag(r); ok && p.reaches(match, offset) {
+		if _, match, ok := p.replicaLag(r); ok && p.reaches(match, offset) {
 			out = append(out, ReadReplica{r, match})
 		}
 	}
@@ -61,16 +61,22 @@ type followerState struct {
 	resets  uint64
 }
 
+// follows reports whether this replica has a leader, or sleeps and is not the stand-in.
+func (p *Partition) follows() bool {
+	r := p.Raft()
+	if r == nil || p.Asleep() {
+		return p.Asleep() && !p.sleep.held.Load()
+	}
+	leader, _ := r.LeaderWithID()
+	return r.State() == raft.Follower && leader != ""
+}
+
 // followerView returns the offsets that this follower may serve, or ErrNotServing.
 func (p *Partition) followerView() (followerState, error) {
 	if err := p.failed(); err != nil {
 		return followerState{}, fmt.Errorf("%w: %w", ErrNotServing, err)
 	}
-	g := p.group.Load()
-	if g == nil || p.isClosing() || g.raft.State() != raft.Follower {
-		return followerState{}, ErrNotServing
-	}
-	if leader, _ := g.raft.LeaderWithID(); leader == "" {
+	if p.isClosing() || !p.follows() {
 		return followerState{}, ErrNotServing
 	}
 	p.mu.Lock()
@@ -100,6 +106,8 @@ func (p *Partition) ReadFollower(r ReadRequest) (ReadResult, error) {
 	}
 	res := f.offsets
 	switch {
+	case r.Offset < res.LogStartOffset && p.mayLackObjects(r.Offset):
+		return ReadResult{}, ErrNotServing
 	case r.Offset < res.LogStartOffset:
 		return res, ErrOffsetOutOfRange
 	case r.Offset > p.log.NextOffset():

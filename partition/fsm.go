@@ -81,7 +81,11 @@ func (p *Partition) entryOf(l *raft.Log) (e segment.Entry, data []byte, t ticket
 	}
 	k, t, own := parseExt(l.Extensions)
 	switch k {
-	case kindBatch:
+	case kindSkip:
+		g := skipGap(l)
+		e.Type, e.BaseOffset, e.NextOffset = segment.Gap, g.BaseOffset, g.NextOffset
+		return e, nil, t, own, nil
+	case kindBatch, kindCopy:
 		b := record.Batch(l.Data)
 		e.Type, e.Header, e.Size = segment.Batch, b[:record.HeaderSize], len(b)
 		e.BaseOffset, e.NextOffset = b.BaseOffset(), b.LastOffset()+1
@@ -146,6 +150,10 @@ func (p *Partition) apply(e segment.Entry, data []byte) (resp any, err error) {
 			err = p.applyShares(e.Payload)
 			break
 		}
+		if isTierCommand(e.Payload) {
+			err = p.applyTierCommand(e)
+			break
+		}
 		var ended []record.Batch
 		needed := p.ledgerStart() // read before locking p.mu: the ledger's lock is never taken under p.mu
 		p.mu.Lock()
@@ -163,6 +171,7 @@ func (p *Partition) apply(e segment.Entry, data []byte) (resp any, err error) {
 	case segment.Configuration:
 		p.mu.Lock()
 		p.state.conf, p.state.confIndex = append([]byte(nil), e.Payload...), e.Index
+		p.rewindTier(e)
 		p.mu.Unlock()
 		p.setQuorum(e.Payload)
 	}
@@ -254,19 +263,24 @@ func (p *Partition) captureBefore(index uint64, all bool) {
 		if !all && !p.worthCapture() {
 			continue
 		}
-		c, body, err := p.capture(at)
-		if err != nil {
-			p.logger.Error("cannot write a checkpoint", "index", at, "error", err)
-			continue
-		}
-		p.captured = captured{at, int64(len(c.machine))}
-		keep := func() { p.saveOrDefer(c.index, body) }
-		if p.group.Load() == nil {
-			keep()
-			continue
-		}
-		p.life.bg.Go(keep)
+		p.writeCapture(at)
 	}
+}
+
+// writeCapture writes the current state as the checkpoint at index, in the background if Raft runs. See capture.
+func (p *Partition) writeCapture(index uint64) {
+	c, body, err := p.capture(index)
+	if err != nil {
+		p.logger.Error("cannot write a checkpoint", "index", index, "error", err)
+		return
+	}
+	p.captured = captured{index, int64(len(c.machine))}
+	keep := func() { p.saveOrDefer(c.index, body) }
+	if p.group.Load() == nil {
+		keep()
+		return
+	}
+	p.life.bg.Go(keep)
 }
 
 // capture encodes the current state as the checkpoint at index. Any entries up to index that are not yet applied must
@@ -286,8 +300,11 @@ func (p *Partition) capture(index uint64) (*checkpoint, []byte, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s := &p.state
+	c.tier = p.tier.list.Load()
+	c.sections[sectionTier] = c.tier.encode()
 	c.next, c.confIndex, c.conf = s.next, s.confIndex, s.conf
 	c.producers, c.txns, c.purge = s.producers, s.txns, s.purge
+	c.sections[sectionMirror] = s.mirror.encode()
 	body := c.encode()
 	if len(body) > maxCheckpoint {
 		return nil, nil, fmt.Errorf("the state is too large: %d bytes", len(body))

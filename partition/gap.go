@@ -12,7 +12,7 @@ import (
 // request that covers one of these entries. At the first such entry the follower stores the whole gap, except any
 // prefix that it already has. That is safe because a gap is committed: every future leader has the original entries or
 // the same gap. Raft only learns of the entries that the request covers. When Raft later stores the remaining entries,
-// they are already in the log.
+// they are already in the log. The gap of a mirror (see skipGap) may be uncommitted, but has only one entry.
 
 // gapLogs returns up to n Raft log entries for the gap's indexes. The argument next is the first index.
 func gapLogs(e segment.Entry, frame []byte, next uint64, n int) ([]*raft.Log, error) {

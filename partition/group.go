@@ -175,6 +175,9 @@ func (g *guardedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 	if err == nil && resp.Success {
 		g.p.acks.accept(id, args.Term, n)
 	}
+	if err == nil && !resp.Success {
+		err = g.sendShortSnapshot(id, to, args, resp)
+	}
 	return err
 }
 

@@ -14,6 +14,9 @@ import (
 // Checkpoints returns, in ascending order, the indexes after which a replay can begin. Index 0 stands for the empty
 // state before entry 1.
 func (p *Partition) Checkpoints() (indexes []uint64) {
+	if p.mem != nil {
+		return p.mem.checkpoints()
+	}
 	first, applied := p.log.FirstIndex(), p.applied.Load()
 	if first <= 1 {
 		indexes = append(indexes, 0)
@@ -35,6 +38,9 @@ func (p *Partition) LedgerAt(index uint64) ([]byte, error) {
 	if index == 0 {
 		return nil, nil
 	}
+	if p.mem != nil {
+		return p.mem.ledgerAt(index)
+	}
 	c, _, err := readCheckpoint(p.o.FS, p.o.Dir, index, checkpointSuffix)
 	if err != nil {
 		return nil, err
@@ -50,7 +56,7 @@ func (p *Partition) ReplayLedger(after, upTo uint64, f func(e segment.Entry, com
 	if after >= upTo {
 		return nil
 	}
-	err := p.log.Scan(after+1, func(e segment.Entry) bool {
+	err := p.records().Scan(after+1, func(e segment.Entry) bool {
 		more := true
 		switch {
 		case e.Index > upTo:

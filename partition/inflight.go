@@ -51,6 +51,9 @@ func (p *Partition) finishProposal(t ticket, e segment.Entry, resp any) (*propos
 // held.
 func (p *Partition) untrack(o *proposal) {
 	p.leader.inflightBytes -= int64(len(o.data))
+	if o == p.leader.writerChange {
+		p.leader.writerChange = nil
+	}
 	if o.producerID < 0 {
 		return
 	}

@@ -46,7 +46,7 @@ func (p *Partition) fillSegment() {
 		return
 	}
 	epoch, ok := p.Leading()
-	if !ok {
+	if !ok || p.Mirrored() { // a mirror has no offset to spare
 		return
 	}
 	p.background(func(ctx context.Context) error {

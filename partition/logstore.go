@@ -187,11 +187,17 @@ func (p *Partition) frame(l *raft.Log, next *int64) (segment.NewEntry, *ticket, 
 		return e, nil, fmt.Errorf("%w: entry %d is of Raft's type %s", ErrCorrupt, l.Index, l.Type)
 	}
 	k, t, own := parseExt(l.Extensions)
+	if misplaced(k, l.Data, *next) { // rule M1
+		p.store.gate.refuse(t, l.Term)
+	}
 	if own && !p.store.gate.admit(t, l.Term) {
 		k = kindVoid
 	}
 	switch k {
-	case kindBatch:
+	case kindSkip:
+		g := skipGap(l)
+		e, *next = g.Entry(), g.NextOffset
+	case kindBatch, kindCopy:
 		b := record.Batch(l.Data)
 		if len(b) < record.HeaderSize {
 			return e, nil, fmt.Errorf("%w: entry %d is not a batch", ErrCorrupt, l.Index)

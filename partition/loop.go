@@ -46,15 +46,17 @@ func (p *Partition) wakeLoopSoon() {
 }
 
 // run is the loop, the partition's own goroutine. It handles leadership changes, housekeeping and restarts. It examines
-// the current state instead of receiving events, so it cannot miss one.
+// the current state instead of receiving events, so it cannot miss one. It ends when the replica falls asleep.
 func (p *Partition) run() {
-	defer close(p.life.loopEnd)
 	timer := time.NewTimer(reconcileEvery)
 	defer timer.Stop()
-	defer p.wakeup.timer.Stop()
 	for {
 		next := p.step()
-		timer.Reset(next)
+		wait, asleep := p.sleepIfDue()
+		if asleep {
+			return
+		}
+		timer.Reset(min(next, wait))
 		select {
 		case <-p.wakeup.now:
 		case <-timer.C:
@@ -70,6 +72,9 @@ func (p *Partition) step() time.Duration {
 	next := reconcileEvery
 	soon := func(d time.Duration) { next = min(next, max(d, time.Millisecond)) }
 	p.restartIfAsked()
+	if wait := p.awaitElection(); wait > 0 {
+		return wait
+	}
 	p.setLeaderTerm(leadingTerm(p.Raft()))
 	if p.failed() != nil {
 		return next
@@ -132,6 +137,8 @@ func (p *Partition) setLeaderTerm(term uint64) {
 	if p.leader.term != 0 && p.leader.term != term {
 		p.leading.Store(-1)
 		p.leader.term, p.leader.ready, p.leader.paused, p.leader.refence = 0, false, false, false
+		p.sleep.held.Store(false)
+		p.sleep.presumed.Store(nil)
 		p.failInflight(func(*proposal) bool { return true }, ErrNotLeader)
 		late := p.leader.awaitingISR
 		p.leader.awaitingISR = nil
@@ -142,10 +149,7 @@ func (p *Partition) setLeaderTerm(term uint64) {
 		p.newEpoch()
 	}
 	if term != 0 && p.leader.term == 0 {
-		p.leader.term = term
-		p.leader.fenceSent = time.Time{}
-		p.leader.since = p.o.Now().UnixMilli()
-		p.newEpoch()
+		p.beginLeadership(term)
 	}
 	serve := p.leader.term != 0 && p.leader.ready
 	p.mu.Unlock()
@@ -160,6 +164,15 @@ func (p *Partition) setLeaderTerm(term uint64) {
 		p.notifyChanged()
 		p.o.OnLeader(p, true, int32(term))
 	}
+}
+
+// beginLeadership records that this replica leads in the given term. mu must be held.
+func (p *Partition) beginLeadership(term uint64) {
+	p.leader.term = term
+	p.firstTerm.Store(term)
+	p.leader.fenceSent = time.Time{}
+	p.leader.since = p.o.Now().UnixMilli()
+	p.newEpoch()
 }
 
 // fenceWanted reports whether a fence (an empty barrier entry) is due now, or else how long to wait before checking
@@ -296,7 +309,7 @@ func (p *Partition) deleteSegments() {
 	p.ckptMu.Lock() // keeps the checkpoint for the new log start from being removed meanwhile
 	defer p.ckptMu.Unlock()
 	to, first := p.deletableUpTo()
-	if to < 0 {
+	if to < 0 || p.deletionHeld() {
 		return
 	}
 	p.store.mu.Lock()
@@ -338,7 +351,7 @@ func (p *Partition) FollowStart(offset int64) {
 // deletableUpTo returns the offset below which segments may be deleted now, and the log's first index after that
 // deletion. The offset is -1 if no segment may be deleted.
 func (p *Partition) deletableUpTo() (to int64, first uint64) {
-	start := max(p.logStart.Load(), p.leaderStart.Load())
+	start := max(p.logStart.Load(), p.leaderStart.Load(), p.evictedBelow())
 	const step = 16
 	to = -1
 	if start <= p.fileStart.Load() || !p.log.Expired(start) {
@@ -519,6 +532,9 @@ func (p *Partition) failStop(err error) {
 	p.mu.Unlock()
 	p.notifyChanged()
 	p.wakeLoop()
+	if p.o.Host != nil {
+		p.o.Host.Stopped()
+	}
 }
 
 func (p *Partition) failed() error {
@@ -538,7 +554,7 @@ func (p *Partition) isClosing() bool {
 }
 
 // Close stops the group and closes the log cleanly, after writing a checkpoint of the applied state and the high
-// watermark. The files are kept.
+// watermark. The files are kept. A sleeping replica writes nothing, because its files are already complete.
 func (p *Partition) Close() error { return p.end(p.closeLog) }
 
 // Discard stops a replica that is about to be deleted. It writes nothing, so the directory looks as it would after a
@@ -551,15 +567,27 @@ func (p *Partition) Discard() {
 }
 
 func (p *Partition) end(closeLog func() error) error {
+	if p.mem != nil {
+		p.closeMemory()
+		return nil
+	}
 	if p.life.stopping.Swap(true) {
 		<-p.life.closed
 		return nil
 	}
 	close(p.life.closing)
-	<-p.life.loopEnd
+	p.sleep.mu.Lock() // waits for a running Start; later calls see that the replica is closing
+	if p.Sleeping() != nil {
+		p.setLeaderTerm(0)
+	}
+	p.sleep.mu.Unlock()
+	p.life.loop.Wait()
+	p.wakeup.timer.Stop()
 	p.cleanMu.Lock() // waits for a running compaction
 	defer p.cleanMu.Unlock()
-	p.group.Load().stop()
+	if g := p.group.Load(); g != nil {
+		g.stop()
+	}
 	p.applyMu.Lock() // keeps captureIdle from starting goroutines during the wait
 	p.life.bg.Wait()
 	p.applyMu.Unlock()
@@ -569,7 +597,22 @@ func (p *Partition) end(closeLog func() error) error {
 	return err
 }
 
+// dropEmptyOK withdraws the permission for an empty log once the log has entries. If it does, the caller must write the
+// identity that it returns, after syncing the log.
+func (p *Partition) dropEmptyOK() (id identity, changed bool) {
+	last := p.log.LastIndex()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	changed = p.identity.emptyOK && last >= max(1, p.identity.voteFloor)
+	p.identity.emptyOK = p.identity.emptyOK && !changed
+	return p.identity, changed
+}
+
 func (p *Partition) closeLog() error {
+	if p.Sleeping() != nil {
+		p.log.Abandon()
+		return nil
+	}
 	if p.failed() != nil {
 		return p.log.Close()
 	}
@@ -577,13 +620,11 @@ func (p *Partition) closeLog() error {
 	p.retrySave(time.Now().Add(reconcileEvery))
 	p.life.bg.Wait()
 	var errs []error
-	index, last := p.applied.Load(), p.log.LastIndex()
+	index := p.applied.Load()
 	p.mu.Lock()
 	have := p.checkpoints.durable[index]
-	emptyOK := p.identity.emptyOK && last >= max(1, p.identity.voteFloor)
-	p.identity.emptyOK = p.identity.emptyOK && !emptyOK
-	id := p.identity
 	p.mu.Unlock()
+	id, emptyOK := p.dropEmptyOK()
 	errs = append(errs, p.log.Sync())
 	if errs[0] == nil && index > 0 {
 		if !have {

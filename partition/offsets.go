@@ -9,14 +9,10 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// OffsetForTime finds the first record below the high watermark with timestamp >= ts. If there is none, it returns
-// offset -1 after a majority has confirmed the leadership (safety rule 16).
-func (p *Partition) OffsetForTime(ctx context.Context, ts int64) (offset, timestamp int64, epoch int32, err error) {
-	if _, err := p.serving(); err != nil {
-		return -1, -1, -1, err
-	}
+// localOffsetForTime is OffsetForTime for the local files.
+func (p *Partition) localOffsetForTime(ctx context.Context, ts int64) (offset, timestamp int64, epoch int32, err error) {
 	start := p.LogStart()
-	at, ok, err := p.log.OffsetForTime(ts)
+	at, ok, err := p.records().OffsetForTime(ts)
 	if err != nil {
 		return -1, -1, -1, fmt.Errorf("%w: %w", ErrStorage, p.checkReadError(err))
 	}
@@ -31,8 +27,8 @@ func (p *Partition) OffsetForTime(ctx context.Context, ts int64) (offset, timest
 	return -1, -1, -1, p.VerifyLeader(ctx)
 }
 
-// OffsetForMaxTime answers ListOffsets -3: the first record with the largest timestamp below the high watermark.
-func (p *Partition) OffsetForMaxTime(ctx context.Context) (offset, timestamp int64, epoch int32, err error) {
+// localOffsetForMaxTime is OffsetForMaxTime for the local files.
+func (p *Partition) localOffsetForMaxTime(ctx context.Context) (offset, timestamp int64, epoch int32, err error) {
 	// Keep the maximum across iterations. Under steady load, a new lookup would always find an uncommitted batch.
 	ts, at := int64(-1), int64(-1)
 	for {
@@ -66,7 +62,7 @@ func (p *Partition) OffsetForMaxTime(ctx context.Context) (offset, timestamp int
 // maxTime returns the largest timestamp of the records at or above the offset start, and an offset from which to search
 // for the record with that timestamp. It returns -1, -1 if there are no records.
 func (p *Partition) maxTime(start int64) (ts, at int64, err error) {
-	ts, at = p.log.MaxTimestamp(start)
+	ts, at = p.records().MaxTimestamp(start)
 	if at < 0 || at >= start {
 		return ts, at, nil
 	}
@@ -81,7 +77,7 @@ func (p *Partition) maxTime(start int64) (ts, at int64, err error) {
 		end = b.NextOffset()
 		return true
 	})
-	if later, at := p.log.MaxTimestamp(end); later > ts {
+	if later, at := p.records().MaxTimestamp(end); later > ts {
 		return later, at, err
 	}
 	return ts, start, err
@@ -96,7 +92,7 @@ func (p *Partition) firstRecord(from int64, match func(*record.Record) bool, may
 	hw := p.HighWatermark()
 	var buf []byte
 	for from < hw && offset < 0 {
-		ranges, err := p.log.ReadOffsets(from, hw, 1, true)
+		ranges, err := p.records().ReadOffsets(from, hw, 1, true)
 		if err != nil {
 			if errors.Is(err, segment.ErrNotFound) && from < p.LogStart() {
 				from = p.LogStart()
@@ -138,9 +134,15 @@ func (p *Partition) firstRecord(from int64, match func(*record.Record) bool, may
 }
 
 // EpochAt returns the leader epoch of the record at offset. At the end of the log, it returns the epoch that the next
-// record will have. It returns -1 for an offset outside the log.
+// record will have. It returns -1 for an offset outside the log, and for some offsets in the object store.
 func (p *Partition) EpochAt(offset int64) int32 {
-	epoch, _ := p.log.EpochAt(offset)
+	if offset == 0 && p.Unwritten() {
+		return UnwrittenEpoch
+	}
+	epoch, ok := p.records().EpochAt(offset)
+	if !ok {
+		return p.evictedEpoch(offset)
+	}
 	return epoch
 }
 
@@ -176,10 +178,10 @@ func (p *Partition) epochEnd(epoch int32) (e int32, end int64, sure bool) {
 			return -1, -1, false
 		}
 	}
-	e, end = p.log.EpochEnd(epoch)
+	e, end = p.records().EpochEnd(epoch)
 	if e < 0 {
 		return -1, -1, false
 	}
 	// If an epoch's records are deleted, its end offset is reported as the log start, which is only an estimate.
-	return e, min(end, hw), end < hw && end > p.LogStart()
+	return e, min(end, hw), end < hw && end > p.LocalStart()
 }

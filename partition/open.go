@@ -75,6 +75,9 @@ func (o *Options) setDefaults() {
 	if o.BeforeShares == nil {
 		o.BeforeShares = func() error { return nil }
 	}
+	if o.ShortMoves == nil {
+		o.ShortMoves = func() bool { return true }
+	}
 	if o.OnSettled == nil {
 		o.OnSettled = func() {}
 	}
@@ -92,7 +95,7 @@ func newPartition(o Options) *Partition {
 		state:       appliedState{producers: map[int64]*producer{}},
 		checkpoints: checkpointSet{durable: map[uint64]bool{}},
 		wakeup:      wakeupSignal{now: make(chan struct{}, 1)},
-		life:        lifecycle{closing: make(chan struct{}), loopEnd: make(chan struct{}), closed: make(chan struct{})},
+		life:        lifecycle{closing: make(chan struct{}), closed: make(chan struct{})},
 		acks:        ackTracker{news: make(chan struct{}, 1)},
 	}
 	if l, ok := o.Machine.(Ledger); ok && l.HeadersOnly() {
@@ -118,10 +121,19 @@ func Open(o Options) (*Partition, error) {
 		}
 		return nil, fmt.Errorf("open %s-%d in %s: %w", o.Topic, o.ID, o.Dir, err)
 	}
+	if o.Asleep && p.sleep.point.Load() != nil {
+		p.sleep.phase.Store(phaseAsleep)
+		if err := p.releaseFiles(); err != nil {
+			p.log.Abandon()
+			return nil, fmt.Errorf("open %s-%d in %s: %w", o.Topic, o.ID, o.Dir, err)
+		}
+		p.shrink()
+		return p, nil
+	}
 	if err := p.startRaft(); err != nil {
 		return nil, fmt.Errorf("start %s-%d: %w", o.Topic, o.ID, errors.Join(err, p.log.Close()))
 	}
-	go p.run()
+	p.life.loop.Go(p.run)
 	return p, nil
 }
 
@@ -132,8 +144,14 @@ func (p *Partition) open() error {
 	if err != nil {
 		return err
 	}
+	if o.Host != nil {
+		p.sleep.point.Store(SavedSleepPoint(o.Votes))
+	}
 	if err := p.openLog(voted); err != nil {
 		return err
+	}
+	if !p.endsAt(p.sleep.point.Load()) {
+		p.sleep.point.Store(nil)
 	}
 	if err := p.checkLoss(voted, termOne); err != nil {
 		return err
@@ -205,6 +223,10 @@ func (p *Partition) segmentOptions() segment.Options {
 	if p.loop.mark.last.durable {
 		durable = p.loop.mark.last.index
 	}
+	// The log was durable when the replica fell asleep (rule L3), but perhaps only in a journal that is now damaged.
+	if at := p.sleep.point.Load(); at != nil && !p.identity.suspect && !p.identity.unclean {
+		durable = max(durable, at.Index)
+	}
 	return segment.Options{
 		DurableIndex: durable, BootID: p.o.BootID, ManyCommands: p.ledger != nil,
 		FS: p.o.FS, Dir: p.o.Dir, Sync: p.o.Sync, Logger: p.logger, Now: p.o.Now,
@@ -214,6 +236,10 @@ func (p *Partition) segmentOptions() segment.Options {
 			// appends from waiting for the deletion.
 			if p.deletesSettled() {
 				c.FileDeleteDelay = min(c.FileDeleteDelay, time.Second)
+			}
+			// A tiered topic deletes segments to make room for new ones. The delay only keeps appends from waiting.
+			if c.Tier.Enabled {
+				c.FileDeleteDelay = min(c.FileDeleteDelay, time.Millisecond)
 			}
 			return segment.Config{
 				SegmentBytes: c.SegmentBytes, SegmentAge: segmentAge(c) - time.Duration(jitter*float64(min(c.SegmentJitter, segmentAge(c)))),
@@ -312,7 +338,8 @@ func (p *Partition) bootstrap() error {
 	return nil
 }
 
-// recoverState loads the newest checkpoint and replays the log from there to the persisted high watermark.
+// recoverState loads the newest checkpoint and replays the log from there to the persisted high watermark, or to
+// the point at which the replica sleeps.
 func (p *Partition) recoverState() error {
 	first, last := p.log.FirstIndex(), p.log.LastIndex()
 	files, err := p.o.FS.ReadDir(p.o.Dir)
@@ -360,7 +387,11 @@ func (p *Partition) recoverState() error {
 			p.checkpoints.rolls = append(p.checkpoints.rolls, s.FirstIndex)
 		}
 	}
-	if to := min(p.loop.mark.last.index, last); to > p.applied.Load() {
+	to := min(p.loop.mark.last.index, last)
+	if at := p.sleep.point.Load(); at != nil {
+		to = at.Index
+	}
+	if to > p.applied.Load() {
 		if err := p.replay(to); err != nil {
 			return err
 		}
@@ -389,6 +420,10 @@ func (p *Partition) removeLeftovers(files []fs.DirEntry, first uint64) {
 
 // load replaces the state with a checkpoint. No entry may be applied concurrently.
 func (p *Partition) load(c *checkpoint) error {
+	mirror, err := decodeMirrorState(c.sections[sectionMirror])
+	if err != nil {
+		return err
+	}
 	if p.o.Machine != nil {
 		state := c.machine
 		if len(state) == 0 {
@@ -402,10 +437,12 @@ func (p *Partition) load(c *checkpoint) error {
 		return fmt.Errorf("restore the share groups at entry %d: %w", c.index, err)
 	}
 	p.mu.Lock()
+	p.tier.reset(c.tier)
 	p.state = appliedState{
 		next: c.next, confIndex: c.confIndex, conf: c.conf, producers: c.producers, txns: c.txns, purge: c.purge,
 		resets: p.state.resets + 1,
 	}
+	p.state.mirror = mirror
 	p.mu.Unlock()
 	p.logStart.Store(c.logStart)
 	p.fileStart.Store(p.log.StartOffset())
@@ -491,8 +528,13 @@ func (p *Partition) startRaft() error {
 	}
 	// The filter runs on Raft's goroutines. It only wakes the loop, which reads the state itself.
 	r.RegisterObserver(raft.NewObserver(nil, false, func(ob *raft.Observation) bool {
-		if _, ok := ob.Data.(raft.RaftState); ok {
+		switch ob.Data.(type) {
+		case raft.RaftState:
 			p.wakeLoop()
+		case raft.LeaderObservation:
+			if p.sleep.held.Load() {
+				p.wakeLoop()
+			}
 		}
 		return false
 	}))
@@ -503,6 +545,6 @@ func (p *Partition) startRaft() error {
 
 // readFrame reads the frame of one entry. The frame of a batch is the batch itself.
 func (p *Partition) readFrame(index uint64) (record.Batch, error) {
-	b, _, err := p.log.ReadFrames(nil, index, index, 1)
+	b, _, err := p.records().ReadFrames(nil, index, index, 1)
 	return b, err
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/stopwatch"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/segment"
+	"github.com/balsa-broker/balsa/tiered"
 )
 
 // Errors of appends, reads and offset queries. Package kafka maps each to a Kafka error code.
@@ -103,7 +104,8 @@ type Options struct {
 	// deleted or expired by age (safety rule 19). By default the clock is trusted.
 	ClockTrusted func(now time.Time) error
 	// OnLeader is called, in order, when this replica becomes the serving leader (after its barrier is applied) and
-	// when it stops being one. It must not block.
+	// when it stops being one. That includes a stand-in (see Stand). It is not called when the serving leader falls
+	// asleep or wakes. It must not block.
 	OnLeader func(p *Partition, leading bool, epoch int32)
 	// OnSettled is called repeatedly while Retain could immediately delete records that the Ledger no longer needs. It
 	// must not block.
@@ -115,9 +117,17 @@ type Options struct {
 	// BeforeShares is called before the replica first stores share group state. If it fails, nothing is stored (rule
 	// S1).
 	BeforeShares func() error
-	Timing       Timing
-	Logger       *slog.Logger
-	Now          func() time.Time
+	// TierCache serves the records that are only in the object store. It is nil if the broker has no store.
+	TierCache *tiered.Cache
+	// ShortMoves reports whether a new replica skips the records that are in the object store. By default it does.
+	ShortMoves func() bool
+	// Host lets the replica sleep. If it is nil, the replica never sleeps. It requires ReplicaLag.
+	Host SleepHost
+	// Asleep makes Open leave the replica asleep if it slept when it was last used. Otherwise Open starts Raft.
+	Asleep bool
+	Timing Timing
+	Logger *slog.Logger
+	Now    func() time.Time
 
 	// The following fields are optional. The zero value selects the default.
 	ReplicaLagMax    time.Duration        // replica.lag.time.max.ms; 30 s
@@ -170,18 +180,20 @@ type Partition struct {
 	o      Options
 	ledger Ledger // Options.Machine, if it is a Ledger
 	log    *segment.Log
+	mem    *memoryLog // replaces log in a partition without Raft: see OpenMemory
 	logger *slog.Logger
 
 	// Published values, which any goroutine may read without a lock.
-	group         atomic.Pointer[group]
-	quorum        atomic.Int32 // the size of a majority in the latest applied configuration
-	hw            atomic.Int64 // the high watermark; never decreases
-	stable        atomic.Int64 // the last stable offset
-	logStart      atomic.Int64 // set by replicated commands; the files may begin lower
-	fileStart     atomic.Int64 // the offset at which the files begin
-	leaderStart   atomic.Int64 // the leader's log start, from FollowStart
+	group         atomic.Pointer[group] // nil while the replica sleeps
+	quorum        atomic.Int32          // the size of a majority in the latest applied configuration
+	hw            atomic.Int64          // the high watermark; never decreases
+	stable        atomic.Int64          // the last stable offset
+	logStart      atomic.Int64          // set by replicated commands; the files may begin lower
+	fileStart     atomic.Int64          // the offset at which the files begin
+	leaderStart   atomic.Int64          // the leader's log start, from FollowStart
 	applied       atomic.Uint64
-	leading       atomic.Int32 // the leader epoch while serving, otherwise -1
+	leading       atomic.Int32  // the leader epoch while serving, otherwise -1
+	firstTerm     atomic.Uint64 // the term in which the current leadership began; see LeadsSince
 	hasConf       atomic.Bool
 	sharesEnabled atomic.Bool // enableShares has succeeded
 	transferTried atomic.Bool // see firstCheckpointLost
@@ -205,9 +217,12 @@ type Partition struct {
 	loop   loopState
 	wakeup wakeupSignal
 	life   lifecycle
+	holds  holdState
 	verify verifier
 	acks   ackTracker
 	inSync inSyncCache
+	sleep  sleepState
+	tier   tierState
 }
 
 // appliedState is the result of applying the log. Only the FSM changes it, except that the leader also adds its
@@ -218,6 +233,7 @@ type appliedState struct {
 	conf      []byte
 	producers map[int64]*producer
 	txns      txnState
+	mirror    mirrorState
 	purge     purge
 	resets    uint64 // how often this process has replaced the state
 }
@@ -253,6 +269,7 @@ type leaderState struct {
 
 	inflight      []*proposal
 	inflightBytes int64
+	writerChange  *proposal     // the in-flight command that closes or opens the partition for clients, or nil
 	awaitingISR   []*proposal   // committed, and waiting for min.insync.replicas
 	capacity      chan struct{} // closed when a blocked proposal should retry; nil if none is waiting
 
@@ -274,7 +291,8 @@ type storeState struct {
 	stalledEntry atomic.Pointer[raft.Log]
 }
 
-// loopState belongs to the loop's goroutine. Open uses it before the loop starts, and Close after it has ended.
+// loopState belongs to the loop's goroutine. Open uses it before the loop starts, and Close after it has ended. While
+// the replica sleeps, it is guarded by sleepState.mu.
 type loopState struct {
 	announced      bool // the last call of OnLeader had leading set to true
 	announcedEpoch int32
@@ -301,7 +319,7 @@ type lifecycle struct {
 	failure   atomic.Pointer[error] // the error that has stopped the replica: see failStop
 	stopping  atomic.Bool           // Close or Discard has been called
 	closing   chan struct{}         // closed when closing begins
-	loopEnd   chan struct{}         // closed when the loop has ended
+	loop      sync.WaitGroup        // the loop, which ends when the replica closes or falls asleep
 	closed    chan struct{}         // closed when closing is complete
 	bg        sync.WaitGroup        // checkpoint writes, and background work of the loop
 	proposing atomic.Bool           // a proposal of the loop is running

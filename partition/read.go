@@ -25,6 +25,7 @@ type ReadResult struct {
 	Ranges           []segment.Range
 	Bytes            int
 	More             bool         // there is more to read than MaxBytes allowed
+	Downloading      bool         // the records are being downloaded from the object store; see ErrDownloading
 	Aborted          []AbortedTxn // with ReadCommitted: the aborted transactions that may overlap the ranges
 	HighWatermark    int64
 	LastStableOffset int64
@@ -49,11 +50,7 @@ const verifyLimit = 5 * time.Second
 // only in two cases: before it reports a divergence, and when the offset is above the high watermark (safety rule 16).
 // The offsets in the result are valid even if the error is ErrOffsetOutOfRange.
 func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
-	epoch, err := p.serving()
-	if err != nil {
-		return ReadResult{}, err
-	}
-	if err := checkEpoch(r.CurrentEpoch, epoch); err != nil {
+	if _, err := p.CheckEpoch(r.CurrentEpoch); err != nil {
 		return ReadResult{}, err
 	}
 	res := p.offsets()
@@ -72,6 +69,9 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 			}
 		}
 	}
+	if r.Offset > res.HighWatermark && p.Mirrored() {
+		return res, nil // the consumer has read further at the source (rule M10)
+	}
 	if r.Offset > res.HighWatermark {
 		ctx, cancel := context.WithTimeout(context.Background(), verifyLimit)
 		err := p.VerifyLeader(ctx)
@@ -80,7 +80,7 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 			return res, err
 		}
 		res = p.offsets()
-		if r.Offset > p.log.NextOffset() {
+		if r.Offset > p.records().NextOffset() {
 			return res, ErrOffsetOutOfRange
 		}
 		if r.Offset > res.HighWatermark {
@@ -103,9 +103,9 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 // readConsistent calls readRanges until the ranges and the aborted transactions come from the same compaction state.
 func (p *Partition) readConsistent(r ReadRequest, res ReadResult, limit int64) (ReadResult, error) {
 	for {
-		cleaned := p.log.Cleaned().Offset
+		cleaned := p.records().Cleaned().Offset
 		out, err := p.readRanges(r, res, limit)
-		if err != nil || !r.ReadCommitted || p.log.Cleaned().Offset == cleaned {
+		if err != nil || !r.ReadCommitted || p.records().Cleaned().Offset == cleaned {
 			return out, err
 		}
 		out.Release() // a compaction finished between reading the ranges and the aborted transactions
@@ -115,7 +115,10 @@ func (p *Partition) readConsistent(r ReadRequest, res ReadResult, limit int64) (
 // readRanges adds the ranges to res, and with ReadCommitted their aborted transactions.
 func (p *Partition) readRanges(r ReadRequest, res ReadResult, limit int64) (ReadResult, error) {
 	var err error
-	res.Ranges, err = p.log.ReadRecords(r.Offset, limit, r.MaxBytes, r.MinOne)
+	res.Ranges, err = p.records().ReadRecords(r.Offset, limit, r.MaxBytes, r.MinOne)
+	if p.evicted(r.Offset, res.Ranges, err) {
+		return p.readEvicted(r, res, limit)
+	}
 	if err != nil {
 		if errors.Is(err, segment.ErrNotFound) && r.Offset < p.LogStart() {
 			return p.offsets(), ErrOffsetOutOfRange
@@ -148,7 +151,7 @@ func (p *Partition) readRanges(r ReadRequest, res ReadResult, limit int64) (Read
 //
 // All records below the offset end must be committed. That offset may exceed the high watermark, because a Ledger sees
 // a batch before the high watermark advances. ReadBatch fails with ErrOffsetOutOfRange if offset is below the log
-// start, or if there is no batch in [offset, end).
+// start, or if there is no batch in [offset, end). It does not wait for the object store: see ErrDownloading.
 func (p *Partition) ReadBatch(offset, end int64, buf []byte) (record.Batch, error) {
 	switch {
 	case p.isClosing():
@@ -156,7 +159,10 @@ func (p *Partition) ReadBatch(offset, end int64, buf []byte) (record.Batch, erro
 	case offset < p.LogStart() || offset >= end:
 		return nil, ErrOffsetOutOfRange
 	}
-	ranges, err := p.log.ReadOffsets(offset, end, 1, true)
+	ranges, err := p.records().ReadOffsets(offset, end, 1, true)
+	if p.evicted(offset, ranges, err) {
+		return p.readEvictedBatch(offset, end, min(end, p.LocalStart()), buf)
+	}
 	if err == nil && len(ranges) == 0 {
 		return nil, ErrOffsetOutOfRange
 	}
@@ -253,8 +259,8 @@ var alwaysClosed = func() chan struct{} {
 	return c
 }()
 
-// LogStart returns the lowest offset that may be read.
-func (p *Partition) LogStart() int64 { return max(p.logStart.Load(), p.fileStart.Load()) }
+// LogStart returns the lowest offset that may be read, from the local files or from the object store.
+func (p *Partition) LogStart() int64 { return max(p.storedStart(), p.logStart.Load()) }
 
 // HighWatermark returns the offset after the last record that this replica knows to be committed. It never decreases.
 func (p *Partition) HighWatermark() int64 { return p.hw.Load() }

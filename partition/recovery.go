@@ -38,13 +38,16 @@ type LogPosition struct {
 	Voters  []Replica // of the last configuration in its log
 }
 
-// LogPosition returns the position of a running replica. The fields are not read atomically.
+// LogPosition returns the position of an open replica. The fields are not read atomically.
 func (p *Partition) LogPosition() LogPosition {
 	s := LogPosition{
-		Term: p.Raft().CurrentTerm(), LastIndex: p.log.LastIndex(), LogEnd: p.log.NextOffset(), Known: p.HighWatermark(),
+		Term: p.currentTerm(), LastIndex: p.log.LastIndex(), LogEnd: p.log.NextOffset(), Known: p.HighWatermark(),
 		Flushed: p.o.Now(),
 	}
 	s.LastTerm, _ = p.log.Term(s.LastIndex)
+	if s.LastIndex == 0 && p.Unwritten() {
+		s.LastTerm, s.LastIndex = UnwrittenEpoch, 1 // the initial configuration
+	}
 	s.Voters, _ = p.members()
 	return s
 }
@@ -53,6 +56,9 @@ func (p *Partition) LogPosition() LogPosition {
 // file before anything else is written, because a write to the log would erase the evidence of the crash.
 func (p *Partition) checkClean(voted bool) error {
 	rec, was := p.log.Recovery(), p.identity
+	if p.endsAt(p.sleep.point.Load()) {
+		rec.Clean = true // the replica has acknowledged nothing since it fell asleep
+	}
 	if voted && !rec.Clean && (was.suspect || rec.Unsynced && !rec.SameBoot) {
 		p.identity.unclean = true
 	}
@@ -123,6 +129,11 @@ func (p *Partition) recoverAlone(term, wantTerm, wantIndex uint64) error {
 	}
 	if err := p.openLog(voted); err != nil {
 		return err
+	}
+	if p.log.LastIndex() == 0 && wantIndex > 0 && len(p.o.Bootstrap) > 0 && !voted { // it was never written
+		if err := p.bootstrap(); err != nil {
+			return err
+		}
 	}
 	last := p.log.LastIndex()
 	lastTerm, _ := p.log.Term(last)

@@ -17,6 +17,9 @@ func (p *Partition) DeleteRecords(ctx context.Context, offset int64) (int64, err
 	if _, err := p.serving(); err != nil {
 		return -1, err
 	}
+	if err := p.ReadOnly(); err != nil {
+		return -1, err
+	}
 	if offset == -1 {
 		offset = p.HighWatermark()
 	}
@@ -60,9 +63,17 @@ const retainStep = 32
 // retention.bytes (rule Q13). With retention.ms=0 they are deleted regardless of the clock, but not before all in-sync
 // replicas have them: a follower that lacked them would need a snapshot.
 func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
+	if p.mem != nil {
+		p.retainMemory()
+		return false, nil
+	}
 	c := p.o.Config()
 	if p.failed() != nil || p.isClosing() {
 		return false, nil
+	}
+	defer p.tidy()
+	if err := p.closeLocallyExpired(&c); err != nil {
+		return false, err
 	}
 	if !c.CleanupDelete {
 		// There is no retention, but segments below a DeleteRecords offset may be waiting for a checkpoint.
@@ -93,6 +104,12 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 	p.captureIdle()
 	if _, ok := p.Leading(); !ok {
 		return false, nil
+	}
+	if list := p.tier.list.Load(); !list.empty() {
+		if !byTime {
+			oldest = math.MinInt64
+		}
+		return p.retainTiered(ctx, &c, list, oldest)
 	}
 	segments, needed := p.log.Segments(), p.ledgerStart()
 	size := int64(0)

@@ -14,6 +14,9 @@ import (
 // the files that can be reconstructed. A corrupt log stops the replica (see Err). pace is called with the number of
 // bytes read since its last call; an error from it aborts the scrub.
 func (p *Partition) Scrub(pace func(bytes int) error) error {
+	if p.Unwritten() {
+		return nil
+	}
 	if err := p.log.Scrub(pace); err != nil {
 		return p.checkReadError(err)
 	}

@@ -14,8 +14,8 @@ import (
 
 // snapshotStore adapts the Partition to Raft's SnapshotStore. The first List, called by NewRaft, reports the applied
 // index, so that Raft neither reapplies entries nor treats uncommitted ones as committed (safety rule 12). After that,
-// the only snapshot is the checkpoint directly below the log's first entry. A follower that installs it then needs
-// exactly the retained entries.
+// the only snapshot is that of baseCheckpoint. A follower that installs it then needs only entries that this replica
+// has.
 type snapshotStore struct {
 	p        *Partition
 	starting bool // accessed only by NewRaft's goroutine, before the group runs
@@ -39,15 +39,8 @@ func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 		c := checkpoint{index: index, term: term, conf: p.state.conf, confIndex: p.state.confIndex}
 		return []*raft.SnapshotMeta{c.meta("start", 0)}, nil
 	}
-	first := p.log.FirstIndex()
-	if first <= 1 {
-		return nil, nil
-	}
-	c, body, err := readCheckpoint(p.o.FS, p.o.Dir, first-1, checkpointSuffix)
-	if err != nil {
-		if p.isLost(first-1, err) {
-			p.firstCheckpointLost(err)
-		}
+	c, body, err := p.baseCheckpoint(p.o.ShortMoves())
+	if err != nil || c == nil {
 		return nil, err
 	}
 	return []*raft.SnapshotMeta{c.meta(strconv.FormatUint(c.index, 10), int64(len(body)))}, nil
@@ -85,7 +78,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	if err != nil {
 		return nil, nil, fmt.Errorf("partition: no snapshot %q", id)
 	}
-	c, body, err := readCheckpoint(s.p.o.FS, s.p.o.Dir, index, checkpointSuffix)
+	c, body, err := s.p.checkpointWith(index, s.p.tier.list.Load())
 	if err != nil {
 		return nil, nil, err
 	}

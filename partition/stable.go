@@ -158,7 +158,7 @@ func (p *Partition) AbortedTxns(from, to int64) ([]AbortedTxn, error) {
 		return nil, ErrOffsetOutOfRange
 	}
 	// Below the compacted offset no aborted record remains, and the markers may be gone too.
-	from = max(from, p.log.Cleaned().Offset)
+	from = max(from, p.records().Cleaned().Offset)
 	if from >= p.state.txns.floor || from >= to {
 		out := p.state.txns.overlapping(from, to)
 		p.mu.Unlock()
@@ -172,7 +172,10 @@ func (p *Partition) AbortedTxns(from, to int64) ([]AbortedTxn, error) {
 // transaction with a batch in the range.
 func (p *Partition) walkAborted(from, to int64) ([]AbortedTxn, error) {
 	hw := p.HighWatermark()
-	ranges, err := p.log.ReadOffsets(from, hw, 1, true)
+	ranges, err := p.records().ReadOffsets(from, hw, 1, true)
+	if p.evicted(from, ranges, err) {
+		return nil, fmt.Errorf("aborted transactions from offset %d: %w", from, segment.ErrNotFound)
+	}
 	if err != nil || len(ranges) == 0 {
 		return nil, err
 	}
@@ -183,7 +186,7 @@ func (p *Partition) walkAborted(from, to int64) ([]AbortedTxn, error) {
 	var out []AbortedTxn
 	var fail error
 	undecided := map[int64]int64{}
-	err = p.log.Scan(first, func(e segment.Entry) bool {
+	err = p.records().Scan(first, func(e segment.Entry) bool {
 		if e.BaseOffset >= hw {
 			return false
 		}

@@ -15,12 +15,14 @@ import (
 type Status struct {
 	State                                       string // leader, follower, candidate, damaged, closed
 	Serving                                     bool
+	Asleep                                      bool // the replica sleeps, or is being woken by a proposal
 	Term                                        uint64
 	Epoch                                       int32
 	Leader                                      Replica
 	FirstIndex, LastIndex, CommitIndex          uint64
 	LastTerm                                    uint64
 	LogStart, HighWatermark, LastStable, LogEnd int64
+	LocalStart, TieredEnd                       int64 // see Partition.LocalStart and TierStatus.End
 	Size                                        int64
 	LastContact                                 time.Duration // since the last contact with the leader; 0 on the leader
 	Voters, Learners                            []Replica
@@ -33,15 +35,39 @@ const never = 365 * 24 * time.Hour
 
 // Status returns the replica's status. The fields are not read atomically.
 func (p *Partition) Status() Status {
-	r := p.Raft()
+	if p.mem != nil {
+		return p.memoryStatus()
+	}
 	s := Status{
-		Term: r.CurrentTerm(), Epoch: -1, FirstIndex: p.log.FirstIndex(), LastIndex: p.log.LastIndex(),
+		Term: p.currentTerm(), Epoch: -1, FirstIndex: p.log.FirstIndex(), LastIndex: p.log.LastIndex(),
 		CommitIndex: p.Committed(), LogStart: p.LogStart(), HighWatermark: p.HighWatermark(),
 		LastStable: p.LastStableOffset(), LogEnd: p.log.NextOffset(), Size: p.log.Size(),
+		LocalStart: p.LocalStart(), TieredEnd: p.tier.list.Load().end(),
 	}
 	s.LastTerm, _ = p.log.Term(s.LastIndex)
 	s.Voters, s.Learners = p.members()
 	s.Epoch, s.Serving = p.Leading()
+	r := p.Raft()
+	s.Asleep = r == nil || p.Asleep()
+	switch {
+	case s.Asleep && s.Serving:
+		s.State, s.Leader, s.InSync = "leader", p.o.Self, p.inSyncVoters(s.Voters)
+	case s.Asleep:
+		s.State = "follower"
+	default:
+		p.addRaftStatus(&s, r)
+	}
+	if err := p.failed(); err != nil {
+		s.State, s.Err = "damaged", err.Error()
+	}
+	if p.isClosing() {
+		s.State = "closed"
+	}
+	return s
+}
+
+// addRaftStatus fills in the role and the leader of a running replica.
+func (p *Partition) addRaftStatus(s *Status, r *raft.Raft) {
 	_, id := r.LeaderWithID()
 	s.Leader, _ = ParseReplica(string(id))
 	switch r.State() {
@@ -61,13 +87,6 @@ func (p *Partition) Status() Status {
 			s.LastContact = time.Since(t)
 		}
 	}
-	if err := p.failed(); err != nil {
-		s.State, s.Err = "damaged", err.Error()
-	}
-	if p.isClosing() {
-		s.State = "closed"
-	}
-	return s
 }
 
 // Summary is the cheap part of Status, for callers that examine thousands of partitions.
@@ -80,9 +99,12 @@ type Summary struct {
 
 // Summary does not wait for Raft and does not allocate. The fields are not read atomically.
 func (p *Partition) Summary() Summary {
+	if p.mem != nil {
+		return Summary{Size: p.mem.Size(), Leading: p.leading.Load() >= 0}
+	}
 	b := Summary{Size: p.log.Size()}
 	_, b.Leading = p.Leading()
-	if b.Leading {
+	if b.Leading && !p.Asleep() {
 		committed := p.Committed() // read before LastIndex; the commit index only grows
 		b.Uncommitted = max(p.log.LastIndex(), committed) - committed
 	}
@@ -119,7 +141,7 @@ func (p *Partition) ReplicaBacklogs() ([]ReplicaBacklog, error) {
 // matchIndex returns the index up to which another replica's log is known to match this one.
 func (p *Partition) matchIndex(r Replica) (match uint64) {
 	if p.o.ReplicaLag != nil {
-		_, match, _ = p.o.ReplicaLag(r)
+		_, match, _ = p.replicaLag(r)
 	}
 	return match
 }
@@ -127,14 +149,49 @@ func (p *Partition) matchIndex(r Replica) (match uint64) {
 // SizeFrom returns the size in bytes of this replica's entries from index on.
 func (p *Partition) SizeFrom(index uint64) (int64, error) { return p.log.SizeFrom(index) }
 
-// Raft returns the Raft instance, for membership changes and elections. Do not keep it: a restart of the group replaces
-// it. Use only TransferLeadership to transfer the leadership.
-func (p *Partition) Raft() *raft.Raft { return p.group.Load().raft }
+// Raft returns the Raft instance, for membership changes and elections. It is nil while the replica sleeps. Do not keep
+// it: a restart of the group replaces it. Use only TransferLeadership to transfer the leadership.
+func (p *Partition) Raft() *raft.Raft {
+	if g := p.group.Load(); g != nil {
+		return g.raft
+	}
+	return nil
+}
+
+func (p *Partition) currentTerm() uint64 {
+	if r := p.Raft(); r != nil {
+		return r.CurrentTerm()
+	}
+	return p.sleep.point.Load().Term
+}
+
+// Configuration returns the latest Raft configuration, whether the replica runs or sleeps.
+func (p *Partition) Configuration() raft.Configuration {
+	if p.mem != nil {
+		return UnwrittenPoint([]Replica{p.o.Self}).configuration()
+	}
+	if r := p.Raft(); r != nil {
+		return r.GetConfiguration().Configuration()
+	}
+	return p.sleep.point.Load().configuration()
+}
+
+// Voters returns the voters of the latest configuration.
+func (p *Partition) Voters() []Replica {
+	voters, _ := p.members()
+	return voters
+}
 
 // members returns the members of the latest configuration.
 func (p *Partition) members() (voters, learners []Replica) {
-	f := p.Raft().GetConfiguration()
-	return split(f.Configuration())
+	if p.mem != nil {
+		return []Replica{p.o.Self}, nil
+	}
+	r := p.Raft()
+	if r == nil {
+		return slices.Clone(p.sleep.point.Load().Voters), nil
+	}
+	return split(r.GetConfiguration().Configuration())
 }
 
 // split divides a configuration into voters and learners.
@@ -166,7 +223,7 @@ func (p *Partition) inSyncVoters(voters []Replica) []Replica {
 			in = append(in, v)
 			continue
 		}
-		if lag, _, ok := p.o.ReplicaLag(v); ok && lag <= p.o.ReplicaLagMax {
+		if lag, _, ok := p.replicaLag(v); ok && lag <= p.o.ReplicaLagMax {
 			in = append(in, v)
 		}
 	}
@@ -207,7 +264,7 @@ func (p *Partition) replicasWith(index uint64) int {
 			n++
 			continue
 		}
-		if _, match, ok := p.o.ReplicaLag(v); ok && match >= index {
+		if _, match, ok := p.replicaLag(v); ok && match >= index {
 			n++
 		}
 	}

@@ -23,6 +23,11 @@ const (
 	kindFence
 	// kindGap is an entry that the leader's compaction has removed. Its data is the frame of the gap that contains it.
 	kindGap
+	// kindCopy is a batch that a mirror has fetched. It is stored only at the base offset that it already has.
+	kindCopy
+	// kindSkip stands for offsets that a mirror's source does not have, and is stored as a gap. Its data is the first
+	// offset and the offset after the last (8 bytes each).
+	kindSkip
 )
 
 var (
@@ -88,4 +93,11 @@ func (g *ticketGate) admit(t ticket, logTerm uint64) bool {
 		g.next++
 	}
 	return true
+}
+
+// refuse makes the gate reject the ticket t, and with it the rest of its epoch.
+func (g *ticketGate) refuse(t ticket, logTerm uint64) {
+	if g.admit(t, logTerm) {
+		g.next, g.void = t.n, true
+	}
 }

@@ -18,6 +18,13 @@ import (
 // and keep later ones (safety rule 15). After a failure, appends resume in a new ticket epoch.
 func (p *Partition) TransferLeadership(ctx context.Context, r Replica) error {
 	p.mu.Lock()
+	for p.sleep.held.Load() {
+		p.mu.Unlock()
+		if err := p.Wake(ctx); err != nil {
+			return err
+		}
+		p.mu.Lock()
+	}
 	err := p.servingLocked()
 	if err == nil && p.leader.paused {
 		err = errors.New("partition: leadership is being handed over already")
@@ -54,6 +61,9 @@ func (p *Partition) TransferLeadership(ctx context.Context, r Replica) error {
 // stops, because Raft may then never complete the future.
 func (p *Partition) ChangeMembers(ctx context.Context, change func(*raft.Raft) raft.IndexFuture) error {
 	g := p.group.Load()
+	if g == nil {
+		return ErrNotLeader
+	}
 	done := make(chan error, 1)
 	go func() { done <- change(g.raft).Error() }()
 	select {
@@ -91,6 +101,9 @@ func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error 
 		}
 	}
 	g := p.group.Load()
+	if g == nil {
+		return nil // the leadership was lost, and the replica has since fallen asleep
+	}
 	target, err := p.transferTarget(r)
 	if err != nil {
 		return err

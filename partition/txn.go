@@ -89,12 +89,13 @@ func (p *Partition) Voided(g TxnGuard) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	st := p.state.producers[g.producerID]
-	return g.term == p.leader.term && (g.marks < p.leader.droppedMarker || st != nil && g.marks < st.marked)
+	return p.continues(g.term, p.leader.term) &&
+		(g.marks < p.leader.droppedMarker || st != nil && g.marks < st.marked)
 }
 
 // guarded reports whether g allows o to begin a transaction. mu must be held, on the serving leader.
 func (p *Partition) guarded(g TxnGuard, st *producer, o *proposal) bool {
-	return g.term == p.leader.term && g.producerID == o.producerID && g.epoch == o.producerEpoch &&
+	return p.continues(g.term, p.leader.term) && g.producerID == o.producerID && g.epoch == o.producerEpoch &&
 		g.marks >= p.leader.droppedMarker && (st == nil || g.marks >= st.marked)
 }
 

@@ -24,25 +24,23 @@ type verifyRound struct {
 	err  error
 }
 
-// VerifyLeader asks a majority to confirm that this replica is still the leader. Concurrent calls share one check.
+// VerifyLeader asks a majority to confirm that this replica is still the leader. Concurrent calls share one check. It
+// does not wake a sleeping partition.
 func (p *Partition) VerifyLeader(ctx context.Context) error {
 	epoch, err := p.serving()
-	if err != nil {
+	if err != nil || p.mem != nil {
 		return err
 	}
-	v := &p.verify
-	v.mu.Lock()
-	r := v.next
-	if r == nil {
-		r = &verifyRound{done: make(chan struct{})}
-		if v.running == nil {
-			v.running = r
-			go p.verifyRounds(r)
-		} else {
-			v.next = r
+	r := p.joinRound()
+	for ; r == nil; r = p.joinRound() {
+		again, err := p.verifyStandIn(ctx)
+		if err == nil && (p.isClosing() || !p.LeadsSince(epoch)) {
+			err = ErrNotLeader
+		}
+		if err != nil || !again {
+			return err
 		}
 	}
-	v.mu.Unlock()
 	select {
 	case <-r.done:
 	case <-ctx.Done():
@@ -53,10 +51,32 @@ func (p *Partition) VerifyLeader(ctx context.Context) error {
 	if r.err != nil {
 		return fmt.Errorf("%w: %w", ErrNotLeader, r.err)
 	}
-	if e, ok := p.Leading(); !ok || e != epoch {
+	if !p.LeadsSince(epoch) {
 		return ErrNotLeader
 	}
 	return nil
+}
+
+// joinRound returns a round that begins after the call, or nil on a stand-in. A leader does not fall asleep during a
+// round.
+func (p *Partition) joinRound() *verifyRound {
+	v := &p.verify
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if p.sleep.held.Load() {
+		return nil
+	}
+	r := v.next
+	if r == nil {
+		r = &verifyRound{done: make(chan struct{})}
+		if v.running == nil {
+			v.running = r
+			go p.verifyRounds(r)
+		} else {
+			v.next = r
+		}
+	}
+	return r
 }
 
 var errGroupEnded = errors.New("the group ended")
@@ -64,6 +84,9 @@ var errGroupEnded = errors.New("the group ended")
 // verifyOnce returns nil when a majority of the voters has accepted a request that was sent after the call. Raft's own
 // check is not enough: it also counts learners, and responses that were already in transit.
 func (p *Partition) verifyOnce(g *group) error {
+	if g == nil {
+		return errGroupEnded
+	}
 	w, term := &p.acks, g.raft.CurrentTerm()
 	since := w.asked.Load()
 	answer := make(chan error, 1)
@@ -117,6 +140,13 @@ func (w *ackTracker) accept(id raft.ServerID, term, request uint64) {
 	case w.news <- struct{}{}:
 	default:
 	}
+}
+
+// forget frees the record of a term that is over.
+func (w *ackTracker) forget() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.term, w.accepted = 0, nil
 }
 
 // majority reports whether a majority of the voters, counting this replica, has accepted a request in the given term

@@ -121,6 +121,7 @@ func (p *Partition) wipeState() error {
 	p.state = appliedState{producers: map[int64]*producer{}, resets: p.state.resets + 1}
 	p.checkpoints = checkpointSet{durable: map[uint64]bool{}}
 	p.captured = captured{}
+	p.tier.reset(nil)
 	p.mu.Unlock()
 	p.logStart.Store(0)
 	p.fileStart.Store(0)

@@ -154,6 +154,24 @@ func answerLayout(key, version int16) (string, bool) {
 		return "[8[s[42]]]", true
 	case ElectLeaders:
 		return "42[s[42s]]", true
+	case OffsetCommit:
+		if version < 10 {
+			return "4[s[42]]", true
+		}
+		return "4[u[42]]", true
+	case OffsetFetch:
+		switch {
+		case version < 8:
+			return "4[s[484s2]]2", true
+		case version < 10:
+			return "4[s[s[484s2]]2]", true
+		}
+		return "4[s[u[484s2]]2]", true
+	case DeleteGroups:
+		if version < 3 {
+			return "4[s2]", true
+		}
+		return "4[s2s]", true
 	case DescribeCluster:
 		switch version {
 		case 0:

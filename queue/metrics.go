@@ -40,6 +40,7 @@ var (
 	descFiltered  = desc("filtered_messages_total", "Messages dropped by filters, in the queues that this broker leads.")
 	descHalves    = desc("half_messages_total", "Half messages of the queues that this broker leads, by result: committed, rolled_back or unanswered.", "result")
 	descQuestions = desc("half_questions_total", "Status checks sent for undecided half messages, in the queues that this broker leads.")
+	descTemporary = desc("temporary_bytes", "Bytes of the temporary queues on this broker, by place: memory or files.", "place")
 	descLongest   = desc("publish_wait_seconds", "How long the oldest unconfirmed batch has been waiting to be stored.")
 )
 
@@ -69,6 +70,9 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	} {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value)
 	}
+	inMemory, inFiles := c.s.Node.TemporaryBytes()
+	ch <- prometheus.MustNewConstMetric(descTemporary, prometheus.GaugeValue, float64(inMemory), "memory")
+	ch <- prometheus.MustNewConstMetric(descTemporary, prometheus.GaugeValue, float64(inFiles), "files")
 	count := func(d *prometheus.Desc, n *atomic.Int64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n.Load()), labels...)
 	}

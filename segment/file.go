@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"sync"
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/iolock"
@@ -45,7 +44,7 @@ type seg struct {
 	rebuild iolock.Mutex // serializes rebuilds of the index
 	checked checked
 
-	mu   sync.Mutex
+	mu   iolock.Mutex // held while the file is opened or closed
 	file vfs.File
 	refs int
 	gone bool // its files were deleted

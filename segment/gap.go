@@ -174,6 +174,12 @@ func (l *Log) HasGapFrom(index uint64) bool {
 	return false
 }
 
+// HasGapFromOffset reports whether the given offset or a later one may lie in a gap.
+func (l *Log) HasGapFromOffset(offset int64) bool {
+	c, err := l.locateOffset(offset)
+	return err != nil || l.HasGapFrom(c.index)
+}
+
 // join extends g by the gap e, which must directly follow g.
 func (g *GapInfo) join(e *GapInfo) {
 	if len(g.Terms) == 0 {

@@ -79,7 +79,9 @@ func (j *Journal) fill(o *journalFile) {
 	}
 	o.busy = true
 	j.work.Go(func() {
-		zeros := make([]byte, journalBatch)
+		// Write page by page. Linux caches a larger write in one large page, and would later treat all of that page as
+		// modified whenever a small batch is written into it.
+		zeros := make([]byte, os.Getpagesize())
 		var err error
 		for at := int64(0); at < j.o.Bytes && err == nil; at += int64(len(zeros)) {
 			_, err = o.f.WriteAt(zeros[:min(int64(len(zeros)), j.o.Bytes-at)], at)

@@ -102,16 +102,24 @@ func (l *Log) open() error {
 // restoreJournaled replays the log's journal records, which its files may lack after a failure in this process. The
 // records of an earlier process were replayed by OpenJournal.
 func (l *Log) restoreJournaled() error {
+	l.name = l.journalName()
+	if l.name == "" {
+		return nil
+	}
+	return l.o.Sync.journal.restore(l.name)
+}
+
+// journalName returns the log's name in the journal, or "" if there is no journal or the log lies outside its root.
+func (l *Log) journalName() string {
 	j := l.o.Sync.journal
 	if j == nil {
-		return nil
+		return ""
 	}
 	rel, err := filepath.Rel(j.o.Root, l.o.Dir)
 	if err != nil || !filepath.IsLocal(rel) || len(rel) > maxJournalName {
-		return nil //nolint:nilerr // a log that lies elsewhere is not journaled
+		return ""
 	}
-	l.name = filepath.ToSlash(rel)
-	return j.restore(l.name)
+	return filepath.ToSlash(rel)
 }
 
 // forgetJournaled durably drops the log's journal records. All data that is still wanted must be synced in the log's

@@ -44,14 +44,22 @@ func (l *Log) roll() error {
 	return nil
 }
 
-// sealActive releases the active segment's preallocated space, and makes the segment and its index durable.
-func (l *Log) sealActive() error {
+// releaseSpace truncates the open file of the active segment to its frames.
+func (l *Log) releaseSpace() error {
 	s := l.active()
 	if l.allocated != s.size {
 		if err := l.file.Truncate(s.size); err != nil {
 			return l.fail("release preallocated space", err)
 		}
 		l.allocated = s.size
+	}
+	return nil
+}
+
+// sealActive releases the active segment's preallocated space, and makes the segment and its index durable.
+func (l *Log) sealActive() error {
+	if err := l.releaseSpace(); err != nil {
+		return err
 	}
 	if err := l.syncActive(); err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"github.com/balsa-broker/balsa/amqp"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/kafka"
+	"github.com/balsa-broker/balsa/rocketmq"
 )
 
 // namedSocket is an open socket, and the name of its listener in the configuration.
@@ -66,9 +67,12 @@ func (s *Server) serveAMQP(node *cluster.Node) (err error) {
 }
 
 // closeClients closes the connections of all clients. Requests in progress may finish until ctx ends.
-func closeClients(ctx context.Context, kafka *kafka.Server, amqp *amqp.Server) {
-	var both sync.WaitGroup
-	both.Go(func() { _ = kafka.Close(ctx) }) // clients retry interrupted requests on another broker
-	both.Go(func() { _ = amqp.Close(ctx) })
-	both.Wait()
+func closeClients(ctx context.Context, kafka *kafka.Server, amqp *amqp.Server, rocketMQ *rocketmq.Server) {
+	var all sync.WaitGroup
+	if rocketMQ != nil {
+		all.Go(func() { rocketMQ.Close(ctx) })
+	}
+	all.Go(func() { _ = kafka.Close(ctx) }) // clients retry interrupted requests on another broker
+	all.Go(func() { _ = amqp.Close(ctx) })
+	all.Wait()
 }

@@ -27,6 +27,14 @@ func (c clients) Connections() []api.Connection {
 			list = append(list, amqpConnection(self, &i))
 		}
 	}
+	if server := c.s.rocketMQServer(); server != nil {
+		for _, i := range server.Connections() {
+			list = append(list, api.Connection{
+				Name: i.Name, Broker: self, Protocol: api.ProtocolRocketMQ, Peer: i.Peer, User: i.User,
+				Client: i.ClientID, Software: i.Software, Connected: i.Connected, Received: i.Received, Sent: i.Sent,
+			})
+		}
+	}
 	return list
 }
 
@@ -52,6 +60,9 @@ func amqpConnection(broker int32, i *amqp.ConnectionInfo) api.Connection {
 // Close implements admin.Clients.
 func (c clients) Close(name, reason string) bool {
 	if server := c.s.amqpClients(); server != nil && server.CloseConnection(name, reason) {
+		return true
+	}
+	if server := c.s.rocketMQServer(); server != nil && server.CloseConnection(name) {
 		return true
 	}
 	kafka := c.s.kafkaServer()

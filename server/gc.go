@@ -5,6 +5,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"runtime/metrics"
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/wake"
@@ -17,6 +18,8 @@ const (
 	quietSteps = 30
 	// quietPercent is the GC percentage of an idle broker.
 	quietPercent = 20
+	// maxGarbage is how many bytes of garbage a percentage above 100 may allow.
+	maxGarbage = 320 << 20
 )
 
 // gcPercent returns the value for debug.SetGCPercent.
@@ -32,6 +35,19 @@ func gcPercent(goroutines, quietFor int) int {
 	return min(max(100, goroutines/10), 400)
 }
 
+// limitGarbage lowers a percentage above 100 for a large live heap. Each client connection has a goroutine, and a broker
+// with thousands of clients would otherwise need five times the memory that they use.
+func limitGarbage(percent int, liveBytes uint64) int {
+	return int(min(uint64(percent), max(100, 100*maxGarbage/max(liveBytes, 1))))
+}
+
+// liveBytes returns the size of the heap and the stacks that the last collection has scanned.
+func liveBytes() uint64 {
+	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}}
+	metrics.Read(samples)
+	return samples[0].Value.Uint64() + samples[1].Value.Uint64()
+}
+
 // paceGC adjusts the GC percentage until ctx ends. It does nothing if GOGC is set.
 func paceGC(ctx context.Context) {
 	if os.Getenv("GOGC") != "" {
@@ -43,7 +59,8 @@ func paceGC(ctx context.Context) {
 		if quietFor++; !wake.Quiet() {
 			quietFor = 0
 		}
-		if p := gcPercent(runtime.NumGoroutine(), quietFor); p > now*5/4 || p < now*4/5 { // each change briefly stops the world
+		p := limitGarbage(gcPercent(runtime.NumGoroutine(), quietFor), liveBytes())
+		if p > now*5/4 || p < now*4/5 { // each change briefly stops the world
 			debug.SetGCPercent(p)
 			now = p
 		}

@@ -12,3 +12,13 @@ func TestGCPercent(t *testing.T) {
 		}
 	}
 }
+
+func TestLimitGarbage(t *testing.T) {
+	for _, c := range []struct{ percent, liveMiB, want int }{
+		{400, 0, 400}, {400, 80, 400}, {400, 160, 200}, {400, 1000, 100}, {quietPercent, 1000, quietPercent},
+	} {
+		if got := limitGarbage(c.percent, uint64(c.liveMiB)<<20); got != c.want {
+			t.Errorf("%d %% with a live heap of %d MiB: %d, want %d", c.percent, c.liveMiB, got, c.want)
+		}
+	}
+}

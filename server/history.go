@@ -10,7 +10,10 @@ import (
 	"github.com/balsa-broker/balsa/admin"
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/tally"
 	"github.com/balsa-broker/balsa/kafka"
+	"github.com/balsa-broker/balsa/queue"
 )
 
 // keepHistory records a sample for the console's charts every api.HistoryStep, until the broker stops.
@@ -18,7 +21,7 @@ func (s *Server) keepHistory(n *cluster.Node) {
 	tick := time.NewTicker(api.HistoryStep)
 	defer tick.Stop()
 	for {
-		s.history.Record(s.counters(), s.groupSamples(n), n.Config().ConsumerStuckAfter())
+		s.history.Record(s.sampleCounters(), s.groupSamples(n), n.Config().ConsumerStuckAfter())
 		select {
 		case <-s.ctx.Done():
 			return
@@ -37,30 +40,83 @@ func (s *Server) kafkaServer() *kafka.Server {
 	}
 }
 
-// counters returns the broker's cumulative counters.
+// counters returns the broker's cumulative counters, with all queues that it leads.
 func (s *Server) counters() admin.Counters {
-	c := admin.Counters{Broker: s.o.Config.NodeID(), At: time.Now(), Processor: cpuTime(), Topics: map[string]admin.TopicCounters{}}
+	c := s.trafficCounters()
+	if s.kafkaServer() != nil {
+		c.Queues = queueCounters(s.image(), s.queues.Reports(), false)
+	}
+	return c
+}
+
+// sampleCounters is like counters, but does no work for most idle queues. It covers the queues that are awake, that
+// have had traffic recently, or that have a chart.
+func (s *Server) sampleCounters() admin.Counters {
+	server := s.kafkaServer()
+	if server == nil {
+		return s.trafficCounters()
+	}
+	for _, topics := range s.tallies(server) {
+		topics.Sweep(func(id meta.TopicID) bool { return s.image().TopicByID(id) != nil })
+	}
+	c, img := s.trafficCounters(), s.image()
+	active := map[string]bool{}
+	for _, topic := range s.history.Charted() {
+		active[topic] = false
+	}
+	for topic := range c.Topics {
+		active[topic] = true
+	}
+	for _, r := range s.queues.AwakeReports() {
+		active[r.Topic] = true
+	}
+	for topic, isActive := range active {
+		if t := img.Topic(topic); t != nil && t.HasLedger() {
+			c.Queues = append(c.Queues, queueCounters(img, s.queues.TopicReports(t), !isActive)...)
+		}
+	}
+	return c
+}
+
+// trafficCounters returns the broker's cumulative counters without its queues. It omits topics without recent traffic.
+func (s *Server) trafficCounters() admin.Counters {
+	c := admin.Counters{
+		Broker: s.o.Config.NodeID(), At: time.Now(), Processor: cpuTime(),
+		Topics: map[string]admin.TopicCounters{}, Idle: map[string]admin.TopicCounters{},
+	}
 	server := s.kafkaServer()
 	if server == nil {
 		return c
 	}
+	c.Sleeping = s.node.Load().Sleeping()
 	c.Connections = server.Connections()
 	if amqp := s.amqpClients(); amqp != nil {
 		c.Connections += amqp.ConnectionCount()
 	}
-	for _, t := range s.topicTraffic(server) {
-		c.Topics[t.Topic] = admin.TopicCounters{RecordsIn: t.ProducedRecords, BytesIn: t.ProducedBytes, BytesOut: t.FetchedBytes}
+	if rocketMQ := s.rocketMQServer(); rocketMQ != nil {
+		c.Connections += rocketMQ.ConnectionCount()
 	}
 	img := s.image()
-	for _, r := range s.queues.Reports() {
-		if t := img.Topics[r.Topic]; t != nil && t.Queue != nil {
-			c.Queues = append(c.Queues, admin.QueueCounters{
-				Topic: r.Topic, VHost: t.Queue.VHost, Name: t.Queue.Name, Partition: r.Partition, Ready: r.Ready, Held: r.Held,
-				Acknowledged: r.Total.Acknowledged, Published: r.PerSecond.Published, Delivered: r.PerSecond.Delivered,
-			})
+	for _, r := range tally.RecentOf(s.tallies(server)...) {
+		if t := img.TopicByID(r.Topic); t != nil {
+			c.Topics[t.Name], c.Idle[t.Name] = r.Now, r.Idle
 		}
 	}
 	return c
+}
+
+func queueCounters(img *meta.Image, reports []queue.Report, idle bool) []admin.QueueCounters {
+	list := make([]admin.QueueCounters, 0, len(reports))
+	for _, r := range reports {
+		if t := img.Topic(r.Topic); t != nil && t.Queue != nil {
+			list = append(list, admin.QueueCounters{
+				Topic: r.Topic, VHost: t.Queue.VHost, Name: t.Queue.Name, Partition: r.Partition, Idle: idle,
+				Ready: r.Ready, Held: r.Held, Acknowledged: r.Total.Acknowledged,
+				Published: r.PerSecond.Published, Delivered: r.PerSecond.Delivered,
+			})
+		}
+	}
+	return list
 }
 
 // groupSamples computes the lag of the groups that this broker coordinates.

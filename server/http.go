@@ -19,12 +19,12 @@ var errStarting = errors.New("the broker is starting")
 func (s *Server) startHTTP() error {
 	encrypted, login := s.o.Config.HTTPSecurity()
 	security := admin.Security{Guard: s.guard, TLS: encrypted, Login: login}
+	console := s.newConsole(security)
 	s.http = admin.New(admin.Options{
-		Security: security, Listener: s.listener, Console: s.newConsole(security).Before, History: &s.history, Counters: s.counters,
+		Security: security, Listener: s.listener, Console: console.Before, History: &s.history, Counters: s.counters,
 		Ready: s.acceptsClients, Registry: s.registry, Pprof: s.o.Pprof, Version: s.o.Version, Logger: loglevel.For(s.o.Logger, loglevel.HTTP), Log: s.o.Tail,
 		Config:   func() any { return admin.Settings(s.config()) },
-		Status:   s.whenStarted(func(n *cluster.Node) any { return admin.Status(n, admin.MinISR(n.Config)) }),
-		Summary:  s.whenStarted(func(n *cluster.Node) any { return admin.Summary(n, admin.MinISR(n.Config)) }),
+		Status:   s.status,
 		Traffic:  s.whenStarted(func(n *cluster.Node) any { return s.traffic(n) }),
 		Metadata: s.whenStarted(func(n *cluster.Node) any { return admin.Metadata(n) }),
 		Raft:     s.whenStarted(func(n *cluster.Node) any { return n.RaftStatus() }),
@@ -33,13 +33,19 @@ func (s *Server) startHTTP() error {
 			if n == nil {
 				return nil, nil, false
 			}
-			return n, s.groups.Committed, true
+			return n, s.committedGroups, true
 		},
 		Guard:    s.guard,
 		Clients:  clients{s},
+		RocketMQ: rocketMQGroups{s},
+		Mirrors:  s.mirrorService,
 		Recovery: s.recover,
 		Rebuild:  s.rebuild,
 		Broker:   s.actOnBroker,
+		Remote:   s.remoteRoutes,
+		Backups:  s.backupRoutes,
+
+		MirrorChecks: &mirrorChecks{s: s, console: console},
 		Management: func() http.Handler {
 			if h := s.management.Load(); h != nil {
 				return *h
@@ -72,6 +78,11 @@ func (s *Server) whenStarted(ask func(*cluster.Node) any) func() any {
 		}
 		return nil
 	}
+}
+
+// status provides /v1/cluster. It returns nil before the cluster node has started.
+func (s *Server) status(q admin.StatusQuery) any {
+	return s.whenStarted(func(n *cluster.Node) any { return admin.Status(n, admin.MinISR(n.Config), q) })()
 }
 
 // recover handles the route that recovers partitions which have lost a majority of their replicas. A negative partition

@@ -1,5 +1,5 @@
-// Package server assembles a broker from the cluster node, the coordinators, the queue services, and the Kafka, AMQP
-// and HTTP servers.
+// Package server assembles a broker from the cluster node, the coordinators, the queue services, and the Kafka, AMQP,
+// RocketMQ and HTTP servers.
 package server
 
 import (
@@ -21,19 +21,25 @@ import (
 	"github.com/balsa-broker/balsa/admin"
 	"github.com/balsa-broker/balsa/amqp"
 	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/backup"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/coordinator"
 	"github.com/balsa-broker/balsa/coordinator/group"
+	"github.com/balsa-broker/balsa/coordinator/lock"
 	"github.com/balsa-broker/balsa/coordinator/txn"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/logtail"
 	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/listener"
+	"github.com/balsa-broker/balsa/mirror"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/share"
+	"github.com/balsa-broker/balsa/remote/keeper"
+	"github.com/balsa-broker/balsa/remote/s3"
+	"github.com/balsa-broker/balsa/rocketmq"
 )
 
 const (
@@ -66,8 +72,13 @@ type Server struct {
 	node       atomic.Pointer[cluster.Node] // nil until the node has started
 	groups     *group.Coordinator
 	txn        *txn.Coordinator
+	locks      *lock.Coordinator
 	queues     *queue.Service
 	shares     *share.Service
+	mirrors    atomic.Pointer[mirror.Service] // nil until the node has started
+	bucket     *s3.Store                      // nil unless the object store is a bucket
+	keeper     atomic.Pointer[keeper.Keeper]  // nil until the node has started
+	backups    atomic.Pointer[backup.Service] // nil until the node has started
 	guard      *auth.Guard
 	listener   *listener.Server
 	management atomic.Pointer[http.Handler] // nil until the queues have started
@@ -88,6 +99,8 @@ type Server struct {
 	ports []*listener.Port
 	// amqpSockets are the sockets of the AMQP-only ports.
 	amqpSockets []namedSocket
+	rocketMQ    *rocketmq.Server
+	nameServers []string // the addresses of the RocketMQ listeners
 }
 
 // Start starts a broker and returns before it is ready. HTTP starts first, so that the startup can be monitored. The
@@ -144,6 +157,9 @@ func Start(ctx context.Context, o Options) (_ *Server, err error) {
 	if err := s.tryAMQP(); err != nil {
 		return nil, err
 	}
+	if err := s.tryRocketMQ(); err != nil {
+		return nil, err
+	}
 	s.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	s.registry.MustRegister(processMetrics(&s.o, s.acceptsClients)...)
 	s.registry.MustRegister(s.guard.Collectors()...)
@@ -185,14 +201,21 @@ func tryListeners(kafka []Listener) (listeners []Listener, advertised []meta.Lis
 // startNode starts the cluster node and the state machines that run on it.
 func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) error {
 	b := s.o.Config
+	store, err := s.openRemote()
+	if err != nil {
+		return err
+	}
 	s.txn = txn.New(txn.Options{Config: s.config, Logger: s.o.Logger, Registerer: s.registry})
 	s.queues = queue.New(queue.Options{Logger: s.o.Logger})
 	s.shares = share.New(share.Options{Logger: s.o.Logger, Queues: s.queues})
 	s.groups = group.New(group.Options{Config: s.config, Logger: s.o.Logger, Registerer: s.registry, Transactions: s.txn, Shares: s.shares})
-	tenants := []coordinator.Tenant{s.groups, s.txn.Tenant()}
+	s.locks = lock.New(lock.Options{Config: s.config, Logger: s.o.Logger})
+	tenants := []coordinator.Tenant{s.groups, s.txn.Tenant(), s.locks.Tenant()}
 	internal := coordinator.Machines(tenants...)
+	files, _ := raiseFileLimit() // 0 if the limit is not known
 	node, err := cluster.Start(ctx, cluster.Options{
-		NodeID: b.NodeID(), DataDir: b.DataDir(),
+		MaxOpenFiles: files,
+		NodeID:       b.NodeID(), DataDir: b.DataDir(),
 		ClusterListen: b.ClusterListen(), ClusterAdvertise: s.addresses.Cluster,
 		GossipListen: b.GossipListen(), GossipAdvertise: s.addresses.Gossip,
 		Join: b.Join(), BootstrapExpect: b.BootstrapExpect(), Rack: b.Rack(), Version: s.o.Version, Listeners: advertised,
@@ -207,6 +230,7 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 			return internal(t, p)
 		},
 		Shares: s.shares.Machine,
+		Remote: store,
 	})
 	if err != nil {
 		return explainStart(err, b)
@@ -217,11 +241,14 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 		t.Attach(node)
 	}
 	s.txn.Start(node)
+	s.locks.Start(node)
 	s.queues.Start(node)
 	s.shares.Start(node, s.groups)
 	s.registry.MustRegister(s.shares.Collector())
 	s.registry.MustRegister(s.queues.Collector())
+	s.startRemote(node)
 	s.serveManagement(node)
+	s.startMirrors(node)
 	s.registry.MustRegister(admin.Collector(node, admin.MinISR(node.Config)))
 	return nil
 }
@@ -297,11 +324,15 @@ func (s *Server) serveClients(addresses []Listener) (err error) {
 	s.kafka, err = kafka.New(kafka.Options{
 		Node: node, Listener: s.listener, Config: node.Config, Logger: s.o.Logger, Registry: s.registry, Groups: s.groups, Shares: s.shares, Txn: s.txn,
 		Operator: s.http.Handler(), Guard: s.guard, ExpectTransaction: s.queues.ExpectTransaction, QueueTime: node.MedianTime,
+		PrepareQueue: s.queues.PrepareAppend, OtherMembers: s.rocketMQMembers,
 	})
 	if err != nil {
 		return err
 	}
 	node.OnForwarded(s.kafka.ServeBroker)
+	if err := s.serveRocketMQ(node); err != nil {
+		return err
+	}
 	for _, l := range sockets {
 		s.ports = append(s.ports, s.listener.Listen(l.Listener, l.name, s.kafka.Protocol(), s.amqp.Protocol()))
 	}
@@ -384,7 +415,7 @@ func (s *Server) Stop() error {
 	s.stopping.Store(true)
 	s.cancel()
 	s.mu.Lock()
-	kafka, amqp, ports := s.kafka, s.amqp, s.ports
+	kafka, amqp, rocketMQ, ports := s.kafka, s.amqp, s.rocketMQ, s.ports
 	s.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
@@ -398,9 +429,13 @@ func (s *Server) Stop() error {
 	}
 	if kafka != nil {
 		drain, cancel := context.WithTimeout(ctx, drainTimeout)
-		closeClients(drain, kafka, amqp)
+		closeClients(drain, kafka, amqp, rocketMQ)
 		cancel()
 	}
+	if m := s.mirrors.Load(); m != nil {
+		m.Close()
+	}
+	s.closeRemote()
 	if s.txn != nil {
 		s.txn.Close()
 	}

@@ -3,13 +3,14 @@ package server
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"time"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/coordinator/group"
+	"github.com/balsa-broker/balsa/internal/tally"
 	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/queue"
 )
@@ -20,7 +21,9 @@ type Traffic struct {
 	UptimeMillis int64                `json:"uptime_ms"` // resets with the counters at a restart
 	Topics       []kafka.TopicTraffic `json:"topics"`
 	Groups       []GroupTraffic       `json:"groups"`
-	Queues       []queue.Report       `json:"queues,omitempty"` // the queues that this broker leads
+	Queues       []queue.Report       `json:"queues,omitempty"` // the queues that this broker leads, or the busiest
+	// Backlogs has the retries and dead letters in the queues that this broker leads, by RocketMQ consumer group.
+	Backlogs map[string]api.GroupBacklog `json:"backlogs,omitempty"`
 }
 
 // GroupTraffic is a consumer group's progress, summed over its partitions.
@@ -38,7 +41,8 @@ func (s *Server) traffic(n *cluster.Node) *Traffic {
 	t := &Traffic{Broker: n.Self(), UptimeMillis: time.Since(s.began).Milliseconds(), Topics: []kafka.TopicTraffic{}, Groups: []GroupTraffic{}}
 	if kafka := s.kafkaServer(); kafka != nil {
 		t.Topics = s.topicTraffic(kafka)
-		t.Queues = s.queues.Reports()
+		t.Queues = busiest(s.queues.Reports())
+		t.Backlogs = rocketMQGroups{s}.Backlogs()
 	}
 	groups, logOf := s.groupLogs(n)
 	for _, g := range groups {
@@ -59,35 +63,60 @@ func (s *Server) traffic(n *cluster.Node) *Traffic {
 	return t
 }
 
+// tallies returns the traffic counters of all protocols.
+func (s *Server) tallies(server *kafka.Server) []*tally.Topics[meta.TopicID] {
+	return []*tally.Topics[meta.TopicID]{server.Traffic(), s.queues.Volumes()}
+}
+
 // topicTraffic adds up the traffic of all protocols, sorted by topic.
 func (s *Server) topicTraffic(server *kafka.Server) []kafka.TopicTraffic {
-	byName := map[string]kafka.TopicTraffic{}
-	for _, t := range server.Traffic() {
-		byName[t.Topic] = t
+	sums := map[meta.TopicID]tally.Counts{}
+	for _, topics := range s.tallies(server) {
+		for id, counts := range topics.All() {
+			sums[id] = sums[id].Plus(counts)
+		}
 	}
-	for _, v := range s.queues.Volumes() {
-		t := byName[v.Topic]
-		t.Topic = v.Topic
-		t.ProducedRecords += v.StoredMessages
-		t.ProducedBytes += v.StoredBytes
-		t.FetchedBytes += v.DeliveredBytes
-		byName[v.Topic] = t
+	img := s.image()
+	list := make([]kafka.TopicTraffic, 0, len(sums))
+	for id, c := range sums {
+		if t := img.TopicByID(id); t != nil {
+			list = append(list, kafka.TopicTraffic{
+				Topic: t.Name, ProducedRecords: c.RecordsIn, ProducedBytes: c.BytesIn, FetchedBytes: c.BytesOut,
+			})
+		}
 	}
-	list := slices.AppendSeq([]kafka.TopicTraffic{}, maps.Values(byName))
 	slices.SortFunc(list, func(a, b kafka.TopicTraffic) int { return cmp.Compare(a.Topic, b.Topic) })
 	return list
+}
+
+// maxTrafficQueues limits Traffic.Queues.
+const maxTrafficQueues = 10_000
+
+// busiest returns at most maxTrafficQueues reports. It prefers those with the highest rates, and then those with the
+// most messages.
+func busiest(reports []queue.Report) []queue.Report {
+	if len(reports) <= maxTrafficQueues {
+		return reports
+	}
+	slices.SortFunc(reports, func(a, b queue.Report) int {
+		return cmp.Or(
+			cmp.Compare(b.PerSecond.Published+b.PerSecond.Delivered, a.PerSecond.Published+a.PerSecond.Delivered),
+			cmp.Compare(b.Ready+b.Held, a.Ready+a.Held), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition,
+				b.Partition))
+	})
+	return reports[:maxTrafficQueues]
 }
 
 // groupLogs returns the groups that this broker coordinates, and queries the leaders of their partitions for the log
 // offsets. The returned function logOf looks up a partition's offsets. It returns nil if the leader did not respond,
 // and false if the partition does not exist.
 func (s *Server) groupLogs(n *cluster.Node) (_ []group.Committed, logOf func(group.Partition) (*cluster.Offsets, bool)) {
+	groups := s.committedGroups(nil)
 	ctx, cancel := context.WithTimeout(s.ctx, trafficTime)
 	defer cancel()
-	groups := s.groups.Committed(nil)
 	img := n.Image()
 	place := func(p group.Partition) (at meta.PartitionKey, ok bool) {
-		topic := img.Topics[p.Topic]
+		topic := img.Topic(p.Topic)
 		if topic == nil || p.ID < 0 || int(p.ID) >= len(topic.Partitions) {
 			return at, false
 		}

@@ -71,7 +71,7 @@ func toPublish(r *http.Request) []auth.Right {
 // listed.
 var routePermissions = func() map[string]permissionFunc {
 	all := map[string]permissionFunc{
-		"GET /api/whoami": noPermission,
+		"GET /api/whoami": noPermission, "GET /api/queue-totals": noPermission,
 
 		"GET /api/queues": noPermission, "GET /api/queues/{vhost}": noPermission, "GET /api/exchanges": noPermission, "GET /api/exchanges/{vhost}": noPermission,
 		"GET /api/bindings": noPermission, "GET /api/bindings/{vhost}": noPermission, "GET /api/consumers": noPermission, "GET /api/consumers/{vhost}": noPermission,
@@ -143,7 +143,7 @@ func (a *handlers) authorized(pattern string, f func(*http.Request) (any, error)
 		case []object:
 			return a.filterVisible(r, result), err
 		case object:
-			for _, list := range []string{"queues", "exchanges", "bindings"} { // in an export of definitions, filter each of these lists
+			for _, list := range []string{"queues", "exchanges"} { // These are lists in an export of definitions.
 				if l, ok := result[list].([]object); ok {
 					result[list] = a.filterVisible(r, l)
 				}
@@ -207,24 +207,29 @@ func (a *handlers) authorizePublish(r *http.Request, vhost string, m *message.Me
 	return nil
 }
 
-// filterVisible removes the queues, exchanges, bindings and consumers that the client may not see. It keeps other
-// objects.
-func (a *handlers) filterVisible(r *http.Request, list []object) []object {
+// visibility returns a function that reports whether the client may see a queue or an exchange. Its first argument is
+// auth.OnQueue or auth.OnExchange. The default exchange is visible to every user.
+func (a *handlers) visibility(r *http.Request) func(on resourceRight, vhost, name string) bool {
 	id := auth.IdentityOfRequest(r)
+	checks := a.Guard.Checks(id)
+	return func(on resourceRight, vhost, name string) bool {
+		return !checks || name == "" || a.Guard.Permits(id, on(describe, vhost, name))
+	}
+}
+
+// resourceRight is the type of auth.OnQueue and auth.OnExchange.
+type resourceRight func(op kmsg.ACLOperation, vhost, name string) auth.Right
+
+// filterVisible removes the queues, exchanges and consumers that the client may not see. It keeps other objects.
+func (a *handlers) filterVisible(r *http.Request, list []object) []object {
+	visible := a.visibility(r)
 	return slices.DeleteFunc(list, func(o object) bool {
 		vhost, _ := o["vhost"].(string)
 		if vhost == "" {
 			vhost = pathValue(r, "vhost")
 		}
-		sees := func(on func(kmsg.ACLOperation, string, string) auth.Right, name any) bool {
-			// The default exchange is visible to every user.
-			return name == "" || a.Guard.Permits(id, on(describe, vhost, name.(string)))
-		}
+		sees := func(on resourceRight, name any) bool { return visible(on, vhost, name.(string)) }
 		switch {
-		case o["destination_type"] == "exchange":
-			return !sees(auth.OnExchange, o["source"]) || !sees(auth.OnExchange, o["destination"])
-		case o["destination"] != nil:
-			return !sees(auth.OnExchange, o["source"]) || !sees(auth.OnQueue, o["destination"])
 		case o["queue"] != nil:
 			vhost = field(o, "queue.vhost").(string)
 			return !sees(auth.OnQueue, field(o, "queue.name"))

@@ -161,6 +161,8 @@ func (a *handlers) handler(f func(*http.Request) (any, error)) http.Handler {
 		result, err := f(r)
 		if list, ok := result.([]object); ok && err == nil {
 			result, err = paginate(ctx, list, r.URL.Query())
+		} else if list, ok := result.(pageable); ok && err == nil {
+			result, err = list.paginate(ctx, r.URL.Query())
 		}
 		if err != nil {
 			a.writeError(w, r, err)
@@ -218,7 +220,11 @@ func (a *handlers) writeError(w http.ResponseWriter, r *http.Request, err error)
 }
 
 func (a *handlers) writeJSON(w http.ResponseWriter, code int, v any) {
-	body, err := json.Marshal(v)
+	body, encoded := v.(encodedJSON)
+	var err error
+	if !encoded {
+		body, err = json.Marshal(v)
+	}
 	if err != nil {
 		a.Logger.Error("Cannot encode a response of the management API", "err", err)
 		code, body = http.StatusInternalServerError, []byte(`{"error":"Internal Server Error"}`)

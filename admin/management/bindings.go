@@ -1,13 +1,16 @@
 package management
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
+	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -45,53 +48,98 @@ func propertiesKey(key, arguments string) string {
 // of each queue to the default exchange.
 func (a *handlers) bindings(vhost string, f func(*binding)) {
 	img := a.Node.Image()
-	for _, t := range img.Queues {
+	for t := range img.Queues() {
 		if q := t.Queue; vhost == "" || q.VHost == vhost {
 			f(&binding{VHost: q.VHost, Target: q.Name, TargetType: "queue", Key: q.Name, Arguments: object{}, Properties: propertiesKey(q.Name, "")})
 		}
 	}
-	for name, x := range img.Exchanges {
+	for name, x := range img.Exchanges() {
 		if vhost != "" && name.VHost != vhost {
 			continue
 		}
 		for stored := range x.Bindings.All() {
-			b := &binding{
-				Source: name.Name, VHost: name.VHost, Target: stored.Exchange, TargetType: "exchange", Key: stored.Key,
-				Arguments: JSONTable(storedArguments(stored.Arguments)), Properties: propertiesKey(stored.Key, stored.Arguments), stored: stored,
+			if b := describeBinding(img, name, stored); b != nil {
+				f(b)
 			}
-			if stored.Exchange == "" {
-				t := img.TopicsByID[stored.Topic]
-				if t == nil {
-					continue
-				}
-				b.Target, b.TargetType = declared(t).Name, "queue"
-			}
-			f(b)
 		}
 	}
 }
 
-func (b *binding) object() object {
-	return object{
-		"source": b.Source, "vhost": b.VHost, "destination": b.Target, "destination_type": b.TargetType, "routing_key": b.Key,
-		"arguments": object(b.Arguments), "properties_key": b.Properties,
+// describeBinding describes a binding of an exchange. It returns nil if the destination is a topic that does not exist.
+func describeBinding(img *meta.Image, source meta.QueueName, stored *meta.Binding) *binding {
+	b := &binding{
+		Source: source.Name, VHost: source.VHost, Target: stored.Exchange, TargetType: "exchange", Key: stored.Key,
+		Arguments:  JSONTable(storedArguments(stored.Arguments)),
+		Properties: propertiesKey(stored.Key, stored.Arguments),
+		stored:     stored,
 	}
+	if stored.Exchange == "" {
+		t := img.TopicByID(stored.Topic)
+		if t == nil {
+			return nil
+		}
+		b.Target, b.TargetType = declared(t).Name, "queue"
+	}
+	return b
 }
 
-// filterBindings lists the bindings of a virtual host for which keep returns true.
-func (a *handlers) filterBindings(vhost string, keep func(*binding) bool) []object {
-	list := []object{}
+var bindingColumns = []column[*binding]{
+	{name: "arguments", value: func(b *binding) any { return object(b.Arguments) }},
+	{name: "destination", value: func(b *binding) any { return b.Target }},
+	{name: "destination_type", value: func(b *binding) any { return b.TargetType }},
+	{name: "properties_key", value: func(b *binding) any { return b.Properties }},
+	{name: "routing_key", value: func(b *binding) any { return b.Key }},
+	{name: "source", value: func(b *binding) any { return b.Source }},
+	{name: "vhost", value: func(b *binding) any { return b.VHost }},
+}
+
+func (b *binding) object() object { return (&largeList[*binding]{columns: bindingColumns}).object(b) }
+
+func compareBindings(a, b *binding) int {
+	if c := cmp.Or(strings.Compare(a.VHost, b.VHost), strings.Compare(a.Source, b.Source)); c != 0 {
+		return c
+	}
+	return cmp.Or(strings.Compare(a.TargetType, b.TargetType), strings.Compare(a.Target, b.Target),
+		strings.Compare(a.Properties, b.Properties))
+}
+
+// filterBindings lists the bindings of a virtual host that the client may see, and for which keep returns true.
+func (a *handlers) filterBindings(r *http.Request, vhost string, keep func(*binding) bool) *largeList[*binding] {
+	list := &largeList[*binding]{columns: bindingColumns}
+	sees := a.visibility(r)
 	a.bindings(vhost, func(b *binding) {
-		if keep(b) {
-			list = append(list, b.object())
+		onTarget := auth.OnQueue
+		if b.TargetType == "exchange" {
+			onTarget = auth.OnExchange
+		}
+		if keep(b) && sees(auth.OnExchange, b.VHost, b.Source) && sees(onTarget, b.VHost, b.Target) {
+			list.rows = append(list.rows, b)
 		}
 	})
-	sortBy(list, "vhost", "source", "destination_type", "destination", "properties_key")
+	slices.SortFunc(list.rows, compareBindings)
 	return list
 }
 
-func (a *handlers) listBindings(_ *http.Request, vhost string) (any, error) {
-	return a.filterBindings(vhost, func(*binding) bool { return true }), nil
+// listBindings lists bindings. The parameter destination_type, which is Balsa's addition, selects those to queues or
+// those to exchanges.
+func (a *handlers) listBindings(r *http.Request, vhost string) (any, error) {
+	kind := r.URL.Query().Get("destination_type")
+	return a.filterBindings(r, vhost, func(b *binding) bool { return kind == "" || b.TargetType == kind }), nil
+}
+
+// countBindings returns the number of bindings of an exchange whose destinations the client may see.
+func (a *handlers) countBindings(r *http.Request, img *meta.Image, vhost string, x *meta.Exchange) (n int) {
+	sees := a.visibility(r)
+	for b := range x.Bindings.All() {
+		if b.Exchange != "" {
+			if sees(auth.OnExchange, vhost, b.Exchange) {
+				n++
+			}
+		} else if t := img.TopicByID(b.Topic); t != nil && sees(auth.OnQueue, vhost, declared(t).Name) {
+			n++
+		}
+	}
+	return n
 }
 
 func (a *handlers) bindingsOfQueue(r *http.Request) (any, error) {
@@ -99,7 +147,8 @@ func (a *handlers) bindingsOfQueue(r *http.Request) (any, error) {
 		return nil, err
 	}
 	name := pathValue(r, "name")
-	return a.filterBindings(pathValue(r, "vhost"), func(b *binding) bool { return b.TargetType == "queue" && b.Target == name }), nil
+	return a.filterBindings(r, pathValue(r, "vhost"),
+		func(b *binding) bool { return b.TargetType == "queue" && b.Target == name }), nil
 }
 
 func (a *handlers) bindingsFromExchange(r *http.Request) (any, error) {
@@ -107,7 +156,7 @@ func (a *handlers) bindingsFromExchange(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.filterBindings(vhost, func(b *binding) bool { return b.Source == name }), nil
+	return a.filterBindings(r, vhost, func(b *binding) bool { return b.Source == name }), nil
 }
 
 func (a *handlers) bindingsToExchange(r *http.Request) (any, error) {
@@ -115,7 +164,8 @@ func (a *handlers) bindingsToExchange(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.filterBindings(vhost, func(b *binding) bool { return b.TargetType == "exchange" && b.Target == name }), nil
+	return a.filterBindings(r, vhost,
+		func(b *binding) bool { return b.TargetType == "exchange" && b.Target == name }), nil
 }
 
 // bindingEnds reads the source and the destination from the path. The kind of the destination is q or e.
@@ -146,7 +196,7 @@ func (a *handlers) bindingsBetween(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.filterBindings(ends.VHost, ends.sameEnds), nil
+	return a.filterBindings(r, ends.VHost, ends.sameEnds), nil
 }
 
 // findBinding returns the binding that the path identifies by its properties key.

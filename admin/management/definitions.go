@@ -11,7 +11,7 @@ import (
 
 // exportDefinitions returns a RabbitMQ definitions file for all virtual hosts or for one. It omits exclusive queues,
 // which belong to a connection, and the passwords of users.
-func (a *handlers) exportDefinitions(_ *http.Request, only string) (any, error) {
+func (a *handlers) exportDefinitions(r *http.Request, only string) (any, error) {
 	img := a.Node.Image()
 	vhosts, parameters, queues, exchanges := []object{}, []object{}, []object{}, []object{}
 	for _, vhost := range img.VHostNames() {
@@ -28,17 +28,20 @@ func (a *handlers) exportDefinitions(_ *http.Request, only string) (any, error) 
 			}
 		}
 	}
-	for _, t := range img.Queues {
-		if q := t.Queue; !q.Exclusive && (only == "" || q.VHost == only) {
+	for t := range img.Queues() {
+		// Brokers declare their own queues when they need them. An import could only declare ordinary queues.
+		if q := t.Queue; !q.Exclusive && !q.BrokerOnly && (only == "" || q.VHost == only) {
 			queues = append(queues, object{
 				"name": q.Name, "vhost": q.VHost, "type": q.Type(), "durable": q.Durable, "auto_delete": q.AutoDelete, "arguments": arguments(q.Arguments),
 			})
 		}
 	}
 	sortBy(queues, "vhost", "name")
-	bindings := a.filterBindings(only, func(b *binding) bool { return b.Source != "" })
-	for _, b := range bindings {
-		delete(b, "properties_key")
+	bindings := []object{}
+	for _, b := range a.filterBindings(r, only, func(b *binding) bool { return b.Source != "" }).rows {
+		o := b.object()
+		delete(o, "properties_key")
+		bindings = append(bindings, o)
 	}
 	policies := a.policies(only, false)
 	for _, p := range a.policies(only, true) {

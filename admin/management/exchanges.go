@@ -27,15 +27,21 @@ func (a *handlers) exchangeOf(r *http.Request) (vhost, name string, x *meta.Exch
 	return vhost, name, x, err
 }
 
-func (a *handlers) listExchanges(_ *http.Request, vhost string) (any, error) {
-	img := a.Node.Image()
+// listExchanges lists exchanges. With count_bindings=true, which is Balsa's addition, each has the field bindings.
+func (a *handlers) listExchanges(r *http.Request, vhost string) (any, error) {
+	img, count := a.Node.Image(), r.URL.Query().Get("count_bindings") == "true"
 	list := []object{}
 	for _, v := range img.VHostNames() {
 		if vhost != "" && v != vhost {
 			continue
 		}
 		for _, name := range img.ExchangeNames(v) {
-			list = append(list, describeExchange(v, name, img.Exchange(v, name)))
+			x := img.Exchange(v, name)
+			o := describeExchange(v, name, x)
+			if count {
+				o["bindings"] = a.countBindings(r, img, v, x)
+			}
+			list = append(list, o)
 		}
 	}
 	return list, nil

@@ -51,7 +51,7 @@ func transientQueues() object {
 
 // listDeprecatedFeaturesUsed lists the deprecated features whose use is visible in the metadata.
 func (a *handlers) listDeprecatedFeaturesUsed(*http.Request) (any, error) {
-	for _, t := range a.Node.Image().Queues {
+	for t := range a.Node.Image().Queues() {
 		if !t.Queue.Durable && !t.Queue.Exclusive {
 			return []object{transientQueues()}, nil
 		}

@@ -51,7 +51,9 @@ func (a *handlers) search(r *http.Request, trace bool, limit int64) (any, error)
 	return answer, nil
 }
 
-var searchParameters = []string{"key", "message-id", "where", "since", "until", "partition", "offset", "count", "truncate", "cursor"}
+var searchParameters = []string{
+	"key", "message-id", "where", "since", "until", "partition", "offset", "count", "truncate", "cursor", "uncommitted",
+}
 
 func readSearch(query url.Values, limit int64) (o queue.Search, err error) {
 	for name := range query {
@@ -76,6 +78,7 @@ func readSearch(query url.Values, limit int64) (o queue.Search, err error) {
 	if query.Has("key") {
 		o.Selection.Key = []byte(query.Get("key"))
 	}
+	o.Uncommitted = query.Get("uncommitted") == "true"
 	if query.Has("partition") {
 		o.Partition = new(int32(number("partition", 0, math.MaxInt32, 0)))
 	}

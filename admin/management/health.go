@@ -45,7 +45,7 @@ func (a *handlers) checkCritical(*http.Request) (any, error) {
 		return object{"status": "ok", "reason": "single node cluster"}, nil
 	}
 	var critical []string // the topic of each critical partition
-	for _, t := range img.Topics {
+	for t := range img.Topics() {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			if _, here := p.OnNode(self); !here || len(p.Replicas) == 1 {

@@ -267,7 +267,7 @@ func (a *handlers) peek(r *http.Request) (any, error) {
 
 // peekOwn serves another broker's peek at a partition that this broker leads.
 func (a *handlers) peekOwn(r *http.Request) (any, error) {
-	t := a.Node.Image().Topics[pathValue(r, "topic")]
+	t := a.Node.Image().Topic(pathValue(r, "topic"))
 	partition, err := strconv.ParseInt(pathValue(r, "partition"), 10, 32)
 	if t == nil || err != nil {
 		return nil, errNotFound

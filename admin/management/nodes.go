@@ -24,7 +24,7 @@ func (a *handlers) overview(r *http.Request) (any, error) {
 	reports, connections := a.reports(r.Context()), a.connections(r.Context())
 	var all queueTotals
 	var channels, exchanges int
-	for _, t := range img.Queues {
+	for t := range img.Queues() {
 		all.add(reports.of(t))
 	}
 	for _, c := range connections {
@@ -45,7 +45,7 @@ func (a *handlers) overview(r *http.Request) (any, error) {
 
 // countQueues counts queues and streams.
 func (a *handlers) countQueues() (n int) {
-	for _, t := range a.Node.Image().Topics {
+	for t := range a.Node.Image().Topics() {
 		if !t.Internal {
 			n++
 		}

@@ -15,38 +15,9 @@ import (
 // paginate applies the query parameters that every list supports: name (with use_regex), sort, sort_reverse, columns,
 // page and page_size.
 func paginate(ctx context.Context, list []object, query url.Values) (any, error) {
-	total := len(list)
-	if name := query.Get("name"); name != "" {
-		matches := func(s string) bool { return strings.Contains(s, name) }
-		if query.Get("use_regex") == "true" {
-			re, err := pattern.CompileSearch(name)
-			if err != nil {
-				return nil, badRequest(fmt.Sprintf("the name is not a regular expression: %v", err))
-			}
-			matches = re.MatchString
-		}
-		list = slices.DeleteFunc(list, func(o object) bool { return ctx.Err() != nil || !matches(fmt.Sprint(o["name"])) })
-		if err := ctx.Err(); err != nil {
-			return nil, err
-		}
-	}
-	if by := query.Get("sort"); by != "" {
-		slices.SortStableFunc(list, func(a, b object) int { return compare(field(a, by), field(b, by)) })
-	}
-	if query.Get("sort_reverse") == "true" {
-		slices.Reverse(list)
-	}
-	number, size, paged, err := pageOf(query)
+	list, envelope, err := selectPage(ctx, list, query, field)
 	if err != nil {
 		return nil, err
-	}
-	filtered, pages := len(list), 1
-	if paged {
-		pages = max((filtered+size-1)/size, 1)
-		if number > pages {
-			return nil, badRequest(fmt.Sprintf("page %d of %d does not exist", number, pages))
-		}
-		list = list[min((number-1)*size, filtered):min(number*size, filtered)]
 	}
 	if columns := query.Get("columns"); columns != "" {
 		for i, o := range list {
@@ -56,12 +27,71 @@ func paginate(ctx context.Context, list []object, query url.Values) (any, error)
 	if list == nil {
 		list = []object{}
 	}
-	if !paged {
+	if envelope == nil {
 		return list, nil
 	}
-	return object{
-		"items": list, "item_count": len(list), "page": number, "page_size": size, "page_count": pages, "filtered_count": filtered, "total_count": total,
+	envelope["items"] = list
+	return envelope, nil
+}
+
+// selectPage filters and sorts the rows, and returns those of the requested page. The function field returns a field of
+// a row. If the request names a page, the result envelope is the response without its items. Otherwise it is nil.
+func selectPage[T any](ctx context.Context, rows []T, query url.Values, field func(T, string) any,
+) (page []T, envelope object, err error) {
+	total := len(rows)
+	if name := query.Get("name"); name != "" {
+		matches := func(s string) bool { return strings.Contains(s, name) }
+		if query.Get("use_regex") == "true" {
+			re, err := pattern.CompileSearch(name)
+			if err != nil {
+				return nil, nil, badRequest(fmt.Sprintf("the name is not a regular expression: %v", err))
+			}
+			matches = re.MatchString
+		}
+		var matching []T
+		for _, row := range rows {
+			if err := ctx.Err(); err != nil {
+				return nil, nil, err
+			}
+			if matches(text(field(row, "name"))) {
+				matching = append(matching, row)
+			}
+		}
+		rows = matching
+	}
+	if by := query.Get("sort"); by != "" {
+		rows = sortedBy(rows, func(row T) any { return field(row, by) })
+	}
+	if query.Get("sort_reverse") == "true" {
+		slices.Reverse(rows)
+	}
+	number, size, paged, err := pageOf(query)
+	if err != nil || !paged {
+		return rows, nil, err
+	}
+	pages := max((len(rows)+size-1)/size, 1)
+	if number > pages {
+		return nil, nil, badRequest(fmt.Sprintf("page %d of %d does not exist", number, pages))
+	}
+	page = rows[(number-1)*size : min(number*size, len(rows))]
+	return page, object{
+		"item_count": len(page), "page": number, "page_size": size, "page_count": pages,
+		"filtered_count": len(rows), "total_count": total,
 	}, nil
+}
+
+// sortedBy returns the rows in a stable order of their keys. It computes each key once.
+func sortedBy[T any](rows []T, key func(T) any) []T {
+	keys, order := make([]any, len(rows)), make([]int, len(rows))
+	for i, row := range rows {
+		keys[i], order[i] = key(row), i
+	}
+	slices.SortFunc(order, func(a, b int) int { return cmp.Or(compare(keys[a], keys[b]), a-b) })
+	sorted := make([]T, len(rows))
+	for i, from := range order {
+		sorted[i] = rows[from]
+	}
+	return sorted
 }
 
 // pageOf returns the requested page. The page size is 100 by default and at most 500.
@@ -123,7 +153,14 @@ func compare(a, b any) int {
 			return cmp.Compare(x, y)
 		}
 	}
-	return cmp.Compare(fmt.Sprint(a), fmt.Sprint(b))
+	return strings.Compare(text(a), text(b))
+}
+
+func text(v any) string {
+	if s, ok := v.(string); ok {
+		return s
+	}
+	return fmt.Sprint(v)
 }
 
 func number(v any) (float64, bool) {

@@ -2,7 +2,10 @@ package management
 
 import (
 	"context"
+	"net/http"
+	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -71,6 +74,7 @@ func gather[T any](ctx context.Context, a *handlers, path string, own func() []T
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	all := own()
+	route, _, _ := strings.Cut(path, "?")
 	for id := range a.Node.Image().Brokers {
 		if id == a.Node.Self() || !a.Node.Alive(id) {
 			continue
@@ -78,7 +82,8 @@ func gather[T any](ctx context.Context, a *handlers, path string, own func() []T
 		wg.Go(func() {
 			var part []T
 			if err := a.Peer(id).Get(ctx, path, &part); err != nil {
-				a.Logger.Warn("Cannot fetch queues or connections from another broker", "broker", id, "path", path, "err", err)
+				a.Logger.Warn("Cannot fetch queues or connections from another broker", "broker", id, "path", route,
+					"err", err)
 				return
 			}
 			mu.Lock()
@@ -93,12 +98,77 @@ func gather[T any](ctx context.Context, a *handlers, path string, own func() []T
 // reportsByTopic holds the reports of queue partitions.
 type reportsByTopic map[string][]queue.Report
 
-func (a *handlers) reports(ctx context.Context) reportsByTopic {
-	out := reportsByTopic{}
-	for _, r := range gather(ctx, a, LocalQueues, a.Queues.Reports) {
+// maxTopicQuery limits the bytes of topic names in a request to another broker. With more topics, the request asks for
+// all of them.
+const maxTopicQuery = 12 << 10
+
+// reports returns the reports of the given topics, or of all queues if no topic is given. It may include other topics,
+// and it omits partitions that have nothing to report.
+func (a *handlers) reports(ctx context.Context, topics ...string) reportsByTopic {
+	query := url.Values{"compact": {"true"}}
+	if len(topics) <= maxTopicQuery/len("&topic=x") {
+		query["topic"] = topics
+	}
+	if len(query.Encode()) > maxTopicQuery {
+		query.Del("topic")
+	}
+	own := func() []queue.Report { return a.ownReports(query["topic"]) }
+	all := gather(ctx, a, LocalQueues+"?"+query.Encode(), own)
+	out := make(reportsByTopic, len(all))
+	for _, r := range all {
 		out[r.Topic] = append(out[r.Topic], r)
 	}
 	return out
+}
+
+// ownReports returns the reports of the partitions that this broker leads, for the given topics or for all queues.
+func (a *handlers) ownReports(topics []string) []queue.Report {
+	if len(topics) == 0 {
+		return a.Queues.Reports()
+	}
+	img := a.Node.Image()
+	reports := []queue.Report{}
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(topics))) {
+		if t := img.Topic(name); t != nil {
+			reports = append(reports, a.Queues.TopicReports(t)...)
+		}
+	}
+	return reports
+}
+
+// listOwnQueues serves LocalQueues. The parameter topic can be repeated. With compact=true, the response omits the
+// fields that are zero, and the partitions that have no other fields. Older brokers ignore both parameters.
+func (a *handlers) listOwnQueues(r *http.Request) (any, error) {
+	query := r.URL.Query()
+	reports := a.ownReports(query["topic"])
+	if query.Get("compact") != "true" {
+		return reports, nil
+	}
+	list := []compactReport{}
+	for _, r := range reports {
+		if r.Stored == 0 && r.Consumers == 0 {
+			continue
+		}
+		list = append(list, compactReport{
+			Topic: r.Topic, Ready: r.Ready, Held: r.Held, Delayed: r.Delayed, Behind: r.Behind, Dead: r.Dead,
+			Consumers: r.Consumers, Oldest: r.Oldest, Total: r.Total, PerSecond: r.PerSecond,
+		})
+	}
+	return list, nil
+}
+
+// compactReport has the fields of a queue.Report that reportsByTopic.of needs, with the same JSON names.
+type compactReport struct {
+	Topic     string        `json:"topic"`
+	Ready     int64         `json:"ready,omitzero"`
+	Held      int64         `json:"held,omitzero"`
+	Delayed   int64         `json:"delayed,omitzero"`
+	Behind    int64         `json:"behind,omitzero"`
+	Dead      int64         `json:"dead,omitzero"`
+	Consumers int           `json:"consumers,omitzero"`
+	Oldest    time.Time     `json:"oldest,omitzero"`
+	Total     queue.Traffic `json:"total,omitzero"`
+	PerSecond queue.Traffic `json:"per_second,omitzero"`
 }
 
 // queueTotals is the state of a queue, summed over its partitions.
@@ -135,10 +205,12 @@ func (s *queueTotals) add(o queueTotals) {
 	s.perSecond.Add(o.perSecond)
 }
 
+func (s *queueTotals) messages() int64 { return s.ready + s.delayed + s.unacked }
+
 // counts returns the message counts with RabbitMQ's field names. messages_delayed is Balsa's addition.
 func (s *queueTotals) counts() object {
 	return object{
-		"messages": s.ready + s.delayed + s.unacked, "messages_ready": s.ready, "messages_delayed": s.delayed,
+		"messages": s.messages(), "messages_ready": s.ready, "messages_delayed": s.delayed,
 		"messages_unacknowledged": s.unacked,
 	}
 }

@@ -2,15 +2,12 @@ package management
 
 import (
 	"context"
-	"maps"
 	"net/http"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/queue"
-	"github.com/balsa-broker/balsa/queue/options"
 )
 
 // vhostOf returns the virtual host in the path, or "" if the path has none. It fails if the virtual host does not
@@ -54,18 +51,6 @@ func declared(t *meta.Topic) *meta.Queue {
 	return &meta.Queue{Name: t.Name, VHost: meta.DefaultVHost, Durable: true, Stream: true}
 }
 
-func (a *handlers) listQueues(r *http.Request, vhost string) (any, error) {
-	reports := a.reports(r.Context())
-	list := []object{}
-	for _, t := range a.Node.Image().Topics {
-		if !t.Internal && (vhost == "" || declared(t).VHost == vhost) {
-			list = append(list, withSamples(r, a.describeQueue(r.Context(), t, reports)))
-		}
-	}
-	sortBy(list, "vhost", "name")
-	return list, nil
-}
-
 // sortBy sorts objects by the given fields.
 func sortBy(list []object, fields ...string) {
 	slices.SortFunc(list, func(a, b object) int {
@@ -83,76 +68,11 @@ func (a *handlers) getQueue(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := withSamples(r, a.describeQueue(r.Context(), t, a.reports(r.Context())))
+	l := a.newQueueList(r)
+	l.rows = []queueRow{{t, declared(t)}}
+	o := l.object(l.rows[0])
 	o["consumer_details"] = slices.DeleteFunc(a.consumers(r.Context(), pathValue(r, "vhost")), func(k object) bool { return field(k, "queue.name") != o["name"] })
 	return o, nil
-}
-
-// describeQueue describes a queue or a stream. For a declared stream it reports only the total number of messages,
-// because consuming does not remove messages from a stream.
-func (a *handlers) describeQueue(ctx context.Context, t *meta.Topic, reports reportsByTopic) object {
-	q := declared(t)
-	o := object{
-		"name": q.Name, "vhost": q.VHost, "type": q.Type(), "durable": q.Durable, "auto_delete": q.AutoDelete, "exclusive": q.Exclusive,
-		"arguments": arguments(q.Arguments), "topic": t.Name, "partitions": len(t.Partitions),
-	}
-	var members, online []string
-	for _, replica := range t.Partitions[0].Replicas {
-		members = append(members, nodeName(replica.Node))
-		if a.isRunning(replica.Node) {
-			online = append(online, nodeName(replica.Node))
-		}
-	}
-	o["members"], o["online"], o["state"] = members, online, "down"
-	if l, ok := a.Node.Leader(t.ID, 0); ok {
-		o["node"], o["leader"], o["state"] = nodeName(l.Node), nodeName(l.Node), "running"
-	}
-	o["policy"], o["effective_policy_definition"] = nil, object{}
-	name, definition := a.Node.Image().PolicyOf(t)
-	if name != "" {
-		o["policy"] = name
-	}
-	if definition != nil {
-		o["effective_policy_definition"] = definition
-	}
-	if operator := a.Node.Image().OperatorPolicyOf(t); operator != "" {
-		o["operator_policy"] = operator
-	}
-	if names := a.Node.Image().NoEffect(t); len(names) > 0 {
-		o["no_effect"] = names
-	}
-	if !t.HasLedger() {
-		if t.Queue != nil && o["state"] == "running" {
-			o["messages"] = a.Queues.StreamLength(ctx, t)
-		}
-		return o
-	}
-	s := reports.of(t)
-	maps.Copy(o, s.counts())
-	o["consumers"] = s.consumers
-	if limit := options.DeliveryLimit(a.Node.Image(), t); limit >= 0 {
-		o["delivery_limit"] = limit
-	} else if q.Type() == "quorum" {
-		o["delivery_limit"] = "unlimited"
-	}
-	o["message_stats"], o["head_message_timestamp"] = messageStats(s.total, s.perSecond), nil
-	if !s.oldest.IsZero() {
-		o["head_message_timestamp"] = s.oldest.Unix()
-	}
-	return o
-}
-
-// withSamples adds the queue length samples that a client requests with lengths_age. Only the current length is known.
-func withSamples(r *http.Request, o object) object {
-	if !r.URL.Query().Has("lengths_age") {
-		return o
-	}
-	for _, name := range []string{"messages", "messages_ready", "messages_unacknowledged"} {
-		if n, counted := o[name]; counted {
-			o[name+"_details"] = object{"avg": n, "samples": []object{{"sample": n, "timestamp": time.Now().UnixMilli()}}}
-		}
-	}
-	return o
 }
 
 // arguments returns an empty object for nil, because clients do not expect null.

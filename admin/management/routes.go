@@ -5,7 +5,7 @@ import "net/http"
 // routes calls add for every route. A virtual host or a name in a path may contain slashes, escaped as %2F.
 func (a *handlers) routes(add func(pattern string, f func(*http.Request) (any, error))) {
 	for pattern, f := range map[string]func(*http.Request) (any, error){
-		"GET " + LocalQueues:                     func(*http.Request) (any, error) { return a.Queues.Reports(), nil },
+		"GET " + LocalQueues:                     a.listOwnQueues,
 		"GET " + LocalConnections:                func(*http.Request) (any, error) { return a.ownConnections(), nil },
 		"DELETE " + LocalConnections + "/{name}": a.closeOwnConnection,
 
@@ -26,6 +26,7 @@ func (a *handlers) routes(add func(pattern string, f func(*http.Request) (any, e
 		"PUT /api/vhosts/{vhost}":    a.putVHost,
 		"DELETE /api/vhosts/{vhost}": a.inVHost(a.deleteVHost),
 
+		"GET /api/queue-totals":                      a.listQueueTotals,
 		"GET /api/queues":                            a.inVHost(a.listQueues),
 		"GET /api/queues/{vhost}":                    a.inVHost(a.listQueues),
 		"GET /api/queues/{vhost}/{name}":             a.getQueue,

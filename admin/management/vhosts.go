@@ -108,7 +108,7 @@ func vhostDefinition(img *meta.Image, name string) object {
 func (a *handlers) describeVHost(name string, reports reportsByTopic) object {
 	img := a.Node.Image()
 	var all queueTotals
-	for _, t := range img.Queues {
+	for t := range img.Queues() {
 		if t.Queue.VHost == name {
 			all.add(reports.of(t))
 		}

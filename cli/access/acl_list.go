@@ -207,14 +207,15 @@ func aclExplainCommand() *cli.Command {
 	return &cli.Command{
 		Name: "explain", Usage: "show whether an operation is allowed, and which ACL decides",
 		ArgsUsage: "USER OPERATION RESOURCE",
-		Description: `RESOURCE is a topic name, queue:NAME, exchange:NAME, group:NAME, transactional-id:NAME or
-cluster. The write operation on a queue or exchange means publishing to it. The broker evaluates the ACLs as it does
-for a client, even if authorizer.class.name is not set yet.
+		Description: `RESOURCE is a topic name, queue:NAME, exchange:NAME, rocketmq-topic:NAME, group:NAME,
+transactional-id:NAME or cluster. The write operation on a queue or exchange means publishing to it. The broker
+evaluates the ACLs as it does for a client, even if authorizer.class.name is not set yet.
 
 Examples:
   balsa acl explain billing read orders
   balsa acl explain billing read group:billing --host 10.0.0.7
   balsa acl explain shop write exchange:orders --routing-key eu.new --vhost shop
+  balsa acl explain billing write rocketmq-topic:%RETRY%billing
   balsa acl explain ops alter cluster -o json | jq .allowed`,
 		Flags: base.APIFlags(
 			&cli.StringFlag{
@@ -294,14 +295,15 @@ func parseResource(s string) (kind, name string, err error) {
 	if !given {
 		return "topic", s, nil
 	}
-	if (kind == "queue" || kind == "exchange") && name != "" {
+	if (kind == "queue" || kind == "exchange" || kind == "rocketmq-topic") && name != "" {
 		return kind, name, nil
 	}
 	t, err := kmsg.ParseACLResourceType(kind)
 	if err != nil || t <= kmsg.ACLResourceTypeAny || t == kmsg.ACLResourceTypeCluster || name == "" {
 		return "", "", base.Usagef(
 			"%q is not a resource; "+
-				"use a topic name, queue:NAME, exchange:NAME, group:NAME, transactional-id:NAME or cluster", s)
+				"use a topic name, queue:NAME, exchange:NAME, rocketmq-topic:NAME, group:NAME, transactional-id:NAME "+
+				"or cluster", s)
 	}
 	return api.EnumName(t), name, nil
 }

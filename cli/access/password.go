@@ -13,8 +13,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/auth/clientconf"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/cli/clientconf"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/text"
 	"github.com/balsa-broker/balsa/operations"
@@ -147,7 +147,7 @@ func userCreate(c *cli.Context) error {
 }
 
 func setPassword(ctx context.Context, c *cli.Context, adm *kadm.Client, name string, chosen []int8, done string) error {
-	password, err := newPassword(c, name)
+	password, err := newCredential(c, name, "password")
 	if err != nil {
 		return err
 	}
@@ -172,7 +172,7 @@ func printUser(c *cli.Context, name string, chosen []int8) error {
 	if strings.Contains(name, ":") {
 		return base.Usagef("the file in balsa.first.users.location allows no colon in a user name")
 	}
-	password, err := newPassword(c, name)
+	password, err := newCredential(c, name, "password")
 	if err != nil {
 		return err
 	}
@@ -187,25 +187,27 @@ func printUser(c *cli.Context, name string, chosen []int8) error {
 	return nil
 }
 
-// newPassword generates a password, reads it from a file, or prompts for it twice.
-func newPassword(c *cli.Context, name string) (string, error) {
-	switch file := c.String("password-file"); {
+// newCredential generates a password or a secret, reads it from a file, or prompts for it twice. The argument what is
+// "password" or "secret".
+func newCredential(c *cli.Context, name, what string) (string, error) {
+	flag := what + "-file"
+	switch file := c.String(flag); {
 	case c.Bool("generate"):
 		return rand.Text(), nil
 	case file == "-":
-		return readPasswordFromStdin(c)
+		return readCredentialFromStdin(c, what)
 	case file != "":
 		password, err := clientconf.Secret(file)
-		return password, base.AsUsage("--password-file", err)
+		return password, base.AsUsage("--"+flag, err)
 	}
-	missing := fmt.Sprintf("the password of %s is missing; use --password-file or --generate", name)
-	first, err := base.AskSecret(c, "New password for "+name, missing)
+	missing := fmt.Sprintf("the %s of %s is missing; use --%s or --generate", what, name, flag)
+	first, err := base.AskSecret(c, "New "+what+" for "+name, missing)
 	if err != nil {
 		return "", err
 	}
-	second, err := base.AskSecret(c, "Repeat the password", missing)
+	second, err := base.AskSecret(c, "Repeat the "+what, missing)
 	if err == nil && first != second {
-		err = base.Usagef("the two passwords differ; nothing was changed")
+		err = base.Usagef("the two %ss differ; nothing was changed", what)
 	}
 	return first, err
 }
@@ -213,18 +215,18 @@ func newPassword(c *cli.Context, name string) (string, error) {
 // maxPassword bounds what is read from standard input.
 const maxPassword = 64 << 10
 
-// readPasswordFromStdin reads a password from standard input and trims surrounding white space.
-func readPasswordFromStdin(c *cli.Context) (string, error) {
+// readCredentialFromStdin reads a password or a secret from standard input and trims surrounding white space.
+func readCredentialFromStdin(c *cli.Context, what string) (string, error) {
 	b, err := io.ReadAll(io.LimitReader(base.Interruptible(c.Context, c.App.Reader), maxPassword))
 	if err != nil {
 		return "", err
 	}
 	if b, err = text.Document(b); err != nil {
-		return "", base.AsUsage("--password-file -", err)
+		return "", base.AsUsage("--"+what+"-file -", err)
 	}
 	password := strings.TrimSpace(string(b))
 	if password == "" || strings.ContainsAny(password, "\r\n") {
-		return "", base.Usagef("--password-file -: standard input must have one line, the password")
+		return "", base.Usagef("--%[1]s-file -: standard input must have one line, the %[1]s", what)
 	}
 	return password, nil
 }

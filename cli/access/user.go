@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/auth"
@@ -19,7 +20,9 @@ import (
 func UserCommand() *cli.Command {
 	return &cli.Command{
 		Name: "user", Aliases: []string{"users"}, Usage: "manage users and their passwords",
-		Subcommands: []*cli.Command{userCreateCommand(), userListCommand(), userPasswordCommand(), userDeleteCommand()},
+		Subcommands: []*cli.Command{
+			userCreateCommand(), userListCommand(), userPasswordCommand(), userSecretCommand(), userDeleteCommand(),
+		},
 	}
 }
 
@@ -186,11 +189,18 @@ func dataDirFlag() cli.Flag {
 
 // withUsers is like base.WithAdmin, but connects through the broker's local socket if --local is given.
 func withUsers(c *cli.Context, f func(ctx context.Context, adm *kadm.Client) error) error {
+	return withUsersClient(c, func(ctx context.Context, adm *kadm.Client, _ *kgo.Client) error { return f(ctx, adm) })
+}
+
+// withUsersClient is like withUsers, and also passes the client that adm uses.
+func withUsersClient(c *cli.Context, f func(ctx context.Context, adm *kadm.Client, cl *kgo.Client) error) error {
 	if !c.Bool("local") {
 		if c.IsSet("data-dir") {
 			return base.Usagef("--data-dir needs --local")
 		}
-		return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error { return f(ctx, adm.Client) })
+		return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+			return f(ctx, adm.Client, adm.Kafka)
+		})
 	}
 	socket, err := base.FindSocket(c.String("data-dir"))
 	if err != nil {
@@ -203,5 +213,5 @@ func withUsers(c *cli.Context, f func(ctx context.Context, adm *kadm.Client) err
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
-	return f(ctx, kadm.NewClient(cl))
+	return f(ctx, kadm.NewClient(cl), cl)
 }

@@ -4,10 +4,13 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"flag"
 	"io"
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	"github.com/urfave/cli/v2"
 )
 
 func TestInterruptible(t *testing.T) {
@@ -39,5 +42,20 @@ func TestEscaperKeepsTextHoweverItIsSplit(t *testing.T) {
 		if out.String() != want {
 			t.Errorf("split at %d: %q", at, out.String())
 		}
+	}
+}
+
+func TestSuggestedCommandQuotesConnectionFlags(t *testing.T) {
+	flags := flag.NewFlagSet("", flag.ContinueOnError)
+	flags.Var(cli.NewStringSlice(), "brokers", "")
+	flags.String("ca-file", "", "")
+	if err := flags.Parse([]string{"--brokers", "[::1]:9092", "--ca-file", "my files/ca.crt"}); err != nil {
+		t.Fatal(err)
+	}
+	c := cli.NewContext(cli.NewApp(), flags, nil)
+	c.Command = &cli.Command{Flags: ConnectFlags()}
+	got := CommandFormatter(c)("cluster status")
+	if want := "balsa cluster status --brokers '[::1]:9092' --ca-file 'my files/ca.crt'"; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -165,7 +166,7 @@ func WithAdmin(c *cli.Context, f func(ctx context.Context, adm operations.Client
 func CommandFormatter(c *cli.Context) func(command string) string {
 	at := ""
 	if list := strings.Join(c.StringSlice("brokers"), ","); list != os.Getenv("BALSA_BROKERS") {
-		at = " --brokers " + list
+		at = " --brokers " + words.Shell(list)
 	}
 	at += repeatConnectFlags(c)
 	return func(command string) string { return ProgramName() + " " + command + at }

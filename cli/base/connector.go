@@ -11,7 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/cli/clientconf"
+	"github.com/balsa-broker/balsa/auth/clientconf"
+	"github.com/balsa-broker/balsa/internal/words"
 )
 
 // Connector holds the addresses, TLS configuration and credentials with which a command connects to brokers.
@@ -205,7 +206,7 @@ func repeatConnectFlags(c *cli.Context) string {
 	var b strings.Builder
 	for _, name := range []string{"client-config", "user", "password-file", "ca-file"} {
 		if v := connectFlagValue(c, name); v != "" && v != os.Getenv("BALSA_CLIENT_CONFIG") {
-			fmt.Fprintf(&b, " --%s %s", name, v)
+			fmt.Fprintf(&b, " --%s %s", name, words.Shell(v))
 		}
 	}
 	return b.String()

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/auth"
-	"github.com/balsa-broker/balsa/cli/clientconf"
+	"github.com/balsa-broker/balsa/auth/clientconf"
 	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/server"
 )

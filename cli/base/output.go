@@ -1,6 +1,7 @@
 package base
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"encoding/json"
@@ -109,24 +110,17 @@ func PrintTable(w io.Writer, header []string, rows [][]string) error {
 	if err := t.Flush(); err != nil {
 		return err
 	}
+	out := bufio.NewWriter(w)
 	for line := range strings.Lines(b.String()) {
-		if _, err := fmt.Fprintln(w, strings.TrimRight(line, " \n")); err != nil {
-			return err
-		}
+		fmt.Fprintln(out, strings.TrimRight(line, " \n"))
 	}
-	return nil
+	return out.Flush()
 }
 
 func SortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
 
 // ShortList lists the first ten names, and counts the others.
-func ShortList(names []string) string {
-	const most = 10
-	if len(names) <= most {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-}
+func ShortList(names []string) string { return words.List(names, 10) }
 
 // OptionalNumber formats a number, or returns "-" for nil.
 func OptionalNumber(n *int64) string {

@@ -45,6 +45,8 @@ type Contents struct {
 	Consumers *int64 `json:"consumers,omitempty"`
 	Bindings  *int64 `json:"bindings,omitempty"`
 	Offsets   *int64 `json:"offsets,omitempty"`
+	// Affected names the queues to which a policy applies. They lose its settings, but are not removed.
+	Affected []string `json:"applies_to,omitempty"`
 }
 
 // Text formats the counts as " (3 messages, 1 consumer)". It returns "" if no count is known.
@@ -65,6 +67,9 @@ func (n Contents) Text() string {
 		if part.count != nil {
 			parts = append(parts, words.Plural(int(*part.count), part.noun))
 		}
+	}
+	if len(n.Affected) > 0 {
+		parts = append(parts, "it applies to "+words.Plural(len(n.Affected), "queue")+": "+ShortList(n.Affected))
 	}
 	if len(parts) == 0 {
 		return ""

@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
@@ -57,7 +56,7 @@ func (n *TopicSelector) Resolve(ctx context.Context, cl *kgo.Client) ([]string, 
 	if !n.HasPatterns() {
 		return n.given, nil
 	}
-	all, err := kadm.NewClient(cl).ListTopics(ctx)
+	all, err := operations.ReadMetadata(ctx, operations.NewClient(cl))
 	if err != nil {
 		return nil, err
 	}
@@ -68,8 +67,8 @@ func (n *TopicSelector) Resolve(ctx context.Context, cl *kgo.Client) ([]string, 
 			continue
 		}
 		before := len(out)
-		for _, name := range all.Names() {
-			if n.patterns[i](name) {
+		for _, t := range all.Topics {
+			if name := operations.TextOf(t.Topic); !t.IsInternal && n.patterns[i](name) {
 				out = append(out, name)
 			}
 		}

@@ -23,7 +23,7 @@ import (
 
 func ConnectionCommand() *cli.Command {
 	return &cli.Command{
-		Name: "connection", Usage: "list and close the connections of Kafka and AMQP clients",
+		Name: "connection", Usage: "list and close the connections of Kafka, AMQP and RocketMQ clients",
 		Subcommands: []*cli.Command{connectionListCommand(), connectionCloseCommand()},
 	}
 }
@@ -34,16 +34,16 @@ var connectionFilters = []string{"protocol", "of-user", "client", "host", "vhost
 func connectionFlags(own ...cli.Flag) []cli.Flag {
 	return base.ClientFlags(append([]cli.Flag{
 		&cli.StringFlag{
-			Name: "protocol", Usage: "only connections with this `PROTOCOL`: kafka or amqp",
+			Name: "protocol", Usage: "only connections with this `PROTOCOL`: kafka, amqp or rocketmq",
 			Action: func(_ *cli.Context, v string) error {
-				if v != api.ProtocolKafka && v != api.ProtocolAMQP {
-					return base.Usagef("--protocol must be kafka or amqp, not %q", v)
+				if v != api.ProtocolKafka && v != api.ProtocolAMQP && v != api.ProtocolRocketMQ {
+					return base.Usagef("--protocol must be kafka, amqp or rocketmq, not %q", v)
 				}
 				return nil
 			},
 		},
 		&cli.StringFlag{Name: "of-user", Usage: "only the connections of this `USER` (--user is your own login)"},
-		&cli.StringFlag{Name: "client", Usage: "only connections with this Kafka client `ID` or AMQP connection name"},
+		&cli.StringFlag{Name: "client", Usage: "only connections with this client `ID` or AMQP connection name"},
 		&cli.StringFlag{Name: "host", Usage: "only connections from this IP `ADDRESS`"},
 		&cli.StringFlag{Name: "vhost", Usage: "only AMQP connections to this `VHOST`"},
 		&cli.IntFlag{Name: "broker", Usage: "only connections to the broker with this `ID`", DefaultText: "all"},
@@ -113,9 +113,9 @@ func (s connections) selected(c *cli.Context) ([]api.Connection, error) {
 func connectionListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls"}, Usage: "list the client connections of all brokers",
-		Description: `CLIENT is Kafka's client ID, or the connection name of an AMQP client. A Kafka client usually
-has several connections to each broker. With --http, only the connections of that broker are listed; this works even
-when the broker has reached max.connections.
+		Description: `CLIENT is the ID of a Kafka or RocketMQ client, or the connection name of an AMQP client. A Kafka
+client usually has several connections to each broker. With --http, only the connections of that broker are listed; this
+works even when the broker has reached max.connections.
 
 Examples:
   balsa connection list

@@ -46,6 +46,7 @@ var BundleFiles = []struct{ file, path string }{
 	{"cluster.json", "/v1/cluster"},
 	{"metadata.json", "/v1/metadata"},
 	{"raft.json", "/v1/raft"},
+	{"remote.json", "/v1/remote"},
 	{"metrics.txt", "/metrics"},
 	{"goroutines.txt", "/v1/goroutines"},
 	{"log.txt", "/v1/log"},

@@ -177,8 +177,17 @@ func printStatus(c *cli.Context, r *operations.Status) error {
 	}
 	fmt.Fprintf(w, "\nunder-replicated %d  leaderless %d  reassigning %d%s\n", len(r.UnderReplicated), len(r.Leaderless), len(r.Reassigning),
 		operations.RaisedText(r.Reassigning))
+	if n := r.SleepingReplicas(); n > 0 {
+		fmt.Fprintf(w, "sleeping replicas %d (idle and healthy)\n", n)
+	}
 	if q := r.Queues; q != nil {
 		fmt.Fprintf(w, "queues %d  ready messages %d  delayed %d  held %d  consumers %d\n", q.Queues, q.Ready, q.Delayed, q.Held, q.Consumers)
+	}
+	if r.Remote != nil {
+		fmt.Fprintln(w, operations.BackupSummary(r.Remote, r.Backups, time.Now()))
+	}
+	for _, m := range r.Mirrors {
+		fmt.Fprintf(w, "mirror %s  %s  %s  lag %d\n", m.Name, m.State, words.Plural(m.TopicCount, "topic"), m.Lag)
 	}
 	if a := r.Access; a != nil && (a.Authorizer != api.AuthorizerOff || a.Users > 0 || a.ACLs > 0) {
 		fmt.Fprintf(w, "users %d  ACLs %d  authorizer %s\n", a.Users, a.ACLs, a.Authorizer)

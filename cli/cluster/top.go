@@ -191,8 +191,18 @@ func printLoad(w io.Writer, l *ClusterLoad, height int) error {
 	for _, t := range l.Topics {
 		add(1, append([]string{t.Topic}, t.columns()...)...)
 	}
+	backlogs := slices.ContainsFunc(l.Groups, func(g groupLoad) bool { return g.GroupBacklog != nil })
+	if backlogs {
+		tables[2].header = append(tables[2].header, "RETRYING", "DEAD")
+	}
 	for _, g := range l.Groups {
-		add(2, g.Group, strconv.Itoa(g.Members), countText(g.Committed), strconv.FormatInt(g.Lag, 10))
+		row := []string{g.Group, strconv.Itoa(g.Members), countText(g.Committed), strconv.FormatInt(g.Lag, 10)}
+		if g.GroupBacklog != nil {
+			row = append(row, strconv.FormatInt(g.Retrying, 10), strconv.FormatInt(g.DeadLetters, 10))
+		} else if backlogs {
+			row = append(row, "-", "-")
+		}
+		add(2, row...)
 	}
 	for _, q := range l.Queues {
 		add(3, q.label(), countText(q.Published), countText(q.Settled), strconv.FormatInt(q.Ready, 10), strconv.FormatInt(q.Held, 10), strconv.Itoa(q.Consumers))

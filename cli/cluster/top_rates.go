@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/server"
@@ -46,10 +47,11 @@ type topicLoad struct {
 }
 
 type groupLoad struct {
-	Group     string  `json:"group"`
-	Members   int     `json:"members"`
-	Committed float64 `json:"committed_offsets_per_second"`
-	Lag       int64   `json:"lag"`
+	Group             string  `json:"group"`
+	Members           int     `json:"members"`
+	Committed         float64 `json:"committed_offsets_per_second"`
+	Lag               int64   `json:"lag"`
+	*api.GroupBacklog         // set for a RocketMQ group that has retried or dead-lettered a message
 }
 
 type queueLoad struct {
@@ -65,6 +67,18 @@ type queueLoad struct {
 
 // trafficSample holds the counters of all brokers at one time, by broker ID.
 type trafficSample map[int32]*server.Traffic
+
+// backlog adds up what the brokers report for a RocketMQ group. It returns nil if none has a queue of the group.
+func (s trafficSample) backlog(group string) (sum *api.GroupBacklog) {
+	for _, t := range s {
+		if b, ok := t.Backlogs[group]; ok {
+			sum = cmp.Or(sum, &api.GroupBacklog{})
+			sum.Retrying += b.Retrying
+			sum.DeadLetters += b.DeadLetters
+		}
+	}
+	return sum
+}
 
 // loadBetween computes rates from two samples. It omits a broker that restarted between them, because its counters were
 // reset.
@@ -86,12 +100,12 @@ func loadBetween(before, after trafficSample) *ClusterLoad {
 		seconds := float64(a.UptimeMillis-b.UptimeMillis) / 1000
 		l.Seconds = max(l.Seconds, seconds)
 		whole := brokerLoad{ID: id, Measured: true}
+		earlier := make(map[string]rates, len(b.Topics))
+		for _, t := range b.Topics {
+			earlier[t.Topic] = countsOf(t)
+		}
 		for _, t := range a.Topics {
-			var old rates
-			if i := slices.IndexFunc(b.Topics, func(o topicTraffic) bool { return o.Topic == t.Topic }); i >= 0 {
-				old = countsOf(b.Topics[i])
-			}
-			r := countsOf(t)
+			old, r := earlier[t.Topic], countsOf(t)
 			r = rates{max(0, r.Records-old.Records) / seconds, max(0, r.In-old.In) / seconds, max(0, r.Out-old.Out) / seconds}
 			if topics[t.Topic] == nil {
 				topics[t.Topic] = &rates{}
@@ -101,7 +115,7 @@ func loadBetween(before, after trafficSample) *ClusterLoad {
 		}
 		l.Brokers = append(l.Brokers, whole)
 		for _, g := range a.Groups {
-			row := groupLoad{Group: g.Group, Members: g.Members, Lag: g.Lag}
+			row := groupLoad{Group: g.Group, Members: g.Members, Lag: g.Lag, GroupBacklog: after.backlog(g.Group)}
 			if old, ok := committed[g.Group]; ok {
 				row.Committed = max(0, float64(g.Committed-old)) / seconds
 			}

@@ -43,7 +43,8 @@ func queueFindCommand() *cli.Command {
 	return &cli.Command{
 		Name: "find", Usage: "search for messages by key, message ID, time or condition", ArgsUsage: "QUEUE",
 		Description: `QUEUE may also be a stream or a topic. The broker scans the log, which does not affect
-consumers. --since shortens the scan.
+consumers. --since shortens the scan. With the topic setting balsa.key.index=true, --key and
+--message-id need no scan.
 
 ` + settledHelp + `
 

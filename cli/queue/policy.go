@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/urfave/cli/v2"
 
@@ -76,7 +77,8 @@ Examples:
 }
 
 func queuesOfVHost(c *cli.Context, vhost string) (all []base.QueueRow, err error) {
-	_, err = base.Manage(c, http.MethodGet, api.Path("queues", vhost), nil, &all)
+	const columns = "name,type,policy,arguments,messages_ready,messages_delayed,messages_unacknowledged"
+	_, err = base.Manage(c, http.MethodGet, api.Path("queues", vhost)+"?columns="+columns, nil, &all)
 	return all, base.ReplaceNotFound(err, noVHost(vhost))
 }
 
@@ -276,7 +278,16 @@ Examples:
 					return base.Contents{}, err
 				}
 			}
-			return removal{noun: "policy", done: "deleted", inspect: request(http.MethodGet), remove: request(http.MethodDelete)}.run(c)
+			queues := sync.OnceValues(func() ([]base.QueueRow, error) { return queuesOfVHost(c, c.String("vhost")) })
+			inspect := func(name string) (n base.Contents, err error) {
+				if n, err = request(http.MethodGet)(name); err != nil {
+					return n, err
+				}
+				all, err := queues()
+				n.Affected = queuesWithPolicy(all, name)
+				return n, err
+			}
+			return removal{noun: "policy", done: "deleted", inspect: inspect, remove: request(http.MethodDelete)}.run(c)
 		},
 	}
 }

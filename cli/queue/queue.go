@@ -44,7 +44,14 @@ Examples:
 		),
 		Action: func(c *cli.Context) error {
 			var all []base.QueueRow
-			if _, err := base.Manage(c, http.MethodGet, vhostPath(c, "queues"), nil, &all); err != nil {
+			columns := "name,type,state,messages_ready,messages_delayed,messages_unacknowledged,consumers," +
+				"head_message_timestamp"
+			if base.JSONOutput(c) {
+				columns += ",vhost,topic,partitions,leader,members,online,durable,auto_delete,exclusive,arguments," +
+					"policy,no_effect,messages"
+			}
+			if _, err := base.Manage(c, http.MethodGet, vhostPath(c, "queues")+"?columns="+columns, nil,
+				&all); err != nil {
 				return base.ReplaceNotFound(err, noVHost(c.String("vhost")))
 			}
 			queues, rows := []base.QueueRow{}, [][]string{}

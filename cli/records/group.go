@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
@@ -25,7 +26,7 @@ func GroupCommand() *cli.Command {
 		Name: "group", Usage: "manage consumer groups and share groups",
 		Subcommands: []*cli.Command{
 			groupListCommand(), groupDescribeCommand(), groupLagCommand(), groupResetCommand(), groupExportCommand(), groupRemoveMemberCommand(),
-			groupDeleteCommand(), groupDeleteOffsetsCommand(),
+			groupCopyCommand(), groupDeleteCommand(), groupDeleteOffsetsCommand(),
 		},
 	}
 }
@@ -42,7 +43,7 @@ func groupListCommand() *cli.Command {
 			&cli.StringSliceFlag{
 				Name: "state", Usage: "only groups in this `STATE`, such as Empty, Stable or PreparingRebalance",
 			},
-			&cli.StringSliceFlag{Name: "type", Usage: "only groups of this `TYPE`: classic, consumer or share"},
+			&cli.StringSliceFlag{Name: "type", Usage: "only groups of this `TYPE`: classic, consumer, share or rocketmq"},
 			&cli.StringFlag{Name: "topic", Aliases: []string{"t"}, Usage: "only groups that have offsets or assigned partitions in this `TOPIC`"},
 			base.OutputFlag(),
 		),
@@ -99,6 +100,7 @@ func groupDescribeCommand() *cli.Command {
 				for _, name := range names { // Keep the order of the arguments.
 					if i := slices.IndexFunc(found, func(s *operations.GroupState) bool { return s.Group == name }); i >= 0 {
 						states = append(states, found[i])
+						failures = append(failures, operations.AddBacklog(ctx, adm, found[i]))
 					}
 				}
 				return errors.Join(append(failures, base.ShowBlocks(c, states, printGroup))...)
@@ -110,6 +112,10 @@ func groupDescribeCommand() *cli.Command {
 func printGroup(w io.Writer, s *operations.GroupState) error {
 	fmt.Fprintf(w, "group %s  %s, %s  assignor %s  coordinator %d  %s\n",
 		base.OneLine(s.Group), s.Type, s.State, base.OneLine(cmp.Or(s.Assignor, "-")), s.Coordinator, words.Plural(len(s.Members), "member"))
+	if b := s.Backlog; b != nil {
+		fmt.Fprintf(w, "waiting for a retry: %d  dead letters: %d (queue %s)\n",
+			b.Retrying, b.DeadLetters, base.OneLine(api.DeadLetterPrefix+s.Group))
+	}
 	if len(s.Members) > 0 {
 		var rows [][]string
 		for _, m := range s.Members {
@@ -156,6 +162,9 @@ func groupRemoveMember(c *cli.Context) error {
 		s, err := operations.DescribeGroup(ctx, adm, group)
 		if err != nil {
 			return err
+		}
+		if s.Type == operations.TypeRocketMQ {
+			return fmt.Errorf("group %s has RocketMQ clients, which leave when they disconnect; use balsa connection close --client", group)
 		}
 		var members []operations.GroupMember
 		for _, name := range names {

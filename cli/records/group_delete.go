@@ -59,11 +59,11 @@ func groupDelete(c *cli.Context) error {
 		}
 	}
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		done, failures := []groupStatus{}, []error(nil)
 		answers, err := adm.DeleteGroups(ctx, names...)
 		if err != nil {
 			return err
 		}
-		done, failures := []groupStatus{}, []error(nil)
 		for _, a := range answers.Sorted() {
 			switch {
 			case errors.Is(a.Err, kerr.GroupIDNotFound) && c.Bool("if-exists"):

@@ -33,9 +33,9 @@ const maxDevNodes = 9
 func DevCommand() *cli.Command {
 	return &cli.Command{
 		Name: "dev", Usage: "run a test cluster in one process",
-		Description: `The brokers listen for Kafka and AMQP clients on 127.0.0.1:9092, 9093 and so on, and for HTTP
-on 9644, 9645 and so on. They share one process and therefore fail together. For data that must survive, run balsa
-serve on several machines.
+		Description: `The brokers listen for Kafka and AMQP clients on 127.0.0.1:9092, 9093 and so on, for RocketMQ
+clients on 9876, 9877 and so on, and for HTTP on 9644, 9645 and so on. They share one process and therefore fail
+together. For data that must survive, run balsa serve on several machines.
 
 Examples:
   balsa dev
@@ -210,6 +210,7 @@ func devSettings(c *cli.Context, secured string, i, n int) (server.Options, erro
 			return server.Options{}, err
 		}
 	}
+	setDevRocketMQ(static, i)
 	b, err := config.NewBroker(static)
 	if err != nil {
 		return server.Options{}, base.Usagef("%v", err)

@@ -64,11 +64,11 @@ func ApplySecureDefaults(dir string, static map[string]string) error {
 // unencrypted.
 func secureNames(static map[string]string) {
 	protocols := config.SplitList(static["listener.security.protocol.map"])
-	for _, l := range append(config.SplitList(static["listeners"]), config.SplitList(static["balsa.amqp.listen"])...) {
-		name, _, named := strings.Cut(l, "://")
-		if !named {
-			name = config.AMQPName
-		}
+	for _, name := range slices.Concat(
+		listenerNames(static["listeners"], config.AMQPName),
+		listenerNames(static["balsa.amqp.listen"], config.AMQPName),
+		listenerNames(static["balsa.rocketmq.listen"], config.RocketMQName),
+	) {
 		mapped := slices.ContainsFunc(protocols, func(p string) bool {
 			known, _, _ := strings.Cut(p, ":")
 			return strings.EqualFold(known, name)
@@ -80,6 +80,18 @@ func secureNames(static map[string]string) {
 	if len(protocols) > 0 {
 		static["listener.security.protocol.map"] = strings.Join(protocols, ",")
 	}
+}
+
+// listenerNames returns the names in a list of listeners. An address without a name has the name bare.
+func listenerNames(list, bare string) (names []string) {
+	for _, l := range config.SplitList(list) {
+		name, _, named := strings.Cut(l, "://")
+		if !named {
+			name = bare
+		}
+		names = append(names, name)
+	}
+	return names
 }
 
 // ownCertificate picks this broker's certificate among the files that balsa cert create wrote. It looks for a file

@@ -43,8 +43,9 @@ func Command() *cli.Command {
 	return &cli.Command{
 		Name: "serve", Usage: "run a broker",
 		Description: `Without flags, runs a single broker on 127.0.0.1 with its data in ./balsa-data. It uses port
-9092 for Kafka and AMQP clients, 5672 for AMQP clients if that port is free, 9192 for traffic between brokers, 9193 for
-gossip, and 9644 for HTTP. SIGTERM or Ctrl-C stops the broker gracefully, and a second signal stops it immediately.
+9092 for Kafka and AMQP clients, 9192 for traffic between brokers, 9193 for gossip, and 9644 for HTTP. If they are
+free, it also uses 5672 for AMQP clients, and 9876, 10909 and 10911 for RocketMQ clients. SIGTERM or Ctrl-C stops the
+broker gracefully, and a second signal stops it immediately.
 
 Examples:
   balsa serve
@@ -147,10 +148,10 @@ func printReady(w io.Writer, b *config.Broker, httpAddress, secured string) {
 	first := clientAddress(b)
 	brokers := ""
 	if first != base.DefaultBrokers {
-		brokers = " --brokers " + first
+		brokers = " --brokers " + words.Shell(first)
 	}
 	if secured != "" {
-		brokers += " --client-config " + filepath.Join(secured, ClientProperties)
+		brokers += " --client-config " + words.Shell(filepath.Join(secured, ClientProperties))
 	}
 	fmt.Fprintf(w, "%s is ready: broker %d at %s, data in %s%s\n", nameAndVersion(), b.NodeID(), first, b.DataDir(), consoleText(b, httpAddress))
 	if !base.IsTerminal(w) {

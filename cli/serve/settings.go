@@ -27,6 +27,7 @@ var settingFlags = []struct{ flag, setting, usage string }{
 	{"gossip-listen", "balsa.gossip.listen", "`HOST:PORT` for membership gossip, TCP and UDP"},
 	{"gossip-advertise", "balsa.gossip.advertise", "`HOST:PORT` advertised to other brokers"},
 	{"amqp-listen", "balsa.amqp.listen", "`HOST:PORT` for AMQP clients, which may also use the Kafka listeners"},
+	{"rocketmq-listen", "balsa.rocketmq.listen", "`HOST:PORT` of the name server for RocketMQ clients"},
 	{"http-listen", "balsa.http.listen", "`HOST:PORT` for the console, HTTP API, health checks and metrics"},
 	{"join", "balsa.join", "gossip `HOST:PORT,...` of brokers to join; retried forever"},
 	{"bootstrap-expect", "balsa.bootstrap.expect", "bootstrap a new cluster once `N` brokers have joined"},

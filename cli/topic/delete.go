@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -70,10 +71,17 @@ func topicDelete(c *cli.Context) error {
 	var plan []deletedTopic
 	err = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		topics, err := names.Resolve(ctx, adm.Kafka)
-		if err == nil {
-			plan, err = planDeletion(ctx, adm, topics)
+		if err != nil {
+			return err
 		}
-		return err
+		for part := range slices.Chunk(slices.Compact(slices.Sorted(slices.Values(topics))), topicsPerRequest) {
+			planned, err := planDeletion(ctx, adm, part)
+			if err != nil {
+				return err
+			}
+			plan = append(plan, planned...)
+		}
+		return nil
 	})
 	if base.ExitCode(err) == base.ExitNotFound && c.Bool("if-exists") {
 		return printDeletions(c, nil)
@@ -88,9 +96,14 @@ func topicDelete(c *cli.Context) error {
 		return err
 	}
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
-		answers, err := adm.DeleteTopics(ctx, plannedTopics(plan)...)
+		answers, err := inRequests(plannedTopics(plan), topicsPerRequest,
+			func(part []string) (kadm.DeleteTopicResponses, error) { return adm.DeleteTopics(ctx, part...) })
 		if err != nil {
-			return err
+			if len(answers) == 0 {
+				return err
+			}
+			// The error stands for the topics without a response.
+			plan = slices.DeleteFunc(plan, func(t deletedTopic) bool { _, ok := answers[t.Topic]; return !ok })
 		}
 		for i := range plan {
 			t := &plan[i]
@@ -102,7 +115,7 @@ func topicDelete(c *cli.Context) error {
 				t.err = operations.BrokerError(t.Topic, a.Err, a.ErrMessage)
 			}
 		}
-		return printDeletions(c, plan)
+		return errors.Join(err, printDeletions(c, plan))
 	})
 }
 
@@ -169,9 +182,9 @@ func queueMessages(ctx context.Context, adm operations.Client, queues map[string
 	if len(queues) == 0 {
 		return nil
 	}
-	var all []base.QueueRow
+	const columns = "topic,messages_ready,messages_delayed,messages_unacknowledged"
 	// The counts are optional.
-	_ = adm.API().Get(ctx, "/api/queues?columns=topic,messages_ready,messages_delayed,messages_unacknowledged", &all)
+	all, _ := operations.ListQueues[base.QueueRow](ctx, adm, columns, base.SortedKeys(queues))
 	counts := map[string]*int64{}
 	for _, q := range all {
 		counts[q.Topic] = new(q.Waiting() + base.OrZero(q.Held))

@@ -94,11 +94,12 @@ func topicDescribe(ctx context.Context, c *cli.Context, adm operations.Client, t
 			return err
 		}
 	}
-	logs, _ := adm.DescribeAllLogDirs(ctx, nil) // Sizes on unreachable brokers are omitted.
+	logs, _ := adm.DescribeAllLogDirs(ctx, details.TopicsSet()) // Sizes on unreachable brokers are omitted.
 	configs, configErr := adm.DescribeTopicConfigs(ctx, topics...)
 
 	descriptions, failures := []topicDescription{}, []error(nil)
 	queues := base.QueuesOfTopics(ctx, adm, topics)
+	operations.AddMessageTTLs(ctx, adm, queues)
 	var groups map[string][]operations.TopicGroup
 	if c.Bool("groups") {
 		groups, err = operations.GroupsOfTopics(ctx, adm, topics...)

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"strconv"
+	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
@@ -55,22 +57,31 @@ func topicList(c *cli.Context) error {
 		if err != nil {
 			return err
 		}
-		details, err := adm.ListTopicsWithInternal(ctx, topics...)
+		m, err := operations.ReadMetadata(ctx, adm, topics...)
 		if err != nil {
 			return err
 		}
-		sizes := leaderSizes(ctx, adm, details)
-		queues := base.QueuesOfTopics(ctx, adm, details.Names())
+		sizes, queues := sizesAndQueues(ctx, adm, m.Topics)
 		rows, table, failures := []listedTopic{}, [][]string{}, []error(nil)
-		for _, d := range details.Sorted() {
-			if d.Err != nil {
-				failures = append(failures, operations.BrokerError(d.Topic, d.Err, ""))
+		for _, t := range m.Topics {
+			name := operations.TextOf(t.Topic)
+			if err := kerr.ErrorForCode(t.ErrorCode); err != nil {
+				failures = append(failures, operations.BrokerError(name, err, ""))
 				continue
 			}
-			if d.IsInternal && !c.Bool("internal") && len(topics) == 0 {
+			if t.IsInternal && !c.Bool("internal") && len(topics) == 0 {
 				continue
 			}
-			r := listedTopic{d.Topic, topicID(d.ID), len(d.Partitions), d.Partitions.NumReplicas(), d.IsInternal, sizes[d.Topic], queues[d.Topic]}
+			r := listedTopic{
+				Topic: name, ID: topicID(t.TopicID), Partitions: len(t.Partitions), Internal: t.IsInternal,
+				Queue: queues[name],
+			}
+			if len(t.Partitions) > 0 {
+				r.Factor = len(t.Partitions[0].Replicas)
+			}
+			if size, known := sizes[name]; known {
+				r.Bytes = &size
+			}
 			rows = append(rows, r)
 			size := base.OptionalBytes(r.Bytes)
 			table = append(table, []string{r.Topic, strconv.Itoa(r.Partitions), strconv.Itoa(r.Factor), size, queueNote(r.Queue)})
@@ -87,38 +98,27 @@ func queueNote(q *operations.TopicQueue) string {
 	case q.Stream():
 		return queueText(q)
 	}
-	return queueText(q) + "; retention: " + operations.QueueRetention
+	return queueText(q) + "; retention: " + q.Retention()
 }
 
 // sizeTimeout bounds the wait for sizes, so that a broker that is down does not delay the list.
 const sizeTimeout = 3 * time.Second
 
-// leaderSizes returns, for each topic, the total size of its partitions' logs on their leaders. It omits a topic if the
-// size of any partition is unknown.
-func leaderSizes(ctx context.Context, adm operations.Client, topics kadm.TopicDetails) map[string]*int64 {
-	ctx, cancel := context.WithTimeout(ctx, sizeTimeout)
-	defer cancel()
-	logs, _ := adm.DescribeAllLogDirs(ctx, nil)
-	found := map[base.TopicPartition]int64{}
-	logs.Each(func(d kadm.DescribedLogDir) {
-		for name, parts := range d.Topics {
-			for id, p := range parts {
-				if topics[name].Partitions[id].Leader == d.Broker {
-					found[base.TopicPartition{Topic: name, Partition: id}] += p.Size
-				}
-			}
-		}
+// sizesAndQueues returns the sizes of the topics and the queues that they store, as far as the brokers report them.
+func sizesAndQueues(ctx context.Context, adm operations.Client, topics []kmsg.MetadataResponseTopic,
+) (sizes map[string]int64, queues map[string]*operations.TopicQueue) {
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		ctx, cancel := context.WithTimeout(ctx, sizeTimeout)
+		defer cancel()
+		sizes = operations.LeaderSizes(ctx, adm, topics)
 	})
-	out := map[string]*int64{}
-	for name, t := range topics {
-		sum, all := int64(0), true
-		for id := range t.Partitions {
-			size, ok := found[base.TopicPartition{Topic: name, Partition: id}]
-			sum, all = sum+size, all && ok
-		}
-		if all {
-			out[name] = &sum
-		}
+	names := make([]string, len(topics))
+	for i := range topics {
+		names[i] = operations.TextOf(topics[i].Topic)
 	}
-	return out
+	queues = base.QueuesOfTopics(ctx, adm, names)
+	operations.AddMessageTTLs(ctx, adm, queues)
+	wg.Wait()
+	return sizes, queues
 }

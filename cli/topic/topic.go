@@ -6,6 +6,8 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -77,8 +79,11 @@ func topicCreate(c *cli.Context) error {
 		if c.Bool("validate-only") {
 			create = adm.ValidateCreateTopics
 		}
-		answers, err := create(ctx, int32(partitions), int16(factor), configs, topics...)
-		if err != nil {
+		size := min(topicsPerRequest, partitionsPerRequest/max(partitions, 1))
+		answers, err := inRequests(topics, size, func(part []string) (kadm.CreateTopicResponses, error) {
+			return create(ctx, int32(partitions), int16(factor), configs, part...)
+		})
+		if err != nil && len(answers) == 0 {
 			return err
 		}
 		type result struct {
@@ -88,8 +93,7 @@ func topicCreate(c *cli.Context) error {
 			Factor     int16  `json:"replication_factor,omitempty"`
 			Status     string `json:"status"`
 		}
-		results := []result{}
-		var failures []error
+		results, failures := []result{}, []error{err}
 		for _, name := range topics {
 			a, ok := answers[name]
 			r := result{Topic: name, Partitions: a.NumPartitions, Factor: a.ReplicationFactor, Status: "created"}
@@ -125,18 +129,25 @@ func topicCreate(c *cli.Context) error {
 type topicStatus struct {
 	Topic  string `json:"topic"`
 	Status string `json:"status"`
+	// Changes describes each change that a dry run would make.
+	Changes []string `json:"changes,omitempty"`
 }
 
 func printStatuses(c *cli.Context, all []topicStatus) error {
-	return base.ShowLines(c, all, func(s topicStatus) string { return s.Topic + ": " + s.Status })
+	return base.ShowLines(c, all, func(s topicStatus) string {
+		if len(s.Changes) == 0 {
+			return s.Topic + ": " + s.Status
+		}
+		return s.Topic + ": " + s.Status + ": " + strings.Join(s.Changes, "; ")
+	})
 }
 
 // topicID formats a topic ID as Kafka's tools do.
 func topicID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
 
 // selectTopics returns the topics that the arguments name. If the arguments include a pattern, it asks for
-// confirmation, except in a dry run. It returns no topics if the user declines.
-func selectTopics(c *cli.Context, args []string, what string) (topics []string, err error) {
+// confirmation of the described changes, except in a dry run. It returns no topics if the user declines.
+func selectTopics(c *cli.Context, args []string, changes string) (topics []string, err error) {
 	names, err := base.NewTopicSelector(args, c.Bool("regex"))
 	if err != nil || !names.HasPatterns() {
 		return args, err
@@ -148,7 +159,8 @@ func selectTopics(c *cli.Context, args []string, what string) (topics []string, 
 	if err != nil || c.Bool("dry-run") {
 		return topics, err
 	}
-	ok, err := base.RequireConsent(c, selectedTopicsText(topics, what))
+	ok, err := base.RequireConsent(c,
+		"this sets "+base.OneLine(changes)+"; "+selectedTopicsText(topics, "would be altered"))
 	if !ok {
 		return nil, err
 	}
@@ -199,7 +211,7 @@ func topicAlter(c *cli.Context) error {
 	if len(changes) == 0 && !c.IsSet("partitions") {
 		return base.Usagef("topic alter: nothing to change; give --config, --delete-config or --partitions")
 	}
-	if topics, err = selectTopics(c, topics, "would be altered"); err != nil || len(topics) == 0 {
+	if topics, err = selectTopics(c, topics, requestedText(c, changes)); err != nil || len(topics) == 0 {
 		return err
 	}
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
@@ -235,8 +247,64 @@ func topicAlter(c *cli.Context) error {
 		}
 		done := []topicStatus{}
 		for _, t := range topics {
-			done = append(done, topicStatus{t, status})
+			done = append(done, topicStatus{Topic: t, Status: status})
+		}
+		if c.Bool("dry-run") {
+			addChanges(ctx, c, adm, done, changes)
 		}
 		return printStatuses(c, done)
 	})
+}
+
+// newValue describes the value that a change gives a setting.
+func newValue(change kadm.AlterConfig) string {
+	if change.Op == kadm.DeleteConfig {
+		return "its default"
+	}
+	return *change.Value
+}
+
+// requestedText describes the changes that the flags of topic alter request.
+func requestedText(c *cli.Context, changes []kadm.AlterConfig) string {
+	var parts []string
+	for _, change := range changes {
+		parts = append(parts, change.Name+" to "+newValue(change))
+	}
+	if c.IsSet("partitions") {
+		parts = append(parts, "partitions to "+strconv.Itoa(c.Int("partitions")))
+	}
+	return strings.Join(parts, ", ")
+}
+
+// addChanges describes each change with the topic's current value. It omits a value that it cannot read.
+func addChanges(ctx context.Context, c *cli.Context, adm operations.Client, topics []topicStatus,
+	changes []kadm.AlterConfig,
+) {
+	var names []string
+	for _, t := range topics {
+		names = append(names, t.Topic)
+	}
+	current := map[[2]string]string{} // by topic and setting
+	configs, _ := adm.DescribeTopicConfigs(ctx, names...)
+	for _, r := range configs {
+		for _, setting := range r.Configs {
+			if setting.MaybeValue() != "" {
+				current[[2]string{r.Name, setting.Key}] = " from " + setting.MaybeValue()
+			}
+		}
+	}
+	if c.IsSet("partitions") {
+		changes = append(slices.Clone(changes),
+			kadm.AlterConfig{Name: "partitions", Value: new(strconv.Itoa(c.Int("partitions")))})
+		details, _ := adm.ListTopicsWithInternal(ctx, names...)
+		for name, d := range details {
+			current[[2]string{name, "partitions"}] = " from " + strconv.Itoa(len(d.Partitions))
+		}
+	}
+	for i := range topics {
+		t := &topics[i]
+		for _, change := range changes {
+			t.Changes = append(t.Changes, change.Name+current[[2]string{t.Topic, change.Name}]+" to "+newValue(change))
+		}
+	}
 }

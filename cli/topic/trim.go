@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 
@@ -78,6 +79,19 @@ type trimmed struct {
 	From      int64  `json:"from_offset"`
 	Start     int64  `json:"start_offset"` // the first offset that is kept
 	Status    string `json:"status"`
+	// Queue is the queue that the topic stores, and whose messages are deleted with the records.
+	Queue *operations.TopicQueue `json:"queue,omitempty"`
+}
+
+// queueWarnings returns a sentence for each queue that loses messages because of a plan.
+func queueWarnings(plan []trimmed) (warnings []string) {
+	for _, t := range plan {
+		if t.Queue != nil {
+			warnings = append(warnings, fmt.Sprintf("topic %s stores %s, which loses its messages in this range",
+				t.Topic, queueText(t.Queue)))
+		}
+	}
+	return slices.Compact(warnings)
 }
 
 func topicTrim(c *cli.Context, before recordio.Position) error {
@@ -104,6 +118,9 @@ func topicTrim(c *cli.Context, before recordio.Position) error {
 	}
 	question := fmt.Sprintf("up to %s of %s would be deleted permanently",
 		words.Plural(int(offsets), "record"), base.ShortList(base.SortedKeys(topics)))
+	if warnings := queueWarnings(plan); len(warnings) > 0 {
+		question += "; " + base.OneLine(base.ShortList(warnings))
+	}
 	if ok, err := base.RequireConsent(c, question); !ok || err != nil {
 		return err
 	}
@@ -139,13 +156,15 @@ func planTrim(ctx context.Context, c *cli.Context, adm operations.Client, names 
 			return nil, base.Errorf(base.ExitNotFound, "%s has no partition %d", base.ShortList(topics), p)
 		}
 	}
+	queues := base.QueuesOfTopics(ctx, adm, topics)
+	maps.DeleteFunc(queues, func(_ string, q *operations.TopicQueue) bool { return q.Stream() })
 	plan := []trimmed{}
 	for _, topic := range base.SortedKeys(starts) {
 		for _, p := range base.SortedKeys(starts[topic]) {
 			if len(only) > 0 && !slices.Contains(only, int(p)) {
 				continue
 			}
-			t := trimmed{topic, p, starts[topic][p].Offset, ends[topic][p].Offset, "would be deleted"}
+			t := trimmed{topic, p, starts[topic][p].Offset, ends[topic][p].Offset, "would be deleted", queues[topic]}
 			if before.Kind == recordio.AtOffset {
 				if before.Value > t.Start {
 					return nil, fmt.Errorf("%s ends at offset %d, before %d", base.TopicPartition{Topic: topic, Partition: p}, t.Start, before.Value)
@@ -217,6 +236,12 @@ func printTrimmed(c *cli.Context, plan []trimmed) error {
 		for _, t := range plan {
 			rows = append(rows, []string{t.Topic, strconv.Itoa(int(t.Partition)), strconv.FormatInt(t.From, 10), strconv.FormatInt(t.Start, 10), t.Status})
 		}
-		return base.PrintTable(w, []string{"TOPIC", "PARTITION", "FROM", "NEW START", "RECORDS"}, rows)
+		err := base.PrintTable(w, []string{"TOPIC", "PARTITION", "FROM", "NEW START", "RECORDS"}, rows)
+		if c.Bool("dry-run") {
+			for _, warning := range queueWarnings(plan) {
+				fmt.Fprintln(w, base.OneLine(warning))
+			}
+		}
+		return err
 	})
 }

@@ -230,7 +230,7 @@ func TestSingleBroker(t *testing.T) {
 		t.Fatal(err)
 	}
 	testkit.Until(t, "leadership", b.IsLeader)
-	if b.Image().Topics["a"] == nil || b.Image().ClusterID != "cid" {
+	if b.Image().Topic("a") == nil || b.Image().ClusterID != "cid" {
 		t.Error("the metadata is gone")
 	}
 	if node, ok := b.Leader(); node != 1 || !ok {
@@ -261,7 +261,7 @@ func TestRepeatedCreationOfADeletedTopic(t *testing.T) {
 	}
 	b.propose(meta.DeleteTopic{ID: create.ID})
 	for range 2 {
-		if _, err := b.Propose(testContext(t), create); !errors.Is(err, meta.ErrInvalid) || b.Image().Topics["t"] != nil {
+		if _, err := b.Propose(testContext(t), create); !errors.Is(err, meta.ErrInvalid) || b.Image().Topic("t") != nil {
 			t.Fatalf("a deleted topic came back: %v", err)
 		}
 		b = b.restart(fast)
@@ -287,8 +287,8 @@ func TestClusterIDComesFirst(t *testing.T) {
 	}
 	close(goOn)
 	b.register()
-	if id := b.Image().ClusterID; id != "cid" || b.Image().Topics["early"] != nil {
-		t.Errorf("cluster ID %q, topics %v", id, b.Image().Topics)
+	if id := b.Image().ClusterID; id != "cid" || b.Image().Topic("early") != nil {
+		t.Errorf("cluster ID %q, topics %v", id, b.Image().TopicNames())
 	}
 }
 
@@ -320,8 +320,8 @@ func TestThreeBrokers(t *testing.T) {
 		b.register()
 		name := fmt.Sprint("t", i)
 		got, ok := b.propose(topic(name, b.self.Node)).(*meta.Topic)
-		if !ok || got.Name != name || b.Image().Topics[name] == nil {
-			t.Errorf("%v, in the image: %v", got, b.Image().Topics[name])
+		if !ok || got.Name != name || b.Image().Topic(name) == nil {
+			t.Errorf("%v, in the image: %v", got, b.Image().Topic(name))
 		}
 		ids := b.propose(meta.AllocateProducerIDs{Node: b.self.Node}).(meta.ProducerIDs)
 		// A block is skipped when an answer was lost on the way and the request repeated; none is given out twice.
@@ -455,7 +455,7 @@ func TestSnapshotThatIsNotRestored(t *testing.T) {
 	}
 	first.propose(topic("more", 1))
 	second = second.restart(fast)
-	testkit.Until(t, "all of the metadata", func() bool { return len(second.Image().Topics) == 21 })
+	testkit.Until(t, "all of the metadata", func() bool { return second.Image().TopicCount() == 21 })
 	same(t, first, second)
 }
 
@@ -623,7 +623,7 @@ func TestElectionAfterAChangeInAbsence(t *testing.T) {
 	leaderOf(t, []*testBroker{bs[0], four}).propose(topic("t", 1))
 	bs[0].kill()
 	two := bs[1].restart(fast)
-	if leaderOf(t, []*testBroker{two, four}).Image().Topics["t"] == nil { // the follower may learn the commit index later
+	if leaderOf(t, []*testBroker{two, four}).Image().Topic("t") == nil { // the follower may learn the commit index later
 		t.Fatal("what was decided is gone")
 	}
 }

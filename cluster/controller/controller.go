@@ -52,7 +52,7 @@ type Controller struct {
 	next  chan struct{} // closed when image is replaced
 
 	deleted deletions
-	decided chan struct{} // wakes propagateCommits
+	commits commits
 
 	failure        atomic.Pointer[error]
 	failedCh       chan struct{}
@@ -76,9 +76,10 @@ func Open(o Options) (*Controller, error) {
 	c := &Controller{
 		o: o, self: self, logger: loglevel.For(o.Logger, loglevel.Controller).With("group", "controller"),
 		closed: make(chan struct{}), failedCh: make(chan struct{}), next: make(chan struct{}),
-		decided: make(chan struct{}, 1), absent: map[raft.ServerID]time.Time{}, transferFailed: map[Member]time.Time{},
+		absent: map[raft.ServerID]time.Time{}, transferFailed: map[Member]time.Time{},
 	}
 	c.image.Store(meta.NewImage())
+	c.commits.matched = map[raft.ServerID]raft.AppendEntriesRequest{}
 	if err := c.openDir(); err != nil {
 		return nil, err
 	}
@@ -183,8 +184,9 @@ func (c *Controller) start() error {
 	}
 	c.endpoint = endpoint
 	var r *raft.Raft
+	trans := &guarded{endpoint, c}
 	if !goexit.Contain(func() {
-		r, err = raft.NewRaft(c.raftConfig(), fsm{c}, c.store, endpoint.Stable(c.store), c.snapshots, &guarded{endpoint, c.mayVote})
+		r, err = raft.NewRaft(c.raftConfig(), fsm{c}, c.store, endpoint.Stable(c.store), c.snapshots, trans)
 	}) {
 		err = errors.Join(errors.New("the log cannot be read"), c.failed()) // see store.GetLog
 	}
@@ -198,7 +200,6 @@ func (c *Controller) start() error {
 	c.o.Mux.Handle(kindPropose, c.handlePropose)
 	c.o.Mux.Handle(kindStatus, c.handleStatus)
 	c.done.Go(c.watchLeadership)
-	c.done.Go(c.propagateCommits)
 	if voters := c.voters(); len(voters) == 1 && voters[0] == id {
 		c.timeoutNow()
 	}
@@ -394,24 +395,6 @@ func (c *Controller) watchLeadership() {
 			continue // leadership was lost again, which the next event reports
 		}
 		tell(leader)
-	}
-}
-
-// propagateCommits makes followers apply new commands immediately. Raft sends the commit index only with the next entry
-// or after CommitTimeout, so propagateCommits appends a barrier entry after each command.
-func (c *Controller) propagateCommits() {
-	for {
-		select {
-		case <-c.decided:
-		case <-c.closed:
-			return
-		case <-c.failedCh:
-			return
-		}
-		if len(c.servers()) > 1 {
-			// If the barrier fails, followers receive the commit index after CommitTimeout.
-			_ = c.wait(context.Background(), c.raft.Load().Barrier(proposeTimeout))
-		}
 	}
 }
 

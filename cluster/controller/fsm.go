@@ -65,9 +65,7 @@ func (f fsm) ApplyBatch(logs []*raft.Log) []any {
 			answers[i] = applied{err: f.c.failed()}
 			continue
 		}
-		if d, ok := c.(meta.DeleteTopic); ok {
-			f.c.deleted.add(d.ID)
-		}
+		f.c.deleted.note(c)
 		indexes, commands, at = append(indexes, l.Index), append(commands, c), append(at, i)
 	}
 	if len(commands) == 0 {
@@ -76,6 +74,8 @@ func (f fsm) ApplyBatch(logs []*raft.Log) []any {
 	img := meta.Batch(f.c.Image(), indexes, commands, func(i int, result any, err error) {
 		answers[at[i]] = applied{result: result, err: err}
 	})
+	last := logs[len(logs)-1]
+	f.c.commits.newest.Store(&entryID{last.Index, last.Term})
 	f.c.publish(img)
 	return answers
 }

@@ -9,10 +9,11 @@ import (
 )
 
 // guarded is a transport that keeps a member whose log was wiped from starting an election until it has caught up. The
-// endpoint separately keeps that member from voting, by checking Group.HasConfiguration.
+// endpoint separately keeps that member from voting, by checking Group.HasConfiguration. The transport also sends
+// commit indexes promptly; see commits.go.
 type guarded struct {
 	*transport.Endpoint
-	mayVote func() bool
+	c *Controller
 }
 
 var _ raft.WithPreVote = (*guarded)(nil) // without this interface, Raft silently disables pre-vote
@@ -20,14 +21,14 @@ var _ raft.WithPreVote = (*guarded)(nil) // without this interface, Raft silentl
 var errMayNotVote = errors.New("controller: this member lost entries and may not stand for election yet")
 
 func (g *guarded) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if !g.mayVote() {
+	if !g.c.mayVote() {
 		return errMayNotVote
 	}
 	return g.Endpoint.RequestVote(id, target, args, resp)
 }
 
 func (g *guarded) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if !g.mayVote() {
+	if !g.c.mayVote() {
 		return errMayNotVote
 	}
 	return g.Endpoint.RequestPreVote(id, target, args, resp)

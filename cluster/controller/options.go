@@ -49,7 +49,7 @@ type Timing struct {
 	Lease     time.Duration // leader lease; default: half of Heartbeat
 	Commit    time.Duration // how long followers' images may lag in an idle group; default 50 ms
 
-	SnapshotInterval  time.Duration // how often to check whether a snapshot is due; default 2 min
+	SnapshotInterval  time.Duration // how often to check whether a snapshot is due; default 10 s
 	SnapshotThreshold uint64        // number of new entries that make a snapshot due; default 4096
 	TrailingLogs      uint64        // entries kept before a snapshot; default 4096
 }
@@ -58,7 +58,7 @@ func (t Timing) withDefaults() Timing {
 	t.Heartbeat = cmp.Or(t.Heartbeat, time.Second)
 	t.Lease = cmp.Or(t.Lease, t.Heartbeat/2)
 	t.Commit = cmp.Or(t.Commit, 50*time.Millisecond)
-	t.SnapshotInterval = cmp.Or(t.SnapshotInterval, 2*time.Minute)
+	t.SnapshotInterval = cmp.Or(t.SnapshotInterval, 10*time.Second)
 	t.SnapshotThreshold = cmp.Or(t.SnapshotThreshold, 4096)
 	t.TrailingLogs = cmp.Or(t.TrailingLogs, 4096)
 	return t

@@ -5,8 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -56,10 +54,8 @@ func (c *Controller) Propose(ctx context.Context, cmd meta.Command) (any, error)
 		}
 		hint, hinted = a.leader, a.leader >= 0 && !(hinted && hint == a.leader)
 		if err == nil {
-			if ambiguous && errors.Is(a.refused, meta.ErrUnknownTopicID) {
-				if _, ok := cmd.(meta.DeleteTopic); ok {
-					a.refused = nil // deleted by the attempt whose answer was lost
-				}
+			if ambiguous {
+				a.acceptDeleted(cmd)
 			}
 			if a.refused != nil {
 				// An earlier attempt may have succeeded. Wait briefly, so that the caller can see its effect in the
@@ -85,29 +81,6 @@ func (c *Controller) Propose(ctx context.Context, cmd meta.Command) (any, error)
 			return nil, fmt.Errorf("%w (last attempt: %w)", err, last)
 		}
 	}
-}
-
-// maxProposals limits the concurrent commands of one ProposeAll. Raft stores up to that many in one write.
-const maxProposals = 256
-
-// ProposeAll concurrently proposes commands whose order does not matter. The leader batches them, so a hundred commands
-// cost about two commits. Results and errors are in the order of the commands. A nil command is skipped.
-func (c *Controller) ProposeAll(ctx context.Context, cmds []meta.Command) ([]any, []error) {
-	results, errs := make([]any, len(cmds)), make([]error, len(cmds))
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, maxProposals)
-	for i, cmd := range cmds {
-		if cmd == nil {
-			continue
-		}
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			results[i], errs[i] = c.Propose(ctx, cmd)
-		})
-	}
-	wg.Wait()
-	return results, errs
 }
 
 // pause waits before the next attempt.
@@ -158,6 +131,25 @@ type answer struct {
 	leader  int32 // with ErrNotLeader: the leader, or -1 if unknown
 }
 
+// acceptDeleted removes the rejection of a DeleteTopic whose topic does not exist. It is called if the response to an
+// earlier attempt was lost, because that attempt may have deleted the topic.
+func (a *answer) acceptDeleted(cmd meta.Command) {
+	deleted := func(cmd meta.Command, refused error) bool {
+		_, deletes := cmd.(meta.DeleteTopic)
+		return deletes && errors.Is(refused, meta.ErrUnknownTopicID)
+	}
+	if deleted(cmd, a.refused) {
+		a.refused = nil
+	}
+	sequence, _ := cmd.(meta.Sequence)
+	outcomes, _ := a.result.(meta.Outcomes)
+	for i := range min(len(outcomes), len(sequence.Commands)) {
+		if outcomes[i] != nil && deleted(sequence.Commands[i], outcomes[i]) {
+			outcomes[i] = nil
+		}
+	}
+}
+
 // applyHere appends an entry as the leader. If it returns ErrNotLeader, the entry was not appended. After any other
 // error, the entry may or may not have been appended.
 func (c *Controller) applyHere(ctx context.Context, cmd meta.Command, entry []byte) (answer, error) {
@@ -168,44 +160,15 @@ func (c *Controller) applyHere(ctx context.Context, cmd meta.Command, entry []by
 		}
 		return a, ErrNotLeader
 	}
-	switch cmd := cmd.(type) {
-	case meta.DeleteTopic:
-		c.deleted.add(cmd.ID)
-	case meta.CreateTopic:
-		if c.deleted.has(cmd.ID) {
-			err := &meta.Error{Code: meta.ErrInvalid.Code, Message: fmt.Sprintf("topic %s was created by this request, and deleted since", cmd.Name)}
-			return answer{leader: -1, version: c.Image().Version, refused: err}, nil
-		}
+	c.deleted.note(cmd)
+	if sequence, ok := cmd.(meta.Sequence); ok {
+		return c.applySequence(ctx, sequence, entry)
+	}
+	if refused := c.deleted.check(cmd); refused != nil {
+		a := answer{leader: -1, version: c.Image().Version, refused: refused}
+		return a, nil //nolint:nilerr // the answer carries the refusal
 	}
 	return c.apply(ctx, entry)
-}
-
-// deletions remembers recently deleted topics, so that a late retry of CreateTopic does not recreate a deleted topic.
-// Each member keeps its own list in memory, because adding the list to the image would change the format and prevent
-// downgrades.
-type deletions struct {
-	mu  sync.Mutex // guards the fields below
-	ids []meta.TopicID
-}
-
-const maxDeletions = 1000
-
-func (d *deletions) add(id meta.TopicID) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if slices.Contains(d.ids, id) {
-		return
-	}
-	if len(d.ids) == maxDeletions {
-		d.ids = slices.Delete(d.ids, 0, 1)
-	}
-	d.ids = append(d.ids, id)
-}
-
-func (d *deletions) has(id meta.TopicID) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return slices.Contains(d.ids, id)
 }
 
 func (c *Controller) apply(ctx context.Context, entry []byte) (answer, error) {
@@ -223,10 +186,6 @@ func (c *Controller) apply(ctx context.Context, entry []byte) (answer, error) {
 			return a, fmt.Errorf("%w: %w", ErrNotLeader, err)
 		}
 		return a, fmt.Errorf("controller: append: %w", err)
-	}
-	select {
-	case c.decided <- struct{}{}:
-	default:
 	}
 	done := f.Response().(applied)
 	a := answer{version: f.Index(), result: done.result, leader: -1}

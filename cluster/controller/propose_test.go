@@ -24,7 +24,7 @@ func (c *askedContext) Deadline() (time.Time, bool) {
 	return c.Context.Deadline()
 }
 
-// The commands of one request share writes of the controller's log, and each has its own result.
+// Even below meta.LightLevel, the commands of one request share writes of the controller's log.
 func TestProposeAllSharesWrites(t *testing.T) {
 	const topics = 100
 	ctx := &askedContext{Context: testContext(t)}
@@ -50,22 +50,22 @@ func TestProposeAllSharesWrites(t *testing.T) {
 	}
 	cmds = append(cmds, nil, topic("elsewhere", 7))
 	watched.Store(true)
-	results, errs := b.ProposeAll(ctx, cmds)
+	errs := b.ProposeAll(ctx, cmds)
 	if n := writes.Load(); n > topics/4 {
 		t.Errorf("%d commands took %d writes", topics, n)
 	}
 	for i := range topics {
-		if made, ok := results[i].(*meta.Topic); errs[i] != nil || !ok || made.Name != fmt.Sprint("topic-", i) {
-			t.Errorf("command %d: %v, %v", i, results[i], errs[i])
+		if made := b.Image().Topic(fmt.Sprint("topic-", i)); errs[i] != nil || made == nil {
+			t.Errorf("command %d: %v, %v", i, made, errs[i])
 		}
 	}
-	if results[topics] != nil || errs[topics] != nil {
-		t.Errorf("a command that is none: %v, %v", results[topics], errs[topics])
+	if errs[topics] != nil {
+		t.Errorf("a command that is none: %v", errs[topics])
 	}
 	if refused, ok := errors.AsType[*meta.Error](errs[topics+1]); !ok {
 		t.Errorf("a topic on an unknown broker: %v", refused)
 	}
-	if n := len(b.Image().Topics); n != topics {
+	if n := b.Image().TopicCount(); n != topics {
 		t.Errorf("%d topics", n)
 	}
 }

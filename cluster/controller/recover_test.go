@@ -78,7 +78,7 @@ func TestGoOn(t *testing.T) {
 				t.Fatal(err)
 			}
 			left, err := ReadSurvivor(controllerDir(bs[2].dir), slog.New(slog.DiscardHandler))
-			if err != nil || left.LastIndex != last+1 || left.LastTerm != term || len(left.Members) != 3 || left.Image.Topics["tail"] == nil || len(left.Image.Topics) != 4 {
+			if err != nil || left.LastIndex != last+1 || left.LastTerm != term || len(left.Members) != 3 || left.Image.Topic("tail") == nil || left.Image.TopicCount() != 4 {
 				t.Fatalf("%+v %v", left, err)
 			}
 			dir := t.TempDir()
@@ -90,7 +90,7 @@ func TestGoOn(t *testing.T) {
 			b := n.start(alone, dir, fast, nil)
 			testkit.Until(t, "it leads alone", b.IsLeader)
 			img := b.Image()
-			if img.ClusterID != "next" || img.Version != last+2 || len(img.Topics) != 4 || len(img.Brokers) != 3 || b.Raft().Term <= term+termMargin-1 {
+			if img.ClusterID != "next" || img.Version != last+2 || img.TopicCount() != 4 || len(img.Brokers) != 3 || b.Raft().Term <= term+termMargin-1 {
 				t.Errorf("%+v", img)
 			}
 			if img.NextReplicaID < was.NextReplicaID+1<<32 || img.NextReplicaID >= 1<<51 {

@@ -72,11 +72,15 @@ const reserveBytes = 8 << 20
 func openStore(dir string, reserve int64) (*store, error) {
 	path := filepath.Join(dir, "raft.db")
 	// bbolt grows the file to at least the size of its memory map, so both use the same size.
-	options := &bbolt.Options{Timeout: time.Second, InitialMmapSize: int(reserve)}
+	// The list of free pages is rebuilt at startup. Storing it would add at least one page to every write.
+	options := &bbolt.Options{
+		Timeout: time.Second, InitialMmapSize: int(reserve), NoFreelistSync: true, FreelistType: bbolt.FreelistMapType,
+	}
 	buckets := []string{"conf", "logs"} // the buckets that raft-boltdb uses
 	if err := votes.Prepare(path, 0o600, options, buckets, func(*bbolt.Tx) error { return nil }); err != nil {
 		return nil, fmt.Errorf("open the controller's log %s: %w", path, err)
 	}
+	dropCache(path)
 	b, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: options})
 	if err != nil {
 		return nil, fmt.Errorf("open the controller's log %s: %w", path, err)

@@ -25,6 +25,7 @@ import (
 //	<data>/controller/                             the controller group's log, votes and checkpoints
 //	<data>/votes.db                                votes and terms of every partition replica
 //	<data>/topics/<topic>-<partition>-<replica>/   one partition replica
+//	<data>/temporary/                              what temporary queues cannot keep in memory; removed at each start
 const (
 	MetaFile       = "balsa.meta"
 	MetaCopy       = "balsa.meta.copy"
@@ -34,6 +35,7 @@ const (
 	VotesFile      = "votes.db"
 	JournalDir     = "journal"
 	TopicsDir      = "topics"
+	TemporaryDir   = "temporary"
 	maxMetaSize    = 1 << 20
 	incarnationMax = 1<<54 - 1
 )

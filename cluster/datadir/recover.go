@@ -152,7 +152,7 @@ func (w *recoverer) plan() (*Recovery, error) {
 	}
 	w.left = left
 	p.ClusterID, p.LastTerm, p.LastIndex, p.Promised = left.Image.ClusterID, left.LastTerm, left.LastIndex, left.Promised
-	p.Brokers, p.Topics, p.Partitions = len(left.Image.Brokers), len(left.Image.Topics), left.Image.PartitionCount
+	p.Brokers, p.Topics, p.Partitions = len(left.Image.Brokers), left.Image.TopicCount(), left.Image.PartitionCount
 	self := false
 	for _, m := range left.Members {
 		if m.Voter {

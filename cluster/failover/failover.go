@@ -21,6 +21,9 @@ import (
 // The driver decides only when a replica starts an election, and Raft decides who wins. A wrong guess therefore costs a
 // term, never data.
 type Driver struct {
+	// OnPoll is called with the local replicas that another broker polls, before they are answered for. It may wake
+	// them, and may block for a part of the round's timeout. It may be nil, and must be set before the first use.
+	OnPoll   func(polls []Poll)
 	net      network
 	brokers  liveness
 	replicas replicaTable
@@ -36,6 +39,12 @@ type Driver struct {
 
 	wake chan struct{}
 	wg   sync.WaitGroup
+}
+
+// Poll is a voter's question about a local replica.
+type Poll struct {
+	Replica uint64
+	By      partition.Replica
 }
 
 // network is the transport: it calls other brokers, and puts a TimeoutNow into the inbox of a local replica.
@@ -61,6 +70,8 @@ type orphan struct {
 	candidate time.Time // when the election in progress began
 	suspect   suspicion
 	busy      bool
+	woken     bool // the group slept, so its election is no failover
+	claims    bool // the replica is the stand-in, and wins ties
 }
 
 // leaderGone is called when the broker of the known leader is down. It schedules the first poll of the voters
@@ -173,7 +184,15 @@ func (f *Driver) scan() {
 }
 
 // NodeDown is called when a broker is down. The groups that it led are marked as leaderless immediately.
-func (f *Driver) NodeDown() { f.scan() }
+func (f *Driver) NodeDown() {
+	now := time.Now()
+	f.mu.Lock()
+	for _, o := range f.orphans {
+		f.hurryLocked(o, now)
+	}
+	f.mu.Unlock()
+	f.scan()
+}
 
 // NodeUp is called when a connection to a broker is established. The broker may have restarted, so the driver asks
 // whether it still leads its groups.
@@ -294,9 +313,60 @@ func (f *Driver) Opened(r *Replica) {
 	f.Kick()
 }
 
-// Leaderless counts the groups with a replica here that have no known leader.
-func (f *Driver) Leaderless() int {
+// Woken is called when a sleeping replica has started Raft. If the argument now is true, it polls the other voters
+// immediately, which wakes them. Otherwise it leaves ample time for the replica that woke it: on an overloaded broker,
+// an earlier poll would miss that replica's answer and depose it. If the argument claims is true, the replica wins
+// ties, so that a stand-in continues as the leader.
+func (f *Driver) Woken(r *Replica, now, claims bool) {
+	o := &orphan{r: r, next: time.Now(), woken: true, claims: claims}
+	if !now {
+		o.next = o.next.Add(f.t.CandidateStuck)
+	}
+	f.mu.Lock()
+	r.lastLeader.Store(nil)
+	f.orphans[r.Self.ID] = o
+	f.mu.Unlock()
+	if now {
+		f.Kick()
+	}
+}
+
+// hurryLocked brings the first poll of a woken replica forward, because the replica that woke it may not be elected.
+func (f *Driver) hurryLocked(o *orphan, at time.Time) {
+	if o != nil && o.woken && o.rounds == 0 && at.Before(o.next) {
+		o.next = at
+		f.Kick()
+	}
+}
+
+// forgetLocked removes an orphan, unless its replica has slept and been woken since.
+func (f *Driver) forgetLocked(o *orphan) {
+	if f.orphans[o.r.Self.ID] == o {
+		delete(f.orphans, o.r.Self.ID)
+	}
+}
+
+// forgetIfLed removes a busy orphan whose replica has found a live leader that is not under suspicion. Polling the
+// voters would be pointless, and would wake them if they have fallen asleep meanwhile.
+func (f *Driver) forgetIfLed(o *orphan, mine answer) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return len(f.orphans)
+	if mine.state != stateFollower || mine.lost || o.suspect == (suspicion{mine.leader, mine.term}) {
+		return false
+	}
+	f.forgetLocked(o)
+	return true
+}
+
+// Leaderless counts the groups with a replica here that have no known leader. It omits groups that have just been
+// woken, until their election is overdue.
+func (f *Driver) Leaderless() (count int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, o := range f.orphans {
+		if !o.woken || o.rounds > 1 {
+			count++
+		}
+	}
+	return count
 }

@@ -30,6 +30,7 @@ type seenLeader struct {
 
 func (r *Replica) Partition() *partition.Partition { return r.Running.Load() }
 
+// Raft returns nil if the replica is not open, or sleeps.
 func (r *Replica) Raft() *raft.Raft {
 	if p := r.Running.Load(); p != nil {
 		return p.Raft()
@@ -48,11 +49,11 @@ func (r *Replica) PreferredLeader() (partition.Replica, bool) {
 // Voters returns the voters of the Raft configuration in the order of the metadata. That order is the same on every
 // broker, so all brokers break ties in the same way.
 func (r *Replica) Voters() []partition.Replica {
-	ra := r.Raft()
-	if ra == nil {
+	p := r.Partition()
+	if p == nil {
 		return nil
 	}
-	return OrderVoters(Voters(ra), r.Order.Load())
+	return OrderVoters(p.Voters(), r.Order.Load())
 }
 
 func (r *Replica) setLastLeader(leader partition.Replica) {

@@ -27,8 +27,14 @@ func (f *Driver) round(ctx context.Context, batch []*orphan) {
 	for _, o := range batch {
 		g := &asked{o: o, answers: make(map[partition.Replica]answer)}
 		mine, ok := f.answerFor(o.r)
+		if ok && f.forgetIfLed(o, mine) {
+			continue
+		}
 		if ok {
 			g.voters = o.r.Voters()
+			if o.claims {
+				g.voters = OrderVoters(g.voters, &[]partition.Replica{o.r.Self})
+			}
 			g.answers[o.r.Self] = mine
 			if mine.state != stateLeader {
 				for _, v := range g.voters {
@@ -81,7 +87,11 @@ func (f *Driver) round(ctx context.Context, batch []*orphan) {
 	}
 	var stand []*Replica
 	for _, g := range groups {
-		if f.conclude(g) {
+		switch {
+		case !f.conclude(g):
+		case g.o.woken:
+			f.timeoutNow(g.o.r)
+		default:
 			stand = append(stand, g.o.r)
 		}
 	}
@@ -101,34 +111,41 @@ func (f *Driver) question(g *asked, node int32) question {
 	return q
 }
 
-// campaign sends each replica a TimeoutNow. It does not wait, because Raft may be busy.
+// campaign starts an election on each replica, and counts it.
 func (f *Driver) campaign(stand []*Replica) {
 	for _, r := range stand {
-		// Allow only one pending TimeoutNow, because a second request would depose the replica after it has won.
-		ra := r.Raft()
-		was := r.electing.Load()
-		if ra == nil || was == ra || !r.electing.CompareAndSwap(was, ra) {
-			continue
+		if f.timeoutNow(r) {
+			f.Elections.Add(1)
 		}
-		over := func() { r.electing.CompareAndSwap(ra, nil) }
-		// Check the state after the swap, because the replica may have won the previous election.
-		if ra.State() != raft.Follower {
-			over()
-			continue
-		}
-		f.Elections.Add(1)
-		f.wg.Go(func() {
-			err := f.net.TimeoutNow(r.Self.ID)
-			if err != nil {
-				f.log.Debug("Starting an election", "replica", r.Self.String(), "err", err)
-			}
-			if errors.Is(err, transport.ErrTimeout) {
-				time.AfterFunc(campaignTimeout, over) // the TimeoutNow may still be in Raft's inbox
-				return
-			}
-			over()
-		})
 	}
+}
+
+// timeoutNow sends a replica a TimeoutNow, and reports whether it did. It does not wait, because Raft may be busy.
+func (f *Driver) timeoutNow(r *Replica) bool {
+	// Allow only one pending TimeoutNow, because a second request would depose the replica after it has won.
+	ra := r.Raft()
+	was := r.electing.Load()
+	if ra == nil || was == ra || !r.electing.CompareAndSwap(was, ra) {
+		return false
+	}
+	over := func() { r.electing.CompareAndSwap(ra, nil) }
+	// Check the state after the swap, because the replica may have won the previous election.
+	if ra.State() != raft.Follower {
+		over()
+		return false
+	}
+	f.wg.Go(func() {
+		err := f.net.TimeoutNow(r.Self.ID)
+		if err != nil {
+			f.log.Debug("Starting an election", "replica", r.Self.String(), "err", err)
+		}
+		if errors.Is(err, transport.ErrTimeout) {
+			time.AfterFunc(campaignTimeout, over) // the TimeoutNow may still be in Raft's inbox
+			return
+		}
+		over()
+	})
+	return true
 }
 
 // conclude acts on one group's answers, and reports whether the local replica should campaign now.
@@ -139,8 +156,9 @@ func (f *Driver) conclude(g *asked) (stand bool) {
 	defer f.mu.Unlock()
 	o.busy = false
 	o.rounds++
-	if len(g.voters) == 0 { // the replica was closed in the meantime
-		delete(f.orphans, o.r.Self.ID)
+	// The replica was closed or has slept in the meantime.
+	if len(g.voters) == 0 || (o.woken && f.orphans[o.r.Self.ID] != o) {
+		f.forgetLocked(o)
 		return false
 	}
 	grace := o.candidate.IsZero() || now.Sub(o.candidate) < f.t.CandidateGrace
@@ -156,7 +174,7 @@ func (f *Driver) conclude(g *asked) (stand bool) {
 		o.rounds, o.suspect = 0, suspicion{}
 		o.next = now.Add(time.Second)
 		if g.answers[o.r.Self].state == stateLeader {
-			delete(f.orphans, o.r.Self.ID)
+			f.forgetLocked(o)
 		}
 	case verdictCampaign:
 		o.candidate = now
@@ -181,13 +199,16 @@ func (f *Driver) conclude(g *asked) (stand bool) {
 	return stand
 }
 
-// answerFor returns the answer about a local replica. ok is false if it is not open.
+// answerFor returns the answer about a local replica. ok is false if it is not open, or sleeps.
 func (f *Driver) answerFor(r *Replica) (answer, bool) {
 	p := r.Partition()
 	if p == nil {
 		return answer{}, false
 	}
 	ra := p.Raft()
+	if ra == nil {
+		return answer{}, false
+	}
 	voters := Voters(ra)
 	s := answer{term: ra.CurrentTerm(), leader: Leader(ra), voter: slices.Contains(voters, r.Self) && (p.Writable() || len(voters) == 1)}
 	switch ra.State() {
@@ -217,6 +238,13 @@ func (f *Driver) Answer(payload []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	if f.OnPoll != nil {
+		polls := make([]Poll, len(qs))
+		for i, q := range qs {
+			polls[i] = Poll{Replica: q.group, By: q.asker}
+		}
+		f.OnPoll(polls)
+	}
 	now := time.Now()
 	out := make([]byte, 0, len(qs)*answerSize)
 	for _, q := range qs {
@@ -231,6 +259,8 @@ func (f *Driver) Answer(payload []byte) ([]byte, error) {
 				asker := answer{lastTerm: q.last.term, lastIndex: q.last.index}
 				if s.lost && (better(asker, mine) || !better(mine, asker) && q.before) {
 					f.promiseLocked(q.group, q.asker, now)
+				} else if s.lost {
+					f.hurryLocked(f.orphans[q.group], now)
 				}
 				f.mu.Unlock()
 			}

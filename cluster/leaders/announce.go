@@ -18,6 +18,12 @@ import (
 // the previous one missed. It sends changes in batches within milliseconds. It pulls a peer's whole table on each new
 // connection. Every few seconds, it sends a digest for peers to compare with their tables.
 type Announcer struct {
+	// OnChange is called when another broker's announcement has changed the table. It must not block. Incremental
+	// reports whether all brokers answer wire.KindChanges. Both may be nil, and must be set before the first use.
+	OnChange    func(l *Leadership)
+	Incremental func() bool
+
+	run      uint64 // random; tells the versions of this table from those of an earlier process
 	net      caller
 	brokers  brokers
 	table    *Table
@@ -48,7 +54,16 @@ type announcePeer struct {
 	running bool
 	pulling bool
 	again   bool
+
+	cursor pullCursor // how much of the peer's table has been pulled
+	// differing holds the two digests of the last comparison if they differed, and repeats counts how often the same
+	// two have been seen again.
+	differing [2]digest
+	repeats   int
 }
+
+// pullCursor is a version of the table of one process.
+type pullCursor struct{ run, version uint64 }
 
 const (
 	maxAnnounce  = 256 << 10 // approximate maximum size of a message
@@ -59,6 +74,7 @@ const (
 // broker resigns as a partition's leader.
 func NewAnnouncer(ctx context.Context, net caller, alive brokers, table *Table, self int32, t timing.Settings, resigned func(*Leadership), logger *slog.Logger) *Announcer {
 	return &Announcer{
+		run: rand.Uint64(),
 		net: net, brokers: alive, table: table, self: self, t: t, resigned: resigned, log: logger, peers: make(map[int32]*announcePeer), ctx: ctx,
 	}
 }
@@ -138,12 +154,17 @@ func (a *Announcer) send(node int32) {
 func (a *Announcer) Receive(payload []byte) ([]byte, error) {
 	ls, err := decodeLeaderships(payload)
 	for _, l := range ls {
+		if !a.table.put(l) {
+			continue
+		}
 		switch {
-		case !a.table.put(l):
 		case l.Resigned:
 			a.resigned(l)
-		case l.Node == a.self:
+		case l.Node == a.self && l.Asleep == nil:
 			a.Announce(&Leadership{Key: l.Key, Node: l.Node, Epoch: l.Epoch, Resigned: true})
+		}
+		if a.OnChange != nil {
+			a.OnChange(l)
 		}
 	}
 	return nil, err
@@ -159,13 +180,51 @@ func (a *Announcer) AnswerPull(payload []byte) ([]byte, error) {
 	if r.Bad || shard > leaderShards {
 		return nil, wire.ErrMalformed
 	}
+	return a.appendShards(nil, shard, 0), nil
+}
+
+// appendShards appends the number of the next shard, and the entries from the given shard on that are newer than a
+// version.
+func (a *Announcer) appendShards(b []byte, shard, since uint64) []byte {
 	var body []byte
 	for ; shard < leaderShards && len(body) < maxAnnounce; shard++ {
 		for _, l := range a.table.shards[shard].list() {
-			body = l.encode(body)
+			if l.version > since {
+				body = l.encode(body)
+			}
 		}
 	}
-	return append(binary.AppendUvarint(nil, shard), body...), nil
+	return append(binary.AppendUvarint(b, shard), body...)
+}
+
+// AnswerChanges is AnswerPull for the entries that have changed since a version of this table. The version does not
+// count if it belongs to another run.
+//
+//	request:  shard uvarint | run uvarint | version uvarint
+//	response: run uvarint | current version uvarint | next shard uvarint | leaderships
+func (a *Announcer) AnswerChanges(payload []byte) ([]byte, error) {
+	r := wire.Reader{Rest: payload}
+	shard, since := r.Uvarint(), pullCursor{r.Uvarint(), r.Uvarint()}
+	if r.Bad || shard > leaderShards {
+		return nil, wire.ErrMalformed
+	}
+	if since.run != a.run {
+		since.version = 0
+	}
+	head := binary.AppendUvarint(binary.AppendUvarint(nil, a.run), a.table.version.Load())
+	return a.appendShards(head, shard, since.version), nil
+}
+
+// Pulling reports whether a peer's table is being fetched.
+func (a *Announcer) Pulling() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, p := range a.peers {
+		if p.pulling {
+			return true
+		}
+	}
+	return false
 }
 
 // Pull fetches a peer's table. It does not block. If a pull is already running, a second pull follows it.
@@ -195,15 +254,32 @@ func (a *Announcer) Pull(node int32) {
 	})
 }
 
+// pullAll fetches a peer's table or, if the peer supports that, the part that has changed since the last pull.
 func (a *Announcer) pullAll(node int32) error {
+	incremental := a.Incremental != nil && a.Incremental()
+	a.mu.Lock()
+	peer := a.peerLocked(node)
+	since := peer.cursor
+	a.mu.Unlock()
+	var reached pullCursor
 	for shard := uint64(0); shard < leaderShards; {
+		kind, request := wire.KindPull, binary.AppendUvarint(nil, shard)
+		if incremental {
+			kind = wire.KindChanges
+			request = binary.AppendUvarint(binary.AppendUvarint(request, since.run), since.version)
+		}
 		ctx, cancel := context.WithTimeout(a.ctx, announceCall)
-		b, err := a.net.Call(ctx, node, wire.KindPull, binary.AppendUvarint(nil, shard))
+		b, err := a.net.Call(ctx, node, kind, request)
 		cancel()
 		if err != nil {
 			return err
 		}
 		r := wire.Reader{Rest: b}
+		if incremental {
+			if at := (pullCursor{r.Uvarint(), r.Uvarint()}); shard == 0 {
+				reached = at
+			}
+		}
 		next := r.Uvarint()
 		if r.Bad || next <= shard {
 			return wire.ErrMalformed
@@ -212,6 +288,11 @@ func (a *Announcer) pullAll(node int32) error {
 			return err
 		}
 		shard = next
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if peer.cursor == since { // otherwise a full pull has been requested meanwhile
+		peer.cursor = reached
 	}
 	return nil
 }
@@ -247,12 +328,27 @@ func (a *Announcer) Compare() {
 	})
 }
 
+// AnswerDigest pulls a peer's table if its digest differs. If pulling the changes does not help, this broker has pruned
+// an entry too early, and pulls the whole table once.
 func (a *Announcer) AnswerDigest(from int32, payload []byte) ([]byte, error) {
 	if len(payload) != 16 {
 		return nil, wire.ErrMalformed
 	}
-	count, sum := a.table.digest(from)
-	if count != binary.LittleEndian.Uint64(payload) || sum != binary.LittleEndian.Uint64(payload[8:]) {
+	var own digest
+	own.count, own.sum = a.table.digest(from)
+	theirs := digest{binary.LittleEndian.Uint64(payload), binary.LittleEndian.Uint64(payload[8:])}
+	a.mu.Lock()
+	p := a.peerLocked(from)
+	if pair := [2]digest{own, theirs}; pair != p.differing {
+		p.differing, p.repeats = pair, 0
+	} else if own != theirs {
+		p.repeats++
+	}
+	if p.repeats == 1 {
+		p.cursor = pullCursor{}
+	}
+	a.mu.Unlock()
+	if own != theirs {
 		a.Pull(from)
 	}
 	return nil, nil

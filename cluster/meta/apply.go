@@ -53,15 +53,17 @@ func (d Draft) Image() *Image { return d.e.img }
 
 func (d Draft) Apply(c Command) (any, error) { return d.e.apply(d.e.img.Version+1, c) }
 
-// edit is an image under construction. It shares its maps with the old image, and copies each on the first write.
+// edit is an image under construction. It shares memory with the old image. The persistent maps copy the nodes that
+// they change, and the small maps of brokers are copied on the first write.
 type edit struct {
-	img                                 *Image
-	ownBrokers, ownTopics, ownConf      bool
-	ownQueues, ownExchanges, ownSources bool
+	img                 *Image
+	ownBrokers, ownConf bool
 }
 
 func newEdit(img *Image) *edit {
 	next := *img
+	next.topics, next.groupConfigs = img.topics.fork(), img.groupConfigs.Fork()
+	next.exchanges, next.sources = img.exchanges.Fork(), img.sources.Fork()
 	return &edit{img: &next}
 }
 
@@ -77,18 +79,10 @@ func (e *edit) putBroker(b *Broker) {
 	e.img.Brokers[b.ID] = b
 }
 
-func (e *edit) copyTopics() {
-	if !e.ownTopics {
-		e.img.Topics, e.img.TopicsByID, e.ownTopics = maps.Clone(e.img.Topics), maps.Clone(e.img.TopicsByID), true
-	}
-}
-
-// putTopic adds or replaces a topic. The caller updates PartitionCount.
+// putTopic adds or replaces a topic.
 func (e *edit) putTopic(t *Topic) {
-	e.copyTopics()
-	e.img.Topics[t.Name] = t
-	e.img.TopicsByID[t.ID] = t
-	e.putQueue(t)
+	old := e.img.topics.put(t)
+	e.img.PartitionCount += len(t.Partitions) - len(old.partitions())
 }
 
 // newReplica allocates the next replica ID. The broker must be registered.
@@ -132,7 +126,7 @@ func (i *Image) unknownTopic(id TopicID) error {
 }
 
 func (i *Image) unknownPartition(id TopicID, p int32) error {
-	if t := i.TopicsByID[id]; t != nil {
+	if t := i.TopicByID(id); t != nil {
 		return refuse(kerr.UnknownTopicOrPartition, "topic %s has no partition %d", t.Name, p)
 	}
 	return i.unknownTopic(id)
@@ -150,18 +144,25 @@ func (c SetClusterID) apply(e *edit) (any, error) {
 }
 
 func (c CreateTopic) apply(e *edit) (any, error) {
+	if err := e.img.checkNotImporting(); err != nil {
+		return nil, err
+	}
+	return c.create(e)
+}
+
+func (c CreateTopic) create(e *edit) (any, error) {
 	img := e.img
-	if t := img.TopicsByID[c.ID]; t != nil && t.Name == c.Name {
+	if t := img.TopicByID(c.ID); t != nil && t.Name == c.Name {
 		return t, nil // a retry after a lost response
 	}
 	if err := img.checkNewName(c.Name); err != nil {
 		return nil, err
 	}
-	if c.ID == (TopicID{}) || img.TopicsByID[c.ID] != nil {
+	if c.ID == (TopicID{}) || img.TopicByID(c.ID) != nil {
 		return nil, refuse(kerr.InvalidRequest, "topic ID %s is taken", c.ID)
 	}
-	if len(img.Topics) >= HardMaxTopics {
-		return nil, refuse(kerr.PolicyViolation, "the cluster has %d topics, the limit is %d", len(img.Topics), HardMaxTopics)
+	if err := img.checkTopicLimit(HardMaxTopics); err != nil {
+		return nil, err
 	}
 	if err := img.checkGrowth(c.Name, 0, len(c.Partitions), HardMaxPartitionsPerTopic, HardMaxPartitions); err != nil {
 		return nil, err
@@ -186,8 +187,16 @@ func (c CreateTopic) apply(e *edit) (any, error) {
 		t.Partitions[i] = e.newPartition(int32(i), nodes)
 	}
 	e.putTopic(t)
-	img.PartitionCount += len(t.Partitions)
 	return t, nil
+}
+
+// checkTopicLimit checks that there is room for one more topic.
+func (i *Image) checkTopicLimit(limit int) error {
+	if i.TopicCount() >= limit {
+		return refuse(kerr.PolicyViolation, "the cluster has %d topics and queues, the limit is %d (balsa.max.topics)",
+			i.TopicCount(), limit)
+	}
+	return nil
 }
 
 // checkGrowth checks the limits for adding partitions to a topic. The argument have is the topic's current number of
@@ -197,15 +206,18 @@ func (i *Image) checkGrowth(name string, have, more, perTopic, perCluster int) e
 	case more <= 0:
 		return refuse(kerr.InvalidPartitions, "a topic has at least one partition")
 	case have+more > perTopic:
-		return refuse(kerr.InvalidPartitions, "topic %s would have %d partitions, the limit is %d", name, have+more, perTopic)
+		return refuse(kerr.InvalidPartitions,
+			"topic %s would have %d partitions, the limit is %d (balsa.max.partitions.per.topic)", name, have+more, perTopic)
 	case i.PartitionCount+more > perCluster:
-		return refuse(kerr.PolicyViolation, "the cluster has %d partitions, %d more would exceed the limit of %d", i.PartitionCount, more, perCluster)
+		return refuse(kerr.PolicyViolation,
+			"the cluster has %d partitions, %d more would exceed the limit of %d (balsa.max.partitions)",
+			i.PartitionCount, more, perCluster)
 	}
 	return nil
 }
 
 func (c DeleteTopic) apply(e *edit) (any, error) {
-	t := e.img.TopicsByID[c.ID]
+	t := e.img.TopicByID(c.ID)
 	if t == nil {
 		return nil, e.img.unknownTopic(c.ID)
 	}
@@ -215,16 +227,13 @@ func (c DeleteTopic) apply(e *edit) (any, error) {
 
 // dropTopic removes a topic, and the bindings to it.
 func (e *edit) dropTopic(t *Topic) {
-	e.copyTopics()
-	delete(e.img.Topics, t.Name)
-	delete(e.img.TopicsByID, t.ID)
-	e.dropQueue(t)
+	e.img.topics.drop(t)
 	e.img.PartitionCount -= len(t.Partitions)
 	e.unbindTarget(target{topic: t.ID})
 }
 
 func (c CreatePartitions) apply(e *edit) (any, error) {
-	t := e.img.TopicsByID[c.Topic]
+	t := e.img.TopicByID(c.Topic)
 	if t == nil {
 		return nil, e.img.unknownTopic(c.Topic)
 	}
@@ -248,7 +257,6 @@ func (c CreatePartitions) apply(e *edit) (any, error) {
 		next.Partitions = append(next.Partitions, e.newPartition(int32(len(next.Partitions)), nodes))
 	}
 	e.putTopic(&next)
-	e.img.PartitionCount += len(c.Partitions)
 	return &next, nil
 }
 
@@ -320,7 +328,7 @@ func cloneMap[K comparable, V any](m map[K]V) map[K]V {
 }
 
 func (c SetTopicConfigs) apply(e *edit) (any, error) {
-	t := e.img.TopicsByID[c.Topic]
+	t := e.img.TopicByID(c.Topic)
 	if t == nil {
 		return nil, e.img.unknownTopic(c.Topic)
 	}

@@ -80,8 +80,7 @@ func checkBroker(b *Broker) error {
 // Topics are processed in name order, so that replica IDs are allocated deterministically.
 func (e *edit) replaceDisk(node int32) {
 	incarnation := e.img.Brokers[node].Incarnation
-	for _, name := range slices.Sorted(maps.Keys(e.img.Topics)) {
-		t := e.img.Topics[name]
+	for _, t := range slices.Collect(e.img.Topics()) { // collected first, because the loop replaces topics
 		var next *Topic
 		for i := range t.Partitions {
 			r, ok := t.Partitions[i].OnNode(node)
@@ -175,18 +174,8 @@ func (c RemoveBroker) apply(e *edit) (any, error) {
 	if e.img.Brokers[c.ID] == nil {
 		return nil, e.img.unknownBroker(c.ID)
 	}
-	count := 0
-	for _, t := range e.img.Topics {
-		for i := range t.Partitions {
-			p := &t.Partitions[i]
-			onNode := func(r Replica) bool { return r.Node == c.ID }
-			if slices.ContainsFunc(p.Replicas, onNode) || slices.ContainsFunc(p.Removing, onNode) {
-				count++
-			}
-		}
-	}
-	if count > 0 {
-		return nil, refuse(kerr.InvalidRequest, "broker %d still holds replicas of %d partitions", c.ID, count)
+	if held := e.img.ReplicaCounts(c.ID); held.Replicas+held.Removing > 0 {
+		return nil, refuse(kerr.InvalidRequest, "broker %d still holds %d replicas", c.ID, held.Replicas+held.Removing)
 	}
 	brokers := maps.Clone(e.img.Brokers)
 	delete(brokers, c.ID)

@@ -13,7 +13,7 @@ func TestBindings(t *testing.T) {
 	var model []*Binding
 	var older Bindings // some steps ago
 	for step := range 20_000 {
-		if step%50 == 0 {
+		if step%50 == 0 && step > 0 {
 			checkChanges(t, older, set)
 			older = set
 		}
@@ -45,30 +45,40 @@ func TestBindings(t *testing.T) {
 			t.Fatalf("%d bindings, want %d", set.Len(), len(model))
 		}
 	}
-	if !slices.EqualFunc(slices.Collect(set.All()), model, func(a, b *Binding) bool { return *a == *b }) || len(model) < 2*maxPart {
+	if !slices.EqualFunc(slices.Collect(set.All()), model, func(a, b *Binding) bool { return *a == *b }) || len(model) < 1000 {
 		t.Fatalf("the set differs from the model of %d", len(model))
 	}
 }
 
+// checkChanges applies the changes since an older set to a model of that set. The set must know them unless there are
+// many.
 func checkChanges(t *testing.T, old, now Bindings) {
 	t.Helper()
-	added, removed, ok := now.Changes(old, 1_000_000)
-	for _, b := range added {
-		if old.Has(b) || !now.Has(b) {
-			t.Fatalf("%+v was not added", b)
+	model := map[*Binding]bool{}
+	for b := range old.All() {
+		model[b] = true
+	}
+	added, removed, ok := now.Changes(&old)
+	if !ok {
+		if old.Len() > 500 && now.Len() >= old.Len() {
+			t.Fatalf("the changes from %d to %d bindings are not known", old.Len(), now.Len())
 		}
+		return
 	}
 	for _, b := range removed {
-		if !old.Has(b) || now.Has(b) {
+		if !model[b] {
 			t.Fatalf("%+v was not removed", b)
 		}
+		delete(model, b)
 	}
-	if !ok || old.Len()+len(added)-len(removed) != now.Len() {
-		t.Fatalf("%d bindings, and %d added, and %d removed, are %d", old.Len(), len(added), len(removed), now.Len())
-	}
-	if n := len(added) + len(removed); n > 0 {
-		if _, _, ok := now.Changes(old, n-1); ok {
-			t.Fatal("more changes than the limit")
+	for _, b := range added {
+		if model[b] {
+			t.Fatalf("%+v was not added", b)
 		}
+		model[b] = true
+	}
+	if len(model) != now.Len() ||
+		slices.ContainsFunc(slices.Collect(now.All()), func(b *Binding) bool { return !model[b] }) {
+		t.Fatalf("%d bindings, and %d added, and %d removed, are %d", old.Len(), len(added), len(removed), now.Len())
 	}
 }

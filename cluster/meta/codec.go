@@ -124,6 +124,27 @@ func (r *reader) int32() int32 {
 
 func (r *reader) string() string { return string(r.Bytes(r.count(1))) }
 
+// commonSettings holds the names and values of the settings that nearly every queue has.
+var commonSettings = func() map[string]string {
+	common := map[string]string{}
+	for name, value := range (&Queue{}).TopicConfigs() {
+		common[name], common[value] = name, value
+	}
+	for _, s := range []string{QueueConfig, "flush.policy", "replicated"} {
+		common[s] = s
+	}
+	return common
+}()
+
+// setting reads the name or the value of a setting. All topics share one copy of a common string.
+func (r *reader) setting() string {
+	b := r.Bytes(r.count(1))
+	if s, ok := commonSettings[string(b)]; ok {
+		return s
+	}
+	return string(b)
+}
+
 // count reads a list's length; each element takes at least size bytes.
 func (r *reader) count(size int) int { return r.Count(r.uvarint(), size) }
 
@@ -162,7 +183,7 @@ func readMap[V any](r *reader, size int, value func() V) map[string]V {
 	m := make(map[string]V, n)
 	last := ""
 	for i := 0; i < n && !r.Bad; i++ {
-		k := r.string()
+		k := r.setting()
 		if i > 0 && k <= last {
 			r.fail("map order")
 		}
@@ -180,7 +201,7 @@ func readChanges[V any](r *reader, value func() V) map[string]*V {
 	})
 }
 
-func (r *reader) strings() map[string]string { return readMap(r, 2, r.string) }
+func (r *reader) strings() map[string]string { return readMap(r, 2, r.setting) }
 
 func (r *reader) changes() map[string]*string { return readChanges(r, r.string) }
 

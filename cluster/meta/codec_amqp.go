@@ -96,9 +96,10 @@ func (w *writer) amqp(img *Image) {
 	for _, v := range slices.Sorted(maps.Keys(img.VHosts)) {
 		w.string(v)
 	}
-	w.uvarint(uint64(len(img.Exchanges)))
-	for _, name := range slices.SortedFunc(maps.Keys(img.Exchanges), compareQueueNames) {
-		x := img.Exchanges[name]
+	exchanges := maps.Collect(img.Exchanges())
+	w.uvarint(uint64(len(exchanges)))
+	for _, name := range slices.SortedFunc(maps.Keys(exchanges), compareQueueNames) {
+		x := exchanges[name]
 		w.queueName(name)
 		w.exchange(x)
 		w.uvarint(uint64(x.Bindings.Len()))
@@ -133,7 +134,7 @@ func (r *reader) amqp(img *Image) {
 			if r.Bad {
 				return
 			}
-			x.Bindings = x.Bindings.with(&b)
+			x.Bindings.add(&b)
 			e.noteSource(name, &b)
 			last = &b
 		}

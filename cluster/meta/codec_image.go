@@ -10,7 +10,7 @@ import (
 
 const (
 	imageMagic   = "BMI"
-	imageVersion = 6 // the newest version; see EncodeImage
+	imageVersion = 7 // the newest version; see EncodeImage
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -34,14 +34,18 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 //	+-----------------------------------------------------------------------------+
 //	| version 6: runtime parameters                                               |
 //	+-----------------------------------------------------------------------------+
+//	| version 7: tagged sections                                                  |
+//	+-----------------------------------------------------------------------------+
 //	| CRC-32C, 4 bytes big endian, of everything before it                        |
 //	+-----------------------------------------------------------------------------+
 func EncodeImage(img *Image) []byte {
-	w := &writer{b: make([]byte, 0, 256+64*img.PartitionCount+256*len(img.Topics))}
+	w := &writer{b: make([]byte, 0, 256+64*img.PartitionCount+256*img.TopicCount()+48*img.BindingCount)}
 	w.b = append(w.b, imageMagic...)
 	version := byte(1)
 	marks := img.marks()
 	switch {
+	case img.Feature(FeatureBalsa) >= LightLevel:
+		version = 7
 	case img.Parameters != nil:
 		version = 6
 	case img.Feature(FeatureBalsa) >= SecurityLevel: // even without users, to keep older brokers out
@@ -62,9 +66,9 @@ func EncodeImage(img *Image) []byte {
 	for _, id := range slices.Sorted(maps.Keys(img.Brokers)) {
 		w.broker(img.Brokers[id])
 	}
-	w.uvarint(uint64(len(img.Topics)))
-	for _, name := range slices.Sorted(maps.Keys(img.Topics)) {
-		w.topic(img.Topics[name])
+	w.uvarint(uint64(img.TopicCount()))
+	for t := range img.Topics() {
+		w.topic(t)
 	}
 	w.strings(img.ClusterConfig)
 	w.uvarint(uint64(len(img.BrokerConfig)))
@@ -79,7 +83,7 @@ func EncodeImage(img *Image) []byte {
 			w.ranges(img.Brokers[id].Features)
 		}
 		w.quotas(img.ClientQuotas)
-		w.groupConfigs(img.GroupConfig)
+		w.groupConfigs(img)
 	}
 	if version >= 3 {
 		w.marks(marks)
@@ -94,6 +98,9 @@ func EncodeImage(img *Image) []byte {
 	}
 	if version >= 6 {
 		w.allParameters(img.Parameters)
+	}
+	if version >= 7 {
+		w.sections(img)
 	}
 	return binary.BigEndian.AppendUint32(w.b, crc32.Checksum(w.b, castagnoli))
 }
@@ -121,17 +128,14 @@ func DecodeImage(b []byte) (*Image, error) {
 		br := r.broker()
 		img.Brokers[br.ID] = br
 	}
+	e := edit{img: img}
 	for n := r.count(18); n > 0 && !r.Bad; n-- {
 		t := r.topic()
-		img.Topics[t.Name] = t
-		img.TopicsByID[t.ID] = t
-		if t.Queue != nil {
-			if img.Queues == nil {
-				img.Queues = map[QueueName]*Topic{}
-			}
-			img.Queues[t.Queue.Key()] = t
+		if img.Topic(t.Name) != nil || img.TopicByID(t.ID) != nil {
+			r.fail("duplicate topic")
+			break
 		}
-		img.PartitionCount += len(t.Partitions)
+		e.putTopic(t)
 	}
 	img.ClusterConfig = r.strings()
 	for n := r.count(2); n > 0 && !r.Bad; n-- {
@@ -146,7 +150,7 @@ func DecodeImage(b []byte) (*Image, error) {
 			img.Brokers[id].Features = r.ranges()
 		}
 		img.ClientQuotas = r.quotas()
-		img.GroupConfig = r.groupConfigs()
+		r.groupConfigs(img)
 	}
 	if version >= 3 {
 		marks := r.marks()
@@ -170,8 +174,18 @@ func DecodeImage(b []byte) (*Image, error) {
 	}
 	if version >= 6 {
 		img.Parameters = r.allParameters()
+		if version == 6 && img.Parameters == nil {
+			r.fail("parameters") // an image without parameters must use an older version
+		}
 	}
-	if (img.Feature(FeatureBalsa) >= QueuesLevel) != (version >= 4) || (img.Feature(FeatureBalsa) >= SecurityLevel) != (version >= 5) {
+	if version >= 7 {
+		if tag := r.sections(img); tag != 0 {
+			return nil, fmt.Errorf("%w: section %d of the metadata image", ErrTooNew, tag)
+		}
+	}
+	level := img.Feature(FeatureBalsa)
+	if (level >= QueuesLevel) != (version >= 4) || (level >= SecurityLevel) != (version >= 5) ||
+		(level < LightLevel && version >= 7) {
 		r.fail("version")
 	}
 	if err := r.end(); err != nil {

@@ -51,6 +51,8 @@ const (
 	kindSetUsers            kind = 38 // 38 and 39 need balsa.version 6
 	kindSetACLs             kind = 39
 	kindSetParameters       kind = 40 // needs balsa.version 9
+	kindDeleteTopics        kind = 41 // needs balsa.version 10
+	kindSequence            kind = 52 // needs balsa.version 10
 )
 
 const commandVersion = 1
@@ -458,6 +460,8 @@ func DecodeCommand(b []byte) (Command, error) {
 		c = r.createTopic(version)
 	case kindDeleteTopic:
 		c = DeleteTopic{ID: r.topicID()}
+	case kindDeleteTopics:
+		c = r.deleteTopics()
 	case kindCreatePartitions:
 		c = CreatePartitions{Topic: r.topicID(), From: r.int32(), Partitions: r.assignment()}
 	case kindSetReplicas:
@@ -513,8 +517,17 @@ func DecodeCommand(b []byte) (Command, error) {
 		c = SetVHost{Name: r.string(), Exists: r.bool()}
 	case kindSetUsers:
 		c = r.setUsers()
+	case kindCreateMirror, kindUpdateMirror, kindDeleteMirror, kindCreateMirroredTopic:
+		c = r.mirrorCommand(k)
 	case kindSetParameters:
 		c = SetParameters{Changes: r.parameters()}
+	case kindSequence:
+		var err error
+		if c, err = r.sequence(); err != nil {
+			return nil, err
+		}
+	case kindBeginRestore, kindRestoreTopic, kindAdvanceRestore:
+		c = r.restoreCommand(k)
 	case kindSetACLs:
 		c = SetACLs{Remove: r.acls(), Add: r.acls()}
 	default:
@@ -528,14 +541,15 @@ func DecodeCommand(b []byte) (Command, error) {
 
 // Results travel from the controller's leader to the broker that asked:
 //
-//	+------+-----------------------------------------------------+
-//	| what | 0: nothing, 1: *Topic, 2: ProducerIDs, 3: Replica   |
-//	+------+-----------------------------------------------------+
+//	+------+----------------------------------------------------------------+
+//	| what | 0: nothing, 1: *Topic, 2: ProducerIDs, 3: Replica, 4: Outcomes |
+//	+------+----------------------------------------------------------------+
 const (
-	resultNone    = 0
-	resultTopic   = 1
-	resultIDs     = 2
-	resultReplica = 3
+	resultNone     = 0
+	resultTopic    = 1
+	resultIDs      = 2
+	resultReplica  = 3
+	resultOutcomes = 4
 )
 
 // EncodeResult encodes what Apply returned.
@@ -551,6 +565,9 @@ func EncodeResult(result any) []byte {
 		w.byte(resultIDs)
 		w.varint(x.First)
 		w.varint(int64(x.Count))
+	case Outcomes:
+		w.byte(resultOutcomes)
+		w.outcomes(x)
 	case Replica:
 		w.byte(resultReplica)
 		w.replicas([]Replica{x})
@@ -570,6 +587,8 @@ func DecodeResult(b []byte) (any, error) {
 		result = r.topic()
 	case what == resultIDs:
 		result = ProducerIDs{First: r.varint(), Count: r.int32()}
+	case what == resultOutcomes:
+		result = r.outcomes()
 	case what == resultReplica:
 		if rs := r.replicas(); len(rs) == 1 {
 			result = rs[0]

@@ -1,7 +1,6 @@
 package meta
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -106,8 +105,7 @@ func (c DecommissionBroker) apply(e *edit) (any, error) {
 // brokers are no longer valid.
 func (e *edit) undoMovesFrom(node int32) {
 	var back []SetReplicas
-	for _, name := range slices.Sorted(maps.Keys(e.img.Topics)) {
-		t := e.img.Topics[name]
+	for t := range e.img.Topics() {
 		for i := range t.Partitions {
 			if p := &t.Partitions[i]; p.Recovery == nil && slices.Contains(p.RemovingNodes(), node) {
 				back = append(back, SetReplicas{Topic: t.ID, Partition: p.ID, Epoch: p.Epoch, Nodes: p.Reassign.Before})

@@ -1,9 +1,6 @@
 package meta
 
-import (
-	"maps"
-	"slices"
-)
+import "slices"
 
 // Evacuation is what is left to do until a broker holds no replicas.
 type Evacuation struct {
@@ -32,8 +29,7 @@ type Waiting struct {
 func Evacuate(img *Image, node int32, alive, lost func(int32) bool) Evacuation {
 	var out Evacuation
 	loads, _ := img.loads(alive)
-	for _, name := range slices.Sorted(maps.Keys(img.Topics)) {
-		t := img.Topics[name]
+	for t := range img.Topics() {
 		if t.Temporary() { // a temporary queue is deleted when the broker is retired
 			continue
 		}
@@ -44,10 +40,10 @@ func Evacuate(img *Image, node int32, alive, lost func(int32) bool) Evacuation {
 			}
 			out.Replicas++
 			at := slices.IndexFunc(p.Replicas, func(r Replica) bool { return r.Node == node })
-			stuck := func(reason string) { out.Stuck = append(out.Stuck, Waiting{name, p.ID, reason}) }
+			stuck := func(reason string) { out.Stuck = append(out.Stuck, Waiting{t.Name, p.ID, reason}) }
 			switch {
 			case at < 0:
-				out.Moving = append(out.Moving, Waiting{Topic: name, Partition: p.ID})
+				out.Moving = append(out.Moving, Waiting{Topic: t.Name, Partition: p.ID})
 				for k, r := range p.Replicas {
 					if p.Recovery != nil || p.Reassign == nil || !slices.Contains(p.Reassign.Adding, r.ID) || !lost(r.Node) {
 						continue

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"iter"
 	"maps"
 	"slices"
 	"sync"
@@ -78,9 +79,12 @@ var predeclared = map[string]*Exchange{
 	"amq.rabbitmq.trace": {Type: "topic", Durable: true, compiled: &compiled{}, Internal: true},
 }
 
+// Predeclared reports whether every vhost has an exchange of this name.
+func Predeclared(exchange string) bool { return predeclared[exchange] != nil }
+
 // Exchange returns an exchange, or nil if it does not exist.
 func (i *Image) Exchange(vhost, name string) *Exchange {
-	if x := i.Exchanges[QueueName{vhost, name}]; x != nil {
+	if x := i.exchanges.Get(QueueName{vhost, name}); x != nil {
 		return x
 	}
 	if x := predeclared[name]; x != nil && i.HasVHost(vhost) {
@@ -89,13 +93,16 @@ func (i *Image) Exchange(vhost, name string) *Exchange {
 	return nil
 }
 
+// Exchanges yields the exchanges of all vhosts in no particular order. It omits predeclared exchanges without bindings.
+func (i *Image) Exchanges() iter.Seq2[QueueName, *Exchange] { return i.exchanges.All() }
+
 // ExchangeNames returns the sorted names of a vhost's exchanges, including the predeclared ones.
 func (i *Image) ExchangeNames(vhost string) []string {
 	if !i.HasVHost(vhost) {
 		return nil
 	}
 	names := slices.Collect(maps.Keys(predeclared))
-	for x := range i.Exchanges {
+	for x := range i.Exchanges() {
 		if x.VHost == vhost && predeclared[x.Name] == nil {
 			names = append(names, x.Name)
 		}
@@ -142,7 +149,7 @@ func (c SetExchange) apply(e *edit) (any, error) {
 	if len(c.Name.Name) > MaxQueueName || len(c.Exchange.Type) > MaxQueueName || len(c.Exchange.Arguments) > MaxArguments {
 		return nil, refuse(kerr.InvalidRequest, "a name of an exchange has up to %d bytes, its arguments up to %d", MaxQueueName, MaxArguments)
 	}
-	if len(img.Exchanges) >= MaxExchanges {
+	if img.exchanges.Len() >= MaxExchanges {
 		return nil, refuse(kerr.PolicyViolation, "the cluster has %d exchanges, which is the limit", MaxExchanges)
 	}
 	x := c.Exchange
@@ -152,7 +159,7 @@ func (c SetExchange) apply(e *edit) (any, error) {
 }
 
 func (c DeleteExchange) apply(e *edit) (any, error) {
-	x := e.img.Exchanges[c.Name]
+	x := e.img.exchanges.Get(c.Name)
 	switch {
 	case predeclared[c.Name.Name] != nil:
 		return nil, refuse(kerr.InvalidRequest, "exchange '%s' cannot be deleted", c.Name.Name)
@@ -180,7 +187,7 @@ func (c Bind) apply(e *edit) (any, error) {
 		return nil, refuse(kerr.InvalidRequest, "a binding leads to an exchange or to a topic")
 	case b.Exchange != "" && img.Exchange(c.Source.VHost, b.Exchange) == nil:
 		return nil, img.noExchange(QueueName{c.Source.VHost, b.Exchange})
-	case b.Exchange == "" && img.TopicsByID[b.Topic] == nil:
+	case b.Exchange == "" && img.TopicByID(b.Topic) == nil:
 		return nil, refuse(kerr.ResourceNotFound, "the queue that was to be bound was deleted")
 	case len(b.Key) > MaxQueueName || len(b.Arguments) > MaxArguments:
 		return nil, refuse(kerr.InvalidRequest, "a binding has a key of up to %d bytes and arguments of up to %d", MaxQueueName, MaxArguments)
@@ -211,43 +218,32 @@ func (i *Image) noExchange(x QueueName) error {
 // find the binding.
 func (e *edit) noteSource(source QueueName, b *Binding) {
 	to := b.target(source.VHost)
-	old := e.img.sources[to]
+	old := e.img.sources.Get(to)
 	if !slices.Contains(old, source) {
-		e.copySources()
-		e.img.sources[to] = append(slices.Clip(old), source)
+		e.img.sources.Set(to, append(slices.Clip(old), source))
 	}
 }
 
 // forgetSource undoes noteSource once the source exchange has no more bindings to b's target.
 func (e *edit) forgetSource(source QueueName, b *Binding) {
 	to := b.target(source.VHost)
-	if !slices.Contains(e.img.sources[to], source) {
+	if !slices.Contains(e.img.sources.Get(to), source) {
 		return
 	}
-	if x := e.img.Exchanges[source]; x != nil && x.Bindings.hasTarget(to) {
+	if x := e.img.exchanges.Get(source); x != nil && x.Bindings.hasTarget(to) {
 		return
 	}
-	e.copySources()
-	rest := slices.DeleteFunc(slices.Clone(e.img.sources[to]), func(s QueueName) bool { return s == source })
+	rest := slices.DeleteFunc(slices.Clone(e.img.sources.Get(to)), func(s QueueName) bool { return s == source })
 	if len(rest) > 0 {
-		e.img.sources[to] = rest
+		e.img.sources.Set(to, rest)
 	} else {
-		delete(e.img.sources, to)
-	}
-}
-
-func (e *edit) copySources() {
-	if !e.ownSources {
-		e.img.sources, e.ownSources = cloneMap(e.img.sources), true
+		e.img.sources.Delete(to)
 	}
 }
 
 func (e *edit) putExchange(name QueueName, x *Exchange) {
-	if !e.ownExchanges {
-		e.img.Exchanges, e.ownExchanges = cloneMap(e.img.Exchanges), true
-	}
 	if x == nil || predeclared[name.Name] != nil && x.Bindings.Len() == 0 {
-		delete(e.img.Exchanges, name)
+		e.img.exchanges.Delete(name)
 		return
 	}
 	if x.compiled != nil {
@@ -255,13 +251,13 @@ func (e *edit) putExchange(name QueueName, x *Exchange) {
 	} else {
 		x.compiled = &compiled{}
 	}
-	e.img.Exchanges[name] = x
+	e.img.exchanges.Set(name, x)
 }
 
 // unbind removes bindings of an exchange (see Bindings.without). An auto-delete exchange is deleted with its last
 // binding.
 func (e *edit) unbind(source QueueName, from *Binding, remove func(*Binding) bool) {
-	x := e.img.Exchanges[source]
+	x := e.img.exchanges.Get(source)
 	if x == nil {
 		return
 	}
@@ -280,7 +276,7 @@ func (e *edit) unbind(source QueueName, from *Binding, remove func(*Binding) boo
 
 // dropExchange removes an exchange and the bindings from and to it.
 func (e *edit) dropExchange(name QueueName) {
-	x := e.img.Exchanges[name]
+	x := e.img.exchanges.Get(name)
 	e.img.BindingCount -= x.Bindings.Len()
 	e.putExchange(name, nil)
 	for b := range x.Bindings.All() {
@@ -291,7 +287,7 @@ func (e *edit) dropExchange(name QueueName) {
 
 // unbindTarget removes all bindings to a deleted target.
 func (e *edit) unbindTarget(to target) {
-	for _, source := range e.img.sources[to] {
+	for _, source := range e.img.sources.Get(to) {
 		e.unbind(source, to.first(), func(b *Binding) bool { return b.target(source.VHost) == to })
 	}
 }

@@ -3,6 +3,7 @@ package meta
 import (
 	"bytes"
 	"errors"
+	"maps"
 	"slices"
 	"testing"
 
@@ -33,7 +34,7 @@ func TestExchanges(t *testing.T) {
 		img = applied(t, img, Bind{Source: in("auto"), Binding: Binding{Exchange: "x"}})
 	}
 	if img.BindingCount != 4 || img.Exchange("/", "x").Bindings.Len() != 2 || img.Exchange("/", "amq.topic").Bindings.Len() != 1 {
-		t.Fatalf("%d bindings, %+v", img.BindingCount, img.Exchanges)
+		t.Fatalf("%d bindings, %+v", img.BindingCount, maps.Collect(img.Exchanges()))
 	}
 	for what, c := range map[string]struct {
 		Command
@@ -61,8 +62,8 @@ func TestExchanges(t *testing.T) {
 	for range 2 {
 		img = applied(t, img, DeleteExchange{Name: in("x")})
 	}
-	if img.BindingCount != 0 || len(img.Exchanges) != 0 || len(img.sources) != 0 {
-		t.Fatalf("%+v %+v", img.Exchanges, img.sources)
+	if img.BindingCount != 0 || img.exchanges.Len() != 0 || img.sources.Len() != 0 {
+		t.Fatalf("%+v %+v", maps.Collect(img.Exchanges()), maps.Collect(img.sources.All()))
 	}
 }
 
@@ -87,7 +88,7 @@ func TestVHosts(t *testing.T) {
 	for range 2 {
 		img = applied(t, img, SetVHost{Name: "app"})
 	}
-	if len(img.Topics) != 1 || len(img.Queues) != 1 || len(img.Exchanges)+len(img.Policies.Names())+len(img.VHosts)+len(img.sources)+img.BindingCount != 0 || img.PartitionCount != 1 {
+	if img.TopicCount() != 1 || img.QueueCount() != 1 || img.exchanges.Len()+len(img.Policies.Names())+len(img.VHosts)+img.sources.Len()+img.BindingCount != 0 || img.PartitionCount != 1 {
 		t.Errorf("%+v", img)
 	}
 	if _, _, err := Apply(img, img.Version+1, SetVHost{Name: "/"}); !errors.Is(err, ErrInvalid) {
@@ -183,8 +184,8 @@ func TestAMQPProperties(t *testing.T) {
 					t.Fatalf("%+v was refused and changed the image", c)
 				}
 			}
-			for name, x := range img.Exchanges {
-				if now := next.Exchanges[name]; x.AutoDelete && x.Bindings.Len() > 0 && now != nil && now.Bindings.Len() == 0 {
+			for name, x := range img.Exchanges() {
+				if now := next.exchanges.Get(name); x.AutoDelete && x.Bindings.Len() > 0 && now != nil && now.Bindings.Len() == 0 {
 					t.Fatalf("%+v left %v without bindings", c, name)
 				}
 			}
@@ -200,8 +201,9 @@ func TestAMQPProperties(t *testing.T) {
 }
 
 func checkAMQP(t *rapid.T, img *Image) {
+	checkCounts(t, img)
 	count, noted := 0, 0
-	for name, x := range img.Exchanges {
+	for name, x := range img.Exchanges() {
 		if !img.HasVHost(name.VHost) || !slices.IsSortedFunc(slices.Collect(x.Bindings.All()), compareBindings) {
 			t.Fatalf("%v: %+v", name, x)
 		}
@@ -209,24 +211,24 @@ func checkAMQP(t *rapid.T, img *Image) {
 		for b := range x.Bindings.All() {
 			to := b.target(name.VHost)
 			targets[to] = true
-			if !slices.Contains(img.sources[to], name) {
+			if !slices.Contains(img.sources.Get(to), name) {
 				t.Fatalf("the target of %+v does not know %v", b, name)
 			}
-			if b.Exchange != "" && img.Exchange(name.VHost, b.Exchange) == nil || b.Exchange == "" && img.TopicsByID[b.Topic] == nil {
+			if b.Exchange != "" && img.Exchange(name.VHost, b.Exchange) == nil || b.Exchange == "" && img.TopicByID(b.Topic) == nil {
 				t.Fatalf("%+v leads nowhere", b)
 			}
 		}
 		count += x.Bindings.Len()
 		noted += len(targets)
 	}
-	for _, s := range img.sources {
+	for _, s := range img.sources.All() {
 		noted -= len(s)
 	}
 	if count != img.BindingCount || noted != 0 {
 		t.Fatalf("%d bindings, counted %d; %d more targets than are noted", count, img.BindingCount, noted)
 	}
-	for name, topic := range img.Queues {
-		if topic.Queue.Key() != name || img.TopicsByID[topic.ID] != topic || !img.HasVHost(name.VHost) {
+	for name, topic := range img.topics.queues.All() {
+		if topic.Queue.Key() != name || img.TopicByID(topic.ID) != topic || !img.HasVHost(name.VHost) {
 			t.Fatalf("%v: %+v", name, topic)
 		}
 	}
@@ -241,7 +243,7 @@ func checkAMQP(t *rapid.T, img *Image) {
 func BenchmarkBind(b *testing.B) {
 	img := NewImage()
 	img.Features = Features{Epoch: 1, Levels: map[string]int16{FeatureBalsa: QueuesLevel}}
-	img.TopicsByID[TopicID{1}] = &Topic{ID: TopicID{1}}
+	img = img.WithTopics(&Topic{ID: TopicID{1}})
 	var commands []Command
 	for i := range 100_000 {
 		commands = append(commands, Bind{Source: QueueName{"/", "amq.topic"}, Binding: Binding{Topic: TopicID{1}, Key: string(rune(i + 0x10000))}})

@@ -29,11 +29,27 @@ const (
 	//	7  message and consumer priorities, delayed messages, and order by key
 	//	8  share groups, half messages, retry schedules, queue filters, and delayed messages for plain topics
 	//	9  see TrustLevel
+	//	10 see LightLevel and RocketMQLevel
+	//	11 see MirrorLevel and RemoteLevel
 	FeatureBalsa = "balsa.version"
 )
 
 // BalsaLevel is the balsa.version of this version of Balsa.
-const BalsaLevel = 9
+const BalsaLevel = 11
+
+// MirrorLevel is the balsa.version that adds mirrors. Older brokers would let clients write to a mirrored topic.
+const MirrorLevel = 11
+
+// RemoteLevel is the balsa.version that adds backups and tiered topics. Older brokers would take the first local
+// segment of a tiered partition for the start of its log.
+const RemoteLevel = 11
+
+// LightLevel is the balsa.version that adds sleeping replicas, and temporary queues without a Raft group. Older brokers
+// would mistake a sleeping leader for a failed one.
+const LightLevel = 10
+
+// RocketMQLevel is the balsa.version that adds the metadata and the commands that RocketMQ clients need.
+const RocketMQLevel = 10
 
 // TrustLevel is the balsa.version that adds address ranges in ACLs and new replicas on drained brokers. It also adds
 // the RabbitMQ arguments, policy keys and exchange types that older versions refused. Brokers that support this level

@@ -194,12 +194,12 @@ func TestGroupConfigs(t *testing.T) {
 	w := featured(t)
 	w.must(SetGroupConfigs{Group: "g", Set: map[string]*string{"a": new("1"), "b": new("2")}})
 	w.must(SetGroupConfigs{Group: "g", Set: map[string]*string{"a": nil}})
-	if got := w.img.GroupConfig; len(got) != 1 || !maps.Equal(got["g"], map[string]string{"b": "2"}) {
+	if got := w.img.GroupConfig("g"); w.img.groupConfigs.Len() != 1 || !maps.Equal(got, map[string]string{"b": "2"}) {
 		t.Error(got)
 	}
 	w.must(SetGroupConfigs{Group: "g", ReplaceAll: true})
-	if len(w.img.GroupConfig) != 0 {
-		t.Error(w.img.GroupConfig)
+	if w.img.groupConfigs.Len() != 0 {
+		t.Error(w.img.ConfiguredGroups())
 	}
 	w.refused(SetGroupConfigs{Group: "", Set: map[string]*string{"a": new("1")}}, ErrInvalid)
 	w.refused(SetGroupConfigs{Group: "g", Set: map[string]*string{"": new("1")}}, &Error{Code: 40})

@@ -50,6 +50,7 @@ func FuzzDecodeImage(f *testing.F) {
 
 func FuzzDecodeResult(f *testing.F) {
 	f.Add(EncodeResult(nil))
+	f.Add(EncodeResult(Outcomes{nil, ErrInvalid}))
 	f.Add(EncodeResult(ProducerIDs{First: 1, Count: 2}))
 	f.Add(EncodeResult(Replica{Node: 1, ID: 2}))
 	f.Add(EncodeResult(&Topic{Name: "t", Partitions: []Partition{{Epoch: 1}}}))

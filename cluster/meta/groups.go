@@ -2,7 +2,6 @@ package meta
 
 import (
 	"maps"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -31,9 +30,12 @@ func ClientMetricsName(group string) (subscription string, ok bool) {
 	return strings.CutPrefix(group, clientMetrics)
 }
 
+// GroupConfig returns the settings of a group, which must not be modified, or nil.
+func (i *Image) GroupConfig(group string) map[string]string { return i.groupConfigs.Get(group) }
+
 // ConfiguredGroups lists, sorted, the groups and the subscriptions to client metrics that have settings.
 func (i *Image) ConfiguredGroups() (groups, subscriptions []string) {
-	for _, g := range slices.Sorted(maps.Keys(i.GroupConfig)) {
+	for g := range i.groupConfigs.All() {
 		if name, ok := ClientMetricsName(g); ok {
 			subscriptions = append(subscriptions, name)
 		} else {
@@ -51,13 +53,18 @@ func (c SetGroupConfigs) encode(w *writer) {
 	w.bool(c.ReplaceAll)
 }
 
-func (w *writer) groupConfigs(m map[string]map[string]string) { writeMap(w, m, w.strings) }
-
-func (r *reader) groupConfigs() map[string]map[string]string {
-	if m := readMap(r, 2, r.strings); len(m) > 0 {
-		return m
+func (w *writer) groupConfigs(img *Image) {
+	w.uvarint(uint64(img.groupConfigs.Len()))
+	for group, configs := range img.groupConfigs.All() {
+		w.string(group)
+		w.strings(configs)
 	}
-	return nil
+}
+
+func (r *reader) groupConfigs(img *Image) {
+	for group, configs := range readMap(r, 2, r.strings) {
+		img.groupConfigs.Set(group, configs)
+	}
 }
 
 func (c SetGroupConfigs) apply(e *edit) (any, error) {
@@ -67,22 +74,20 @@ func (c SetGroupConfigs) apply(e *edit) (any, error) {
 	if c.Group == "" || len(c.Group) > maxStringLength {
 		return nil, refuse(kerr.InvalidRequest, "a group's name has 1 to %d characters", maxStringLength)
 	}
-	configs, err := alterConfigs(e.img.GroupConfig[c.Group], c.Set, c.ReplaceAll)
+	configs, err := alterConfigs(e.img.GroupConfig(c.Group), c.Set, c.ReplaceAll)
 	if err != nil {
 		return nil, err
 	}
-	if maps.Equal(configs, e.img.GroupConfig[c.Group]) {
-		return nil, nil
+	groups := &e.img.groupConfigs
+	switch old := groups.Get(c.Group); {
+	case maps.Equal(configs, old):
+	case len(configs) == 0:
+		groups.Delete(c.Group)
+	case old == nil && groups.Len() >= HardMaxGroupConfigs:
+		return nil, refuse(kerr.PolicyViolation, "%d groups have settings, the limit is %d", groups.Len(),
+			HardMaxGroupConfigs)
+	default:
+		groups.Set(c.Group, configs)
 	}
-	next := cloneMap(e.img.GroupConfig)
-	if len(configs) == 0 {
-		delete(next, c.Group)
-	} else {
-		next[c.Group] = configs
-	}
-	if len(next) > HardMaxGroupConfigs {
-		return nil, refuse(kerr.PolicyViolation, "%d groups have settings, the limit is %d", len(e.img.GroupConfig), HardMaxGroupConfigs)
-	}
-	e.img.GroupConfig = next
 	return nil, nil
 }

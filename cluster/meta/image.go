@@ -6,6 +6,8 @@ import (
 	"encoding/hex"
 	"fmt"
 	"slices"
+
+	"github.com/balsa-broker/balsa/internal/persistent"
 )
 
 // TopicID is a topic's UUID.
@@ -204,35 +206,37 @@ type Topic struct {
 	Partitions    []Partition
 	// Queue is parsed from Configs if an AMQP client declared the topic as a queue or stream. Otherwise it is nil.
 	Queue *Queue
+	// Mirror links the topic to the source topic that it is or was copied from. Otherwise it is nil.
+	Mirror *TopicMirror
 }
 
 // Image is one immutable version of the metadata. Images share what did not change, so a topic or broker with the same
-// pointer is unchanged.
+// pointer is unchanged. The zero value is an empty image that can be read.
 type Image struct {
 	Version        uint64 // log index of the last command, even if it was rejected
 	ClusterID      string
 	Brokers        map[int32]*Broker
-	Topics         map[string]*Topic
-	TopicsByID     map[TopicID]*Topic
-	Queues         map[QueueName]*Topic        // the topics whose Queue field is set; may be nil. See Image.Queue
 	ClusterConfig  map[string]string           // cluster-wide dynamic broker configs
 	BrokerConfig   map[int32]map[string]string // per broker
 	NextReplicaID  uint64                      // from 1 to below 1<<63; higher IDs belong to the controller group
 	NextProducerID int64
 	PartitionCount int // over all topics
 	Features       Features
-	ClientQuotas   *Quotas                      // nil: none
-	GroupConfig    map[string]map[string]string // by group
-	VHosts         map[string]struct{}          // without DefaultVHost
-	Exchanges      map[QueueName]*Exchange      // omits predeclared exchanges without bindings; see Image.Exchange
-	BindingCount   int                          // over all exchanges
-	Policies       *Policies                    // nil: none
-	Users          *Users                       // nil: none
-	ACLs           *ACLs                        // nil: none
-	Parameters     *Parameters                  // nil: none
-	Retired        []Retired                    // the last maxRetired decommissioned disks, oldest first
+	ClientQuotas   *Quotas             // nil: none
+	VHosts         map[string]struct{} // without DefaultVHost
+	BindingCount   int                 // over all exchanges
+	Policies       *Policies           // nil: none
+	Users          *Users              // nil: none
+	ACLs           *ACLs               // nil: none
+	Parameters     *Parameters         // nil: none
+	Restore        *Restore            // the running restore or the last one; nil: none
+	Retired        []Retired           // the last maxRetired decommissioned disks, oldest first
 
-	sources map[target][]QueueName // the exchanges that may have bindings to each target
+	topics       topicTable
+	mirrors      map[string]*Mirror
+	groupConfigs persistent.Sorted[string, map[string]string]
+	exchanges    persistent.Map[QueueName, *Exchange] // omits predeclared exchanges without bindings
+	sources      persistent.Map[target, []QueueName]  // the exchanges that have bindings to each target
 }
 
 // Retired is a decommissioned disk. A broker cannot register with it again.
@@ -253,8 +257,6 @@ func (b *Broker) draining() bool { return b.Drained || b.Leaving }
 func NewImage() *Image {
 	return &Image{
 		Brokers:       map[int32]*Broker{},
-		Topics:        map[string]*Topic{},
-		TopicsByID:    map[TopicID]*Topic{},
 		ClusterConfig: map[string]string{},
 		BrokerConfig:  map[int32]map[string]string{},
 		NextReplicaID: 1,
@@ -269,7 +271,7 @@ func (i *Image) Unfenced(id int32) bool {
 
 // Lookup finds a partition.
 func (i *Image) Lookup(t TopicID, p int32) (*Topic, *Partition, bool) {
-	topic := i.TopicsByID[t]
+	topic := i.TopicByID(t)
 	if topic == nil || p < 0 || int(p) >= len(topic.Partitions) {
 		return nil, nil, false
 	}

@@ -63,6 +63,7 @@ var golden = []struct {
 		"2701" + "00" + "01" + "02" + "0174" + "01" + "06557365723a61" + "012a" + "03" + "01",
 	},
 	{"RaiseFactor", RaiseFactor{Topic: TopicID{0: 1}, Partition: 1, Epoch: 4, Nodes: []int32{1, 3}}, "1e01" + "01" + strings.Repeat("00", 15) + "02" + "08" + "020206"},
+	{"DeleteTopics", DeleteTopics{IDs: []TopicID{{0: 1}}}, "2901" + "01" + "01" + strings.Repeat("00", 15)},
 	{"DeleteTopic", DeleteTopic{ID: TopicID{0: 1}}, "0701" + "01" + strings.Repeat("00", 15)},
 	{"CreatePartitions", CreatePartitions{Topic: TopicID{0: 1}, From: 2, Partitions: [][]int32{{1}}}, "0801" + "01" + strings.Repeat("00", 15) + "04" + "01" + "0102"},
 	{"SetReplicas", SetReplicas{Topic: TopicID{0: 1}, Partition: 1, Epoch: -1, Nodes: []int32{1, 3}}, "0901" + "01" + strings.Repeat("00", 15) + "02" + "01" + "020206"},
@@ -93,6 +94,7 @@ var golden = []struct {
 		SetClientQuotas{Entity: QuotaEntity{User: QuotaName{Named, "u"}, ClientID: QuotaName{Kind: DefaultName}}, Set: map[string]*float64{"b": nil, "a": new(1.5)}},
 		"1401" + "010175" + "02" + "00" + "02" + "0161" + "013ff8000000000000" + "0162" + "00",
 	},
+	{"Sequence", Sequence{[]Command{RemoveBroker{ID: 3}, RemoveBroker{ID: 1}}}, "3401" + "02" + "03050106" + "03050102"},
 	{"DrainBroker", DrainBroker{ID: 3, Drained: true}, "1b01" + "06" + "01"},
 	{"DecommissionBroker", DecommissionBroker{ID: 3, Cancel: true}, "1c01" + "06" + "01"},
 	{"RetireBroker", RetireBroker{ID: 3, Incarnation: 2}, "1d01" + "06" + "0000000000000002"},
@@ -420,7 +422,7 @@ func TestThrottleEndsWithReassignment(t *testing.T) {
 	const leader, follower = "leader.replication.throttled.replicas", "follower.replication.throttled.replicas"
 	is := func(leaders, followers string) {
 		t.Helper()
-		c := w.img.Topics["t"].Configs
+		c := w.img.Topic("t").Configs
 		if c[leader] != leaders || c[follower] != followers || c["retention.ms"] != "5" {
 			t.Fatalf("%v, want %q and %q", c, leaders, followers)
 		}
@@ -440,7 +442,7 @@ func TestThrottleEndsWithReassignment(t *testing.T) {
 	is("1:1,1:2,1:3,10:1", " 1:4")
 	w.must(SetReplicas{Topic: id, Partition: 1, Epoch: -1, Nodes: []int32{1, 2, 3}}) // cancelled
 	is("10:1", "")
-	if _, ok := w.img.Topics["t"].Configs[follower]; ok {
+	if _, ok := w.img.Topic("t").Configs[follower]; ok {
 		t.Error("an empty list stays")
 	}
 	w.must(SetTopicConfigs{Topic: id, Set: map[string]*string{leader: list("*")}})
@@ -474,20 +476,20 @@ func TestTopics(t *testing.T) {
 	w.must(grow)
 	w.refused(CreatePartitions{Topic: TopicID{1}, From: 1, Partitions: [][]int32{{2}}}, ErrInvalidPartitions)
 	w.refused(CreatePartitions{Topic: TopicID{1}, From: 3}, ErrInvalidPartitions)
-	if n := len(w.img.Topics["a.b"].Partitions); n != 3 || w.img.PartitionCount != 5 {
+	if n := len(w.img.Topic("a.b").Partitions); n != 3 || w.img.PartitionCount != 5 {
 		t.Errorf("%d partitions, %d in all", n, w.img.PartitionCount)
 	}
-	if p := w.img.Topics["a.b"].Partitions[2]; p.ID != 2 || !p.Created {
+	if p := w.img.Topic("a.b").Partitions[2]; p.ID != 2 || !p.Created {
 		t.Errorf("%+v", p)
 	}
 
 	w.must(SetTopicConfigs{Topic: TopicID{1}, Set: map[string]*string{"x": new("1")}})
 	w.must(SetTopicConfigs{Topic: TopicID{1}, Set: map[string]*string{"k": nil, "y": new("2")}})
-	if got := fmt.Sprint(w.img.Topics["a.b"].Configs); got != "map[x:1 y:2]" {
+	if got := fmt.Sprint(w.img.Topic("a.b").Configs); got != "map[x:1 y:2]" {
 		t.Error(got)
 	}
 	w.must(SetTopicConfigs{Topic: TopicID{1}, Set: map[string]*string{"z": new("3")}, ReplaceAll: true})
-	if got := fmt.Sprint(w.img.TopicsByID[TopicID{1}].Configs); got != "map[z:3]" {
+	if got := fmt.Sprint(w.img.TopicByID(TopicID{1}).Configs); got != "map[z:3]" {
 		t.Error(got)
 	}
 	w.must(SetBrokerConfigs{Node: -1, Set: map[string]*string{"c": new("1")}})
@@ -503,7 +505,7 @@ func TestTopics(t *testing.T) {
 
 	w.must(DeleteTopic{ID: TopicID{1}})
 	w.refused(DeleteTopic{ID: TopicID{1}}, ErrUnknownTopicID)
-	if w.img.Topics["a.b"] != nil || w.img.PartitionCount != 2 {
+	if w.img.Topic("a.b") != nil || w.img.PartitionCount != 2 {
 		t.Error("still there")
 	}
 	// A name comes back as another topic, with replica ids never used.

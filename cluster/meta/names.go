@@ -29,33 +29,17 @@ func ValidateName(name string) error {
 	return nil
 }
 
-// collision finds a topic whose name differs only in '.' versus '_', which metric names do not distinguish.
-func (i *Image) collision(name string) (string, bool) {
-	if !strings.ContainsAny(name, "._") {
-		return "", false
-	}
-	for other := range i.Topics {
-		if len(other) == len(name) && other != name && sameFolded(other, name) {
-			return other, true
-		}
-	}
-	return "", false
-}
+// folded returns a name with '_' in place of '.', which metric names do not distinguish.
+func folded(name string) string { return strings.ReplaceAll(name, ".", "_") }
 
-func sameFolded(a, b string) bool {
-	for i := range len(a) {
-		x, y := a[i], b[i]
-		if x == '.' {
-			x = '_'
-		}
-		if y == '.' {
-			y = '_'
-		}
-		if x != y {
-			return false
-		}
+// collision finds a topic with another name that has the same folded form.
+func (i *Image) collision(name string) (string, bool) {
+	f := folded(name)
+	other := i.topics.dotted.Get(f)
+	if other == "" && f != name && i.Topic(f) != nil {
+		other = f
 	}
-	return true
+	return other, other != "" && other != name
 }
 
 // checkNewName checks that a name is valid, and neither exists nor collides with an existing one.
@@ -63,7 +47,7 @@ func (i *Image) checkNewName(name string) error {
 	if err := ValidateName(name); err != nil {
 		return err
 	}
-	if i.Topics[name] != nil {
+	if i.Topic(name) != nil {
 		return refuse(kerr.TopicAlreadyExists, "Topic '%s' already exists.", name)
 	}
 	if other, ok := i.collision(name); ok {

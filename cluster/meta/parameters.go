@@ -2,11 +2,12 @@ package meta
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/balsa-broker/balsa/internal/persistent"
 )
 
 // Limits of the runtime parameters of a cluster.
@@ -35,14 +36,36 @@ func (p Parameter) size() int {
 
 // Parameters are the runtime parameters of a cluster. They are immutable, and nil if there are none.
 type Parameters struct {
-	values map[ParameterKey]string
+	values persistent.Map[ParameterKey, string]
+	bytes  int // the sum of Parameter.size
 }
 
-func newParameters(values map[ParameterKey]string) *Parameters {
-	if len(values) == 0 {
+// fork returns a copy that may be changed.
+func (p *Parameters) fork() *Parameters {
+	if p == nil {
+		return &Parameters{}
+	}
+	return &Parameters{p.values.Fork(), p.bytes}
+}
+
+// set sets a parameter, or deletes it if its value is empty. The parameters must not have been published.
+func (p *Parameters) set(to Parameter) {
+	if old := p.values.Get(to.ParameterKey); old != "" {
+		p.bytes -= Parameter{to.ParameterKey, old}.size()
+	}
+	if to.Value == "" {
+		p.values.Delete(to.ParameterKey)
+		return
+	}
+	p.values.Set(to.ParameterKey, to.Value)
+	p.bytes += to.size()
+}
+
+func (p *Parameters) orNil() *Parameters {
+	if p.values.Len() == 0 {
 		return nil
 	}
-	return &Parameters{values: values}
+	return p
 }
 
 // Get returns the value of a parameter, or "" if it is not set.
@@ -50,7 +73,7 @@ func (p *Parameters) Get(key ParameterKey) string {
 	if p == nil {
 		return ""
 	}
-	return p.values[key]
+	return p.values.Get(key)
 }
 
 // Of lists the parameters of a component, ordered by virtual host, user and name.
@@ -58,11 +81,14 @@ func (p *Parameters) Of(component string) []Parameter {
 	return p.list(func(key ParameterKey) bool { return key.Component == component })
 }
 
+// All lists all parameters in the order of their keys.
+func (p *Parameters) All() []Parameter { return p.list(func(ParameterKey) bool { return true }) }
+
 func (p *Parameters) list(keep func(ParameterKey) bool) (list []Parameter) {
 	if p == nil {
 		return nil
 	}
-	for key, value := range p.values {
+	for key, value := range p.values.All() {
 		if keep(key) {
 			list = append(list, Parameter{key, value})
 		}
@@ -77,11 +103,11 @@ func (p *Parameters) without(deleted func(ParameterKey) bool) *Parameters {
 	if len(list) == 0 {
 		return p
 	}
-	next := maps.Clone(p.values)
+	next := p.fork()
 	for _, parameter := range list {
-		delete(next, parameter.ParameterKey)
+		next.set(Parameter{ParameterKey: parameter.ParameterKey})
 	}
-	return newParameters(next)
+	return next.orNil()
 }
 
 func compareParameters(a, b Parameter) int {
@@ -103,29 +129,20 @@ func (c SetParameters) apply(e *edit) (any, error) {
 	if err := img.NeedsLevel(TrustLevel, "Runtime parameters"); err != nil {
 		return nil, err
 	}
-	next := map[ParameterKey]string{}
-	if img.Parameters != nil {
-		next = maps.Clone(img.Parameters.values)
-	}
+	next := img.Parameters.fork()
 	for _, p := range c.Changes {
-		if p.Value == "" {
-			delete(next, p.ParameterKey)
-			continue
+		if p.Value != "" {
+			if err := img.checkParameter(p); err != nil {
+				return nil, err
+			}
 		}
-		if err := img.checkParameter(p); err != nil {
-			return nil, err
-		}
-		next[p.ParameterKey] = p.Value
+		next.set(p)
 	}
-	size := 0
-	for key, value := range next {
-		size += Parameter{key, value}.size()
-	}
-	if len(next) > MaxParameters || size > MaxParameterBytes {
+	if next.values.Len() > MaxParameters || next.bytes > MaxParameterBytes {
 		return nil, refuse(kerr.PolicyViolation, "a cluster can have at most %d runtime parameters with %d bytes in total",
 			MaxParameters, MaxParameterBytes)
 	}
-	img.Parameters = newParameters(next)
+	img.Parameters = next.orNil()
 	return nil, nil
 }
 
@@ -162,20 +179,17 @@ func (r *reader) parameters() []Parameter {
 
 // allParameters writes the parameters of an image in the order of their keys.
 func (w *writer) allParameters(p *Parameters) {
-	w.parameters(p.list(func(ParameterKey) bool { return true }))
+	w.parameters(p.All())
 }
 
 func (r *reader) allParameters() *Parameters {
 	list := r.parameters()
-	values := make(map[ParameterKey]string, len(list))
+	all := &Parameters{}
 	for i, p := range list {
 		if p.Value == "" || (i > 0 && compareParameters(list[i-1], p) >= 0) {
 			r.fail("parameters")
 		}
-		values[p.ParameterKey] = p.Value
+		all.set(p)
 	}
-	if len(list) == 0 {
-		r.fail("parameters") // an image without parameters must use an older version
-	}
-	return newParameters(values)
+	return all.orNil()
 }

@@ -13,17 +13,17 @@ import (
 type Policy struct {
 	DefaultPartitions        int32 // default 1
 	DefaultReplicationFactor int16 // default 1
-	MaxTopics                int   // default 10,000
+	MaxTopics                int   // default 110,000
 	MaxPartitionsPerTopic    int   // default 10,000
-	MaxPartitions            int   // in the whole cluster; default 100,000
+	MaxPartitions            int   // in the whole cluster; default 110,000
 }
 
 func (p Policy) withDefaults() Policy {
 	p.DefaultPartitions = cmp.Or(p.DefaultPartitions, 1)
 	p.DefaultReplicationFactor = cmp.Or(p.DefaultReplicationFactor, 1)
-	p.MaxTopics = cmp.Or(p.MaxTopics, 10_000)
+	p.MaxTopics = cmp.Or(p.MaxTopics, 110_000)
 	p.MaxPartitionsPerTopic = cmp.Or(p.MaxPartitionsPerTopic, 10_000)
-	p.MaxPartitions = cmp.Or(p.MaxPartitions, 100_000)
+	p.MaxPartitions = cmp.Or(p.MaxPartitions, 110_000)
 	return p
 }
 
@@ -50,8 +50,8 @@ func ValidateCreate(img *Image, spec TopicSpec, alive func(int32) bool, policy P
 	if err := img.checkNewName(spec.Name); err != nil {
 		return nil, err
 	}
-	if len(img.Topics) >= policy.MaxTopics {
-		return nil, refuse(kerr.PolicyViolation, "the cluster has %d topics, the limit is %d", len(img.Topics), policy.MaxTopics)
+	if err := img.checkTopicLimit(policy.MaxTopics); err != nil {
+		return nil, err
 	}
 	if err := checkConfigs(spec.Configs); err != nil {
 		return nil, err
@@ -93,7 +93,7 @@ func ValidateCreate(img *Image, spec TopicSpec, alive func(int32) bool, policy P
 // down, but a new replica cannot be placed there. Unless factorMayChange is set, the number of replicas must stay the
 // same.
 func ValidateReassign(img *Image, topic string, part int32, nodes []int32, factorMayChange bool, alive func(int32) bool) (Command, error) {
-	t := img.Topics[topic]
+	t := img.Topic(topic)
 	if t == nil || part < 0 || int(part) >= len(t.Partitions) {
 		return nil, refuse(kerr.UnknownTopicOrPartition, "there is no partition %d of a topic %.300q", part, topic)
 	}
@@ -136,7 +136,7 @@ func ValidateGrow(img *Image, topic string, count int32, assignment [][]int32, a
 	if alive == nil {
 		alive = img.Unfenced
 	}
-	t := img.Topics[topic]
+	t := img.Topic(topic)
 	if t == nil {
 		return nil, refuse(kerr.UnknownTopicOrPartition, "there is no topic %.300q", topic)
 	}
@@ -236,7 +236,6 @@ func (i *Image) loads(alive func(int32) bool) (loads []load, living int) {
 }
 
 func (i *Image) loadsOf(alive func(int32) bool, usable func(*Broker) bool) (loads []load, living int) {
-	at := make(map[int32]int, len(i.Brokers))
 	for _, id := range slices.Sorted(maps.Keys(i.Brokers)) {
 		if !usable(i.Brokers[id]) {
 			continue
@@ -245,20 +244,9 @@ func (i *Image) loadsOf(alive func(int32) bool, usable func(*Broker) bool) (load
 		if l.alive {
 			living++
 		}
-		at[id] = len(loads)
+		counts := i.ReplicaCounts(id)
+		l.replicas, l.leaders = counts.Replicas, counts.Leaders
 		loads = append(loads, l)
-	}
-	for _, t := range i.Topics {
-		for p := range t.Partitions {
-			for k, r := range t.Partitions[p].Replicas {
-				if n, ok := at[r.Node]; ok {
-					loads[n].replicas++
-					if k == 0 {
-						loads[n].leaders++
-					}
-				}
-			}
-		}
 	}
 	return loads, living
 }

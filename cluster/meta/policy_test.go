@@ -13,7 +13,7 @@ func TestPolicies(t *testing.T) {
 	img = applied(t, img, queueTopic(1, "plain", `{}`))
 	img = applied(t, img, queueTopic(2, "quorum", `{"arguments":{"x-queue-type":"quorum"}}`))
 	img = applied(t, img, queueTopic(3, "other", `{}`))
-	if name, definition := img.PolicyOf(img.Topics["plain"]); name != "" || definition != nil {
+	if name, definition := img.PolicyOf(img.Topic("plain")); name != "" || definition != nil {
 		t.Errorf("%s: %v", name, definition)
 	}
 	for name, p := range map[string]QueuePolicy{
@@ -30,7 +30,7 @@ func TestPolicies(t *testing.T) {
 	}
 	for _, img := range []*Image{img, reread(t, img)} {
 		for queue, want := range map[string]string{"plain": "a wins map[message-ttl:2000]", "quorum": "quorum map[max-length:2]", "other": "b map[max-length:9]"} {
-			if name, definition := img.PolicyOf(img.Topics[queue]); fmt.Sprint(name, " ", definition) != want {
+			if name, definition := img.PolicyOf(img.Topic(queue)); fmt.Sprint(name, " ", definition) != want {
 				t.Errorf("queue %s has the policy %s: %v", queue, name, definition)
 			}
 		}

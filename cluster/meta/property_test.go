@@ -122,13 +122,15 @@ func genCommand(img *Image) *rapid.Generator[Command] {
 //     broker is without when a mark is made, and a disk that was retired is not registered;
 //   - a topic has the mark of a default factor only from its creation; raising the factor keeps it and takes no replica,
 //     another number by other means takes it away;
-//   - both topic maps agree, and the partition count is right.
+//   - the indexes of topics agree, and the counts are right;
+//   - the changes since any other image turn that image into this one.
 func TestApplyProperties(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		img := NewImage()
 		replay := NewImage() // fed from the encoded commands, and through snapshots
 		owner := map[uint64]string{}
 		initial := map[string]string{}
+		history := []*Image{img}
 		var indexes []uint64
 		var commands []Command
 		for i := range rapid.IntRange(1, 40).Draw(t, "commands") {
@@ -154,6 +156,8 @@ func TestApplyProperties(t *testing.T) {
 			}
 			checkMarks(t, img, next, c)
 			checkFactors(t, img, next, c)
+			checkTopicChanges(t, rapid.SampledFrom(history).Draw(t, "older image"), next)
+			history = append(history, next, replay)
 			img = next
 			indexes, commands = append(indexes, uint64(i+1)), append(commands, c)
 
@@ -210,7 +214,7 @@ func checkMarks(t *rapid.T, old, next *Image, c Command) {
 			t.Fatalf("%T: every broker is drained", c)
 		}
 	}
-	for _, topic := range next.Topics {
+	for topic := range next.Topics() {
 		for i := range topic.Partitions {
 			for _, r := range topic.Partitions[i].Replicas {
 				if r.ID < old.NextReplicaID || !old.Draining(r.Node) {
@@ -226,8 +230,8 @@ func checkMarks(t *rapid.T, old, next *Image, c Command) {
 }
 
 func checkFactors(t *rapid.T, old, next *Image, c Command) {
-	for id, topic := range next.TopicsByID {
-		was := old.TopicsByID[id]
+	for topic := range next.Topics() {
+		was := old.TopicByID(topic.ID)
 		if was == nil {
 			if create, ok := c.(CreateTopic); topic.DefaultFactor && (!ok || !create.DefaultFactor || next.Feature(FeatureBalsa) == 0) {
 				t.Fatalf("%+v made the factor of %s a default one", c, topic.Name)
@@ -250,10 +254,10 @@ func checkFactors(t *rapid.T, old, next *Image, c Command) {
 }
 
 func checkImage(t *rapid.T, img *Image, owner map[uint64]string, initial map[string]string) {
-	if len(img.Topics) != len(img.TopicsByID) {
+	if img.TopicCount() != img.topics.byID.Len() {
 		t.Fatal("the topic maps differ")
 	}
-	if f := img.Features; f.Epoch > img.Version || f.Epoch == 0 && (len(f.Levels) > 0 || img.ClientQuotas != nil || len(img.GroupConfig) > 0) {
+	if f := img.Features; f.Epoch > img.Version || f.Epoch == 0 && (len(f.Levels) > 0 || img.ClientQuotas != nil || img.groupConfigs.Len() > 0) {
 		t.Fatalf("features %+v at version %d", f, img.Version)
 	}
 	for _, b := range img.Brokers {
@@ -264,8 +268,9 @@ func checkImage(t *rapid.T, img *Image, owner map[uint64]string, initial map[str
 		}
 	}
 	count := 0
-	for name, topic := range img.Topics {
-		if topic.Name != name || img.TopicsByID[topic.ID] != topic {
+	checkCounts(t, img)
+	for topic := range img.Topics() {
+		if img.Topic(topic.Name) != topic || img.TopicByID(topic.ID) != topic {
 			t.Fatal("the topic maps differ")
 		}
 		count += len(topic.Partitions)

@@ -62,6 +62,11 @@ type Queue struct {
 	Owner  string `json:"owner,omitempty"`
 	Broker int32  `json:"broker,omitempty"`
 	Run    uint64 `json:"run,omitempty"`
+	// InMemory means that the partitions of a temporary queue have no Raft group and no directory. It needs LightLevel.
+	InMemory bool `json:"in-memory,omitempty"`
+	// BrokerOnly means that only brokers may write to the queue. If such a queue forwards its messages, each message
+	// names its own target. It needs RocketMQLevel.
+	BrokerOnly bool `json:"broker-only,omitempty"`
 	// The values in Arguments have the types string, bool, int64, float64, nil, []any and map[string]any.
 	Arguments map[string]any `json:"arguments,omitempty"`
 	// Stream is not stored in the JSON. It is true if the setting is balsa.stream.
@@ -119,7 +124,7 @@ func ParseQueue(topic string, configs map[string]string) (*Queue, error) {
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
 		return no("something follows the JSON")
 	}
-	if q.Name == "" {
+	if q.Name == "" || q.Name == topic { // sharing the string saves memory
 		q.Name = topic
 	}
 	if q.VHost == "" {
@@ -138,8 +143,14 @@ func ParseQueue(topic string, configs map[string]string) (*Queue, error) {
 		}
 		q.Arguments[k] = plain
 	}
+	if kind, _ := q.Arguments["x-queue-type"].(string); len(q.Arguments) == 1 && onlyType[kind] != nil {
+		q.Arguments = onlyType[kind]
+	}
 	return q, nil
 }
+
+// onlyType holds the most common arguments of queues. Sharing them saves a map for each queue.
+var onlyType = map[string]map[string]any{"classic": {"x-queue-type": "classic"}, "quorum": {"x-queue-type": "quorum"}}
 
 // plainJSON turns the numbers of decoded JSON into int64, or float64 if they are not whole.
 func plainJSON(v any) (any, bool) {
@@ -171,14 +182,14 @@ func plainJSON(v any) (any, bool) {
 // Queue returns the topic of a queue or stream by its AMQP name, or nil. A plain topic appears as a stream of the same
 // name in the default vhost. Another vhost sees the plain topics whose names begin with the vhost's name and a dot.
 func (i *Image) Queue(vhost, name string) *Topic {
-	if t := i.Queues[QueueName{vhost, name}]; t != nil {
+	if t := i.DeclaredQueue(QueueName{vhost, name}); t != nil {
 		return t
 	}
 	topic := name
 	if vhost != DefaultVHost {
 		topic = vhost + "." + name
 	}
-	if t := i.Topics[topic]; t != nil && t.Queue == nil && !t.Internal {
+	if t := i.Topic(topic); t != nil && t.Queue == nil && !t.Internal {
 		return t
 	}
 	return nil
@@ -196,10 +207,36 @@ func (t *Topic) declare(img *Image) error {
 	if err := img.checkQueuesAllowed(q.VHost); err != nil {
 		return err
 	}
-	if other := img.Queues[q.Key()]; other != nil {
+	if err := img.checkDeclarationKeys(t.Configs[q.configName()]); err != nil {
+		return err
+	}
+	if q.InMemory && q.Stream {
+		return refuse(kerr.InvalidConfig, "stream '%s' cannot be in memory; only a temporary queue can", q.Name)
+	}
+	if other := img.DeclaredQueue(q.Key()); other != nil {
 		return refuse(kerr.TopicAlreadyExists, "queue '%s' in vhost '%s' already exists: topic %s", q.Name, q.VHost, other.Name)
 	}
 	t.Queue = q
+	return nil
+}
+
+// checkDeclarationKeys rejects a declaration with a key that needs a higher balsa.version. The key's value does not
+// matter, because older brokers reject every key that they do not know.
+func (i *Image) checkDeclarationKeys(declaration string) error {
+	if i.Feature(FeatureBalsa) >= max(LightLevel, RocketMQLevel) {
+		return nil
+	}
+	var keys struct {
+		InMemory   json.RawMessage `json:"in-memory"`
+		BrokerOnly json.RawMessage `json:"broker-only"`
+	}
+	_ = json.Unmarshal([]byte(declaration), &keys) // ParseQueue has accepted it.
+	switch {
+	case keys.BrokerOnly != nil:
+		return i.NeedsLevel(RocketMQLevel, "queues that only brokers write to")
+	case keys.InMemory != nil:
+		return i.NeedsLevel(LightLevel, "in-memory queues")
+	}
 	return nil
 }
 
@@ -219,25 +256,4 @@ func KeepQueue(was, next map[string]string, replaceAll bool) error {
 		}
 	}
 	return nil
-}
-
-// putQueue and dropQueue keep the Queues index consistent with Topics.
-func (e *edit) putQueue(t *Topic) {
-	if t.Queue != nil {
-		e.copyQueues()
-		e.img.Queues[t.Queue.Key()] = t
-	}
-}
-
-func (e *edit) dropQueue(t *Topic) {
-	if t.Queue != nil {
-		e.copyQueues()
-		delete(e.img.Queues, t.Queue.Key())
-	}
-}
-
-func (e *edit) copyQueues() {
-	if !e.ownQueues {
-		e.img.Queues, e.ownQueues = cloneMap(e.img.Queues), true
-	}
 }

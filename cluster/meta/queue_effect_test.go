@@ -28,10 +28,10 @@ func TestArgumentsWithoutEffectAreAcceptedAndNamed(t *testing.T) {
 		name := fmt.Sprint("q", i)
 		configs := map[string]string{c.setting: `{"durable":true,"arguments":{` + c.arguments + `}}`}
 		img = applied(t, img, CreateTopic{ID: TopicID{byte(i + 1)}, Name: name, Partitions: [][]int32{{0}}, Configs: configs})
-		if err := img.Topics[name].Queue.Check(); err != nil {
+		if err := img.Topic(name).Queue.Check(); err != nil {
 			t.Error(err)
 		}
-		if got := fmt.Sprint(img.NoEffect(img.Topics[name])); got != c.want {
+		if got := fmt.Sprint(img.NoEffect(img.Topic(name))); got != c.want {
 			t.Errorf("%s: %s, want %s", c.arguments, got, c.want)
 		}
 	}
@@ -63,7 +63,7 @@ func TestPoliciesLimitDeclaredStreamsOnly(t *testing.T) {
 		own[StreamConfig] = `{"durable":true}`
 		img = applied(t, img, CreateTopic{ID: TopicID{2}, Name: "stream", Partitions: [][]int32{{0}}, Configs: own})
 		for name, want := range map[string]string{"stream": want, "topic": "-1 1000"} {
-			if c := img.EffectiveConfigs(img.Topics[name]); c["retention.bytes"]+" "+c["retention.ms"] != want {
+			if c := img.EffectiveConfigs(img.Topic(name)); c["retention.bytes"]+" "+c["retention.ms"] != want {
 				t.Errorf("level %d: the %s has %v, want %s", level, name, c, want)
 			}
 		}

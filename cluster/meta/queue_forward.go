@@ -22,6 +22,9 @@ func (q *Queue) Forwards() bool { return q != nil && q.Arguments[ForwardExchange
 // Half reports whether the queue holds half messages.
 func (q *Queue) Half() bool { return q != nil && q.Arguments[HalfCheck] != nil }
 
+// RefusesClients reports whether only brokers may write to the queue.
+func (q *Queue) RefusesClients() bool { return q != nil && q.BrokerOnly }
+
 // checkCombination rejects arguments that conflict with each other, or that require a missing argument. It returns the
 // name of the offending argument.
 func (q *Queue) checkCombination() (name string, err error) {
@@ -37,7 +40,7 @@ func (q *Queue) checkCombination() (name string, err error) {
 	}
 	key, _ := q.Arguments[ForwardKey].(string)
 	switch {
-	case q.Arguments[ForwardExchange] == "" && (key == "" || key == q.Name):
+	case q.Arguments[ForwardExchange] == "" && !q.BrokerOnly && (key == "" || key == q.Name):
 		return ForwardKey, errors.New("with the default exchange it names another queue, or a stream")
 	case q.Arguments[HalfCheck] == "" || q.Arguments[HalfCheck] == q.Name:
 		return HalfCheck, errors.New("it names another queue, or a stream")

@@ -48,7 +48,7 @@ func TestQueuesInTheMetadata(t *testing.T) {
 				t.Errorf("queue %s in %s: topic %q, want %q", c.name, c.vhost, got, c.topic)
 			}
 		}
-		if q := img.Topics["a"].Queue; !q.Durable || q.Arguments["x-max-length"] != int64(5) || q.Arguments["half"] != 0.5 {
+		if q := img.Topic("a").Queue; !q.Durable || q.Arguments["x-max-length"] != int64(5) || q.Arguments["half"] != 0.5 {
 			t.Errorf("%+v", q)
 		}
 	}
@@ -61,7 +61,7 @@ func TestQueuesInTheMetadata(t *testing.T) {
 		"no value":                   SetTopicConfigs{Topic: TopicID{1}, Set: map[string]*string{QueueConfig: nil}},
 		"a topic that becomes one":   SetTopicConfigs{Topic: TopicID{3}, Set: map[string]*string{QueueConfig: new("{}")}},
 	} {
-		if next, _, err := Apply(img, img.Version+1, c); err == nil || len(next.Queues) != 2 {
+		if next, _, err := Apply(img, img.Version+1, c); err == nil || next.QueueCount() != 2 {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -95,9 +95,9 @@ func reread(t interface {
 
 func BenchmarkFindQueue(b *testing.B) {
 	img := NewImage()
-	img.Queues = map[QueueName]*Topic{}
 	for i := range 10_000 {
-		img.Queues[QueueName{"/", string(rune('a' + i))}] = &Topic{}
+		name := string(rune('a' + i))
+		img = img.WithTopics(&Topic{ID: TopicID{byte(i), byte(i >> 8)}, Name: name, Queue: &Queue{VHost: "/", Name: name}})
 	}
 	for b.Loop() {
 		if img.Queue("/", "a") == nil {
@@ -126,4 +126,22 @@ func FuzzParseQueue(f *testing.F) {
 			t.Fatalf("%q became %q: %v", value, again, err)
 		}
 	})
+}
+
+// Older brokers reject a declaration with a key that they do not know, whatever its value is. All brokers must agree.
+func TestNewKeysOfADeclarationNeedTheirLevel(t *testing.T) {
+	for _, value := range []string{`{"in-memory":false}`, `{"In-Memory":null}`, `{"broker-only":false}`} {
+		if _, _, err := Apply(atLevel(t, TrustLevel), 10, queueTopic(1, "a", value)); err == nil {
+			t.Errorf("%s was accepted at level %d", value, TrustLevel)
+		}
+		applied(t, atLevel(t, BalsaLevel), queueTopic(1, "a", value))
+	}
+}
+
+func TestAStreamIsNeverInMemory(t *testing.T) {
+	c := queueTopic(1, "a", "")
+	c.Configs = map[string]string{StreamConfig: `{"in-memory":true,"broker":1,"run":7}`}
+	if _, _, err := Apply(atLevel(t, BalsaLevel), 10, c); err == nil {
+		t.Error("an in-memory stream was accepted, although it has no ledger")
+	}
 }

@@ -1,10 +1,6 @@
 package meta
 
-import (
-	"cmp"
-	"slices"
-	"strings"
-)
+import "slices"
 
 // Raise deterministically plans additional replicas for topics with DefaultFactor, up to the given replication factor.
 // It uses only live brokers that are not drained. If they are too few to reach that factor, it stops at an odd number
@@ -15,8 +11,11 @@ import (
 // the preferred leader changes if that balances leadership.
 func Raise(img *Image, factor, limit int, alive func(int32) bool, led func(TopicID, int32) bool) []RaiseFactor {
 	factor = min(factor, HardMaxReplicas)
+	if !img.mayRaise(factor) {
+		return nil
+	}
 	var topics []*Topic
-	for _, t := range img.Topics {
+	for t := range img.Topics() {
 		if !t.DefaultFactor {
 			continue
 		}
@@ -34,9 +33,7 @@ func Raise(img *Image, factor, limit int, alive func(int32) bool, led func(Topic
 	if len(topics) == 0 || limit <= 0 {
 		return nil
 	}
-	slices.SortFunc(topics, func(a, b *Topic) int {
-		return cmp.Or(compareBool(b.Internal, a.Internal), strings.Compare(a.Name, b.Name))
-	})
+	slices.SortStableFunc(topics, func(a, b *Topic) int { return compareBool(b.Internal, a.Internal) })
 	var loads []load // computed on first use
 	var out []RaiseFactor
 	for _, t := range topics {
@@ -61,6 +58,22 @@ func Raise(img *Image, factor, limit int, alive func(int32) bool, led func(Topic
 	return out
 }
 
+// mayRaise reports, in constant time, whether some partition with DefaultFactor has fewer replicas than it could get if
+// all brokers were available.
+func (i *Image) mayRaise(factor int) bool {
+	reach := reachable(factor, len(i.Brokers))
+	below := i.topics.defaultFactors[:max(reach, 0)]
+	return slices.ContainsFunc(below, func(partitions int) bool { return partitions > 0 })
+}
+
+// reachable returns the number of replicas that a partition gets on the given number of brokers.
+func reachable(factor, brokers int) int {
+	if brokers >= factor {
+		return factor
+	}
+	return brokers - (brokers+1)%2 // the largest odd number
+}
+
 // raised returns the partition's brokers, followed by additional brokers chosen from loads. It updates loads.
 func (p *Partition) raised(img *Image, loads []load, factor int) []int32 {
 	nodes := make([]int32, 0, factor)
@@ -73,10 +86,7 @@ func (p *Partition) raised(img *Image, loads []load, factor int) []int32 {
 			room--
 		}
 	}
-	reach := min(factor, len(nodes)+room)
-	if reach < factor && reach%2 == 0 {
-		reach--
-	}
+	reach := reachable(factor, len(nodes)+room)
 	if reach <= len(nodes) {
 		return nodes
 	}

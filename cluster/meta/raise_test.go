@@ -71,7 +71,7 @@ func TestRaise(t *testing.T) {
 	}
 	leaders := map[int32]int{}
 	for name, want := range map[string]int{"auto": 3, "asked": 1, "__own": 3} {
-		for _, p := range w.img.Topics[name].Partitions {
+		for _, p := range w.img.Topic(name).Partitions {
 			leaders[p.Replicas[0].Node]++
 			if len(p.Replicas) != want || len(p.Removing) > 0 || slices.Contains(p.Members(), 4) {
 				t.Errorf("%s: %+v", name, p)
@@ -99,7 +99,7 @@ func TestRaise(t *testing.T) {
 
 	// By hand, once and for all.
 	w.must(SetReplicas{Topic: TopicID{1}, Partition: 0, Epoch: -1, Nodes: []int32{2}})
-	if got := Raise(w.img, 3, 8, w.img.Unfenced, led); len(got) > 0 || w.img.Topics["auto"].DefaultFactor || !w.img.Topics["__own"].DefaultFactor {
+	if got := Raise(w.img, 3, 8, w.img.Unfenced, led); len(got) > 0 || w.img.Topic("auto").DefaultFactor || !w.img.Topic("__own").DefaultFactor {
 		t.Errorf("%+v", got)
 	}
 	w.refused(UpdateFeatures{Updates: []FeatureUpdate{{FeatureBalsa, 0, UnsafeDowngrade}}}, ErrInvalidUpdate)
@@ -150,7 +150,7 @@ func TestRaiseProperties(t *testing.T) {
 			raised[c.Partition] = c.Nodes
 			do(c)
 		}
-		for _, p := range img.Topics["t"].Partitions {
+		for _, p := range img.Topic("t").Partitions {
 			before := p.Initial
 			open, racks := 0, map[string]bool{}
 			for id, b := range img.Brokers {

@@ -87,20 +87,13 @@ func (c SetVHost) apply(e *edit) (any, error) {
 // emptyVHost deletes the contents of a vhost. It proceeds in name order, so that cascading deletions of auto-delete
 // exchanges are deterministic.
 func (e *edit) emptyVHost(vhost string) {
-	byName := func(in map[QueueName]*Topic) (names []string) {
-		for q := range in {
-			if q.VHost == vhost {
-				names = append(names, q.Name)
-			}
+	for _, t := range slices.Collect(e.img.Queues()) { // collected first, because the loop removes topics
+		if t.Queue.VHost == vhost {
+			e.dropTopic(t)
 		}
-		slices.Sort(names)
-		return names
-	}
-	for _, name := range byName(e.img.Queues) {
-		e.dropTopic(e.img.Queues[QueueName{vhost, name}])
 	}
 	for _, name := range e.img.ExchangeNames(vhost) {
-		if x := (QueueName{vhost, name}); e.img.Exchanges[x] != nil {
+		if x := (QueueName{vhost, name}); e.img.exchanges.Get(x) != nil {
 			e.dropExchange(x)
 		}
 	}

@@ -478,6 +478,24 @@ func TestBytes(t *testing.T) {
 	}
 }
 
+// BenchmarkMakeLarge adds a fourth broker to three that have 100,000 empty partitions.
+func BenchmarkMakeLarge(b *testing.B) {
+	for _, perTopic := range []int{1, 10_000} {
+		b.Run(fmt.Sprint(perTopic, " partitions per topic"), func(b *testing.B) {
+			brokers, parts := grown(4, 1, 100_000, 3)
+			for i := range brokers {
+				brokers[i].Rack = ""
+			}
+			for i := range parts {
+				parts[i].Topic, parts[i].ID, parts[i].Bytes = fmt.Sprint("topic", i/perTopic), int32(i%perTopic), 0
+			}
+			for b.Loop() {
+				Make(brokers, parts, Options{EvenTopics: true})
+			}
+		})
+	}
+}
+
 func BenchmarkMake(b *testing.B) {
 	for _, c := range []struct {
 		name   string

@@ -79,44 +79,44 @@ func (s *state) place() {
 // brokers, to a broker that has at least two replicas fewer. That minimizes the sum of the squared counts. Chains are
 // needed only with racks.
 func (s *state) evenReplicas() {
-	stuck := map[[2]int]bool{}
-	for s.evenStep(stuck) || s.evenChain(stuck) {
+	known := s.newPairs()
+	for s.evenStep(known) || s.evenChain(known) {
 	}
 }
 
-// evenStep makes one move, and returns false if no move is possible. The map stuck holds the pairs of brokers between
-// which nothing can move.
-func (s *state) evenStep(stuck map[[2]int]bool) bool {
+// evenStep makes one move, and returns false if no move is possible.
+func (s *state) evenStep(known *pairs) bool {
 	order := s.byLoad()
 	for _, from := range order {
 		for _, to := range slices.Backward(order) {
 			if s.brokers[from].load-s.brokers[to].load < 2 {
 				break
 			}
-			if stuck[[2]int{from, to}] {
+			if known.stuck[[2]int{from, to}] {
 				continue
 			}
-			if i := s.choose(from, to); i >= 0 {
-				s.shift(i, from, to, stuck)
+			if i := s.choose(from, to, known); i >= 0 {
+				s.shift(i, from, to, known)
 				return true
 			}
-			stuck[[2]int{from, to}] = true
+			known.stuck[[2]int{from, to}] = true
 		}
 	}
 	return false
 }
 
-// shift moves a replica to balance the counts. It removes the broker pairs that the move has unblocked from the map
-// stuck.
-func (s *state) shift(i, from, to int, stuck map[[2]int]bool) {
+// shift moves a replica to balance the counts. It updates what is known about the pairs of brokers.
+func (s *state) shift(i, from, to int, known *pairs) {
 	s.move(i, from, to, Replicas)
+	s.updateMovable(known, i, from)
 	for _, b := range s.parts[i].now {
 		if b < 0 || !s.brokers[b].open {
 			continue
 		}
+		s.updateMovable(known, i, b)
 		for _, other := range s.open {
 			if s.may(i, b, other) {
-				delete(stuck, [2]int{b, other})
+				delete(known.stuck, [2]int{b, other})
 			}
 		}
 	}
@@ -125,7 +125,7 @@ func (s *state) shift(i, from, to int, stuck map[[2]int]bool) {
 // choose returns the partition to move between two brokers, or -1. It prefers partitions that the plan already moves,
 // then partitions that help to balance leaders, then partitions that help to balance a large topic. Among equals, it
 // picks the size that just brings both brokers' bytes within the tolerance, so that as little as possible is copied.
-func (s *state) choose(from, to int) int {
+func (s *state) choose(from, to int, known *pairs) int {
 	mean, slack := s.mean()
 	replicas := 0
 	for _, b := range s.open {
@@ -135,13 +135,23 @@ func (s *state) choose(from, to int) int {
 	lacks := max(1, replicas/len(s.open)-taker.load)
 	surplus := max(1, giver.load-(replicas+len(s.open)-1)/len(s.open))
 	size := max(0, (mean-slack/2-taker.bytes)/int64(lacks), (giver.bytes-mean-slack/2)/int64(surplus))
-	may := func(i int) bool { return s.may(i, from, to) }
-	fair := func(i int) bool { return s.fair(i, to) && s.may(i, from, to) }
-	crowds := func(i int) bool { return s.parts[i].sole && giver.sole > s.share && fair(i) }
-	evens := func(i int) bool { return s.evens(i, from, to) && fair(i) }
-	for _, list := range [2][]int{giver.moved, giver.held} {
-		for _, ok := range []func(i int) bool{crowds, evens, fair, may} {
-			if i := s.nearest(list, size, math.MaxInt64, ok); i >= 0 {
+	fair := func(i int) bool { return s.fair(i, to) }
+	anyTopic := func(*spread) bool { return true }
+	crowded := func(*spread) bool { return giver.sole > s.share && taker.sole < s.share }
+	uneven := func(t *spread) bool { return t != nil && t.replicas[from]-t.replicas[to] >= 2 }
+	preferences := [...]struct {
+		topic func(*spread) bool
+		part  func(i int) bool
+	}{
+		{crowded, func(i int) bool { return s.parts[i].sole }},
+		{uneven, fair},
+		{anyTopic, fair},
+		{anyTopic, func(int) bool { return true }},
+	}
+	m := s.movable(known, from, to)
+	for _, lists := range [2]byTopic{m.moved, m.held} {
+		for _, prefer := range preferences {
+			if i := s.nearestOf(lists, size, prefer.topic, prefer.part); i >= 0 {
 				return i
 			}
 		}
@@ -152,7 +162,7 @@ func (s *state) choose(from, to int) int {
 // evenChain finds and applies the cheapest chain of moves that shifts one replica to a broker with at least two
 // replicas fewer. It uses a breadth-first search over brokers, in which redirecting an already planned move costs
 // nothing. The moves of a cheapest chain cannot conflict, because a chain with a conflict could be shortened.
-func (s *state) evenChain(stuck map[[2]int]bool) bool {
+func (s *state) evenChain(known *pairs) bool {
 	type step struct{ from, part, cost int }
 	order := s.byLoad()
 	for _, start := range order {
@@ -170,7 +180,7 @@ func (s *state) evenChain(stuck map[[2]int]bool) bool {
 			if s.brokers[start].load-s.brokers[at].load >= 2 {
 				for at != start {
 					st := reached[at]
-					s.shift(st.part, st.from, at, stuck)
+					s.shift(st.part, st.from, at, known)
 					at = st.from
 				}
 				return true

@@ -198,15 +198,23 @@ func (s *state) move(i, from, to int, why Reason) {
 }
 
 func (s *state) with(list []int, i int) []int {
-	at, _ := slices.BinarySearchFunc(list, i, s.byBytes)
+	at, found := slices.BinarySearchFunc(list, i, s.byBytes)
+	if found {
+		return list
+	}
 	return slices.Insert(list, at, i)
 }
 
 func (s *state) without(list []int, i int) []int {
-	if at, ok := slices.BinarySearchFunc(list, i, s.byBytes); ok {
-		return slices.Delete(list, at, at+1)
+	at, found := slices.BinarySearchFunc(list, i, s.byBytes)
+	switch {
+	case !found:
+		return list
+	case at < len(list)/2: // move the shorter side
+		copy(list[1:], list[:at])
+		return list[1:]
 	}
-	return list
+	return slices.Delete(list, at, at+1)
 }
 
 // nearest returns the partition in list whose size is closest to the argument size, among those that the function ok

@@ -56,12 +56,6 @@ func (s *state) findHeavyTopics() {
 	}
 }
 
-// evens reports whether moving a replica between two brokers improves the balance of its topic.
-func (s *state) evens(i, from, to int) bool {
-	t := s.parts[i].spread
-	return t != nil && t.replicas[from]-t.replicas[to] >= 2
-}
-
 // unevenness returns half the change in the sum of a topic's squared replica counts if one replica moves between two
 // brokers.
 func (s *state) unevenness(i, from, to int) int {

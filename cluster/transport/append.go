@@ -44,8 +44,12 @@ func (e *Endpoint) sendAppend(c *conn, t *target, q *raft.AppendEntriesRequest, 
 	part := appendPart{route: t.route, term: q.Term, prevIndex: q.PrevLogEntry, prevTerm: q.PrevLogTerm, commit: q.LeaderCommitIndex}
 	h := header{typ: frameAppend, kind: uint8(q.ProtocolVersion), id: id}
 	if len(q.Entries) == 0 {
-		// The request carries only a commit index, so it may be delayed and batched with other frames.
+		// The request carries only a commit index, so it may be delayed and batched with other frames. Changes of the
+		// metadata wait for the controller's commit index, so it is sent immediately.
 		h.flags = flagLazy | flagLastPart
+		if e.replica&ControllerBit != 0 {
+			h.flags = flagLastPart
+		}
 		var b [appendPartSize]byte
 		if err := c.send(h, appendAppendPart(b[:0], part)); err != nil {
 			return id, e.abort(c, id, err)

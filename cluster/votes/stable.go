@@ -23,11 +23,12 @@ type Stable struct {
 	s  *Store
 	id uint64
 
-	mu       sync.Mutex        // guards the fields below
-	values   map[string][]byte // durable
-	heldTerm []byte            // a LastVoteTerm that waits to be written with the next LastVoteCand
-	highTerm uint64            // highest CurrentTerm accepted, even if not yet durable
-	deleted  bool
+	mu        sync.Mutex        // guards the fields below
+	values    map[string][]byte // durable
+	heldTerm  []byte            // a LastVoteTerm that waits to be written with the next LastVoteCand
+	highTerm  uint64            // highest CurrentTerm accepted, even if not yet durable
+	submitted bool              // a write was passed to the store
+	deleted   bool
 }
 
 var _ raft.StableStore = (*Stable)(nil)
@@ -73,6 +74,7 @@ func (r *Stable) Set(key, val []byte) error {
 		r.mu.Unlock()
 		return nil
 	}
+	r.submitted = true
 	r.mu.Unlock()
 	if err := r.s.submit(w); err != nil {
 		return fmt.Errorf("votes: set %s of replica %d: %w", key, r.id, err)

@@ -238,6 +238,18 @@ func (s *Store) Has(replicaID uint64) bool {
 	return len(r.values) > 0
 }
 
+// Term returns a replica's durable term, or 0 if it has none.
+func (s *Store) Term(replicaID uint64) uint64 {
+	s.mu.Lock()
+	r := s.replicas[replicaID]
+	s.mu.Unlock()
+	if r == nil {
+		return 0
+	}
+	term, _ := r.GetUint64([]byte(keyCurrentTerm))
+	return term
+}
+
 // ForgottenBelow returns the replica ID below which votes may have been lost with an earlier file. It returns 0 if no
 // file was lost. After a loss, it returns AllForgotten until SetForgottenBelow is called.
 func (s *Store) ForgottenBelow() uint64 {
@@ -259,9 +271,12 @@ func (s *Store) Delete(replicaID uint64) error {
 	r := s.Replica(replicaID)
 	r.mu.Lock()
 	r.deleted = true
+	written := r.submitted || len(r.values) > 0
 	r.mu.Unlock()
-	if err := s.submit(&write{s: r, delete: true}); err != nil {
-		return fmt.Errorf("votes: delete replica %d: %w", replicaID, err)
+	if written {
+		if err := s.submit(&write{s: r, delete: true}); err != nil {
+			return fmt.Errorf("votes: delete replica %d: %w", replicaID, err)
+		}
 	}
 	s.mu.Lock()
 	delete(s.replicas, replicaID)

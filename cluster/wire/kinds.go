@@ -6,30 +6,51 @@ package wire
 type Kind = uint8
 
 const (
-	KindPing      Kind = 32 // report liveness and a full disk; as a call, get the receiver's wall clock
-	KindRound     Kind = 33 // get the election state of replicas
-	KindAnnounce  Kind = 34 // announce changes of partition leaders
-	KindPull      Kind = 35 // get all known partition leaders, by shard
-	KindDigest    Kind = 36 // compare a digest of the partitions that the sender leads
-	KindBootstrap Kind = 37 // get the receiver's view of a new cluster
-	KindRecovery  Kind = 41 // get the state of replicas for recovery after a power loss
-	KindConfirm   Kind = 38 // for each given topic, count the partitions with a known leader
-	KindDamaged   Kind = 39 // ask a partition's leader to replace a damaged replica
-	KindDamages   Kind = 40 // broadcast the sender's failed replicas
-	KindCleaned   Kind = 43 // get the offsets up to which replicas are compacted
-	KindKafka     Kind = 42 // run a Kafka request on the receiver
-	KindThrottle  Kind = 45 // request replication throttle tokens
-	KindOffsets   Kind = 56 // get the log start offsets and high watermarks of partitions
-	KindAppend    Kind = 46 // append a batch to the partition of a queue
-	KindLedger    Kind = 47 // run commands and queries on the ledger of a queue
-	KindDeliver   Kind = 48 // poll for deliveries to the sender's consumers
-	KindStream    Kind = 49 // read messages of a stream from an offset
-	KindVersion   Kind = 50 // respond when the metadata has reached a version
-	KindReply     Kind = 51 // deliver direct replies, which are not stored, to the receiver's clients
-	KindGrant     Kind = 64 // get whether a share group reads a partition, and from which offset
-	KindShares    Kind = 65 // get a share group's state in partitions
-	KindShareWant Kind = 66 // ask to be notified when a record is ready for a waiting share group member
-	KindShareWake Kind = 67 // a record is ready for a share group member that waits at the receiver
-	KindRebuild   Kind = 44 // ask a partition's leader to rebuild a replica
-	KindLookup    Kind = 60 // find or trace messages in a partition, or remove those that were moved
+	KindPing       Kind = 32 // report liveness and a full disk; as a call, get the receiver's wall clock
+	KindRound      Kind = 33 // get the election state of replicas
+	KindAnnounce   Kind = 34 // announce changes of partition leaders
+	KindPull       Kind = 35 // get all known partition leaders, by shard
+	KindDigest     Kind = 36 // compare a digest of the partitions that the sender leads
+	KindBootstrap  Kind = 37 // get the receiver's view of a new cluster
+	KindRecovery   Kind = 41 // get the state of replicas for recovery after a power loss
+	KindConfirm    Kind = 38 // for each given topic, count the partitions with a known leader
+	KindDamaged    Kind = 39 // ask a partition's leader to replace a damaged replica
+	KindDamages    Kind = 40 // broadcast the sender's failed replicas
+	KindCleaned    Kind = 43 // get the offsets up to which replicas are compacted
+	KindKafka      Kind = 42 // run a Kafka request on the receiver
+	KindThrottle   Kind = 45 // request replication throttle tokens
+	KindOffsets    Kind = 56 // get the log start offsets and high watermarks of partitions
+	KindTerms      Kind = 57 // ask whether sleeping replicas are still in a term
+	KindChanges    Kind = 58 // get the partition leaders that have changed since an earlier request
+	KindAppend     Kind = 46 // append a batch to the partition of a queue
+	KindLedger     Kind = 47 // run commands and queries on the ledger of a queue
+	KindDeliver    Kind = 48 // poll for deliveries to the sender's consumers
+	KindStream     Kind = 49 // read messages of a stream from an offset
+	KindVersion    Kind = 50 // respond when the metadata has reached a version
+	KindReply      Kind = 51 // deliver direct replies, which are not stored, to the receiver's clients
+	KindLocks      Kind = 90 // take, renew or release the queue locks of orderly RocketMQ consumers
+	KindAppendMany Kind = 52 // append the batches of many queues, which share their records
+	KindGrant      Kind = 64 // get whether a share group reads a partition, and from which offset
+	KindShares     Kind = 65 // get a share group's state in partitions
+	KindShareWant  Kind = 66 // ask to be notified when a record is ready for a waiting share group member
+	KindShareWake  Kind = 67 // a record is ready for a share group member that waits at the receiver
+	KindRebuild    Kind = 44 // ask a partition's leader to rebuild a replica
+	KindLookup     Kind = 60 // find or trace messages in a partition, or remove those that were moved
+)
+
+// The calls of the RocketMQ front end.
+const (
+	KindRocketMQ     Kind = 96 // ask the receiver about its gateways and its clients
+	KindRocketMQRead Kind = 97 // read messages or offsets of a partition
+	KindRocketMQWake Kind = 98 // partitions have changed for which the receiver's pulls are waiting
+)
+
+// KindMirror calls a method of the receiver's mirror service. It needs balsa.version 11.
+const KindMirror Kind = 110
+
+// The calls of backups and restores.
+const (
+	KindBackupStep    Kind = 125 // take one step of a backup on the partitions that the receiver leads
+	KindBackupRequest Kind = 126 // run an operator's request about backups on the controller
+	KindRestoreStatus Kind = 127 // get the receiver's progress in a restore
 )

@@ -278,7 +278,7 @@ func (c *Coordinator) OffsetDelete(ctx context.Context, req *kmsg.OffsetDeleteRe
 		img := c.image()
 		var topics []kmsg.OffsetDeleteResponseTopic
 		err = s.decide(ctx, req.Group, func(g *group) (err error) {
-			topics, err = s.deleteOffsets(g, req, func(p Partition) bool { return hasPartition(img.Topics[p.Topic], p.ID) })
+			topics, err = s.deleteOffsets(g, req, func(p Partition) bool { return hasPartition(img.Topic(p.Topic), p.ID) })
 			return err
 		})
 		if err == nil {

@@ -41,7 +41,7 @@ func (d *draft) adoptClassicMembers(k *classic) error {
 	has := make([]partitionEpochs, len(k.order))
 	taken := map[topicPartition]bool{}
 	take := func(i int, name string, partitions []int32) {
-		topic := d.image.Topics[name]
+		topic := d.image.Topic(name)
 		if topic == nil {
 			return
 		}
@@ -153,7 +153,7 @@ func (d *draft) downgrade() bool {
 func (d *draft) named(p assignor.Partitions) []kmsg.ConsumerMemberAssignmentTopic {
 	var topics []kmsg.ConsumerMemberAssignmentTopic
 	for _, id := range sortedTopics(p) {
-		if t := d.image.TopicsByID[meta.TopicID(id)]; t != nil {
+		if t := d.image.TopicByID(meta.TopicID(id)); t != nil {
 			topics = append(topics, kmsg.ConsumerMemberAssignmentTopic{Topic: t.Name, Partitions: p[id]})
 		}
 	}
@@ -260,7 +260,7 @@ func (d *draft) joinClassic(id string, client Client, req *kmsg.JoinGroupRequest
 	d.updateTarget()
 	owned := assignor.Partitions{}
 	for _, t := range sub.OwnedPartitions {
-		if topic := d.image.Topics[t.Topic]; topic != nil && len(t.Partitions) > 0 {
+		if topic := d.image.Topic(t.Topic); topic != nil && len(t.Partitions) > 0 {
 			owned[assignor.TopicID(topic.ID)] = slices.Sorted(slices.Values(t.Partitions))
 		}
 	}

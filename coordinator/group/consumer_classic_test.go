@@ -389,7 +389,7 @@ func TestConsumerDowngradeThenFailover(t *testing.T) {
 		old.rejoin()
 		for range 3 { // until it has its half
 			_, _ = b.send(owning(beatOf("new", b.group().Members["new"].Epoch), &kmsg.ConsumerGroupHeartbeatResponseAssignment{
-				Topics: []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{{TopicID: b.node.Image().Topics["a"].ID, Partitions: b.group().Target["new"][b.node.Image().Topics["a"].ID]}},
+				Topics: []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{{TopicID: b.node.Image().Topic("a").ID, Partitions: b.group().Target["new"][b.node.Image().Topic("a").ID]}},
 			}))
 			old.rejoin()
 		}

@@ -54,7 +54,7 @@ func (c *ConsumerGroup) describe(out *kmsg.ConsumerGroupDescribeResponseGroup, i
 	describe := func(p assignor.Partitions) kmsg.Assignment {
 		a := kmsg.NewAssignment()
 		for _, id := range sortedTopics(p) {
-			if t := img.TopicsByID[meta.TopicID(id)]; t != nil {
+			if t := img.TopicByID(meta.TopicID(id)); t != nil {
 				a.TopicPartitions = append(a.TopicPartitions, kmsg.AssignmentTopicPartition{TopicID: id, Topic: t.Name, Partitions: p[id]})
 			}
 		}

@@ -45,6 +45,8 @@ type draftInput struct {
 	// belongs to the subscriber that sent the latest heartbeat. The map is owned by consumerLeaderState and outlives
 	// the draft.
 	sees map[string]func(topic string) bool
+	// matched caches the topics of each regular expression. It is owned like sees, and may be nil.
+	matched map[string]*regexMatches
 
 	// classic is the group's in-memory classic state, or nil if it is not a classic group.
 	classic                  *classic
@@ -141,24 +143,32 @@ func (c *ConsumerGroup) regexes() map[string]bool {
 // topics that the subscriber may describe match. A new coordinator adds no topics until a subscriber has sent a
 // heartbeat.
 func (d *draft) resolve() (changed bool) {
-	for _, regex := range slices.Sorted(maps.Keys(d.c.regexes())) {
-		re, err := pattern.Compile(regex)
-		if err != nil {
-			// Heartbeats validate patterns, so only a log written by another implementation can contain an invalid
-			// pattern.
-			continue
+	used := d.c.regexes()
+	maps.DeleteFunc(d.matched, func(regex string, _ *regexMatches) bool { return !used[regex] })
+	for _, regex := range slices.Sorted(maps.Keys(used)) {
+		m := d.matched[regex]
+		if m == nil {
+			re, err := pattern.Compile(regex)
+			if err != nil {
+				// Heartbeats validate patterns, so only a log written by another implementation can contain an invalid
+				// pattern.
+				continue
+			}
+			m = &regexMatches{matches: re.MatchString}
+			if d.matched != nil {
+				d.matched[regex] = m
+			}
 		}
 		sees, have := d.sees[regex], d.c.Regexes[regex]
 		if sees == nil {
 			sees = func(topic string) bool { return slices.Contains(have.Topics, topic) }
 		}
 		var topics []string
-		for name := range d.image.Topics {
-			if re.MatchString(name) && sees(name) {
+		for _, name := range m.update(d.image) {
+			if sees(name) {
 				topics = append(topics, name)
 			}
 		}
-		slices.Sort(topics)
 		if have, known := d.c.Regexes[regex]; !known || !slices.Equal(have.Topics, topics) {
 			d.put(regexRecord(d.id, regex, resolved{Topics: topics, Version: int64(d.image.Version), TimeMillis: d.now.UnixMilli()}))
 			changed = true
@@ -189,7 +199,7 @@ func (d *draft) hash() int64 {
 	h := fnv.New64a()
 	var b []byte
 	for _, name := range slices.Sorted(maps.Keys(topics)) {
-		if t := d.image.Topics[name]; t != nil {
+		if t := d.image.Topic(name); t != nil {
 			b = binary.AppendUvarint(b[:0], uint64(len(name)))
 			b = append(append(b, name...), t.ID[:]...)
 			_, _ = h.Write(binary.AppendUvarint(b, uint64(len(t.Partitions))))
@@ -227,7 +237,7 @@ func (d *draft) updateTarget() {
 			member.InstanceID = *m.InstanceID
 		}
 		for _, name := range d.c.subscription(m) {
-			if t := d.image.Topics[name]; t != nil {
+			if t := d.image.Topic(name); t != nil {
 				id := assignor.TopicID(t.ID)
 				member.Topics = append(member.Topics, id)
 				spec.Topics[id] = int32(len(t.Partitions))

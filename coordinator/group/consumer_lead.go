@@ -18,9 +18,10 @@ import (
 // consumerLeaderState is the in-memory state of a consumer group that only the coordinator keeps. The next coordinator
 // does not need it, and starts a fresh session for every member. The group's exclusive lock guards it.
 type consumerLeaderState struct {
-	seen   uint64 // metadata version at the last check for topic changes
-	timers map[timerKey]*memberTimer
-	sees   map[string]func(topic string) bool // see draftInput.sees
+	seen    uint64 // metadata version at the last check for topic changes
+	timers  map[timerKey]*memberTimer
+	sees    map[string]func(topic string) bool // see draftInput.sees
+	matched map[string]*regexMatches           // see draftInput.matched
 }
 
 type timerKey struct {
@@ -147,12 +148,15 @@ func (s *shard) inputFor(g *group) draftInput {
 		image: s.c.image(), now: s.c.now(), assignors: b.ConsumerGroupAssignors(), maxSize: b.ConsumerGroupMaxSize(),
 	}
 	w.mayUpgrade, w.mayDowngrade, w.classicSize = b.ConsumerGroupUpgrade(), b.ConsumerGroupDowngrade(), b.GroupMaxSize()
-	w.group, _ = config.ResolveGroup(w.image.GroupConfig[g.id], b) // invalid overrides are ignored
+	w.group, _ = config.ResolveGroup(w.image.GroupConfig(g.id), b) // invalid overrides are ignored
 	w.refresh = w.image.Version != g.consumer.seen
 	if g.consumer.sees == nil {
 		g.consumer.sees = map[string]func(string) bool{}
 	}
-	w.sees = g.consumer.sees
+	if g.consumer.matched == nil {
+		g.consumer.matched = map[string]*regexMatches{}
+	}
+	w.sees, w.matched = g.consumer.sees, g.consumer.matched
 	return w
 }
 

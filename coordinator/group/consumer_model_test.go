@@ -27,8 +27,9 @@ func testImage(topics map[string]int, generation map[string]byte) *meta.Image {
 	img.Version = testVersions.Add(1)
 	img.Features.Levels = map[string]int16{meta.FeatureGroup: 1}
 	for name, n := range topics {
-		t := &meta.Topic{Name: name, ID: meta.TopicID{0: name[0], 14: generation[name], 15: 1}, Partitions: make([]meta.Partition, n)}
-		img.Topics[name], img.TopicsByID[t.ID] = t, t
+		t := &meta.Topic{Name: name, ID: meta.TopicID{14: generation[name], 15: 1}, Partitions: make([]meta.Partition, n)}
+		copy(t.ID[:14], name)
+		img = img.WithTopics(t)
 	}
 	return img
 }
@@ -463,7 +464,7 @@ func (m *consumerModel) quiet() {
 			re, _ := pattern.Compile(client.regex)
 			if slices.Contains(client.topics, name) || client.regex != "" && re.MatchString(name) {
 				for p := range n {
-					if !owned[topicPartition{assignor.TopicID(m.img.Topics[name].ID), int32(p)}] {
+					if !owned[topicPartition{assignor.TopicID(m.img.Topic(name).ID), int32(p)}] {
 						m.Fatalf("nobody has partition %d of %s", p, name)
 					}
 				}

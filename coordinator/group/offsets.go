@@ -109,12 +109,12 @@ func longerThan(s string, most int) bool {
 // topicOf finds the topic of a request by id or by name.
 func topicOf(img *meta.Image, name string, id [16]byte, byID bool) (*meta.Topic, error) {
 	if byID {
-		if t := img.TopicsByID[id]; t != nil {
+		if t := img.TopicByID(id); t != nil {
 			return t, nil
 		}
 		return nil, kerr.UnknownTopicID
 	}
-	if t := img.Topics[name]; t != nil {
+	if t := img.Topic(name); t != nil {
 		return t, nil
 	}
 	return nil, kerr.UnknownTopicOrPartition
@@ -300,7 +300,12 @@ func (c *Coordinator) fetchOffsets(
 					out.Partitions = append(out.Partitions, noOffset(p, code(refused)))
 					continue
 				}
-				out.Partitions = append(out.Partitions, r.answer(img, Partition{Topic: name, ID: p}, stable))
+				a := r.answer(img, Partition{Topic: name, ID: p}, stable)
+				if a.Offset < 0 && awaitsMirror(img, Partition{Topic: name, ID: p}) {
+					resp.Topics, err = nil, kerr.CoordinatorLoadInProgress
+					return
+				}
+				out.Partitions = append(out.Partitions, a)
 			}
 			resp.Topics = append(resp.Topics, out)
 		}
@@ -316,7 +321,7 @@ func (g *Group) answer(img *meta.Image, p Partition, stable bool) kmsg.OffsetFet
 		return noOffset(p.ID, kerr.UnstableOffsetCommit.Code)
 	}
 	o, ok := g.Offsets[p]
-	if t := img.Topics[p.Topic]; !ok || t != nil && o.TopicID != [16]byte{} && o.TopicID != t.ID {
+	if t := img.Topic(p.Topic); !ok || t != nil && o.TopicID != [16]byte{} && o.TopicID != t.ID {
 		return noOffset(p.ID, 0)
 	}
 	return kmsg.OffsetFetchResponseGroupTopicPartition{Partition: p.ID, Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: new(o.Metadata)}
@@ -342,7 +347,7 @@ func allOffsets(g *Group, img *meta.Image, stable bool, version int16) []kmsg.Of
 		}
 		if n := len(topics); n == 0 || topics[n-1].Topic != p.Topic {
 			out := kmsg.OffsetFetchResponseGroupTopic{Topic: p.Topic, TopicID: g.Offsets[p].TopicID}
-			if t := img.Topics[p.Topic]; t != nil {
+			if t := img.Topic(p.Topic); t != nil {
 				out.TopicID = t.ID
 			} else if version >= 10 {
 				continue // the response needs a topic ID

@@ -33,6 +33,8 @@ const (
 	// tagExpire is Balsa's tagged field in OffsetCommitValue v4 for Offset.ExpireTime (int64). Other decoders skip it.
 	// Kafka stores the expiry only in version 1, which has no topic id.
 	tagExpire = 1000
+	// tagMirrored is Balsa's empty tagged field in OffsetCommitValue v4 that stands for Offset.Mirrored.
+	tagMirrored = 1001
 )
 
 // recordKey is a decoded key.
@@ -77,6 +79,10 @@ func offsetRecord(group string, p Partition, o Offset) Record {
 	if o.ExpireTime >= 0 {
 		v.UnknownTags.Set(tagExpire, binary.BigEndian.AppendUint64(nil, uint64(o.ExpireTime)))
 	}
+	if o.Mirrored {
+		v.Version = 4
+		v.UnknownTags.Set(tagMirrored, []byte{})
+	}
 	return Record{Key: offsetKey(group, p), Value: v.AppendTo(nil)}
 }
 
@@ -110,6 +116,8 @@ func decodeOffset(b []byte) (Offset, error) {
 			switch {
 			case tag == 0:
 				bad = bad || copy(o.TopicID[:], b) != len(b) || len(b) != len(o.TopicID)
+			case tag == tagMirrored:
+				o.Mirrored = true
 			case tag == tagExpire && len(b) == 8:
 				o.ExpireTime = int64(binary.BigEndian.Uint64(b))
 			}

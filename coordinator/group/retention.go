@@ -59,9 +59,9 @@ func deletedTopics(older, newer *meta.Image) map[meta.TopicID]struct{} {
 		return nil
 	}
 	gone := map[meta.TopicID]struct{}{}
-	for id := range older.TopicsByID {
-		if newer.TopicsByID[id] == nil {
-			gone[id] = struct{}{}
+	for _, c := range newer.TopicChanges(older) {
+		if c.New == nil {
+			gone[c.ID()] = struct{}{}
 		}
 	}
 	return gone
@@ -83,7 +83,7 @@ func (s *shard) unknownTopics(before map[meta.TopicID]struct{}) map[meta.TopicID
 	img := s.c.image()
 	now, twice := map[meta.TopicID]struct{}{}, map[meta.TopicID]struct{}{}
 	note := func(id meta.TopicID) {
-		if id == (meta.TopicID{}) || img.TopicsByID[id] != nil {
+		if id == (meta.TopicID{}) || img.TopicByID(id) != nil {
 			return
 		}
 		now[id] = struct{}{}

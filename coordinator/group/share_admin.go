@@ -63,7 +63,7 @@ func (c *Coordinator) ShareGrant(ctx context.Context, id string, key meta.Partit
 // topics returns the existing topics that the group has read, sorted by name.
 func (g *ShareGroup) topics(img *meta.Image) (topics []*meta.Topic) {
 	for id := range g.Topics {
-		if t := img.TopicsByID[id]; t != nil {
+		if t := img.TopicByID(id); t != nil {
 			topics = append(topics, t)
 		}
 	}
@@ -156,7 +156,7 @@ func (c *Coordinator) describeShareOffsets(ctx context.Context, id string, asked
 		}
 		for _, rt := range asked {
 			for _, p := range rt.Partitions {
-				if t := img.Topics[rt.Topic]; hasPartition(t, p) && g.Share.Topics[t.ID] != nil {
+				if t := img.Topic(rt.Topic); hasPartition(t, p) && g.Share.Topics[t.ID] != nil {
 					keys = append(keys, meta.PartitionKey{Topic: t.ID, Partition: p})
 				}
 			}
@@ -169,7 +169,7 @@ func (c *Coordinator) describeShareOffsets(ctx context.Context, id string, asked
 	standings := c.standings(ctx, id, keys)
 	for _, rt := range asked {
 		out := kmsg.DescribeShareGroupOffsetsResponseGroupTopic{Topic: rt.Topic}
-		if t := img.Topics[rt.Topic]; t != nil {
+		if t := img.Topic(rt.Topic); t != nil {
 			out.TopicID = t.ID
 		}
 		for _, p := range rt.Partitions {
@@ -219,7 +219,7 @@ func (c *Coordinator) AlterShareGroupOffsets(ctx context.Context, r *kmsg.AlterS
 		img := c.image()
 		changed := map[meta.TopicID]*shareTopic{}
 		for _, rt := range r.Topics {
-			t := img.Topics[rt.Topic]
+			t := img.Topic(rt.Topic)
 			out := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: rt.Topic}
 			for _, rp := range rt.Partitions {
 				err := checkStart(t, rp.Partition, rp.StartOffset)
@@ -277,7 +277,7 @@ func (c *Coordinator) DeleteShareGroupOffsets(ctx context.Context, r *kmsg.Delet
 		img := c.image()
 		for _, rt := range r.Topics {
 			out := kmsg.DeleteShareGroupOffsetsResponseTopic{Topic: rt.Topic}
-			if t := img.Topics[rt.Topic]; t == nil || sg.Topics[t.ID] == nil {
+			if t := img.Topic(rt.Topic); t == nil || sg.Topics[t.ID] == nil {
 				out.ErrorCode, out.ErrorMessage = kerr.UnknownTopicOrPartition.Code, new("The group has no offsets of this topic.")
 			} else {
 				out.TopicID = t.ID

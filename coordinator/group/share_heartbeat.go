@@ -145,7 +145,7 @@ func checkShareHeartbeat(r *kmsg.ShareGroupHeartbeatRequest, img *meta.Image) er
 		return refuse(kerr.InvalidRequest, "A member of a share group may subscribe to at most %d topics.", maxShareTopics)
 	}
 	for _, name := range r.SubscribedTopicNames {
-		if t := img.Topics[name]; t != nil && r.MemberEpoch != leaveEpoch {
+		if t := img.Topic(name); t != nil && r.MemberEpoch != leaveEpoch {
 			if err := share.Readable(img, r.GroupID, t); err != nil {
 				return refuse(kerr.InvalidRequest, "The %v.", err)
 			}
@@ -241,7 +241,7 @@ func newShareTopic(t *meta.Topic) *shareTopic {
 // readable returns the named topics that exist and that the group can read.
 func readable(img *meta.Image, group string, names []string) (topics []*meta.Topic) {
 	for _, name := range names {
-		if t := img.Topics[name]; t != nil && share.Readable(img, group, t) == nil {
+		if t := img.Topic(name); t != nil && share.Readable(img, group, t) == nil {
 			topics = append(topics, t)
 		}
 	}
@@ -257,7 +257,7 @@ func partitionsOf(t *meta.Topic) []int32 {
 }
 
 func (s *shard) shareSettings(id string) config.Share {
-	settings, _ := config.ResolveGroup(s.c.image().GroupConfig[id], s.c.config()) // invalid overrides are ignored
+	settings, _ := config.ResolveGroup(s.c.image().GroupConfig(id), s.c.config()) // invalid overrides are ignored
 	return settings.Share
 }
 

@@ -121,12 +121,9 @@ func (w *stage) setClock(skew time.Duration, err error) {
 func (w *stage) Image() *meta.Image {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	img := &meta.Image{Version: testVersions.Add(1), Topics: maps.Clone(w.topic), TopicsByID: map[meta.TopicID]*meta.Topic{}}
+	img := &meta.Image{Version: testVersions.Add(1)}
 	img.Features.Levels = map[string]int16{meta.FeatureGroup: 1, meta.FeatureShare: 1, meta.FeatureBalsa: meta.BalsaLevel}
-	for _, t := range w.topic {
-		img.TopicsByID[t.ID] = t
-	}
-	return img
+	return img.WithTopics(slices.Collect(maps.Values(w.topic))...)
 }
 
 // create creates or recreates a topic with three partitions.

@@ -22,6 +22,7 @@ type Offset struct {
 	CommitTime  int64    // Unix ms, by the coordinator's clock
 	ExpireTime  int64    // Unix ms if the commit set its own retention, or -1
 	TopicID     [16]byte // zero in records that predate topic IDs
+	Mirrored    bool     // a mirror copied it from its source; see CommitMirrored
 	// At is the log offset of the commit's record. When a transaction commits, its pending offset replaces the
 	// committed offset only if its At is higher.
 	At int64

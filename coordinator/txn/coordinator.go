@@ -85,6 +85,7 @@ type Coordinator struct {
 	attached chan struct{}
 	ids      *IDs
 	sender   *markerSender
+	gate     gate
 	adds     addBatcher
 
 	commits, aborts, timeouts, expired atomic.Int64 // see collector
@@ -100,7 +101,7 @@ func New(o Options) *Coordinator {
 	c.runtime = coordinator.New(coordinator.Options[*State]{
 		Topic: Topic, Spec: c.spec, NewState: NewState, Now: c.now, Logger: c.log,
 		Begin: func(l *coordinator.Lead[*State]) {
-			led := c.newLead(leadLog{l})
+			led := c.newLead(leadLog{l, &c.gate})
 			l.Local = led
 			led.resume()
 		},
@@ -180,6 +181,15 @@ func (c *Coordinator) started() bool {
 
 type leadLog struct {
 	*coordinator.Lead[*State]
+	gate *gate
+}
+
+func (l leadLog) Append(records ...coordinator.Record) error {
+	if !l.gate.enter(l.Context()) {
+		return coordinator.ErrNotCoordinator
+	}
+	defer l.gate.leave()
+	return l.Lead.Append(records...)
 }
 
 func (l leadLog) Epoch() int32 { return l.Lead.Epoch }
@@ -455,7 +465,7 @@ func (c *Coordinator) Add(ctx context.Context, id string, who Identity, parts []
 }
 
 func partitionExists(img *meta.Image, p TopicPartition) bool {
-	t := img.Topics[p.Topic]
+	t := img.Topic(p.Topic)
 	return t != nil && p.Partition >= 0 && int(p.Partition) < len(t.Partitions)
 }
 

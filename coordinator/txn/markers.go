@@ -85,7 +85,7 @@ func (s *markerSender) add(e *ending) {
 func (s *markerSender) routeLocked(m marker) {
 	img := s.c.node.Image()
 	node := int32(noLeader)
-	switch t := img.Topics[m.p.Topic]; {
+	switch t := img.Topic(m.p.Topic); {
 	case !partitionExists(img, m.p):
 		if img.Version >= m.e.txn.Seen { // the topic was deleted, so it needs no marker
 			s.doneLocked(m)

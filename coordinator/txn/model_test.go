@@ -85,7 +85,7 @@ func newWorld(seed uint64, faults int) *world {
 	}
 	id := meta.TopicID{1}
 	t := &meta.Topic{ID: id, Name: "t", Partitions: make([]meta.Partition, 4)}
-	w.image = &meta.Image{Version: 5, Topics: map[string]*meta.Topic{"t": t}, TopicsByID: map[meta.TopicID]*meta.Topic{id: t}}
+	w.image = (&meta.Image{Version: 5}).WithTopics(t)
 	for p := range int32(4) {
 		w.parts[TopicPartition{"t", p}] = &modelPartition{
 			epochs: map[int64]int16{}, pending: map[int64][]string{}, coord: map[int64]int32{}, decided: map[string]map[bool]bool{},

@@ -287,14 +287,15 @@ func TestLargestTransactionEnds(t *testing.T) {
 			t.Fatal(code)
 		}
 		x := Txn{Status: Ongoing, LastEpoch: -1, PrevProducerID: who.ID, NextProducerID: -1, Version: 2, Seen: 5}
-		image := &meta.Image{Version: 5, Topics: map[string]*meta.Topic{}}
+		image := &meta.Image{Version: 5}
 		add := func(nameLength int) {
 			p := TopicPartition{fmt.Sprintf("%0*d", nameLength, len(x.Partitions)), 0}
 			x.Partitions = append(x.Partitions, p)
 			w.parts[p] = &modelPartition{
 				epochs: map[int64]int16{}, pending: map[int64][]string{}, coord: map[int64]int32{}, decided: map[string]map[bool]bool{},
 			}
-			image.Topics[p.Topic] = &meta.Topic{Name: p.Topic, Partitions: make([]meta.Partition, 1)}
+			id := meta.TopicID{byte(len(x.Partitions)), byte(len(x.Partitions) >> 8), byte(len(x.Partitions) >> 16)}
+			*image = *image.WithTopics(&meta.Topic{ID: id, Name: p.Topic, Partitions: make([]meta.Partition, 1)})
 		}
 		add(200)
 		one := len(x.encode())

@@ -81,7 +81,7 @@ func TestPortsAndMounts(t *testing.T) {
 			}
 		}
 	}
-	if len(taken) != 10 {
+	if len(taken) != 18 {
 		t.Errorf("%d ports: %v", len(taken), taken)
 	}
 }
@@ -93,7 +93,11 @@ func TestBrokers(t *testing.T) {
 		var out []string
 		for _, arg := range all["broker-"+number].Command {
 			if !strings.HasPrefix(arg, "--join=") && !strings.HasPrefix(arg, "--bootstrap-expect=") {
-				out = append(out, strings.NewReplacer("broker-"+number, "broker-N", "--node-id="+number, "--node-id=N", hostPort(number), "HOSTPORT").Replace(arg))
+				arg = strings.NewReplacer("broker-"+number, "broker-N", "--node-id="+number, "--node-id=N").Replace(arg)
+				for i, p := range all["broker-"+number].Ports {
+					arg = strings.ReplaceAll(arg, p.Published, "HOSTPORT"+strconv.Itoa(i))
+				}
+				out = append(out, arg)
 			}
 		}
 		return strings.Join(out, " ")
@@ -102,6 +106,9 @@ func TestBrokers(t *testing.T) {
 	for number, founds := range map[string]bool{"1": true, "2": true, "3": true, "4": false} {
 		if got := plain(number); got != first {
 			t.Errorf("broker %s: %s\nbroker 1: %s", number, got, first)
+		}
+		if got := all["broker-"+number].Ports[0].Published; got != hostPort(number) {
+			t.Errorf("broker %s publishes its Kafka port as %s", number, got)
 		}
 		command := all["broker-"+number].Command
 		if slices.Contains(command, "--bootstrap-expect=3") != founds || !founds && strings.Contains(strings.Join(command, " "), "bootstrap") {

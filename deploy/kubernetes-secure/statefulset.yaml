@@ -20,6 +20,7 @@ spec:
             - { name: BALSA_LISTENERS, value: "SASL_SSL://0.0.0.0:9092" }
             - { name: BALSA_ADVERTISED_LISTENERS, value: "SASL_SSL://$(POD_NAME).balsa-brokers.$(POD_NAMESPACE).svc:9092" }
             - { name: BALSA_AMQP_LISTEN, value: "SASL_SSL://0.0.0.0:5671" }
+            - { name: BALSA_ROCKETMQ_LISTEN, value: "SASL_SSL://0.0.0.0:9876" }
             # Brokers verify host names in certificates, which contain DNS names but not pod IP addresses.
             - { name: BALSA_CLUSTER_ADVERTISE, value: "$(POD_NAME).balsa-brokers.$(POD_NAMESPACE).svc:9192" }
           livenessProbe:

@@ -161,7 +161,7 @@ func (m manifests) check(t *testing.T) {
 		}
 	}
 	for _, c := range broker.Ports {
-		if anyone, ok := open[c.Name]; !ok || anyone != slices.Contains([]string{"kafka", "amqp", "http"}, c.Name) {
+		if anyone, ok := open[c.Name]; !ok || anyone != slices.Contains([]string{"kafka", "amqp", "rocketmq", "rocketmq-gw", "rocketmq-vip", "http"}, c.Name) {
 			t.Errorf("port %s: open %v, to anyone %v", c.Name, ok, anyone)
 		}
 	}
@@ -273,7 +273,7 @@ func TestSettings(t *testing.T) {
 		out, err := cmd.CombinedOutput()
 		for _, want := range []string{
 			strconv.Itoa(index), "balsa-" + strconv.Itoa(index) + ".balsa-brokers.default.svc:9092", "/var/lib/balsa/data",
-			fmt.Sprintf("10.0.0.%d:9193", index), zone(index),
+			fmt.Sprintf("10.0.0.%d:9193", index), zone(index), "0.0.0.0:9876",
 		} {
 			if err != nil || !strings.Contains(string(out), want) {
 				t.Errorf("pod %d: no %s in its settings: %v\n%s", index, want, err, out)

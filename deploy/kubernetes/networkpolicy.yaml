@@ -15,6 +15,9 @@ spec:
     - ports:
         - { port: kafka }
         - { port: amqp }
+        - { port: rocketmq }
+        - { port: rocketmq-gw }
+        - { port: rocketmq-vip }
         - { port: http }
     - from:
         - podSelector:

@@ -83,7 +83,7 @@ func TestSecuredSettings(t *testing.T) {
 		for command, says := range map[string][]string{
 			"config check": nil,
 			"config show": {
-				"SASL_SSL://0.0.0.0:9092", "SASL_SSL://0.0.0.0:5671", "login", "require", "StandardAuthorizer", "User:admin", filepath.Join(dir, "gossip.keys"),
+				"SASL_SSL://0.0.0.0:9092", "SASL_SSL://0.0.0.0:5671", "SASL_SSL://0.0.0.0:9876", "login", "require", "StandardAuthorizer", "User:admin", filepath.Join(dir, "gossip.keys"),
 				filepath.Join(dir, "tls.key"),
 			},
 		} {

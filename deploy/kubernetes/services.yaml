@@ -14,6 +14,9 @@ spec:
   ports:
     - { name: kafka, port: 9092, targetPort: kafka }
     - { name: amqp, port: 5672, targetPort: amqp }
+    - { name: rocketmq, port: 9876, targetPort: rocketmq }
+    - { name: rocketmq-gw, port: 10911, targetPort: rocketmq-gw }
+    - { name: rocketmq-vip, port: 10909, targetPort: rocketmq-vip }
     - { name: cluster, port: 9192, targetPort: cluster }
     - { name: gossip, port: 9193, targetPort: gossip }
     - { name: gossip-udp, port: 9193, targetPort: gossip-udp, protocol: UDP }
@@ -21,6 +24,7 @@ spec:
 ---
 # The bootstrap address for clients, which leads to any ready broker. Kafka clients connect to balsa:9092 and then learn
 # the addresses of all brokers. AMQP clients stay connected to the broker that they reach through balsa:5672.
+# RocketMQ clients use balsa:9876 as their name server, and then learn the addresses of all brokers.
 apiVersion: v1
 kind: Service
 metadata:
@@ -33,3 +37,4 @@ spec:
   ports:
     - { name: kafka, port: 9092, targetPort: kafka }
     - { name: amqp, port: 5672, targetPort: amqp }
+    - { name: rocketmq, port: 9876, targetPort: rocketmq }

@@ -84,6 +84,9 @@ spec:
             - { name: BALSA_LISTENERS, value: "PLAINTEXT://0.0.0.0:9092" }
             - { name: BALSA_ADVERTISED_LISTENERS, value: "PLAINTEXT://$(POD_NAME).balsa-brokers.$(POD_NAMESPACE).svc:9092" }
             - { name: BALSA_AMQP_LISTEN, value: "0.0.0.0:5672" }
+            # RocketMQ clients get routes to port 10911 of the host in BALSA_ADVERTISED_LISTENERS. If a Kafka
+            # listener requires authentication, this listener has the same security.
+            - { name: BALSA_ROCKETMQ_LISTEN, value: "0.0.0.0:9876" }
             # Brokers exchange IP addresses by gossip, so the new address of a restarted pod is known at once, whereas a
             # DNS name would be cached. If pods have only IPv6 addresses, use "[$(POD_IP)]:9192".
             - { name: BALSA_CLUSTER_LISTEN, value: "0.0.0.0:9192" }
@@ -101,6 +104,9 @@ spec:
           ports:
             - { name: kafka, containerPort: 9092 }
             - { name: amqp, containerPort: 5672 }
+            - { name: rocketmq, containerPort: 9876 }
+            - { name: rocketmq-gw, containerPort: 10911 }
+            - { name: rocketmq-vip, containerPort: 10909 }
             - { name: cluster, containerPort: 9192 }
             - { name: gossip, containerPort: 9193 }
             - { name: gossip-udp, containerPort: 9193, protocol: UDP }

@@ -11,6 +11,8 @@ log.dirs: /var/lib/balsa
 # listeners: PLAINTEXT://0.0.0.0:9092
 # advertised.listeners: PLAINTEXT://broker-1.example.org:9092
 # balsa.amqp.listen: 0.0.0.0:5672
+# balsa.rocketmq.listen: 0.0.0.0:9876
+# balsa.rocketmq.gateway.port: 10911
 # balsa.cluster.listen: 0.0.0.0:9192
 # balsa.cluster.advertise: broker-1.example.org:9192
 # balsa.gossip.listen: 0.0.0.0:9193

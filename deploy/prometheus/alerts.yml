@@ -170,7 +170,9 @@ groups:
           description: "This is the 99th percentile of the time from reading a request to writing its response."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsaslowproduce"
       - alert: BalsaManyElections
-        expr: sum(increase(balsa_raft_term_changes_total[15m])) > 100 + 10 * max(balsa_cluster_partitions)
+        expr: >-
+          sum(increase(balsa_raft_term_changes_total[15m])) - (sum(increase(balsa_broker_replica_wakes_total[15m])) or vector(0))
+          > 100 + 10 * max(balsa_cluster_partitions)
         for: 5m
         labels:
           severity: warning
@@ -249,6 +251,40 @@ groups:
           summary: "The {{ $labels.file }} of listener {{ $labels.listener }} on {{ $labels.instance }} expires in {{ $value | printf \"%.0f\" }} days"
           description: "After that, clients cannot connect and the broker cannot restart."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsacertificateends"
+      - alert: BalsaMirrorBehind
+        expr: max by (mirror) (balsa_mirror_age_seconds) > 60 or (max by (mirror) (balsa_mirror_age_seconds) > 0 and max by (mirror) (balsa_mirror_failing) == 1)
+        for: 4m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The last complete copy of mirror {{ $labels.mirror }} is {{ $value }} s old"
+          description: "A failover could lose everything that the source has received since then."
+          runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsamirrorbehind{{ end }}'
+      - alert: BalsaMirrorStopped
+        expr: max by (mirror) (balsa_mirror_partitions{state="stopped"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} has stopped copying {{ $value }} partitions"
+          description: "Copying does not resume by itself."
+          runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsamirrorstopped{{ end }}'
+      - alert: BalsaMirrorMissedRecords
+        expr: max by (mirror) (balsa_mirror_incomplete_partitions) > min by (mirror) (min_over_time(balsa_mirror_incomplete_partitions[1h]))
+        labels:
+          severity: warning
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} lacks records or tombstones in {{ $value }} partitions"
+          description: "The source deleted them before they were copied."
+          runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsamirrormissedrecords{{ end }}'
+      - alert: BalsaMirrorSourceWritten
+        expr: max by (mirror) (balsa_mirror_stray_partitions) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The source of mirror {{ $labels.mirror }} has uncopied records in {{ $value }} promoted partitions"
+          description: "A producer still writes to the source, or a failover left these records behind."
+          runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsamirrorsourcewritten{{ end }}'
       - alert: BalsaGroupLag
         expr: sum by (consumergroup, topic) (kafka_consumergroup_lag) > 10000 and sum by (consumergroup, topic) (delta(kafka_consumergroup_lag[10m])) >= 0
         for: 10m
@@ -267,6 +303,50 @@ groups:
           summary: "Messages have been waiting for {{ $value }} s to be stored in a queue"
           description: "Their publishers receive no confirms. The queue has no leader, or a disk is full."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsapublisherswait{{ end }}'
+      - alert: BalsaObjectStoreFails
+        expr: balsa_remote_failing == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The object store does not work for broker {{ $labels.instance }}: {{ $labels.cause }}"
+          description: "Writes and local reads continue. Backups, uploads and reads of old tiered records wait."
+          runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsaobjectstorefails"
+      - alert: BalsaBackupTooOld
+        expr: time() - (max(balsa_backup_last_complete_timestamp_seconds) or vector(0)) > 2 * max(balsa_backup_interval_seconds) + 600
+        for: 30m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The cluster has no recent complete backup"
+          description: "At least two scheduled backups have failed, were partial, or have not finished."
+          runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsabackuptooold{{ end }}'
+      - alert: BalsaBackupPartial
+        expr: max(balsa_backup_last_missing_partitions) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The last backup lacks {{ $value }} partitions"
+          description: "They had no leader, or their upload failed. The last complete backup is kept."
+          runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsabackuppartial{{ end }}'
+      - alert: BalsaUploadsWait
+        expr: time() - (balsa_tiered_pending_since_timestamp_seconds > 0) > 900
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Tiered topics on broker {{ $labels.instance }} are not being uploaded"
+          description: "Their records stay on disk until they are in the object store, so the disk may fill up."
+          runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsauploadswait"
+      - alert: BalsaObjectUnreadable
+        expr: balsa_tiered_unreadable_objects > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "Broker {{ $labels.instance }} cannot read {{ $value }} objects of tiered topics"
+          description: "The objects are missing or damaged. Their consumers get errors, and skip nothing."
+          runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsaobjectunreadable"
       - alert: BalsaQueueBacklog
         expr: sum(balsa_queue_ready_messages) > 100000 and sum(delta(balsa_queue_ready_messages[10m])) >= 0
         for: 10m

@@ -475,6 +475,67 @@ tests:
               summary: 'The keystore of listener SSL on a:9644 expires in 13 days'
               description: 'After that, clients cannot connect and the broker cannot restart.'
               runbook_url: 'http://a:9644/docs/alerts#balsacertificateends'
+  - name: BalsaMirrorBehind fires
+    interval: 1m
+    input_series:
+      - {series: 'up{job="balsa",instance="up:9644"}', values: '1x1000'}
+      - {series: 'balsa_mirror_age_seconds{instance="a:9644",mirror="old"}', values: '5x9 60+60x20'}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: BalsaMirrorBehind, exp_alerts: []}
+      - eval_time: 19m
+        alertname: BalsaMirrorBehind
+        exp_alerts:
+          - exp_labels: {severity: 'warning', mirror: 'old'}
+            exp_annotations:
+              summary: 'The last complete copy of mirror old is 600 s old'
+              description: 'A failover could lose everything that the source has received since then.'
+              runbook_url: 'http://up:9644/docs/alerts#balsamirrorbehind'
+  - name: BalsaMirrorStopped fires
+    interval: 1m
+    input_series:
+      - {series: 'up{job="balsa",instance="up:9644"}', values: '1x1000'}
+      - {series: 'balsa_mirror_partitions{instance="a:9644",mirror="old",state="stopped"}', values: '0x9 2x20'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: BalsaMirrorStopped, exp_alerts: []}
+      - eval_time: 12m
+        alertname: BalsaMirrorStopped
+        exp_alerts:
+          - exp_labels: {severity: 'critical', mirror: 'old'}
+            exp_annotations:
+              summary: 'Mirror old has stopped copying 2 partitions'
+              description: 'Copying does not resume by itself.'
+              runbook_url: 'http://up:9644/docs/alerts#balsamirrorstopped'
+  - name: BalsaMirrorMissedRecords fires
+    interval: 1m
+    input_series:
+      - {series: 'up{job="balsa",instance="up:9644"}', values: '1x1000'}
+      - {series: 'balsa_mirror_incomplete_partitions{instance="a:9644",mirror="old"}', values: '0x9 2x100'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: BalsaMirrorMissedRecords, exp_alerts: []}
+      - eval_time: 12m
+        alertname: BalsaMirrorMissedRecords
+        exp_alerts:
+          - exp_labels: {severity: 'warning', mirror: 'old'}
+            exp_annotations:
+              summary: 'Mirror old lacks records or tombstones in 2 partitions'
+              description: 'The source deleted them before they were copied.'
+              runbook_url: 'http://up:9644/docs/alerts#balsamirrormissedrecords'
+      - {eval_time: 80m, alertname: BalsaMirrorMissedRecords, exp_alerts: []}
+  - name: BalsaMirrorSourceWritten fires
+    interval: 1m
+    input_series:
+      - {series: 'up{job="balsa",instance="up:9644"}', values: '1x1000'}
+      - {series: 'balsa_mirror_stray_partitions{instance="a:9644",mirror="old"}', values: '0x9 3x20'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: BalsaMirrorSourceWritten, exp_alerts: []}
+      - eval_time: 12m
+        alertname: BalsaMirrorSourceWritten
+        exp_alerts:
+          - exp_labels: {severity: 'critical', mirror: 'old'}
+            exp_annotations:
+              summary: 'The source of mirror old has uncopied records in 3 promoted partitions'
+              description: 'A producer still writes to the source, or a failover left these records behind.'
+              runbook_url: 'http://up:9644/docs/alerts#balsamirrorsourcewritten'
   - name: BalsaGroupLag fires
     interval: 1m
     input_series:
@@ -514,6 +575,90 @@ tests:
               summary: 'Messages have been waiting for 40 s to be stored in a queue'
               description: 'Their publishers receive no confirms. The queue has no leader, or a disk is full.'
               runbook_url: 'http://up:9644/docs/alerts#balsapublisherswait'
+  - name: BalsaObjectStoreFails fires
+    interval: 1m
+    input_series:
+      - {series: 'up{job="balsa",instance="up:9644"}', values: '1x1000'}
+      - {series: 'balsa_remote_failing{instance="a:9644",cause="full"}', values: '0x4 1x20'}
+      - {series: 'balsa_remote_failing{instance="a:9644",cause="down"}', values: '0x30'}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: BalsaObjectStoreFails, exp_alerts: []}
+      - eval_time: 12m
+        alertname: BalsaObjectStoreFails
+        exp_alerts:
+          - exp_labels: {severity: 'warning', instance: 'a:9644', cause: 'full'}
+            exp_annotations:
+              summary: 'The object store does not work for broker a:9644: full'
+              description: 'Writes and local reads continue. Backups, uploads and reads of old tiered records wait.'
+              runbook_url: 'http://a:9644/docs/alerts#balsaobjectstorefails'
+  - name: BalsaBackupTooOld fires
+    interval: 1m
+    input_series:
+      - {series: 'up{job="balsa",instance="up:9644"}', values: '1x1000'}
+      - {series: 'balsa_backup_interval_seconds{instance="a:9644"}', values: '3600x200'}
+      - {series: 'balsa_backup_last_complete_timestamp_seconds{instance="a:9644"}', values: '60x200'}
+    alert_rule_test:
+      - {eval_time: 155m, alertname: BalsaBackupTooOld, exp_alerts: []}
+      - eval_time: 170m
+        alertname: BalsaBackupTooOld
+        exp_alerts:
+          - exp_labels: {severity: 'critical'}
+            exp_annotations:
+              summary: 'The cluster has no recent complete backup'
+              description: 'At least two scheduled backups have failed, were partial, or have not finished.'
+              runbook_url: 'http://up:9644/docs/alerts#balsabackuptooold'
+  - name: BalsaBackupPartial fires
+    interval: 1m
+    input_series:
+      - {series: 'up{job="balsa",instance="up:9644"}', values: '1x1000'}
+      - {series: 'balsa_backup_last_missing_partitions{instance="a:9644"}', values: '0x4 2x20'}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: BalsaBackupPartial, exp_alerts: []}
+      - eval_time: 12m
+        alertname: BalsaBackupPartial
+        exp_alerts:
+          - exp_labels: {severity: 'warning'}
+            exp_annotations:
+              summary: 'The last backup lacks 2 partitions'
+              description: 'They had no leader, or their upload failed. The last complete backup is kept.'
+              runbook_url: 'http://up:9644/docs/alerts#balsabackuppartial'
+  - name: BalsaUploadsWait fires
+    interval: 1m
+    input_series:
+      - {series: 'up{job="balsa",instance="up:9644"}', values: '1x1000'}
+      - {series: 'balsa_tiered_pending_since_timestamp_seconds{instance="a:9644"}', values: '60x40'}
+      - {series: 'balsa_tiered_pending_since_timestamp_seconds{instance="b:9644"}', values: '0x40'}
+    alert_rule_test:
+      - {eval_time: 18m, alertname: BalsaUploadsWait, exp_alerts: []}
+      - eval_time: 25m
+        alertname: BalsaUploadsWait
+        exp_alerts:
+          - exp_labels: {severity: 'warning', instance: 'a:9644'}
+            exp_annotations:
+              summary: 'Tiered topics on broker a:9644 are not being uploaded'
+              description: 'Their records stay on disk until they are in the object store, so the disk may fill up.'
+              runbook_url: 'http://a:9644/docs/alerts#balsauploadswait'
+  - name: BalsaObjectUnreadable fires
+    interval: 1m
+    input_series:
+      - {series: 'up{job="balsa",instance="up:9644"}', values: '1x1000'}
+      - {series: 'balsa_tiered_unreadable_objects{instance="a:9644"}', values: '0x4 1x20'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: BalsaObjectUnreadable, exp_alerts: []}
+      - eval_time: 6m
+        alertname: BalsaObjectUnreadable
+        exp_alerts:
+          - exp_labels: {severity: 'critical', instance: 'a:9644'}
+            exp_annotations:
+              summary: 'Broker a:9644 cannot read 1 objects of tiered topics'
+              description: 'The objects are missing or damaged. Their consumers get errors, and skip nothing.'
+              runbook_url: 'http://a:9644/docs/alerts#balsaobjectunreadable'
+  - name: BalsaBackupTooOld is silent without scheduled backups
+    interval: 1m
+    input_series:
+      - {series: 'balsa_backup_last_complete_timestamp_seconds{instance="a:9644"}', values: '0x200'}
+    alert_rule_test:
+      - {eval_time: 170m, alertname: BalsaBackupTooOld, exp_alerts: []}
   - name: BalsaQueueBacklog fires
     interval: 1m
     input_series:

@@ -9,17 +9,56 @@ import (
 // A fixture is what a page assumes to exist. By default, a page gets one empty broker.
 type fixture struct {
 	brokers int
+	other   string            // The page uses this address for a second cluster, which has one broker.
 	setup   []string          // These commands run before the page.
+	store   bool              // The brokers have an object store.
 	before  map[string]string // Each value runs before the commands that contain its key.
+	after   []string          // These commands check the effects of the page.
 }
 
 var fixtures = map[string]fixture{
-	"alerts.md":   {setup: []string{"balsa topic create orders"}},
-	"commands.md": {brokers: 3, setup: []string{"balsa topic create test-1"}},
-	"migrating.md": {setup: []string{
-		`printf 'num.partitions=3\nnum.io.threads=8\n' > server.properties`,
-		`echo '{"queues": [{"name": "packing", "vhost": "/", "durable": true}]}' > definitions.json`,
+	"alerts.md": {setup: []string{"balsa topic create orders"}},
+	"backup.md": {store: true, setup: []string{
+		"until balsa remote check; do sleep 0.1; done", // a new cluster must first create its marker
+		"balsa topic create orders", "echo tea | balsa produce orders",
+		"balsa queue declare mails", "echo tea | balsa publish --queue mails",
 	}},
+	"commands.md": {brokers: 3, setup: []string{"balsa topic create test-1"}},
+	"migrating.md": {
+		other: "old-1:9092",
+		setup: []string{
+			`printf 'num.partitions=3\nnum.io.threads=8\n' > server.properties`,
+			`echo '{"queues": [{"name": "packing", "vhost": "/", "durable": true}]}' > definitions.json`,
+			"balsa topic create orders --brokers old-1:9092",
+			"seq 3 | balsa produce orders --brokers old-1:9092",
+		},
+		// The source stays in use during the move.
+		before: map[string]string{
+			"mirror status old --wait": "balsa consume orders --group billing --brokers old-1:9092",
+			"mirror promote":           "echo 4 | balsa produce orders --brokers old-1:9092",
+		},
+		after: []string{
+			"echo 5 | balsa produce orders",
+			`test "$(balsa consume orders --group billing --format '%o=%v ')" = '3=4 4=5 '`,
+		},
+	},
+	"mirrors.md": {
+		other: "east-1:9092",
+		setup: []string{
+			"balsa topic create orders --brokers east-1:9092",
+			"echo 1 | balsa produce orders --brokers east-1:9092",
+		},
+		before: map[string]string{
+			"reverse primary --wait --brokers": "echo 2 | balsa produce orders",
+			"failover primary --dry-run": "echo 3 | balsa produce orders --brokers east-1:9092 && " +
+				"balsa mirror status primary --wait",
+		},
+		after: []string{
+			"echo 4 | balsa produce orders",
+			"balsa mirror status primary --wait --check --brokers east-1:9092",
+			`test "$(balsa consume orders --format '%o=%v ' --brokers east-1:9092)" = '0=1 1=2 2=3 3=4 '`,
+		},
+	},
 	"operations.md": {brokers: 4, setup: []string{
 		"balsa topic create orders --partitions 4 --replication-factor 3",
 		"echo tea | balsa produce orders",
@@ -29,6 +68,7 @@ var fixtures = map[string]fixture{
 		"balsa queue declare failed jobs",
 		"echo tea | balsa publish --queue jobs --message-id order-7 --header region=eu",
 	}},
+	"tiered.md": {store: true},
 	// Securing a running cluster is an alternative to securing a new one, so it starts without certificates.
 	"security.md": {before: map[string]string{"--brokers broker-1:9093": "rm -r secure"}},
 }

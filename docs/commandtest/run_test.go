@@ -77,7 +77,10 @@ func TestReadmeShowsOutput(t *testing.T) {
 
 func runPage(t *testing.T, page string, commands []command) {
 	f := fixtures[page]
-	s := newShell(t, max(f.brokers, 1))
+	s := newShell(t, f)
+	if f.other != "" {
+		s.otherName, s.otherAddress = f.other, kafkaAddress(startCluster(t, 1, false))
+	}
 	for _, line := range f.setup {
 		s.run(line)
 	}
@@ -107,6 +110,9 @@ func runPage(t *testing.T, page string, commands []command) {
 			t.Errorf("$ %s\nprints\n%s\nbut the page shows\n%s", c.line, got, c.output)
 		}
 	}
+	for _, line := range f.after {
+		s.run(line)
+	}
 }
 
 // A shell runs command lines in one working directory, against one cluster.
@@ -115,9 +121,15 @@ type shell struct {
 	dir   string
 	env   []string
 	adapt *strings.Replacer // It replaces the default addresses and paths with those of the test.
+	// otherName is the page's name for the second cluster, which is at otherAddress. Both are empty if there is none.
+	otherName, otherAddress string
 }
 
-func newShell(t *testing.T, brokers int) *shell {
+func kafkaAddress(c *config.Broker) string {
+	return strings.TrimPrefix(c.Listeners()[0], "PLAINTEXT://")
+}
+
+func newShell(t *testing.T, f fixture) *shell {
 	self, err := os.Executable()
 	testkit.Must(t, err)
 	bin := t.TempDir()
@@ -125,8 +137,8 @@ func newShell(t *testing.T, brokers int) *shell {
 	packagedConfig, err := filepath.Abs(filepath.Join(repository, "deploy", "package", "balsa.yaml"))
 	testkit.Must(t, err)
 
-	first := startCluster(t, brokers)
-	address := strings.TrimPrefix(first.Listeners()[0], "PLAINTEXT://")
+	first := startCluster(t, max(f.brokers, 1), f.store)
+	address := kafkaAddress(first)
 	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "BALSA_") })
 	return &shell{
 		t:   t,
@@ -152,7 +164,8 @@ func (s *shell) run(line string) string {
 	}
 	ctx, cancel := context.WithTimeout(s.t.Context(), timeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "bash", "-o", "pipefail", "-c", s.adapt.Replace(line))
+	adapted := s.adapt.Replace(strings.ReplaceAll(line, s.otherName, s.otherAddress))
+	cmd := exec.CommandContext(ctx, "bash", "-o", "pipefail", "-c", adapted)
 	cmd.Dir, cmd.Env, cmd.WaitDelay = s.dir, s.env, 10*time.Second
 	out, err := cmd.CombinedOutput()
 	if stopped := follows && ctx.Err() != nil; err != nil && !stopped {
@@ -162,7 +175,7 @@ func (s *shell) run(line string) string {
 }
 
 // startCluster starts n brokers on free loopback ports, and returns the configuration of the first.
-func startCluster(t *testing.T, n int) *config.Broker {
+func startCluster(t *testing.T, n int, withStore bool) *config.Broker {
 	const portsPerBroker = 4
 	ports, err := harness.FreePorts(n * portsPerBroker)
 	testkit.Must(t, err)
@@ -170,7 +183,7 @@ func startCluster(t *testing.T, n int) *config.Broker {
 
 	var configs []*config.Broker
 	var servers []*server.Server
-	data := t.TempDir()
+	data, store := t.TempDir(), t.TempDir()
 	t.Cleanup(func() {
 		var stopping sync.WaitGroup
 		for _, s := range servers {
@@ -187,10 +200,14 @@ func startCluster(t *testing.T, n int) *config.Broker {
 			"balsa.gossip.listen":    address(i, 2),
 			"balsa.http.listen":      address(i, 3),
 			"balsa.amqp.listen":      "",
+			"balsa.mirror.dir":       filepath.Join(data, "mirrors"),
 			"balsa.bootstrap.expect": strconv.Itoa(n),
 			// These settings only save time.
 			"offsets.topic.num.partitions":     "1",
 			"group.initial.rebalance.delay.ms": "0",
+		}
+		if withStore {
+			settings["balsa.remote.url"] = "file://" + store
 		}
 		if i > 0 {
 			settings["balsa.join"] = address(0, 2)

@@ -253,7 +253,10 @@ func TestPowerIsLost(t *testing.T) {
 
 // Leaders change again and again; a reassignment cannot end; a transaction's marker cannot be written.
 func TestPartitionsInTrouble(t *testing.T) {
-	c := harness.StartForTest(t, harness.Options{Nodes: 4, Set: []string{"offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"}})
+	c := harness.StartForTest(t, harness.Options{Nodes: 4, Set: []string{
+		"offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
+		"balsa.replica.sleep.ms=0", // the leader of a sleeping partition changes without an election
+	}})
 	cl := kafka(t, c)
 	adm := kadm.NewClient(cl)
 	create(t, cl, "orders", 1, 3, nil)

@@ -19,12 +19,18 @@ func TestEveryAlertIsProvedAndExplained(t *testing.T) {
 		testkit.Must(t, err)
 		return string(b)
 	}
-	faults, units, guide := read("faults_test.go"), read(root, "deploy", "prometheus", "alerts_test.yml"), read(root, "docs", "alerts.md")
+	tests, err := filepath.Glob("*_test.go")
+	testkit.Must(t, err)
+	var faults string
+	for _, test := range tests {
+		faults += read(test)
+	}
+	units, guide := read(root, "deploy", "prometheus", "alerts_test.yml"), read(root, "docs", "alerts.md")
 	known := map[string]bool{}
 	for _, r := range mustRules() {
 		known[r.Alert] = true
 		if !strings.Contains(faults, `"`+r.Alert+`"`) {
-			t.Errorf("%s: no fault is brought about for it in faults_test.go", r.Alert)
+			t.Errorf("%s: no test causes its fault", r.Alert)
 		}
 		if !strings.Contains(units, "name: "+r.Alert+" fires\n") {
 			t.Errorf("%s: no unit test in alerts_test.yml", r.Alert)

@@ -48,7 +48,7 @@ func TestTour(t *testing.T) {
 			if secured {
 				v.rights()
 			}
-			v.checkComplete()
+			v.checkComplete(false)
 		})
 	}
 }
@@ -93,14 +93,19 @@ func (v *tour) act(fields ...string) string {
 	return command
 }
 
-// checkComplete compares what was used with the description that the broker serves.
-func (v *tour) checkComplete() {
+// checkComplete compares what was used with the description that the broker serves. The pages and actions of mirrors
+// have their own test.
+func (v *tour) checkComplete(mirrors bool) {
+	for _, name := range backupPages { // TestBackups uses them
+		v.used[name] = true
+	}
 	v.open("/v1/console/openapi.json")
 	var description struct{ Paths map[string]any }
 	testkit.Must(v.t, json.Unmarshal([]byte(v.text("pre")), &description))
 	v.used["openapi.json"] = true
 	for at := range description.Paths {
-		if name, ok := strings.CutPrefix(at, "/v1/console/"); ok && !v.used[name] {
+		if name, ok := strings.CutPrefix(at, "/v1/console/"); ok && !v.used[name] &&
+			strings.Contains(name, "mirror") == mirrors {
 			v.t.Errorf("the tour leaves out %s", name)
 		}
 	}

@@ -37,6 +37,10 @@ type Options struct {
 	// Listeners has the names of the Kafka listeners, all on loopback. The first one uses Node.KafkaAddr. If Listeners
 	// is nil, each broker has a single listener.
 	Listeners []string
+	// RocketMQ gives each broker its own ports for RocketMQ clients. Without it, brokers compete for the default ports.
+	RocketMQ bool
+
+	secured bool // set by Secure
 }
 
 // Cluster is a set of brokers that were started together.
@@ -55,6 +59,8 @@ type Node struct {
 	Dir                                          string
 	KafkaAddr, ClusterAddr, GossipAddr, HTTPAddr string
 	Log                                          string // the broker's log file, which is kept across restarts
+	// NameServerAddr and GatewayAddr are the addresses for RocketMQ clients, if Options.RocketMQ is set.
+	NameServerAddr, GatewayAddr string
 	// Listeners maps each name in Options.Listeners, except the first, to its address.
 	Listeners map[string]string
 	// Wrap is an optional command line that precedes the binary, such as strace.
@@ -116,6 +122,9 @@ func (c *Cluster) Add(id int) (*Node, error) {
 		return nil, err
 	}
 	if err := n.addListeners(); err != nil {
+		return nil, err
+	}
+	if err := n.addRocketMQPorts(); err != nil {
 		return nil, err
 	}
 	if i := len(c.Nodes); i < len(c.o.Racks) {

@@ -50,6 +50,10 @@ func FreePorts(n int) ([]int, error) {
 }
 
 func free(port int) bool {
+	// Any broker with default settings may take these ports for RocketMQ clients at any time, as may `balsa dev`.
+	if port >= 10900 && port < 11000 {
+		return false
+	}
 	at := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 	l, err := net.Listen("tcp", at)
 	if err != nil {

@@ -39,6 +39,7 @@ type QueueLoadOptions struct {
 	Size     int
 	InFlight int
 	Pace     time.Duration // a publisher's pause between two messages
+	Burst    time.Duration // if not 0, the publishers alternately send and pause for this long
 	// Styles is the number of queue styles to use. The queues get these styles in turn, starting with FirstStyle. By
 	// default all queues are plain.
 	Styles, FirstStyle deliveries.Style
@@ -205,6 +206,7 @@ func (l *QueueLoad) publishWith(c *client.Client, q *loadedQueue, publisher int,
 	err := c.Confirm(confirm)
 	cancel()
 	for seq := 0; err == nil; seq++ {
+		awaitBurst(l.o.Burst)
 		select {
 		case slots <- struct{}{}:
 		case <-c.Ended():

@@ -22,6 +22,7 @@ func (o *Options) Secure(ctx context.Context, clients ...string) (err error) {
 	if len(clients) > 0 {
 		args = append(args, "--clients", strings.Join(clients, ","))
 	}
+	o.secured = true
 	o.Env = append(o.Env, "BALSA_SECURE="+o.SecureDir())
 	o.Set = append(o.Set, "balsa.http.security=plaintext", "balsa.amqp.listen=")
 	_, err = command(ctx, o.Binary, "", args...)

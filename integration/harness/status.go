@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -18,6 +19,7 @@ type Replica struct {
 	Topic         string `json:"topic"`
 	Partition     int32  `json:"partition"`
 	State         string `json:"state"`
+	Sleeping      bool   `json:"sleeping"`
 	LogStart      int64  `json:"log_start"`
 	HighWatermark int64  `json:"high_watermark"`
 	LastIndex     uint64 `json:"last_index"`
@@ -43,7 +45,7 @@ func (c *Cluster) WaitMetadata(ctx context.Context) error {
 				if !n.Running() {
 					return nil
 				}
-				s, err := n.Status(ctx)
+				s, err := n.status(ctx, "local=false&partitions=false")
 				if pass == 0 {
 					newest = max(newest, s.MetadataVersion)
 				} else if err == nil && s.MetadataVersion < newest {
@@ -60,9 +62,19 @@ func (c *Cluster) WaitMetadata(ctx context.Context) error {
 }
 
 // Status requests the broker's status from its HTTP port.
-func (n *Node) Status(ctx context.Context) (Status, error) {
+func (n *Node) Status(ctx context.Context) (Status, error) { return n.TopicStatus(ctx, "") }
+
+// TopicStatus is like Status, but omits the replicas of other topics. An empty name selects all topics.
+func (n *Node) TopicStatus(ctx context.Context, topic string) (Status, error) {
+	s, err := n.status(ctx, "partitions=false&topic="+topic)
+	// Older brokers ignore the parameter.
+	s.Local = slices.DeleteFunc(s.Local, func(r Replica) bool { return topic != "" && r.Topic != topic })
+	return s, err
+}
+
+func (n *Node) status(ctx context.Context, query string) (Status, error) {
 	var s Status
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.HTTPAddr+"/v1/cluster", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.HTTPAddr+"/v1/cluster?"+query, nil)
 	if err != nil {
 		return s, err
 	}
@@ -71,7 +83,8 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 		return s, err
 	}
 	defer resp.Body.Close()
-	return s, json.NewDecoder(io.LimitReader(resp.Body, 64<<20)).Decode(&s)
+	err = json.NewDecoder(io.LimitReader(resp.Body, 64<<20)).Decode(&s)
+	return s, err
 }
 
 // Replicas requests the broker's replicas from its HTTP port.
@@ -86,7 +99,7 @@ func (c *Cluster) WaitCaughtUp(ctx context.Context, topic string, partitions int
 	marks := map[int32]int64{}
 	var version uint64
 	for _, n := range c.Nodes {
-		s, err := n.Status(ctx)
+		s, err := n.TopicStatus(ctx, topic)
 		if err != nil {
 			continue
 		}
@@ -105,7 +118,7 @@ func (c *Cluster) WaitCaughtUp(ctx context.Context, topic string, partitions int
 				ended = fmt.Errorf("%s cannot catch up: broker %d exited: %s", topic, n.ID, n.Tail(1000))
 				return nil
 			}
-			s, err := n.Status(ctx)
+			s, err := n.TopicStatus(ctx, topic)
 			if err != nil {
 				state = err.Error()
 				break

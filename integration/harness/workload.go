@@ -25,6 +25,7 @@ type Load struct {
 	// Both are in nanoseconds.
 	lastAck, gap []atomic.Int64
 	read         []atomic.Int64 // offset up to which the first reader has read
+	ackedEnd     []atomic.Int64 // the offset after a recently acknowledged record
 	// begun holds a token for each producer that got its first acknowledgement.
 	begun     chan struct{}
 	producers int
@@ -48,6 +49,10 @@ type LoadOptions struct {
 	// Delete is the interval between DeleteRecords requests. Each request deletes the older half of the records that
 	// the first reader has read from one partition. 0 disables deletions.
 	Delete time.Duration
+	// Burst, if not 0, makes the producers alternately send and pause for this long.
+	Burst time.Duration
+	// ProbeEnds, if not 0, is the interval at which the load checks the end offsets that each broker reports.
+	ProbeEnds time.Duration
 }
 
 // StartLoad starts producers and readers; Stop ends them.
@@ -71,7 +76,7 @@ func (c *Cluster) StartLoad(topic string, partitions int32, o LoadOptions) (*Loa
 	l := &Load{
 		Topic: topic, Partitions: partitions, History: history.New(), c: c,
 		lastAck: make([]atomic.Int64, partitions), gap: make([]atomic.Int64, partitions), read: make([]atomic.Int64, partitions), cancel: cancel, readers: rcancel,
-		begun: make(chan struct{}, o.Producers), producers: o.Producers,
+		begun: make(chan struct{}, o.Producers), producers: o.Producers, ackedEnd: make([]atomic.Int64, partitions),
 	}
 	for i := range o.Producers {
 		codec := kgo.SnappyCompression()
@@ -123,6 +128,16 @@ func (c *Cluster) StartLoad(topic string, partitions int32, o LoadOptions) (*Loa
 		l.wg.Add(1)
 		go l.deleteRecords(rctx, kadm.NewClient(cl), o.Delete)
 	}
+	if o.ProbeEnds > 0 {
+		cl, err := c.Client()
+		if err != nil {
+			return fail(err)
+		}
+		l.clients = append(l.clients, cl)
+		for _, n := range c.Nodes {
+			l.wg.Go(func() { l.probeEnds(rctx, cl, n.ID, o.ProbeEnds) })
+		}
+	}
 	return l, nil
 }
 
@@ -131,6 +146,7 @@ func (l *Load) produce(ctx context.Context, cl *kgo.Client, producer int, o Load
 	slots := make(chan struct{}, o.InFlight)
 	// Send one more record after Stop is called, so that Stop fails if the cluster is down.
 	for seq, last := 0, false; !last; seq++ {
+		awaitBurst(o.Burst)
 		last = l.stopped.Load()
 		slots <- struct{}{}
 		r := &kgo.Record{Partition: int32(seq) % l.Partitions, Value: history.Value(producer, seq, o.RecordSize)}
@@ -147,6 +163,7 @@ func (l *Load) produce(ctx context.Context, cl *kgo.Client, producer int, o Load
 				return
 			}
 			sent.OK(r.Offset)
+			l.ackedEnd[r.Partition].Store(r.Offset + 1)
 			if seq == 0 {
 				l.begun <- struct{}{}
 			}

@@ -46,9 +46,9 @@ func download(ctx context.Context, dir, registry, tool string, args ...string) e
 	return err
 }
 
-// installJars installs Maven artifacts, given as GROUP:ARTIFACT:VERSION, with their dependencies. It returns the class
+// InstallJars installs Maven artifacts, given as GROUP:ARTIFACT:VERSION, with their dependencies. It returns the class
 // path. The name must change whenever the artifacts do.
-func installJars(ctx context.Context, name string, artifacts ...string) (string, error) {
+func InstallJars(ctx context.Context, name string, artifacts ...string) (string, error) {
 	dir, err := installDir(name)
 	if err != nil {
 		return "", err
@@ -60,6 +60,14 @@ func installJars(ctx context.Context, name string, artifacts ...string) (string,
 	}
 	if err := requireTool("mvn", "Debian: apt-get install maven"); err != nil {
 		return "", err
+	}
+	unlock, err := lockInstall(ctx, dir)
+	if err != nil {
+		return "", err
+	}
+	defer unlock()
+	if _, err := os.Stat(lib); err == nil {
+		return classPath, nil
 	}
 	var pom strings.Builder
 	pom.WriteString("<project><modelVersion>4.0.0</modelVersion><groupId>balsa</groupId><artifactId>peer</artifactId>" +
@@ -99,6 +107,15 @@ func installConda(ctx context.Context, name, version string) (string, error) {
 	}
 	if err := requireTool("micromamba", "it installs "+name+" from conda-forge"); err != nil {
 		return "", err
+	}
+	// Parallel tests need the same package, and would otherwise delete or overwrite the installation in progress.
+	unlock, err := lockInstall(ctx, prefix)
+	if err != nil {
+		return "", err
+	}
+	defer unlock()
+	if condaVersion(prefix, name) == version {
+		return prefix, nil
 	}
 	if err := os.RemoveAll(prefix); err != nil {
 		return "", err

@@ -1,103 +1,185 @@
 package peers
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
+// The versions of Apache Kafka that the tests use.
 const (
-	kafkaVersion   = "4.4.0"
-	kafkaClusterID = "q1Sh-9_ISia_zwGINzRvyQ"
+	KafkaVersion    = "4.4.0"
+	OldKafkaVersion = "3.9.1"
 )
 
-// kafkaJVM has the heap size and the collector settings of Kafka's start scripts.
-const kafkaJVM = "-Xms1g -Xmx1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35"
+const kafkaClusterID = "q1Sh-9_ISia_zwGINzRvyQ"
+
+const (
+	// kafkaJVM has the heap size and the collector settings of Kafka's start scripts.
+	kafkaJVM = "-Xms1g -Xmx1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35"
+	// LightJVM has the options that save CPU time in a Java program that does little work.
+	LightJVM = "-Xms256m -Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData"
+)
 
 var javaVersion = regexp.MustCompile(`version "([^"]+)"`)
 
-// StartKafka starts Apache Kafka with its files in dir, and returns when all brokers have joined. Node i has the ID i+1
-// and is both a broker and a KRaft controller. Apart from min.insync.replicas=2, the brokers have Kafka's defaults and
-// the given settings, each of the form KEY=VALUE.
+// KafkaOptions configure a cluster of Apache Kafka.
+type KafkaOptions struct {
+	Dir     string // the parent of the data directories and logs
+	Version string // the default is KafkaVersion
+	// Nodes is the number of initial nodes, each of which is both a broker and a KRaft controller.
+	Nodes int
+	// JVM has the options of the Java runtime. The default is those of Kafka's start scripts.
+	JVM string
+	// Settings has settings of the form KEY=VALUE for all brokers.
+	Settings []string
+	// Certificate, if set, is a PEM file with a certificate and its key. Each broker then has a second listener, which
+	// requires SCRAM-SHA-512 over TLS.
+	Certificate string
+}
+
+// Kafka is a running cluster of Apache Kafka. Node i has the ID i+1.
+type Kafka struct {
+	*Cluster
+	// SecureAddrs has each node's address for SCRAM over TLS, if KafkaOptions.Certificate is set.
+	SecureAddrs []string
+
+	o           KafkaOptions
+	classPath   string
+	controllers []string // the addresses of the initial nodes' controller listeners
+}
+
+// StartKafka starts three nodes of Apache Kafka with their files in dir. Apart from min.insync.replicas=2, the brokers
+// have Kafka's defaults and the given settings, each of the form KEY=VALUE.
 func StartKafka(ctx context.Context, dir string, settings ...string) (*Cluster, error) {
+	settings = append([]string{"min.insync.replicas=2"}, settings...)
+	k, err := NewKafka(ctx, KafkaOptions{Dir: dir, Nodes: nodes, Settings: settings})
+	if err != nil {
+		return nil, err
+	}
+	return k.Cluster, nil
+}
+
+// NewKafka starts Apache Kafka, and returns when all brokers have joined.
+func NewKafka(ctx context.Context, o KafkaOptions) (*Kafka, error) {
+	o.Version, o.JVM = cmp.Or(o.Version, KafkaVersion), cmp.Or(o.JVM, kafkaJVM)
 	if err := requireTool("java", "Debian: apt-get install default-jre-headless"); err != nil {
 		return nil, err
 	}
-	classPath, err := installJars(ctx, "kafka-"+kafkaVersion, "org.apache.kafka:kafka_2.13:"+kafkaVersion,
-		"org.apache.kafka:kafka-tools:"+kafkaVersion, "org.slf4j:slf4j-simple:1.7.36")
+	classPath, err := InstallJars(ctx, "kafka-"+o.Version, "org.apache.kafka:kafka_2.13:"+o.Version,
+		"org.apache.kafka:kafka-tools:"+o.Version, "org.slf4j:slf4j-simple:1.7.36")
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{Version: "Apache Kafka " + kafkaVersion}
+	k := &Kafka{Cluster: &Cluster{Version: "Apache Kafka " + o.Version}, o: o, classPath: classPath}
 	out, _ := output(exec.CommandContext(ctx, "java", "-version"))
 	if found := javaVersion.FindSubmatch(out); found != nil {
-		c.Version += " on Java " + string(found[1])
+		k.Version += " on Java " + string(found[1])
 	}
-	if err := c.startKafka(ctx, dir, classPath, settings); err != nil {
-		c.Close()
+	ports, err := harness.FreePorts(o.Nodes)
+	if err != nil {
+		return nil, err
+	}
+	for _, port := range ports {
+		k.controllers = append(k.controllers, loopback(port))
+	}
+	if err := k.AddBrokers(ctx, o.Nodes); err != nil {
+		k.Close()
 		return nil, fmt.Errorf("start Kafka: %w", err)
 	}
-	return c, nil
+	return k, nil
 }
 
-func (c *Cluster) startKafka(ctx context.Context, dir, classPath string, settings []string) error {
-	ports, err := harness.FreePorts(2 * nodes)
-	if err != nil {
-		return err
-	}
-	clientPorts, controllerPorts := ports[:nodes], ports[nodes:]
-	var voters []string
-	for i, port := range controllerPorts {
-		voters = append(voters, fmt.Sprintf("%d@%s", i+1, loopback(port)))
-	}
-	configs := make([]string, nodes)
-	for i := range nodes {
-		home := filepath.Join(dir, fmt.Sprint("kafka-", i+1))
-		lines := append([]string{
-			"process.roles=broker,controller",
-			fmt.Sprint("node.id=", i+1),
-			"controller.quorum.voters=" + strings.Join(voters, ","),
-			"controller.listener.names=CONTROLLER",
-			"listeners=PLAINTEXT://" + loopback(clientPorts[i]) + ",CONTROLLER://" + loopback(controllerPorts[i]),
-			"log.dirs=" + home,
-			"min.insync.replicas=2",
-		}, settings...)
-		configs[i] = home + ".properties"
-		if err := os.WriteFile(configs[i], []byte(strings.Join(lines, "\n")+"\n"), 0o644); err != nil {
-			return err
-		}
-		format := exec.CommandContext(ctx, "java", "-XX:TieredStopAtLevel=1", "-cp", classPath, "kafka.tools.StorageTool",
-			"format", "--cluster-id", kafkaClusterID, "--config", configs[i])
-		if _, err := output(format); err != nil {
+// AddBrokers starts further nodes, and returns when they have joined. All earlier nodes must be running. Nodes beyond
+// KafkaOptions.Nodes are not controllers.
+func (k *Kafka) AddBrokers(ctx context.Context, count int) error {
+	first := len(k.Nodes) + 1
+	for id := first; id < first+count; id++ {
+		if err := k.format(ctx, id); err != nil {
 			return err
 		}
 	}
-	for i, config := range configs {
-		args := append(strings.Fields(kafkaJVM), "-cp", classPath, "kafka.Kafka", config)
-		p, err := c.start(exec.Command("java", args...), filepath.Join(dir, fmt.Sprintf("kafka-%d.log", i+1)))
-		if err != nil {
+	for id := first; id < first+count; id++ {
+		if err := k.Launch(id); err != nil {
 			return err
 		}
-		c.Nodes = append(c.Nodes, &Node{Process: p, Addr: loopback(clientPorts[i])})
 	}
-	for _, n := range c.Nodes {
+	for _, n := range k.Nodes {
 		if err := n.waitListening(ctx, n.Addr); err != nil {
 			return err
 		}
 	}
-	brokers := harness.Attach(c.Addrs(), make([]string, nodes))
+	brokers := harness.Attach(k.Addrs(), make([]string, len(k.Nodes)))
 	return harness.Until(ctx, 200*time.Millisecond, "wait for all brokers", func() error {
 		ids, err := brokers.Brokers(ctx)
-		if err == nil && len(ids) < nodes {
+		if err == nil && len(ids) < len(k.Nodes) {
 			err = fmt.Errorf("the metadata lists only %v", ids)
 		}
 		return err
 	})
+}
+
+// DataDir returns the data directory of a node.
+func (k *Kafka) DataDir(id int) string { return filepath.Join(k.o.Dir, fmt.Sprint("kafka-", id)) }
+
+// format adds a node, writes its configuration, and formats its data directory.
+func (k *Kafka) format(ctx context.Context, id int) error {
+	ports, err := harness.FreePorts(2)
+	if err != nil {
+		return err
+	}
+	k.Nodes = append(k.Nodes, &Node{Addr: loopback(ports[0])})
+	roles, listeners := "broker", "PLAINTEXT://"+loopback(ports[0])
+	var voters, secure []string
+	for i, addr := range k.controllers {
+		voters = append(voters, fmt.Sprintf("%d@%s", i+1, addr))
+	}
+	if k.o.Certificate != "" {
+		k.SecureAddrs = append(k.SecureAddrs, loopback(ports[1]))
+		listeners += ",SASL_SSL://" + loopback(ports[1])
+		secure = []string{
+			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL",
+			"ssl.keystore.type=PEM", "ssl.keystore.location=" + k.o.Certificate,
+			"sasl.enabled.mechanisms=SCRAM-SHA-512",
+			"listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config=" +
+				"org.apache.kafka.common.security.scram.ScramLoginModule required;",
+		}
+	}
+	advertised := listeners
+	if id <= len(k.controllers) {
+		roles += ",controller"
+		listeners += ",CONTROLLER://" + k.controllers[id-1]
+	}
+	lines := slices.Concat([]string{
+		"process.roles=" + roles,
+		fmt.Sprint("node.id=", id),
+		"controller.quorum.voters=" + strings.Join(voters, ","),
+		"controller.listener.names=CONTROLLER",
+		"listeners=" + listeners,
+		"advertised.listeners=" + advertised,
+		"log.dirs=" + k.DataDir(id),
+	}, secure, k.o.Settings)
+	config := k.DataDir(id) + ".properties"
+	if err := os.WriteFile(config, []byte(strings.Join(lines, "\n")+"\n"), 0o644); err != nil {
+		return err
+	}
+	_, err = output(exec.CommandContext(ctx, "java", append(strings.Fields(LightJVM), "-cp", k.classPath,
+		"kafka.tools.StorageTool", "format", "--cluster-id", kafkaClusterID, "--config", config)...))
+	return err
+}
+
+// Launch starts the process of a node that is not running, and returns at once.
+func (k *Kafka) Launch(id int) (err error) {
+	args := append(strings.Fields(k.o.JVM), "-cp", k.classPath, "kafka.Kafka", k.DataDir(id)+".properties")
+	k.Nodes[id-1].Process, err = k.start(exec.Command("java", args...), k.DataDir(id)+".log")
+	return err
 }

@@ -1,4 +1,5 @@
-// Package peers installs and starts the brokers that Balsa is compared with. Each cluster has three nodes on loopback.
+// Package peers installs and starts the brokers that Balsa is compared with. A cluster runs on loopback, and has
+// three nodes by default.
 //
 // A peer is installed on first use, into $BALSA_PEERS_DIR or else into balsa-peers in the user's cache directory. Later
 // starts need no network.
@@ -27,6 +28,8 @@ var ErrUnavailable = errors.New("peer unavailable")
 type Cluster struct {
 	Version string // the product and its runtime, with their versions
 	Nodes   []*Node
+	// NameServer is the address of RocketMQ's name server. It is empty for the other peers.
+	NameServer string
 
 	processes []*Process // the nodes and their helpers
 }

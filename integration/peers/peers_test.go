@@ -55,7 +55,7 @@ func TestInstalledPeersNeedNoPackageManager(t *testing.T) {
 	dir := os.Getenv("BALSA_PEERS_DIR")
 	testkit.Must(t, os.MkdirAll(filepath.Join(dir, "jars-1", "lib"), 0o755))
 	testkit.Must(t, os.MkdirAll(filepath.Join(dir, "some-server", "conda-meta", "some-server-1.2-h0_1.json"), 0o755))
-	_, err := installJars(t.Context(), "jars-1", "group:artifact:1")
+	_, err := InstallJars(t.Context(), "jars-1", "group:artifact:1")
 	testkit.Must(t, err)
 	_, err = installConda(t.Context(), "some-server", "1.2")
 	testkit.Must(t, err)

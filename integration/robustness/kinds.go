@@ -63,7 +63,7 @@ func kinds() []*kind {
 		{name: "addresses", what: "all brokers restart with new addresses", least: ms, most: 100 * ms, alone: true, begin: addresses},
 	}
 	for _, f := range harness.FileKinds() {
-		rolled := f == "closed" || f == "checkpoint" || f == "state"
+		rolled := f == "closed" || f == "index" || f == "checkpoint" || f == "state"
 		all = append(all,
 			&kind{
 				name: "flip-" + f, what: "a bit of a file flips while the broker is down: " + f, least: ms, most: 50 * ms, alone: true, damages: true, rolled: rolled,
@@ -280,6 +280,11 @@ func addresses(e *environment, _ step, _ *harness.Node) (func() error, string, e
 // damage kills a broker and damages one of its files.
 func damage(files string, how func(*rand.Rand, string) (string, error)) func(*environment, step, *harness.Node) (func() error, string, error) {
 	return func(e *environment, s step, n *harness.Node) (func() error, string, error) {
+		if files == "journal" {
+			if err := e.provokeJournal(n); err != nil {
+				return noUndo, "", err
+			}
+		}
 		found, err := n.Files(files, e.topic)
 		if err != nil || len(found) == 0 {
 			return noUndo, "", errors.Join(err, errNothing)
@@ -299,4 +304,23 @@ func damage(files string, how func(*rand.Rand, string) (string, error)) func(*en
 		}
 		return startAgain(n), fmt.Sprintf("broker %d, %s, %s", n.ID, file, did), err
 	}
+}
+
+// provokeJournal slows down a broker's syncs until it has a journal. A broker creates one only when several appends
+// wait for the disk at once, which does not happen on tmpfs.
+func (e *environment) provokeJournal(n *harness.Node) error {
+	if err := n.SetFaults(harness.Faults{SyncDelay: 200 * time.Millisecond}); err != nil {
+		return err
+	}
+	// Without a journal, the caller finds nothing to damage.
+	_ = harness.Until(e.timeout(5*time.Second), 20*time.Millisecond, "wait for the journal", func() error {
+		if found, err := n.Files("journal", ""); err != nil || len(found) == 0 {
+			return errNothing
+		}
+		return nil
+	})
+	if err := n.SetFaults(harness.Faults{}); err != nil {
+		return err
+	}
+	return e.waitProgress() // fills the journal with acknowledged appends
 }

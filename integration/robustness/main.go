@@ -327,6 +327,7 @@ func (e *environment) rounds(begin context.Context, o options, use []*kind, firs
 // prepare creates a cluster in dir, with its network and its disks. done removes them.
 func prepare(ctx context.Context, o options, sum *summary, dir, bin string) (e *environment, done func() error, err error) {
 	e = &environment{ctx: ctx, sum: sum, dir: dir, clusters: o.clusters, shares: o.shares, delayed: map[int]bool{}, mayExit: map[int]bool{}}
+	e.scraped = map[int]processCounts{}
 	var undo []func() error
 	done = func() error {
 		var errs []error

@@ -15,12 +15,11 @@ import (
 const queuesPerRound = 10
 
 // startQueues puts new queues under load: each has a publisher with confirms and two consumers with acks.
-func (e *environment) startQueues(round int) (err error) {
-	pace := 2 * time.Millisecond
+func (e *environment) startQueues(p plan) (err error) {
+	pace, burst := e.rhythm(p, min(2*time.Millisecond*time.Duration(e.clusters*e.clusters), 100*time.Millisecond))
 	e.queues, err = e.c.StartQueueLoad(e.timeout(stuckWrites), harness.QueueLoadOptions{
-		Prefix: fmt.Sprintf("queues-%d", round), Queues: max(queuesPerRound/e.clusters, 2), Size: 200,
-		Styles: deliveries.Styles, FirstStyle: deliveries.Style(round),
-		Pace: min(pace*time.Duration(e.clusters*e.clusters), 100*time.Millisecond),
+		Prefix: fmt.Sprintf("queues-%d", p.round), Queues: max(queuesPerRound/e.clusters, 2), Size: 200,
+		Styles: deliveries.Styles, FirstStyle: deliveries.Style(p.round), Pace: pace, Burst: burst,
 	})
 	if err != nil {
 		return violated(err, "no queue can be declared")

@@ -37,6 +37,9 @@ type environment struct {
 	clusters int // the number of concurrent clusters, including this one
 
 	clockWrong bool // the clock of a broker is wrong
+
+	scraped     map[int]processCounts // by broker
+	roundSleeps harness.SleepCounts   // the sleeps and wakes of the current round
 }
 
 func (e *environment) log(format string, args ...any) { e.sum.log(e.topic, format, args...) }
@@ -87,12 +90,18 @@ func (e *environment) run(p plan, length time.Duration) (err error) {
 	if err := e.createTopic(e.topic, partitions); err != nil {
 		return err
 	}
+	idle, err := e.startIdle(p)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = idle.Stop(stuckWrites) }() // It has stopped already unless the round fails.
 	load := harness.LoadOptions{Producers: 2, InFlight: 64, RecordSize: 400, Pace: 700 * time.Microsecond, Readers: 1, Delete: 2 * time.Second}
 	rolled := slices.ContainsFunc(p.kinds, func(k *kind) bool { return k.rolled })
 	if rolled {
 		load.RecordSize, load.Pace = 16000, 4*time.Millisecond
 	}
 	load.Pace = min(load.Pace*time.Duration(e.clusters*e.clusters), max(load.Pace, 50*time.Millisecond))
+	load.Pace, load.Burst = e.rhythm(p, load.Pace)
 	e.load, err = e.c.StartLoad(e.topic, partitions, load)
 	if err != nil {
 		return violated(err, "no producer gets an id")
@@ -104,7 +113,7 @@ func (e *environment) run(p plan, length time.Duration) (err error) {
 	}
 	small, err := e.startSmall(fmt.Sprintf("small-%d", p.round))
 	if err == nil {
-		err = e.startQueues(p.round)
+		err = e.startQueues(p)
 	}
 	routing := e.c.StartRoutingLoad(fmt.Sprintf("subscriber-%d", p.round), time.Duration(e.clusters)*200*time.Millisecond)
 	if err == nil {
@@ -147,6 +156,9 @@ func (e *environment) run(p plan, length time.Duration) (err error) {
 	if err == nil {
 		err = checkShares()
 	}
+	if err == nil {
+		err = e.checkIdle(p, idle)
+	}
 	if err != nil {
 		if e.queues != nil {
 			e.queues.Stop()
@@ -171,7 +183,7 @@ func (e *environment) run(p plan, length time.Duration) (err error) {
 	if err := e.scanLogs(); err != nil {
 		return err
 	}
-	return e.deleteTopics(e.topic, small.topic)
+	return e.deleteTopics(e.topic, small.topic, idle.Topic)
 }
 
 // waitRolled waits until every broker has a closed segment and a checkpoint.
@@ -230,6 +242,7 @@ func (e *environment) faults(p plan, length time.Duration) error {
 			}
 		}
 		if together == 0 {
+			e.countSleeps()
 			e.load.ResetGaps()
 		}
 		n := e.target(s)
@@ -315,6 +328,9 @@ func (e *environment) waitProgress() error {
 func (e *environment) waitCaughtUp() error {
 	ctx := e.timeout(stuckReplica)
 	err := e.c.WaitCaughtUp(ctx, e.topic, partitions)
+	if err == nil {
+		err = e.c.WaitCaughtUp(ctx, e.idleTopic(), idlePartitions)
+	}
 	for _, name := range e.queues.Names() {
 		if err == nil {
 			err = e.c.WaitCaughtUp(ctx, name, 1)

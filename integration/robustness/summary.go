@@ -38,6 +38,8 @@ type summary struct {
 	Operations int              `json:"operations_checked"`
 	Acked      int              `json:"acknowledged_records_checked"`
 	Messages   int              `json:"confirmed_messages_checked"`
+	Sleeps     int              `json:"replica_sleeps"`
+	Wakes      int              `json:"replica_wakes"`
 	Linear     int              `json:"histories_linearizable"`
 	Undecided  int              `json:"histories_undecided"`
 	Stuck      int              `json:"stuck_partitions"`
@@ -232,6 +234,7 @@ func (s *summary) page() string {
 	row("Client operations checked", count(s.Operations))
 	row("Acknowledged records checked", count(s.Acked))
 	row("Confirmed queue messages checked", count(s.Messages))
+	row("Times that a replica fell asleep; woke", fmt.Sprintf("at least %s; %s", count(s.Sleeps), count(s.Wakes)))
 	row("Histories checked for linearizability", fmt.Sprintf("%s (%d undecided)", count(s.Linear), s.Undecided))
 	if f := s.Flap; f != nil {
 		row("Leader elections while one link was cut", fmt.Sprintf("%d in %.0f s on %d partitions", f.Terms, f.Seconds, f.Partitions))
@@ -249,8 +252,8 @@ func (s *summary) page() string {
 	}
 	if s.total() > 0 {
 		b.WriteString("\n## Faults\n\nThe write pause is the longest time without an acknowledgement on any partition. It includes " +
-			"the duration of the fault\n(up to 8 s) and the client's timeout (1.5 s). All clusters share the machine, so " +
-			"these are not failover benchmarks.\n\n" +
+			"the duration of the fault\n(up to 8 s), the client's timeout (1.5 s) and a pause of the load. " +
+			"All clusters share the machine, so\nthese are not failover benchmarks.\n\n" +
 			"| Fault | Description | Injected | Write pause, median | Write pause, maximum |\n|---|---|---|---|---|\n")
 		for _, k := range append(kinds(), &kind{name: overlapping, what: "some of the faults above overlap"}) {
 			g := s.Kinds[k.name]

@@ -14,7 +14,6 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/coordinator"
 	"github.com/balsa-broker/balsa/coordinator/group"
 	"github.com/balsa-broker/balsa/internal/vfs"
@@ -34,18 +33,23 @@ type Broker struct {
 	busy   atomic.Bool // a fault has claimed the broker and is keeping it down
 	fuse   atomic.Pointer[fuse]
 
-	mu     sync.Mutex
-	node   *cluster.Node // nil while the broker is down
-	groups *group.Coordinator
-	queues *queue.Service
-	host   *Host
-	down   chan struct{} // closed when the process ends
+	mu      sync.Mutex
+	node    *cluster.Node // nil while the broker is down
+	groups  *group.Coordinator
+	queues  *queue.Service
+	host    *Host
+	process *Process
+	down    chan struct{} // closed when the process ends
+
+	// These fields belong to the goroutine that starts the broker.
+	latest        *cluster.Node // the process that was started last, even if it has ended
+	sleeps, wakes uint64        // of the replicas of all earlier processes
 
 	slow     atomic.Int64 // the maximum extra duration of a sync, in nanoseconds
 	failSync atomic.Int64 // the number of upcoming syncs that will fail
 }
 
-func (b *Broker) ip() string { return fmt.Sprintf("10.0.0.%d", b.ID) }
+func (b *Broker) ip() string { return fmt.Sprintf("10.0.%d.%d", b.c.o.Subnet, b.ID) }
 
 // Node returns the running process's node, or nil. down is closed when the process ends.
 func (b *Broker) Node() (n *cluster.Node, down <-chan struct{}) {
@@ -87,9 +91,11 @@ func (b *Broker) Start() error {
 		}
 	}
 	now := func() time.Time { return time.Now().Add(time.Duration(b.skew.Load())) }
-	groups := group.New(group.Options{Config: func() *config.Broker { return b.c.o.config }, Now: now, Logger: b.c.logger.With("on", b.ID)})
+	process := b.newProcess(host, now)
+	groups := process.Groups
 	queues := queue.New(queue.Options{Logger: slog.New(b.c.watchSilence(b.c.logger.With("on", b.ID).Handler()))})
-	machines := coordinator.Machines(groups)
+	process.queues = queues
+	machines := coordinator.Machines(process.tenants...)
 	n, err := cluster.Start(context.Background(), cluster.Options{
 		NodeID: b.ID, DataDir: b.disk.Dir(), FS: fs, ClusterListen: b.ip() + ":9300", GossipListen: b.ip() + ":7946",
 		Join: join, BootstrapExpect: b.c.expect, Version: "simulated", Timing: b.c.o.Timing, Config: b.c.o.config,
@@ -102,6 +108,7 @@ func (b *Broker) Start() error {
 			return machines(t, p)
 		},
 		Listen: host.Listen, Dial: host.Dial, GossipTransport: gossip, BootID: fmt.Sprintf("%d-%d", b.ID, b.boots),
+		Remote:       process.openBucket(),
 		ReserveBytes: 1 << 20, JournalFrom: 1, ControllerStore: func() { time.Sleep(b.c.o.ControllerTime) },
 	})
 	if err != nil {
@@ -109,15 +116,24 @@ func (b *Broker) Start() error {
 		_ = gossip.Shutdown()
 		return fmt.Errorf("start broker %d: %w", b.ID, err)
 	}
-	groups.Attach(n)
+	b.countSleeps(n)
 	queues.Start(n)
+	stop, err := process.start(n)
+	if err != nil {
+		queues.Close()
+		host.Kill(false)
+		n.Kill()
+		return fmt.Errorf("start broker %d: %w", b.ID, err)
+	}
 	down := make(chan struct{})
 	b.mu.Lock()
 	b.node, b.groups, b.queues, b.host, b.down = n, groups, queues, host, down
+	b.process = process
 	b.mu.Unlock()
 	go func() {
 		<-down
 		queues.Close()
+		stop()
 	}()
 	return nil
 }
@@ -131,6 +147,7 @@ func (b *Broker) end() (*cluster.Node, *Host) {
 		close(b.down)
 	}
 	b.node, b.groups, b.queues, b.host = nil, nil, nil, nil
+	b.process = nil
 	return n, h
 }
 

@@ -30,7 +30,7 @@ func (c *Cluster) CheckReplicated(id meta.TopicID) error {
 		}
 	}
 	n := c.any()
-	t := n.Image().TopicsByID[id]
+	t := n.Image().TopicByID(id)
 	if t == nil {
 		return fmt.Errorf("topic %v is unknown", id)
 	}
@@ -82,7 +82,7 @@ func (l *Load) CheckReplicated() error {
 	if n == nil {
 		return errors.New("no broker runs")
 	}
-	if t := n.Image().Topics[group.Topic]; t != nil {
+	if t := n.Image().Topic(group.Topic); t != nil {
 		return l.c.CheckReplicated(t.ID)
 	}
 	return nil
@@ -116,6 +116,10 @@ func (l *Load) Verify(limit time.Duration) []string {
 	c := l.c
 	if err := c.wait(limit, l.CheckReplicated); err != nil {
 		return append(l.Violations(), fmt.Sprintf("stuck: not fully replicated %v after all faults ended: %v", limit, err))
+	}
+	if err := c.wait(limit, func() error { return c.checkCaughtUp(l.Topic.ID) }); err != nil {
+		return append(l.Violations(),
+			fmt.Sprintf("stuck: %s lags %v after all faults ended: %v", l.Topic.Name, limit, err))
 	}
 	final := map[int32][]history.Final{}
 	var bad []string

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -39,15 +40,15 @@ func (c *Cluster) churn(stop <-chan struct{}) {
 	}
 }
 
-// deleteChurn requests the deletion of all topics that churn has created.
-func (c *Cluster) deleteChurn() error {
+// deleteChurn requests the deletion of all topics that churn has created, and of the other named topics.
+func (c *Cluster) deleteChurn(others ...string) error {
 	n := c.any()
 	if n == nil {
 		return errors.New("no broker runs")
 	}
 	var ids []meta.TopicID
-	for name, t := range n.Image().Topics {
-		if strings.HasPrefix(name, churnPrefix) {
+	for t := range n.Image().Topics() {
+		if strings.HasPrefix(t.Name, churnPrefix) || slices.Contains(others, t.Name) {
 			ids = append(ids, t.ID)
 		}
 	}
@@ -56,11 +57,11 @@ func (c *Cluster) deleteChurn() error {
 	return errors.Join(n.DeleteTopics(ctx, ids)...)
 }
 
-// WaitDeleted deletes the remaining topics that Cluster.churn created, and waits until their metadata and files are
-// gone from all brokers.
+// WaitDeleted deletes the remaining topics that Cluster.churn and the idle load created, and waits until their
+// metadata and files are gone from all brokers.
 func (c *Cluster) WaitDeleted(keep meta.TopicID, limit time.Duration) error {
 	return c.wait(limit, func() error {
-		if err := c.deleteChurn(); err != nil {
+		if err := c.deleteChurn(idleTopic); err != nil {
 			return err
 		}
 		for _, b := range c.Brokers {
@@ -70,9 +71,9 @@ func (c *Cluster) WaitDeleted(keep meta.TopicID, limit time.Duration) error {
 			}
 			img := n.Image()
 			want := 0
-			for name, t := range img.Topics {
-				if t.ID != keep && name != group.Topic {
-					return fmt.Errorf("broker %d knows topic %s", b.ID, name)
+			for t := range img.Topics() {
+				if t.ID != keep && t.Name != group.Topic {
+					return fmt.Errorf("broker %d knows topic %s", b.ID, t.Name)
 				}
 				for _, p := range t.Partitions {
 					if _, ok := p.OnNode(b.ID); ok {
@@ -80,7 +81,7 @@ func (c *Cluster) WaitDeleted(keep meta.TopicID, limit time.Duration) error {
 					}
 				}
 			}
-			if img.TopicsByID[keep] == nil {
+			if img.TopicByID(keep) == nil {
 				return fmt.Errorf("broker %d does not know the topic", b.ID)
 			}
 			if s := n.Status(); s.Replicas != want {

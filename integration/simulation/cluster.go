@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"sync"
@@ -35,6 +36,20 @@ type Options struct {
 	Disk func(vfs.FS) vfs.FS
 	// ControllerTime is the duration of a write to the controller's log.
 	ControllerTime time.Duration
+	// Sleep is how long a partition must be idle before it sleeps, or NeverSleep. 0 selects the product's default.
+	Sleep time.Duration
+	// Settings has further settings of the brokers.
+	Settings map[string]string
+	// Network, if set, is the network of another cluster, which this cluster shares. Each cluster on a network needs
+	// its own Subnet and its own Seed.
+	Network *Network
+	Subnet  int
+	// Kafka gives each broker a transaction coordinator and a port 9092 for real Kafka and AMQP clients.
+	Kafka bool
+	// Bucket, if set, is the cluster's object store. It implies Kafka, because a backup pauses the transactions.
+	Bucket *Bucket
+	// Services, if set, starts further services in each new process. It returns a function that stops them.
+	Services func(*Process) (stop func())
 
 	config *config.Broker
 }
@@ -58,16 +73,26 @@ func New(o Options) (*Cluster, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
+	o.Kafka = o.Kafka || o.Bucket != nil
 	c := &Cluster{
 		o: o, logger: o.Logger, net: NewNetwork(o.Latency), expect: o.Brokers, began: time.Now(),
 		rng: rand.New(rand.NewPCG(o.Seed, 1)),
 	}
 	c.net.machinesStay = o.Seed%2 == 1
-	var err error
-	if c.o.config, err = config.NewBroker(map[string]string{
+	if o.Network != nil {
+		c.net = o.Network
+	}
+	settings := map[string]string{
 		"balsa.flush.policy": o.Policy, "log.segment.bytes": "1048576", "log.roll.ms": "240000", "offsets.topic.num.partitions": "1",
 		"offsets.topic.segment.bytes": "1048576", "balsa.journal.bytes": "65536", // small, so that it fills up often
-	}); err != nil {
+		"transaction.state.log.num.partitions": "1",
+	}
+	if o.Sleep != 0 {
+		settings["balsa.replica.sleep.ms"] = fmt.Sprint(max(o.Sleep.Milliseconds(), 0))
+	}
+	maps.Copy(settings, o.Settings)
+	var err error
+	if c.o.config, err = config.NewBroker(settings); err != nil {
 		return nil, err
 	}
 	for id := range o.Brokers {
@@ -171,10 +196,17 @@ func (c *Cluster) wait(limit time.Duration, ok func() error) error {
 
 // CreateTopic creates a topic with three replicas.
 func (c *Cluster) CreateTopic(ctx context.Context, name string, partitions int32) (*meta.Topic, error) {
+	return c.createTopic(ctx, name, partitions, nil)
+}
+
+func (c *Cluster) createTopic(
+	ctx context.Context, name string, partitions int32, configs map[string]string,
+) (*meta.Topic, error) {
 	n := c.any()
 	if n == nil {
 		return nil, errors.New("no broker runs")
 	}
-	topics, errs := n.CreateTopics(ctx, []cluster.TopicSpec{{Name: name, Partitions: partitions, ReplicationFactor: 3}}, false)
+	spec := cluster.TopicSpec{Name: name, Partitions: partitions, ReplicationFactor: 3, Configs: configs}
+	topics, errs := n.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
 	return topics[0], errs[0]
 }

@@ -3,6 +3,7 @@
 package simulation
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
@@ -116,6 +118,26 @@ func (d *Disk) Flip(name string, rng *rand.Rand) (off int64, err error) {
 	}
 	off = rng.Int64N(info.Size())
 	return off, fs.Flip(name, off, 1<<rng.IntN(8))
+}
+
+// FlipIn inverts a bit of the given bytes in the first segment of a replica. The argument replica names its directory.
+func (d *Disk) FlipIn(replica string, content []byte) error {
+	for _, name := range d.Files() {
+		if filepath.Base(filepath.Dir(name)) != replica || filepath.Ext(name) != ".log" {
+			continue
+		}
+		data, err := vfs.ReadFile(d.FS(), name, 16<<20)
+		if at := bytes.Index(data, content); err == nil && at >= 0 {
+			return d.FS().Flip(name, int64(at), 1)
+		}
+	}
+	return fmt.Errorf("no segment of %s contains %q", replica, content)
+}
+
+// RemoveReplica durably removes the directory of a replica, if it exists. The broker must be down.
+func (d *Disk) RemoveReplica(name string) error {
+	topics := filepath.Join(d.Dir(), "topics")
+	return errors.Join(d.FS().RemoveAll(filepath.Join(topics, name)), d.FS().SyncDir(topics))
 }
 
 // Kill simulates kill -9 or a power loss at this instant, and prepares the disk for the next process.

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/queue"
-	"github.com/balsa-broker/balsa/queue/message"
 )
 
 // A message that comes back because its consumer's broker was cut off has not failed: the client may still work on it. If the client's channel
@@ -66,25 +66,10 @@ func TestFailuresOfMessages(t *testing.T) {
 	})
 }
 
-type confirmed chan error
-
-func (c confirmed) Confirmed(_ []uint64, err error) { c <- err }
-
 func publish(ctx context.Context, t *testing.T, b *Broker, name string) {
 	t.Helper()
 	s, _ := b.Queues()
-	done := make(confirmed, 1)
-	if routed, err := s.Publish(vhost, &message.Message{RoutingKey: name, Body: []byte("x")}, done, 1); err != nil || !routed {
-		t.Fatal(routed, err)
-	}
-	select {
-	case err := <-done:
-		if err != nil {
-			t.Fatal(err)
-		}
-	case <-ctx.Done():
-		t.Fatal("the message is not confirmed")
-	}
+	testkit.Must(t, session{Service: s}.publish(ctx, name))
 }
 
 // deliver waits for a message at a broker. Its consumer keeps it.

@@ -192,7 +192,7 @@ func (c *Cluster) startLoser(t *testing.T, b *Broker) (emptied bool) {
 // moveReplicas begins to move each partition from one of its brokers, but not from stays, to one that has none of it.
 func (c *Cluster) moveReplicas(ctx context.Context, topic meta.TopicID, stays int32) error {
 	n := c.any()
-	for _, p := range n.Image().TopicsByID[topic].Partitions {
+	for _, p := range n.Image().TopicByID(topic).Partitions {
 		var nodes []int32
 		for _, r := range p.Replicas {
 			nodes = append(nodes, r.Node)
@@ -212,7 +212,7 @@ func (c *Cluster) moveReplicas(ctx context.Context, topic meta.TopicID, stays in
 
 // idsOn are the ids of a topic's replicas on a broker.
 func idsOn(n *cluster.Node, topic meta.TopicID, node int32) (ids []uint64) {
-	for _, p := range n.Image().TopicsByID[topic].Partitions {
+	for _, p := range n.Image().TopicByID(topic).Partitions {
 		for _, r := range slices.Concat(p.Replicas, p.Removing) {
 			if r.Node == node {
 				ids = append(ids, r.ID)

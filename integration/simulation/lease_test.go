@@ -300,8 +300,8 @@ func TestDecommissionDeletesTemporaryQueuesLast(t *testing.T) {
 		n := nodeOf(controller)
 		s.must(n.Decommission(s.t.Context(), leaving.ID, false))
 		time.Sleep(time.Minute)
-		if img := n.Image(); img.Brokers[leaving.ID] != nil || len(img.Queues) > 0 {
-			s.t.Errorf("%d brokers and %d queues are left", len(img.Brokers), len(img.Queues))
+		if img := n.Image(); img.Brokers[leaving.ID] != nil || img.QueueCount() > 0 {
+			s.t.Errorf("%d brokers and %d queues are left", len(img.Brokers), img.QueueCount())
 		}
 		if nodeOf(leaving).Leased() {
 			s.t.Error("the decommissioned broker still routes messages")

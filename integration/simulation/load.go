@@ -26,6 +26,7 @@ type Load struct {
 	Pace time.Duration
 
 	commits []*commits
+	once    bool // each producer sends only one group of batches
 
 	c    *Cluster
 	stop chan struct{} // closed to stop producing new batches
@@ -47,8 +48,7 @@ const (
 
 // StartLoad starts the given number of producers and one consumer for each partition.
 func (c *Cluster) StartLoad(topic *meta.Topic, producers int, pace time.Duration) *Load {
-	l := &Load{History: history.New(), Topic: topic, Pace: pace, c: c, stop: make(chan struct{}), done: make(chan struct{})}
-	l.acks = make([]int64, len(topic.Partitions)*producers)
+	l := c.newLoad(topic, producers, pace)
 	for p := range topic.Partitions {
 		for i := range producers {
 			l.send.Go(func() { l.produce(p*producers+i, int32(p)) })
@@ -61,6 +61,13 @@ func (c *Cluster) StartLoad(topic *meta.Topic, producers int, pace time.Duration
 	}
 	l.read.Go(l.watchOffsets)
 	return l
+}
+
+func (c *Cluster) newLoad(topic *meta.Topic, producers int, pace time.Duration) *Load {
+	return &Load{
+		History: history.New(), Topic: topic, Pace: pace, c: c, stop: make(chan struct{}), done: make(chan struct{}),
+		acks: make([]int64, len(topic.Partitions)*producers),
+	}
 }
 
 // violation records a response that no client should receive.
@@ -112,6 +119,9 @@ func (l *Load) produce(producer int, part int32) {
 				return
 			}
 		default:
+			if l.once && seq > 0 {
+				break
+			}
 			for n := 1 + l.c.intN(maxWindow); len(unacked) < n; {
 				unacked = append(unacked, l.next(id, producer, part, &seq))
 			}
@@ -122,6 +132,9 @@ func (l *Load) produce(producer int, part int32) {
 			l.mu.Lock()
 			l.acks[producer] += int64(acked)
 			l.mu.Unlock()
+		}
+		if l.once && len(unacked) == 0 {
+			return
 		}
 		pause := l.c.between(0, 2*l.Pace)
 		if len(unacked) > 0 {
@@ -220,6 +233,9 @@ func (l *Load) round(part int32, batches []*batch) (acked int) {
 		case r.Err == nil:
 			for k, pending := range x.pending {
 				pending.OK(r.BaseOffset + int64(k))
+			}
+			if i == len(batches)-1 {
+				l.probe(part, r.BaseOffset+int64(len(x.pending)))
 			}
 			continue
 		case i > 0: // The error may be a consequence of the previous batch.
@@ -342,9 +358,11 @@ func (l *Load) deleteRecords(part int32, by float64) (start int64, err error) {
 	return start, err
 }
 
-// readAt fetches up to 1 MiB of records, starting at offset.
+// readAt fetches up to 1 MiB of records, starting at offset. It waits a while for records that must be downloaded.
 func readAt(p *partition.Partition, offset int64, epoch int32) (out []history.Final, err error) {
-	res, err := p.Read(partition.ReadRequest{Offset: offset, CurrentEpoch: epoch, LastFetchedEpoch: -1, MaxBytes: 1 << 20, MinOne: true})
+	res, err := awaitDownload(p, partition.ReadRequest{
+		Offset: offset, CurrentEpoch: epoch, LastFetchedEpoch: -1, MaxBytes: 1 << 20, MinOne: true,
+	})
 	defer res.Release()
 	if err != nil {
 		return nil, err

@@ -33,6 +33,7 @@ const (
 	Isolate   Kind = "isolate"
 	Deafen    Kind = "isolate one way"
 	Delay     Kind = "slow link"
+	Lag       Kind = "lagging link" // a slow link with a fixed delay, for tests that write their own schedule
 	Reset     Kind = "reset connections"
 	SlowDisk  Kind = "slow disk"
 	FullDisk  Kind = "full disk"
@@ -42,6 +43,7 @@ const (
 	Skew      Kind = "clock skew"
 	Delete    Kind = "delete records"
 	Flip      Kind = "flipped bit"
+	LoseDir   Kind = "lost directory"
 	Rebuild   Kind = "rebuild by command"
 	Drain     Kind = "drain"
 	Leave     Kind = "decommission" // needs five brokers; the broker rejoins later, or the decommission is cancelled
@@ -77,6 +79,7 @@ var weights = []struct {
 	{Rebuild, 2, false},
 	{Drain, 3, false},
 	{Leave, 3, false},
+	{LoseDir, 2, false},
 }
 
 // longestSkew is the maximum error of a broker's clock.
@@ -126,7 +129,8 @@ func Schedule(seed uint64, brokers int, policy string, length, meanGap, meanFor 
 					break
 				}
 				f.Kind = w.kind
-				if f.Kind == Wipe || f.Kind == Flip || f.Kind == Rebuild || f.Kind == Power && policy != "fsync" {
+				if slices.Contains([]Kind{Wipe, Flip, Rebuild, LoseDir}, f.Kind) ||
+					(f.Kind == Power && policy != "fsync") {
 					// Each of these faults can destroy a copy of the data, and damage may stay undetected. They
 					// therefore always hit the same broker.
 					f.A = weak
@@ -148,6 +152,7 @@ type Nemesis struct {
 	counts map[Kind]int
 	log    []string
 	errs   []string
+	lost   []meta.Replica // the replicas whose directories were removed
 
 	leaving sync.Mutex // one broker leaves at a time
 }
@@ -262,8 +267,11 @@ func (n *Nemesis) inflict(f Fault) {
 			pairs, what = out, "reaches"
 		}
 		during(cut(pairs...), "broker %d %s nobody", a.ID, what)
-	case Delay:
+	case Delay, Lag:
 		extra := time.Duration(rng.Int64N(int64(600 * time.Millisecond)))
+		if f.Kind == Lag {
+			extra = 150 * time.Millisecond
+		}
 		c.net.Delay(a.ip(), b.ip(), extra)
 		during(func() { c.net.Delay(a.ip(), b.ip(), 0) }, "from %d to %d by %v", a.ID, b.ID, extra)
 	case Reset:
@@ -300,6 +308,12 @@ func (n *Nemesis) inflict(f Fault) {
 			}
 			return b.disk.Wipe(rng.Uint64())
 		})
+	case LoseDir:
+		if err := n.load.CheckReplicated(); err != nil {
+			n.note(f, "left out: %v", err)
+			return
+		}
+		n.loseDirectory(a, f, int32(rng.IntN(len(n.load.Topic.Partitions))), count)
 	case Transfer:
 		part := int32(rng.IntN(len(n.load.Topic.Partitions)))
 		l, node, _, _ := c.leader(n.load.Topic.ID, part)
@@ -359,6 +373,12 @@ func (n *Nemesis) inflict(f Fault) {
 		if len(c.Brokers) >= 5 && n.leaving.TryLock() {
 			n.leave(a, f, rng, count)
 			n.leaving.Unlock()
+		}
+	case BucketDown, BucketStalled, BucketSlow, BucketFull, BucketRefuses, BucketFlaky:
+		if rng.IntN(2) == 0 {
+			during(c.o.Bucket.inject(f.Kind, a), "broker %d", a.ID)
+		} else {
+			during(c.o.Bucket.inject(f.Kind, nil), "all brokers")
 		}
 	case Skew:
 		skew := time.Duration(rng.Int64N(int64(2*longestSkew))) - longestSkew

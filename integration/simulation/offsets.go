@@ -199,8 +199,8 @@ func (l *Load) fetchOffset(k *commits, b *Broker, g *group.Coordinator, down <-c
 // commit.
 func (l *Load) verifyOffsets(limit time.Duration) (bad []string) {
 	c := l.c
-	t := c.any().Image().Topics[group.Topic]
-	if t == nil {
+	t := c.any().Image().Topic(group.Topic)
+	if t == nil || len(l.commits) == 0 {
 		return nil
 	}
 	for part := range t.Partitions {

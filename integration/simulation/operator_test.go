@@ -12,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // Rule 13: under `fsync` nothing is given up by itself. Two of a partition's three brokers are gone for good: it waits; an
@@ -234,9 +235,9 @@ func partitionOfFive(t *testing.T, dir string) (*Cluster, *meta.Topic) {
 	if errs[0] != nil {
 		t.Fatal(errs[0])
 	}
-	if err := c.wait(time.Minute, func() error { _, _, err := c.leading(topics[0].ID, 0); return err }); err != nil {
-		t.Fatal(err)
-	}
+	// The replicas have a log only after the first write.
+	testkit.Must(t, c.writeOne(topics[0]))
+	testkit.Must(t, c.wait(time.Minute, func() error { return c.checkCaughtUp(topics[0].ID) }))
 	for _, b := range c.Brokers[2:5] {
 		if err := b.Kill(true); err != nil {
 			t.Fatal(err)

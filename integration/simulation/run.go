@@ -16,7 +16,8 @@ import (
 	"github.com/balsa-broker/balsa/integration/deliveries"
 )
 
-// Plan describes one simulation.
+// Plan describes one simulation. With Options.Bucket, the load's topic is tiered, the cluster makes backups, and the
+// schedule includes faults of the bucket.
 type Plan struct {
 	Options
 	Length     time.Duration // how long faults are injected
@@ -37,13 +38,17 @@ type Report struct {
 	Policy     string
 	Simulated  time.Duration
 	Faults     map[Kind]int
-	Acked      int   // acknowledged records
-	Operations int   // operations in the history
-	Messages   int   // messages that a queue confirmed
-	Changes    int64 // checks that a broker applied a changed binding, policy or ACL
-	Commits    int64 // acknowledged offset commits
-	Fetches    int   // fetches of committed offsets
-	Terms      int   // the sum of the partitions' final Raft terms, a measure of elections
+	Acked      int    // acknowledged records
+	Operations int    // operations in the history
+	Messages   int    // messages that a queue confirmed
+	Changes    int64  // checks that a broker applied a changed binding, policy or ACL
+	Commits    int64  // acknowledged offset commits
+	Fetches    int    // fetches of committed offsets
+	Terms      int    // the sum of the partitions' final Raft terms, a measure of elections
+	Gets       int    // checks that a queue with a message is not reported as empty
+	Sleeps     uint64 // times that a replica fell asleep
+	Wakes      uint64 // times that a replica woke
+	Store      StoreReport
 	Bad        []string
 	Log        []string // the log of injected faults
 }
@@ -52,6 +57,10 @@ type Report struct {
 // run.
 func Run(p Plan) (Report, error) {
 	r := Report{Seed: p.Seed, Brokers: p.Brokers, Policy: p.Policy}
+	p.Timing.Retention = cmp.Or(p.Timing.Retention, time.Minute) // CheckRest waits for retention.
+	if p.Bucket != nil {
+		p.Settings = map[string]string{"balsa.backup.interval.ms": "90000", "balsa.backup.retention.ms": "300000"}
+	}
 	c, err := New(p.Options)
 	if err != nil {
 		return r, err
@@ -59,6 +68,10 @@ func Run(p Plan) (Report, error) {
 	err = r.run(c, p)
 	r.Simulated = c.Now()
 	err = errors.Join(err, c.Close())
+	r.Sleeps, r.Wakes = c.sleepCounts()
+	if slept := r.Sleeps > 0 && r.Wakes > 0; err == nil && slept == (p.Sleep == NeverSleep) {
+		r.Bad = append(r.Bad, fmt.Sprintf("%d sleeps and %d wakes with a sleep time of %v", r.Sleeps, r.Wakes, p.Sleep))
+	}
 	// Simulated time stops when the bubble's main goroutine returns, so let the remaining timeouts expire first.
 	time.Sleep(5 * time.Minute)
 	return r, err
@@ -70,7 +83,7 @@ func (r *Report) run(c *Cluster, p Plan) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), recoveryLimit)
 	defer cancel()
-	topic, err := c.CreateTopic(ctx, "orders", p.Partitions)
+	topic, err := c.createTopic(ctx, "orders", p.Partitions, p.topicConfigs())
 	if err != nil {
 		return err
 	}
@@ -88,12 +101,20 @@ func (r *Report) run(c *Cluster, p Plan) error {
 	if err != nil {
 		return err
 	}
+	idle, err := c.StartIdleLoad(ctx, p.Length)
+	if err != nil {
+		return err
+	}
+	polling := c.StartGetLoad(p.Pace)
 	var churn sync.WaitGroup
 	stop := make(chan struct{})
 	churn.Go(func() { c.churn(stop) })
 	schedule := p.Schedule
 	if schedule == nil {
 		schedule = Schedule(p.Seed, p.Brokers, p.Policy, p.Length, p.MeanGap, cmp.Or(p.MeanFor, 8*time.Second))
+		if p.Bucket != nil {
+			schedule = WithBucketFaults(schedule, p.Seed, p.Brokers, p.Length, 2*p.MeanGap, 20*time.Second)
+		}
 	}
 	nemesis := c.StartNemesis(load, schedule)
 	time.Sleep(p.Length)
@@ -106,16 +127,33 @@ func (r *Report) run(c *Cluster, p Plan) error {
 	}
 	stale, checks := routing.Finish(recoveryLimit)
 	r.Bad, r.Changes = append(r.Bad, stale...), checks
-	if err := load.Finish(recoveryLimit); err != nil {
-		r.Bad = append(r.Bad, fmt.Sprintf("stuck: %v (%v)", err, load.CheckReplicated()))
+	for _, l := range []*Load{load, idle} {
+		if err := l.Finish(recoveryLimit); err != nil {
+			r.Bad = append(r.Bad, fmt.Sprintf("stuck: %s: %v (%v)", l.Topic.Name, err, l.CheckReplicated()))
+		}
 	}
+	empty, gets := polling.Finish(recoveryLimit)
+	r.Bad, r.Gets = append(r.Bad, empty...), gets
 	r.Bad = append(r.Bad, queues.Finish(recoveryLimit)...)
 	// This queue gets more time. Delayed retries are suspended while clocks disagree, possibly for the whole run, and
 	// the backlog of each key is then delivered one message at a time.
 	r.Bad = append(r.Bad, styled.Finish(recoveryLimit+longestSkew+p.Length)...)
 	r.Messages, _ = queues.History.Counts()
+	if len(r.Bad) == 0 && p.Bucket != nil {
+		if r.Store, err = load.checkStore(); err != nil {
+			r.Bad = append(r.Bad, err.Error())
+		}
+	}
 	if len(r.Bad) == 0 {
-		r.Bad = load.Verify(recoveryLimit)
+		r.Bad = slices.Concat(idle.Verify(recoveryLimit), load.Verify(recoveryLimit))
+		if err := c.wait(recoveryLimit, nemesis.checkLost); err != nil {
+			r.Bad = append(r.Bad, err.Error())
+		}
+		if len(r.Bad) == 0 && p.Sleep != NeverSleep {
+			if err := c.CheckRest(); err != nil {
+				r.Bad = append(r.Bad, err.Error())
+			}
+		}
 		if err := c.WaitDeleted(topic.ID, recoveryLimit); err != nil {
 			r.Bad = append(r.Bad, "stuck: topics are not deleted: "+err.Error())
 		}
@@ -125,7 +163,7 @@ func (r *Report) run(c *Cluster, p Plan) error {
 			}
 		}
 	} else {
-		r.Bad = append(r.Bad, load.Violations()...)
+		r.Bad = slices.Concat(r.Bad, load.Violations(), idle.Violations())
 	}
 	r.Bad = append(r.Bad, nemesis.Errors()...)
 	r.Commits, r.Fetches = load.committed()
@@ -136,8 +174,14 @@ func (r *Report) run(c *Cluster, p Plan) error {
 // String summarizes the report. It includes the log of faults if there are violations.
 func (r Report) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "seed %d, %d brokers, %s: %v simulated, %d records acknowledged, %d operations, %d messages confirmed, %d changes checked, %d offsets committed, %d fetched, %d terms, faults:", r.Seed, r.Brokers, r.Policy,
-		r.Simulated.Round(time.Second), r.Acked, r.Operations, r.Messages, r.Changes, r.Commits, r.Fetches, r.Terms)
+	fmt.Fprintf(&b, "seed %d, %d brokers, %s: %v simulated, %d records acknowledged, %d operations, ",
+		r.Seed, r.Brokers, r.Policy, r.Simulated.Round(time.Second), r.Acked, r.Operations)
+	fmt.Fprintf(&b, "%d messages confirmed, %d changes checked, %d offsets committed, %d fetched, %d terms, ",
+		r.Messages, r.Changes, r.Commits, r.Fetches, r.Terms)
+	if r.Store != (StoreReport{}) {
+		fmt.Fprintf(&b, "store: %+v, ", r.Store)
+	}
+	fmt.Fprintf(&b, "%d gets checked, %d sleeps, %d wakes, faults:", r.Gets, r.Sleeps, r.Wakes)
 	for _, k := range slices.Sorted(maps.Keys(r.Faults)) {
 		fmt.Fprintf(&b, " %s %d,", k, r.Faults[k])
 	}

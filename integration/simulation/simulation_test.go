@@ -11,6 +11,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"runtime/debug"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -101,6 +102,7 @@ func bubble(t *testing.T, f func(*testing.T)) {
 			case <-time.After(stalled):
 			}
 			if minutes.Load() == last {
+				debug.SetTraceback("all") // the stacks show who holds the mutex
 				panic("a simulation does not go on")
 			}
 		}
@@ -161,8 +163,9 @@ func sound(t *testing.T, p Plan, replay ...string) Report {
 // Without faults everything is acknowledged and read.
 func TestCalm(t *testing.T) {
 	r := sound(t, Plan{Options: Options{Seed: 1, Brokers: 3, Policy: "fsync"}, Length: time.Minute, MeanGap: time.Hour, Partitions: 4, Pace: time.Second})
-	if r.Acked < 100 || r.Commits < 8 || r.Fetches < 4 || r.Changes < 100 {
-		t.Fatalf("%d records acknowledged, %d offsets committed, %d fetched, %d changes checked", r.Acked, r.Commits, r.Fetches, r.Changes)
+	if r.Acked < 100 || r.Commits < 8 || r.Fetches < 4 || r.Changes < 100 || r.Gets < 10 {
+		t.Fatalf("%d records acknowledged, %d offsets committed, %d fetched, %d changes and %d gets checked", r.Acked,
+			r.Commits, r.Fetches, r.Changes, r.Gets)
 	}
 }
 
@@ -256,6 +259,14 @@ func planOf(seed uint64, length time.Duration) Plan {
 	if rng.IntN(16) == 0 { // the settings of the product, at four times the cost
 		p.Timing, p.MeanFor = timing.Settings{}, 8*time.Second
 	}
+	// With a short sleep time, nearly every request of the load wakes a partition.
+	switch seed % 7 {
+	case 5:
+		p.Sleep = NeverSleep
+	case 6: // the product's default
+	default:
+		p.Sleep = time.Duration(50+rng.IntN(150)) * time.Millisecond
+	}
 	// Snapshots of the metadata are taken and sent within the hour.
 	p.Timing.Controller.SnapshotThreshold, p.Timing.Controller.TrailingLogs = 64, 32
 	return p
@@ -293,6 +304,8 @@ func long(t *testing.T, hours float64, seed func() uint64) {
 		total.Commits += r.Commits
 		total.Fetches += r.Fetches
 		total.Terms += r.Terms
+		total.Sleeps += r.Sleeps
+		total.Wakes += r.Wakes
 		for k, n := range r.Faults {
 			total.Faults[k] += n
 		}
@@ -304,6 +317,8 @@ func long(t *testing.T, hours float64, seed func() uint64) {
 	for _, n := range total.Faults {
 		faults += n
 	}
-	t.Logf("%.1f cluster-hours, %.1f of them quiet, %d faults %v, %d records acknowledged, %d operations, %d offsets committed, %d fetched, %d terms, no violation, in %v",
-		total.Simulated.Hours(), quiet.Hours(), faults, total.Faults, total.Acked, total.Operations, total.Commits, total.Fetches, total.Terms, time.Since(began).Round(time.Second))
+	t.Logf("%.1f cluster-hours, %.1f of them quiet, %d faults %v, %d records acknowledged, %d operations, "+
+		"%d offsets committed, %d fetched, %d terms, %d sleeps, %d wakes, no violation, in %v",
+		total.Simulated.Hours(), quiet.Hours(), faults, total.Faults, total.Acked, total.Operations, total.Commits,
+		total.Fetches, total.Terms, total.Sleeps, total.Wakes, time.Since(began).Round(time.Second))
 }

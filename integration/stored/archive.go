@@ -1,5 +1,6 @@
 // Package stored checks that the current version opens data directories written by released versions without loss.
-// testdata has one compressed archive for each version and kind of shutdown.
+// testdata has one compressed archive for each version and kind of shutdown. testdata/backups has the object store of
+// each version, whose backup the current version must restore.
 package stored
 
 import (

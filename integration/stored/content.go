@@ -71,7 +71,7 @@ func fill(ctx context.Context, brokers []string) error {
 	for p := range int32(partitions) {
 		offsets.AddOffset(orders, p, 100+int64(p), -1)
 	}
-	return errors.Join(kadm.NewClient(cl).CommitAllOffsets(ctx, group, offsets), pay(ctx, brokers))
+	return errors.Join(kadm.NewClient(cl).CommitAllOffsets(ctx, group, offsets), pay(ctx, brokers, payments, txID))
 }
 
 func create(ctx context.Context, adm *kadm.Client) error {
@@ -100,8 +100,8 @@ func create(ctx context.Context, adm *kadm.Client) error {
 }
 
 // pay writes a committed, an aborted, another committed and an open transaction of 20 records each.
-func pay(ctx context.Context, brokers []string) error {
-	cl, err := newClient(brokers, kgo.TransactionalID(txID))
+func pay(ctx context.Context, brokers []string, topic, id string) error {
+	cl, err := newClient(brokers, kgo.TransactionalID(id), kgo.DefaultProduceTopic(topic))
 	if err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func pay(ctx context.Context, brokers []string) error {
 func transfer(ctx context.Context, cl *kgo.Client, transaction int) error {
 	var records []*kgo.Record
 	for i := range 20 {
-		records = append(records, &kgo.Record{Topic: payments, Value: fmt.Appendf(nil, "%d.%d", transaction, i)})
+		records = append(records, &kgo.Record{Value: fmt.Appendf(nil, "%d.%d", transaction, i)})
 	}
 	return cl.ProduceSync(ctx, records...).FirstErr()
 }
@@ -168,14 +168,7 @@ func verify(ctx context.Context, brokers []string) error {
 			wrong("%s: record %d is %q", quick, i, r.Value)
 		}
 	}
-	if got, err = read(ctx, brokers, payments, 0, 40); err != nil {
-		return err
-	}
-	for i, r := range got {
-		if want := fmt.Sprintf("%d.%d", i/20*2, i%20); string(r.Value) != want {
-			wrong("%s: record %d is %q, want %q", payments, i, r.Value, want)
-		}
-	}
+	errs = append(errs, verifyPayments(ctx, brokers, payments))
 
 	committed, err := adm.FetchOffsetsForTopics(ctx, group, orders)
 	if err != nil {
@@ -211,6 +204,17 @@ func verify(ctx context.Context, brokers []string) error {
 		wrong("%s/0: the next record is at offset %d", orders, r.Offset)
 	}
 	return errors.Join(errs...)
+}
+
+// verifyPayments returns an error unless a topic begins with the two transactions that pay has committed.
+func verifyPayments(ctx context.Context, brokers []string, topic string) error {
+	got, err := read(ctx, brokers, topic, 0, 40)
+	for i, r := range got {
+		if want := fmt.Sprintf("%d.%d", i/20*2, i%20); string(r.Value) != want {
+			return fmt.Errorf("%s: record %d is %q, want %q", topic, i, r.Value, want)
+		}
+	}
+	return err
 }
 
 // read returns the first n committed records of a partition, or all of them if n is -1.

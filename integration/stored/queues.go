@@ -27,9 +27,9 @@ const (
 	user     = "alice"
 )
 
-// ruleHosts are the hosts of the stored ACLs. New ACLs may not use "localhost", but a stored ACL with that host must
+// folderHosts are the hosts of the ACLs in stored data directories. New ACLs may not use "localhost", but a stored ACL with that host must
 // survive an upgrade.
-var ruleHosts = []string{"*", "localhost"}
+var folderHosts = []string{"*", "localhost"}
 
 // queueClient is a connection in confirm mode that publishes one message at a time.
 type queueClient struct {
@@ -98,7 +98,7 @@ func put(ctx context.Context, url, body string) error {
 }
 
 // fillQueues writes everything that verifyQueues expects.
-func fillQueues(ctx context.Context, broker, httpAddress string) error {
+func fillQueues(ctx context.Context, broker, httpAddress string, ruleHosts []string) error {
 	api := "http://" + httpAddress + "/api/"
 	if err := errors.Join(
 		put(ctx, api+"vhosts/"+vhost, "{}"),
@@ -143,10 +143,10 @@ func fillQueues(ctx context.Context, broker, httpAddress string) error {
 		}
 		letters = ok.MessageCount
 	}
-	return errors.Join(append(errs, c.Close(ctx), fillUsers(ctx, broker))...)
+	return errors.Join(append(errs, c.Close(ctx), fillUsers(ctx, broker, ruleHosts))...)
 }
 
-func fillUsers(ctx context.Context, broker string) error {
+func fillUsers(ctx context.Context, broker string, ruleHosts []string) error {
 	cl, err := newClient([]string{broker})
 	if err != nil {
 		return err
@@ -166,7 +166,7 @@ func fillUsers(ctx context.Context, broker string) error {
 }
 
 // verifyQueues returns an error for every difference from what fillQueues wrote.
-func verifyQueues(ctx context.Context, broker string) error {
+func verifyQueues(ctx context.Context, broker string, ruleHosts []string) error {
 	c, err := dialQueues(ctx, broker)
 	if err != nil {
 		return err
@@ -181,10 +181,10 @@ func verifyQueues(ctx context.Context, broker string) error {
 			errs = append(errs, fmt.Errorf("queue %s has %v, want %v", queue, got, bodies), err)
 		}
 	}
-	return errors.Join(append(errs, c.Close(ctx), verifyUsers(ctx, broker))...)
+	return errors.Join(append(errs, c.Close(ctx), verifyUsers(ctx, broker, ruleHosts))...)
 }
 
-func verifyUsers(ctx context.Context, broker string) error {
+func verifyUsers(ctx context.Context, broker string, ruleHosts []string) error {
 	cl, err := newClient([]string{broker})
 	if err != nil {
 		return err

@@ -50,7 +50,7 @@ func TestStoredFolders(t *testing.T) {
 				t.Error(err)
 			}
 			if release, _, _ := strings.Cut(filepath.Base(archive), "-"); !slices.Contains(beforeQueues, release) {
-				if err := verifyQueues(ctx, brokers[0]); err != nil {
+				if err := verifyQueues(ctx, brokers[0], folderHosts); err != nil {
 					t.Error(err)
 				}
 			}
@@ -119,7 +119,7 @@ func TestMake(t *testing.T) {
 		for _, n := range c.Nodes {
 			brokers = append(brokers, n.KafkaAddr)
 		}
-		if err := errors.Join(fillQueues(t.Context(), brokers[0], c.Nodes[0].HTTPAddr), fill(t.Context(), brokers)); err != nil {
+		if err := errors.Join(fillQueues(t.Context(), brokers[0], c.Nodes[0].HTTPAddr, folderHosts), fill(t.Context(), brokers)); err != nil {
 			t.Fatal(err)
 		}
 		for _, n := range c.Nodes {

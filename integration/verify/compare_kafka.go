@@ -5,7 +5,6 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"syscall"
 	"time"
 
@@ -129,11 +128,8 @@ func (c *topicComparison) createTopics() error {
 		records = append(records, &kgo.Record{Topic: topics[i]})
 	}
 	start := time.Now()
-	for request := range slices.Chunk(topics, 100) {
-		created, err := c.admin.CreateTopics(c.ctx, 1, 3, nil, request...)
-		if err := cmp.Or(err, created.Error()); err != nil {
-			return err
-		}
+	if err := createInRequests(c.ctx, c.admin, topics); err != nil {
+		return err
 	}
 	f := report.Figure{Name: "Create " + report.Quantity(float64(len(topics)), "topics"), Unit: "s", Value: time.Since(start).Seconds()}
 	if c.isBalsa {

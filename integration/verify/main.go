@@ -1,7 +1,7 @@
 //go:build verify
 
-// Command verify compares Balsa with Apache Kafka and RabbitMQ, and measures Balsa against its performance targets. It
-// runs real processes, and fails if a section fails or a target is missed. docs/benchmarks.md describes the method.
+// Command verify compares Balsa with Kafka, RabbitMQ and RocketMQ, and measures Balsa against its performance targets.
+// It runs real processes, and fails if a section fails or a target is missed. docs/benchmarks.md describes the method.
 package main
 
 import (
@@ -42,9 +42,18 @@ var sections = []section{
 	column(report.KafkaTable, "kafka-flush", "Kafka with flush", 110, apacheKafka("log.flush.interval.messages=1")),
 	column(report.RabbitMQTable, "balsa-queues", "Balsa", 35, balsaQueues),
 	column(report.RabbitMQTable, "rabbitmq", "RabbitMQ", 85, rabbitMQ),
-	column(report.SizingTable, "sizing", "Balsa", 190, sizing),
+	column(report.SizingTable, "sizing", "Balsa", 70, sizing),
+	check("rocketmq", "Compared with Apache RocketMQ", 170, rocketMQ),
 	check("ready", "Startup of a single broker", 2, ready),
 	check("stop", "Graceful shutdown of all brokers in turn", 4, stopAll),
+	check("shapes", "Many queues, short-lived clients and single messages, compared with RabbitMQ", 130, compareShapes),
+	check("create", "Creation of topics, compared with Apache Kafka", 30, compareCreation),
+	check("mirror", "A move from Apache Kafka, compared with MirrorMaker 2", 300, compareMirrors),
+	check("standby", "A standby cluster: distance, idle cost and failover", 110, standby),
+	check("sleeping", "A cluster with 100,000 sleeping partitions", 40, sleepingPartitions),
+	check("overload", "One record each to 20,000 sleeping partitions at once", 60, overload),
+	check("subscribers", "30,000 clients, each with a temporary queue", 40, subscribers),
+	check("fleet", "100,000 queues, 2,000 of them busy, while a broker is killed, drained and replaced", 240, fleet),
 	check("bytes", "Write amplification", 8, diskBytes),
 	check("frozen", "Failover when the leader is frozen with SIGSTOP", 35, frozen),
 	check("rolling", "Rolling restart under load", 50, rolling),
@@ -67,31 +76,54 @@ var sections = []section{
 	check("pipeline", "Exactly-once processing in three stages while brokers are killed", 155, pipeline),
 	check("compaction", "Compaction of 1,000 overwritten keys while brokers are killed", 260, compaction),
 	check("move", "Throttled reassignment under load", 160, move),
+	check("tiered-upload", "Producing while segments are uploaded", 120, uploading),
+	check("tiered-read", "Reading from a bucket that takes 30 ms for each request", 60, tieredReads),
+	check("tiered-move", "Reassignment of a tiered partition of 20 GiB", 300, shortMove),
+	check("backup", "Transactions during a backup of 3,000 partitions", 90, backupPause),
+	check("restore", "Restore of 1,000 tiered partitions with 1 GiB that was not yet tiered", 120, restoreCluster),
 	check("fsync", "Proof by strace that batches are synced before they are acknowledged", 75, syncTrace),
 }
 
 type options struct {
 	out, only, dir string
+	resultFile     string
 	within         time.Duration
 	short          bool
+	size           int // overrides the number of queues, partitions or clients in the sections that call Run.sized
 	records        int // for the sections pipeline and compaction; 0 selects their defaults
+	historyMiB     int // for the sections of tiered topics; 0 selects their defaults
 	movedMiB       int // for the section move; 0 selects its default
 }
 
 func main() {
+	if job := os.Getenv(subscribersEnv); job != "" {
+		if err := runSubscribers(job); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
+		return
+	}
 	var o options
 	flag.StringVar(&o.out, "out", "", "the docs directory whose tables are replaced (default: only print the figures)")
 	flag.StringVar(&o.only, "only", "", "comma-separated sections to run (default: all)")
 	flag.StringVar(&o.dir, "dir", "", "directory for the brokers' data (default: a temporary one)")
 	flag.DurationVar(&o.within, "within", 24*time.Hour, "time limit; sections that would exceed it are skipped")
 	flag.BoolVar(&o.short, "short", false, "a trial run with fewer rounds and less data")
+	flag.IntVar(&o.size, "size", 0,
+		"number of queues, partitions or clients for the sections sizing, shapes, create, sleeping, overload, "+
+			"subscribers, fleet, standby, backup and restore")
 	flag.IntVar(&o.records, "records", 0, "number of records for the sections pipeline and compaction")
 	flag.IntVar(&o.movedMiB, "move-mib", 0, "MiB to reassign in the section move")
+	flag.IntVar(&o.historyMiB, "tiered-mib", 0, "MiB to write in the sections tiered-upload, tiered-read and tiered-move")
+	flag.StringVar(&o.resultFile, "result", "", "for internal use: the file for the figures of a section that runs in a namespace")
 	list := flag.Bool("list", false, "list the sections")
 	flag.Parse()
 	if *list {
 		for _, s := range sections {
 			fmt.Printf("%-13s %4d s  %s\n", s.Name, s.seconds, s.description())
+		}
+		for _, s := range shapes {
+			fmt.Printf("%-20s  Part of shapes: %s\n", s.name, s.title)
 		}
 		return
 	}
@@ -115,6 +147,12 @@ func (o options) selected() ([]section, error) {
 	}
 	var selected []section
 	for name := range strings.SplitSeq(o.only, ",") {
+		if isShape(name) { // The shapes share one start of RabbitMQ.
+			name = "shapes"
+		}
+		if slices.ContainsFunc(selected, func(s section) bool { return s.Name == name }) {
+			continue
+		}
 		i := slices.IndexFunc(sections, func(s section) bool { return s.Name == name })
 		if i < 0 {
 			return nil, fmt.Errorf("there is no section %q; -list shows them", name)
@@ -140,6 +178,9 @@ func verify(o options) error {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	if o.resultFile != "" {
+		return runForParent(ctx, selected[0], o)
+	}
 	deadline := started.Add(o.within)
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()

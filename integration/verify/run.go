@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -80,6 +81,9 @@ func (r *Run) rounds(full, short int) int {
 	}
 	return full
 }
+
+// sized returns the value of -size, or else the given default. With -short it returns a fiftieth of the default.
+func (r *Run) sized(full int) int { return cmp.Or(r.size, r.rounds(full, max(full/50, 1))) }
 
 // cluster starts Balsa with the given settings in a subdirectory.
 func (r *Run) cluster(nodes int, name string, set ...string) (*harness.Cluster, error) {

@@ -22,13 +22,14 @@ const (
 	HTTP       = "http"
 	Partition  = "partition"
 	Raft       = "raft" // messages of hashicorp/raft, for partitions and the controller
+	RocketMQ   = "rocketmq"
 	Storage    = "storage"
 	Txn        = "txn"
 )
 
 // Names lists the loggers, sorted.
 func Names() []string {
-	names := []string{Root, AMQP, Broker, Cluster, Controller, Gossip, Group, HTTP, Partition, Raft, Storage, Txn}
+	names := []string{Root, AMQP, Broker, Cluster, Controller, Gossip, Group, HTTP, Partition, Raft, RocketMQ, Storage, Txn}
 	slices.Sort(names)
 	return names
 }

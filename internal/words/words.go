@@ -96,3 +96,11 @@ func Command(complete func(string) string, verb string, operands []string, flags
 	}
 	return complete(verb + quoted(operands) + quoted(flags))
 }
+
+// List joins at most the given number of items with commas, and counts the others.
+func List(items []string, most int) string {
+	if len(items) <= most {
+		return strings.Join(items, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(items[:most], ", "), len(items)-most)
+}

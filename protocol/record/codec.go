@@ -35,6 +35,7 @@ type decoder struct {
 
 	src    bytes.Reader
 	gz     *gzip.Reader
+	zlib   io.Reader
 	zstd   zstdReader
 	lz4    *lz4.Reader
 	snappy snappyReader

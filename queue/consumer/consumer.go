@@ -120,6 +120,10 @@ func (s *Consumers) attach(ctx context.Context, c *queueConsumer, keys []meta.Pa
 		p.id = x.nextID
 		x.parts[p.id] = p
 		s.rememberClient(ctx, p)
+		if once {
+			p.looping = x.pollsInLoop()
+			x.takeSettledLocked() // an acknowledgement may release the next message of its key
+		}
 		p.attachLocked()
 		waits[i] = x.waitLocked()
 		x.sendLocked(true)
@@ -146,89 +150,6 @@ func (s *Consumers) attach(ctx context.Context, c *queueConsumer, keys []meta.Pa
 		c.Close()
 	}
 	return err
-}
-
-// Get takes one message from a queue. If no message is ready, d is nil. Otherwise the caller settles d with c. The
-// result `ready` is the number of messages that remain.
-func (s *Consumers) Get(
-	ctx context.Context, vhost, queue, owner string,
-) (d *rpc.Delivery, c Consumer, ready int64, err error) {
-	t, err := topology.Lookup(s.Node.Image(), vhost, queue, owner)
-	if err != nil {
-		return nil, nil, 0, err
-	}
-	if !t.HasLedger() {
-		return nil, nil, 0, refusal.Errorf(refusal.Unsupported,
-			"basic.get not supported by stream queues: consume from '%s'", queue)
-	}
-	if err := options.CheckConsumable(t, nil); err != nil {
-		return nil, nil, 0, err
-	}
-	for i := 0; i < len(t.Partitions); {
-		key := meta.PartitionKey{Topic: t.ID, Partition: int32(i)}
-		s.awaitPublishes(ctx, key)
-		// First check whether a message is ready, because a status request writes nothing to the log. Skip the check
-		// while this broker has uncommitted outcomes: the client may have just requeued the message that it now asks
-		// for.
-		if !s.hasPendingAcks(key) {
-			st, err := s.rpc.Status(ctx, key)
-			if err != nil {
-				return nil, nil, 0, rpc.Explain(err, queue)
-			}
-			if st.Ready == 0 {
-				i++
-				continue // a majority has confirmed the leader, so its status is current
-			}
-		}
-		d, c, err := s.getFrom(ctx, queue, key)
-		if errors.Is(err, rpc.ErrEmpty) {
-			i++
-			continue
-		}
-		if errors.Is(err, rpc.ErrNoMessage) || errors.Is(err, rpc.ErrSessionEnded) {
-			continue // the message has expired or was requeued, so try again
-		}
-		if err != nil {
-			return nil, nil, 0, rpc.Explain(err, queue)
-		}
-		c.nacked = nackedIn(t)
-		x := c.parts[0].session
-		x.mu.Lock()
-		defer x.mu.Unlock()
-		return d, c, x.ready, nil
-	}
-	return nil, nil, 0, nil
-}
-
-func (s *Consumers) getFrom(
-	ctx context.Context, queue string, key meta.PartitionKey,
-) (*rpc.Delivery, *queueConsumer, error) {
-	arrived, ended := make(chan struct{}, 1), make(chan error, 1)
-	c := &queueConsumer{o: Consume{Queue: queue, Cancelled: func(err error) { ended <- err }, Wake: func() {
-		select {
-		case arrived <- struct{}{}:
-		default:
-		}
-	}}}
-	if err := s.attach(ctx, c, []meta.PartitionKey{key}, true); err != nil {
-		return nil, nil, err
-	}
-	for {
-		if list := c.Take(1); len(list) > 0 {
-			return &list[0], c, nil
-		}
-		if err := c.parts[0].refusal(); err != nil {
-			return nil, nil, err
-		}
-		select {
-		case <-arrived:
-		case err := <-ended:
-			return nil, nil, err
-		case <-ctx.Done():
-			c.Close()
-			return nil, nil, ctx.Err()
-		}
-	}
 }
 
 // nackedIn returns the outcome that Nacked stands for in a queue.

@@ -39,13 +39,14 @@ type Consumers struct {
 	awaitPublishes func(context.Context, meta.PartitionKey)
 	bufferLimit    int64
 
-	buffered     atomic.Int64  // bytes of the deliveries that clients have not taken yet
-	sessionCount atomic.Uint64 // sessions that this process has opened
-	mailboxes    sync.Map      // *Mailbox by name
-	names        clientNames
+	buffered  atomic.Int64 // bytes of the deliveries that clients have not taken yet
+	mailboxes sync.Map     // *Mailbox by name
+	names     clientNames
 
-	mu       sync.Mutex // guards sessions and pollers
+	mu       sync.Mutex // guards the four fields below
 	sessions map[meta.PartitionKey]*session
+	added    []*session // the sessions that watchDeletions has not seen yet
+	opened   uint64     // the highest session.opened among dropped sessions whose queues were still in the metadata
 	pollers  map[int32]*deliveryPoller
 
 	freshMu   sync.RWMutex       // guards lastPolls and stale
@@ -82,9 +83,11 @@ func (s *Consumers) window() int {
 	return int(min(max((s.bufferLimit-s.buffered.Load())/bufferShare, 1), rpc.WindowBytes))
 }
 
-// newSessionNumber returns a session number that is higher than all earlier ones, including those of earlier processes.
-func (s *Consumers) newSessionNumber() uint64 {
-	return s.Incarnation.Load()<<rpc.SessionBits + s.sessionCount.Add(1)
+// newNumberLocked returns a session number that is higher than all earlier ones for this partition, including those of
+// earlier processes. Each partition counts for itself, because a common count would overflow rpc.SessionBits.
+func (x *session) newNumberLocked() uint64 {
+	x.opened++
+	return x.s.Incarnation.Load()<<rpc.SessionBits + x.opened
 }
 
 // raiseIncarnation ensures that this process's incarnation (see host.Host.Incarnation) is not below the incarnation in
@@ -126,7 +129,9 @@ func (s *Consumers) sessionOf(key meta.PartitionKey) *session {
 	x := s.sessions[key]
 	if x == nil {
 		x = newSession(s, key)
+		x.opened = s.opened
 		s.sessions[key] = x
+		s.added = append(s.added, x)
 		s.updatePollersLocked()
 	}
 	return x
@@ -140,7 +145,13 @@ func (s *Consumers) knownSession(key meta.PartitionKey) *session {
 
 // dropSession forgets the session with a deleted queue.
 func (s *Consumers) dropSession(x *session) {
+	x.mu.Lock()
+	opened := x.opened
+	x.mu.Unlock()
 	s.mu.Lock()
+	if s.Serving() && s.Node.Image().TopicByID(x.key.Topic) != nil {
+		s.opened = max(s.opened, opened) // a client may still cause a new session, which must not reuse a number
+	}
 	if s.sessions[x.key] == x {
 		delete(s.sessions, x.key)
 	}
@@ -156,7 +167,7 @@ func (s *Consumers) dropSession(x *session) {
 func (s *Consumers) updatePollersLocked() {
 	img := s.Node.Image()
 	for id := range img.Brokers {
-		if s.pollers[id] == nil && len(img.Queues) > 0 && s.Node.Alive(id) {
+		if s.pollers[id] == nil && img.QueueCount() > 0 && s.Node.Alive(id) {
 			ctx, cancel := context.WithCancel(s.Ctx)
 			k := &deliveryPoller{s: s, node: id, cancel: cancel}
 			s.pollers[id] = k
@@ -164,7 +175,7 @@ func (s *Consumers) updatePollersLocked() {
 		}
 	}
 	for id, k := range s.pollers {
-		if len(img.Queues) == 0 || !s.Node.Alive(id) {
+		if img.QueueCount() == 0 || !s.Node.Alive(id) {
 			k.cancel()
 			delete(s.pollers, id)
 		}
@@ -173,17 +184,10 @@ func (s *Consumers) updatePollersLocked() {
 
 // watchDeletions cancels the consumers of queues that were deleted.
 func (s *Consumers) watchDeletions() {
-	for {
+	for seen := s.Node.Image(); ; {
 		changed := s.Node.Changed()
-		topics := s.Node.Image().TopicsByID
-		s.mu.Lock()
 		var gone []*session
-		for key, x := range s.sessions {
-			if topics[key.Topic] == nil {
-				gone = append(gone, x)
-			}
-		}
-		s.mu.Unlock()
+		gone, seen = s.deletedSince(seen)
 		for _, x := range gone {
 			x.end()
 		}
@@ -196,6 +200,31 @@ func (s *Consumers) watchDeletions() {
 			return
 		}
 	}
+}
+
+// deletedSince returns the sessions whose queues were deleted after the given metadata, and the current metadata.
+func (s *Consumers) deletedSince(seen *meta.Image) (gone []*session, img *meta.Image) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	img = s.Node.Image() // read under the lock, so that no session belongs to a newer queue
+	// A queue that was both declared and deleted between the two images is not among their differences.
+	for _, x := range s.added {
+		if img.TopicByID(x.key.Topic) == nil {
+			gone = append(gone, x)
+		}
+	}
+	s.added = nil
+	for _, c := range img.TopicChanges(seen) {
+		if c.New != nil {
+			continue
+		}
+		for i := range c.Old.Partitions {
+			if x := s.sessions[meta.PartitionKey{Topic: c.Old.ID, Partition: int32(i)}]; x != nil {
+				gone = append(gone, x)
+			}
+		}
+	}
+	return gone, img
 }
 
 // ConsumerTimeout returns how long the consumers of a queue may leave a message unacknowledged. This is the lower of

@@ -40,7 +40,7 @@ func TestClockSetBackBeforeRestart(t *testing.T) {
 	b.Incarnation.Store(b.Incarnation.Load() - 3_600_000)
 	testkit.Until(t, "the broker knows the queues", func() bool {
 		img := b.Node.Image()
-		return img.TopicsByID[old.Topic] != nil && img.TopicsByID[fresh.Topic] != nil
+		return img.TopicByID(old.Topic) != nil && img.TopicByID(fresh.Topic) != nil
 	})
 	var clients []Consumer
 	var wakes []<-chan struct{}

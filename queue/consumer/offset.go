@@ -48,7 +48,7 @@ var ErrConsumerEnded = errors.New("the queue has taken its messages back from th
 func (s *Consumers) AttachAtLeader(
 	ctx context.Context, l Leadership, key meta.PartitionKey, tag string, wake func(),
 ) (*OffsetConsumer, error) {
-	topic := s.Node.Image().TopicsByID[key.Topic]
+	topic := s.Node.Image().TopicByID(key.Topic)
 	if topic == nil || !l.Active() {
 		return nil, partition.ErrNotLeader
 	}

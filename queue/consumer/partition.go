@@ -1,6 +1,8 @@
 package consumer
 
 import (
+	"time"
+
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
@@ -12,6 +14,7 @@ type partitionConsumer struct {
 	index    int // in queueConsumer.parts
 	id       uint64
 	once     bool // the consumer is a get of a single message
+	looping  bool // the get is part of a polling loop, so another one is likely to follow its acknowledgement
 
 	attachedIn uint64 // the number of the session in which the consumer was last attached
 	base       uint64 // added to the ledger's delivery numbers, which restart with each session
@@ -131,7 +134,10 @@ func (p *partitionConsumer) settle(o Outcome, numbers []uint64) {
 	if x.parts[p.id] != p {
 		return
 	}
-	urgent := 2*p.unsettled >= p.prefetch() || p.once
+	urgent := 2*p.unsettled >= p.prefetch()
+	if p.once {
+		urgent, x.gotSettled = !p.looping, time.Now()
+	}
 	stored := storedOutcomes[o]
 	for _, public := range numbers {
 		n := public & (1<<numberBits - 1)

@@ -236,11 +236,37 @@ func (x *session) leaderGone(node, epoch int32) {
 // answered a poll, which confirms that it has not requeued them (rule Q3). If the result is false, the consumers are
 // woken after the leader's next answer.
 func (x *session) freshLocked() bool {
-	if x.leader >= 0 && x.s.isFresh(x.leader, x.feed) {
+	if x.confirmedLocked() {
 		return true
 	}
 	x.s.wakeOnAnswer(x, x.leader)
+	if !x.asking {
+		x.asking = true
+		x.s.Go(x.askLeader)
+	}
 	return false
+}
+
+func (x *session) confirmedLocked() bool { return x.leader >= 0 && x.s.isFresh(x.leader, x.feed) }
+
+// askLeader runs while buffered deliveries wait for the leader's confirmation. A sleeping partition confirms nothing,
+// so askLeader wakes it with a request without commands.
+func (x *session) askLeader() {
+	for pause := host.Backoff(); x.s.Sleep(pause.Next()) == nil; {
+		x.mu.Lock()
+		waiting := false
+		for _, p := range x.parts {
+			waiting = waiting || len(p.buffer) > 0
+		}
+		waiting = waiting && !x.confirmedLocked()
+		x.asking = waiting
+		x.mu.Unlock()
+		if !waiting {
+			return
+		}
+		// The confirmation arrives in the leader's feed. After an error, the next iteration asks again.
+		_, _ = x.s.rpc.Ask(x.s.Ctx, clusterwire.KindLedger, rpc.Request(x.key, rpc.OpCommands), rpc.Once)
+	}
 }
 
 // grantCreditLocked asks the leader for more messages once the client has taken all buffered messages.

@@ -240,7 +240,7 @@ func (c *queueConsumer) awaitAutoDelete(ctx context.Context) {
 	s, id := c.parts[0].session.s, c.parts[0].session.key.Topic
 	ctx, cancel := context.WithTimeout(ctx, topology.CloseWait)
 	defer cancel()
-	if s.Node.Image().TopicsByID[id] != nil {
+	if s.Node.Image().TopicByID(id) != nil {
 		// The leader does not answer for a queue that it is about to delete. Status therefore succeeds only if the
 		// queue is still in use, and fails once the queue is deleted.
 		if _, err := s.rpc.Status(ctx, meta.PartitionKey{Topic: id}); err == nil {

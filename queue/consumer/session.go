@@ -29,7 +29,8 @@ type session struct {
 	key meta.PartitionKey
 
 	mu       sync.Mutex
-	number   uint64                        // see newSessionNumber; 0 if no session is open
+	number   uint64                        // see newNumberLocked; 0 if no session is open
+	opened   uint64                        // the count in the low bits of the last number
 	last     uint64                        // the sequence number of the last command
 	ready    int64                         // the number of ready messages at the last commit
 	commands []ledger.Command              // not committed yet
@@ -40,6 +41,9 @@ type session struct {
 	nextID   uint64
 	waiters  []waiter
 	deleted  bool
+	asking   bool // the goroutine session.askLeader is running
+
+	gotSettled time.Time // when the message of a get was last settled
 
 	// The following fields describe the partition's leader, as reported in the answers to polls.
 	leader int32 // -1 if unknown
@@ -64,7 +68,7 @@ func newSession(s *Consumers, key meta.PartitionKey) *session {
 // addLocked numbers a command and queues it. The first command opens a session.
 func (x *session) addLocked(c ledger.Command) {
 	if x.number == 0 {
-		x.number = x.s.newSessionNumber()
+		x.number = x.newNumberLocked()
 		x.last = 1
 		x.commands = append(x.commands, ledger.Command{Kind: ledger.Open, Session: x.idLocked(), Seq: 1})
 	}
@@ -83,17 +87,6 @@ func (x *session) waitLocked() <-chan error {
 	w := waiter{x.number, x.last, make(chan error, 1)}
 	x.waiters = append(x.waiters, w)
 	return w.done
-}
-
-// hasPendingAcks reports whether this broker has uncommitted outcomes or other commands for a partition.
-func (s *Consumers) hasPendingAcks(key meta.PartitionKey) bool {
-	x := s.knownSession(key)
-	if x == nil {
-		return false
-	}
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return len(x.commands) > 0 || len(x.settling) > 0
 }
 
 // FlushAcks waits until this broker's outcomes and other commands for a partition are committed. The leader's answers
@@ -154,6 +147,10 @@ func (x *session) send() {
 				return
 			}
 			x.mu.Lock()
+		}
+		select {
+		case <-x.urgent: // this request takes everything that is urgent, so later acknowledgements may wait again
+		default:
 		}
 		x.takeSettledLocked()
 		if len(x.commands) == 0 {

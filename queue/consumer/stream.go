@@ -140,7 +140,7 @@ func (f *streamConsumer) read(s *Consumers, key meta.PartitionKey, where byte, a
 // readNewPartitions starts readers for the partitions that were added after the consumer began. They read from the
 // first offset.
 func (f *streamConsumer) readNewPartitions(s *Consumers, topic meta.TopicID) {
-	t := s.Node.Image().TopicsByID[topic]
+	t := s.Node.Image().TopicByID(topic)
 	for ; t != nil && f.reading < len(t.Partitions); f.reading++ {
 		key := meta.PartitionKey{Topic: topic, Partition: int32(f.reading)}
 		s.Go(func() { f.read(s, key, rpc.FromFirst, 0) })

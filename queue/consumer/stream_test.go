@@ -31,7 +31,7 @@ func TestStream(t *testing.T) {
 	}
 	publish(0, 1000)
 	end := 1000
-	topic := brokers[1].Node.Image().TopicsByID[key.Topic]
+	topic := brokers[1].Node.Image().TopicByID(key.Topic)
 	for _, c := range []struct {
 		offset any
 		first  int
@@ -93,7 +93,7 @@ func TestStreamFilter(t *testing.T) {
 		brokers[0].Enqueue(key, nil, &message.Message{RoutingKey: "events", Properties: p.Append(nil), Body: fmt.Append(nil, i)}, &heard, uint64(i))
 	}
 	testkit.Until(t, "all are confirmed", func() bool { return heard.Count() == 2000 })
-	topic := brokers[0].Node.Image().TopicsByID[key.Topic]
+	topic := brokers[0].Node.Image().TopicByID(key.Topic)
 	for i, c := range []struct {
 		arguments fieldtable.Table
 		want      []int

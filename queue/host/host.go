@@ -110,9 +110,11 @@ func (h *Host) Isolated() (changed <-chan struct{}, reason error) {
 	return changed, nil
 }
 
-// OwnerStopped reports whether a topic is a temporary queue that belongs to another broker whose process has ended.
-// Such a queue counts as deleted, although it stays in the metadata until the controller has marked that broker as down
-// (fenced).
+// OwnerStopped reports whether a topic is a temporary queue whose process has ended. Such a queue counts as deleted,
+// although it stays in the metadata until its broker has restarted or the controller has marked it as down (fenced).
 func (h *Host) OwnerStopped(t *meta.Topic) bool {
+	if t.InMemory() && t.Queue.Broker == h.Self {
+		return t.Queue.Run != h.Node.Process()
+	}
 	return t.Temporary() && t.Queue.Broker != h.Self && h.Node.EndedAfter(t.Queue.Broker, t.ID)
 }

@@ -27,6 +27,8 @@ type Search struct {
 	Body         int    // the bytes to return of each body; negative for all
 	Trace        bool   // also return the history of each message
 	Cursor       string // from the previous result
+	// Uncommitted includes the records of open and aborted Kafka transactions.
+	Uncommitted bool
 }
 
 // Searched is the result of a Search, ordered by partition and offset.
@@ -62,6 +64,8 @@ func (s *Inspector) checkSearch(o *Search) (*meta.Topic, error) {
 	case o.Trace && !t.HasLedger():
 		return nil, refusal.Errorf(refusal.Invalid,
 			"'%s' is a stream: the broker does not know who has read its messages", o.Queue)
+	case o.Uncommitted && s.Node.Image().Feature(meta.FeatureBalsa) < meta.RocketMQLevel: // older leaders ignore it
+		return nil, refusal.Of(s.Node.Image().NeedsLevel(meta.RocketMQLevel, "searches for uncommitted records"))
 	case o.Partition != nil && (*o.Partition < 0 || int(*o.Partition) >= len(t.Partitions)):
 		return nil, refusal.Errorf(refusal.Invalid, "'%s' has no partition %d", o.Queue, *o.Partition)
 	}
@@ -71,7 +75,7 @@ func (s *Inspector) checkSearch(o *Search) (*meta.Topic, error) {
 
 func (s *Inspector) find(ctx context.Context, t *meta.Topic, o *Search) (found Searched, err error) {
 	began, size := time.Now(), 0
-	c, err := s.cursorOf(ctx, t, o.Cursor)
+	c, err := s.cursorOf(ctx, t, o.Cursor, o.Uncommitted)
 	if err != nil {
 		return found, err
 	}
@@ -80,7 +84,7 @@ func (s *Inspector) find(ctx context.Context, t *meta.Topic, o *Search) (found S
 		for key := (meta.PartitionKey{Topic: t.ID, Partition: int32(i)}); c[i].left(); {
 			q := scanRequest{
 				Selection: o.Selection, From: c[i].from, Below: c[i].below,
-				Limit: o.Limit - len(found.Found), Body: o.Body,
+				Limit: o.Limit - len(found.Found), Body: o.Body, Uncommitted: o.Uncommitted,
 			}
 			if o.Trace {
 				q.Limit = 1 // each trace can take seconds
@@ -167,7 +171,7 @@ func (c cursor) text(t *meta.Topic) string {
 
 // cursorOf decodes a cursor. If text is empty, it returns a new cursor that covers each partition up to its current
 // end.
-func (s *Inspector) cursorOf(ctx context.Context, t *meta.Topic, text string) (c cursor, err error) {
+func (s *Inspector) cursorOf(ctx context.Context, t *meta.Topic, text string, uncommitted bool) (c cursor, err error) {
 	if text != "" {
 		return readCursor(t, text)
 	}
@@ -176,7 +180,7 @@ func (s *Inspector) cursorOf(ctx context.Context, t *meta.Topic, text string) (c
 		if err := s.rpc.Flush(ctx, key); err != nil {
 			return nil, err
 		}
-		a, err := s.runStep(ctx, key, stepRequest{End: true})
+		a, err := s.runStep(ctx, key, stepRequest{End: true, Uncommitted: uncommitted})
 		if err != nil {
 			return nil, err
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/queue/consumer"
 	"github.com/balsa-broker/balsa/queue/host"
+	"github.com/balsa-broker/balsa/queue/keyindex"
 	"github.com/balsa-broker/balsa/queue/leader"
 	"github.com/balsa-broker/balsa/queue/producer"
 	"github.com/balsa-broker/balsa/queue/refusal"
@@ -33,6 +34,7 @@ import (
 type Inspector struct {
 	*host.Host
 	Totals Totals
+	Keys   *keyindex.Indexer // the key indexes of this broker's replicas
 
 	rpc       *rpc.Client
 	producers *producer.Producers
@@ -58,20 +60,25 @@ func New(
 ) *Inspector {
 	return &Inspector{
 		Host: c.Host, rpc: c, producers: p, consumers: k, leaders: l, time: cmp.Or(searchTime, lookupTime),
-		slots: make(chan struct{}, maxLookups), claims: map[meta.PartitionKey]claim{},
+		slots: make(chan struct{}, maxLookups), claims: map[meta.PartitionKey]claim{}, Keys: keyindex.New(c.Log),
 	}
 }
 
-// Start begins to serve the steps of other brokers' requests.
-func (s *Inspector) Start() { s.Node.OnCall(clusterwire.KindLookup, s.serveLookup) }
+// Start begins to serve the steps of other brokers' requests, and to maintain the key indexes.
+func (s *Inspector) Start() {
+	s.Node.OnCall(clusterwire.KindLookup, s.serveLookup)
+	s.Go(func() { s.Keys.Run(s.Ctx, s.Node) })
+}
 
-// stepRequest asks for one step. Exactly one field is set.
+// stepRequest asks for one step. Exactly one of the first five fields is set.
 type stepRequest struct {
 	End   bool                `json:"end,omitempty"` // return the last stable offset
 	Scan  *scanRequest        `json:"scan,omitempty"`
 	Drop  *dropRequest        `json:"drop,omitempty"`
 	Trace *int64              `json:"trace,omitempty"` // return the history of this offset
 	Names []api.TraceConsumer `json:"names,omitempty"` // return these consumers' client details; sent to their gateway
+
+	Uncommitted bool `json:"uncommitted,omitempty"` // with End: return the high watermark instead
 }
 
 // stepResponse holds either Refused or the field that answers the request.
@@ -176,7 +183,7 @@ type localPartition struct {
 }
 
 func (s *Inspector) localPartition(key meta.PartitionKey) (*localPartition, error) {
-	t := s.Node.Image().TopicsByID[key.Topic]
+	t := s.Node.Image().TopicByID(key.Topic)
 	p, ok := s.Node.Partition(key.Topic, key.Partition)
 	if t == nil || !ok {
 		return nil, rpc.ErrNotLeader
@@ -193,11 +200,19 @@ func (s *Inspector) localPartition(key meta.PartitionKey) (*localPartition, erro
 	return at, nil
 }
 
+// end returns the offset below which a search reads.
+func (at *localPartition) end(uncommitted bool) int64 {
+	if uncommitted {
+		return at.log.HighWatermark()
+	}
+	return at.log.LastStableOffset()
+}
+
 func (at *localPartition) answer(ctx context.Context, q *stepRequest) (a stepResponse, err error) {
 	switch {
 	case q.End:
 		err = at.log.VerifyLeader(ctx)
-		a.End = at.log.LastStableOffset()
+		a.End = at.end(q.Uncommitted)
 	case q.Scan != nil:
 		a.Scan, err = at.scan(ctx, q.Scan)
 	case q.Drop != nil && at.leadership != nil:

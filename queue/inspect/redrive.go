@@ -109,7 +109,7 @@ func (m *mover) remaining() int64 {
 }
 
 func (m *mover) run(ctx context.Context) error {
-	c, err := m.s.cursorOf(ctx, m.topic, m.o.Cursor)
+	c, err := m.s.cursorOf(ctx, m.topic, m.o.Cursor, false)
 	if err != nil {
 		return err
 	}
@@ -302,7 +302,7 @@ func (m *mover) move(key meta.PartitionKey, list []moving) error {
 	for i, l := range list {
 		switch {
 		// The producer also confirms messages whose target queue was deleted, so check for that first.
-		case m.s.Node.Image().TopicsByID[l.topic.ID] == nil:
+		case m.s.Node.Image().TopicByID(l.topic.ID) == nil:
 			m.done.Leave(api.Left{Target: l.target, Reason: api.LeftNoQueue, Count: 1})
 		case heard.errs[i] != nil:
 			m.refusing[l.target] = true

@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"iter"
 	"slices"
 	"time"
 
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/queue/keyindex"
 	"github.com/balsa-broker/balsa/queue/leader"
 	"github.com/balsa-broker/balsa/queue/message"
 	"github.com/balsa-broker/balsa/queue/refusal"
@@ -24,6 +26,17 @@ type Selection struct {
 	Condition  string   `json:"sql,omitempty"`   // in the syntax of x-filter-sql
 	Since      int64    `json:"since,omitempty"` // the earliest record time in Unix ms
 	Until      int64    `json:"until,omitempty"` // the exclusive end of the time range; 0 for none
+}
+
+// terms returns the key or the IDs by which a key index can narrow the search.
+func (s *Selection) terms() (terms [][]byte) {
+	if s.Key != nil {
+		return [][]byte{s.Key}
+	}
+	for _, id := range s.MessageIDs {
+		terms = append(terms, []byte(id))
+	}
+	return terms
 }
 
 // maxMessageIDs bounds the IDs of a Selection.
@@ -99,6 +112,8 @@ type scanRequest struct {
 	Body      int       `json:"body"`              // the bytes to return of each body; negative for all
 	Waiting   bool      `json:"waiting,omitempty"` // only messages of a queue that wait for a consumer
 	Mover     uint64    `json:"mover,omitempty"`   // claims the partition for this mover
+
+	Uncommitted bool `json:"uncommitted,omitempty"` // see Search.Uncommitted
 }
 
 type scanResponse struct {
@@ -136,7 +151,7 @@ func (at *localPartition) scan(ctx context.Context, q *scanRequest) (scanRespons
 		return scanResponse{}, err
 	}
 	r := &scanner{log: at.log, q: q, selector: selector, parser: message.Parser{Queue: at.topic.Name, Partition: at.key.Partition}}
-	r.Next, r.below = max(q.From, 0), min(q.Below, at.log.LastStableOffset())
+	r.Next, r.below = max(q.From, 0), min(q.Below, at.end(q.Uncommitted))
 	rest := q.Below // where the next step begins if this one reaches r.below
 	if q.Waiting {
 		if r.only, rest, err = at.waiting(ctx, q); err != nil {
@@ -151,7 +166,8 @@ func (at *localPartition) scan(ctx context.Context, q *scanRequest) (scanRespons
 		return scanResponse{}, err
 	}
 	defer at.s.releaseSlot()
-	err = r.read(ctx)
+	err = r.read(ctx, at.s.Keys.Spans(at.topic, at.key.Partition, at.log,
+		keyindex.Query{Terms: q.Selection.terms(), Within: keyindex.Span{From: r.Next, Below: r.below}}))
 	if r.Next >= r.below {
 		r.Next = rest
 	}
@@ -179,10 +195,29 @@ func (r *scanner) seek() bool {
 	return r.Next < r.below
 }
 
-func (r *scanner) read(ctx context.Context) error {
-	began := time.Now()
+// read examines the batches that overlap the given ranges, which hold all records that can match.
+func (r *scanner) read(ctx context.Context, spans iter.Seq[keyindex.Span]) error {
+	var began time.Time
 	batches := partition.BatchIterator{Log: r.log, End: r.log.LastStableOffset(), ReadCommitted: true}
-	for r.seek() && !r.full() && time.Since(began) < scanTime && ctx.Err() == nil {
+	if r.q.Uncommitted {
+		batches.End, batches.ReadCommitted = r.log.HighWatermark(), false
+	}
+	for span := range spans {
+		if began.IsZero() {
+			began = time.Now()
+		}
+		r.Next = max(r.Next, span.From)
+		if err := r.readBelow(ctx, &batches, span.Below, began); err != nil || r.Next < span.Below {
+			return err
+		}
+	}
+	r.Next = max(r.Next, r.below)
+	return nil
+}
+
+// readBelow examines whole batches until r.Next reaches the offset end, or the step reaches a limit.
+func (r *scanner) readBelow(ctx context.Context, batches *partition.BatchIterator, end int64, began time.Time) error {
+	for r.seek() && r.Next < end && !r.full() && time.Since(began) < scanTime && ctx.Err() == nil {
 		b, err := batches.Seek(ctx, r.Next)
 		if errors.Is(err, partition.ErrOffsetOutOfRange) {
 			continue // retention has deleted the offset, and seek skips it

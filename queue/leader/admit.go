@@ -49,6 +49,16 @@ func (l *Leadership) startAdmitting() {
 	}
 }
 
+// admitIfNeeded starts admitAll if messages await admission. In any other case admitAll could log a needless command,
+// which would wake a sleeping queue.
+func (l *Leadership) admitIfNeeded() {
+	var unread int64
+	l.View(func(state *ledger.Ledger) { unread = state.Unadmitted() })
+	if unread > 0 {
+		l.startAdmitting()
+	}
+}
+
 // admitAll admits messages until none is left or the ledger has reached its pending limit.
 func (l *Leadership) admitAll() {
 	x := &l.admitter
@@ -240,7 +250,7 @@ func (l *Leadership) RequireAdmission() bool {
 // published. It returns early if the ledger has reached its pending limit or a transaction is open.
 func (l *Leadership) AwaitAdmitted(ctx context.Context) {
 	x := &l.admitter
-	l.startAdmitting()
+	l.admitIfNeeded()
 	for wanted := int64(-1); ; {
 		x.mu.Lock()
 		done := false

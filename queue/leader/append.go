@@ -30,7 +30,7 @@ func (s *Leaders) serveAppend(ctx context.Context, _ int32, payload []byte) ([]b
 		return nil, err
 	}
 	l := s.LeadershipOf(key)
-	if l != nil && !l.acceptsAppends() {
+	if (l == nil && s.isQueue(key)) || (l != nil && !l.acceptsAppends()) {
 		return rpc.AppendNotStored.Answer(data[0]), nil
 	}
 	var refused bool
@@ -46,6 +46,9 @@ func (s *Leaders) serveAppend(ctx context.Context, _ int32, payload []byte) ([]b
 		refused = data[0]&rpc.FlagResent == 0 && l != nil && l.isFull()
 	}
 	if refused {
+		if !l.mayRefuse(ctx) {
+			return rpc.AppendNotStored.Answer(data[0]), nil
+		}
 		l.deadLetterRefused(batch)
 		return []byte{byte(rpc.AppendRefused)}, nil
 	}
@@ -65,6 +68,9 @@ func (s *Leaders) serveAppend(ctx context.Context, _ int32, payload []byte) ([]b
 				return rpc.SplitAnswer(count), nil
 			}
 			if count < batch.Count() || !letters {
+				if !l.mayRefuse(ctx) {
+					return rpc.AppendNotStored.Answer(data[0]), nil
+				}
 				return []byte{byte(rpc.AppendRefused)}, nil
 			}
 		}
@@ -79,6 +85,18 @@ func (s *Leaders) serveAppend(ctx context.Context, _ int32, payload []byte) ([]b
 		answer = binary.AppendUvarint(answer, uint64(offset))
 	}
 	return answer, nil
+}
+
+// isQueue reports whether a partition has a ledger, so that only its Leadership may accept a batch.
+func (s *Leaders) isQueue(key meta.PartitionKey) bool {
+	t := s.Node.Image().TopicByID(key.Topic)
+	return t != nil && t.HasLedger()
+}
+
+// mayRefuse reports whether the leader may tell a publisher that the queue is full. Another broker may have woken a
+// sleeping queue and emptied it (rule L2).
+func (l *Leadership) mayRefuse(ctx context.Context) bool {
+	return !l.log.Asleep() || l.verify(ctx) == nil
 }
 
 // appendBatch appends a batch and waits for its commit. It returns the offset of the first record.
@@ -114,6 +132,8 @@ func (s *Leaders) appendBatch(
 		return rpc.AppendTooLarge, -1
 	case errors.Is(err, partition.ErrDiskFull):
 		return rpc.AppendDiskFull, -1
+	case errors.Is(err, partition.ErrMirrored), errors.Is(err, partition.ErrPromoting):
+		return rpc.AppendNotStored, -1 // the sender decides from its metadata whether to retry
 	default:
 		return rpc.AppendRetry, -1
 	}
@@ -189,6 +209,6 @@ func (s *Leaders) acceptsSize(id meta.TopicID, size, limit int) bool {
 	if img.Feature(meta.FeatureBalsa) >= meta.TrustLevel {
 		largest = maxMessageSetting
 	}
-	t := img.TopicsByID[id]
+	t := img.TopicByID(id)
 	return t != nil && t.Queue != nil && limit == rpc.MaxMessage && size <= largest+headerRoom
 }

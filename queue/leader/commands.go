@@ -11,7 +11,6 @@ import (
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fields"
 	"github.com/balsa-broker/balsa/queue/ledger"
-	"github.com/balsa-broker/balsa/queue/message"
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
@@ -33,8 +32,13 @@ func (s *Leaders) serveLedger(ctx context.Context, from int32, payload []byte) (
 		if err != nil {
 			return nil, err
 		}
-		if len(commands) > 0 {
+		if len(commands) == 0 {
+			l.wakeToDeliver()
+		} else {
 			s.noteContact(from, rpc.IncarnationOf(commands[0].Session.Number))
+			if !l.prepareCommands() {
+				return nil, rpc.ErrNotLeader
+			}
 			if slices.ContainsFunc(commands, func(c ledger.Command) bool { return c.Once && c.Prefetch > 0 }) {
 				l.AwaitAdmitted(ctx)
 			}
@@ -65,7 +69,7 @@ func (s *Leaders) serveLedger(ctx context.Context, from int32, payload []byte) (
 	case rpc.OpCancelDelayed:
 		st.Removed, err = l.cancelDelayed(r.Varint(), string(r.Rest))
 	case rpc.OpGrantCredit:
-		if int32(r.Uvarint()) != l.epoch {
+		if int32(r.Uvarint()) != l.elected.Load()-1 {
 			return nil, rpc.ErrNotLeader
 		}
 		s.grantCredit(from, credit{l: l, session: r.Uvarint(), consumer: r.Uvarint(), received: r.Uvarint()})
@@ -109,7 +113,7 @@ func refusals(state *ledger.Ledger, commands []ledger.Command) (list []rpc.Attac
 }
 
 // cancelDelayed removes the delayed message that was published at the given offset. If the offset is negative, it
-// removes all delayed messages with the given message ID.
+// removes all delayed messages with the given message ID. If both are given, the message must match both.
 func (l *Leadership) cancelDelayed(offset int64, id string) (removed int64, err error) {
 	l.AwaitAdmitted(l.ctx)
 	for {
@@ -153,8 +157,8 @@ func (l *Leadership) cancellations(offset int64, id string) (commands []ledger.C
 		if err != nil {
 			return nil, err
 		}
-		if d.offset == offset || m.first() == offset ||
-			(offset < 0 && string(message.Property(m.message.Properties, "message_id")) == id) {
+		if (offset < 0 || d.offset == offset || m.first() == offset) &&
+			((offset >= 0 && id == "") || m.message.HasID(id)) {
 			commands = append(commands, ledger.Command{
 				Kind: ledger.EndDelay, First: d.offset, Until: d.due,
 				Discard: true,

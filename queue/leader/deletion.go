@@ -52,7 +52,7 @@ func (l *Leadership) deleteIfUnused(limits *options.Queue) {
 		l.markUsed()
 		return
 	}
-	unused := time.Since(time.Unix(0, max(l.maintenance.used.Load(), l.began.UnixNano())))
+	unused := time.Since(time.Unix(0, max(l.maintenance.used.Load(), l.watchingSince().UnixNano())))
 	expires := time.Duration(limits.Expires) * time.Millisecond
 	if !l.autoDelete || !had {
 		if limits.Expires < 0 {
@@ -72,7 +72,7 @@ func (l *Leadership) deleteIfUnused(limits *options.Queue) {
 	}
 	l.s.Go(func() {
 		defer l.maintenance.deleting.Store(false)
-		t := l.s.Node.Image().TopicsByID[l.key.Topic]
+		t := l.s.Node.Image().TopicByID(l.key.Topic)
 		if t == nil {
 			return
 		}

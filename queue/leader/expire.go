@@ -49,7 +49,7 @@ func (l *Leadership) expired(d *ledger.Delivery, m *stored) bool {
 
 // expireNow removes expired messages and messages over the length limit, so that a status request does not count them.
 func (l *Leadership) expireNow(ctx context.Context) {
-	limits, ready := l.syncSettings(), int64(0)
+	limits, ready := l.currentLimits(), int64(0)
 	l.View(func(state *ledger.Ledger) { ready = state.Ready() })
 	if limits != nil && ready > 0 {
 		l.enforceMaxLength(limits)
@@ -62,6 +62,9 @@ func (l *Leadership) expire(ctx context.Context, limits *options.Queue) {
 	for l.Active() && ctx.Err() == nil {
 		now, trusted := l.clock()
 		if !trusted {
+			if l.maintenance.headChecked.Load() {
+				l.markStale()
+			}
 			return
 		}
 		gone, absent, next := l.findExpired(ctx, limits, now)
@@ -122,6 +125,7 @@ func (l *Leadership) findExpired(
 				continue
 			}
 			if err != nil {
+				l.markStale()
 				return gone, absent, math.MaxInt64 // the error is logged when the message is delivered
 			}
 			if next = m.deadline(limits); next > now {

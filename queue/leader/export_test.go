@@ -66,11 +66,11 @@ func (l *Leadership) Epoch() int32                                 { return l.ep
 func (l *Leadership) Maintain()                                    { l.maintain() }
 func (l *Leadership) MaintainOnce()                                { l.maintainOnce() }
 func (l *Leadership) SyncSettings() *options.Queue                 { return l.syncSettings() }
-func (l *Leadership) HasSettings() bool                            { return l.maintenance.image.Load() != nil }
+func (l *Leadership) HasSettings() bool                            { return l.maintenance.logged.Load() != nil }
 func (l *Leadership) EnforceMaxLength(o *options.Queue)            { l.enforceMaxLength(o) }
 func (l *Leadership) Expire(ctx context.Context, o *options.Queue) { l.expire(ctx, o) }
 func (l *Leadership) IsFull() bool                                 { return l.isFull() }
-func (l *Leadership) DetachSilent(now time.Time)                   { l.detachSilent(now) }
+func (l *Leadership) DetachSilent(now time.Time)                   { l.detachSilent(now, true) }
 func (l *Leadership) Detaching() bool                              { return l.detaching.Load() }
 func (l *Leadership) InFlight() int64                              { return l.republisher.inFlight.Load() }
 func (l *Leadership) InFlightBytes() *atomic.Int64                 { return &l.republisher.bytes }
@@ -102,8 +102,39 @@ func (l *Leadership) Relocate() {
 func (l *Leadership) TakeOverMaintenance() bool {
 	m := &l.maintenance
 	m.mu.Lock()
-	defer m.mu.Unlock()
-	idle := !m.running && (!l.half || m.halves != nil)
+	unloaded := !m.running && l.half && m.halves == nil
+	idle := !m.running && !unloaded
 	m.running = m.running || idle
+	m.mu.Unlock()
+	if unloaded {
+		l.schedule(0) // an empty sleeping queue is not maintained by itself
+	}
 	return idle
+}
+
+// Busy returns the number of queues that Maintain visits.
+func (s *Leaders) Busy() int { return len(s.visits.list()) }
+
+// HasTimer reports whether the leader holds a timer for the queue.
+func (l *Leadership) HasTimer() bool {
+	l.maintenance.mu.Lock()
+	defer l.maintenance.mu.Unlock()
+	return l.maintenance.timer != nil
+}
+
+// Polls returns the number of the gateway's last poll in its feed.
+func (s *Leaders) Polls(gateway int32) uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if w := s.feeds[gateway]; w != nil {
+		return w.poll
+	}
+	return 0
+}
+
+// StopFeed makes the feed of a gateway send nothing, as if its answers were lost. After resume, the gateway opens a new
+// feed.
+func (s *Leaders) StopFeed(gateway int32) (resume func()) {
+	s.feedList.Store(new([]*deliveryFeed))
+	return func() { s.DropFeed(gateway) }
 }

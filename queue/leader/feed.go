@@ -58,6 +58,7 @@ type credit struct {
 type feedState struct {
 	session   uint64
 	open      bool
+	asleep    bool                 // the gateway was told not to deliver, because the partition sleeps
 	sent      map[uint64]sentState // by consumer
 	pending   []uint64             // consumers with unsent deliveries, without duplicates
 	isPending map[uint64]bool
@@ -233,6 +234,10 @@ func (w *deliveryFeed) collect(b []byte, window int) []byte {
 			}
 			continue
 		}
+		if l.log.Asleep() {
+			b = w.reportAsleep(b, l)
+			continue
+		}
 		if !l.verifiedSince(l.s.pauses.tick()) {
 			l.s.Go(func() {
 				if l.verify(l.ctx) == nil {
@@ -254,7 +259,7 @@ func (w *deliveryFeed) collect(b []byte, window int) []byte {
 
 func appendLeaderItem(b []byte, item byte, l *Leadership) []byte {
 	b = rpc.AppendKey(append(b, item), l.key)
-	return binary.AppendUvarint(b, uint64(l.epoch))
+	return binary.AppendUvarint(b, uint64(l.electedEpoch()))
 }
 
 // assigned is a delivery to a consumer.
@@ -308,6 +313,7 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 		delete(w.queues, l)
 		return b, false
 	}
+	l.touch() // Maintain tells the gateway if the leader's disk hangs
 	header := len(b)
 	b = appendLeaderItem(b, rpc.ItemLeader, l)
 	b = binary.AppendUvarint(b, session)
@@ -367,10 +373,10 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 	known := w.queues[l]
 	w.queues[l] = t
 	more = (more || len(t.pending) > 0) && !unreadable
-	if len(b) == start && known == t && t.open == open {
+	if len(b) == start && known == t && t.open == open && !t.asleep {
 		return b[:header], more // nothing has changed, so omit the partition
 	}
-	t.open = open
+	t.open, t.asleep = open, false
 	return b, more
 }
 

@@ -1,6 +1,8 @@
 package leader
 
 import (
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -99,16 +101,27 @@ func (s *Leaders) hasEnded(process int64) bool {
 	return true
 }
 
+// silenceLimit is how long a leader waits for a gateway before it requeues the gateway's messages (rule Q3).
+func (l *Leadership) silenceLimit() time.Duration {
+	return l.s.Node.LeaderLease() + rpc.FreshFor + silentMargin
+}
+
 // detachSilent ends the sessions of gateways that have stopped polling or whose process has ended. This requeues their
-// unacknowledged messages.
-func (l *Leadership) detachSilent(now time.Time) {
+// unacknowledged messages. It reports whether it must be called again, because a gateway is overdue.
+//
+// A gateway may have waiting consumers in thousands of sleeping queues. Unless the argument urgent is set, only a few
+// of these queues are woken at a time. A queue with unacknowledged messages of that gateway is woken immediately.
+func (l *Leadership) detachSilent(now time.Time, urgent bool) (again bool) {
 	if l.detaching.Load() {
-		return
+		return true
 	}
+	asleep, since := l.log.Asleep(), l.watchingSince()
+	urgent = urgent || !asleep
 	var commands []ledger.Command
 	l.View(func(state *ledger.Ledger) {
 		state.EachSession(func(s ledger.Session, open bool) {
-			if !open {
+			// A session without consumers does no harm, so it does not wake the partition.
+			if !open || (asleep && !state.HasConsumers(s.Broker)) {
 				return
 			}
 			outcome := ledger.Released // the clients may still be working, so this is not a failed delivery
@@ -120,22 +133,75 @@ func (l *Leadership) detachSilent(now time.Time) {
 			switch {
 			case incarnation > rpc.IncarnationOf(s.Number) || l.s.Node.Ended(s.Broker):
 				outcome = ledger.Modified
-			case min(now.Sub(heard), now.Sub(l.began)) < l.s.Node.LeaderLease()+rpc.FreshFor+silentMargin:
+			case min(now.Sub(heard), now.Sub(since)) < l.silenceLimit():
+				again = again || overdue(heard, now)
 				return
-			default:
-				l.s.Log.Warn("A broker is silent: the messages of its consumers return to the queue", "queue", l.queue,
-					"silent", s.Broker)
 			}
+			urgent = urgent || state.HasUnacked(s.Broker)
 			commands = append(commands, ledger.Command{Kind: ledger.Detach, Session: s, Outcome: outcome})
 		})
 	})
-	if len(commands) > 0 {
-		l.s.Log.Info("A broker's consumers are gone: their messages return to the queue", "queue", l.queue, "sessions",
-			len(commands))
-		l.detaching.Store(true)
-		l.s.Go(func() {
-			_ = l.propose(&proposal{commands: commands}) // after a failure, the next call tries again
-			l.detaching.Store(false)
-		})
+	if len(commands) == 0 {
+		return again
 	}
+	detaches := &l.s.sleepers.detaches
+	if (!urgent && detaches.Load() >= sleepingDetaches) || l.detaching.Swap(true) {
+		return true
+	}
+	if urgent {
+		l.logDetach(commands)
+	} else {
+		detaches.Add(1)
+	}
+	p := &proposal{commands: commands}
+	l.submit(p)
+	l.s.Go(func() {
+		_ = l.await(p) // after a failure, the next call tries again
+		if !urgent {
+			detaches.Add(-1)
+		}
+		l.detaching.Store(false)
+	})
+	return true
+}
+
+func (l *Leadership) logDetach(commands []ledger.Command) {
+	for i := range commands {
+		if c := &commands[i]; c.Outcome == ledger.Released {
+			l.s.Log.Warn("A broker is silent: the messages of its consumers return to the queue", "queue", l.queue,
+				"silent", c.Session.Broker)
+		}
+	}
+	l.s.Log.Info("A broker's consumers are gone: their messages return to the queue", "queue", l.queue, "sessions",
+		len(commands))
+}
+
+// overdue reports whether a gateway should have polled again since its last request.
+func overdue(heard, now time.Time) bool { return now.Sub(heard) >= rpc.FreshFor }
+
+// gatewayState is what decides whether the sessions of a gateway may have to be ended.
+type gatewayState struct {
+	incarnation    uint64
+	overdue, ended bool
+}
+
+// gatewayLost reports whether a gateway has become overdue, ended or restarted since the last call. It also drops the
+// feeds of overdue gateways, which would otherwise collect every queue that changes. Such a gateway opens a new feed in
+// any case.
+func (s *Leaders) gatewayLost(now time.Time) (lost bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for broker, c := range s.contacts {
+		state := gatewayState{c.incarnation, overdue(c.at, now), s.Node.Ended(broker)}
+		was := s.visits.gateways[broker]
+		s.visits.gateways[broker] = state
+		lost = lost || state.incarnation != was.incarnation || (state.overdue && !was.overdue) ||
+			(state.ended && !was.ended)
+		if w := s.feeds[broker]; w != nil && state.overdue {
+			w.replaced.Store(true)
+			delete(s.feeds, broker)
+			s.feedList.Store(new(slices.Collect(maps.Values(s.feeds))))
+		}
+	}
+	return lost
 }

@@ -98,9 +98,13 @@ func (l *Leadership) unexamined(x *halves) (some bool) {
 
 // loadHalves lists the undecided records in the ledger.
 func (l *Leadership) loadHalves() (*halves, error) {
-	if err := l.propose(&proposal{}); err != nil { // an empty proposal waits until all earlier commands are applied
-		return nil, err
+	// An empty proposal waits until all earlier commands are applied. A new leader of a sleeping partition has none.
+	if first := !l.maintenance.halvesLoaded; !first || !l.log.Asleep() {
+		if err := l.propose(&proposal{}); err != nil {
+			return nil, err
+		}
 	}
+	l.maintenance.halvesLoaded = true
 	x := &halves{byID: map[string][]*half{}}
 	l.View(func(state *ledger.Ledger) {
 		x.next = state.Next()
@@ -185,7 +189,7 @@ func (l *Leadership) firstCheck(h *half, m *stored, c *options.HalfCheck) time.T
 	}
 	now, _ := l.s.Clock()
 	age := time.Duration(max(now-m.time, 0)) * time.Millisecond
-	return time.Now().Add(c.After - age)
+	return time.Now().Add(m.message.FirstCheck(c.After) - age)
 }
 
 // add indexes a half message until its decision arrives.
@@ -315,6 +319,7 @@ func (l *Leadership) sendCheck(a *checksInFlight, c *options.HalfCheck, h *half,
 		m = m.With(message.HeaderDeliverAt, 0) // the delay applies to the target, not to the check
 	}
 	m.Exchange, m.RoutingKey, m.Letter = "", c.Queue, false
+	m.FromBroker = l.brokerOnly
 	q := &halfCheck{l: l, of: a, about: h, bytes: inFlightSize(m)}
 	a.count++
 	a.bytes += q.bytes

@@ -6,7 +6,6 @@ package leader
 
 import (
 	"cmp"
-	"context"
 	"maps"
 	"slices"
 	"sync"
@@ -28,6 +27,7 @@ type Publisher interface {
 	Route(vhost string, m *message.Message, without func(queue string) bool, c message.Confirmer, tag uint64) (bool,
 		error)
 	Send(to []router.Target, m *message.Message, c message.Confirmer, tag uint64)
+	Enqueue(key meta.PartitionKey, recordKey []byte, m *message.Message, c message.Confirmer, tag uint64)
 }
 
 // Counters are the metrics of the queues that this broker has led since it started.
@@ -48,10 +48,13 @@ type Leaders struct {
 	closedTimeout time.Duration
 
 	pauses          pauseDetector
-	policiesApplied atomic.Pointer[meta.Image] // see applyPolicies
-	readAheadBytes  atomic.Int64               // the size of all read-ahead caches
+	policiesApplied atomic.Pointer[meta.Policies] // see applyPolicies
+	readAheadBytes  atomic.Int64                  // the size of all read-ahead caches
 	partialBatches  partialBatches
 	volumes         volumes
+
+	visits   visits
+	sleepers sleepers
 
 	mu          sync.Mutex // guards the maps
 	leaderships map[meta.PartitionKey]*Leadership
@@ -69,6 +72,9 @@ func New(h *host.Host, p Publisher, t *topology.Topology, reopenAfter time.Durat
 		leaderships: map[meta.PartitionKey]*Leadership{}, feeds: map[int32]*deliveryFeed{}, contacts: map[int32]contact{},
 	}
 	s.feedList.Store(new([]*deliveryFeed))
+	s.visits.busy, s.visits.holding = map[*Leadership]struct{}{}, map[*Leadership]struct{}{}
+	s.visits.gateways = map[int32]gatewayState{}
+	s.sleepers.reads = make(chan struct{}, sleepingReads)
 	return s
 }
 
@@ -79,31 +85,12 @@ func (s *Leaders) Machine(t *meta.Topic, p int32) partition.StateMachine { retur
 func (s *Leaders) Start() {
 	s.pauses.tick()
 	s.Node.OnCall(clusterwire.KindAppend, s.serveAppend)
+	s.Node.OnCall(clusterwire.KindAppendMany, s.serveAppendMany)
 	s.Node.OnCall(clusterwire.KindLedger, s.serveLedger)
 	s.Node.OnCall(clusterwire.KindDeliver, s.serveDeliver)
 	s.Node.OnCall(clusterwire.KindStream, s.serveStream)
 	s.Node.OnChange(s.applyPolicies)
 	s.Go(s.detectPauses)
-}
-
-// Maintain does the periodic work for all partitions that this broker leads.
-func (s *Leaders) Maintain() {
-	now := time.Now()
-	for _, l := range s.all() {
-		if l.Active() {
-			l.detachSilent(now)
-			l.scheduleIfStale()
-			l.measure(now)
-			l.relocateIfDue(now)
-			if l.messages.idle.Load() >= 0 {
-				s.Go(l.messages.evictIdle)
-			}
-		} else if l.ctx.Err() == nil {
-			// Tell the gateways now that this broker is no longer the leader, because a hung disk can delay
-			// Replica.Leads.
-			l.notifyFeeds()
-		}
-	}
 }
 
 func (s *Leaders) all() []*Leadership {
@@ -112,22 +99,38 @@ func (s *Leaders) all() []*Leadership {
 	return slices.Collect(maps.Values(s.leaderships))
 }
 
-// register adds l to s.leaderships until l ends.
+// register adds a new leadership to s.leaderships.
 func (s *Leaders) register(l *Leadership) {
 	s.mu.Lock()
 	s.leaderships[l.key] = l
 	s.mu.Unlock()
+	l.touch()
 	l.notifyFeeds()
-	context.AfterFunc(l.ctx, func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if s.leaderships[l.key] == l {
-			delete(s.leaderships, l.key)
-		}
-	})
 }
 
+// unregister removes a leadership that has ended.
+func (s *Leaders) unregister(l *Leadership) {
+	s.mu.Lock()
+	if s.leaderships[l.key] == l {
+		delete(s.leaderships, l.key)
+	}
+	s.mu.Unlock()
+	s.visits.remove(l)
+}
+
+// LeadershipOf returns nil unless this broker leads the partition, which may be asleep.
 func (s *Leaders) LeadershipOf(key meta.PartitionKey) *Leadership {
+	if l := s.registered(key); l != nil || !s.Serving() {
+		return l
+	}
+	// A sleeping replica is loaded when it is first needed, and begins its leadership then.
+	if leader, ok := s.Node.Leader(key.Topic, key.Partition); ok && leader.Node == s.Self {
+		s.Node.Partition(key.Topic, key.Partition)
+	}
+	return s.registered(key)
+}
+
+func (s *Leaders) registered(key meta.PartitionKey) *Leadership {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.leaderships[key]

@@ -12,12 +12,13 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// Leadership is one term of this broker as the leader of a partition of a queue. It logs ledger commands, and delivers
-// the messages that the ledger assigns. Its exported methods may be called concurrently.
+// Leadership is one period in which this broker leads a partition of a queue. It logs ledger commands, and delivers the
+// messages that the ledger assigns. It continues while the partition sleeps, and a command wakes the partition. Its
+// exported methods may be called concurrently.
 type Leadership struct {
 	*Replica
 	log   *partition.Partition
-	epoch int32
+	epoch int32 // the leader epoch at the beginning
 	began time.Time
 	ctx   context.Context // ends when this broker stops being the leader
 	end   context.CancelFunc
@@ -38,9 +39,14 @@ type Leadership struct {
 	logging   bool
 
 	detaching atomic.Bool // the commands of detachSilent are in flight
+	waking    atomic.Bool // the goroutine of wakeToDeliver is running
+	// elected is 1 plus the result of electedEpoch, or 0 while the partition has slept since the beginning.
+	elected atomic.Int32
+	// quietVisits counts the visits of Maintain since the last call of l.touch. It is unvisited while l is idle.
+	quietVisits atomic.Int32
 
 	verifyMu sync.Mutex
-	verified time.Time // when this term began or a majority last confirmed the leader; guarded by verifyMu
+	verified time.Time // when this period began or a majority last confirmed the leader; guarded by verifyMu
 }
 
 // proposal is a group of commands that are logged together, in order.
@@ -54,16 +60,20 @@ type proposal struct {
 func newLeadership(m *Replica, p *partition.Partition, epoch int32) *Leadership {
 	l := &Leadership{Replica: m, log: p, epoch: epoch, began: time.Now()}
 	l.verified = l.began
+	l.quietVisits.Store(unvisited)
+	if !p.Asleep() {
+		l.elected.Store(epoch + 1)
+	}
 	l.messages.parser = l.parser()
+	l.messages.idle.Store(-1)
 	l.ctx, l.end = context.WithCancel(m.s.Ctx)
 	return l
 }
 
-// Active reports whether this broker is still the leader in this term. A Raft leader steps down when no majority has
-// answered for the duration of the leader lease.
+// Active reports whether this period continues. While the partition is awake, a leader steps down when no majority has
+// answered for the duration of the leader lease. The leader of a sleeping partition has no lease.
 func (l *Leadership) Active() bool {
-	epoch, ok := l.log.Leading()
-	return ok && epoch == l.epoch && l.ctx.Err() == nil
+	return l.log.LeadsSince(l.epoch) && l.ctx.Err() == nil
 }
 
 // Context returns a context that ends when this broker stops being the leader.
@@ -102,6 +112,11 @@ func (l *Leadership) verifiedSince(t time.Time) bool {
 // the next frame.
 func (l *Leadership) propose(p *proposal) error {
 	l.submit(p)
+	return l.await(p)
+}
+
+// await waits for a proposal that was submitted.
+func (l *Leadership) await(p *proposal) error {
 	select {
 	case err := <-p.done:
 		return err
@@ -150,6 +165,12 @@ func (l *Leadership) logWaiting() {
 		var err error
 		var removed int64
 		for rest, first := commands, true; (first || len(rest) > 0) && err == nil; first = false {
+			// The leaderships of a sleeping partition may have the same epoch, so ProposeIn cannot tell that this one
+			// has ended (rule Q6).
+			if l.ctx.Err() != nil {
+				err = rpc.ErrNotLeader
+				break
+			}
 			var took int
 			l.mu.Lock()
 			frame, took = l.ledger.AppendFrame(frame[:0], l.frameTime(), rest)
@@ -160,6 +181,9 @@ func (l *Leadership) logWaiting() {
 				removed += count
 			}
 			err = r.Err
+		}
+		if err != nil {
+			l.markStale() // the maintenance repeats its own commands
 		}
 		for _, p := range some {
 			p.removed = removed

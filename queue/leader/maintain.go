@@ -1,7 +1,6 @@
 package leader
 
 import (
-	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,10 +27,10 @@ type maintenance struct {
 	headChecked atomic.Bool
 	limits      atomic.Pointer[options.Queue]
 
-	image atomic.Pointer[meta.Image] // the metadata from which the field above was parsed
-	// maintained is the metadata that the last call of maintainOnce saw. It can be older than t.image, which requests
-	// also update.
-	maintained atomic.Pointer[meta.Image]
+	// The options of a queue change only with the policies. These fields hold results of policiesOf, or nil.
+	parsed     atomic.Pointer[meta.Policies] // the policies from which t.limits was parsed
+	logged     atomic.Pointer[meta.Policies] // the policies that the ledger's settings reflect
+	maintained atomic.Pointer[meta.Policies] // the policies that maintainOnce saw; nil if it must run again
 	// settingsMu is held while ledger settings are compared and logged, so that the setting MaxLength is never turned
 	// on after NeedsAdmission.
 	settingsMu iolock.Mutex
@@ -41,8 +40,9 @@ type maintenance struct {
 	closed    atomic.Int64 // when the queue was found closed, in Unix ns; 0 if it is open
 	deleting  atomic.Bool  // deleteIfUnused is deleting the queue
 
-	halves   *halves      // used only by maintainOnce; nil if it must be loaded from the ledger
-	examined atomic.Int64 // a copy of halves.next for other goroutines
+	halves       *halves      // used only by maintainOnce; nil if it must be loaded from the ledger
+	halvesLoaded bool         // used only by maintainOnce
+	examined     atomic.Int64 // a copy of halves.next for other goroutines
 
 	backlogMu iolock.Mutex // guards backlog
 	backlog   backlogBytes
@@ -70,6 +70,41 @@ func (l *Leadership) schedule(d time.Duration) {
 		t.timer = time.AfterFunc(d, func() { l.s.Go(l.maintain) })
 	} else {
 		t.timer.Reset(d)
+	}
+}
+
+// stopTimer cancels the scheduled run.
+func (t *maintenance) stopTimer() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.timer != nil {
+		t.timer.Stop()
+	}
+	t.timer, t.planned = nil, 0
+}
+
+// dropTimer releases the timer unless a run is scheduled.
+func (t *maintenance) dropTimer() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.planned == 0 {
+		t.timer = nil
+	}
+}
+
+// markStale makes Leaders.Maintain schedule the maintenance.
+func (l *Leadership) markStale() {
+	l.maintenance.maintained.Store(nil)
+	l.touch()
+}
+
+// retrySoon repeats the maintenance, which has found that the clock is not trusted or the metadata lease is missing.
+// That affects all queues of the broker at once, so Leaders.Maintain paces the sleeping ones.
+func (l *Leadership) retrySoon() {
+	if l.log.Asleep() {
+		l.markStale()
+	} else {
+		l.schedule(clockRetry)
 	}
 }
 
@@ -111,22 +146,25 @@ func (l *Leadership) maintain() {
 
 func (l *Leadership) maintainOnce() {
 	if !l.Active() {
+		l.markStale() // the leader of a stalled disk may continue
 		return
 	}
 	if !l.s.Node.Leased() { // without the metadata lease, this broker may have missed a policy change
-		l.schedule(clockRetry)
+		l.retrySoon()
 		return
 	}
-	l.maintenance.maintained.Store(l.s.Node.Image())
-	limits := l.syncSettings()
+	l.maintenance.maintained.Store(policiesOf(l.s.Node.Image()))
+	limits := l.currentLimits()
 	if limits == nil {
 		return
 	}
+	if l.log.Asleep() {
+		defer l.finishAsleep()
+	}
+	l.admitIfNeeded() // the leadership may have begun before the broker started to serve
 	now, trusted := l.clock()
 	l.releaseDue(now, trusted)
-	if trusted {
-		l.expire(l.ctx, limits)
-	}
+	l.expire(l.ctx, limits)
 	l.enforceMaxLength(limits)
 	l.enforceMaxBytes(limits)
 	if limits.HalfCheck != nil {
@@ -181,13 +219,12 @@ func (l *Leadership) ledgerChanged(a ledgerSummary) {
 	}
 }
 
-// scheduleIfStale schedules l.maintain in three cases: the metadata has changed; the queue has messages, so its first
-// message may have changed; or a deletion is in progress and may have been abandoned.
-func (l *Leadership) scheduleIfStale() {
-	t, img := &l.maintenance, l.s.Node.Image()
-	if t.headChecked.Load() || t.closed.Load() > 0 || t.image.Load() != img || t.maintained.Load() != img {
-		l.schedule(0)
-	}
+// stale reports whether the maintenance must run although nothing has scheduled it. There are four cases: the policies
+// have changed; markStale was called; a deletion is in progress and may have been abandoned; or the queue is awake and
+// has messages, so its first message may have changed.
+func (l *Leadership) stale(policies *meta.Policies) bool {
+	t := &l.maintenance
+	return t.maintained.Load() != policies || t.closed.Load() > 0 || (t.headChecked.Load() && !l.log.Asleep())
 }
 
 // clockRetry is the pause before a leader checks again whether its clock is trusted and it has the metadata lease.
@@ -201,7 +238,7 @@ func (l *Leadership) releaseDue(now int64, trusted bool) {
 		return
 	}
 	if !trusted {
-		l.schedule(clockRetry)
+		l.retrySoon()
 		return
 	}
 	l.readAhead(now, due)
@@ -211,111 +248,6 @@ func (l *Leadership) releaseDue(now int64, trusted bool) {
 	} else if l.propose(&proposal{}) != nil {
 		l.schedule(clockRetry)
 	}
-}
-
-// limits returns the options of the queue. It returns nil if the queue is being deleted or l is nil.
-func (l *Leadership) limits() *options.Queue {
-	if l == nil {
-		return nil
-	}
-	if known := l.maintenance.limits.Load(); known != nil {
-		return known
-	}
-	return options.ForQueue(l.s.Node.Image(), l.key.Topic) // this broker has only just become the leader
-}
-
-// initSettings logs the ledger settings of a new queue, before its first leader logs any other command.
-func (l *Leadership) initSettings() {
-	if !l.s.Serving() {
-		return // the queue is being reopened at startup, so it is not new
-	}
-	limits := options.ForQueue(l.s.Node.Image(), l.key.Topic)
-	if limits == nil {
-		return
-	}
-	l.maintenance.limits.Store(limits)
-	var commands []ledger.Command
-	l.View(func(state *ledger.Ledger) { commands = limits.Changes(state) })
-	if len(commands) > 0 {
-		l.submit(&proposal{commands: commands})
-	}
-}
-
-// syncSettings parses the queue's options again if the metadata has changed, and logs commands that update the ledger's
-// settings to match.
-func (l *Leadership) syncSettings() *options.Queue {
-	if l.maintenance.image.Load() == l.s.Node.Image() {
-		return l.maintenance.limits.Load()
-	}
-	l.maintenance.settingsMu.Lock()
-	defer l.maintenance.settingsMu.Unlock()
-	img := l.s.Node.Image() // read under the lock, so that older settings never replace newer ones
-	if old := l.maintenance.image.Load(); old != nil && old.Policies == img.Policies &&
-		old.TopicsByID[l.key.Topic] == img.TopicsByID[l.key.Topic] {
-		l.maintenance.image.Store(img)
-		return l.maintenance.limits.Load()
-	}
-	limits := options.ForQueue(img, l.key.Topic)
-	if limits == nil { // the queue is being deleted
-		return l.maintenance.limits.Load()
-	}
-	var commands []ledger.Command
-	l.View(func(state *ledger.Ledger) { commands = limits.Changes(state) })
-	logged := len(commands) == 0 || l.propose(&proposal{commands: commands}) == nil
-	l.maintenance.limits.Store(limits)
-	if logged {
-		l.maintenance.image.Store(img)
-	}
-	return limits
-}
-
-// applyPolicies logs the settings from the newest policies in all queues that this broker leads. A request that changes
-// a policy waits for this function. Once the request returns, the policy therefore also applies to records from Kafka
-// producers.
-func (s *Leaders) applyPolicies(ctx context.Context) {
-	img := s.Node.Image()
-	if applied := s.policiesApplied.Load(); applied != nil && applied.Policies == img.Policies {
-		return
-	}
-	leads := s.all()
-	done := make(chan struct{})
-	s.Go(func() {
-		defer close(done)
-		var all sync.WaitGroup
-		for _, l := range leads {
-			all.Go(func() { l.syncSettings() })
-		}
-		all.Wait()
-		s.policiesApplied.Store(img)
-	})
-	select {
-	case <-done:
-	case <-ctx.Done():
-	case <-s.Ctx.Done():
-	}
-}
-
-// acceptsAppends reports whether the ledger's settings reflect every completed policy change. If they do not, a limit
-// that has been removed could still drop a new message.
-func (l *Leadership) acceptsAppends() bool {
-	if !l.s.Node.Leased() {
-		return false
-	}
-	img := l.s.Node.Image()
-	l.syncSettings()
-	logged := l.maintenance.image.Load()
-	return logged != nil && logged.Version >= img.Version
-}
-
-// limitsCurrent reports whether the given options reflect every completed policy change. Call it after choosing the
-// messages that exceed a limit, and before logging their removal. This ensures that a limit never removes a message
-// that was confirmed after the limit was deleted.
-func (l *Leadership) limitsCurrent(limits *options.Queue) bool {
-	if l.s.Node.Leased() && l.syncSettings() == limits {
-		return true
-	}
-	l.schedule(clockRetry)
-	return false
 }
 
 // dropExcess logs the removal of messages over the length limit. It returns true if it removed any.

@@ -79,7 +79,8 @@ func (m *messageCache) find(l *Leadership, offset, end int64) (*cachedBatch, err
 			return b, nil
 		}
 	}
-	data, err := l.log.ReadBatch(offset, end, nil)
+	l.touch() // Maintain empties the cache later
+	data, err := l.readBatch(offset, end)
 	if errors.Is(err, partition.ErrOffsetOutOfRange) {
 		return nil, rpc.ErrNoMessage
 	}
@@ -172,6 +173,14 @@ func (m *messageCache) evictIdle() {
 		m.batches = nil
 		m.idle.Store(-1)
 	}
+}
+
+// evict empties the cache. It may wait for a disk read.
+func (m *messageCache) evict() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.batches = nil
+	m.idle.Store(-1)
 }
 
 // Peeked is a message that was read without consuming it.

@@ -23,6 +23,10 @@ type Replica struct {
 	autoDelete bool // the queue is deleted with its last consumer
 	forwards   bool // the queue forwards its messages
 	half       bool // the queue is a half queue; see half.go
+	// brokerOnly means that only brokers may write to the queue. Only then may a message choose its target topic,
+	// because no permission is checked when the message is forwarded (rule R10).
+	brokerOnly bool
+	temporary  bool // the queue has a single replica, and ends with this process
 
 	mu     sync.Mutex // guards ledger
 	ledger *ledger.Ledger
@@ -32,12 +36,17 @@ type Replica struct {
 	leadership atomic.Pointer[Leadership] // nil on a follower
 }
 
-var _ partition.Ledger = (*Replica)(nil)
+var (
+	_ partition.Ledger   = (*Replica)(nil)
+	_ partition.Rewinder = (*Replica)(nil)
+	_ partition.Shrinker = (*Replica)(nil)
+)
 
 func NewReplica(s *Leaders, t *meta.Topic, p int32) *Replica {
 	return &Replica{
 		s: s, key: meta.PartitionKey{Topic: t.ID, Partition: p}, queue: t.Name, ledger: ledger.New(), autoDelete: t.Queue != nil && t.Queue.AutoDelete,
-		forwards: t.Queue.Forwards(), half: t.Queue.Half(),
+		forwards: t.Queue.Forwards(), half: t.Queue.Half(), temporary: t.Temporary(),
+		brokerOnly: t.Queue.RefusesClients(),
 	}
 }
 
@@ -64,6 +73,7 @@ func (m *Replica) Apply(e segment.Entry, frame []byte) any {
 	seen := summarize(m.ledger)
 	m.mu.Unlock()
 	if l := m.leadership.Load(); l != nil {
+		l.touch()
 		l.notifyFeeds()
 		l.ledgerChanged(seen)
 	}
@@ -77,6 +87,9 @@ func (m *Replica) HeadersOnly() bool { return true }
 func (m *Replica) Recovered() []byte {
 	return bytes.Clone(recovered)
 }
+
+// Rewind implements partition.Rewinder.
+func (m *Replica) Rewind(frame []byte) []byte { return ledger.SettingsOf(frame) }
 
 // Purge returns the command with which Kafka's DeleteRecords purges a queue below an offset. Unacknowledged messages
 // stay.
@@ -110,10 +123,28 @@ func (m *Replica) Restore(state []byte) error {
 	return nil
 }
 
-// Leads is called, in order, when the replica becomes the leader and when it stops being the leader.
+// Shrink is called on every replica when the partition falls asleep.
+func (m *Replica) Shrink() {
+	m.shrinkLedger()
+	if l := m.leadership.Load(); l != nil {
+		l.markStale() // the last maintenance sets the timer for whatever is due next
+		l.notifyFeeds()
+	}
+}
+
+func (m *Replica) shrinkLedger() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.ledger.Shrink()
+}
+
+// Leads is called, in order, when the replica becomes the leader and when it stops being the leader. It is not called
+// when the partition falls asleep or wakes.
 func (m *Replica) Leads(p *partition.Partition, leading bool, epoch int32) {
 	if old := m.leadership.Swap(nil); old != nil {
 		old.end()
+		old.maintenance.stopTimer()
+		m.s.unregister(old)
 		old.notifyFeeds()
 	}
 	if leading {
@@ -123,6 +154,10 @@ func (m *Replica) Leads(p *partition.Partition, leading bool, epoch int32) {
 		m.s.register(l)
 		var seen ledgerSummary
 		l.View(func(state *ledger.Ledger) { seen = summarize(state) })
+		if p.Asleep() {
+			// A broker may take over thousands of sleeping queues at once, so Maintain paces their first check.
+			l.maintenance.headChecked.Store(seen.ready > 0)
+		}
 		l.ledgerChanged(seen) // an earlier leader may have left unfinished work
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/tally"
 	"github.com/balsa-broker/balsa/queue/ledger"
 )
 
@@ -30,9 +31,23 @@ type Report struct {
 	PerSecond Traffic `json:"per_second"` // averaged over rateTime
 }
 
-// Reports returns the state of the partitions that this broker leads.
-func (s *Leaders) Reports() []Report {
-	leads := s.all()
+// Reports returns the state of the partitions that this broker leads, including those that sleep. It wakes nothing.
+func (s *Leaders) Reports() []Report { return reportsOf(s.all()) }
+
+// AwakeReports is like Reports, but omits idle partitions unless they have unacknowledged messages. Its cost does not
+// depend on the number of omitted partitions.
+func (s *Leaders) AwakeReports() []Report { return reportsOf(s.visits.inUse()) }
+
+// Report returns the state of one partition, or false if this broker does not lead it.
+func (s *Leaders) Report(key meta.PartitionKey) (Report, bool) {
+	l := s.LeadershipOf(key)
+	if l == nil || !l.Active() {
+		return Report{}, false
+	}
+	return l.Report(), true
+}
+
+func reportsOf(leads []*Leadership) []Report {
 	reports := make([]Report, 0, len(leads))
 	for _, l := range leads {
 		if l.Active() {
@@ -66,12 +81,17 @@ func (l *Leadership) Report() Report {
 
 // readySince returns when a message was stored, or when its delay ended. It returns zero if the message is gone.
 func (l *Leadership) readySince(offset, end int64) time.Time {
+	if k := l.oldest.known.Load(); k != nil && k.offset == offset && k.ready {
+		return k.time
+	}
 	m, err := l.messages.read(l, offset, end)
 	limits := l.limits()
 	if err != nil || limits == nil {
 		return time.Time{}
 	}
-	return time.UnixMilli(max(m.time, m.due(limits)))
+	k := &storedAt{offset: offset, time: time.UnixMilli(max(m.time, m.due(limits))), ready: true}
+	l.oldest.known.Store(k)
+	return k.time
 }
 
 // oldestCache caches the time at which the oldest unsettled message was stored.
@@ -80,17 +100,19 @@ type oldestCache struct{ known atomic.Pointer[storedAt] }
 type storedAt struct {
 	offset int64
 	time   time.Time
+	ready  bool // the time is the result of readySince
 }
 
 func (o *oldestCache) at(l *Leadership, offset, end int64) time.Time {
-	if k := o.known.Load(); k != nil && k.offset == offset {
+	if k := o.known.Load(); k != nil && k.offset == offset && !k.ready {
 		return k.time
 	}
-	b, err := l.log.ReadBatch(offset, end, nil)
+	b, err := l.readBatch(offset, end)
 	if err != nil {
 		return time.Time{} // the message was settled meanwhile, or the log is closed
 	}
-	k := &storedAt{offset, time.UnixMilli(b.MaxTimestamp())} // queues use LogAppendTime, so this is when the batch was stored
+	// Queues use LogAppendTime, so this is when the batch was stored.
+	k := &storedAt{offset: offset, time: time.UnixMilli(b.MaxTimestamp())}
 	o.known.Store(k)
 	return k.time
 }
@@ -142,6 +164,13 @@ func (m *meter) measure(now time.Time, total func() Traffic) {
 	m.at, m.total = now, next
 }
 
+// stop sets the rates to zero. The next call of measure begins a new period.
+func (m *meter) stop() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.at, m.rate = time.Time{}, Traffic{}
+}
+
 func (m *meter) perSecond() Traffic {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -156,53 +185,17 @@ func (l *Leadership) measure(now time.Time) {
 	})
 }
 
-// Volume counts what this broker, as a leader, has stored in a topic or delivered from it through the queue engine. The
-// Kafka front end counts its own traffic.
-type Volume struct {
-	Topic                                       string
-	StoredMessages, StoredBytes, DeliveredBytes int64
-}
+// volumes has the counters of each topic. They are updated once for each batch, never for each message. The zero value
+// is empty.
+type volumes struct{ topics tally.Topics[meta.TopicID] }
 
-// volumes has the counters of each topic. They are updated once for each batch, never for each message. The zero value is empty.
-type volumes struct{ topics sync.Map } // meta.TopicID -> *volumeCounters
+func (v *volumes) stored(id meta.TopicID, messages, bytes int) { v.topics.In(id, messages, bytes) }
 
-type volumeCounters struct{ storedMessages, storedBytes, deliveredBytes atomic.Int64 }
+func (v *volumes) delivered(id meta.TopicID, bytes int) { v.topics.Out(id, bytes) }
 
-func (v *volumes) of(id meta.TopicID) *volumeCounters {
-	c, ok := v.topics.Load(id)
-	if !ok {
-		c, _ = v.topics.LoadOrStore(id, &volumeCounters{})
-	}
-	return c.(*volumeCounters)
-}
-
-func (v *volumes) stored(id meta.TopicID, messages, bytes int) {
-	c := v.of(id)
-	c.storedMessages.Add(int64(messages))
-	c.storedBytes.Add(int64(bytes))
-}
-
-func (v *volumes) delivered(id meta.TopicID, bytes int) {
-	if bytes > 0 {
-		v.of(id).deliveredBytes.Add(int64(bytes))
-	}
-}
-
-// Volumes returns each topic's counters since the broker started, in no particular order. It discards the counters of
-// deleted topics.
-func (s *Leaders) Volumes() []Volume {
-	img := s.Node.Image()
-	var list []Volume
-	for id, counters := range s.volumes.topics.Range {
-		t, c := img.TopicsByID[id.(meta.TopicID)], counters.(*volumeCounters)
-		if t == nil {
-			s.volumes.topics.Delete(id)
-			continue
-		}
-		list = append(list, Volume{t.Name, c.storedMessages.Load(), c.storedBytes.Load(), c.deliveredBytes.Load()})
-	}
-	return list
-}
+// Volumes counts what this broker, as a leader, has stored in each topic or delivered from it through the queue engine.
+// The Kafka front end counts its own traffic.
+func (s *Leaders) Volumes() *tally.Topics[meta.TopicID] { return &s.volumes.topics }
 
 // Backlog returns the lowest unsettled offset and the number of unsettled messages of a partition that this broker
 // leads.

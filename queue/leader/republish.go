@@ -184,7 +184,7 @@ func (r refusedConfirmer) Confirmed([]uint64, error) { r.republisher.bytes.Add(-
 
 // name returns the virtual host and the name of the queue.
 func (l *Leadership) name() meta.QueueName {
-	if t := l.s.Node.Image().TopicsByID[l.key.Topic]; t != nil && t.Queue != nil {
+	if t := l.s.Node.Image().TopicByID(l.key.Topic); t != nil && t.Queue != nil {
 		return t.Queue.Key()
 	}
 	return meta.QueueName{VHost: meta.DefaultVHost, Name: l.queue}
@@ -343,7 +343,9 @@ func (l *Leadership) forward(f *options.Forwarding, from *stored, c message.Conf
 	vhost, m := l.name().VHost, &message.Message{}
 	*m = from.message
 	var to []router.Target
-	if f.Exchange == "" {
+	if l.brokerOnly {
+		to = l.s.namedTarget(m)
+	} else if f.Exchange == "" {
 		to = l.s.queueTarget(vhost, *f.Key)
 		if m.Exchange == "" {
 			m.RoutingKey = *f.Key
@@ -383,7 +385,7 @@ func (l *Leadership) forward(f *options.Forwarding, from *stored, c message.Conf
 			}
 		}
 	}
-	l.s.publisher.Send(to, m, c, 0)
+	l.s.sendForwarded(to, from.key, m, c)
 	return nil
 }
 

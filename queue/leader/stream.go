@@ -47,12 +47,12 @@ func (s *Leaders) serveStream(ctx context.Context, _ int32, request []byte) ([]b
 	if where == rpc.FromNext {
 		return binary.AppendUvarint(nil, uint64(offset)), nil
 	}
-	t := s.Node.Image().TopicsByID[key.Topic]
+	t := s.Node.Image().TopicByID(key.Topic)
 	if t == nil {
 		return nil, rpc.ErrDeleted
 	}
 	reader := streamReader{
-		batches: partition.BatchIterator{Log: p, ReadCommitted: true},
+		batches: partition.BatchIterator{Log: p, ReadCommitted: true, NoWait: true},
 		parser:  message.Parser{Queue: t.Name, Partition: key.Partition}, next: offset,
 	}
 	if len(r.Rest) > 0 {
@@ -156,6 +156,8 @@ func (r *streamReader) read(ctx context.Context) error {
 		case errors.Is(err, partition.ErrOffsetOutOfRange):
 			r.next = max(r.next, it.Log.LogStart()) // retention has deleted the offset
 			continue
+		case errors.Is(err, partition.ErrDownloading), errors.Is(err, partition.ErrRemote) && len(r.out) > 0:
+			return nil // the end of the download counts as a change of the partition
 		case err != nil:
 			return err
 		case b == nil:

@@ -213,6 +213,24 @@ func (l *Ledger) EachConsumer(broker int32, f func(id uint64)) {
 	}
 }
 
+// HasConsumers reports whether EachConsumer would find a consumer.
+func (l *Ledger) HasConsumers(broker int32) bool {
+	s := l.session(broker)
+	return s != nil && len(s.consumers) > 0
+}
+
+// HasUnacked reports whether a consumer of a broker has unacknowledged records.
+func (l *Ledger) HasUnacked(broker int32) bool {
+	if s := l.session(broker); s != nil && l.unacked > 0 {
+		for _, c := range s.consumers {
+			if c.unacked.n > 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // DrainAssigned calls f for each consumer of a broker's session that was assigned records since the last call.
 func (l *Ledger) DrainAssigned(broker int32, f func(id uint64)) {
 	s := l.session(broker)

@@ -107,3 +107,10 @@ func appendText(dst, name, value []byte) []byte {
 	dst = binary.BigEndian.AppendUint32(append(dst, kind), uint32(len(value)))
 	return append(dst, value...)
 }
+
+// KafkaOffset returns the offset of a delivered message that was stored as a Kafka record.
+func (m *Message) KafkaOffset() (offset int64, ok bool) {
+	text, _ := lastHeader(m.Properties, headerOffset)
+	offset, err := strconv.ParseInt(text, 10, 64)
+	return offset, err == nil
+}

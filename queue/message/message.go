@@ -44,6 +44,8 @@ type Message struct {
 	// Undecided is set for a half message: in targets that are half queues, it must wait for a commit or rollback.
 	// Parse does not set it.
 	Undecided bool
+	// FromBroker is set for a message that may be stored in a queue to which only brokers write. Parse does not set it.
+	FromBroker bool
 	// BCC is the value of the header BCC: routing keys that are hidden from consumers. Parse sets it. AppendRecord
 	// ignores it and reads the header from the properties.
 	BCC any

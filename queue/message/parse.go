@@ -84,3 +84,6 @@ func cutName(b []byte) (name, rest []byte, ok bool) {
 	n := 1 + int(b[0])
 	return b[1:n], b[n:], true
 }
+
+// HoldsProperties reports whether a record header has the name under which AppendRecord stores a message's properties.
+func HoldsProperties(h record.Header) bool { return string(h.Key) == headerAMQP }

@@ -228,7 +228,7 @@ func (l *Queue) normalize() {
 
 // ForQueue parses the options of a queue. It returns nil if the topic does not exist.
 func ForQueue(img *meta.Image, id meta.TopicID) *Queue {
-	t := img.TopicsByID[id]
+	t := img.TopicByID(id)
 	if t == nil {
 		return nil
 	}

@@ -118,9 +118,9 @@ func TestRuleQ8ConfirmWaitsForEveryTarget(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	quick, slow := LedQueue(t, s, "quick"), LedQueue(t, s, "slow")
 	resume := s.Stall(slow)
-	topics := s.Node.Image().TopicsByID
+	topic := s.Node.Image().TopicByID
 	var heard Confirms
-	s.Send([]router.Target{{Topic: topics[quick.Topic]}, {Topic: topics[slow.Topic]}}, &message.Message{Body: []byte("m")}, &heard, 1)
+	s.Send([]router.Target{{Topic: topic(quick.Topic)}, {Topic: topic(slow.Topic)}}, &message.Message{Body: []byte("m")}, &heard, 1)
 	testkit.Until(t, "one queue has the message", func() bool { return s.Idle(quick) })
 	early := heard.Count()
 	resume()

@@ -9,10 +9,12 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/buffers"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/host"
 	"github.com/balsa-broker/balsa/queue/message"
 	"github.com/balsa-broker/balsa/queue/options"
+	"github.com/balsa-broker/balsa/queue/refusal"
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
@@ -34,14 +36,14 @@ type producer struct {
 	next       batch      // the open batch
 	free       []batch    // empty batches for reuse
 	running    bool
-	used       time.Time       // when the goroutine p.run last ended
+	used       time.Time       // when the producer last became idle
 	sending    int32           // the number of messages in flight
 	waiters    []chan struct{} // closed when the batch in flight is finished
 	since      time.Time       // when the batch in flight was first sent
 	retired    bool
 	batchLimit batchLimit
 
-	// Only the method run uses the fields below.
+	// Only the goroutine that has the batch in flight uses the fields below.
 	producerID int64 // -1 until an ID is assigned
 	sequence   int32
 }
@@ -62,7 +64,11 @@ func (l *batchLimit) refresh(t *meta.Topic, b *config.Broker) {
 
 // batch is a record batch under construction, with the publishers that wait for it.
 type batch struct {
-	data    []byte // HeaderSize free bytes, then the records
+	data []byte // HeaderSize free bytes, then the records
+	// shared replaces data while all messages of the batch are for many queues: see fanout.go.
+	shared      []*rpc.SharedRecord
+	sharedBytes int
+
 	count   int32
 	tags    []uint64
 	runs    []confirmRun
@@ -70,6 +76,8 @@ type batch struct {
 
 	flags  byte  // rpc.FlagDelayed and others
 	offset int64 // of the first record once it is stored, or -1 if the leader did not report it
+
+	pooled *[]byte // the buffer that batch.reserve has taken for data, or nil
 }
 
 // confirmRun is a series of consecutive messages in a batch that have the same confirmer.
@@ -79,17 +87,22 @@ type confirmRun struct {
 }
 
 func (o *batch) reset() {
+	if o.pooled != nil {
+		buffers.Put(o.pooled)
+		o.pooled, o.data = nil, nil
+	}
 	if cap(o.data) > 4*rpc.BatchBytes {
 		o.data = nil
 	}
 	clear(o.runs)
 	o.data, o.count, o.tags, o.runs, o.waiters = o.data[:0], 0, o.tags[:0], o.runs[:0], nil
-	o.flags = 0
+	o.shared, o.sharedBytes, o.flags = nil, 0, 0
 }
 
 // add appends a message, or returns false if the batch would exceed the given limit in bytes. An empty batch accepts
 // any message.
 func (o *batch) add(key []byte, m *message.Message, c message.Confirmer, tag uint64, limit int) bool {
+	o.unshare()
 	if o.count > 0 && len(o.data)+m.Size() > rpc.BatchBytes {
 		return false
 	}
@@ -101,18 +114,23 @@ func (o *batch) add(key []byte, m *message.Message, c message.Confirmer, tag uin
 		return false
 	}
 	o.data = batch
+	o.note(appendFlags(m), c, tag)
+	return true
+}
+
+// note counts a message that was added, and records its flags and its publisher.
+func (o *batch) note(flags byte, c message.Confirmer, tag uint64) {
 	o.count++
-	o.flags |= appendFlags(m)
+	o.flags |= flags
 	o.tags = append(o.tags, tag)
 	if n := len(o.runs); n > 0 && o.runs[n-1].c == c {
 		o.runs[n-1].count++
-		return true
+		return
 	}
 	if _, ok := c.(message.OffsetConfirmer); ok {
 		o.flags |= rpc.FlagWantsOffset
 	}
 	o.runs = append(o.runs, confirmRun{c, 1})
-	return true
 }
 
 // confirm reports the outcome to all publishers.
@@ -133,7 +151,7 @@ func (p *producer) add(key []byte, m *message.Message, c message.Confirmer, tag 
 		return false
 	}
 	if p.next.count == 1 { // the limit matters only from the second message on
-		p.batchLimit.refresh(p.s.Node.Image().TopicsByID[p.key.Topic], p.s.Node.Config())
+		p.batchLimit.refresh(p.s.Node.Image().TopicByID(p.key.Topic), p.s.Node.Config())
 	}
 	for !p.next.add(key, m, c, tag, p.batchLimit.bytes) {
 		p.full = append(p.full, p.next)
@@ -174,7 +192,7 @@ func (p *producer) flushed() <-chan struct{} {
 func (p *producer) retire() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.retired = !p.running && (time.Since(p.used) > idleTimeout || p.s.Node.Image().TopicsByID[p.key.Topic] == nil)
+	p.retired = !p.running && (time.Since(p.used) > idleTimeout || p.s.Node.Image().TopicByID(p.key.Topic) == nil)
 	return p.retired
 }
 
@@ -187,38 +205,75 @@ func (p *producer) emptyLocked() (o batch) {
 	return o
 }
 
-// run sends batches until none is left.
+// run sends batches until none is left, or until it hands a shared batch and the producer over to Producers.dispatch.
 func (p *producer) run() {
 	for {
-		p.mu.Lock()
-		var out batch
-		switch {
-		case len(p.full) > 0:
-			out = p.full[0]
-			p.full[0] = batch{}
-			p.full = p.full[1:]
-		case p.next.count > 0:
-			out, p.next = p.next, p.emptyLocked()
-		default:
-			p.running, p.full, p.free = false, nil, nil
-			p.used, p.next = time.Now(), batch{} // an idle producer keeps no buffers
-			p.mu.Unlock()
+		out, ok := p.take()
+		if !ok {
 			return
 		}
-		p.sending, p.since, p.waiters = out.count, time.Now(), out.waiters
-		p.mu.Unlock()
+		if len(out.shared) > 0 {
+			p.s.dispatch([]flight{{p, out}})
+			return
+		}
 		p.sendInParts(&out)
-		out.reset()
-		p.mu.Lock()
-		for _, done := range p.waiters {
-			close(done)
-		}
-		p.sending, p.waiters = 0, nil
-		if len(p.free) < 2 {
-			p.free = append(p.free, out)
-		}
-		p.mu.Unlock()
+		p.release(&out)
 	}
+}
+
+// take returns the next batch, which is then in flight. If there is none, the producer becomes idle.
+func (p *producer) take() (out batch, ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case len(p.full) > 0:
+		out = p.full[0]
+		p.full[0] = batch{}
+		p.full = p.full[1:]
+	case p.next.count > 0:
+		out, p.next = p.next, p.emptyLocked()
+	default:
+		p.running, p.full, p.free = false, nil, nil
+		p.used, p.next = time.Now(), batch{} // an idle producer keeps no buffers
+		return out, false
+	}
+	p.sending, p.since, p.waiters = out.count, time.Now(), out.waiters
+	return out, true
+}
+
+// release ends the flight of a batch whose outcome has been reported.
+func (p *producer) release(out *batch) {
+	out.reset()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, done := range p.waiters {
+		close(done)
+	}
+	p.sending, p.waiters = 0, nil
+	if len(p.free) < 2 {
+		p.free = append(p.free, *out)
+	}
+}
+
+// ensureID gets a producer ID unless the producer has one. It returns false if no ID is available yet.
+func (p *producer) ensureID() bool {
+	if p.producerID < 0 {
+		id, err := p.s.ids.next(p.s)
+		if err != nil {
+			return false
+		}
+		p.producerID, p.sequence = id, 0
+	}
+	return true
+}
+
+// stored handles the rest of the answer AppendStored.
+func (p *producer) stored(out *batch, answer []byte) {
+	out.offset = -1
+	if offset, n := binary.Uvarint(answer); n > 0 {
+		out.offset = int64(offset)
+	}
+	p.sequence = int32((int64(p.sequence) + int64(out.count)) & 0x7fffffff)
 }
 
 // send sends a batch, and returns when the batch is committed or permanently refused. If there is no leader, it retries
@@ -228,20 +283,18 @@ func (p *producer) send(out *batch) error {
 		return rpc.ErrTooLarge // no request can carry this batch, and retrying would block all later messages
 	}
 	defer p.s.diskFull.set(p, false)
-	payload := make([]byte, 0, 21+len(out.data))
+	buffer := buffers.Get(21 + len(out.data))
+	defer buffers.Put(buffer)
+	payload := *buffer
 	flags := out.flags | rpc.FlagSplittable
 	pause := host.Backoff()
 	for {
 		if err := p.s.Ctx.Err(); err != nil {
 			return host.ErrStopping
 		}
-		if p.producerID < 0 {
-			id, err := p.s.ids.next(p.s)
-			if err != nil {
-				_ = p.s.Sleep(pause.Next())
-				continue
-			}
-			p.producerID, p.sequence = id, 0
+		if !p.ensureID() {
+			_ = p.s.Sleep(pause.Next())
+			continue
 		}
 		// Raft may keep the bytes of an attempt even after an error, so they are copied into the request.
 		now := time.Now().UnixMilli()
@@ -261,11 +314,7 @@ func (p *producer) send(out *batch) error {
 			case rpc.AppendSplit:
 				return readSplit(answer[1:])
 			case rpc.AppendStored:
-				out.offset = -1
-				if offset, n := binary.Uvarint(answer[1:]); n > 0 {
-					out.offset = int64(offset)
-				}
-				p.sequence = int32((int64(p.sequence) + int64(out.count)) & 0x7fffffff)
+				p.stored(out, answer[1:])
 				return nil
 			case rpc.AppendUnknownProducer:
 				p.producerID = -1 // safe, because this batch is not in the log and no other is in flight
@@ -282,6 +331,10 @@ func (p *producer) send(out *batch) error {
 			case rpc.AppendTooLarge:
 				return rpc.ErrTooLarge
 			case rpc.AppendRetry, rpc.AppendNotStored:
+				if err := refusal.IfMirrored(p.s.Node.Image().TopicByID(p.key.Topic)); err != nil {
+					p.producerID = -1 // an earlier attempt may have used up this sequence number
+					return err
+				}
 			}
 		}
 		_ = p.s.Sleep(pause.Next())

@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/host"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/queue/refusal"
 	"github.com/balsa-broker/balsa/queue/rpc"
 	"github.com/balsa-broker/balsa/queue/topology"
 )
@@ -26,22 +27,28 @@ type Producers struct {
 
 	ids      producerIDs
 	diskFull diskFull
+	lanes    lanes
 	replies  sync.Map      // maps a broker ID to its *replySender
 	keyless  atomic.Uint64 // counts the messages without a key, to spread them over partitions
 
-	mu        sync.RWMutex // guards s.producers
+	mu        sync.RWMutex // guards the fields below
 	producers map[meta.PartitionKey]*producer
+	swept     time.Time // when dropIdle last checked the producers
+	kept      int       // how many it kept then
 }
 
 // New returns the producers of a broker.
 func New(c *rpc.Client, t *topology.Topology) *Producers {
-	return &Producers{Host: c.Host, rpc: c, topology: t, producers: map[meta.PartitionKey]*producer{}}
+	return &Producers{
+		Host: c.Host, rpc: c, topology: t, producers: map[meta.PartitionKey]*producer{},
+		lanes: lanes{waiting: map[laneKey][]flight{}, calls: map[laneKey]int{}},
+	}
 }
 
 // Maintain drops idle producers and requests producer IDs before they run out. It is called periodically.
 func (s *Producers) Maintain() {
 	s.dropIdle()
-	if len(s.Node.Image().Queues) > 0 {
+	if s.Node.Image().QueueCount() > 0 {
 		s.ids.refill(s)
 	}
 }
@@ -49,7 +56,15 @@ func (s *Producers) Maintain() {
 func (s *Producers) Enqueue(
 	key meta.PartitionKey, recordKey []byte, m *message.Message, c message.Confirmer, tag uint64,
 ) {
-	for !s.producerOf(key).add(recordKey, m, c, tag) {
+	for {
+		p := s.producerOf(key)
+		if p.queue.RefusesClients() && !m.FromBroker { // rule R10
+			c.Confirmed([]uint64{tag}, refusal.BrokerOnly(p.queue.Name))
+			return
+		}
+		if p.add(recordKey, m, c, tag) {
+			return
+		}
 	}
 }
 
@@ -64,7 +79,7 @@ func (s *Producers) producerOf(key meta.PartitionKey) *producer {
 	defer s.mu.Unlock()
 	if p = s.producers[key]; p == nil {
 		p = &producer{s: s, key: key, producerID: -1, batchLimit: batchLimit{bytes: rpc.MaxMessage}}
-		if t := s.Node.Image().TopicsByID[key.Topic]; t != nil {
+		if t := s.Node.Image().TopicByID(key.Topic); t != nil {
 			p.queue, p.temporary = t.Queue, t.Temporary()
 		}
 		s.producers[key] = p
@@ -72,15 +87,22 @@ func (s *Producers) producerOf(key meta.PartitionKey) *producer {
 	return p
 }
 
-// dropIdle removes the producers that have been idle for long or whose queues were deleted.
+const sweepEvery = time.Minute
+
+// dropIdle removes the producers that have been idle for long or whose queues were deleted. There may be a producer for
+// every queue, so it checks them only every sweepEvery, or when their number has doubled.
 func (s *Producers) dropIdle() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if time.Since(s.swept) < sweepEvery && len(s.producers) <= 2*s.kept {
+		return
+	}
 	for key, p := range s.producers {
 		if p.retire() {
 			delete(s.producers, key)
 		}
 	}
+	s.swept, s.kept = time.Now(), len(s.producers)
 }
 
 // AwaitPublishes waits until the messages that this broker's clients have published to a partition are stored, so that
@@ -130,6 +152,9 @@ func (s *Producers) Unconfirmed() (messages int64, longest time.Duration) {
 // Store appends a batch that has no producer ID to a partition, whose leader may be any broker. It returns when the
 // batch is committed. After an error, the batch may still have been stored.
 func (s *Producers) Store(ctx context.Context, key meta.PartitionKey, batch record.Batch) error {
+	if t := s.Node.Image().TopicByID(key.Topic); t != nil && t.Queue.RefusesClients() {
+		return refusal.BrokerOnly(t.Queue.Name)
+	}
 	for pause := host.Backoff(); ctx.Err() == nil; {
 		// Raft may keep the bytes of a request, so each attempt builds a new request.
 		answer, err := s.rpc.Ask(ctx, clusterwire.KindAppend, append(rpc.Request(key, 0), batch...), rpc.Retry)
@@ -149,6 +174,9 @@ func (s *Producers) Store(ctx context.Context, key meta.PartitionKey, batch reco
 		case rpc.AppendDiskFull:
 			return errors.New("queue: the leader's disk is full")
 		case rpc.AppendRetry, rpc.AppendUnknownProducer:
+			if err := refusal.IfMirrored(s.Node.Image().TopicByID(key.Topic)); err != nil {
+				return err
+			}
 		}
 		if err := s.Sleep(pause.Next()); err != nil {
 			return err

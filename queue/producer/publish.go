@@ -131,6 +131,8 @@ func (s *Producers) Send(to []router.Target, m *message.Message, c message.Confi
 		all.left.Store(int32(len(to)))
 		c = all
 	}
+	shared := fanout{s: s}
+	many := len(to) >= fanoutTargets && s.Node.Image().Feature(meta.FeatureBalsa) >= meta.LightLevel
 	for i := range to {
 		t, c := &to[i], c
 		if retried != nil {
@@ -151,7 +153,14 @@ func (s *Producers) Send(to []router.Target, m *message.Message, c message.Confi
 		} else if n > 1 {
 			key.Partition = int32(s.keyless.Add(1) / StickyMessages % uint64(n))
 		}
-		s.Enqueue(key, recordKey, forTarget(t.Topic, cmp.Or(t.Message, m)), c, tag)
+		if m := forTarget(t.Topic, cmp.Or(t.Message, m)); many {
+			shared.enqueue(key, recordKey, m, c, tag)
+		} else {
+			s.Enqueue(key, recordKey, m, c, tag)
+		}
+	}
+	if len(shared.started) > 0 {
+		s.dispatch(shared.started)
 	}
 }
 

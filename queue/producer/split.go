@@ -103,17 +103,9 @@ func (o *batch) cut(n int32) (first, rest batch) {
 
 // appendRenumbered appends the first of the encoded records with a new offset delta. It also returns the size of the
 // original.
-//
-//	length (varint), attributes (1), timestamp delta (varint), offset delta (varint), key, value, headers
 func appendRenumbered(dst, records []byte, delta int32) (out []byte, size int) {
-	length, lengthSize := binary.Varint(records)
-	body := records[lengthSize : lengthSize+int(length)]
-	_, timeSize := binary.Varint(body[1:])
-	_, deltaSize := binary.Varint(body[1+timeSize:])
-	head, tail := body[:1+timeSize], body[1+timeSize+deltaSize:]
-	number := binary.AppendVarint(make([]byte, 0, binary.MaxVarintLen32), int64(delta))
-	dst = binary.AppendVarint(dst, int64(len(head)+len(number)+len(tail)))
-	return append(append(append(dst, head...), number...), tail...), lengthSize + len(body)
+	r, size := rpc.CutRecord(records)
+	return r.Append(dst, delta), size
 }
 
 // reroute handles a batch whose queue was deleted while the batch was in flight. If a new queue has the same name, the

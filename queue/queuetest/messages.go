@@ -252,7 +252,7 @@ func Subscribe(t testing.TB, b *Broker, key meta.PartitionKey, prefetch int) (qu
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), Hangs)
 	defer cancel()
-	name := topology.Name(b.Node.Image().TopicsByID[key.Topic])
+	name := topology.Name(b.Node.Image().TopicByID(key.Topic))
 	return SubscribeAs(ctx, t, b.Service, queue.Consume{Queue: name, Prefetch: prefetch})
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/partition"
 )
 
 // Kind classifies an Error. Brokers send these values to each other, so they must never change.
@@ -64,4 +65,18 @@ func Of(err error) error {
 		return Errorf(Invalid, "%s", e.Message)
 	}
 	return Errorf(Unavailable, "%v", err)
+}
+
+// BrokerOnly refuses a client's message for a queue to which only brokers may write.
+func BrokerOnly(queue string) error {
+	return Errorf(Forbidden, "only brokers may write to queue '%s'", queue)
+}
+
+// IfMirrored refuses a message for a topic that a mirror writes. It returns nil for any other topic, for nil, and
+// during a promotion, when the message should be retried.
+func IfMirrored(t *meta.Topic) error {
+	if t == nil || !t.Mirrored() || t.Mirror.Phase == meta.MirrorPromoting {
+		return nil
+	}
+	return Errorf(Forbidden, "topic '%s' is read-only, %s", t.Name, partition.MirrorAdvice(t.Mirror.Name))
 }

@@ -2,38 +2,30 @@ package router
 
 import (
 	"fmt"
-	"iter"
-	"math"
 	"slices"
 	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/filter"
+	"github.com/balsa-broker/balsa/internal/persistent"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
 // exchange is the compiled, immutable form of an exchange and its bindings. It is built on first use after a change.
 //
-// Building tables for many bindings takes milliseconds, and an exchange may gain a binding for every client that
-// connects. The main tables are therefore reused. Added and removed bindings are stored separately, until there are so
-// many that a full rebuild pays off.
+// An exchange may gain a binding for every client that connects. A new form therefore shares its tables with the
+// previous form, and copies only the parts that lead to the added and removed bindings.
 type exchange struct {
-	alternate string // the argument alternate-exchange
-	main      *tables
-	later     *tables                // bindings added since c.main was built; nil if there are none
-	gone      map[*meta.Binding]bool // bindings in c.main that have since been removed
-}
-
-// tables index bindings in the form that the exchange type needs.
-type tables struct {
 	kind      string
+	alternate string // the argument alternate-exchange
 	of        meta.Bindings
-	all       []binding            // fanout
-	byKey     map[string][]binding // direct
-	patterns  *node                // topic
-	byHeaders []matcher            // headers
-	hashed    hashTable            // x-consistent-hash
+	version   version
+
+	all      list                         // fanout and headers
+	byKey    persistent.Map[string, list] // direct
+	patterns *node                        // topic; nil if there are no bindings
+	hashed   hashTable                    // x-consistent-hash
 }
 
 // binding is a compiled binding: its destination, its filter and the source of the record key.
@@ -44,7 +36,11 @@ type binding struct {
 	source   keySource
 	header   string // the header's name, if b.source is fromHeader
 	filter   *filter.Filter
+	matcher  *matcher // set only for a headers exchange
 }
+
+// Before orders bindings as the metadata does.
+func (b *binding) Before(o *binding) bool { return b.of.Before(o.of) }
 
 type keySource uint8
 
@@ -108,62 +104,62 @@ func recordKeySource(arguments fieldtable.Table) (source keySource, header strin
 // compile builds the tables of an exchange. The argument `before` is the previous compiled form (an *exchange), or nil.
 // The bindings were validated when they were created.
 func compile(x *meta.Exchange, before any) any {
-	c := &exchange{}
-	c.alternate, _ = readArguments(x.Arguments)[alternateArgument].(string)
 	kind := Kind(x)
-	// A consistent hash exchange chooses among all its bindings, so they must be in one table.
-	if old, ok := before.(*exchange); ok && old.main.kind == kind && kind != meta.HashExchange {
-		// This limit on the number of changes balances the cost of frequent small rebuilds against the cost of rare
-		// full rebuilds.
-		limit := int(math.Sqrt(float64(2 * old.main.of.Len())))
-		if added, removed, ok := x.Bindings.Changes(old.main.of, limit); ok {
-			c.main = old.main
-			if len(added) > 0 {
-				c.later = newTables(kind, len(added), slices.Values(added))
-			}
+	// A consistent hash exchange scores all its bindings for each message, so rebuilding it costs about as much as
+	// routing one message.
+	if old, ok := before.(*exchange); ok && old.kind == kind && kind != meta.HashExchange {
+		if added, removed, ok := x.Bindings.Changes(&old.of); ok {
+			c := *old
+			c.of, c.version, c.byKey = x.Bindings, old.version+1, old.byKey.Fork()
 			for _, b := range removed {
-				if c.gone == nil {
-					c.gone = make(map[*meta.Binding]bool, len(removed))
-				}
-				c.gone[b] = true
+				c.update(b.Key, func(l list) list { return l.without(c.version, b) })
 			}
-			return c
+			for _, b := range slices.Backward(added) {
+				c.add(b)
+			}
+			return &c
 		}
 	}
-	c.main = newTables(kind, x.Bindings.Len(), x.Bindings.All())
-	c.main.of = x.Bindings
-	c.main.hashed.source, _ = hashSourceOf(readArguments(x.Arguments))
+	arguments := readArguments(x.Arguments)
+	c := &exchange{kind: kind, of: x.Bindings}
+	c.alternate, _ = arguments[alternateArgument].(string)
+	c.hashed.source, _ = hashSourceOf(arguments)
+	for b := range x.Bindings.All() {
+		c.add(b)
+	}
 	return c
 }
 
-func newTables(kind string, count int, bindings iter.Seq[*meta.Binding]) *tables {
-	t := &tables{kind: kind}
-	switch kind {
+// add compiles a binding and adds it to the tables.
+func (c *exchange) add(b *meta.Binding) {
+	arguments := readArguments(b.Arguments)
+	to := binding{of: b, exchange: b.Exchange, topic: b.Topic}
+	to.source, to.header, _ = recordKeySource(arguments)
+	to.filter, _ = CompileFilter(arguments)
+	switch c.kind {
+	case meta.HashExchange:
+		c.hashed.add(to)
+		return
+	case "headers":
+		to.matcher = newMatcher(arguments)
+	}
+	c.update(b.Key, func(l list) list { return l.with(c.version, to) })
+}
+
+// update replaces the list that holds the bindings with a key.
+func (c *exchange) update(key string, change func(list) list) {
+	switch c.kind {
+	case "fanout", "headers":
+		c.all = change(c.all)
 	case "direct":
-		t.byKey = make(map[string][]binding, count)
-	case "topic":
-		t.patterns = &node{}
-	}
-	for b := range bindings {
-		arguments := readArguments(b.Arguments)
-		to := binding{of: b, exchange: b.Exchange, topic: b.Topic}
-		to.source, to.header, _ = recordKeySource(arguments)
-		to.filter, _ = CompileFilter(arguments)
-		switch kind {
-		case "fanout":
-			t.all = append(t.all, to)
-		case "direct":
-			t.byKey[b.Key] = append(t.byKey[b.Key], to)
-		case "topic":
-			leaf := t.patterns.at(b.Key)
-			leaf.bindings = append(leaf.bindings, to)
-		case "headers":
-			t.byHeaders = append(t.byHeaders, newMatcher(arguments, to))
-		case meta.HashExchange:
-			t.hashed.add(to)
+		if l := change(c.byKey.Get(key)); l.empty() {
+			c.byKey.Delete(key)
+		} else {
+			c.byKey.Set(key, l)
 		}
+	case "topic":
+		c.patterns = c.patterns.update(c.version, false, words(key), change)
 	}
-	return t
 }
 
 func readArguments(b string) fieldtable.Table {
@@ -176,22 +172,13 @@ func readArguments(b string) fieldtable.Table {
 
 // match follows the bindings that match the message.
 func (c *exchange) match(r *run) {
-	r.gone = c.gone
-	c.main.match(r)
-	if c.later != nil {
-		r.gone = nil
-		c.later.match(r)
-	}
-}
-
-func (c *tables) match(r *run) {
 	switch c.kind {
-	case "fanout":
+	case "fanout", "headers":
 		r.follow(c.all, r.m.RoutingKey)
 	case "direct":
-		r.follow(c.byKey[r.m.RoutingKey], r.m.RoutingKey)
+		r.follow(c.byKey.Get(r.m.RoutingKey), r.m.RoutingKey)
 		for _, key := range r.more {
-			r.follow(c.byKey[key], key)
+			r.follow(c.byKey.Get(key), key)
 		}
 	case "topic":
 		c.patterns.match(r, r.m.RoutingKey)
@@ -200,13 +187,6 @@ func (c *tables) match(r *run) {
 		}
 	case meta.HashExchange:
 		c.hashed.match(r)
-	case "headers":
-		headers := r.readHeaders()
-		for i := range c.byHeaders {
-			if m := &c.byHeaders[i]; m.fits(headers) {
-				r.follow(m.to[:], r.m.RoutingKey)
-			}
-		}
 	}
 }
 

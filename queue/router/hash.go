@@ -86,7 +86,7 @@ func (t *hashTable) match(r *run) {
 			winner, best = e.to[:], score
 		}
 	}
-	r.follow(winner, r.m.RoutingKey)
+	r.follow(list{few: winner}, r.m.RoutingKey)
 }
 
 // hash hashes the configured header or property of a message, or its routing key. All messages that lack the header or

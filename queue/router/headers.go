@@ -10,11 +10,10 @@ import (
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
-// matcher is a compiled binding of a headers exchange.
+// matcher holds the conditions of a binding of a headers exchange.
 type matcher struct {
 	any    bool // one matching field is enough
 	fields []field
-	to     [1]binding
 }
 
 type field struct {
@@ -35,9 +34,9 @@ func matchKind(arguments fieldtable.Table) (string, error) {
 	}
 }
 
-func newMatcher(arguments fieldtable.Table, to binding) matcher {
+func newMatcher(arguments fieldtable.Table) *matcher {
 	kind, _ := matchKind(arguments)
-	m := matcher{any: strings.HasPrefix(kind, "any"), to: [1]binding{to}}
+	m := &matcher{any: strings.HasPrefix(kind, "any")}
 	for name, value := range arguments {
 		if name == matchArgument || name == recordKeyArgument || name == SQLArgument || name == TagsArgument || strings.HasPrefix(name, "x-") && !strings.HasSuffix(kind, "-with-x") {
 			continue

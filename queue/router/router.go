@@ -113,11 +113,10 @@ type run struct {
 	pending []string        // exchanges still to visit
 	visited map[string]bool // exchanges that were ever added to r.pending
 	delays  bool            // the current exchange is delayed, or is reachable only through a delayed exchange
-	// taken marks the lists of bindings that were already followed, each identified by its first element. It is used
-	// only if the message has several routing keys.
-	taken map[*binding]bool
-	fits  bool                   // a binding of the current exchange has matched
-	gone  map[*meta.Binding]bool // removed bindings that the current tables still contain
+	// taken marks the lists of bindings that were already followed. It is used only if the message has several routing
+	// keys.
+	taken map[listID]bool
+	fits  bool // a binding of the current exchange has matched
 }
 
 // through applies the bindings of one exchange.
@@ -138,29 +137,39 @@ func (r *run) through(name string, x *meta.Exchange) {
 }
 
 // follow routes the message along bindings that have matched.
-func (r *run) follow(bindings []binding, key string) {
+func (r *run) follow(bindings list, key string) {
 	// Follow each list only once, so that no filter runs twice when several routing keys match.
-	if len(r.more) > 0 && len(bindings) > 0 {
-		if r.taken[&bindings[0]] {
+	if len(r.more) > 0 && !bindings.empty() {
+		if r.taken[bindings.id()] {
 			return
 		}
 		if r.taken == nil {
-			r.taken = map[*binding]bool{}
+			r.taken = map[listID]bool{}
 		}
-		r.taken[&bindings[0]] = true
+		r.taken[bindings.id()] = true
 	}
-	for i := range bindings {
-		b := &bindings[i]
-		if r.gone != nil && r.gone[b.of] || b.filter != nil && !r.passes(b.filter) {
-			continue
-		}
-		r.fits = true
-		if b.exchange != "" {
-			r.toExchange(b.exchange)
-		} else if t := r.img.TopicsByID[b.topic]; t != nil {
-			text, keyed := b.recordKey(r, key)
-			r.add(Target{Topic: t, Key: text, Keyed: keyed, Delays: r.delays, by: b.of})
-		}
+	for i := range bindings.few {
+		r.followOne(&bindings.few[i], key)
+	}
+	if bindings.many != nil {
+		bindings.many.set.Each(func(b *binding) bool {
+			r.followOne(b, key)
+			return true
+		})
+	}
+}
+
+// followOne routes the message along a binding, if the message meets the binding's conditions.
+func (r *run) followOne(b *binding, key string) {
+	if (b.matcher != nil && !b.matcher.fits(r.readHeaders())) || (b.filter != nil && !r.passes(b.filter)) {
+		return
+	}
+	r.fits = true
+	if b.exchange != "" {
+		r.toExchange(b.exchange)
+	} else if t := r.img.TopicByID(b.topic); t != nil {
+		text, keyed := b.recordKey(r, key)
+		r.add(Target{Topic: t, Key: text, Keyed: keyed, Delays: r.delays, by: b.of})
 	}
 }
 
@@ -233,7 +242,7 @@ func Reachable(img *meta.Image, vhost, name string, to []Target) []Target {
 		for b := range x.Bindings.All() {
 			if b.Exchange != "" {
 				visit(b.Exchange)
-			} else if t := img.TopicsByID[b.Topic]; t != nil {
+			} else if t := img.TopicByID(b.Topic); t != nil {
 				to = append(to, Target{Topic: t})
 			}
 		}

@@ -342,7 +342,7 @@ func TestRouteWhileBindingsChange(t *testing.T) {
 			key = fmt.Sprint("k", random.IntN(40))
 			var want []string
 			for b := range w.img.Exchange("/", "x").Bindings.All() {
-				if name := w.img.TopicsByID[b.Topic].Name; (kind == "fanout" || b.Key == key) && !slices.Contains(want, name) {
+				if name := w.img.TopicByID(b.Topic).Name; (kind == "fanout" || b.Key == key) && !slices.Contains(want, name) {
 					want = append(want, name)
 				}
 			}

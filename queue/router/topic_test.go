@@ -40,7 +40,7 @@ func TestTopicPatterns(t *testing.T) {
 		return strings.Join(parts, ".")
 	}
 	for range 30 {
-		root := &node{}
+		var root *node
 		img := meta.NewImage()
 		patterns := map[string]bool{}
 		for range random.IntN(300) {
@@ -49,9 +49,9 @@ func TestTopicPatterns(t *testing.T) {
 		for p := range patterns {
 			id := meta.TopicID{}
 			copy(id[:], p)
-			img.TopicsByID[id] = &meta.Topic{ID: id, Name: p}
-			leaf := root.at(p)
-			leaf.bindings = append(leaf.bindings, binding{topic: id})
+			img = img.WithTopics(&meta.Topic{ID: id, Name: p})
+			to := binding{of: &meta.Binding{Topic: id}, topic: id}
+			root = root.update(0, false, words(p), func(l list) list { return l.with(0, to) })
 		}
 		for range 50 {
 			key := text("a", "b", "")

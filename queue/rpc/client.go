@@ -75,7 +75,7 @@ func (s *Client) attempt(
 ) ([]byte, error) {
 	l, ok := s.Node.Leader(key.Topic, key.Partition)
 	if !ok {
-		if t := s.Node.Image().TopicsByID[key.Topic]; t == nil || s.OwnerStopped(t) {
+		if t := s.Node.Image().TopicByID(key.Topic); t == nil || s.OwnerStopped(t) {
 			return nil, ErrDeleted
 		}
 		return nil, ErrNoLeader
@@ -83,7 +83,7 @@ func (s *Client) attempt(
 	ctx, cancel := context.WithTimeout(s.Ctx, timeout)
 	defer cancel()
 	answer, err := s.Node.Call(ctx, l.Node, kind, request)
-	if err != nil && s.Node.Image().TopicsByID[key.Topic] == nil {
+	if err != nil && s.Node.Image().TopicByID(key.Topic) == nil {
 		return nil, ErrDeleted
 	}
 	return answer, err

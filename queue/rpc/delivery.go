@@ -33,7 +33,8 @@ const (
 //	answer:      a sequence of the items below
 //	Leader:      1, topic (16), partition (4), epoch (varint), session (varint), open (1). The sender leads this
 //	             partition, in which the gateway has a session. The following items belong to it.
-//	NotLeader:   2, topic (16), partition (4), epoch (varint). The sender no longer leads the partition.
+//	NotLeader:   2, topic (16), partition (4), epoch (varint). The sender no longer leads the partition, or
+//	             the partition sleeps.
 //	Message:     3, consumer, number, count, failures (varints), exchange, routing key, properties, body (each
 //	             with a varint length)
 //	Restart:     4, incarnation (8). The feed is unknown, and the gateway must open a new one. The incarnation is

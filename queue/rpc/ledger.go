@@ -15,6 +15,9 @@ import (
 
 // Operations on the ledger of a partition. A request is topic (16), partition (4), the operation (1) and the arguments
 // listed here. The answer is a Status.
+//
+// OpCommands without commands asks the leader to confirm the gateway's deliveries in its feed, which wakes the
+// partition.
 const (
 	OpCommands      = 1 // ledger commands of the gateway's session; answered after their commit
 	OpStatus        = 2 // answered after a majority has confirmed the leader

@@ -96,12 +96,15 @@ func (b *sharePartition) acquire(c *Session, limits Limits) (Delivery, error) {
 	// Get the channels before reading the end offset, so that no record is missed.
 	a.Changed = [2]<-chan struct{}{b.l.log.Changed(), b.changes()}
 	a.batches = partition.BatchIterator{
-		Log: b.l.log, End: b.end(set), ReadCommitted: set.ReadCommitted, HeadersOnly: true,
+		Log: b.l.log, End: b.end(set), ReadCommitted: set.ReadCommitted, HeadersOnly: true, NoWait: true,
 	}
 	err := a.run()
 	a.Wait = b.flush().wait
 	if errors.Is(err, partition.ErrOffsetOutOfRange) { // the log start has moved meanwhile
 		err, a.Changed[0] = nil, alreadyClosed
+	}
+	if errors.Is(err, partition.ErrDownloading) { // its end closes Changed[0]
+		err = nil
 	}
 	if a.Records == 0 {
 		a.Release()

@@ -108,7 +108,7 @@ func (s *Service) GroupOffsets(ctx context.Context, group string, keys []meta.Pa
 		wait := backoff.Next()
 		byLeader, missing := map[int32][]meta.PartitionKey{}, false
 		for k, st := range all {
-			if st.Err == nil || s.node.Image().TopicsByID[k.Topic] == nil {
+			if st.Err == nil || s.node.Image().TopicByID(k.Topic) == nil {
 				continue
 			}
 			missing = true

@@ -165,8 +165,22 @@ func (b *sharePartition) backlog() (start, records int64) {
 	if b.ledger == nil {
 		return -1, -1
 	}
-	b.trim()
-	return b.ledger.start(), b.ledger.unsettled + max(b.end(b.l.s.settings(b.group))-b.ledger.next, 0)
+	if !b.l.log.Asleep() {
+		b.trim()
+	}
+	// Leave out what trim would settle, because trimming would wake a sleeping partition.
+	floor := b.l.log.LogStart()
+	start = max(b.ledger.next, floor)
+	records = max(b.end(b.l.s.settings(b.group))-start, 0)
+	for _, s := range b.ledger.spans {
+		if !s.dead() {
+			s = s.cut(floor, maxOffset)
+		}
+		if s.first <= s.last {
+			start, records = min(start, s.first), records+s.size()
+		}
+	}
+	return start, records
 }
 
 func failedOffsets(err error) GroupOffsets {

@@ -72,7 +72,9 @@ func (c *commit) wait(ctx context.Context) error {
 func newLeadership(m *machine) *leadership {
 	l := &leadership{m: m, s: m.s, log: m.log, epoch: m.epoch, groups: map[string]*sharePartition{}}
 	l.ctx, l.stop = context.WithCancel(m.s.ctx)
+	dead := false
 	for _, committed := range m.ledgers {
+		dead = dead || slices.ContainsFunc(committed.spans, span.dead)
 		l.groups[committed.group] = &sharePartition{
 			l: l, group: committed.group, id: committed.id, ledger: committed.clone(), sessions: map[*Session]bool{},
 		}
@@ -81,7 +83,9 @@ func newLeadership(m *machine) *leadership {
 		l.grown = l.s.snapshotEvery // a snapshot may be due, because earlier leaders logged an unknown amount
 	}
 	l.s.leads.Store(l, nil)
-	l.s.spawn(l.maintain)
+	if dead {
+		l.s.spawn(l.resumeDeadLetters)
+	}
 	return l
 }
 
@@ -92,8 +96,7 @@ func (l *leadership) end() {
 
 // leads reports whether this broker is still the leader and l has not ended.
 func (l *leadership) leads() bool {
-	epoch, ok := l.log.Leading()
-	return ok && epoch == l.epoch && l.ctx.Err() == nil
+	return l.log.LeadsSince(l.epoch) && l.ctx.Err() == nil
 }
 
 // sharePartition returns the share partition of a group, or nil.

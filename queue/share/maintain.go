@@ -1,6 +1,8 @@
 package share
 
 import (
+	"golang.org/x/sync/errgroup"
+
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -8,8 +10,39 @@ import (
 // that a group was deleted even if the coordinator's notification was lost.
 const checkEvery = 30
 
-// maintain does the leader's background work, until l ends.
-func (l *leadership) maintain() {
+// maintain does the background work for the partitions that share groups read, until the service is closed.
+func (s *Service) maintain() {
+	for round := 1; retry.Sleep(s.ctx, s.maintainEvery) == nil; round++ {
+		for key := range s.leads.Range {
+			if l := key.(*leadership); l.log.Config().CleanupCompact {
+				l.logSnapshots()
+			}
+		}
+		if round%checkEvery == 0 && !s.checking.Swap(true) {
+			s.spawn(s.checkGrants)
+		}
+	}
+}
+
+// checkGrants compares all ledgers with their grants. It wakes only the partitions whose grants have changed.
+func (s *Service) checkGrants() {
+	defer s.checking.Store(false)
+	var g errgroup.Group
+	g.SetLimit(atOnce)
+	for key := range s.leads.Range {
+		l := key.(*leadership)
+		for _, b := range l.sharePartitions() {
+			g.Go(func() error {
+				_, _ = l.syncGrant(l.ctx, b.group, s.tick(), false) // after an error, the next check tries again
+				return nil
+			})
+		}
+	}
+	_ = g.Wait()
+}
+
+// resumeDeadLetters continues the dead-lettering that an earlier leader has left unfinished.
+func (l *leadership) resumeDeadLetters() {
 	select {
 	case <-l.s.started:
 	case <-l.ctx.Done():
@@ -20,23 +53,14 @@ func (l *leadership) maintain() {
 		b.startDeadLetters()
 		b.mu.Unlock()
 	}
-	for round := 1; retry.Sleep(l.ctx, l.s.maintainEvery) == nil; round++ {
-		if round%checkEvery == 0 {
-			for _, b := range l.sharePartitions() {
-				_, _ = l.syncGrant(l.ctx, b.group, l.s.tick(), false) // after an error, a later iteration tries again
-			}
-		}
-		if l.log.Config().CleanupCompact {
-			l.logSnapshots()
-		}
-	}
 }
 
 // logSnapshots logs the complete state of each ledger, followed by the list of ledgers. This makes all older frames
 // obsolete, so compaction can remove them (rule S5). It does nothing until enough frames have accumulated.
 func (l *leadership) logSnapshots() {
 	l.mu.Lock()
-	due := l.grown >= l.s.snapshotEvery
+	// A new leader assumes that a snapshot is due. That alone is no reason to wake the partition.
+	due := l.grown >= l.s.snapshotEvery && (l.last != nil || !l.log.Asleep())
 	l.mu.Unlock()
 	if !due {
 		return

@@ -79,8 +79,9 @@ type Service struct {
 	snapshotEvery int
 
 	ticks     atomic.Uint64
-	leads     sync.Map // a set of *leadership
-	announced sync.Map // memberKey to *Session; see Announce
+	checking  atomic.Bool // checkGrants is running
+	leads     sync.Map    // a set of *leadership
+	announced sync.Map    // memberKey to *Session; see Announce
 	resolved  atomic.Pointer[resolved]
 	counts    [counters]atomic.Int64
 
@@ -119,6 +120,7 @@ func (s *Service) Start(n *cluster.Node, c Coordinator) {
 	n.OnCall(wire.KindShares, s.serveOffsets)
 	n.OnCall(wire.KindShareWant, s.serveSession((*Session).serveWant))
 	n.OnCall(wire.KindShareWake, s.serveSession((*Session).serveWake))
+	s.spawn(s.maintain)
 }
 
 // Close stops the service. Close the node first, which ends all waits for commits.
@@ -166,7 +168,7 @@ func Enabled(img *meta.Image) error {
 // Readable returns an error if a share group may not read a topic. A group that reads an AMQP queue takes messages away
 // from its other consumers, so the group's settings must list the queue's topic explicitly.
 func Readable(img *meta.Image, group string, t *meta.Topic) error {
-	set := img.GroupConfig[group]
+	set := img.GroupConfig(group)
 	switch {
 	case t.Internal:
 		return fmt.Errorf("topic %s is internal: share groups cannot read it", t.Name)

@@ -81,7 +81,7 @@ func (s *Service) settings(group string) *settings {
 		r = &resolved{image: img, broker: b, common: newSettings(nil, b)}
 		s.resolved.Store(r)
 	}
-	overrides := img.GroupConfig[group]
+	overrides := img.GroupConfig(group)
 	if overrides == nil {
 		return r.common
 	}
@@ -126,7 +126,7 @@ const takesLetters = "errors.deadletterqueue.group.enable"
 
 // letterTopic validates and returns a dead-letter topic. It returns nil, nil if the topic should be created.
 func letterTopic(name string, img *meta.Image, b *config.Broker) (*meta.Topic, error) {
-	t := img.Topics[name]
+	t := img.Topic(name)
 	switch {
 	case strings.HasPrefix(name, "__"):
 		return nil, errors.New("names that begin with __ are for internal topics")

@@ -37,6 +37,8 @@ type Declare struct {
 	// byBroker is set for a %DLQ% or %DELAY% queue that the broker declares. The default queue type and the limit on
 	// the number of queues do not apply to it.
 	byBroker bool
+	// brokerOnly declares a queue to which only brokers may write.
+	brokerOnly bool
 }
 
 // Info is the result of a declaration.
@@ -140,6 +142,7 @@ func (d *Declare) queue() (*meta.Queue, error) {
 		Name: d.Name, VHost: d.VHost, Durable: d.Durable, Exclusive: d.Exclusive, AutoDelete: d.AutoDelete, Arguments: options.PlainTable(d.Arguments),
 		Stream: d.Arguments["x-queue-type"] == "stream",
 	}
+	q.BrokerOnly = d.brokerOnly
 	if d.Exclusive {
 		q.Owner = d.Owner
 	}
@@ -161,6 +164,9 @@ func (s *Topology) create(ctx context.Context, q *meta.Queue) error {
 	topics, errs := s.Node.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
 	if errs[0] == nil {
 		s.track(topics[0])
+		if q.InMemory {
+			s.Node.Partition(topics[0].ID, 0) // opens the queue before the client uses it
+		}
 	}
 	return errs[0]
 }
@@ -205,7 +211,7 @@ func (s *Topology) declareExisting(ctx context.Context, d Declare) (info Info, e
 			return Info{}, false, nil
 		}
 		info, err = s.redeclareQueue(ctx, topic, d)
-		if s.Node.Image().TopicsByID[topic.ID] == nil {
+		if s.Node.Image().TopicByID(topic.ID) == nil {
 			continue // deleted meanwhile, and perhaps created again
 		}
 		switch {
@@ -254,13 +260,7 @@ func checkQueueLimit(img *meta.Image, d *Declare) error {
 	if !ok || d.byBroker { // refusing a %DLQ% or %DELAY% queue would lose messages
 		return nil
 	}
-	queues := 0
-	for name := range img.Queues {
-		if name.VHost == d.VHost {
-			queues++
-		}
-	}
-	if queues >= limit {
+	if img.QueueCountIn(d.VHost) >= limit {
 		return refusal.Errorf(refusal.Invalid, "cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached",
 			d.Name, d.VHost, limit)
 	}

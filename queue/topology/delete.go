@@ -33,13 +33,19 @@ func (s *Topology) DeleteQueue(
 }
 
 // DeleteTopic deletes the topic of a queue or stream. A queue is first closed to new consumers, so that none can attach
-// between the check of ifUnused and ifEmpty and the deletion (rule Q11).
+// between the check of ifUnused and ifEmpty and the deletion (rule Q11). Without these conditions, a sleeping queue is
+// not closed, because that would wake it.
 func (s *Topology) DeleteTopic(
 	ctx context.Context, topic *meta.Topic, ifUnused, ifEmpty bool,
 ) (messages int64, err error) {
+	closes := topic.HasLedger() && (ifUnused || ifEmpty || !s.asleep(topic))
 	if topic.HasLedger() {
-		messages, err = s.closeQueue(ctx, topic, ifUnused, ifEmpty)
-		if err != nil && s.Node.Image().TopicsByID[topic.ID] == nil {
+		if closes {
+			messages, err = s.closeQueue(ctx, topic, ifUnused, ifEmpty)
+		} else {
+			err = s.rpc.EachLedger(ctx, topic, func(st rpc.Status) { messages += st.Ready }, rpc.OpStatus)
+		}
+		if err != nil && s.Node.Image().TopicByID(topic.ID) == nil {
 			return 0, nil // another client or auto-delete has deleted it first
 		}
 		if err != nil {
@@ -53,8 +59,10 @@ func (s *Topology) DeleteTopic(
 	if errors.Is(err, meta.ErrUnknownTopicID) {
 		return 0, nil // another client has deleted it first
 	}
-	if err != nil && topic.HasLedger() {
+	if err != nil {
 		s.track(topic)
+	}
+	if err != nil && closes {
 		// If this fails too, the leader reopens the queue later.
 		again, done := context.WithTimeout(context.WithoutCancel(ctx), DeletionTimeout)
 		err = errors.Join(err, s.reopen(again, topic))
@@ -64,6 +72,16 @@ func (s *Topology) DeleteTopic(
 		err = s.Node.Everywhere(ctx)
 	}
 	return messages, refusal.Of(err)
+}
+
+// asleep reports whether all partitions of a topic sleep.
+func (s *Topology) asleep(t *meta.Topic) bool {
+	for p := range int32(len(t.Partitions)) {
+		if !s.Node.Asleep(t.ID, p) {
+			return false
+		}
+	}
+	return true
 }
 
 // PurgeQueue removes the messages of a queue that are not assigned to a consumer, and returns how many it removed.

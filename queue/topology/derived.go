@@ -2,6 +2,7 @@ package topology
 
 import (
 	"context"
+	"maps"
 	"reflect"
 	"strings"
 	"unicode/utf8"
@@ -16,13 +17,35 @@ import (
 // Ensure returns a derived queue (a %DLQ% or %DELAY% queue), declaring it if necessary. Concurrent calls for the same
 // queue share one declaration.
 func (s *Topology) Ensure(vhost, name string, arguments fieldtable.Table) (*meta.Topic, error) {
+	return s.ensure(Declare{VHost: vhost, Name: name, Durable: true, Arguments: arguments, byBroker: true})
+}
+
+// EnsureBrokerOnly is like Ensure for a queue to which only brokers may write. It fails if a client has declared a
+// different queue with that name. The arguments must be strings, booleans or int64 values.
+func (s *Topology) EnsureBrokerOnly(vhost, name string, arguments map[string]any) (*meta.Topic, error) {
+	t, err := s.ensure(Declare{
+		VHost: vhost, Name: name, Durable: true, Arguments: arguments, byBroker: true, brokerOnly: true,
+	})
+	if err != nil {
+		return nil, err
+	}
+	if q := t.Queue; !t.HasLedger() || !q.BrokerOnly || !q.Durable || q.Exclusive || q.AutoDelete ||
+		!maps.Equal(q.Arguments, arguments) {
+		return nil, refusal.Errorf(refusal.Invalid,
+			"the broker needs the name '%s', but a different queue has it: delete that queue", name)
+	}
+	return t, nil
+}
+
+func (s *Topology) ensure(d Declare) (*meta.Topic, error) {
+	vhost, name := d.VHost, d.Name
 	if t := s.Node.Image().Queue(vhost, name); t != nil {
 		return t, nil
 	}
 	_, err, _ := s.declaring.Do(vhost+"\x00"+name, func() (any, error) {
 		ctx, cancel := context.WithTimeout(s.Ctx, 2*brokerWait)
 		defer cancel()
-		return s.DeclareQueue(ctx, Declare{VHost: vhost, Name: name, Durable: true, Arguments: arguments, byBroker: true})
+		return s.DeclareQueue(ctx, d)
 	})
 	if t := s.Node.Image().Queue(vhost, name); t != nil {
 		return t, nil
@@ -81,7 +104,7 @@ func Origin(img *meta.Image, vhost, name string) (origin string, ok bool) {
 		return origin, true
 	}
 	kept := origin[:len(origin)-hashLength]
-	for _, t := range img.Topics {
+	for t := range img.Topics() {
 		if whole := NameIn(vhost, t); strings.HasPrefix(whole, kept) && options.DerivedName(prefix, whole) == name {
 			return whole, true
 		}

@@ -17,7 +17,7 @@ func (s *Topology) Bindings(vhost string) []Binding {
 		for b := range img.Exchange(vhost, source).Bindings.All() {
 			one := Binding{VHost: vhost, Source: source, Target: b.Exchange, ToExchange: b.Exchange != "", Key: b.Key, Arguments: decodeArguments(b.Arguments)}
 			if !one.ToExchange {
-				one.Target = NameIn(vhost, img.TopicsByID[b.Topic])
+				one.Target = NameIn(vhost, img.TopicByID(b.Topic))
 			}
 			list = append(list, one)
 		}

@@ -27,11 +27,32 @@ const (
 
 // owners tracks the connections that own exclusive queues. Its mutex guards all fields.
 type owners struct {
-	mu     sync.Mutex
-	open   map[string]bool
-	closed map[string]time.Time
-	queues map[meta.TopicID]string // the owner of each exclusive queue that this broker has not deleted
-	lost   func(owner string)      // see OnOwnerLost
+	mu sync.Mutex
+	// open holds the exclusive queues of each open connection that has declared one.
+	open    map[string]map[meta.TopicID]struct{}
+	closed  map[string]struct{}
+	closing []closedOwner // the keys of closed, oldest first
+	queues  map[meta.TopicID]ownedQueue
+	fresh   []meta.TopicID     // added to queues since watchOrphans last read the metadata
+	lost    func(owner string) // see OnOwnerLost
+}
+
+type closedOwner struct {
+	owner string
+	at    time.Time
+}
+
+// ownedQueue is an exclusive queue of this process.
+type ownedQueue struct {
+	owner    string
+	deleting bool // this broker is deleting it
+}
+
+func newOwners() owners {
+	return owners{
+		open: map[string]map[meta.TopicID]struct{}{}, closed: map[string]struct{}{},
+		queues: map[meta.TopicID]ownedQueue{},
+	}
 }
 
 // OnOwnerLost sets a function to call for a connection whose exclusive queue was deleted by another broker, usually
@@ -43,69 +64,98 @@ func (s *Topology) OnOwnerLost(f func(owner string)) {
 	s.owners.lost = f
 }
 
-// track records an exclusive queue of this process, so that reportLostOwners notices if it is deleted. The queue must
-// already be in this broker's metadata. Other topics are ignored.
-func (s *Topology) track(t *meta.Topic) {
-	if !t.Temporary() || !t.Queue.Exclusive || t.Queue.Broker != s.Self || t.Queue.Run != s.process {
+// ownsExclusive reports whether t is an exclusive queue of this process.
+func (s *Topology) ownsExclusive(t *meta.Topic) bool {
+	return t.Temporary() && t.Queue.Exclusive && t.Queue.Broker == s.Self && t.Queue.Run == s.Node.Process()
+}
+
+// track records an exclusive queue of this process, so that it is deleted with its connection, and the connection is
+// closed if another broker deletes it. The queue must already be in this broker's metadata. Other topics are ignored.
+func (s *Topology) track(t *meta.Topic) { s.setDeleting(t, false) }
+
+// untrack is called before this broker itself deletes a queue, which must not close the owner's connection.
+func (s *Topology) untrack(t *meta.Topic) { s.setDeleting(t, true) }
+
+func (s *Topology) setDeleting(t *meta.Topic, deleting bool) {
+	if !s.ownsExclusive(t) {
 		return
 	}
-	s.owners.mu.Lock()
-	defer s.owners.mu.Unlock()
-	if s.owners.queues == nil {
-		s.owners.queues = map[meta.TopicID]string{}
-	}
-	s.owners.queues[t.ID] = t.Queue.Owner
-}
-
-// untrack undoes s.track. It is called before this broker itself deletes a queue.
-func (s *Topology) untrack(t *meta.Topic) {
-	s.owners.mu.Lock()
-	defer s.owners.mu.Unlock()
-	delete(s.owners.queues, t.ID)
-}
-
-// reportLostOwners reports the connections whose exclusive queues no longer exist.
-func (s *Topology) reportLostOwners() {
 	o := &s.owners
-	var lost []string
 	o.mu.Lock()
-	// Read the metadata under the lock, so that it is new enough to include every tracked queue that still exists.
-	topics, report := s.Node.Image().TopicsByID, o.lost
-	for id, owner := range o.queues {
-		if topics[id] != nil {
-			continue
+	defer o.mu.Unlock()
+	o.putLocked(t, deleting)
+	o.fresh = append(o.fresh, t.ID)
+}
+
+func (o *owners) putLocked(t *meta.Topic, deleting bool) {
+	o.queues[t.ID] = ownedQueue{t.Queue.Owner, deleting}
+	if queues := o.open[t.Queue.Owner]; queues != nil {
+		queues[t.ID] = struct{}{}
+	}
+}
+
+// followOwners brings the table of exclusive queues up to date, and reports the connections that have lost a queue. It
+// returns the newest image and its differences from an earlier one.
+func (s *Topology) followOwners(seen *meta.Image) (*meta.Image, []meta.TopicChange) {
+	o := &s.owners
+	lost := map[string]struct{}{}
+	forget := func(id meta.TopicID) {
+		q, ok := o.queues[id]
+		if queues := o.open[q.owner]; ok && queues != nil {
+			delete(queues, id)
+			if !q.deleting {
+				lost[q.owner] = struct{}{}
+			}
 		}
 		delete(o.queues, id)
-		if o.open[owner] && report != nil {
-			lost = append(lost, owner)
+	}
+	o.mu.Lock()
+	// Read the metadata under the lock, so that it is new enough to include every tracked queue that still exists.
+	img, report := s.Node.Image(), o.lost
+	changes := img.TopicChanges(seen)
+	for _, c := range changes {
+		if _, known := o.queues[c.ID()]; c.New == nil {
+			forget(c.ID())
+		} else if !known && s.ownsExclusive(c.New) {
+			o.putLocked(c.New, false) // its declaration has failed after the commit, or has not returned yet
 		}
 	}
-	o.mu.Unlock()
-	for _, owner := range lost {
-		report(owner)
+	for _, id := range o.fresh { // a queue that was created and deleted between the images is not among the changes
+		if img.TopicByID(id) == nil {
+			forget(id)
+		}
 	}
+	o.fresh = nil
+	o.mu.Unlock()
+	if report != nil {
+		for owner := range lost {
+			report(owner)
+		}
+	}
+	return img, changes
 }
 
 // add records that a connection is about to own an exclusive queue.
 func (o *owners) add(owner string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.open == nil {
-		o.open, o.closed = map[string]bool{}, map[string]time.Time{}
+	if o.open[owner] == nil {
+		o.open[owner] = map[meta.TopicID]struct{}{}
 	}
-	o.open[owner] = true
 }
 
-// close records that a connection has closed. It returns false if the connection never owned an exclusive queue.
-func (o *owners) close(owner string) bool {
+// close records that a connection has closed, and returns its queues. The result is nil if the connection never
+// declared an exclusive queue.
+func (o *owners) close(owner string) map[meta.TopicID]struct{} {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !o.open[owner] {
-		return false
+	queues := o.open[owner]
+	if queues != nil {
+		delete(o.open, owner)
+		o.closed[owner] = struct{}{}
+		o.closing = append(o.closing, closedOwner{owner, time.Now()})
 	}
-	delete(o.open, owner)
-	o.closed[owner] = time.Now()
-	return true
+	return queues
 }
 
 func (o *owners) isClosed(owner string) bool {
@@ -115,12 +165,14 @@ func (o *owners) isClosed(owner string) bool {
 	return ok
 }
 
-// prune forgets the connections that closed more than closedFor ago, and reports whether any closed connections remain.
-func (o *owners) prune() bool {
+// prune forgets the connections that closed more than closedFor ago.
+func (o *owners) prune() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	maps.DeleteFunc(o.closed, func(_ string, at time.Time) bool { return time.Since(at) > closedFor })
-	return len(o.closed) > 0
+	for len(o.closing) > 0 && time.Since(o.closing[0].at) > closedFor {
+		delete(o.closed, o.closing[0].owner)
+		o.closing = o.closing[1:]
+	}
 }
 
 // placeTemporary assigns a new temporary queue to this process, and sets the replica placement in spec. It ignores
@@ -129,12 +181,14 @@ func (s *Topology) placeTemporary(q *meta.Queue, spec *cluster.TopicSpec) {
 	if q.Stream || q.Durable && !q.Exclusive {
 		return
 	}
-	q.Broker, q.Run = s.Self, s.process
+	img := s.Node.Image()
+	q.Broker, q.Run = s.Self, s.Node.Process()
+	q.InMemory = img.Feature(meta.FeatureBalsa) >= meta.LightLevel
 	if q.Exclusive {
 		s.owners.add(q.Owner)
 	}
 	spec.Configs["flush.policy"] = "replicated" // the queue ends with the process, so nothing is synced
-	if img := s.Node.Image(); img.Draining(s.Self) && !img.PlacesOnDrained() {
+	if img.Draining(s.Self) && !img.PlacesOnDrained() {
 		spec.ReplicationFactor = 1
 		return
 	}
@@ -156,53 +210,67 @@ func (s *Topology) orphaned(img *meta.Image, t *meta.Topic) bool {
 	case q.Broker != s.Self:
 		return !img.Unfenced(q.Broker)
 	}
-	return q.Run != s.process || q.Exclusive && s.owners.isClosed(q.Owner)
+	return q.Run != s.Node.Process() || q.Exclusive && s.owners.isClosed(q.Owner)
 }
 
-// ConnectionClosed deletes the exclusive queues of a connection. It waits for the deletion for up to CloseWait.
+// ConnectionClosed deletes the exclusive queues of a connection with one command. It waits for the deletion for up to
+// CloseWait.
 func (s *Topology) ConnectionClosed(owner string) {
-	if !s.owners.close(owner) {
+	queues := s.owners.close(owner)
+	if queues == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(s.Ctx, CloseWait)
 	defer cancel()
-	s.deleteOrphans(ctx, func(q *meta.Queue) bool { return q.Exclusive && q.Owner == owner })
+	var ids []meta.TopicID
+	img := s.Node.Image()
+	for id := range queues {
+		if img.TopicByID(id) != nil {
+			ids = append(ids, id)
+		}
+	}
+	s.deleteOrphans(ctx, ids)
 	_ = s.Node.Everywhere(ctx) // the client may reconnect to another broker and declare the queues again
 }
 
-// watchOrphans periodically deletes the temporary queues whose process or connection has ended.
+// watchOrphans periodically deletes the temporary queues whose process or connection has ended. It checks only the new
+// queues, unless the brokers or the controller have changed, or a deletion has failed.
 func (s *Topology) watchOrphans() {
 	var seen *meta.Image
 	led := false
 	for s.Sleep(orphansEvery) == nil {
-		s.reportLostOwners()
-		img, leads := s.Node.Image(), s.Node.Controller() == s.Self
-		if img == seen && leads == led && !s.owners.prune() {
-			continue
+		s.owners.prune()
+		img, changes := s.followOwners(seen)
+		leads := s.Node.Controller() == s.Self
+		var ids []meta.TopicID
+		check := func(t *meta.Topic) {
+			if t.Temporary() && (t.Queue.Broker == s.Self || leads) && s.orphaned(img, t) {
+				ids = append(ids, t.ID)
+			}
 		}
+		if s.orphansLeft.Swap(false) || seen == nil || leads != led || !maps.Equal(img.Brokers, seen.Brokers) {
+			for t := range img.TemporaryQueues() {
+				check(t)
+			}
+		} else {
+			for _, c := range changes {
+				check(c.New)
+			}
+		}
+		seen, led = img, leads
 		ctx, cancel := context.WithTimeout(s.Ctx, CloseWait)
-		if s.deleteOrphans(ctx, func(q *meta.Queue) bool { return q.Broker == s.Self || leads }) {
-			seen, led = img, leads
-		}
+		s.deleteOrphans(ctx, ids)
 		cancel()
 	}
 }
 
-// deleteOrphans deletes the orphaned temporary queues that match the predicate. It returns false if a deletion failed.
-func (s *Topology) deleteOrphans(ctx context.Context, some func(*meta.Queue) bool) bool {
-	img := s.Node.Image()
-	var ids []meta.TopicID
-	for _, t := range img.Queues {
-		if t.Temporary() && some(t.Queue) && s.orphaned(img, t) {
-			ids = append(ids, t.ID)
-		}
+// deleteOrphans deletes orphaned temporary queues. After a failure, watchOrphans tries again.
+func (s *Topology) deleteOrphans(ctx context.Context, ids []meta.TopicID) {
+	if len(ids) == 0 {
+		return
 	}
-	done := true
-	for i, err := range s.Node.DeleteTopics(ctx, ids) {
-		if err != nil && s.Node.Image().TopicsByID[ids[i]] != nil {
-			s.Log.Debug("Deleting a queue whose owner has gone", "queue", img.TopicsByID[ids[i]].Name, "err", err)
-			done = false
-		}
+	if err := s.Node.DeleteTogether(ctx, ids); err != nil {
+		s.Log.Debug("Deleting queues whose owner has gone", "queues", len(ids), "err", err)
+		s.orphansLeft.Store(true)
 	}
-	return done
 }

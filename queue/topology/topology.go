@@ -5,7 +5,7 @@ package topology
 import (
 	"context"
 	"strings"
-	"time"
+	"sync/atomic"
 
 	"golang.org/x/sync/singleflight"
 
@@ -21,14 +21,14 @@ type Topology struct {
 	*host.Host
 	rpc *rpc.Client
 
-	process   uint64 // identifies this process in the declarations of temporary queues
-	owners    owners
-	declaring singleflight.Group // see Ensure
+	owners      owners
+	orphansLeft atomic.Bool        // deleteOrphans has failed
+	declaring   singleflight.Group // see Ensure
 }
 
 // New returns a Topology. Call Start to begin its background work.
 func New(c *rpc.Client) *Topology {
-	return &Topology{Host: c.Host, rpc: c, process: uint64(time.Now().UnixNano())}
+	return &Topology{Host: c.Host, rpc: c, owners: newOwners()}
 }
 
 // Start begins to delete the temporary queues whose owners are gone.

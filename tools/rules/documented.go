@@ -9,9 +9,13 @@ import (
 )
 
 // pages are the design pages with tables of rules. The first cell of a row is the rule's number.
-var pages = []string{"docs/design/safety.md", "docs/design/queues.md", "docs/design/share.md"}
+var pages = []string{
+	"docs/design/safety.md", "docs/design/queues.md", "docs/design/share.md", "docs/design/sleep.md",
+	"docs/design/rocketmq.md", "docs/design/tiered.md", "docs/design/backup.md", "docs/design/object-store.md",
+	"docs/design/mirror.md",
+}
 
-var ruleRow = regexp.MustCompile(`(?m)^\| ([QS]?[0-9]+) \|`)
+var ruleRow = regexp.MustCompile(`(?m)^\| ([QSLRMT]?[0-9]+) \|`)
 
 // documented returns the rules that the design pages state.
 func documented(root string) ([]rule, error) {

@@ -4,6 +4,8 @@
 //	go -C tools run ./rules [-rule 15] [-list]
 //
 // The rules of queues have a Q before their number, here and in docs/design/queues.md. Those of share groups have an S.
+// Those of sleeping partitions have an L, those of RocketMQ an R, those of mirrors an M, and those of backups and
+// tiered storage a T.
 //
 // The source files are not modified: go test receives the changed file through -overlay. A removal passes if its tests
 // succeed with the rule and fail without it. A build failure, a missing test or a timeout proves nothing. The exit
@@ -39,33 +41,33 @@ type removal struct {
 	pkg, run string // the package and the tests, separated by |, of which at least one must fail
 }
 
-// rule is the number of a rule. The rules of queues are offset by q, and those of share groups by sh.
+// rule is the number of a rule. The rules of queues are offset by q, those of share groups by sh, those of
+// sleeping partitions by sl, those of RocketMQ by rq, those of mirrors by mi, and those of object storage by ti.
 type rule int
 
 const (
 	q  rule = 100
 	sh rule = 200
+	sl rule = 300
+	rq rule = 400
+	mi rule = 500
+	ti rule = 600
 )
 
-func (r rule) String() string {
-	if r > sh {
-		return "S" + strconv.Itoa(int(r-sh))
-	}
-	if r > q {
-		return "Q" + strconv.Itoa(int(r-q))
-	}
-	return strconv.Itoa(int(r))
-}
+// prefixes has the letter of each hundred of rules.
+var prefixes = []string{"", "Q", "S", "L", "R", "M", "T"}
+
+func (r rule) String() string { return prefixes[r/q] + strconv.Itoa(int(r%q)) }
 
 // Set parses the format of String.
 func (r *rule) Set(s string) error {
-	digits := strings.TrimLeft(s, "QS")
-	base, known := map[string]rule{"": 0, "Q": q, "S": sh}[strings.TrimSuffix(s, digits)]
+	digits := strings.TrimLeft(s, strings.Join(prefixes, ""))
+	hundred := slices.Index(prefixes, strings.TrimSuffix(s, digits))
 	n, err := strconv.ParseUint(digits, 10, 8)
-	if err != nil || !known || n == 0 || rule(n) >= q {
-		return errors.New("want a number such as 15, Q1 or S1")
+	if err != nil || hundred < 0 || n == 0 || rule(n) >= q {
+		return errors.New("want a number such as 15, Q1, S1, L1, R1, M1 or T1")
 	}
-	*r = base + rule(n)
+	*r = rule(hundred)*q + rule(n)
 	return nil
 }
 

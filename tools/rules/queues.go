@@ -29,7 +29,7 @@ var ofQueues = []removal{
 	},
 	{
 		q + 3, "the leader waits until a silent gateway has stopped delivering", "queue/leader/gateways.go",
-		"l.s.Node.LeaderLease()+rpc.FreshFor+silentMargin", "l.s.Node.LeaderLease()+silentMargin",
+		"l.s.Node.LeaderLease() + rpc.FreshFor + silentMargin", "l.s.Node.LeaderLease() + silentMargin",
 		"queue/leader", "TestRuleQ3LeaderWaitsForASilentGateway",
 	},
 	{
@@ -43,6 +43,11 @@ var ofQueues = []removal{
 		"queue", "TestRestartWithoutConsumers",
 	},
 	{
+		q + 3, "a sleeping queue confirms no delivery", "queue/leader/sleep.go",
+		"	if t != nil && !t.asleep {", "	if t != nil && t.asleep {",
+		"queue/leader", "TestRuleQ3SleepingQueueConfirmsNoDelivery",
+	},
+	{
 		q + 4, "a gateway sends a command again until it is committed", "queue/consumer/session.go",
 		"			if x.s.Sleep(pause.Next()) != nil {\n", "			x.mu.Lock()\n			x.commitLocked(x.last)\n			x.mu.Unlock()\n			if x.s.Sleep(pause.Next()) != nil {\n",
 		"queue/consumer", "TestRuleQ4AckOutlivesTheLeader",
@@ -54,18 +59,23 @@ var ofQueues = []removal{
 	},
 	{
 		q + 6, "a leader's command belongs to the epoch of its decision", "partition/append.go",
-		"(o.inEpoch >= 0 && uint64(o.inEpoch) != p.leader.term)", "(o.inEpoch > 0 && p.leader.term == 0)",
+		"(o.inEpoch >= 0 && !p.continues(uint64(o.inEpoch), p.leader.term))", "(o.inEpoch > 0 && p.leader.term == 0)",
 		"partition", "TestRuleQ6CommandsBelongToTheirEpoch",
 	},
 	{
 		q + 7, "a producer sends its batches in order", "queue/producer/producer.go",
-		"		case len(p.full) > 0:\n			out =", "		case len(p.full) > 0 && p.next.count == 0:\n			out =",
+		"	case len(p.full) > 0:\n		out =", "	case len(p.full) > 0 && p.next.count == 0:\n		out =",
 		"queue/producer", "TestRuleQ7WaitingBatchesKeepTheirOrder",
 	},
 	{
 		q + 7, "a producer keeps its ID when it sends a batch again", "queue/producer/producer.go",
 		"if p.producerID < 0 {", "if true {",
 		"queue/producer", "TestRuleQ7RepeatedBatchIsStoredOnce",
+	},
+	{
+		q + 7, "a shared batch carries the ID of its producer", "queue/producer/fanout.go",
+		"ProducerID: p.producerID,", "ProducerID: -1,",
+		"queue/producer", "TestRuleQ7RepeatedSharedBatchIsStoredOnce",
 	},
 	{
 		q + 8, "a confirm waits for every target", "queue/producer/publish.go",
@@ -176,5 +186,15 @@ var ofQueues = []removal{
 		q + 21, "a queue delivers only committed records of transactions", "queue/leader/admit.go",
 		"b.NextOffset() > l.log.LastStableOffset() {", "b.NextOffset() < 0 {",
 		"queue/leader", "TestRuleQ21OnlyCommittedRecordsAreDelivered",
+	},
+	{
+		q + 22, "the settings are logged before a consumer attaches", "queue/leader/sleep.go",
+		"	if l.maintenance.logged.Load() == nil {\n", "	if l.s.Serving() {\n		return true\n	} else {\n",
+		"queue/leader", "TestRuleQ22SettingsPrecedeTheFirstUse",
+	},
+	{
+		q + 22, "the settings are logged before a front end appends", "queue/leader/settings.go",
+		"	if l != nil && l.settingsLogged() {", "	if l != nil {",
+		"queue/leader", "TestRuleQ22SettingsPrecedeTheFirstUse",
 	},
 }

@@ -3,7 +3,9 @@ package main
 import "slices"
 
 // removals holds all patches that disable a rule, in the order of the rules.
-var removals = slices.Concat(ofLogs, ofQueues, ofShares)
+var removals = slices.SortedStableFunc(slices.Values(slices.Concat(
+	ofLogs, ofQueues, ofShares, ofSleep, ofRocketMQ, ofMirrors, ofTiering, ofBackups, ofObjectStore,
+)), func(a, b removal) int { return int(a.rule - b.rule) })
 
 // ofLogs holds the patches that disable the rules in docs/design/safety.md.
 var ofLogs = []removal{
@@ -152,6 +154,11 @@ var ofLogs = []removal{
 		4, "the commit index ends with the request", "cluster/transport/guard.go",
 		"	q.LeaderCommitIndex = min(q.LeaderCommitIndex, q.PrevLogEntry+uint64(len(q.Entries)))\n", "",
 		"cluster/transport", "TestRule4CommitIndexIsClamped|TestInboxConformance",
+	},
+	{
+		4, "a deposed controller sends no commit index of a later term", "cluster/controller/commits.go",
+		"e != nil && e.term == term", "e != nil",
+		"cluster/controller", "TestRule4PipelineSendsOnlyCommitsOfItsOwnTerm",
 	},
 	{
 		5, "what lies below the log start is cut off", "cluster/transport/guard.go",
@@ -352,7 +359,7 @@ var ofLogs = []removal{
 	},
 	{
 		10, "a log that failed gets from the journal what its files may lack", "segment/recover.go",
-		"	return j.restore(l.name)\n", "	return nil\n",
+		"	return l.o.Sync.journal.restore(l.name)\n", "	return nil\n",
 		"segment", "TestRule10FlushFails",
 	},
 	{
@@ -629,7 +636,7 @@ var ofLogs = []removal{
 	},
 	{
 		15, "what was verified under another leadership stays out", "partition/append.go",
-		" || (o.guard.term != 0 && o.guard.term != p.leader.term) {", " {",
+		"(o.guard.term != 0 && !p.continues(o.guard.term, p.leader.term)) {", "false {",
 		"partition", "TestTxnGuardIsForOneTerm",
 	},
 	{
@@ -661,7 +668,7 @@ var ofLogs = []removal{
 	},
 	{
 		16, "the end of the log by time follows a VerifyLeader", "partition/offsets.go",
-		"	return -1, -1, -1, p.VerifyLeader(ctx)\n}\n\n// OffsetForMaxTime", "	return -1, -1, -1, nil\n}\n\n// OffsetForMaxTime",
+		"	return -1, -1, -1, p.VerifyLeader(ctx)\n}\n\n// localOffsetForMaxTime", "	return -1, -1, -1, nil\n}\n\n// localOffsetForMaxTime",
 		"partition", "TestRule16StaleLeaderIsSilent",
 	},
 	{
@@ -817,8 +824,8 @@ var ofLogs = []removal{
 		"partition", "TestRule19CompactionIsRetentionsBusiness",
 	},
 	{
-		19, "the log start does not go back", "partition/command.go",
-		"!d.Bad && offset > p.logStart.Load() {", "!d.Bad {",
+		19, "the log start does not go back", "partition/tier_list.go",
+		"	if offset > p.logStart.Load() {", "	if true {",
 		"partition", "TestRule19LogStartDoesNotGoBack",
 	},
 	{

@@ -24,7 +24,7 @@ var unreachable = regexp.MustCompile(`(?i)unknown host|name resolution|name or s
 
 // language has the installed libraries of Java or Node.js, and says how to start programs that use them.
 type language struct {
-	// command runs the program with the given name: "clients", "kafka" or "queues". The last two are examples.
+	// command runs the program with the given name: "clients", "echo", "kafka" or "queues". The last two are examples.
 	command func(program string, args ...string) []string
 	env     []string
 }
@@ -75,7 +75,7 @@ func installJava(t *testing.T, caFile string) language {
 	const storePassword = "changeit"
 	run(t, nil, "keytool", "-importcert", "-noprompt", "-file", caFile, "-keystore", trust, "-storepass", storePassword)
 
-	mainClass := map[string]string{"clients": "Clients", "kafka": "Example", "queues": "Queues"}
+	mainClass := map[string]string{"clients": "Clients", "kafka": "Example", "queues": "Queues", "echo": "Echo"}
 	return language{command: func(program string, args ...string) []string {
 		return append([]string{
 			"java", quickJIT, serialGC, "-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",

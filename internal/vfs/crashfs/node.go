@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"syscall"
+	"time"
 )
 
 // node is a file or a directory.
@@ -17,6 +18,8 @@ type node struct {
 	data  content // as the process sees it
 	disk  content // as of the last sync
 	dirty sectors // sectors of data that the next sync writes
+	// created is reported as the modification time.
+	created time.Time
 }
 
 // dirOp sets a name in a directory, or removes the name if node is nil. Operations with the same group number survive a
@@ -31,7 +34,7 @@ func newDir() *node {
 	return &node{names: make(map[string]*node), durable: make(map[string]*node)}
 }
 
-func newFile() *node { return &node{} }
+func newFile() *node { return &node{created: time.Now()} }
 
 func (n *node) set(name string, child *node, group int) {
 	if child == nil {
@@ -182,7 +185,7 @@ func (w *world) surviveFile(n *node) *node {
 		lo, hi := min(size, now), max(size, now)
 		size = lo + w.rng.Int64N(hi-lo+1)
 	}
-	s := newFile()
+	s := &node{created: n.created}
 	s.disk = n.disk.clone()
 	s.disk.resize(size)
 	keep := w.chooser()

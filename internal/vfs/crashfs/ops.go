@@ -229,13 +229,14 @@ type info struct {
 	name string
 	size int64
 	dir  bool
+	time time.Time
 }
 
-func (n *node) info(name string) info { return info{name, n.data.size, n.names != nil} }
+func (n *node) info(name string) info { return info{name, n.data.size, n.names != nil, n.created} }
 
 func (i info) Name() string       { return i.name }
 func (i info) Size() int64        { return i.size }
-func (i info) ModTime() time.Time { return time.Time{} }
+func (i info) ModTime() time.Time { return i.time }
 func (i info) IsDir() bool        { return i.dir }
 func (i info) Sys() any           { return nil }
 func (i info) Mode() fs.FileMode {

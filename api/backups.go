@@ -1,0 +1,216 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// BackupHeader must be "yes" in a request that starts a backup, a verification or a restore, or cancels a restore.
+const BackupHeader = "X-Balsa-Backup"
+
+// LatestBackup stands for the newest complete backup, in place of a backup's ID.
+const LatestBackup = "latest"
+
+// Backups lists the backups of a cluster in the object store, newest first. An empty cluster ID means all clusters.
+func (c Client) Backups(ctx context.Context, cluster string) (*BackupList, error) {
+	path := "/v1/backups"
+	if cluster != "" {
+		path += "?cluster=" + url.QueryEscape(cluster)
+	}
+	return fetch[BackupList](ctx, c, http.MethodGet, path, "")
+}
+
+// BackupStatus returns the state of the cluster's backups, verifications and restores. It does not wait for the object
+// store, so it is suitable for polling.
+func (c Client) BackupStatus(ctx context.Context) (*BackupStatus, error) {
+	return fetch[BackupStatus](ctx, c, http.MethodGet, "/v1/backups/status", "")
+}
+
+// CreateBackup starts a backup, and returns without waiting for it. If another backup is running, the new backup is
+// queued, so that it contains everything that was acknowledged before the call. BackupStatus.Jobs has its progress.
+func (c Client) CreateBackup(ctx context.Context) (*BackupJob, error) {
+	return fetch[BackupJob](ctx, c, http.MethodPost, "/v1/backups", BackupHeader)
+}
+
+// VerifyBackup starts to download and check everything that a backup needs, and returns without waiting. The argument
+// backup is an ID or LatestBackup. BackupStatus.Jobs has the progress and the result.
+func (c Client) VerifyBackup(ctx context.Context, backup string) (*BackupJob, error) {
+	return fetch[BackupJob](ctx, c, http.MethodPost, "/v1/backups/"+url.PathEscape(backup)+"/verify", BackupHeader)
+}
+
+// Restore starts a restore, and returns without waiting for it. BackupStatus.Restore has its progress.
+func (c Client) Restore(ctx context.Context, r RestoreRequest) (*Restore, error) {
+	return exchange[Restore](ctx, c, http.MethodPost, "/v1/restore", BackupHeader, r)
+}
+
+// CancelRestore ends the running restore of one topic or queue, and deletes that topic or queue.
+func (c Client) CancelRestore(ctx context.Context) (*Restore, error) {
+	return fetch[Restore](ctx, c, http.MethodDelete, "/v1/restore", BackupHeader)
+}
+
+// BackupList is the response of GET /v1/backups.
+type BackupList struct {
+	Backups []Backup `json:"backups"` // newest first
+}
+
+// Backup describes one backup in the object store.
+type Backup struct {
+	ID      string    `json:"id"`      // for example 20261226T193000Z-5f3a9c1e
+	Cluster string    `json:"cluster"` // the ID of the cluster that made it
+	Time    time.Time `json:"time"`    // it contains everything that was acknowledged before this time
+	Version string    `json:"version"` // of Balsa
+
+	Topics      int   `json:"topics"` // without queues and internal topics
+	Queues      int   `json:"queues"`
+	Partitions  int   `json:"partitions"`
+	Bytes       int64 `json:"bytes"`          // what a restore downloads
+	Uploaded    int64 `json:"uploaded_bytes"` // what this backup added to the object store
+	TookMillis  int64 `json:"took_ms"`
+	PauseMillis int64 `json:"pause_ms"` // how long transactions were paused
+
+	// A partial backup lacks MissingCount partitions. Missing names the first few.
+	MissingCount int                `json:"missing_count"`
+	Missing      []MissingPartition `json:"missing,omitempty"`
+
+	// Error is set if the manifest is damaged or has an unknown format. Only ID, Cluster and Time are then valid.
+	Error string `json:"error,omitempty"`
+}
+
+// Complete reports whether the backup is readable and contains every partition.
+func (b *Backup) Complete() bool { return b.Error == "" && b.MissingCount == 0 }
+
+// MissingPartition is a partition that a partial backup lacks.
+type MissingPartition struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Reason    string `json:"reason"`
+}
+
+// BackupStatus is the response of GET /v1/backups/status.
+type BackupStatus struct {
+	// Unavailable says why the cluster cannot make backups, for example because it has no object store.
+	Unavailable     string    `json:"unavailable,omitempty"`
+	IntervalMillis  int64     `json:"interval_ms"` // -1 if backups are made only on demand
+	RetentionMillis int64     `json:"retention_ms"`
+	Next            time.Time `json:"next,omitzero"` // when the next scheduled backup begins
+
+	Last         *Backup `json:"last,omitempty"`          // the newest backup, which may be partial
+	LastComplete *Backup `json:"last_complete,omitempty"` // the newest complete backup
+	Error        string  `json:"error,omitempty"`         // why the last attempt failed; empty after a success
+
+	// Jobs lists the queued, running and recently finished backups and verifications, oldest first. The controller
+	// keeps this list in memory. If a job disappears from it, the controller has changed, and the job must be started
+	// again.
+	Jobs []BackupJob `json:"jobs"`
+
+	Restore *Restore `json:"restore,omitempty"` // the running restore, or else the last one
+}
+
+// Job returns the job with an ID, or nil.
+func (s *BackupStatus) Job(id string) *BackupJob {
+	for i := range s.Jobs {
+		if s.Jobs[i].ID == id {
+			return &s.Jobs[i]
+		}
+	}
+	return nil
+}
+
+// Values of BackupJob.Kind.
+const (
+	JobBackup = "backup"
+	JobVerify = "verify"
+)
+
+// Values of BackupJob.State and Restore.State.
+const (
+	JobPlanned   = "planned" // a dry run
+	JobQueued    = "queued"
+	JobRunning   = "running"
+	JobDone      = "done"
+	JobFailed    = "failed"
+	JobCancelled = "cancelled"
+)
+
+// BackupJob is a backup or a verification. A backup that turns out partial has the state JobDone. A verification that
+// finds a problem has the state JobFailed.
+type BackupJob struct {
+	ID       string         `json:"id"`
+	Kind     string         `json:"kind"`
+	State    string         `json:"state"`
+	Started  time.Time      `json:"started,omitzero"`
+	Finished time.Time      `json:"finished,omitzero"`
+	Progress BackupProgress `json:"progress"`
+	Backup   *Backup        `json:"backup,omitempty"` // the backup that was made, or that is being verified
+	Error    string         `json:"error,omitempty"`
+
+	// A verification has found ProblemCount missing or damaged objects. Problems describes the first few.
+	ProblemCount int             `json:"problem_count"`
+	Problems     []BackupProblem `json:"problems,omitempty"`
+}
+
+// Ended reports whether the job is neither queued nor running.
+func (j *BackupJob) Ended() bool { return j.State != JobQueued && j.State != JobRunning }
+
+// BackupProgress is the progress of a backup, a verification or a restore.
+type BackupProgress struct {
+	Step           string `json:"step"` // for example "uploading"
+	Partitions     int    `json:"partitions"`
+	PartitionsDone int    `json:"partitions_done"`
+	Bytes          int64  `json:"bytes"`
+	BytesDone      int64  `json:"bytes_done"`
+	LeftMillis     int64  `json:"left_ms"` // the estimated remaining time, or -1 if it is unknown
+}
+
+// BackupProblem is a reason why a partition cannot be restored.
+type BackupProblem struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Problem   string `json:"problem"` // names the object, if one is missing or damaged
+}
+
+// RestoreRequest selects a backup, and what to restore from it. Without Topic and Queue, it restores the whole cluster,
+// which must have no topics. Backups are always read from the cluster's own object store (balsa.remote.url).
+type RestoreRequest struct {
+	// Backup is a backup's ID. If it is empty or LatestBackup, the newest suitable backup is used that is not newer
+	// than At. For one topic or queue, a backup is suitable if it contains that topic or queue.
+	Backup string    `json:"backup,omitempty"`
+	At     time.Time `json:"at,omitzero"`
+	// Cluster is the ID of the cluster that made the backup. For one topic or queue it defaults to this cluster. For a
+	// whole cluster it is needed only if the object store has backups of several other clusters.
+	Cluster string `json:"cluster,omitempty"`
+
+	Topic string `json:"topic,omitempty"`
+	Queue string `json:"queue,omitempty"`
+	VHost string `json:"vhost,omitempty"` // of Queue; the default is "/"
+	As    string `json:"as,omitempty"`    // another name for the restored topic or queue
+
+	// AllowPartial accepts a partial backup. The partitions that it lacks are created empty.
+	AllowPartial bool `json:"allow_partial,omitempty"`
+	// DryRun makes all checks and returns the plan, but changes nothing.
+	DryRun bool `json:"dry_run,omitempty"`
+}
+
+// Restore describes a restore. Its state is in the metadata, so it continues after restarts. A restore does not fail:
+// it retries a partition that cannot be downloaded, and lists the reason in Problems until it succeeds or is cancelled.
+type Restore struct {
+	ID      string `json:"id"`
+	State   string `json:"state"` // JobPlanned, JobRunning, JobDone or JobCancelled
+	Backup  string `json:"backup"`
+	Cluster string `json:"cluster"` // that made the backup
+	// Topic names the one topic that is restored, or is empty for a whole cluster. For a queue, Queue is its name.
+	Topic string `json:"topic,omitempty"`
+	Queue string `json:"queue,omitempty"`
+
+	BackupTime time.Time      `json:"backup_time"`
+	Started    time.Time      `json:"started,omitzero"`
+	Finished   time.Time      `json:"finished,omitzero"`
+	Progress   BackupProgress `json:"progress"`
+
+	// Notes lists how the result differs from the backup, for example in a lower replication factor. Only the response
+	// to the request that starts or plans the restore has them.
+	Notes    []string        `json:"notes,omitempty"`
+	Problems []BackupProblem `json:"problems,omitempty"`
+}

@@ -1,0 +1,79 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"strconv"
+)
+
+// This file has the routes that a mirror calls in a source that is a Balsa cluster.
+
+// MirrorDefinitions returns what a mirror copies besides topics, groups and ACLs. If the cluster's metadata still has
+// the version since, the result has no definitions.
+func (c Client) MirrorDefinitions(ctx context.Context, since uint64) (*MirrorDefinitions, error) {
+	path := "/v1/mirror-definitions?since=" + strconv.FormatUint(since, 10)
+	return fetch[MirrorDefinitions](ctx, c, http.MethodGet, path, "")
+}
+
+// MirrorDefinitions are the users, quotas, virtual hosts, exchanges, bindings, policies and parameters of a cluster.
+type MirrorDefinitions struct {
+	Version     uint64             `json:"version"`
+	Definitions []MirrorDefinition `json:"definitions"`
+}
+
+// MirrorDefinition is a command of the metadata log that creates one definition.
+type MirrorDefinition struct {
+	Command []byte `json:"command"`
+	Topic   string `json:"topic,omitempty"` // the target of a binding, because topic IDs differ between clusters
+}
+
+// ReverseMirror runs one step of a reversal in the former source. It can be repeated.
+func (c Client) ReverseMirror(ctx context.Context, r MirrorReversal) (*MirrorReversalResult, error) {
+	return exchange[MirrorReversalResult](ctx, c, http.MethodPost, "/v1/mirror-reversal", MirrorHeader, r)
+}
+
+// MirrorReversal asks a cluster to close its topics, and to become a mirror of the cluster that sends the request.
+type MirrorReversal struct {
+	ClusterID       string `json:"cluster_id"`        // of the receiver
+	SourceClusterID string `json:"source_cluster_id"` // of the sender
+	// Name is the receiver's mirror. If it is empty, the receiver uses a mirror of the sender that it already has, or
+	// else creates one called DefaultName.
+	Name        string `json:"name,omitempty"`
+	DefaultName string `json:"default_name,omitempty"`
+	// Settings apply to the mirror in any case. Defaults apply only to a new mirror.
+	Settings map[string]*string `json:"settings,omitempty"`
+	Defaults map[string]string  `json:"defaults,omitempty"`
+	Step     ReversalStep       `json:"step"`
+	DryRun   bool               `json:"dry_run,omitempty"`
+	Topics   []ReversedTopic    `json:"topics"`
+}
+
+// ReversalStep says what a MirrorReversal asks for.
+type ReversalStep string
+
+const (
+	// ReversalBegin closes the topics. It is the only step that creates a mirror, or uses one that is promoted.
+	ReversalBegin ReversalStep = "begin"
+	// ReversalClose closes further topics, and reports whether all are closed.
+	ReversalClose ReversalStep = "close"
+	// ReversalFollow starts the copy, after the sender has promoted the topics.
+	ReversalFollow ReversalStep = "follow"
+	// ReversalCancel opens the closed topics again.
+	ReversalCancel ReversalStep = "cancel"
+)
+
+// ReversedTopic is a topic of a MirrorReversal.
+type ReversedTopic struct {
+	ID       []byte  `json:"id"`             // in the receiver
+	SourceID []byte  `json:"source_id"`      // in the sender
+	Ends     []int64 `json:"ends,omitempty"` // for ReversalFollow: where the sender's copy of each partition ended
+}
+
+// MirrorReversalResult is the response to a MirrorReversal.
+type MirrorReversalResult struct {
+	Name string `json:"name"` // of the receiver's mirror
+	// Waiting says why partitions are not closed yet. The step is complete if it is empty.
+	Waiting []string `json:"waiting,omitempty"`
+	// Following lists the topics that the receiver now copies without deleting their records.
+	Following []string `json:"following,omitempty"`
+}

@@ -1,0 +1,151 @@
+// Package clientconf reads Kafka client configuration files, in the format of the Java client or librdkafka, and builds
+// TLS and SASL settings from them.
+package clientconf
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/magiconair/properties"
+
+	"github.com/balsa-broker/balsa/internal/text"
+)
+
+// Config holds a client's broker addresses, TLS settings and credentials. The zero value uses neither TLS nor SASL.
+type Config struct {
+	Brokers string // HOST:PORT,...; empty if not set
+	// Protocol is PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. It is empty if not set, which means PLAINTEXT.
+	Protocol  string
+	Mechanism string // SASL mechanism in upper case; empty means SCRAM
+	User      string
+	Password  string
+	TokenFile string // for OAUTHBEARER
+	CA        PEM    // the zero value means the system's CAs
+	// Certificate and Key are the client certificate and its key. Both may be in one file.
+	Certificate, Key PEM
+	AnyHost          bool // skip hostname verification
+
+	folder                                            string // the directory of the configuration file, a fallback for relative paths
+	module                                            string // login module in sasl.jaas.config
+	keyPassword, keystorePassword, truststorePassword string
+}
+
+// PEM holds certificates or keys, either as inline text or as a file path.
+type PEM struct {
+	Setting string // name of the setting that supplied the value
+	Path    string
+	Text    string
+}
+
+// Given reports whether the setting is present.
+func (p PEM) Given() bool { return p.Setting != "" }
+
+// Where returns the setting and its path, for error messages.
+func (p PEM) Where() string {
+	if p.Path == "" {
+		return p.Setting
+	}
+	return p.Setting + " " + p.Path
+}
+
+// maxFile bounds each file that is read here.
+const maxFile = 1 << 20
+
+// Read reads a file of properties. It checks the names and values, and opens no other file.
+func Read(path string) (*Config, error) {
+	b, err := readFile(path)
+	if err != nil {
+		return nil, err
+	}
+	c, err := parse(b)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	c.folder = filepath.Dir(path)
+	return c, nil
+}
+
+func readFile(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }()
+	b, err := io.ReadAll(io.LimitReader(f, maxFile+1))
+	if err == nil && len(b) > maxFile {
+		err = fmt.Errorf("%s is larger than %d bytes", path, maxFile)
+	}
+	return b, err
+}
+
+func parse(file []byte) (*Config, error) {
+	file, err := text.Document(file)
+	if err != nil {
+		return nil, err
+	}
+	loader := properties.Loader{Encoding: properties.UTF8, DisableExpansion: true} // A password may contain ${.
+	// The loader does not continue a line whose backslash is followed by a carriage return.
+	unix := strings.ReplaceAll(string(file), "\r\n", "\n")
+	p, err := loader.LoadBytes([]byte(literalBackslashes(unix)))
+	if err != nil {
+		return nil, err
+	}
+	if err := checkFormat(file, p.Keys()); err != nil {
+		return nil, err
+	}
+	c := &Config{}
+	_, hasProtocol := p.Get("security.protocol")
+	var mistakes []error
+	for _, name := range p.Keys() {
+		value, _ := p.Get(name)
+		err := c.set(name, strings.TrimSpace(value))
+		if err == nil && settings[name] == nil {
+			err = checkSpelling(name, value, hasProtocol)
+		}
+		if err != nil {
+			mistakes = append(mistakes, fmt.Errorf("%s: %w", name, err))
+		}
+	}
+	if len(mistakes) > 0 {
+		return nil, errors.Join(mistakes...)
+	}
+	return c, c.check()
+}
+
+// literalBackslashes escapes the backslashes in librdkafka's settings, so that the properties parser keeps them.
+// librdkafka has no escape sequences, and the Java client does not use these settings.
+func literalBackslashes(file string) string {
+	lines := strings.SplitAfter(file, "\n")
+	for i, line := range lines {
+		name := strings.TrimLeft(line, " \t")
+		if end := strings.IndexAny(name, "=: \t"); end > 0 && rdkafkaTexts[name[:end]] {
+			lines[i] = strings.ReplaceAll(line, `\`, `\\`)
+		}
+	}
+	return strings.Join(lines, "")
+}
+
+// check rejects contradictory settings, and derives the default SASL mechanism from the login module.
+func (c *Config) check() error {
+	if c.Protocol == "" && (c.Mechanism != "" || c.User != "" || c.module != "" || c.CA.Given() || c.Certificate.Given()) {
+		return errors.New("security.protocol is missing, so clients would neither encrypt nor log in; add security.protocol=SASL_SSL, or SSL for a port without login")
+	}
+	switch c.module {
+	case "PlainLoginModule":
+		c.Mechanism = cmp.Or(c.Mechanism, "PLAIN")
+	case "OAuthBearerLoginModule":
+		c.Mechanism = cmp.Or(c.Mechanism, "OAUTHBEARER")
+	}
+	return nil
+}
+
+// Encrypted reports whether connections use TLS.
+func (c *Config) Encrypted() bool { return strings.HasSuffix(c.Protocol, "SSL") }
+
+// LogsIn reports whether the client authenticates with SASL.
+func (c *Config) LogsIn() bool { return strings.HasPrefix(c.Protocol, "SASL") }

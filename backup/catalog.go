@@ -1,0 +1,276 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/remote"
+)
+
+// This file finds the backups in the store, and decides which of them are kept.
+
+// maxBackupsListed limits the response of List.
+const maxBackupsListed = 2000
+
+// newID returns the ID of a backup. Its last part begins with the milliseconds, so that IDs sort exactly by time.
+func newID(at time.Time) string {
+	const randomBits = 22
+	return remote.BackupID(at, uint64(at.UnixMilli()%1000)<<randomBits|remote.Random()&(1<<randomBits-1))
+}
+
+// timeOf returns the time in a backup's ID, rounded down to a second.
+func timeOf(id string) (time.Time, bool) {
+	stamp, _, _ := strings.Cut(id, "-")
+	at, err := time.Parse("20060102T150405Z", stamp)
+	return at, err == nil
+}
+
+// listManifests returns the objects of a cluster's manifests, newest first. An empty ID means all clusters.
+func (s *Service) listManifests(ctx context.Context, cluster string) (found []remote.Object, err error) {
+	clusters := []string{cluster}
+	if cluster == "" {
+		if clusters, err = s.store.Clusters(ctx); err != nil {
+			return nil, err
+		}
+	} else if remote.ValidName(cluster) != nil || strings.Contains(cluster, "/") {
+		return nil, fmt.Errorf("%.100q is not a cluster ID", cluster)
+	}
+	for _, cluster := range clusters {
+		err := s.store.List(ctx, remote.BackupsPrefix(cluster), func(o remote.Object) error {
+			id := path.Base(o.Name)
+			if _, ok := timeOf(id); ok && o.Name == remote.BackupsPrefix(cluster)+id {
+				found = append(found, o)
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	slices.SortFunc(found, func(a, b remote.Object) int { return cmp.Compare(path.Base(b.Name), path.Base(a.Name)) })
+	return found, nil
+}
+
+// readManifest returns an error only if the store fails. A manifest that is damaged or too new has its field err set.
+func (s *Service) readManifest(ctx context.Context, o remote.Object) (*manifest, error) {
+	named := &manifest{ID: path.Base(o.Name), Cluster: remote.ClusterOf(o.Name)}
+	named.Time, _ = timeOf(named.ID)
+	if o.Size == 0 || o.Size > maxManifestBytes {
+		named.err = fmt.Errorf("%s: %w: it has %d bytes", o.Name, errDamaged, o.Size)
+		return named, nil
+	}
+	b := make([]byte, o.Size)
+	switch err := s.store.Get(ctx, o.Name, 0, b); {
+	case isLoss(err):
+		named.err = err
+		return named, nil
+	case err != nil:
+		return nil, err
+	}
+	m, err := decodeManifest(b)
+	if err == nil && m.name() != o.Name {
+		err = fmt.Errorf("%w: it is the manifest %.200s", errDamaged, m.name())
+	}
+	if err != nil {
+		named.err = fmt.Errorf("%s: %w", o.Name, err)
+		return named, nil
+	}
+	return m, nil
+}
+
+// readManifests yields the manifests in order, and reads ahead. It ends after it has yielded an error.
+func (s *Service) readManifests(ctx context.Context, objects []remote.Object) iter.Seq2[*manifest, error] {
+	return func(yield func(*manifest, error) bool) {
+		for rest, ahead := objects, 1; len(rest) > 0; ahead = min(2*ahead, parallelLists) {
+			manifests := make([]*manifest, min(ahead, len(rest)))
+			var reads errgroup.Group
+			for i, o := range rest[:len(manifests)] {
+				reads.Go(func() (err error) {
+					manifests[i], err = s.readManifest(ctx, o)
+					return err
+				})
+			}
+			if err := reads.Wait(); err != nil {
+				yield(nil, err)
+				return
+			}
+			for _, m := range manifests {
+				if !yield(m, nil) {
+					return
+				}
+			}
+			rest = rest[len(manifests):]
+		}
+	}
+}
+
+// open returns a readable manifest by its ID. An empty cluster ID means any cluster.
+func (s *Service) open(ctx context.Context, cluster, id string) (*manifest, error) {
+	objects, err := s.listManifests(ctx, cluster)
+	if err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(objects, func(o remote.Object) bool { return path.Base(o.Name) == id })
+	if i < 0 {
+		return nil, fmt.Errorf("there is no backup %.100q: `balsa backup list` shows the backups", id)
+	}
+	m, err := s.readManifest(ctx, objects[i])
+	if err != nil {
+		return nil, err
+	}
+	return m, m.err
+}
+
+// newest returns this cluster's newest backup and its newest complete backup. Each may be nil.
+func (s *Service) newest(ctx context.Context) (last, complete *manifest, err error) {
+	objects, err := s.listManifests(ctx, s.node.ClusterID())
+	if err != nil {
+		return nil, nil, err
+	}
+	for m, err := range s.readManifests(ctx, objects) {
+		if err != nil {
+			return nil, nil, err
+		}
+		last = cmp.Or(last, m)
+		if m.complete() {
+			return last, m, nil
+		}
+	}
+	return last, nil, nil
+}
+
+// List lists the backups of a cluster, newest first. An empty ID means all clusters that use the store.
+func (s *Service) List(ctx context.Context, cluster string) (*api.BackupList, error) {
+	if s.store == nil {
+		return nil, remote.ErrNotConfigured
+	}
+	objects, err := s.listManifests(ctx, cluster)
+	if err != nil {
+		return nil, err
+	}
+	list := &api.BackupList{Backups: []api.Backup{}}
+	for m, err := range s.readManifests(ctx, objects[:min(len(objects), maxBackupsListed)]) {
+		if err != nil {
+			return nil, err
+		}
+		list.Backups = append(list.Backups, *m.describe())
+	}
+	return list, nil
+}
+
+// Exclusive runs f, a sweep on the controller, while no backup, verification or restore runs (safety rule T4). It waits
+// for backups and verifications without delaying further ones, and fails during a restore.
+func (s *Service) Exclusive(ctx context.Context, f func(context.Context) error) error {
+	for !s.users.TryAcquire(allUsers) {
+		if err := retry.Sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+	defer s.users.Release(allUsers)
+	img, err := s.node.LatestImage(ctx)
+	if err != nil {
+		return err
+	}
+	if img.Restore.Running() {
+		return errors.New("a restore is running")
+	}
+	return f(ctx)
+}
+
+// Referenced calls keep with the name of every object of the backups that are kept, possibly more than once. It fails
+// if it cannot read such a backup (safety rule T4). The first of the clusters is this one, and the others are those
+// that it has taken over.
+//
+// A backup is kept for balsa.backup.retention.ms, and at least as long as the sweep spares its manifest. The newest
+// backup and the newest complete backup are always kept. Those of another cluster are kept until this cluster has a
+// complete backup with a topic or a queue.
+func (s *Service) Referenced(ctx context.Context, clusters []string, keep func(name string)) error {
+	expired, err := s.expiry(ctx)
+	if err != nil {
+		return err
+	}
+	tables := map[string]bool{}
+	var haveComplete bool // this cluster has a complete backup that is not empty
+	for i, cluster := range clusters {
+		objects, err := s.listManifests(ctx, cluster)
+		if err != nil {
+			return err
+		}
+		// A directory that is not mounted has no manifests, and no marker either.
+		if err := s.store.CheckMarker(ctx); err != nil {
+			return err
+		}
+		superseded := haveComplete
+		for n, o := range objects {
+			if superseded && expired(o) {
+				continue
+			}
+			m, err := s.readManifest(ctx, o)
+			if err != nil {
+				return err
+			}
+			if m.err != nil {
+				return m.err
+			}
+			if n > 0 && !m.complete() && expired(o) {
+				continue
+			}
+			if err := s.keepBackup(ctx, m, tables, keep); err != nil {
+				return fmt.Errorf("backup %s: %w", m.ID, err)
+			}
+			superseded = superseded || m.complete()
+			if i == 0 && m.complete() && m.Topics+m.Queues > 0 {
+				haveComplete = true
+			}
+		}
+	}
+	return nil
+}
+
+// expiry returns a function that reports whether a manifest is old enough to be deleted.
+func (s *Service) expiry(ctx context.Context) (func(remote.Object) bool, error) {
+	// The sweep has just renewed the marker, and measures ages from that time.
+	marker, err := remote.Stat(ctx, s.store, remote.MarkerName(s.node.ClusterID()))
+	if err != nil {
+		return nil, err
+	}
+	retention := s.node.Config().BackupRetention()
+	// The store's own clock may jump, so the brokers' clock must agree (safety rule 19).
+	_, distrust := s.node.Clock()
+	now := s.now()
+	return func(o remote.Object) bool {
+		made, _ := timeOf(path.Base(o.Name))
+		return retention >= 0 && distrust == nil && now.Sub(made) >= retention &&
+			!o.Modified.IsZero() && marker.Modified.Sub(o.Modified) >= max(retention, remote.Grace)
+	}, nil
+}
+
+// keepBackup calls keep with the objects of a backup. It skips a table that is in seen, and adds it otherwise.
+func (s *Service) keepBackup(ctx context.Context, m *manifest, seen map[string]bool, keep func(string)) error {
+	keep(m.name())
+	keep(m.Image.Object)
+	keep(m.Table.Object)
+	if seen[m.Table.Object] {
+		return nil
+	}
+	seen[m.Table.Object] = true
+	t, err := m.readTable(ctx, s.store)
+	if err != nil {
+		return err
+	}
+	for name := range t.objects(true) {
+		keep(name)
+	}
+	return nil
+}

@@ -1,0 +1,389 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/coordinator/txn"
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/remote"
+)
+
+const (
+	// maxAttempts is how often a backup takes its marks before it accepts a partial result.
+	maxAttempts = 4
+	// holdTimeout allows for a broker that must first load its sleeping replicas.
+	holdTimeout = 15 * time.Second
+	// callTimeout limits the other calls outside the pause, and silenceLimit the time in which all polls may fail.
+	callTimeout  = 10 * time.Second
+	silenceLimit = 20 * time.Second
+	// markTimeout limits each step during the pause. It is longer than maxPause, because the marks are still valid if
+	// no transaction has used the end of the pause.
+	markTimeout = 5 * time.Second
+)
+
+// creation is the making of one backup, on the controller.
+type creation struct {
+	s      *Service
+	report func(api.BackupProgress)
+
+	before *manifest // the newest backup; empty if there is none
+	// reusable has an entry for each partition from which an upload can continue: from the earlier backups, and then
+	// from the earlier attempts.
+	reusable table
+	sizes    inventory // of the objects of the earlier backups
+	uploaded int64
+}
+
+// attempt is one consistent set of marks, with the uploads for them.
+type attempt struct {
+	*creation
+	session uint64
+	brokers []int32         // those that have taken every step so far
+	failed  map[int32]error // the others
+
+	time       time.Time
+	pause      time.Duration
+	image      *meta.Image
+	committing []int64
+	entries    table // has every included partition of image, and the unconfirmed ones of the transaction log
+}
+
+// create makes a backup. The objects in damaged are not used again.
+func (s *Service) create(
+	ctx context.Context, damaged map[string]bool, report func(api.BackupProgress),
+) (*manifest, error) {
+	if err := s.users.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	defer s.users.Release(1)
+	began := time.Now()
+	c := &creation{s: s, report: report, before: &manifest{}, reusable: table{}}
+	report(api.BackupProgress{Step: "reading the previous backup", LeftMillis: -1})
+	if err := c.loadEarlier(ctx, damaged); err != nil {
+		return nil, err
+	}
+	backoff := retry.Backoff{Min: time.Second, Max: 8 * time.Second}
+	for n := 1; ; n++ {
+		a := &attempt{creation: c, session: remote.Random(), failed: map[int32]error{}}
+		err := a.run(ctx)
+		if err == nil && n == maxAttempts {
+			a.omitDeletedTopics()
+		}
+		missing := a.missing()
+		switch {
+		case err == nil && (len(missing) == 0 || n == maxAttempts):
+			return a.finish(ctx, began, missing)
+		case n == maxAttempts:
+			return nil, err
+		case err == nil:
+			err = fmt.Errorf("%s-%d: %s", missing[0].Topic, missing[0].Partition, missing[0].Reason)
+		}
+		s.log.Info("A backup takes its marks again", "attempt", n, "missing_partitions", len(missing), "err", err)
+		if backoff.Wait(ctx) != nil {
+			return nil, context.Cause(ctx)
+		}
+	}
+}
+
+// loadEarlier fills c.reusable from the newest backups. It leaves out every entry with a missing or damaged object, so
+// that such a loss does not spread to later backups.
+func (c *creation) loadEarlier(ctx context.Context, damaged map[string]bool) error {
+	s := c.s
+	last, complete, err := s.newest(ctx)
+	if err != nil {
+		return err
+	}
+	for _, m := range slices.Compact([]*manifest{complete, last}) {
+		if m == nil || m.err != nil {
+			continue
+		}
+		t, err := m.readTable(ctx, s.store)
+		if isLoss(err) {
+			s.log.Error("An earlier backup is damaged, and is not continued", "backup", m.ID, "err", err)
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		maps.DeleteFunc(t, func(_ meta.PartitionKey, e *entry) bool { return e.Missing != "" })
+		maps.Copy(c.reusable, t)
+		c.before = m
+	}
+	if c.sizes, err = takeInventory(ctx, s.store, c.reusable.objects(false)); err != nil {
+		return err
+	}
+	var firstLoss error
+	losses := 0
+	maps.DeleteFunc(c.reusable, func(_ meta.PartitionKey, e *entry) bool {
+		for x := range e.extents() {
+			if err := c.sizes.check(*x); err != nil || damaged[x.Object] {
+				firstLoss = cmp.Or(firstLoss, err, fmt.Errorf("%s: %w", x.Object, errDamaged))
+				losses++
+				return true
+			}
+		}
+		return false
+	})
+	if losses > 0 {
+		s.log.Error("Earlier backups have lost objects, so their partitions are uploaded again",
+			"partitions", losses, "err", firstLoss)
+	}
+	return nil
+}
+
+// run takes the marks and uploads the logs. It returns nil even if partitions are missing.
+func (a *attempt) run(ctx context.Context) error {
+	a.report(api.BackupProgress{Step: "marking the partitions", LeftMillis: -1})
+	defer a.end()
+	if err := a.takeMarks(ctx); err != nil {
+		return err
+	}
+	tasks, err := a.confirm(ctx)
+	if err != nil {
+		return err
+	}
+	return a.uploadAll(ctx, tasks)
+}
+
+// end ends the brokers' sessions. A broker that does not receive the request ends its session after sessionTimeout.
+func (a *attempt) end() {
+	all := slices.AppendSeq(slices.Clone(a.brokers), maps.Keys(a.failed))
+	request := stepRequest{Session: a.session, Step: stepEnd}
+	callEach[stepResult](a.s.ctx, a.s, all, wire.KindBackupStep, time.Second, request)
+}
+
+// step takes a step on all brokers, and returns the results of those that remain in a.brokers. A broker that fails
+// takes no further steps, so none of its marks can be taken out of order.
+func (a *attempt) step(ctx context.Context, timeout time.Duration, q stepRequest) (results []stepResult) {
+	q.Session = a.session
+	answers, errs := callEach[stepResult](ctx, a.s, a.brokers, wire.KindBackupStep, timeout, q)
+	var remaining []int32
+	for i, broker := range a.brokers {
+		if errs[i] != nil {
+			a.failed[broker] = errs[i]
+			continue
+		}
+		remaining, results = append(remaining, broker), append(results, answers[i])
+	}
+	a.brokers = remaining
+	return results
+}
+
+func (a *attempt) latestImage(ctx context.Context) (*meta.Image, error) {
+	ctx, cancel := context.WithTimeout(ctx, a.s.timeout(markTimeout))
+	defer cancel()
+	img, err := a.s.node.LatestImage(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("reading the metadata: %w", err)
+	}
+	return img, nil
+}
+
+// takeMarks makes all brokers note their marks, then takes the image, and then makes them note the ends of their logs
+// (safety rule T8). Transactions are paused throughout (safety rule T9).
+func (a *attempt) takeMarks(ctx context.Context) error {
+	img, err := a.latestImage(ctx)
+	if err != nil {
+		return err
+	}
+	for _, id := range slices.Sorted(maps.Keys(img.Brokers)) {
+		if a.s.node.Alive(id) {
+			a.brokers = append(a.brokers, id)
+		}
+	}
+	a.step(ctx, holdTimeout, stepRequest{Step: stepHold, Version: img.Version})
+
+	a.time = a.s.now()
+	paused := time.Now()
+	a.step(ctx, markTimeout, stepRequest{Step: stepPause})
+	a.step(ctx, markTimeout, stepRequest{Step: stepMark})
+	a.step(ctx, markTimeout, stepRequest{Step: stepMarkInternal})
+	if a.image, err = a.latestImage(ctx); err != nil {
+		return err
+	}
+	a.step(ctx, markTimeout, stepRequest{Step: stepLast, Version: a.image.Version})
+	a.step(ctx, markTimeout, stepRequest{Step: stepResume})
+	a.pause = min(time.Since(paused), maxPause)
+	return nil
+}
+
+// confirm collects the marks in a.entries. It returns for each broker the partitions that have changed, with their
+// reusable entries.
+func (a *attempt) confirm(ctx context.Context) (map[int32]table, error) {
+	a.entries = make(table, a.image.PartitionCount)
+	tasks, unchanged := map[int32]table{}, map[int32]bool{}
+	for i, result := range a.step(ctx, callTimeout, stepRequest{Step: stepConfirm}) {
+		broker := a.brokers[i]
+		confirmed, err := decodeTable(result.Table)
+		if err != nil {
+			return nil, fmt.Errorf("broker %d: %w", broker, err)
+		}
+		tasks[broker] = table{}
+		for key, now := range confirmed {
+			// Two brokers may stand in for a sleeping partition at once. They have the same log.
+			if _, _, exists := a.image.Lookup(key.Topic, key.Partition); !exists || a.entries[key] != nil {
+				continue
+			}
+			switch earlier := cmp.Or(a.reusable[key], &entry{}); {
+			case now.Last == 0:
+				a.entries[key] = now
+			case earlier.sameAs(now):
+				a.entries[key] = earlier
+			default:
+				a.entries[key], tasks[broker][key] = &entry{Missing: "its upload was interrupted"}, earlier
+			}
+		}
+		a.committing = append(a.committing, result.Committing...)
+		for _, p := range result.Unchanged {
+			unchanged[p] = true
+		}
+	}
+	a.noteUnconfirmed(unchanged)
+	return tasks, ctx.Err()
+}
+
+// sameAs reports whether the entry of an earlier backup is also the backup of a log with the marks in now.
+func (e *entry) sameAs(now *entry) bool {
+	return e.Last == now.Last && e.Term == now.Term && e.Mark == now.Mark && e.Losses == now.Losses &&
+		e.Base >= now.Base
+}
+
+// noteUnconfirmed adds the partitions that no broker has confirmed. The argument unchanged has the confirmed partitions
+// of the transaction log.
+func (a *attempt) noteUnconfirmed(unchanged map[int32]bool) {
+	for t := range a.image.Topics() {
+		for i := range t.Partitions {
+			key := meta.PartitionKey{Topic: t.ID, Partition: int32(i)}
+			switch {
+			case t.Name == txn.Topic && !unchanged[key.Partition]: // rule T9
+				a.entries[key] = &entry{Missing: "its transactions could not be paused, so they may be incomplete"}
+			case included(t) && a.entries[key] == nil:
+				a.entries[key] = &entry{Missing: a.whyUnconfirmed(key)}
+			}
+		}
+	}
+}
+
+func (a *attempt) whyUnconfirmed(key meta.PartitionKey) string {
+	leader, ok := a.s.node.Leader(key.Topic, key.Partition)
+	switch {
+	case !ok:
+		return "it has no leader"
+	case a.failed[leader.Node] != nil:
+		return fmt.Sprintf("its leader, broker %d, failed: %v", leader.Node, a.failed[leader.Node])
+	}
+	return "its leader has changed, or has lost its majority"
+}
+
+// uploadAll lets the brokers upload their partitions. It returns an error if the store has failed.
+func (a *attempt) uploadAll(ctx context.Context, tasks map[int32]table) error {
+	var mu sync.Mutex // guards the variables below, a.entries and a.reusable
+	var storeErr error
+	progress := map[int32]uploadProgress{}
+	total := api.BackupProgress{Step: "uploading", Partitions: len(a.entries), PartitionsDone: len(a.entries)}
+	for _, t := range tasks {
+		total.PartitionsDone -= len(t)
+	}
+	estimate := newEstimate(total)
+	receive := func(broker int32, finished table, p uploadProgress) {
+		mu.Lock()
+		defer mu.Unlock()
+		for key, e := range finished {
+			if e.Missing == "" && !e.whole() {
+				e = &entry{Missing: "its upload is incomplete"}
+			}
+			a.entries[key] = e
+			if e.Missing == "" {
+				a.reusable[key] = e
+			}
+		}
+		if p.Error != "" {
+			storeErr = fmt.Errorf("broker %d: %s", broker, p.Error)
+		}
+		before := progress[broker]
+		progress[broker] = p
+		a.uploaded += p.Uploaded - before.Uploaded
+		total.Bytes, total.BytesDone = total.Bytes+p.Bytes-before.Bytes, total.BytesDone+p.BytesDone-before.BytesDone
+		total.PartitionsDone += len(finished)
+		a.report(estimate.of(total))
+	}
+	var uploads sync.WaitGroup
+	for broker, t := range tasks {
+		encoded := t.encode()
+		uploads.Go(func() {
+			if err := a.uploadOn(ctx, broker, encoded, receive); err != nil && ctx.Err() == nil {
+				a.s.log.Warn("A broker has not finished its part of a backup", "broker", broker, "err", err)
+			}
+		})
+	}
+	uploads.Wait()
+	return cmp.Or(context.Cause(ctx), storeErr)
+}
+
+// uploadOn starts one broker's upload, and polls until it has ended.
+func (a *attempt) uploadOn(
+	ctx context.Context, broker int32, tasks []byte, receive func(int32, table, uploadProgress),
+) error {
+	q := stepRequest{Session: a.session, Step: stepUpload, Table: tasks}
+	for heard := time.Now(); ; {
+		answers, errs := callEach[stepResult](ctx, a.s, []int32{broker}, wire.KindBackupStep, callTimeout, q)
+		if err := errs[0]; err != nil {
+			_, refused := errors.AsType[refusal](err)
+			if refused || !a.s.node.Alive(broker) || time.Since(heard) > silenceLimit || retry.Sleep(ctx, tick) != nil {
+				return err
+			}
+			continue
+		}
+		heard = time.Now()
+		if q.Step == stepUpload {
+			q.Step, q.Table = stepPoll, nil
+			continue
+		}
+		finished, err := decodeTable(answers[0].Table)
+		if err != nil {
+			return err
+		}
+		q.Received += len(finished)
+		receive(broker, finished, answers[0].Upload)
+		if answers[0].Upload.Done {
+			return nil
+		}
+	}
+}
+
+// missing lists the partitions that the attempt lacks, in the order of their names.
+func (a *attempt) missing() (list []api.MissingPartition) {
+	for key, e := range a.entries {
+		if e.Missing != "" {
+			name := a.image.TopicByID(key.Topic).Name
+			list = append(list, api.MissingPartition{Topic: name, Partition: key.Partition, Reason: e.Missing})
+		}
+	}
+	slices.SortFunc(list, func(a, b api.MissingPartition) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+	return list
+}
+
+// omitDeletedTopics removes the topics that are incomplete because they were deleted during the attempt. Otherwise a
+// cluster that deletes topics all the time would never have a complete backup.
+func (a *attempt) omitDeletedTopics() {
+	now, deleted := a.s.node.Image(), map[meta.TopicID]bool{}
+	for key, e := range a.entries {
+		if e.Missing != "" && now.TopicByID(key.Topic) == nil {
+			deleted[key.Topic] = true
+		}
+	}
+	maps.DeleteFunc(a.entries, func(key meta.PartitionKey, _ *entry) bool { return deleted[key.Topic] })
+	a.image = a.image.WithoutTopics(slices.Collect(maps.Keys(deleted))...)
+}

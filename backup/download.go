@@ -1,0 +1,329 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/partition"
+)
+
+// This file downloads the logs of this broker's replicas during a restore.
+
+const (
+	parallelDownloads = 32
+	// downloadMemory limits the bytes that the downloads hold, unless one partition needs more.
+	downloadMemory = 128 << 20
+)
+
+// downloadReport is one broker's progress in a restore.
+type downloadReport struct {
+	Started bool `json:"started"` // the broker knows its work, so the totals are valid
+	Done    bool `json:"done"`
+	// A partition is counted by the broker of its first replica. Bytes are counted for every replica.
+	Partitions     int                 `json:"partitions"`
+	PartitionsDone int                 `json:"partitions_done"`
+	Bytes          int64               `json:"bytes"`
+	BytesDone      int64               `json:"bytes_done"`
+	Problems       []api.BackupProblem `json:"problems,omitempty"`
+}
+
+// downloadState is the progress of the restore with the ID id.
+type downloadState struct {
+	mu       sync.Mutex // guards all fields
+	id       string
+	report   downloadReport
+	problems map[uint64]api.BackupProblem // by replica ID; 0 stands for the backup as a whole
+}
+
+func (d *downloadState) update(change func(*downloadReport)) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	change(&d.report)
+}
+
+// setProblem records the outcome of an attempt, and reports whether its error is new.
+func (d *downloadState) setProblem(replica uint64, problem api.BackupProblem) (changed bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	changed = d.problems[replica] != problem
+	d.problems[replica] = problem
+	if problem.Problem == "" {
+		delete(d.problems, replica)
+	}
+	return changed && problem.Problem != ""
+}
+
+// downloadStatus serves the controller's request for the progress of a restore.
+func (s *Service) downloadStatus(_ context.Context, restore string) (downloadReport, error) {
+	if err := s.unavailable(); err != nil {
+		return downloadReport{}, err
+	}
+	d := &s.downloads
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.id != restore {
+		return downloadReport{}, nil
+	}
+	report := d.report
+	for _, replica := range slices.Sorted(maps.Keys(d.problems))[:min(len(d.problems), maxListed)] {
+		report.Problems = append(report.Problems, d.problems[replica])
+	}
+	return report, nil
+}
+
+// followRestores downloads this broker's replicas for each restore that the metadata announces.
+func (s *Service) followRestores() {
+	var current string
+	var running sync.WaitGroup
+	stop := func() {}
+	defer running.Wait()
+	for {
+		changed := s.node.Changed()
+		wanted := ""
+		r := s.node.Image().Restore
+		if r.Running() && r.State == meta.RestoreLoading {
+			wanted = r.ID
+		}
+		if wanted != current {
+			stop()
+			running.Wait()
+			current = wanted
+			if wanted != "" {
+				stop = s.startDownloads(&running, r)
+			}
+		}
+		select {
+		case <-changed:
+		case <-s.ctx.Done():
+			stop()
+			return
+		}
+	}
+}
+
+func (s *Service) startDownloads(running *sync.WaitGroup, r *meta.Restore) (stop func()) {
+	ctx, cancel := context.WithCancel(s.ctx)
+	d := &s.downloads
+	d.mu.Lock()
+	d.id, d.report, d.problems = r.ID, downloadReport{}, map[uint64]api.BackupProblem{}
+	d.mu.Unlock()
+	running.Go(func() {
+		(&downloader{s: s, restore: r, memory: semaphore.NewWeighted(downloadMemory)}).run(ctx)
+	})
+	return cancel
+}
+
+// downloader restores this broker's replicas for one restore.
+type downloader struct {
+	s          *Service
+	restore    *meta.Restore
+	committing []int64
+	memory     *semaphore.Weighted
+}
+
+// download is the restore of one replica.
+type download struct {
+	restoredPartition
+	topic   *meta.Topic
+	replica uint64
+	entry   *entry
+	counted bool // this replica counts as its partition in the progress
+	done    bool
+}
+
+// run retries until all replicas are restored or ctx ends. A replica that fails does not delay the others.
+func (w *downloader) run(ctx context.Context) {
+	backoff := retry.Backoff{Min: 100 * time.Millisecond, Max: 10 * time.Second}
+	downloads, err := w.plan(ctx)
+	for ; err != nil; downloads, err = w.plan(ctx) {
+		w.noteOutcome(ctx, 0, api.BackupProblem{Partition: -1}, err)
+		if backoff.Wait(ctx) != nil {
+			return
+		}
+	}
+	w.noteOutcome(ctx, 0, api.BackupProblem{}, nil)
+	for backoff.Reset(); ; {
+		var workers errgroup.Group
+		workers.SetLimit(parallelDownloads)
+		for _, d := range downloads {
+			workers.Go(func() error {
+				err := w.restoreReplica(ctx, d)
+				d.done = err == nil
+				w.noteOutcome(ctx, d.replica, api.BackupProblem{Topic: d.topic.Name, Partition: d.key.Partition}, err)
+				return nil
+			})
+		}
+		_ = workers.Wait() // the workers return no errors
+		if downloads = slices.DeleteFunc(downloads, func(d *download) bool { return d.done }); len(downloads) == 0 {
+			w.s.downloads.update(func(r *downloadReport) { r.Done = true })
+			return
+		}
+		if backoff.Wait(ctx) != nil {
+			return
+		}
+	}
+}
+
+func (w *downloader) noteOutcome(ctx context.Context, replica uint64, problem api.BackupProblem, err error) {
+	if err != nil && ctx.Err() == nil && !errors.Is(err, cluster.ErrNotPlaced) {
+		problem.Problem = fmt.Sprintf("broker %d: %v", w.s.node.Self(), err)
+	}
+	if w.s.downloads.setProblem(replica, problem) {
+		w.s.log.Error("A download for a restore failed, and is retried",
+			"topic", problem.Topic, "partition", problem.Partition, "err", err)
+	}
+}
+
+// plan lists this broker's replicas. The groups' offsets come first, because every consumer needs them. The others are
+// in the same order on all brokers, so that partitions get their majorities one after another.
+func (w *downloader) plan(ctx context.Context) (downloads []*download, err error) {
+	s := w.s
+	m, err := s.open(ctx, w.restore.Cluster, w.restore.Backup)
+	if err != nil {
+		return nil, err
+	}
+	t, err := m.readTable(ctx, s.store)
+	if err != nil {
+		return nil, err
+	}
+	w.committing = slices.Sorted(slices.Values(m.Committing))
+	img := s.node.Image()
+	if img.Restore == nil || img.Restore.ID != w.restore.ID {
+		return nil, cluster.ErrNotPlaced
+	}
+	report := downloadReport{Started: true}
+	for p := range restoredPartitions(img) {
+		i := slices.IndexFunc(p.present, func(v meta.Replica) bool { return v.Node == s.node.Self() })
+		if i < 0 {
+			continue
+		}
+		d := &download{p, img.TopicByID(p.key.Topic), p.present[i].ID, t[p.from], i == 0, false}
+		if d.entry == nil || d.entry.Last == 0 {
+			return nil, fmt.Errorf("%s: %w: it lacks %s-%d", m.Table.Object, errDamaged, d.topic.Name, p.key.Partition)
+		}
+		downloads = append(downloads, d)
+		report.Bytes += d.entry.size()
+		if d.counted {
+			report.Partitions++
+		}
+	}
+	slices.SortFunc(downloads, func(a, b *download) int {
+		if a.topic.Internal != b.topic.Internal {
+			if a.topic.Internal {
+				return -1
+			}
+			return 1
+		}
+		return cmp.Or(cmp.Compare(a.topic.Name, b.topic.Name), cmp.Compare(a.key.Partition, b.key.Partition))
+	})
+	s.downloads.update(func(r *downloadReport) { *r = report })
+	return downloads, nil
+}
+
+// restoreReplica returns nil if the replica has its log, or is no longer wanted.
+func (w *downloader) restoreReplica(ctx context.Context, d *download) error {
+	largest := int64(0)
+	for x := range d.entry.extents() {
+		largest = max(largest, x.Size)
+	}
+	memory := min(2*largest, downloadMemory) // the next piece is downloaded while one is written
+	if err := w.memory.Acquire(ctx, memory); err != nil {
+		return err
+	}
+	defer w.memory.Release(memory)
+
+	var counted int64
+	count := func(n int64) {
+		counted += n
+		w.s.downloads.update(func(r *downloadReport) { r.BytesDone += n })
+	}
+	err := w.s.node.RestoreReplica(d.key, d.replica, d.entry.size(), func() (partition.Source, error) {
+		return w.source(ctx, d, count)
+	})
+	if err != nil {
+		count(-counted)
+		return err
+	}
+	count(d.entry.size() - counted)
+	if d.counted {
+		w.s.downloads.update(func(r *downloadReport) { r.PartitionsDone++ })
+	}
+	return nil
+}
+
+// source returns the log of a partition. It calls count with the size of each piece that has been written.
+func (w *downloader) source(ctx context.Context, d *download, count func(int64)) (s partition.Source, err error) {
+	e := d.entry
+	s = partition.Source{
+		Mark: e.Mark, Last: e.Last, Term: e.Term, Time: time.UnixMilli(w.restore.BackupTime),
+		Commits: func(producer int64) bool {
+			_, commits := slices.BinarySearch(w.committing, producer)
+			return commits
+		},
+		Frames: func(write func(uint64, []byte) error) error { return w.readPieces(ctx, e.Pieces, write, count) },
+	}
+	for _, v := range d.voters {
+		s.Voters = append(s.Voters, partition.Replica{Node: v.Node, ID: v.ID})
+	}
+	if e.Base > 0 {
+		s.Checkpoint, err = w.read(ctx, e.Checkpoint)
+	}
+	return s, err
+}
+
+func (w *downloader) readPieces(
+	ctx context.Context, pieces []piece, write func(first uint64, frames []byte) error, count func(int64),
+) error {
+	stages, ctx := errgroup.WithContext(ctx)
+	contents := make(chan []byte)
+	stages.Go(func() error {
+		defer close(contents)
+		for _, p := range pieces {
+			content, err := w.read(ctx, p.extent)
+			if err != nil {
+				return err
+			}
+			select {
+			case contents <- content:
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+		return nil
+	})
+	stages.Go(func() error {
+		i := 0
+		for content := range contents {
+			if err := write(pieces[i].First, content); err != nil {
+				return err
+			}
+			count(pieces[i].Size)
+			i++
+		}
+		return nil
+	})
+	return stages.Wait()
+}
+
+// read retries a few times while the store fails, because an error restarts the download of the whole log.
+func (w *downloader) read(ctx context.Context, x extent) ([]byte, error) {
+	for attempt := 1; ; attempt++ {
+		content, err := x.read(ctx, w.s.store)
+		if err == nil || isLoss(err) || attempt == storeAttempts || retry.Sleep(ctx, tick<<attempt) != nil {
+			return content, err
+		}
+	}
+}

@@ -1,0 +1,221 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+)
+
+const (
+	minInsync = "min.insync.replicas"
+	// storeComponent has the runtime parameters that describe one cluster's use of the object store.
+	storeComponent = "object-store"
+)
+
+// metadataImport turns the image of a backup into commands for this cluster.
+type metadataImport struct {
+	s       *Service
+	backup  *meta.Image
+	table   table
+	target  *meta.Image
+	brokers int // those that can get replicas; by default also those that are down
+
+	// These lists say how the result differs from the backup.
+	fewerReplicas, lowerMinimum, mirrored, keptSettings []string
+}
+
+func (s *Service) newImport(backup *meta.Image, t table) *metadataImport {
+	im := &metadataImport{s: s, backup: backup, table: t, target: s.node.Image()}
+	for id := range im.target.Brokers {
+		if !im.target.Draining(id) {
+			im.brokers++
+		}
+	}
+	return im
+}
+
+// countOnlyLiveBrokers lets the restore of one topic finish during an outage. The topic is placed only
+// once, so the notes in the response report any lower replication factor.
+func (im *metadataImport) countOnlyLiveBrokers() {
+	im.brokers = 0
+	for id := range im.target.Brokers {
+		if im.usable(id) && !im.target.Draining(id) {
+			im.brokers++
+		}
+	}
+}
+
+func (im *metadataImport) usable(broker int32) bool {
+	return im.target.Unfenced(broker) && im.s.node.Alive(broker)
+}
+
+// importMetadata creates everything that the backup of a whole cluster defines. It can be repeated after a failure.
+// Users and ACLs come first, so that no topic is ever unprotected.
+func (s *Service) importMetadata(ctx context.Context, r *meta.Restore) error {
+	m, err := s.open(ctx, r.Cluster, r.Backup)
+	if err != nil {
+		return err
+	}
+	img, err := m.readImage(ctx, s.store)
+	if err != nil {
+		return err
+	}
+	t, err := m.readTable(ctx, s.store)
+	if err != nil {
+		return err
+	}
+	im := s.newImport(img, t)
+	topics, err := im.topicCommands(r.ID)
+	if err != nil {
+		return err
+	}
+	definitions := img.Definitions(im.target, storeComponent)
+	for _, step := range append(definitions, []meta.Command{im.settingsCommand()}, topics) {
+		if err := cmp.Or(s.node.Change(ctx, step...)...); err != nil {
+			return err
+		}
+	}
+	var bindings []meta.Command
+	for bind := range img.AllBindings() {
+		bindings = append(bindings, bind)
+	}
+	for _, err := range s.node.Change(ctx, bindings...) {
+		if err != nil && !errors.Is(err, meta.ErrNotFound) { // a user may have deleted a restored queue already
+			return err
+		}
+	}
+	if err := s.node.Everywhere(ctx); err != nil {
+		return err
+	}
+	return s.advance(ctx, r, meta.RestoreLoading)
+}
+
+// topicCommands places the topics that the restore with the given ID has not created yet. They keep their IDs, to which
+// group offsets and bindings refer.
+func (im *metadataImport) topicCommands(restore string) (commands []meta.Command, err error) {
+	// The draft only counts the replicas on each broker, so it needs neither virtual hosts nor real names.
+	placed := im.target
+	if placed.Restore != nil {
+		placed = placed.WithTopics()
+		placed.Restore = nil
+	}
+	draft := meta.NewDraft(placed)
+	for t := range im.backup.Topics() {
+		if !included(t) || (im.target.Restore.Running() && im.target.Restore.Created(t.ID)) {
+			continue
+		}
+		factor, configs := im.adapt(t)
+		nodes, err := meta.Place(draft.Image(), len(t.Partitions), int(factor), im.usable)
+		if err == nil {
+			_, err = draft.Apply(meta.CreateTopic{ID: t.ID, Name: t.ID.String(), Partitions: nodes})
+		}
+		if err != nil {
+			return nil, fmt.Errorf("placing topic %s: %w", t.Name, err)
+		}
+		commands = append(commands, im.restoreTopic(restore, t, meta.CreateTopic{
+			ID: t.ID, Name: t.Name, Internal: t.Internal, Partitions: nodes, Configs: configs,
+			DefaultFactor: t.DefaultFactor,
+		}))
+	}
+	return commands, nil
+}
+
+func (im *metadataImport) restoreTopic(restore string, old *meta.Topic, create meta.CreateTopic) meta.RestoreTopic {
+	c := meta.RestoreTopic{Restore: restore, Topic: create, From: old.ID, Stored: make([]bool, len(old.Partitions))}
+	for i := range c.Stored {
+		e := im.table[meta.PartitionKey{Topic: old.ID, Partition: int32(i)}]
+		c.Stored[i] = e != nil && e.Last > 0
+	}
+	return c
+}
+
+// adapt returns the replication factor and the settings with which a topic works on this cluster's brokers.
+func (im *metadataImport) adapt(t *meta.Topic) (factor int16, configs map[string]string) {
+	had := len(t.Partitions[0].Replicas)
+	replicas := min(had, max(im.brokers, 1))
+	configs = maps.Clone(t.Configs)
+	maps.DeleteFunc(configs, func(name, _ string) bool { return strings.Contains(name, ".replication.throttled.") })
+	if t.Mirror != nil {
+		im.mirrored = append(im.mirrored, t.Name)
+	}
+	if replicas == had {
+		return int16(replicas), configs
+	}
+	im.fewerReplicas = append(im.fewerReplicas, t.Name)
+	minimum, err := strconv.Atoi(cmp.Or(configs[minInsync], im.backup.ClusterConfig[minInsync]))
+	if err != nil {
+		minimum = im.s.node.Config().MinInsyncReplicas()
+	}
+	if minimum > replicas {
+		configs[minInsync] = strconv.Itoa(replicas)
+		im.lowerMinimum = append(im.lowerMinimum, t.Name)
+	}
+	return int16(replicas), configs
+}
+
+// settingsCommand restores the dynamic cluster-wide settings, except those that this cluster sets itself. They could
+// otherwise lock out the operator, or redirect the cluster's own backups.
+func (im *metadataImport) settingsCommand() meta.Command {
+	own := map[string]bool{}
+	for _, e := range config.DescribeBroker(im.s.node.Config()) {
+		own[e.Name] = e.Source != config.SourceDefault
+	}
+	set := map[string]*string{}
+	for _, name := range slices.Sorted(maps.Keys(im.backup.ClusterConfig)) {
+		value := im.backup.ClusterConfig[name]
+		switch {
+		case strings.Contains(name, ".replication.throttled."), im.target.ClusterConfig[name] == value:
+		case own[name] || strings.HasPrefix(name, "balsa.remote."):
+			im.keptSettings = append(im.keptSettings, name)
+		default:
+			set[name] = &value
+		}
+	}
+	return meta.SetBrokerConfigs{Node: -1, Set: set}
+}
+
+// notes describes how the commands that were built so far differ from the backup.
+func (im *metadataImport) notes() (notes []string) {
+	for _, n := range []struct {
+		names  []string
+		format string
+	}{
+		{im.fewerReplicas, "These topics get fewer replicas than they had, because too few brokers are available: %s."},
+		{im.lowerMinimum, "These topics get a lower min.insync.replicas, so that they accept writes: %s."},
+		{im.mirrored, "Mirrors are not restored. These topics become ordinary, writable topics: %s."},
+		{im.keptSettings, "This cluster keeps its own value of these settings: %s."},
+	} {
+		if len(n.names) > 0 {
+			notes = append(notes, fmt.Sprintf(n.format, some(n.names)))
+		}
+	}
+	return notes
+}
+
+// clusterNotes is notes for the restore of a whole cluster.
+func (im *metadataImport) clusterNotes() []string {
+	notes := im.notes()
+	var kept []string
+	if im.backup.Users != nil && im.target.Users != nil {
+		for _, name := range slices.Sorted(maps.Keys(im.target.Users.ByName)) {
+			if im.backup.Users.ByName[name] != nil {
+				kept = append(kept, name)
+			}
+		}
+	}
+	if len(kept) > 0 {
+		notes = append(notes, fmt.Sprintf("These users exist already, and keep their passwords: %s.", some(kept)))
+	}
+	if len(im.backup.BrokerConfig) > 0 {
+		notes = append(notes, "The dynamic settings of individual brokers are not restored.")
+	}
+	return notes
+}

@@ -1,0 +1,136 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/retry"
+)
+
+// This file passes an operator's requests to the controller. The methods of api.Client describe them.
+
+// controllerWait is how long a request waits for a controller that is ready.
+const controllerWait = 5 * time.Second
+
+const (
+	actionStatus  = "status"
+	actionCreate  = "create"
+	actionVerify  = "verify"
+	actionRestore = "restore"
+	actionCancel  = "cancel"
+)
+
+type request struct {
+	Action  string             `json:"action"`
+	Backup  string             `json:"backup,omitempty"`
+	Restore api.RestoreRequest `json:"restore,omitzero"`
+}
+
+// answer has the field that belongs to the request's action.
+type answer struct {
+	// NotController means that the broker has done nothing, so that the request can be repeated.
+	NotController bool `json:"not_controller,omitempty"`
+
+	Status  *api.BackupStatus `json:"status,omitempty"`
+	Job     *api.BackupJob    `json:"job,omitempty"`
+	Restore *api.Restore      `json:"restore,omitempty"`
+}
+
+// Status returns the state of the cluster's backups, verifications and restores.
+func (s *Service) Status(ctx context.Context) (*api.BackupStatus, error) {
+	if err := s.unavailable(); err != nil {
+		status := s.newStatus()
+		status.Unavailable = err.Error()
+		return status, nil //nolint:nilerr // the status reports it
+	}
+	a, err := s.askController(ctx, request{Action: actionStatus})
+	return a.Status, err
+}
+
+// Create queues a backup.
+func (s *Service) Create(ctx context.Context) (*api.BackupJob, error) {
+	a, err := s.askController(ctx, request{Action: actionCreate})
+	return a.Job, err
+}
+
+// Verify queues the verification of the backup with an ID, or of api.LatestBackup.
+func (s *Service) Verify(ctx context.Context, backup string) (*api.BackupJob, error) {
+	a, err := s.askController(ctx, request{Action: actionVerify, Backup: backup})
+	return a.Job, err
+}
+
+// Restore checks a restore, and starts it unless it is a dry run.
+func (s *Service) Restore(ctx context.Context, r api.RestoreRequest) (*api.Restore, error) {
+	a, err := s.askController(ctx, request{Action: actionRestore, Restore: r})
+	return a.Restore, err
+}
+
+// CancelRestore ends the restore of one topic or queue, and deletes that topic or queue.
+func (s *Service) CancelRestore(ctx context.Context) (*api.Restore, error) {
+	a, err := s.askController(ctx, request{Action: actionCancel})
+	return a.Restore, err
+}
+
+var errNoController = errors.New("the cluster has no controller at the moment: try again")
+
+func (s *Service) askController(ctx context.Context, q request) (answer, error) {
+	if err := s.unavailable(); err != nil {
+		return answer{}, err
+	}
+	for began := time.Now(); ; {
+		if controller := s.node.Controller(); controller >= 0 {
+			a, err := call[answer](ctx, s, controller, wire.KindBackupRequest, q)
+			if err != nil || !a.NotController {
+				return a, err
+			}
+		}
+		if time.Since(began) > controllerWait || retry.Sleep(ctx, tick/5) != nil {
+			return answer{}, errNoController
+		}
+	}
+}
+
+func (s *Service) serveRequest(ctx context.Context, q request) (a answer, err error) {
+	if s.store == nil {
+		return a, fmt.Errorf("broker %d, the controller: %w", s.node.Self(), s.unavailable())
+	}
+	if !s.jobs.isLeading() || !s.node.IsController() {
+		return answer{NotController: true}, nil
+	}
+	switch q.Action {
+	case actionStatus:
+		a.Status = s.newStatus()
+		s.jobs.describe(a.Status, s.now())
+		a.Status.Restore = s.watch.describe(s.node.Image().Restore)
+	case actionCreate:
+		a.Job = s.jobs.queue(api.JobBackup, nil)
+		a.NotController = a.Job == nil
+	case actionVerify:
+		a.Job, err = s.queueVerification(ctx, q.Backup)
+	case actionRestore:
+		a.Restore, err = s.beginRestore(ctx, q.Restore)
+	case actionCancel:
+		a.Restore, err = s.cancelRestore(ctx)
+	default:
+		err = fmt.Errorf("unknown action %.100q", q.Action)
+	}
+	return a, err
+}
+
+func (s *Service) newStatus() *api.BackupStatus {
+	millis := func(d time.Duration) int64 {
+		if d < 0 {
+			return -1
+		}
+		return d.Milliseconds()
+	}
+	c := s.node.Config()
+	return &api.BackupStatus{
+		IntervalMillis: millis(c.BackupInterval()), RetentionMillis: millis(c.BackupRetention()),
+		Jobs: []api.BackupJob{},
+	}
+}

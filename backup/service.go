@@ -1,0 +1,217 @@
+// Package backup makes consistent, incremental backups of a running cluster in the object store, verifies them, and
+// restores a cluster or one topic from them. See docs/design/backup.md.
+//
+// The controller directs the work, and every broker moves the data of its own replicas:
+//
+//	            on the controller        on every broker
+//	backup      schedule.go, create.go   session.go, upload.go
+//	restore     restore.go, import.go    download.go
+//	verify      verify.go
+//
+// manifest.go, table.go and objects.go define the stored formats.
+package backup
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/coordinator/txn"
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/remote"
+)
+
+// Options of a Service. The zero value works for a cluster without transactions.
+type Options struct {
+	// Transactions is this broker's transaction coordinator, which a backup pauses.
+	Transactions *txn.Coordinator
+	Version      string           // of Balsa, for the manifests
+	Now          func() time.Time // default: time.Now
+	Logger       *slog.Logger     // default: none
+
+	// Tests stop a backup before a step, and multiply its timeouts so that it waits for them.
+	beforeStep func(step string)
+	patience   int
+}
+
+// Service is one broker's part in backups and restores. Its methods may be called concurrently, on any broker.
+type Service struct {
+	o     Options
+	node  *cluster.Node
+	store *remote.Client // nil if the broker has no object store
+	log   *slog.Logger
+
+	// users has one unit taken for each backup, verification and start of a restore. A sweep takes all units.
+	users *semaphore.Weighted
+
+	jobs      jobList      // used on the controller
+	watch     restoreWatch // used on the controller
+	sessions  sessionSlot
+	downloads downloadState
+
+	uploadedBytes, failures atomic.Int64
+
+	ctx    context.Context // ends with Close
+	cancel context.CancelFunc
+	mu     sync.Mutex // orders spawn and Close
+	wg     sync.WaitGroup
+}
+
+const (
+	allUsers = math.MaxInt32
+	// tick is how often a broker checks whether it is the controller, and the controller whether work is due.
+	tick = 250 * time.Millisecond
+)
+
+// Start starts the service of a broker. Close must be called before the node is closed.
+func Start(node *cluster.Node, o Options) *Service {
+	if o.Now == nil {
+		o.Now = time.Now
+	}
+	s := &Service{
+		o: o, node: node, store: node.Remote(), log: cmp.Or(o.Logger, slog.New(slog.DiscardHandler)),
+		users: semaphore.NewWeighted(allUsers),
+	}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	serve(s, wire.KindBackupStep, s.takeStep)
+	serve(s, wire.KindBackupRequest, s.serveRequest)
+	serve(s, wire.KindRestoreStatus, s.downloadStatus)
+	if s.store != nil {
+		s.spawn(s.leadWhileController)
+		s.spawn(s.followRestores)
+	}
+	return s
+}
+
+// Close ends all work, and waits for it. A restore continues when the broker starts again.
+func (s *Service) Close() {
+	s.mu.Lock()
+	s.cancel()
+	s.mu.Unlock()
+	s.sessions.replace(nil)
+	s.wg.Wait()
+}
+
+// spawn runs f in the background. It returns false if the service is closed.
+func (s *Service) spawn(f func()) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ctx.Err() != nil {
+		return false
+	}
+	s.wg.Go(f)
+	return true
+}
+
+var errNotController = errors.New("the controller has changed")
+
+// leadWhileController runs the controller's work during each period in which this broker is the controller.
+func (s *Service) leadWhileController() {
+	for retry.Sleep(s.ctx, tick) == nil {
+		if !s.node.IsController() || s.unavailable() != nil {
+			continue
+		}
+		ctx, cancel := context.WithCancelCause(s.ctx)
+		s.jobs.begin()
+		var work sync.WaitGroup
+		for _, loop := range []func(context.Context){s.runBackups, s.runVerifications, s.directRestores} {
+			work.Go(func() { loop(ctx) })
+		}
+		for s.node.IsController() {
+			if retry.Sleep(ctx, tick) != nil {
+				break
+			}
+		}
+		cancel(errNotController)
+		work.Wait()
+		s.jobs.end()
+	}
+}
+
+// unavailable returns the reason why the cluster can neither make nor restore backups, or nil.
+func (s *Service) unavailable() error {
+	if s.store == nil {
+		return remote.ErrNotConfigured
+	}
+	return s.node.Image().NeedsLevel(meta.RemoteLevel, "Backups")
+}
+
+// timeout returns a timeout of a backup's steps.
+func (s *Service) timeout(d time.Duration) time.Duration {
+	return d * time.Duration(max(s.o.patience, 1))
+}
+
+// now returns the median of the brokers' clocks, in whole milliseconds.
+func (s *Service) now() time.Time {
+	offset, _ := s.node.Clock()
+	return time.UnixMilli(s.o.Now().Add(offset).UnixMilli()).UTC()
+}
+
+// response is the result of a call between brokers. Requests and responses are JSON, so fields can be added.
+type response[T any] struct {
+	Value T      `json:"value"`
+	Error string `json:"error,omitempty"`
+}
+
+// refusal is an error that the other broker has returned, as opposed to a failure of the call.
+type refusal string
+
+func (r refusal) Error() string { return string(r) }
+
+// serve handles the calls of one kind.
+func serve[Q, A any](s *Service, kind wire.Kind, handle func(context.Context, Q) (A, error)) {
+	s.node.OnCall(kind, func(ctx context.Context, _ int32, payload []byte) ([]byte, error) {
+		var request Q
+		if err := json.Unmarshal(payload, &request); err != nil {
+			return nil, fmt.Errorf("%w: %w", wire.ErrMalformed, err)
+		}
+		value, err := handle(ctx, request)
+		if err != nil {
+			return json.Marshal(response[A]{Error: err.Error()})
+		}
+		return json.Marshal(response[A]{Value: value})
+	})
+}
+
+// call sends a request to a broker, which may be this one.
+func call[A any](ctx context.Context, s *Service, node int32, kind wire.Kind, request any) (A, error) {
+	var r response[A]
+	payload, err := json.Marshal(request)
+	if err == nil {
+		payload, err = s.node.Call(ctx, node, kind, payload)
+	}
+	if err == nil {
+		err = json.Unmarshal(payload, &r)
+	}
+	if err == nil && r.Error != "" {
+		err = refusal(r.Error)
+	}
+	return r.Value, err
+}
+
+// callEach sends each broker a request at the same time, and returns the results in the order of the brokers.
+func callEach[A any](
+	ctx context.Context, s *Service, nodes []int32, kind wire.Kind, timeout time.Duration, request any,
+) ([]A, []error) {
+	ctx, cancel := context.WithTimeout(ctx, s.timeout(timeout))
+	defer cancel()
+	answers, errs := make([]A, len(nodes)), make([]error, len(nodes))
+	var calls sync.WaitGroup
+	for i, node := range nodes {
+		calls.Go(func() { answers[i], errs[i] = call[A](ctx, s, node, kind, request) })
+	}
+	calls.Wait()
+	return answers, errs
+}

@@ -1,0 +1,233 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/balsa-broker/balsa/partition"
+)
+
+const (
+	// The uploads of this many bytes or partitions are completed together, and then reported to the controller.
+	flushBytes      = 256 << 20
+	flushPartitions = 10_000
+	// pollWait is how long a poll waits for the end of the upload.
+	pollWait = 500 * time.Millisecond
+	// maxSmallPieces is the number of small pieces at the end of a log at which they are uploaded again as one.
+	maxSmallPieces = 16
+)
+
+// uploadProgress is the state of one broker's uploads.
+type uploadProgress struct {
+	Bytes     int64 `json:"bytes"`      // to be read from the logs
+	BytesDone int64 `json:"bytes_done"` // read so far
+	Uploaded  int64 `json:"uploaded"`   // stored so far, including headers and checkpoints
+	// Done means that the upload has ended, and that the controller has all its partitions with this response.
+	Done bool `json:"done,omitempty"`
+	// Error is the failure of the store that has ended the upload.
+	Error string `json:"error,omitempty"`
+}
+
+// upload copies the logs of one session to the store.
+type upload struct {
+	packer *packer
+	ended  chan struct{}
+
+	mu       sync.Mutex // guards the fields below
+	progress uploadProgress
+	finished []*task // their extents are durable, or their entry says why they are missing
+}
+
+// task is the upload of one partition.
+type task struct {
+	log   *ledLog
+	entry *entry // the earlier backup's entry, until plan replaces it
+	bytes int64  // the estimated size of the entries that must still be read
+}
+
+// startUpload starts to upload the partitions in a table, and releases the others. x.mu must be held.
+func (x *session) startUpload(encoded []byte) error {
+	earlier, err := decodeTable(encoded)
+	if err != nil || x.upload != nil {
+		return err
+	}
+	var tasks []*task
+	for _, l := range x.logs {
+		if e := earlier[l.key]; e != nil && l.hold != nil {
+			tasks = append(tasks, &task{log: l, entry: e})
+		} else {
+			l.release()
+		}
+	}
+	u := &upload{packer: x.s.newPacker(x.ctx), ended: make(chan struct{})}
+	if !x.s.spawn(func() { u.run(x.ctx, tasks) }) {
+		return errNoSession
+	}
+	x.upload = u
+	return nil
+}
+
+// poll reports the progress, and the finished partitions after the first received ones.
+func (u *upload) poll(ctx context.Context, received int) stepResult {
+	ended := false
+	wait := time.NewTimer(pollWait)
+	defer wait.Stop()
+	select {
+	case <-u.ended:
+		ended = true
+	case <-wait.C:
+	case <-ctx.Done():
+	}
+	u.mu.Lock()
+	progress, news := u.progress, u.finished[min(max(received, 0), len(u.finished)):]
+	u.mu.Unlock()
+	progress.Uploaded, progress.Done = u.packer.uploaded.Load(), ended && len(news) <= flushPartitions
+	finished := table{}
+	for _, t := range news[:min(len(news), flushPartitions)] {
+		finished[t.log.key] = t.entry
+	}
+	return stepResult{Table: finished.encode(), Upload: progress}
+}
+
+func (u *upload) update(change func(*uploadProgress)) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	change(&u.progress)
+}
+
+func (u *upload) run(ctx context.Context, tasks []*task) {
+	defer close(u.ended)
+	for _, t := range tasks {
+		t.plan()
+		u.update(func(p *uploadProgress) { p.Bytes += t.bytes })
+	}
+	// A busy queue deletes its segments within seconds, so its Hold costs the most disk space.
+	rank := func(t *task) int {
+		if t.log.queue {
+			return 0
+		}
+		return 1
+	}
+	slices.SortStableFunc(tasks, func(a, b *task) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.bytes, b.bytes)) })
+
+	for len(tasks) > 0 {
+		n, bytes := 0, int64(0)
+		for ; n < min(len(tasks), flushPartitions) && bytes < flushBytes; n++ {
+			t := tasks[n]
+			bytes += t.bytes
+			if err := u.copyLog(ctx, t); err != nil {
+				t.entry = &entry{Missing: err.Error()}
+			}
+			t.log.release()
+		}
+		// After the session has ended, the logs were no longer held.
+		if err := cmp.Or(u.packer.flush(), ctx.Err()); err != nil {
+			u.update(func(p *uploadProgress) { p.Error = err.Error() })
+			return
+		}
+		u.mu.Lock()
+		u.finished = append(u.finished, tasks[:n]...)
+		u.mu.Unlock()
+		tasks = tasks[n:]
+	}
+}
+
+// plan replaces t.entry with the new entry, which has as much of the earlier backup as can be used again.
+func (t *task) plan() {
+	hold, earlier := t.log.hold, t.entry
+	e, ok := t.log.describe()
+	if !ok {
+		t.entry = &entry{Missing: partition.ErrHoldLost.Error()}
+		return
+	}
+	local := e.Base
+	e.Tiered = t.log.mark.Tiered
+	e.Compacted, _ = hold.Compacted()
+	if continues(hold, earlier, e) {
+		pieces := slices.DeleteFunc(earlier.Pieces, func(p piece) bool { return p.Last <= local })
+		if kept := (&entry{Pieces: pieces}).size(); !wasteful(kept, hold.SizeBetween(local, earlier.Last)) {
+			e.Pieces, e.Compacted = withoutSmallTail(pieces, local), earlier.Compacted
+			if earlier.Base >= local {
+				e.Base, e.Checkpoint = earlier.Base, earlier.Checkpoint
+			}
+		}
+	}
+	t.entry, t.bytes = e, hold.SizeBetween(e.stored(), e.Last)
+}
+
+// stored returns the index up to which the entry's checkpoint and pieces reach.
+func (e *entry) stored() uint64 {
+	if n := len(e.Pieces); n > 0 {
+		return e.Pieces[n-1].Last
+	}
+	return e.Base
+}
+
+// continues reports whether the held log continues the log of an earlier backup. Two Raft logs that have an entry with
+// the same index and term are equal up to that entry, so it does not matter which replica made the earlier backup.
+func continues(hold *partition.Hold, earlier, now *entry) bool {
+	term, ok := hold.Term(earlier.Last)
+	_, required := hold.Compacted()
+	switch {
+	case earlier.Last == 0 || earlier.Last > now.Last || earlier.Last < now.Base || earlier.Base > now.Mark:
+		return false
+	case earlier.Losses != now.Losses: // a forced recovery may have used a term again
+		return false
+	case earlier.Compacted < required: // the pieces may have a record whose tombstone the log has lost
+		return false
+	}
+	return ok && term == earlier.Term
+}
+
+// wasteful reports whether pieces consist mostly of records that the log has deleted or compacted away.
+func wasteful(piecesBytes, logBytes int64) bool { return piecesBytes > 2*logBytes+4<<10 }
+
+// withoutSmallTail drops the small pieces at the end of a list once they are many. Otherwise a slow partition would
+// gain a piece with every backup. The local log has the entries after the index local.
+func withoutSmallTail(pieces []piece, local uint64) []piece {
+	n := len(pieces)
+	for n > 0 && pieces[n-1].Size < smallBytes && pieces[n-1].First > local {
+		n--
+	}
+	if len(pieces)-n < maxSmallPieces {
+		return pieces
+	}
+	return pieces[:n]
+}
+
+// copyLog adds the checkpoint and the pieces that t.entry lacks.
+func (u *upload) copyLog(ctx context.Context, t *task) error {
+	hold, e, left := t.log.hold, t.entry, t.bytes
+	count := func(n int64) {
+		left -= n
+		u.update(func(p *uploadProgress) { p.BytesDone += n })
+	}
+	defer func() { count(left) }()
+	if e.Missing != "" {
+		return errors.New(e.Missing)
+	}
+	if e.Base > 0 && e.Checkpoint.Size == 0 {
+		checkpoint, err := hold.Checkpoint(e.Base)
+		if err != nil {
+			return err
+		}
+		e.Checkpoint = u.packer.add(checkpoint)
+	}
+	for e.stored() < e.Last {
+		if err := cmp.Or(u.packer.err(), ctx.Err()); err != nil {
+			return err
+		}
+		first := e.stored() + 1
+		frames, last, err := hold.ReadFrames(first, e.Last, pieceBytes)
+		if err != nil {
+			return err
+		}
+		e.Pieces = append(e.Pieces, piece{u.packer.add(frames), first, last})
+		count(min(int64(len(frames)), left))
+	}
+	return nil
+}

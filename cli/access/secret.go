@@ -1,0 +1,111 @@
+package access
+
+import (
+	"context"
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+// SecretRow is the output of balsa user secret.
+type SecretRow struct {
+	User   string `json:"user"`
+	Status string `json:"status"`
+	Secret string `json:"secret,omitempty"` // set only if it was generated
+}
+
+func userSecretCommand() *cli.Command {
+	return &cli.Command{
+		Name: "secret", Usage: "set the secret with which a user's RocketMQ clients sign", ArgsUsage: "USER",
+		Description: `The user's name is the client's AccessKey, and the secret is its SecretKey. Brokers need the
+secret itself to verify signatures, so they store it in readable form. Do not use the user's password for it. No command
+or API shows a stored secret.
+
+A change applies to the next request, also on existing connections.
+
+Examples:
+  balsa user secret billing --generate
+  pass show rocketmq/billing | balsa user secret billing --secret-file -
+  balsa user secret billing --remove`,
+		Flags: base.ClientFlags(
+			&cli.StringFlag{Name: "secret-file", Usage: "`FILE` with the secret; - is standard input"},
+			&cli.BoolFlag{Name: "generate", Usage: "generate a secret and print it"},
+			&cli.BoolFlag{Name: "remove", Usage: "remove the secret"},
+			localFlag(), dataDirFlag(), base.OutputFlag()),
+		Action: userSecret,
+	}
+}
+
+func userSecret(c *cli.Context) error {
+	name, given := c.Args().First(), 0
+	for _, set := range []bool{c.Bool("generate"), c.Bool("remove"), c.IsSet("secret-file")} {
+		if set {
+			given++
+		}
+	}
+	if given > 1 {
+		return base.Usagef("use only one of --generate, --remove and --secret-file")
+	}
+	request, row := kmsg.NewPtrAlterUserSCRAMCredentialsRequest(), SecretRow{User: name, Status: "removed"}
+	if c.Bool("remove") {
+		request.Deletions = []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{
+			Name:      name,
+			Mechanism: meta.SigningMechanism,
+		}}
+	} else {
+		secret, err := newCredential(c, name, "secret")
+		if err != nil {
+			return err
+		}
+		if err := meta.CheckSigningSecret([]byte(secret)); err != nil {
+			return base.Usagef("%v", err)
+		}
+		request.Upsertions = []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
+			{Name: name, Mechanism: meta.SigningMechanism, SaltedPassword: []byte(secret)},
+		}
+		row.Status = "set"
+		if c.Bool("generate") {
+			row.Secret = secret
+		}
+	}
+	err := withUsersClient(c, func(ctx context.Context, adm *kadm.Client, cl *kgo.Client) error {
+		if _, err := DescribeUsers(ctx, adm, name); err != nil {
+			return err
+		}
+		return alterSecret(ctx, cl, request)
+	})
+	if err != nil {
+		return err
+	}
+	header, line := []string{"USER", "STATUS"}, []string{row.User, row.Status}
+	if row.Secret != "" {
+		header, line = append(header, "SECRET"), append(line, row.Secret)
+	}
+	return base.Show(c, []SecretRow{row}, header, [][]string{line})
+}
+
+// alterSecret sends the request itself, because kadm accepts only SCRAM's mechanisms.
+func alterSecret(ctx context.Context, cl *kgo.Client, request *kmsg.AlterUserSCRAMCredentialsRequest) error {
+	response, err := request.RequestWith(ctx, cl)
+	if err != nil {
+		return operations.BrokerError("users", err, "")
+	}
+	for _, result := range response.Results {
+		err, message := kerr.ErrorForCode(result.ErrorCode), operations.TextOf(result.ErrorMessage)
+		if errors.Is(err, kerr.UnsupportedSaslMechanism) {
+			message = "this version of the broker does not serve RocketMQ clients"
+		}
+		if err != nil {
+			return operations.BrokerError("user "+result.User, err, message)
+		}
+	}
+	return nil
+}

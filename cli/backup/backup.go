@@ -1,0 +1,231 @@
+// Package backup implements the commands backup and remote.
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+// Command returns the commands of backups.
+func Command() *cli.Command {
+	return &cli.Command{
+		Name: "backup", Usage: "back up the cluster to an object store, and restore it",
+		Subcommands: []*cli.Command{createCommand(), listCommand(), statusCommand(), verifyCommand(), restoreCommand()},
+	}
+}
+
+func createCommand() *cli.Command {
+	return &cli.Command{
+		Name: "create", Usage: "back up the cluster now",
+		Description: `The backup has all topics, queues, group offsets, users and settings, with everything that was
+acknowledged before the command. It uploads only what the previous backup lacks. The brokers need balsa.remote.url.
+With --wait, the command exits with 6 if the backup is partial because a partition had no leader.
+
+Examples:
+   balsa backup create --wait`,
+		Flags: base.APIFlags(waitFlag(), timeoutFlag(), base.OutputFlag()),
+		Action: func(c *cli.Context) error {
+			return base.WithAPI(c, func(client api.Client) error {
+				if !c.Bool("wait") {
+					job, err := client.CreateBackup(c.Context)
+					if err != nil {
+						return err
+					}
+					return showLine(c, job, "the backup has started; follow it with %s", followCommand(c))
+				}
+				job, err := runJob(c, client, client.CreateBackup)
+				if err != nil {
+					return err
+				}
+				return showCreated(c, job)
+			})
+		},
+	}
+}
+
+func showCreated(c *cli.Context, job *api.BackupJob) error {
+	b := job.Backup
+	if job.State != api.JobDone || b == nil {
+		return showFailure(c, job, fmt.Errorf("the backup failed: %s", cmp.Or(job.Error, job.State)))
+	}
+	err := base.ShowText(c, job, func(w io.Writer) error {
+		fmt.Fprintf(w, "backup %s is %s: %s, %s, %s (%s uploaded)\n", b.ID, operations.BackupState(b),
+			words.Plural(b.Topics, "topic"), words.Plural(b.Queues, "queue"),
+			words.Bytes(b.Bytes), words.Bytes(b.Uploaded))
+		var missing []api.BackupProblem
+		for _, m := range b.Missing {
+			missing = append(missing, api.BackupProblem{Topic: m.Topic, Partition: m.Partition, Problem: m.Reason})
+		}
+		return printProblems(w, missing, b.MissingCount)
+	})
+	if b.MissingCount > 0 {
+		missing := words.Plural(b.MissingCount, "partition")
+		return errors.Join(err, base.Errorf(base.ExitUnhealthy, "the backup lacks %s", missing))
+	}
+	return err
+}
+
+func listCommand() *cli.Command {
+	return &cli.Command{
+		Name: "list", Usage: "list the backups in the object store, newest first",
+		Description: `The list includes the backups of other clusters that use the same balsa.remote.url. SIZE is what a
+restore downloads, which excludes tiered records. UPLOADED is what the backup added to the store.
+
+Examples:
+   balsa backup list
+   balsa backup list -o json | jq -r '.[0].id'`,
+		Flags: base.APIFlags(
+			&cli.StringFlag{Name: "cluster", Usage: "list only the backups of the cluster with this `ID`"},
+			base.OutputFlag(),
+		),
+		Action: func(c *cli.Context) error {
+			list, err := base.CallAPI(c, func(client api.Client) (*api.BackupList, error) {
+				return client.Backups(c.Context, c.String("cluster"))
+			})
+			if err != nil {
+				return err
+			}
+			var rows [][]string
+			for _, b := range list.Backups {
+				rows = append(rows, []string{
+					b.ID, timeText(b.Time), operations.BackupState(&b), strconv.Itoa(b.Topics), strconv.Itoa(b.Queues),
+					words.Bytes(b.Bytes), words.Bytes(b.Uploaded), b.Cluster,
+				})
+			}
+			header := []string{"BACKUP", "TIME", "STATE", "TOPICS", "QUEUES", "SIZE", "UPLOADED", "CLUSTER"}
+			return base.Show(c, append([]api.Backup{}, list.Backups...), header, rows)
+		},
+	}
+}
+
+func statusCommand() *cli.Command {
+	return &cli.Command{
+		Name: "status", Usage: "show the schedule, the last backup, and work in progress",
+		Description: `Examples:
+   balsa backup status
+   balsa backup status --wait    # until no backup or restore is running`,
+		Flags: base.APIFlags(waitFlag(), timeoutFlag(), base.OutputFlag()),
+		Action: func(c *cli.Context) error {
+			return base.WithAPI(c, func(client api.Client) error {
+				s, err := client.BackupStatus(c.Context)
+				if err == nil && c.Bool("wait") {
+					s, err = follow(c, client, func(s *api.BackupStatus) (string, error) { return runningText(s), nil })
+				}
+				if err != nil {
+					return err
+				}
+				return base.ShowText(c, s, func(w io.Writer) error { return printStatus(w, s) })
+			})
+		},
+	}
+}
+
+// runningText describes the first restore or job that has not ended. It is empty if there is none.
+func runningText(s *api.BackupStatus) string {
+	if r := s.Restore; r != nil && r.State == api.JobRunning {
+		return restoreText(r)
+	}
+	for _, job := range s.Jobs {
+		if !job.Ended() {
+			return job.Kind + ": " + jobText(&job)
+		}
+	}
+	return ""
+}
+
+func printStatus(w io.Writer, s *api.BackupStatus) error {
+	if s.Unavailable != "" {
+		_, err := fmt.Fprintln(w, base.OneLine(s.Unavailable))
+		return err
+	}
+	describe := func(b *api.Backup) string {
+		if b == nil {
+			return "none"
+		}
+		age := max(0, time.Since(b.Time)).Truncate(time.Second)
+		return fmt.Sprintf("%s (%s, %v ago)", b.ID, operations.BackupState(b), age)
+	}
+	schedule, retention := "only on request", "forever"
+	if s.IntervalMillis > 0 {
+		schedule = "every " + millisText(s.IntervalMillis)
+	}
+	if !s.Next.IsZero() {
+		schedule += ", next at " + timeText(s.Next)
+	}
+	if s.RetentionMillis >= 0 {
+		retention = millisText(s.RetentionMillis)
+	}
+	rows := [][]string{{"schedule", schedule}, {"retention", retention}, {"last backup", describe(s.Last)}}
+	if s.Last != nil && !s.Last.Complete() {
+		rows = append(rows, []string{"last complete backup", describe(s.LastComplete)})
+	}
+	if s.Error != "" {
+		rows = append(rows, []string{"last error", s.Error})
+	}
+	for _, job := range s.Jobs {
+		if !job.Ended() {
+			rows = append(rows, []string{job.Kind, jobText(&job)})
+		}
+	}
+	var problems []api.BackupProblem
+	if r := s.Restore; r != nil {
+		state := r.State
+		if state == api.JobRunning {
+			state, problems = operations.BackupProgressText(r.Progress), r.Problems
+		}
+		text := fmt.Sprintf("%s from %s: %s", operations.RestoreSubject(r), r.Backup, state)
+		rows = append(rows, []string{"restore", text})
+	}
+	return errors.Join(base.PrintTable(w, nil, rows), printProblems(w, problems, len(problems)))
+}
+
+func verifyCommand() *cli.Command {
+	return &cli.Command{
+		Name: "verify", Usage: "check that a backup can be restored", ArgsUsage: "[BACKUP]",
+		Description: `The brokers download what the backup needs and compare its checksums. BACKUP is an ID, or latest
+for the newest complete backup, which is the default. The command waits for the result, and exits with 6 if an object
+is missing or damaged.
+
+Examples:
+   balsa backup verify
+   balsa backup verify 20261226T193000Z-5f3a9c1e`,
+		Flags: base.APIFlags(timeoutFlag(), base.OutputFlag()),
+		Action: func(c *cli.Context) error {
+			return base.WithAPI(c, func(client api.Client) error {
+				job, err := runJob(c, client, func(ctx context.Context) (*api.BackupJob, error) {
+					return client.VerifyBackup(ctx, cmp.Or(c.Args().First(), api.LatestBackup))
+				})
+				if err != nil {
+					return err
+				}
+				return showVerified(c, job)
+			})
+		},
+	}
+}
+
+func showVerified(c *cli.Context, job *api.BackupJob) error {
+	switch b := job.Backup; {
+	case job.ProblemCount > 0:
+		err := base.ShowText(c, job, func(w io.Writer) error { return printProblems(w, job.Problems, job.ProblemCount) })
+		return errors.Join(err, base.Errorf(base.ExitUnhealthy, "the backup cannot be restored completely: %s",
+			words.Plural(job.ProblemCount, "problem")))
+	case job.State != api.JobDone || b == nil:
+		return showFailure(c, job, fmt.Errorf("the verification failed: %s", cmp.Or(job.Error, job.State)))
+	default:
+		return showLine(c, job, "backup %s is valid and %s: %s, %s", b.ID, operations.BackupState(b),
+			words.Plural(b.Partitions, "partition"), words.Bytes(b.Bytes))
+	}
+}

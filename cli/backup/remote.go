@@ -1,0 +1,176 @@
+package backup
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/remote"
+)
+
+// RemoteCommand returns the commands of the object store.
+func RemoteCommand() *cli.Command {
+	return &cli.Command{
+		Name: "remote", Usage: "check and manage the object store for backups and tiered topics",
+		Subcommands: []*cli.Command{remoteStatusCommand(), checkCommand(), initCommand(), takeOverCommand()},
+	}
+}
+
+func remoteStatusCommand() *cli.Command {
+	return &cli.Command{
+		Name: "status", Usage: "show the health of the object store, and pending uploads",
+		Description: `Shows what each broker saw in its last requests. It does not access the store.
+
+Examples:
+   balsa remote status`,
+		Flags: base.APIFlags(base.OutputFlag()),
+		Action: func(c *cli.Context) error {
+			s, err := base.CallAPI(c, func(client api.Client) (*api.RemoteStatus, error) { return client.Remote(c.Context) })
+			if err != nil {
+				return err
+			}
+			if s.Location == "" {
+				return remote.ErrNotConfigured
+			}
+			return base.ShowText(c, s, func(w io.Writer) error { return printRemoteStatus(c, w, s) })
+		},
+	}
+}
+
+func printRemoteStatus(c *cli.Context, w io.Writer, s *api.RemoteStatus) error {
+	for _, f := range operations.DiagnoseRemote(s, nil, time.Now(), base.CommandFormatter(c)) {
+		fmt.Fprintln(w, base.WrapText(f.Says, base.PageWidth, ""))
+		for _, step := range f.Next {
+			fmt.Fprintln(w, "  next: "+base.OneLine(step))
+		}
+		fmt.Fprintln(w)
+	}
+	fmt.Fprintf(w, "object store %s\n", base.OneLine(s.Location))
+	if sweep := s.Sweep; sweep != nil && sweep.Error == "" {
+		fmt.Fprintf(w, "last sweep %s: kept %s, deleted %s\n",
+			timeText(sweep.Time), words.Bytes(sweep.KeptBytes), words.Bytes(sweep.DeletedBytes))
+	} else if sweep != nil {
+		fmt.Fprintf(w, "last sweep %s: %s\n", timeText(sweep.Time), base.OneLine(sweep.Error))
+	}
+	fmt.Fprintln(w)
+	var rows [][]string
+	for _, b := range s.Brokers {
+		state := cmp.Or(b.Cause, "ok")
+		if b.Location == "" {
+			state = "not configured"
+		}
+		rows = append(rows, []string{
+			strconv.Itoa(int(b.Broker)), state, words.Bytes(b.Tiered.Bytes), words.Bytes(b.Tiered.PendingBytes),
+			strconv.Itoa(b.Tiered.UnreadableCount),
+		})
+	}
+	return base.PrintTable(w, []string{"BROKER", "STATE", "TIERED", "PENDING", "UNREADABLE"}, rows)
+}
+
+func checkCommand() *cli.Command {
+	return &cli.Command{
+		Name: "check", Usage: "test that every broker can use the object store",
+		Description: `Every live broker writes a small object, reads the objects of all brokers, and deletes its own.
+The command exits with 6 if a step fails, or if the brokers do not use the same store.
+
+Examples:
+   balsa remote check`,
+		Flags: base.APIFlags(base.OutputFlag()),
+		Action: func(c *cli.Context) error {
+			check, err := base.CallAPI(c, func(client api.Client) (*api.RemoteCheck, error) {
+				return client.CheckRemote(c.Context)
+			})
+			if err != nil {
+				return err
+			}
+			var rows [][]string
+			var failed error
+			for _, b := range check.Brokers {
+				result := "ok"
+				if b.Error != "" {
+					result = "cannot " + b.Step + ": " + b.Error
+					failed = cmp.Or(failed, base.Errorf(base.ExitUnhealthy, "broker %d %s", b.Broker, base.OneLine(result)))
+				}
+				rows = append(rows, []string{
+					strconv.Itoa(int(b.Broker)), millisText(b.WriteMillis), millisText(b.ReadMillis),
+					millisText(b.DeleteMillis), result,
+				})
+			}
+			return errors.Join(base.Show(c, check, []string{"BROKER", "WRITE", "READ", "DELETE", "RESULT"}, rows), failed)
+		},
+	}
+}
+
+func initCommand() *cli.Command {
+	return &cli.Command{
+		Name: "init", Usage: "let the cluster use an object store that was emptied or replaced",
+		Description: `A cluster writes only to a store that has its marker, and creates the marker automatically only
+once. If the marker is missing, first check balsa.remote.url, and that a shared directory is mounted. This command
+creates the marker again. It copies nothing: backups and tiered records that the store lacks remain unavailable.
+
+Examples:
+   balsa remote init`,
+		Flags: base.APIFlags(base.RemovalFlags()...),
+		Action: func(c *cli.Context) error {
+			const question = "this lets the cluster write to an object store that may lack its backups and tiered records"
+			if agreed, err := consent(c, question); !agreed {
+				return err
+			}
+			owner, err := base.CallAPI(c, func(client api.Client) (*api.RemoteOwner, error) {
+				return client.CreateRemoteMarker(c.Context)
+			})
+			if err != nil {
+				return err
+			}
+			return showLine(c, owner, "created the marker of cluster %s in %s", owner.Cluster, owner.Location)
+		},
+	}
+}
+
+func takeOverCommand() *cli.Command {
+	return &cli.Command{
+		Name: "take-over", Usage: "manage the objects of a cluster that this one has replaced", ArgsUsage: "CLUSTER-ID",
+		Description: `A restored cluster reads the objects of the original cluster, but never deletes them. After
+this command, it deletes that cluster's backups when they expire, and its other objects when neither a topic nor a
+backup of this cluster needs them. The original cluster can no longer write to the store.
+
+The original cluster must have been stopped for an hour. Do not take it over from a trial restore. balsa backup list
+shows the cluster IDs. Put -- before an ID that starts with a dash.
+
+Examples:
+   balsa remote take-over q1Sh-9_ISia_zwGINzRvyQ`,
+		Flags: base.APIFlags(base.RemovalFlags()...),
+		Action: func(c *cli.Context) error {
+			other := c.Args().First()
+			question := fmt.Sprintf("this lets the cluster delete the expired backups of cluster %s, and the tiered "+
+				"records that were not restored", words.Name(other))
+			if agreed, err := consent(c, question); !agreed {
+				return err
+			}
+			owner, err := base.CallAPI(c, func(client api.Client) (*api.RemoteOwner, error) {
+				return client.TakeOver(c.Context, other)
+			})
+			if err != nil {
+				return err
+			}
+			return showLine(c, owner, "cluster %s now manages the objects of cluster %s", owner.Cluster, other)
+		},
+	}
+}
+
+// consent asks whether a change of the store's ownership may proceed. With --dry-run, it only prints the effect.
+func consent(c *cli.Context, effect string) (bool, error) {
+	if c.Bool("dry-run") {
+		return false, showLine(c, map[string]string{"effect": effect}, "nothing was changed; without --dry-run, %s", effect)
+	}
+	return base.RequireConsent(c, effect)
+}

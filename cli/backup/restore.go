@@ -1,0 +1,158 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+func restoreCommand() *cli.Command {
+	return &cli.Command{
+		Name: "restore", Usage: "restore a whole cluster, a topic or a queue from a backup", ArgsUsage: "[BACKUP]",
+		Description: `Without --topic or --queue, it restores everything into an empty cluster of any size. Start that
+cluster with the balsa.remote.url of the original one. With --topic or --queue, it restores one topic or queue into the
+running cluster. A restore never overwrites anything: use --as if the name is taken.
+
+BACKUP is an ID from balsa backup list. The default is the newest suitable backup, or with --at the newest one that is
+not newer than that time. A restore continues after restarts of the brokers.
+
+Examples:
+   balsa backup restore --dry-run
+   balsa backup restore --at 2h --wait
+   balsa backup restore --topic orders --as orders-old --wait
+   balsa backup restore --queue mails --vhost shop --wait
+   balsa backup restore --cancel`,
+		Flags: base.APIFlags(
+			&cli.StringFlag{Name: "at", Usage: "use the state at `TIME`, such as 2h (ago) or 2026-01-31T12:00:00Z"},
+			&cli.StringFlag{Name: "cluster", Usage: "use a backup of the cluster with this `ID`"},
+			&cli.StringFlag{Name: "topic", Usage: "restore only the topic with this `NAME`"},
+			&cli.StringFlag{Name: "queue", Usage: "restore only the queue with this `NAME`"},
+			&cli.StringFlag{Name: "vhost", Usage: "`VHOST` of the queue; the default is /"},
+			&cli.StringFlag{Name: "as", Usage: "give the topic or queue another `NAME`"},
+			&cli.BoolFlag{Name: "allow-partial", Usage: "accept a partial backup; the partitions that it lacks are empty"},
+			&cli.BoolFlag{Name: "cancel", Usage: "end the running restore of a topic or queue, and delete what it has created"},
+			base.DryRunFlag(), waitFlag(), timeoutFlag(), base.OutputFlag(),
+		),
+		Action: func(c *cli.Context) error {
+			if c.Bool("cancel") {
+				return cancelRestore(c)
+			}
+			request, err := restoreRequest(c)
+			if err != nil {
+				return err
+			}
+			return base.WithAPI(c, func(client api.Client) error { return restore(c, client, request) })
+		},
+	}
+}
+
+// selectors are the flags that select what is restored.
+var selectors = []string{"at", "cluster", "topic", "queue", "vhost", "as"}
+
+func restoreRequest(c *cli.Context) (r api.RestoreRequest, err error) {
+	for _, name := range selectors {
+		// An unset shell variable must not turn the restore of a topic into that of the cluster.
+		if c.IsSet(name) && c.String(name) == "" {
+			return r, base.Usagef("--%s is empty; check whether a shell variable is unset", name)
+		}
+	}
+	r = api.RestoreRequest{
+		Backup: c.Args().First(), Cluster: c.String("cluster"),
+		Topic: c.String("topic"), Queue: c.String("queue"), VHost: c.String("vhost"), As: c.String("as"),
+		AllowPartial: c.Bool("allow-partial"), DryRun: c.Bool("dry-run"),
+	}
+	switch {
+	case strings.Contains(r.Backup, "://"):
+		return r, base.Usagef("BACKUP is an ID, not a URL; the brokers read the store in their balsa.remote.url")
+	case r.Topic != "" && r.Queue != "":
+		return r, base.Usagef("--topic and --queue cannot be combined")
+	case r.As != "" && r.Topic == "" && r.Queue == "":
+		return r, base.Usagef("--as needs --topic or --queue")
+	case r.VHost != "" && r.Queue == "":
+		return r, base.Usagef("--vhost needs --queue")
+	case c.IsSet("at") && r.Backup != "" && r.Backup != api.LatestBackup:
+		return r, base.Usagef("--at and a backup's ID cannot be combined")
+	case c.IsSet("at"):
+		r.At, err = base.ReadTime(c, "at", c.String("at"))
+	}
+	return r, err
+}
+
+func restore(c *cli.Context, client api.Client, request api.RestoreRequest) error {
+	r, err := client.Restore(c.Context, request)
+	if err != nil {
+		return err
+	}
+	if !base.JSONOutput(c) {
+		printRestorePlan(c.App.Writer, r)
+	}
+	switch {
+	case request.DryRun:
+		return showLine(c, r, "nothing was changed")
+	case !c.Bool("wait"):
+		return showLine(c, r, "follow it with %s", followCommand(c))
+	}
+	s, err := follow(c, client, func(s *api.BackupStatus) (string, error) {
+		switch now := s.Restore; {
+		case now != nil && now.ID == r.ID && now.State != api.JobRunning:
+			return "", nil
+		case now != nil && now.ID == r.ID:
+			return restoreText(now), nil
+		case now != nil && now.Started.After(r.Started):
+			return "", errors.New("the restore has ended, and another one has started since")
+		}
+		return "starting", nil
+	})
+	if err != nil {
+		return err
+	}
+	s.Restore.Notes = r.Notes
+	if s.Restore.State != api.JobDone {
+		return showFailure(c, s.Restore, fmt.Errorf("the restore was %s", s.Restore.State))
+	}
+	return showLine(c, s.Restore, "restored %s", operations.RestoreSubject(r))
+}
+
+func printRestorePlan(w io.Writer, r *api.Restore) {
+	verb := "restoring"
+	if r.State == api.JobPlanned {
+		verb = "would restore"
+	}
+	plan := fmt.Sprintf("%s %s as of %s from backup %s: %s, %s",
+		verb, operations.RestoreSubject(r), timeText(r.BackupTime), r.Backup,
+		words.Plural(r.Progress.Partitions, "partition"), words.Bytes(r.Progress.Bytes))
+	fmt.Fprintln(w, base.OneLine(plan))
+	for _, note := range r.Notes {
+		fmt.Fprintln(w, "note: "+base.OneLine(note))
+	}
+}
+
+// restoreText describes the progress of a running restore, with the first reason why it is held up.
+func restoreText(r *api.Restore) string {
+	text := operations.BackupProgressText(r.Progress)
+	if len(r.Problems) > 0 {
+		p := r.Problems[0]
+		text += fmt.Sprintf("; retrying %s:%d: %s", p.Topic, p.Partition, p.Problem)
+	}
+	return text
+}
+
+func cancelRestore(c *cli.Context) error {
+	if c.Args().Present() || c.Bool("dry-run") || slices.ContainsFunc(selectors, c.IsSet) {
+		return base.Usagef("--cancel ends the running restore, and cannot be combined with --dry-run or a selection")
+	}
+	r, err := base.CallAPI(c, func(client api.Client) (*api.Restore, error) { return client.CancelRestore(c.Context) })
+	if err != nil {
+		return err
+	}
+	return showLine(c, r, "cancelled the restore of %s", operations.RestoreSubject(r))
+}

@@ -1,0 +1,140 @@
+package mirror
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cli/base"
+)
+
+func createCommand() *cli.Command {
+	return &cli.Command{
+		Name: "create", Usage: "start to copy another cluster", ArgsUsage: "MIRROR",
+		Description: `The brokers copy the source's records at their original offsets, with topic settings, group
+offsets and ACLs. They also copy topics that appear later. Nothing is written to the source.
+
+` + sourceHelp + `
+
+Examples:
+  balsa mirror create old --from old-1:9092 --wait
+  balsa mirror create old --from old-1:9092 --topics 'orders.*' --throttle 50MB
+  balsa mirror create old  # with old.properties on the brokers`,
+		Flags:  settingFlags(waitFlags("the first copy is complete")...),
+		Action: create,
+	}
+}
+
+func create(c *cli.Context) error {
+	settings, err := settingsOf(c)
+	if err != nil {
+		return err
+	}
+	return base.WithAPI(c, func(client api.Client) error {
+		m, err := client.CreateMirror(c.Context, api.NewMirror{Name: c.Args().First(), Settings: settings})
+		if api.HasStatus(err, http.StatusConflict) {
+			if _, lookup := client.Mirror(c.Context, c.Args().First(), false); lookup == nil {
+				return base.WithCode(base.ExitExists, err)
+			}
+		}
+		if err != nil {
+			return classify(err)
+		}
+		if !c.Bool("wait") {
+			return base.ShowText(c, m, func(w io.Writer) error {
+				_, err := fmt.Fprintf(w, "%s: created, copying from %s\n  next: %s\n",
+					m.Name, m.Source, suggest(c, "status", "--wait"))
+				return err
+			})
+		}
+		last, err := await(c, client, firstCopyDone(c))
+		return errors.Join(err, showStatus(c, last))
+	})
+}
+
+func alterCommand() *cli.Command {
+	return &cli.Command{
+		Name: "alter", Usage: "change the settings of a mirror", ArgsUsage: "MIRROR",
+		Description: `Changed patterns select new topics and groups. Topics that the mirror already copies stay in it.
+
+Examples:
+  balsa mirror alter old --throttle 100MB
+  balsa mirror alter old --topics 'orders.*,payments'
+  balsa mirror alter old --unset mirror.replication.throttled.rate`,
+		Flags: settingFlags(&cli.StringSliceFlag{Name: "unset", Usage: "restore the default of `KEY`"}),
+		Action: func(c *cli.Context) error {
+			settings, err := settingsOf(c)
+			if err != nil {
+				return err
+			}
+			with := api.MirrorChange{Settings: nullable(settings)}
+			for _, name := range c.StringSlice("unset") {
+				if with.Settings[name] != nil {
+					return base.Usagef("%s cannot be both set and unset", name)
+				}
+				with.Settings[name] = nil
+			}
+			if len(with.Settings) == 0 {
+				return base.Usagef("there is nothing to change; see balsa mirror alter --help")
+			}
+			return apply(c, api.MirrorAlter, with, "changed")
+		},
+	}
+}
+
+func nullable(settings map[string]string) map[string]*string {
+	out := map[string]*string{}
+	for name, value := range settings {
+		out[name] = &value
+	}
+	return out
+}
+
+// apply applies an action that needs neither a confirmation nor a wait, and prints the outcome.
+func apply(c *cli.Context, action api.MirrorAction, with api.MirrorChange, outcome string) error {
+	return base.WithAPI(c, func(client api.Client) error {
+		result, err := change(c, client, action, with)
+		if err != nil {
+			return err
+		}
+		return showResult(c, result, outcome)
+	})
+}
+
+// showResult prints the result as JSON, or else the outcome after the mirror's name, followed by further lines.
+func showResult(c *cli.Context, result *api.MirrorResult, outcome string, lines ...string) error {
+	return base.ShowText(c, result, func(w io.Writer) error {
+		_, err := fmt.Fprintf(w, "%s: %s\n", c.Args().First(), outcome)
+		for _, line := range lines {
+			fmt.Fprintln(w, base.OneLine(line))
+		}
+		return err
+	})
+}
+
+func pauseCommand() *cli.Command {
+	return &cli.Command{
+		Name: "pause", Usage: "stop copying until the mirror is resumed", ArgsUsage: "MIRROR",
+		Description: `The topics stay readable, and read-only. Resume the mirror before the source's retention deletes
+records that have not been copied.
+
+Examples:
+  balsa mirror pause old`,
+		Flags:  base.APIFlags(base.OutputFlag()),
+		Action: func(c *cli.Context) error { return apply(c, api.MirrorPause, api.MirrorChange{}, "paused") },
+	}
+}
+
+func resumeCommand() *cli.Command {
+	return &cli.Command{
+		Name: "resume", Usage: "continue a paused mirror", ArgsUsage: "MIRROR",
+		Description: `Examples:
+  balsa mirror resume old`,
+		Flags:  base.APIFlags(base.OutputFlag()),
+		Action: func(c *cli.Context) error { return apply(c, api.MirrorResume, api.MirrorChange{}, "resumed") },
+	}
+}

@@ -1,0 +1,153 @@
+// Package mirror implements balsa mirror, which copies another cluster into this one.
+package mirror
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/units"
+	"github.com/balsa-broker/balsa/internal/words"
+)
+
+// Command returns balsa mirror.
+func Command() *cli.Command {
+	return &cli.Command{
+		Name: "mirror", Usage: "copy a Kafka or Balsa cluster with the same offsets",
+		Description: `A mirror copies records, topic settings, group offsets and ACLs from a source cluster into the
+cluster at --brokers. Its topics are read-only until they are promoted. To migrate, run check, create, verify and
+promote in this order. For a standby cluster, leave the mirror running until you need failover or reverse.`,
+		Subcommands: []*cli.Command{
+			checkCommand(), createCommand(), listCommand(), statusCommand(), verifyCommand(), promoteCommand(),
+			cancelCommand(), failoverCommand(), reverseCommand(), resetCommand(), alterCommand(), pauseCommand(),
+			resumeCommand(), deleteCommand(),
+		},
+	}
+}
+
+// sourceHelp is a paragraph in the help of the commands that name a source.
+const sourceHelp = `If the source requires authentication, write its client properties, including bootstrap.servers,
+into the file MIRROR.properties in the directory balsa.mirror.dir on every broker, and omit --from. The brokers connect
+to the source; this command does not.`
+
+// patternFlags maps the flags that take patterns to the settings that they stand for.
+var patternFlags = []struct{ flag, setting, usage string }{
+	{"topics", config.MirrorTopicsInclude, "copy only the topics that match a regular expression in `PATTERN,...`"},
+	{"exclude-topics", config.MirrorTopicsExclude, "do not copy the topics that match `PATTERN,...`"},
+	{"groups", config.MirrorGroupsInclude, "copy only the offsets of the groups that match `PATTERN,...`"},
+	{"exclude-groups", config.MirrorGroupsExclude, "do not copy the offsets of the groups that match `PATTERN,...`"},
+}
+
+// settingFlags returns the flags that settingsOf reads, followed by a command's own flags.
+func settingFlags(own ...cli.Flag) []cli.Flag {
+	flags := []cli.Flag{&cli.StringFlag{Name: "from", Usage: "brokers of the source: `HOST:PORT,...`"}}
+	for _, p := range patternFlags {
+		flags = append(flags, &cli.StringSliceFlag{Name: p.flag, Usage: p.usage})
+	}
+	flags = append(flags,
+		&cli.IntFlag{
+			Name: "replication-factor", Aliases: []string{"r"}, DefaultText: "that of this cluster",
+			Usage: "`N` replicas for each new copy",
+		},
+		&cli.StringFlag{Name: "throttle", Usage: "limit each broker to `BYTES` per second, such as 50MB"},
+		base.ConfigFlag("set `KEY=VALUE`, such as security.protocol=SSL"),
+	)
+	return base.APIFlags(append(append(flags, own...), base.OutputFlag())...)
+}
+
+// settingsOf returns the settings of a mirror that the flags give. A flag overrides --config.
+func settingsOf(c *cli.Context) (map[string]string, error) {
+	pairs, err := base.KeyValues("config", c.StringSlice("config"))
+	if err != nil {
+		return nil, err
+	}
+	settings := map[string]string{}
+	for _, pair := range pairs {
+		settings[pair[0]] = pair[1]
+	}
+	if c.IsSet("from") {
+		settings[config.MirrorBootstrap] = c.String("from")
+	}
+	for _, p := range patternFlags {
+		if c.IsSet(p.flag) {
+			settings[p.setting] = strings.Join(c.StringSlice(p.flag), ",")
+		}
+	}
+	if c.IsSet("exclude-topics") { // The flag adds to the default, so that it never makes the mirror copy more.
+		settings[config.MirrorTopicsExclude] += "," + defaultOf(config.MirrorTopicsExclude)
+	}
+	if c.IsSet("replication-factor") {
+		settings[config.MirrorFactor] = strconv.Itoa(c.Int("replication-factor"))
+	}
+	if c.IsSet("throttle") {
+		rate, err := units.Size(c.String("throttle"))
+		if err != nil {
+			return nil, base.AsUsage("--throttle", err)
+		}
+		settings[config.MirrorThrottledRate] = strconv.FormatInt(rate, 10)
+	}
+	// An unknown setting may be known to a newer broker. A secret is refused before it is sent anywhere.
+	for _, name := range base.SortedKeys(settings) {
+		if err := config.ValidateMirror(map[string]string{name: settings[name]}); err != nil && !isUnknown(err) {
+			return nil, base.Usagef("%v", err)
+		}
+	}
+	return settings, nil
+}
+
+func defaultOf(name string) string {
+	all := config.MirrorSettings()
+	return all[slices.IndexFunc(all, func(s *config.Setting) bool { return s.Name == name })].Default
+}
+
+// topicsFlag returns --topics for a command that acts on some of a mirror's topics.
+func topicsFlag() cli.Flag {
+	return &cli.StringSliceFlag{
+		Name:  "topics",
+		Usage: "only the topics that match a regular expression in `PATTERN,...`",
+	}
+}
+
+// topicsOf returns the patterns of --topics, or "" for all topics.
+func topicsOf(c *cli.Context) (string, error) {
+	list := strings.Join(c.StringSlice("topics"), ",")
+	if c.IsSet("topics") && strings.Trim(list, ", ") == "" {
+		return "", base.Usagef("--topics is empty; check whether a shell variable is unset")
+	}
+	_, err := config.CompilePatterns(list)
+	return list, base.AsUsage("--topics", err)
+}
+
+// suggest returns the command line of a mirror command for the same mirror and cluster.
+func suggest(c *cli.Context, verb string, flags ...string) string {
+	return words.Command(formatter(c), "mirror "+verb, []string{c.Args().First()}, flags...)
+}
+
+// formatter is base.CommandFormatter, and also repeats --http.
+func formatter(c *cli.Context) func(string) string {
+	complete := base.CommandFormatter(c)
+	if address := c.String("http"); address != "" {
+		return func(command string) string { return complete(command) + " --http " + words.Shell(address) }
+	}
+	return complete
+}
+
+// change applies an action to the mirror that the command names.
+func change(c *cli.Context, client api.Client, do api.MirrorAction, with api.MirrorChange) (*api.MirrorResult, error) {
+	result, err := client.ChangeMirror(c.Context, c.Args().First(), do, with)
+	return result, classify(err)
+}
+
+// topicsText returns a text such as "2 topics (orders, payments)".
+func topicsText(topics []string) string {
+	if len(topics) == 0 {
+		return "no topic"
+	}
+	return fmt.Sprintf("%s (%s)", words.Plural(len(topics), "topic"), base.ShortList(topics))
+}

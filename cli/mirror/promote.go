@@ -1,0 +1,218 @@
+package mirror
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+func forceFlag() cli.Flag {
+	return &cli.BoolFlag{
+		Name:  "force",
+		Usage: "continue even if tombstones may have been missed, or some topics are not copied",
+	}
+}
+
+func promoteCommand() *cli.Command {
+	return &cli.Command{
+		Name: "promote", Usage: "finish the copy, and make the topics writable", ArgsUsage: "MIRROR",
+		Description: `Stop the producers at the source first. The promotion waits until the source has had no writes
+for a few seconds, no transaction is open, and all records and group offsets are here. Producers that already use this
+cluster retry meanwhile. A promotion loses nothing, and cannot be undone once it has finished.
+
+Examples:
+  balsa mirror promote old --wait
+  balsa mirror promote old --topics 'orders.*' --wait --timeout 5m`,
+		Flags: base.APIFlags(append(waitFlags("the topics are writable"),
+			topicsFlag(), forceFlag(), base.DryRunFlag(), base.OutputFlag(),
+		)...),
+		Action: promote,
+	}
+}
+
+func promote(c *cli.Context) error {
+	topics, err := topicsOf(c)
+	if err != nil {
+		return err
+	}
+	return base.WithAPI(c, func(client api.Client) error {
+		with := api.MirrorChange{Topics: topics, Force: c.Bool("force"), DryRun: c.Bool("dry-run")}
+		result, err := change(c, client, api.MirrorPromote, with)
+		if err != nil {
+			return err
+		}
+		named := topicsText(result.Topics)
+		switch {
+		case with.DryRun:
+			return showResult(c, result, named+" would be promoted")
+		case !c.Bool("wait"):
+			return showResult(c, result, "promoting "+named, "  next: "+suggest(c, "status"))
+		}
+		last, err := await(c, client, promoted(topics))
+		if err != nil {
+			return err
+		}
+		result.Mirror = *last
+		return showResult(c, result, "promoted "+named)
+	})
+}
+
+// promoted returns a function for await that is satisfied when the topics that match a list of patterns are writable.
+// An empty list matches all topics.
+func promoted(list string) func(*api.Mirror) (bool, error) {
+	patterns, _ := config.CompilePatterns(list) // topicsOf has checked them
+	return func(m *api.Mirror) (bool, error) {
+		done := true
+		for _, t := range m.Topics {
+			switch {
+			case list != "" && !patterns.Match(t.Name):
+			case t.State == api.MirrorCopying:
+				return false, fmt.Errorf("the promotion of %s was cancelled", t.Name)
+			case t.State == api.MirrorStopped:
+				return false, base.Errorf(base.ExitUnhealthy, "%s cannot be promoted, because copying has stopped: %s",
+					t.Name, t.Reason)
+			case t.State != api.MirrorPromoted || t.Promoted < t.Partitions:
+				done = false
+			}
+		}
+		return done, nil
+	}
+}
+
+func cancelCommand() *cli.Command {
+	return &cli.Command{
+		Name: "cancel", Usage: "cancel a promotion or reversal that is still waiting", ArgsUsage: "MIRROR",
+		Description: `The mirror continues to copy. Topics that have become writable stay so.
+
+Examples:
+  balsa mirror cancel old`,
+		Flags: base.APIFlags(topicsFlag(), base.OutputFlag()),
+		Action: func(c *cli.Context) error {
+			topics, err := topicsOf(c)
+			if err != nil {
+				return err
+			}
+			return apply(c, api.MirrorCancel, api.MirrorChange{Topics: topics}, "cancelled")
+		},
+	}
+}
+
+func failoverCommand() *cli.Command {
+	return &cli.Command{
+		Name: "failover", Usage: "make the topics writable at once, without the source", ArgsUsage: "MIRROR",
+		Description: `Use this command if the source is lost. Records that have not been copied are missing, open
+transactions are aborted, and a transaction may be committed in one partition but missing from another. The command
+shows what may be missing and asks for confirmation. In a script, it needs --yes.
+
+If the source is available, use promote or reverse, which lose nothing.
+
+Examples:
+  balsa mirror failover primary --dry-run
+  balsa mirror failover primary --yes`,
+		Flags: base.APIFlags(base.RemovalFlags(topicsFlag())...),
+		Action: func(c *cli.Context) error {
+			topics, err := topicsOf(c)
+			if err != nil {
+				return err
+			}
+			return confirmed(c, api.MirrorFailover, api.MirrorChange{Topics: topics}, describeFailover)
+		},
+	}
+}
+
+func describeFailover(r *api.MirrorResult, preview bool) (outcome string, lines []string) {
+	outcome, aborted := "promoted "+topicsText(r.Topics)+" without the source", "Aborted"
+	if preview {
+		outcome, aborted = topicsText(r.Topics)+" would be promoted without the source", "Would abort"
+	}
+	lines = append(lines, operations.FailoverLoss(&r.Mirror, time.Now()))
+	if len(r.Incomplete) > 0 {
+		lines = append(lines,
+			"Older records may also be missing in "+topicsText(r.Incomplete)+", whose copy is incomplete.")
+	}
+	for _, t := range r.Aborted[:min(len(r.Aborted), maxListed)] {
+		lines = append(lines, fmt.Sprintf("%s the transaction of producer %d in %s:%d, from offset %d.",
+			aborted, t.ProducerID, t.Topic, t.Partition, t.FirstOffset))
+	}
+	if more := len(r.Aborted) - maxListed; more > 0 {
+		lines = append(lines, fmt.Sprintf("%s %d more; -o json lists all.", aborted, more))
+	}
+	waiting := 0
+	for _, t := range r.Mirror.Topics {
+		if !preview && slices.Contains(r.Topics, t.Name) {
+			waiting += t.Partitions - t.Promoted
+		}
+	}
+	if waiting > 0 {
+		lines = append(lines, "Not writable until a leader is available: "+words.Plural(waiting, "partition")+".")
+	}
+	return outcome, lines
+}
+
+func reverseCommand() *cli.Command {
+	return &cli.Command{
+		Name: "reverse", Usage: "swap the roles of this cluster and its Balsa source", ArgsUsage: "MIRROR",
+		Description: `The source closes its topics for producers, this cluster finishes the copy and makes the topics
+writable, and the source then mirrors this cluster. Nothing is lost or copied again. Move the clients to this cluster
+afterwards.
+
+The flags describe the new mirror at the source, so --from names brokers of this cluster. If this cluster requires
+authentication, the source's brokers need a properties file for that mirror. The user of this mirror needs ALTER on the
+source cluster.
+
+Examples:
+  balsa mirror reverse primary --wait
+  balsa mirror reverse primary --name west --from west-1:9092 --wait`,
+		Flags: settingFlags(append(waitFlags("the roles are swapped"),
+			&cli.StringFlag{
+				Name: "name", DefaultText: "the same name",
+				Usage: "name of the new `MIRROR` at the source",
+			},
+			forceFlag(), base.DryRunFlag(),
+		)...),
+		Action: reverse,
+	}
+}
+
+func reverse(c *cli.Context) error {
+	settings, err := settingsOf(c)
+	if err != nil {
+		return err
+	}
+	return base.WithAPI(c, func(client api.Client) error {
+		result, err := change(c, client, api.MirrorReverse, api.MirrorChange{
+			Name: c.String("name"), Settings: nullable(settings), Force: c.Bool("force"), DryRun: c.Bool("dry-run"),
+		})
+		if err != nil {
+			return err
+		}
+		named := topicsText(result.Topics)
+		switch {
+		case c.Bool("dry-run"):
+			return showResult(c, result, named+" would be closed at the source and promoted here")
+		case !c.Bool("wait"):
+			return showResult(c, result, "reversing "+named, "  next: "+suggest(c, "status"))
+		}
+		writable := promoted("")
+		last, err := await(c, client, func(m *api.Mirror) (bool, error) {
+			if m.Reversing {
+				return false, nil
+			}
+			return writable(m)
+		})
+		if err != nil {
+			return err
+		}
+		result.Mirror = *last
+		return showResult(c, result, "reversed; this cluster is writable, and its former source copies from it",
+			"  next: run balsa mirror list against the former source, and check that no partition has stopped")
+	})
+}

@@ -1,0 +1,6 @@
+//go:build !linux
+
+package controller
+
+// dropCache is needed only on Linux.
+func dropCache(string) {}

@@ -1,0 +1,116 @@
+package meta
+
+import (
+	"iter"
+	"maps"
+	"slices"
+)
+
+// Limits of mirrors.
+const (
+	MaxMirrors      = 64
+	MaxMirrorName   = 64
+	MaxMirrorTopics = 50_000 // of one mirror, so that one command can promote all of them
+	MaxMirrorOwned  = 500_000
+)
+
+// Mirror is the copy of another cluster, the source. It is immutable. docs/design/mirror.md describes mirrors.
+type Mirror struct {
+	Name            string
+	SourceClusterID string
+	CreatedAt       int64  // Unix milliseconds, like all times of a mirror
+	Revision        uint64 // the image version of the last change to the mirror or to its topics' links
+	MirrorState
+	// Owned holds the keys of the ACLs and other definitions that the mirror has created. The mirror changes and
+	// removes no others (rule M13).
+	Owned map[string]struct{}
+}
+
+// MirrorState is the part of a Mirror that UpdateMirror replaces.
+type MirrorState struct {
+	Settings map[string]string // see config.ResolveMirror; never contains a secret
+	Paused   bool
+	// Phase is MirrorCopying, or else the progress of a promotion of the whole mirror: MirrorPromoting or
+	// MirrorPromoted. A promoted mirror copies no new topics and no definitions.
+	Phase MirrorPhase
+	// CompleteAt is when the last finished round began, or 0. It is stored about once a minute.
+	CompleteAt int64
+	// Reverse is the name of the mirror at the source that is waiting to copy in the other direction, or "".
+	Reverse string
+}
+
+// MirrorPhase is the progress of a mirrored topic. The numbers are stored.
+type MirrorPhase uint8
+
+const (
+	// MirrorCopying means that the leaders copy the topic, and that clients cannot write to it.
+	MirrorCopying MirrorPhase = iota
+	// MirrorPromoting is like MirrorCopying, but a promotion is waiting for the source. Producers get an error that
+	// they retry.
+	MirrorPromoting
+	// MirrorOpening means that the promotion is decided. Each leader stops copying, aborts the open transactions and
+	// opens its partition for clients.
+	MirrorOpening
+	// MirrorPromoted means that all partitions are open.
+	MirrorPromoted
+	// MirrorClosed is the first step of a reversal at the former source. Clients cannot write, and nothing is copied
+	// yet.
+	MirrorClosed
+)
+
+// Copies reports whether leaders fetch from the source in this phase.
+func (p MirrorPhase) Copies() bool { return p == MirrorCopying || p == MirrorPromoting }
+
+// Opens reports whether the promotion is decided or complete.
+func (p MirrorPhase) Opens() bool { return p == MirrorOpening || p == MirrorPromoted }
+
+// TopicMirror links a topic to its source topic, which has the same name. It is immutable. The link outlives the
+// promotion and even the mirror, because a partition whose log is still closed opens itself by it.
+type TopicMirror struct {
+	Name     string  // of the mirror; empty once the mirror is deleted
+	SourceID TopicID // zero if the source has no topic IDs, as before Kafka 2.8
+	// Generation is the image version at which the link was made. A reversal links a topic again, so partitions log the
+	// generation when they are closed and opened. A broker with an older link must not act on it (rule M2).
+	Generation uint64
+	Since      int64 // when the link was made
+	Phase      MirrorPhase
+	// Synced is the number of partitions, counted from the first, that have taken part in a finished round. The others
+	// are in their first copy.
+	Synced int32
+	// Stopped says why no partition of the topic may be copied, or is empty.
+	Stopped string
+	// Adopted is set if the topic existed before the link, because the link was made by a reversal.
+	Adopted bool
+	// Forced is set if the promotion was requested despite rule M6. FailedOver is set if it did not wait for the source.
+	Forced, FailedOver bool
+	// Reversed is set if the source's topic has become a mirror of this one.
+	Reversed bool
+	// PromotedAt and Ends are set in MirrorPromoted. Ends has the first offset of each partition that was not copied.
+	PromotedAt int64
+	Ends       []int64
+}
+
+// Mirrored reports whether the metadata closes the topic for clients' writes.
+func (t *Topic) Mirrored() bool { return t.Mirror != nil && !t.Mirror.Phase.Opens() }
+
+// InFirstCopy reports whether a partition is mirrored and has not received its groups' offsets yet (rule M10).
+func (t *Topic) InFirstCopy(partition int32) bool {
+	return t.Mirrored() && t.Mirror.Phase != MirrorClosed && !t.Mirror.Adopted && partition >= t.Mirror.Synced
+}
+
+// Mirror returns the mirror with a name, or nil.
+func (i *Image) Mirror(name string) *Mirror { return i.mirrors[name] }
+
+// MirrorNames returns the sorted names of all mirrors.
+func (i *Image) MirrorNames() []string { return slices.Sorted(maps.Keys(i.mirrors)) }
+
+// MirrorTopics yields the topics that are linked to a mirror, in the order of their names. It visits all topics.
+func (i *Image) MirrorTopics(name string) iter.Seq[*Topic] {
+	return func(yield func(*Topic) bool) {
+		for t := range i.Topics() {
+			if t.Mirror != nil && t.Mirror.Name == name && !yield(t) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,126 @@
+package meta
+
+import (
+	"iter"
+	"maps"
+	"slices"
+)
+
+// This file turns the image of a backup into commands that recreate it in another cluster. They can be repeated.
+
+// Definitions returns the commands that give the cluster with the image target everything that i has except its
+// brokers, topics, bindings, mirrors and broker settings. The commands of one step may be applied in any order, but
+// after those of the previous step. The target's users and runtime parameters are not replaced, and the parameters of
+// the component named by the argument except are left out.
+func (i *Image) Definitions(target *Image, except string) (steps [][]Command) {
+	first := slices.Concat(i.userCommands(target), i.aclCommands())
+	for _, name := range slices.Sorted(maps.Keys(i.VHosts)) {
+		first = append(first, SetVHost{Name: name, Exists: true})
+	}
+	if i.ClientQuotas != nil {
+		for entity, values := range i.ClientQuotas.Values {
+			first = append(first, SetClientQuotas{Entity: entity, Set: asChanges(values)})
+		}
+	}
+	for group, configs := range i.groupConfigs.All() {
+		first = append(first, SetGroupConfigs{Group: group, Set: asChanges(configs)})
+	}
+
+	var second []Command
+	for name, x := range i.Exchanges() {
+		if target.Exchange(name.VHost, name.Name) == nil && predeclared[name.Name] == nil {
+			second = append(second, SetExchange{Name: name, Exchange: Exchange{
+				Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal,
+				Arguments: x.Arguments,
+			}})
+		}
+	}
+	for _, name := range i.Policies.Names() {
+		second = append(second, SetPolicy{Name: name, Policy: *i.Policies.Get(name)})
+	}
+	parameters := i.Parameters.list(func(key ParameterKey) bool {
+		return key.Component != except && target.Parameters.Get(key) == ""
+	})
+	for some := range chunksBySize(parameters, Parameter.size) {
+		second = append(second, SetParameters{Changes: some})
+	}
+	return [][]Command{first, second}
+}
+
+// AllBindings yields the command that creates each binding.
+func (i *Image) AllBindings() iter.Seq[Bind] {
+	return func(yield func(Bind) bool) {
+		for name, x := range i.Exchanges() {
+			for b := range x.Bindings.All() {
+				if !yield(Bind{Source: name, Binding: *b}) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// userCommands keeps the credentials of a user in one command, so that a repeated import can skip existing users.
+func (i *Image) userCommands(target *Image) (commands []Command) {
+	if i.Users == nil {
+		return nil
+	}
+	var users [][]UserChange
+	for name, user := range i.Users.ByName {
+		if target.Users != nil && target.Users.ByName[name] != nil {
+			continue
+		}
+		var changes []UserChange
+		for mechanism, credential := range user {
+			changes = append(changes, UserChange{Name: name, Mechanism: mechanism, Credential: &credential})
+		}
+		users = append(users, changes)
+	}
+	size := func(changes []UserChange) int { return len(EncodeCommand(SetUsers{Changes: changes})) }
+	for some := range chunksBySize(users, size) {
+		commands = append(commands, SetUsers{Secret: i.Users.Secret, Changes: slices.Concat(some...)})
+	}
+	return commands
+}
+
+func (i *Image) aclCommands() (commands []Command) {
+	if i.ACLs == nil {
+		return nil
+	}
+	var all []ACL
+	for resource, rules := range i.ACLs.ByResource {
+		for _, rule := range rules {
+			all = append(all, ACL{resource, rule})
+		}
+	}
+	size := func(a ACL) int { return len(EncodeCommand(SetACLs{Add: []ACL{a}})) }
+	for some := range chunksBySize(all, size) {
+		commands = append(commands, SetACLs{Add: some})
+	}
+	return commands
+}
+
+// asChanges returns the changes that set all values of m.
+func asChanges[V any](m map[string]V) map[string]*V {
+	changes := make(map[string]*V, len(m))
+	for key, value := range m {
+		changes[key] = &value
+	}
+	return changes
+}
+
+// chunksBySize splits items into parts that stay well below MaxCommand.
+func chunksBySize[T any](items []T, size func(T) int) iter.Seq[[]T] {
+	return func(yield func([]T) bool) {
+		for rest := items; len(rest) > 0; {
+			n := 0
+			for bytes := 0; n < len(rest) && bytes < MaxCommand/8; n++ {
+				bytes += size(rest[n])
+			}
+			if !yield(rest[:n]) {
+				return
+			}
+			rest = rest[n:]
+		}
+	}
+}

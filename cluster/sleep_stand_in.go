@@ -1,0 +1,245 @@
+package cluster
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/balsa-broker/balsa/cluster/leaders"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/partition"
+)
+
+// The leader of a sleeping partition, its stand-in, is not elected. Every broker computes it from the metadata, the
+// point at which the partition sleeps, and the state of the brokers. Brokers may disagree for a moment. That is safe,
+// because a stand-in changes nothing without an election, and asks a majority before any final answer (rule L2).
+
+// offer says how willing a broker is to stand in. It is the second byte of a ping.
+type offer uint8
+
+const (
+	offerNone      offer = iota // the broker is starting, or its replicas do not sleep
+	offerReluctant              // it is still loading its replicas, is stopping, or has a hung disk
+	offerReady
+)
+
+// brokerState is what the choice of a stand-in needs to know about a live broker.
+type brokerState struct {
+	incarnation    uint64
+	offer          offer
+	draining, full bool
+}
+
+// rank orders the brokers that can stand in. The lowest rank is preferred.
+func (b brokerState) rank() int {
+	switch {
+	case b.offer != offerReady:
+		return 3
+	case b.draining:
+		return 2
+	case b.full:
+		return 1
+	}
+	return 0
+}
+
+// brokerView holds the live, registered brokers. It is immutable.
+type brokerView map[int32]brokerState
+
+// usable reports whether a voter is on a live broker and on that broker's present disk. It also returns the voter's
+// position in the metadata.
+func (v brokerView) usable(mp *meta.Partition, voter partition.Replica) (position int, ok bool) {
+	b, alive := v[voter.Node]
+	for _, set := range [2][]meta.Replica{mp.Replicas, mp.Removing} {
+		for _, r := range set {
+			if r.ID == voter.ID {
+				return position, alive && r.Incarnation == b.incarnation
+			}
+			position++
+		}
+	}
+	return 0, false
+}
+
+// standIn returns the replica that leads a partition while it sleeps at a point: the first in-sync replica in the
+// metadata, among the brokers of the best rank. There is none unless a majority of the voters could elect it.
+func (v brokerView) standIn(
+	mp *meta.Partition, at *partition.SleepPoint, failed partition.VoterSet,
+) (best partition.Replica, ok bool) {
+	usable, bestRank, bestPosition := 0, 0, 0
+	for i, voter := range at.Voters {
+		position, isUsable := v.usable(mp, voter)
+		if !isUsable || failed.Has(i) {
+			continue
+		}
+		usable++
+		b := v[voter.Node]
+		if !at.InSync.Has(i) || b.offer == offerNone {
+			continue
+		}
+		if rank := b.rank(); !ok || rank < bestRank || (rank == bestRank && position < bestPosition) {
+			best, bestRank, bestPosition, ok = voter, rank, position, true
+		}
+	}
+	return best, ok && usable > len(at.Voters)/2
+}
+
+// inSync returns the brokers of a sleeping partition's in-sync replicas, in the order of the metadata. A broker that
+// has restarted counts only when it has loaded its replicas, because a rolling restart relies on the result.
+func (v brokerView) inSync(mp *meta.Partition, at *partition.SleepPoint, failed partition.VoterSet) []int32 {
+	standIn, ok := v.standIn(mp, at, failed)
+	if !ok {
+		return nil
+	}
+	nodes := make([]int32, 0, len(at.Voters))
+	for _, set := range [2][]meta.Replica{mp.Replicas, mp.Removing} {
+		for _, r := range set {
+			i, b := slices.Index(at.Voters, raftReplica(r)), v[r.Node]
+			confirmed := b.offer == offerReady && b.incarnation == r.Incarnation && at.InSync.Has(i) && !failed.Has(i)
+			if confirmed || r.ID == standIn.ID {
+				nodes = append(nodes, r.Node)
+			}
+		}
+	}
+	return nodes
+}
+
+// standInBrokers holds the brokers' offers, and the view that is made from them.
+type standInBrokers struct {
+	current atomic.Pointer[brokerView]
+	own     atomic.Uint32 // this broker's offer
+
+	mu      sync.Mutex // guards the fields below, and orders the writes of current and own
+	offers  map[int32]offer
+	enabled bool // whether replicas could sleep at the last refresh
+}
+
+func (b *standInBrokers) init() {
+	b.offers = map[int32]offer{}
+	b.current.Store(&brokerView{})
+}
+
+func (b *standInBrokers) view() brokerView { return *b.current.Load() }
+
+// ownOffer returns what this broker should offer now.
+func (s *sleeper) ownOffer(enabled bool) offer {
+	switch {
+	case !s.serving.Load(), !enabled && s.node.Sleeping() == 0:
+		return offerNone
+	case !enabled || !s.loaded.Load() || s.stopping.Load() || s.starts.stalled():
+		return offerReluctant
+	}
+	return offerReady
+}
+
+// refresh rebuilds the view of the brokers. If the view has changed, all replicas are settled again. It does not block.
+func (s *sleeper) refresh() {
+	n, b := s.node, &s.brokers
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	img, enabled := n.Image(), s.sleepAfter() > 0
+	own := s.ownOffer(enabled)
+	b.offers[n.self] = own
+	next := brokerView{}
+	for _, id := range n.alive.List() {
+		broker := img.Brokers[id]
+		if broker == nil {
+			continue
+		}
+		state := brokerState{incarnation: broker.Incarnation, offer: b.offers[id], draining: img.Draining(id)}
+		if broker.Fenced { // clients are not sent to it
+			state.offer = min(state.offer, offerReluctant)
+		}
+		_, state.full = n.disk.others.Load(id)
+		state.full = state.full || (id == n.self && n.disk.full.Load())
+		next[id] = state
+	}
+	if !maps.Equal(next, b.view()) || enabled != b.enabled {
+		b.current.Store(&next)
+		b.enabled = enabled
+		s.changedAll()
+	}
+	if offer(b.own.Swap(uint32(own))) != own {
+		n.pingAll()
+	}
+}
+
+// offer makes this broker available as a stand-in, and ends its start.
+func (s *sleeper) offer() {
+	s.serving.Store(true)
+	s.refresh()
+	s.started.Store(true)
+}
+
+// recordOffer stores the offer of another broker.
+func (s *sleeper) recordOffer(node int32, o offer) {
+	b := &s.brokers
+	b.mu.Lock()
+	changed := b.offers[node] != o
+	b.offers[node] = o
+	b.mu.Unlock()
+	if changed {
+		s.refresh()
+	}
+}
+
+// handOver makes the other brokers stand in for this one wherever they can, and waits until they know.
+func (s *sleeper) handOver(ctx context.Context) {
+	n := s.node
+	s.stopping.Store(true)
+	s.refresh()
+	if n.Sleeping() == 0 {
+		return
+	}
+	pings := map[int32][]byte{}
+	for _, id := range n.alive.Peers() {
+		pings[id] = n.ping()
+	}
+	n.askEach(ctx, n.timing.RoundTimeout, wire.KindPing, pings, func(int32, []byte) {})
+}
+
+// sleepPointOf returns the point at which a partition sleeps, and the voters that have failed since. The point is nil
+// if the partition is awake. entry is the partition's entry in the leader table, or nil.
+func (n *Node) sleepPointOf(
+	t *meta.Topic, mp *meta.Partition, entry *leaders.Leadership,
+) (*partition.SleepPoint, partition.VoterSet) {
+	if entry != nil {
+		return entry.Asleep, entry.Failed
+	}
+	if !maySleep(t) || !n.sleep.compared.Load() {
+		return nil, 0
+	}
+	return partition.UnwrittenPoint(initialVoters(mp)), 0
+}
+
+// standInOf returns the leader of a sleeping partition. ok is false if the partition is awake or has no stand-in.
+func (n *Node) standInOf(t *meta.Topic, mp *meta.Partition, entry *leaders.Leadership) (Leader, bool) {
+	if at, failed := n.sleepPointOf(t, mp, entry); at != nil {
+		if r, ok := n.sleep.brokers.view().standIn(mp, at, failed); ok {
+			return Leader{Node: r.Node, Epoch: int32(at.Term)}, true
+		}
+	}
+	return Leader{Node: -1, Epoch: -1}, false
+}
+
+// Asleep reports whether a partition sleeps and has a stand-in, as far as this broker knows.
+func (n *Node) Asleep(id meta.TopicID, p int32) bool {
+	t, mp, ok := n.Image().Lookup(id, p)
+	if ok {
+		entry, _ := n.leaders.Get(meta.PartitionKey{Topic: id, Partition: p})
+		_, ok = n.standInOf(t, mp, entry)
+	}
+	return ok
+}
+
+// initialVoters returns the voters with which a partition's group bootstraps.
+func initialVoters(p *meta.Partition) []partition.Replica {
+	voters := make([]partition.Replica, len(p.Initial))
+	for i, r := range p.Initial {
+		voters[i] = raftReplica(r)
+	}
+	return voters
+}

@@ -1,0 +1,372 @@
+package cluster
+
+import (
+	"cmp"
+	"maps"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/failover"
+	"github.com/balsa-broker/balsa/partition"
+)
+
+// startReason says for whom a replica is woken. Each reason has its own queue.
+type startReason uint8
+
+const (
+	// startForPeer wakes a voter for another broker's election or leader. That broker has already waited for its turn,
+	// so these starts never wait for local elections. Two brokers could otherwise wait for each other.
+	startForPeer startReason = iota
+	startForClient
+	startInBackground // to catch up, to repair a replica, or to change the members
+	startReasons
+)
+
+const (
+	electionsPerCore = 32   // concurrent elections that this broker starts for sleeping partitions
+	awakePerCore     = 2000 // running replicas above which the longest idle ones sleep early
+	filesPerAwake    = 4    // at most two files for each running replica; the other half is for clients and readers
+	minElections     = 4    // concurrent elections, however slow they are
+	// slowElection is the duration of a wake above which the brokers are considered overloaded.
+	slowElection = time.Second
+	// maxBackgroundWait is how long a group whose repair or change of members does not end holds up others.
+	maxBackgroundWait = 30 * time.Second
+	// maxPollWait is how long the answer to a poll waits for the polled replicas to start. It must be below
+	// timing.Settings.RoundTimeout.
+	maxPollWait = 100 * time.Millisecond
+)
+
+// starter wakes replicas at a limited pace, so that a burst of writes to sleeping partitions makes these writes slower
+// and nothing else. It also limits the number of replicas that are awake.
+type starter struct {
+	s            *sleeper
+	maxElections int
+	maxAwake     int
+	wg           sync.WaitGroup
+
+	mu             sync.Mutex // guards the fields below, and replica.wanted
+	queues         [startReasons][]*replica
+	running        [startReasons]int
+	started        map[*replica]chan struct{} // closed when a polled replica has started
+	electing       map[*replica]chan struct{} // closed when the group has a leader
+	beginnings     map[*time.Time]struct{}    // of the starts that are reading or writing files
+	background     map[*replica]time.Time     // when each group was woken for background work, until it sleeps again
+	finished       int                        // the groups in background that only wait to fall asleep
+	lastBackground time.Time
+	window         electionWindow
+	stopped        bool
+}
+
+func (st *starter) init(s *sleeper) {
+	cores, o := runtime.GOMAXPROCS(0), &s.node.opt
+	st.s, st.maxElections = s, electionsPerCore*cores
+	st.window = electionWindow{size: float64(st.maxElections), limit: float64(st.maxElections)}
+	st.maxAwake = cmp.Or(o.MaxAwake, awakePerCore*cores)
+	if o.MaxOpenFiles > 0 {
+		st.maxAwake = int(min(uint64(st.maxAwake), o.MaxOpenFiles/filesPerAwake))
+	}
+	st.beginnings, st.background = map[*time.Time]struct{}{}, map[*replica]time.Time{}
+	st.started, st.electing = map[*replica]chan struct{}{}, map[*replica]chan struct{}{}
+}
+
+// stop waits for the running starts. No replica is started afterwards.
+func (st *starter) stop() {
+	st.mu.Lock()
+	st.stopped = true
+	st.mu.Unlock()
+	st.wg.Wait()
+}
+
+// request queues the start of a sleeping replica. It does not block.
+func (st *starter) request(r *replica, why startReason) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.requestLocked(r, why)
+}
+
+func (st *starter) requestLocked(r *replica, why startReason) {
+	if r.wanted&(1<<why) == 0 {
+		r.wanted |= 1 << why
+		st.queues[why] = append(st.queues[why], r)
+		st.dispatchLocked()
+	}
+}
+
+// dispatchLocked begins as many of the queued starts as the limits allow.
+func (st *starter) dispatchLocked() {
+	for why := range startReasons {
+		for len(st.queues[why]) > 0 && !st.stopped && st.hasRoomLocked(why) {
+			r := st.queues[why][0]
+			st.queues[why][0] = nil
+			st.queues[why] = st.queues[why][1:]
+			if r.wanted&(1<<why) == 0 {
+				continue // it was started for another reason
+			}
+			r.wanted = 0
+			st.running[why]++
+			if why == startInBackground {
+				st.lastBackground = time.Now()
+			}
+			st.wg.Go(func() { st.start(r, why) })
+		}
+	}
+}
+
+func (st *starter) hasRoomLocked(why startReason) bool {
+	elections := st.running[startForClient] + st.running[startInBackground]
+	switch {
+	case why == startForPeer:
+		return st.running[why] < parallelOpens
+	case why == startForClient:
+		return elections < int(st.window.size)
+	case elections >= int(st.window.size)/2:
+		return false
+	case st.s.sleepAfter() <= 0:
+		return true
+	case st.running[why]+len(st.background)-st.finished >= st.maxElections:
+		return false
+	}
+	// Above the limit, background work continues slowly, because the awake replicas may all be busy for good.
+	return st.excess() < 0 || time.Since(st.lastBackground) >= time.Second
+}
+
+// excess returns how many more replicas are awake than should be. It is negative while there is room.
+func (st *starter) excess() int { return int(st.s.node.replicas.awake.Load()) - st.maxAwake }
+
+// start starts one replica. Unless that is for a peer, it also starts an election, and waits for the result.
+func (st *starter) start(r *replica, why startReason) {
+	n := st.s.node
+	began := new(time.Now())
+	st.mu.Lock()
+	st.beginnings[began] = struct{}{}
+	st.mu.Unlock()
+	p := n.replicas.load(r)
+	started := p != nil && p.Start()
+	var elected chan struct{}
+	st.mu.Lock()
+	delete(st.beginnings, began)
+	closeAndDelete(st.started, r)
+	if started && p.Sleeping() == nil {
+		r.wanted &^= 1 << startInBackground // a request from during the start would wake the group again later
+	}
+	if started && why != startForPeer {
+		closeAndDelete(st.electing, r)
+		elected = make(chan struct{})
+		st.electing[r] = elected
+	}
+	st.mu.Unlock()
+	if started {
+		if _, stands := p.Leading(); stands || why != startForPeer {
+			n.failover.Woken(&r.Replica, true, stands && why != startForPeer)
+		}
+	}
+	if elected != nil {
+		st.awaitElection(r, elected)
+	}
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if elected != nil {
+		st.window.ended(*began, time.Now())
+		if st.electing[r] == elected {
+			delete(st.electing, r)
+		}
+	}
+	if started && why == startInBackground && st.s.sleepAfter() > 0 {
+		st.background[r] = *began
+	}
+	st.running[why]--
+	st.dispatchLocked()
+}
+
+// awaitElection returns when a woken group has a leader. An election that does not end, for example without a majority,
+// holds up others for one leader lease.
+func (st *starter) awaitElection(r *replica, elected <-chan struct{}) {
+	n := st.s.node
+	ticker := time.NewTicker(n.timing.Ping)
+	defer ticker.Stop()
+	for begin := time.Now(); time.Since(begin) < n.timing.Lease; {
+		select {
+		case <-elected:
+			return
+		case <-n.ctx.Done():
+			return
+		case <-ticker.C:
+			if !st.leaderless(r) {
+				return
+			}
+		}
+	}
+}
+
+// leaderless reports whether a replica runs, and no elected leader of its group has been announced.
+func (st *starter) leaderless(r *replica) bool {
+	if p := r.Partition(); p == nil || p.Sleeping() != nil || p.Err() != nil {
+		return false
+	}
+	entry, ok := st.s.node.leaders.Get(r.key)
+	return !ok || entry.Asleep != nil || entry.Resigned
+}
+
+// electionWindow is the number of elections that may run at a time. Like TCP's congestion window, it is halved when
+// elections are slow, and grows again while they are fast. The pace of wakes thus follows what the brokers can do.
+type electionWindow struct {
+	size, limit float64
+	halvedAt    time.Time
+}
+
+// ended records the duration of a wake.
+func (w *electionWindow) ended(began, now time.Time) {
+	switch {
+	case now.Sub(began) < slowElection:
+		w.size = min(w.size+0.25, w.limit)
+	case began.After(w.halvedAt): // the wakes that were slow together count once
+		w.size, w.halvedAt = max(w.size/2, minElections), now
+	}
+}
+
+// reviewBackground is called periodically. It lets the groups that were woken for background work sleep as soon as that
+// work is done, and admits others in their place. A replaced disk would otherwise wake groups faster than they are
+// repaired.
+func (st *starter) reviewBackground() {
+	st.mu.Lock()
+	woken := maps.Clone(st.background)
+	st.mu.Unlock()
+	finished := 0
+	for r, since := range woken {
+		p, leads := r.led()
+		recent := time.Since(since) < maxBackgroundWait
+		switch {
+		case recent && leads && p.Sleeping() == nil:
+			p.SleepEarly() // repeated, because each append cancels it
+			if st.isComplete(r, p) {
+				finished++
+			}
+		case !recent || !st.leaderless(r):
+			st.mu.Lock()
+			if st.background[r].Equal(since) {
+				delete(st.background, r)
+			}
+			st.mu.Unlock()
+		}
+	}
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.finished = finished
+	st.dispatchLocked()
+}
+
+// inBackground lists the replicas that were woken for background work.
+func (st *starter) inBackground() []*replica {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return slices.Collect(maps.Keys(st.background))
+}
+
+// isComplete reports whether an elected leader's group has the members that the metadata asks for, all in sync.
+func (st *starter) isComplete(r *replica, p *partition.Partition) bool {
+	_, mp, ok := st.s.node.Image().Lookup(r.key.Topic, r.key.Partition)
+	status := p.Status()
+	return ok && !status.Asleep && !membersChanging(mp, status.Voters) && len(status.InSync) == len(status.Voters)
+}
+
+// stalled reports whether a start has taken so long that the disk is considered hung. The other replicas then have not
+// been woken, so only a change of the stand-in lets the partition continue.
+func (st *starter) stalled() bool {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	for began := range st.beginnings {
+		if time.Since(*began) > st.s.node.timing.Heartbeat {
+			return true
+		}
+	}
+	return false
+}
+
+func closeAndDelete(signals map[*replica]chan struct{}, r *replica) {
+	if c := signals[r]; c != nil {
+		close(c)
+		delete(signals, r)
+	}
+}
+
+// elected is called when a replica's group has a new leader.
+func (st *starter) elected(r *replica) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	closeAndDelete(st.electing, r)
+}
+
+// polled is called before this broker answers a poll of the given replicas (see failover.Driver). It wakes those that
+// sleep, and waits a moment for them to start. The poll is repeated for any that are late.
+func (st *starter) polled(polls []failover.Poll) {
+	n := st.s.node
+	var waits []chan struct{}
+	for _, poll := range polls {
+		r, ok := n.replicas.get(poll.Replica)
+		if !ok || !st.sleeps(r, poll.By) {
+			continue
+		}
+		st.mu.Lock()
+		if st.started[r] == nil {
+			st.started[r] = make(chan struct{})
+		}
+		waits = append(waits, st.started[r])
+		st.requestLocked(r, startForPeer)
+		st.mu.Unlock()
+	}
+	if len(waits) == 0 {
+		return
+	}
+	timeout := time.NewTimer(min(maxPollWait, n.timing.RoundTimeout/2))
+	defer timeout.Stop()
+	for _, started := range waits {
+		select {
+		case <-started:
+		case <-timeout.C:
+			return
+		case <-n.ctx.Done():
+			return
+		}
+	}
+}
+
+// sleeps reports whether a polled replica must be started.
+func (st *starter) sleeps(r *replica, polledBy partition.Replica) bool {
+	state := st.s.node.replicas.stateOf(r)
+	if p := r.Partition(); p != nil {
+		return !p.Polled(polledBy)
+	}
+	return state.rest.sleeps()
+}
+
+// limitAwake is called periodically. While too many replicas are awake, it asks the leaders that have been idle longest
+// to sleep early. Their followers on other brokers sleep with them.
+func (st *starter) limitAwake() {
+	excess := st.excess()
+	if excess < 0 || st.s.sleepAfter() <= 0 {
+		return
+	}
+	type idleLeader struct {
+		p     *partition.Partition
+		since time.Time
+	}
+	var idle []idleLeader
+	for _, r := range st.s.node.replicas.open() {
+		if p, leads := r.led(); leads && !p.Asleep() {
+			idle = append(idle, idleLeader{p, p.IdleSince()})
+		}
+	}
+	slices.SortFunc(idle, func(a, b idleLeader) int { return a.since.Compare(b.since) })
+	// A tenth more makes room for background work. Leaders that cannot sleep must not use up the quota.
+	quota := excess + 1 + st.maxAwake/10
+	for _, l := range idle {
+		if quota == 0 {
+			return
+		}
+		if l.p.SleepEarly() {
+			quota--
+		}
+	}
+}

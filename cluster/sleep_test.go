@@ -1,0 +1,502 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/datadir"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/timing"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/protocol/record"
+)
+
+// sleepyCluster is a cluster whose partitions sleep after 100 ms.
+type sleepyCluster struct {
+	t      *testing.T
+	nodes  []*Node
+	dirs   []string
+	modify func(*Options)
+}
+
+func newSleepyCluster(t *testing.T, brokers int, modify func(*Options)) *sleepyCluster {
+	t.Helper()
+	c := &sleepyCluster{t: t, nodes: make([]*Node, brokers), modify: modify}
+	for range brokers {
+		c.dirs = append(c.dirs, t.TempDir())
+	}
+	c.startAll()
+	return c
+}
+
+func (c *sleepyCluster) startAll() {
+	c.t.Helper()
+	for i := range c.nodes {
+		c.start(i)
+	}
+	waitReady(c.t, c.nodes...)
+}
+
+func (c *sleepyCluster) start(i int) *Node {
+	c.t.Helper()
+	cfg, err := config.NewBroker(map[string]string{
+		"balsa.replica.sleep.ms": "100", "balsa.scrub.bytes.per.second": "1000000000",
+	})
+	testkit.Must(c.t, err)
+	id := int32(i + 1)
+	o := Options{
+		Config: cfg, NodeID: id, DataDir: c.dirs[i], ClusterListen: loopback.Any(c.t), GossipListen: loopback.Any(c.t),
+		BootstrapExpect: len(c.nodes), Version: "test", Logger: testLogger().With("on", id),
+		Timing: timing.Settings{Retention: 200 * time.Millisecond}, ReserveBytes: 1 << 20,
+	}
+	for _, n := range c.live() {
+		o.Join = append(o.Join, n.gossip.Addr)
+	}
+	if c.modify != nil {
+		c.modify(&o)
+	}
+	c.nodes[i], err = Start(context.Background(), o)
+	testkit.Must(c.t, err)
+	c.t.Cleanup(c.nodes[i].Kill)
+	return c.nodes[i]
+}
+
+func (c *sleepyCluster) kill(i int) {
+	c.nodes[i].Kill()
+	c.nodes[i] = nil
+}
+
+func (c *sleepyCluster) live() []*Node {
+	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *Node) bool { return n == nil })
+}
+
+// untilAsleep waits until no replica runs, and every live broker knows a stand-in for every partition of the topic.
+func (c *sleepyCluster) untilAsleep(topic *meta.Topic) {
+	c.t.Helper()
+	testkit.Until(c.t, "all replicas sleep", func() bool {
+		for _, n := range c.live() {
+			if s := n.Status(); s.Awake > 0 || s.Opening > 0 {
+				return false
+			}
+			for i := range topic.Partitions {
+				if !n.Asleep(topic.ID, int32(i)) {
+					return false
+				}
+			}
+		}
+		return true
+	})
+}
+
+// untilLedBy waits until all live brokers name a broker as the leader of partition 0, and until that broker serves.
+func (c *sleepyCluster) untilLedBy(topic *meta.Topic, node int32) *partition.Partition {
+	c.t.Helper()
+	var p *partition.Partition
+	testkit.Until(c.t, fmt.Sprintf("broker %d leads", node), func() (ok bool) {
+		for _, n := range c.live() {
+			if l, _ := n.Leader(topic.ID, 0); l.Node != node {
+				return false
+			}
+		}
+		if p, ok = c.nodes[node-1].Partition(topic.ID, 0); ok {
+			_, ok = p.Leading()
+		}
+		return ok
+	})
+	return p
+}
+
+func (c *sleepyCluster) wakes() (sum uint64) {
+	for _, n := range c.live() {
+		sum += n.Wakes()
+	}
+	return sum
+}
+
+// written creates a topic on brokers 1, 2 and 3, appends a record, and waits until the topic sleeps.
+func (c *sleepyCluster) written(name string) *meta.Topic {
+	c.t.Helper()
+	topic := placed(c.t, c.nodes[0], name, 1, 2, 3)
+	produceOne(c.t, c.live(), topic, 0, "first")
+	c.untilAsleep(topic)
+	return topic
+}
+
+func (c *sleepyCluster) replicaDirs(i int) []string {
+	c.t.Helper()
+	dirs, err := filepath.Glob(filepath.Join(c.dirs[i], datadir.TopicsDir, "*"))
+	testkit.Must(c.t, err)
+	return dirs
+}
+
+// New partitions have leaders but no directories. Reading and verifying them wakes nothing.
+func TestNewPartitionsSleep(t *testing.T) {
+	t.Parallel()
+	c := newSleepyCluster(t, 3, nil)
+	topic := create(t, c.nodes[0], "new", 300, 3)
+	c.untilAsleep(topic)
+	n := c.nodes[0]
+	var own []*partition.Partition
+	testkit.Until(t, "the first broker leads its share", func() bool {
+		own = nil
+		for i := range topic.Partitions {
+			if p, ok := n.Partition(topic.ID, int32(i)); ok && p.Summary().Leading {
+				own = append(own, p)
+			}
+		}
+		return len(own) == 100 && errors.Join(partition.VerifyLeaders(ctxFor(t), own)...) == nil
+	})
+	for i := range c.nodes {
+		if dirs := c.replicaDirs(i); len(dirs) > 0 || c.nodes[i].Sleeping() != 300 {
+			t.Errorf("broker %d has %d directories and %d sleeping replicas", i+1, len(dirs), c.nodes[i].Sleeping())
+		}
+	}
+	if wakes := c.wakes(); wakes != 0 {
+		t.Errorf("%d replicas were woken", wakes)
+	}
+	produceOne(t, c.nodes, topic, 7, "first")
+	c.untilAsleep(topic)
+	holds(t, c.nodes, topic, 7, []string{"first"})
+	if dirs := c.replicaDirs(0); len(dirs) != 1 {
+		t.Errorf("after one write there are the directories %v", dirs)
+	}
+	testkit.Must(t, n.DeleteTopics(ctxFor(t), []meta.TopicID{topic.ID})[0])
+	testkit.Until(t, "the replicas are deleted", func() bool {
+		return n.Status().Replicas == 0 && n.Sleeping() == 0 && len(c.replicaDirs(0)) == 0
+	})
+}
+
+// A failover, a restart, a drain, and a restart of all brokers move the leader of a sleeping partition without waking
+// it.
+func TestSleepingLeaderMovesWithoutElections(t *testing.T) {
+	t.Parallel()
+	c := newSleepyCluster(t, 3, nil)
+	topic := c.written("t")
+	epoch, _ := c.untilLedBy(topic, 1).Leading()
+	ledBy := func(node int32) {
+		t.Helper()
+		p := c.untilLedBy(topic, node)
+		testkit.Until(t, "verified", func() bool { return p.VerifyLeader(ctxFor(t)) == nil })
+		if now, _ := p.Leading(); now != epoch || !p.Asleep() || p.HighWatermark() != 1 {
+			t.Fatalf("broker %d leads as %+v, after a sleep in epoch %d", node, p.Status(), epoch)
+		}
+	}
+	c.kill(0)
+	ledBy(2)
+	c.start(0)
+	ledBy(1)
+	waitReady(t, c.nodes...)
+	testkit.Must(t, c.nodes[1].Drain(ctxFor(t), 1, true))
+	ledBy(2)
+	testkit.Must(t, c.nodes[1].Drain(ctxFor(t), 1, false))
+	ledBy(1)
+	for i := range c.nodes {
+		c.kill(i)
+	}
+	c.startAll()
+	ledBy(1)
+	produceOne(t, c.nodes, topic, 0, "second")
+	holds(t, c.nodes, topic, 0, []string{"first", "second"})
+}
+
+// Rule L2: a voter confirms a term only if it is in no later one.
+func TestRuleL2VotersCompareTheirTerms(t *testing.T) {
+	t.Parallel()
+	c := newSleepyCluster(t, 3, nil)
+	topic := c.written("t")
+	n := c.nodes[0]
+	r, _ := n.replicas.find(meta.PartitionKey{Topic: topic.ID})
+	old := c.untilLedBy(topic, 1).Sleeping()
+	produceOne(t, c.nodes, topic, 0, "second")
+	c.untilAsleep(topic)
+	confirmed := n.sleep.terms.confirm(r, old)
+	n.sleep.terms.flush()
+	if err := <-confirmed; err == nil {
+		t.Error("a majority confirmed a term that it has left")
+	}
+	if answer := n.sleep.terms.answerFor(n.Image().NextReplicaID+100, old.Term); answer != termUnknown {
+		t.Errorf("a replica that is not here answered %d", answer)
+	}
+}
+
+// Rule L4: a replica without a directory is unwritten only if it cannot have voted. Otherwise it is lost, and is
+// replaced although nobody uses the partition (rule L6).
+func TestRuleL4LostDirectoryIsNotUnwritten(t *testing.T) {
+	t.Parallel()
+	c := newSleepyCluster(t, 3, nil)
+	topic := c.written("t")
+	for i, loseVotes := range []bool{false, true} {
+		lost, _ := c.nodes[2].Image().TopicByID(topic.ID).Partitions[0].OnNode(int32(i + 1))
+		c.kill(i)
+		testkit.Must(t, os.RemoveAll(c.replicaDirs(i)[0]))
+		if loseVotes {
+			testkit.Must(t, os.Remove(filepath.Join(c.dirs[i], datadir.VotesFile)))
+		}
+		n := c.start(i)
+		waitReady(t, c.nodes...)
+		if n.Status().FoundDamage == 0 {
+			t.Fatalf("votes lost %v: replica %s was taken for a new one", loseVotes, lost)
+		}
+		testkit.Until(t, "the replica is replaced", func() bool {
+			_, _, listed := n.Image().TopicByID(topic.ID).Partitions[0].Find(lost.ID)
+			return !listed
+		})
+		whole(t, c.nodes, topic)
+		c.untilAsleep(topic)
+	}
+	holds(t, c.nodes, topic, 0, []string{"first"})
+}
+
+// Rule L5: retention deletes the records of a sleeping partition after its leader's broker has died.
+func TestRuleL5RetentionAfterAFailover(t *testing.T) {
+	t.Parallel()
+	c := newSleepyCluster(t, 3, nil)
+	topic := c.written("t")
+	c.kill(0)
+	c.untilLedBy(topic, 2)
+	setConfigs(t, c.nodes[1], "t", "retention.ms", "1000")
+	for _, n := range c.live() {
+		testkit.Until(t, "the record is deleted", func() bool {
+			p, ok := n.Partition(topic.ID, 0)
+			return ok && p.LogStart() == 1
+		})
+	}
+	c.untilAsleep(topic)
+}
+
+// Rule L6: a replica that missed writes catches up, and a damaged one is found and replaced, without any client.
+func TestRuleL6SleepingReplicasAreRepaired(t *testing.T) {
+	t.Parallel()
+	c := newSleepyCluster(t, 3, nil)
+	topic := c.written("t")
+	c.kill(2)
+	produceOne(t, c.live(), topic, 0, "second")
+	c.untilAsleep(topic)
+	n := c.start(2)
+	testkit.Until(t, "the replica has caught up", func() bool {
+		p, ok := n.Partition(topic.ID, 0)
+		return ok && p.HighWatermark() == 2 && len(c.nodes[0].InSync(topic.ID, 0)) == 3
+	})
+	c.untilAsleep(topic)
+
+	damaged, _ := topic.Partitions[0].OnNode(3)
+	flipBit(t, replicaFiles(t, c.dirs[2], damaged.ID, ".log")[0], 20, 0)
+	testkit.Must(t, n.scrubber.pass(ctxFor(t)))
+	if p, ok := n.Partition(topic.ID, 0); ok && p.Err() == nil && n.Status().FoundDamage == 0 {
+		t.Fatal("the scrubber skipped a sleeping replica")
+	}
+	testkit.Until(t, "the replica is rebuilt", func() bool { return n.Status().Rebuilt == 1 })
+	c.untilAsleep(topic)
+	sameFrames(t, c.nodes, topic, 0)
+}
+
+// Rule L7: nothing sleeps until every broker understands it.
+func TestRuleL7NothingSleepsBeforeTheUpgrade(t *testing.T) {
+	t.Parallel()
+	c := newSleepyCluster(t, 1, func(o *Options) {
+		o.Features = map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: meta.LightLevel - 1}}
+	})
+	topic := create(t, c.nodes[0], "t", 1, 1)
+	if n := c.nodes[0]; n.Sleeping() != 0 || len(c.replicaDirs(0)) != 1 || n.sleep.sleepAfter() != 0 {
+		t.Fatalf("a new partition sleeps below the level: %+v", n.Status())
+	}
+	c.kill(0)
+	c.modify = nil
+	c.startAll()
+	upgrade := []meta.FeatureUpdate{{Name: meta.FeatureBalsa, Level: meta.LightLevel, Type: meta.Upgrade}}
+	testkit.Must(t, c.nodes[0].UpdateFeatures(ctxFor(t), upgrade, false))
+	c.untilAsleep(topic)
+}
+
+// Turning the setting off wakes every partition, and new partitions then start at once.
+func TestSleepCanBeTurnedOff(t *testing.T) {
+	t.Parallel()
+	c := newSleepyCluster(t, 3, nil)
+	c.written("written")
+	unwritten := create(t, c.nodes[0], "unwritten", 3, 3)
+	turnSleepOff(t, c.nodes)
+	create(t, c.nodes[0], "later", 1, 3)
+	for _, n := range c.nodes {
+		testkit.Until(t, "all replicas are awake", func() bool {
+			return n.Status().Awake == 5 && led(unwritten, n) && !n.Asleep(unwritten.ID, 0)
+		})
+	}
+}
+
+// Sleeping and unwritten partitions are reassigned, and sleep again on their new brokers.
+func TestSleepingPartitionsAreReassigned(t *testing.T) {
+	t.Parallel()
+	c := newSleepyCluster(t, 3, nil)
+	written, unwritten := placed(t, c.nodes[0], "written", 1, 2), placed(t, c.nodes[0], "unwritten", 1, 2)
+	produceOne(t, c.nodes, written, 0, "first")
+	c.untilAsleep(written)
+	for _, topic := range []*meta.Topic{written, unwritten} {
+		reassign(t, c.nodes[0], Reassignment{Topic: topic.Name, Nodes: []int32{3, 2}}, false)
+	}
+	for _, topic := range []*meta.Topic{written, unwritten} {
+		reassigned(t, c.nodes, topic, 0, 3, 2)
+		c.untilAsleep(topic)
+		c.untilLedBy(topic, 3)
+	}
+	holds(t, c.nodes, written, 0, []string{"first"})
+}
+
+// A burst of writes is served in turn. Above the limit on awake replicas, idle ones sleep long before their time.
+func TestBurstOfWakes(t *testing.T) {
+	t.Parallel()
+	c := newSleepyCluster(t, 1, func(o *Options) { o.Config, o.MaxAwake = config.Default(), 20 })
+	n := c.nodes[0]
+	long := map[string]*string{"balsa.replica.sleep.ms": new("86400000")}
+	testkit.Must(t, n.AlterConfigs(ctxFor(t), ResourceBroker, "", long, false))
+	topic := create(t, n, "t", 150, 1)
+	var pending []*partition.Pending
+	for i := range topic.Partitions {
+		_, p := leaderOf(t, c.nodes, topic, int32(i))
+		var b record.Builder
+		b.Add(time.Now().UnixMilli(), nil, []byte("x"))
+		pending = append(pending, p.Append(b.Build(), -1, testkit.Timeout))
+	}
+	for i, w := range pending {
+		// On a stalled machine a stand-in gives up after a leader lease.
+		if err := w.Result().Err; err != nil && !lostLead(err) {
+			t.Fatalf("partition %d: %v", i, err)
+		}
+	}
+	testkit.Until(t, "the idle replicas sleep", func() bool { return n.Status().Awake < 20 })
+}
+
+func TestStandIn(t *testing.T) {
+	mp := &meta.Partition{Replicas: []meta.Replica{{Node: 2, ID: 12}, {Node: 1, ID: 11}, {Node: 3, ID: 13}}}
+	voters := []partition.Replica{{Node: 1, ID: 11}, {Node: 2, ID: 12}, {Node: 3, ID: 13}}
+	ready := brokerState{offer: offerReady}
+	all := brokerView{1: ready, 2: ready, 3: ready}
+	for name, c := range map[string]struct {
+		view           brokerView
+		lagging, fails partition.VoterSet
+		want           int32 // 0: none
+		inSync         []int32
+	}{
+		"first in the metadata": {view: all, want: 2, inSync: []int32{2, 1, 3}},
+		"down":                  {view: brokerView{1: ready, 3: ready}, want: 1, inSync: []int32{1, 3}},
+		"lagging":               {view: all, lagging: 2, want: 1, inSync: []int32{1, 3}},
+		"failed":                {view: all, fails: 2, want: 1, inSync: []int32{1, 3}},
+		"starting":              {view: brokerView{1: ready, 2: {}, 3: ready}, want: 1, inSync: []int32{1, 3}},
+		"no majority":           {view: brokerView{2: ready}},
+		"a failed majority":     {view: all, fails: 5},
+		"replaced disk": {
+			view: brokerView{1: ready, 2: {offer: offerReady, incarnation: 9}, 3: ready}, want: 1, inSync: []int32{1, 3},
+		},
+		"drained and full": {
+			view: brokerView{1: {offer: offerReady, full: true}, 2: {offer: offerReady, draining: true}, 3: ready},
+			want: 3, inSync: []int32{2, 1, 3},
+		},
+		"all loading": {
+			view: brokerView{1: {offer: offerReluctant}, 2: {offer: offerReluctant}}, want: 2, inSync: []int32{2},
+		},
+	} {
+		at := &partition.SleepPoint{Term: 5, Index: 9, Voters: voters, InSync: 7 &^ c.lagging}
+		got, ok := c.view.standIn(mp, at, c.fails)
+		inSync := c.view.inSync(mp, at, c.fails)
+		if ok != (c.want != 0) || (ok && got.Node != c.want) || !slices.Equal(inSync, c.inSync) {
+			t.Errorf("%s: the stand-in is %v (%v), and %v are in sync", name, got, ok, inSync)
+		}
+	}
+}
+
+// wake returns when every partition of a topic has an elected leader.
+func wake(t *testing.T, nodes []*Node, topic *meta.Topic) {
+	t.Helper()
+	for i := range topic.Partitions {
+		testkit.Until(t, "the partition is awake", func() bool {
+			_, p := leaderOf(t, nodes, topic, int32(i))
+			return p.Wake(ctxFor(t)) == nil
+		})
+	}
+}
+
+func turnSleepOff(t *testing.T, nodes []*Node) {
+	t.Helper()
+	off := map[string]*string{"balsa.replica.sleep.ms": new("0")}
+	testkit.Must(t, nodes[0].AlterConfigs(ctxFor(t), ResourceBroker, "", off, false))
+	for _, n := range nodes {
+		testkit.Until(t, "the setting is in effect", func() bool { return n.sleep.sleepAfter() == 0 })
+	}
+}
+
+func TestElectionWindow(t *testing.T) {
+	t.Parallel()
+	w, now := electionWindow{size: 64, limit: 64}, time.Now()
+	round := func(took time.Duration) {
+		began := now.Add(time.Millisecond)
+		now = began.Add(took)
+		for range int(w.size) {
+			w.ended(began, now)
+		}
+	}
+	for _, want := range []float64{32, 16, 8, minElections, minElections} {
+		if round(2 * slowElection); w.size != want {
+			t.Fatalf("the window is %v after slow elections, want %v", w.size, want)
+		}
+	}
+	for range 15 {
+		round(slowElection / 10)
+	}
+	if w.size != w.limit {
+		t.Fatalf("the window is %v after fast elections", w.size)
+	}
+}
+
+// Groups that were woken to change their members sleep again at once, which admits the next ones.
+func TestBackgroundWorkTakesTurns(t *testing.T) {
+	t.Parallel()
+	c := newSleepyCluster(t, 2, func(o *Options) { o.Config = config.Default() })
+	n := c.nodes[0]
+	long := map[string]*string{"balsa.replica.sleep.ms": new("86400000")}
+	testkit.Must(t, n.AlterConfigs(ctxFor(t), ResourceBroker, "", long, false))
+	topics := []*meta.Topic{placed(t, n, "a", 1), placed(t, n, "b", 1), placed(t, n, "c", 1)}
+	starts := &n.sleep.starts
+	starts.mu.Lock()
+	starts.maxElections = 1
+	starts.mu.Unlock()
+	for _, topic := range topics {
+		reassign(t, n, Reassignment{Topic: topic.Name, Nodes: []int32{1, 2}}, true)
+	}
+	for _, topic := range topics {
+		reassigned(t, c.nodes, topic, 0, 1, 2)
+		c.untilAsleep(topic)
+	}
+
+	// A replica that has joined its group wakes like the initial ones.
+	joined, _ := c.nodes[1].Partition(topics[0].ID, 0)
+	produceOne(t, c.nodes, topics[0], 0, "first")
+	testkit.Must(t, joined.Err())
+}
+
+// A replica can be loaded after a change of settings was handled, but before the replica table has seen that image.
+func TestAReplicaThatLoadsDuringAChangeGetsTheNewSettings(t *testing.T) {
+	n := newSleepyCluster(t, 1, nil).nodes[0]
+	n.Kill() // The test takes the place of the image loop.
+	id := meta.TopicID{1}
+	create := meta.CreateTopic{ID: id, Name: "t", Partitions: [][]int32{{1}}}
+	old, _, err := meta.Apply(n.Image(), n.Image().Version+1, create)
+	testkit.Must(t, err)
+	alter := meta.SetTopicConfigs{Topic: id, Set: map[string]*string{"retention.bytes": new("12345")}}
+	next, _, err := meta.Apply(old, old.Version+1, alter)
+	testkit.Must(t, err)
+
+	n.replicas.configsChanged(old, next, false)
+	n.replicas.mu.Lock()
+	defer n.replicas.mu.Unlock()
+	if got := n.replicas.configLocked(old.TopicByID(id)).Load().RetentionBytes; got != 12345 {
+		t.Errorf("retention.bytes is %d", got)
+	}
+}

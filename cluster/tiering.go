@@ -1,0 +1,310 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/remote"
+	"github.com/balsa-broker/balsa/tiered"
+)
+
+const (
+	// tightPasses is how many passes replace one while the disk is nearly full.
+	tightPasses = 10
+	// After a failure of the store, uploads pause for between minUploadPause and maxUploadPause. After any other
+	// failure, the partition's uploads pause for maxUploadPause.
+	minUploadPause = 250 * time.Millisecond
+	maxUploadPause = 10 * time.Second
+)
+
+// tierer uploads the closed segments of the tiered partitions that this broker leads, and deletes uploaded segments
+// from all local replicas (docs/design/tiered.md). It visits sleeping replicas only when they have work that is due.
+type tierer struct {
+	local
+	node  clusterView
+	store *remote.Client // nil if the broker has no object store
+	cache *tiered.Cache  // nil like store
+
+	uploadRate, downloadRate bucket
+	again                    chan struct{} // an upload has ended
+
+	searchedAt time.Time // when the sleeping replicas were last searched for disk space; owned by run
+
+	mu       sync.Mutex // guards the fields below
+	uploads  map[*replica]*uploadState
+	running  int
+	storeErr error // why the last upload failed, if the store was the cause
+	resumeAt time.Time
+	pause    retry.Backoff
+}
+
+// uploadState exists for each replica that has an upload running or due.
+type uploadState struct {
+	running bool
+	endedAt time.Time // of the last attempt
+	err     error     // of the last attempt, unless the store was the cause
+}
+
+func newTierer(l local, node clusterView, store *remote.Client) *tierer {
+	t := &tierer{
+		local: l, node: node, store: store, again: make(chan struct{}, 1), uploads: map[*replica]*uploadState{},
+		pause: retry.Backoff{Min: minUploadPause, Max: maxUploadPause},
+	}
+	t.uploadRate.rate = func() int64 { return node.Config().RemoteUploadRate() }
+	t.downloadRate.rate = func() int64 { return node.Config().RemoteDownloadRate() }
+	if store != nil {
+		t.cache = tiered.NewCache(pacedStore{store, t}, func() tiered.Limits {
+			c := node.Config()
+			return tiered.Limits{Bytes: c.RemoteCacheBytes(), Downloads: c.RemoteDownloads()}
+		})
+	}
+	return t
+}
+
+// supportsTiering reports whether all brokers understand the list of objects (rule T11).
+func supportsTiering(img *meta.Image) bool { return img.Feature(meta.FeatureBalsa) >= meta.RemoteLevel }
+
+// validateTiering checks that the cluster can tier a topic with the given settings.
+func validateTiering(img *meta.Image, configs map[string]string, store *remote.Client) error {
+	if !config.Tiered(configs) {
+		return nil
+	}
+	err := img.NeedsLevel(meta.RemoteLevel, "tiered topics") // rule T11
+	if err == nil && store == nil {
+		err = remote.ErrNotConfigured
+	}
+	if err != nil {
+		return &config.Error{Name: config.RemoteStorageEnable, Scope: config.ScopeTopic, Msg: err.Error()}
+	}
+	return nil
+}
+
+func (t *tierer) run(ctx context.Context) {
+	if t.store == nil {
+		return
+	}
+	defer t.cache.Close()
+	timer := time.NewTimer(t.timing.Disk)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+		case <-t.again:
+		}
+		wait := t.timing.Disk
+		// The settings of a topic may have changed while this broker was down.
+		if t.replicas.current.Load() && supportsTiering(t.node.Image()) && t.pass(ctx) && t.disk.isTight() {
+			wait /= tightPasses
+		}
+		timer.Reset(wait)
+	}
+}
+
+// pass starts the uploads that are due, and evicts segments. It reports whether it has visited a tiered replica.
+func (t *tierer) pass(ctx context.Context) (found bool) {
+	short, anyFull := t.disk.shortage(), t.disk.full.Load() || t.disk.othersFull.Load() > 0
+	replicas := t.replicas.maintained()
+	if now := time.Now(); (short > 0 || anyFull) && now.Sub(t.searchedAt) >= maxUploadPause {
+		replicas, t.searchedAt = t.replicas.all(), now
+	}
+	var due, local []*replica
+	for _, r := range replicas {
+		p := r.Partition()
+		if p == nil {
+			continue
+		}
+		if p.Config().Tier.Enabled {
+			local = append(local, r)
+			short -= min(short, t.evict(r, 0))
+			if anyFull {
+				t.closeForSpace(r)
+			}
+		}
+		if p.UploadDue(t.urgent()) {
+			due = append(due, r)
+		}
+	}
+	t.startUploads(ctx, due)
+	if short > 0 {
+		t.makeRoom(local, short)
+	}
+	return len(local) > 0
+}
+
+// urgent reports whether uploads ignore the copy lag, because this or another broker needs disk space.
+func (t *tierer) urgent() bool { return t.disk.shortage() > 0 || t.disk.othersFull.Load() > 0 }
+
+// closeForSpace closes a replica's active segment if this broker's disk is full, or if the replica leads and rejects
+// records because the other disks are full.
+func (t *tierer) closeForSpace(r *replica) {
+	p, leads := r.led()
+	if p == nil {
+		return
+	}
+	if !t.disk.full.Load() {
+		if _, enough := t.disk.majorityHasSpace(t.node, r); enough || !leads {
+			return
+		}
+	}
+	closed, err := p.CloseForSpace()
+	if err != nil {
+		t.log.Debug("Cannot close a segment", "topic", r.topic, "partition", r.key.Partition, "err", err)
+	}
+	if closed {
+		t.replicas.maintenanceDone(r, p)
+	}
+}
+
+// evict applies local retention to a replica, and returns the bytes that it frees. See Partition.Evict.
+func (t *tierer) evict(r *replica, atLeast int64) int64 {
+	p := r.Partition()
+	if p == nil {
+		return 0
+	}
+	freed, err := p.Evict(atLeast)
+	if err != nil {
+		t.log.Warn("Cannot delete uploaded segments", "topic", r.topic, "partition", r.key.Partition, "err", err)
+	}
+	if freed > 0 {
+		t.replicas.maintenanceDone(r, p)
+	}
+	return freed
+}
+
+// makeRoom frees disk space before local retention would, beginning with the replicas that have most to give.
+func (t *tierer) makeRoom(replicas []*replica, bytes int64) {
+	evictable := map[*replica]int64{}
+	replicas = slices.DeleteFunc(replicas, func(r *replica) bool {
+		if p := r.Partition(); p != nil {
+			evictable[r] = p.EvictableBytes()
+		}
+		return evictable[r] == 0
+	})
+	slices.SortFunc(replicas, func(a, b *replica) int {
+		return cmp.Or(cmp.Compare(evictable[b], evictable[a]), byReplicaID(a, b))
+	})
+	for i := 0; i < len(replicas) && bytes > 0; i++ {
+		bytes -= t.evict(replicas[i], bytes)
+	}
+}
+
+// shortage returns how many bytes should be freed so that the disk stays well clear of being full (safety rule 14).
+func (d *diskGuard) shortage() int64 {
+	mark := max(d.mark.Load(), 0)
+	return max(mark+mark/4+min(lowSpaceMargin, d.total.Load()/4)-d.free.Load(), 0)
+}
+
+// startUploads starts one upload each for the replicas that have waited longest. While the store fails, only one upload
+// runs at a time, because every attempt reads a whole segment.
+func (t *tierer) startUploads(ctx context.Context, due []*replica) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now, states := time.Now(), make(map[*replica]*uploadState, len(due))
+	for r, s := range t.uploads {
+		if s.running {
+			states[r] = s
+		}
+	}
+	for _, r := range due {
+		states[r] = cmp.Or(t.uploads[r], &uploadState{endedAt: now})
+	}
+	t.uploads = states
+	if len(states) == 0 {
+		t.storeErr = nil
+	}
+	limit := t.node.Config().RemoteUploads()
+	if t.storeErr != nil {
+		limit = 1
+	}
+	slices.SortFunc(due, func(a, b *replica) int {
+		return cmp.Or(states[a].endedAt.Compare(states[b].endedAt), byReplicaID(a, b))
+	})
+	for _, r := range due {
+		s := states[r]
+		if t.running >= limit || now.Before(t.resumeAt) {
+			break
+		}
+		if !s.running && (s.err == nil || now.Sub(s.endedAt) >= maxUploadPause) {
+			s.running = true
+			t.running++
+			t.tasks.Go(func() { t.upload(ctx, r, s) })
+		}
+	}
+}
+
+// upload uploads one object of a replica.
+func (t *tierer) upload(ctx context.Context, r *replica, s *uploadState) {
+	var size int64
+	var err error
+	if p := r.Partition(); p != nil {
+		size, err = p.Upload(ctx, pacedStore{t.store, t}, t.store.ClusterID(), t.urgent())
+		t.replicas.maintenanceDone(r, p)
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.running--
+	was := s.err
+	s.running, s.endedAt, s.err = false, time.Now(), nil
+	if size > 0 {
+		t.storeErr, t.resumeAt = nil, time.Time{}
+		t.pause.Reset()
+		signal(t.again)
+	}
+	switch {
+	case err == nil || ctx.Err() != nil:
+	case errors.Is(err, partition.ErrNotLeader), errors.Is(err, partition.ErrLeaderNotReady),
+		errors.Is(err, partition.ErrClosed): // the next leader continues
+	case remote.CauseOf(err) != "": // the client has logged it
+		t.storeErr, t.resumeAt = err, s.endedAt.Add(t.pause.Next())
+	default:
+		s.err = err
+		if was == nil {
+			t.log.Warn("Cannot upload a segment", "topic", r.topic, "partition", r.key.Partition, "err", err)
+		}
+	}
+}
+
+// pacedStore applies the broker's limits on the rates of uploads and downloads to whole calls.
+type pacedStore struct {
+	remote.Store
+	t *tierer
+}
+
+func (s pacedStore) Put(ctx context.Context, name string, body remote.Body) error {
+	if err := s.t.uploadRate.await(ctx, body.Size); err != nil {
+		return err
+	}
+	return s.Store.Put(ctx, name, body)
+}
+
+func (s pacedStore) Get(ctx context.Context, name string, offset int64, p []byte) error {
+	if err := s.t.downloadRate.await(ctx, int64(len(p))); err != nil {
+		return err
+	}
+	return s.Store.Get(ctx, name, offset, p)
+}
+
+// await returns when the bucket has granted n bytes.
+func (b *bucket) await(ctx context.Context, n int64) error {
+	for n > 0 {
+		given, wait := b.take(int(min(n, math.MaxInt32)))
+		n -= int64(given)
+		if wait > 0 {
+			if err := retry.Sleep(ctx, wait); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

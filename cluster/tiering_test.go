@@ -1,0 +1,187 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/vfs"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/remote"
+	"github.com/balsa-broker/balsa/remote/remotetest"
+)
+
+// tieredCluster is a cluster whose brokers share an object store, and whose disks report the free space that a test
+// sets.
+type tieredCluster struct {
+	*sleepyCluster
+	store *remotetest.Faulty
+	disk  *smallDisk
+	want  []string // the values of partition 0
+}
+
+func newTieredCluster(t *testing.T, brokers int, features map[string]meta.FeatureRange) *tieredCluster {
+	c := &tieredCluster{store: remotetest.NewFaulty(&remotetest.Memory{}), disk: &smallDisk{FS: vfs.OS()}}
+	c.disk.free.Store(muchRoom)
+	var id atomic.Value
+	id.Store("")
+	c.sleepyCluster = newSleepyCluster(t, brokers, func(o *Options) {
+		o.Remote = remote.NewClient(c.store, remote.Options{ClusterID: func() string { return id.Load().(string) }})
+		o.FS, o.Timing.Disk, o.Features = c.disk, 50*time.Millisecond, features
+	})
+	id.Store(c.nodes[0].ClusterID())
+	testkit.Must(t, c.nodes[0].Remote().CreateMarker(t.Context()))
+	return c
+}
+
+func tieredSpec(on ...int32) TopicSpec {
+	return TopicSpec{
+		Name: "t", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: on},
+		Configs: map[string]string{config.RemoteStorageEnable: "true", "segment.bytes": "524288"},
+	}
+}
+
+// write appends records of which each fills a segment.
+func (c *tieredCluster) write(topic *meta.Topic, records int) {
+	c.t.Helper()
+	for range records {
+		c.want = append(c.want, fmt.Sprint(len(c.want), strings.Repeat("x", 300<<10)))
+		produceOne(c.t, c.live(), topic, 0, c.want[len(c.want)-1])
+	}
+}
+
+// untilReplicas waits until all replicas of partition 0 satisfy a condition.
+func (c *tieredCluster) untilReplicas(topic *meta.Topic, what string, ok func(partition.Status) bool) {
+	c.t.Helper()
+	testkit.Until(c.t, what, func() bool {
+		return !slices.ContainsFunc(c.live(), func(n *Node) bool {
+			p, has := n.Partition(topic.ID, 0)
+			return has && !ok(p.Status())
+		})
+	})
+}
+
+// tiering adds up the status of all brokers.
+func (c *tieredCluster) tiering() (sum TieringStatus) {
+	for _, n := range c.live() {
+		s := n.Tiering()
+		sum.Objects += s.Objects
+		sum.PendingBytes += s.PendingBytes
+		sum.UploadError += s.UploadError
+	}
+	return sum
+}
+
+func TestTieredTopicSurvivesAnOutageAndMovesItsTail(t *testing.T) {
+	t.Parallel()
+	c := newTieredCluster(t, 3, nil)
+	topic := createTopic(t, c.nodes[0], tieredSpec(1, 2))
+
+	c.store.Set(remotetest.Fault{Err: remote.ErrFull})
+	setConfigs(t, c.nodes[0], "t", "local.retention.bytes", "0")
+	c.write(topic, 5)
+	testkit.Until(t, "the status names the cause", func() bool {
+		s := c.tiering()
+		return strings.Contains(s.UploadError, remote.ErrFull.Error()) && s.PendingBytes >= 4*300<<10
+	})
+	c.untilAsleep(topic) // failed uploads do not keep it awake
+	c.untilReplicas(topic, "all segments are kept", func(s partition.Status) bool { return s.LocalStart == 0 })
+
+	c.store.Set(remotetest.Fault{})
+	c.untilReplicas(topic, "the segments are evicted", func(s partition.Status) bool { return s.LocalStart == 4 })
+	testkit.Until(t, "the status is clear", func() bool {
+		s := c.tiering()
+		return s.UploadError == "" && s.PendingBytes == 0 && s.Objects == 4
+	})
+
+	setConfigs(t, c.nodes[0], "t", "local.retention.bytes", "-2")
+	testkit.Until(t, "all brokers have the setting", func() bool {
+		return !slices.ContainsFunc(c.nodes[:2], func(n *Node) bool {
+			p, ok := n.Partition(topic.ID, 0)
+			return !ok || p.Config().Tier.LocalBytes == 0
+		})
+	})
+	c.write(topic, 3)
+	c.untilReplicas(topic, "the new segments are uploaded", func(s partition.Status) bool { return s.TieredEnd == 7 })
+	testkit.Until(t, "each local segment has its checkpoint", func() bool {
+		return !slices.ContainsFunc(c.nodes[:2], func(n *Node) bool {
+			p, ok := n.Partition(topic.ID, 0)
+			return !ok || len(p.Checkpoints()) < 4
+		})
+	})
+	reassign(t, c.nodes[0], Reassignment{Topic: "t", Nodes: []int32{3}}, true)
+	reassigned(t, c.nodes, topic, 0, 3)
+	if s := c.untilLedBy(topic, 3).Status(); s.LocalStart != 7 || s.LogStart != 0 {
+		t.Errorf("the new replica has copied more than the active segment: %+v", s)
+	}
+	holds(t, c.nodes, topic, 0, c.want)
+}
+
+func TestSleepingTieredReplicasMakeRoomWithoutWaking(t *testing.T) {
+	t.Parallel()
+	c := newTieredCluster(t, 1, nil)
+	topic := createTopic(t, c.nodes[0], tieredSpec(1))
+	c.write(topic, 4)
+	c.untilReplicas(topic, "the segments are uploaded", func(s partition.Status) bool { return s.TieredEnd == 3 })
+	c.untilAsleep(topic)
+	wakes := c.wakes()
+	if s := c.untilLedBy(topic, 1).Status(); s.LocalStart != 0 {
+		t.Fatalf("segments were evicted from a disk with much space: %+v", s)
+	}
+	c.disk.free.Store(2 << 30)
+	c.untilReplicas(topic, "the segments are evicted", func(s partition.Status) bool { return s.LocalStart == 3 })
+	holds(t, c.nodes, topic, 0, c.want)
+	if c.wakes() != wakes || c.nodes[0].DiskFull(1) {
+		t.Errorf("%d wakes; the disk is full: %v", c.wakes()-wakes, c.nodes[0].DiskFull(1))
+	}
+
+	off := map[string]*string{config.RemoteStorageEnable: new("false")}
+	if err := c.nodes[0].AlterConfigs(ctxFor(t), ResourceTopic, "t", off, false); err == nil {
+		t.Error("tiering was disabled without a confirmation")
+	}
+	setConfigs(t, c.nodes[0], "t", config.RemoteStorageEnable, "false", "remote.log.delete.on.disable", "true")
+	c.untilReplicas(topic, "the list is dropped", func(s partition.Status) bool {
+		return s.LogStart == 3 && s.TieredEnd == 0
+	})
+}
+
+// Writes are rejected, so the active segment never fills.
+func TestFullDisksUploadTheirActiveSegments(t *testing.T) {
+	t.Parallel()
+	c := newTieredCluster(t, 1, nil)
+	topic := createTopic(t, c.nodes[0], tieredSpec(1))
+	c.write(topic, 2)
+	c.untilReplicas(topic, "the segment is uploaded", func(s partition.Status) bool { return s.TieredEnd == 1 })
+	c.disk.free.Store(noRoom)
+	c.untilReplicas(topic, "all records are evicted", func(s partition.Status) bool { return s.LocalStart == 2 })
+	holds(t, c.nodes, topic, 0, c.want)
+}
+
+func TestRuleT11NoTieringBeforeTheFeatureLevel(t *testing.T) {
+	t.Parallel()
+	c := newTieredCluster(t, 1, map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: meta.RemoteLevel - 1}})
+	_, errs := c.nodes[0].CreateTopics(ctxFor(t), []TopicSpec{tieredSpec(1)}, false)
+	placed(t, c.nodes[0], "plain", 1)
+	on := map[string]*string{config.RemoteStorageEnable: new("true")}
+	for _, err := range []error{errs[0], c.nodes[0].AlterConfigs(ctxFor(t), ResourceTopic, "plain", on, false)} {
+		if !strings.Contains(fmt.Sprint(err), "balsa feature upgrade") {
+			t.Errorf("the result is %v", err)
+		}
+	}
+}
+
+func TestTieringNeedsAnObjectStore(t *testing.T) {
+	t.Parallel()
+	c := newSleepyCluster(t, 1, nil)
+	_, errs := c.nodes[0].CreateTopics(ctxFor(t), []TopicSpec{tieredSpec(1)}, false)
+	if _, ok := errors.AsType[*meta.Error](errs[0]); !ok || !strings.Contains(errs[0].Error(), "balsa.remote.url") {
+		t.Errorf("the result is %v", errs[0])
+	}
+}

@@ -1,0 +1,19 @@
+package config
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestMirrorsPageHasEverySetting(t *testing.T) {
+	page, err := os.ReadFile("../docs/mirrors.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range MirrorSettings() {
+		if !strings.Contains(string(page), "`"+s.Name+"`") {
+			t.Errorf("mirrors.md lacks %s", s.Name)
+		}
+	}
+}

@@ -1,0 +1,61 @@
+package browser
+
+import (
+	"testing"
+
+	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
+)
+
+// TestMirrors is the part of the tour that needs a second cluster.
+func TestMirrors(t *testing.T) {
+	t.Parallel()
+	source := harness.StartForTest(t, harness.Options{
+		Nodes: 1, Dir: t.TempDir(), Binary: binary,
+		Set: []string{"offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0"},
+	})
+	c := start(t, false, nil, "balsa.mirror.dir=")
+	v := &tour{tab: newTab(t, c.console(1), lightWide), c: c, used: map[string]bool{}}
+	atSource := func(script string) { c.run(`export BALSA_BROKERS="$1"; `+script, source.Bootstrap()[0]) }
+	atSource("balsa topic create orders payments; seq 5 | balsa produce orders")
+	atSource("balsa consume orders --group '<i>billing'")
+
+	v.open("/")
+	v.section("Operations", "Mirrors")
+	v.shows(".empty", "There is no mirror")
+	c.run(`balsa mirror create old --from "$1" -c mirror.metadata.refresh.interval.ms=200`, source.Bootstrap()[0])
+	v.shows("#mirrors tbody", `^old\s+copying\s+\S+\s+2\s+100 %\s+0\s+\d`) // without loading the page again
+	v.page("mirrors")
+	v.click("old")
+	v.shows("#topics tbody", `(?s)^orders\s+copying\s+1\s+0\s+payments`)
+	v.shows("#groups tbody", `^<i>billing\s+ready`)
+	v.page("mirror")
+
+	v.click("Pause")
+	v.act()
+	c.shows("balsa mirror list", `old +paused`)
+	v.click("Resume")
+	v.act()
+	c.shows("balsa mirror list", `old +copying`)
+
+	v.click("Promote")
+	v.ask("topics", "pay.*")
+	v.shows("#preview tbody", `^payments$`)
+	v.act()
+	v.shows("#topics tbody", `(?s)^orders\s+copying.*payments\s+promoted`)
+	c.run("echo first | balsa produce payments")
+
+	testkit.Must(t, source.Nodes[0].Kill())
+	v.section("Overview")
+	v.shows("h1", "^Mirror old cannot copy")
+	v.section("Operations", "Mirrors", "old")
+	v.shows(".note.bad", "balsa mirror failover old")
+	v.page("mirror-failing")
+	v.click("Fail over")
+	v.ask()
+	v.shows(".question", `received after \d{4}-.* may be missing`)
+	v.act()
+	c.run("echo 6 | balsa produce orders")
+	c.shows("balsa consume orders --group '<i>billing'", `^6\n`)
+	v.checkComplete(true)
+}

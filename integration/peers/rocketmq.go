@@ -1,0 +1,158 @@
+package peers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/balsa-broker/balsa/integration/harness"
+)
+
+// RocketMQVersion is the version of the server that StartRocketMQ starts.
+const RocketMQVersion = "5.3.3"
+
+// RocketMQOptions configure StartRocketMQ.
+type RocketMQOptions struct {
+	// Nodes is the number of brokers, by default three. The first is the master, and the others are its replicas. A
+	// majority of them has each message before the master acknowledges it.
+	Nodes int
+	// SyncFlush makes the brokers sync to disk before they acknowledge.
+	SyncFlush bool
+	// JVM has additional flags for java, and Settings has additional broker settings of the form KEY=VALUE.
+	JVM, Settings []string
+}
+
+// InstallRocketMQ installs RocketMQ's server and tools, and returns their class path.
+func InstallRocketMQ(ctx context.Context) (string, error) {
+	if err := requireTool("java", "Debian: apt-get install default-jdk-headless"); err != nil {
+		return "", err
+	}
+	var artifacts []string
+	for _, name := range []string{"broker", "namesrv", "client", "tools", "controller"} {
+		artifacts = append(artifacts, "org.apache.rocketmq:rocketmq-"+name+":"+RocketMQVersion)
+	}
+	return InstallJars(ctx, "rocketmq-"+RocketMQVersion, artifacts...)
+}
+
+// InstallRocketMQClient installs a version of RocketMQ's Java client, with the library that signs requests, and returns
+// the class path.
+func InstallRocketMQClient(ctx context.Context, version string) (string, error) {
+	if err := requireTool("javac", "Debian: apt-get install default-jdk-headless"); err != nil {
+		return "", err
+	}
+	artifacts := []string{"org.apache.rocketmq:rocketmq-client:" + version}
+	if strings.HasPrefix(version, "4.") {
+		artifacts = append(artifacts, "org.apache.rocketmq:rocketmq-acl:"+version)
+	}
+	return InstallJars(ctx, "rocketmq-client-"+version, artifacts...)
+}
+
+// StartRocketMQ starts a name server and brokers of Apache RocketMQ with their files in dir, and returns when the brokers
+// have started. The replicas connect to the master a few seconds later; until then, sends report SLAVE_NOT_AVAILABLE or
+// fail.
+//
+// RocketMQ's replication port listens on all interfaces, so the caller must run under harness.Isolate, and must call
+// InstallRocketMQ before that.
+func StartRocketMQ(ctx context.Context, dir string, o RocketMQOptions) (*Cluster, error) {
+	if !harness.Isolated() {
+		return nil, errors.New("RocketMQ must run in its own network namespace; see harness.Isolate")
+	}
+	classPath, err := InstallRocketMQ(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if o.Nodes == 0 {
+		o.Nodes = nodes
+	}
+	r := rocketMQ{Cluster: &Cluster{Version: "Apache RocketMQ " + RocketMQVersion}, o: o, dir: dir, classPath: classPath}
+	if err := r.startAll(ctx); err != nil {
+		r.Close()
+		return nil, fmt.Errorf("start RocketMQ: %w", err)
+	}
+	return r.Cluster, nil
+}
+
+// rocketMQ is a cluster that is being started.
+type rocketMQ struct {
+	*Cluster
+	o              RocketMQOptions
+	dir, classPath string
+}
+
+func (r rocketMQ) startAll(ctx context.Context) error {
+	ports, err := harness.FreePorts(1)
+	if err != nil {
+		return err
+	}
+	r.NameServer = loopback(ports[0])
+	names, err := r.java("names", "org.apache.rocketmq.namesrv.NamesrvStartup", "-Xmx256m",
+		fmt.Sprint("listenPort=", ports[0]), "bindAddress=127.0.0.1")
+	if err != nil {
+		return err
+	}
+	if err := names.waitListening(ctx, r.NameServer); err != nil {
+		return err
+	}
+	// The master starts first, because a replica learns the master's address when it registers.
+	for i := range r.o.Nodes {
+		if err := r.startBroker(ctx, i); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r rocketMQ) startBroker(ctx context.Context, id int) error {
+	replication, port, err := harness.FreeRocketMQPorts()
+	if err != nil {
+		return err
+	}
+	name, role, flush := fmt.Sprint("rocketmq-", id+1), "SYNC_MASTER", "ASYNC_FLUSH"
+	if id > 0 {
+		role = "SLAVE"
+	}
+	if r.o.SyncFlush {
+		flush = "SYNC_FLUSH"
+	}
+	majority := r.o.Nodes/2 + 1
+	settings := append([]string{
+		"brokerName=broker-a", fmt.Sprint("brokerId=", id), "brokerRole=" + role, "flushDiskType=" + flush,
+		"brokerIP1=127.0.0.1", "brokerIP2=127.0.0.1", "bindAddress=127.0.0.1", "namesrvAddr=" + r.NameServer,
+		fmt.Sprint("listenPort=", port), fmt.Sprint("haListenPort=", replication),
+		"storePathRootDir=" + filepath.Join(r.dir, name), "enablePropertyFilter=true",
+		fmt.Sprint("totalReplicas=", r.o.Nodes), fmt.Sprint("inSyncReplicas=", majority), fmt.Sprint("minInSyncReplicas=", majority),
+	}, r.o.Settings...)
+	p, err := r.java(name, "org.apache.rocketmq.broker.BrokerStartup", "-Xmx2g -XX:MaxDirectMemorySize=4g", settings...)
+	if err != nil {
+		return err
+	}
+	r.Nodes = append(r.Nodes, &Node{Process: p, Addr: loopback(port)})
+	if err := p.waitListening(ctx, loopback(port)); err != nil {
+		return err
+	}
+	return harness.Until(ctx, 100*time.Millisecond, "wait for "+name, func() error {
+		log, err := os.ReadFile(p.log)
+		if err == nil && !strings.Contains(string(log), "boot success") {
+			err = fmt.Errorf("it printed only: %s", tail(log))
+		}
+		return err
+	})
+}
+
+// java starts a main class of RocketMQ with a configuration file that contains the settings.
+func (r rocketMQ) java(name, class, memory string, settings ...string) (*Process, error) {
+	home := filepath.Join(r.dir, name)
+	if err := os.WriteFile(home+".conf", []byte(strings.Join(settings, "\n")+"\n"), 0o644); err != nil {
+		return nil, err
+	}
+	program := []string{"-Duser.home=" + home + "-home", "-cp", r.classPath, class, "-c", home + ".conf"}
+	cmd := exec.Command("java", slices.Concat(strings.Fields(memory), r.o.JVM, program)...)
+	cmd.Env = append(os.Environ(), "ROCKETMQ_HOME="+r.dir)
+	return r.start(cmd, home+".log")
+}

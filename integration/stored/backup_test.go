@@ -1,0 +1,139 @@
+package stored
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/server"
+)
+
+// tieredPayments is like payments, but its ended transactions are only in tiered objects. In a stored backup, the topic
+// orders is tiered too.
+const tieredPayments = "tiered-payments"
+
+var backupHosts = []string{"*", "192.0.2.1"}
+
+func directoryURL(dir string) string {
+	return (&url.URL{Scheme: "file", Path: "/" + strings.TrimPrefix(filepath.ToSlash(dir), "/")}).String()
+}
+
+// TestStoredBackups restores the backup of each release with this version, and finds everything in it.
+func TestStoredBackups(t *testing.T) {
+	if testing.Short() {
+		t.Skip("without -short it runs in make test")
+	}
+	archives, err := filepath.Glob(filepath.Join("testdata", "backups", "*.tar.zst"))
+	if err != nil || len(archives) == 0 {
+		t.Fatalf("no archives: %v", err)
+	}
+	for _, archive := range archives {
+		t.Run(strings.TrimSuffix(filepath.Base(archive), ".tar.zst"), func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
+			defer cancel()
+			store := t.TempDir()
+			testkit.Must(t, unpack(archive, store))
+			broker, client := startEmpty(ctx, t, store)
+			testkit.UntilOK(t, "the restore is done", func() error {
+				status, err := client.BackupStatus(ctx)
+				if err == nil && status.Restore == nil {
+					_, err = client.Restore(ctx, api.RestoreRequest{})
+					return errors.Join(err, errors.New("it has not begun"))
+				}
+				if err == nil && status.Restore.State != api.JobDone {
+					err = fmt.Errorf("%+v", *status.Restore)
+				}
+				return err
+			})
+			brokers := []string{broker}
+			testkit.Must(t, errors.Join(verify(ctx, brokers), verifyQueues(ctx, broker, backupHosts),
+				verifyPayments(ctx, brokers, tieredPayments)))
+		})
+	}
+}
+
+// startEmpty starts a new cluster of one broker of this version, and returns its address and a client of its HTTP API.
+func startEmpty(ctx context.Context, t *testing.T, store string) (string, api.Client) {
+	t.Helper()
+	ports, err := harness.FreePorts(1)
+	testkit.Must(t, err)
+	address := fmt.Sprint("127.0.0.1:", ports[0])
+	b, err := config.NewBroker(map[string]string{
+		"log.dirs": t.TempDir(), "listeners": "PLAINTEXT://" + address, "balsa.remote.url": directoryURL(store),
+		"balsa.cluster.listen": "127.0.0.1:0", "balsa.gossip.listen": "127.0.0.1:0", "balsa.http.listen": "127.0.0.1:0",
+		"balsa.log.level": "warn", "offsets.retention.minutes": "2147483647",
+	})
+	testkit.Must(t, err)
+	logger, tail := server.NewLogger(b, t.Output())
+	s, err := server.Start(ctx, server.Options{Config: b, Logger: logger, Tail: tail})
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, s.Stop()) })
+	testkit.Must(t, s.WaitReady(ctx))
+	return address, api.Client{Root: "http://" + s.HTTPAddress()}
+}
+
+// TestMakeBackup stores the object store of a release, with one backup and the tiered objects that it refers to.
+//
+//	go test ./integration/stored -run TestMakeBackup -binary /path/to/balsa -release v1.2.3
+func TestMakeBackup(t *testing.T) {
+	if *binary == "" {
+		t.Skip("only to add a release: -binary and -release")
+	}
+	ctx, store := t.Context(), t.TempDir()
+	c := harness.StartForTest(t, harness.Options{Nodes: nodes, Binary: *binary, Set: []string{
+		"balsa.remote.url=" + directoryURL(store), "balsa.backup.interval.ms=-1",
+		"log.retention.check.interval.ms=1000",
+		"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3",
+	}})
+	brokers := c.Bootstrap()
+	testkit.Must(t, c.CreateTopic(ctx, tieredPayments, 1, 3, map[string]*string{
+		"retention.ms": new("-1"), "segment.ms": new("1"), "remote.storage.enable": new("true"),
+		"local.retention.bytes": new("1"),
+	}))
+	testkit.Must(t, errors.Join(fillQueues(ctx, brokers[0], c.Nodes[0].HTTPAddr, backupHosts), fill(ctx, brokers),
+		pay(ctx, brokers, tieredPayments, "tiered-"+txID)))
+	cl, err := c.Client()
+	testkit.Must(t, err)
+	defer cl.Close()
+	adm := kadm.NewClient(cl)
+	_, err = adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{
+		{Name: "remote.storage.enable", Value: new("true")}, {Name: "local.retention.ms", Value: new("1")},
+	}, orders)
+	testkit.Must(t, err)
+	// The aborted transaction ends at offset 41.
+	testkit.UntilOK(t, "the records are only in the object store", func() error {
+		starts, err := adm.ListLocalLogStartOffsets(ctx, orders, tieredPayments)
+		starts.Each(func(o kadm.ListedOffset) {
+			if o.Offset <= 41 {
+				err = fmt.Errorf("%+v", o)
+			}
+		})
+		return err
+	})
+
+	client := api.Client{Root: "http://" + c.Nodes[0].HTTPAddr}
+	_, err = client.CreateBackup(ctx)
+	testkit.Must(t, err)
+	testkit.UntilOK(t, "the backup is complete", func() error {
+		status, err := client.BackupStatus(ctx)
+		if err == nil && status.LastComplete == nil {
+			err = fmt.Errorf("%+v", *status)
+		}
+		return err
+	})
+	c.Close()
+	archives := filepath.Join("testdata", "backups")
+	testkit.Must(t, os.MkdirAll(archives, 0o755))
+	testkit.Must(t, pack(filepath.Join(archives, *release+".tar.zst"), store))
+}

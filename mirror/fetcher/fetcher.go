@@ -1,0 +1,375 @@
+package fetcher
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/protocol/record"
+)
+
+const (
+	// scanEvery is how often the Fetcher looks for partitions that this broker has begun or ceased to lead.
+	scanEvery = time.Second
+	// A topic keeps its link after the promotion. Once that is older than promotionAge, the topic is checked only every
+	// lateScanEvery, for a promotion that no leader has finished.
+	promotionAge  = 5 * time.Minute
+	lateScanEvery = 30 * time.Second
+	// retryWriteAfter is the shortest pause after a partition has rejected a write.
+	retryWriteAfter = scanEvery / 2
+)
+
+// Fetcher makes the logs of the partitions that this broker leads follow their links: it closes them, copies records
+// into them, and promotes them. It is safe for concurrent use.
+type Fetcher struct {
+	node    Node
+	log     *slog.Logger
+	ctx     context.Context
+	cancel  context.CancelFunc
+	wg      sync.WaitGroup // all goroutines
+	wanted  atomic.Pointer[[]Mirror]
+	changed signal
+	memory  memoryBudget
+	copied  atomic.Int64
+
+	// Owned by the goroutine that calls scan.
+	sources    map[string]*source
+	promotedAt map[meta.TopicID]time.Time // when each promoted topic was first seen
+	lateScan   time.Time
+	scans      uint64
+
+	// mu guards parts, and the mutable state of all parts, streams, sources and lanes. It is never held during I/O.
+	mu    sync.Mutex
+	parts map[meta.PartitionKey]*part
+}
+
+// part is a partition that this broker leads, and that has work to do.
+type part struct {
+	key   meta.PartitionKey
+	topic Topic
+	local *partition.Partition
+	log   *slog.Logger
+	seen  uint64 // the last scan that found the part
+
+	stream  *stream // nil while nothing is fetched
+	writing bool    // a goroutine writes to the partition
+	retryAt time.Time
+
+	problem   string
+	stopped   bool // the problem will not pass by itself
+	current   bool
+	sourceEnd int64
+	caughtUp  time.Time
+	bytes     int64
+}
+
+// New starts a Fetcher without mirrors.
+func New(o Options) *Fetcher {
+	f := &Fetcher{
+		node: o.Node, log: cmp.Or(o.Logger, slog.Default()), changed: newSignal(),
+		sources: map[string]*source{}, parts: map[meta.PartitionKey]*part{},
+	}
+	f.ctx, f.cancel = context.WithCancel(context.Background())
+	f.wanted.Store(new([]Mirror))
+	f.wg.Go(f.run)
+	return f
+}
+
+// Update replaces the mirrors. It does not block. The caller must not change them afterwards.
+func (f *Fetcher) Update(mirrors []Mirror) {
+	f.wanted.Store(&mirrors)
+	f.changed.raise()
+}
+
+// Close stops copying, and waits for all goroutines.
+func (f *Fetcher) Close() {
+	f.cancel()
+	f.wg.Wait()
+}
+
+// CopiedBytes returns the size of all batches that this Fetcher has stored.
+func (f *Fetcher) CopiedBytes() int64 { return f.copied.Load() }
+
+func (f *Fetcher) run() {
+	for f.ctx.Err() == nil {
+		mirrors := *f.wanted.Load()
+		f.scan(mirrors)
+		wait := scanEvery
+		if len(mirrors) == 0 {
+			wait = forever
+		}
+		f.changed.wait(f.ctx, wait)
+	}
+}
+
+// scan compares each linked partition with what is being done for it.
+func (f *Fetcher) scan(mirrors []Mirror) {
+	now := time.Now()
+	f.scans++
+	late := now.Sub(f.lateScan) >= lateScanEvery
+	if late {
+		f.lateScan = now
+	}
+	promotedAt := map[meta.TopicID]time.Time{}
+	f.updateSources(mirrors)
+	for i := range mirrors {
+		m := &mirrors[i]
+		for j := range m.Topics {
+			t := &m.Topics[j]
+			if t.Link.Phase == config.MirrorPromoted {
+				promotedAt[t.ID] = cmp.Or(f.promotedAt[t.ID], now)
+				if !late && now.Sub(promotedAt[t.ID]) > promotionAge {
+					continue
+				}
+			}
+			for p := int32(0); p < t.Partitions && f.ctx.Err() == nil; p++ {
+				f.settle(m, t, meta.PartitionKey{Topic: t.ID, Partition: p})
+			}
+		}
+	}
+	f.promotedAt = promotedAt
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for key, pt := range f.parts {
+		if pt.seen != f.scans {
+			pt.endStream()
+			if !pt.writing {
+				delete(f.parts, key)
+			}
+		}
+	}
+}
+
+// updateSources keeps one source for each mirror that is fetched from.
+func (f *Fetcher) updateSources(mirrors []Mirror) {
+	old := f.sources
+	f.sources = make(map[string]*source, len(old))
+	for i := range mirrors {
+		m := &mirrors[i]
+		if !m.fetched() {
+			continue
+		}
+		s := old[m.Name]
+		if s != nil && s.version == m.Version && s.clusterID == m.ClusterID {
+			delete(old, m.Name)
+		} else {
+			s = f.newSource(m)
+		}
+		s.throttle.setRate(m.RateBytes)
+		f.sources[m.Name] = s
+	}
+	for _, s := range old {
+		s.cancel()
+	}
+}
+
+func (m *Mirror) fetched() bool {
+	if m.Paused || m.Connect == nil {
+		return false
+	}
+	for i := range m.Topics {
+		if m.Topics[i].fetched() {
+			return true
+		}
+	}
+	return false
+}
+
+func (t *Topic) fetched() bool {
+	return t.Stopped == "" && (t.Link.Phase == config.MirrorCopying || t.Link.Phase == config.MirrorPromoting)
+}
+
+// settle starts or ends the work for one partition.
+func (f *Fetcher) settle(m *Mirror, t *Topic, key meta.PartitionKey) {
+	var src *source
+	if t.fetched() {
+		src = f.sources[m.Name]
+	}
+	if f.inProgress(t, key, src) {
+		return
+	}
+	local, _ := f.led(key)
+	if local == nil {
+		return
+	}
+	s, generation := local.MirrorStatus(), t.Link.Generation
+	switch {
+	case t.Link.Phase == config.MirrorPromoted:
+		if s.Closed && s.Generation <= generation {
+			f.change(f.partFor(m, t, key, local), local.Promote)
+		}
+	// An empty partition may have been closed by an earlier link.
+	case t.Link.Phase == config.MirrorClosing, s.Closed && s.End == 0 && s.Generation < generation:
+		if s.Generation < generation {
+			f.change(f.partFor(m, t, key, local), local.Adopt)
+		}
+	default:
+		pt := f.partFor(m, t, key, local)
+		if src != nil && s.Stopped == "" {
+			src.startStream(pt)
+		}
+	}
+}
+
+// inProgress reports whether the partition needs no new work now. It ends a stream that must not continue. The argument
+// src is nil if the partition must not be fetched.
+func (f *Fetcher) inProgress(t *Topic, key meta.PartitionKey, src *source) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	pt := f.parts[key]
+	if pt == nil {
+		return false
+	}
+	sameLink := pt.topic.Link.Generation == t.Link.Generation && pt.topic.SourceID == t.SourceID
+	if st := pt.stream; st != nil && !(st.source == src && sameLink && st.copier.Leads()) {
+		pt.endStream()
+	}
+	waits := pt.topic.Link == t.Link && time.Now().Before(pt.retryAt)
+	if pt.stream == nil && !pt.writing && !waits {
+		return false
+	}
+	pt.seen = f.scans
+	return true
+}
+
+// led returns the local replica and its leader epoch, or nil if it is not the serving leader. It wakes nothing.
+func (f *Fetcher) led(key meta.PartitionKey) (*partition.Partition, int32) {
+	if l, ok := f.node.Leader(key.Topic, key.Partition); !ok || l.Node != f.node.Self() {
+		return nil, -1
+	}
+	local, ok := f.node.Partition(key.Topic, key.Partition)
+	if !ok {
+		return nil, -1
+	}
+	epoch, leads := local.Leading()
+	if !leads {
+		return nil, -1
+	}
+	return local, epoch
+}
+
+// partFor returns the part of a partition without work in progress, and keeps it until the next scan.
+func (f *Fetcher) partFor(m *Mirror, t *Topic, key meta.PartitionKey, local *partition.Partition) *part {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	pt := f.parts[key]
+	if pt == nil || pt.local != local || pt.topic.Link.Generation != t.Link.Generation {
+		log := f.log.With("mirror", m.Name, "topic", t.Name, "partition", key.Partition)
+		pt = &part{key: key, local: local, log: log, sourceEnd: -1}
+		f.parts[key] = pt
+	}
+	pt.topic, pt.seen = *t, f.scans
+	return pt
+}
+
+// change closes or promotes a partition in the background.
+func (f *Fetcher) change(pt *part, do func(ctx context.Context, generation uint64) error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	pt.writing = true
+	generation := pt.topic.Link.Generation
+	f.wg.Go(func() {
+		err := do(f.ctx, generation)
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		pt.writing, pt.problem, pt.stopped = false, "", false
+		if err != nil {
+			pt.writeFailed(err)
+		}
+	})
+}
+
+// writeFailed ends the stream after the partition has rejected a write. A later scan begins again. mu must be held.
+func (pt *part) writeFailed(err error) {
+	pt.endStream()
+	pt.retryAt = time.Now().Add(retryWriteAfter)
+	pt.problem, pt.stopped = "cannot write to the local partition: "+err.Error(), false
+	switch {
+	case errors.Is(err, partition.ErrHasRecords):
+		pt.problem, pt.stopped = "the local partition has records that this mirror has not copied", true
+	case errors.Is(err, record.ErrTooLarge):
+		pt.problem, pt.stopped = "the source's next batch is larger than the limit of 100 MiB", true
+		pt.retryAt = time.Now().Add(time.Minute)
+	}
+}
+
+// endStream discards what was fetched and not yet submitted. mu must be held.
+func (pt *part) endStream() {
+	st := pt.stream
+	if st == nil {
+		return
+	}
+	pt.stream, pt.current = nil, false
+	st.cancel()
+	st.moveTo(nil)
+	delete(st.source.unplaced, st)
+	releaseChunks(st.queue)
+	st.queue = nil
+}
+
+// Status describes the partitions of a mirror that this broker leads, in the order of Mirror.Topics. It wakes nothing,
+// but may have to read the files of sleeping replicas.
+func (f *Fetcher) Status(mirror string) []Status {
+	var out []Status
+	for _, m := range *f.wanted.Load() {
+		if m.Name != mirror {
+			continue
+		}
+		for i := range m.Topics {
+			for p := range m.Topics[i].Partitions {
+				if s, ok := f.status(&m.Topics[i], p); ok {
+					out = append(out, s)
+				}
+			}
+		}
+	}
+	return out
+}
+
+func (f *Fetcher) status(t *Topic, p int32) (Status, bool) {
+	key := meta.PartitionKey{Topic: t.ID, Partition: p}
+	local, epoch := f.led(key)
+	if local == nil {
+		return Status{}, false
+	}
+	out := Status{Topic: t.ID, Partition: p, LeaderEpoch: epoch, Generation: t.Link.Generation, SourceEnd: -1}
+	// The log is read last, so that End is not older than CaughtUp or the state.
+	f.mu.Lock()
+	if pt := f.parts[key]; pt != nil && pt.local == local && pt.topic.Link.Generation == t.Link.Generation {
+		out.Reason, out.Current = pt.problem, pt.current
+		out.SourceEnd, out.CaughtUp, out.Bytes = pt.sourceEnd, pt.caughtUp, pt.bytes
+		if pt.stopped {
+			out.State = Stopped
+		}
+	}
+	f.mu.Unlock()
+	open, stable := !local.Mirrored(), local.LastStableOffset()
+	s := local.MirrorStatus()
+	out.Start, out.Stable, out.End, out.IncompleteFrom = s.Start, stable, s.End, -1
+	linked := s.Generation == t.Link.Generation
+	if linked {
+		out.Open, out.OpenCount, out.Lost = s.Open, s.OpenCount, s.Lost
+		out.Incomplete, out.IncompleteFrom = s.IncompleteFrom >= 0, s.IncompleteFrom
+		out.PromotedAt, out.Aborted, out.AbortedCount = s.PromotedAt, s.Aborted, s.AbortedCount
+	}
+	switch {
+	case t.Link.Phase == config.MirrorPromoted && open:
+		out.State, out.Reason, out.Current = Promoted, "", false
+	case t.Link.Phase == config.MirrorPromoted:
+		out.State, out.Current = Copying, false
+	case t.Link.Phase == config.MirrorClosing && linked:
+		out.State, out.Reason = Closed, ""
+	case linked && s.Stopped != "":
+		out.State, out.Reason, out.Current = Stopped, s.Stopped, false
+	case t.Stopped != "":
+		out.State, out.Reason, out.Current = Stopped, t.Stopped, false
+	}
+	return out, true
+}

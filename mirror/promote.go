@@ -1,0 +1,357 @@
+package mirror
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/retry"
+)
+
+const (
+	// failoverWait is how long a failover waits for the partitions to open before it responds.
+	failoverWait = 20 * time.Second
+	// endsPerCommand is the number of partitions from which the record of a promotion is split into several commands.
+	endsPerCommand = 100_000
+)
+
+// promotes reports whether a round is part of a promotion. The round may be nil.
+func (r *round) promotes() bool {
+	if r == nil {
+		return false
+	}
+	for _, c := range r.copies {
+		if c.promoting {
+			return true
+		}
+	}
+	return r.promotesAll
+}
+
+// topicsIn returns a mirror's topics that are in the given phase.
+func topicsIn(img *meta.Image, name string, phase meta.MirrorPhase) (topics []*meta.Topic) {
+	for t := range img.MirrorTopics(name) {
+		if t.Mirror.Phase == phase {
+			topics = append(topics, t)
+		}
+	}
+	return topics
+}
+
+// decidePromotion promotes the waiting topics, all at once, if nothing stands in the way and the round is finished.
+// Otherwise it returns the obstacles.
+func (w *worker) decidePromotion(ctx context.Context, r *round, progress progressMap, finished bool) ([]string, error) {
+	img := w.node.Image()
+	m, topics := w.mirror(img), topicsIn(img, w.name, meta.MirrorPromoting)
+	if m == nil || m.Paused || (len(topics) == 0 && m.Phase != meta.MirrorPromoting) {
+		return r.closing, nil
+	}
+	if obstacles := r.obstacles(m, topics, progress, w.s.o.Quiet); len(obstacles) > 0 {
+		return obstacles, nil
+	}
+	lastRound := []string{"The last round has not finished."}
+	if !finished || (m.Phase == meta.MirrorPromoting && !r.promotesAll) {
+		return lastRound, nil
+	}
+	// The round may have waited, so the source is asked once more.
+	var sources []*sourceTopic
+	for _, t := range topics {
+		sources = append(sources, r.source[t.Name])
+	}
+	ends, err := w.source.offsets(ctx, sources, logEnd)
+	if err != nil {
+		return lastRound, w.source.explain(err)
+	}
+	grown := func(t *meta.Topic) bool { return !slices.Equal(ends[t.Name], r.copies[t.ID].ends) }
+	if slices.ContainsFunc(topics, grown) {
+		return lastRound, nil
+	}
+	decided := false
+	err = w.update(ctx, func(_ *meta.Image, now *meta.Mirror, c *meta.UpdateMirror) error {
+		if decided = now.Revision == m.Revision; !decided { // the next round judges the change
+			return errUnchanged
+		}
+		for _, t := range topics {
+			relink(c, t, func(link *meta.TopicMirror) { link.Phase = meta.MirrorOpening })
+		}
+		if m.Phase == meta.MirrorPromoting {
+			c.State.Phase = meta.MirrorPromoted
+		}
+		c.State.CompleteAt = r.began.UnixMilli()
+		return nil
+	})
+	if err != nil || !decided {
+		return lastRound, err
+	}
+	w.log.Info("Promoting the topics of a mirror", "topics", len(topics))
+	return nil, nil
+}
+
+// obstacles says why topics cannot be promoted after this round.
+func (r *round) obstacles(m *meta.Mirror, topics []*meta.Topic, progress progressMap, quiet time.Duration) []string {
+	obstacles := slices.Clone(r.closing)
+	if m.Reverse != "" && !r.closed && len(obstacles) == 0 {
+		obstacles = append(obstacles, "The source has not confirmed that its topics are closed.")
+	}
+	if err := unpromotable(m.Name, topics, progress, false); err != nil {
+		obstacles = append(obstacles, sentence(err))
+	}
+	forced := slices.ContainsFunc(topics, func(t *meta.Topic) bool { return t.Mirror.Forced })
+	if err := r.checkNoneLeftOut(m.Name); err != nil && m.Phase == meta.MirrorPromoting && !forced {
+		obstacles = append(obstacles, sentence(err))
+	}
+	var unread, written, behind, open []string
+	for _, t := range topics {
+		c := r.copies[t.ID]
+		if c == nil || !c.promoting || len(c.ends) != len(t.Partitions) || slices.Contains(c.ends, -1) {
+			unread = append(unread, t.Name)
+			continue
+		}
+		if m.Reverse == "" && r.began.Sub(c.still) < quiet { // a reversal closes the source's topics instead
+			written = append(written, t.Name)
+		}
+		for p, end := range c.ends {
+			switch at := progress.of(t, int32(p)); {
+			case at == nil || at.End != end || !at.Current:
+				behind = append(behind, partitionName(t.Name, int32(p)))
+			case len(at.Open) > 0:
+				open = append(open, fmt.Sprintf("%s (producer %d, from offset %d)",
+					partitionName(t.Name, int32(p)), at.Open[0].ProducerID, at.Open[0].FirstOffset))
+			}
+		}
+	}
+	add := func(format, noun string, names []string) {
+		if len(names) > 0 {
+			obstacles = append(obstacles, fmt.Sprintf(format, someNames(noun, names)))
+		}
+	}
+	add("The source has not reported the ends of %s.", "topic", unread)
+	add("Producers must have stopped for "+quiet.String()+" in the source's %s.", "topic", written)
+	add("The copy has not reached the source's end in %s.", "partition", behind)
+	add("A transaction is open in %s. It must be committed or aborted in the source.", "partition", open)
+	return obstacles
+}
+
+// unpromotable returns an error if topics have partitions that waiting cannot make equal to the source.
+func unpromotable(mirror string, topics []*meta.Topic, progress progressMap, force bool) error {
+	for _, t := range topics {
+		for p := range int32(len(t.Partitions)) {
+			at, reason := progress.of(t, p), t.Mirror.Stopped
+			if reason == "" && at != nil {
+				reason = at.Stopped
+			}
+			if reason != "" {
+				return fmt.Errorf("partition %s is stopped: %s. Copy it again with `balsa mirror reset %s --topics %s`, "+
+					"or accept it as it is with `balsa mirror failover %[3]s --topics %[4]s`",
+					partitionName(t.Name, p), reason, mirror, t.Name)
+			}
+			if at != nil && at.MissedTombstones && !force && !t.Mirror.Forced { // rule M6
+				return fmt.Errorf("partition %s may have keys that the source has deleted, because its copy fell behind "+
+					"by more than delete.retention.ms. Copy it again with `balsa mirror reset %s --topics %s`, or add --force",
+					partitionName(t.Name, p), mirror, t.Name)
+			}
+		}
+	}
+	return nil
+}
+
+// checkNoneLeftOut returns an error if the mirror selects topics that it cannot copy. The round may be nil.
+func (r *round) checkNoneLeftOut(mirror string) error {
+	if r == nil {
+		return nil
+	}
+	var names []string
+	for _, notice := range r.leftOut {
+		if notice.Kind == "topic" {
+			names = append(names, notice.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the mirror does not copy %s, and `balsa mirror status %s` says why. To promote the other "+
+		"topics, add --force", someNames("topic", names), mirror)
+}
+
+// recordPromotions completes the promotions that the metadata has decided. It does not need the source.
+func (w *worker) recordPromotions(ctx context.Context) {
+	seen := uint64(0)
+	for pause := (retry.Backoff{Min: 20 * time.Millisecond, Max: time.Second}); ; {
+		changed := w.node.Changed()
+		var again <-chan time.Time
+		if m := w.mirror(w.node.Image()); m != nil && m.Revision != seen {
+			if w.recordOpened(ctx) {
+				seen = m.Revision
+				pause.Reset()
+			} else {
+				changed, again = nil, time.After(pause.Next())
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		case <-again:
+		}
+	}
+}
+
+// recordOpened marks the topics as promoted whose partitions have all opened. It returns false if others remain.
+func (w *worker) recordOpened(ctx context.Context) (done bool) {
+	if len(topicsIn(w.node.Image(), w.name, meta.MirrorOpening)) == 0 {
+		return true
+	}
+	progress := w.s.gather(ctx, w.name)
+	w.publish(func(v *view) { v.progress = progress })
+	err := w.update(ctx, func(img *meta.Image, _ *meta.Mirror, c *meta.UpdateMirror) error {
+		size := 0
+		for _, t := range topicsIn(img, w.name, meta.MirrorOpening) {
+			ends := progress.promotedEnds(t)
+			if ends == nil || size >= endsPerCommand {
+				continue
+			}
+			size += len(ends)
+			relink(c, t, func(link *meta.TopicMirror) {
+				link.Phase, link.PromotedAt, link.Ends = meta.MirrorPromoted, time.Now().UnixMilli(), ends
+			})
+		}
+		return unlessEmpty(c)
+	})
+	if err != nil || len(topicsIn(w.node.Image(), w.name, meta.MirrorOpening)) > 0 {
+		return false
+	}
+	w.log.Info("The promoted topics of a mirror accept writes")
+	w.kick()
+	return true
+}
+
+// promotedEnds returns where the copy of each partition ended, or nil if a partition has not opened yet.
+func (m progressMap) promotedEnds(t *meta.Topic) []int64 {
+	ends := make([]int64, len(t.Partitions))
+	for p := range ends {
+		at := m.of(t, int32(p))
+		if at == nil || !at.Promoted {
+			return nil
+		}
+		ends[p] = at.PromotedAt
+	}
+	return ends
+}
+
+// promote starts a promotion. The worker completes it.
+func (s *Service) promote(ctx context.Context, a *action) error {
+	progress := s.gather(ctx, a.Name)
+	return s.apply(ctx, a, func(img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) error {
+		return s.beginPromotion(a, img, m, c, progress)
+	})
+}
+
+func (s *Service) beginPromotion(
+	a *action, img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror, progress progressMap,
+) error {
+	topics, err := a.selectTopics(img, (*meta.Topic).Mirrored)
+	if err != nil {
+		return err
+	}
+	if m.Paused {
+		return fmt.Errorf("mirror %s is paused; run `balsa mirror resume %[1]s` first", m.Name)
+	}
+	if slices.ContainsFunc(topics, func(t *meta.Topic) bool { return t.Mirror.Phase == meta.MirrorClosed }) {
+		return fmt.Errorf("mirror %s waits for a reversal that the other cluster has not completed. If that cluster "+
+			"is lost, open the topics with `balsa mirror failover %[1]s`", m.Name)
+	}
+	if err := unpromotable(m.Name, topics, progress, a.Force); err != nil {
+		return err
+	}
+	if a.whole() && m.Phase.Copies() {
+		if err := s.worker(m.Name).snapshot().latest.checkNoneLeftOut(m.Name); err != nil && !a.Force {
+			return err
+		}
+		c.State.Phase = meta.MirrorPromoting
+	}
+	for _, t := range topics {
+		relink(c, t, func(link *meta.TopicMirror) {
+			link.Phase, link.Forced = meta.MirrorPromoting, link.Forced || a.Force
+		})
+	}
+	return nil
+}
+
+// failover promotes topics without asking the source, and waits for them to open.
+func (s *Service) failover(ctx context.Context, a *action) error {
+	progress := s.gather(ctx, a.Name)
+	last := s.worker(a.Name).snapshot()
+	var topics []*meta.Topic
+	err := s.apply(ctx, a, func(img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) (err error) {
+		if topics, err = a.selectTopics(img, (*meta.Topic).Mirrored); err != nil {
+			return err
+		}
+		for _, t := range topics {
+			relink(c, t, func(link *meta.TopicMirror) {
+				link.Phase, link.FailedOver = meta.MirrorOpening, true
+				if link.Stopped == "" {
+					link.Stopped = progress.firstStop(t) // the status remembers it
+				}
+			})
+		}
+		if a.whole() {
+			c.State.Phase = meta.MirrorPromoted
+		}
+		if !last.completeAt.IsZero() {
+			c.State.CompleteAt = max(m.CompleteAt, last.completeAt.UnixMilli())
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for _, t := range topics {
+		stopped := t.Mirror.Stopped != "" || progress.firstStop(t) != ""
+		if stopped || last.skipped[t.ID] || int(t.Mirror.Synced) < len(t.Partitions) {
+			a.result.Incomplete = append(a.result.Incomplete, t.Name)
+		}
+	}
+	if !a.DryRun {
+		s.log.Warn("Failing over the topics of a mirror", "mirror", a.Name, "topics", len(topics))
+		s.awaitOpened(ctx, a.Name)
+		progress = s.gather(ctx, a.Name)
+	}
+	for _, t := range topics {
+		for p := range int32(len(t.Partitions)) {
+			at := progress.of(t, p)
+			if at == nil {
+				continue
+			}
+			aborted := at.Open
+			if at.Promoted {
+				aborted = at.Aborted
+			}
+			for _, txn := range aborted {
+				a.result.Aborted = append(a.result.Aborted,
+					api.MirrorTransaction{Topic: t.Name, Partition: p, ProducerID: txn.ProducerID, FirstOffset: txn.FirstOffset})
+			}
+		}
+	}
+	return nil
+}
+
+// awaitOpened waits up to failoverWait until the decided promotions are complete and known to every broker.
+func (s *Service) awaitOpened(ctx context.Context, name string) {
+	ctx, cancel := context.WithTimeout(ctx, failoverWait)
+	defer cancel()
+	for {
+		changed := s.node.Changed()
+		if len(topicsIn(s.node.Image(), name, meta.MirrorOpening)) == 0 {
+			_ = s.node.Everywhere(ctx) // a broker that misses the change rejects producers a little longer
+			return
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		}
+	}
+}

@@ -1,0 +1,60 @@
+package mirror
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/mirror/verify"
+)
+
+// Verification prepares the comparison of a mirror's topics with its source. The argument topics is a list of patterns,
+// or empty for all topics. The client local connects to this cluster. The caller must call release afterwards.
+func (s *Service) Verification(
+	ctx context.Context, name, topics string, local *kgo.Client,
+) (v *verify.Verification, release func(), err error) {
+	img := s.node.Image()
+	m, err := img.FindMirror(name)
+	if err != nil {
+		return nil, nil, err
+	}
+	patterns, err := config.CompilePatterns(topics)
+	if err != nil {
+		return nil, nil, err
+	}
+	var partitions []verify.Partition
+	for t := range img.MirrorTopics(name) {
+		if topics != "" && !patterns.Match(t.Name) {
+			continue
+		}
+		switch t.Mirror.Phase {
+		case meta.MirrorOpening:
+			return nil, nil, fmt.Errorf("topic %s is being promoted; try again when all its partitions are writable",
+				t.Name)
+		case meta.MirrorPromoted: // Partitions that were added after the promotion have no end.
+			for p, end := range t.Mirror.Ends {
+				partitions = append(partitions, verify.Partition{Topic: t.Name, Partition: int32(p), PromotedAt: &end})
+			}
+		default:
+			for p := range t.Partitions {
+				partitions = append(partitions, verify.Partition{Topic: t.Name, Partition: int32(p)})
+			}
+		}
+	}
+	if len(partitions) == 0 {
+		return nil, nil, &meta.Error{
+			Code: kerr.ResourceNotFound.Code,
+			Message: fmt.Sprintf("mirror %s has no topic to compare; `balsa mirror status %[1]s` lists its topics",
+				name),
+		}
+	}
+	src, err := s.connect(ctx, name, m.Settings, m.SourceClusterID)
+	if err != nil {
+		return nil, nil, err
+	}
+	return verify.New(src.Client, local, partitions), src.Close, nil
+}

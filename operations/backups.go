@@ -1,0 +1,79 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/internal/words"
+)
+
+// addRemote adds the state of the object store and of the backups, if the cluster has a store.
+func (r *Status) addRemote(ctx context.Context, adm Client) {
+	ctx, cancel := context.WithTimeout(ctx, adm.optionalTimeout())
+	defer cancel()
+	if store, err := adm.API().Remote(ctx); err == nil && store.Location != "" {
+		r.Remote = store
+		r.Backups, _ = adm.API().BackupStatus(ctx)
+	}
+}
+
+// BackupSummary describes the last complete backup and the pending uploads in one line.
+func BackupSummary(store *api.RemoteStatus, backups *api.BackupStatus, now time.Time) string {
+	last := "unknown"
+	switch {
+	case backups == nil:
+	case backups.LastComplete == nil:
+		last = "none"
+	default:
+		last = ageText(now, backups.LastComplete.Time) + " ago"
+	}
+	return fmt.Sprintf("last backup %s   tiered %s   waiting for upload %s",
+		last, words.Bytes(store.TieredBytes()), words.Bytes(store.PendingBytes()))
+}
+
+func ageText(now, then time.Time) string { return max(0, now.Sub(then)).Truncate(time.Second).String() }
+
+// BackupProgressText describes the progress of a backup, a verification or a restore.
+func BackupProgressText(p api.BackupProgress) string {
+	var parts []string
+	if p.Partitions > 0 {
+		parts = append(parts, fmt.Sprintf("%d of %s", p.PartitionsDone, words.Plural(p.Partitions, "partition")))
+	}
+	if p.Bytes > 0 {
+		parts = append(parts, words.Bytes(p.BytesDone)+" of "+words.Bytes(p.Bytes))
+	}
+	if p.LeftMillis > 0 {
+		parts = append(parts, fmt.Sprintf("about %v left", time.Duration((p.LeftMillis+999)/1000)*time.Second))
+	}
+	step := cmp.Or(p.Step, "starting")
+	if len(parts) == 0 {
+		return step
+	}
+	return step + ": " + strings.Join(parts, ", ")
+}
+
+// BackupState returns "complete", "partial" or "unreadable".
+func BackupState(b *api.Backup) string {
+	switch {
+	case b.Error != "":
+		return "unreadable"
+	case b.MissingCount > 0:
+		return "partial"
+	}
+	return "complete"
+}
+
+// RestoreSubject names what a restore brings back.
+func RestoreSubject(r *api.Restore) string {
+	switch {
+	case r.Queue != "":
+		return "queue " + words.Name(r.Queue)
+	case r.Topic != "":
+		return "topic " + words.Name(r.Topic)
+	}
+	return "the cluster"
+}

@@ -1,0 +1,269 @@
+package partition
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/protocol/record"
+)
+
+// A mirrored partition receives its batches from another cluster instead of from clients (docs/design/mirror.md). This
+// file decides who may write. mirror_copy.go appends the source's batches, and mirror_state.go has the replicated
+// state.
+
+var (
+	// ErrMirrored rejects a client's write to a partition that a mirror writes.
+	ErrMirrored = errors.New("partition: the topic is read-only")
+	// ErrPromoting rejects a client's write to a mirrored partition that is about to accept it. The client should
+	// retry.
+	ErrPromoting = errors.New("partition: the mirrored topic is being promoted, and will accept writes soon")
+	// ErrNotMirrored rejects a mirror's write to a partition that this mirror may not write, or may no longer write.
+	ErrNotMirrored = errors.New("partition: not open for this mirror")
+	// ErrHasRecords means that a partition cannot become a new mirror, because it has records already (rule M13).
+	ErrHasRecords = errors.New("partition: has records that were not copied by this mirror")
+	// ErrWritesPending means that the writer of a partition cannot change yet, because a transaction is open or a batch
+	// is in flight.
+	ErrWritesPending = errors.New("partition: a transaction is open or a batch is in flight")
+)
+
+// mirrorTimeout limits the wait for one of a mirror's proposals.
+const mirrorTimeout = 30 * time.Second
+
+// mirrorRole says what a mirror's proposal does, and therefore in which state of the partition it is valid.
+type mirrorRole uint8
+
+const (
+	roleCopy    mirrorRole = iota // continues the copy
+	roleBegin                     // closes an empty partition for clients
+	roleAdopt                     // closes a partition for clients, and keeps its records
+	roleEnd                       // ends the copy, so that open transactions can be aborted
+	roleAbort                     // aborts a transaction after the end of the copy
+	rolePromote                   // opens the partition for clients
+)
+
+// changesWriter reports whether the proposal changes who may write.
+func (r mirrorRole) changesWriter() bool { return r != roleCopy && r != roleAbort }
+
+// mirrorWriter submits a sequence of proposals for a mirror. No proposal is stored unless all earlier ones are. It is
+// not safe for concurrent use.
+type mirrorWriter struct {
+	p          *Partition
+	epoch      int32 // the proposals are valid while LeadsSince(epoch) holds
+	generation uint64
+	role       mirrorRole
+	last       *Pending // the latest proposal, or nil
+}
+
+func (p *Partition) newMirrorWriter(generation uint64, role mirrorRole) (*mirrorWriter, error) {
+	if p.mem != nil || p.o.Machine != nil || generation == 0 {
+		return nil, fmt.Errorf("%w: only the partitions of ordinary topics can be mirrored", ErrNotMirrored)
+	}
+	epoch, err := p.serving()
+	return &mirrorWriter{p: p, epoch: epoch, generation: generation, role: role}, err
+}
+
+// submit blocks for back-pressure. Errors are reported by wait.
+func (w *mirrorWriter) submit(ctx context.Context, k kind, data []byte) {
+	o := &proposal{data: data, acks: 1, inEpoch: w.epoch, producerID: -1, mirror: w}
+	o.ticket.kind = k
+	w.last = w.p.submit(o, mirrorTimeout, ctx.Done())
+}
+
+// wait returns nil when all submitted proposals are applied.
+func (w *mirrorWriter) wait(ctx context.Context) error {
+	if w.last == nil {
+		return nil
+	}
+	select {
+	case <-w.last.Done():
+		return w.last.Result().Err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// failure returns the error of the latest proposal if that has failed. If it has not, a proposal that is submitted
+// under the same hold of Partition.mu gets a later ticket of the same ticket epoch, or follows an applied proposal.
+func (w *mirrorWriter) failure() error {
+	if w.last == nil || !w.last.state.Load() {
+		return nil
+	}
+	return w.last.Result().Err
+}
+
+// checkWriter decides whether the proposal's author may write now (rule M2). It runs under the lock that issues
+// tickets, so the answer holds at the proposal's place in the log. mu must be held.
+func (p *Partition) checkWriter(o *proposal) checkResult {
+	switch {
+	case o.mirror == nil && o.ticket.kind == kindCommand:
+		return checkResult{}
+	case p.leader.writerChange != nil:
+		return checkResult{err: ErrLeaderNotReady}
+	case o.mirror != nil:
+		return checkResult{err: p.checkMirrorWriter(o.mirror)}
+	}
+	link := p.o.Config().Mirror
+	if !p.mirroredLocked(link) {
+		return checkResult{}
+	}
+	switch {
+	case o.marker != nil && link.Phase == config.MirrorClosing && p.state.mirror.phase == mirrorOpen:
+		return checkResult{} // the transaction must end before the partition can be closed
+	case o.marker != nil && !o.marker.Client:
+		// A producer has added the partition to its transaction, but cannot have written to it.
+		return checkResult{done: true}
+	}
+	return checkResult{err: p.readOnlyError(link)}
+}
+
+// mirroredLocked reports whether clients may not write. The log decides, unless the metadata has a newer link than the
+// log. mu must be held.
+func (p *Partition) mirroredLocked(link config.MirrorLink) bool {
+	s := &p.state.mirror
+	return s.phase != mirrorOpen || (link.ReadOnly() && link.Generation > s.generation)
+}
+
+// readOnlyError returns the error for a client's write to a mirrored partition. mu must be held.
+func (p *Partition) readOnlyError(link config.MirrorLink) error {
+	s := &p.state.mirror
+	switch {
+	case link.Generation < s.generation:
+		return fmt.Errorf("%w, because it is mirrored from another cluster", ErrMirrored)
+	case link.Phase == config.MirrorPromoting || link.Phase == config.MirrorPromoted,
+		s.phase == mirrorEnded && link.Generation == s.generation:
+		return ErrPromoting
+	}
+	return fmt.Errorf("%w, %s", ErrMirrored, MirrorAdvice(link.Name))
+}
+
+// MirrorAdvice ends the sentence that says that a topic of the named mirror is read-only.
+func MirrorAdvice(mirror string) string {
+	return fmt.Sprintf("because mirror %s copies it from another cluster; `balsa mirror promote %s` makes it writable",
+		mirror, mirror)
+}
+
+// checkMirrorWriter is checkWriter for a proposal of a mirror. mu must be held.
+func (p *Partition) checkMirrorWriter(w *mirrorWriter) error {
+	if err := w.failure(); err != nil {
+		return err
+	}
+	s := &p.state.mirror
+	var valid bool
+	switch w.role {
+	case roleCopy:
+		valid = s.phase == mirrorCopying && s.generation == w.generation && s.stopped == ""
+	case roleBegin, roleAdopt:
+		// The promotion of a partition that has never been closed is not logged, so the metadata must be checked too.
+		link := p.o.Config().Mirror
+		promoted := link.Generation == w.generation && link.Phase == config.MirrorPromoted
+		valid = s.phase == mirrorOpen && s.generation < w.generation && !promoted
+	case roleAbort:
+		valid = s.phase == mirrorEnded && s.generation <= w.generation
+	case roleEnd, rolePromote:
+		valid = s.phase != mirrorOpen && s.generation <= w.generation
+	}
+	switch {
+	case !valid:
+		return ErrNotMirrored
+	case w.role == roleBegin && p.state.next > 0:
+		return ErrHasRecords
+	case w.role.changesWriter() && w.role != roleEnd && p.writesPending():
+		return ErrWritesPending
+	}
+	return nil
+}
+
+// writesPending reports whether a transaction is open, or whether an entry that takes offsets is in flight. mu must be
+// held.
+func (p *Partition) writesPending() bool {
+	takesOffsets := func(o *proposal) bool { return o.ticket.kind != kindCommand }
+	return len(p.state.txns.open) > 0 || slices.ContainsFunc(p.leader.inflight, takesOffsets)
+}
+
+// ReadOnly returns nil if clients may write to the partition. Otherwise it returns the error that an append would get,
+// which wraps ErrMirrored or ErrPromoting.
+func (p *Partition) ReadOnly() error {
+	link := p.o.Config().Mirror
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.mirroredLocked(link) {
+		return nil
+	}
+	return p.readOnlyError(link)
+}
+
+// Mirrored reports whether the partition is closed for clients' writes, because its records come from another cluster.
+func (p *Partition) Mirrored() bool {
+	link := p.o.Config().Mirror
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mirroredLocked(link)
+}
+
+// Adopt closes the partition for clients and keeps its records, so that a mirror can continue at its end. It fails with
+// ErrWritesPending until all transactions have ended. It does nothing if the log has that generation or a later one.
+func (p *Partition) Adopt(ctx context.Context, generation uint64) error {
+	if p.mirrorState().generation >= generation {
+		return nil
+	}
+	if err := p.Promote(ctx, generation-1); err != nil { // an earlier promotion may be unfinished
+		return err
+	}
+	return p.changeWriter(ctx, generation, roleAdopt, encodeMirrored(generation, p.o.Now()))
+}
+
+// Promote ends the copy of a mirror with at most the given generation, and opens the partition for clients. It aborts
+// the open transactions first, and then forgets all producers (rule M11). After an error or a change of leader, another
+// call continues the promotion. It does nothing if the log is not closed by such a mirror.
+func (p *Partition) Promote(ctx context.Context, generation uint64) error {
+	if s := p.mirrorState(); s.phase == mirrorOpen || s.generation > generation {
+		return nil
+	}
+	err := p.changeWriter(ctx, generation, rolePromote, []byte{cmdPromoted})
+	if !errors.Is(err, ErrWritesPending) {
+		return err
+	}
+	// The markers take offsets that the source uses for other records. So the log must first say that the copy has
+	// ended.
+	if err := p.changeWriter(ctx, generation, roleEnd, []byte{cmdCopyEnded}); err != nil {
+		return err
+	}
+	if err := p.abortOpen(ctx, generation); err != nil {
+		return err
+	}
+	return p.changeWriter(ctx, generation, rolePromote, []byte{cmdPromoted})
+}
+
+// changeWriter logs a command that changes who may write, and waits until it is applied.
+func (p *Partition) changeWriter(ctx context.Context, generation uint64, role mirrorRole, command []byte) error {
+	w, err := p.newMirrorWriter(generation, role)
+	if err != nil {
+		return err
+	}
+	w.submit(ctx, kindCommand, command)
+	return w.wait(ctx)
+}
+
+// abortOpen appends an abort marker for each open transaction.
+func (p *Partition) abortOpen(ctx context.Context, generation uint64) error {
+	w, err := p.newMirrorWriter(generation, roleAbort)
+	if err != nil {
+		return err
+	}
+	now := p.o.Now().UnixMilli()
+	var markers []record.Batch
+	p.mu.Lock()
+	for _, t := range p.state.txns.open {
+		st := p.state.producers[t.producerID]
+		markers = append(markers, record.BuildControl(t.producerID, st.epoch, now, false, max(st.coordinator, 0)))
+	}
+	p.mu.Unlock()
+	for _, b := range markers {
+		w.submit(ctx, kindBatch, b)
+	}
+	return w.wait(ctx)
+}

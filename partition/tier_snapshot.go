@@ -1,0 +1,99 @@
+package partition
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/hashicorp/raft"
+)
+
+// baseCheckpoint returns the checkpoint from which a new replica starts, and its bytes. It returns nil if a replica
+// must start at entry 1. Normally this is the checkpoint below the log's first entry. With short set, it is the newest
+// checkpoint before a segment whose predecessors are all in the object store.
+//
+// The checkpoint carries the present list of objects, because its own list may end before its offset (rule T3).
+func (p *Partition) baseCheckpoint(short bool) (*checkpoint, []byte, error) {
+	first := p.log.FirstIndex()
+	list := p.tier.list.Load() // read second, so that it reaches the first segment
+	if index := p.shortIndex(list); short && index >= first {
+		c, body, err := p.checkpointWith(index, list)
+		if err == nil {
+			return c, body, nil
+		}
+		p.logger.Warn("cannot start a replica after the tiered records", "error", err)
+	}
+	if first <= 1 {
+		return nil, nil, nil
+	}
+	c, body, err := p.checkpointWith(first-1, list)
+	if err != nil && p.isLost(first-1, err) {
+		p.firstCheckpointLost(err)
+	}
+	return c, body, err
+}
+
+// shortIndex returns the index of the newest durable checkpoint before a segment that the list reaches, or 0.
+func (p *Partition) shortIndex(list *tierList) uint64 {
+	if list.empty() || !p.o.Config().Tier.Enabled {
+		return 0
+	}
+	segments := p.log.Segments()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, s := range slices.Backward(segments) {
+		if s.BaseOffset <= list.end() && s.FirstIndex > 1 && p.checkpoints.durable[s.FirstIndex-1] {
+			return s.FirstIndex - 1
+		}
+	}
+	return 0
+}
+
+// checkpointWith reads a checkpoint, and replaces its list of objects if the given list is newer.
+func (p *Partition) checkpointWith(index uint64, list *tierList) (*checkpoint, []byte, error) {
+	c, body, err := readCheckpoint(p.o.FS, p.o.Dir, index, checkpointSuffix)
+	if err != nil || list == nil || (c.tier != nil && c.tier.term >= list.term && c.tier.index > list.index) {
+		return c, body, err
+	}
+	c.tier, c.sections[sectionTier] = list, list.encode()
+	return c, c.encode(), nil
+}
+
+// sendShortSnapshot is called when a follower has rejected an AppendEntries. Raft sends a snapshot only for entries
+// that the leader lacks, so it would copy all local segments. A follower that is empty, or has no space for more
+// entries, gets the short snapshot instead. The response is then changed to report the snapshot as the end of the
+// follower's log.
+func (g *guardedTransport) sendShortSnapshot(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest,
+	resp *raft.AppendEntriesResponse,
+) error {
+	p := g.p
+	empty := resp.LastLog <= 1 // an initial replica has its configuration
+	cannotStore := !resp.NoRetryBackoff && len(q.Entries) > 0 && resp.LastLog >= q.PrevLogEntry
+	list := p.tier.list.Load()
+	if list.empty() || resp.Term != q.Term || !(empty || cannotStore) || !p.o.ShortMoves() {
+		return nil
+	}
+	index := p.shortIndex(list)
+	if index <= resp.LastLog {
+		return nil
+	}
+	c, body, err := p.checkpointWith(index, list)
+	if err != nil {
+		p.logger.Warn("cannot start a replica after the tiered records", "error", err)
+		return nil
+	}
+	m := c.meta("", int64(len(body)))
+	var installed raft.InstallSnapshotResponse
+	err = g.InstallSnapshot(id, to, &raft.InstallSnapshotRequest{
+		RPCHeader: q.RPCHeader, SnapshotVersion: m.Version, Term: q.Term, Size: m.Size,
+		LastLogIndex: m.Index, LastLogTerm: m.Term,
+		Configuration: raft.EncodeConfiguration(m.Configuration), ConfigurationIndex: m.ConfigurationIndex,
+	}, &installed, bytes.NewReader(body))
+	if err != nil {
+		return err // Raft repeats the request, which leads to another attempt
+	}
+	resp.Term = max(resp.Term, installed.Term)
+	if installed.Success {
+		resp.LastLog, resp.NoRetryBackoff = index, true
+	}
+	return nil
+}

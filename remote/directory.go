@@ -1,0 +1,285 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/balsa-broker/balsa/internal/vfs"
+)
+
+const (
+	// maxDirectoryCalls limits the threads that an unresponsive network file system can block.
+	maxDirectoryCalls = 64
+	copyBufferBytes   = 256 << 10
+	// uploadsDirectory holds a cluster's unfinished files. They are listed like objects, so that the sweep deletes the
+	// ones that a crash left behind.
+	uploadsDirectory = "uploads"
+)
+
+// Directory is a Store in a directory that all brokers share. Each object is a file.
+//
+// A mount point whose file system is not mounted looks like an empty directory. Directory therefore never creates its
+// root, and creates the directory of a cluster only for that cluster's marker (safety rule T5).
+type Directory struct {
+	fs    vfs.FS
+	root  string
+	slots chan struct{} // one element for each running file operation
+}
+
+// NewDirectory returns the store in the directory root. It does not access the file system.
+func NewDirectory(fsys vfs.FS, root string) *Directory {
+	return &Directory{fs: fsys, root: root, slots: make(chan struct{}, maxDirectoryCalls)}
+}
+
+func (d *Directory) path(name string) string { return filepath.Join(d.root, filepath.FromSlash(name)) }
+
+// run calls f in a new goroutine, because file operations cannot be interrupted. If ctx ends, run returns while f may
+// still be running.
+func (d *Directory) run(ctx context.Context, f func() error) error {
+	if err := ended(ctx); err != nil {
+		return err
+	}
+	select {
+	case d.slots <- struct{}{}:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	done := make(chan error, 1)
+	go func() {
+		defer func() { <-d.slots }()
+		done <- f()
+	}()
+	select {
+	case err := <-done:
+		return classifyFileError(err)
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func classifyFileError(err error) error {
+	switch {
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+		return fmt.Errorf("%w: %w", ErrFull, err)
+	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
+		return fmt.Errorf("%w: %w", ErrRefused, err)
+	}
+	return err
+}
+
+// Put implements Store. It writes and syncs a temporary file, and then renames it.
+func (d *Directory) Put(ctx context.Context, name string, body Body) error {
+	if err := ValidName(name); err != nil {
+		return err
+	}
+	return d.run(ctx, func() error {
+		cluster := ClusterOf(name)
+		if err := d.checkRoot(); err != nil {
+			return err
+		}
+		if name != MarkerName(cluster) {
+			if _, err := d.fs.Stat(d.path(MarkerName(cluster))); errors.Is(err, fs.ErrNotExist) {
+				return ErrNoMarker
+			} else if err != nil {
+				return err
+			}
+		}
+		temporary := d.path(fmt.Sprintf("%s/%s/%016x", cluster, uploadsDirectory, Random()))
+		err := d.write(ctx, temporary, body)
+		if err == nil {
+			err = d.publish(temporary, name)
+		}
+		if err != nil {
+			_ = d.fs.Remove(temporary) // otherwise the sweep deletes it
+		}
+		return err
+	})
+}
+
+func (d *Directory) checkRoot() error {
+	_, err := d.fs.Stat(d.root)
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%w: the directory %s does not exist", ErrDown, d.root)
+	}
+	return err
+}
+
+func (d *Directory) write(ctx context.Context, file string, body Body) (err error) {
+	if err := d.fs.MkdirAll(filepath.Dir(file), 0o750); err != nil {
+		return err
+	}
+	f, err := d.fs.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	r, buffer := body.Open(), make([]byte, min(body.Size, copyBufferBytes))
+	for written := int64(0); written < body.Size; {
+		if err := ended(ctx); err != nil {
+			return err
+		}
+		chunk := buffer[:min(body.Size-written, copyBufferBytes)]
+		if _, err := io.ReadFull(r, chunk); err != nil {
+			return err
+		}
+		if _, err := f.WriteAt(chunk, written); err != nil {
+			return err
+		}
+		written += int64(len(chunk))
+	}
+	return f.Sync()
+}
+
+// publish durably renames a file to an object's name. It syncs every directory up to the root, because another call
+// may have created one of them without having synced it yet.
+func (d *Directory) publish(temporary, name string) error {
+	if err := d.fs.MkdirAll(d.path(path.Dir(name)), 0o750); err != nil {
+		return err
+	}
+	if err := d.fs.Rename(temporary, d.path(name)); err != nil {
+		return err
+	}
+	for name != "." {
+		name = path.Dir(name)
+		if err := d.fs.SyncDir(d.path(name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Get implements Store.
+func (d *Directory) Get(ctx context.Context, name string, offset int64, p []byte) error {
+	if err := ValidName(name); err != nil {
+		return err
+	}
+	buffer := make([]byte, len(p)) // an abandoned read must not write to p
+	err := d.run(ctx, func() error {
+		f, err := d.fs.OpenFile(d.path(name), os.O_RDONLY, 0)
+		if errors.Is(err, fs.ErrNotExist) {
+			if err := d.checkRoot(); err != nil {
+				return err
+			}
+			return ErrNotFound
+		}
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		n, err := f.ReadAt(buffer, offset)
+		switch {
+		case n == len(buffer):
+			return nil
+		case errors.Is(err, io.EOF):
+			return ErrTruncated
+		}
+		return err
+	})
+	if err == nil {
+		copy(p, buffer)
+	}
+	return err
+}
+
+// List implements Store.
+func (d *Directory) List(ctx context.Context, prefix string, visit func(Object) error) error {
+	if err := validPrefix(prefix); err != nil {
+		return err
+	}
+	if err := d.run(ctx, d.checkRoot); err != nil {
+		return err
+	}
+	dir, start := path.Split(prefix)
+	return d.walk(ctx, dir, start, visit)
+}
+
+// Clusters implements ClusterLister.
+func (d *Directory) Clusters(ctx context.Context) ([]string, error) {
+	var entries []fs.DirEntry
+	err := d.run(ctx, func() (err error) {
+		entries, err = d.fs.ReadDir(d.root)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	var ids []string
+	for _, e := range entries {
+		if e.IsDir() {
+			ids = append(ids, e.Name())
+		}
+	}
+	return ids, nil
+}
+
+// walk visits the objects below those entries of dir whose names begin with start. dir is empty or ends with a slash.
+func (d *Directory) walk(ctx context.Context, dir, start string, visit func(Object) error) error {
+	var entries []fs.DirEntry
+	err := d.run(ctx, func() (err error) {
+		entries, err = d.fs.ReadDir(d.path(dir))
+		return err
+	})
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		// Entries such as lost+found and .snapshot belong to the file system.
+		if !strings.HasPrefix(e.Name(), start) || !validElement(e.Name()) {
+			continue
+		}
+		if e.IsDir() {
+			err = d.walk(ctx, dir+e.Name()+"/", "", visit)
+		} else {
+			err = d.visitFile(ctx, dir+e.Name(), visit)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *Directory) visitFile(ctx context.Context, name string, visit func(Object) error) error {
+	var info fs.FileInfo
+	err := d.run(ctx, func() (err error) {
+		info, err = d.fs.Stat(d.path(name))
+		return err
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil // deleted since the directory was read
+	}
+	if err != nil {
+		return err
+	}
+	return visit(Object{Name: name, Size: info.Size(), Modified: info.ModTime()})
+}
+
+// Delete implements Store. It also removes the directories of a topic or a day once they are empty. A concurrent
+// Put into such a directory can fail, and is retried like any other failed upload.
+func (d *Directory) Delete(ctx context.Context, name string) error {
+	if err := ValidName(name); err != nil {
+		return err
+	}
+	return d.run(ctx, func() error {
+		if err := vfs.Remove(d.fs, d.path(name)); err != nil {
+			return err
+		}
+		for dir := path.Dir(name); strings.Count(dir, "/") >= 2; dir = path.Dir(dir) {
+			if notEmpty := d.fs.Remove(d.path(dir)) != nil; notEmpty {
+				break
+			}
+		}
+		return nil //nolint:nilerr // a directory that is not empty stays
+	})
+}

@@ -1,0 +1,73 @@
+package remote
+
+import (
+	"context"
+	"errors"
+)
+
+// Errors about a single object. They do not affect the store's health.
+var (
+	ErrNotFound  = errors.New("the object does not exist")
+	ErrTruncated = errors.New("the object is shorter than expected")
+	ErrName      = errors.New("invalid object name")
+	// ErrForeign refuses a change to an object of another cluster (safety rule T5).
+	ErrForeign = errors.New("the object belongs to another cluster")
+)
+
+// Errors about the whole store. A Client reports an error that wraps none of the others as ErrDown.
+var (
+	ErrDown      = errors.New("the object store is unavailable")
+	ErrSlow      = errors.New("the object store is too slow")
+	ErrFull      = errors.New("the object store is full")
+	ErrRefused   = errors.New("the object store refuses access")
+	ErrNoMarker  = errors.New("the cluster's marker is missing from the object store")
+	ErrTakenOver = errors.New("another cluster has taken over this cluster's objects")
+)
+
+// ErrNotConfigured is the error for a request that needs an object store, on a broker that has none.
+var ErrNotConfigured = errors.New("no object store is configured: set balsa.remote.url on every broker")
+
+// Cause is the reason why a store does not work. Its values appear in the HTTP API and in metrics.
+type Cause string
+
+const (
+	Down      Cause = "down"
+	Slow      Cause = "slow"
+	Full      Cause = "full"
+	Refused   Cause = "refused"
+	NoMarker  Cause = "no_marker"
+	TakenOver Cause = "taken_over"
+)
+
+// Causes lists all causes.
+var Causes = []Cause{Down, Slow, Full, Refused, NoMarker, TakenOver}
+
+// CauseOf classifies an error of a Client. It returns "" if err is not a failure of the store.
+func CauseOf(err error) Cause {
+	switch {
+	case errors.Is(err, ErrTakenOver):
+		return TakenOver
+	case errors.Is(err, ErrNoMarker):
+		return NoMarker
+	case errors.Is(err, ErrRefused):
+		return Refused
+	case errors.Is(err, ErrFull):
+		return Full
+	case errors.Is(err, ErrSlow):
+		return Slow
+	case errors.Is(err, ErrDown):
+		return Down
+	}
+	return ""
+}
+
+// aboutObject reports whether err is a valid response of a working store.
+func aboutObject(err error) bool { return errors.Is(err, ErrNotFound) || errors.Is(err, ErrTruncated) }
+
+// ended returns the reason why ctx has ended, or nil.
+func ended(ctx context.Context) error {
+	if ctx.Err() == nil {
+		return nil
+	}
+	return context.Cause(ctx)
+}

@@ -1,0 +1,135 @@
+// Package keeper maintains a cluster's object store. Every broker probes the store and reports its health. The
+// controller also creates and renews the marker, and deletes the objects that are no longer needed. See
+// docs/design/object-store.md.
+package keeper
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/remote"
+)
+
+const (
+	tick = 250 * time.Millisecond
+	// A working store is checked every idleProbe. A failed one is tested after a tenth of the outage's duration, within
+	// the other two limits.
+	idleProbe          = time.Minute
+	minProbe, maxProbe = 2 * time.Second, 30 * time.Second
+	// controllerTimeout bounds one change of the metadata.
+	controllerTimeout = 10 * time.Second
+)
+
+// Backups is what the sweep needs from the backup service.
+type Backups interface {
+	// Exclusive runs f while no backup, verification or restore runs.
+	Exclusive(ctx context.Context, f func(context.Context) error) error
+	// Referenced calls keep for each backup that must be kept, with its manifest and every object that it needs.
+	Referenced(ctx context.Context, clusters []string, keep func(name string)) error
+}
+
+// Options configure a Keeper.
+type Options struct {
+	// Backups enables the sweep. If it is nil, nothing is deleted.
+	Backups    Backups
+	Logger     *slog.Logger          // default: none
+	Registerer prometheus.Registerer // default: none
+}
+
+// Keeper runs on every broker, also on one without an object store, so that other brokers can report that it has none.
+// All methods may be called concurrently.
+type Keeper struct {
+	node   *cluster.Node
+	store  *remote.Client // nil if the broker has none
+	o      Options
+	cancel context.CancelFunc
+	loops  sync.WaitGroup
+
+	mu           sync.Mutex // guards the fields below
+	sweep        *api.RemoteSweep
+	sweptBytes   int64
+	sweepsFailed int64
+}
+
+// Start starts the keeper of a running node. It does not wait for the store.
+func Start(node *cluster.Node, o Options) *Keeper {
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	ctx, cancel := context.WithCancel(context.Background())
+	k := &Keeper{node: node, store: node.Remote(), o: o, cancel: cancel}
+	node.OnCall(wire.KindRemoteStatus, serveJSON(k.serveStatus))
+	node.OnCall(wire.KindRemoteCheck, serveJSON(k.serveCheck))
+	node.OnCall(wire.KindRemoteObjects, serveJSON(k.serveObjects))
+	if o.Registerer != nil {
+		o.Registerer.MustRegister(collector{k})
+	}
+	if k.store != nil {
+		k.loops.Go(func() { k.markerLoop(ctx) })
+		k.loops.Go(func() { k.probeLoop(ctx) })
+	}
+	if k.store != nil && o.Backups != nil {
+		k.loops.Go(func() { k.sweepLoop(ctx) })
+	}
+	return k
+}
+
+// Close stops the keeper, and waits for it.
+func (k *Keeper) Close() {
+	k.cancel()
+	k.loops.Wait()
+}
+
+// available returns the reason why this broker cannot use an object store, or nil.
+func (k *Keeper) available() error {
+	if k.store == nil {
+		return remote.ErrNotConfigured
+	}
+	if k.store.ClusterID() == "" {
+		return errors.New("the broker has not joined a cluster yet")
+	}
+	return k.node.Image().NeedsLevel(meta.RemoteLevel, "Backups and tiered topics")
+}
+
+func (k *Keeper) isController() bool { return k.node.Controller() == k.node.Self() }
+
+// probeLoop keeps this broker's view of the store current while nothing else uses the store.
+func (k *Keeper) probeLoop(ctx context.Context) {
+	var last time.Time
+	for retry.Sleep(ctx, tick) == nil {
+		if !k.claimed() {
+			continue
+		}
+		health := k.store.Health()
+		switch {
+		case health.Cause == "" && time.Since(last) >= idleProbe:
+			_ = k.store.CheckMarker(ctx) // the client records the outcome
+		case health.Cause != "" && time.Since(last) >= min(max(time.Since(health.Since)/10, minProbe), maxProbe):
+			_ = k.store.Probe(ctx, k.node.Self())
+		default:
+			continue
+		}
+		last = time.Now()
+	}
+}
+
+// health returns the state of the store. It is normal for the marker to be missing until the cluster has created it.
+func (k *Keeper) health() remote.Health {
+	if k.store == nil {
+		return remote.Health{}
+	}
+	h := k.store.Health()
+	if h.Cause == remote.NoMarker && !k.claimed() {
+		return remote.Health{}
+	}
+	return h
+}

@@ -1,0 +1,123 @@
+package keeper
+
+import (
+	"context"
+	"time"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/remote"
+)
+
+// markerCreated is the runtime parameter that records the creation of the marker. Its value is the cluster's ID as a
+// JSON string, so it does not apply to a cluster that was restored from this one.
+var markerCreated = meta.ParameterKey{Component: "object-store", Name: "marker"}
+
+func markerParameter(img *meta.Image) meta.Parameter {
+	return meta.Parameter{ParameterKey: markerCreated, Value: `"` + img.ClusterID + `"`}
+}
+
+// claimed reports whether the cluster has ever created its marker.
+func (k *Keeper) claimed() bool {
+	img := k.node.Image()
+	return img.Parameters.Get(markerCreated) == markerParameter(img).Value
+}
+
+// markerLoop creates the marker once in the life of the cluster, and then renews it. Both are the controller's work.
+func (k *Keeper) markerLoop(ctx context.Context) {
+	var next time.Time
+	for retry.Sleep(ctx, tick) == nil {
+		if !k.isController() || k.available() != nil {
+			next = time.Time{}
+			continue
+		}
+		if time.Now().Before(next) {
+			continue
+		}
+		var err error
+		pause := maxProbe
+		if k.claimed() {
+			_, err = k.store.RenewMarker(ctx)
+		} else {
+			pause = minProbe
+			err = k.claim(ctx)
+		}
+		if err == nil {
+			pause = remote.RenewInterval
+		} else if ctx.Err() == nil {
+			k.o.Logger.Debug("writing the marker", "err", err) // the client has logged a failure of the store
+		}
+		next = time.Now().Add(pause)
+	}
+}
+
+// claim creates the marker, unless the cluster has done so before. A marker that has disappeared since means that the
+// broker sees the wrong store, for example an unmounted directory (safety rule T5).
+func (k *Keeper) claim(ctx context.Context) error {
+	// A controller that has just restarted may not have applied the parameter yet.
+	if _, err := k.confirmController(ctx); err != nil || k.claimed() {
+		return err
+	}
+	return k.createMarker(ctx)
+}
+
+func (k *Keeper) createMarker(ctx context.Context) error {
+	if err := k.store.CreateMarker(ctx); err != nil {
+		return err
+	}
+	k.o.Logger.Info("created the cluster's marker in the object store", "location", k.store.Location())
+	ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
+	defer cancel()
+	return k.node.SetParameters(ctx, markerParameter(k.node.Image()))
+}
+
+func (k *Keeper) confirmController(ctx context.Context) (term uint64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
+	defer cancel()
+	return k.node.ConfirmController(ctx)
+}
+
+// CreateMarker creates the marker at an operator's request, after the store was emptied or replaced.
+func (k *Keeper) CreateMarker(ctx context.Context) (*api.RemoteOwner, error) {
+	if err := k.available(); err != nil {
+		return nil, err
+	}
+	if err := k.createMarker(ctx); err != nil {
+		return nil, err
+	}
+	return k.owner(ctx)
+}
+
+// TakeOver makes this cluster the owner of the objects of a cluster that has stopped.
+func (k *Keeper) TakeOver(ctx context.Context, cluster string) (*api.RemoteOwner, error) {
+	if err := k.available(); err != nil {
+		return nil, err
+	}
+	k.awaitClaim(ctx)
+	if err := k.store.TakeOver(ctx, cluster); err != nil {
+		return nil, err
+	}
+	k.o.Logger.Warn("took over the objects of another cluster", "cluster", cluster)
+	return k.owner(ctx)
+}
+
+func (k *Keeper) owner(ctx context.Context) (*api.RemoteOwner, error) {
+	owned, err := k.store.Owned(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &api.RemoteOwner{Location: k.store.Location(), Cluster: owned[0], TakenOver: owned[1:]}, nil
+}
+
+// awaitClaim gives the controller of a new cluster time to create the marker. It returns early if the store fails.
+func (k *Keeper) awaitClaim(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	for !k.claimed() {
+		cause := remote.CauseOf(k.store.CheckMarker(ctx))
+		if cause != remote.NoMarker || retry.Sleep(ctx, tick) != nil {
+			return
+		}
+	}
+}

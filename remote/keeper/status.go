@@ -1,0 +1,79 @@
+package keeper
+
+import (
+	"context"
+	"time"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/wire"
+)
+
+const (
+	// statusTimeout keeps a frozen broker from delaying the status of the others.
+	statusTimeout = 3 * time.Second
+	// maxUnreadable is how many unreadable objects a broker describes.
+	maxUnreadable = 10
+)
+
+type statusResponse struct {
+	Broker api.RemoteBroker `json:"broker"`
+	Sweep  *api.RemoteSweep `json:"sweep,omitempty"`
+}
+
+// Status collects the view of every live broker. It does not access the store.
+func (k *Keeper) Status(ctx context.Context) *api.RemoteStatus {
+	s := &api.RemoteStatus{Brokers: []api.RemoteBroker{}}
+	if k.store == nil {
+		return s
+	}
+	s.Location = k.store.Location()
+	if err := k.available(); err != nil {
+		s.Unavailable = err.Error()
+		return s
+	}
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	brokers := k.liveBrokers()
+	responses, errs := make([]statusResponse, len(brokers)), make([]error, len(brokers))
+	inParallel(len(brokers), func(i int) {
+		errs[i] = k.call(ctx, brokers[i], wire.KindRemoteStatus, struct{}{}, &responses[i])
+	})
+	for i, r := range responses {
+		if errs[i] != nil {
+			continue
+		}
+		s.Brokers = append(s.Brokers, r.Broker)
+		if r.Sweep != nil {
+			s.Sweep = r.Sweep
+		}
+	}
+	return s
+}
+
+func (k *Keeper) serveStatus(context.Context, struct{}) (statusResponse, error) {
+	b := api.RemoteBroker{Broker: k.node.Self(), Tiered: k.tierStatus()}
+	if k.store == nil {
+		return statusResponse{Broker: b}, nil
+	}
+	b.Location = k.store.Location()
+	if h := k.health(); h.Cause != "" {
+		b.Cause, b.Error, b.Since = string(h.Cause), h.Err.Error(), h.Since
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return statusResponse{Broker: b, Sweep: k.sweep}, nil
+}
+
+func (k *Keeper) tierStatus() api.TierStatus {
+	t := k.node.Tiering()
+	s := api.TierStatus{
+		Bytes: t.Bytes, PendingBytes: t.PendingBytes, PendingSince: t.PendingSince, UploadError: t.UploadError,
+		UnreadableCount: len(t.Damaged),
+	}
+	for _, d := range t.Damaged[:min(len(t.Damaged), maxUnreadable)] {
+		s.Unreadable = append(s.Unreadable, api.UnreadableObject{
+			Topic: d.Topic, Partition: d.Partition, From: d.From, To: d.To, Object: d.Key, Error: d.Err,
+		})
+	}
+	return s
+}

@@ -1,0 +1,124 @@
+package keeper
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/remote"
+)
+
+// earlySweep limits the wait for the first sweep of a new controller, and for the next sweep after a failed one.
+const earlySweep = 10 * time.Minute
+
+func (k *Keeper) sweepLoop(ctx context.Context) {
+	last, early := time.Now(), true
+	for retry.Sleep(ctx, tick) == nil {
+		interval := k.node.Config().RemoteSweepInterval()
+		if interval < 0 || !k.isController() || !k.claimed() {
+			last, early = time.Now(), true
+			k.mu.Lock()
+			k.sweep = nil
+			k.mu.Unlock()
+			continue
+		}
+		if early {
+			interval = min(interval, earlySweep)
+		}
+		if time.Since(last) < interval {
+			continue
+		}
+		swept, err := k.Sweep(ctx)
+		if ctx.Err() == nil {
+			k.recordSweep(swept, err)
+		}
+		last, early = time.Now(), err != nil
+	}
+}
+
+// Sweep deletes expired backups and unreferenced objects now. It fails on any broker but the controller (safety rule
+// T4).
+func (k *Keeper) Sweep(ctx context.Context) (swept remote.Swept, err error) {
+	if err := k.available(); err != nil {
+		return swept, err
+	}
+	if k.o.Backups == nil {
+		return swept, errors.New("the broker has no backup service")
+	}
+	// Another controller may start a restore, which makes old objects referenced again. So the sweep ends with its term.
+	term, err := k.confirmController(ctx)
+	if err != nil {
+		return swept, err
+	}
+	// Backups expire by this broker's clock.
+	if _, distrust := k.node.Clock(); distrust != nil {
+		return swept, distrust
+	}
+	confirm := func(ctx context.Context) error {
+		now, err := k.confirmController(ctx)
+		if err == nil && now != term {
+			return errors.New("the controller has changed")
+		}
+		return err
+	}
+	err = k.o.Backups.Exclusive(ctx, func(ctx context.Context) (err error) {
+		swept, err = k.store.Sweep(ctx, remote.Sweep{Referenced: k.referenced, Confirm: confirm})
+		return err
+	})
+	return swept, err
+}
+
+// referenced implements remote.Sweep.Referenced.
+func (k *Keeper) referenced(ctx context.Context, clusters []string, keep func(name string)) (bool, error) {
+	if err := k.o.Backups.Referenced(ctx, clusters, keep); err != nil {
+		return false, fmt.Errorf("reading the backups: %w", err)
+	}
+	// A cluster without tiered topics can expire its backups while some of its partitions are offline.
+	tiered, err := k.hasTieredObjects(ctx, clusters)
+	if err != nil || !tiered {
+		return false, err
+	}
+	return true, k.collectObjects(ctx, keep)
+}
+
+func (k *Keeper) hasTieredObjects(ctx context.Context, clusters []string) (bool, error) {
+	errFound := errors.New("found")
+	for _, cluster := range clusters {
+		err := k.store.List(ctx, remote.TopicsPrefix(cluster), func(remote.Object) error { return errFound })
+		if errors.Is(err, errFound) {
+			return true, nil
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+	return false, nil
+}
+
+func (k *Keeper) recordSweep(swept remote.Swept, err error) {
+	result := &api.RemoteSweep{
+		Time: time.Now(), KeptObjects: swept.KeptObjects, KeptBytes: swept.KeptBytes,
+		DeletedObjects: swept.DeletedObjects, DeletedBytes: swept.DeletedBytes,
+	}
+	if err != nil {
+		k.o.Logger.Warn("the sweep of the object store did not finish", "err", err)
+	} else if swept.DeletedObjects > 0 {
+		k.o.Logger.Info("deleted objects that are no longer needed",
+			"objects", swept.DeletedObjects, "bytes", swept.DeletedBytes)
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if err != nil {
+		result.Error, result.FailingSince = err.Error(), result.Time
+		if k.sweep != nil {
+			result.FailingSince = cmp.Or(k.sweep.FailingSince, result.Time)
+		}
+		k.sweepsFailed++
+	}
+	k.sweep = result
+	k.sweptBytes += swept.DeletedBytes
+}

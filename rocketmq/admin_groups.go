@@ -1,0 +1,228 @@
+package rocketmq
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/retry"
+	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/queue/topology"
+	"github.com/balsa-broker/balsa/rocketmq/reader"
+)
+
+const callGroups = "groups"
+
+// ownGroups returns the consumer groups that are connected to this broker, and those that it coordinates and that have
+// no Kafka members. If the name of a topic is given, it returns only the groups that read this topic.
+func (s *Server) ownGroups(_ context.Context, name string) (groups []string, _ error) {
+	subscribes := func(sub wire.Subscription) bool { return sub.Topic == name }
+	for _, group := range s.members.ConsumerGroups() {
+		for _, m := range s.members.Consumers(group) {
+			if name == "" || slices.ContainsFunc(m.Subscriptions, subscribes) {
+				groups = append(groups, group)
+				break
+			}
+		}
+	}
+	t := s.topic(name)
+	for _, g := range s.o.Committed(nil) {
+		for p := range g.Offsets {
+			if g.Members == 0 && (name == "" || (t != nil && p.Topic == t.Name)) {
+				groups = append(groups, g.Group)
+				break
+			}
+		}
+	}
+	return groups, nil
+}
+
+// groupNames joins ownGroups of all brokers, and leaves out the groups that the client may not see.
+func (s *Server) groupNames(r *request, topic string) []string {
+	groups := []string{}
+	for _, some := range callAll[[]string](r.ctx, s, callGroups, topic) {
+		groups = append(groups, some...)
+	}
+	slices.Sort(groups)
+	return slices.DeleteFunc(slices.Compact(groups), func(group string) bool {
+		return !s.guard.Permits(r.identity, onGroup(opDescribe, group))
+	})
+}
+
+// groupList serves GetSubscriptionGroups.
+func (s *Server) groupList(r *request) (reply, error) {
+	table := map[string]wire.GroupConfig{}
+	for _, group := range s.groupNames(r, "") {
+		table[group] = wire.DefaultGroupConfig(group)
+	}
+	return reply{body: wire.JSON(map[string]any{
+		"subscriptionGroupTable": table, "dataVersion": map[string]int{"counter": 0, "timestamp": 0},
+	})}, nil
+}
+
+// topicGroups serves QueryTopicConsumers.
+func (s *Server) topicGroups(r *request) (reply, error) {
+	name := r.Text("topic")
+	if _, _, err := s.describedTopic(r, name); err != nil {
+		return reply{}, err
+	}
+	return reply{body: wire.JSON(map[string]any{"groupList": s.groupNames(r, name)})}, nil
+}
+
+// updateGroup serves UpdateSubscriptionGroup. Groups need no creation and have no settings, so it only refuses settings
+// that would have an effect in RocketMQ.
+func (s *Server) updateGroup(r *request) (reply, error) {
+	want := wire.DefaultGroupConfig("")
+	c := want
+	if err := wire.ReadJSON(r.Body, &c); err != nil {
+		return reply{}, err
+	}
+	if err := cmp.Or(checkGroup(c.Name), r.authorize(onGroup(opRead, c.Name))); err != nil {
+		return reply{}, err
+	}
+	if !c.Consumes || !c.NotifyMembers || c.RetryQueues != want.RetryQueues || c.MaxRetries != want.MaxRetries {
+		return reply{}, refuse(wire.SystemError, "Balsa accepts only the default values of consumeEnable, "+
+			"notifyConsumerIdsChangedEnable, retryQueueNums and retryMaxTimes; "+
+			"consumers set their own maxReconsumeTimes")
+	}
+	return reply{}, nil
+}
+
+// askGroup sends a request to the coordinator of a group until the function code finds no retriable error in the
+// response.
+func askGroup[R kmsg.Response](
+	ctx context.Context, s *Server, group string, request kmsg.Request, code func(R) int16,
+) (response R, err error) {
+	if err := s.offsets.Flush(ctx, group); err != nil {
+		return response, err
+	}
+	for pause := (retry.Backoff{Min: 5 * time.Millisecond, Max: 250 * time.Millisecond}); ; {
+		answer, err := s.offsets.Ask(ctx, group, request)
+		if err == nil {
+			response = answer.(R)
+			if err = kerr.ErrorForCode(code(response)); !kerr.IsRetriable(err) {
+				return response, err
+			}
+		}
+		if pause.Wait(ctx) != nil {
+			return response, err
+		}
+	}
+}
+
+// deleteGroup serves DeleteSubscriptionGroup. A group consists only of its offsets, which it deletes on request.
+func (s *Server) deleteGroup(r *request) (reply, error) {
+	group := r.Text("groupName")
+	if err := cmp.Or(checkGroup(group), r.authorize(onGroup(opDelete, group))); err != nil {
+		return reply{}, err
+	}
+	if !r.Bool("cleanOffset") && !r.Bool("removeOffset") { // the names in versions 5 and 4
+		return reply{}, nil
+	}
+	request := &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{group}}
+	_, err := askGroup(r.ctx, s, group, request, func(deleted *kmsg.DeleteGroupsResponse) int16 {
+		if len(deleted.Groups) != 1 {
+			return kerr.UnknownServerError.Code
+		}
+		return deleted.Groups[0].ErrorCode
+	})
+	switch {
+	case errors.Is(err, kerr.GroupIDNotFound):
+		return reply{}, nil
+	case errors.Is(err, kerr.NonEmptyGroup):
+		return reply{}, refuse(wire.SystemError, "a group of Kafka clients has the same name, and has members")
+	case err == nil:
+		s.guard.Changed(r.identity, r.handler.name, "deleted group "+group)
+	}
+	return reply{}, err
+}
+
+// committedOffsets returns all offsets of a group, by the names that clients use for the topics.
+func (s *Server) committedOffsets(ctx context.Context, group string) (map[string]map[int32]int64, error) {
+	fetched, err := askGroup(ctx, s, group, &kmsg.OffsetFetchRequest{Version: 7, Group: group},
+		func(fetched *kmsg.OffsetFetchResponse) int16 { return fetched.ErrorCode })
+	if err != nil {
+		return nil, err
+	}
+	all := map[string]map[int32]int64{}
+	for _, topic := range fetched.Topics {
+		t := s.node.Image().Topic(topic.Topic)
+		if t == nil || s.topic(topology.Name(t)) == nil || s.topic(topology.Name(t)).ID != t.ID {
+			continue
+		}
+		offsets := map[int32]int64{}
+		for _, p := range topic.Partitions {
+			if p.Offset >= 0 {
+				offsets[p.Partition] = p.Offset
+			}
+		}
+		all[topology.Name(t)] = offsets
+	}
+	return all, nil
+}
+
+// groupProgress serves GetConsumeStats. Without a topic in the request, it covers the topics for which the group has
+// offsets or subscriptions.
+func (s *Server) groupProgress(r *request) (reply, error) {
+	group := r.Text("consumerGroup")
+	if err := cmp.Or(checkGroup(group), r.authorize(onGroup(opDescribe, group))); err != nil {
+		return reply{}, err
+	}
+	committed, err := s.committedOffsets(r.ctx, group)
+	if err != nil {
+		return reply{}, err
+	}
+	names := strings.FieldsFunc(r.Text("topic")+";"+r.Text("topicList"), func(c rune) bool { return c == ';' })
+	if len(names) == 0 {
+		names = slices.Collect(maps.Keys(committed))
+		for _, member := range s.consumersOf(r.ctx, group) {
+			for _, sub := range member.Subscriptions {
+				if !member.Broadcasts() { // such consumers keep their own offsets
+					names = append(names, sub.Topic)
+				}
+			}
+		}
+	}
+	slices.Sort(names)
+	table := wire.Object{}
+	for _, name := range slices.Compact(names) {
+		t := s.topic(name)
+		if t == nil || !s.guard.Permits(r.identity, auth.OnRocketMQTopic(opDescribe, name)) {
+			continue
+		}
+		rows, err := queueTable(r.ctx, name, len(t.Partitions),
+			func(ctx context.Context, partition int32) (any, error) {
+				return s.queueProgress(ctx, r.conn, t, partition, committed[name][partition])
+			})
+		if err != nil {
+			return reply{}, err
+		}
+		table = append(table, rows...)
+	}
+	return reply{body: offsetTable(table)}, nil
+}
+
+// queueProgress describes a group's offset in one queue, with the store time of the last message that it has consumed.
+func (s *Server) queueProgress(
+	ctx context.Context, c *conn, t *meta.Topic, partition int32, offset int64,
+) (any, error) {
+	log, err := s.reader.Range(ctx, meta.PartitionKey{Topic: t.ID, Partition: partition})
+	var last wire.Message
+	if err == nil && log.Start < offset && offset <= log.End {
+		if last, err = s.reader.Message(ctx, t, partition, offset-1, c.gateway); errors.Is(err, reader.ErrNoMessage) {
+			err = nil
+		}
+	}
+	return map[string]int64{
+		"brokerOffset": log.End, "consumerOffset": offset, "pullOffset": offset, "lastTimestamp": last.StoreTime,
+	}, err
+}

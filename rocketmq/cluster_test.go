@@ -1,0 +1,168 @@
+package rocketmq_test
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
+	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
+	"github.com/balsa-broker/balsa/server"
+)
+
+// broker is a whole broker in the test's process.
+type broker struct {
+	*server.Server        // nil while it is stopped
+	kafka          string // the address for Kafka and AMQP clients
+	t              testing.TB
+	settings       map[string]string
+}
+
+// start starts a cluster, and waits until it is ready. Each setting is NAME=VALUE.
+func start(t testing.TB, size int, settings ...string) []*broker {
+	t.Helper()
+	ports, err := harness.FreePorts(3 * size)
+	testkit.Must(t, err)
+	var brokers []*broker
+	var join []string
+	for i := range size {
+		at := func(n int) string { return fmt.Sprint("127.0.0.1:", ports[3*i+n]) }
+		b := &broker{t: t, kafka: at(0), settings: map[string]string{
+			"node.id": strconv.Itoa(i + 1), "log.dirs": t.TempDir(), "listeners": "PLAINTEXT://" + at(0),
+			"balsa.cluster.listen": at(1), "balsa.gossip.listen": at(2), "balsa.join": strings.Join(join, ","),
+			"balsa.bootstrap.expect": strconv.Itoa(size), "balsa.http.listen": "127.0.0.1:0", "balsa.amqp.listen": "",
+			"balsa.rocketmq.listen": "PLAINTEXT://" + loopback.Any(t), "balsa.rocketmq.gateway.port": "0",
+			"offsets.topic.num.partitions": "1", "connection.failed.authentication.delay.ms": "0",
+		}}
+		for _, setting := range settings {
+			name, value, _ := strings.Cut(setting, "=")
+			b.settings[name] = value
+		}
+		b.launch()
+		t.Cleanup(b.stop)
+		brokers, join = append(brokers, b), append(join, at(2))
+	}
+	for _, b := range brokers {
+		testkit.Must(t, b.WaitReady(t.Context()))
+	}
+	for _, b := range brokers {
+		b.awaitMetric("balsa_cluster_brokers", size)
+	}
+	return brokers
+}
+
+// launch starts the broker without waiting for it. BALSA_TEST_LOG shows its log.
+func (b *broker) launch() {
+	b.t.Helper()
+	c, err := config.NewBroker(maps.Clone(b.settings))
+	testkit.Must(b.t, err)
+	o := server.Options{Config: c}
+	if os.Getenv("BALSA_TEST_LOG") != "" {
+		o.Logger, o.Tail = server.NewLogger(c, os.Stderr)
+	}
+	b.Server, err = server.Start(b.t.Context(), o)
+	testkit.Must(b.t, err)
+}
+
+func (b *broker) stop() {
+	if b.Server != nil {
+		testkit.Must(b.t, b.Stop())
+		b.Server = nil
+	}
+}
+
+// dial connects a RocketMQ client.
+func (b *broker) dial() *rocketmqtest.Client { return rocketmqtest.Dial(b.t, b.RocketMQAddress()) }
+
+func (b *broker) kafkaClient(options ...kgo.Opt) *kgo.Client {
+	b.t.Helper()
+	cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(b.kafka))...)
+	testkit.Must(b.t, err)
+	b.t.Cleanup(cl.Close)
+	return cl
+}
+
+func (b *broker) admin() *kadm.Client {
+	adm := kadm.NewClient(b.kafkaClient())
+	adm.SetTimeoutMillis(120_000) // the machine may be busy
+	return adm
+}
+
+// createTopic creates a topic through Kafka's protocol. Each setting is NAME=VALUE.
+func (b *broker) createTopic(name string, partitions int32, settings ...string) {
+	b.t.Helper()
+	configs := map[string]*string{}
+	for _, setting := range settings {
+		name, value, _ := strings.Cut(setting, "=")
+		configs[name] = &value
+	}
+	_, err := b.admin().CreateTopic(b.t.Context(), partitions, -1, configs, name)
+	testkit.Must(b.t, err)
+}
+
+// metric returns the sum of the series whose name and labels start with a prefix.
+func (b *broker) metric(prefix string) (sum float64) {
+	b.t.Helper()
+	request, err := http.NewRequestWithContext(b.t.Context(), http.MethodGet, "http://"+b.HTTPAddress()+"/metrics", nil)
+	testkit.Must(b.t, err)
+	request.Close = true
+	response, err := http.DefaultClient.Do(request)
+	testkit.Must(b.t, err)
+	defer response.Body.Close()
+	page, err := io.ReadAll(response.Body)
+	testkit.Must(b.t, err)
+	for line := range strings.Lines(string(page)) {
+		if rest, ok := strings.CutPrefix(line, prefix); ok && rest[0] != '_' {
+			value, _ := strconv.ParseFloat(strings.TrimSpace(line[strings.LastIndexByte(line, ' '):]), 64)
+			sum += value
+		}
+	}
+	return sum
+}
+
+func (b *broker) awaitMetric(prefix string, want int) {
+	b.t.Helper()
+	testkit.UntilOK(b.t, prefix, func() error {
+		if got := b.metric(prefix); got != float64(want) {
+			return fmt.Errorf("it is %v, want %d", got, want)
+		}
+		return nil
+	})
+}
+
+// expectCode fails the test unless a response has the code, and its remark contains the text.
+func expectCode(t testing.TB, response *wire.Command, code wire.Code, remark string) {
+	t.Helper()
+	if response.Code != code || !strings.Contains(response.Remark, remark) {
+		t.Fatalf("got code %d (%s), want %d (%s)", response.Code, response.Remark, code, remark)
+	}
+}
+
+func expectText(t testing.TB, got any, want string) {
+	t.Helper()
+	if fmt.Sprint(got) != want {
+		t.Fatalf("\n got %v\nwant %s", got, want)
+	}
+}
+
+func bodiesOf(messages []wire.Message) (bodies []string) {
+	for _, m := range messages {
+		bodies = append(bodies, string(m.Body))
+	}
+	return bodies
+}
+
+// noWait makes a pull answer at once.
+var noWait = wire.Int("sysFlag", 0)

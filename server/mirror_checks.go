@@ -1,0 +1,76 @@
+package server
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/console"
+	"github.com/balsa-broker/balsa/mirror"
+	"github.com/balsa-broker/balsa/mirror/verify"
+)
+
+// mirrorChecks implements admin.MirrorChecks. Its methods are called only after the mirror service has started.
+type mirrorChecks struct {
+	s       *Server
+	console *console.Console // provides the clients of this cluster
+	jobs    verify.Jobs
+}
+
+// Check implements admin.MirrorChecks.
+func (m *mirrorChecks) Check(r *http.Request, req api.MirrorCheckRequest) (*api.MirrorCheck, error) {
+	local, err := m.console.Client(r.Context(), r)
+	if err != nil {
+		return nil, err
+	}
+	defer local.Close()
+	return m.s.mirrors.Load().Check(r.Context(), req, local)
+}
+
+// StartVerification implements admin.MirrorChecks.
+func (m *mirrorChecks) StartVerification(r *http.Request, name, topics string) (*api.Verification, error) {
+	local, err := m.console.Client(m.s.ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	v, release, err := m.s.mirrors.Load().Verification(r.Context(), name, topics, local)
+	if err != nil {
+		local.Close()
+		return nil, err
+	}
+	id, err := m.jobs.Start(m.s.ctx, v, func() {
+		release()
+		local.Close()
+	})
+	if err != nil {
+		return nil, err
+	}
+	return m.PollVerification(r.Context(), id)
+}
+
+// PollVerification implements admin.MirrorChecks.
+func (m *mirrorChecks) PollVerification(ctx context.Context, id string) (*api.Verification, error) {
+	v, err := m.jobs.Poll(ctx, id)
+	if err == nil {
+		v.Broker = m.s.o.Config.NodeID()
+	}
+	return v, err
+}
+
+// CancelVerification implements admin.MirrorChecks.
+func (m *mirrorChecks) CancelVerification(id string) (*api.Verification, error) {
+	return m.jobs.Cancel(id)
+}
+
+func mirrorMetrics(service *mirror.Service) []prometheus.Collector {
+	return []prometheus.Collector{
+		admin.MirrorCollector(service.Local),
+		prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name: "balsa_mirror_copied_bytes_total",
+			Help: "Bytes that this broker has copied from the sources of mirrors.",
+		}, func() float64 { return float64(service.Fetcher().CopiedBytes()) }),
+	}
+}

@@ -1,0 +1,23 @@
+package server
+
+import (
+	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/mirror"
+)
+
+func (s *Server) startMirrors(node *cluster.Node) {
+	s.mirrors.Store(mirror.New(mirror.Options{
+		Node: node, Groups: s.groups, Logger: loglevel.For(s.o.Logger, loglevel.Cluster),
+	}))
+	s.registry.MustRegister(mirrorMetrics(s.mirrors.Load())...)
+}
+
+// mirrorService provides /v1/mirrors. It returns nil while the broker is starting.
+func (s *Server) mirrorService() admin.Mirrors {
+	if m := s.mirrors.Load(); m != nil {
+		return m
+	}
+	return nil
+}

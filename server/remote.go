@@ -1,0 +1,78 @@
+package server
+
+import (
+	"time"
+
+	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/backup"
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/internal/vfs"
+	"github.com/balsa-broker/balsa/remote"
+	"github.com/balsa-broker/balsa/remote/keeper"
+	"github.com/balsa-broker/balsa/remote/s3"
+)
+
+// openRemote returns the client of the object store, or nil if none is configured. It does not access the store, so the
+// broker also starts while the store is down (safety rule T6).
+func (s *Server) openRemote() (*remote.Client, error) {
+	url := s.o.Config.RemoteURL()
+	if url == "" {
+		return nil, nil
+	}
+	location, err := config.ParseRemoteLocation(url)
+	if err != nil {
+		return nil, err
+	}
+	var store remote.Store = remote.NewDirectory(vfs.OS(), location.Directory)
+	if location.Bucket != "" {
+		if s.bucket, err = s3.Open(location, s.o.Config.RemoteCredentials()); err != nil {
+			return nil, &SettingError{Flag: "set", Value: "balsa.remote.url", Problem: err.Error()}
+		}
+		store = s.bucket
+	}
+	return remote.NewClient(store, remote.Options{
+		ClusterID: func() string { return s.image().ClusterID },
+		Timeout:   func() time.Duration { return s.config().RemoteTimeout() },
+		Location:  url,
+		Logger:    loglevel.For(s.o.Logger, loglevel.Cluster),
+	}), nil
+}
+
+// startRemote starts the services that use the object store. They also run without one, to explain that to users.
+func (s *Server) startRemote(node *cluster.Node) {
+	logger := loglevel.For(s.o.Logger, loglevel.Cluster)
+	backups := backup.Start(node, backup.Options{Transactions: s.txn, Version: s.o.Version, Logger: logger})
+	s.registry.MustRegister(backups.Collector())
+	s.backups.Store(backups)
+	s.keeper.Store(keeper.Start(node, keeper.Options{Backups: backups, Logger: logger, Registerer: s.registry}))
+}
+
+// backupRoutes provides /v1/backups and /v1/restore. It returns nil while the broker is starting.
+func (s *Server) backupRoutes() admin.Backups {
+	if b := s.backups.Load(); b != nil {
+		return b
+	}
+	return nil
+}
+
+// remoteRoutes provides /v1/remote. It returns nil while the broker is starting.
+func (s *Server) remoteRoutes() admin.Remote {
+	if k := s.keeper.Load(); k != nil {
+		return k
+	}
+	return nil
+}
+
+func (s *Server) closeRemote() {
+	if k := s.keeper.Load(); k != nil {
+		k.Close()
+	}
+	if b := s.backups.Load(); b != nil {
+		b.Close()
+	}
+	if s.bucket != nil {
+		s.bucket.Close()
+	}
+}

@@ -1,0 +1,141 @@
+package server
+
+import (
+	"cmp"
+	"errors"
+	"net"
+	"strconv"
+
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/rocketmq"
+)
+
+// vipOffset is how far the port of the VIP channel is below the gateway's port. Java's client before 4.5.1 uses it.
+const vipOffset = 2
+
+// rocketMQPorts are the open sockets of the RocketMQ listeners.
+type rocketMQPorts struct {
+	sockets     []namedSocket
+	nameServers []string
+	gateways    []rocketmq.Gateway
+}
+
+func (p *rocketMQPorts) close() {
+	for _, socket := range p.sockets {
+		_ = socket.Close()
+	}
+}
+
+// open opens the two ports that a listener needs. The gateway comes first, so that of several brokers that start with
+// the same settings, one gets both ports.
+func (p *rocketMQPorts) open(l config.RocketMQListener) error {
+	gateway, err := listen("set", l.Gateway)
+	if e, ok := errors.AsType[*SettingError](err); ok {
+		e.Value = "balsa.rocketmq.gateway.port=" + portOf(l.Gateway)
+	}
+	if err != nil {
+		return err
+	}
+	p.sockets = append(p.sockets, namedSocket{gateway, l.Name})
+	nameServer, err := listen("rocketmq-listen", l.Address)
+	if err != nil {
+		return err
+	}
+	p.sockets = append(p.sockets, namedSocket{nameServer, l.Name})
+	p.nameServers = append(p.nameServers, nameServer.Addr().String())
+	advertised := net.JoinHostPort(l.AdvertisedHost, cmp.Or(l.AdvertisedPort, portOf(gateway.Addr().String())))
+	p.gateways = append(p.gateways, rocketmq.Gateway{Listener: l.Name, Address: advertised})
+	return nil
+}
+
+// openRocketMQPorts opens the ports of all listeners, or none.
+func openRocketMQPorts(list []config.RocketMQListener) (p rocketMQPorts, err error) {
+	for _, l := range list {
+		if err := p.open(l); err != nil {
+			p.close()
+			return rocketMQPorts{}, err
+		}
+	}
+	return p, nil
+}
+
+// tryRocketMQ checks that the RocketMQ ports can be opened, if they are configured explicitly.
+func (s *Server) tryRocketMQ() error {
+	list, explicit := s.o.Config.RocketMQListeners()
+	if !explicit {
+		return nil
+	}
+	ports, err := openRocketMQPorts(list)
+	ports.close()
+	return err
+}
+
+// listenRocketMQ opens the RocketMQ ports. If a default port is in use, for example by RocketMQ or by another broker,
+// the broker runs without them, and routes leave it out. The port of the VIP channel is always optional.
+func (s *Server) listenRocketMQ() (rocketMQPorts, error) {
+	list, explicit := s.o.Config.RocketMQListeners()
+	ports, err := openRocketMQPorts(list)
+	if err != nil && explicit {
+		return ports, err
+	}
+	if err != nil {
+		s.o.Logger.Warn("this broker has no ports for RocketMQ clients", "err", err)
+		return ports, nil
+	}
+	for _, l := range list {
+		host, text, _ := net.SplitHostPort(l.Gateway)
+		port, _ := strconv.Atoi(text)
+		if port <= vipOffset {
+			continue
+		}
+		socket, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(port-vipOffset)))
+		if err != nil {
+			s.o.Logger.Warn("there is no VIP channel for RocketMQ's Java client before 4.5.1", "err", err)
+			continue
+		}
+		ports.sockets = append(ports.sockets, namedSocket{socket, l.Name})
+	}
+	return ports, nil
+}
+
+// serveRocketMQ creates the RocketMQ server and opens its ports. A broker without such ports needs the server too,
+// because other gateways read the partitions that it leads. The caller holds mu.
+func (s *Server) serveRocketMQ(node *cluster.Node) error {
+	ports, err := s.listenRocketMQ()
+	if err != nil {
+		return err
+	}
+	s.rocketMQ, err = rocketmq.New(rocketmq.Options{
+		Node: node, Queues: s.queues, FindCoordinator: s.groups.Find, Guard: s.guard, Listener: s.listener,
+		Gateways: ports.gateways, Logger: s.o.Logger, Registry: s.registry,
+		FeatureOptions: rocketmq.FeatureOptions{Locks: s.locks, Committed: s.groups.Committed},
+	})
+	if err != nil {
+		ports.close()
+		return err
+	}
+	s.nameServers = ports.nameServers
+	for _, l := range ports.sockets {
+		s.ports = append(s.ports, s.listener.Listen(l.Listener, l.name, s.rocketMQ.Protocol()))
+	}
+	return nil
+}
+
+// rocketMQServer returns nil until the broker serves clients.
+func (s *Server) rocketMQServer() *rocketmq.Server {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.rocketMQ
+}
+
+// RocketMQAddress returns the address at which the broker is a name server for RocketMQ clients. It is empty until the
+// broker is ready, and if the broker has no such port.
+func (s *Server) RocketMQAddress() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.nameServers) == 0 {
+		return ""
+	}
+	return s.nameServers[0]
+}

@@ -1,0 +1,109 @@
+package server
+
+import (
+	"context"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/coordinator/group"
+)
+
+// rocketMQGroups implements admin.RocketMQ.
+type rocketMQGroups struct{ s *Server }
+
+// Groups implements admin.RocketMQ.
+func (r rocketMQGroups) Groups(ctx context.Context) []api.RocketMQGroup {
+	list := []api.RocketMQGroup{}
+	server := r.s.rocketMQServer()
+	if server == nil {
+		return list
+	}
+	byName := map[string]api.RocketMQGroup{}
+	for name := range groupQueues(r.s.image()) {
+		byName[name] = api.RocketMQGroup{Group: name, Members: []api.RocketMQMember{}}
+	}
+	for _, g := range server.Groups(ctx) {
+		out := api.RocketMQGroup{Group: g.Name, Broadcast: g.Broadcast}
+		for _, m := range g.Members {
+			out.Members = append(out.Members, api.RocketMQMember{Client: m.ClientID, Host: m.Host, Topics: m.Topics})
+		}
+		byName[g.Name] = out
+	}
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		list = append(list, byName[name])
+	}
+	return list
+}
+
+// Backlogs implements admin.RocketMQ.
+func (r rocketMQGroups) Backlogs() map[string]api.GroupBacklog {
+	if r.s.rocketMQServer() == nil {
+		return nil
+	}
+	backlogs := map[string]api.GroupBacklog{}
+	for name, t := range groupQueues(r.s.image()) {
+		for _, q := range r.s.queues.TopicReports(t) {
+			b, messages := backlogs[name], q.Ready+q.Held+q.Delayed
+			if strings.HasPrefix(t.Queue.Name, api.DeadLetterPrefix) {
+				b.DeadLetters += messages
+			} else {
+				b.Retrying += messages
+			}
+			backlogs[name] = b
+		}
+	}
+	return backlogs
+}
+
+// groupQueues yields the queues with the waiting retries and the dead letters of RocketMQ consumer groups, each with its
+// group's name.
+func groupQueues(img *meta.Image) iter.Seq2[string, *meta.Topic] {
+	return func(yield func(string, *meta.Topic) bool) {
+		for t := range img.Queues() {
+			if t.Queue.VHost != meta.DefaultVHost {
+				continue
+			}
+			name, ok := strings.CutPrefix(t.Queue.Name, api.RetryDelayPrefix)
+			if !ok {
+				name, ok = strings.CutPrefix(t.Queue.Name, api.DeadLetterPrefix)
+				// The dead-letter queues of other queues have the same prefix.
+				if ok {
+					source := img.Queue(meta.DefaultVHost, name)
+					ok = source == nil || !source.HasLedger()
+				}
+			}
+			if ok && !yield(name, t) {
+				return
+			}
+		}
+	}
+}
+
+// committedGroups returns the groups that this broker coordinates. It also counts the members that are RocketMQ clients,
+// which the coordinator does not know.
+func (s *Server) committedGroups(wanted func(string) bool) []group.Committed {
+	groups := s.groups.Committed(wanted)
+	if !slices.ContainsFunc(groups, func(g group.Committed) bool { return g.Members == 0 }) {
+		return groups
+	}
+	members := s.rocketMQMembers(s.ctx)
+	for i := range groups {
+		groups[i].Members += members[groups[i].Group]
+	}
+	return groups
+}
+
+// rocketMQMembers counts the RocketMQ consumers of the whole cluster, by group.
+func (s *Server) rocketMQMembers(ctx context.Context) map[string]int {
+	members := map[string]int{}
+	if server := s.rocketMQServer(); server != nil {
+		for _, g := range server.Groups(ctx) {
+			members[g.Name] = len(g.Members)
+		}
+	}
+	return members
+}

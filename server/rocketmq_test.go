@@ -1,0 +1,60 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
+	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
+)
+
+func TestAllThreeRocketMQPortsServe(t *testing.T) {
+	var ports []int
+	for len(ports) == 0 || ports[2] != ports[0]+vipOffset {
+		var err error
+		ports, err = harness.FreePorts(3)
+		testkit.Must(t, err)
+	}
+	vip, nameServer, gateway := ports[0], ports[1], ports[2]
+	settings := map[string]string{
+		"balsa.amqp.listen": "", "balsa.rocketmq.listen": fmt.Sprint("127.0.0.1:", nameServer),
+		"balsa.rocketmq.gateway.port": fmt.Sprint(gateway), "balsa.rocketmq.advertise": "broker.example",
+	}
+	_, s := launch(t, settings)
+	testkit.Must(t, s.WaitReady(t.Context()))
+	for _, port := range []int{nameServer, gateway, vip} {
+		c := rocketmqtest.Dial(t, fmt.Sprint("127.0.0.1:", port))
+		route := c.Must(wire.GetRoute, nil, wire.Text("topic", wire.DefaultTopic)).Body
+		if !strings.Contains(string(route), fmt.Sprint(`"broker.example:`, gateway, `"`)) {
+			t.Errorf("the route at port %d is %s", port, route)
+		}
+	}
+
+	// Ports that were chosen explicitly must be free.
+	settings["log.dirs"], settings["listeners"] = t.TempDir(), "PLAINTEXT://127.0.0.1:0"
+	b, err := config.NewBroker(settings)
+	testkit.Must(t, err)
+	_, err = Start(t.Context(), Options{Config: b})
+	if _, ok := errors.AsType[*SettingError](err); !ok || !strings.Contains(err.Error(), "balsa.rocketmq.gateway.port") {
+		t.Errorf("a second broker: %v", err)
+	}
+}
+
+func TestTakenDefaultRocketMQPortIsOnlyAWarning(t *testing.T) {
+	taken, err := net.Listen("tcp", "127.0.0.1:9876")
+	if err != nil {
+		t.Skip("another process has the port, and may release it during the test")
+	}
+	defer taken.Close()
+	_, s := launch(t, map[string]string{"balsa.amqp.listen": ""})
+	testkit.Must(t, s.WaitReady(t.Context()))
+	if address := s.RocketMQAddress(); address != "" {
+		t.Errorf("the broker claims to be a name server at %s", address)
+	}
+}

@@ -1,0 +1,164 @@
+package main
+
+// ofMirrors holds the patches that disable the rules in docs/design/mirror.md, in the order of the rules.
+var ofMirrors = []removal{
+	{
+		mi + 1, "the log store checks the offset of a copied batch", "partition/logstore.go",
+		"if misplaced(k, l.Data, *next) {", "if false && misplaced(k, l.Data, *next) {",
+		"partition", "TestRuleM1BatchIsStoredOnlyAtItsOffset",
+	},
+	{
+		mi + 1, "a copy is appended only in the leadership that fetched it", "partition/mirror.go",
+		"inEpoch: w.epoch", "inEpoch: -1",
+		"partition", "TestRuleM1CopierEndsWithItsLeadership",
+	},
+	{
+		mi + 2, "the log decides who may write", "partition/mirror.go",
+		"return s.phase != mirrorOpen || (link", "return (link",
+		"partition", "TestRuleM2TheLogSaysWhoWrites",
+	},
+	{
+		mi + 2, "no batch is accepted while the writer changes", "partition/mirror.go",
+		"case p.leader.writerChange != nil:", "case false:",
+		"partition", "TestRuleM2NoClientsBatchFollowsTheClosing",
+	},
+	{
+		mi + 2, "a mirror begins only in an empty log", "partition/mirror.go",
+		"case w.role == roleBegin && p.state.next > 0:", "case false:",
+		"partition", "TestRuleM2MirrorNeverTakesOverClientsRecords",
+	},
+	{
+		mi + 3, "each connection of the fetcher checks the cluster ID", "mirror/fetcher/conn.go",
+		"return resp, c.source.checkCluster(about)", "_ = about\n\treturn resp, nil",
+		"mirror/fetcher", "TestRuleM3EveryConnectionChecksTheCluster",
+	},
+	{
+		mi + 3, "the fetcher checks the topic ID", "mirror/fetcher/source.go",
+		"t.TopicID != st.sourceID:", "false:",
+		"mirror/fetcher", "TestRuleM3TopicCreatedAgain",
+	},
+	{
+		mi + 3, "the rounds check the cluster ID", "mirror/source.go",
+		"case *resp.ClusterID != s.id:", "case false:",
+		"mirror", "TestRuleM3RoundsRefuseAnotherCluster|TestRuleM3EveryConnectionOfRoundIsChecked",
+	},
+	{
+		mi + 4, "the source is asked where the copied epoch ends", "mirror/fetcher/check.go",
+		"case q.epochEnd >= 0 && (q.epochEnd < st.end || q.foundEpoch < q.epoch):", "case false:",
+		"mirror/fetcher", "TestRuleM4SourceTruncates",
+	},
+	{
+		mi + 4, "without an epoch, the last batch is compared", "mirror/fetcher/check.go",
+		"st.offset = st.end - 1", "st.offset = st.end",
+		"mirror/fetcher", "TestRuleM4AdoptedLogMustBeAPrefix",
+	},
+	{
+		mi + 5, "offsets that the source has deleted are recorded", "mirror/fetcher/write.go",
+		"to.NoteLost(ctx, c.skipTo)", "",
+		"mirror/fetcher", "TestRuleM5RetentionOvertakesTheCopy",
+	},
+	{
+		mi + 5, "producers are forgotten after lost offsets", "partition/mirror_state.go",
+		"p.forgetProducers()             // rule M5", "",
+		"partition", "TestRuleM5LostOffsetsEndTransactions",
+	},
+	{
+		mi + 6, "a copy that may have missed tombstones is marked", "mirror/fetcher/write.go",
+		"to.NoteIncomplete(ctx)", "",
+		"mirror/fetcher", "TestRuleM6MissedTombstones",
+	},
+	{
+		mi + 6, "a marked partition is promoted only by force", "mirror/promote.go",
+		"at.MissedTombstones && !force", "false",
+		"mirror", "TestRuleM6MarkedPartitionNeedsForce",
+	},
+	{
+		mi + 7, "offsets wait for the records", "mirror/round.go",
+		"case !at.Current:\n\t\treturn fmt.Sprintf(\"%s can be fetched from the source\", " +
+			"partitionName(topic, partition))\n\tcase at.End < end:",
+		"case false:",
+		"mirror", "TestRuleM7OffsetsWaitForAllRecords",
+	},
+	{
+		mi + 7, "offsets wait for open transactions", "mirror/round.go",
+		"if txn.FirstOffset < end {", "if false {",
+		"mirror", "TestRuleM7OffsetsWaitForOpenTransactions",
+	},
+	{
+		mi + 8, "a copied offset has no leader epoch", "coordinator/group/mirrored.go",
+		"LeaderEpoch: -1,", "LeaderEpoch: 0,",
+		"coordinator/group", "TestRuleM8MirroredOffsetsHaveNoLeaderEpoch",
+	},
+	{
+		mi + 9, "a group with members is not changed", "coordinator/group/mirrored.go",
+		"l.members > 0 || ", "",
+		"coordinator/group", "TestRuleM9GroupWithMembersIsNotSetBack",
+	},
+	{
+		mi + 9, "a client's offset is not replaced", "coordinator/group/mirrored.go",
+		"case !have.Mirrored && !(t.Mirror.Adopted && t.Mirrored()):\n\t\t\treturn nil, ErrMoved",
+		"case !have.Mirrored && !(t.Mirror.Adopted && t.Mirrored()):",
+		"coordinator/group", "TestRuleM9OffsetOfClientIsNotReplaced",
+	},
+	{
+		mi + 10, "a read beyond the end of a mirror waits", "partition/read.go",
+		"r.Offset > res.HighWatermark && p.Mirrored()", "false",
+		"partition", "TestRuleM10ReadBeyondTheEndOfAMirrorWaits",
+	},
+	{
+		mi + 10, "OffsetFetch waits for the first round", "coordinator/group/mirrored.go",
+		"t.InFirstCopy(p.ID)", "false",
+		"coordinator/group", "TestRuleM10OffsetFetchWaitsForFirstRound",
+	},
+	{
+		mi + 11, "a promotion forgets the source's producers", "partition/mirror_state.go",
+		"p.forgetProducers() // the IDs are", "// the IDs are",
+		"partition", "TestRuleM11PromotionAbortsTransactionsAndForgetsProducers",
+	},
+	{
+		mi + 11, "a promotion ends open transactions", "partition/mirror.go",
+		"case w.role.changesWriter() && w.role != roleEnd && p.writesPending():", "case false:",
+		"partition", "TestRuleM11PromotionAbortsTransactionsAndForgetsProducers",
+	},
+	{
+		mi + 11, "a new mirror skips producer IDs", "cluster/meta/mirror_apply.go",
+		"img.NextProducerID += c.SkipProducerBlocks * ProducerIDBlock", "",
+		"cluster/meta", "TestRuleM11NewMirrorSkipsProducerIDs",
+	},
+	{
+		mi + 12, "the source's defaults are copied too", "mirror/settings.go",
+		"if from.Value == nil || ",
+		"if from.Value == nil || from.Source != kmsg.ConfigSourceDynamicTopicConfig || ",
+		"mirror", "TestRuleM12EffectiveSettingsAreCopied",
+	},
+	{
+		mi + 12, "a topic is not created without its settings", "mirror/topics.go",
+		"if settings[name] == nil {", "if false {",
+		"mirror", "TestRuleM12TopicWithoutSettingsIsNotCopied",
+	},
+	{
+		mi + 13, "a mirror removes only its own ACLs", "mirror/acls.go",
+		"owned && !stays {", "(owned || true) && !stays {",
+		"mirror", "TestRuleM13OnlyCopiedACLsAreRemoved",
+	},
+	{
+		mi + 13, "a reversal stops topics that have other records", "mirror/reverse.go",
+		"stopped = divergence(t, ends[t.ID], progress)", "_ = divergence(t, ends[t.ID], progress)",
+		"mirror", "TestRuleM13ReversalAfterFailoverKeepsOtherRecords",
+	},
+	{
+		mi + 14, "credentials go only to the addresses in their file", "mirror/credentials.go",
+		"return strings.EqualFold(a, address)", "return true",
+		"mirror", "TestRuleM14CredentialsGoOnlyToAddressesOfTheirFile",
+	},
+	{
+		mi + 14, "mirrors need their feature level", "cluster/meta/mirror_apply.go",
+		"img.NeedsMirrorLevel(), Check", "Check",
+		"cluster/meta", "TestRuleM14MirrorsNeedTheirLevel",
+	},
+	{
+		mi + 14, "creating a mirror needs ALTER on the cluster", "admin/access.go",
+		"\"POST /v1/mirrors\": kmsg.ACLOperationAlter", "\"POST /v1/mirrors\": kmsg.ACLOperationDescribe",
+		"admin", "TestRuleM14MirrorsNeedAlterOnCluster",
+	},
+}

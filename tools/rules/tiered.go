@@ -1,0 +1,86 @@
+package main
+
+// ofTiering holds the patches that disable the rules in docs/design/tiered.md, in the order of the rules.
+var ofTiering = []removal{
+	{
+		ti + 1, "the active segment is not uploaded", "partition/tier_upload.go",
+		"	for len(segments) > 0 && segments[0].NextOffset <= u.from {",
+		"	segments = append(segments, segment.Segment{})\n	for len(segments) > 0 && segments[0].NextOffset <= u.from {",
+		"partition", "TestRuleT1OnlyClosedAndStableSegmentsAreUploaded",
+	},
+	{
+		ti + 1, "an open transaction is not uploaded", "partition/tier_upload.go",
+		" || segments[0].NextOffset > p.LastStableOffset() {", " {",
+		"partition", "TestRuleT1OnlyClosedAndStableSegmentsAreUploaded",
+	},
+	{
+		ti + 1, "the bytes that are sent are checked", "tiered/upload.go",
+		"	if int64(len(buf)) != info.size() || checksum(buf) != info.crc {", "	if false {",
+		"tiered", "TestRuleT1ChangedBytesAreNotUploaded",
+	},
+	{
+		ti + 1, "a downloaded block is checked", "tiered/format.go",
+		" || checksum(b) != info.crc {", " {",
+		"tiered", "TestRuleT1EveryFlippedByteIsDetected",
+	},
+	{
+		ti + 1, "a downloaded footer is checked", "tiered/format.go",
+		" || checksum(b) != o.FooterCRC ||", " ||",
+		"tiered", "TestRuleT1EveryFlippedByteIsDetected",
+	},
+	{
+		ti + 2, "an object continues the list", "partition/tier_list.go",
+		"	return o.From == l.end()", "	return true",
+		"partition", "TestRuleT2OnlyContinuingObjectsCount",
+	},
+	{
+		ti + 2, "the first object covers the log start", "partition/tier_list.go",
+		"		return o.From <= start", "		return true",
+		"partition", "TestRuleT2OnlyContinuingObjectsCount",
+	},
+	{
+		ti + 2, "a failed upload is not listed", "partition/tier_upload.go",
+		"		err = store.Put(", "		_ = store.Put(",
+		"partition", "TestRuleT2OnlyContinuingObjectsCount",
+	},
+	{
+		ti + 3, "only listed segments are evicted", "partition/tier_retain.go",
+		"		if !s.Active && s.NextOffset <= l.end() {", "		if !s.Active {",
+		"partition", "TestRuleT3OnlyUploadedSegmentsAreEvicted",
+	},
+	{
+		ti + 3, "the list is synced before segments are evicted", "partition/tier_retain.go",
+		"	if err := p.log.Sync(); err != nil {", "	if err := p.failed(); err != nil {",
+		"partition", "TestRuleT3EvictedRecordsSurviveAPowerLoss",
+	},
+	{
+		ti + 3, "a snapshot carries the present list", "partition/tier_snapshot.go",
+		"	if err != nil || list == nil ||", "	if true || list == nil ||",
+		"partition", "TestRuleT3SnapshotCarriesThePresentList",
+	},
+	{
+		ti + 3, "a recovery cuts the list", "partition/fsm.go",
+		"		p.rewindTier(e)\n", "",
+		"partition", "TestRuleT3SnapshotCarriesThePresentList",
+	},
+	{
+		ti + 7, "a read stops at a block that fails", "tiered/reader.go",
+		"		if done || err != nil {", "		if done && !errors.Is(err, ErrDamaged) {",
+		"tiered", "TestRuleT7DamageIsReportedAndNeverSkipped",
+	},
+	{
+		ti + 7, "a failed download is not out of range", "partition/tier_read.go",
+		"ErrRemote, offset, err)", "ErrOffsetOutOfRange, offset, err)",
+		"partition", "TestRuleT7UnreadableObjectIsNotOutOfRange",
+	},
+	{
+		ti + 7, "a follower with an old list defers to the leader", "partition/follower.go",
+		" && p.mayLackObjects(r.Offset):", " && false:",
+		"partition", "TestRuleT7FollowerWithAnOldListDoesNotResetReaders",
+	},
+	{
+		ti + 11, "tiering needs the feature level", "cluster/tiering.go",
+		"img.NeedsLevel(meta.RemoteLevel,", "img.NeedsLevel(0,",
+		"cluster", "TestRuleT11NoTieringBeforeTheFeatureLevel",
+	},
+}
