@@ -138,17 +138,18 @@ const permissionsInterval = 500 * time.Millisecond
 func (s *Server) watchPermissions() {
 	tick := time.NewTicker(permissionsInterval)
 	defer tick.Stop()
-	for rules := s.o.Guard.Rules(); ; {
+	// The first tick always checks, because this goroutine may start after the first consumer and after a change.
+	for checked := (auth.Rules{}); ; {
 		select {
 		case <-tick.C:
 		case <-s.ctx.Done():
 			return
 		}
 		now := s.o.Guard.Rules()
-		if now == rules {
+		if now == checked {
 			continue
 		}
-		rules = now
+		checked = now
 		for _, k := range s.unauthorizedConsumers() {
 			go k.revoke()
 		}
