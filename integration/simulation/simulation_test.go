@@ -11,7 +11,6 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
-	"runtime/debug"
 	"strconv"
 	"strings"
 	"sync/atomic"
