@@ -19,6 +19,7 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/balsa-broker/balsa/cluster/votes"
+	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/internal/stopwatch"
 )
 
@@ -40,8 +41,8 @@ type store struct {
 	// stop stops the member after an error that Raft cannot handle (safety rule 7).
 	stop func(error)
 
-	writing               sync.Mutex // serializes appends and Raft's concurrent log compaction
-	truncated             bool       // the end of the log was truncated since the last append
+	writing               iolock.Mutex // serializes appends and Raft's concurrent log compaction
+	truncated             bool         // the end of the log was truncated since the last append
 	firstIndex, lastIndex atomic.Uint64
 	recent                recent
 	storing               stopwatch.Watch // times the current StoreLogs

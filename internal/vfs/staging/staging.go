@@ -9,9 +9,9 @@ import (
 	"io/fs"
 	"path/filepath"
 	"strings"
-	"sync"
 	"sync/atomic"
 
+	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
@@ -36,8 +36,8 @@ type Dir struct {
 	dir, at   string // the final and the temporary path
 	committed atomic.Bool
 
-	mu    sync.Mutex // guards files and dirs
-	files []*file    // files with a deferred sync
+	mu    iolock.Mutex // guards files and dirs
+	files []*file      // files with a deferred sync
 	dirs  map[string]bool
 }
 
