@@ -44,12 +44,13 @@ func (s *Server) checkClientIDInCluster(r *request, id string) error {
 	if r.identity.Principal == auth.Anonymous && !slices.ContainsFunc(settings.ClientListeners(), authenticates) {
 		return nil // there is only one user
 	}
-	for _, owner := range callAll[string](r.ctx, s, callClientOwner, id) {
+	owners, err := callEvery[string](r.ctx, s, callClientOwner, id)
+	for _, owner := range owners {
 		if owner != "" && owner != r.identity.Principal {
 			return foreignClientID(id)
 		}
 	}
-	return nil
+	return err
 }
 
 func (s *Server) clientOwner(_ context.Context, id string) (string, error) {

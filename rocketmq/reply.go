@@ -73,7 +73,10 @@ func (c *conn) expectReply(m *wire.Message) {
 // its first heartbeat, so if no client has announced the ID, the reply goes to a connection that has sent a request
 // with it.
 func (s *Server) pushReply(ctx context.Context, q clientRequest) (clientResponse, error) {
-	node, ok := s.findClient(ctx, q)
+	node, ok, err := s.findClient(ctx, q)
+	if err != nil {
+		return clientResponse{}, err
+	}
 	if !ok {
 		q.Unannounced = true
 		return s.askClient(ctx, q)
@@ -146,23 +149,27 @@ func (s *Server) askOwnClient(ctx context.Context, q clientRequest) (clientRespo
 }
 
 // findClient returns a broker that the client of a request is connected to. Clients send heartbeats to all brokers, so
-// this broker usually has a connection itself.
-func (s *Server) findClient(ctx context.Context, q clientRequest) (node int32, ok bool) {
+// this broker usually has a connection itself. An error means that it is unknown whether the client is connected.
+func (s *Server) findClient(ctx context.Context, q clientRequest) (node int32, ok bool, err error) {
 	if _, ok := s.ownClient(&q); ok {
-		return s.node.Self(), true
+		return s.node.Self(), true, nil
 	}
 	q.Fields, q.Body = nil, nil
-	for node, connected := range callAll[bool](ctx, s, callHasClient, q) {
+	answers, err := callEvery[bool](ctx, s, callHasClient, q)
+	for node, connected := range answers {
 		if connected {
-			return node, true
+			return node, true, nil
 		}
 	}
-	return node, false
+	return 0, false, err
 }
 
 // askClient sends a request to a client through any broker that it is connected to.
 func (s *Server) askClient(ctx context.Context, q clientRequest) (clientResponse, error) {
-	node, ok := s.findClient(ctx, q)
+	node, ok, err := s.findClient(ctx, q)
+	if err != nil {
+		return clientResponse{}, err
+	}
 	if !ok {
 		return clientResponse{}, refuse(wire.SystemError, "the client %.200q is not connected", q.ClientID)
 	}
