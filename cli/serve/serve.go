@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 
 	"github.com/urfave/cli/v2"
 
@@ -25,12 +26,7 @@ import (
 func serveFlags() []cli.Flag {
 	var flags []cli.Flag
 	for _, f := range settingFlags {
-		defaultText := ""
-		for _, e := range config.DescribeBroker(config.Default()) {
-			if e.Name == f.setting && !e.Null {
-				defaultText = strings.TrimPrefix(e.Value, defaultListener+"://")
-			}
-		}
+		defaultText := strings.TrimPrefix(defaultValues()[f.setting], defaultListener+"://")
 		if f.flag == "bootstrap-expect" {
 			defaultText = "1; 0 with --join"
 		}
@@ -38,6 +34,15 @@ func serveFlags() []cli.Flag {
 	}
 	return append(append(flags, secureFlag()), configFlags()...)
 }
+
+// defaultValues maps each broker setting to its default. Every command builds the flags of serve several times.
+var defaultValues = sync.OnceValue(func() map[string]string {
+	values := map[string]string{}
+	for _, e := range config.DescribeBroker(config.Default()) {
+		values[e.Name] = e.Value
+	}
+	return values
+})
 
 func Command() *cli.Command {
 	return &cli.Command{
