@@ -517,7 +517,8 @@ func TestIdlePartitionsCostOneSmallRequest(t *testing.T) {
 			testkit.Must(x.t, x.source.MoveTopicPartition(topicName, p, 0))
 		}
 		x.update()
-		time.Sleep(2 * idleAfter)
+		// The minute begins and ends in the middle of a request, so that it overlaps one more than fit into it.
+		time.Sleep(2*idleAfter + idleWait/2)
 		x.takeFetches()
 		time.Sleep(time.Minute)
 		fetches := x.takeFetches()
