@@ -100,6 +100,18 @@ func TestMirrorIsCreatedVerifiedAndFailsOver(t *testing.T) {
 	c.must("mirror delete old --if-exists", "old: not there")
 }
 
+func TestMirrorWaitFailsIfATopicIsLeftOut(t *testing.T) {
+	source, c := twoClusters(t)
+	source.must("topic create orders payments")
+	c.must("topic create orders")
+	code, _, said := c.run("mirror create old --wait --from " + source.addr + quickRounds)
+	if code != base.ExitUnhealthy || !strings.Contains(said, "without the topic orders: this cluster already has") {
+		t.Errorf("exit code %d: %s", code, said)
+	}
+	c.must("mirror alter old --exclude-topics orders")
+	c.must("mirror status old --wait", "payments copying")
+}
+
 // The source's topic is recreated with the same records but one, while the mirror does not look.
 func TestMirrorVerifyFindsOneChangedRecord(t *testing.T) {
 	source, c := twoClusters(t)

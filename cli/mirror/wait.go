@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -125,9 +127,15 @@ func progressText(m *api.Mirror) string {
 	return bar + " " + operations.MirrorProgress(m)
 }
 
+// leftOutRounds is the number of rounds that may leave out a topic before a wait fails. The source does not describe a
+// topic at once after its creation.
+const leftOutRounds = 3
+
 // firstCopyDone returns a function for await that is satisfied when the mirror has finished its first copy.
 func firstCopyDone(c *cli.Context) func(*api.Mirror) (bool, error) {
+	incomplete := map[int64]bool{} // the beginnings of the rounds that left out a topic
 	return func(m *api.Mirror) (bool, error) {
+		leftOut := slices.IndexFunc(m.LeftOut, func(n api.MirrorNotice) bool { return n.Kind == "topic" })
 		switch {
 		case m.State == api.MirrorPaused:
 			return false, base.Errorf(base.ExitUnhealthy, "the mirror is paused; continue with %s",
@@ -135,6 +143,12 @@ func firstCopyDone(c *cli.Context) func(*api.Mirror) (bool, error) {
 		case m.Stopped > 0:
 			return false, base.Errorf(base.ExitUnhealthy,
 				"the copy cannot become complete, because partitions have stopped")
+		case leftOut >= 0 && !m.AllPromoted():
+			if incomplete[m.Observed.UnixNano()] = true; len(incomplete) < leftOutRounds {
+				return false, nil
+			}
+			return false, base.Errorf(base.ExitUnhealthy, "the copy cannot become complete without the topic %s: %s",
+				words.Name(m.LeftOut[leftOut].Name), m.LeftOut[leftOut].Reason)
 		}
 		return m.AllPromoted() || (!m.CompleteUpTo.IsZero() && m.FirstCopy == 0), nil
 	}
