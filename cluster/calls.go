@@ -9,6 +9,9 @@ import (
 	"github.com/balsa-broker/balsa/cluster/wire"
 )
 
+// ErrNotSent is the error of a Call that had no connection to its broker. The request has had no effect.
+var ErrNotSent = transport.ErrUnreachable
+
 // ServeCall handles a request from another broker or from this one. It may retain payload.
 type ServeCall func(ctx context.Context, from int32, payload []byte) ([]byte, error)
 

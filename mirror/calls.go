@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
@@ -107,15 +109,19 @@ func (m method[Args, Result]) call(ctx context.Context, s *Service, node int32, 
 	return result, err
 }
 
-// callController runs the method on the controller's leader.
+var errNoController = errors.New("the cluster has no controller; `balsa cluster status` shows the brokers")
+
+// callController runs the method on the controller's leader. If that broker is unreachable, it waits for an election.
 func (m method[Args, Result]) callController(ctx context.Context, s *Service, args Args) (result Result, err error) {
 	deadline := time.Now().Add(electionWait)
 	for {
 		if node := s.node.Controller(); node >= 0 {
-			return m.call(ctx, s, node, args)
+			if result, err = m.call(ctx, s, node, args); !errors.Is(err, cluster.ErrNotSent) {
+				return result, err
+			}
 		}
 		if time.Now().After(deadline) || retry.Sleep(ctx, 50*time.Millisecond) != nil {
-			return result, errors.New("the cluster has no controller; `balsa cluster status` shows the brokers")
+			return result, cmp.Or(err, errNoController)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/mirror"
 )
 
 // TestMirrorUnderFaults runs the same few schedules by default. BALSA_SIM_HOURS=n runs n simulated hours with new
@@ -48,6 +49,26 @@ func TestMirrorUnderFaults(t *testing.T) {
 		})
 		seed++
 	}
+}
+
+func TestMirrorCommandWaitsForTheNextController(t *testing.T) {
+	wholeOnly(t)
+	dir := tempDir(t)
+	bubble(t, func(t *testing.T) {
+		p, err := NewPair(Options{
+			Seed: 1, Brokers: 3, Dir: dir, Policy: "fsync", Latency: time.Millisecond, Logger: testLogger(),
+		})
+		testkit.Must(t, err)
+		defer func() { testkit.Must(t, p.Close()) }()
+		_, err = p.CreateMirror()
+		testkit.Must(t, err)
+		controller := p.Target.any().Controller()
+		testkit.Must(t, p.Target.Brokers[controller-1].Kill(false))
+		time.Sleep(10 * time.Millisecond) // the connections break
+		service, _ := p.services.Load(p.Target.up()[0].Process())
+		_, err = service.(*mirror.Service).Change(t.Context(), mirrorName, api.MirrorPause, api.MirrorChange{})
+		testkit.Must(t, err)
+	})
 }
 
 // With flush.policy=replicated, a power loss of all brokers truncates the source. The clusters are cut off from each
