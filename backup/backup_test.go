@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue"
@@ -100,6 +101,27 @@ func TestAnotherLeaderContinuesTheBackup(t *testing.T) {
 	}
 	c.restore(api.RestoreRequest{Topic: "orders", As: "copy"})
 	c.wantValues("copy", 0, large(0), large(1), "last")
+}
+
+func TestRequestWaitsForTheNextController(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, &remotetest.Memory{}, 3, "balsa.controller.voters", "3")
+	for _, b := range c.brokers {
+		testkit.Until(t, "all brokers are voters", func() bool { return len(b.node.Voters()) == 3 })
+	}
+	var controller int32
+	testkit.Until(t, "there is a controller", func() bool {
+		controller = c.first().node.Controller()
+		return controller > 0
+	})
+	c.brokers[controller-1].kill()
+	survivor := c.running()[0]
+	testkit.Until(t, "the connection is closed", func() bool {
+		_, err := survivor.node.Call(t.Context(), controller, wire.KindBackupRequest, nil)
+		return errors.Is(err, cluster.ErrNotSent)
+	})
+	_, err := survivor.Status(t.Context())
+	testkit.Must(t, err)
 }
 
 func TestSmallPiecesAreMerged(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
@@ -84,11 +85,11 @@ func (s *Service) askController(ctx context.Context, q request) (answer, error) 
 	for began := time.Now(); ; {
 		if controller := s.node.Controller(); controller >= 0 {
 			a, err := call[answer](ctx, s, controller, wire.KindBackupRequest, q)
-			if err != nil || !a.NotController {
+			if !a.NotController && !errors.Is(err, cluster.ErrNotSent) {
 				return a, err
 			}
 		}
-		if time.Since(began) > controllerWait || retry.Sleep(ctx, tick/5) != nil {
+		if time.Since(began) > s.timeout(controllerWait) || retry.Sleep(ctx, tick/5) != nil {
 			return answer{}, errNoController
 		}
 	}
