@@ -2,9 +2,13 @@ package s3
 
 import (
 	"bytes"
+	"context"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
+	"log"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -26,20 +30,76 @@ const testID, testSecret, testToken = "the-key-id", "the-secret-key", "the-sessi
 
 // open returns a store whose server is the handler. Its credentials are in the environment.
 func open(t *testing.T, handler http.Handler) *Store {
+	return openAt(t, httptest.NewServer(handler), config.CredentialsFromEnvironment)
+}
+
+// openAt returns a store on a server, and closes both when the test ends.
+func openAt(t *testing.T, server *httptest.Server, credentials string) *Store {
 	t.Setenv("AWS_ACCESS_KEY_ID", testID)
 	t.Setenv("AWS_SECRET_ACCESS_KEY", testSecret)
 	t.Setenv("AWS_SESSION_TOKEN", testToken)
-	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
 	location, err := config.ParseRemoteLocation("s3://bucket/some/prefix?region=test&endpoint=" + server.URL)
 	testkit.Must(t, err)
-	s, err := Open(location, config.CredentialsFromEnvironment)
+	s, err := Open(location, credentials)
 	testkit.Must(t, err)
 	t.Cleanup(s.Close)
 	return s
 }
 
 func TestSuite(t *testing.T) { remotetest.Suite(t, open(t, s3test.Handler("bucket")), 1010) }
+
+func TestHTTPSWithAPrivateAuthority(t *testing.T) {
+	server := httptest.NewUnstartedServer(s3test.Handler("bucket"))
+	server.Config.ErrorLog = log.New(io.Discard, "", 0)
+	server.StartTLS()
+	err := openAt(t, server, config.CredentialsFromEnvironment).Put(t.Context(), "a/x", remote.Bytes(nil))
+	if !errors.Is(err, remote.ErrDown) || !strings.Contains(err.Error(), "certificate") {
+		t.Errorf("with an unknown authority: %v", err)
+	}
+
+	path := filepath.Join(t.TempDir(), "ca.pem")
+	authority := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+	testkit.Must(t, os.WriteFile(path, authority, 0o600))
+	t.Setenv("SSL_CERT_FILE", path)
+	remotetest.Suite(t, openAt(t, server, config.CredentialsFromEnvironment), 10)
+}
+
+// The test's own server stands for the credentials endpoint of a container. The store cannot connect to any other.
+func TestRoleCredentialsAreRenewed(t *testing.T) {
+	var issued atomic.Int32
+	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		n, expiry := issued.Add(1), time.Now().Add(time.Hour)
+		if n == 1 {
+			expiry = time.Now().Add(-time.Hour)
+		}
+		fmt.Fprintf(w, `{"AccessKeyId": "role-%d", "SecretAccessKey": "s", "Token": "t", "Expiration": %q}`,
+			n, expiry.Format(time.RFC3339))
+	}))
+	defer endpoint.Close()
+	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", endpoint.URL)
+	t.Setenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "")
+	t.Setenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "")
+	t.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", "")
+
+	var signature atomic.Value
+	bucket := s3test.Handler("bucket")
+	s := openAt(t, httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		signature.Store(r.Header.Get("Authorization"))
+		bucket.ServeHTTP(w, r)
+	})), config.CredentialsFromRole)
+	s.keys.role.Client.Transport = &http.Transport{
+		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, network, endpoint.Listener.Addr().String())
+		},
+	}
+	for range 3 {
+		testkit.Must(t, s.Put(t.Context(), "a/x", remote.Bytes(nil)))
+	}
+	if got := fmt.Sprint(signature.Load()); !strings.Contains(got, "Credential=role-2/") || issued.Load() != 2 {
+		t.Errorf("after %d keys, the signature is %s", issued.Load(), got)
+	}
+}
 
 func TestErrorsNameTheCauseButNoSecret(t *testing.T) {
 	for _, c := range []struct {
