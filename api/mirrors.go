@@ -244,3 +244,6 @@ type MirrorNotice struct {
 	Name   string `json:"name"`
 	Reason string `json:"reason"`
 }
+
+// IsTopic reports whether the notice is about a whole topic. The copy cannot become complete without it.
+func (n MirrorNotice) IsTopic() bool { return n.Kind == "topic" }

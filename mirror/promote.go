@@ -165,7 +165,7 @@ func (r *round) checkNoneLeftOut(mirror string) error {
 	}
 	var names []string
 	for _, notice := range r.leftOut {
-		if notice.Kind == "topic" {
+		if notice.IsTopic() {
 			names = append(names, notice.Name)
 		}
 	}

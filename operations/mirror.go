@@ -73,7 +73,7 @@ func DiagnoseMirror(m *api.Mirror, now time.Time, command func(string) string) (
 			"delete the copy of a topic and start again: "+suggest("reset", "--topics", "TOPIC"),
 			"or keep the copy and make it writable: "+suggest("failover", "--topics", "TOPIC"))
 	}
-	if copying && slices.ContainsFunc(m.LeftOut, func(n api.MirrorNotice) bool { return n.Kind == "topic" }) {
+	if copying && slices.ContainsFunc(m.LeftOut, api.MirrorNotice.IsTopic) {
 		warn(name+" cannot copy some of the source's topics.",
 			"remove the cause, or leave them out: "+suggest("alter", "--exclude-topics", "PATTERN"))
 	}

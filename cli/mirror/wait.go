@@ -135,7 +135,7 @@ const leftOutRounds = 3
 func firstCopyDone(c *cli.Context) func(*api.Mirror) (bool, error) {
 	incomplete := map[int64]bool{} // the beginnings of the rounds that left out a topic
 	return func(m *api.Mirror) (bool, error) {
-		leftOut := slices.IndexFunc(m.LeftOut, func(n api.MirrorNotice) bool { return n.Kind == "topic" })
+		leftOut := slices.IndexFunc(m.LeftOut, api.MirrorNotice.IsTopic)
 		switch {
 		case m.State == api.MirrorPaused:
 			return false, base.Errorf(base.ExitUnhealthy, "the mirror is paused; continue with %s",
