@@ -85,10 +85,10 @@ func TestUpgradeWithQueues(t *testing.T) {
 	u.finish()
 }
 
-// run runs a command of the new version that a refusal has named.
+// run runs a command with the new version.
 func (u *upgrade) run(command string) {
 	u.Helper()
-	u.Logf("a client is told to run `%s`", command)
+	u.Logf("running `%s`", command)
 	args := append(strings.Fields(command)[1:], "--brokers", u.Nodes[0].KafkaAddr)
 	if out, err := exec.CommandContext(deadline(u.T, time.Minute), u.new, args...).CombinedOutput(); err != nil {
 		u.Fatalf("%s: %v\n%s", command, err, out)

@@ -22,8 +22,7 @@ const profiling = "balsa.http.pprof.enable=true"
 // memoryUse is the mean memory of a broker, in MiB.
 type memoryUse struct {
 	// live is the heap after a garbage collection, plus the goroutine stacks. Unlike resident memory, it does not
-	// depend
-	// on when the runtime returns free memory to the system.
+	// depend on when the runtime returns free memory to the system.
 	live     float64
 	resident float64
 }
