@@ -12,20 +12,15 @@ import (
 )
 
 const (
-	// MemoryLimit is the Go runtime's soft memory limit, unless GOMEMLIMIT or --memory-limit sets another. A broker
-	// aims to stay below 512 MiB of resident memory. The remaining 128 MiB cover the binary's pages and the
-	// memory-mapped file of Raft votes, which the runtime does not count, and bursts above the limit.
-	MemoryLimit = 384 << 20
 	// fewFiles is the open-file limit below which a broker warns. Each partition keeps a few files open.
 	fewFiles = 4096
 	// tooFewFiles is the open-file limit below which a broker refuses to start.
 	tooFewFiles = 256
 )
 
-// PrepareProcess configures what all brokers in a process share: the open-file limit, memory and timers. memoryLimit is
-// in bytes; 0 leaves the runtime's limit unchanged. Background goroutines keep tuning the timers and garbage collection
-// until ctx ends.
-func PrepareProcess(ctx context.Context, logger *slog.Logger, memoryLimit int64) error {
+// PrepareProcess configures what all brokers in a process share: the open-file limit, memory and timers. Background
+// goroutines keep tuning the timers and garbage collection until ctx ends.
+func PrepareProcess(ctx context.Context, logger *slog.Logger, memory MemoryRange) error {
 	go wake.Gather(ctx)
 	go paceGC(ctx)
 	files, err := raiseFileLimit()
@@ -37,8 +32,11 @@ func PrepareProcess(ctx context.Context, logger *slog.Logger, memoryLimit int64)
 	case files < fewFiles:
 		logger.Warn("few files may be open at once: raise the limit with ulimit -n, or lower --set balsa.max.partitions", "limit", files, "wanted", fewFiles)
 	}
-	if memoryLimit > 0 {
-		debug.SetMemoryLimit(memoryLimit)
+	if memory.Min > 0 {
+		debug.SetMemoryLimit(memory.Min)
+	}
+	if memory.Max > memory.Min {
+		go memory.follow(ctx)
 	}
 	return nil
 }

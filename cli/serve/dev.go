@@ -51,7 +51,7 @@ Examples:
 			&cli.StringFlag{Name: "log-level", Value: "warn", Usage: "debug, info, warn or error"},
 			&cli.StringFlag{
 				Name: "memory-limit", Usage: "memory limit `SIZE` for all brokers together",
-				DefaultText: words.Bytes(server.MemoryLimit) + " each",
+				DefaultText: words.Bytes(server.MemoryLimit) + " each, raised as needed",
 			},
 		}, configFlags()...),
 		Action: dev,

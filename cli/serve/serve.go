@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
@@ -64,7 +65,7 @@ Examples:
 			&cli.BoolFlag{Name: "pprof", Usage: "serve Go's profiles under /debug/pprof/ (balsa.http.pprof.enable)"},
 			&cli.StringFlag{
 				Name: "memory-limit", Usage: "memory limit `SIZE` of the broker, such as 1GiB",
-				DefaultText: words.Bytes(server.MemoryLimit),
+				DefaultText: words.Bytes(server.MemoryLimit) + ", raised as needed",
 				EnvVars:     []string{"BALSA_MEMORY_LIMIT"},
 			},
 		),
@@ -200,16 +201,28 @@ func localAddress(address string) string {
 
 // prepareProcess applies process-wide limits for the given number of brokers.
 func prepareProcess(c *cli.Context, logger *slog.Logger, brokers int) error {
-	limit := int64(server.MemoryLimit) * int64(brokers)
-	if given := c.String("memory-limit"); given != "" {
-		var err error
-		if limit, err = parseSize(given); err != nil {
+	var memory server.MemoryRange
+	switch given := c.String("memory-limit"); {
+	case given != "":
+		limit, err := parseSize(given)
+		if err != nil {
 			return base.Usagef("--memory-limit: %v", err)
 		}
-	} else if os.Getenv("GOMEMLIMIT") != "" {
-		limit = 0 // The Go runtime has already applied GOMEMLIMIT.
+		memory = server.MemoryRange{Min: limit, Max: limit}
+	case os.Getenv("GOMEMLIMIT") == "": // Otherwise the Go runtime has already applied it.
+		memory = server.MemoryRange{Min: server.MemoryLimit * int64(brokers), Max: availableMemory() / 4 * 3}
 	}
-	return server.PrepareProcess(c.Context, logger, limit)
+	return server.PrepareProcess(c.Context, logger, memory)
+}
+
+// availableMemory returns the memory of the machine or of the process's control group, whichever is less. It returns 0
+// if neither is known.
+func availableMemory() int64 {
+	available, _ := memlimit.FromSystem()
+	if limit, err := memlimit.FromCgroup(); err == nil && (limit < available || available == 0) {
+		available = limit
+	}
+	return int64(available)
 }
 
 // parseSize parses a memory limit between 64 MiB and 1 PiB, such as 512MiB, 1GiB, 400M or a number of bytes.
