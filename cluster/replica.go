@@ -24,6 +24,8 @@ type replica struct {
 	overruled atomic.Bool // another replica's log was chosen for recovery; see func overruled
 
 	stands atomic.Bool // the replica is the stand-in of its sleeping partition
+	// nextYield is the earliest Unix time, in ns, at which starter.yieldToBacklog may put the replica to sleep again.
+	nextYield atomic.Int64
 
 	// settling serializes sleeper.settle and the loading of a resting replica. It is taken before replicaTable.mu.
 	settling iolock.Mutex

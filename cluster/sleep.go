@@ -125,6 +125,7 @@ func (s *sleeper) watch(ctx context.Context) {
 		s.refresh()
 		s.starts.reviewBackground()
 		s.starts.limitAwake()
+		s.starts.yieldToBacklog(time.Now())
 	}
 }
 

@@ -340,33 +340,3 @@ func (st *starter) sleeps(r *replica, polledBy partition.Replica) bool {
 	}
 	return state.rest.sleeps()
 }
-
-// limitAwake is called periodically. While too many replicas are awake, it asks the leaders that have been idle longest
-// to sleep early. Their followers on other brokers sleep with them.
-func (st *starter) limitAwake() {
-	excess := st.excess()
-	if excess < 0 || st.s.sleepAfter() <= 0 {
-		return
-	}
-	type idleLeader struct {
-		p     *partition.Partition
-		since time.Time
-	}
-	var idle []idleLeader
-	for _, r := range st.s.node.replicas.open() {
-		if p, leads := r.led(); leads && !p.Asleep() {
-			idle = append(idle, idleLeader{p, p.IdleSince()})
-		}
-	}
-	slices.SortFunc(idle, func(a, b idleLeader) int { return a.since.Compare(b.since) })
-	// A tenth more makes room for background work. Leaders that cannot sleep must not use up the quota.
-	quota := excess + 1 + st.maxAwake/10
-	for _, l := range idle {
-		if quota == 0 {
-			return
-		}
-		if l.p.SleepEarly() {
-			quota--
-		}
-	}
-}

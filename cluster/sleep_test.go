@@ -374,6 +374,41 @@ func TestBurstOfWakes(t *testing.T) {
 	testkit.Until(t, "the idle replicas sleep", func() bool { return n.Status().Awake < 20 })
 }
 
+// While wakes wait, an idle leader sleeps long before its time. If it is then written again, it stays awake.
+func TestIdleLeadersYieldToABacklogOnce(t *testing.T) {
+	t.Parallel()
+	c := newSleepyCluster(t, 1, func(o *Options) { o.Config = config.Default() })
+	n := c.nodes[0]
+	long := map[string]*string{"balsa.replica.sleep.ms": new("86400000")}
+	testkit.Must(t, n.AlterConfigs(ctxFor(t), ResourceBroker, "", long, false))
+	idle := placed(t, n, "idle", 1)
+	starts := &n.sleep.starts
+	withBacklog := func(f func()) {
+		starts.mu.Lock()
+		window := starts.window
+		starts.window = electionWindow{} // no start is dispatched
+		starts.queues[startForClient] = slices.Repeat([]*replica{{}}, starts.maxElections+1)
+		starts.mu.Unlock()
+		f()
+		starts.mu.Lock()
+		starts.window, starts.queues[startForClient] = window, nil
+		starts.mu.Unlock()
+	}
+	yields := func() bool { return starts.yieldToBacklog(time.Now().Add(backlogIdle)) > 0 }
+
+	produceOne(t, c.nodes, idle, 0, "first")
+	if yields() {
+		t.Error("a leader has yielded without a backlog")
+	}
+	withBacklog(func() { c.untilAsleep(idle) })
+	produceOne(t, c.nodes, idle, 0, "second")
+	withBacklog(func() {
+		if yields() {
+			t.Error("the leader has yielded again")
+		}
+	})
+}
+
 func TestStandIn(t *testing.T) {
 	mp := &meta.Partition{Replicas: []meta.Replica{{Node: 2, ID: 12}, {Node: 1, ID: 11}, {Node: 3, ID: 13}}}
 	voters := []partition.Replica{{Node: 1, ID: 11}, {Node: 2, ID: 12}, {Node: 3, ID: 13}}
