@@ -14,8 +14,10 @@ import (
 const (
 	// gcStep is how often the GC target is adjusted.
 	gcStep = time.Second
-	// quietSteps is the number of gcStep intervals without records after which a broker counts as idle.
+	// quietSteps is the number of quiet gcStep intervals after which a broker counts as idle.
 	quietSteps = 30
+	// quietAllocation is how many bytes a broker may allocate in a quiet interval.
+	quietAllocation = 8 << 20
 	// quietPercent is the GC percentage of an idle broker.
 	quietPercent = 20
 	// maxGarbage is how many bytes of garbage a percentage above 100 may allow.
@@ -48,6 +50,27 @@ func liveBytes() uint64 {
 	return samples[0].Value.Uint64() + samples[1].Value.Uint64()
 }
 
+// idleWatch counts the consecutive quiet intervals of a broker.
+type idleWatch struct {
+	quietFor  int
+	allocated uint64 // since the start of the process
+}
+
+// step ends an interval. An interval without records is not quiet if the broker has allocated much, as it does when
+// clients declare or list thousands of queues.
+func (w *idleWatch) step(records bool, allocated uint64) {
+	if w.quietFor++; records || allocated-w.allocated > quietAllocation {
+		w.quietFor = 0
+	}
+	w.allocated = allocated
+}
+
+func allocatedBytes() uint64 {
+	samples := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+	metrics.Read(samples)
+	return samples[0].Value.Uint64()
+}
+
 // paceGC adjusts the GC percentage until ctx ends. It does nothing if GOGC is set.
 func paceGC(ctx context.Context) {
 	if os.Getenv("GOGC") != "" {
@@ -55,11 +78,10 @@ func paceGC(ctx context.Context) {
 	}
 	tick := time.NewTicker(gcStep)
 	defer tick.Stop()
-	for now, quietFor := 100, 0; ; {
-		if quietFor++; !wake.Quiet() {
-			quietFor = 0
-		}
-		p := limitGarbage(gcPercent(runtime.NumGoroutine(), quietFor), liveBytes())
+	var idle idleWatch
+	for now := 100; ; {
+		idle.step(!wake.Quiet(), allocatedBytes())
+		p := limitGarbage(gcPercent(runtime.NumGoroutine(), idle.quietFor), liveBytes())
 		if p > now*5/4 || p < now*4/5 { // each change briefly stops the world
 			debug.SetGCPercent(p)
 			now = p

@@ -13,6 +13,21 @@ func TestGCPercent(t *testing.T) {
 	}
 }
 
+func TestBrokerThatAllocatesMuchIsNotIdle(t *testing.T) {
+	var w idleWatch
+	var allocated uint64
+	for i, c := range []struct {
+		records bool
+		bytes   uint64
+		want    int
+	}{{false, 1 << 20, 1}, {false, quietAllocation, 2}, {false, quietAllocation + 1, 0}, {false, 0, 1}, {true, 0, 0}} {
+		allocated += c.bytes
+		if w.step(c.records, allocated); w.quietFor != c.want {
+			t.Errorf("step %d: quiet for %d steps, want %d", i, w.quietFor, c.want)
+		}
+	}
+}
+
 func TestLimitGarbage(t *testing.T) {
 	for _, c := range []struct{ percent, liveMiB, want int }{
 		{400, 0, 400}, {400, 80, 400}, {400, 160, 200}, {400, 1000, 100}, {quietPercent, 1000, quietPercent},
