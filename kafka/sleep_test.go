@@ -185,10 +185,20 @@ func TestRuleL2SleepingLeaderConfirmsTheLatestOffset(t *testing.T) {
 	x := newSleepyTopic(t, 1)
 	x.produce(1, 0)
 	x.awaitAsleep()
-	x.nodes[1].Kill()
-	x.nodes[2].Kill()
 	req := listOffsets("t", latestTimestamp, 0)
 	req.TimeoutMillis = 200
+
+	// The first request has found the leader before the others die. The leader soon resigns, and rejects later ones.
+	var ends sleepingEnds
+	var first kmsg.ListOffsetsResponseTopicPartition
+	testkit.Until(t, "broker 1 stands in", func() bool {
+		return ends.add(&Server{node: x.nodes[0]}, x.nodes[0].Image().Topic("t"), &req.Topics[0].Partitions[0], &first)
+	})
+	x.nodes[1].Kill()
+	x.nodes[2].Kill()
+	if ends.answer(x.ctx, false, req.MaxVersion()); first.ErrorCode == 0 {
+		t.Errorf("the latest offset of the first request is %d", first.Offset)
+	}
 	if p := x.ask(req).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]; p.ErrorCode == 0 {
 		t.Errorf("the latest offset is %d", p.Offset)
 	}
