@@ -104,7 +104,7 @@ func TestNumbersAreThoseOfTheCode(t *testing.T) {
 		{"design/timing.md", "| heartbeat batching | 100 ms", "def(&t.Gather, 100*time.Millisecond)"},
 		{"design/timing.md", "| AppendEntries without progress | 30 s", "def(&o.AppendTimeout, 30*time.Second)"},
 		{"design/timing.md", "| heartbeat and election | 2 s", "def(&t.Controller.Heartbeat, 2*time.Second)"},
-		{"design/timing.md", "| lease, commit | half of that, 50 ms", "t.Commit = cmp.Or(t.Commit, 50*time.Millisecond)"},
+		{"design/timing.md", "| lease, commit | the same, 50 ms", "t.Commit = cmp.Or(t.Commit, 50*time.Millisecond)"},
 		{"design/timing.md", "| announcement batching | 2 ms", "def(&t.Announce, 2*time.Millisecond)"},
 		{"design/timing.md", "announced, tables compared | 1 s, 3 s", "def(&t.AntiEntropy, 3*time.Second)"},
 		{"design/timing.md", "gets no new replicas after | 2 s", "def(&t.FenceAfter, 2*time.Second)"},

@@ -96,9 +96,10 @@ func (t Settings) WithDefaults() Settings {
 	def(&t.Commit, 2*time.Second)
 	def(&t.Repeat, 10*time.Second)
 	def(&t.Gather, 100*time.Millisecond)
-	// A busy disk or CPU can stall a controller for a second. A dead controller is replaced without waiting for this
-	// timer; see Node.replaceController.
+	// A busy disk or a garbage collection can stall a controller for over a second. A dead controller is replaced
+	// without waiting for these timers; see Node.replaceController.
 	def(&t.Controller.Heartbeat, 2*time.Second)
+	def(&t.Controller.Lease, t.Controller.Heartbeat)
 	def(&t.GossipProbeInterval, 500*time.Millisecond)
 	def(&t.GossipProbeTimeout, 250*time.Millisecond)
 	// A false suspicion is harmless, because a broker is down only if its pings stop too.

@@ -22,7 +22,7 @@ func Slower(x int) timing.Settings {
 		Heartbeat: raft(10 * time.Second), Election: raft(10 * time.Second), Lease: raft(5 * time.Second), Commit: d(2 * time.Second),
 		Gather: d(100 * time.Millisecond),
 		Controller: controller.Timing{
-			Heartbeat: d(2 * time.Second), Lease: d(time.Second), Commit: d(500 * time.Millisecond),
+			Heartbeat: d(2 * time.Second), Lease: d(2 * time.Second), Commit: d(500 * time.Millisecond),
 		},
 		GossipProbeInterval: d(500 * time.Millisecond), GossipProbeTimeout: d(250 * time.Millisecond),
 		Gossip: d(200 * time.Millisecond), GossipExchange: d(10 * time.Second), GossipReconnect: d(5 * time.Second),
