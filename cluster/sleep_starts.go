@@ -29,8 +29,12 @@ const (
 	awakePerCore     = 2000 // running replicas above which the longest idle ones sleep early
 	filesPerAwake    = 4    // at most two files for each running replica; the other half is for clients and readers
 	minElections     = 4    // concurrent elections, however slow they are
-	// slowElection is the duration of a wake above which the brokers are considered overloaded.
-	slowElection = time.Second
+	// backgroundShare guarantees background work one in this many elections. Clients that keep waking partitions would
+	// otherwise hold up repairs indefinitely (rule L6).
+	backgroundShare = 8
+	// slowElection is the duration of a wake above which the brokers are considered overloaded. Other requests wait in
+	// the same queues for the CPU and the disk, so it also bounds their latency.
+	slowElection = 500 * time.Millisecond
 	// maxBackgroundWait is how long a group whose repair or change of members does not end holds up others.
 	maxBackgroundWait = 30 * time.Second
 	// maxPollWait is how long the answer to a poll waits for the polled replicas to start. It must be below
@@ -121,7 +125,7 @@ func (st *starter) hasRoomLocked(why startReason) bool {
 		return st.running[why] < parallelOpens
 	case why == startForClient:
 		return elections < int(st.window.size)
-	case elections >= int(st.window.size)/2:
+	case elections >= int(st.window.size)/2 && st.running[why] >= max(1, int(st.window.size)/backgroundShare):
 		return false
 	case st.s.sleepAfter() <= 0:
 		return true

@@ -490,6 +490,23 @@ func TestElectionWindow(t *testing.T) {
 	}
 }
 
+func TestClientsDoNotStarveBackgroundWork(t *testing.T) {
+	t.Parallel()
+	n := newSleepyCluster(t, 1, nil).nodes[0]
+	var st starter
+	st.init(n.sleep)
+	for _, size := range []int{minElections, st.maxElections} {
+		st.window.size = float64(size)
+		st.running[startForClient], st.running[startInBackground] = size, 0
+		if !st.hasRoomLocked(startInBackground) {
+			t.Errorf("%d elections for clients leave no room for a repair", size)
+		}
+		if st.running[startInBackground] = size / 2; st.hasRoomLocked(startInBackground) {
+			t.Errorf("background work may take more than half of %d elections", size)
+		}
+	}
+}
+
 // Groups that were woken to change their members sleep again at once, which admits the next ones.
 func TestBackgroundWorkTakesTurns(t *testing.T) {
 	t.Parallel()
