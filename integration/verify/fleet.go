@@ -127,9 +127,11 @@ func get(ctx context.Context, n *harness.Node, path string) error {
 // operate performs the operator's steps under load.
 func (r *Run) operate(c *harness.Cluster, load *fleetLoad) error {
 	victim, survivor := c.Nodes[0], c.Nodes[1]
-	if err := load.awaitRounds(r.timeout(2*time.Minute), 2); err != nil {
+	start := time.Now()
+	if err := load.awaitSteady(r.timeout(5 * time.Minute)); err != nil {
 		return err
 	}
+	r.info("Time until the busy queues are awake and the load is steady", "s", time.Since(start).Seconds(), nil)
 	killed := time.Now()
 	if err := victim.Kill(); err != nil {
 		return err

@@ -100,6 +100,20 @@ func (l *fleetLoad) awaitRounds(ctx context.Context, rounds int) error {
 	return l.awaitConfirms(ctx, goal)
 }
 
+// awaitSteady waits until the messages of two rounds in a row are each confirmed within one round. The load begins by
+// waking all busy queues at once, and that backlog must not be mistaken for the effect of a fault.
+func (l *fleetLoad) awaitSteady(ctx context.Context) error {
+	for {
+		since := time.Now()
+		if err := l.awaitRounds(ctx, 2); err != nil {
+			return fmt.Errorf("the brokers do not keep up with the load: %w", err)
+		}
+		if l.longestWait(since) < fleetRound {
+			return nil
+		}
+	}
+}
+
 // awaitConfirms waits until the first count messages are confirmed.
 func (l *fleetLoad) awaitConfirms(ctx context.Context, count int64) error {
 	return harness.Until(ctx, 100*time.Millisecond, "wait for confirms", func() error {
