@@ -355,8 +355,7 @@ func TestBurstOfWakes(t *testing.T) {
 	t.Parallel()
 	c := newSleepyCluster(t, 1, func(o *Options) { o.Config, o.MaxAwake = config.Default(), 20 })
 	n := c.nodes[0]
-	long := map[string]*string{"balsa.replica.sleep.ms": new("86400000")}
-	testkit.Must(t, n.AlterConfigs(ctxFor(t), ResourceBroker, "", long, false))
+	setSleepTime(t, n, 24*time.Hour)
 	topic := create(t, n, "t", 150, 1)
 	var pending []*partition.Pending
 	for i := range topic.Partitions {
@@ -379,8 +378,7 @@ func TestIdleLeadersYieldToABacklogOnce(t *testing.T) {
 	t.Parallel()
 	c := newSleepyCluster(t, 1, func(o *Options) { o.Config = config.Default() })
 	n := c.nodes[0]
-	long := map[string]*string{"balsa.replica.sleep.ms": new("86400000")}
-	testkit.Must(t, n.AlterConfigs(ctxFor(t), ResourceBroker, "", long, false))
+	setSleepTime(t, n, 24*time.Hour)
 	idle := placed(t, n, "idle", 1)
 	starts := &n.sleep.starts
 	withBacklog := func(f func()) {
@@ -460,11 +458,16 @@ func wake(t *testing.T, nodes []*Node, topic *meta.Topic) {
 
 func turnSleepOff(t *testing.T, nodes []*Node) {
 	t.Helper()
-	off := map[string]*string{"balsa.replica.sleep.ms": new("0")}
-	testkit.Must(t, nodes[0].AlterConfigs(ctxFor(t), ResourceBroker, "", off, false))
+	setSleepTime(t, nodes[0], 0)
 	for _, n := range nodes {
 		testkit.Until(t, "the setting is in effect", func() bool { return n.sleep.sleepAfter() == 0 })
 	}
+}
+
+func setSleepTime(t *testing.T, n *Node, d time.Duration) {
+	t.Helper()
+	setting := map[string]*string{"balsa.replica.sleep.ms": new(fmt.Sprint(d.Milliseconds()))}
+	testkit.Must(t, n.AlterConfigs(ctxFor(t), ResourceBroker, "", setting, false))
 }
 
 func TestElectionWindow(t *testing.T) {
@@ -512,8 +515,7 @@ func TestBackgroundWorkTakesTurns(t *testing.T) {
 	t.Parallel()
 	c := newSleepyCluster(t, 2, func(o *Options) { o.Config = config.Default() })
 	n := c.nodes[0]
-	long := map[string]*string{"balsa.replica.sleep.ms": new("86400000")}
-	testkit.Must(t, n.AlterConfigs(ctxFor(t), ResourceBroker, "", long, false))
+	setSleepTime(t, n, 24*time.Hour)
 	topics := []*meta.Topic{placed(t, n, "a", 1), placed(t, n, "b", 1), placed(t, n, "c", 1)}
 	starts := &n.sleep.starts
 	starts.mu.Lock()

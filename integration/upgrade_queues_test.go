@@ -85,12 +85,18 @@ func TestUpgradeWithQueues(t *testing.T) {
 	u.finish()
 }
 
-// run runs a command with the new version.
+// try runs a command with the new version, and returns its output.
+func (u *upgrade) try(command string) (string, error) {
+	args := append(strings.Fields(command)[1:], "--brokers", u.Nodes[0].KafkaAddr)
+	out, err := exec.CommandContext(deadline(u.T, time.Minute), u.new, args...).CombinedOutput()
+	return string(out), err
+}
+
+// run is try for a command that must succeed.
 func (u *upgrade) run(command string) {
 	u.Helper()
 	u.Logf("running `%s`", command)
-	args := append(strings.Fields(command)[1:], "--brokers", u.Nodes[0].KafkaAddr)
-	if out, err := exec.CommandContext(deadline(u.T, time.Minute), u.new, args...).CombinedOutput(); err != nil {
+	if out, err := u.try(command); err != nil {
 		u.Fatalf("%s: %v\n%s", command, err, out)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"errors"
 	"net/url"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -23,26 +22,21 @@ func TestUpgradeToObjectStorage(t *testing.T) {
 	t.Parallel()
 	u := startUpgrade(t, beforeSleep)
 	ctx := deadline(t, 10*time.Minute)
-	try := func(command string) (string, error) {
-		args := append(strings.Fields(command), "--brokers", u.Nodes[0].KafkaAddr)
-		out, err := exec.CommandContext(ctx, u.new, args...).CombinedOutput()
-		return string(out), err
-	}
-	const tier = "config set remote.storage.enable=true --topic " + upgraded
+	const tier = "balsa config set remote.storage.enable=true --topic " + upgraded
 	store := url.URL{Scheme: "file", Path: t.TempDir()}
 	for _, n := range u.Nodes {
 		n.Set = []string{"balsa.remote.url=" + store.String()}
 		u.restart(n, u.new)
-		if out, err := try(tier); err == nil {
+		if out, err := u.try(tier); err == nil {
 			t.Fatalf("a topic was tiered before the feature level was raised: %s", out)
 		}
 	}
-	if out, err := try("backup create"); err == nil || !strings.Contains(out, "balsa feature upgrade") {
+	if out, err := u.try("balsa backup create"); err == nil || !strings.Contains(out, "balsa feature upgrade") {
 		t.Fatalf("a backup before the feature level was raised: %v: %s", err, out)
 	}
 
 	u.run("balsa feature upgrade")
-	u.run("balsa " + tier)
+	u.run(tier)
 	testkit.Must(t, harness.Until(ctx, 200*time.Millisecond, "wait for an upload", func() error {
 		for _, n := range u.Nodes {
 			if m, err := n.Metrics(ctx); err != nil || m["balsa_tiered_bytes"] > 0 {
