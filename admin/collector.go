@@ -55,7 +55,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		need := minISROf(c.minISR, t)
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			h := healthOf(c.node, t.ID, p)
+			h := healthOf(c.node, t, p)
 			underReplicated += boolToInt(h.inSync < h.replicas)
 			underMinISR += boolToInt(h.inSync < need)
 			leaderless += boolToInt(h.leader < 0)

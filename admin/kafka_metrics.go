@@ -200,7 +200,7 @@ func (c *kafkaCollector) partitions() {
 		}
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			h := healthOf(c.node, t.ID, p)
+			h := healthOf(c.node, t, p)
 			if h.leader != self && (h.leader >= 0 || !controls) {
 				continue
 			}
@@ -210,12 +210,26 @@ func (c *kafkaCollector) partitions() {
 			c.gauge(kafkaInSync, int64(h.inSync), name, id)
 			c.gauge(kafkaUnderReplicated, int64(boolToInt(h.inSync < h.replicas)), name, id)
 			c.gauge(kafkaPreferred, int64(boolToInt(len(p.Replicas) > 0 && p.Replicas[0].Node == h.leader)), name, id)
-			if local, ok := c.node.Partition(t.ID, p.ID); ok && h.leader == self {
-				c.gauge(kafkaCurrentOffset, local.HighWatermark(), name, id)
-				c.gauge(kafkaOldestOffset, local.LogStart(), name, id)
+			if h.leader == self {
+				c.offsets(t, p.ID)
 			}
 		}
 	}
+}
+
+// offsets reports the ends of a local log. It does not load a replica that was never written.
+func (c *kafkaCollector) offsets(t *meta.Topic, p int32) {
+	var start, end int64
+	if !c.node.Unwritten(t.ID, p) {
+		local, ok := c.node.Partition(t.ID, p)
+		if !ok {
+			return
+		}
+		start, end = local.LogStart(), local.HighWatermark()
+	}
+	id := strconv.Itoa(int(p))
+	c.gauge(kafkaCurrentOffset, end, t.Name, id)
+	c.gauge(kafkaOldestOffset, start, t.Name, id)
 }
 
 func (c *kafkaCollector) lags(ctx context.Context, groups []group.Committed) {

@@ -162,7 +162,7 @@ func (s *Server) routes() http.Handler {
 			MaxRequestsInFlight: maxScrapes,
 			Timeout:             scrapeTimeout,
 			ErrorHandling:       promhttp.ContinueOnError,
-			ErrorLog:            slog.NewLogLogger(s.o.Logger.Handler(), slog.LevelWarn),
+			ErrorLog:            scrapeLog{s.o.Logger},
 		}))
 	}
 	if s.o.Kafka != nil {

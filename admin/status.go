@@ -22,12 +22,12 @@ type Node interface {
 	Controller() int32
 	Alive(id int32) bool
 	Partition(t meta.TopicID, p int32) (*partition.Partition, bool)
+	Unwritten(t meta.TopicID, p int32) bool     // the replica is empty, and Partition would load it
 	ReplicaError(t meta.TopicID, p int32) error // why the replica is not open
 	DiskFull(id int32) bool
 	Security(id int32) api.Security
 	Voters() []int32 // the voting members of the controller quorum
-	Leader(t meta.TopicID, p int32) (cluster.Leader, bool)
-	InSync(t meta.TopicID, p int32) []int32
+	Leadership(t *meta.Topic, p *meta.Partition) (leader int32, inSync []int32)
 	Damaged(node int32) []api.ReplicaFailure // the failed replicas that a broker reported
 	Clock() (offset time.Duration, distrust error)
 }
@@ -117,7 +117,9 @@ func addLocal(s *api.ClusterStatus, n Node, img *meta.Image, q StatusQuery) {
 				continue
 			}
 			r := api.ReplicaStatus{Topic: name, Partition: p.ID, State: "missing"}
-			if local, ok := n.Partition(t.ID, p.ID); ok {
+			if n.Unwritten(t.ID, p.ID) {
+				r = replicaStatus(name, p.ID, unwrittenStatus(n, t, p))
+			} else if local, ok := n.Partition(t.ID, p.ID); ok {
 				r = replicaStatus(name, p.ID, local.Status())
 			} else if err := n.ReplicaError(t.ID, p.ID); err != nil {
 				r.State, r.Error = "failed", err.Error()
@@ -131,6 +133,24 @@ func addLocal(s *api.ClusterStatus, n Node, img *meta.Image, q StatusQuery) {
 			s.Local = append(s.Local, r)
 		}
 	}
+}
+
+// unwrittenStatus returns the status that the local replica of a partition that was never written would have if it were
+// loaded. Loading it would cost several times the memory.
+func unwrittenStatus(n Node, t *meta.Topic, p *meta.Partition) partition.Status {
+	s := partition.Status{State: "follower", Asleep: true, Term: partition.UnwrittenEpoch, Epoch: -1}
+	leader, inSync := n.Leadership(t, p)
+	for _, r := range p.Initial {
+		voter := partition.Replica{Node: r.Node, ID: r.ID}
+		s.Voters = append(s.Voters, voter)
+		if leader == n.Self() && slices.Contains(inSync, r.Node) {
+			s.InSync = append(s.InSync, voter)
+		}
+		if leader == n.Self() && r.Node == leader {
+			s.State, s.Serving, s.Epoch, s.Leader = "leader", true, partition.UnwrittenEpoch, voter
+		}
+	}
+	return s
 }
 
 // brokerStatus returns the parts of a status that do not depend on partitions.
@@ -173,7 +193,7 @@ func countPartitions(s *api.ClusterStatus, n Node, img *meta.Image, minISR func(
 		need := minISROf(minISR, t)
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			h := healthOf(n, t.ID, p)
+			h := healthOf(n, t, p)
 			if l := p.Loss; l != nil && len(s.DataLosses) < maxNamed {
 				s.DataLosses = append(s.DataLosses, api.LossStatus{
 					Topic: name, Partition: p.ID, Events: p.Losses, At: time.UnixMilli(l.At).UTC(), Broker: l.Node,
@@ -182,7 +202,8 @@ func countPartitions(s *api.ClusterStatus, n Node, img *meta.Image, minISR func(
 			}
 			named := func() api.PartitionInfo {
 				f := api.PartitionInfo{Topic: name, Internal: t.Internal, Partition: p.ID, Leader: h.leader}
-				for _, id := range n.InSync(t.ID, p.ID) {
+				_, inSync := n.Leadership(t, p)
+				for _, id := range inSync {
 					if isAlive(n, id) {
 						f.InSync = append(f.InSync, id)
 					}
@@ -229,18 +250,16 @@ type health struct {
 // offline reports whether too few replicas are alive to elect a leader.
 func (h health) offline() bool { return h.leader < 0 && h.living <= h.replicas/2 }
 
-// healthOf returns the health of a partition. It does not allocate, because every scrape calls it for every partition.
-func healthOf(n Node, t meta.TopicID, p *meta.Partition) health {
-	h := health{leader: -1, replicas: len(p.Replicas)}
-	if l, ok := n.Leader(t, p.ID); ok {
-		h.leader = l.Node
-	}
+// healthOf returns the health of a partition. Every scrape calls it for every partition.
+func healthOf(n Node, t *meta.Topic, p *meta.Partition) health {
+	leader, inSync := n.Leadership(t, p)
+	h := health{leader: leader, replicas: len(p.Replicas)}
 	for i := range p.Replicas {
 		if isAlive(n, p.Replicas[i].Node) {
 			h.living++
 		}
 	}
-	for _, id := range n.InSync(t, p.ID) {
+	for _, id := range inSync {
 		if isAlive(n, id) {
 			h.inSync++
 		}

@@ -10,7 +10,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/balsa-broker/balsa/api"
-	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/partition"
@@ -28,9 +27,7 @@ func (v view) Security(int32) api.Security                                { retu
 func (v view) DiskFull(id int32) bool                                     { return id == 2 }
 func (v view) Voters() []int32                                            { return []int32{1, 3} }
 func (v view) Partition(meta.TopicID, int32) (*partition.Partition, bool) { return nil, false }
-func (v view) Leader(_ meta.TopicID, p int32) (cluster.Leader, bool) {
-	return cluster.Leader{Node: 1 + p}, p < 2
-}
+func (v view) Unwritten(meta.TopicID, int32) bool                         { return false }
 
 func (v view) ReplicaError(_ meta.TopicID, p int32) error {
 	if p == 2 {
@@ -48,8 +45,8 @@ func (v view) Damaged(node int32) []api.ReplicaFailure {
 	return []api.ReplicaFailure{{Topic: "t", Partition: 1, Replica: 3, Damaged: true, Reason: "a bit", Waits: "peers"}}
 }
 
-func (v view) InSync(_ meta.TopicID, p int32) []int32 {
-	return [][]int32{{1, 2}, {2}, nil}[p]
+func (v view) Leadership(_ *meta.Topic, p *meta.Partition) (int32, []int32) {
+	return []int32{1, 2, -1}[p.ID], [][]int32{{1, 2}, {2}, nil}[p.ID]
 }
 
 func newView(t *testing.T) view {
@@ -134,7 +131,7 @@ func TestScrapeAllocatesNothingPerPartition(t *testing.T) {
 	topic := v.img.Topic("t")
 	for i := range topic.Partitions {
 		p := &topic.Partitions[i]
-		if n := testing.AllocsPerRun(100, func() { healthOf(v, topic.ID, p) }); n > 2 { // the allocations of the view itself
+		if n := testing.AllocsPerRun(100, func() { healthOf(v, topic, p) }); n > 2 { // the allocations of the view itself
 			t.Errorf("partition %d: %v allocations", i, n)
 		}
 	}

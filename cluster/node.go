@@ -411,49 +411,6 @@ func (n *Node) ReplicaError(t meta.TopicID, p int32) error {
 	return r.err
 }
 
-// Leader returns the leader of a partition, or its stand-in if it sleeps. ok is false if none is known or its broker is
-// down.
-func (n *Node) Leader(t meta.TopicID, p int32) (Leader, bool) {
-	l, ok := n.leaders.Get(meta.PartitionKey{Topic: t, Partition: p})
-	if ok && l.Asleep == nil {
-		if l.Resigned || !n.Alive(l.Node) {
-			return Leader{Node: -1, Epoch: -1}, false
-		}
-		return Leader{Node: l.Node, Epoch: l.Epoch}, true
-	}
-	topic, mp, ok := n.Image().Lookup(t, p)
-	switch {
-	case !ok:
-		return Leader{Node: -1, Epoch: -1}, false
-	case topic.InMemory():
-		return n.temporaryLeader(topic, p)
-	}
-	return n.standInOf(topic, mp, l)
-}
-
-// InSync returns the in-sync replicas as the leader last announced them. For a sleeping partition it omits those that
-// have since failed or whose broker is down. The caller must not change the slice.
-func (n *Node) InSync(t meta.TopicID, p int32) []int32 {
-	l, ok := n.leaders.Get(meta.PartitionKey{Topic: t, Partition: p})
-	if ok && l.Resigned {
-		return nil
-	}
-	if ok && l.Asleep == nil {
-		return l.InSync
-	}
-	topic, mp, ok := n.Image().Lookup(t, p)
-	if !ok {
-		return nil
-	}
-	if topic.InMemory() {
-		return []int32{topic.Queue.Broker}
-	}
-	if at, failed := n.sleepPointOf(topic, mp, l); at != nil {
-		return n.sleep.brokers.view().inSync(mp, at, failed)
-	}
-	return nil
-}
-
 // ClusterID is "" until the broker belongs to a cluster.
 func (n *Node) ClusterID() string {
 	if id := n.cluster.Load(); id != nil {

@@ -56,6 +56,7 @@ func (rs *replicaTable) answerReports(payload []byte) ([]byte, error) {
 func (rs *replicaTable) report(id uint64) replicaReport {
 	if r, ok := rs.get(id); ok {
 		rs.load(r)
+		rs.loadJoining(r) // a recovery waits for the reports of all replicas on live brokers
 	}
 	rs.mu.RLock()
 	r := rs.byID[id]

@@ -14,9 +14,10 @@ import (
 // replica is one partition replica that the metadata places on this broker and on this disk.
 type replica struct {
 	failover.Replica
-	key   meta.PartitionKey
-	topic string
-	dir   string
+	key       meta.PartitionKey
+	topic     string
+	dir       string
+	hasLedger bool
 
 	endpoint  atomic.Pointer[transport.Endpoint]
 	stepping  atomic.Bool // a membership change is pending

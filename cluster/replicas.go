@@ -316,7 +316,8 @@ func (rs *replicaTable) wantLocked(t *meta.Topic, p *meta.Partition, mr meta.Rep
 	if r == nil {
 		r = &replica{
 			Replica: failover.Replica{Self: raftReplica(mr)},
-			key:     meta.PartitionKey{Topic: t.ID, Partition: p.ID}, topic: t.Name, dir: filepath.Join(rs.dir, replicaDirName(t.Name, p.ID, mr.ID)),
+			key:     meta.PartitionKey{Topic: t.ID, Partition: p.ID}, topic: t.Name, hasLedger: t.HasLedger(),
+			dir: filepath.Join(rs.dir, replicaDirName(t.Name, p.ID, mr.ID)),
 		}
 		_, r.found = rs.onDisk[mr.ID]
 		delete(rs.onDisk, mr.ID) // rs.byID tracks the replica now, so it is not deleted while it opens

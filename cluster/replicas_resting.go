@@ -124,10 +124,22 @@ func (rs *replicaTable) load(r *replica) *partition.Partition {
 }
 
 // loadSettling is load for a caller that holds r.settling.
-func (rs *replicaTable) loadSettling(r *replica) {
+func (rs *replicaTable) loadSettling(r *replica) { rs.openResting(r, restKind.sleeps) }
+
+// loadJoining opens a replica that waits to be added to a sleeping group, and returns when it is open.
+func (rs *replicaTable) loadJoining(r *replica) {
+	if rs.stateOf(r).rest == restJoining {
+		r.settling.Lock()
+		defer r.settling.Unlock()
+		rs.openResting(r, func(k restKind) bool { return k == restJoining })
+	}
+}
+
+// openResting opens a replica if it rests for one of the accepted reasons. r.settling must be held.
+func (rs *replicaTable) openResting(r *replica, accepts func(restKind) bool) {
 	rs.mu.Lock()
 	t, p, ok := rs.seen.Lookup(r.key.Topic, r.key.Partition)
-	if !ok || !r.rest.sleeps() || r.busy || r.unwanted || rs.closed {
+	if !ok || !accepts(r.rest) || r.busy || r.unwanted || rs.closed {
 		rs.mu.Unlock()
 		return
 	}
@@ -234,7 +246,7 @@ func (rs *replicaTable) stored() []*replica {
 		if r.rest != restStored {
 			continue
 		}
-		if t := rs.seen.TopicByID(r.key.Topic); t != nil && t.HasLedger() {
+		if r.hasLedger {
 			queues = append(queues, r)
 		} else {
 			others = append(others, r)

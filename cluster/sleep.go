@@ -260,8 +260,8 @@ func (s *sleeper) settle(r *replica) {
 	case p != nil && at != nil:
 		p.Stand(stands)
 		s.schedule(r, p)
-	case stands && state.rest == restUnwritten && t.HasLedger():
-		s.node.replicas.loadSettling(r) // a queue may expire although it was never used (rule L5)
+	case stands && state.rest == restUnwritten && img.MayExpire(t):
+		s.node.replicas.loadSettling(r) // its leader must set a timer, although the queue was never used (rule L5)
 	}
 }
 
@@ -363,13 +363,13 @@ func (s *sleeper) settleFailed(r *replica, mp *meta.Partition, entry *leaders.Le
 	}
 }
 
-// settleJoining opens a replica that is being added, unless its group sleeps and has a stand-in that will wake it. A
-// replaced disk gets all its replicas at once, and they must not all run Raft while they wait for their turn.
+// settleJoining opens a replica that is being added, unless its group sleeps. A replaced disk gets all its replicas at
+// once, and they must not all run Raft while they wait for their turn, or for a broker that is down.
 func (s *sleeper) settleJoining(r *replica, t *meta.Topic, mp *meta.Partition, entry *leaders.Leadership) {
 	if !s.compared.Load() && entry == nil {
 		return
 	}
-	if _, asleep := s.node.standInOf(t, mp, entry); !asleep || s.sleepAfter() <= 0 {
+	if at, _ := s.node.sleepPointOf(t, mp, entry); at == nil || s.sleepAfter() <= 0 {
 		s.node.replicas.openJoining(r)
 	}
 }
@@ -413,6 +413,25 @@ func (s *sleeper) standIfDue(r *replica, p *partition.Partition) {
 func (n *Node) Unwritten(t meta.TopicID, p int32) bool {
 	r, ok := n.replicas.find(meta.PartitionKey{Topic: t, Partition: p})
 	return ok && r.Partition() == nil && n.replicas.stateOf(r).rest == restUnwritten
+}
+
+// UnwrittenPartition names a partition whose local replica is empty and has not been loaded.
+type UnwrittenPartition struct {
+	meta.PartitionKey
+	Name string // of the topic
+}
+
+// UnwrittenQueues lists the partitions of queues for which this broker stands in, and which Unwritten reports.
+func (n *Node) UnwrittenQueues() (list []UnwrittenPartition) {
+	rs := n.replicas
+	rs.mu.RLock()
+	defer rs.mu.RUnlock()
+	for _, r := range rs.byID {
+		if r.hasLedger && r.rest == restUnwritten && !r.unwanted && r.stands.Load() {
+			list = append(list, UnwrittenPartition{r.key, r.topic})
+		}
+	}
+	return list
 }
 
 // Sleeping returns the number of local replicas that sleep.

@@ -89,11 +89,9 @@ func (v brokerView) standIn(
 
 // inSync returns the brokers of a sleeping partition's in-sync replicas, in the order of the metadata. A broker that
 // has restarted counts only when it has loaded its replicas, because a rolling restart relies on the result.
-func (v brokerView) inSync(mp *meta.Partition, at *partition.SleepPoint, failed partition.VoterSet) []int32 {
-	standIn, ok := v.standIn(mp, at, failed)
-	if !ok {
-		return nil
-	}
+func (v brokerView) inSync(
+	mp *meta.Partition, at *partition.SleepPoint, failed partition.VoterSet, standIn partition.Replica,
+) []int32 {
 	nodes := make([]int32, 0, len(at.Voters))
 	for _, set := range [2][]meta.Replica{mp.Replicas, mp.Removing} {
 		for _, r := range set {
@@ -222,7 +220,7 @@ func (n *Node) standInOf(t *meta.Topic, mp *meta.Partition, entry *leaders.Leade
 			return Leader{Node: r.Node, Epoch: int32(at.Term)}, true
 		}
 	}
-	return Leader{Node: -1, Epoch: -1}, false
+	return noLeader, false
 }
 
 // Asleep reports whether a partition sleeps and has a stand-in, as far as this broker knows.

@@ -299,6 +299,36 @@ func TestRuleL6SleepingReplicasAreRepaired(t *testing.T) {
 	sameFrames(t, c.nodes, topic, 0)
 }
 
+// A replaced disk gets all its replicas at once. They stay closed while their groups sleep, even without a stand-in,
+// unless a recovery asks for them.
+func TestNewReplicasWaitForSleepingGroups(t *testing.T) {
+	t.Parallel()
+	c := newSleepyCluster(t, 3, nil)
+	n := c.nodes[0]
+	topic := placed(t, n, "t", 1, 2)
+	produceOne(t, c.nodes, topic, 0, "first")
+	c.untilAsleep(topic)
+	c.kill(1)
+	c.dirs[1] = t.TempDir()
+	replaced := c.start(1)
+	var joining *replica
+	testkit.Until(t, "the new disk has a replica, and knows that its group sleeps", func() (ok bool) {
+		entry, _ := replaced.leaders.Get(meta.PartitionKey{Topic: topic.ID})
+		joining, ok = replaced.replicas.find(meta.PartitionKey{Topic: topic.ID})
+		return ok && entry != nil && replaced.sleep.compared.Load() && !replaced.Asleep(topic.ID, 0)
+	})
+	replaced.sleep.settle(joining)
+	if rest := replaced.replicas.stateOf(joining).rest; rest != restJoining {
+		t.Fatalf("the new replica was opened, although its group cannot wake: rest = %d", rest)
+	}
+
+	testkit.Until(t, "the partition is recovered from its surviving replica", func() bool {
+		plans, err := n.Recovery.RecoverPartitions(ctxFor(t), "t", true)
+		return err == nil && len(plans) == 1 && plans[0].Refused == ""
+	})
+	produceOne(t, c.live(), topic, 0, "second")
+}
+
 // Rule L7: nothing sleeps until every broker understands it.
 func TestRuleL7NothingSleepsBeforeTheUpgrade(t *testing.T) {
 	t.Parallel()
@@ -438,7 +468,10 @@ func TestStandIn(t *testing.T) {
 	} {
 		at := &partition.SleepPoint{Term: 5, Index: 9, Voters: voters, InSync: 7 &^ c.lagging}
 		got, ok := c.view.standIn(mp, at, c.fails)
-		inSync := c.view.inSync(mp, at, c.fails)
+		var inSync []int32
+		if ok {
+			inSync = c.view.inSync(mp, at, c.fails, got)
+		}
 		if ok != (c.want != 0) || (ok && got.Node != c.want) || !slices.Equal(inSync, c.inSync) {
 			t.Errorf("%s: the stand-in is %v (%v), and %v are in sync", name, got, ok, inSync)
 		}

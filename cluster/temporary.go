@@ -77,7 +77,7 @@ func (n *Node) holdsInMemory(t *meta.Topic) bool {
 func (n *Node) temporaryLeader(t *meta.Topic, p int32) (Leader, bool) {
 	broker := t.Queue.Broker
 	if p < 0 || int(p) >= len(t.Partitions) || !n.Alive(broker) || (broker == n.self && !n.holdsInMemory(t)) {
-		return Leader{Node: -1, Epoch: -1}, false
+		return noLeader, false
 	}
 	return Leader{Node: broker, Epoch: partition.MemoryEpoch}, true
 }

@@ -52,7 +52,8 @@ func (a *handlers) checkCritical(*http.Request) (any, error) {
 				continue
 			}
 			others := 0
-			for _, id := range a.Node.InSync(t.ID, p.ID) {
+			_, inSync := a.Node.Leadership(t, p)
+			for _, id := range inSync {
 				if id != self && a.Node.Alive(id) {
 					others++
 				}

@@ -16,6 +16,11 @@ func (i *Image) PolicyOf(t *Topic) (name string, definition map[string]any) {
 	return m.name, m.definition
 }
 
+// MayExpire reports whether a queue has the argument x-expires, or a policy with the key expires.
+func (i *Image) MayExpire(t *Topic) bool {
+	return t.HasLedger() && (t.Queue.Arguments["x-expires"] != nil || i.matchOf(t).definition["expires"] != nil)
+}
+
 func (i *Image) matchOf(t *Topic) match {
 	var kind string
 	switch q := t.Queue; {

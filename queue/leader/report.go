@@ -1,10 +1,13 @@
 package leader
 
 import (
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/tally"
 	"github.com/balsa-broker/balsa/queue/ledger"
@@ -31,8 +34,20 @@ type Report struct {
 	PerSecond Traffic `json:"per_second"` // averaged over rateTime
 }
 
-// Reports returns the state of the partitions that this broker leads, including those that sleep. It wakes nothing.
-func (s *Leaders) Reports() []Report { return reportsOf(s.all()) }
+// Reports returns the state of the partitions that this broker leads, including those that sleep. It wakes nothing,
+// and loads no partition that was never used.
+func (s *Leaders) Reports() []Report {
+	unused := s.Node.UnwrittenQueues() // listed first, so that a partition that is being loaded is not missed
+	s.mu.Lock()
+	leads := slices.Collect(maps.Values(s.leaderships))
+	unused = slices.DeleteFunc(unused, func(p cluster.UnwrittenPartition) bool { return s.leaderships[p.PartitionKey] != nil })
+	s.mu.Unlock()
+	reports := slices.Grow(reportsOf(leads), len(unused))
+	for _, p := range unused {
+		reports = append(reports, Report{Topic: p.Name, Partition: p.Partition})
+	}
+	return reports
+}
 
 // AwakeReports is like Reports, but omits idle partitions unless they have unacknowledged messages. Its cost does not
 // depend on the number of omitted partitions.
@@ -40,6 +55,10 @@ func (s *Leaders) AwakeReports() []Report { return reportsOf(s.visits.inUse()) }
 
 // Report returns the state of one partition, or false if this broker does not lead it.
 func (s *Leaders) Report(key meta.PartitionKey) (Report, bool) {
+	if t := s.Node.Image().TopicByID(key.Topic); t != nil && t.HasLedger() && s.Node.Unwritten(key.Topic, key.Partition) {
+		leader, ok := s.Node.Leader(key.Topic, key.Partition)
+		return Report{Topic: t.Name, Partition: key.Partition}, ok && leader.Node == s.Self
+	}
 	l := s.LeadershipOf(key)
 	if l == nil || !l.Active() {
 		return Report{}, false

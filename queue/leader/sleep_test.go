@@ -272,6 +272,32 @@ func TestRuleL5PolicyWakesAQueueWithMessages(t *testing.T) {
 	WantDeadLetter(t, TakeOne(t, c, wake), "old", "work", "expired")
 }
 
+// An unused queue is reported as empty without being loaded. Rule L5: it still expires under a policy that comes later.
+func TestRuleL5PolicyExpiresAnUnusedQueue(t *testing.T) {
+	t.Parallel()
+	brokers := sleepyCluster(t, 3)
+	b := brokers[0]
+	name := declareAt(t, brokers, b, "unused", nil)
+	key := KeyOf(b.Service, name)
+	testkit.Until(t, "the queue is reported", func() bool {
+		return slices.ContainsFunc(b.Reports(), func(r Report) bool { return r == Report{Topic: name} })
+	})
+	if r, leads := b.Report(key); !leads || r != (Report{Topic: name}) {
+		t.Errorf("report = %+v, %v", r, leads)
+	}
+	if _, leads := brokers[1].Report(key); leads {
+		t.Error("a follower reports the queue")
+	}
+	if !b.Node.Unwritten(key.Topic, key.Partition) {
+		t.Error("the unused queue was loaded")
+	}
+
+	Succeeds(t, b.SetPolicy(t.Context(), Policy{
+		VHost: "/", Name: "brief", Pattern: "^unused", Definition: map[string]any{"expires": int64(100)},
+	}))
+	testkit.Until(t, "the queue expires", func() bool { return b.Node.Image().Queue("/", name) == nil })
+}
+
 // Rule L5: the consumers and unacknowledged messages of a gateway that ends are released, although their queues sleep.
 func TestRuleL5LostGatewayWakesItsQueues(t *testing.T) {
 	t.Parallel()
