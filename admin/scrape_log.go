@@ -21,6 +21,6 @@ func (l scrapeLog) Println(v ...any) {
 		return errors.Is(err, context.Canceled) || errors.Is(err, http.ErrHandlerTimeout)
 	}
 	if !slices.ContainsFunc(v, abandoned) {
-		l.log.Warn(strings.TrimSpace(fmt.Sprintln(v...)))
+		l.log.Warn("Serving metrics", "err", strings.TrimSpace(fmt.Sprintln(v...)))
 	}
 }
