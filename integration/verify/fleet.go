@@ -51,7 +51,11 @@ func fleet(r *Run) error {
 	return err
 }
 
-const fleetPrefix = "fleet-"
+const (
+	fleetPrefix = "fleet-"
+	// minRebuildRate is the number of replicas per second below which the replacement of a disk times out.
+	minRebuildRate = 20
+)
 
 // declareQueues declares durable queues whose names are the prefix and a number.
 func declareQueues(ctx context.Context, c *harness.Cluster, prefix string, count int) error {
@@ -150,7 +154,7 @@ func (r *Run) operate(c *harness.Cluster, load *fleetLoad) error {
 		if err := c.WaitReady(r.timeout(3 * time.Minute)); err != nil {
 			return err
 		}
-		ctx := r.timeout(10 * time.Minute)
+		ctx := r.timeout(10*time.Minute + time.Duration(load.queues)*time.Second/minRebuildRate)
 		if err := c.WaitMetadata(ctx); err != nil {
 			return err
 		}

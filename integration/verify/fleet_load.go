@@ -19,9 +19,9 @@ import (
 	"github.com/balsa-broker/balsa/internal/openloop"
 )
 
-// fleetRound is the time in which every busy queue receives one message. After each round, a twentieth of the busy
+// fleetRound is the time in which every busy queue receives one message. After each round, a fiftieth of the busy
 // queues becomes idle, and as many other queues become busy.
-const fleetRound = 2 * time.Second
+const fleetRound = 4 * time.Second
 
 // fleetLoad publishes numbered messages with confirms to the busy queues. Nothing consumes them until countLost.
 type fleetLoad struct {
@@ -68,7 +68,7 @@ func startFleetLoad(ctx context.Context, brokers []string, queues, busy int) (*f
 
 func (l *fleetLoad) publish(ch *rabbit.Channel, number int64, due time.Time) error {
 	round, position := int(number)/l.busy, int(number)%l.busy
-	queue := (round*max(l.busy/20, 1) + position) % l.queues
+	queue := (round*max(l.busy/50, 1) + position) % l.queues
 	l.mu.Lock()
 	l.published++
 	l.waiting[number] = due
@@ -100,7 +100,7 @@ func (l *fleetLoad) awaitRounds(ctx context.Context, rounds int) error {
 	return l.awaitConfirms(ctx, goal)
 }
 
-// awaitSteady waits until the messages of two rounds in a row are each confirmed within one round. The load begins by
+// awaitSteady waits until the messages of two rounds in a row are each confirmed within a second. The load begins by
 // waking all busy queues at once, and that backlog must not be mistaken for the effect of a fault.
 func (l *fleetLoad) awaitSteady(ctx context.Context) error {
 	for {
@@ -108,7 +108,7 @@ func (l *fleetLoad) awaitSteady(ctx context.Context) error {
 		if err := l.awaitRounds(ctx, 2); err != nil {
 			return fmt.Errorf("the brokers do not keep up with the load: %w", err)
 		}
-		if l.longestWait(since) < fleetRound {
+		if l.longestWait(since) < time.Second {
 			return nil
 		}
 	}

@@ -75,7 +75,12 @@ func writeEach(ctx context.Context, c *harness.Cluster, partitions []partitionID
 
 // awaitMetric waits until a metric of every running broker satisfies a condition.
 func awaitMetric(ctx context.Context, c *harness.Cluster, name string, ok func(float64) bool) error {
+	began := time.Now()
 	return harness.Until(ctx, 500*time.Millisecond, "wait for "+name, func() error {
+		// A scrape walks all partitions, so a long wait scrapes less often. It ends at most 2 % late.
+		if err := retry.Sleep(ctx, min(time.Since(began)/50, 10*time.Second)); err != nil {
+			return err
+		}
 		for _, n := range c.Nodes {
 			if !n.Running() {
 				continue
