@@ -12,7 +12,7 @@ const maxLagPartitions = 100
 
 func (s *Server) pulse(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
-	now := s.o.Counters()
+	now := s.o.Counters(query.Get("queue"))
 	p := s.o.History.Pulse(now, query.Get("curves") == "true", query.Get("topics") == "true")
 	if query.Get("groups") == "true" {
 		p.Groups = s.o.History.Lags()

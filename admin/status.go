@@ -27,7 +27,7 @@ type Node interface {
 	DiskFull(id int32) bool
 	Security(id int32) api.Security
 	Voters() []int32 // the voting members of the controller quorum
-	Leadership(t *meta.Topic, p *meta.Partition) (leader int32, inSync []int32)
+	Leadership(t *meta.Topic, p *meta.Partition) (leader cluster.Leader, inSync []int32)
 	Damaged(node int32) []api.ReplicaFailure // the failed replicas that a broker reported
 	Clock() (offset time.Duration, distrust error)
 }
@@ -143,10 +143,10 @@ func unwrittenStatus(n Node, t *meta.Topic, p *meta.Partition) partition.Status 
 	for _, r := range p.Initial {
 		voter := partition.Replica{Node: r.Node, ID: r.ID}
 		s.Voters = append(s.Voters, voter)
-		if leader == n.Self() && slices.Contains(inSync, r.Node) {
+		if leader.Node == n.Self() && slices.Contains(inSync, r.Node) {
 			s.InSync = append(s.InSync, voter)
 		}
-		if leader == n.Self() && r.Node == leader {
+		if leader.Node == n.Self() && r.Node == leader.Node {
 			s.State, s.Serving, s.Epoch, s.Leader = "leader", true, partition.UnwrittenEpoch, voter
 		}
 	}
@@ -253,7 +253,7 @@ func (h health) offline() bool { return h.leader < 0 && h.living <= h.replicas/2
 // healthOf returns the health of a partition. Every scrape calls it for every partition.
 func healthOf(n Node, t *meta.Topic, p *meta.Partition) health {
 	leader, inSync := n.Leadership(t, p)
-	h := health{leader: leader, replicas: len(p.Replicas)}
+	h := health{leader: leader.Node, replicas: len(p.Replicas)}
 	for i := range p.Replicas {
 		if isAlive(n, p.Replicas[i].Node) {
 			h.living++

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/partition"
@@ -45,8 +46,8 @@ func (v view) Damaged(node int32) []api.ReplicaFailure {
 	return []api.ReplicaFailure{{Topic: "t", Partition: 1, Replica: 3, Damaged: true, Reason: "a bit", Waits: "peers"}}
 }
 
-func (v view) Leadership(_ *meta.Topic, p *meta.Partition) (int32, []int32) {
-	return []int32{1, 2, -1}[p.ID], [][]int32{{1, 2}, {2}, nil}[p.ID]
+func (v view) Leadership(_ *meta.Topic, p *meta.Partition) (cluster.Leader, []int32) {
+	return cluster.Leader{Node: []int32{1, 2, -1}[p.ID]}, [][]int32{{1, 2}, {2}, nil}[p.ID]
 }
 
 func newView(t *testing.T) view {

@@ -43,25 +43,25 @@ func (n *Node) InSync(t meta.TopicID, p int32) []int32 {
 	return inSync
 }
 
-// Leadership returns the broker that Leader names, or -1, and the result of InSync. It is for callers that walk all
-// partitions: it does not search the metadata, which is most of the cost of those two methods.
-func (n *Node) Leadership(t *meta.Topic, p *meta.Partition) (leader int32, inSync []int32) {
+// Leadership returns the results of Leader and InSync. Without a leader, its node and epoch are -1. It is for callers
+// that walk all partitions: it does not search the metadata, which is most of the cost of those two methods.
+func (n *Node) Leadership(t *meta.Topic, p *meta.Partition) (leader Leader, inSync []int32) {
 	entry, ok := n.leaders.Get(meta.PartitionKey{Topic: t.ID, Partition: p.ID})
 	switch {
 	case ok && entry.Resigned:
-		return -1, nil
+		return noLeader, nil
 	case ok && entry.Asleep == nil:
 		l, _ := n.electedLeader(entry)
-		return l.Node, entry.InSync
+		return l, entry.InSync
 	case t.InMemory():
 		l, _ := n.temporaryLeader(t, p.ID)
-		return l.Node, []int32{t.Queue.Broker}
+		return l, []int32{t.Queue.Broker}
 	}
 	if at, failed := n.sleepPointOf(t, p, entry); at != nil {
 		view := n.sleep.brokers.view()
 		if standIn, ok := view.standIn(p, at, failed); ok {
-			return standIn.Node, view.inSync(p, at, failed, standIn)
+			return Leader{Node: standIn.Node, Epoch: int32(at.Term)}, view.inSync(p, at, failed, standIn)
 		}
 	}
-	return -1, nil
+	return noLeader, nil
 }

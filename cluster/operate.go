@@ -151,7 +151,7 @@ func wasRetired(img *meta.Image, node int32) bool {
 func (n *Node) eachLed(img *meta.Image, node int32, f func(*meta.Topic, *meta.Partition)) {
 	for t := range img.Topics() {
 		for i := range t.Partitions {
-			if leader, _ := n.Leadership(t, &t.Partitions[i]); leader == node {
+			if leader, _ := n.Leadership(t, &t.Partitions[i]); leader.Node == node {
 				f(t, &t.Partitions[i])
 			}
 		}

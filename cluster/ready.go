@@ -30,7 +30,7 @@ func (n *Node) Serves() error {
 	if err := n.Joined(); err != nil {
 		return err
 	}
-	if opening := n.replicas.openingInternal(n.Image()); opening > 0 {
+	if opening := n.replicas.openingInternal(); opening > 0 {
 		return fmt.Errorf("%d replicas of internal topics are being opened", opening)
 	}
 	return n.sleep.starting()

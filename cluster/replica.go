@@ -17,7 +17,8 @@ type replica struct {
 	key       meta.PartitionKey
 	topic     string
 	dir       string
-	hasLedger bool
+	hasLedger bool // the topic is a queue
+	internal  bool
 
 	endpoint  atomic.Pointer[transport.Endpoint]
 	stepping  atomic.Bool // a membership change is pending

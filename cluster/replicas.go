@@ -49,9 +49,12 @@ type replicaTable struct {
 
 	// These sets are kept by trackLocked, so that periodic work need not walk the sleeping replicas.
 	pending replicaSet // not open and not resting, or to be removed
-	active  replicaSet // see replicaTable.open
-	due     replicaSet // see replicaTable.maintained
-	chosen  replicaSet // chosen as the source of a recovery
+	// deferred has the replicas that have no directory, and wait for current metadata. A start may have 100,000 of them,
+	// so they are kept out of pending, which is walked often.
+	deferred replicaSet
+	active   replicaSet // see replicaTable.open
+	due      replicaSet // see replicaTable.maintained
+	chosen   replicaSet // chosen as the source of a recovery
 
 	awake, sleeping atomic.Int64 // numbers of replicas; they change with mu held
 
@@ -99,8 +102,9 @@ func newReplicaTable(
 		byKey: make(map[meta.PartitionKey]*replica), onDisk: make(map[uint64]string),
 		quarantined: make(map[string]string),
 		configs:     make(map[meta.TopicID]*atomic.Pointer[config.Topic]), slots: make(chan struct{}, parallelOpens),
-		sleep: neverSleep{}, pending: replicaSet{}, active: replicaSet{}, due: replicaSet{}, chosen: replicaSet{},
-		again: make(chan struct{}, 1), deleting: make(chan struct{}, parallelDeletes),
+		sleep: neverSleep{}, pending: replicaSet{}, deferred: replicaSet{}, active: replicaSet{}, due: replicaSet{},
+		chosen: replicaSet{},
+		again:  make(chan struct{}, 1), deleting: make(chan struct{}, parallelDeletes),
 	}
 	if err := fsys.MkdirAll(dir, 0o755); err != nil {
 		return nil, fmt.Errorf("cluster: %w", err)
@@ -245,6 +249,12 @@ func (rs *replicaTable) reconcile(img *meta.Image, current bool) {
 			}
 		}
 	}
+	if current {
+		for r := range rs.deferred {
+			rs.tryOpenLocked(r, now)
+			rs.trackLocked(r)
+		}
+	}
 	for r := range rs.pending {
 		if r.unwanted {
 			rs.removeLocked(r)
@@ -316,8 +326,8 @@ func (rs *replicaTable) wantLocked(t *meta.Topic, p *meta.Partition, mr meta.Rep
 	if r == nil {
 		r = &replica{
 			Replica: failover.Replica{Self: raftReplica(mr)},
-			key:     meta.PartitionKey{Topic: t.ID, Partition: p.ID}, topic: t.Name, hasLedger: t.HasLedger(),
-			dir: filepath.Join(rs.dir, replicaDirName(t.Name, p.ID, mr.ID)),
+			key:     meta.PartitionKey{Topic: t.ID, Partition: p.ID}, topic: t.Name,
+			dir: filepath.Join(rs.dir, replicaDirName(t.Name, p.ID, mr.ID)), hasLedger: t.HasLedger(), internal: t.Internal,
 		}
 		_, r.found = rs.onDisk[mr.ID]
 		delete(rs.onDisk, mr.ID) // rs.byID tracks the replica now, so it is not deleted while it opens
@@ -480,11 +490,11 @@ func (rs *replicaTable) closeAll() error {
 }
 
 // openingInternal counts the replicas of internal topics that are not open yet.
-func (rs *replicaTable) openingInternal(img *meta.Image) (opening int) {
+func (rs *replicaTable) openingInternal() (opening int) {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
 	for r := range rs.pending {
-		if t := img.Topic(r.topic); t != nil && t.Internal && r.err == nil && r.Running.Load() == nil {
+		if r.internal && !r.unwanted && r.err == nil && r.Running.Load() == nil {
 			opening++
 		}
 	}
@@ -495,7 +505,7 @@ func (rs *replicaTable) openingInternal(img *meta.Image) (opening int) {
 func (rs *replicaTable) state() (total, opening, damaged int) {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
-	total = len(rs.byID)
+	total, opening = len(rs.byID), len(rs.deferred)
 	for r := range rs.pending {
 		switch {
 		case r.err != nil: // rs.failures lists these replicas

@@ -66,7 +66,9 @@ func (rs *replicaTable) trackLocked(r *replica) {
 	open := listed && p != nil
 	awake := open && p.Sleeping() == nil
 	sleeping := listed && !awake && (open || r.rest.sleeps())
-	rs.pending.set(r, listed && (r.unwanted || (p == nil && r.rest == restNone)))
+	deferred := listed && !rs.seenCurrent && !r.classified && !r.found && !r.internal && !r.unwanted
+	rs.deferred.set(r, deferred)
+	rs.pending.set(r, listed && !deferred && (r.unwanted || (p == nil && r.rest == restNone)))
 	rs.active.set(r, awake || (open && (p.Err() != nil || p.LacksFirstCheckpoint())))
 	if !open {
 		delete(rs.due, r)

@@ -49,6 +49,10 @@ const (
 	parallelLoads = 3
 	// dueRechecks limits a replica's timer to this many retention check intervals, because the wall clock may jump.
 	dueRechecks = 12
+	// A pass over the replicas that are not loaded pauses for settlePause after each settleStep, so it takes two seconds
+	// or more for 100,000.
+	settleStep  = 250
+	settlePause = 5 * time.Millisecond
 )
 
 func newSleeper(n *Node) *sleeper {
@@ -129,31 +133,56 @@ func (s *sleeper) watch(ctx context.Context) {
 	}
 }
 
-// settleQueued settles the queued replicas. During a pass over all replicas, it also serves the queue.
+// settleQueued settles the queued replicas, or all replicas. During a pass over all, it also serves the queue.
+//
+// Such a pass follows the failure of a broker, when the CPU is needed for the elections of the busy partitions. Replicas
+// that are not loaded have no timers, and a request settles them anyway. They come last, and take only part of the time.
 func (s *sleeper) settleQueued(ctx context.Context) {
 	s.mu.Lock()
-	var rest []*replica
 	all := s.all
 	s.all = false
 	s.mu.Unlock()
-	if all {
-		rest = s.node.replicas.all()
+	s.settleWaiting()
+	if !all {
+		return
 	}
-	for {
-		s.mu.Lock()
-		queue := s.queue
-		s.queue = nil
-		for _, r := range queue {
-			r.queued = false
+	var loaded, unloaded []*replica
+	for _, r := range s.node.replicas.all() {
+		if r.Partition() != nil {
+			loaded = append(loaded, r)
+		} else {
+			unloaded = append(unloaded, r)
 		}
-		s.mu.Unlock()
-		step := min(len(rest), 1000)
-		for _, r := range append(queue, rest[:step]...) {
+	}
+	s.settleInSteps(ctx, loaded, 0)
+	s.settleInSteps(ctx, unloaded, settlePause)
+}
+
+// settleInSteps settles many replicas. Between two steps it pauses, and serves the queue.
+func (s *sleeper) settleInSteps(ctx context.Context, replicas []*replica, pause time.Duration) {
+	for len(replicas) > 0 && ctx.Err() == nil {
+		step := min(len(replicas), settleStep)
+		for _, r := range replicas[:step] {
 			s.settle(r)
 		}
-		if rest = rest[step:]; len(rest) == 0 || ctx.Err() != nil {
-			return
+		if replicas = replicas[step:]; len(replicas) > 0 && pause > 0 {
+			_ = retry.Sleep(ctx, pause) // the loop checks ctx
 		}
+		s.settleWaiting()
+	}
+}
+
+// settleWaiting settles the replicas in the queue.
+func (s *sleeper) settleWaiting() {
+	s.mu.Lock()
+	queue := s.queue
+	s.queue = nil
+	for _, r := range queue {
+		r.queued = false
+	}
+	s.mu.Unlock()
+	for _, r := range queue {
+		s.settle(r)
 	}
 }
 

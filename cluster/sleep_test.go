@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
@@ -327,6 +328,35 @@ func TestNewReplicasWaitForSleepingGroups(t *testing.T) {
 		return err == nil && len(plans) == 1 && plans[0].Refused == ""
 	})
 	produceOne(t, c.live(), topic, 0, "second")
+}
+
+// A broker that starts with stale metadata may have 100,000 replicas without a directory. They count as not open yet,
+// but the frequent walks over the pending replicas skip them.
+func TestUnwrittenReplicasAreNotPendingDuringAStart(t *testing.T) {
+	t.Parallel()
+	c := newSleepyCluster(t, 3, nil)
+	topic := placed(t, c.nodes[0], "t", 1, 2, 3)
+	c.untilAsleep(topic)
+	img := c.nodes[0].Image()
+	rs, err := newReplicaTable(c.nodes[0], vfs.OS(), t.TempDir(), 1, img.Brokers[1].Incarnation, testLogger())
+	testkit.Must(t, err)
+	rs.sleep = unwrittenRules{}
+
+	rs.reconcile(img, false)
+	if _, opening, _ := rs.state(); opening != 1 || len(rs.pending) != 0 {
+		t.Errorf("with stale metadata, %d replicas are opening and %d are pending", opening, len(rs.pending))
+	}
+	rs.reconcile(img, true)
+	if _, opening, _ := rs.state(); opening != 0 || rs.sleeping.Load() != 1 {
+		t.Errorf("with current metadata, %d replicas are opening and %d sleep", opening, rs.sleeping.Load())
+	}
+}
+
+// unwrittenRules takes every replica for unwritten.
+type unwrittenRules struct{ neverSleep }
+
+func (unwrittenRules) kindOf(*replica, *meta.Topic, *meta.Partition) (restKind, *partition.SleepPoint) {
+	return restUnwritten, nil
 }
 
 // Rule L7: nothing sleeps until every broker understands it.

@@ -80,8 +80,11 @@ func (n *metaNode) Image() *meta.Image {
 
 func (n *metaNode) Partition(meta.TopicID, int32) (*partition.Partition, bool) { return nil, false }
 func (n *metaNode) Leader(meta.TopicID, int32) (cluster.Leader, bool)          { return cluster.Leader{}, false }
-func (n *metaNode) InSync(meta.TopicID, int32) []int32                         { return nil }
-func (n *metaNode) ProducerIDs(context.Context) (int64, int, error)            { return 0, 0, nil }
+func (n *metaNode) Leadership(*meta.Topic, *meta.Partition) (cluster.Leader, []int32) {
+	return cluster.Leader{Node: -1, Epoch: -1}, nil
+}
+func (n *metaNode) InSync(meta.TopicID, int32) []int32              { return nil }
+func (n *metaNode) ProducerIDs(context.Context) (int64, int, error) { return 0, 0, nil }
 
 func (n *metaNode) Reassign(_ context.Context, r cluster.Reassignment, factorMayChange bool) error {
 	n.mu.Lock()

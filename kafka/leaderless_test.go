@@ -24,6 +24,11 @@ func (n *electing) Leader(meta.TopicID, int32) (cluster.Leader, bool) {
 	return cluster.Leader{Node: 3, Epoch: 7}, true
 }
 
+func (n *electing) Leadership(t *meta.Topic, p *meta.Partition) (cluster.Leader, []int32) {
+	leader, _ := n.Leader(t.ID, p.ID)
+	return leader, nil
+}
+
 // Metadata does not report a partition as leaderless during an election, because librdkafka would cache that for
 // minutes.
 func TestMetadataWaitsForAnElection(t *testing.T) {

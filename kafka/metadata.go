@@ -252,9 +252,8 @@ func (x *leaderships) replicas(p *meta.Partition, leader int32) []int32 {
 
 func (x *leaderships) of(t *meta.Topic, p *meta.Partition) leadership {
 	l := leadership{leader: -1, epoch: -1, offline: []int32{}}
-	inSync := x.s.node.InSync(t.ID, p.ID)
-	who, known := x.s.node.Leader(t.ID, p.ID)
-	if known {
+	who, inSync := x.s.node.Leadership(t, p)
+	if who.Node >= 0 {
 		l.epoch = who.Epoch
 		if x.alive[who.Node] {
 			l.leader = who.Node

@@ -46,6 +46,7 @@ type Node interface {
 	Unwritten(t meta.TopicID, p int32) bool
 	Leader(t meta.TopicID, p int32) (cluster.Leader, bool)
 	InSync(t meta.TopicID, p int32) []int32
+	Leadership(t *meta.Topic, p *meta.Partition) (leader cluster.Leader, inSync []int32)
 
 	CreateTopics(ctx context.Context, specs []cluster.TopicSpec, validateOnly bool) ([]*meta.Topic, []error)
 	DeleteTopics(ctx context.Context, ids []meta.TopicID) []error

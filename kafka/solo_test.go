@@ -138,6 +138,13 @@ func (n *soloNode) Leader(t meta.TopicID, p int32) (cluster.Leader, bool) {
 	return cluster.Leader{Node: 1, Epoch: epoch}, ok
 }
 
+func (n *soloNode) Leadership(t *meta.Topic, p *meta.Partition) (cluster.Leader, []int32) {
+	if leader, ok := n.Leader(t.ID, p.ID); ok {
+		return leader, nil
+	}
+	return cluster.Leader{Node: -1, Epoch: -1}, nil
+}
+
 func (n *soloNode) ProducerIDs(context.Context) (int64, int, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

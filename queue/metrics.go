@@ -54,7 +54,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	var behind, ready, held, delayed, dead, consumers, memory int64
 	var oldest time.Duration
 	now := time.Now()
-	for _, r := range c.s.Reports() {
+	for _, r := range c.s.UsedReports() {
 		memory += r.Memory
 		behind += r.Behind
 		ready, held, delayed, dead, consumers = ready+r.Ready, held+r.Held, delayed+r.Delayed, dead+r.Dead, consumers+int64(r.Consumers)

@@ -40,12 +40,22 @@ func (s *Server) kafkaServer() *kafka.Server {
 	}
 }
 
-// counters returns the broker's cumulative counters, with all queues that it leads.
-func (s *Server) counters() admin.Counters {
-	c := s.trafficCounters()
-	if s.kafkaServer() != nil {
-		c.Queues = queueCounters(s.image(), s.queues.Reports(), false)
+// counters returns the broker's cumulative counters, with the queues that it leads. It may omit queues that were never
+// used, except for the named one.
+func (s *Server) counters(topic string) admin.Counters {
+	c, img := s.trafficCounters(), s.image()
+	if s.kafkaServer() == nil {
+		return c
 	}
+	reports := slices.DeleteFunc(s.queues.UsedReports(), func(r queue.Report) bool { return r.Topic == topic })
+	if t := img.Topic(topic); t != nil && t.HasLedger() {
+		reports = append(reports, s.queues.TopicReports(t)...)
+	}
+	if len(reports) == 0 { // a pulse tells whether the broker leads any queue
+		reports = s.queues.Reports()
+		reports = reports[:min(len(reports), 1)]
+	}
+	c.Queues = queueCounters(img, reports, false)
 	return c
 }
 

@@ -59,7 +59,7 @@ func TestRatesIncludeAMQP(t *testing.T) {
 				t.Fatal("no delivery")
 			}
 		}
-		if c := s.counters().Topics[name]; c.RecordsIn != 3 || c.BytesIn < 3000 || c.BytesIn > 4000 || c.BytesOut < 3000 || c.BytesOut > 4000 {
+		if c := s.counters("").Topics[name]; c.RecordsIn != 3 || c.BytesIn < 3000 || c.BytesIn > 4000 || c.BytesOut < 3000 || c.BytesOut > 4000 {
 			t.Errorf("%s after three messages of 1000 bytes: %+v", name, c)
 		}
 	}

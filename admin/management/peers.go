@@ -112,7 +112,7 @@ func (a *handlers) reports(ctx context.Context, topics ...string) reportsByTopic
 	if len(query.Encode()) > maxTopicQuery {
 		query.Del("topic")
 	}
-	own := func() []queue.Report { return a.ownReports(query["topic"]) }
+	own := func() []queue.Report { return a.ownReports(query["topic"], a.Queues.UsedReports) }
 	all := gather(ctx, a, LocalQueues+"?"+query.Encode(), own)
 	out := make(reportsByTopic, len(all))
 	for _, r := range all {
@@ -121,10 +121,11 @@ func (a *handlers) reports(ctx context.Context, topics ...string) reportsByTopic
 	return out
 }
 
-// ownReports returns the reports of the partitions that this broker leads, for the given topics or for all queues.
-func (a *handlers) ownReports(topics []string) []queue.Report {
+// ownReports returns the reports of the partitions that this broker leads, for the given topics. Without topics, it
+// returns the result of all.
+func (a *handlers) ownReports(topics []string, all func() []queue.Report) []queue.Report {
 	if len(topics) == 0 {
-		return a.Queues.Reports()
+		return all()
 	}
 	img := a.Node.Image()
 	reports := []queue.Report{}
@@ -140,12 +141,11 @@ func (a *handlers) ownReports(topics []string) []queue.Report {
 // fields that are zero, and the partitions that have no other fields. Older brokers ignore both parameters.
 func (a *handlers) listOwnQueues(r *http.Request) (any, error) {
 	query := r.URL.Query()
-	reports := a.ownReports(query["topic"])
 	if query.Get("compact") != "true" {
-		return reports, nil
+		return a.ownReports(query["topic"], a.Queues.Reports), nil
 	}
 	list := []compactReport{}
-	for _, r := range reports {
+	for _, r := range a.ownReports(query["topic"], a.Queues.UsedReports) {
 		if r.Stored == 0 && r.Consumers == 0 {
 			continue
 		}

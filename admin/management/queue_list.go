@@ -117,7 +117,7 @@ func (l *queueList) declarationColumns() []column[queueRow] {
 			if !q.topic.HasLedger() {
 				return absent
 			}
-			ttl := options.ForQueue(l.img, q.topic.ID).TTL
+			ttl := options.MessageTTL(l.img, q.topic)
 			return valueIf(ttl >= 0, ttl)
 		}},
 		{name: "bindings", optional: true, value: l.bindingsOf},

@@ -49,6 +49,9 @@ func (s *Leaders) Reports() []Report {
 	return reports
 }
 
+// UsedReports is like Reports, but may omit the partitions that were never used. It is cheaper, and gives the same sums.
+func (s *Leaders) UsedReports() []Report { return reportsOf(s.all()) }
+
 // AwakeReports is like Reports, but omits idle partitions unless they have unacknowledged messages. Its cost does not
 // depend on the number of omitted partitions.
 func (s *Leaders) AwakeReports() []Report { return reportsOf(s.visits.inUse()) }

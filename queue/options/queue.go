@@ -232,7 +232,15 @@ func ForQueue(img *meta.Image, id meta.TopicID) *Queue {
 	if t == nil {
 		return nil
 	}
-	var a arguments
+	return argumentsOf(img, t).parse()
+}
+
+// MessageTTL returns the field TTL of ForQueue, without the cost of parsing the other options.
+func MessageTTL(img *meta.Image, t *meta.Topic) int64 {
+	return argumentsOf(img, t).lowest("message-ttl")
+}
+
+func argumentsOf(img *meta.Image, t *meta.Topic) (a arguments) {
 	if t.Queue != nil {
 		a.queue, a.own = t.Queue.Name, t.Queue.Arguments
 		_, a.policy = img.PolicyOf(t)
@@ -240,7 +248,7 @@ func ForQueue(img *meta.Image, id meta.TopicID) *Queue {
 	if t.Queue.Forwards() {
 		a.policy = meta.ForwardingPolicy(a.policy)
 	}
-	return a.parse()
+	return a
 }
 
 // Changes returns the commands that give a ledger the wanted settings. NeedsAdmission is never switched off.

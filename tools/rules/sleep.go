@@ -63,6 +63,11 @@ var ofSleep = []removal{
 		"queue/leader", "TestRuleL5PolicyWakesAQueueWithMessages",
 	},
 	{
+		sl + 5, "a new policy reaches queues that were never used", "cluster/image.go",
+		"				n.sleep.changedAll() // an unused queue may expire now\n", "",
+		"queue/leader", "TestRuleL5PolicyExpiresAnUnusedQueue",
+	},
+	{
 		sl + 5, "the loss of a gateway reaches idle queues", "queue/leader/gateways.go",
 		"	return lost\n", "	return false\n",
 		"queue/leader", "TestRuleL5LostGatewayWakesItsQueues",
