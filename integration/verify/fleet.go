@@ -45,17 +45,18 @@ func fleet(r *Run) error {
 	if err := errors.Join(err, load.stop()); err != nil {
 		return err
 	}
-	lost, err := load.countLost(r.timeout(3*time.Minute), c.Bootstrap()[1:3])
+	lost, err := load.countLost(r.timeout(timeToWake(count)), c.Bootstrap()[1:3])
 	r.info("Confirmed messages", "", float64(len(load.confirmed)), nil)
 	r.atMost("Confirmed messages that were lost", "", float64(lost), 0, nil)
 	return err
 }
 
-const (
-	fleetPrefix = "fleet-"
-	// minRebuildRate is the number of replicas per second below which the replacement of a disk times out.
-	minRebuildRate = 20
-)
+const fleetPrefix = "fleet-"
+
+// timeToWake returns the timeout of a step that may wake every queue. It allows for 20 queues per second.
+func timeToWake(queues int) time.Duration {
+	return 10*time.Minute + time.Duration(queues)*time.Second/20
+}
 
 // declareQueues declares durable queues whose names are the prefix and a number.
 func declareQueues(ctx context.Context, c *harness.Cluster, prefix string, count int) error {
@@ -154,7 +155,7 @@ func (r *Run) operate(c *harness.Cluster, load *fleetLoad) error {
 		if err := c.WaitReady(r.timeout(3 * time.Minute)); err != nil {
 			return err
 		}
-		ctx := r.timeout(10*time.Minute + time.Duration(load.queues)*time.Second/minRebuildRate)
+		ctx := r.timeout(timeToWake(load.queues))
 		if err := c.WaitMetadata(ctx); err != nil {
 			return err
 		}
