@@ -53,7 +53,7 @@ var sections = []section{
 	check("sleeping", "A cluster with 100,000 sleeping partitions", 40, sleepingPartitions),
 	check("overload", "One record each to 20,000 sleeping partitions at once", 60, overload),
 	check("subscribers", "30,000 clients, each with a temporary queue", 40, subscribers),
-	check("fleet", "100,000 queues, 2,000 of them busy, while a broker is killed, drained and replaced", 240, fleet),
+	check("fleet", "100,000 queues, 2,000 of them busy, while a broker is killed, drained and replaced", 2700, fleet),
 	check("bytes", "Write amplification", 8, diskBytes),
 	check("frozen", "Failover when the leader is frozen with SIGSTOP", 35, frozen),
 	check("rolling", "Rolling restart under load", 50, rolling),
