@@ -54,6 +54,10 @@ func compareQueues(product *comparison) error {
 		})
 		return latencies, err
 	}
+	// The first message creates the queue's files, and waits for the disk to free those of the previous run.
+	if _, err := lightLoad(leader, latencyRate, c.rounds(3, 1)); err != nil {
+		return err
+	}
 	latencies, err := lightLoad(leader, latencyRate, c.rounds(8, 1))
 	if err != nil {
 		return err
