@@ -92,7 +92,13 @@ func (x *topic) writeWith(producer *kgo.Client, count int, aborted bool) {
 		_, _ = x.random.Read(records[i].Value)
 		copy(records[i].Value, records[i].Key)
 	}
-	testkit.Must(x.c.t, producer.ProduceSync(deadline(x.c.t), records...).FirstErr())
+	// An idempotent producer retries a batch that it has sent regardless of the context, until it is closed.
+	ctx := deadline(x.c.t)
+	defer context.AfterFunc(ctx, producer.Close)()
+	if err := producer.ProduceSync(ctx, records...).FirstErr(); err != nil {
+		status, _ := x.c.try(deadline(x.c.t), "cluster", "status")
+		x.c.t.Fatalf("writing from record %d on: %v\n%s", len(x.written), err, status)
+	}
 	for _, r := range records {
 		x.written = append(x.written, written{r.Offset, aborted})
 	}
