@@ -140,7 +140,7 @@ rabbit-hole: build ## run rabbit-hole's own test suite, for RabbitMQ's managemen
 	cd integration/clients && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run ./suite $(RABBIT_HOLE) rabbit-hole
 
 # Both need Linux. Kafka and RocketMQ need java and mvn, and RabbitMQ needs micromamba; a product that cannot be installed is skipped.
-verify: build ## compare Balsa with Kafka, RabbitMQ and RocketMQ, and check its performance targets; writes docs/benchmarks* (about two hours; VERIFY=-list)
+verify: build ## compare Balsa with Kafka, RabbitMQ and RocketMQ, and check its performance targets; writes docs/benchmarks* (over an hour; VERIFY=-list)
 	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags verify ./integration/verify $(or $(VERIFY),-out docs)
 
 figures: build ## run the part of verify that fits into WITHIN (11m): the comparison, the sizing figures, then other checks
