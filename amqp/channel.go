@@ -31,6 +31,7 @@ type channel struct {
 	returned  []*consumer    // consumers that have requeued or rejected messages since the last flush
 	// lastGet is the last basic.get that found a message. Its acknowledgement may be waiting for the next get.
 	lastGet *consumer
+	polling polling
 
 	// The connection's lock guards the fields below.
 	closed    bool // either side has closed the channel; frames are ignored until channel.close-ok

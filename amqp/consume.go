@@ -258,41 +258,6 @@ func (c *conn) countsFailures(name string) bool {
 	return q.Type == "quorum" || options.FlagsOf(q.Arguments).Retries
 }
 
-func (ch *channel) get(id wire.MethodID, m *wire.BasicGet) error {
-	name, err := ch.queueName(m.Queue)
-	if err == nil {
-		err = ch.c.allowedRead(id, name)
-	}
-	if err != nil {
-		return err
-	}
-	ch.runAsync(id, func() error {
-		c := ch.c
-		c.awaitDeliveryQuota()
-		d, from, ready, err := c.s.q.Get(c.clientContext(), c.vhost, name, c.owner)
-		if err != nil {
-			return err
-		}
-		if d == nil {
-			c.send(ch.id, &wire.BasicGetEmpty{})
-			return nil
-		}
-		k := &consumer{
-			ch: ch, queue: from, name: name, noAck: m.NoAck, get: true, stopped: true,
-			addsDeliveryCount: c.countsFailures(name),
-		}
-		k.refreshTimeout()
-		ch.lastGet = k
-		c.mu.Lock()
-		ch.open[k] = struct{}{}
-		c.gets = append(c.gets, getReply{k, *d, uint32(ready)})
-		c.startWriter()
-		c.mu.Unlock()
-		return nil
-	})
-	return nil
-}
-
 // settle handles basic.ack, basic.nack and basic.reject.
 func (ch *channel) settle(tag uint64, multiple bool, o queue.Outcome) error {
 	c := ch.c
@@ -340,6 +305,9 @@ func (ch *channel) settleWithQueues(ds []delivery, o queue.Outcome, numbers []ui
 			}
 		}
 		k.queue.Settle(o, numbers...)
+		if o == queue.Rejected {
+			ch.polling.expect()
+		}
 		if o != queue.Acked && !slices.Contains(ch.returned, k) {
 			ch.returned = append(ch.returned, k)
 		}

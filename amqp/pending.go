@@ -34,6 +34,13 @@ func (ch *channel) enqueue(f wire.Frame) bool {
 	return true
 }
 
+// hasPending reports whether frames are waiting for the channel's asynchronous method.
+func (ch *channel) hasPending() bool {
+	ch.c.mu.Lock()
+	defer ch.c.mu.Unlock()
+	return ch.pending.len() > 0
+}
+
 // catchUp waits for the channel's asynchronous method, and then handles the queued frames until another such method
 // starts.
 func (ch *channel) catchUp() error {

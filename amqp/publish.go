@@ -115,6 +115,7 @@ func (ch *channel) handleContent(f wire.Frame) error {
 func (ch *channel) publish(body []byte) error {
 	m := &ch.content
 	m.state = noContent
+	ch.polling.expect()
 	if err := ch.allowedPublish(); err != nil {
 		return err
 	}
