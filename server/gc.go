@@ -22,6 +22,10 @@ const (
 	quietPercent = 20
 	// maxGarbage is how many bytes of garbage a percentage above 100 may allow.
 	maxGarbage = 320 << 20
+	// busyGarbage is how many bytes of garbage a high allocation rate may allow.
+	busyGarbage = 32 << 20
+	// maxPercent is the highest GC percentage.
+	maxPercent = 400
 )
 
 // gcPercent returns the value for debug.SetGCPercent.
@@ -34,7 +38,17 @@ func gcPercent(goroutines, quietFor int) int {
 	if quietFor >= quietSteps {
 		return quietPercent
 	}
-	return min(max(100, goroutines/10), 400)
+	return min(max(100, goroutines/10), maxPercent)
+}
+
+// busyPercent returns the percentage at which a small heap is collected twice per gcStep, given the bytes allocated in
+// the last one. A broker with one busy queue has a live heap of 6 MiB, and would otherwise collect 15 times a second. The
+// result is 0 for a quiet interval.
+func busyPercent(allocated, liveBytes uint64) int {
+	if allocated <= quietAllocation {
+		return 0
+	}
+	return int(min(100*min(allocated/2, busyGarbage)/max(liveBytes, 1), maxPercent))
 }
 
 // limitGarbage lowers a percentage above 100 for a large live heap. Each client connection has a goroutine, and a broker
@@ -80,8 +94,10 @@ func paceGC(ctx context.Context) {
 	defer tick.Stop()
 	var idle idleWatch
 	for now := 100; ; {
+		before, live := idle.allocated, liveBytes()
 		idle.step(!wake.Quiet(), allocatedBytes())
-		p := limitGarbage(gcPercent(runtime.NumGoroutine(), idle.quietFor), liveBytes())
+		p := limitGarbage(gcPercent(runtime.NumGoroutine(), idle.quietFor), live)
+		p = max(p, busyPercent(idle.allocated-before, live))
 		if p > now*5/4 || p < now*4/5 { // each change briefly stops the world
 			debug.SetGCPercent(p)
 			now = p

@@ -37,3 +37,13 @@ func TestLimitGarbage(t *testing.T) {
 		}
 	}
 }
+
+func TestBusyPercent(t *testing.T) {
+	for _, c := range []struct{ allocatedMiB, liveMiB, want int }{
+		{8, 2, 0}, {24, 6, 200}, {100, 6, maxPercent}, {1000, 16, 200}, {1000, 320, 10},
+	} {
+		if got := busyPercent(uint64(c.allocatedMiB)<<20, uint64(c.liveMiB)<<20); got != c.want {
+			t.Errorf("%d MiB allocated with a live heap of %d MiB: %d, want %d", c.allocatedMiB, c.liveMiB, got, c.want)
+		}
+	}
+}
