@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/fields"
 	"github.com/balsa-broker/balsa/queue/host"
 	"github.com/balsa-broker/balsa/queue/ledger"
+	"github.com/balsa-broker/balsa/queue/message"
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
@@ -22,6 +23,8 @@ const (
 	answerBytes = 64 << 10
 	// deliverAtOnce bounds the deliveries that an answer takes from one queue before it turns to the next.
 	deliverAtOnce = 1000
+	// deliveryOverhead estimates the bytes that an answer needs for each message, apart from its content.
+	deliveryOverhead = 16
 )
 
 // deliveryFeed tracks what this broker has sent to one gateway in answer to its polls, which arrive one at a time.
@@ -44,7 +47,9 @@ type deliveryFeed struct {
 	wake    chan struct{}
 	credits []credit // granted by the gateway and not yet applied
 
-	queues map[*Leadership]*feedState // used only by the goroutine that answers a poll
+	// Only the goroutine that answers a poll uses the fields below.
+	queues  map[*Leadership]*feedState
+	scratch []assigned // reused by deliver
 }
 
 // credit is a gateway's permission to send more deliveries to a consumer, starting after the last delivery that the
@@ -273,7 +278,7 @@ type assigned struct {
 func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, more bool) {
 	t := w.queues[l]
 	var full []uint64
-	var list []assigned
+	list := w.scratch[:0]
 	var session uint64
 	var open bool
 	var end int64
@@ -309,6 +314,7 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 			})
 		}
 	})
+	w.scratch = list
 	if t == nil {
 		delete(w.queues, l)
 		return b, false
@@ -359,6 +365,7 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 			time.AfterFunc(time.Second, func() { w.markDirty(l) })
 			break
 		} else {
+			b = reserve(b, &m.message, len(list)-i, window)
 			b = rpc.AppendDelivery(b, a.consumer, &a.Delivery, &m.message)
 			delivered += m.message.Size()
 		}
@@ -378,6 +385,16 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 	}
 	t.open, t.asleep = open, false
 	return b, more
+}
+
+// reserve makes room in a full answer for n more messages, on the assumption that they all have the size of m. Growing
+// the answer with append alone would allocate four times its final size.
+func reserve(b []byte, m *message.Message, n, window int) []byte {
+	size := m.Size() + len(m.Exchange) + len(m.RoutingKey) + deliveryOverhead
+	if cap(b)-len(b) >= size {
+		return b
+	}
+	return slices.Grow(b, min(n*size, min(answerBytes-len(b), window)+size))
 }
 
 // resume marks the consumers of unsent deliveries as pending, so that the next answer includes those deliveries.
