@@ -3,6 +3,7 @@ package amqp
 import (
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue"
 )
@@ -56,7 +57,9 @@ func (ch *channel) takeOne(name string) (d *queue.Delivery, from queue.Consumer,
 		if !time.Now().Before(until) || ch.hasPending() {
 			return nil, nil, 0, nil
 		}
-		time.Sleep(lingerStep)
+		if err := retry.Sleep(c.ctx, lingerStep); err != nil {
+			return nil, nil, 0, err
+		}
 	}
 }
 
