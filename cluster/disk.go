@@ -26,6 +26,7 @@ type diskGuard struct {
 	full      atomic.Bool
 	tight     atomic.Bool // free space is within lowSpaceMargin of the threshold
 	reserved  atomic.Bool // followers must reject client records; see checkLocked
+	exhausted atomic.Bool // free space is below an eighth of the threshold
 	checkedAt atomic.Int64
 	fullSince atomic.Int64 // when the disk was first found full
 
@@ -88,6 +89,7 @@ func (d *diskGuard) checkLocked() (full bool, free uint64, err error) {
 	}
 	mark := d.minFree(int64(total))
 	d.tight.Store(int64(free) < mark+lowSpaceMargin)
+	d.exhausted.Store(int64(free) < mark/8)
 	d.free.Store(int64(free))
 	d.total.Store(int64(total))
 	d.mark.Store(mark)

@@ -243,6 +243,27 @@ func TestRule14FullFollowerMakesRoom(t *testing.T) {
 	holds(t, nodes, topic, 0, want[10:])
 }
 
+// Rule 14: a full follower keeps rejecting the records that the other replicas have committed, however long it is full.
+func TestRule14FullFollowerRejectsCommittedRecords(t *testing.T) {
+	t.Parallel()
+	nodes, disks := smallDisks(t)
+	topic := placed(t, nodes[0], "t", 1, 2, 3)
+	testkit.Until(t, "broker 1 leads", func() bool { l, _ := nodes[0].Leader(topic.ID, 0); return l.Node == 1 })
+	produceOne(t, nodes, topic, 0, "x")
+	sameFrames(t, nodes, topic, 0)
+	disks[2].free.Store(lastRoom)
+	testkit.Until(t, "what is left is for commands", nodes[2].disk.reserved.Load)
+	q, _ := nodes[2].Partition(topic.ID, 0)
+	had := q.Status().LogEnd
+	// Raft has resent the first record several times after the follower's patience of 2 s.
+	for began := time.Now(); time.Since(began) < 6*time.Second; {
+		produceOne(t, nodes, topic, 0, "y")
+	}
+	if end := q.Status().LogEnd; end != had {
+		t.Errorf("the full follower went on from offset %d to %d", had, end)
+	}
+}
+
 // Rule 14: a follower does not fill its disk completely. When another broker is lost, idle partitions and internal
 // topics stay available with this follower. The others resume when it has free space.
 func TestRule14FullFollowerKeepsRoom(t *testing.T) {

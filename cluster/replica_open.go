@@ -96,7 +96,8 @@ func (n *Node) partitionOptions(r *replica, t *meta.Topic, fsys vfs.FS, cfg func
 		Topic: r.topic, TopicID: r.key.Topic, ID: r.key.Partition, Self: r.Self, Dir: r.dir, FS: fsys,
 		Sync: n.store.syncer, Votes: n.store.votes.Replica(r.Self.ID),
 		VotesLost: r.Self.ID < n.store.votes.ForgottenBelow(), Config: cfg, ClockTrusted: n.clock.trusted,
-		DiskFull: func() error { return n.diskFull(r) }, DiskTight: n.disk.isTight, DiskReserved: &n.disk.reserved, Overruled: &r.overruled,
+		DiskFull: func() error { return n.diskFull(r) }, DiskTight: n.disk.isTight, Overruled: &r.overruled,
+		DiskReserved: &n.disk.reserved, DiskExhausted: &n.disk.exhausted,
 		NewTransport: func(p *partition.Partition) (raft.Transport, error) {
 			e, err := n.mux.Register(r.Self.Node, r.Self.ID, p)
 			if err != nil {

@@ -189,6 +189,7 @@ func (e *endpoint) AppendEntries(_ raft.ServerID, to raft.ServerAddress, q *raft
 }
 
 func (e *endpoint) guard(q *raft.AppendEntriesRequest) {
+	e.p.LeaderCommitted(q.LeaderCommitIndex)
 	if first := e.p.FirstIndex(); first > 1 && q.PrevLogEntry < first-1 {
 		floor := first - 1
 		if end := q.PrevLogEntry + uint64(len(q.Entries)); end <= floor {

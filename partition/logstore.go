@@ -128,7 +128,7 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	if firstOwn == nil && !p.ownRecords() && p.o.DiskReserved.Load() && slices.ContainsFunc(entries, isClientBatch) {
+	if firstOwn == nil && !p.ownRecords() && p.o.DiskReserved.Load() && p.rejectsInReserve(entries) {
 		return p.storeFailed(errReserved, nil, false)
 	}
 	conf := slices.ContainsFunc(entries, func(e segment.NewEntry) bool { return e.Type == segment.Configuration })
@@ -155,8 +155,6 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	}
 	return nil
 }
-
-var errReserved = fmt.Errorf("partition: the remaining disk space is reserved for commands: %w", syscall.ENOSPC)
 
 // isClientBatch reports whether an entry is a batch other than a transaction marker.
 func isClientBatch(e segment.NewEntry) bool { return e.Type == segment.Batch && !isMarker(e) }

@@ -65,6 +65,7 @@ func (o *Options) setDefaults() {
 		o.DiskFull = func() error { return nil }
 	}
 	o.DiskReserved = cmp.Or(o.DiskReserved, new(atomic.Bool))
+	o.DiskExhausted = cmp.Or(o.DiskExhausted, &notExhausted)
 	o.Overruled = cmp.Or(o.Overruled, new(atomic.Bool))
 	if o.DiskTight == nil {
 		o.DiskTight = func() bool { return false }

@@ -95,6 +95,9 @@ type Options struct {
 	// DiskReserved is set while the remaining disk space is reserved for commands (safety rule 14). A follower then
 	// rejects client batches, and the leader resends them later. It may be nil.
 	DiskReserved *atomic.Bool
+	// DiskExhausted is set while so little of the reserve is left that a follower also rejects the client batches that
+	// cannot be committed without it. It may be nil.
+	DiskExhausted *atomic.Bool
 	// Overruled is set while a recovery continues the partition from another replica's log (safety rule 13). The leader
 	// then rejects all appends, because they would be lost. It may be nil.
 	Overruled *atomic.Bool
@@ -283,6 +286,9 @@ type storeState struct {
 	gate      ticketGate
 	truncated bool // a suffix was truncated, and nothing has been stored since (safety rule 7)
 	scratch   []segment.NewEntry
+	rejected  rejection
+
+	leaderCommit atomic.Uint64 // the highest commit index that a leader has sent
 
 	storing     stopwatch.Watch           // times the running StoreLogs
 	lastFailure atomic.Pointer[time.Time] // when an append to the log last failed

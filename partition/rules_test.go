@@ -146,6 +146,41 @@ func TestRule14FullDiskRefusesProduce(t *testing.T) {
 	})
 }
 
+// Rule 14: records that were in flight when all followers became full do not block the commands after them, unless the
+// followers have no space at all.
+func TestRule14FullFollowersStoreRecordsInFlight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		var reserved, exhausted atomic.Bool
+		c.mod = func(o *Options) { o.DiskReserved, o.DiskExhausted = &reserved, &exhausted }
+		c.startAll()
+		l := c.members[0]
+		c.elect(l)
+		c.fill(l, 1, 0, 3)
+		c.converge()
+		had := l.p.LastIndex()
+		reserved.Store(true)
+		exhausted.Store(true)
+		epoch, _ := l.p.Leading()
+		l.p.AppendIn(epoch, batch(1, 1, 0, 3, "in flight"), time.Hour)
+		marker := l.p.AppendMarker(t.Context(), Marker{ProducerID: 2, Commit: true}, time.Hour)
+		time.Sleep(time.Minute)
+		for _, m := range c.members[1:] {
+			if m.p.LastIndex() != had {
+				t.Errorf("a follower without any space went from entry %d to %d", had, m.p.LastIndex())
+			}
+		}
+		exhausted.Store(false)
+		if r := marker.Result(); r.Err != nil {
+			t.Errorf("the marker after the records: %v", r.Err)
+		}
+		reserved.Store(false)
+		c.converge()
+		c.sameState()
+		c.stopAll()
+	})
+}
+
 // Rule 14: a follower reserves its remaining space for commands. It rejects client records, and catches up when it has
 // space. A leader that needs it waits without filling its own log.
 func TestRule14FollowerKeepsRoom(t *testing.T) {

@@ -10,6 +10,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// CommitObserver is an optional interface of a Group. It learns the leader's commit index from every request, whereas
+// Raft ignores the index in a request whose entries cannot be stored.
+type CommitObserver interface {
+	LeaderCommitted(index uint64)
+}
+
 // Group is the transport's view of one Raft group's log. partition.Partition and the controller group implement it.
 // Once the group is registered, all methods may be called concurrently with Raft. They must answer from memory, except
 // for EncodeEntries and WipeForSnapshot.

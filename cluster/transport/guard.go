@@ -27,6 +27,9 @@ func (e *Endpoint) decodeAppend(it *inbound) (*raft.AppendEntriesRequest, error)
 		q.Entries = logs
 	}
 	if it.h.typ == frameAppend {
+		if g, ok := e.group.(CommitObserver); ok {
+			g.LeaderCommitted(p.commit)
+		}
 		belowLogStart(e.group, q)
 		clampCommit(q)
 	}

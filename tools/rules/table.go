@@ -568,6 +568,11 @@ var ofLogs = []removal{
 		"partition", "TestRule14FollowerKeepsRoom",
 	},
 	{
+		14, "full followers store the records in flight", "partition/reserve.go",
+		"time.Since(last.since) < uncommittedFor", "true",
+		"partition", "TestRule14FullFollowersStoreRecordsInFlight",
+	},
+	{
 		14, "votes have a reserve", "cluster/votes/store.go",
 		"	if s.o.ReserveBytes > 0 {", "	if false {",
 		"cluster/votes", "TestRule14ReserveIsTaken",
