@@ -18,7 +18,10 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-var diskMiB = flag.Int("disk-mib", 32, "the size of each broker's disk in TestTopicTenTimesTheDisks")
+var diskMiB = flag.Int("disk-mib", 48, "the size of each broker's disk in TestTopicTenTimesTheDisks")
+
+// fixedMiB is the part of each disk that the vote store and the controller's log occupy.
+const fixedMiB = 24
 
 // TestTopicTenTimesTheDisks writes a topic that is ten times as large as each broker's disk. It has no local retention
 // setting, so the brokers must make room by themselves. A broker then loses its disk and is rebuilt, and every client
@@ -83,7 +86,7 @@ func (x *topic) writeTransactions(count int) {
 	short := x.producer(kgo.TransactionalID("short"), kgo.TransactionTimeout(10*time.Minute))
 	for round := 0; len(x.written) < count; round++ {
 		// Producing faster than the brokers upload would only test rule 14, which makes producers wait.
-		if behind := len(x.written) - *diskMiB*perSegment/3; behind > 0 {
+		if behind := len(x.written) - (*diskMiB-fixedMiB)*perSegment/3; behind > 0 {
 			until(t, "the uploads keep up", func(context.Context) error {
 				if tiered := x.listOffset(latestTiered); tiered < x.written[behind].offset {
 					return fmt.Errorf("they have reached offset %d", tiered)
