@@ -8,9 +8,11 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// awaitAsleep waits until all replicas sleep, and returns how often they have woken.
+// awaitAsleep waits until all replicas sleep, and returns how often they have woken. It first waits for the frames that
+// the leader logs in the background, because the wake that such a frame causes may not have begun yet.
 func (w *world) awaitAsleep() (wakes uint64) {
 	w.t.Helper()
+	testkit.Must(w.t, w.leader().latest().wait(w.ctx))
 	testkit.Until(w.t, "the partition sleeps", func() bool {
 		return !slices.ContainsFunc(w.brokers, func(b *Service) bool { return b != nil && b.node.Status().Awake > 0 })
 	})
@@ -63,7 +65,7 @@ func TestGroupOfASleepingPartition(t *testing.T) {
 	if n := w.awaitAsleep() - before; n != 0 {
 		t.Errorf("describing the group woke %d replicas", n)
 	}
-	w.gets(c, upTo(2))
+	w.gets(c, upTo(2)) // This settles the deleted record, which takes a wake.
 	before = w.awaitAsleep()
 	w.gets(c, upTo(2))
 	if n := w.awaitAsleep() - before; n != 0 {
