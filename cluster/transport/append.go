@@ -11,8 +11,10 @@ import (
 
 // sendAppend encodes and queues an AppendEntries in one or more parts, and blocks while too many bytes are in flight.
 // Unless sendAppend returns an error, the connection's reader calls the callback done exactly once. The callback must
-// not block.
-func (e *Endpoint) sendAppend(c *conn, t *target, q *raft.AppendEntriesRequest, done func(raft.AppendEntriesResponse, error)) (uint64, error) {
+// not block. The argument pipelined says that Raft does not wait for the response before it sends more.
+func (e *Endpoint) sendAppend(
+	c *conn, t *target, q *raft.AppendEntriesRequest, pipelined bool, done func(raft.AppendEntriesResponse, error),
+) (uint64, error) {
 	f := t.follower
 	f.sent(q.Term, e.group.LastIndex(), time.Now())
 	pace := e.throttleAppend(c, t, q)
@@ -44,11 +46,11 @@ func (e *Endpoint) sendAppend(c *conn, t *target, q *raft.AppendEntriesRequest, 
 	part := appendPart{route: t.route, term: q.Term, prevIndex: q.PrevLogEntry, prevTerm: q.PrevLogTerm, commit: q.LeaderCommitIndex}
 	h := header{typ: frameAppend, kind: uint8(q.ProtocolVersion), id: id}
 	if len(q.Entries) == 0 {
-		// The request carries only a commit index, so it may be delayed and batched with other frames. Changes of the
-		// metadata wait for the controller's commit index, so it is sent immediately.
-		h.flags = flagLazy | flagLastPart
-		if e.replica&ControllerBit != 0 {
-			h.flags = flagLastPart
+		// The request carries only a commit index, so it may be delayed and batched with other frames, unless something
+		// waits for it. Outside a pipeline the next entries do, and changes of the metadata wait for the controller's.
+		h.flags = flagLastPart
+		if pipelined && e.replica&ControllerBit == 0 {
+			h.flags |= flagLazy
 		}
 		var b [appendPartSize]byte
 		if err := c.send(h, appendAppendPart(b[:0], part)); err != nil {
@@ -292,7 +294,8 @@ func (p *pipeline) AppendEntries(q *raft.AppendEntriesRequest, resp *raft.Append
 		return nil, err
 	}
 	f := &appendFuture{start: time.Now(), req: q, resp: resp, done: make(chan struct{})}
-	if _, err := p.e.sendAppend(p.c, p.t, q, func(r raft.AppendEntriesResponse, err error) { p.finish(f, r, err) }); err != nil {
+	finish := func(r raft.AppendEntriesResponse, err error) { p.finish(f, r, err) }
+	if _, err := p.e.sendAppend(p.c, p.t, q, true, finish); err != nil {
 		p.fail(err)
 		return nil, err
 	}

@@ -385,7 +385,9 @@ func (e *Endpoint) appendOnce(t *target, q *raft.AppendEntriesRequest, resp *raf
 		err  error
 	}
 	ch := make(chan outcome, 1)
-	id, err := e.sendAppend(l.data, t, q, func(resp raft.AppendEntriesResponse, err error) { ch <- outcome{resp, err} })
+	id, err := e.sendAppend(l.data, t, q, false, func(resp raft.AppendEntriesResponse, err error) {
+		ch <- outcome{resp, err}
+	})
 	if err != nil {
 		return err
 	}

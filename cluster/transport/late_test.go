@@ -82,3 +82,21 @@ func TestVerificationDoesNotWait(t *testing.T) {
 		}
 	})
 }
+
+// A new leader's first AppendEntries may be empty. Raft sends no entries until it has the response, so the request must
+// not wait for the batching interval.
+func TestEmptyAppendOutsideAPipelineDoesNotWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, _, l, follower := twoOfThree(t)
+		testkit.Must(t, l.raft.Barrier(0).Error())
+		term, last := l.raft.CurrentTerm(), l.raft.LastIndex()
+		for i := range 20 {
+			var resp raft.AppendEntriesResponse
+			start := time.Now()
+			testkit.Must(t, l.e.AppendEntries("", follower.e.LocalAddr(), appendReq(last, term), &resp))
+			if took := time.Since(start); took > 0 || !resp.Success {
+				t.Fatalf("request %d took %v of simulated time: %+v", i, took, resp)
+			}
+		}
+	})
+}
