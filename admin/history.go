@@ -25,10 +25,10 @@ type Counters struct {
 	Connections int
 	Sleeping    int // replicas
 	// Topics has the topics with recent traffic. Idle has their counters from before that traffic, which stand in for
-	// an
-	// earlier snapshot that omits the topic.
+	// an earlier snapshot that omits the topic.
 	Topics, Idle map[string]TopicCounters
-	Queues       []QueueCounters // for the partitions that the broker leads
+	Queues       []QueueCounters // for the partitions that the broker leads; idle ones may be omitted
+	Backlog      *api.Backlog    // of all those partitions, or nil if there are none; only Pulse uses it
 }
 
 // TopicCounters count the client traffic of one topic over all protocols.
@@ -87,10 +87,7 @@ func (h *History) Pulse(now Counters, curves, topics bool) *api.Pulse {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	p := &api.Pulse{Broker: now.Broker, Connections: now.Connections, Stuck: h.stuck, StuckQueues: h.stuckQueues}
-	p.Sleeping = new(now.Sleeping)
-	for _, q := range now.Queues {
-		p.Backlog = p.Backlog.Plus(api.Backlog{Ready: q.Ready, Held: q.Held})
-	}
+	p.Sleeping, p.Backlog = new(now.Sleeping), now.Backlog
 	var byTopic map[string]api.Rates
 	p.Rates, byTopic = rates(h.before, now)
 	if topics {

@@ -60,6 +60,11 @@ func TestMonitoringWakesNothing(t *testing.T) {
 	if q := status.Queues; q == nil || q.Queues != 2 || q.Ready != 1 {
 		t.Errorf("the totals of sleeping queues are %+v", q)
 	}
+	var overview console.Overview
+	b.get("overview", &overview)
+	if q := overview.Queues; q == nil || q.Ready != 1 {
+		t.Errorf("the overview's backlog of sleeping queues is %+v", q)
+	}
 	for _, name := range []string{
 		"balsa_cluster_leaderless_partitions", "balsa_cluster_under_replicated_partitions",
 		"balsa_broker_leaderless_replicas",

@@ -40,22 +40,21 @@ func (s *Server) kafkaServer() *kafka.Server {
 	}
 }
 
-// counters returns the broker's cumulative counters, with the queues that it leads. It may omit queues that were never
-// used, except for the named one.
+// counters returns the broker's cumulative counters, with the queues that it leads. Idle queues count only towards the
+// backlog, except for the named one.
 func (s *Server) counters(topic string) admin.Counters {
 	c, img := s.trafficCounters(), s.image()
 	if s.kafkaServer() == nil {
 		return c
 	}
-	reports := slices.DeleteFunc(s.queues.UsedReports(), func(r queue.Report) bool { return r.Topic == topic })
+	reports := slices.DeleteFunc(s.queues.AwakeReports(), func(r queue.Report) bool { return r.Topic == topic })
 	if t := img.Topic(topic); t != nil && t.HasLedger() {
 		reports = append(reports, s.queues.TopicReports(t)...)
 	}
-	if len(reports) == 0 { // a pulse tells whether the broker leads any queue
-		reports = s.queues.Reports()
-		reports = reports[:min(len(reports), 1)]
-	}
 	c.Queues = queueCounters(img, reports, false)
+	if ready, held, leads := s.queues.Messages(); leads {
+		c.Backlog = &api.Backlog{Ready: ready, Held: held}
+	}
 	return c
 }
 

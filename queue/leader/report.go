@@ -56,6 +56,18 @@ func (s *Leaders) UsedReports() []Report { return reportsOf(s.all()) }
 // depend on the number of omitted partitions.
 func (s *Leaders) AwakeReports() []Report { return reportsOf(s.visits.inUse()) }
 
+// Messages returns the sums of Report.Ready and Report.Held over all partitions that this broker leads, or false if it
+// leads none. Unlike the reports, it reads no log.
+func (s *Leaders) Messages() (ready, held int64, leads bool) {
+	for _, l := range s.all() {
+		if l.Active() {
+			leads = true
+			l.View(func(state *ledger.Ledger) { ready, held = ready+state.Ready(), held+state.Unacked() })
+		}
+	}
+	return ready, held, leads || len(s.Node.UnwrittenQueues()) > 0
+}
+
 // Report returns the state of one partition, or false if this broker does not lead it.
 func (s *Leaders) Report(key meta.PartitionKey) (Report, bool) {
 	if t := s.Node.Image().TopicByID(key.Topic); t != nil && t.HasLedger() && s.Node.Unwritten(key.Topic, key.Partition) {

@@ -117,7 +117,7 @@ func TestReadingWakesNoQueue(t *testing.T) {
 
 	readAll := func(brokers []*Broker) {
 		t.Helper()
-		reported := 0
+		reported, ready := 0, int64(0)
 		for _, b := range brokers {
 			for name, want := range messages {
 				info, err := b.DeclareQueue(ctx, Declare{VHost: "/", Name: name, Passive: true})
@@ -131,9 +131,11 @@ func TestReadingWakesNoQueue(t *testing.T) {
 				WantEmpty(t, b.Service, name)
 			}
 			reported += len(b.Reports())
+			n, _, _ := b.Messages()
+			ready += n
 		}
-		if reported != len(messages) {
-			t.Errorf("%d queues are reported, want %d", reported, len(messages))
+		if reported != len(messages) || ready != messages["backlog"] {
+			t.Errorf("%d queues are reported, with %d ready messages; want %v", reported, ready, messages)
 		}
 	}
 	before := wakes(brokers...)
