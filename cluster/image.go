@@ -34,9 +34,6 @@ func (n *Node) imageLoop(ctx context.Context) {
 			// Policies set the retention of streams, and the feature level decides whether they apply.
 			policies := old.Policies != img.Policies || old.Features.Epoch != img.Features.Epoch
 			n.replicas.configsChanged(old, img, policies || n.settingsDiffer(old, img))
-			if policies {
-				n.sleep.changedAll() // an unused queue may expire now
-			}
 			n.Balancer.noteUndrained(old, img)
 			if lacksTopics(old, img) {
 				deleted.add(time.Now())

@@ -195,7 +195,7 @@ func (rs *replicaTable) configsChanged(old, next *meta.Image, all bool) {
 				c.Store(new(rs.host.topicConfig(t)))
 			}
 		}
-		rs.sleep.changedAll() // retention may be due at other times
+		rs.sleep.changedAll() // retention may be due at other times, and an unused queue may expire now
 		return
 	}
 	for _, change := range next.TopicChanges(old) {

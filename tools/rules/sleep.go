@@ -63,8 +63,8 @@ var ofSleep = []removal{
 		"queue/leader", "TestRuleL5PolicyWakesAQueueWithMessages",
 	},
 	{
-		sl + 5, "a new policy reaches queues that were never used", "cluster/image.go",
-		"				n.sleep.changedAll() // an unused queue may expire now\n", "",
+		sl + 5, "a new policy reaches queues that were never used", "cluster/replicas.go",
+		"rs.sleep.changedAll() // retention may be due", "// retention may be due",
 		"queue/leader", "TestRuleL5PolicyExpiresAnUnusedQueue",
 	},
 	{
