@@ -98,10 +98,7 @@ func (ch *channel) qos(m *wire.BasicQos) error {
 }
 
 func (ch *channel) consume(id wire.MethodID, m *wire.BasicConsume) error {
-	name, err := ch.queueName(m.Queue)
-	if err == nil {
-		err = ch.c.allowedRead(id, name)
-	}
+	name, err := ch.readableQueue(id, m.Queue)
 	if err != nil {
 		return err
 	}
@@ -333,4 +330,13 @@ func (ch *channel) queueName(name string) (string, error) {
 		return ch.lastQueue, nil
 	}
 	return ch.c.cleanName(name), nil
+}
+
+// readableQueue is queueName for a method that takes messages out of the queue. It also checks the permission.
+func (ch *channel) readableQueue(id wire.MethodID, name string) (string, error) {
+	name, err := ch.queueName(name)
+	if err != nil {
+		return "", err
+	}
+	return name, ch.c.allowedRead(id, name)
 }

@@ -65,10 +65,7 @@ func (ch *channel) takeOne(name string) (d *queue.Delivery, from queue.Consumer,
 
 // get handles basic.get.
 func (ch *channel) get(id wire.MethodID, m *wire.BasicGet) error {
-	name, err := ch.queueName(m.Queue)
-	if err == nil {
-		err = ch.c.allowedRead(id, name)
-	}
+	name, err := ch.readableQueue(id, m.Queue)
 	if err != nil {
 		return err
 	}
