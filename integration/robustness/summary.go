@@ -227,7 +227,9 @@ func (s *summary) page() string {
 	row := func(cells ...string) { b.WriteString("| " + strings.Join(cells, " | ") + " |\n") }
 	b.WriteString("# Fault injection results\n\n`make robustness` injects faults into clusters of three brokers under load, " +
 		"checks everything that the clients saw, and\nwrites this page.\n\n| Item | Value |\n|---|---|\n")
-	row("Commit", strings.Join(slices.Compact(commits), ", ")+", tested on "+s.current().Date)
+	dates := slices.Compact([]string{s.Runs[0].Date, s.current().Date})
+	row("Commit", strings.Join(slices.Compact(commits), ", "))
+	row("Date", strings.Join(dates, " to "))
 	row("Test", fmt.Sprintf("%.0f minutes with up to %d clusters at once on %d cores", seconds/60, clusters, s.current().CPUs))
 	row("Seed", strings.Join(seeds, ", "))
 	row("Faults injected", count(s.total()))
