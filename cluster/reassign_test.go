@@ -360,6 +360,8 @@ func TestDiskComesBack(t *testing.T) {
 func TestOnlyLogIsLost(t *testing.T) {
 	t.Parallel()
 	nodes, _ := testCluster(t)
+	// The test waits for a new replica to open, which does not happen while its group sleeps.
+	setConfigs(t, nodes[0], "", "balsa.replica.sleep.ms", "0")
 	disk, down := placed(t, nodes[0], "disk", 3), placed(t, nodes[0], "down", 2)
 	produce(t, nodes, disk, 0, 5)
 	produce(t, nodes, down, 0, 5)
