@@ -8,8 +8,9 @@ import (
 	"github.com/apache/rocketmq-client-go/v2/producer"
 )
 
+// This test must not run in parallel with others. The Go client stores WithTls in one variable for the whole process, so
+// the clients of other tests would open their next connections with TLS, and this test's clients without it.
 func TestSignaturesAndPermissionsHold(t *testing.T) {
-	t.Parallel()
 	c := startSecure(t)
 	c.createTopics(t, 1, "orders", "salaries")
 	c.command(t, "acl", "allow", user, "--producer", "--consumer", "--topic", "orders", "--group", "packing")
