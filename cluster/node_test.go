@@ -74,6 +74,12 @@ func startAll(t *testing.T, dirs []string, expect int) []*Node {
 	return nodes
 }
 
+// stayAwake turns sleeping off. On a slow machine, a partition may otherwise fall asleep between two steps of a test.
+func stayAwake(t *testing.T, n *Node) {
+	t.Helper()
+	setConfigs(t, n, "", "balsa.replica.sleep.ms", "0")
+}
+
 func controllerVoters(n *Node) (voters int) {
 	for _, m := range n.ctl.Members() {
 		if m.Voter {

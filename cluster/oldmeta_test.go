@@ -2,8 +2,11 @@ package cluster
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/controller"
@@ -22,6 +25,7 @@ func onOldMetadata(t *testing.T, spec TopicSpec, settings timing.Settings, chang
 	_, join := one.Addresses()
 	nodes := []*Node{one, timedNode(t, 2, t.TempDir(), 3, timing.Settings{}, join), timedNode(t, 3, t.TempDir(), 3, timing.Settings{}, join)}
 	waitReady(t, nodes...)
+	stayAwake(t, one) // a sleeping partition has no stand-in until its broker has current metadata
 	spec.Name, spec.Partitions, spec.ReplicationFactor, spec.Assignment = "t", -1, -1, map[int32][]int32{0: {1}}
 	topic := createTopic(t, one, spec)
 	snapshotted(t, one)
@@ -85,14 +89,19 @@ func TestOldMetadataDeletesNothing(t *testing.T) {
 func snapshotted(t *testing.T, n *Node) {
 	t.Helper()
 	version := n.Image().Version
-	testkit.Until(t, "a snapshot of the metadata", func() bool {
-		if s := n.ctl.Raft(); s.LastIndex >= s.Snapshot+100 { // it is being written: few entries meanwhile
-			time.Sleep(100 * time.Millisecond)
-		}
-		if _, _, err := n.ProducerIDs(ctxFor(t)); err != nil {
-			t.Fatal(err)
-		}
+	testkit.UntilOK(t, "a snapshot of the metadata", func() error {
 		s := n.ctl.Raft()
-		return s.Snapshot >= version && s.LastIndex < s.Snapshot+50
+		if s.Snapshot >= version && s.LastIndex < s.Snapshot+50 {
+			return nil
+		}
+		var entries errgroup.Group // concurrent proposals share the writes of the log
+		for i := s.LastIndex; i < s.Snapshot+100; i++ {
+			entries.Go(func() error {
+				_, _, err := n.ProducerIDs(ctxFor(t))
+				return err
+			})
+		}
+		testkit.Must(t, entries.Wait())
+		return fmt.Errorf("it must include entry %d, and the controller's log is %+v", version, s)
 	})
 }

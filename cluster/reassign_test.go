@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -56,22 +57,39 @@ func reassign(t *testing.T, n *Node, r Reassignment, factorMayChange bool) {
 // reassigned waits until the partition is on exactly these brokers, every replica votes, and no move is in progress.
 func reassigned(t *testing.T, nodes []*Node, topic *meta.Topic, part int32, want ...int32) {
 	t.Helper()
-	testkit.Until(t, "the partition lies where it is to", func() bool {
-		for _, n := range nodes {
-			_, mp, ok := n.Image().Lookup(topic.ID, part)
-			if !ok || mp.Reassign != nil || len(mp.Removing) > 0 || !slices.Equal(replicaNodes(n, topic, part), want) {
-				return false
-			}
-			p, has := n.Partition(topic.ID, part)
-			if wanted := slices.Contains(want, n.self); has != wanted {
-				return false
-			}
-			if has && (p.Err() != nil || len(p.Status().Voters) != len(want)) {
-				return false
+	testkit.UntilOK(t, fmt.Sprint("the partition is on the brokers ", want), func() error {
+		if !slices.ContainsFunc(nodes, func(n *Node) bool { return !seesReassigned(n, topic, part, want) }) {
+			return nil
+		}
+		return errors.New(describeReplicas(nodes, topic, part))
+	})
+}
+
+func seesReassigned(n *Node, topic *meta.Topic, part int32, want []int32) bool {
+	_, mp, ok := n.Image().Lookup(topic.ID, part)
+	if !ok || mp.Reassign != nil || len(mp.Removing) > 0 || !slices.Equal(replicaNodes(n, topic, part), want) {
+		return false
+	}
+	p, has := n.Partition(topic.ID, part)
+	return has == slices.Contains(want, n.self) && (!has || p.Err() == nil && len(p.Status().Voters) == len(want))
+}
+
+// describeReplicas returns what each broker knows about a partition, for the message of a failed test.
+func describeReplicas(nodes []*Node, topic *meta.Topic, part int32) string {
+	var b strings.Builder
+	key := meta.PartitionKey{Topic: topic.ID, Partition: part}
+	for _, n := range nodes {
+		_, mp, _ := n.Image().Lookup(topic.ID, part)
+		entry, _ := n.leaders.Get(key)
+		fmt.Fprintf(&b, "\nbroker %d (ready: %v)\n\tmetadata %+v\n\tleader table %+v", n.self, n.Ready(), mp, entry)
+		if r, ok := n.replicas.find(key); ok {
+			fmt.Fprintf(&b, "\n\treplica %+v, changing members: %v", n.replicas.stateOf(r), r.stepping.Load())
+			if p := r.Partition(); p != nil {
+				fmt.Fprintf(&b, "\n\tstatus %+v", p.Status())
 			}
 		}
-		return true
-	})
+	}
+	return b.String()
 }
 
 // Five brokers; a partition moves, replica by replica, to others while records are written, its leader among those that go.
@@ -360,8 +378,7 @@ func TestDiskComesBack(t *testing.T) {
 func TestOnlyLogIsLost(t *testing.T) {
 	t.Parallel()
 	nodes, _ := testCluster(t)
-	// The test waits for a new replica to open, which does not happen while its group sleeps.
-	setConfigs(t, nodes[0], "", "balsa.replica.sleep.ms", "0")
+	stayAwake(t, nodes[0]) // the test waits for a new replica to open, which does not happen while its group sleeps
 	disk, down := placed(t, nodes[0], "disk", 3), placed(t, nodes[0], "down", 2)
 	produce(t, nodes, disk, 0, 5)
 	produce(t, nodes, down, 0, 5)

@@ -52,6 +52,7 @@ func stopped(t *testing.T, partitions int32) (dir string, topic *meta.Topic, wan
 	dir = t.TempDir()
 	n := testNode(t, 1, dir, 1)
 	waitReady(t, n)
+	stayAwake(t, n) // a sleeping replica is not closed when its broker stops
 	topic = create(t, n, "one", partitions, 1)
 	want = produce(t, []*Node{n}, topic, 0, 2)
 	if err := n.Close(ctxFor(t)); err != nil {
@@ -92,6 +93,7 @@ func TestDamagedVotesOfASingleBroker(t *testing.T) {
 func TestDamagedJournalsOfAllBrokers(t *testing.T) {
 	t.Parallel()
 	nodes, dirs := testCluster(t)
+	stayAwake(t, nodes[0]) // a log that ends at its sleep point is known to be complete
 	idle, written, single := create(t, nodes[0], "idle", 1, 3), create(t, nodes[0], "written", 1, 3), create(t, nodes[0], "single", 1, 1)
 	want := make(map[*meta.Topic][]string)
 	for _, topic := range []*meta.Topic{idle, written, single} {

@@ -129,7 +129,8 @@ func TestThrottledReassignment(t *testing.T) {
 		nowSent, nowGot := given()
 		sent, got = nowSent-sent, nowGot-got
 		t.Logf("%s: %v, %d bytes sent, %d got", side.name, took, sent, got)
-		if least := (all - 1_500_000) * time.Second / 3_000_000 * 95 / 100; took < least {
+		// The bucket starts with half a second's worth, and a learner becomes a voter before it has the last bytes.
+		if least := (all - 1_500_000 - catchUpBytes) * time.Second / 3_000_000; took < least {
 			t.Errorf("%s: 6 MB took %v at 3 MB/s, at least %v", side.name, took, least)
 		}
 		for i, n := range []uint64{sent, got} {
