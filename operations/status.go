@@ -188,21 +188,16 @@ func ReadStatus(ctx context.Context, adm Client) (*Status, error) {
 // ReadHealth is ReadStatus without the queue totals, which require a scan of all topics and are not needed for the
 // diagnosis.
 func ReadHealth(ctx context.Context, adm Client) (*Status, error) {
-	m, err := ReadMetadata(ctx, adm)
+	r, err := readPartitionHealth(ctx, adm)
 	if err != nil {
 		return nil, err
 	}
 	// Everything else is optional, so errors are ignored.
-	moves, _ := ListReassignments(ctx, adm)
-	r := statusFromMetadata(m, moves)
 	if view, err := ViewNodes(ctx, adm); err == nil {
 		r.Controller = view.Controller
 		r.AddNodes(view.Nodes)
 	}
 	r.Access = ReadAccess(ctx, adm)
-	if s, err := adm.API().Brokers(ctx); err == nil {
-		r.Damaged = DamagedReplicas(s)
-	}
 	var up []int32
 	for _, b := range r.Brokers {
 		if b.Up {
@@ -238,54 +233,6 @@ func (r *Status) AddNodes(nodes []Node) {
 		b.Down, b.Drained, b.Leaving, b.Voter, b.DiskFull = n.Down, n.Drained, n.Leaving, n.Voter, n.DiskFull
 		b.Security = n.Security
 	}
-}
-
-func statusFromMetadata(m *kmsg.MetadataResponse, moves Reassignments) *Status {
-	report := &Status{
-		Cluster: TextOf(m.ClusterID), Controller: m.ControllerID,
-		UnderReplicated: []Partition{}, Leaderless: []Partition{}, Reassigning: []Partition{},
-	}
-	known := map[int32]*Broker{}
-	broker := func(id int32) *Broker {
-		if known[id] == nil {
-			known[id] = &Broker{ID: id, Address: "-"}
-		}
-		return known[id]
-	}
-	for _, b := range m.Brokers {
-		s := broker(b.NodeID)
-		s.Address, s.Up = fmt.Sprintf("%s:%d", b.Host, b.Port), true
-		s.Rack = TextOf(b.Rack)
-	}
-	for _, t := range m.Topics {
-		report.Topics++
-		for _, p := range t.Partitions {
-			report.Partitions++
-			for _, r := range p.Replicas {
-				broker(r).Replicas++
-			}
-			status := Partition{
-				Topic: TextOf(t.Topic), Internal: t.IsInternal, Partition: p.Partition, Leader: p.Leader,
-				Replicas: p.Replicas, InSync: p.ISR,
-			}
-			if move, moving := moves.of(status.Topic, p.Partition); moving {
-				status.Adding, status.Removing = move.AddingReplicas, move.RemovingReplicas
-				report.Reassigning = append(report.Reassigning, status)
-			}
-			if p.Leader < 0 {
-				report.Leaderless = append(report.Leaderless, status)
-			} else {
-				broker(p.Leader).Leads++
-			}
-			if len(p.ISR) < len(p.Replicas)-len(status.Adding) {
-				report.UnderReplicated = append(report.UnderReplicated, status)
-			}
-		}
-	}
-	for _, id := range sortedKeys(known) {
-		report.Brokers = append(report.Brokers, *known[id])
-	}
-	return report
 }
 
 // StatusOf builds a Status from the HTTP API, for a broker that does not serve Kafka clients. It lists no
