@@ -24,6 +24,7 @@ type partitionConsumer struct {
 	arrived    int                                 // bytes received since credit was last granted
 	full       bool                                // the leader is waiting for credit
 	settled    [ledger.Rejected + 1][]ledger.Range // delivery numbers to send in the next Settle command, by outcome
+	gathered   int                                 // the number of deliveries in settled
 	isListed   bool                                // the consumer is in session.settling
 	cancelled  bool                                // the consumer gets no new deliveries
 	refused    error
@@ -134,7 +135,7 @@ func (p *partitionConsumer) settle(o Outcome, numbers []uint64) {
 	if x.parts[p.id] != p {
 		return
 	}
-	urgent := 2*p.unsettled >= p.prefetch()
+	urgent := 2*(p.unsettled+p.gathered) >= p.prefetch() // the ledger counts both against the prefetch
 	if p.once {
 		urgent, x.gotSettled = !p.looping, time.Now()
 	}
@@ -146,6 +147,7 @@ func (p *partitionConsumer) settle(o Outcome, numbers []uint64) {
 		}
 		n -= p.base
 		p.unsettled--
+		p.gathered++
 		ranges := p.settled[stored]
 		if last := len(ranges) - 1; last >= 0 && ranges[last].Last+1 == n {
 			ranges[last].Last = n
@@ -170,7 +172,7 @@ func (p *partitionConsumer) forgetLocked() {
 
 // takeSettledLocked turns the collected outcomes into commands.
 func (p *partitionConsumer) takeSettledLocked() {
-	p.isListed = false
+	p.isListed, p.gathered = false, 0
 	for o, ranges := range p.settled {
 		for len(ranges) > 0 {
 			n := min(len(ranges), ledger.MaxRanges)
@@ -199,7 +201,8 @@ func (p *partitionConsumer) releaseBufferLocked() {
 // not attached again.
 func (p *partitionConsumer) restartLocked() bool {
 	p.dropLocked(len(p.buffer))
-	p.base, p.received, p.unsettled, p.arrived, p.full, p.isListed = p.base+p.received, 0, 0, 0, false, false
+	p.base, p.received, p.unsettled, p.arrived, p.full = p.base+p.received, 0, 0, 0, false
+	p.isListed, p.gathered = false, 0
 	clear(p.settled[:])
 	if p.once {
 		p.refused = rpc.ErrSessionEnded

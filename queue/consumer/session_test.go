@@ -41,6 +41,28 @@ func TestAckBeforeOldNews(t *testing.T) {
 	t.Fatal("the message is not settled")
 }
 
+// The ledger counts a message against the prefetch until its acknowledgement arrives, even if the client has only one
+// message at a time.
+func TestGatheredAcksDoNotFillThePrefetch(t *testing.T) {
+	s := detached()
+	defer s.Stop()
+	x := newSession(s, meta.PartitionKey{})
+	x.sending = true // nothing is sent
+	p := &partitionConsumer{session: x, consumer: &queueConsumer{}, id: 1}
+	p.consumer.prefetch.Store(10)
+	x.parts[1] = p
+	for n := uint64(1); n <= 10; n++ {
+		x.receiveLocked(1, rpc.Delivery{Number: n, Count: 1})
+		p.settle(Acked, []uint64{n})
+		if urgent := len(x.urgent) > 0; urgent != (n%5 == 0) {
+			t.Fatalf("after acknowledgement %d, urgent is %v", n, urgent)
+		} else if urgent {
+			<-x.urgent
+			x.takeSettledLocked()
+		}
+	}
+}
+
 // A basic.get ends when its queue is deleted or its session has ended.
 func TestGetThatWaits(t *testing.T) {
 	for _, test := range []struct {
