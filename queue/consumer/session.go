@@ -17,6 +17,9 @@ const (
 	// gatherAcks is how long acknowledgements are collected before they are sent. They are sent immediately if the
 	// consumer is getting close to its prefetch limit.
 	gatherAcks = 20 * time.Millisecond
+	// gatherTemporaryAcks replaces gatherAcks for a temporary queue. Such a queue has no failover that would repeat the
+	// messages, and a fanout to many of them would otherwise spend much of its time on acknowledgements.
+	gatherTemporaryAcks = 200 * time.Millisecond
 	// sendAtOnce bounds the commands in one request.
 	sendAtOnce = 5_000
 )
@@ -25,8 +28,9 @@ const (
 // share it. The session keeps each command until it is committed, and resends it after a failure or a change of leader
 // (rule Q4).
 type session struct {
-	s   *Consumers
-	key meta.PartitionKey
+	s      *Consumers
+	key    meta.PartitionKey
+	gather time.Duration // how long acknowledgements wait for others
 
 	mu       sync.Mutex
 	number   uint64                        // see newNumberLocked; 0 if no session is open
@@ -61,7 +65,7 @@ type waiter struct {
 func newSession(s *Consumers, key meta.PartitionKey) *session {
 	return &session{
 		s: s, key: key, parts: map[uint64]*partitionConsumer{}, urgent: make(chan struct{}, 1), leader: -1,
-		epoch: -1,
+		epoch: -1, gather: gatherAcks,
 	}
 }
 
@@ -142,7 +146,7 @@ func (x *session) send() {
 			x.mu.Unlock()
 			select {
 			case <-x.urgent:
-			case <-time.After(gatherAcks):
+			case <-time.After(x.gather):
 			case <-x.s.Ctx.Done():
 				return
 			}

@@ -2,6 +2,7 @@ package leader
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -111,7 +112,15 @@ func (l *Leadership) verifiedSince(t time.Time) bool {
 // been logged. Only one frame (a log entry with commands) is in flight at a time. Proposals that arrive meanwhile share
 // the next frame.
 func (l *Leadership) propose(p *proposal) error {
-	l.submit(p)
+	if !l.temporary {
+		l.submit(p)
+	} else if l.enqueue(p) {
+		// A temporary queue commits on the spot, so starting a goroutine would cost more than the commit.
+		l.logTogether(l.takeWaiting(), nil)
+		if later := l.takeWaiting(); len(later) > 0 {
+			l.s.Go(func() { l.logFrom(later) })
+		}
+	}
 	return l.await(p)
 }
 
@@ -127,69 +136,82 @@ func (l *Leadership) await(p *proposal) error {
 
 // submit queues a proposal without waiting for it.
 func (l *Leadership) submit(p *proposal) {
-	p.done = make(chan error, 1)
-	l.commandMu.Lock()
-	l.waiting = append(l.waiting, p)
-	start := !l.logging
-	l.logging = true
-	l.commandMu.Unlock()
-	if start {
-		l.s.Go(l.logWaiting)
+	if l.enqueue(p) {
+		l.s.Go(func() { l.logFrom(l.takeWaiting()) })
 	}
 }
 
-func (l *Leadership) logWaiting() {
-	var commands []ledger.Command
-	var frame []byte
-	for {
-		l.commandMu.Lock()
-		n := 0
-		for commands = commands[:0]; n < len(l.waiting); n++ {
-			if w := l.waiting[n]; w.alone && n > 0 || len(commands) > maxGathered {
-				break
-			}
-			commands = append(commands, l.waiting[n].commands...)
-			if l.waiting[n].alone {
-				n++
-				break
-			}
-		}
-		some := l.waiting[:n:n]
-		l.waiting = l.waiting[n:]
-		if n == 0 {
-			l.waiting, l.logging = nil, false
-			l.commandMu.Unlock()
-			return
-		}
-		l.commandMu.Unlock()
-		var err error
-		var removed int64
-		for rest, first := commands, true; (first || len(rest) > 0) && err == nil; first = false {
-			// The leaderships of a sleeping partition may have the same epoch, so ProposeIn cannot tell that this one
-			// has ended (rule Q6).
-			if l.ctx.Err() != nil {
-				err = rpc.ErrNotLeader
-				break
-			}
-			var took int
-			l.mu.Lock()
-			frame, took = l.ledger.AppendFrame(frame[:0], l.frameTime(), rest)
-			l.mu.Unlock()
-			rest = rest[took:]
-			r := l.log.ProposeIn(l.epoch, frame, commandTimeout).Result()
-			if count, ok := r.Response.(int64); ok {
-				removed += count
-			}
-			err = r.Err
-		}
-		if err != nil {
-			l.markStale() // the maintenance repeats its own commands
-		}
-		for _, p := range some {
-			p.removed = removed
-			p.done <- err
-		}
+// enqueue adds a proposal to those that wait. If it returns true, nobody is logging them, and the caller must do so until
+// takeWaiting returns nothing.
+func (l *Leadership) enqueue(p *proposal) bool {
+	p.done = make(chan error, 1)
+	l.commandMu.Lock()
+	defer l.commandMu.Unlock()
+	l.waiting = append(l.waiting, p)
+	idle := !l.logging
+	l.logging = true
+	return idle
+}
+
+// takeWaiting removes and returns the next proposals that may be logged together.
+func (l *Leadership) takeWaiting() []*proposal {
+	l.commandMu.Lock()
+	defer l.commandMu.Unlock()
+	if len(l.waiting) == 0 {
+		l.waiting, l.logging = nil, false
+		return nil
 	}
+	n, commands := 1, len(l.waiting[0].commands)
+	for n < len(l.waiting) && !l.waiting[0].alone && !l.waiting[n].alone && commands <= maxGathered {
+		commands += len(l.waiting[n].commands)
+		n++
+	}
+	some := l.waiting[:n:n]
+	l.waiting = l.waiting[n:]
+	return some
+}
+
+// logFrom logs the given proposals, and then all that wait.
+func (l *Leadership) logFrom(some []*proposal) {
+	for frame := []byte(nil); len(some) > 0; some = l.takeWaiting() {
+		frame = l.logTogether(some, frame)
+	}
+}
+
+// logTogether logs the commands of some proposals, and reports the result to each. It returns the buffer frame for reuse.
+func (l *Leadership) logTogether(some []*proposal, frame []byte) []byte {
+	rest := slices.Clip(some[0].commands)
+	for _, p := range some[1:] {
+		rest = append(rest, p.commands...)
+	}
+	var err error
+	var removed int64
+	for first := true; (first || len(rest) > 0) && err == nil; first = false {
+		// The leaderships of a sleeping partition may have the same epoch, so ProposeIn cannot tell that this one
+		// has ended (rule Q6).
+		if l.ctx.Err() != nil {
+			err = rpc.ErrNotLeader
+			break
+		}
+		var took int
+		l.mu.Lock()
+		frame, took = l.ledger.AppendFrame(frame[:0], l.frameTime(), rest)
+		l.mu.Unlock()
+		rest = rest[took:]
+		r := l.log.ProposeIn(l.epoch, frame, commandTimeout).Result()
+		if count, ok := r.Response.(int64); ok {
+			removed += count
+		}
+		err = r.Err
+	}
+	if err != nil {
+		l.markStale() // the maintenance repeats its own commands
+	}
+	for _, p := range some {
+		p.removed = removed
+		p.done <- err
+	}
+	return frame
 }
 
 const (
