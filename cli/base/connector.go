@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 
@@ -47,14 +48,27 @@ func ConnectFlags() []cli.Flag {
 
 // WithConnectFlags appends ConnectFlags to a command's own flags, except those whose names the command already uses.
 func WithConnectFlags(own []cli.Flag) []cli.Flag {
+	// Each start of the program comes here once for every command, and Flag.Names runs a regular expression.
+	var taken []string
+	for _, f := range own {
+		taken = append(taken, f.Names()...)
+	}
 	out := own
-	for _, f := range ConnectFlags() {
-		if FindFlag(own, f.Names()[0]) == nil {
+	for i, f := range ConnectFlags() {
+		if !slices.Contains(taken, connectFlagNames()[i]) {
 			out = append(out, f)
 		}
 	}
 	return out
 }
+
+// connectFlagNames returns the name of each of the ConnectFlags.
+var connectFlagNames = sync.OnceValue(func() (names []string) {
+	for _, f := range ConnectFlags() {
+		names = append(names, f.Names()[0])
+	}
+	return names
+})
 
 // connectFlagValue returns the value of a connection flag, or "" if the command uses that name for another purpose.
 func connectFlagValue(c *cli.Context, name string) string {
