@@ -82,8 +82,9 @@ rules: ## remove each safety rule from the code and check that a test fails (hal
 	$(GO) -C tools run ./rules $(if $(RULE),-rule $(RULE)) $(if $(LIST),-list)
 
 # The slowest packages are listed first, so that they start early. Race reports do not need DWARF, and it compiles slowly.
-race: ## run the short tests under the race detector (needs a C compiler)
-	CGO_ENABLED=1 $(GO) test -race -gcflags=all=-dwarf=false -short -vet=off -timeout 30m ./cluster ./integration/simulation ./...
+race: ## run the short tests under the race detector (needs a C compiler; RACE_SKIP: a pattern of packages to leave out)
+	CGO_ENABLED=1 $(GO) test -race -gcflags=all=-dwarf=false -short -vet=off -timeout 30m ./cluster ./integration/simulation \
+		$$($(GO) list ./... | grep -Ev '^$(PACKAGE)/($(RACE_SKIP))$$')
 
 integration: build ## test real processes with real clients and faults (kcat, iproute2 and root add tests)
 	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -tags integration,robustness -count=1 -timeout 30m -parallel 3 $$($(GO) list -tags integration,robustness ./integration/... | grep -v '/simulation$$\|/stored$$\|/drill$$\|/mirrors$$')

@@ -10,7 +10,11 @@ import (
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
-		_ = f.Value.Set("8")
+		parallel := "8"
+		if testing.Short() { // Under the race detector, eight clusters need more than the CPU time of a small machine.
+			parallel = "4"
+		}
+		_ = f.Value.Set(parallel)
 	}
 	os.Exit(m.Run())
 }

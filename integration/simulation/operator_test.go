@@ -18,6 +18,7 @@ import (
 // Rule 13: under `fsync` nothing is given up by itself. Two of a partition's three brokers are gone for good: it waits; an
 // operator sees what would be lost, accepts it, and the third goes on with all that it has.
 func TestRule13OperatorDecides(t *testing.T) {
+	wholeOnly(t)
 	dir := tempDir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, Options{Seed: 5, Brokers: 5, Dir: dir, Policy: "fsync"})

@@ -161,6 +161,7 @@ func sound(t *testing.T, p Plan, replay ...string) Report {
 
 // Without faults everything is acknowledged and read.
 func TestCalm(t *testing.T) {
+	wholeOnly(t)
 	r := sound(t, Plan{Options: Options{Seed: 1, Brokers: 3, Policy: "fsync"}, Length: time.Minute, MeanGap: time.Hour, Partitions: 4, Pace: time.Second})
 	if r.Acked < 100 || r.Commits < 8 || r.Fetches < 4 || r.Changes < 100 || r.Gets < 10 {
 		t.Fatalf("%d records acknowledged, %d offsets committed, %d fetched, %d changes and %d gets checked", r.Acked,
@@ -170,6 +171,7 @@ func TestCalm(t *testing.T) {
 
 // Disks that say "synced" and are not lose acknowledged records when the power of all goes: the simulation must see it.
 func TestLyingDisksAreFound(t *testing.T) {
+	wholeOnly(t)
 	r := simulate(t, Plan{
 		Options: Options{Seed: 7, Brokers: 3, Policy: "fsync", Disk: func(f vfs.FS) vfs.FS { return lyingFS{f} }},
 		Length:  time.Minute, Partitions: 2, Pace: time.Second, Schedule: []Fault{{At: 30 * time.Second, For: time.Second, Kind: PowerAll}},
