@@ -2,6 +2,7 @@ package cli
 
 import (
 	"encoding/json"
+	"errors"
 	"io"
 	"net"
 	"strings"
@@ -60,9 +61,16 @@ func TestConnectionsOfAllProtocolsAreListedAndClosed(t *testing.T) {
 	c.fails("connection close", base.ExitUsage, "give an ADDRESS")
 	c.fails("connection close 192.0.2.7:1", base.ExitNotFound, "there is no connection 192.0.2.7:1")
 	c.fails("connection close --client nobody", base.ExitNotFound, "no connection matches")
-	if code, _, stderr := c.run("connection close --all"); code != base.ExitUsage || !strings.Contains(stderr, "Close 3 connections?") {
-		t.Errorf("without an answer: exit code %d\n%s", code, stderr)
-	}
+	testkit.UntilOK(t, "the broker notices that the earlier commands have disconnected", func() error {
+		code, _, stderr := c.run("connection close --all")
+		if code != base.ExitUsage {
+			t.Fatalf("without an answer: exit code %d\n%s", code, stderr)
+		}
+		if !strings.Contains(stderr, "Close 3 connections?") {
+			return errors.New(stderr)
+		}
+		return nil
+	})
 	c.must("connection close --client billing --dry-run", "would be closed")
 	c.must("connection close "+billing.LocalAddr().String(), "(kafka, broker 1): closed")
 	if _, err := io.Copy(io.Discard, billing); err != nil {
