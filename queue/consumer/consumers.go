@@ -129,9 +129,7 @@ func (s *Consumers) sessionOf(key meta.PartitionKey) *session {
 	x := s.sessions[key]
 	if x == nil {
 		x = newSession(s, key)
-		if s.Node.Image().TopicByID(key.Topic).InMemory() {
-			x.gather = gatherTemporaryAcks
-		}
+		x.temporary = s.Node.Image().TopicByID(key.Topic).InMemory()
 		x.opened = s.opened
 		s.sessions[key] = x
 		s.added = append(s.added, x)

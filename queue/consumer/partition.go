@@ -160,8 +160,12 @@ func (p *partitionConsumer) settle(o Outcome, numbers []uint64) {
 		x.settling = append(x.settling, p)
 	}
 	p.forgetLocked()
-	x.sendLocked(urgent || o != Acked)
+	x.sendLocked(urgent || o != Acked || x.lazy && !p.lazy())
 }
+
+// lazy reports whether the consumer's acknowledgements may wait longer than usual. That is so if the client did not send
+// them, or if the queue does not outlive a failure anyway.
+func (p *partitionConsumer) lazy() bool { return p.session.temporary || p.consumer.o.NoAck && !p.once }
 
 // forgetLocked removes a consumer from its session once it gets no more deliveries and has none to settle.
 func (p *partitionConsumer) forgetLocked() {

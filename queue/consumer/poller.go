@@ -194,7 +194,7 @@ func (x *session) receiveLocked(id uint64, d rpc.Delivery) *queueConsumer {
 			Kind: ledger.Settle, Consumer: id, Outcome: ledger.Released,
 			Ranges: []ledger.Range{{First: d.Number, Last: d.Number}},
 		})
-		x.sendLocked(false)
+		x.sendLocked(x.lazy)
 		return nil
 	}
 	p.arrived += d.Message.Size()

@@ -3,6 +3,7 @@ package consumer
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -17,9 +18,9 @@ const (
 	// gatherAcks is how long acknowledgements are collected before they are sent. They are sent immediately if the
 	// consumer is getting close to its prefetch limit.
 	gatherAcks = 20 * time.Millisecond
-	// gatherTemporaryAcks replaces gatherAcks for a temporary queue. Such a queue has no failover that would repeat the
-	// messages, and a fanout to many of them would otherwise spend much of its time on acknowledgements.
-	gatherTemporaryAcks = 200 * time.Millisecond
+	// gatherLazyAcks replaces gatherAcks if all acknowledgements are lazy; see partitionConsumer.lazy. A fanout to many
+	// queues would otherwise spend half of its time on them.
+	gatherLazyAcks = 200 * time.Millisecond
 	// sendAtOnce bounds the commands in one request.
 	sendAtOnce = 5_000
 )
@@ -28,9 +29,9 @@ const (
 // share it. The session keeps each command until it is committed, and resends it after a failure or a change of leader
 // (rule Q4).
 type session struct {
-	s      *Consumers
-	key    meta.PartitionKey
-	gather time.Duration // how long acknowledgements wait for others
+	s         *Consumers
+	key       meta.PartitionKey
+	temporary bool
 
 	mu       sync.Mutex
 	number   uint64                        // see newNumberLocked; 0 if no session is open
@@ -46,6 +47,7 @@ type session struct {
 	waiters  []waiter
 	deleted  bool
 	asking   bool // the goroutine session.askLeader is running
+	lazy     bool // session.send is waiting for gatherLazyAcks
 
 	gotSettled time.Time // when the message of a get was last settled
 
@@ -65,7 +67,7 @@ type waiter struct {
 func newSession(s *Consumers, key meta.PartitionKey) *session {
 	return &session{
 		s: s, key: key, parts: map[uint64]*partitionConsumer{}, urgent: make(chan struct{}, 1), leader: -1,
-		epoch: -1, gather: gatherAcks,
+		epoch: -1,
 	}
 }
 
@@ -143,14 +145,16 @@ func (x *session) send() {
 	for {
 		x.mu.Lock()
 		if len(x.commands) == 0 && len(x.settling) > 0 {
+			gather := x.beginGatherLocked()
 			x.mu.Unlock()
 			select {
 			case <-x.urgent:
-			case <-time.After(x.gather):
+			case <-time.After(gather):
 			case <-x.s.Ctx.Done():
 				return
 			}
 			x.mu.Lock()
+			x.lazy = false
 		}
 		select {
 		case <-x.urgent: // this request takes everything that is urgent, so later acknowledgements may wait again
@@ -196,6 +200,15 @@ func (x *session) send() {
 		}
 		x.mu.Unlock()
 	}
+}
+
+// beginGatherLocked returns how long the collected outcomes may wait for others.
+func (x *session) beginGatherLocked() time.Duration {
+	x.lazy = !slices.ContainsFunc(x.settling, func(p *partitionConsumer) bool { return !p.lazy() })
+	if x.lazy {
+		return gatherLazyAcks
+	}
+	return gatherAcks
 }
 
 // takeSettledLocked turns the outcomes that all consumers have collected into commands.

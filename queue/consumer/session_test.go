@@ -63,6 +63,33 @@ func TestGatheredAcksDoNotFillThePrefetch(t *testing.T) {
 	}
 }
 
+func TestAckOfAClientEndsTheWaitOfLazyAcks(t *testing.T) {
+	s := detached()
+	defer s.Stop()
+	x := newSession(s, meta.PartitionKey{})
+	x.sending = true // nothing is sent
+	ack := func(id uint64, noAck bool) {
+		p := &partitionConsumer{session: x, consumer: &queueConsumer{}, id: id}
+		p.consumer.o.NoAck = noAck
+		x.parts[id] = p
+		x.receiveLocked(id, rpc.Delivery{Number: 1, Count: 1})
+		p.settle(Acked, []uint64{1})
+	}
+	ack(1, true)
+	if gather := x.beginGatherLocked(); gather != gatherLazyAcks {
+		t.Errorf("a lazy acknowledgement waits for %v", gather)
+	}
+	if ack(2, true); len(x.urgent) > 0 {
+		t.Error("another lazy acknowledgement ends the wait")
+	}
+	if ack(3, false); len(x.urgent) == 0 {
+		t.Error("the acknowledgement of a client does not end the wait")
+	}
+	if gather := x.beginGatherLocked(); gather != gatherAcks {
+		t.Errorf("the acknowledgement of a client waits for %v", gather)
+	}
+}
+
 // A basic.get ends when its queue is deleted or its session has ended.
 func TestGetThatWaits(t *testing.T) {
 	for _, test := range []struct {
