@@ -234,7 +234,7 @@ type Image struct {
 
 	topics       topicTable
 	mirrors      map[string]*Mirror
-	groupConfigs persistent.Sorted[string, map[string]string]
+	groupConfigs persistent.Sorted[map[string]string]
 	exchanges    persistent.Map[QueueName, *Exchange] // omits predeclared exchanges without bindings
 	sources      persistent.Map[target, []QueueName]  // the exchanges that have bindings to each target
 }

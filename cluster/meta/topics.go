@@ -10,13 +10,13 @@ import (
 // topicTable holds the topics of an image, with the indexes and counts that spare a change from visiting all of them.
 // Only the methods put and drop write to it.
 type topicTable struct {
-	byName    persistent.Sorted[string, *Topic]
+	byName    persistent.Sorted[*Topic]
 	byID      persistent.Map[TopicID, *Topic]
 	queues    persistent.Map[QueueName, *Topic] // the topics whose Queue field is set
-	temporary persistent.Sorted[string, *Topic] // the temporary queues, by topic name
-	dotted    persistent.Sorted[string, string] // the names that contain a dot, by their folded form; see collision
-	inVHost   persistent.Sorted[string, int]    // the number of queues in each virtual host
-	onBroker  persistent.Sorted[int32, ReplicaCounts]
+	temporary persistent.Sorted[*Topic]         // the temporary queues, by topic name
+	dotted    persistent.Sorted[string]         // the names that contain a dot, by their folded form; see collision
+	inVHost   persistent.Sorted[int]            // the number of queues in each virtual host
+	onBroker  persistent.Map[int32, ReplicaCounts]
 	journal   persistent.Journal[TopicID]
 	// defaultFactors counts the partitions of topics with DefaultFactor by their number of replicas.
 	defaultFactors [HardMaxReplicas + 1]int

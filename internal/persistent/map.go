@@ -7,7 +7,7 @@ import (
 
 // Map is an unordered map. It searches by the hash of a key, so a lookup compares integers and then a single key.
 type Map[K comparable, V any] struct {
-	byHash Sorted[uint64, *entry[K, V]]
+	byHash hashTree // of *entry[K, V]
 	count  int
 }
 
@@ -21,7 +21,7 @@ type entry[K comparable, V any] struct {
 var seed = maphash.MakeSeed()
 
 // Fork returns a new version in constant time. Writing to it does not affect m, which must not be written again.
-func (m *Map[K, V]) Fork() Map[K, V] { return Map[K, V]{m.byHash.Fork(), m.count} }
+func (m *Map[K, V]) Fork() Map[K, V] { return Map[K, V]{hashTree{m.byHash.fork()}, m.count} }
 
 // Len is the number of entries.
 func (m *Map[K, V]) Len() int { return m.count }
@@ -43,8 +43,8 @@ func (m *Map[K, V]) Delete(key K) { m.remove(maphash.Comparable(seed, key), key)
 // All yields the entries in an order that differs between processes. The map must not be written meanwhile.
 func (m *Map[K, V]) All() iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
-		for e := range m.byHash.Values() {
-			for ; e != nil; e = e.next {
+		for _, list := range m.byHash.scan {
+			for e := list.(*entry[K, V]); e != nil; e = e.next {
 				if !yield(e.key, e.value) {
 					return
 				}
@@ -53,8 +53,14 @@ func (m *Map[K, V]) All() iter.Seq2[K, V] {
 	}
 }
 
+// list returns the entries with a hash.
+func (m *Map[K, V]) list(hash uint64) *entry[K, V] {
+	e, _ := m.byHash.get(hash).(*entry[K, V])
+	return e
+}
+
 func (m *Map[K, V]) get(hash uint64, key K) (value V) {
-	for e := m.byHash.Get(hash); e != nil; e = e.next {
+	for e := m.list(hash); e != nil; e = e.next {
 		if e.key == key {
 			return e.value
 		}
@@ -63,22 +69,22 @@ func (m *Map[K, V]) get(hash uint64, key K) (value V) {
 }
 
 func (m *Map[K, V]) set(hash uint64, key K, value V) {
-	rest, found := m.byHash.Get(hash).without(key)
-	m.byHash.Set(hash, &entry[K, V]{key, value, rest})
+	rest, found := m.list(hash).without(key)
+	m.byHash.set(hash, &entry[K, V]{key, value, rest})
 	if !found {
 		m.count++
 	}
 }
 
 func (m *Map[K, V]) remove(hash uint64, key K) {
-	rest, found := m.byHash.Get(hash).without(key)
+	rest, found := m.list(hash).without(key)
 	switch {
 	case !found:
 		return
 	case rest == nil:
-		m.byHash.Delete(hash)
+		m.byHash.delete(hash)
 	default:
-		m.byHash.Set(hash, rest)
+		m.byHash.set(hash, rest)
 	}
 	m.count--
 }

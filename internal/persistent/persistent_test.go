@@ -1,9 +1,11 @@
 package persistent
 
 import (
+	"hash/crc32"
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 )
@@ -12,27 +14,28 @@ import (
 // the test is weak, so that keys collide.
 func TestVersionsAreIndependent(t *testing.T) {
 	type version struct {
-		sorted Sorted[int, int]
-		hashed Map[int, int]
-		model  map[int]int
+		sorted Sorted[int]
+		hashed Map[string, int]
+		model  map[string]int
 	}
-	hash := func(key int) uint64 { return uint64(key / 3) }
+	hash := func(key string) uint64 { return uint64(crc32.ChecksumIEEE([]byte(key)) % 1000) }
 	random := rand.New(rand.NewPCG(1, 2))
-	versions := []*version{{model: map[int]int{}}}
+	versions := []*version{{model: map[string]int{}}}
 	for step := range 300 {
 		from := versions[max(0, len(versions)-1-random.IntN(3))]
 		v := &version{from.sorted.Fork(), from.hashed.Fork(), maps.Clone(from.model)}
 		for range 100 {
-			key := random.IntN(3000)
+			key := strconv.Itoa(random.IntN(3000))
 			if deletes := step/100 == 1; (random.IntN(10) == 0) != deletes {
 				v.sorted.Delete(key)
 				v.hashed.remove(hash(key), key)
 				delete(v.model, key)
 				continue
 			}
-			v.sorted.Set(key, key+step)
-			v.hashed.set(hash(key), key, key+step)
-			v.model[key] = key + step
+			value := random.Int()
+			v.sorted.Set(key, value)
+			v.hashed.set(hash(key), key, value)
+			v.model[key] = value
 		}
 		versions = append(versions, v)
 	}
@@ -43,9 +46,9 @@ func TestVersionsAreIndependent(t *testing.T) {
 		if v.sorted.Len() != len(v.model) || v.hashed.Len() != len(v.model) {
 			t.Fatalf("version %d has %d and %d entries, want %d", n, v.sorted.Len(), v.hashed.Len(), len(v.model))
 		}
-		key := random.IntN(3000)
+		key := strconv.Itoa(random.IntN(3000))
 		if v.sorted.Get(key) != v.model[key] || v.hashed.get(hash(key), key) != v.model[key] {
-			t.Fatalf("version %d has a wrong value for key %d", n, key)
+			t.Fatalf("version %d has a wrong value for key %s", n, key)
 		}
 		var want []int
 		for _, k := range slices.Sorted(maps.Keys(v.model)) {
@@ -54,7 +57,7 @@ func TestVersionsAreIndependent(t *testing.T) {
 			}
 		}
 		if !slices.Equal(slices.Collect(v.sorted.From(key)), want) {
-			t.Fatalf("version %d has wrong values from key %d", n, key)
+			t.Fatalf("version %d has wrong values from key %s", n, key)
 		}
 	}
 }
