@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/coordinator"
 	"github.com/balsa-broker/balsa/coordinator/group"
+	"github.com/balsa-broker/balsa/internal/simnet"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 	"github.com/balsa-broker/balsa/partition"
@@ -37,7 +38,7 @@ type Broker struct {
 	node    *cluster.Node // nil while the broker is down
 	groups  *group.Coordinator
 	queues  *queue.Service
-	host    *Host
+	host    *simnet.Host
 	process *Process
 	down    chan struct{} // closed when the process ends
 
@@ -139,7 +140,7 @@ func (b *Broker) Start() error {
 }
 
 // end detaches the running process from the broker, so that clients no longer find it.
-func (b *Broker) end() (*cluster.Node, *Host) {
+func (b *Broker) end() (*cluster.Node, *simnet.Host) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	n, h := b.node, b.host

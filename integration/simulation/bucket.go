@@ -71,7 +71,7 @@ func (s *Bucket) seenBy(p *Process) remote.Store {
 	store := remotetest.NewFaulty(&s.Memory)
 	store.SetHook(func(op remote.Op, _ string) remotetest.Fault {
 		p.Broker.paused.wait()
-		if p.Host.killed() {
+		if p.Host.Killed() {
 			return remotetest.Fault{Err: net.ErrClosed}
 		}
 		return s.faultOf(p.Broker, op)
@@ -105,10 +105,4 @@ func (s *Bucket) faultOf(b *Broker, op remote.Op) remotetest.Fault {
 		}
 	}
 	return fault
-}
-
-func (h *Host) killed() bool {
-	h.n.mu.Lock()
-	defer h.n.mu.Unlock()
-	return h.dead
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/simnet"
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
@@ -42,7 +43,7 @@ type Options struct {
 	Settings map[string]string
 	// Network, if set, is the network of another cluster, which this cluster shares. Each cluster on a network needs
 	// its own Subnet and its own Seed.
-	Network *Network
+	Network *simnet.Network
 	Subnet  int
 	// Kafka gives each broker a transaction coordinator and a port 9092 for real Kafka and AMQP clients.
 	Kafka bool
@@ -58,7 +59,7 @@ type Options struct {
 type Cluster struct {
 	o       Options
 	logger  *slog.Logger
-	net     *Network
+	net     *simnet.Network
 	Brokers []*Broker
 	expect  int
 	began   time.Time
@@ -75,10 +76,10 @@ func New(o Options) (*Cluster, error) {
 	}
 	o.Kafka = o.Kafka || o.Bucket != nil
 	c := &Cluster{
-		o: o, logger: o.Logger, net: NewNetwork(o.Latency), expect: o.Brokers, began: time.Now(),
+		o: o, logger: o.Logger, net: simnet.New(o.Latency), expect: o.Brokers, began: time.Now(),
 		rng: rand.New(rand.NewPCG(o.Seed, 1)),
 	}
-	c.net.machinesStay = o.Seed%2 == 1
+	c.net.MachinesStay = o.Seed%2 == 1
 	if o.Network != nil {
 		c.net = o.Network
 	}

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/simnet"
 )
 
 var (
@@ -31,7 +33,7 @@ func runDrill(t *testing.T, p DrillPlan) {
 	t.Helper()
 	p.Dir, p.Logger, p.Timing = tempDir(t), testLogger(), Slower(2)
 	p.Latency, p.SyncTime = time.Millisecond, 4*time.Millisecond
-	bubble(t, func(t *testing.T) {
+	simnet.Test(t, func(t *testing.T) {
 		log, err := RunDrill(p)
 		t.Log("\n" + log)
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/internal/simnet"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/message"
@@ -27,7 +28,7 @@ type scene struct {
 
 func inScene(t *testing.T, brokers int, f func(scene)) {
 	dir := tempDir(t)
-	bubble(t, func(t *testing.T) {
+	simnet.Test(t, func(t *testing.T) {
 		s := scene{startCluster(t, Options{Seed: 1, Brokers: brokers, Dir: dir, Policy: "fsync"}), t}
 		time.Sleep(10 * time.Second) // the voters are chosen
 		f(s)

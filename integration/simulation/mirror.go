@@ -18,6 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/simnet"
 	"github.com/balsa-broker/balsa/mirror"
 )
 
@@ -72,7 +73,7 @@ func (p *Pair) startMirrors(process *Process) (stop func()) {
 	}
 }
 
-func dialer(h *Host) func(ctx context.Context, network, addr string) (net.Conn, error) {
+func dialer(h *simnet.Host) func(ctx context.Context, network, addr string) (net.Conn, error) {
 	return func(ctx context.Context, _, addr string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, callLimit)
 		defer cancel()

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/internal/simnet"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/mirror"
 )
@@ -36,7 +37,7 @@ func TestMirrorUnderFaults(t *testing.T) {
 		}
 		plan.Dir, plan.Logger = tempDir(t), testLogger()
 		plan.Brokers, plan.MeanGap = 3, min(plan.MeanGap, 40*time.Second)
-		bubble(t, func(t *testing.T) {
+		simnet.Test(t, func(t *testing.T) {
 			r, err := RunMirror(plan)
 			t.Log(r)
 			if err != nil || len(r.Bad) > 0 {
@@ -54,7 +55,7 @@ func TestMirrorUnderFaults(t *testing.T) {
 func TestMirrorCommandWaitsForTheNextController(t *testing.T) {
 	wholeOnly(t)
 	dir := tempDir(t)
-	bubble(t, func(t *testing.T) {
+	simnet.Test(t, func(t *testing.T) {
 		p, err := NewPair(Options{
 			Seed: 1, Brokers: 3, Dir: dir, Policy: "fsync", Latency: time.Millisecond, Logger: testLogger(),
 		})
@@ -76,7 +77,7 @@ func TestMirrorCommandWaitsForTheNextController(t *testing.T) {
 func TestMirrorStopsWhenItsSourceLosesRecords(t *testing.T) {
 	wholeOnly(t)
 	dir := tempDir(t)
-	bubble(t, func(t *testing.T) {
+	simnet.Test(t, func(t *testing.T) {
 		p, err := NewPair(Options{
 			Seed: 1, Brokers: 3, Dir: dir, Policy: "replicated", Latency: time.Millisecond, Logger: testLogger(),
 		})

@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/coordinator"
 	"github.com/balsa-broker/balsa/coordinator/group"
 	"github.com/balsa-broker/balsa/coordinator/txn"
+	"github.com/balsa-broker/balsa/internal/simnet"
 	"github.com/balsa-broker/balsa/kafka"
 	clientports "github.com/balsa-broker/balsa/listener"
 	"github.com/balsa-broker/balsa/queue"
@@ -25,7 +26,7 @@ import (
 // Process is one run of a broker, from its start until it is killed or stopped.
 type Process struct {
 	Broker *Broker
-	Host   *Host
+	Host   *simnet.Host
 	Node   *cluster.Node
 	Groups *group.Coordinator
 	Now    func() time.Time // the broker's wall clock, which may be wrong
@@ -49,7 +50,7 @@ func (b *Broker) Process() *Process {
 }
 
 // newProcess creates the coordinators, which must exist before the node.
-func (b *Broker) newProcess(host *Host, now func() time.Time) *Process {
+func (b *Broker) newProcess(host *simnet.Host, now func() time.Time) *Process {
 	p := &Process{Broker: b, Host: host, Now: now, Logger: b.c.logger.With("on", b.ID)}
 	settings := func() *config.Broker { return b.c.o.config }
 	groups := group.Options{Config: settings, Now: now, Logger: p.Logger}

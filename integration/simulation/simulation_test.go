@@ -13,12 +13,11 @@ import (
 	"runtime/debug"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/timing"
+	"github.com/balsa-broker/balsa/internal/simnet"
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
@@ -83,63 +82,11 @@ func testLogger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level}))
 }
 
-// stalled is, in real time, far more than a simulated minute takes, on the busiest machine too.
-const stalled = 10 * time.Minute
-
-// bubble is synctest.Test, but for one leak: raft leaves the futures that its FSM has not got to when it shuts down
-// unanswered, and whoever waits for one with it.
-func bubble(t *testing.T, f func(*testing.T)) {
-	// A clock that stands still: somebody holds a sync.Mutex that others wait for while he waits for the disk.
-	var minutes atomic.Int64
-	ended := make(chan struct{})
-	defer close(ended)
-	go func() {
-		for last := int64(-1); ; last = minutes.Load() {
-			select {
-			case <-ended:
-				return
-			case <-time.After(stalled):
-			}
-			if minutes.Load() == last {
-				debug.SetTraceback("all") // the stacks show who holds the mutex
-				panic("a simulation does not go on")
-			}
-		}
-	}()
-	defer func() {
-		p := recover()
-		if p == nil {
-			return
-		}
-		buf := make([]byte, 16<<20)
-		for g := range strings.SplitSeq(string(buf[:runtime.Stack(buf, true)]), "\n\n") {
-			if strings.Contains(g, "synctest bubble") && !strings.Contains(g, "raft.(*deferError).Error") {
-				t.Errorf("%v\n%s", p, g)
-			}
-		}
-	}()
-	synctest.Test(t, func(t *testing.T) {
-		over := make(chan struct{})
-		defer close(over)
-		go func() {
-			for {
-				select {
-				case <-over:
-					return
-				case <-time.After(time.Minute):
-					minutes.Add(1)
-				}
-			}
-		}()
-		f(t)
-	})
-}
-
 func simulate(t *testing.T, p Plan) (r Report) {
 	t.Helper()
 	p.Dir, p.Logger = tempDir(t), testLogger()
 	began := time.Now()
-	bubble(t, func(t *testing.T) {
+	simnet.Test(t, func(t *testing.T) {
 		var err error
 		if r, err = Run(p); err != nil {
 			t.Error(err)

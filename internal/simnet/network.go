@@ -1,11 +1,12 @@
-package simulation
+// Package simnet is an in-memory network for tests in simulated time (testing/synctest). Its links can be cut and
+// delayed, and its hosts can be killed.
+package simnet
 
 import (
 	"context"
-	"errors"
-	"io"
 	"net"
-	"os"
+	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -17,6 +18,10 @@ import (
 //
 // One lock guards the whole network, so that a cut affects all connections at the same instant.
 type Network struct {
+	// If MachinesStay is true, connections to a killed process are refused. Otherwise they get no answer, as when a
+	// container's address disappears. Set it before the network is used.
+	MachinesStay bool
+
 	mu    sync.Mutex
 	hosts map[string]*Host // running hosts by IP address
 	links map[[2]string]*direction
@@ -24,10 +29,8 @@ type Network struct {
 	moved sync.Cond // wakes dialers when a link heals or a host starts or ends
 	base  time.Duration
 
-	// If machinesStay is true, connections to a killed process are refused. Otherwise they get no answer, as when a
-	// container's address disappears.
-	machinesStay bool
-	refusing     map[string]bool // by IP
+	refusing map[string]bool // by IP
+	ports    int             // the number of ephemeral ports that have been assigned
 }
 
 // direction is one direction of a link.
@@ -36,8 +39,8 @@ type direction struct {
 	extra time.Duration
 }
 
-// NewNetwork returns a network with the given latency per message.
-func NewNetwork(latency time.Duration) *Network {
+// New returns a network with the given latency per message.
+func New(latency time.Duration) *Network {
 	n := &Network{
 		hosts: map[string]*Host{}, links: map[[2]string]*direction{}, conns: map[*conn]struct{}{}, base: latency,
 		refusing: map[string]bool{},
@@ -83,7 +86,7 @@ func (h *Host) Kill(power bool) {
 	h.dead = true
 	if n.hosts[h.ip] == h {
 		delete(n.hosts, h.ip)
-		n.refusing[h.ip] = n.machinesStay && !power
+		n.refusing[h.ip] = n.MachinesStay && !power
 	}
 	for _, l := range h.listeners {
 		l.closeLocked()
@@ -105,6 +108,20 @@ func (h *Host) Kill(power bool) {
 	n.moved.Broadcast()
 }
 
+// Killed reports whether Kill has been called.
+func (h *Host) Killed() bool {
+	h.n.mu.Lock()
+	defer h.n.mu.Unlock()
+	return h.dead
+}
+
+// ephemeralAddress returns an address of the host with a new port. The caller holds the network's lock.
+func (h *Host) ephemeralAddress() string {
+	const first, count = 32768, 32768
+	h.n.ports++
+	return net.JoinHostPort(h.ip, strconv.Itoa(first+h.n.ports%count))
+}
+
 func (n *Network) direction(from, to string) *direction {
 	d := n.links[[2]string{from, to}]
 	if d == nil {
@@ -115,6 +132,8 @@ func (n *Network) direction(from, to string) *direction {
 }
 
 func (n *Network) blocked(from, to string) bool { return n.direction(from, to).cuts > 0 }
+
+func (n *Network) connected(a, b string) bool { return !n.blocked(a, b) && !n.blocked(b, a) }
 
 // Cut cuts one direction. Heal undoes one Cut.
 func (n *Network) Cut(from, to string) {
@@ -165,12 +184,15 @@ type address string
 func (address) Network() string  { return "simulated" }
 func (a address) String() string { return string(a) }
 
-// Listen listens at an address of this host.
+// Listen listens at an address of this host. Port 0 selects a new port.
 func (h *Host) Listen(addr string) (net.Listener, error) {
 	h.n.mu.Lock()
 	defer h.n.mu.Unlock()
 	if h.dead {
 		return nil, net.ErrClosed
+	}
+	if strings.HasSuffix(addr, ":0") {
+		addr = h.ephemeralAddress()
 	}
 	if h.listeners[addr] != nil {
 		return nil, syscall.EADDRINUSE
@@ -242,7 +264,7 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		n.mu.Unlock()
 	})
 	defer stop()
-	for (n.hosts[ip] == nil && !n.refusing[ip]) || n.blocked(h.ip, ip) || n.blocked(ip, h.ip) {
+	for (n.hosts[ip] == nil && !n.refusing[ip]) || !n.connected(h.ip, ip) {
 		if h.dead {
 			return nil, net.ErrClosed
 		}
@@ -253,7 +275,7 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 	if trip := n.latency(h.ip, ip) + n.latency(ip, h.ip); trip > 0 {
 		n.mu.Unlock()
-		time.Sleep(trip)
+		time.Sleep(trip) //nolint:forbidigo // the latency of the handshake
 		n.mu.Lock()
 	}
 	if h.dead {
@@ -265,7 +287,7 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 	ab, ba := newStream(n), newStream(n)
 	ours := &conn{n: n, local: h, remote: to, addr: addr, in: ba, out: ab}
-	theirs := &conn{n: n, local: to, remote: h, addr: h.ip + ":0", in: ab, out: ba}
+	theirs := &conn{n: n, local: to, remote: h, addr: h.ephemeralAddress(), in: ab, out: ba}
 	ours.peer, theirs.peer = theirs, ours
 	n.conns[ours], n.conns[theirs] = struct{}{}, struct{}{}
 	l := to.listeners[addr]
@@ -275,214 +297,3 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 func (n *Network) latency(from, to string) time.Duration { return n.base + n.direction(from, to).extra }
-
-// stream is the data in transit in one direction of a connection. It has one reader at a time, which is usually
-// waiting. The timer stream.due and the channel stream.wake wake the reader only when its data arrives.
-type stream struct {
-	room    sync.Cond // uses the network's lock; signals that a writer may continue
-	chunks  []chunk
-	bytes   int
-	last    time.Time     // arrival of the newest chunk
-	ended   bool          // the sender has closed; EOF follows the chunks
-	due     *time.Timer   // fires when the first chunk arrives or the read deadline expires
-	wake    chan struct{} // has capacity 1, and makes the reader check again
-	reading bool
-}
-
-type chunk struct {
-	at time.Time
-	b  []byte
-}
-
-// window is the maximum number of bytes in transit in a stream.
-const window = 1 << 20
-
-func newStream(n *Network) *stream {
-	s := &stream{wake: make(chan struct{}, 1), due: time.NewTimer(time.Hour)}
-	s.due.Stop()
-	s.room.L = &n.mu
-	return s
-}
-
-// kick wakes the waiting reader and writers.
-func (s *stream) kick() {
-	s.room.Broadcast()
-	if s.reading {
-		select {
-		case s.wake <- struct{}{}:
-		default:
-		}
-	}
-}
-
-// await releases the network's lock and waits until there may be data to read. The argument until is the read deadline,
-// or zero for none.
-func (s *stream) await(until time.Time, blocked bool) {
-	if len(s.chunks) > 0 && !blocked && (until.IsZero() || s.chunks[0].at.Before(until)) {
-		until = s.chunks[0].at
-	}
-	if until.IsZero() {
-		s.due.Stop()
-	} else {
-		s.due.Reset(time.Until(until))
-	}
-	s.reading = true
-	mu := s.room.L
-	mu.Unlock()
-	select {
-	case <-s.wake:
-	case <-s.due.C:
-	}
-	mu.Lock()
-	s.reading = false
-}
-
-// conn is one end of a connection.
-type conn struct {
-	n             *Network
-	local, remote *Host
-	addr          string // the address of the other end
-	peer          *conn
-	in, out       *stream
-	err           error // set when this end is closed or reset
-	orphan        bool  // the other end died without notifying this one
-	readUntil     time.Time
-	writeUntil    time.Time
-}
-
-var errReset = &net.OpError{Op: "read", Net: "simulated", Err: syscall.ECONNRESET}
-
-// reset fails this end as if the other side's kernel had sent a TCP reset.
-func (c *conn) reset() { c.failLocked(errReset) }
-
-func (c *conn) failLocked(err error) {
-	if c.err != nil {
-		return
-	}
-	c.err = err
-	delete(c.n.conns, c)
-	c.in.kick()
-	c.out.kick()
-}
-
-func (c *conn) closeLocked() {
-	if c.err != nil {
-		return
-	}
-	c.failLocked(net.ErrClosed)
-	c.out.ended = true
-	c.out.kick()
-}
-
-func (c *conn) Read(p []byte) (int, error) {
-	n, s := c.n, c.in
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for {
-		now, blocked := time.Now(), n.blocked(c.remote.ip, c.local.ip)
-		switch {
-		case c.err != nil:
-			return 0, c.err
-		case !c.readUntil.IsZero() && !now.Before(c.readUntil):
-			return 0, os.ErrDeadlineExceeded
-		case blocked:
-		case len(s.chunks) > 0 && !s.chunks[0].at.After(now):
-			k := copy(p, s.chunks[0].b)
-			if k == len(s.chunks[0].b) {
-				s.chunks[0].b = nil
-				s.chunks = s.chunks[1:]
-			} else {
-				s.chunks[0].b = s.chunks[0].b[k:]
-			}
-			if s.bytes >= window {
-				s.room.Broadcast()
-			}
-			s.bytes -= k
-			return k, nil
-		case len(s.chunks) == 0 && s.ended:
-			return 0, io.EOF
-		}
-		s.await(c.readUntil, blocked)
-	}
-}
-
-func (c *conn) Write(p []byte) (int, error) {
-	n, s := c.n, c.out
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for {
-		switch {
-		case c.err != nil:
-			return 0, c.err
-		case !c.writeUntil.IsZero() && !time.Now().Before(c.writeUntil):
-			return 0, os.ErrDeadlineExceeded
-		case c.orphan && n.hosts[c.remote.ip] != nil && !n.blocked(c.local.ip, c.remote.ip) && !n.blocked(c.remote.ip, c.local.ip):
-			c.reset()
-			continue
-		case c.peer.err != nil && !c.orphan && !n.blocked(c.local.ip, c.remote.ip) && !n.blocked(c.remote.ip, c.local.ip):
-			c.failLocked(&net.OpError{Op: "write", Net: "simulated", Err: syscall.EPIPE})
-			continue
-		case s.bytes < window:
-			s.bytes += len(p)
-			at := time.Now().Add(n.latency(c.local.ip, c.remote.ip))
-			if at.Before(s.last) {
-				at = s.last
-			}
-			s.last = at
-			s.chunks = append(s.chunks, chunk{at, append([]byte(nil), p...)})
-			if d := time.Until(at); d <= 0 {
-				s.kick()
-			} else if until := c.peer.readUntil; s.reading && len(s.chunks) == 1 && (until.IsZero() || at.Before(until)) {
-				s.due.Reset(d)
-			}
-			return len(p), nil
-		}
-		c.awaitRoom()
-	}
-}
-
-// awaitRoom releases the network's lock until a writer may continue or its deadline expires.
-func (c *conn) awaitRoom() {
-	if !c.writeUntil.IsZero() {
-		defer time.AfterFunc(time.Until(c.writeUntil), func() {
-			c.n.mu.Lock()
-			c.out.room.Broadcast()
-			c.n.mu.Unlock()
-		}).Stop()
-	}
-	c.out.room.Wait()
-}
-
-func (c *conn) Close() error {
-	c.n.mu.Lock()
-	defer c.n.mu.Unlock()
-	if c.err != nil && errors.Is(c.err, net.ErrClosed) {
-		return net.ErrClosed
-	}
-	c.closeLocked()
-	c.err = net.ErrClosed
-	return nil
-}
-
-func (c *conn) LocalAddr() net.Addr  { return address(c.local.ip + ":0") }
-func (c *conn) RemoteAddr() net.Addr { return address(c.addr) }
-
-func (c *conn) SetDeadline(t time.Time) error {
-	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
-}
-
-func (c *conn) SetReadDeadline(t time.Time) error {
-	c.n.mu.Lock()
-	defer c.n.mu.Unlock()
-	c.readUntil = t
-	c.in.kick()
-	return nil
-}
-
-func (c *conn) SetWriteDeadline(t time.Time) error {
-	c.n.mu.Lock()
-	defer c.n.mu.Unlock()
-	c.writeUntil = t
-	c.out.room.Broadcast()
-	return nil
-}

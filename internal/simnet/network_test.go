@@ -1,4 +1,4 @@
-package simulation
+package simnet
 
 import (
 	"bytes"
@@ -15,7 +15,7 @@ import (
 // pair is a connection from a to b, over links of 10 ms.
 func pair(t *testing.T) (n *Network, a, b *Host, ab, ba net.Conn) {
 	t.Helper()
-	n = NewNetwork(10 * time.Millisecond)
+	n = New(10 * time.Millisecond)
 	a, b = n.Host("a"), n.Host("b")
 	l, err := b.Listen("b:1")
 	if err != nil {

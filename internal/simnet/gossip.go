@@ -1,4 +1,4 @@
-package simulation
+package simnet
 
 import (
 	"context"
@@ -16,7 +16,10 @@ func (h *Host) Gossip(addr string) (memberlist.Transport, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &gossipTransport{h: h, addr: addr, l: l, packets: make(chan *memberlist.Packet, 256), streams: make(chan net.Conn)}
+	g := &gossipTransport{
+		h: h, addr: l.Addr().String(), l: l,
+		packets: make(chan *memberlist.Packet, 256), streams: make(chan net.Conn),
+	}
 	h.n.mu.Lock()
 	h.gossip = g
 	h.n.mu.Unlock()
