@@ -122,17 +122,9 @@ func advertisedListener(l Listener, opened net.Addr) (meta.Listener, error) {
 	if err != nil {
 		return meta.Listener{}, &SettingError{Flag: "kafka-advertise", Value: l.Advertise, Problem: fmt.Sprintf("%q is not a port", portText)}
 	}
-	if tcp, ok := opened.(*net.TCPAddr); ok && port == 0 {
-		port = uint64(tcp.Port)
+	if port == 0 {
+		_, chosen := hostPort(opened.String())
+		port = uint64(chosen)
 	}
 	return meta.Listener{Name: l.Name, Host: host, Port: int32(port)}, nil
-}
-
-// listen opens a TCP socket. Its error names the flag to change.
-func listen(flag, address string) (net.Listener, error) {
-	l, err := net.Listen("tcp", address)
-	if err != nil {
-		return nil, listenError(flag, address, err)
-	}
-	return l, nil
 }

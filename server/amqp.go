@@ -34,7 +34,7 @@ func (s *Server) tryAMQP() error {
 func (s *Server) listenAMQP() (sockets []namedSocket, err error) {
 	list, explicit := s.o.Config.AMQPListeners()
 	for _, l := range list {
-		socket, err := listen("amqp-listen", l.Address)
+		socket, err := s.env.listen("amqp-listen", l.Address)
 		if err != nil && !explicit {
 			s.o.Logger.Warn("no port of its own for AMQP clients; they can use the Kafka listeners", "err", err)
 			return nil, nil
@@ -64,6 +64,17 @@ func (s *Server) serveAMQP(node *cluster.Node) (err error) {
 		s.ports = append(s.ports, s.listener.Listen(l.Listener, l.name, s.amqp.Protocol()))
 	}
 	return err
+}
+
+// AMQPAddress returns the address of the first AMQP-only port. It is empty until the broker is ready, and if the broker
+// has no such port.
+func (s *Server) AMQPAddress() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.amqpSockets) == 0 {
+		return ""
+	}
+	return s.amqpSockets[0].Addr().String()
 }
 
 // closeClients closes the connections of all clients. Requests in progress may finish until ctx ends.

@@ -57,7 +57,7 @@ func (s *Server) startHTTP() error {
 	if address == "" {
 		return nil
 	}
-	socket, err := listen("http-listen", address)
+	socket, err := s.env.listen("http-listen", address)
 	if err != nil {
 		return err
 	}

@@ -85,6 +85,9 @@ func withShortPath(dir string, f func(dir string) error) error {
 
 // serveLocal opens the local socket. The broker also works without it. The caller holds mu.
 func (s *Server) serveLocal() {
+	if s.env.Listen != nil {
+		return // A goroutine that waits at a real socket would stop simulated time.
+	}
 	socket, err := listenLocal(s.o.Config.DataDir())
 	if err != nil {
 		s.o.Logger.Warn("there is no local socket, so commands with --local do not reach this broker", "err", err)

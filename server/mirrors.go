@@ -1,6 +1,9 @@
 package server
 
 import (
+	"context"
+	"net"
+
 	"github.com/balsa-broker/balsa/admin"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/internal/loglevel"
@@ -8,9 +11,11 @@ import (
 )
 
 func (s *Server) startMirrors(node *cluster.Node) {
-	s.mirrors.Store(mirror.New(mirror.Options{
-		Node: node, Groups: s.groups, Logger: loglevel.For(s.o.Logger, loglevel.Cluster),
-	}))
+	o := mirror.Options{Node: node, Groups: s.groups, Logger: loglevel.For(s.o.Logger, loglevel.Cluster)}
+	if dial := s.env.Dial; dial != nil {
+		o.Dial = func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) }
+	}
+	s.mirrors.Store(mirror.New(o))
 	s.registry.MustRegister(mirrorMetrics(s.mirrors.Load())...)
 }
 

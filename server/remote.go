@@ -17,33 +17,43 @@ import (
 // openRemote returns the client of the object store, or nil if none is configured. It does not access the store, so the
 // broker also starts while the store is down (safety rule T6).
 func (s *Server) openRemote() (*remote.Client, error) {
+	store, err := s.openStore()
+	if store == nil {
+		return nil, err
+	}
+	return remote.NewClient(store, remote.Options{
+		ClusterID: func() string { return s.image().ClusterID },
+		Timeout:   func() time.Duration { return s.config().RemoteTimeout() },
+		Location:  s.o.Config.RemoteURL(),
+		Logger:    loglevel.For(s.o.Logger, loglevel.Cluster),
+	}), nil
+}
+
+// openStore returns the environment's object store, or else the configured one, or else nil.
+func (s *Server) openStore() (remote.Store, error) {
 	url := s.o.Config.RemoteURL()
-	if url == "" {
-		return nil, nil
+	if s.env.Store != nil || url == "" {
+		return s.env.Store, nil
 	}
 	location, err := config.ParseRemoteLocation(url)
 	if err != nil {
 		return nil, err
 	}
-	var store remote.Store = remote.NewDirectory(vfs.OS(), location.Directory)
-	if location.Bucket != "" {
-		if s.bucket, err = s3.Open(location, s.o.Config.RemoteCredentials()); err != nil {
-			return nil, &SettingError{Flag: "set", Value: "balsa.remote.url", Problem: err.Error()}
-		}
-		store = s.bucket
+	if location.Bucket == "" {
+		return remote.NewDirectory(vfs.OS(), location.Directory), nil
 	}
-	return remote.NewClient(store, remote.Options{
-		ClusterID: func() string { return s.image().ClusterID },
-		Timeout:   func() time.Duration { return s.config().RemoteTimeout() },
-		Location:  url,
-		Logger:    loglevel.For(s.o.Logger, loglevel.Cluster),
-	}), nil
+	if s.bucket, err = s3.Open(location, s.o.Config.RemoteCredentials()); err != nil {
+		return nil, &SettingError{Flag: "set", Value: "balsa.remote.url", Problem: err.Error()}
+	}
+	return s.bucket, nil
 }
 
 // startRemote starts the services that use the object store. They also run without one, to explain that to users.
 func (s *Server) startRemote(node *cluster.Node) {
 	logger := loglevel.For(s.o.Logger, loglevel.Cluster)
-	backups := backup.Start(node, backup.Options{Transactions: s.txn, Version: s.o.Version, Logger: logger})
+	backups := backup.Start(node, backup.Options{
+		Transactions: s.txn, Version: s.o.Version, Now: s.env.Now, Logger: logger,
+	})
 	s.registry.MustRegister(backups.Collector())
 	s.backups.Store(backups)
 	s.keeper.Store(keeper.Start(node, keeper.Options{Backups: backups, Logger: logger, Registerer: s.registry}))

@@ -29,8 +29,8 @@ func (p *rocketMQPorts) close() {
 
 // open opens the two ports that a listener needs. The gateway comes first, so that of several brokers that start with
 // the same settings, one gets both ports.
-func (p *rocketMQPorts) open(l config.RocketMQListener) error {
-	gateway, err := listen("set", l.Gateway)
+func (p *rocketMQPorts) open(env *Environment, l config.RocketMQListener) error {
+	gateway, err := env.listen("set", l.Gateway)
 	if e, ok := errors.AsType[*SettingError](err); ok {
 		e.Value = "balsa.rocketmq.gateway.port=" + portOf(l.Gateway)
 	}
@@ -38,7 +38,7 @@ func (p *rocketMQPorts) open(l config.RocketMQListener) error {
 		return err
 	}
 	p.sockets = append(p.sockets, namedSocket{gateway, l.Name})
-	nameServer, err := listen("rocketmq-listen", l.Address)
+	nameServer, err := env.listen("rocketmq-listen", l.Address)
 	if err != nil {
 		return err
 	}
@@ -50,9 +50,9 @@ func (p *rocketMQPorts) open(l config.RocketMQListener) error {
 }
 
 // openRocketMQPorts opens the ports of all listeners, or none.
-func openRocketMQPorts(list []config.RocketMQListener) (p rocketMQPorts, err error) {
+func (s *Server) openRocketMQPorts(list []config.RocketMQListener) (p rocketMQPorts, err error) {
 	for _, l := range list {
-		if err := p.open(l); err != nil {
+		if err := p.open(&s.env, l); err != nil {
 			p.close()
 			return rocketMQPorts{}, err
 		}
@@ -66,7 +66,7 @@ func (s *Server) tryRocketMQ() error {
 	if !explicit {
 		return nil
 	}
-	ports, err := openRocketMQPorts(list)
+	ports, err := s.openRocketMQPorts(list)
 	ports.close()
 	return err
 }
@@ -75,7 +75,7 @@ func (s *Server) tryRocketMQ() error {
 // the broker runs without them, and routes leave it out. The port of the VIP channel is always optional.
 func (s *Server) listenRocketMQ() (rocketMQPorts, error) {
 	list, explicit := s.o.Config.RocketMQListeners()
-	ports, err := openRocketMQPorts(list)
+	ports, err := s.openRocketMQPorts(list)
 	if err != nil && explicit {
 		return ports, err
 	}
@@ -89,7 +89,7 @@ func (s *Server) listenRocketMQ() (rocketMQPorts, error) {
 		if port <= vipOffset {
 			continue
 		}
-		socket, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(port-vipOffset)))
+		socket, err := s.env.listenTCP(net.JoinHostPort(host, strconv.Itoa(port-vipOffset)))
 		if err != nil {
 			s.o.Logger.Warn("there is no VIP channel for RocketMQ's Java client before 4.5.1", "err", err)
 			continue

@@ -67,6 +67,7 @@ type Options struct {
 // Server is a started broker. All methods may be called concurrently.
 type Server struct {
 	o          Options
+	env        Environment
 	addresses  Addresses
 	registry   *prometheus.Registry
 	node       atomic.Pointer[cluster.Node] // nil until the node has started
@@ -85,6 +86,7 @@ type Server struct {
 	http       *admin.Server
 	history    admin.History
 	httpAt     string
+	kafkaAt    string
 	began      time.Time
 
 	ctx          context.Context // ends when the broker stops
@@ -110,7 +112,10 @@ type Server struct {
 //
 // All ports are tested first, so that a port in use is reported immediately. An error that the user can fix in the
 // configuration is a *SettingError.
-func Start(ctx context.Context, o Options) (_ *Server, err error) {
+func Start(ctx context.Context, o Options) (*Server, error) { return StartIn(ctx, o, Environment{}) }
+
+// StartIn is like Start, but runs the broker in the given environment. It is for tests, and is not public API.
+func StartIn(ctx context.Context, o Options, env Environment) (_ *Server, err error) {
 	if o.Config == nil {
 		o.Config = config.Default()
 	}
@@ -120,7 +125,10 @@ func Start(ctx context.Context, o Options) (_ *Server, err error) {
 	if o.Tail == nil {
 		o.Tail = &logtail.Tail{}
 	}
-	s := &Server{o: o, began: time.Now(), registry: prometheus.NewRegistry(), failed: make(chan error, 1), kafkaStarted: make(chan struct{})}
+	s := &Server{
+		o: o, env: env, began: time.Now(), registry: prometheus.NewRegistry(),
+		failed: make(chan error, 1), kafkaStarted: make(chan struct{}),
+	}
 	if s.addresses, err = AddressesOf(o.Config); err != nil {
 		return nil, err
 	}
@@ -150,10 +158,11 @@ func Start(ctx context.Context, o Options) (_ *Server, err error) {
 		return nil, certificateError(err)
 	}
 	go s.guard.FollowCertificates(s.ctx)
-	listeners, advertised, err := tryListeners(s.addresses.Kafka)
+	listeners, advertised, err := s.tryListeners()
 	if err != nil {
 		return nil, err
 	}
+	s.kafkaAt = listeners[0].Listen
 	if err := s.tryAMQP(); err != nil {
 		return nil, err
 	}
@@ -180,10 +189,10 @@ func Start(ctx context.Context, o Options) (_ *Server, err error) {
 
 // tryListeners checks that each listener's port can be opened. It returns the listeners with port 0 replaced by the
 // system's choice, and their advertised addresses.
-func tryListeners(kafka []Listener) (listeners []Listener, advertised []meta.Listener, err error) {
-	listeners = slices.Clone(kafka)
+func (s *Server) tryListeners() (listeners []Listener, advertised []meta.Listener, err error) {
+	listeners = slices.Clone(s.addresses.Kafka)
 	for i, l := range listeners {
-		socket, err := listen("kafka-listen", l.Listen)
+		socket, err := s.env.listen("kafka-listen", l.Listen)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -200,15 +209,18 @@ func tryListeners(kafka []Listener) (listeners []Listener, advertised []meta.Lis
 
 // startNode starts the cluster node and the state machines that run on it.
 func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) error {
-	b := s.o.Config
+	b, env := s.o.Config, &s.env
 	store, err := s.openRemote()
 	if err != nil {
 		return err
 	}
-	s.txn = txn.New(txn.Options{Config: s.config, Logger: s.o.Logger, Registerer: s.registry})
+	s.txn = txn.New(txn.Options{Config: s.config, Now: env.Now, Logger: s.o.Logger, Registerer: s.registry})
 	s.queues = queue.New(queue.Options{Logger: s.o.Logger})
 	s.shares = share.New(share.Options{Logger: s.o.Logger, Queues: s.queues})
-	s.groups = group.New(group.Options{Config: s.config, Logger: s.o.Logger, Registerer: s.registry, Transactions: s.txn, Shares: s.shares})
+	s.groups = group.New(group.Options{
+		Config: s.config, Now: env.Now, Logger: s.o.Logger, Registerer: s.registry,
+		Transactions: s.txn, Shares: s.shares,
+	})
 	s.locks = lock.New(lock.Options{Config: s.config, Logger: s.o.Logger})
 	tenants := []coordinator.Tenant{s.groups, s.txn.Tenant(), s.locks.Tenant()}
 	internal := coordinator.Machines(tenants...)
@@ -231,6 +243,10 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 		},
 		Shares: s.shares.Machine,
 		Remote: store,
+
+		Listen: env.Listen, Dial: env.Dial, GossipTransport: env.GossipTransport, FS: env.FS, Now: env.Now,
+		Timing: env.Timing, BootID: env.BootID, ReserveBytes: env.ReserveBytes, JournalFrom: env.JournalFrom,
+		ControllerStore: env.ControllerStore,
 	})
 	if err != nil {
 		return explainStart(err, b)
@@ -312,7 +328,7 @@ func (s *Server) serveClients(addresses []Listener) (err error) {
 		}
 	}()
 	for _, l := range addresses {
-		socket, err := listen("kafka-listen", l.Listen)
+		socket, err := s.env.listen("kafka-listen", l.Listen)
 		if err != nil {
 			return err
 		}
@@ -324,7 +340,7 @@ func (s *Server) serveClients(addresses []Listener) (err error) {
 	s.kafka, err = kafka.New(kafka.Options{
 		Node: node, Listener: s.listener, Config: node.Config, Logger: s.o.Logger, Registry: s.registry, Groups: s.groups, Shares: s.shares, Txn: s.txn,
 		Operator: s.http.Handler(), Guard: s.guard, ExpectTransaction: s.queues.ExpectTransaction, QueueTime: node.MedianTime,
-		PrepareQueue: s.queues.PrepareAppend, OtherMembers: s.rocketMQMembers,
+		PrepareQueue: s.queues.PrepareAppend, OtherMembers: s.rocketMQMembers, Now: s.env.Now,
 	})
 	if err != nil {
 		return err
@@ -354,6 +370,9 @@ func (s *Server) Failed() <-chan error { return s.failed }
 
 // Done is closed when the broker begins to stop.
 func (s *Server) Done() <-chan struct{} { return s.ctx.Done() }
+
+// KafkaAddress returns the address of the first Kafka listener, which opens when the broker is ready.
+func (s *Server) KafkaAddress() string { return s.kafkaAt }
 
 // HTTPAddress is where the HTTP server listens; empty if there is none.
 func (s *Server) HTTPAddress() string { return s.httpAt }
