@@ -28,7 +28,6 @@ var floors = [][]string{
 	{"cluster/leaders"},
 	{"cluster/failover"},
 	{"cluster"}, // manages the replicas of this broker
-	{"remote/keeper"},
 	{"queue/ledger", "queue/message", "queue/refusal"},
 	{"queue/deadletter", "queue/host", "queue/keyindex", "queue/router"},
 	{"queue/rpc"},
@@ -40,7 +39,7 @@ var floors = [][]string{
 	{"queue"},
 	{"queue/share", "queue/queuetest"},
 	{"coordinator", "auth"},
-	{"mirror", "backup"},
+	{"mirror", "backup", "keeper"},
 	{"listener"}, // shared by the protocol servers: sockets, limits, quotas
 	{"rocketmq/records", "rocketmq/members", "rocketmq/offsets", "rocketmq/rocketmqtest"},
 	{"rocketmq/reader", "rocketmq/search"},

@@ -9,8 +9,8 @@ import (
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/vfs"
+	"github.com/balsa-broker/balsa/keeper"
 	"github.com/balsa-broker/balsa/remote"
-	"github.com/balsa-broker/balsa/remote/keeper"
 	"github.com/balsa-broker/balsa/remote/s3"
 )
 

@@ -32,12 +32,12 @@ import (
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/logtail"
 	"github.com/balsa-broker/balsa/kafka"
+	"github.com/balsa-broker/balsa/keeper"
 	"github.com/balsa-broker/balsa/listener"
 	"github.com/balsa-broker/balsa/mirror"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/share"
-	"github.com/balsa-broker/balsa/remote/keeper"
 	"github.com/balsa-broker/balsa/remote/s3"
 	"github.com/balsa-broker/balsa/rocketmq"
 )

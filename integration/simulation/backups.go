@@ -11,8 +11,8 @@ import (
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/backup"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/keeper"
 	"github.com/balsa-broker/balsa/remote"
-	"github.com/balsa-broker/balsa/remote/keeper"
 )
 
 // This file connects the brokers to the bucket, and has an operator's requests about backups.

@@ -18,9 +18,9 @@ import (
 	"github.com/balsa-broker/balsa/coordinator/txn"
 	"github.com/balsa-broker/balsa/internal/simnet"
 	"github.com/balsa-broker/balsa/kafka"
+	"github.com/balsa-broker/balsa/keeper"
 	clientports "github.com/balsa-broker/balsa/listener"
 	"github.com/balsa-broker/balsa/queue"
-	"github.com/balsa-broker/balsa/remote/keeper"
 )
 
 // Process is one run of a broker, from its start until it is killed or stopped.

@@ -35,7 +35,7 @@ var ofObjectStore = []removal{
 	{
 		ti + 4, "tiered objects stay unless the partitions were asked", "remote/sweep.go",
 		"	if !partitions {", "	if !partitions && false {",
-		"remote/keeper", "TestRuleT4TieredObjectsStayUnlessThePartitionsWereAsked",
+		"keeper", "TestRuleT4TieredObjectsStayUnlessThePartitionsWereAsked",
 	},
 	{
 		ti + 4, "a list of manifests counts only with the marker", "backup/catalog.go",
@@ -43,19 +43,19 @@ var ofObjectStore = []removal{
 		"backup", "TestRuleT4BackupsOfAnotherClusterAreKept",
 	},
 	{
-		ti + 4, "a partition without a leader stops the sweep", "remote/keeper/objects.go",
+		ti + 4, "a partition without a leader stops the sweep", "keeper/objects.go",
 		`return fmt.Errorf("partition %s:%d has no leader", t.Name, p.ID)`, "continue",
-		"remote/keeper", "TestRuleT4SweepNeedsTheControllerAndEveryPartition",
+		"keeper", "TestRuleT4SweepNeedsTheControllerAndEveryPartition",
 	},
 	{
-		ti + 4, "the objects of partitions are referenced", "remote/keeper/objects.go",
+		ti + 4, "the objects of partitions are referenced", "keeper/objects.go",
 		"				keep(name)", "				_ = name",
-		"remote/keeper", "TestRuleT4SweepKeepsTheObjectsOfPartitions",
+		"keeper", "TestRuleT4SweepKeepsTheObjectsOfPartitions",
 	},
 	{
-		ti + 4, "only a confirmed leader lists its objects", "remote/keeper/objects.go",
+		ti + 4, "only a confirmed leader lists its objects", "keeper/objects.go",
 		"partition.VerifyLeaders(ctx, replicas)", "[]error{ctx.Err()}",
-		"remote/keeper", "TestRuleT4OnlyAConfirmedLeaderListsObjects",
+		"keeper", "TestRuleT4OnlyAConfirmedLeaderListsObjects",
 	},
 	{
 		ti + 5, "a write needs the marker", "remote/marker.go",
@@ -68,9 +68,9 @@ var ofObjectStore = []removal{
 		"remote", "TestRuleT5UnmountedDirectoryTakesNoUpload",
 	},
 	{
-		ti + 5, "the marker is created only once", "remote/keeper/marker.go",
+		ti + 5, "the marker is created only once", "keeper/marker.go",
 		"err != nil || k.claimed() {", "err != nil {",
-		"remote/keeper", "TestRuleT5MarkerIsCreatedOnlyOnce",
+		"keeper", "TestRuleT5MarkerIsCreatedOnlyOnce",
 	},
 	{
 		ti + 5, "the objects of other clusters are only read", "remote/marker.go",
