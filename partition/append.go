@@ -311,28 +311,14 @@ func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, er
 		p.answerDuplicate(v, o, w)
 		return nil, v.err
 	}
-	var st *producer
-	if o.producerID >= 0 {
-		st = p.state.producers[o.producerID]
-		var v checkResult
-		if o.marker != nil {
-			v = st.checkMarker(o.marker)
-		} else {
-			v = st.check(o, p.guarded(o.guard, st, o))
+	st, v := p.checkProducer(o)
+	if !v.isNew() {
+		defer p.mu.Unlock()
+		p.answerDuplicate(v, o, w)
+		if errors.Is(v.err, ErrOverloaded) {
+			p.wakeLoop() // the loop expires producers
 		}
-		if o.marker != nil && v.err == nil && st != nil {
-			p.voidGuards(st)
-		}
-		if v.err != nil || v.dup != nil || v.applied != nil || v.done {
-			defer p.mu.Unlock()
-			p.answerDuplicate(v, o, w)
-			return nil, v.err
-		}
-		if st == nil && len(p.state.producers) >= 2*p.o.MaxProducers {
-			p.mu.Unlock()
-			p.wakeLoop()
-			return nil, ErrOverloaded
-		}
+		return nil, v.err
 	}
 	if p.leader.paused || !p.fits(o) {
 		room = p.leader.capacityChanged()
@@ -347,15 +333,8 @@ func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, er
 		p.leader.writerChange = o
 	}
 	if o.producerID >= 0 {
-		if st == nil {
-			st = newProducer()
-			p.state.producers[o.producerID] = st
-			if o.marker != nil {
-				p.voidGuards(st)
-			}
-		}
+		st = p.admitProducer(o, st)
 		st.inflight = append(st.inflight, o)
-		st.used = p.o.Now().UnixMilli()
 	}
 	p.await(o, w)
 	held := p.sleep.held.Load()
@@ -370,6 +349,42 @@ func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, er
 	// entry arrives. The loop sends an empty entry (a fence) if no other entry follows.
 	p.Raft().ApplyLog(raft.Log{Data: o.data, Extensions: o.ticket.put(&o.ext)}, 0)
 	return nil, nil
+}
+
+// checkProducer checks a batch or marker against the state of its producer, which it also returns. The state is nil if
+// the producer is unknown, or if o has no producer. These checks make appends idempotent, both in replicated and in
+// in-memory partitions. A valid marker invalidates the producer's guards. mu must be held.
+func (p *Partition) checkProducer(o *proposal) (st *producer, v checkResult) {
+	if o.producerID < 0 {
+		return nil, v
+	}
+	st = p.state.producers[o.producerID]
+	if o.marker != nil {
+		v = st.checkMarker(o.marker)
+	} else {
+		v = st.check(o, p.guarded(o.guard, st, o))
+	}
+	if o.marker != nil && v.err == nil && st != nil {
+		p.voidGuards(st)
+	}
+	if v.isNew() && st == nil && len(p.state.producers) >= 2*p.o.MaxProducers {
+		v.err = ErrOverloaded
+	}
+	return st, v
+}
+
+// admitProducer records that the producer of o is in use, and returns its state, which it creates if st is nil. mu must
+// have been held since checkProducer returned st.
+func (p *Partition) admitProducer(o *proposal, st *producer) *producer {
+	if st == nil {
+		st = newProducer()
+		p.state.producers[o.producerID] = st
+		if o.marker != nil {
+			p.voidGuards(st)
+		}
+	}
+	st.used = p.o.Now().UnixMilli()
+	return st
 }
 
 // fits reports whether the in-flight limits leave room for o. mu must be held.
@@ -403,9 +418,7 @@ func (p *Partition) answerDuplicate(v checkResult, o *proposal, w *Pending) {
 	case v.done:
 		go p.completeAfterVerify(w, nil, o.deadline)
 	case v.applied != nil:
-		o.result = AppendResult{
-			BaseOffset: v.applied.offset, LogAppendTime: v.applied.appendTime, LogStartOffset: p.LogStart(),
-		}
+		o.result = v.applied.result(p.LogStart())
 		// While the group sleeps, every replica that counts as in sync has the whole log.
 		if o.minReplicas == 0 || p.sleep.held.Load() {
 			w.complete(o.result)

@@ -18,6 +18,7 @@ const MemoryEpoch = 1
 
 // recordLog is what readers need from a log. *segment.Log documents the methods.
 type recordLog interface {
+	StartOffset() int64
 	NextOffset() int64
 	Cleaned() segment.Cleaned
 	ReadOffsets(offset, limit int64, maxBytes int, minOne bool) ([]segment.Range, error)
@@ -74,36 +75,15 @@ func (p *Partition) checkMemory(o *proposal) (answer AppendResult, isNew bool) {
 	if (o.inEpoch >= 0 && o.inEpoch != MemoryEpoch) || (o.guard.term != 0 && o.guard.term != MemoryEpoch) {
 		return p.noAppend(ErrNotLeader), false
 	}
-	if o.producerID < 0 {
-		return answer, true
-	}
-	st := p.state.producers[o.producerID]
-	var v checkResult
-	if o.marker != nil {
-		v = st.checkMarker(o.marker)
-	} else {
-		v = st.check(o, p.guarded(o.guard, st, o))
-	}
-	if o.marker != nil && v.err == nil && st != nil {
-		p.voidGuards(st)
-	}
+	st, v := p.checkProducer(o) // v.dup is nil, because no proposal is ever in flight
 	switch {
 	case v.applied != nil:
-		return AppendResult{
-			BaseOffset: v.applied.offset, LogAppendTime: v.applied.appendTime, LogStartOffset: p.LogStart(),
-		}, false
-	case v.err != nil || v.done:
+		return v.applied.result(p.LogStart()), false
+	case !v.isNew():
 		return p.noAppend(v.err), false
-	case st == nil && len(p.state.producers) >= 2*p.o.MaxProducers:
-		return p.noAppend(ErrOverloaded), false
-	case st == nil:
-		st = newProducer()
-		p.state.producers[o.producerID] = st
-		if o.marker != nil {
-			p.voidGuards(st)
-		}
+	case o.producerID >= 0:
+		p.admitProducer(o, st)
 	}
-	st.used = p.o.Now().UnixMilli()
 	return answer, true
 }
 

@@ -39,6 +39,9 @@ func (l *memoryLog) firstIndex() uint64 {
 	return l.blocks[0].after + 1
 }
 
+// StartOffset returns 0, so that no lookup searches the object store. The partition's log start bounds all reads.
+func (l *memoryLog) StartOffset() int64 { return 0 }
+
 // Cleaned returns the zero value, because a queue is never compacted.
 func (l *memoryLog) Cleaned() segment.Cleaned { return segment.Cleaned{} }
 

@@ -20,6 +20,11 @@ type seqBatch struct {
 	appendTime  int64 // -1 unless the topic stamps LogAppendTime
 }
 
+// result returns the answer to a duplicate of an applied batch.
+func (s *seqBatch) result(logStart int64) AppendResult {
+	return AppendResult{BaseOffset: s.offset, LogAppendTime: s.appendTime, LogStartOffset: logStart}
+}
+
 // producer is the state of one producer ID. The first group of fields is derived from the log and is the same on every
 // replica. The fields inflight, used and marked are used only on the leader.
 type producer struct {
@@ -130,6 +135,9 @@ type checkResult struct {
 	done    bool // the marker is redundant
 	err     error
 }
+
+// isNew reports whether the batch or marker must be appended.
+func (v checkResult) isNew() bool { return v.err == nil && v.dup == nil && v.applied == nil && !v.done }
 
 // check checks the batch in o against the producer's state. p may be nil. The argument verified is true if the
 // transaction coordinator has confirmed the transaction that the batch begins (KIP-890).

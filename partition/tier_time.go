@@ -50,26 +50,18 @@ func (p *Partition) acrossTiers(lookup func(start, local int64) (timedOffset, er
 		if _, err := p.serving(); err != nil {
 			return -1, -1, -1, err
 		}
-		local := p.firstFileOffset()
+		local := p.records().StartOffset() // unlike fileStart, it never lags
 		start := p.LogStart()
 		found, err := lookup(start, local)
 		switch {
 		case errors.Is(err, ErrOffsetOutOfRange) && p.LogStart() > start: // retention has dropped an object
-		case p.firstFileOffset() != local && !p.tier.list.Load().empty() && !errors.Is(err, ErrDownloading):
+		case p.records().StartOffset() != local && !p.tier.list.Load().empty() && !errors.Is(err, ErrDownloading):
 		case err != nil:
 			return -1, -1, -1, err
 		default:
 			return found.offset, found.timestamp, found.epoch, nil
 		}
 	}
-}
-
-// firstFileOffset returns the offset at which the local files begin. Unlike fileStart, it never lags.
-func (p *Partition) firstFileOffset() int64 {
-	if p.mem != nil {
-		return 0
-	}
-	return p.log.StartOffset()
 }
 
 // firstEvicted finds the first record in the offsets [start, end) of the object store with timestamp >= ts.
