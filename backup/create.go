@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/coordinator/txn"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/remote"
@@ -159,21 +159,29 @@ func (a *attempt) run(ctx context.Context) error {
 func (a *attempt) end() {
 	all := slices.AppendSeq(slices.Clone(a.brokers), maps.Keys(a.failed))
 	request := stepRequest{Session: a.session, Step: stepEnd}
-	callEach[stepResult](a.s.ctx, a.s, all, wire.KindBackupStep, time.Second, request)
+	a.send(a.s.ctx, all, time.Second, request)
+}
+
+// send requests a step from the given brokers, and returns their outcomes in the same order.
+func (a *attempt) send(
+	ctx context.Context, brokers []int32, timeout time.Duration, q stepRequest,
+) []calls.Outcome[stepResult] {
+	ctx, cancel := context.WithTimeout(ctx, a.s.timeout(timeout))
+	defer cancel()
+	return methodStep.CallAll(ctx, a.s.node, brokers, q)
 }
 
 // step takes a step on all brokers, and returns the results of those that remain in a.brokers. A broker that fails
 // takes no further steps, so none of its marks can be taken out of order.
 func (a *attempt) step(ctx context.Context, timeout time.Duration, q stepRequest) (results []stepResult) {
 	q.Session = a.session
-	answers, errs := callEach[stepResult](ctx, a.s, a.brokers, wire.KindBackupStep, timeout, q)
 	var remaining []int32
-	for i, broker := range a.brokers {
-		if errs[i] != nil {
-			a.failed[broker] = errs[i]
+	for _, o := range a.send(ctx, a.brokers, timeout, q) {
+		if o.Err != nil {
+			a.failed[o.Node] = o.Err
 			continue
 		}
-		remaining, results = append(remaining, broker), append(results, answers[i])
+		remaining, results = append(remaining, o.Node), append(results, o.Result)
 	}
 	a.brokers = remaining
 	return results
@@ -336,9 +344,9 @@ func (a *attempt) uploadOn(
 ) error {
 	q := stepRequest{Session: a.session, Step: stepUpload, Table: tasks}
 	for heard := time.Now(); ; {
-		answers, errs := callEach[stepResult](ctx, a.s, []int32{broker}, wire.KindBackupStep, callTimeout, q)
-		if err := errs[0]; err != nil {
-			_, refused := errors.AsType[refusal](err)
+		o := a.send(ctx, []int32{broker}, callTimeout, q)[0]
+		if err := o.Err; err != nil {
+			_, refused := errors.AsType[calls.Refusal](err)
 			if refused || !a.s.node.Alive(broker) || time.Since(heard) > silenceLimit || retry.Sleep(ctx, tick) != nil {
 				return err
 			}
@@ -349,13 +357,13 @@ func (a *attempt) uploadOn(
 			q.Step, q.Table = stepPoll, nil
 			continue
 		}
-		finished, err := decodeTable(answers[0].Table)
+		finished, err := decodeTable(o.Result.Table)
 		if err != nil {
 			return err
 		}
 		q.Received += len(finished)
-		receive(broker, finished, answers[0].Upload)
-		if answers[0].Upload.Done {
+		receive(broker, finished, o.Result.Upload)
+		if o.Result.Upload.Done {
 			return nil
 		}
 	}

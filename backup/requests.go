@@ -8,8 +8,7 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
-	"github.com/balsa-broker/balsa/cluster/wire"
-	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/cluster/calls"
 )
 
 // This file passes an operator's requests to the controller. The methods of api.Client describe them.
@@ -82,17 +81,12 @@ func (s *Service) askController(ctx context.Context, q request) (answer, error) 
 	if err := s.unavailable(); err != nil {
 		return answer{}, err
 	}
-	for began := time.Now(); ; {
-		if controller := s.node.Controller(); controller >= 0 {
-			a, err := call[answer](ctx, s, controller, wire.KindBackupRequest, q)
-			if !a.NotController && !errors.Is(err, cluster.ErrNotSent) {
-				return a, err
-			}
-		}
-		if time.Since(began) > s.timeout(controllerWait) || retry.Sleep(ctx, tick/5) != nil {
-			return answer{}, errNoController
-		}
+	declined := func(a answer) bool { return a.NotController }
+	a, err := methodRequest.CallController(ctx, s.node, s.timeout(controllerWait), q, declined)
+	if errors.Is(err, calls.ErrNoController) || errors.Is(err, cluster.ErrNotSent) {
+		return answer{}, errNoController
 	}
+	return a, err
 }
 
 func (s *Service) serveRequest(ctx context.Context, q request) (a answer, err error) {

@@ -14,9 +14,7 @@ package backup
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
 	"math"
 	"sync"
@@ -26,6 +24,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/coordinator/txn"
@@ -75,6 +74,13 @@ const (
 	tick = 250 * time.Millisecond
 )
 
+// The calls between the services of two brokers.
+var (
+	methodStep     = calls.Method[stepRequest, stepResult]{Kind: wire.KindBackupStep, Envelope: calls.Wrapped}
+	methodRequest  = calls.Method[request, answer]{Kind: wire.KindBackupRequest, Envelope: calls.Wrapped}
+	methodDownload = calls.Method[string, downloadReport]{Kind: wire.KindRestoreStatus, Envelope: calls.Wrapped}
+)
+
 // Start starts the service of a broker. Close must be called before the node is closed.
 func Start(node *cluster.Node, o Options) *Service {
 	if o.Now == nil {
@@ -85,9 +91,8 @@ func Start(node *cluster.Node, o Options) *Service {
 		users: semaphore.NewWeighted(allUsers),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	serve(s, wire.KindBackupStep, s.takeStep)
-	serve(s, wire.KindBackupRequest, s.serveRequest)
-	serve(s, wire.KindRestoreStatus, s.downloadStatus)
+	calls.Serve(node,
+		methodStep.Handler(s.takeStep), methodRequest.Handler(s.serveRequest), methodDownload.Handler(s.downloadStatus))
 	if s.store != nil {
 		s.spawn(s.leadWhileController)
 		s.spawn(s.followRestores)
@@ -157,61 +162,4 @@ func (s *Service) timeout(d time.Duration) time.Duration {
 func (s *Service) now() time.Time {
 	offset, _ := s.node.Clock()
 	return time.UnixMilli(s.o.Now().Add(offset).UnixMilli()).UTC()
-}
-
-// response is the result of a call between brokers. Requests and responses are JSON, so fields can be added.
-type response[T any] struct {
-	Value T      `json:"value"`
-	Error string `json:"error,omitempty"`
-}
-
-// refusal is an error that the other broker has returned, as opposed to a failure of the call.
-type refusal string
-
-func (r refusal) Error() string { return string(r) }
-
-// serve handles the calls of one kind.
-func serve[Q, A any](s *Service, kind wire.Kind, handle func(context.Context, Q) (A, error)) {
-	s.node.OnCall(kind, func(ctx context.Context, _ int32, payload []byte) ([]byte, error) {
-		var request Q
-		if err := json.Unmarshal(payload, &request); err != nil {
-			return nil, fmt.Errorf("%w: %w", wire.ErrMalformed, err)
-		}
-		value, err := handle(ctx, request)
-		if err != nil {
-			return json.Marshal(response[A]{Error: err.Error()})
-		}
-		return json.Marshal(response[A]{Value: value})
-	})
-}
-
-// call sends a request to a broker, which may be this one.
-func call[A any](ctx context.Context, s *Service, node int32, kind wire.Kind, request any) (A, error) {
-	var r response[A]
-	payload, err := json.Marshal(request)
-	if err == nil {
-		payload, err = s.node.Call(ctx, node, kind, payload)
-	}
-	if err == nil {
-		err = json.Unmarshal(payload, &r)
-	}
-	if err == nil && r.Error != "" {
-		err = refusal(r.Error)
-	}
-	return r.Value, err
-}
-
-// callEach sends each broker a request at the same time, and returns the results in the order of the brokers.
-func callEach[A any](
-	ctx context.Context, s *Service, nodes []int32, kind wire.Kind, timeout time.Duration, request any,
-) ([]A, []error) {
-	ctx, cancel := context.WithTimeout(ctx, s.timeout(timeout))
-	defer cancel()
-	answers, errs := make([]A, len(nodes)), make([]error, len(nodes))
-	var calls sync.WaitGroup
-	for i, node := range nodes {
-		calls.Go(func() { answers[i], errs[i] = call[A](ctx, s, node, kind, request) })
-	}
-	calls.Wait()
-	return answers, errs
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -160,15 +159,17 @@ func (s *Service) checkDownloads(ctx context.Context, img *meta.Image) error {
 			involved[v.Node] = true
 		}
 	}
-	brokers := slices.Sorted(maps.Keys(involved))
-	reports, errs := callEach[downloadReport](ctx, s, brokers, wire.KindRestoreStatus, markTimeout, r.ID)
+	callCtx, cancel := context.WithTimeout(ctx, s.timeout(markTimeout))
+	outcomes := methodDownload.CallAll(callCtx, s.node, slices.Sorted(maps.Keys(involved)), r.ID)
+	cancel()
 	total := api.BackupProgress{Step: "downloading"}
 	var problems []api.BackupProblem
 	whole, done := true, true
-	for i, report := range reports {
-		if errs[i] != nil {
+	for _, o := range outcomes {
+		report := o.Result
+		if o.Err != nil {
 			problems = append(problems, api.BackupProblem{
-				Partition: -1, Problem: fmt.Sprintf("the restore waits for broker %d: %v", brokers[i], errs[i]),
+				Partition: -1, Problem: fmt.Sprintf("the restore waits for broker %d: %v", o.Node, o.Err),
 			})
 		}
 		whole, done = whole && report.Started, done && report.Done

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -319,17 +320,17 @@ func (f *bootstrapper) ask(
 	views := make(map[int32]bootstrapView)
 	ctx, cancel := context.WithTimeout(ctx, bootstrapCallTimeout)
 	defer cancel()
-	others := make(map[int32][]byte)
+	var others []int32
 	for _, m := range list {
-		if m != f.self {
-			others[m.Node] = nil
+		if m != f.self && !slices.Contains(others, m.Node) {
+			others = append(others, m.Node)
 		}
 	}
-	askEach(others, func(node int32, _ []byte) ([]byte, error) { return call(ctx, node) }, func(node int32, answer []byte) {
+	for _, o := range calls.CallAll(others, func(node int32) ([]byte, error) { return call(ctx, node) }) {
 		var v bootstrapView
-		if json.Unmarshal(answer, &v) == nil {
-			views[node] = v
+		if o.Err == nil && json.Unmarshal(o.Result, &v) == nil {
+			views[o.Node] = v
 		}
-	})
+	}
 	return views
 }

@@ -2,8 +2,11 @@ package cluster
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
@@ -12,11 +15,8 @@ import (
 // ErrNotSent is the error of a Call that had no connection to its broker. The request has had no effect.
 var ErrNotSent = transport.ErrUnreachable
 
-// ServeCall handles a request from another broker or from this one. It may retain payload.
-type ServeCall func(ctx context.Context, from int32, payload []byte) ([]byte, error)
-
 // OnCall sets the handler for one kind of request. Handlers are not called until Start has finished.
-func (n *Node) OnCall(k wire.Kind, f ServeCall) {
+func (n *Node) OnCall(k wire.Kind, f calls.ServeFunc) {
 	n.mux.Handle(k, func(ctx context.Context, from int32, payload []byte) ([]byte, error) {
 		if !n.awaitStart() {
 			return nil, transport.ErrClosed
@@ -32,6 +32,12 @@ func (n *Node) OnCall(k wire.Kind, f ServeCall) {
 // Call returns.
 func (n *Node) Call(ctx context.Context, node int32, k wire.Kind, payload []byte) ([]byte, error) {
 	return n.mux.Call(ctx, node, k, payload)
+}
+
+// LiveBrokers returns the IDs of the registered brokers that are up, in ascending order. This broker counts as up.
+func (n *Node) LiveBrokers() []int32 {
+	ids := slices.Sorted(maps.Keys(n.Image().Brokers))
+	return slices.DeleteFunc(ids, func(id int32) bool { return id != n.self && !n.Alive(id) })
 }
 
 // Ended reports whether a broker's process is known to have ended. A broker that is merely unreachable may still serve

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/failover"
@@ -237,17 +238,21 @@ func (n *Node) listen() error {
 	handle(wire.KindChanges, func(_ int32, b []byte) ([]byte, error) { return n.announce.AnswerChanges(b) })
 	handle(wire.KindTerms, func(_ int32, b []byte) ([]byte, error) { return n.sleep.terms.answer(b) })
 	handle(wire.KindDigest, n.announce.AnswerDigest)
-	handle(wire.KindDamaged, func(from int32, b []byte) ([]byte, error) {
-		return n.Repair.answerDamaged(n.ctx, from, b)
-	})
 	handle(wire.KindDamages, func(from int32, b []byte) ([]byte, error) { return n.Repair.receiveFailures(from, b) })
-	handle(wire.KindRebuild, func(_ int32, b []byte) ([]byte, error) { return n.Repair.answerRebuild(n.ctx, b) })
 	handle(wire.KindBootstrap, func(int32, []byte) ([]byte, error) { return json.Marshal(n.bootstrapView()) })
 	handle(wire.KindRecovery, func(_ int32, b []byte) ([]byte, error) { return n.replicas.answerReports(b) })
 	handle(wire.KindConfirm, func(_ int32, b []byte) ([]byte, error) { return n.answerConfirm(b) })
 	handle(wire.KindCleaned, func(_ int32, b []byte) ([]byte, error) { return n.cleaner.answerCleaned(b) })
 	handle(wire.KindThrottle, func(_ int32, b []byte) ([]byte, error) { return n.throttler.answerThrottle(b) })
 	handle(wire.KindOffsets, func(_ int32, b []byte) ([]byte, error) { return n.answerOffsets(b) })
+	calls.Serve(n,
+		methodDamaged.HandlerFrom(func(_ context.Context, from int32, d damageReport) (damageAnswer, error) {
+			return n.Repair.answerDamaged(n.ctx, from, d), nil
+		}),
+		methodRebuild.Handler(func(_ context.Context, q rebuildRequest) (api.Rebuild, error) {
+			return n.Repair.answerRebuild(n.ctx, q)
+		}),
+	)
 	n.mux.Handle(wire.KindKafka, n.answerForwarded)
 	n.mux.Handle(wire.KindVersion, n.answerVersion)
 	return nil

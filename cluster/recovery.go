@@ -5,12 +5,15 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -106,17 +109,20 @@ func (rc *Recoverer) ask(ctx context.Context, all []*recoveryQuery) {
 			questions[r.Node] = binary.AppendUvarint(questions[r.Node], r.ID)
 		}
 	}
-	fetch := func(node int32, question []byte) ([]byte, error) { return rc.probe.fetchReports(ctx, node, question) }
-	askEach(questions, fetch, func(node int32, answer []byte) {
-		reports, err := decodeReports(answer)
-		if err != nil || len(reports) != len(asks[node]) {
-			rc.log.Warn("Querying the state of replicas", "node", node, "err", err)
-			return
+	fetch := func(node int32) ([]byte, error) { return rc.probe.fetchReports(ctx, node, questions[node]) }
+	for _, o := range calls.CallAll(slices.Collect(maps.Keys(questions)), fetch) {
+		if o.Err != nil {
+			continue
 		}
-		for i, s := range reports {
-			asks[node][i].of.heard[asks[node][i].id] = s
+		reports, err := decodeReports(o.Result)
+		if err != nil || len(reports) != len(asks[o.Node]) {
+			rc.log.Warn("Querying the state of replicas", "node", o.Node, "err", err)
+			continue
 		}
-	})
+		for i, a := range asks[o.Node] {
+			a.of.heard[a.id] = reports[i]
+		}
+	}
 }
 
 // proposeAll proposes the commands that follow from the reports, and records what each replica is waiting for.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 
+	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/votes"
@@ -55,6 +56,8 @@ type failureList struct {
 	failures []api.ReplicaFailure
 	at       time.Time
 }
+
+var methodDamaged = calls.Method[damageReport, damageAnswer]{Kind: wire.KindDamaged, Envelope: calls.Plain}
 
 // damageReport asks the leader of a partition to have a replica on the asking broker replaced.
 type damageReport struct {
@@ -172,44 +175,31 @@ func (rp *Repairer) askLeader(ctx context.Context, r *replica, mp *meta.Partitio
 	reason := rp.replicas.errOf(r).Error()
 	report := damageReport{Topic: r.key.Topic, Partition: r.key.Partition, Replica: r.Self.ID}
 	report.Reason = reason[:min(len(reason), maxReasonBytes)]
-	var a damageAnswer
-	if err := rp.callLeader(ctx, repairTimeout, l.Node, wire.KindDamaged, report, &a); err != nil {
-		return err.Error()
+	ctx, cancel := context.WithTimeout(ctx, repairTimeout)
+	defer cancel()
+	a, err := methodDamaged.Call(ctx, rp.node, l.Node, report)
+	if err != nil {
+		return leaderCallError(l.Node, err).Error()
 	}
 	return a.Waits
 }
 
-// callLeader sends a JSON request to a partition's leader and decodes the response.
-func (rp *Repairer) callLeader(ctx context.Context, limit time.Duration, leader int32, k wire.Kind, in, out any) error {
-	payload, err := json.Marshal(in)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	answer, err := rp.node.Call(ctx, leader, k, payload)
-	if err != nil {
-		return fmt.Errorf("the leader, broker %d, is unreachable: %w", leader, err)
-	}
-	if err := json.Unmarshal(answer, out); err != nil {
+// leaderCallError explains to an operator why a call to a partition's leader has failed.
+func leaderCallError(leader int32, err error) error {
+	if errors.As(err, new(calls.InvalidResponse)) {
 		return fmt.Errorf("the leader, broker %d, sent an invalid response: %w", leader, err)
 	}
-	return nil
+	return fmt.Errorf("the leader, broker %d, is unreachable: %w", leader, err)
 }
 
 // answerDamaged handles a damageReport on the leader.
-func (rp *Repairer) answerDamaged(ctx context.Context, from int32, payload []byte) ([]byte, error) {
-	var d damageReport
-	if err := json.Unmarshal(payload, &d); err != nil {
-		return nil, wire.ErrMalformed
-	}
+func (rp *Repairer) answerDamaged(ctx context.Context, from int32, d damageReport) (a damageAnswer) {
 	ctx, cancel := context.WithTimeout(ctx, repairTimeout)
 	defer cancel()
-	var a damageAnswer
 	if err := rp.replaceDamaged(ctx, from, d); err != nil {
 		a.Waits = err.Error()
 	}
-	return json.Marshal(a)
+	return a
 }
 
 // replaceDamaged proposes a replacement for a damaged replica. This broker must be the leader with a quorum, and all

@@ -2,18 +2,20 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 )
+
+var methodRebuild = calls.Method[rebuildRequest, api.Rebuild]{Kind: wire.KindRebuild, Envelope: calls.Plain}
 
 // rebuildRequest asks the leader of a partition to replace the replica on a broker.
 type rebuildRequest struct {
@@ -81,26 +83,24 @@ func (rp *Repairer) requestRebuild(ctx context.Context, q rebuildRequest) (*api.
 	case l.Node == rp.self:
 		return rp.rebuild(ctx, q)
 	}
-	b := &api.Rebuild{}
-	if err := rp.callLeader(ctx, 2*repairTimeout, l.Node, wire.KindRebuild, q, b); err != nil {
-		return nil, err
+	ctx, cancel := context.WithTimeout(ctx, 2*repairTimeout)
+	defer cancel()
+	b, err := methodRebuild.Call(ctx, rp.node, l.Node, q)
+	if err != nil {
+		return nil, leaderCallError(l.Node, err)
 	}
-	return b, nil
+	return &b, nil
 }
 
 // answerRebuild handles a rebuild request on the leader.
-func (rp *Repairer) answerRebuild(ctx context.Context, payload []byte) ([]byte, error) {
-	var q rebuildRequest
-	if err := json.Unmarshal(payload, &q); err != nil {
-		return nil, wire.ErrMalformed
-	}
+func (rp *Repairer) answerRebuild(ctx context.Context, q rebuildRequest) (api.Rebuild, error) {
 	ctx, cancel := context.WithTimeout(ctx, repairTimeout)
 	defer cancel()
 	b, err := rp.rebuild(ctx, q)
 	if err != nil {
-		return nil, err
+		return api.Rebuild{}, err
 	}
-	return json.Marshal(b)
+	return *b, nil
 }
 
 // rebuild checks the request and, if q.Do is set, takes the next step: it transfers leadership or proposes the

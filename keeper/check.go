@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/balsa-broker/balsa/api"
@@ -49,11 +51,11 @@ func (k *Keeper) Check(ctx context.Context) (*api.RemoteCheck, error) {
 	k.awaitClaim(ctx)
 	result := &api.RemoteCheck{Location: k.store.Location(), OK: true}
 	request := checkRequest{Random: remote.Random()}
-	for _, id := range k.liveBrokers() {
+	for _, id := range k.node.LiveBrokers() {
 		result.Brokers = append(result.Brokers, api.RemoteBrokerCheck{Broker: id})
 	}
 	for _, request.Step = range []string{stepWrite, stepRead, stepDelete} {
-		inParallel(len(result.Brokers), func(i int) { k.checkStep(ctx, request, &result.Brokers[i]) })
+		k.checkStep(ctx, request, result.Brokers)
 		for _, b := range result.Brokers {
 			if b.Error != "" {
 				result.OK = false
@@ -65,18 +67,26 @@ func (k *Keeper) Check(ctx context.Context) (*api.RemoteCheck, error) {
 	return result, nil
 }
 
-// checkStep runs one step on one broker, and records the outcome in b.
-func (k *Keeper) checkStep(ctx context.Context, request checkRequest, b *api.RemoteBrokerCheck) {
-	if b.Step == stepWrite {
-		return
+// checkStep runs one step on the brokers, except those that have failed to write, and records the outcomes.
+func (k *Keeper) checkStep(ctx context.Context, request checkRequest, brokers []api.RemoteBrokerCheck) {
+	asked := map[int32]*api.RemoteBrokerCheck{}
+	for i, b := range brokers {
+		if b.Step != stepWrite {
+			asked[b.Broker] = &brokers[i]
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout+time.Second)
 	defer cancel()
-	var response checkResponse
-	if err := k.call(ctx, b.Broker, wire.KindRemoteCheck, request, &response); err != nil {
-		response.Error = "the broker did not respond: " + err.Error()
+	for _, o := range methodCheck.CallAll(ctx, k.node, slices.Collect(maps.Keys(asked)), request) {
+		if o.Err != nil {
+			o.Result.Error = "the broker did not respond: " + o.Err.Error()
+		}
+		recordStep(asked[o.Node], request.Step, o.Result)
 	}
-	switch request.Step {
+}
+
+func recordStep(b *api.RemoteBrokerCheck, step string, response checkResponse) {
+	switch step {
 	case stepWrite:
 		b.WriteMillis = response.Millis
 	case stepRead:
@@ -85,7 +95,7 @@ func (k *Keeper) checkStep(ctx context.Context, request checkRequest, b *api.Rem
 		b.DeleteMillis = response.Millis
 	}
 	if response.Error != "" && b.Error == "" {
-		b.Step, b.Cause, b.Error = request.Step, response.Cause, response.Error
+		b.Step, b.Cause, b.Error = step, response.Cause, response.Error
 	}
 }
 

@@ -15,8 +15,8 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/remote"
 )
@@ -67,9 +67,8 @@ func Start(node *cluster.Node, o Options) *Keeper {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	ctx, cancel := context.WithCancel(context.Background())
 	k := &Keeper{node: node, store: node.Remote(), o: o, cancel: cancel}
-	node.OnCall(wire.KindRemoteStatus, serveJSON(k.serveStatus))
-	node.OnCall(wire.KindRemoteCheck, serveJSON(k.serveCheck))
-	node.OnCall(wire.KindRemoteObjects, serveJSON(k.serveObjects))
+	calls.Serve(node,
+		methodStatus.Handler(k.serveStatus), methodCheck.Handler(k.serveCheck), methodObjects.Handler(k.serveObjects))
 	if o.Registerer != nil {
 		o.Registerer.MustRegister(collector{k})
 	}

@@ -100,7 +100,7 @@ func start(t *testing.T, stores ...remote.Store) (brokers []*broker) {
 	}
 	for _, b := range brokers {
 		testkit.Until(t, "the cluster has its marker and all brokers", func() bool {
-			return b.claimed() && len(b.liveBrokers()) == len(brokers)
+			return b.claimed() && len(b.node.LiveBrokers()) == len(brokers)
 		})
 	}
 	return brokers

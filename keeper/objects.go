@@ -65,7 +65,7 @@ func (k *Keeper) collectObjects(ctx context.Context, keep func(name string)) err
 func (k *Keeper) askObjects(ctx context.Context, leader int32, request []partitionID) (r objectsResponse, err error) {
 	ctx, cancel := context.WithTimeout(ctx, objectsTimeout)
 	defer cancel()
-	if err := k.call(ctx, leader, wire.KindRemoteObjects, request, &r); err != nil {
+	if r, err = methodObjects.Call(ctx, k.node, leader, request); err != nil {
 		return r, err
 	}
 	if r.Done <= 0 || r.Done > len(request) {

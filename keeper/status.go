@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/api"
-	"github.com/balsa-broker/balsa/cluster/wire"
 )
 
 const (
@@ -33,18 +32,13 @@ func (k *Keeper) Status(ctx context.Context) *api.RemoteStatus {
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	brokers := k.liveBrokers()
-	responses, errs := make([]statusResponse, len(brokers)), make([]error, len(brokers))
-	inParallel(len(brokers), func(i int) {
-		errs[i] = k.call(ctx, brokers[i], wire.KindRemoteStatus, struct{}{}, &responses[i])
-	})
-	for i, r := range responses {
-		if errs[i] != nil {
+	for _, o := range methodStatus.CallAll(ctx, k.node, k.node.LiveBrokers(), struct{}{}) {
+		if o.Err != nil {
 			continue
 		}
-		s.Brokers = append(s.Brokers, r.Broker)
-		if r.Sweep != nil {
-			s.Sweep = r.Sweep
+		s.Brokers = append(s.Brokers, o.Result.Broker)
+		if o.Result.Sweep != nil {
+			s.Sweep = o.Result.Sweep
 		}
 	}
 	return s

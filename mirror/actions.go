@@ -17,9 +17,9 @@ import (
 )
 
 // The operations of the API. Any broker accepts them, and the controller's leader runs them.
-const (
-	methodCreate method[api.NewMirror, *api.Mirror]       = "create"
-	methodChange method[changeRequest, *api.MirrorResult] = "change"
+var (
+	methodCreate = method[api.NewMirror, *api.Mirror]("create")
+	methodChange = method[changeRequest, *api.MirrorResult]("change")
 )
 
 // Create checks that the source can be reached, and creates a mirror.
@@ -27,7 +27,7 @@ func (s *Service) Create(ctx context.Context, m api.NewMirror) (*api.Mirror, err
 	if err := s.node.Image().NeedsMirrorLevel(); err != nil {
 		return nil, err
 	}
-	return methodCreate.callController(ctx, s, m)
+	return methodCreate.CallController(ctx, peers{s.node}, electionWait, m, nil)
 }
 
 // Change applies an action to a mirror.
@@ -37,7 +37,8 @@ func (s *Service) Change(
 	if err := s.node.Image().NeedsMirrorLevel(); err != nil {
 		return nil, err
 	}
-	return methodChange.callController(ctx, s, changeRequest{Name: name, Do: do, MirrorChange: change})
+	req := changeRequest{Name: name, Do: do, MirrorChange: change}
+	return methodChange.CallController(ctx, peers{s.node}, electionWait, req, nil)
 }
 
 func (s *Service) create(ctx context.Context, m api.NewMirror) (*api.Mirror, error) {

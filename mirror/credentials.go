@@ -145,7 +145,7 @@ type fileQuestion struct {
 }
 
 // methodFile returns the path of the file, or "" if the broker has none.
-const methodFile method[fileQuestion, string] = "file"
+var methodFile = method[fileQuestion, string]("file")
 
 func (s *Service) checkLocalFile(_ context.Context, q fileQuestion) (string, error) {
 	c, err := readConnection(s.node.Config().MirrorDir(), q.Name, q.Settings)
@@ -162,17 +162,19 @@ func (s *Service) checkFiles(ctx context.Context, name string, settings map[stri
 	var with, without []int32
 	var file string
 	var failed error
-	methodFile.callAll(ctx, s, fileQuestion{name, settings}, func(node int32, path string, err error) {
-		switch _, refused := errors.AsType[*meta.Error](err); {
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	for _, o := range methodFile.CallAll(ctx, s.node, s.node.LiveBrokers(), fileQuestion{name, settings}) {
+		switch _, refused := errors.AsType[*meta.Error](o.Err); {
 		case refused:
-			failed = fmt.Errorf("on broker %d: %w", node, err)
-		case err != nil: // the broker has just failed
-		case path == "":
-			without = append(without, node)
+			failed = fmt.Errorf("on broker %d: %w", o.Node, o.Err)
+		case o.Err != nil: // the broker has just failed
+		case o.Result == "":
+			without = append(without, o.Node)
 		default:
-			with, file = append(with, node), path
+			with, file = append(with, o.Node), o.Result
 		}
-	})
+	}
 	if failed == nil && len(with) > 0 && len(without) > 0 {
 		return fmt.Errorf("broker %d has the file %s, but broker %d does not; copy it to every broker",
 			slices.Min(with), file, slices.Min(without))

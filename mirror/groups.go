@@ -90,7 +90,7 @@ type commitRequest struct {
 }
 
 // methodCommit commits offsets in the groups that the receiver coordinates. It returns one outcome for each group.
-const methodCommit method[commitRequest, []groupOutcome] = "commit"
+var methodCommit = method[commitRequest, []groupOutcome]("commit")
 
 // commitGroups commits a round's offsets for the included partitions, and for topics that had a planned promotion.
 func (w *worker) commitGroups(
@@ -201,7 +201,7 @@ func (s *Service) commitAt(
 		for ; n < len(commits) && size < offsetsPerCall; n++ {
 			size += 1 + len(commits[n].Offsets)
 		}
-		some, err := methodCommit.call(ctx, s, node, commitRequest{readAt, commits[:n]})
+		some, err := methodCommit.Call(ctx, peers{s.node}, node, commitRequest{readAt, commits[:n]})
 		if err != nil {
 			return nil, err
 		}

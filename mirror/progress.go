@@ -123,7 +123,7 @@ func (m progressMap) firstStop(t *meta.Topic) string {
 }
 
 // methodProgress returns the progress of the named mirror's partitions that the receiver leads.
-const methodProgress method[string, []*progress] = "progress"
+var methodProgress = method[string, []*progress]("progress")
 
 func (s *Service) localProgress(_ context.Context, mirror string) ([]*progress, error) {
 	statuses := s.fetcher.Status(mirror)
@@ -137,13 +137,15 @@ func (s *Service) localProgress(_ context.Context, mirror string) ([]*progress, 
 // gather asks all brokers for the progress of a mirror's partitions.
 func (s *Service) gather(ctx context.Context, mirror string) progressMap {
 	all := progressMap{}
-	methodProgress.callAll(ctx, s, mirror, func(_ int32, list []*progress, _ error) {
-		for _, p := range list {
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	for _, o := range methodProgress.CallAll(ctx, s.node, s.node.LiveBrokers(), mirror) {
+		for _, p := range o.Result {
 			key := meta.PartitionKey{Topic: topicID(p.Topic), Partition: p.Partition}
 			if other := all[key]; other == nil || other.LeaderEpoch < p.LeaderEpoch {
 				all[key] = p
 			}
 		}
-	})
+	}
 	return all
 }

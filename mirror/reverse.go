@@ -153,10 +153,10 @@ func (s *Service) Reverse(ctx context.Context, req api.MirrorReversal) (*api.Mir
 	if err := s.node.Image().NeedsMirrorLevel(); err != nil {
 		return nil, err
 	}
-	return methodReverse.callController(ctx, s, req)
+	return methodReverse.CallController(ctx, peers{s.node}, electionWait, req, nil)
 }
 
-const methodReverse method[api.MirrorReversal, *api.MirrorReversalResult] = "reverse"
+var methodReverse = method[api.MirrorReversal, *api.MirrorReversalResult]("reverse")
 
 func (s *Service) reverseHere(ctx context.Context, req api.MirrorReversal) (*api.MirrorReversalResult, error) {
 	if id := s.node.Image().ClusterID; req.ClusterID != id {

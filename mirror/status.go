@@ -24,9 +24,9 @@ type statusRequest struct {
 	Partitions bool   `json:"partitions"`
 }
 
-const (
-	methodList   method[struct{}, []api.Mirror]     = "list"
-	methodStatus method[statusRequest, *api.Mirror] = "status"
+var (
+	methodList   = method[struct{}, []api.Mirror]("list")
+	methodStatus = method[statusRequest, *api.Mirror]("status")
 )
 
 // List returns a summary of each mirror as of its last round.
@@ -38,7 +38,7 @@ func (s *Service) List(ctx context.Context) ([]api.Mirror, error) {
 	if s.node.Controller() < 0 && len(img.MirrorNames()) == 0 {
 		return []api.Mirror{}, nil // the status of a cluster without mirrors need not wait for an election
 	}
-	return methodList.callController(ctx, s, struct{}{})
+	return methodList.CallController(ctx, peers{s.node}, electionWait, struct{}{}, nil)
 }
 
 // Status returns the status of a mirror with its topics and groups, and optionally with all its partitions.
@@ -47,7 +47,7 @@ func (s *Service) Status(ctx context.Context, name string, partitions bool) (*ap
 		_, err := img.FindMirror(name)
 		return nil, err
 	}
-	return methodStatus.callController(ctx, s, statusRequest{name, partitions})
+	return methodStatus.CallController(ctx, peers{s.node}, electionWait, statusRequest{name, partitions}, nil)
 }
 
 // Local returns the mirrors with their topics as of their last rounds, if this broker is the controller's leader.

@@ -10,8 +10,6 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 )
 
-const callProducers = "producers"
-
 // connection describes a client in the responses to GetConsumerConnections and GetProducerConnections.
 type connection struct {
 	Address  string `json:"clientAddr"`
@@ -97,7 +95,7 @@ func (s *Server) producerConns(r *request) (reply, error) {
 		return reply{}, err
 	}
 	var all []connection
-	for _, some := range callAll[[]connection](r.ctx, s, callProducers, group) {
+	for _, some := range callAll(r.ctx, s, methodProducers, group) {
 		all = append(all, some...)
 	}
 	if len(all) == 0 {

@@ -20,8 +20,6 @@ import (
 	"github.com/balsa-broker/balsa/rocketmq/reader"
 )
 
-const callGroups = "groups"
-
 // ownGroups returns the consumer groups that are connected to this broker, and those that it coordinates and that have
 // no Kafka members. If the name of a topic is given, it returns only the groups that read this topic.
 func (s *Server) ownGroups(_ context.Context, name string) (groups []string, _ error) {
@@ -49,7 +47,7 @@ func (s *Server) ownGroups(_ context.Context, name string) (groups []string, _ e
 // groupNames joins ownGroups of all brokers, and leaves out the groups that the client may not see.
 func (s *Server) groupNames(r *request, topic string) []string {
 	groups := []string{}
-	for _, some := range callAll[[]string](r.ctx, s, callGroups, topic) {
+	for _, some := range callAll(r.ctx, s, methodGroups, topic) {
 		groups = append(groups, some...)
 	}
 	slices.Sort(groups)

@@ -17,13 +17,9 @@ import (
 	"github.com/balsa-broker/balsa/rocketmq/offsets"
 )
 
-const (
-	callReset = "reset"
-
-	// resetMemory is how long a member is not sent the same offsets again. mqadmin sends its request to every broker,
-	// and Java's consumer pauses for 10 s after each notification.
-	resetMemory = 10 * time.Second
-)
+// resetMemory is how long a member is not sent the same offsets again. mqadmin sends its request to every broker,
+// and Java's consumer pauses for 10 s after each notification.
+const resetMemory = 10 * time.Second
 
 // resetOffsets serves InvokeResetOffset. It commits the new offsets of a group, and then sends them to its members,
 // which would otherwise overwrite them.
@@ -118,7 +114,7 @@ func (s *Server) announceReset(ctx context.Context, q resetCall) error {
 	}
 	for node, ids := range byBroker {
 		q.ClientIDs = ids
-		if _, err := call[struct{}](ctx, s, node, callReset, q); err != nil {
+		if _, err := methodReset.Call(ctx, s.node, node, q); err != nil {
 			return fmt.Errorf("the offsets are committed, but the consumers of broker %d were not notified: %w", node,
 				err)
 		}

@@ -12,12 +12,8 @@ import (
 // Replies, locks and the requests of administrators are addressed to client IDs, which clients choose themselves. An ID
 // therefore belongs to the user who has announced it first, for as long as one of that user's connections has it.
 
-const (
-	callClientOwner = "client-owner"
-
-	// maxClientID limits the ID of a client.
-	maxClientID = 1024
-)
+// maxClientID limits the ID of a client.
+const maxClientID = 1024
 
 func foreignClientID(id string) error {
 	return refuse(wire.NoPermission, "the client ID %.200q belongs to another user", id)
@@ -44,7 +40,7 @@ func (s *Server) checkClientIDInCluster(r *request, id string) error {
 	if r.identity.Principal == auth.Anonymous && !slices.ContainsFunc(settings.ClientListeners(), authenticates) {
 		return nil // there is only one user
 	}
-	owners, err := callEvery[string](r.ctx, s, callClientOwner, id)
+	owners, err := callEvery(r.ctx, s, methodClientOwner, id)
 	for _, owner := range owners {
 		if owner != "" && owner != r.identity.Principal {
 			return foreignClientID(id)

@@ -86,12 +86,6 @@ func limited(atOnce int, serve func(*Server, *request) (reply, error)) func(*Ser
 func (s *Server) startFeatures() {
 	s.features.scanSlots = make(chan struct{}, scansAtOnce)
 	s.features.checkers.wake = make(chan struct{}, 1)
-	onCall(s, callSearch, s.searchLocally)
-	onCall(s, callHasClient, s.hasClient)
-	onCall(s, callAskClient, s.askOwnClient)
-	onCall(s, callProducers, s.ownProducers)
-	onCall(s, callGroups, s.ownGroups)
-	onCall(s, callReset, s.notifyReset)
 	s.spawn(s.runCheckers)
 }
 

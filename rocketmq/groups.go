@@ -10,13 +10,8 @@ import (
 	"github.com/balsa-broker/balsa/rocketmq/members"
 )
 
-const (
-	callConsumers = "consumers"
-	callClientIDs = "client-ids"
-
-	// leaveTime is how long a member that leaves waits for its last offsets. Clients wait 3 s for the response.
-	leaveTime = 2 * time.Second
-)
+// leaveTime is how long a member that leaves waits for its last offsets. Clients wait 3 s for the response.
+const leaveTime = 2 * time.Second
 
 // heartbeat serves SendHeartbeat. If the client may not join one of its consumer groups, it still joins the others.
 func (s *Server) heartbeat(r *request) error {
@@ -90,7 +85,7 @@ func (s *Server) consumerList(r *request) (reply, error) {
 		return reply{}, err
 	}
 	ids, _ := s.ownClientIDs(r.ctx, group)
-	for _, known := range callAll[[]string](r.ctx, s, callClientIDs, group) {
+	for _, known := range callAll(r.ctx, s, methodClientIDs, group) {
 		ids = append(ids, known...)
 	}
 	if len(ids) == 0 { // as in RocketMQ; Java's client then keeps its queues
@@ -150,7 +145,7 @@ func (s *Server) ownConsumers(_ context.Context, group string) (list []consumerI
 // consumersOf returns the members of a consumer group in the whole cluster, or of all groups if the name is empty. They
 // are sorted by group and client ID, and each appears once.
 func (s *Server) consumersOf(ctx context.Context, group string) (list []consumerInfo) {
-	for _, known := range callAll[[]consumerInfo](ctx, s, callConsumers, group) {
+	for _, known := range callAll(ctx, s, methodConsumers, group) {
 		list = append(list, known...)
 	}
 	slices.SortFunc(list, func(a, b consumerInfo) int {

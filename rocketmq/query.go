@@ -25,8 +25,6 @@ import (
 )
 
 const (
-	callSearch = "search"
-
 	// queryTime limits a query. Java's client waits for 18 s.
 	queryTime = 15 * time.Second
 	// maxQueried limits the messages in the response to a query.
@@ -90,7 +88,7 @@ func (s *Server) searchPartition(ctx context.Context, q searchCall, deadline tim
 	for pause := (retry.Backoff{Min: 5 * time.Millisecond, Max: 200 * time.Millisecond}); time.Now().Before(deadline); {
 		if leader, ok := s.node.Leader(q.Topic, q.Partition); ok {
 			q.Millis = time.Until(deadline).Milliseconds()
-			if found, err := call[search.Result](ctx, s, leader.Node, callSearch, q); err == nil {
+			if found, err := methodSearch.Call(ctx, s.node, leader.Node, q); err == nil {
 				return found
 			}
 		}

@@ -10,13 +10,8 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 )
 
-const (
-	callHasClient = "has-client"
-	callAskClient = "ask-client"
-
-	// askTime is how long a broker waits for a client's response, as in RocketMQ.
-	askTime = 10 * time.Second
-)
+// askTime is how long a broker waits for a client's response, as in RocketMQ.
+const askTime = 10 * time.Second
 
 // startReply serves SendReplyMessage: it pushes the reply to the client that sent the request, and stores nothing.
 func (s *Server) startReply(r *request) error {
@@ -155,7 +150,7 @@ func (s *Server) findClient(ctx context.Context, q clientRequest) (node int32, o
 		return s.node.Self(), true, nil
 	}
 	q.Fields, q.Body = nil, nil
-	answers, err := callEvery[bool](ctx, s, callHasClient, q)
+	answers, err := callEvery(ctx, s, methodHasClient, q)
 	for node, connected := range answers {
 		if connected {
 			return node, true, nil
@@ -180,5 +175,5 @@ func (s *Server) askClientOf(ctx context.Context, node int32, q clientRequest) (
 	if node == s.node.Self() {
 		return s.askOwnClient(ctx, q)
 	}
-	return call[clientResponse](ctx, s, node, callAskClient, q)
+	return methodAskClient.Call(ctx, s.node, node, q)
 }

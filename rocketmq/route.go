@@ -25,7 +25,6 @@ const (
 	// defaultQueues is the most partitions that a send can ask for when it creates a topic.
 	defaultQueues = 8
 
-	callGateways = "gateways"
 	// directoryTime is how long the gateways of other brokers are cached, and incompleteTime how long if a live broker
 	// has not answered.
 	directoryTime  = time.Second
@@ -57,8 +56,8 @@ func (s *Server) ownGateways(context.Context, struct{}) ([]Gateway, error) {
 
 // liveBrokers returns the sorted IDs of this broker and of those that respond.
 func (s *Server) liveBrokers() []int32 {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.node.Image().Brokers)), func(id int32) bool {
-		return id != s.node.Self() && (!s.node.Alive(id) || s.node.Silent(id))
+	return slices.DeleteFunc(s.node.LiveBrokers(), func(id int32) bool {
+		return id != s.node.Self() && s.node.Silent(id)
 	})
 }
 
@@ -73,7 +72,7 @@ func (s *Server) gateways(ctx context.Context, brokers []int32) map[int32][]Gate
 	}
 	if time.Since(d.at) >= lifetime {
 		next := map[int32][]Gateway{s.node.Self(): s.o.Gateways}
-		maps.Copy(next, callAll[[]Gateway](ctx, s, callGateways, struct{}{}))
+		maps.Copy(next, callAll(ctx, s, methodGateways, struct{}{}))
 		d.gateways, d.at = next, time.Now()
 	}
 	return d.gateways

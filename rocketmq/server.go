@@ -21,7 +21,6 @@ import (
 
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster"
-	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/refusals"
 	"github.com/balsa-broker/balsa/listener"
@@ -65,7 +64,6 @@ type Server struct {
 	directory directory
 	backlog   backlog
 	creating  singleflight.Group // by the name of the topic
-	calls     sync.Map           // maps the name of a call between brokers to its callHandler
 	unheard   refusals.List      // limits the logging of refusals that no client receives
 	features  features
 	metering  sync.Mutex // makes the check of a pull's quota and the counting of its bytes one step
@@ -102,12 +100,8 @@ func New(o Options) (*Server, error) {
 	s.reader = reader.New(s.node)
 	s.offsets = offsets.New(s.askCoordinator, s.log)
 	s.members = members.New[*conn](s.membersChanged)
-	onCall(s, callGateways, s.ownGateways)
-	onCall(s, callConsumers, s.ownConsumers)
-	onCall(s, callClientIDs, s.ownClientIDs)
-	onCall(s, callClientOwner, s.clientOwner)
 	s.startFeatures()
-	s.node.OnCall(clusterwire.KindRocketMQ, s.serveCall)
+	s.serveCalls()
 	s.spawn(s.watchIsolation)
 	return s, nil
 }

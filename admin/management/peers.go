@@ -6,9 +6,9 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/queue"
 )
@@ -71,27 +71,21 @@ type Consumer struct {
 func gather[T any](ctx context.Context, a *handlers, path string, own func() []T) []T {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	var wg sync.WaitGroup
-	var mu sync.Mutex
 	all := own()
 	route, _, _ := strings.Cut(path, "?")
-	for id := range a.Node.Image().Brokers {
-		if id == a.Node.Self() || !a.Node.Alive(id) {
+	peers := slices.DeleteFunc(a.Node.LiveBrokers(), func(id int32) bool { return id == a.Node.Self() })
+	fetch := func(id int32) (part []T, err error) {
+		err = a.Peer(id).Get(ctx, path, &part)
+		return part, err
+	}
+	for _, o := range calls.CallAll(peers, fetch) {
+		if o.Err != nil {
+			a.Logger.Warn("Cannot fetch queues or connections from another broker", "broker", o.Node, "path", route,
+				"err", o.Err)
 			continue
 		}
-		wg.Go(func() {
-			var part []T
-			if err := a.Peer(id).Get(ctx, path, &part); err != nil {
-				a.Logger.Warn("Cannot fetch queues or connections from another broker", "broker", id, "path", route,
-					"err", err)
-				return
-			}
-			mu.Lock()
-			all = append(all, part...)
-			mu.Unlock()
-		})
+		all = append(all, o.Result...)
 	}
-	wg.Wait()
 	return all
 }
 

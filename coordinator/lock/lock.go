@@ -11,7 +11,6 @@ package lock
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/maphash"
@@ -20,6 +19,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/config"
@@ -75,6 +75,8 @@ func (r *Request) check() error {
 	}
 	return nil
 }
+
+var methodLocks = calls.Method[request, response]{Kind: wire.KindLocks, Envelope: calls.Plain}
 
 // request is the JSON message from a gateway to the coordinator.
 type request struct {
@@ -147,7 +149,7 @@ func (c *Coordinator) Tenant() coordinator.Tenant { return c.runtime }
 // Start makes the coordinator serve requests. Call it once, after the Tenant is attached.
 func (c *Coordinator) Start(n *cluster.Node) {
 	c.node = n
-	n.OnCall(wire.KindLocks, c.serve)
+	calls.Serve(n, methodLocks.HandlerFrom(c.serve))
 }
 
 // Call is a request whose order among the requests of its client is fixed. Calls may then run in any order: an unlock
@@ -186,12 +188,8 @@ func (x Call) Run(ctx context.Context) (granted []Queue, err error) {
 	if len(x.q.Queues) == 0 {
 		return nil, nil
 	}
-	payload, err := json.Marshal(x.q)
-	if err != nil {
-		return nil, err
-	}
 	for pause := (retry.Backoff{Min: 2 * time.Millisecond, Max: 100 * time.Millisecond}); ; {
-		a, err := x.attempt(ctx, payload)
+		a, err := x.attempt(ctx)
 		switch {
 		case err == nil && a.Limit != "":
 			return nil, fmt.Errorf("%w: %s", ErrLimit, a.Limit)
@@ -203,40 +201,30 @@ func (x Call) Run(ctx context.Context) (granted []Queue, err error) {
 	}
 }
 
-func (x Call) attempt(ctx context.Context, payload []byte) (a response, err error) {
+func (x Call) attempt(ctx context.Context) (a response, err error) {
 	node, err := x.c.runtime.Find(ctx, x.q.Group)
 	if err != nil {
 		return a, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	answer, err := x.c.node.Call(ctx, node, wire.KindLocks, payload)
-	if err != nil {
-		return a, err
-	}
-	err = json.Unmarshal(answer, &a)
-	return a, err
+	return methodLocks.Call(ctx, x.c.node, node, x.q)
 }
 
 // serve decides a gateway's request.
-func (c *Coordinator) serve(ctx context.Context, gateway int32, payload []byte) ([]byte, error) {
-	var q request
-	if json.Unmarshal(payload, &q) != nil || q.check() != nil {
-		return nil, wire.ErrMalformed
+func (c *Coordinator) serve(ctx context.Context, gateway int32, q request) (response, error) {
+	if q.check() != nil {
+		return response{}, wire.ErrMalformed
 	}
 	lead, err := c.runtime.Lead(q.Group)
 	if err != nil {
-		return nil, err
+		return response{}, err
 	}
 	l := lead.Local.(*leader)
-	a, err := coordinator.Decide(ctx, lead, q.Group, func() (response, error) {
+	return coordinator.Decide(ctx, lead, q.Group, func() (response, error) {
 		if q.Unlock {
 			return response{}, l.unlock(gateway, &q)
 		}
 		return l.lock(ctx, gateway, &q)
 	})
-	if err != nil {
-		return nil, err
-	}
-	return json.Marshal(a)
 }
