@@ -96,6 +96,7 @@ func TestLogin(t *testing.T) {
 }
 
 func TestFaultsOfTLS(t *testing.T) {
+	t.Parallel()
 	ours, theirs := testAuthority(t, "our-authority"), testAuthority(t, "their-authority")
 	in := func(d time.Duration) time.Time { return time.Now().Add(d) }
 	plain := commands{t, testBroker(t, nil)}
@@ -118,6 +119,7 @@ func TestFaultsOfTLS(t *testing.T) {
 }
 
 func TestClientCertificate(t *testing.T) {
+	t.Parallel()
 	ca := testAuthority(t, "our-authority")
 	server := serverTLS(t, ca.sign("127.0.0.1", time.Now().Add(time.Hour)))
 	server.ClientCAs, server.ClientAuth = x509.NewCertPool(), tls.RequireAndVerifyClientCert

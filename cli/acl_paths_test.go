@@ -28,6 +28,7 @@ func amqpRecord(key, user string, size int) kmsg.Record {
 }
 
 func TestNoRouteLeadsToADeniedTopic(t *testing.T) {
+	t.Parallel()
 	s := newACLStage(t)
 	s.must("topic create payments -p 1")
 	s.check(s.api("root", http.MethodPut, aclJSON{"type": "direct"}, "exchanges", "/", "bank"))
@@ -66,6 +67,7 @@ func TestNoRouteLeadsToADeniedTopic(t *testing.T) {
 }
 
 func TestDefaultExchangeGrantsOnlyByARule(t *testing.T) {
+	t.Parallel()
 	s := newACLStage(t)
 	s.must("topic create payments -p 1")
 	const forBob = "acl allow bob all --topic payments"
@@ -93,6 +95,7 @@ func TestDefaultExchangeGrantsOnlyByARule(t *testing.T) {
 }
 
 func TestNamesGiveNoPermission(t *testing.T) {
+	t.Parallel()
 	s := newACLStage(t)
 	s.must("topic create payments -p 1")
 	s.setRules(false, "acl allow alice create --cluster", "acl allow alice read --topic alice. --prefix")
@@ -135,6 +138,7 @@ func TestNamesGiveNoPermission(t *testing.T) {
 }
 
 func TestUserIDCannotBeForged(t *testing.T) {
+	t.Parallel()
 	s := newACLStage(t)
 	s.check(s.declare("root", "/", "q", nil))
 	s.setRules(false, "acl allow alice write --queue q")
@@ -151,6 +155,7 @@ func TestUserIDCannotBeForged(t *testing.T) {
 }
 
 func TestCommitChecksPermissionsAgain(t *testing.T) {
+	t.Parallel()
 	s := newACLStage(t)
 	s.check(s.declare("root", "/", "q", nil))
 	s.setRules(false, "acl allow alice write --queue q")
@@ -171,6 +176,7 @@ func TestCommitChecksPermissionsAgain(t *testing.T) {
 }
 
 func TestChangesLeaveAuditLines(t *testing.T) {
+	t.Parallel()
 	s := newACLStage(t)
 	s.setRules(false, "acl allow alice all --topic *", "acl allow alice all --cluster")
 	s.must("topic create by-kafka -p 1")

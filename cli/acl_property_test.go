@@ -323,6 +323,7 @@ func (s *aclStage) setRules(open bool, lines ...string) {
 }
 
 func TestBrokerAndExplainAgreeAndDenyWins(t *testing.T) {
+	t.Parallel()
 	s := newACLStage(t)
 	places, paths := s.build(), s.paths()
 	random := rand.New(rand.NewPCG(*aclSeed, 0))

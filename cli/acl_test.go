@@ -10,6 +10,7 @@ import (
 )
 
 func TestACLs(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("acl list", "USER PERMISSION OPERATION RESOURCE NAME PATTERN HOST")
 	c.fails("acl remove alice", base.ExitNotFound, "there is no such rule")
@@ -82,6 +83,7 @@ func TestWrongACLs(t *testing.T) {
 }
 
 func TestACLsForQueuesExchangesAndVirtualHosts(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("acl allow mailer --consumer --queue mails --vhost shop", "mailer allow read topic shop.mails literal")
 	c.must("acl allow web write --exchange orders", "web allow write topic orders literal")

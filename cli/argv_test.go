@@ -40,6 +40,7 @@ func sampleLeaves(commands []*cli.Command, f func(path []string, c *cli.Command)
 // A flag may appear before the command or anywhere among the arguments, with its value separate or after "=". The
 // command receives the same arguments in each case.
 func TestFlagsAnywhere(t *testing.T) {
+	t.Parallel()
 	app := testApp()
 	sampleLeaves(app.Commands, func(path []string, command *cli.Command) {
 		t.Run(strings.Join(path, "_"), func(t *testing.T) {
@@ -85,6 +86,7 @@ func TestFlagsAnywhere(t *testing.T) {
 }
 
 func TestEveryCommandRefusesWhatItDoesNotKnow(t *testing.T) {
+	t.Parallel()
 	sampleLeaves(testApp().Commands, func(path []string, command *cli.Command) {
 		for _, words := range [][]string{{"--no-such-flag"}, {"topic", "--no-such-flag=1"}, {"-Q", "topic"}} {
 			var stderr bytes.Buffer
@@ -100,6 +102,7 @@ func TestEveryCommandRefusesWhatItDoesNotKnow(t *testing.T) {
 }
 
 func TestEveryCommandHasHelpWithExamples(t *testing.T) {
+	t.Parallel()
 	sampleLeaves(testApp().Commands, func(path []string, command *cli.Command) {
 		for _, args := range [][]string{
 			slices.Concat([]string{"balsa"}, path, []string{"--help"}),
@@ -184,6 +187,7 @@ func TestWrongCommandLines(t *testing.T) {
 }
 
 func TestNobodyAnswers(t *testing.T) {
+	t.Parallel()
 	var stderr bytes.Buffer
 	code := run(t.Context(), []string{"balsa", "topic", "list", "-b", "127.0.0.1:1"}, strings.NewReader(""), io.Discard, &stderr)
 	if code != base.ExitUnreachable || !strings.Contains(stderr.String(), "no broker answers at 127.0.0.1:1") {

@@ -2,22 +2,17 @@ package cli
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/testkit"
-	"github.com/balsa-broker/balsa/server"
+	"github.com/balsa-broker/balsa/server/servertest"
 )
 
 // testBroker starts a single broker in this process and returns its address.
@@ -27,40 +22,16 @@ func testBroker(t *testing.T, set map[string]string) string {
 	return addr
 }
 
-// runBroker is like testBroker, and also returns the server.
-func runBroker(t *testing.T, set map[string]string) (string, *server.Server) {
+// runBroker is like testBroker, and also returns the broker.
+func runBroker(t *testing.T, set map[string]string) (string, *servertest.Broker) {
 	t.Helper()
-	addr, r := launch(t, set)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	testkit.Must(t, r.WaitReady(ctx))
-	return addr, r
-}
-
-// launch is like runBroker, but does not wait until the broker is ready.
-func launch(t *testing.T, set map[string]string) (string, *server.Server) {
-	t.Helper()
-	ports, err := harness.FreePorts(1) // the broker listens when it is ready, and others here take ports meanwhile
-	testkit.Must(t, err)
-	addr := fmt.Sprint("127.0.0.1:", ports[0])
 	static := map[string]string{
-		"log.dirs": filepath.Join(t.TempDir(), "data"), "listeners": "PLAINTEXT://" + addr, "balsa.cluster.listen": "127.0.0.1:0",
-		"balsa.gossip.listen": "127.0.0.1:0", "balsa.http.listen": "", "group.initial.rebalance.delay.ms": "0",
-		"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1", "balsa.log.level": "error",
+		"group.initial.rebalance.delay.ms": "0", "balsa.log.level": "error",
+		"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1",
 	}
 	maps.Copy(static, set)
-	b, err := config.NewBroker(static)
-	testkit.Must(t, err)
-	o := server.Options{Config: b, Version: Version}
-	o.Logger, o.Tail = server.NewLogger(b, t.Output())
-	r, err := server.Start(t.Context(), o)
-	testkit.Must(t, err)
-	t.Cleanup(func() {
-		if err := r.Stop(); err != nil {
-			t.Error(err)
-		}
-	})
-	return addr, r
+	b := servertest.Start(t, static)
+	return b.Address, b
 }
 
 // commands runs command lines against a broker.

@@ -116,6 +116,7 @@ func (b *lockedBuffer) String() string {
 // A producer and a consumer resume when the broker returns, although a proxy accepted and closed their connections in
 // the meantime.
 func TestClientsOutliveABrokerBehindAPort(t *testing.T) {
+	t.Parallel()
 	f, c := frontedBroker(t)
 	c.must("topic create t -p 1")
 	var consumed, consumeErr lockedBuffer
@@ -152,6 +153,7 @@ func TestClientsOutliveABrokerBehindAPort(t *testing.T) {
 
 // The producer fails after its timeout if the broker does not return.
 func TestProduceEndsWhenTheBrokerIsGone(t *testing.T) {
+	t.Parallel()
 	f, c := frontedBroker(t)
 	c.must("topic create t -p 1")
 	in, lines := io.Pipe()

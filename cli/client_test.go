@@ -19,6 +19,7 @@ import (
 
 // A frozen broker accepts connections but never responds. Even as the first seed, it does not block commands.
 func TestFrozenBrokerAmongThose(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	frozen, err := net.Listen("tcp", "127.0.0.1:0")
 	testkit.Must(t, err)
@@ -30,6 +31,7 @@ func TestFrozenBrokerAmongThose(t *testing.T) {
 
 // transfer-leader returns only after the leadership has moved.
 func TestTransferLeader(t *testing.T) {
+	t.Parallel()
 	address, r := runBroker(t, nil)
 	gossip := r.GossipAddress()
 	testBroker(t, map[string]string{"node.id": "2", "balsa.join": gossip})
@@ -80,6 +82,7 @@ func TestTransferLeader(t *testing.T) {
 
 // consume --follow also reads partitions that are added later.
 func TestConsumeNewPartitions(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create t -p 1 -r 1")
 	c.produce("t", 0, 1)

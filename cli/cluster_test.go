@@ -18,6 +18,7 @@ import (
 
 // After a second broker joins, plan shows the moves, rebalance asks before it makes them, and the next plan is empty.
 func TestRebalanceCommand(t *testing.T) {
+	t.Parallel()
 	address, r := runBroker(t, nil)
 	gossip := r.GossipAddress()
 	c := commands{t, address}
@@ -90,6 +91,7 @@ func (s *shownTwice) Write(b []byte) (int, error) {
 
 // A move that was cancelled or replaced by another is reported as an error.
 func TestMoveThatEndsElsewhere(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders")
 	cl := c.client()

@@ -10,6 +10,7 @@ import (
 
 // Settings of a running cluster are changed, previewed, listed with where they come from, and undone.
 func TestClusterSettings(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, map[string]string{"num.partitions": "2"})}
 	c.must("topic create orders -p 1")
 	if out := c.must("config list -o json"); out != "[]\n" {
@@ -49,6 +50,7 @@ func TestClusterSettings(t *testing.T) {
 }
 
 func TestQuotaCommands(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("quota set producer_byte_rate=10MB request_percentage=50 --client billing --dry-run", "client billing producer_byte_rate 10000000 would be set")
 	if out := c.must("quota list -o json"); out != "[]\n" {
@@ -72,6 +74,7 @@ func TestQuotaCommands(t *testing.T) {
 }
 
 func TestFeatureCommands(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("feature list", "FEATURE LEVEL NEWEST", "group.version 1 1")
 	c.must("feature upgrade", "Every feature has its newest level.")
@@ -81,6 +84,7 @@ func TestFeatureCommands(t *testing.T) {
 
 // OTHERWISE uses the unit of the setting, even if the fallback setting has another unit.
 func TestOtherwiseHasTheUnitOfTheSetting(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 1 -c retention.ms=7200000")
 	c.must("config describe retention.ms --topic orders", "topic orders retention.ms 7200000 topic 604800000")

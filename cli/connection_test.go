@@ -33,6 +33,7 @@ func kafkaSocket(t *testing.T, address, clientID string) net.Conn {
 }
 
 func TestConnectionsOfAllProtocolsAreListedAndClosed(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	billing, other := kafkaSocket(t, c.addr, "billing"), kafkaSocket(t, c.addr, "other")
 	worker, err := amqp.DialConfig("amqp://guest:guest@"+c.addr+"/", amqp.Config{Properties: amqp.Table{"connection_name": "worker", "product": "pika"}})

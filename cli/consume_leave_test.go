@@ -47,6 +47,7 @@ func (c commands) membersOf(group string, n int) []operations.GroupMember {
 
 // A member that is interrupted while it joins leaves the group: the others do not wait for its session to end.
 func TestInterruptedWhileJoining(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 1")
 	c.produce("orders", 0, 1)
@@ -72,6 +73,7 @@ func TestInterruptedWhileJoining(t *testing.T) {
 
 // A member whose output is closed leaves the group: balsa consume --group billing | head -1.
 func TestClosedPipe(t *testing.T) {
+	t.Parallel()
 	const argv = "CLI_TEST_ARGV"
 	if line := os.Getenv(argv); line != "" {
 		os.Exit(Main(strings.Fields(line)))
@@ -106,6 +108,7 @@ func TestClosedPipe(t *testing.T) {
 
 // A static member that died keeps its partitions until it is removed.
 func TestRemoveMember(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 1")
 	c.produce("orders", 0, 1)
@@ -131,6 +134,7 @@ func TestRemoveMember(t *testing.T) {
 // A member that receives nothing, because of a quota or a slow link, has not reached the end. It ends only once the
 // remaining records are committed.
 func TestMemberKnowsWhatIsLeft(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 1")
 	c.produce("orders", 0, 3)

@@ -18,6 +18,7 @@ import (
 // The last record of a plan may be aborted. The client skips it silently, and an open transaction after it blocks all
 // later records.
 func TestConsumeEndsBehindAnAbortedRecord(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 1")
 	c.produce("orders", 0, 2)
@@ -37,6 +38,7 @@ func TestConsumeEndsBehindAnAbortedRecord(t *testing.T) {
 
 // Skip passes only over deleted records.
 func TestConsumePlanSkips(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 2")
 	c.produce("orders", 0, 5)
@@ -54,16 +56,21 @@ func TestConsumePlanSkips(t *testing.T) {
 	if r, err := adm.DeleteRecords(t.Context(), gone); err != nil || r.Error() != nil {
 		t.Fatal(err, r.Error())
 	}
-	moved := false
-	for try := 0; !moved && try < 10; try++ { // each gives up after three seconds
-		moved = plan.Skip(t.Context(), cl, false)
-	}
+	testkit.UntilOK(t, "the new start offsets are visible", func() error {
+		starts, err := adm.ListStartOffsets(t.Context(), "orders")
+		if at := starts["orders"]; err == nil && (at[0].Offset != 5 || at[1].Offset != 4) {
+			err = fmt.Errorf("they are %+v", at)
+		}
+		return err
+	})
+	moved := plan.Skip(t.Context(), cl, false)
 	if !moved || len(plan.Ends) != 1 || plan.Next[base.TopicPartition{Topic: "orders", Partition: 1}] != 4 {
 		t.Errorf("one partition is at its end, one has a record left: %+v", plan)
 	}
 }
 
 func TestConsumeParts(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create logs-a -p 1")
 	c.must("topic create logs-b -p 1")
@@ -113,6 +120,7 @@ func TestConsumeParts(t *testing.T) {
 
 // The last record is not at the last offset, because a transaction's marker follows it.
 func TestLastRecordsOfTransactions(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create t -p 1")
 	cl := c.client(kgo.TransactionalID("x"))
@@ -130,6 +138,7 @@ func TestLastRecordsOfTransactions(t *testing.T) {
 
 // consume --follow reads a recreated topic from its start.
 func TestFollowRecreatedTopic(t *testing.T) {
+	t.Parallel()
 	for _, what := range []string{"t", "t --group g", "t*"} {
 		c := commands{t, testBroker(t, nil)}
 		c.must("topic create t -p 1")
@@ -150,6 +159,7 @@ func TestFollowRecreatedTopic(t *testing.T) {
 }
 
 func TestConsumeGrep(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 1")
 	c.feed("produce orders --key-separator :", "a:paid\nb:Refund 1\na:refund 2\nrefund:sent\n")
@@ -170,6 +180,7 @@ func TestConsumeGrep(t *testing.T) {
 }
 
 func TestFromAppliesToATopicThatIsNewToAShareGroup(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create a b -p 1")
 	c.feed("produce a", "in-a\n")

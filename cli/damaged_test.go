@@ -26,6 +26,7 @@ func statusServer(t *testing.T, damaged ...api.ReplicaFailure) (address string) 
 
 // partition describe, to which the alerts refer, shows damaged replicas.
 func TestDescribeTellsOfDamage(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 2 -r 1")
 	address := statusServer(t,

@@ -20,6 +20,7 @@ import (
 
 // A bundle has all files of the brokers that respond, the errors of the others, and no records.
 func TestDebugBundle(t *testing.T) {
+	t.Parallel()
 	address, r := runBroker(t, map[string]string{"balsa.http.listen": "127.0.0.1:0", "balsa.log.level": "info"})
 	c := commands{t, address}
 	c.must("topic create orders -p 2")

@@ -13,6 +13,7 @@ import (
 )
 
 func TestDefinitionsImport(t *testing.T) {
+	t.Parallel()
 	address, _ := runBroker(t, nil)
 	c := commands{t, address}
 	importing := func(content string) string {

@@ -15,6 +15,7 @@ import (
 
 // The cluster has had a user before --secure was given, so the brokers do not create the first user.
 func TestDevAdminCanLogInWhenOtherUsersExist(t *testing.T) {
+	t.Parallel()
 	ports, err := harness.FreePorts(1)
 	testkit.Must(t, err)
 	address, dir := fmt.Sprint("127.0.0.1:", ports[0]), t.TempDir()

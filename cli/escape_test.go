@@ -28,6 +28,7 @@ func (c commands) atTerminal(typed string, args ...string) (code int, screen str
 }
 
 func TestClientsCannotControlTheTerminal(t *testing.T) {
+	t.Parallel()
 	const evil = "\x1b]0;title\a\u009b2J"
 	c := commands{t, testBroker(t, nil)}
 	conn, err := amqp.DialConfig("amqp://guest:guest@"+c.addr+"/", amqp.Config{Properties: amqp.Table{"connection_name": "n" + evil}})

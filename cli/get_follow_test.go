@@ -13,6 +13,7 @@ import (
 // get --follow consumes pushed messages. Those that it does not acknowledge stay in the queue and do not count as
 // failed.
 func TestGetFollows(t *testing.T) {
+	t.Parallel()
 	address, _ := runBroker(t, nil)
 	c := commands{t, address}
 	c.must("queue declare jobs --argument x-delivery-limit=0") // a failure would drop the message
@@ -49,6 +50,7 @@ func TestGetFollows(t *testing.T) {
 
 // One command declares each kind of exchange and queue. Messages go in with and without confirms, and come out by push and by pull.
 func TestKindsOfExchangesAndQueues(t *testing.T) {
+	t.Parallel()
 	address, _ := runBroker(t, nil)
 	c := commands{t, address}
 	c.must("queue declare durable --max-priority 5")

@@ -16,6 +16,7 @@ import (
 )
 
 func TestGroupCommands(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 2")
 	c.produce("orders", 0, 5)
@@ -94,6 +95,7 @@ func TestGroupCommands(t *testing.T) {
 
 // A group with members is described with them, and neither reset nor deleted.
 func TestGroupWithMembers(t *testing.T) {
+	t.Parallel()
 	for _, protocol := range []string{"classic", "consumer"} {
 		t.Run(protocol, func(t *testing.T) {
 			c := commands{t, testBroker(t, nil)}
@@ -131,6 +133,7 @@ func servesConsumerGroups(c commands) bool {
 
 // Without a name the lag of all groups is shown, a line each.
 func TestLagOfAllGroups(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	if out := c.must("group lag -o json"); out != "[]\n" {
 		t.Errorf("no groups: %s", out)

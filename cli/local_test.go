@@ -14,6 +14,7 @@ import (
 
 // With --local, the client sends what is meant for the controller to the local broker, and names the controller when it connects (KIP-1242).
 func TestLocalSocketStandsForEveryBroker(t *testing.T) {
+	t.Parallel()
 	data := filepath.Join(t.TempDir(), "data")
 	runBroker(t, map[string]string{"log.dirs": data})
 	socket, err := server.DialLocal(t.Context(), filepath.Join(data, server.LocalSocket))

@@ -8,6 +8,7 @@ import (
 
 // Levels are changed on running brokers: of one logger, or of all that have none of their own.
 func TestLogLevelCommands(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("log-level set warn", "1 root WARN")
 	c.must("log-level list", "1 raft WARN", "1 root WARN")

@@ -8,6 +8,7 @@ import (
 
 // The names of these topics exceed the size limit of one request.
 func TestCommandsTakeThousandsOfTopics(t *testing.T) {
+	t.Parallel()
 	const count = 2500
 	c := commands{t, testBroker(t, nil)}
 	var names strings.Builder

@@ -99,6 +99,7 @@ const pageMark = "<!-- From here on made by `go test ./cli -run TestMetricsPage 
 
 // Every metric of a running broker is in docs/metrics.md, with its type, labels and help, and no other.
 func TestMetricsPage(t *testing.T) {
+	t.Parallel()
 	http := exercised(t)
 	var page strings.Builder
 	table := func(title, prefix string, from []metricFamily) (rest []metricFamily) {
@@ -190,6 +191,7 @@ var (
 
 // A broker exports every metric that the alerts and the dashboard query.
 func TestDeployedQueriesAskForWhatIsThere(t *testing.T) {
+	t.Parallel()
 	http := exercised(t)
 	shown := map[string]bool{}
 	for _, f := range append(scrape(t, http+"/metrics"), scrape(t, http+"/metrics/kafka")...) {
@@ -275,6 +277,7 @@ var ofAPIs = regexp.MustCompile(`balsa_kafka_(requests|request_duration|errors)_
 
 // No label of /metrics holds a client-chosen name, so its size does not grow with topics, partitions and groups.
 func TestMetricsDoNotGrow(t *testing.T) {
+	t.Parallel()
 	address, r := runBroker(t, map[string]string{"balsa.http.listen": "127.0.0.1:0"})
 	c := commands{t, address}
 	count := func() (n int) {

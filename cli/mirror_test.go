@@ -19,7 +19,6 @@ const quickRounds = " -c mirror.metadata.refresh.interval.ms=100"
 
 // twoClusters starts a source and a target, each with one broker.
 func twoClusters(t *testing.T) (source, target commands) {
-	t.Parallel()
 	settings := map[string]string{"balsa.mirror.dir": "", "balsa.amqp.listen": ""}
 	return commands{t, testBroker(t, settings)}, commands{t, testBroker(t, settings)}
 }
@@ -44,6 +43,7 @@ func transact(t *testing.T, cl *kgo.Client, topic string, end kgo.TransactionEnd
 }
 
 func TestMirrorIsCreatedVerifiedAndFailsOver(t *testing.T) {
+	t.Parallel()
 	source, c := twoClusters(t)
 	source.must("topic create orders payments -p 2")
 	source.produce("orders", 1, 5)
@@ -101,6 +101,7 @@ func TestMirrorIsCreatedVerifiedAndFailsOver(t *testing.T) {
 }
 
 func TestMirrorWaitFailsIfATopicIsLeftOut(t *testing.T) {
+	t.Parallel()
 	source, c := twoClusters(t)
 	source.must("topic create orders payments")
 	c.must("topic create orders")
@@ -114,6 +115,7 @@ func TestMirrorWaitFailsIfATopicIsLeftOut(t *testing.T) {
 
 // The source's topic is recreated with the same records but one, while the mirror does not look.
 func TestMirrorVerifyFindsOneChangedRecord(t *testing.T) {
+	t.Parallel()
 	source, c := twoClusters(t)
 	fill := func(changed int) {
 		source.must("topic create orders -p 1 -c retention.ms=-1")
@@ -140,6 +142,7 @@ func TestMirrorVerifyFindsOneChangedRecord(t *testing.T) {
 }
 
 func TestMirrorPromotionWaitsForOpenTransaction(t *testing.T) {
+	t.Parallel()
 	source, c := twoClusters(t)
 	source.must("topic create orders -p 1")
 	c.must("mirror create old --wait --from " + source.addr + quickRounds)
@@ -159,6 +162,7 @@ func TestMirrorPromotionWaitsForOpenTransaction(t *testing.T) {
 }
 
 func TestMirrorCheckNamesWhatWouldFail(t *testing.T) {
+	t.Parallel()
 	source, c := twoClusters(t)
 	source.must("topic create orders payments -p 2")
 	source.produce("orders", 0, 3)
@@ -192,6 +196,7 @@ func TestMirrorCheckNamesWhatWouldFail(t *testing.T) {
 }
 
 func TestGroupCopy(t *testing.T) {
+	t.Parallel()
 	other, c := twoClusters(t)
 	for _, cluster := range []commands{c, other} {
 		cluster.must("topic create orders -p 1")

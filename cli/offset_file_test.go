@@ -12,6 +12,7 @@ import (
 
 // The offsets of a group are exported, and another group gets them from the file or from the first one.
 func TestCopyOffsets(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 2")
 	c.produce("orders", 0, 5)

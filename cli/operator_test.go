@@ -16,6 +16,7 @@ import (
 
 // Operators need one address: the commands work through the Kafka port of a broker without an HTTP server.
 func TestOperatorCommandsThroughKafka(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 1 -r 1")
 	c.must("cluster undrain 1", "broker 1: active")
@@ -36,6 +37,7 @@ func TestHTTPFlagWins(t *testing.T) {
 
 // For a healthy cluster, status --wait returns at once and prints the diagnosis first.
 func TestClusterStatus(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 2 -r 1")
 	if out := c.must("cluster status --check --wait", "under-replicated 0 leaderless 0 reassigning 0"); !strings.HasPrefix(out, "All is well: 1 broker is up") {

@@ -11,6 +11,7 @@ import (
 
 // A dry run refuses what the run itself would.
 func TestDryRunChecks(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create t -p 2")
 	file := filepath.Join(t.TempDir(), "plan.json")

@@ -7,6 +7,7 @@ import (
 )
 
 func TestPolicyCommands(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("queue declare jobs jobs-eu mails")
 	c.must("policy set short --pattern ^jobs max-length=10 --dry-run", "short: would be set; it would apply to 2 queues: jobs, jobs-eu")

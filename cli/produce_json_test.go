@@ -12,6 +12,7 @@ import (
 
 // What balsa consume -o json prints goes back in, and gives the same records.
 func TestRecordsGoOutAndIn(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create from -p 3")
 	c.must("topic create to -p 3")

@@ -13,6 +13,7 @@ import (
 
 // A long input is sent in batches within the topic's size limit, even if the topic does not exist yet.
 func TestProduceManyLines(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, map[string]string{"message.max.bytes": "262144"})}
 	c.must("topic create usual --config max.message.bytes=1048588")
 	c.must("topic create small --config max.message.bytes=20000")
@@ -31,6 +32,7 @@ func TestProduceManyLines(t *testing.T) {
 
 // Byte-order marks, line ends and encodings do not change the records.
 func TestProduceFilesAsPeopleSaveThem(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	for i, v := range []struct{ flags, input, want string }{
 		{"-K :", "\xEF\xBB\xBFk1:Zoë\nk2:b\n", "k1=Zoë;k2=b;"},
@@ -57,6 +59,7 @@ func TestProduceFilesAsPeopleSaveThem(t *testing.T) {
 
 // The error for an invalid record names its line and the cause, even for the last record.
 func TestProduceNamesTheLine(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create t -p 1 -c max.message.bytes=20000")
 	c.must("topic create compacted -p 1 -c cleanup.policy=compact")
@@ -87,6 +90,7 @@ func TestProduceNamesTheLine(t *testing.T) {
 
 // If a topic has too few in-sync replicas, the error gives the broker's reason and not only the timeout.
 func TestProduceSaysWhyNothingIsAcknowledged(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create t -p 1 -c min.insync.replicas=2")
 	if code, said := c.send("t --timeout 1s", "a\n"); code != base.ExitUnreachable || !strings.Contains(said, "NOT_ENOUGH_REPLICAS") || !strings.Contains(said, "t needs 2 in sync") {
@@ -105,6 +109,7 @@ func TestProduceSaysWhyNothingIsAcknowledged(t *testing.T) {
 
 // A header's value is what was typed, with its spaces.
 func TestProduceHeaders(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	args := []string{"balsa", "produce", "t", "--header", "a= b ", "-H", "c=d=e,f", "--brokers", c.addr}
 	if code := run(t.Context(), args, strings.NewReader("v\n"), io.Discard, io.Discard); code != 0 {

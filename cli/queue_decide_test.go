@@ -23,6 +23,7 @@ func (c commands) comes(queue, want string) {
 
 // A person tries half messages, delays for a topic, filters and retries without a client.
 func TestRocketMQFeatureCommands(t *testing.T) {
+	t.Parallel()
 	address, _ := runBroker(t, nil)
 	c := commands{t, address}
 	c.must("queue declare orders questions")

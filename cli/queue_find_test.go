@@ -11,6 +11,7 @@ import (
 
 // A person looks for a message, and learns which client had it.
 func TestFindAndTraceCommands(t *testing.T) {
+	t.Parallel()
 	address, _ := runBroker(t, nil)
 	c := commands{t, address}
 	c.must("queue declare jobs")

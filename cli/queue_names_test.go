@@ -9,6 +9,7 @@ import (
 )
 
 func TestTopicCommandsKnowQueues(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("vhost create shop")
 	c.must("queue declare %DLQ%mails __own")
@@ -42,6 +43,7 @@ func TestTopicCommandsKnowQueues(t *testing.T) {
 }
 
 func TestQueueNameNeverSelectsAnUnrelatedTopic(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create shop.orders shop-orders -p 1")
 	for _, command := range []string{"topic delete", "topic empty", "topic describe", "queue delete"} {
@@ -61,6 +63,7 @@ func TestQueueNameNeverSelectsAnUnrelatedTopic(t *testing.T) {
 }
 
 func TestMissingTopicIsNamedAsSuch(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, map[string]string{"auto.create.topics.enable": "false"})}
 	for _, line := range []string{
 		"topic describe nope", "topic list nope", "topic delete nope", "topic delete nope --dry-run", "topic empty nope --yes", "topic alter nope -p 2",
@@ -72,6 +75,7 @@ func TestMissingTopicIsNamedAsSuch(t *testing.T) {
 }
 
 func TestGroupsOfATopicAreListed(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders payments -p 2")
 	c.must("group list --topic orders", "no group reads orders")
@@ -90,6 +94,7 @@ func TestGroupsOfATopicAreListed(t *testing.T) {
 }
 
 func TestDelayedMessagesAreNotReady(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("queue declare jobs")
 	c.feed("publish --queue jobs", "now\n")
@@ -108,6 +113,7 @@ func TestDelayedMessagesAreNotReady(t *testing.T) {
 }
 
 func TestPreviewsAndListsDescribeQueues(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("queue declare brief --argument x-message-ttl=60000")
 	c.must("queue declare jobs mails")

@@ -8,6 +8,7 @@ import (
 )
 
 func TestRedriveCommand(t *testing.T) {
+	t.Parallel()
 	address, _ := runBroker(t, nil)
 	c := commands{t, address}
 	c.must("queue declare failed other")

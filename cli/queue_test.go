@@ -15,6 +15,7 @@ import (
 
 // A person asks a service, and sees the answer.
 func TestRequestCommand(t *testing.T) {
+	t.Parallel()
 	address, _ := runBroker(t, nil)
 	c := commands{t, address}
 	c.must("queue declare double")
@@ -50,6 +51,7 @@ func TestRequestCommand(t *testing.T) {
 
 // A person tries queues and exchanges without a client.
 func TestQueueCommands(t *testing.T) {
+	t.Parallel()
 	address, _ := runBroker(t, nil)
 	c := commands{t, address}
 	c.must("queue declare jobs --argument x-max-length=10", "jobs: declared")
@@ -107,6 +109,7 @@ func TestQueueCommands(t *testing.T) {
 }
 
 func TestCommandsMarkWhatHasNoEffect(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("queue declare tasks --argument x-ha-policy=all --argument x-max-length=5")
 	c.must("exchange declare bus --argument x-expires=60000")

@@ -12,6 +12,7 @@ import (
 )
 
 func TestRemovalsAskAtATerminalAndSayHowMuchTheyRemoved(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("vhost create shop")
 	c.must("queue declare cart --vhost shop")
@@ -70,6 +71,7 @@ func TestRemovalsAskAtATerminalAndSayHowMuchTheyRemoved(t *testing.T) {
 }
 
 func TestEveryCommandThatAsksHasADryRun(t *testing.T) {
+	t.Parallel()
 	var visit func(path string, commands []*cli.Command)
 	visit = func(path string, commands []*cli.Command) {
 		for _, c := range commands {

@@ -13,6 +13,7 @@ import (
 
 // The brokers count what clients write and read, and the command has a row for each topic and group.
 func TestTopCommand(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 1 -r 1")
 	c.produce("orders", 0, 100)

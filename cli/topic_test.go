@@ -12,6 +12,7 @@ import (
 )
 
 func TestTopicPatterns(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	for _, name := range []string{"test-a", "test-b", "tests", "orders"} {
 		c.must("topic create " + name + " -p 1")
@@ -39,6 +40,7 @@ func TestTopicPatterns(t *testing.T) {
 }
 
 func TestTopicTrim(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create t -p 2")
 	cl := c.client()
@@ -72,6 +74,7 @@ func TestTopicTrim(t *testing.T) {
 }
 
 func TestTopicSettingsWithUnits(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	_, _, said := c.run("topic create t -p 1 -c retention.ms=7d -c retention.bytes=1GB -c segment.bytes=16MiB")
 	if !strings.Contains(said, "retention.ms=7d: 604800000\n") {
@@ -84,6 +87,7 @@ func TestTopicSettingsWithUnits(t *testing.T) {
 }
 
 func TestTopicListSizes(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create small -p 1")
 	c.must("topic create large -p 2")

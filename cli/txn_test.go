@@ -33,6 +33,7 @@ func apiKeys(t *testing.T, cl *kgo.Client) []int16 {
 }
 
 func TestTxnCommands(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 2")
 	cl := c.client(kgo.TransactionalID("billing-1"), kgo.TransactionTimeout(time.Minute))
@@ -71,6 +72,7 @@ func TestTxnCommands(t *testing.T) {
 
 // find-hanging reports a transaction that no coordinator knows, and prints a command that aborts it.
 func TestHangingTransaction(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, map[string]string{"transaction.partition.verification.enable": "false"})}
 	c.must("topic create orders -p 1")
 	cl := c.client()

@@ -12,6 +12,7 @@ import (
 )
 
 func TestUserSecret(t *testing.T) {
+	t.Parallel()
 	s := newACLStage(t)
 	// The broker closes a connection after a wrong signature, so each attempt uses a new one.
 	signs := func(secret string) bool {

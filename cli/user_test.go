@@ -15,6 +15,7 @@ import (
 )
 
 func TestUsers(t *testing.T) {
+	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	file := filepath.Join(t.TempDir(), "password")
 	testkit.Must(t, os.WriteFile(file, []byte("secret\r\n"), 0o600))
@@ -75,6 +76,7 @@ func TestPrintUser(t *testing.T) {
 
 // The path of the data directory may exceed the length limit of a socket path.
 func TestLocalSocketOfALongPath(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), strings.Repeat("long", 40))
 	c := commands{t, testBroker(t, map[string]string{"log.dirs": dir})}
 	c.must("user create admin --generate --local --data-dir " + dir)

@@ -25,6 +25,7 @@ import (
 const messagesPath = "/console/messages?topic=orders"
 
 func TestRootIsTextUnlessHTMLIsAskedFor(t *testing.T) {
+	t.Parallel()
 	b := start(t)
 	b.expect("curl", b.send("GET", "/", ""), http.StatusOK, "balsa test\n")
 	b.expect("the manual for curl", b.send("GET", "/docs/console", ""), http.StatusOK, "# Console\n")
@@ -40,6 +41,7 @@ func TestRootIsTextUnlessHTMLIsAskedFor(t *testing.T) {
 // A form changes something only with its token, under the broker's own host name, from the console's own site, and
 // after the confirmation.
 func TestChangesNeedTokenHostAndConfirmation(t *testing.T) {
+	t.Parallel()
 	b := start(t, "balsa.console.hosts", "console.example")
 	b.createTopic("orders", 1)
 	const path = "/console/do/produce?topic=orders"
@@ -79,6 +81,7 @@ func TestChangesNeedTokenHostAndConfirmation(t *testing.T) {
 }
 
 func TestAnonymousVisitorsSeeRecordsOnlyWhereAllowed(t *testing.T) {
+	t.Parallel()
 	const setting = "balsa.console.anonymous.access"
 	for name, c := range map[string]struct {
 		set         []string
@@ -140,6 +143,7 @@ func (b *testBroker) login() *testBroker {
 }
 
 func TestLoginAndItsEnds(t *testing.T) {
+	t.Parallel()
 	b := startSecured(t)
 	const page = "/console/topics"
 	b.expect("a page", b.send("GET", page, ""), http.StatusSeeOther, "/console/login?next=%2Fconsole%2Ftopics")
@@ -183,6 +187,7 @@ func TestLoginAndItsEnds(t *testing.T) {
 // A user without permissions learns no names and changes nothing through any view or action. Each permission then
 // allows the same as it does for a Kafka client.
 func TestRightsAreThoseOfClients(t *testing.T) {
+	t.Parallel()
 	b := startSecured(t)
 	b.fill("orders", "billing", "jobs", "a-secret")
 	shop := b.login()

@@ -15,6 +15,7 @@ import (
 )
 
 func TestTopicGrowsIsEmptiedAndLosesItsGroup(t *testing.T) {
+	t.Parallel()
 	b := start(t)
 	b.fill("orders", "billing", "jobs", "text")
 	var readers console.TopicGroups
@@ -34,6 +35,7 @@ func TestTopicGrowsIsEmptiedAndLosesItsGroup(t *testing.T) {
 }
 
 func TestConnectionIsListedAndClosed(t *testing.T) {
+	t.Parallel()
 	b := start(t)
 	c := b.connect("billing")
 	for query, want := range map[string]int{"q=BILL": 1, "q=bill&protocol=amqp": 0} {
@@ -47,6 +49,7 @@ func TestConnectionIsListedAndClosed(t *testing.T) {
 }
 
 func TestSettingsWithoutEffectAreHiddenUnlessSet(t *testing.T) {
+	t.Parallel()
 	b := start(t, "num.network.threads", "5")
 	const set, unset = `data-setting="num.network.threads"`, `data-setting="num.io.threads"`
 	page := b.send("GET", "/console/settings", "").body
@@ -78,6 +81,7 @@ func (b *testBroker) as(user, password string) *testBroker {
 }
 
 func TestPasswordIsInNoPageAndNoLog(t *testing.T) {
+	t.Parallel()
 	b := startAsAdmin(t)
 	const path, password = "/console/do/create-user", "tr0ub4dor"
 	token := "&token=" + hidden(t, b.send("GET", path, ""), "token")
@@ -108,6 +112,7 @@ func TestPasswordIsInNoPageAndNoLog(t *testing.T) {
 }
 
 func TestACLsTakeEffectAndOnlyTheChosenOneIsRemoved(t *testing.T) {
+	t.Parallel()
 	b := startAsAdmin(t)
 	_, err := operations.NewClient(b.kafka).API().Do(t.Context(), "PUT", "/api/vhosts/app", nil, nil)
 	testkit.Must(t, err)

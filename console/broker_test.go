@@ -12,7 +12,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -21,12 +20,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/api"
-	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/console"
 	"github.com/balsa-broker/balsa/internal/logtail"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/server"
+	"github.com/balsa-broker/balsa/server/servertest"
 )
 
 // testBroker is a whole broker in this process, and a visitor of its console.
@@ -46,23 +45,16 @@ type testBroker struct {
 func start(t *testing.T, set ...string) *testBroker {
 	t.Helper()
 	dir := t.TempDir()
-	settings := map[string]string{
-		"log.dirs": dir, "listeners": "PLAINTEXT://127.0.0.1:0", "balsa.http.listen": "127.0.0.1:0", "balsa.amqp.listen": "",
-		"balsa.cluster.listen": "127.0.0.1:0", "balsa.gossip.listen": "127.0.0.1:0", "offsets.topic.num.partitions": "1",
-	}
+	// The certificates of the tests name 127.0.0.1.
+	settings := map[string]string{"log.dirs": dir, "balsa.http.listen": "127.0.0.1:0", "offsets.topic.num.partitions": "1"}
 	for i := 0; i < len(set); i += 2 {
 		settings[set[i]] = set[i+1]
 	}
-	c, err := config.NewBroker(settings)
-	testkit.Must(t, err)
-	o := server.Options{Config: c, Version: "test"}
-	o.Logger, o.Tail = server.NewLogger(c, io.Discard)
-	s, err := server.Start(t.Context(), o)
-	testkit.Must(t, err)
-	stop := sync.OnceFunc(func() { testkit.Must(t, s.Stop()) })
-	t.Cleanup(stop)
-	testkit.Must(t, s.WaitReady(t.Context()))
-	b := &testBroker{t: t, server: s, stop: stop, root: "http://" + s.HTTPAddress(), header: http.Header{}, log: o.Tail, socket: filepath.Join(dir, server.LocalSocket)}
+	s := servertest.Start(t, settings)
+	b := &testBroker{
+		t: t, server: s.Server, stop: s.Stop, root: "http://" + s.HTTPAddress(), header: http.Header{}, log: s.Log,
+		socket: filepath.Join(dir, server.LocalSocket),
+	}
 	b.http = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	b.kafka = b.client()
 	return b

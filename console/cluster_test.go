@@ -18,6 +18,7 @@ import (
 // The console of one broker reads from and writes to leaders on other brokers, and shows the remaining data when one of
 // them is down.
 func TestOneConsoleReachesAllBrokers(t *testing.T) {
+	t.Parallel()
 	first := start(t)
 	second := start(t, "node.id", "2", "balsa.join", first.server.GossipAddress())
 	first.createTopic("orders", 2)
@@ -47,6 +48,7 @@ func (c *metadataSizes) OnBrokerRead(_ kgo.BrokerMetadata, key int16, bytes int,
 
 // The status of a healthy cluster does not need the metadata of its partitions. Unhealthy partitions are still listed.
 func TestStatusReadsPartitionsOnlyToListThem(t *testing.T) {
+	t.Parallel()
 	const partitions = 100
 	first := start(t)
 	second := start(t, "node.id", "2", "balsa.join", first.server.GossipAddress())

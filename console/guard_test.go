@@ -30,6 +30,7 @@ func (b *testBroker) expectGuard(who string, refused bool) {
 }
 
 func TestWebPagesOfOtherSitesAreRefusedAndToolsAreNot(t *testing.T) {
+	t.Parallel()
 	b := start(t, "balsa.console.hosts", "console.example")
 	b.fill("orders", "billing", "jobs", "text")
 	for who, c := range map[string]struct {
@@ -50,6 +51,7 @@ func TestWebPagesOfOtherSitesAreRefusedAndToolsAreNot(t *testing.T) {
 }
 
 func TestHTTPPortIsNoWayAroundALogin(t *testing.T) {
+	t.Parallel()
 	const protocols, anonymous = "listener.security.protocol.map", "balsa.console.anonymous.access"
 	for name, c := range map[string]struct {
 		set        []string

@@ -14,6 +14,7 @@ import (
 
 // With a key index, a search by key lists the same records as a scan, and reads only their batches.
 func TestKeyIndexNarrowsTheSearch(t *testing.T) {
+	t.Parallel()
 	b := start(t, "transaction.state.log.num.partitions", "1")
 	b.createTopic("orders", 2)
 	cl := b.client(kgo.TransactionalID("shop"), kgo.ProducerBatchCompression(kgo.NoCompression()))

@@ -37,6 +37,7 @@ func (b *testBroker) pages(query string) (all []string) {
 
 // For any sizes of records and batches, the pages list every record once, in timestamp order.
 func TestPagesHaveEveryRecordInOrder(t *testing.T) {
+	t.Parallel()
 	b := start(t)
 	b.createTopic("orders", 4) // the last stays empty
 	random := rand.New(rand.NewPCG(1, 2))
@@ -86,6 +87,7 @@ func TestPagesHaveEveryRecordInOrder(t *testing.T) {
 
 // A page stops at its read limit, even for records that are small on disk. The next pages have the rest.
 func TestLargeRecordsSpendTheBudget(t *testing.T) {
+	t.Parallel()
 	b := start(t)
 	b.createTopic("orders", 1)
 	value := bytes.Repeat([]byte("0123456789"), 1_000_000)
@@ -111,6 +113,7 @@ func TestLargeRecordsSpendTheBudget(t *testing.T) {
 }
 
 func TestTransactionsAndTheirMarkers(t *testing.T) {
+	t.Parallel()
 	b := start(t, "transaction.state.log.num.partitions", "1")
 	b.createTopic("orders", 1)
 	cl := b.client(kgo.TransactionalID("shop"))
@@ -131,6 +134,7 @@ func TestTransactionsAndTheirMarkers(t *testing.T) {
 
 // No page contains markup that a client wrote, and invalid parameters get a specific error.
 func TestPagesKeepTextAsText(t *testing.T) {
+	t.Parallel()
 	const markup = `"'><blink>&`
 	b := start(t)
 	b.fill("orders", markup, markup, markup)

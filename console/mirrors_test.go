@@ -38,6 +38,7 @@ func (b *testBroker) verifiedMirror(name string) string {
 }
 
 func TestMirrorIsShownPausedAndFailedOver(t *testing.T) {
+	t.Parallel()
 	b := start(t, "balsa.mirror.dir", "")
 	b.expect("no mirror", b.send("GET", "/console/mirrors", ""), http.StatusOK, "There is no mirror.")
 	b.verifiedMirror("old")

@@ -311,6 +311,7 @@ func TestOpenAPIIsThatOfTheCode(t *testing.T) {
 
 // Every route below /v1 is described, except those that brokers use among themselves.
 func TestOpenAPIHasEveryPath(t *testing.T) {
+	t.Parallel()
 	b := start(t)
 	var want, got []string
 	for _, pattern := range b.server.HTTPPatterns() {
@@ -329,6 +330,7 @@ func TestOpenAPIHasEveryPath(t *testing.T) {
 
 // The responses of a running broker match the description that it serves, and every view has a page.
 func TestAnswersFitOpenAPI(t *testing.T) {
+	t.Parallel()
 	b := start(t, "balsa.remote.url", "file://"+filepath.ToSlash(t.TempDir()))
 	b.fill("orders", "billing", "jobs", "text")
 	testkit.Until(t, "the controller serves backups", func() bool { return b.send("GET", "/v1/backups/status", "").status == http.StatusOK })

@@ -43,6 +43,7 @@ func (b *testBroker) queueNames(query string) (names []string) {
 }
 
 func TestQueueIsDeclaredBoundPurgedAndDeleted(t *testing.T) {
+	t.Parallel()
 	b := start(t)
 	b.act("declare-exchange", "was declared", "exchange", "sales", "type", "headers")
 	b.act("declare-queue", "--argument x-max-length=5", "queue", "a/b", "type", "quorum", "arguments", "x-max-length = 5\n")
@@ -88,6 +89,7 @@ func TestQueueIsDeclaredBoundPurgedAndDeleted(t *testing.T) {
 }
 
 func TestTopicOfAQueueIsMarkedAndNamesItsMessages(t *testing.T) {
+	t.Parallel()
 	b := start(t)
 	b.createTopic("orders", 1)
 	b.act("declare-queue", "was declared", "queue", "%DLQ%mails")
@@ -106,6 +108,7 @@ func TestTopicOfAQueueIsMarkedAndNamesItsMessages(t *testing.T) {
 }
 
 func TestDeadLettersShowReasonAndOrigin(t *testing.T) {
+	t.Parallel()
 	b := start(t)
 	b.act("declare-queue", "was declared", "queue", "failed")
 	b.act("declare-queue", "was declared", "queue", "jobs", "arguments", "x-message-ttl=1\nx-dead-letter-exchange=\nx-dead-letter-routing-key=failed")
@@ -125,6 +128,7 @@ func TestDeadLettersShowReasonAndOrigin(t *testing.T) {
 
 // The text lies beyond the part of a value that a list shows, and beyond the first step of a search in a queue.
 func TestSearchFindsTextAnywhereInAValue(t *testing.T) {
+	t.Parallel()
 	b := start(t)
 	b.act("declare-queue", "was declared", "queue", "jobs")
 	var records []*kgo.Record
@@ -161,6 +165,7 @@ func TestSearchFindsTextAnywhereInAValue(t *testing.T) {
 }
 
 func TestPolicySurvivesItsOwnForm(t *testing.T) {
+	t.Parallel()
 	b := start(t)
 	b.act("declare-queue", "was declared", "queue", "jobs")
 	const definition = "dead-letter-exchange=\"7\"\ndead-letter-routing-key=late\nmessage-ttl=86400000"
@@ -179,6 +184,7 @@ func TestPolicySurvivesItsOwnForm(t *testing.T) {
 }
 
 func TestWhatHasNoEffectIsMarked(t *testing.T) {
+	t.Parallel()
 	b := start(t)
 	b.act("declare-queue", `[["x-max-count","5 (no effect)"],["x-message-ttl","9"]]`, "queue", "jobs", "arguments", "x-max-count=5\nx-message-ttl=9")
 	b.act("declare-exchange", `"1 (no effect)"`, "exchange", "sales", "arguments", "region=1\nalternate-exchange=rest")
@@ -198,6 +204,7 @@ func TestWhatHasNoEffectIsMarked(t *testing.T) {
 }
 
 func TestReadyIsDeliverableNowAndRatesIncludeAMQP(t *testing.T) {
+	t.Parallel()
 	b := start(t)
 	b.act("declare-queue", "was declared", "queue", "jobs", "arguments", "x-delayed=true")
 	var before console.Overview

@@ -21,6 +21,7 @@ func (b *testBroker) metric(name string) string {
 }
 
 func TestMonitoringWakesNothing(t *testing.T) {
+	t.Parallel()
 	b := start(t, "balsa.replica.sleep.ms", "100")
 	b.fill("orders", "billing", "jobs", "hello") // It writes to only one of the topic's two partitions.
 	b.act("declare-queue", "was declared", "queue", "unused")

@@ -16,7 +16,8 @@ import (
 
 // AMQP clients can connect to the Kafka listener. A stopping broker tells them to reconnect elsewhere.
 func TestAMQPByTheKafkaListener(t *testing.T) {
-	address, s := launch(t, map[string]string{"balsa.amqp.listen": ""})
+	t.Parallel()
+	address, s := launch(t, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if err := s.WaitReady(ctx); err != nil {
@@ -61,7 +62,8 @@ func TestAMQPByTheKafkaListener(t *testing.T) {
 
 // A client sends a request and receives the reply without its own queue.
 func TestDirectReplyTo(t *testing.T) {
-	address, s := launch(t, map[string]string{"balsa.amqp.listen": ""})
+	t.Parallel()
+	address, s := launch(t, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if err := s.WaitReady(ctx); err != nil {

@@ -86,6 +86,7 @@ func (x *mirroredTopic) awaitProduceError(want *kerr.Error) (p kmsg.ProduceRespo
 }
 
 func TestMirroredTopicRejectsWritesOnEveryProtocol(t *testing.T) {
+	t.Parallel()
 	x, ctx := newMirroredTopic(t), t.Context()
 	if p := x.awaitProduceError(kerr.PolicyViolation); !strings.Contains(*p.ErrorMessage, promoteAdvice) {
 		t.Errorf("Kafka: %s", *p.ErrorMessage)
@@ -143,6 +144,7 @@ func TestMirroredTopicRejectsWritesOnEveryProtocol(t *testing.T) {
 }
 
 func TestRuleM10FetchBeyondTheEndOfAMirrorWaits(t *testing.T) {
+	t.Parallel()
 	x := newMirroredTopic(t)
 	x.awaitProduceError(kerr.PolicyViolation) // the partition has its leader
 	const wait = 100 * time.Millisecond

@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"maps"
 	"net"
@@ -18,28 +17,33 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/loopback"
 )
 
-// launch starts a broker in this process and returns the address for its clients. It does not wait until the broker is ready.
+// unset is the value with which launch leaves a setting at its default.
+const unset = "unset"
+
+// launch starts a broker in this process and returns the address for its clients. It does not wait until the broker is
+// ready. The tests of this package cannot use servertest, which imports it.
 func launch(t *testing.T, set map[string]string) (string, *Server) {
 	t.Helper()
-	ports, err := harness.FreePorts(1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := fmt.Sprint("127.0.0.1:", ports[0])
-	static := map[string]string{
-		"log.dirs": filepath.Join(t.TempDir(), "data"), "listeners": "PLAINTEXT://" + address, "balsa.cluster.listen": "127.0.0.1:0",
-		"balsa.gossip.listen": "127.0.0.1:0", "balsa.http.listen": "", "balsa.log.level": "error",
-	}
+	return launchIn(t, set, Environment{})
+}
+
+func launchIn(t *testing.T, set map[string]string, env Environment) (string, *Server) {
+	t.Helper()
+	static := loopback.Broker(t)
+	address := strings.TrimPrefix(static["listeners"], "PLAINTEXT://")
+	static["log.dirs"], static["balsa.log.level"] = filepath.Join(t.TempDir(), "data"), "error"
+	static["balsa.replica.sleep.ms"] = "3600000"
 	maps.Copy(static, set)
+	maps.DeleteFunc(static, func(_, value string) bool { return value == unset })
 	b, err := config.NewBroker(static)
 	if err != nil {
 		t.Fatal(err)
 	}
 	logger, tail := NewLogger(b, t.Output())
-	s, err := Start(t.Context(), Options{Config: b, Logger: logger, Tail: tail})
+	s, err := StartIn(t.Context(), Options{Config: b, Logger: logger, Tail: tail}, env)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,6 +82,7 @@ func readiness(t *testing.T, address string) (int, string) {
 // A broker stops being ready as soon as it is told to stop, including while it transfers leadership and serves its last
 // requests.
 func TestReadyEndsBeforeTheBrokerStops(t *testing.T) {
+	t.Parallel()
 	address, r := launch(t, map[string]string{"balsa.http.listen": "127.0.0.1:0"})
 	if err := r.WaitReady(t.Context()); err != nil {
 		t.Fatal(err)
@@ -116,6 +121,7 @@ func TestReadyEndsBeforeTheBrokerStops(t *testing.T) {
 
 // A broker that waits for its cluster is alive but not ready. It reports why, and accepts no clients.
 func TestNotReadyWithoutACluster(t *testing.T) {
+	t.Parallel()
 	address, r := launch(t, map[string]string{"balsa.http.listen": "127.0.0.1:0", "balsa.bootstrap.expect": "3", "balsa.join": "127.0.0.1:1"})
 	if code, body := readiness(t, r.HTTPAddress()); code != http.StatusServiceUnavailable || !strings.Contains(body, "no controller is known: 1 of 3 brokers needed to bootstrap the cluster are up; looking for 127.0.0.1:1") {
 		t.Errorf("%d %s", code, body)
@@ -141,6 +147,7 @@ func TestNotReadyWithoutACluster(t *testing.T) {
 
 // A drained broker should get no new clients, although it serves its existing ones.
 func TestNotReadyWhileDrained(t *testing.T) {
+	t.Parallel()
 	var nodes []*Server
 	join := ""
 	for id := range 2 {

@@ -38,6 +38,7 @@ func withBucket(t *testing.T, secret string, handler http.HandlerFunc) (address 
 }
 
 func TestRuleT6BrokerStartsAndStopsWhileTheBucketHangs(t *testing.T) {
+	t.Parallel()
 	asked := make(chan struct{}, 1)
 	address, _ := withBucket(t, "secret", func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body) // the server notices a closed connection only after the body
@@ -53,6 +54,7 @@ func TestRuleT6BrokerStartsAndStopsWhileTheBucketHangs(t *testing.T) {
 }
 
 func TestBucketCredentialsAreNeverShown(t *testing.T) {
+	t.Parallel()
 	const secret = "very-secret"
 	_, s := withBucket(t, secret, func(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusForbidden)

@@ -16,6 +16,7 @@ import (
 )
 
 func TestKafkaClientCannotDeleteGroupWithRocketMQMembers(t *testing.T) {
+	t.Parallel()
 	ports, err := harness.FreePorts(2)
 	testkit.Must(t, err)
 	address, s := launch(t, map[string]string{

@@ -9,12 +9,14 @@ import (
 
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
 )
 
 func TestAllThreeRocketMQPortsServe(t *testing.T) {
+	t.Parallel()
 	var ports []int
 	for len(ports) == 0 || ports[2] != ports[0]+vipOffset {
 		var err error
@@ -47,12 +49,18 @@ func TestAllThreeRocketMQPortsServe(t *testing.T) {
 }
 
 func TestTakenDefaultRocketMQPortIsOnlyAWarning(t *testing.T) {
-	taken, err := net.Listen("tcp", "127.0.0.1:9876")
+	t.Parallel()
+	// The default ports are mapped to the test's own address, where no other process takes or releases them.
+	host := strings.TrimSuffix(loopback.Any(t), "0")
+	listen := func(address string) (net.Listener, error) {
+		return net.Listen("tcp", strings.Replace(address, "127.0.0.1:", host, 1))
+	}
+	taken, err := listen("127.0.0.1:9876")
 	if err != nil {
 		t.Skip("another process has the port, and may release it during the test")
 	}
 	defer taken.Close()
-	_, s := launch(t, map[string]string{"balsa.amqp.listen": ""})
+	_, s := launchIn(t, map[string]string{"balsa.rocketmq.listen": unset}, Environment{Listen: listen})
 	testkit.Must(t, s.WaitReady(t.Context()))
 	if address := s.RocketMQAddress(); address != "" {
 		t.Errorf("the broker claims to be a name server at %s", address)

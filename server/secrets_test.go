@@ -21,6 +21,7 @@ import (
 // The data directory contains neither plain nor salted passwords, since a salted one is enough to log in. HTTP
 // responses, and thus debug bundles, do not even contain the keys.
 func TestNoPasswordIsStored(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
 	address, s := launch(t, map[string]string{"log.dirs": dir, "balsa.log.level": "debug"})
 	if err := s.WaitReady(t.Context()); err != nil {

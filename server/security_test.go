@@ -46,6 +46,7 @@ func local(t *testing.T, dataDir string) *kadm.Client {
 // The first user can log in as soon as the broker is ready. A local operator needs no password, and deleting the user
 // ends its sessions.
 func TestFirstUserAndLocalSocket(t *testing.T) {
+	t.Parallel()
 	for name, folder := range map[string]string{"short": "data", "longer than a socket's path may be": strings.Repeat("long", 40)} {
 		t.Run(name, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), folder)

@@ -55,6 +55,7 @@ func readsInOrder(t *testing.T, next func(offset int64) (values []string)) {
 }
 
 func TestEveryProtocolReadsTieredRecords(t *testing.T) {
+	t.Parallel()
 	ports, err := harness.FreePorts(2)
 	testkit.Must(t, err)
 	store, gateway := t.TempDir(), fmt.Sprint("127.0.0.1:", ports[1])

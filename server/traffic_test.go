@@ -25,6 +25,7 @@ func readyBroker(t *testing.T, set map[string]string) (context.Context, string, 
 }
 
 func TestRatesIncludeAMQP(t *testing.T) {
+	t.Parallel()
 	ctx, address, s := readyBroker(t, map[string]string{"balsa.amqp.listen": ""})
 	conn, err := rabbit.Dial("amqp://guest:guest@" + address + "/")
 	if err != nil {
@@ -66,6 +67,7 @@ func TestRatesIncludeAMQP(t *testing.T) {
 }
 
 func TestOwnersOfPartitionsAreKnownInBothGroupProtocols(t *testing.T) {
+	t.Parallel()
 	ctx, address, s := readyBroker(t, map[string]string{"balsa.amqp.listen": "", "group.initial.rebalance.delay.ms": "0", "offsets.topic.num.partitions": "1"})
 	for group, protocol := range map[string][]kgo.Opt{"classic": nil, "consumer": {kgo.ServerSideBalancer(), kgo.Balancers(kgo.StickyBalancer())}} {
 		cl, err := kgo.NewClient(append(protocol, kgo.SeedBrokers(address), kgo.ConsumerGroup(group), kgo.MetadataMinAge(50*time.Millisecond))...)

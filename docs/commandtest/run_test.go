@@ -8,23 +8,19 @@ package commandtest
 
 import (
 	"context"
-	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/balsa-broker/balsa/cli"
-	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
-	"github.com/balsa-broker/balsa/server"
+	"github.com/balsa-broker/balsa/server/servertest"
 )
 
 const repository = "../.."
@@ -79,7 +75,7 @@ func runPage(t *testing.T, page string, commands []command) {
 	f := fixtures[page]
 	s := newShell(t, f)
 	if f.other != "" {
-		s.otherName, s.otherAddress = f.other, kafkaAddress(startCluster(t, 1, false))
+		s.otherName, s.otherAddress = f.other, startCluster(t, 1, false).Address
 	}
 	for _, line := range f.setup {
 		s.run(line)
@@ -125,10 +121,6 @@ type shell struct {
 	otherName, otherAddress string
 }
 
-func kafkaAddress(c *config.Broker) string {
-	return strings.TrimPrefix(c.Listeners()[0], "PLAINTEXT://")
-}
-
 func newShell(t *testing.T, f fixture) *shell {
 	self, err := os.Executable()
 	testkit.Must(t, err)
@@ -138,7 +130,7 @@ func newShell(t *testing.T, f fixture) *shell {
 	testkit.Must(t, err)
 
 	first := startCluster(t, max(f.brokers, 1), f.store)
-	address := kafkaAddress(first)
+	address := first.Address
 	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "BALSA_") })
 	return &shell{
 		t:   t,
@@ -146,9 +138,9 @@ func newShell(t *testing.T, f fixture) *shell {
 		env: append(env, "PATH="+bin+string(os.PathListSeparator)+os.Getenv("PATH"), "BALSA_BROKERS="+address),
 		adapt: strings.NewReplacer(
 			"127.0.0.1:9092", address,
-			"/var/lib/balsa", first.DataDir(),
+			"/var/lib/balsa", first.Config.DataDir(),
 			"/etc/balsa/balsa.yaml", packagedConfig,
-			"balsa health", "balsa health --http "+first.HTTPListen(),
+			"balsa health", "balsa health --http "+first.HTTPAddress(),
 			"balsa bench latency", "balsa bench latency --duration 200ms --partitions 1",
 		),
 	}
@@ -174,34 +166,14 @@ func (s *shell) run(line string) string {
 	return string(out)
 }
 
-// startCluster starts n brokers on free loopback ports, and returns the configuration of the first.
-func startCluster(t *testing.T, n int, withStore bool) *config.Broker {
-	const portsPerBroker = 4
-	ports, err := harness.FreePorts(n * portsPerBroker)
-	testkit.Must(t, err)
-	address := func(broker, port int) string { return fmt.Sprintf("127.0.0.1:%d", ports[broker*portsPerBroker+port]) }
-
-	var configs []*config.Broker
-	var servers []*server.Server
+// startCluster starts n brokers, and returns the first.
+func startCluster(t *testing.T, n int, withStore bool) *servertest.Broker {
 	data, store := t.TempDir(), t.TempDir()
-	t.Cleanup(func() {
-		var stopping sync.WaitGroup
-		for _, s := range servers {
-			stopping.Go(func() { _ = s.Stop() })
-		}
-		stopping.Wait()
-	})
-	for i := range n {
+	return servertest.StartCluster(t, n, func(id int) map[string]string {
 		settings := map[string]string{
-			"node.id":                strconv.Itoa(i + 1),
-			"log.dirs":               filepath.Join(data, strconv.Itoa(i+1)),
-			"listeners":              "PLAINTEXT://" + address(i, 0),
-			"balsa.cluster.listen":   address(i, 1),
-			"balsa.gossip.listen":    address(i, 2),
-			"balsa.http.listen":      address(i, 3),
-			"balsa.amqp.listen":      "",
-			"balsa.mirror.dir":       filepath.Join(data, "mirrors"),
-			"balsa.bootstrap.expect": strconv.Itoa(n),
+			"log.dirs":          filepath.Join(data, strconv.Itoa(id)),
+			"balsa.http.listen": loopback.Any(t),
+			"balsa.mirror.dir":  filepath.Join(data, "mirrors"),
 			// These settings only save time.
 			"offsets.topic.num.partitions":     "1",
 			"group.initial.rebalance.delay.ms": "0",
@@ -209,19 +181,6 @@ func startCluster(t *testing.T, n int, withStore bool) *config.Broker {
 		if withStore {
 			settings["balsa.remote.url"] = "file://" + store
 		}
-		if i > 0 {
-			settings["balsa.join"] = address(0, 2)
-		}
-		c, err := config.NewBroker(settings)
-		testkit.Must(t, err)
-		o := server.Options{Config: c}
-		o.Logger, o.Tail = server.NewLogger(c, io.Discard)
-		s, err := server.Start(t.Context(), o)
-		testkit.Must(t, err)
-		configs, servers = append(configs, c), append(servers, s)
-	}
-	for _, s := range servers {
-		testkit.Must(t, s.WaitReady(t.Context()))
-	}
-	return configs[0]
+		return settings
+	})[0]
 }

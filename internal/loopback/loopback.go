@@ -4,8 +4,11 @@ package loopback
 import (
 	"fmt"
 	"hash/fnv"
+	"net"
 	"os"
 	"runtime"
+	"strings"
+	"sync/atomic"
 	"testing"
 )
 
@@ -19,4 +22,33 @@ func Any(t testing.TB) string {
 	fmt.Fprint(h, os.Getpid(), t.Name())
 	b := h.Sum(nil)
 	return fmt.Sprintf("127.%d.%d.%d:0", b[1], b[2], 2+b[3]%250)
+}
+
+// handedOut counts the ports that Fixed has tried.
+var handedOut atomic.Int64
+
+// Fixed is like Any, but chooses the port, for a listener that opens later or opens again. The port lies below the
+// ephemeral range, so the system does not give it to another socket meanwhile.
+func Fixed(t testing.TB) string {
+	t.Helper()
+	const first, ports, perProcess = 20000, 12000, 499
+	host := strings.TrimSuffix(Any(t), "0")
+	for range ports {
+		address := fmt.Sprint(host, first+(int64(os.Getpid())*perProcess+handedOut.Add(1))%ports)
+		if l, err := net.Listen("tcp", address); err == nil && l.Close() == nil {
+			return address
+		}
+	}
+	t.Fatalf("no free port at %s", host)
+	return ""
+}
+
+// Broker returns settings that keep a broker off all default ports. It has a Kafka listener, which serves AMQP too,
+// and no listeners for HTTP and RocketMQ.
+func Broker(t testing.TB) map[string]string {
+	t.Helper()
+	return map[string]string{
+		"listeners": "PLAINTEXT://" + Fixed(t), "balsa.cluster.listen": Any(t), "balsa.gossip.listen": Fixed(t),
+		"balsa.amqp.listen": "", "balsa.rocketmq.listen": "", "balsa.http.listen": "",
+	}
 }

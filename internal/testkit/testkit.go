@@ -3,6 +3,8 @@ package testkit
 
 import (
 	"os"
+	"runtime/pprof"
+	"strings"
 	"time"
 )
 
@@ -13,7 +15,7 @@ var Timeout = func() time.Duration {
 	if d, err := time.ParseDuration(os.Getenv("BALSA_TEST_TIMEOUT")); err == nil {
 		return d
 	}
-	return 5 * time.Minute
+	return time.Minute
 }()
 
 const pollInterval = 2 * time.Millisecond
@@ -36,7 +38,7 @@ func Must(t T, err error) {
 func Until(t T, what string, condition func() bool) {
 	t.Helper()
 	if !poll(condition, pollInterval) {
-		t.Fatalf("timed out waiting: %s", what)
+		t.Fatalf("timed out waiting: %s\n%s", what, Goroutines())
 	}
 }
 
@@ -46,8 +48,15 @@ func UntilOK(t T, what string, check func() error) {
 	t.Helper()
 	var err error
 	if !poll(func() bool { err = check(); return err == nil }, 10*pollInterval) {
-		t.Fatalf("timed out waiting: %s: %v", what, err)
+		t.Fatalf("timed out waiting: %s: %v\n%s", what, err, Goroutines())
 	}
+}
+
+// Goroutines returns the stacks of all goroutines, with equal stacks combined, to show where a test is stuck.
+func Goroutines() string {
+	var stacks strings.Builder
+	_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1)
+	return stacks.String()
 }
 
 func poll(condition func() bool, interval time.Duration) bool {

@@ -1,0 +1,105 @@
+// Package servertest starts whole brokers in the process of a test. Each broker listens only on its test's own
+// loopback address, so any number of tests can run at once, also beside a broker with the default ports.
+package servertest
+
+import (
+	"context"
+	"maps"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/logtail"
+	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/server"
+)
+
+// Broker is a running broker. It stops when its test ends.
+type Broker struct {
+	*server.Server
+	Config *config.Broker
+	Log    *logtail.Tail
+	// Address is the address of the first Kafka listener, which serves AMQP too.
+	Address string
+
+	t    testing.TB
+	stop sync.Once
+}
+
+// Start starts a broker and waits until it is ready. The settings override those of loopback.Broker. The broker's log
+// is part of the test's output.
+func Start(t testing.TB, settings map[string]string) *Broker {
+	t.Helper()
+	b := launch(t, settings)
+	b.awaitReady()
+	return b
+}
+
+// StartCluster is like Start for n brokers, whose IDs begin at 1. They bootstrap a cluster unless their data directories
+// already belong to one.
+func StartCluster(t testing.TB, n int, settings func(id int) map[string]string) (brokers []*Broker) {
+	t.Helper()
+	for id := 1; id <= n; id++ {
+		static := map[string]string{"node.id": strconv.Itoa(id), "balsa.bootstrap.expect": strconv.Itoa(n)}
+		if id > 1 {
+			static["balsa.join"] = brokers[0].GossipAddress()
+		}
+		maps.Copy(static, settings(id))
+		brokers = append(brokers, launch(t, static))
+	}
+	// Brokers that stop one by one would each try to hand their partitions over.
+	t.Cleanup(func() {
+		var stopping sync.WaitGroup
+		for _, b := range brokers {
+			stopping.Go(b.Stop)
+		}
+		stopping.Wait()
+	})
+	for _, b := range brokers {
+		b.awaitReady()
+	}
+	return brokers
+}
+
+func launch(t testing.TB, settings map[string]string) *Broker {
+	t.Helper()
+	static := loopback.Broker(t)
+	maps.Copy(static, map[string]string{
+		"log.dirs": filepath.Join(t.TempDir(), "data"),
+		// A new partition sleeps, as by default. A written one stays awake, however slow the machine is.
+		"balsa.replica.sleep.ms": "3600000",
+	})
+	maps.Copy(static, settings)
+	c, err := config.NewBroker(static)
+	testkit.Must(t, err)
+	o := server.Options{Config: c, Version: "test"}
+	o.Logger, o.Tail = server.NewLogger(c, t.Output())
+	s, err := server.Start(t.Context(), o)
+	testkit.Must(t, err)
+	_, address, _ := strings.Cut(c.Listeners()[0], "://")
+	b := &Broker{Server: s, Config: c, Log: o.Tail, Address: address, t: t}
+	t.Cleanup(b.Stop)
+	return b
+}
+
+func (b *Broker) awaitReady() {
+	b.t.Helper()
+	ctx, cancel := context.WithTimeout(b.t.Context(), testkit.Timeout)
+	defer cancel()
+	if err := b.WaitReady(ctx); err != nil {
+		b.t.Fatalf("broker %d is not ready (%v): %v\n%s", b.Config.NodeID(), b.Ready(), err, testkit.Goroutines())
+	}
+}
+
+// Stop stops the broker, and fails the test if that fails. Further calls do nothing.
+func (b *Broker) Stop() {
+	b.stop.Do(func() {
+		if err := b.Server.Stop(); err != nil {
+			b.t.Errorf("stop broker %d: %v", b.Config.NodeID(), err)
+		}
+	})
+}
