@@ -13,17 +13,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/balsa-broker/balsa/api"
-	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
-	"github.com/balsa-broker/balsa/server"
+	"github.com/balsa-broker/balsa/server/servertest"
 )
 
 // tieredPayments is like payments, but its ended transactions are only in tiered objects. In a stored backup, the topic
 // orders is tiered too.
 const tieredPayments = "tiered-payments"
-
-var backupHosts = []string{"*", "192.0.2.1"}
 
 func directoryURL(dir string) string {
 	return (&url.URL{Scheme: "file", Path: "/" + strings.TrimPrefix(filepath.ToSlash(dir), "/")}).String()
@@ -31,6 +29,7 @@ func directoryURL(dir string) string {
 
 // TestStoredBackups restores the backup of each release with this version, and finds everything in it.
 func TestStoredBackups(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("without -short it runs in make test")
 	}
@@ -40,11 +39,12 @@ func TestStoredBackups(t *testing.T) {
 	}
 	for _, archive := range archives {
 		t.Run(strings.TrimSuffix(filepath.Base(archive), ".tar.zst"), func(t *testing.T) {
+			t.Parallel()
 			ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 			defer cancel()
 			store := t.TempDir()
 			testkit.Must(t, unpack(archive, store))
-			broker, client := startEmpty(ctx, t, store)
+			broker, client := startEmpty(t, store)
 			testkit.UntilOK(t, "the restore is done", func() error {
 				status, err := client.BackupStatus(ctx)
 				if err == nil && status.Restore == nil {
@@ -57,30 +57,20 @@ func TestStoredBackups(t *testing.T) {
 				return err
 			})
 			brokers := []string{broker}
-			testkit.Must(t, errors.Join(verify(ctx, brokers), verifyQueues(ctx, broker, backupHosts),
+			testkit.Must(t, errors.Join(verify(ctx, brokers), verifyQueues(ctx, broker),
 				verifyPayments(ctx, brokers, tieredPayments)))
 		})
 	}
 }
 
 // startEmpty starts a new cluster of one broker of this version, and returns its address and a client of its HTTP API.
-func startEmpty(ctx context.Context, t *testing.T, store string) (string, api.Client) {
+func startEmpty(t *testing.T, store string) (string, api.Client) {
 	t.Helper()
-	ports, err := harness.FreePorts(1)
-	testkit.Must(t, err)
-	address := fmt.Sprint("127.0.0.1:", ports[0])
-	b, err := config.NewBroker(map[string]string{
-		"log.dirs": t.TempDir(), "listeners": "PLAINTEXT://" + address, "balsa.remote.url": directoryURL(store),
-		"balsa.cluster.listen": "127.0.0.1:0", "balsa.gossip.listen": "127.0.0.1:0", "balsa.http.listen": "127.0.0.1:0",
+	b := servertest.Start(t, map[string]string{
+		"balsa.remote.url": directoryURL(store), "balsa.http.listen": loopback.Any(t),
 		"balsa.log.level": "warn", "offsets.retention.minutes": "2147483647",
 	})
-	testkit.Must(t, err)
-	logger, tail := server.NewLogger(b, t.Output())
-	s, err := server.Start(ctx, server.Options{Config: b, Logger: logger, Tail: tail})
-	testkit.Must(t, err)
-	t.Cleanup(func() { testkit.Must(t, s.Stop()) })
-	testkit.Must(t, s.WaitReady(ctx))
-	return address, api.Client{Root: "http://" + s.HTTPAddress()}
+	return b.Address, api.Client{Root: "http://" + b.HTTPAddress()}
 }
 
 // TestMakeBackup stores the object store of a release, with one backup and the tiered objects that it refers to.
@@ -101,7 +91,7 @@ func TestMakeBackup(t *testing.T) {
 		"retention.ms": new("-1"), "segment.ms": new("1"), "remote.storage.enable": new("true"),
 		"local.retention.bytes": new("1"),
 	}))
-	testkit.Must(t, errors.Join(fillQueues(ctx, brokers[0], c.Nodes[0].HTTPAddr, backupHosts), fill(ctx, brokers),
+	testkit.Must(t, errors.Join(fillQueues(ctx, brokers[0], c.Nodes[0].HTTPAddr), fill(ctx, brokers),
 		pay(ctx, brokers, tieredPayments, "tiered-"+txID)))
 	cl, err := c.Client()
 	testkit.Must(t, err)

@@ -27,9 +27,9 @@ const (
 	user     = "alice"
 )
 
-// folderHosts are the hosts of the ACLs in stored data directories. New ACLs may not use "localhost", but a stored ACL with that host must
-// survive an upgrade.
-var folderHosts = []string{"*", "localhost"}
+// aclHosts are the hosts of the stored ACLs. The data directories of 1993ab0 have "localhost" as the second host. New
+// ACLs may not use that name, but a stored one must survive an upgrade.
+var aclHosts = []string{"*", "192.0.2.1"}
 
 // queueClient is a connection in confirm mode that publishes one message at a time.
 type queueClient struct {
@@ -98,7 +98,7 @@ func put(ctx context.Context, url, body string) error {
 }
 
 // fillQueues writes everything that verifyQueues expects.
-func fillQueues(ctx context.Context, broker, httpAddress string, ruleHosts []string) error {
+func fillQueues(ctx context.Context, broker, httpAddress string) error {
 	api := "http://" + httpAddress + "/api/"
 	if err := errors.Join(
 		put(ctx, api+"vhosts/"+vhost, "{}"),
@@ -143,10 +143,10 @@ func fillQueues(ctx context.Context, broker, httpAddress string, ruleHosts []str
 		}
 		letters = ok.MessageCount
 	}
-	return errors.Join(append(errs, c.Close(ctx), fillUsers(ctx, broker, ruleHosts))...)
+	return errors.Join(append(errs, c.Close(ctx), fillUsers(ctx, broker))...)
 }
 
-func fillUsers(ctx context.Context, broker string, ruleHosts []string) error {
+func fillUsers(ctx context.Context, broker string) error {
 	cl, err := newClient([]string{broker})
 	if err != nil {
 		return err
@@ -157,7 +157,7 @@ func fillUsers(ctx context.Context, broker string, ruleHosts []string) error {
 	if err := errors.Join(err, users.Error()); err != nil {
 		return err
 	}
-	rules, err := adm.CreateACLs(ctx, kadm.NewACLs().Allow("User:"+user).AllowHosts(ruleHosts...).Topics(orders).
+	rules, err := adm.CreateACLs(ctx, kadm.NewACLs().Allow("User:"+user).AllowHosts(aclHosts...).Topics(orders).
 		ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpRead))
 	for _, r := range rules {
 		err = errors.Join(err, r.Err)
@@ -166,7 +166,7 @@ func fillUsers(ctx context.Context, broker string, ruleHosts []string) error {
 }
 
 // verifyQueues returns an error for every difference from what fillQueues wrote.
-func verifyQueues(ctx context.Context, broker string, ruleHosts []string) error {
+func verifyQueues(ctx context.Context, broker string) error {
 	c, err := dialQueues(ctx, broker)
 	if err != nil {
 		return err
@@ -181,10 +181,10 @@ func verifyQueues(ctx context.Context, broker string, ruleHosts []string) error 
 			errs = append(errs, fmt.Errorf("queue %s has %v, want %v", queue, got, bodies), err)
 		}
 	}
-	return errors.Join(append(errs, c.Close(ctx), verifyUsers(ctx, broker, ruleHosts))...)
+	return errors.Join(append(errs, c.Close(ctx), verifyUsers(ctx, broker))...)
 }
 
-func verifyUsers(ctx context.Context, broker string, ruleHosts []string) error {
+func verifyUsers(ctx context.Context, broker string) error {
 	cl, err := newClient([]string{broker})
 	if err != nil {
 		return err
@@ -197,7 +197,7 @@ func verifyUsers(ctx context.Context, broker string, ruleHosts []string) error {
 	}
 	rules, err := adm.DescribeACLs(ctx, kadm.NewACLs().Allow("User:"+user).AllowHosts().Topics(orders).
 		ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpRead))
-	if err != nil || len(rules) != 1 || len(rules[0].Described) != len(ruleHosts) {
+	if err != nil || len(rules) != 1 || len(rules[0].Described) != len(aclHosts) {
 		return errors.Join(fmt.Errorf("ACLs: %+v", rules), err)
 	}
 	return nil

@@ -12,9 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/integration/harness"
-	"github.com/balsa-broker/balsa/server"
+	"github.com/balsa-broker/balsa/server/servertest"
 )
 
 // nodes is how many brokers wrote an archive.
@@ -30,6 +29,7 @@ var (
 
 // TestStoredFolders opens the data folders of each release with this version: the brokers find each other again, and everything is there.
 func TestStoredFolders(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("without -short it runs in make test")
 	}
@@ -39,18 +39,19 @@ func TestStoredFolders(t *testing.T) {
 	}
 	for _, archive := range archives {
 		t.Run(strings.TrimSuffix(filepath.Base(archive), ".tar.zst"), func(t *testing.T) {
+			t.Parallel()
 			dir := t.TempDir()
 			if err := unpack(archive, dir); err != nil {
 				t.Fatal(err)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 			defer cancel()
-			brokers := open(ctx, t, dir)
+			brokers := open(t, dir)
 			if err := verify(ctx, brokers); err != nil {
 				t.Error(err)
 			}
 			if release, _, _ := strings.Cut(filepath.Base(archive), "-"); !slices.Contains(beforeQueues, release) {
-				if err := verifyQueues(ctx, brokers[0], folderHosts); err != nil {
+				if err := verifyQueues(ctx, brokers[0]); err != nil {
 					t.Error(err)
 				}
 			}
@@ -58,42 +59,19 @@ func TestStoredFolders(t *testing.T) {
 	}
 }
 
-// open starts a broker of this version on each data folder, and returns their addresses.
-func open(ctx context.Context, t *testing.T, dir string) (brokers []string) {
+// open starts a broker of this version on each data directory, and returns their addresses.
+func open(t *testing.T, dir string) (addresses []string) {
 	t.Helper()
-	ports, err := harness.FreePorts(2 * nodes)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var all []*server.Server
-	for i := range nodes {
-		kafka, gossip := fmt.Sprint("127.0.0.1:", ports[2*i]), fmt.Sprint("127.0.0.1:", ports[2*i+1])
-		b, err := config.NewBroker(map[string]string{
-			"node.id": fmt.Sprint(i + 1), "log.dirs": filepath.Join(dir, fmt.Sprint("broker-", i+1)), "listeners": "PLAINTEXT://" + kafka,
-			"balsa.cluster.listen": "127.0.0.1:0", "balsa.gossip.listen": gossip, "balsa.http.listen": "", "balsa.log.level": "warn",
-			"balsa.join": fmt.Sprintf("127.0.0.1:%d,127.0.0.1:%d", ports[1], ports[3]), "offsets.retention.minutes": "2147483647",
-		})
-		if err != nil {
-			t.Fatal(err)
+	brokers := servertest.StartCluster(t, nodes, func(id int) map[string]string {
+		return map[string]string{
+			"log.dirs": filepath.Join(dir, fmt.Sprint("broker-", id)), "balsa.bootstrap.expect": "0",
+			"balsa.log.level": "warn", "offsets.retention.minutes": "2147483647",
 		}
-		logger, tail := server.NewLogger(b, t.Output())
-		s, err := server.Start(t.Context(), server.Options{Config: b, Logger: logger, Tail: tail})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() {
-			if err := s.Stop(); err != nil {
-				t.Error(err)
-			}
-		})
-		all, brokers = append(all, s), append(brokers, kafka)
+	})
+	for _, b := range brokers {
+		addresses = append(addresses, b.Address)
 	}
-	for _, s := range all {
-		if err := s.WaitReady(ctx); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return brokers
+	return addresses
 }
 
 // TestMake stores the data folders of a release: once after a clean stop, once after a kill.
@@ -119,7 +97,7 @@ func TestMake(t *testing.T) {
 		for _, n := range c.Nodes {
 			brokers = append(brokers, n.KafkaAddr)
 		}
-		if err := errors.Join(fillQueues(t.Context(), brokers[0], c.Nodes[0].HTTPAddr, folderHosts), fill(t.Context(), brokers)); err != nil {
+		if err := errors.Join(fillQueues(t.Context(), brokers[0], c.Nodes[0].HTTPAddr), fill(t.Context(), brokers)); err != nil {
 			t.Fatal(err)
 		}
 		for _, n := range c.Nodes {
