@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -214,21 +215,29 @@ func TestLateBrokerTakesPart(t *testing.T) {
 	testkit.Must(t, err)
 	testkit.Must(t, n.Start())
 	testkit.Must(t, n.WaitReady(deadline(t, 20*time.Second)))
-	for try := 1; ; try++ { // a broker that stands still for a moment gets none
-		topic := fmt.Sprint("late-", try)
-		testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), topic, 8, 3, nil))
-		m, err := c.Metadata(deadline(t, 10*time.Second), []string{topic})
-		testkit.Must(t, err)
-		placed := slices.ContainsFunc(m.Topics[topic].Partitions.Sorted(), func(p kadm.PartitionDetail) bool {
-			return slices.Contains(p.Replicas, 4)
-		})
-		if placed {
-			break
+	// The broker that receives the request places the replicas, on the brokers that it sees as alive and unfenced.
+	cl, err := c.Client()
+	testkit.Must(t, err)
+	defer cl.Close()
+	until(t, "every broker sees all four", func(ctx context.Context) error {
+		for _, n := range c.Nodes {
+			r, err := kmsg.NewPtrDescribeClusterRequest().RequestWith(ctx, cl.Broker(n.ID))
+			if err != nil {
+				return err
+			}
+			if len(r.Brokers) != len(c.Nodes) {
+				return fmt.Errorf("broker %d sees %+v", n.ID, r.Brokers)
+			}
 		}
-		if try == 3 {
-			t.Fatalf("no replica of a new topic on the late broker: %v", m.Topics)
-		}
-		time.Sleep(3 * time.Second)
+		return nil
+	})
+	testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), "late", 8, 3, nil))
+	m, err := c.Metadata(deadline(t, 10*time.Second), []string{"late"})
+	testkit.Must(t, err)
+	if !slices.ContainsFunc(m.Topics["late"].Partitions.Sorted(), func(p kadm.PartitionDetail) bool {
+		return slices.Contains(p.Replicas, 4)
+	}) {
+		t.Fatalf("no replica of a new topic on the late broker: %v", m.Topics)
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"strconv"
 	"testing"
 	"time"
@@ -20,15 +22,22 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	var err error
-	if oldBuilds.dir, err = os.MkdirTemp("", "balsa-old-"); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
 	code := m.Run()
 	harness.RemoveBuild()
-	_ = os.RemoveAll(oldBuilds.dir)
 	os.Exit(code)
+}
+
+// TestPrerequisites builds the programs that other tests run. It is not parallel, so no compiler runs beside them.
+func TestPrerequisites(t *testing.T) {
+	for _, example := range []string{".", "share", "queues", "patterns"} {
+		dir := filepath.Join("..", "examples", "go", example)
+		if out, err := exec.CommandContext(t.Context(), "go", "-C", dir, "list", "-export").CombinedOutput(); err != nil {
+			t.Errorf("%s: %v\n%s", dir, err, out)
+		}
+	}
+	for _, commit := range []string{released, beforeUsers, beforeRetries, beforeSleep} {
+		buildOld(t, commit)
+	}
 }
 
 // rounds is how often a fault is injected: $BALSA_ROUNDS, else the short slice of CI.

@@ -28,12 +28,8 @@ type upgrade struct {
 	old, new string // binaries
 }
 
-// oldBuilds holds the binaries that buildOld made, by commit, in a folder of TestMain's.
-var oldBuilds = struct {
-	sync.Mutex
-	dir    string
-	binary map[string]string
-}{binary: map[string]string{}}
+// oldBuilds keeps parallel tests from building the same commit at once.
+var oldBuilds sync.Mutex
 
 // buildOld returns the binary of a commit or tag, built once, or the one at a path. A commit that the repository lacks skips the test.
 func buildOld(t *testing.T, commit string) string {
@@ -43,15 +39,11 @@ func buildOld(t *testing.T, commit string) string {
 	}
 	oldBuilds.Lock()
 	defer oldBuilds.Unlock()
-	if bin := oldBuilds.binary[commit]; bin != "" {
-		return bin
-	}
-	bin, err := harness.BuildCommit(deadline(t, 10*time.Minute), oldBuilds.dir, commit)
+	bin, err := harness.BuildCommit(t.Context(), commit)
 	if errors.Is(err, harness.ErrNoCommit) {
 		t.Skipf("needs the history of the repository (git fetch --unshallow): %v", err)
 	}
 	testkit.Must(t, err)
-	oldBuilds.binary[commit] = bin
 	return bin
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -42,30 +43,44 @@ func Build() (string, error) {
 // ErrNoCommit means that the repository does not contain a commit, for example because it is a shallow clone.
 var ErrNoCommit = errors.New("the commit is not in this repository")
 
-// BuildCommit builds the binary of a commit (a hash or a tag) into dir, using a temporary worktree, and returns its
-// path.
-func BuildCommit(ctx context.Context, dir, commit string) (string, error) {
-	do := func(in, name string, args ...string) error {
-		cmd := exec.CommandContext(ctx, name, args...)
-		cmd.Dir, cmd.Env = in, append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, out)
-		}
-		return nil
-	}
-	if err := do("", "git", "cat-file", "-e", commit+"^{commit}"); err != nil {
+// BuildCommit returns the path of the binary of a commit (a hash or a tag). The binary is built once, and kept in the
+// user's cache directory.
+func BuildCommit(ctx context.Context, commit string) (string, error) {
+	out, err := exec.CommandContext(ctx, "git", "rev-parse", "--show-toplevel", "--verify", commit+"^{commit}").Output()
+	if err != nil {
 		return "", fmt.Errorf("%w: %s: %w", ErrNoCommit, commit, err)
 	}
-	tree, err := filepath.Abs(filepath.Join(dir, "tree-"+commit))
+	repository, hash, _ := strings.Cut(strings.TrimSpace(string(out)), "\n")
+	cache, err := os.UserCacheDir()
 	if err != nil {
 		return "", err
 	}
-	if err := do("", "git", "worktree", "add", "--quiet", "--detach", tree, commit); err != nil {
+	dir := filepath.Join(cache, "balsa-releases", hash)
+	bin := filepath.Join(dir, "balsa-"+url.PathEscape(commit)) // The binary reports this name as its version.
+	if _, err := os.Stat(bin); err == nil {
+		return bin, nil
+	}
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
 	}
-	bin := filepath.Join(filepath.Dir(tree), "balsa-"+commit)
-	err = do(tree, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags", "-X github.com/balsa-broker/balsa/cli.Version="+commit, "-o", bin, ".")
-	return bin, errors.Join(err, do("", "git", "worktree", "remove", "--force", tree))
+	tree, err := os.MkdirTemp(dir, "source-")
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = os.RemoveAll(tree) }()
+	flags := "-s -w -X github.com/balsa-broker/balsa/cli.Version=" + commit
+	for _, args := range [][]string{
+		{"git", "-C", repository, "archive", "--output", filepath.Join(tree, "source.tar"), hash},
+		{"tar", "-xf", "source.tar"},
+		{"go", "build", "-trimpath", "-buildvcs=false", "-ldflags", flags, "-o", "balsa", "."},
+	} {
+		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+		cmd.Dir, cmd.Env = tree, append(os.Environ(), "CGO_ENABLED=0")
+		if out, err := cmd.CombinedOutput(); err != nil {
+			return "", fmt.Errorf("%s: %w\n%s", strings.Join(args, " "), err, out)
+		}
+	}
+	return bin, os.Rename(filepath.Join(tree, "balsa"), bin)
 }
 
 // RemoveBuild removes the binary that Build created. Call it once, when no broker is running.

@@ -178,11 +178,11 @@ func buildPatched(dir, name string, patches []patch, added map[string]string) (s
 	bin := filepath.Join(dir, name)
 	for _, args := range [][]string{
 		{"mod", "edit", "-replace", "go.etcd.io/bbolt=./bbolt"},
-		{"build", "-trimpath", "-buildvcs=false", "-o", bin, "."},
+		{"build", "-mod=mod", "-trimpath", "-buildvcs=false", "-o", bin, "."},
 	} {
 		cmd := exec.Command("go", args...)
 		cmd.Dir = source
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=-mod=mod", "GOWORK=off")
+		cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return "", fmt.Errorf("build %s: go %s: %w\n%s", name, strings.Join(args, " "), err, out)
 		}

@@ -31,6 +31,7 @@ type options struct {
 	replay          int
 	clusters, each  int
 	suites, shares  bool
+	compile         bool
 	disk            string
 	out, dir, keep  string
 }
@@ -54,6 +55,7 @@ func main() {
 	list := flag.Bool("list", false, "list the kinds of faults and the suites")
 	reportOnly := flag.Bool("report", false, "run nothing; write robustness.md again from the robustness.json in -out")
 	note := flag.String("note", "", "with -report: a paragraph that explains the violations")
+	flag.BoolVar(&o.compile, "compile", false, "only compile the broker, so that the next run finds it in the build cache")
 	flag.Parse()
 	if o.replay >= 0 {
 		o.clusters = 1
@@ -106,6 +108,13 @@ func run(ctx context.Context, o options) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
+	bin := ""
+	if slices.ContainsFunc(kinds(), func(k *kind) bool { return o.wants(k.name) }) {
+		bin, err = harness.BuildFaulty(work)
+	}
+	if err != nil || o.compile {
+		return err
+	}
 	faults, err := os.Create(filepath.Join(work, "faults.log"))
 	if err != nil {
 		return err
@@ -123,7 +132,7 @@ func run(ctx context.Context, o options) (err error) {
 		}
 		return o.keep, os.MkdirAll(o.keep, 0o755)
 	})
-	err = attack(ctx, o, sum, work, keep)
+	err = attack(ctx, o, sum, work, bin, keep)
 	for _, v := range sum.found {
 		sum.current().Violations = append(sum.current().Violations, v.what)
 		report(o, sum, v, faults.Name(), keep)
@@ -179,8 +188,8 @@ func copyFile(from, to string) error {
 	return os.WriteFile(to, b, 0o644)
 }
 
-// attack runs the test suites, and then the rounds of fault injection.
-func attack(ctx context.Context, o options, sum *summary, work string, keep func() (string, error)) error {
+// attack runs the test suites, and then the rounds of fault injection with the broker bin, unless that is empty.
+func attack(ctx context.Context, o options, sum *summary, work, bin string, keep func() (string, error)) error {
 	end := time.Now().Add(o.duration)
 	rng := rand.New(rand.NewPCG(o.seed, 0))
 	if o.suites && o.replay < 0 {
@@ -206,12 +215,8 @@ func attack(ctx context.Context, o options, sum *summary, work string, keep func
 			}
 		}
 	}
-	if !slices.ContainsFunc(kinds(), func(k *kind) bool { return o.wants(k.name) }) {
+	if bin == "" {
 		return nil
-	}
-	bin, err := harness.BuildFaulty(work)
-	if err != nil {
-		return err
 	}
 	// If one cluster fails, the others finish their current round and stop.
 	begin, stop := context.WithDeadline(ctx, end)

@@ -32,7 +32,7 @@ type options struct {
 	brokers, replicas, records int
 	run, skip, keep            string
 	timeout, moves             time.Duration
-	short                      bool
+	short, compile             bool
 	set                        []string
 	modfile                    string // go test's -modfile, set if the library is patched
 }
@@ -142,14 +142,15 @@ func main() {
 	flag.StringVar(&o.keep, "keep", "", "folder for the brokers' logs and the suite's output; default: a temporary one, kept after a failure")
 	flag.DurationVar(&o.timeout, "timeout", 30*time.Minute, "of the whole suite")
 	flag.DurationVar(&o.moves, "moves", 0, "give all partitions another leader again and again, with this pause between")
+	flag.BoolVar(&o.compile, "compile", false, "only download and compile the tests")
 	flag.Func("set", "a broker setting, k=v; may be given again", func(s string) error { o.set = append(o.set, s); return nil })
 	flag.Usage = func() {
-		fmt.Fprintf(flag.CommandLine.Output(), "usage: suite [flags] %s\n", strings.Join(slices.Sorted(maps.Keys(suites)), "|"))
+		fmt.Fprintf(flag.CommandLine.Output(), "usage: suite %s [flags]\n", strings.Join(slices.Sorted(maps.Keys(suites)), "|"))
 		flag.PrintDefaults()
 	}
 	flag.Parse()
 	s, ok := suites[flag.Arg(0)]
-	if !ok || flag.NArg() != 1 {
+	if !ok || flag.CommandLine.Parse(flag.Args()[1:]) != nil || flag.NArg() != 0 {
 		flag.Usage()
 		os.Exit(2)
 	}
@@ -158,7 +159,7 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	failed, err := run(ctx, s, o)
+	failed, err := compileAndRun(ctx, s, o)
 	harness.RemoveBuild()
 	switch {
 	case err != nil:
@@ -177,11 +178,6 @@ func run(ctx context.Context, s suite, o options) (failed bool, err error) {
 		return true, err
 	}
 	defer func() { _ = os.RemoveAll(data) }()
-	if s.patch != nil {
-		if o.modfile, err = s.patch.apply(ctx, filepath.Join(data, "client")); err != nil {
-			return true, err
-		}
-	}
 	keep := o.keep
 	if keep == "" {
 		if keep, err = os.MkdirTemp("", "balsa-suite-logs-"); err != nil {
@@ -375,13 +371,8 @@ func (r *result) again(hasty, timedOut *regexp.Regexp) (names []string) {
 // goTest runs the suite once. It prints the output of failed tests, and writes the complete output to file.
 func goTest(ctx context.Context, s suite, c *harness.Cluster, o options, file string) (result, error) {
 	r := result{printed: map[string]string{}}
-	args := []string{"test", "-json", "-count=1", "-timeout", o.timeout.String()}
-	if s.tags != "" {
-		args = append(args, "-tags", s.tags)
-	}
-	if o.modfile != "" {
-		args = append(args, "-modfile", o.modfile)
-	}
+	args := []string{"test", "-json", "-vet=off", "-count=1", "-timeout", o.timeout.String()}
+	args = append(args, s.buildFlags(o)...)
 	if o.short {
 		args = append(args, "-short")
 	}
