@@ -57,6 +57,9 @@ linters:
       # The seam itself; what reads flags and files; tests and their harness.
       - path: ^(internal/vfs|auth/clientconf|server|cli|integration)/|_test\.go$
         linters: [forbidigo]
+      # The runner of the tests.
+      - path: ^tools/check/
+        linters: [forbidigo]
       - path: _test\.go$
         linters: [errcheck]
       # raft-boltdb and Raft's snapshot store want folders of the real file system.

@@ -1,4 +1,4 @@
-# Balsa. `make help` lists the targets. A fresh clone needs Go, make and git; up and down need Docker.
+# Balsa. `make help` lists the targets. A fresh clone needs Go and make; up and down need Docker.
 SHELL       := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
@@ -10,10 +10,13 @@ VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 COMMIT  ?= $(shell git rev-parse --short=12 HEAD 2>/dev/null)
 PACKAGE := github.com/balsa-broker/balsa
 LDFLAGS := -s -w -X $(PACKAGE)/cli.Version=$(VERSION) -X $(PACKAGE)/cli.Commit=$(COMMIT)
-BUILD   := CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -ldflags "$(LDFLAGS)"
+BUILD   := CGO_ENABLED=0 GOGC=400 $(GO) build -trimpath -buildvcs=false -ldflags "$(LDFLAGS)"
 # `go tool` does not support -trimpath, so it would compile the standard library and the shared dependencies a second
 # time.
 TOOL    := $(GO) run -modfile=tools/go.mod
+LINTER  := $(abspath $(BIN))/check/golangci-lint
+# tools/check compiles, schedules and reports suites of tests. SEED replaces the seed that it derives from the commit.
+CHECK   := $(GO) -C tools build -o $(abspath $(BIN))/check/check ./check && $(BIN)/check/check -bin $(BIN) $(SEED:%=-seed %)
 COMPOSE := $(shell docker compose version >/dev/null 2>&1 && echo docker compose || echo docker-compose)
 # How long `make fuzz` runs each fuzz test.
 FUZZTIME ?= 60s
@@ -22,12 +25,14 @@ PROMTOOL ?= promtool
 # The product needs no cgo. Tests and linters use the same build flags, so that a fresh machine compiles their common
 # dependencies only once. The targets race and clients need a C compiler.
 export CGO_ENABLED ?= 0
-export GOFLAGS ?= -trimpath
+# No binary keeps its DWARF data, so the compiler need not write it.
+export GOFLAGS := $(GOFLAGS) -trimpath -gcflags=all=-dwarf=false
 
 # The output directory of `make dist`. tools/dist describes the contents of a release and what makes it reproducible.
 DIST ?= dist
 
-.PHONY: run build demo man cross dist dist-check deploy-check test verify figures robustness robustness-ci crash flips ledger drill rules race lint lint-fast fmt fuzz bench integration clients runtimes rocketmq mirrors browser console-picture console-bench alerts kgo kgo-share watermill amqp091 watermill-amqp rabbit-hole image up down clean help
+##@ Getting started
+.PHONY: run build test demo up down help
 
 run: build ## build and run a single broker on 127.0.0.1 (Kafka 9092, AMQP 5672, RocketMQ 9876), with its data in ./balsa-data
 	exec $(BALSA) serve
@@ -36,30 +41,114 @@ build: ## build the static binary bin/balsa
 	@mkdir -p $(BIN)
 	$(BUILD) -o $(BALSA) .
 
+# WITH names further suites of tools/check/suites.go, which then share the machine with these tests.
+test: ## run the tests that need only Go (a few minutes)
+	$(CHECK) $@ $(WITH)
+
 demo: build ## a tour of a cluster: kill a broker, restart it, add another, check every record (half a minute)
 	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run ./integration/demo
 
-man: build ## generate the man page bin/balsa.1
-	$(BALSA) __man > $(BIN)/balsa.1
-	@echo "man -l $(BIN)/balsa.1"
+up: image ## start three brokers in containers at 127.0.0.1:19092 to 19094 (SECURE=1: TLS and authentication; PROFILES="scale watch": a fourth broker, Prometheus and Grafana)
+	@COMPOSE="$(COMPOSE)" BALSA="$(BALSA)" SECURE="$(SECURE)" deploy/compose/up.sh $(PROFILES:%=--profile %)
+
+down: ## remove the containers; V=1 also removes their volumes
+	$(COMPOSE) --profile scale --profile watch down --remove-orphans $(if $(V),--volumes)
+
+help: ## print this list
+	@awk -F ':.*## ' '/^##@ / { printf "%s%s\n", gap, substr($$0, 5); gap = "\n" } \
+	  /^[a-z0-9-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+##@ Before a commit
+.PHONY: fmt lint lint-fast vet cross race ci
+
+fmt: ## format the sources
+	$(TOOL) mvdan.cc/gofumpt -w $$(git ls-files '*.go')
+
+# golangci-lint runs gofumpt, go vet and staticcheck too, and loads the sources once for all of them.
+lint: ## run golangci-lint, which includes gofumpt, go vet and staticcheck
+	$(GO) -C tools build -ldflags="-s -w" -o $(LINTER) github.com/golangci/golangci-lint/v2/cmd/golangci-lint
+	GOGC=400 $(LINTER) run --allow-parallel-runners --build-tags integration,verify,robustness ./...
+	cd tools && $(LINTER) run --allow-parallel-runners ./check ./rules
+
+lint-fast: ## run only gofumpt and go vet
+	@unformatted=$$($(TOOL) mvdan.cc/gofumpt -l $$(git ls-files '*.go')); \
+	  if [ -n "$$unformatted" ]; then echo "not formatted (make fmt):"; echo "$$unformatted"; exit 1; fi
+	$(GO) vet -tags integration,verify,robustness ./...
+
+vet: ## run go vet on the test modules, which lint does not cover
+	CGO_ENABLED= $(GO) -C integration/clients vet ./...
+	for module in integration/clients/rocketmq integration/browser deploy/compose deploy/kubernetes tools/dist; do \
+	  $(GO) -C $$module vet ./...; done
 
 cross: ## type-check and vet the sources for Linux, macOS and Windows
 	$(GO) -C tools test ./cross
 	$(GO) -C tools run ./cross -dir $(CURDIR)
 
-dist: ## build a release in dist/: make dist VERSION=v0.1.0 (archives for six targets, deb, rpm, SBOM, SHA256SUMS)
-	$(GO) -C tools/dist run . -repository $(CURDIR) -out $(abspath $(DIST)) -version $(VERSION) $(if $(ONLY),-only $(ONLY))
+race: ## run the short tests under the race detector (needs a C compiler)
+	$(CHECK) race race-sequential
 
-dist-check: ## check that a release is reproducible, then install the deb and run its broker (BALSA_DIST=full: all targets)
-	$(GO) -C tools/dist vet . && $(GO) -C tools/dist test -vet=off -count=1 -timeout 30m .
+ci: ## run everything that CI runs (as root, this installs Debian packages)
+	.ci/run
 
-deploy-check: build ## validate docker-compose.yml and the Kubernetes manifests, and run brokers with their settings (Docker adds tests)
-	cd deploy/compose && $(GO) vet . && $(GO) test -vet=off -count=1 .
-	cd deploy/kubernetes && $(GO) vet . && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -vet=off -count=1 -timeout 10m .
+##@ Tests with real processes
+.PHONY: integration browser mirrors alerts
 
-test: ## run the tests that need no Docker, no root and no timing thresholds
-	$(GO) test -timeout 30m ./...
-	$(GO) -C tools test ./rules
+integration: build ## test real processes with real clients and faults (kcat, iproute2 and root add tests)
+	$(CHECK) $@ -- $(INTEGRATION)
+
+browser: build ## test the console in headless Chromium; screenshots go to bin/pictures (BROWSER_TESTS="-run TestTour")
+	rm -rf $(BIN)/pictures
+	$(CHECK) $@ -- $(BROWSER_TESTS)
+
+# The tests with Apache Kafka skip and say so if Java or Maven is missing, or if Maven Central is unreachable.
+mirrors: build ## test moves from Apache Kafka 3.9 and 4.4 with Java, librdkafka and Streams, and standby clusters (MIRRORS=-short: a part)
+	$(CHECK) $@ -- -short=false -timeout=30m $(MIRRORS)
+
+# Debian ships promtool in the package prometheus. The faults need root for small disks, a changed boot ID and cut
+# links.
+alerts: build ## check the alert rules with promtool, and fire each alert by causing its fault in a real cluster (minutes)
+	@command -v $(PROMTOOL) >/dev/null || { echo "promtool is missing: apt-get install prometheus, or PROMTOOL=/path/to/promtool"; exit 1; }
+	$(PROMTOOL) check rules deploy/prometheus/alerts.yml
+	$(PROMTOOL) test rules deploy/prometheus/alerts_test.yml
+	cd integration/alerts && $(GO) vet ./... && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -count=1 -timeout 20m .
+
+##@ Tests with client libraries
+.PHONY: clients runtimes rocketmq kgo kgo-share watermill amqp091 watermill-amqp rabbit-hole
+
+clients: build ## test common Kafka and RabbitMQ client libraries (docs/ecosystem.md)
+	$(CHECK) $@ -- $(CLIENTS)
+
+# A test skips and says so if its tools are missing, or if Maven Central or the npm registry is unreachable.
+runtimes: build ## test the Java and Node.js clients and examples, with and without TLS, while brokers are killed (needs mvn and npm)
+	$(CHECK) $@ -- $(RUNTIMES)
+
+# The tests run in a network namespace. They skip and say so if they cannot create one, or if Java or Maven is missing.
+rocketmq: build ## test RocketMQ's Java, Spring and Go clients, also under faults (ROCKETMQ=-peer: against Apache RocketMQ)
+	$(CHECK) $@ -- $(ROCKETMQ)
+
+kgo: build ## run franz-go's own test suite, with TLS, authentication and ACLs (KGO="-records 500000 -brokers 3")
+	$(CHECK) $@ -- $(KGO)
+
+kgo-share: build ## run franz-go's tests of share groups against three brokers whose leaders keep moving
+	$(CHECK) $@ -- $(KGO)
+
+watermill: build ## run watermill-kafka's own test suite
+	$(CHECK) $@ -- -short=false -timeout=30m $(WATERMILL)
+
+amqp091: build ## run amqp091-go's own test suite, with its integration tests
+	$(CHECK) $@ -- $(AMQP091)
+
+watermill-amqp: build ## run watermill-amqp's own test suite (WATERMILL=-short: with fewer messages)
+	$(CHECK) $@ -- -short=false -timeout=30m $(WATERMILL)
+
+rabbit-hole: build ## run rabbit-hole's own test suite, for RabbitMQ's management API
+	$(CHECK) $@ -- $(RABBIT_HOLE)
+
+##@ Long safety tests
+.PHONY: rules crash flips ledger drill robustness robustness-ci fuzz
+
+rules: ## remove each safety rule from the code and check that a test fails (half an hour; RULE=15 or Q1: one rule; LIST=1: list the tests)
+	$(GO) -C tools run ./rules $(if $(RULE),-rule $(RULE)) $(if $(LIST),-list)
 
 # This visits every sync point, whereas `make test` takes a sample.
 crash: ## test power loss, kills, torn sectors, and failing or lying syncs at every sync point (minutes)
@@ -78,83 +167,11 @@ drill: build ## back up under faults, delete all disks and restore, TIMES (50) t
 	$(GO) test -count=1 -timeout 0 -run '^TestDrill$$' ./integration/simulation -drills $(or $(TIMES),50)
 	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -tags integration -count=1 -timeout 0 -run '^TestDrill$$' ./integration/objectstore -drills $(or $(TIMES),50)
 
-rules: ## remove each safety rule from the code and check that a test fails (half an hour; RULE=15 or Q1: one rule; LIST=1: list the tests)
-	$(GO) -C tools run ./rules $(if $(RULE),-rule $(RULE)) $(if $(LIST),-list)
-
-# The slowest packages are listed first, so that they start early. Race reports do not need DWARF, and it compiles slowly.
-race: ## run the short tests under the race detector (needs a C compiler; RACE_SKIP: a pattern of packages to leave out)
-	CGO_ENABLED=1 $(GO) test -race -gcflags=all=-dwarf=false -short -vet=off -timeout 30m ./cluster ./integration/simulation \
-		$$($(GO) list ./... | grep -Ev '^$(PACKAGE)/($(RACE_SKIP))$$')
-
-integration: build ## test real processes with real clients and faults (kcat, iproute2 and root add tests)
-	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -tags integration,robustness -count=1 -timeout 30m -parallel 3 $$($(GO) list -tags integration,robustness ./integration/... | grep -v '/simulation$$\|/stored$$\|/drill$$\|/mirrors$$')
-
-clients: build ## test common Kafka and RabbitMQ client libraries (docs/ecosystem.md)
-	export CGO_ENABLED=; cd integration/clients && $(GO) vet ./... && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -vet=off -count=1 -timeout 15m -parallel 4 -p 1 $(CLIENTS) . ./queues ./logins
-
-# A test skips and says so if its tools are missing, or if Maven Central or the npm registry is unreachable; -v shows that.
-runtimes: build ## test the Java and Node.js clients and examples, with and without TLS, while brokers are killed (needs mvn and npm)
-	cd integration/clients && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -vet=off -count=1 -timeout 15m -v $(RUNTIMES) ./runtimes
-
-# The tests run in a network namespace. They skip and say so if they cannot create one, or if Java or Maven is missing.
-rocketmq: build ## test RocketMQ's Java, Spring and Go clients, also under faults (ROCKETMQ=-peer: against Apache RocketMQ)
-	cd integration/clients/rocketmq && $(GO) vet ./... && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -vet=off -count=1 -timeout 20m -parallel 4 -v . $(ROCKETMQ)
-
-# The tests with Apache Kafka skip and say so if Java or Maven is missing, or if Maven Central is unreachable.
-mirrors: build ## test moves from Apache Kafka 3.9 and 4.4 with Java, librdkafka and Streams, and standby clusters (MIRRORS=-short: a part)
-	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -tags integration -count=1 -timeout 30m -parallel 3 -v ./integration/mirrors $(MIRRORS)
-
-# Debian ships promtool in the package prometheus. The faults need root for small disks, a changed boot ID and cut
-# links.
-alerts: build ## check the alert rules with promtool, and fire each alert by causing its fault in a real cluster (minutes)
-	@command -v $(PROMTOOL) >/dev/null || { echo "promtool is missing: apt-get install prometheus, or PROMTOOL=/path/to/promtool"; exit 1; }
-	$(PROMTOOL) check rules deploy/prometheus/alerts.yml
-	$(PROMTOOL) test rules deploy/prometheus/alerts_test.yml
-	cd integration/alerts && $(GO) vet ./... && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -count=1 -timeout 20m .
-
-browser: build ## test the console in headless Chromium; screenshots go to bin/pictures (BROWSER_TESTS="-run TestTour")
-	rm -rf $(BIN)/pictures
-	cd integration/browser && $(GO) vet ./... && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -vet=off -count=1 -timeout 20m -parallel 3 $(BROWSER_TESTS) . -pictures $(CURDIR)/$(BIN)/pictures
-
-console-picture: build ## regenerate docs/console.png, the screenshot in the README (six minutes)
-	cd integration/browser && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -count=1 -run TestPictureOfTheReadme . -readme $(CURDIR)/docs/console.png
-
-console-bench: build ## measure the console's load times and CPU cost on a large cluster (ten minutes; BENCH=Beside: compare with RabbitMQ's UI)
-	cd integration/browser && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -run '^$$' -bench '$(or $(BENCH),Console)' -benchtime 1x -timeout 40m . -replicas $(or $(REPLICAS),3)
-
-kgo: build ## run franz-go's own test suite, with TLS, authentication and ACLs (KGO="-records 500000 -brokers 3")
-	cd integration/clients && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run ./suite $(KGO) kgo
-
-kgo-share: build ## run franz-go's tests of share groups against three brokers whose leaders keep moving
-	cd integration/clients && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run ./suite -brokers 3 -moves 1s -timeout 5m -run Share $(KGO) kgo
-
-watermill: build ## run watermill-kafka's own test suite
-	cd integration/clients && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run ./suite $(WATERMILL) watermill
-
-amqp091: build ## run amqp091-go's own test suite, with its integration tests (port 15672 must be free)
-	cd integration/clients && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run ./suite $(AMQP091) amqp091
-
-watermill-amqp: build ## run watermill-amqp's own test suite (WATERMILL=-short: with fewer messages)
-	cd integration/clients && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run ./suite $(WATERMILL) watermill-amqp
-
-rabbit-hole: build ## run rabbit-hole's own test suite, for RabbitMQ's management API (ports 5672 and 15672 must be free)
-	cd integration/clients && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run ./suite $(RABBIT_HOLE) rabbit-hole
-
-# Both need Linux. Kafka and RocketMQ need java and mvn, and RabbitMQ needs micromamba; a product that cannot be installed is skipped.
-verify: build ## compare Balsa with Kafka, RabbitMQ and RocketMQ, and check its performance targets; writes docs/benchmarks* (over an hour; VERIFY=-list)
-	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags verify ./integration/verify $(or $(VERIFY),-out docs)
-
-figures: build ## run the part of verify that fits into WITHIN (11m): the comparison, the sizing figures, then other checks
-	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags verify ./integration/verify -out docs -within $(or $(WITHIN),11m) $(VERIFY)
-
 robustness: ## inject faults into real clusters for an hour, and run the safety suites (docs/design/robustness.md)
 	$(GO) run -tags robustness ./integration/robustness $(ROBUSTNESS)
 
 robustness-ci: ## run robustness for ten minutes
 	$(GO) run -tags robustness ./integration/robustness -duration 10m $(ROBUSTNESS)
-
-bench: ## run the Go benchmarks of all packages (`balsa bench` measures a running cluster)
-	$(GO) test -run '^$$' -bench . -benchmem ./...
 
 fuzz: ## fuzz every decoder for FUZZTIME (60s) each
 	@for package in $$($(GO) list ./...); do \
@@ -162,32 +179,45 @@ fuzz: ## fuzz every decoder for FUZZTIME (60s) each
 	    echo "== $$package $$target"; $(GO) test -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZTIME) $$package; \
 	  done; done
 
-# golangci-lint runs gofumpt, go vet and staticcheck too, and loads the sources once for all of them.
-lint: ## run golangci-lint, which includes gofumpt, go vet and staticcheck
-	GOGC=400 $(TOOL) github.com/golangci/golangci-lint/v2/cmd/golangci-lint run --allow-parallel-runners --build-tags integration,verify,robustness ./...
-	cd tools && $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint run --allow-parallel-runners ./rules
+##@ Benchmarks
+.PHONY: bench figures verify console-bench
 
-lint-fast: ## run only gofumpt and go vet
-	@unformatted=$$($(TOOL) mvdan.cc/gofumpt -l $$(git ls-files '*.go')); \
-	  if [ -n "$$unformatted" ]; then echo "not formatted (make fmt):"; echo "$$unformatted"; exit 1; fi
-	$(GO) vet -tags integration,verify,robustness ./...
+bench: ## run the Go benchmarks of all packages (`balsa bench` measures a running cluster)
+	$(GO) test -run '^$$' -bench . -benchmem ./...
 
-fmt: ## format the sources
-	$(TOOL) mvdan.cc/gofumpt -w $$(git ls-files '*.go')
+figures: build ## run the part of verify that fits into WITHIN (11m): the comparison, the sizing figures, then other checks
+	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags verify ./integration/verify -out docs -within $(or $(WITHIN),11m) $(VERIFY)
+
+# Both need Linux. Kafka and RocketMQ need java and mvn, and RabbitMQ needs micromamba; a product that cannot be installed is skipped.
+verify: build ## compare Balsa with Kafka, RabbitMQ and RocketMQ, and check its performance targets; writes docs/benchmarks* (over an hour; VERIFY=-list)
+	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags verify ./integration/verify $(or $(VERIFY),-out docs)
+
+console-bench: build ## measure the console's load times and CPU cost on a large cluster (ten minutes; BENCH=Beside: compare with RabbitMQ's UI)
+	cd integration/browser && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -run '^$$' -bench '$(or $(BENCH),Console)' -benchtime 1x -timeout 40m . -replicas $(or $(REPLICAS),3)
+
+##@ Releases
+.PHONY: dist dist-check deploy-check image man console-picture clean
+
+dist: ## build a release in dist/: make dist VERSION=v0.1.0 (archives for six targets, deb, rpm, SBOM, SHA256SUMS)
+	$(GO) -C tools/dist run . -repository $(CURDIR) -out $(abspath $(DIST)) -version $(VERSION) $(if $(ONLY),-only $(ONLY))
+
+dist-check: ## check that a release is reproducible, then install the deb and run its broker (BALSA_DIST=full: all targets)
+	$(CHECK) $@ -- -timeout=30m
+
+deploy-check: build ## validate docker-compose.yml and the Kubernetes manifests, and run brokers with their settings (Docker adds tests)
+	$(CHECK) $@
 
 # The image is FROM scratch. It contains the binary and an empty data directory that belongs to the broker's user.
 image: build
 	@rm -rf $(BIN)/image && mkdir -p $(BIN)/image/data && cp $(BALSA) $(BIN)/image/balsa
 	docker build -t balsa:$(VERSION) -t balsa:latest -f Dockerfile $(BIN)/image
 
-up: image ## start three brokers in containers at 127.0.0.1:19092 to 19094 (SECURE=1: TLS and authentication; PROFILES="scale watch": a fourth broker, Prometheus and Grafana)
-	@COMPOSE="$(COMPOSE)" BALSA="$(BALSA)" SECURE="$(SECURE)" deploy/compose/up.sh $(PROFILES:%=--profile %)
+man: build ## generate the man page bin/balsa.1
+	$(BALSA) __man > $(BIN)/balsa.1
+	@echo "man -l $(BIN)/balsa.1"
 
-down: ## remove the containers; V=1 also removes their volumes
-	$(COMPOSE) --profile scale --profile watch down --remove-orphans $(if $(V),--volumes)
+console-picture: build ## regenerate docs/console.png, the screenshot in the README (six minutes)
+	cd integration/browser && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -count=1 -run TestPictureOfTheReadme . -readme $(CURDIR)/docs/console.png
 
 clean: ## remove the build output
 	rm -rf $(BIN)
-
-help: ## print this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)

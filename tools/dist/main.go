@@ -172,7 +172,8 @@ func (r *release) build(t target, binary string) error {
 		"GOFLAGS=", "GOEXPERIMENT=", "GOFIPS140=off", "GOWORK=off", "PWD=" + r.source,
 	}
 	flags := fmt.Sprintf("-s -w -buildid= -X %s/cli.Version=%s -X %s/cli.Commit=%s", module, r.version, module, r.commit)
-	_, err := command(r.source, env, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags", flags, "-o", binary, ".")
+	_, err := command(r.source, env, "go", "build", "-trimpath", "-buildvcs=false", "-gcflags=all=-dwarf=false",
+		"-ldflags", flags, "-o", binary, ".")
 	return err
 }
 

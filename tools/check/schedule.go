@@ -1,0 +1,61 @@
+package main
+
+import (
+	"errors"
+	"slices"
+)
+
+// A lane is a group of steps that share a limit on their total load.
+type lane int
+
+const (
+	// timed is for tests with real timeouts, which fail if they get too little CPU time. The steps of the other lanes
+	// run at a low priority, so that they use only the CPU time that these tests leave.
+	timed lane = iota
+	// compiling runs one step at a time, because concurrent builds would each compile their common dependencies.
+	compiling
+	// computing is for steps whose result does not depend on their speed, such as linters and simulations.
+	computing
+	lanes
+)
+
+// core is the load of a step that keeps one core busy.
+const core = 100
+
+func capacities(cores int) [lanes]int {
+	return [lanes]int{timed: cores * core, compiling: core, computing: cores * core}
+}
+
+// errNotRun is the result of a step that depends on a failed one.
+var errNotRun = errors.New("not run, because an earlier step failed")
+
+// schedule calls run concurrently for the steps, and then calls ended in the calling goroutine. A step starts when the
+// step that it depends on has passed and its lane has room; earlier steps go first. A step whose load exceeds the
+// capacity runs alone in its lane. A step must be listed after the one that it depends on.
+func schedule(steps []*step, capacity [lanes]int, run, ended func(*step)) {
+	var load [lanes]int
+	waiting := slices.Clone(steps)
+	done := map[*step]bool{nil: true}
+	results := make(chan *step)
+	for range steps {
+		waiting = slices.DeleteFunc(waiting, func(s *step) bool {
+			if !done[s.after] || (load[s.lane] > 0 && load[s.lane]+s.load > capacity[s.lane]) {
+				return false
+			}
+			load[s.lane] += s.load
+			go func() {
+				if s.after != nil && s.after.err != nil {
+					s.err = errNotRun
+				} else {
+					run(s)
+				}
+				results <- s
+			}()
+			return true
+		})
+		s := <-results
+		load[s.lane] -= s.load
+		done[s] = true
+		ended(s)
+	}
+}
