@@ -1,6 +1,25 @@
 package api
 
-import "slices"
+import (
+	"context"
+	"net/http"
+	"slices"
+)
+
+// RedriveRequest selects dead-lettered messages. The zero value moves all of them back to their original queues.
+type RedriveRequest struct {
+	Count      *int64   `json:"count,omitempty"`
+	MessageIDs []string `json:"message_ids,omitzero"`
+	Where      string   `json:"where"`
+	To         string   `json:"to"`
+	DryRun     bool     `json:"dry_run"`
+	Cursor     string   `json:"cursor,omitempty"`
+}
+
+// Redrive moves messages out of a dead-letter queue until the request runs out of time.
+func (c Client) Redrive(ctx context.Context, vhost, queue string, r RedriveRequest) (*RedriveResult, error) {
+	return exchange[RedriveResult](ctx, c, http.MethodPost, Path("queues", vhost, queue, "redrive"), "", r)
+}
 
 // RedriveResult describes what one redrive request did, or would do in a dry run.
 type RedriveResult struct {

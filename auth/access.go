@@ -20,7 +20,7 @@ func (o Operations) Has(op kmsg.ACLOperation) bool { return o&(1<<op) != 0 }
 const all = Operations(1<<(meta.ACLOperationTwoPhaseCommit+1) - 1<<kmsg.ACLOperationRead)
 
 // ClusterName is the name of the only resource of type Cluster.
-const ClusterName = "kafka-cluster"
+const ClusterName = meta.ACLClusterName
 
 // implied returns the operations that an ALLOW rule for op permits.
 func implied(op kmsg.ACLOperation) Operations {

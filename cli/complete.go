@@ -15,7 +15,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/api"
-	"github.com/balsa-broker/balsa/cli/access"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loglevel"
@@ -178,7 +177,7 @@ func (s completionState) valuesOf(word, last string, ask nameLookup) []string {
 		}
 		return out
 	case "OPERATION":
-		return access.OperationWords()
+		return operations.OperationWords()
 	case "RESOURCE":
 		return append(ask("TOPIC", s.values), "cluster")
 	case "TOPIC", "GROUP", "TRANSACTIONAL-ID", "BROKER", "QUEUE", "EXCHANGE", "VHOST", "USER", "MIRROR":
@@ -303,7 +302,7 @@ func clusterLookup(ctx context.Context) nameLookup {
 				out = append(out, m.Name)
 			}
 		case "USER":
-			users, _ := access.DescribeUsers(ctx, adm.Client)
+			users, _ := operations.DescribeUsers(ctx, adm)
 			out = base.SortedKeys(users)
 		case "BROKER":
 			m, _ := adm.BrokerMetadata(ctx)

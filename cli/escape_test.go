@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -72,7 +72,7 @@ func TestClientsCannotControlTheTerminal(t *testing.T) {
 	if got := c.must("consume orders"); got != evil+"\xff\n" {
 		t.Errorf("a pipe gets %q", got)
 	}
-	var queues []base.QueueRow
+	var queues []api.Queue
 	if err := json.Unmarshal([]byte(c.must("queue list -o json")), &queues); err != nil || queues[1].Name != "q"+evil {
 		t.Errorf("%v: %+v", err, queues)
 	}

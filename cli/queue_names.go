@@ -125,13 +125,14 @@ func topicOfName(c *cli.Context, name string) (string, error) {
 	if name == "" || (!elsewhere && (pattern || ordinary || name == "__consumer_offsets" || name == "__transaction_state")) {
 		return name, nil
 	}
-	var q base.QueueRow
-	_, err := base.Manage(c, http.MethodGet, api.Path("queues", vhost, name), nil, &q)
+	q, err := base.InVHost(c, api.Client.Queue, name)
 	if err == nil && q.VHost != vhost {
 		// The broker has returned the plain topic VHOST.NAME as a stream. An older broker does that even if the virtual
 		// host does not exist, so check for the virtual host.
-		if _, absent := base.Manage(c, http.MethodGet, api.Path("vhosts", vhost), nil,
-			nil); base.ExitCode(absent) == base.ExitNotFound {
+		_, absent := base.CallAPI(c, func(client api.Client) (api.VHost, error) {
+			return client.VHost(c.Context, vhost)
+		})
+		if base.ExitCode(absent) == base.ExitNotFound {
 			err = absent
 		}
 	}
@@ -162,9 +163,8 @@ func topicIfExists(c *cli.Context, name, fallback string) (string, error) {
 	// With --http the Kafka port may be unreachable, so use the management API's list of queues, which includes plain
 	// topics.
 	if c.String("http") != "" {
-		var all []base.QueueRow
-		_, err := base.Manage(c, http.MethodGet, api.Path("queues", meta.DefaultVHost)+"?columns=topic", nil, &all)
-		if slices.ContainsFunc(all, func(q base.QueueRow) bool { return q.Topic == name }) {
+		all, err := base.InVHost(c, api.Client.Queues, "topic")
+		if slices.ContainsFunc(all, func(q api.Queue) bool { return q.Topic == name }) {
 			return name, nil
 		}
 		return fallback, err

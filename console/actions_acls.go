@@ -1,17 +1,12 @@
 package console
 
 import (
-	"cmp"
 	"fmt"
 	"net/url"
 	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/balsa-broker/balsa/api"
-	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
@@ -47,40 +42,34 @@ func aclActions() []*action {
 	}
 }
 
-// aclResource reads the resource of new rules. Queues and exchanges are resources of the type topic.
-func aclResource(in url.Values) (meta.ACLResource, error) {
+// aclSelection parses the form for new rules. It also returns the equivalent flags.
+func aclSelection(in url.Values) (s operations.ACLSelection, flags []string, err error) {
+	user, err := nameOf(in, "user")
+	if err != nil {
+		return s, nil, err
+	}
 	kind, name := in.Get("resource"), strings.TrimSpace(in.Get("name"))
-	r := meta.ACLResource{Type: kmsg.ACLResourceTypeTopic, Name: name, Prefixed: in.Get("pattern") == "prefixed"}
+	s = operations.ACLSelection{Form: true, User: &user, Prefix: in.Get("pattern") == "prefixed"}
 	switch {
-	case in.Get("vhost") != "" && kind != "queue" && kind != "exchange":
-		return r, operations.Invalid("only a queue or an exchange is in a virtual host; leave that field empty")
+	case kind == "queue" || kind == "exchange":
+		s.Names, s.VHost = map[string][]string{kind: {name}}, new(vhostOf(in))
+	case in.Get("vhost") != "":
+		return s, nil, operations.Invalid("only a queue or an exchange is in a virtual host; leave that field empty")
 	case kind == "cluster":
-		return meta.ACLResource{Type: kmsg.ACLResourceTypeCluster, Name: auth.ClusterName}, nil
-	case name == "":
-		return r, operations.Invalid("the resource name is empty; * is every name")
-	case name == "*" && r.Prefixed:
-		return r, operations.Invalid("* is every name already; choose the pattern literal")
-	case name != "*" && strings.HasSuffix(name, "*"):
-		return r, operations.Invalid("for all names that begin with %s, leave out the * and choose the pattern prefixed", words.Name(name[:len(name)-1]))
+		s.Cluster = true
+	case kind == "vhost" && strings.HasSuffix(name, "*"):
+		return s, nil, operations.Invalid("name one virtual host; the queue * covers all virtual hosts")
+	case kind == "vhost":
+		s.VHost = &name
+	default:
+		s.Names = map[string][]string{kind: {name}}
 	}
-	switch kind {
-	case "group":
-		r.Type = kmsg.ACLResourceTypeGroup
-	case "transactional-id":
-		r.Type = kmsg.ACLResourceTypeTransactionalId
-	case "queue", "exchange":
-		if vhost := vhostOf(in); name == "*" && vhost != meta.DefaultVHost {
-			r.Name, r.Prefixed = meta.QueueName{VHost: vhost}.Resource(), true
-		} else {
-			r.Name = meta.QueueName{VHost: vhost, Name: name}.Resource()
-		}
-	case "vhost":
-		if name == meta.DefaultVHost || name == "*" {
-			return r, operations.Invalid("no rule covers only the virtual host /; the queue * covers all queues, exchanges and topics of all virtual hosts")
-		}
-		r.Name, r.Prefixed = meta.QueueName{VHost: name}.Resource(), true
+	flags = append(aclFlags(api.ACL{Resource: kind, Name: name, Pattern: in.Get("pattern")}), flagsOf(in, "vhost")...)
+	if host := strings.TrimSpace(in.Get("host")); host != "" {
+		s.Hosts, flags = []string{host}, append(flags, "--host", host)
 	}
-	return r, nil
+	s.Operations, err = operations.ParseOperations(strings.Fields(strings.ReplaceAll(in.Get("operations"), ",", " ")))
+	return s, flags, err
 }
 
 // aclFlags returns the flags of the acl commands that name the resource of a rule.
@@ -115,80 +104,28 @@ func aclText(a api.ACL, operationNames string) string {
 	return fmt.Sprintf("%s %s on %s", who, operationNames, what)
 }
 
-func patternType(prefixed bool) kmsg.ACLResourcePatternType {
-	if prefixed {
-		return kmsg.ACLResourcePatternTypePrefixed
-	}
-	return kmsg.ACLResourcePatternTypeLiteral
-}
-
-func permissionType(allow bool) kmsg.ACLPermissionType {
-	if allow {
-		return kmsg.ACLPermissionTypeAllow
-	}
-	return kmsg.ACLPermissionTypeDeny
-}
-
-// newACLs returns one rule for each operation of the form.
-func newACLs(in url.Values) (rules []meta.ACL, err error) {
-	user, err := nameOf(in, "user")
-	resource, other := aclResource(in)
-	if err := cmp.Or(err, other); err != nil {
+func addACLs(v *visit, in url.Values) (*Change, error) {
+	s, flags, err := aclSelection(in)
+	if err != nil {
 		return nil, err
 	}
-	rule := meta.ACL{ACLResource: resource, ACLRule: meta.ACLRule{
-		Principal: "User:" + strings.TrimPrefix(user, "User:"), Host: cmp.Or(strings.TrimSpace(in.Get("host")), "*"), Allow: in.Get("permission") == "allow",
-	}}
-	for word := range strings.FieldsSeq(strings.ReplaceAll(in.Get("operations"), ",", " ")) {
-		rule.Operation, err = kmsg.ParseACLOperation(word)
-		if err != nil || rule.Operation < kmsg.ACLOperationAll {
-			return nil, operations.Invalid("%q is not an operation such as read, write or describe", word)
-		}
-		if !slices.Contains(rules, rule) {
-			rules = append(rules, rule)
-		}
-	}
-	if len(rules) == 0 {
-		return nil, operations.Invalid("the field operations is empty")
-	}
-	return rules, nil
-}
-
-func addACLs(v *visit, in url.Values) (*Change, error) {
-	rules, err := newACLs(in)
+	var warnings string
+	rules, err := s.NewRules(in.Get("permission") == "allow", func(text string) { warnings += " " + sentence(text) })
 	if err != nil {
 		return nil, err
 	}
 	c := &Change{Columns: []string{"User", "Permission", "Operation", "Resource", "Name", "Pattern", "Host"}, back: link("acls")}
-	req := kmsg.NewPtrCreateACLsRequest()
 	var names []string
 	for _, r := range rules {
 		a := api.DescribeACL(r)
 		c.row(a.User, a.Permission, a.Operation, a.Resource, a.Name, a.Pattern, a.Host)
 		names = append(names, a.Operation)
-		req.Creations = append(req.Creations, kmsg.CreateACLsRequestCreation{
-			ResourceType: r.Type, ResourceName: r.Name, ResourcePatternType: patternType(r.Prefixed),
-			Principal: r.Principal, Host: r.Host, Operation: r.Operation, PermissionType: permissionType(r.Allow),
-		})
 	}
 	first := api.DescribeACL(rules[0])
-	flags := aclFlags(first)
-	if first.Host != "*" {
-		flags = append(flags, "--host", first.Host)
-	}
-	c.Says = sentence(first.Permission + " " + aclText(first, strings.Join(names, ", ")))
-	c.Command = v.command("acl "+first.Permission, []string{first.User, strings.Join(names, ",")}, flags...)
+	c.Says = sentence(first.Permission+" "+aclText(first, strings.Join(names, ", "))) + warnings
+	c.Command = v.command("acl "+first.Permission, []string{*s.User, strings.Join(names, ",")}, flags...)
 	c.do = func() (string, error) {
-		resp, err := req.RequestWith(v.ctx, v.adm.Kafka)
-		if err != nil {
-			return "", err
-		}
-		for _, r := range resp.Results {
-			if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
-				return "", operations.BrokerError("ACLs", err, operations.TextOf(r.ErrorMessage))
-			}
-		}
-		return "Added " + words.Plural(len(rules), "ACL") + ".", nil
+		return "Added " + words.Plural(len(rules), "ACL") + ".", operations.AddACLs(v.ctx, v.adm, rules)
 	}
 	return c, nil
 }
@@ -198,7 +135,7 @@ func removeACL(v *visit, in url.Values) (*Change, error) {
 		User: in.Get("user"), Permission: in.Get("permission"), Operation: in.Get("operation"), Resource: in.Get("resource"),
 		Name: in.Get("name"), Pattern: in.Get("pattern"), Host: in.Get("host"),
 	}
-	all, err := v.storedACLs()
+	all, err := operations.AllACLs(v.ctx, v.adm)
 	if err != nil {
 		return nil, err
 	}
@@ -207,11 +144,6 @@ func removeACL(v *visit, in url.Values) (*Change, error) {
 		return nil, operations.Missing("there is no such ACL")
 	}
 	r := all[i]
-	req := kmsg.NewPtrDeleteACLsRequest()
-	req.Filters = []kmsg.DeleteACLsRequestFilter{{
-		ResourceType: r.Type, ResourceName: &r.Name, ResourcePatternType: patternType(r.Prefixed),
-		Principal: &r.Principal, Host: &r.Host, Operation: r.Operation, PermissionType: permissionType(r.Allow),
-	}}
 	verb := "denies"
 	if r.Allow {
 		verb = "allows"
@@ -220,16 +152,8 @@ func removeACL(v *visit, in url.Values) (*Change, error) {
 		Says:    "Remove the ACL that " + verb + " " + aclText(a, a.Operation) + ".",
 		Command: v.command("acl remove", []string{a.User, a.Operation}, append(aclFlags(a), "--host", a.Host)...), back: link("acls"),
 		do: func() (string, error) {
-			resp, err := req.RequestWith(v.ctx, v.adm.Kafka)
-			if err != nil {
-				return "", err
-			}
-			for _, result := range resp.Results {
-				if err := kerr.ErrorForCode(result.ErrorCode); err != nil {
-					return "", operations.BrokerError("ACLs", err, operations.TextOf(result.ErrorMessage))
-				}
-			}
-			return "The ACL was removed.", nil
+			_, err := operations.RemoveACLs(v.ctx, v.adm, []operations.ACLFilter{operations.FilterOf(r)})
+			return "The ACL was removed.", err
 		},
 	}, nil
 }

@@ -37,15 +37,15 @@ func bindingActions() []*action {
 }
 
 // bindingEnds are the source and the destination of a binding.
-type bindingEnds struct{ vhost, source, kind, destination string }
-
-func endsOf(in url.Values) bindingEnds {
-	return bindingEnds{vhostOf(in), in.Get("exchange"), in.Get("destination-type"), in.Get("destination")}
+type bindingEnds struct {
+	vhost string
+	api.Binding
 }
 
-// path returns the segments of the management API path for the bindings between this source and destination.
-func (e bindingEnds) path(more ...string) []string {
-	return append([]string{"bindings", e.vhost, "e", e.source, e.kind[:1], e.destination}, more...)
+func endsOf(in url.Values) bindingEnds {
+	return bindingEnds{vhostOf(in), api.Binding{
+		Source: in.Get("exchange"), TargetType: in.Get("destination-type"), Target: in.Get("destination"),
+	}}
 }
 
 // change returns the Change that adds or removes a binding between this source and destination. The verb is "bind" or
@@ -55,27 +55,27 @@ func (e bindingEnds) change(v *visit, verb, key string, argumentFlags []string) 
 	if key != "" {
 		flags = append(flags, "--key", key)
 	}
-	if e.kind == "exchange" {
+	if e.TargetType == "exchange" {
 		flags = append(flags, "--to-exchange")
 	}
 	return &Change{
-		Command: v.command("exchange "+verb, []string{e.source, e.destination}, append(flags, argumentFlags...)...),
-		back:    link("exchange", "vhost", e.vhost, "exchange", e.source),
+		Command: v.command("exchange "+verb, []string{e.Source, e.Target}, append(flags, argumentFlags...)...),
+		back:    link("exchange", "vhost", e.vhost, "exchange", e.Source),
 	}
 }
 
 func (e bindingEnds) text(key string) string {
 	return fmt.Sprintf("from the exchange %s to the %s %s with the routing key %s%s",
-		words.Name(e.source), e.kind, words.Name(e.destination), words.Name(key), inVHost(e.vhost))
+		words.Name(e.Source), e.TargetType, words.Name(e.Target), words.Name(key), inVHost(e.vhost))
 }
 
 // existing returns the bindings between this source and destination. If either does not exist, it returns an error that
 // says which one.
-func (e bindingEnds) existing(v *visit) (all []Binding, err error) {
-	err = v.adm.API().Get(v.ctx, api.Path(e.path()...), &all)
+func (e bindingEnds) existing(v *visit) (all []api.Binding, err error) {
+	all, err = v.adm.API().BindingsBetween(v.ctx, e.vhost, e.Binding)
 	if statusOf(err) == http.StatusNotFound {
-		_, source := v.exchange(e.vhost, e.source)
-		err = cmp.Or(source, missingIn(err, e.vhost, e.kind, e.destination))
+		_, source := v.exchange(e.vhost, e.Source)
+		err = cmp.Or(source, missingIn(err, e.vhost, e.TargetType, e.Target))
 	}
 	return all, err
 }
@@ -93,7 +93,8 @@ func bind(v *visit, in url.Values) (*Change, error) {
 	c.Says = "Add a binding " + ends.text(key) + "."
 	c.argumentRows(arguments, nil)
 	c.do = func() (string, error) {
-		return "The binding was added.", v.call(http.MethodPost, map[string]any{"routing_key": key, "arguments": arguments}, ends.path()...)
+		ends.Key, ends.Arguments = key, arguments
+		return "The binding was added.", v.adm.API().Bind(v.ctx, ends.vhost, ends.Binding)
 	}
 	return c, nil
 }
@@ -104,9 +105,10 @@ func unbind(v *visit, in url.Values) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(all, func(b Binding) bool { return b.ID == in.Get("binding") })
+	i := slices.IndexFunc(all, func(b api.Binding) bool { return b.ID == in.Get("binding") })
 	if i < 0 {
-		return nil, operations.Missing("this binding from %s to %s does not exist", words.Name(ends.source), words.Name(ends.destination))
+		return nil, operations.Missing("this binding from %s to %s does not exist",
+			words.Name(ends.Source), words.Name(ends.Target))
 	}
 	b := all[i]
 	var flags []string
@@ -120,7 +122,8 @@ func unbind(v *visit, in url.Values) (*Change, error) {
 	c.Says = "Remove the binding " + ends.text(b.Key) + ". Messages that no other binding matches are no longer routed."
 	c.argumentRows(b.Arguments, nil)
 	c.do = func() (string, error) {
-		return "The binding was removed.", v.call(http.MethodDelete, nil, ends.path(b.ID)...)
+		ends.ID = b.ID
+		return "The binding was removed.", v.adm.API().Unbind(v.ctx, ends.vhost, ends.Binding)
 	}
 	return c, nil
 }

@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/balsa-broker/balsa/api"
@@ -62,12 +62,6 @@ func declareActions() []*action {
 	}
 }
 
-// call sends a request to the management API and ignores the response body.
-func (v *visit) call(method string, body any, path ...string) error {
-	_, err := v.adm.API().Do(v.ctx, method, api.Path(path...), body, nil)
-	return err
-}
-
 // inVHost returns the phrase " in the virtual host NAME" for use in a sentence, or "" for the default virtual host.
 func inVHost(vhost string) string {
 	if vhost == "/" {
@@ -87,15 +81,20 @@ func nameOf(in url.Values, field string) (string, error) {
 
 // declare fills in the remaining fields of c, a Change that declares a queue or an exchange. The kind is "queue" or
 // "exchange".
-func (v *visit) declare(c *Change, kind, vhost, name string, body map[string]any) *Change {
+func (v *visit) declare(c *Change, kind, vhost string, d api.Declaration) *Change {
+	name, send := d.Name, v.adm.API().DeclareQueue
+	if kind == "exchange" {
+		send = v.adm.API().DeclareExchange
+	}
 	done := fmt.Sprintf("The %s %s was declared.", kind, words.Name(name))
-	if v.call(http.MethodGet, nil, kind+"s", vhost, name) == nil {
+	if v.adm.API().Get(v.ctx, api.Path(kind+"s", vhost, name), nil) == nil {
 		c.Says += " It exists already: nothing changes, and a declaration that differs is refused."
 		done = fmt.Sprintf("The %s %s exists already with this declaration.", kind, words.Name(name))
 	}
 	c.back = link(kind, "vhost", vhost, kind, name)
 	c.do = func() (string, error) {
-		return done, missingVHost(v.call(http.MethodPut, body, kind+"s", vhost, name), vhost)
+		_, err := send(v.ctx, vhost, d)
+		return done, missingVHost(err, vhost)
 	}
 	return c
 }
@@ -124,7 +123,7 @@ func declareQueue(v *visit, in url.Values) (*Change, error) {
 		Command: v.command("queue declare", []string{name}, append(vhostFlags(vhost), flags...)...),
 	}
 	c.argumentRows(arguments, queueNoEffect(name, arguments))
-	return v.declare(c, "queue", vhost, name, map[string]any{"durable": durable, "arguments": arguments}), nil
+	return v.declare(c, "queue", vhost, api.Declaration{Name: name, Durable: durable, Arguments: arguments}), nil
 }
 
 // queueNoEffect lists the arguments that would have no effect on a new queue, including misspelled ones.
@@ -157,7 +156,8 @@ func declareExchange(v *visit, in url.Values) (*Change, error) {
 		Command: v.command("exchange declare", []string{name}, append(vhostFlags(vhost), flags...)...),
 	}
 	c.argumentRows(arguments, meta.ExchangeNoEffect(kind, arguments))
-	return v.declare(c, "exchange", vhost, name, map[string]any{"type": kind, "durable": true, "internal": internal, "arguments": arguments}), nil
+	d := api.Declaration{Name: name, Type: kind, Durable: true, Internal: internal, Arguments: arguments}
+	return v.declare(c, "exchange", vhost, d), nil
 }
 
 // messagesText returns a text such as "1,200 messages". The count is unknown while the queue has no leader.
@@ -186,10 +186,9 @@ func purgeQueue(v *visit, in url.Values) (*Change, error) {
 		Says: says + " This cannot be undone.", Command: v.command("queue purge", []string{name}, vhostFlags(vhost)...),
 		back: link("queue", "vhost", vhost, "queue", name),
 		do: func() (string, error) {
-			var removed struct{ Messages int }
-			path := api.Path("queues", vhost, name, "contents") + "?count=true"
-			_, err := v.adm.API().Do(v.ctx, http.MethodDelete, path, nil, &removed)
-			done := fmt.Sprintf("Removed %s from the queue %s.", pluralText(removed.Messages, "message"), words.Name(name))
+			n, err := v.adm.API().PurgeQueue(v.ctx, vhost, name)
+			removed := pluralText(int(orZero(n)), "message")
+			done := fmt.Sprintf("Removed %s from the queue %s.", removed, words.Name(name))
 			return done, missingIn(err, vhost, "queue", name)
 		},
 	}, nil
@@ -222,7 +221,7 @@ func deleteQueue(v *visit, in url.Values) (*Change, error) {
 		Says:    fmt.Sprintf("Delete the queue %s with %s.%s This cannot be undone.", what, q.lossText(), q.consumersText()),
 		Command: v.command("queue delete", []string{name}, vhostFlags(vhost)...), back: link("queues", "vhost", vhost),
 		do: func() (string, error) {
-			err := v.call(http.MethodDelete, nil, "queues", vhost, name)
+			_, err := v.adm.API().DeleteQueue(v.ctx, vhost, name, api.Conditions{})
 			return fmt.Sprintf("The queue %s was deleted with %s.", what, q.lossText()), missingIn(err, vhost, "queue", name)
 		},
 	}, nil
@@ -230,27 +229,22 @@ func deleteQueue(v *visit, in url.Values) (*Change, error) {
 
 func deleteExchange(v *visit, in url.Values) (*Change, error) {
 	vhost, name := vhostOf(in), in.Get("exchange")
-	outgoing, err := v.bindingsAt(vhost, name, "source")
-	incoming, other := v.bindingsAt(vhost, name, "destination")
-	if err := cmp.Or(err, other); err != nil {
-		return nil, err
+	from, to, err := operations.ExchangeBindings(v.ctx, v.adm.API(), vhost, name)
+	if err != nil {
+		return nil, missingIn(err, vhost, "exchange", name)
 	}
-	for _, b := range incoming {
-		if b.Source != name { // a binding from the exchange to itself is in both lists
-			outgoing = append(outgoing, b)
-		}
-	}
-	what := words.Name(name) + inVHost(vhost) + " with " + pluralText(len(outgoing), "binding")
+	bindings := slices.Concat(from, to)
+	what := words.Name(name) + inVHost(vhost) + " with " + pluralText(len(bindings), "binding")
 	c := &Change{
 		Says:    "Delete the exchange " + what + ". Publishing to it fails from then on. Queues keep their messages.",
 		Command: v.command("exchange delete", []string{name}, vhostFlags(vhost)...), back: link("exchanges", "vhost", vhost),
 		Columns: []string{"From the exchange", "To", "Routing key"},
 		do: func() (string, error) {
-			err := v.call(http.MethodDelete, nil, "exchanges", vhost, name)
+			err := v.adm.API().DeleteExchange(v.ctx, vhost, name, api.Conditions{})
 			return "Deleted the exchange " + what + ".", missingIn(err, vhost, "exchange", name)
 		},
 	}
-	for _, b := range outgoing {
+	for _, b := range bindings {
 		c.row(b.Source, b.TargetType+" "+b.Target, b.Key)
 	}
 	return c, nil

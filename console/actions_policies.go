@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"fmt"
 	"math"
-	"net/http"
 	"net/url"
 	"strings"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
@@ -40,55 +40,44 @@ func setPolicy(v *visit, in url.Values) (*Change, error) {
 	vhost := vhostOf(in)
 	name, err := nameOf(in, "policy")
 	priority, badPriority := number(in, "priority", 0, math.MinInt32, math.MaxInt32)
-	pairs, badPairs := pairsOf(in, "definition")
+	pairs, badPairs := trimmedPairsOf(in, "definition")
 	if err := cmp.Or(err, badPriority, badPairs); err != nil {
 		return nil, err
 	}
-	p := Policy{Name: name, Pattern: in.Get("pattern"), ApplyTo: in.Get("apply-to"), Priority: int32(priority), Definition: map[string]any{}}
-	for _, pair := range pairs {
-		p.Definition[strings.TrimSpace(pair[0])] = typedValue(strings.TrimSpace(pair[1]))
+	p := api.Policy{
+		Name: name, VHost: vhost, Pattern: in.Get("pattern"), ApplyTo: in.Get("apply-to"), Priority: int32(priority),
+		Definition: operations.PolicyDefinition(pairs),
 	}
-	stored := meta.QueuePolicy{Pattern: p.Pattern, ApplyTo: p.ApplyTo, Priority: p.Priority, Definition: jsonText(p.Definition)}
-	if err := stored.Check(); err != nil {
+	if err := operations.CheckPolicy(p); err != nil {
 		return nil, operations.Invalid("%v", err)
 	}
-	verb := "Create"
-	switch err := v.call(http.MethodGet, nil, "policies", vhost, name); {
-	case err == nil:
-		verb = "Replace"
-	case statusOf(err) != http.StatusNotFound:
-		return nil, err
-	}
-	queues, err := v.queuePolicies(vhost)
+	queues, replaces, err := operations.PreviewPolicy(v.ctx, v.adm.API(), p)
 	if err != nil {
-		return nil, err
+		return nil, missingVHost(err, vhost)
+	}
+	verb, lines := "Create", definitionLines(p.Definition)
+	if replaces {
+		verb = "Replace"
 	}
 	flags := append(vhostFlags(vhost), flagsOf(in, "pattern", "apply-to", "priority")...)
 	c := &Change{
 		Columns: []string{"Queue", "Type", "Its policy until now"},
-		Command: v.command("policy set", append([]string{name}, strings.Split(p.Lines(), "\n")...), flags...), back: link("policies", "vhost", vhost),
+		Command: v.command("policy set", append([]string{name}, lines...), flags...),
+		back:    link("policies", "vhost", vhost),
 		do: func() (string, error) {
-			body := map[string]any{"pattern": p.Pattern, "apply-to": p.ApplyTo, "priority": p.Priority, "definition": p.Definition}
-			return "The policy " + words.Name(name) + " was set.", missingVHost(v.call(http.MethodPut, body, "policies", vhost, name), vhost)
+			_, err := v.adm.API().SetPolicy(v.ctx, p)
+			return "The policy " + words.Name(name) + " was set.", missingVHost(err, vhost)
 		},
 	}
-	preview := v.c.o.Node().Image().WithPolicy(meta.QueueName{VHost: vhost, Name: name}, stored)
 	for _, q := range queues {
-		if t := preview.Queue(vhost, q.Name); t != nil {
-			if policy, _ := preview.PolicyOf(t); policy == name {
-				c.row(q.Name, q.Type, cmp.Or(q.Policy, "–"))
-			}
-		}
-		if err := v.ctx.Err(); err != nil {
-			return nil, err
-		}
+		c.row(q.Name, q.Type, cmp.Or(q.PolicyName(), "–"))
 	}
 	c.Says = fmt.Sprintf("%s the policy %s%s, for %s whose names match %s: %s.",
-		verb, words.Name(name), inVHost(vhost), appliesText(p.ApplyTo), words.Name(p.Pattern), strings.ReplaceAll(p.Lines(), "\n", ", "))
+		verb, words.Name(name), inVHost(vhost), appliesText(p.ApplyTo), words.Name(p.Pattern), strings.Join(lines, ", "))
 	if p.ApplyTo != "exchanges" {
 		c.Says += " It takes effect at once for " + pluralText(len(c.Rows)+c.More, "existing queue") + "."
 	}
-	if idle := p.NoEffect(); len(idle) > 0 {
+	if idle := meta.PolicyNoEffect(p.Definition); len(idle) > 0 {
 		c.Says += " These keys have no effect: " + strings.Join(idle, ", ") + "."
 	}
 	return c, nil
@@ -103,23 +92,21 @@ func appliesText(applyTo string) string {
 
 func deletePolicy(v *visit, in url.Values) (*Change, error) {
 	vhost, name := vhostOf(in), in.Get("policy")
-	if err := v.call(http.MethodGet, nil, "policies", vhost, name); err != nil {
+	if _, err := v.adm.API().Policy(v.ctx, vhost, name); err != nil {
 		return nil, missingIn(err, vhost, "policy", name)
 	}
-	queues, err := v.queuePolicies(vhost)
+	queues, err := operations.QueuesByPolicy(v.ctx, v.adm.API(), vhost)
 	if err != nil {
 		return nil, err
 	}
 	c := &Change{
 		Command: v.command("policy delete", []string{name}, vhostFlags(vhost)...), back: link("policies", "vhost", vhost), Columns: []string{"Queue", "Type"},
 		do: func() (string, error) {
-			return "The policy " + words.Name(name) + " was deleted.", v.call(http.MethodDelete, nil, "policies", vhost, name)
+			return "The policy " + words.Name(name) + " was deleted.", v.adm.API().DeletePolicy(v.ctx, vhost, name)
 		},
 	}
-	for _, q := range queues {
-		if q.Policy == name {
-			c.row(q.Name, q.Type)
-		}
+	for _, q := range queues[name] {
+		c.row(q.Name, q.Type)
 	}
 	c.Says = fmt.Sprintf("Delete the policy %s%s, which is in force for %s. A matching policy of lower priority then applies instead.",
 		words.Name(name), inVHost(vhost), pluralText(len(c.Rows)+c.More, "queue"))

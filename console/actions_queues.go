@@ -101,11 +101,8 @@ func redrive(v *visit, in url.Values) (*Change, error) {
 		return nil, err
 	}
 	move := func(dryRun bool) (api.RedriveResult, error) {
-		request := map[string]any{"where": in.Get("where"), "to": in.Get("to"), "dry_run": dryRun}
-		all, err := operations.Redrive(count, request, func(_ int64, answer *api.RedriveResult) error {
-			_, err := v.adm.API().Do(v.ctx, http.MethodPost, api.Path("queues", vhost, name, "redrive"), request, answer)
-			return err
-		})
+		request := api.RedriveRequest{Where: in.Get("where"), To: in.Get("to"), DryRun: dryRun}
+		all, err := operations.Redrive(v.ctx, v.adm.API(), vhost, name, count, request, func(int64) {})
 		return all, missingIn(err, vhost, "queue", name)
 	}
 	would, err := move(true)

@@ -1,15 +1,10 @@
 package console
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
-
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -34,55 +29,13 @@ func userActions() []*action {
 	}
 }
 
-// mechanismsOf returns the SCRAM mechanisms for which a user has a password.
-func (v *visit) mechanismsOf(user string) (mechanisms []kadm.ScramMechanism, err error) {
-	described, err := v.adm.DescribeUserSCRAMs(v.ctx, user)
-	if err != nil {
-		return nil, operations.BrokerError("users", err, "")
-	}
-	switch d := described[user]; {
-	case errors.Is(d.Err, kerr.ResourceNotFound):
-		return nil, operations.Missing("there is no user %s", words.Name(user))
-	case d.Err != nil:
-		return nil, operations.BrokerError("user "+words.Name(user), d.Err, d.ErrMessage)
-	}
-	for _, c := range described[user].CredInfos {
-		// The user was imported from RabbitMQ. A request for any SCRAM mechanism replaces or deletes the imported
-		// credential.
-		if int8(c.Mechanism) == meta.PlainOnly {
-			c.Mechanism = kadm.ScramSha256
-		}
-		mechanisms = append(mechanisms, c.Mechanism)
-	}
-	return mechanisms, nil
-}
-
-func (v *visit) alterUser(user string, deletions []kadm.DeleteSCRAM, upsertions []kadm.UpsertSCRAM) error {
-	altered, err := v.adm.AlterUserSCRAMs(v.ctx, deletions, upsertions)
-	if err == nil {
-		err = altered[user].Err
-	}
-	if err != nil {
-		return operations.BrokerError("user "+words.Name(user), err, altered[user].ErrMessage)
-	}
-	return nil
-}
-
 // storePassword sets a user's password to the one entered in a form. A JSON request may omit the field that repeats the
 // password.
-func (v *visit) storePassword(user string, mechanisms []kadm.ScramMechanism, in url.Values) error {
-	password := in.Get("password")
-	switch {
-	case password == "":
-		return operations.Invalid("the password is empty")
-	case in.Has("password-again") && in.Get("password-again") != password:
+func (v *visit) storePassword(user string, mechanisms []int8, in url.Values) error {
+	if in.Has("password-again") && in.Get("password-again") != in.Get("password") {
 		return operations.Invalid("the two passwords differ")
 	}
-	var upsertions []kadm.UpsertSCRAM
-	for _, m := range mechanisms {
-		upsertions = append(upsertions, kadm.UpsertSCRAM{User: user, Mechanism: m, Iterations: meta.MinIterations, Password: password})
-	}
-	return v.alterUser(user, nil, upsertions)
+	return operations.SetPassword(v.ctx, v.adm, user, in.Get("password"), mechanisms)
 }
 
 func createUser(v *visit, in url.Values) (*Change, error) {
@@ -90,18 +43,18 @@ func createUser(v *visit, in url.Values) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := meta.CheckUserName(user); err != nil {
-		return nil, operations.Invalid("%v", err)
+	if err := operations.CheckUserName(user); err != nil {
+		return nil, err
 	}
-	if _, err := v.mechanismsOf(user); err == nil {
+	if exists, err := operations.UserExists(v.ctx, v.adm, user); exists {
 		return nil, &statusError{http.StatusConflict, fmt.Sprintf("the user %s exists already", words.Name(user))}
-	} else if !operations.NotFound(err) {
+	} else if err != nil {
 		return nil, err
 	}
 	return &Change{
 		Says: "Create the user " + words.Name(user) + ".", Command: v.command("user create", []string{user}), back: link("users"),
 		do: func() (string, error) {
-			err := v.storePassword(user, []kadm.ScramMechanism{kadm.ScramSha256, kadm.ScramSha512}, in)
+			err := v.storePassword(user, operations.ScramMechanisms(), in)
 			return "The user " + words.Name(user) + " was created. ACLs decide what this user may do.", err
 		},
 	}, nil
@@ -109,7 +62,7 @@ func createUser(v *visit, in url.Values) (*Change, error) {
 
 func setPassword(v *visit, in url.Values) (*Change, error) {
 	user := in.Get("user")
-	mechanisms, err := v.mechanismsOf(user)
+	users, err := operations.DescribeUsers(v.ctx, v.adm, user)
 	if err != nil {
 		return nil, err
 	}
@@ -117,20 +70,17 @@ func setPassword(v *visit, in url.Values) (*Change, error) {
 		Says:    "Change the password of the user " + words.Name(user) + ". Open connections stay open.",
 		Command: v.command("user password", []string{user}), back: link("users"),
 		do: func() (string, error) {
-			return "The password of " + words.Name(user) + " was changed.", v.storePassword(user, mechanisms, in)
+			err := v.storePassword(user, users.PasswordMechanisms(user), in)
+			return "The password of " + words.Name(user) + " was changed.", err
 		},
 	}, nil
 }
 
 func deleteUser(v *visit, in url.Values) (*Change, error) {
 	user := in.Get("user")
-	mechanisms, err := v.mechanismsOf(user)
+	users, err := operations.DescribeUsers(v.ctx, v.adm, user)
 	if err != nil {
 		return nil, err
-	}
-	var deletions []kadm.DeleteSCRAM
-	for _, m := range mechanisms {
-		deletions = append(deletions, kadm.DeleteSCRAM{User: user, Mechanism: m})
 	}
 	says := "Delete the user " + words.Name(user) + " and close the user's connections. The ACLs stay, and apply to a new user of this name."
 	if v.id.Principal == "User:"+user {
@@ -139,7 +89,7 @@ func deleteUser(v *visit, in url.Values) (*Change, error) {
 	return &Change{
 		Says: says, Command: v.command("user delete", []string{user}), back: link("users"),
 		do: func() (string, error) {
-			return "The user " + words.Name(user) + " was deleted.", v.alterUser(user, deletions, nil)
+			return "The user " + words.Name(user) + " was deleted.", operations.DeleteUsers(v.ctx, v.adm, users)
 		},
 	}, nil
 }

@@ -1,11 +1,12 @@
 package console
 
 import (
-	"encoding/json"
 	"maps"
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // Argument is an argument of a queue, an exchange or a binding, or a key of a policy, as the pages list it.
@@ -28,33 +29,25 @@ func argumentsField(example string) field {
 	return field{name: "arguments", label: "Arguments", kind: area, help: "One NAME=VALUE in each line, such as " + example + "."}
 }
 
-// argumentsOf parses the field "arguments" as the command line parses --argument: numbers and booleans keep their
-// types, and everything else is a string. It also returns the equivalent flags.
+// argumentsOf parses the field "arguments". It also returns the equivalent flags.
 func argumentsOf(in url.Values) (arguments map[string]any, flags []string, err error) {
-	pairs, err := pairsOf(in, "arguments")
-	arguments = map[string]any{}
+	pairs, err := trimmedPairsOf(in, "arguments")
 	for _, pair := range pairs {
-		name, text := strings.TrimSpace(pair[0]), strings.TrimSpace(pair[1])
-		switch value := typedValue(text).(type) {
-		case json.Number, bool:
-			arguments[name] = value
-		default:
-			arguments[name] = text
-		}
-		flags = append(flags, "--argument", name+"="+text)
+		flags = append(flags, "--argument", pair[0]+"="+pair[1])
 	}
-	return arguments, flags, err
+	return operations.Arguments(pairs), flags, err
 }
 
-// typedValue decodes text if it is JSON, and otherwise returns it as a string. Numbers keep all of their digits.
-func typedValue(text string) any {
-	d := json.NewDecoder(strings.NewReader(text))
-	d.UseNumber()
-	var value any
-	if !json.Valid([]byte(text)) || d.Decode(&value) != nil {
-		return text
+// trimmedPairsOf is like pairsOf, but ignores white space around names and values.
+func trimmedPairsOf(in url.Values, field string) ([][2]string, error) {
+	pairs, err := pairsOf(in, field)
+	for i, pair := range pairs {
+		pairs[i] = [2]string{strings.TrimSpace(pair[0]), strings.TrimSpace(pair[1])}
+		if pairs[i][0] == "" {
+			return nil, operations.Invalid("a line of the %s has no name", field)
+		}
 	}
-	return value
+	return pairs, err
 }
 
 // argumentRows lists arguments in the preview of a change.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/balsa-broker/balsa/api"
 )
 
 // The dimensions of the routing diagram, in pixels. Exchanges are in the left column, and queues in the right one.
@@ -44,7 +46,8 @@ func (out *Queues) Drawing() *drawing {
 	keys := map[pair][]string{}
 	var pairs []pair
 	// Queues are placed in the order of their exchanges, so that few arrows cross.
-	for _, b := range slices.SortedStableFunc(slices.Values(out.Bindings), func(a, b Binding) int { return cmp.Compare(a.Source, b.Source) }) {
+	bySource := func(a, b api.Binding) int { return cmp.Compare(a.Source, b.Source) }
+	for _, b := range slices.SortedStableFunc(slices.Values(out.Bindings), bySource) {
 		p := pair{from: l.exchange(b.Source)}
 		if p.from != nil && b.TargetType == "queue" {
 			p.to = l.queue(b.Target)

@@ -31,16 +31,6 @@ type Exchange struct {
 // NoEffect names the arguments that Balsa stores but does not act on.
 func (x Exchange) NoEffect() []string { return meta.ExchangeNoEffect(x.Type, x.Arguments) }
 
-// Binding routes from an exchange to a queue or to another exchange.
-type Binding struct {
-	Source     string         `json:"source"`
-	Target     string         `json:"destination"`
-	TargetType string         `json:"destination_type"`
-	Key        string         `json:"routing_key"`
-	Arguments  map[string]any `json:"arguments"`
-	ID         string         `json:"properties_key"` // distinguishes bindings with the same source and destination
-}
-
 var exchangeSorting = sorting[Exchange]{
 	ascending("name", func(x Exchange) string { return x.Name }),
 	ascending("type", func(x Exchange) string { return x.Type }),
@@ -86,14 +76,14 @@ type OneExchange struct {
 	Partial
 	Paging // applies to Outgoing
 	Exchange
-	VHost    string    `json:"vhost"`
-	Outgoing []Binding `json:"outgoing"`
-	Incoming []Binding `json:"incoming"` // from other exchanges; at most maxBindings
+	VHost    string        `json:"vhost"`
+	Outgoing []api.Binding `json:"outgoing"`
+	Incoming []api.Binding `json:"incoming"` // from other exchanges; at most maxBindings
 }
 
-var bindingSorting = sorting[Binding]{
-	ascending("destination", func(b Binding) string { return b.Target }),
-	ascending("key", func(b Binding) string { return b.Key }),
+var bindingSorting = sorting[api.Binding]{
+	ascending("destination", func(b api.Binding) string { return b.Target }),
+	ascending("key", func(b api.Binding) string { return b.Key }),
 }
 
 // exchange reads the declaration of an exchange.
@@ -102,22 +92,16 @@ func (v *visit) exchange(vhost, name string) (x Exchange, err error) {
 	return x, missingIn(err, vhost, "exchange", name)
 }
 
-// bindingsAt reads the bindings of an exchange. end is "source" or "destination".
-func (v *visit) bindingsAt(vhost, exchange, end string) (all []Binding, err error) {
-	err = v.adm.API().Get(v.ctx, api.Path("exchanges", vhost, exchange, "bindings", end), &all)
-	return all, missingIn(err, vhost, "exchange", exchange)
-}
-
 func readExchange(v *visit) (*OneExchange, error) {
 	out, name := &OneExchange{VHost: vhostOf(v.query)}, v.query.Get("exchange")
 	var err error
 	if out.Exchange, err = v.exchange(out.VHost, name); err != nil {
 		return nil, err
 	}
-	outgoing, err := v.bindingsAt(out.VHost, name, "source")
-	out.note(err)
-	incoming, err := v.bindingsAt(out.VHost, name, "destination")
-	out.note(err)
+	outgoing, err := v.adm.API().BindingsFrom(v.ctx, out.VHost, name)
+	out.note(missingIn(err, out.VHost, "exchange", name))
+	incoming, err := v.adm.API().BindingsTo(v.ctx, out.VHost, name)
+	out.note(missingIn(err, out.VHost, "exchange", name))
 	out.Bindings, out.Incoming = len(outgoing), incoming[:min(len(incoming), maxBindings)]
 	bindingSorting.apply(v, outgoing)
 	out.Outgoing, out.Paging, err = pageOf(v, outgoing, rowsPerPage)

@@ -123,9 +123,10 @@ func TestPauseFollowsTheCostOfUpdates(t *testing.T) {
 func TestDrawingHasALimit(t *testing.T) {
 	q := &Queues{Queues: []QueueRow{{Name: "0", Arguments: map[string]any{"x-dead-letter-exchange": "failed"}}}}
 	for i := range maxBoxes + 2 {
-		q.Bindings = append(q.Bindings, Binding{Source: "sales", Target: fmt.Sprint(i), TargetType: "queue", Key: "a"})
+		q.Bindings = append(q.Bindings,
+			api.Binding{Source: "sales", Target: fmt.Sprint(i), TargetType: "queue", Key: "a"})
 	}
-	q.Bindings = append(q.Bindings, Binding{Source: "sales", Target: "0", TargetType: "queue", Key: "b"})
+	q.Bindings = append(q.Bindings, api.Binding{Source: "sales", Target: "0", TargetType: "queue", Key: "b"})
 	d := q.Drawing()
 	if len(d.Boxes) != maxBoxes+2 || d.LeftOut != 2 || d.Arrows[0].Title != "sales → 0: a, b" || d.Arrows[maxBoxes].Title != "0 → failed" {
 		t.Errorf("%d boxes, %d left out, %+v", len(d.Boxes), d.LeftOut, d.Arrows)

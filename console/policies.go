@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // Policies is one page of the policies of a virtual host.
@@ -17,7 +17,7 @@ type Policies struct {
 	Policies []Policy `json:"policies"`
 }
 
-// Policy gives settings to the queues or exchanges whose names match its pattern.
+// Policy is a row in the list of policies. Unlike api.Policy, it has a number of queues and no virtual host.
 type Policy struct {
 	Name       string         `json:"name"`
 	Pattern    string         `json:"pattern"`
@@ -37,24 +37,17 @@ var policySorting = sorting[Policy]{
 func (p Policy) NoEffect() []string { return meta.PolicyNoEffect(p.Definition) }
 
 // Lines returns the definition in the syntax of the policy form.
-func (p Policy) Lines() string {
-	var lines []string
-	for _, a := range listArguments(p.Definition, nil) {
-		text, isText := p.Definition[a.Name].(string)
-		if isText && typedValue(text) == any(text) && isLine(text) && text == strings.TrimSpace(text) {
+func (p Policy) Lines() string { return strings.Join(definitionLines(p.Definition), "\n") }
+
+func definitionLines(definition map[string]any) (lines []string) {
+	for _, a := range listArguments(definition, nil) {
+		text, isText := definition[a.Name].(string)
+		if isText && operations.TypedValue(text) == any(text) && isLine(text) && text == strings.TrimSpace(text) {
 			a.Value = text // this string needs no quotes
 		}
 		lines = append(lines, a.Name+"="+a.Value)
 	}
-	return strings.Join(lines, "\n")
-}
-
-// queuePolicy is a queue with the policy that applies to it.
-type queuePolicy struct{ Name, Type, Policy string }
-
-func (v *visit) queuePolicies(vhost string) (all []queuePolicy, err error) {
-	err = v.adm.API().Get(v.ctx, api.Path("queues", vhost)+"?columns=name,type,policy", &all)
-	return all, missingVHost(err, vhost)
+	return lines
 }
 
 func readPolicies(v *visit) (*Policies, error) {
@@ -64,15 +57,11 @@ func readPolicies(v *visit) (*Policies, error) {
 		return nil, err
 	}
 	out.VHosts = v.vhosts(&out.Partial)
-	queues, err := v.queuePolicies(out.VHost)
+	queues, err := operations.QueuesByPolicy(v.ctx, v.adm.API(), out.VHost)
 	out.note(err)
-	counts := map[string]int{}
-	for _, q := range queues {
-		counts[q.Policy]++
-	}
 	all = slices.DeleteFunc(all, func(p Policy) bool { return !v.matchesFilter(p.Name) })
 	for i := range all {
-		all[i].Queues = counts[all[i].Name]
+		all[i].Queues = len(queues[all[i].Name])
 	}
 	policySorting.apply(v, all)
 	out.Policies, out.Paging, err = pageOf(v, all, rowsPerPage)

@@ -26,11 +26,11 @@ import (
 type Queues struct {
 	Partial
 	Paging
-	VHost     string     `json:"vhost"`
-	VHosts    []string   `json:"vhosts"`
-	Queues    []QueueRow `json:"queues"`
-	Exchanges []Exchange `json:"exchanges"` // at most rowsPerPage; those with bindings first
-	Bindings  []Binding  `json:"bindings"`  // bindings to these queues or to exchanges; at most maxBindings
+	VHost     string        `json:"vhost"`
+	VHosts    []string      `json:"vhosts"`
+	Queues    []QueueRow    `json:"queues"`
+	Exchanges []Exchange    `json:"exchanges"` // at most rowsPerPage; those with bindings first
+	Bindings  []api.Binding `json:"bindings"`  // bindings to these queues or to exchanges; at most maxBindings
 }
 
 // QueueRow summarizes a queue. The counts are nil for a stream.
@@ -146,15 +146,15 @@ func readQueues(v *visit) (*Queues, error) {
 		return nil, err
 	}
 	out.Paging = paging
-	var bindings []Binding
+	var bindings []api.Binding
 	out.note(v.listIn(out.VHost, "bindings", url.Values{"destination_type": {"exchange"}}, &bindings))
 	toQueues, err := v.completeQueues(out, page)
 	if err != nil {
 		return nil, err
 	}
 	bindings = append(bindings, toQueues...)
-	slices.SortStableFunc(bindings, func(a, b Binding) int { return strings.Compare(a.Source, b.Source) })
-	out.Bindings = append([]Binding{}, bindings[:min(len(bindings), maxBindings)]...)
+	slices.SortStableFunc(bindings, func(a, b api.Binding) int { return strings.Compare(a.Source, b.Source) })
+	out.Bindings = append([]api.Binding{}, bindings[:min(len(bindings), maxBindings)]...)
 
 	exchanges, err := v.exchanges(out.VHost)
 	out.note(err)
@@ -166,10 +166,10 @@ func readQueues(v *visit) (*Queues, error) {
 
 // completeQueues sets out.Queues to the queues of a page with all their fields. It returns their bindings, sorted by
 // queue.
-func (v *visit) completeQueues(out *Queues, page []*QueueRow) (bindings []Binding, err error) {
+func (v *visit) completeQueues(out *Queues, page []*QueueRow) (bindings []api.Binding, err error) {
 	type boundQueue struct {
 		QueueRow
-		Bindings []Binding `json:"bindings"`
+		Bindings []api.Binding `json:"bindings"`
 	}
 	topics := make([]string, len(page))
 	for i, q := range page {
@@ -183,7 +183,7 @@ func (v *visit) completeQueues(out *Queues, page []*QueueRow) (bindings []Bindin
 			out.Queues, bindings = append(out.Queues, listed[i].QueueRow), append(bindings, listed[i].Bindings...)
 		}
 	}
-	slices.SortStableFunc(bindings, func(a, b Binding) int { return strings.Compare(a.Target, b.Target) })
+	slices.SortStableFunc(bindings, func(a, b api.Binding) int { return strings.Compare(a.Target, b.Target) })
 	return bindings, err
 }
 
@@ -192,8 +192,8 @@ type Queue struct {
 	Partial
 	QueueRow
 	VHost    string           `json:"vhost"`
-	Clients  []Consumer       `json:"consumer_details"` // at most maxMembers
-	Bindings []Binding        `json:"bindings"`
+	Clients  []api.Consumer   `json:"consumer_details"` // at most maxMembers
+	Bindings []api.Binding    `json:"bindings"`
 	Curves   api.QueueHistory `json:"curves"` // the last hour; empty for a stream
 	// OperatorPolicy names the operator policy that applies to the queue. Its limits are included in the field Policy.
 	OperatorPolicy string `json:"operator_policy,omitempty"`
@@ -201,23 +201,14 @@ type Queue struct {
 	NoEffect []string `json:"no_effect,omitempty"`
 }
 
-// Consumer is a consumer of a queue.
-type Consumer struct {
-	Tag      string `json:"consumer_tag"`
-	Prefetch int    `json:"prefetch_count"`
-	Held     int    `json:"messages_unacknowledged"`
-	Channel  struct {
-		Connection string `json:"connection_name"`
-	} `json:"channel_details"`
-}
-
 func readQueue(v *visit) (*Queue, error) {
 	out, name := &Queue{VHost: vhostOf(v.query)}, v.query.Get("queue")
 	if err := v.adm.API().Get(v.ctx, api.Path("queues", out.VHost, name), out); err != nil {
 		return nil, missingIn(err, out.VHost, "queue", name)
 	}
-	out.note(v.adm.API().Get(v.ctx, api.Path("queues", out.VHost, name, "bindings"), &out.Bindings))
-	out.Bindings = slices.DeleteFunc(out.Bindings, func(b Binding) bool { return b.Source == "" })
+	bindings, err := v.adm.API().QueueBindings(v.ctx, out.VHost, name)
+	out.note(err)
+	out.Bindings = slices.DeleteFunc(bindings, func(b api.Binding) bool { return b.Source == "" })
 	out.Clients, out.Bindings = out.Clients[:min(len(out.Clients), maxMembers)], out.Bindings[:min(len(out.Bindings), maxBindings)]
 	img := v.c.o.Node().Image()
 	if t := img.Queue(out.VHost, name); t != nil {
@@ -283,20 +274,18 @@ type QueueMessage struct {
 
 // peeked is a message as the management API's peek returns it.
 type peeked struct {
-	Offset           int64
-	Exchange         string
-	RoutingKey       string `json:"routing_key"`
-	Properties, Body []byte
-
+	api.Peeked
 	properties wire.Properties // decoded from Properties
 }
 
 // peek returns up to count messages that a queue delivers next.
 func (v *visit) peek(vhost, name string, count int64) (found []peeked, err error) {
-	if err := v.adm.API().Get(v.ctx, fmt.Sprintf("%s?count=%d", api.Path("queues", vhost, name, "peek"), count), &found); err != nil {
+	messages, err := v.adm.API().Peek(v.ctx, vhost, name, int(count))
+	if err != nil {
 		return nil, missingIn(err, vhost, "queue", name)
 	}
-	for i, m := range found {
+	for i, m := range messages {
+		found = append(found, peeked{Peeked: m})
 		if found[i].properties, err = wire.ReadProperties(m.Properties); err != nil {
 			return nil, fmt.Errorf("the message at offset %d: %w", m.Offset, err)
 		}

@@ -2,14 +2,11 @@ package console
 
 import (
 	"cmp"
+	"maps"
 	"slices"
-
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -33,9 +30,9 @@ var userSorting = sorting[User]{
 }
 
 func readUsers(v *visit) (*Users, error) {
-	described, err := v.adm.DescribeUserSCRAMs(v.ctx)
+	users, err := operations.DescribeUsers(v.ctx, v.adm)
 	if err != nil {
-		return nil, operations.BrokerError("users", err, "")
+		return nil, err
 	}
 	out := &Users{}
 	acls, err := v.acls()
@@ -45,13 +42,13 @@ func readUsers(v *visit) (*Users, error) {
 		counts[a.User]++
 	}
 	var all []User
-	for _, d := range described.Sorted() {
-		if !v.matchesFilter(d.User) {
+	for _, name := range slices.Sorted(maps.Keys(users)) {
+		if !v.matchesFilter(name) {
 			continue
 		}
-		u := User{User: d.User, ACLs: counts[d.User]}
-		for _, c := range d.CredInfos {
-			u.Mechanisms = append(u.Mechanisms, auth.MechanismName(int8(c.Mechanism)))
+		u := User{User: name, ACLs: counts[name]}
+		for _, m := range users[name] {
+			u.Mechanisms = append(u.Mechanisms, auth.MechanismName(m))
 		}
 		all = append(all, u)
 	}
@@ -96,7 +93,7 @@ func readACLs(v *visit) (*ACLs, error) {
 
 // acls returns all rules as the pages show them, sorted by user and resource.
 func (v *visit) acls() (all []api.ACL, err error) {
-	stored, err := v.storedACLs()
+	stored, err := operations.AllACLs(v.ctx, v.adm)
 	for _, a := range stored {
 		all = append(all, api.DescribeACL(a))
 	}
@@ -104,30 +101,4 @@ func (v *visit) acls() (all []api.ACL, err error) {
 		return cmp.Or(cmp.Compare(a.User, b.User), cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Operation, b.Operation))
 	})
 	return all, err
-}
-
-// storedACLs asks the broker for all rules.
-func (v *visit) storedACLs() ([]meta.ACL, error) {
-	req := kmsg.NewPtrDescribeACLsRequest()
-	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
-	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-	resp, err := req.RequestWith(v.ctx, v.adm.Kafka)
-	if err != nil {
-		return nil, err
-	}
-	if resp.ErrorCode == kerr.SecurityDisabled.Code { // no authorizer is set, and no rule is stored
-		return nil, nil
-	}
-	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		return nil, operations.BrokerError("ACLs", err, operations.TextOf(resp.ErrorMessage))
-	}
-	var all []meta.ACL
-	for _, r := range resp.Resources {
-		resource := meta.ACLResource{Type: r.ResourceType, Name: r.ResourceName, Prefixed: r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed}
-		for _, a := range r.ACLs {
-			rule := meta.ACLRule{Principal: a.Principal, Host: a.Host, Operation: a.Operation, Allow: a.PermissionType == kmsg.ACLPermissionTypeAllow}
-			all = append(all, meta.ACL{ACLResource: resource, ACLRule: rule})
-		}
-	}
-	return all, nil
 }

@@ -1,6 +1,6 @@
 // Package operations implements what the commands and the console share: the status and diagnosis of a cluster,
-// reassignment plans and their execution, consumer lag, and offset resets. It runs as a client, so the brokers enforce
-// its user's permissions.
+// reassignment plans and their execution, consumer lag, offset resets, and the administration of ACLs, users and
+// queues. It runs as a client, so the brokers enforce its user's permissions.
 package operations
 
 import (
@@ -34,6 +34,15 @@ type AnyBroker struct {
 
 // Timeout tells kgo how much longer than usual to wait for the response.
 func (a AnyBroker) Timeout() int32 { return int32(a.Within.Milliseconds()) }
+
+// askAnyBroker sends a request on which the broker may work until the deadline of ctx.
+func (a Client) askAnyBroker(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	request := AnyBroker{Request: req}
+	if deadline, ok := ctx.Deadline(); ok {
+		request.Within = time.Until(deadline)
+	}
+	return a.Kafka.Request(ctx, request)
+}
 
 // ControllerWait is how long askController waits for the controller. The limit is needed because other brokers may
 // still name a controller that has just died.

@@ -2,21 +2,25 @@ package operations
 
 import (
 	"cmp"
+	"context"
 
 	"github.com/balsa-broker/balsa/api"
 )
 
 // Redrive moves up to count dead-lettered messages, or all of them if count is 0. This may take several requests,
-// because a broker that runs out of time returns a cursor from which to continue. The function `send` must post the map
-// `request` to the redrive route. Its first argument is the number of messages moved so far.
-func Redrive(count int64, request map[string]any, send func(moved int64, answer *api.RedriveResult) error) (api.RedriveResult, error) {
+// because a broker that runs out of time returns a cursor from which to continue. Before each further request,
+// Redrive calls progress with the number of messages moved so far.
+func Redrive(
+	ctx context.Context, client api.Client, vhost, queue string, count int64, request api.RedriveRequest,
+	progress func(moved int64),
+) (api.RedriveResult, error) {
 	all := api.RedriveResult{Targets: map[string]int64{}, Left: []api.Left{}}
 	for {
 		if count > 0 {
-			request["count"] = count - all.Moved
+			request.Count = new(count - all.Moved)
 		}
-		var some api.RedriveResult
-		if err := send(all.Moved, &some); err != nil {
+		some, err := client.Redrive(ctx, vhost, queue, request)
+		if err != nil {
 			return all, err
 		}
 		all.Moved += some.Moved
@@ -27,10 +31,11 @@ func Redrive(count int64, request map[string]any, send func(moved int64, answer 
 		for _, l := range some.Left {
 			all.Leave(l)
 		}
-		request["cursor"] = some.Cursor
+		request.Cursor = some.Cursor
 		if some.Cursor == "" {
 			return all, nil
 		}
+		progress(all.Moved)
 	}
 }
 

@@ -17,7 +17,8 @@ import (
 	"github.com/balsa-broker/balsa/queue"
 )
 
-// binding is a binding as it appears in the API and in a definitions file.
+// binding is a binding as it appears in the API and in a definitions file. Unlike api.Binding, it has the virtual
+// host, and decoding validates its arguments.
 type binding struct {
 	Source     string `json:"source"`
 	VHost      string `json:"vhost,omitempty"`

@@ -207,15 +207,6 @@ func encodeBytes(b []byte, alwaysBase64 bool) (text, encoding string) {
 	return string(b), "string"
 }
 
-// peeked is a message that was read without being delivered. JSON encodes the bytes in base64.
-type peeked struct {
-	Offset     int64  `json:"offset"`
-	Exchange   string `json:"exchange"`
-	RoutingKey string `json:"routing_key"`
-	Properties []byte `json:"properties"` // an AMQP property list
-	Body       []byte `json:"body"`
-}
-
 // maxPeek limits the number of messages that one peek request returns.
 const maxPeek = 1000
 
@@ -240,13 +231,13 @@ func (a *handlers) peek(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	list := []peeked{}
+	list := []api.Peeked{}
 	for i := range t.Partitions {
 		l, ok := a.Node.Leader(t.ID, int32(i))
 		if !ok {
 			return nil, unavailable("the queue has no leader at the moment")
 		}
-		piece := []peeked{}
+		piece := []api.Peeked{}
 		if l.Node == a.Node.Self() {
 			piece, err = a.peekHere(t, int32(i), left)
 		} else {
@@ -279,14 +270,17 @@ func (a *handlers) peekOwn(r *http.Request) (any, error) {
 	return a.peekHere(t, int32(partition), n)
 }
 
-func (a *handlers) peekHere(t *meta.Topic, partition int32, limit int) ([]peeked, error) {
+func (a *handlers) peekHere(t *meta.Topic, partition int32, limit int) ([]api.Peeked, error) {
 	found, led, err := a.Queues.Peek(meta.PartitionKey{Topic: t.ID, Partition: partition}, limit)
 	if err == nil && !led {
 		err = unavailable("the queue has another leader now; try again")
 	}
-	list := []peeked{}
+	list := []api.Peeked{}
 	for _, m := range found {
-		list = append(list, peeked{m.Offset, m.Message.Exchange, m.Message.RoutingKey, m.Message.Properties, m.Message.Body})
+		list = append(list, api.Peeked{
+			Offset: m.Offset, Exchange: m.Message.Exchange, RoutingKey: m.Message.RoutingKey,
+			Properties: m.Message.Properties, Body: m.Message.Body,
+		})
 	}
 	return list, err
 }

@@ -8,15 +8,14 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/queue"
 )
 
 // policy is a policy as it appears in the API and in a definitions file.
 type policy struct {
-	VHost      string      `json:"vhost,omitempty"`
-	Name       string      `json:"name"`
-	Pattern    string      `json:"pattern"`
-	ApplyTo    string      `json:"apply-to"`
+	api.Policy
+	// These fields replace those of api.Policy, to accept the other encodings that RabbitMQ accepts.
 	Priority   json.Number `json:"priority"`
 	Definition fields      `json:"definition"`
 

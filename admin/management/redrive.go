@@ -6,20 +6,14 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/queue"
 )
 
 // redrive moves dead-lettered messages back to their original queues. RabbitMQ has no such request.
 func (a *handlers) redrive(r *http.Request) (any, error) {
-	var body struct {
-		Count      *int64   `json:"count"`
-		MessageIDs []string `json:"message_ids"`
-		Where      string   `json:"where"`
-		To         string   `json:"to"`
-		DryRun     bool     `json:"dry_run"`
-		Cursor     string   `json:"cursor"`
-	}
+	var body api.RedriveRequest
 	d := json.NewDecoder(r.Body)
 	d.DisallowUnknownFields() // a misspelled filter would otherwise move all messages
 	if err := d.Decode(&body); err != nil && !errors.Is(err, io.EOF) {

@@ -7,14 +7,12 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -29,19 +27,16 @@ Examples:
   balsa acl list --topic orders -o json`,
 		Flags: base.ClientFlags(append(resourceFlags(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
-			args := c.Args().Slice()
-			about, err := aclResources(c)
+			s, err := aclSelection(c)
 			if err != nil {
 				return err
 			}
-			filters := filtersFor(args, about)
-			for i := range filters {
-				if filters[i].ResourcePatternType == kmsg.ACLResourcePatternTypeLiteral && !c.Bool("prefix") {
-					filters[i].ResourcePatternType = kmsg.ACLResourcePatternTypeMatch
-				}
+			filters, err := s.ListFilters()
+			if err != nil {
+				return err
 			}
 			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
-				rules, err := listRules(ctx, c, adm, filters)
+				rules, err := operations.ListACLs(ctx, adm, filters)
 				if err != nil {
 					return err
 				}
@@ -49,62 +44,6 @@ Examples:
 			})
 		},
 	}
-}
-
-// filtersFor returns one ACL filter for each resource. If no user is given, the filters match every user. If no
-// resource is given, it returns a single filter that matches every resource.
-func filtersFor(users []string, about []meta.ACLResource) []kmsg.DeleteACLsRequestFilter {
-	every := kmsg.NewDeleteACLsRequestFilter()
-	every.ResourceType, every.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
-	every.Operation, every.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-	if len(users) > 0 {
-		every.Principal = new(principal(users[0]))
-	}
-	if len(about) == 0 {
-		return []kmsg.DeleteACLsRequestFilter{every}
-	}
-	var out []kmsg.DeleteACLsRequestFilter
-	for _, r := range about {
-		f := every
-		f.ResourceType, f.ResourceName, f.ResourcePatternType = r.Type, &r.Name, patternType(r.Prefixed)
-		out = append(out, f)
-	}
-	return out
-}
-
-// listRules returns the rules that any of the filters finds.
-func listRules(ctx context.Context, c *cli.Context, adm operations.Client, filters []kmsg.DeleteACLsRequestFilter) ([]meta.ACL, error) {
-	var rules []meta.ACL
-	found := map[meta.ACL]bool{}
-	for _, f := range filters {
-		req := kmsg.NewPtrDescribeACLsRequest()
-		req.ResourceType, req.ResourceName, req.ResourcePatternType = f.ResourceType, f.ResourceName, f.ResourcePatternType
-		req.Principal, req.Host, req.Operation, req.PermissionType = f.Principal, f.Host, f.Operation, f.PermissionType
-		kresp, err := adm.Kafka.Request(ctx, operations.AnyBroker{Request: req, Within: c.Duration("timeout")})
-		if err != nil {
-			return nil, err
-		}
-		resp := kresp.(*kmsg.DescribeACLsResponse)
-		if resp.ErrorCode == kerr.SecurityDisabled.Code {
-			return nil, nil // No ACLs exist, and the authorizer is off.
-		}
-		if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-			return nil, operations.BrokerError("ACLs", err, operations.TextOf(resp.ErrorMessage))
-		}
-		for _, r := range resp.Resources {
-			resource := meta.ACLResource{Type: r.ResourceType, Name: r.ResourceName, Prefixed: r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed}
-			for _, a := range r.ACLs {
-				rule := meta.ACL{ACLResource: resource, ACLRule: meta.ACLRule{
-					Principal: a.Principal, Host: a.Host, Operation: a.Operation, Allow: a.PermissionType == kmsg.ACLPermissionTypeAllow,
-				}}
-				if !found[rule] {
-					found[rule] = true
-					rules = append(rules, rule)
-				}
-			}
-		}
-	}
-	return rules, nil
 }
 
 func aclRemoveCommand() *cli.Command {
@@ -126,28 +65,20 @@ Examples:
 }
 
 func aclRemove(c *cli.Context) error {
-	args := c.Args().Slice()
-	ops, err := aclOperations(args[min(1, len(args)):])
+	s, err := aclSelection(c)
 	if err != nil {
 		return err
 	}
-	about, err := aclResources(c)
-	switch {
-	case err != nil:
+	filters, err := s.RemovalFilters()
+	if err != nil {
 		return err
-	case len(args) == 0 && len(about) == 0:
-		return base.Usagef("specify a USER or a resource: --topic, --queue, --exchange, --vhost, --group, " +
-			"--transactional-id or --cluster")
-	case len(about) == 0 && (c.Bool("producer") || c.Bool("consumer")):
-		return base.Usagef("--producer and --consumer need --topic, --queue, --exchange, --group or --transactional-id")
 	}
-	filters := narrowFilters(c, filtersFor(args, about), ops)
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
-		apply, status := removeRules, "removed"
+		apply, status := operations.RemoveACLs, "removed"
 		if c.Bool("dry-run") {
-			apply, status = listRules, "would be removed"
+			apply, status = operations.ListACLs, "would be removed"
 		}
-		rules, err := apply(ctx, c, adm, filters)
+		rules, err := apply(ctx, adm, filters)
 		if err != nil {
 			return err
 		}
@@ -156,51 +87,6 @@ func aclRemove(c *cli.Context) error {
 		}
 		return showRules(c, rules, status)
 	})
-}
-
-// narrowFilters returns a copy of each filter for every selected operation and host.
-func narrowFilters(c *cli.Context, filters []kmsg.DeleteACLsRequestFilter, ops []kmsg.ACLOperation) (out []kmsg.DeleteACLsRequestFilter) {
-	for _, f := range filters {
-		chosen := chosenOperations(c, f.ResourceType, ops)
-		if len(chosen) == 0 && !c.Bool("producer") && !c.Bool("consumer") {
-			chosen = []kmsg.ACLOperation{kmsg.ACLOperationAny}
-		}
-		for _, f.Operation = range chosen {
-			if len(c.StringSlice("host")) == 0 {
-				out = append(out, f)
-			}
-			for _, host := range c.StringSlice("host") {
-				f.Host = &host
-				out = append(out, f)
-			}
-		}
-	}
-	return out
-}
-
-func removeRules(ctx context.Context, c *cli.Context, adm operations.Client, filters []kmsg.DeleteACLsRequestFilter) ([]meta.ACL, error) {
-	req := kmsg.NewPtrDeleteACLsRequest()
-	req.Filters = filters
-	kresp, err := adm.Kafka.Request(ctx, operations.AnyBroker{Request: req, Within: c.Duration("timeout")})
-	if err != nil {
-		return nil, err
-	}
-	var rules []meta.ACL
-	for _, r := range kresp.(*kmsg.DeleteACLsResponse).Results {
-		if r.ErrorCode == kerr.SecurityDisabled.Code {
-			continue // No ACLs exist.
-		}
-		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
-			return nil, operations.BrokerError("ACLs", err, operations.TextOf(r.ErrorMessage))
-		}
-		for _, m := range r.MatchingACLs {
-			rules = append(rules, meta.ACL{
-				ACLResource: meta.ACLResource{Type: m.ResourceType, Name: m.ResourceName, Prefixed: m.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed},
-				ACLRule:     meta.ACLRule{Principal: m.Principal, Host: m.Host, Operation: m.Operation, Allow: m.PermissionType == kmsg.ACLPermissionTypeAllow},
-			})
-		}
-	}
-	return rules, nil
 }
 
 func aclExplainCommand() *cli.Command {
@@ -230,7 +116,7 @@ Examples:
 
 func aclExplain(c *cli.Context) error {
 	args := c.Args().Slice()
-	ops, err := aclOperations(args[1:2])
+	ops, err := operations.ParseOperations(args[1:2])
 	if err != nil {
 		return err
 	}

@@ -3,19 +3,15 @@ package access
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/auth/clientconf"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/text"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -70,20 +66,13 @@ Examples:
 			if err != nil {
 				return err
 			}
-			return withUsers(c, func(ctx context.Context, adm *kadm.Client) error {
-				has, err := DescribeUsers(ctx, adm, name)
+			return withUsers(c, func(ctx context.Context, adm operations.Client) error {
+				users, err := operations.DescribeUsers(ctx, adm, name)
 				if err != nil {
 					return err
 				}
-				// A user imported from RabbitMQ gets both SCRAM mechanisms. Other users keep the mechanisms that they
-				// have.
-				if !c.IsSet("mechanism") && !(UserRow{Mechanisms: has[name]}).has(meta.PlainOnly) {
-					chosen = chosen[:0]
-					for _, m := range mechanisms {
-						if (UserRow{Mechanisms: has[name]}).has(m) {
-							chosen = append(chosen, m)
-						}
-					}
+				if !c.IsSet("mechanism") {
+					chosen = users.PasswordMechanisms(name)
 				}
 				return setPassword(ctx, c, adm, name, chosen, "changed")
 			})
@@ -94,8 +83,8 @@ Examples:
 // userArguments returns the user's name, and the mechanisms that the flags name.
 func userArguments(c *cli.Context) (name string, chosen []int8, err error) {
 	args := c.Args().Slice()
-	if err := meta.CheckUserName(args[0]); err != nil {
-		return "", nil, base.Usagef("%v", err)
+	if err := operations.CheckUserName(args[0]); err != nil {
+		return "", nil, err
 	}
 	if c.Bool("generate") && c.IsSet("password-file") {
 		return "", nil, base.Usagef("--generate and --password-file cannot be combined")
@@ -108,13 +97,13 @@ func userArguments(c *cli.Context) (name string, chosen []int8, err error) {
 		chosen = append(chosen, m)
 	}
 	if len(chosen) == 0 {
-		chosen = append(chosen, mechanisms...)
+		chosen = operations.ScramMechanisms()
 	}
 	return args[0], chosen, nil
 }
 
 func mechanismOf(name string) int8 {
-	for _, m := range mechanisms {
+	for _, m := range operations.ScramMechanisms() {
 		if strings.EqualFold(name, auth.MechanismName(m)) {
 			return m
 		}
@@ -130,34 +119,27 @@ func userCreate(c *cli.Context) error {
 	if c.Bool("print") {
 		return printUser(c, name, chosen)
 	}
-	return withUsers(c, func(ctx context.Context, adm *kadm.Client) error {
-		described, err := adm.DescribeUserSCRAMs(ctx, name)
-		if err != nil {
-			return operations.BrokerError("users", err, "")
-		}
-		switch u := described[name]; {
-		case u.Err == nil:
+	return withUsers(c, func(ctx context.Context, adm operations.Client) error {
+		switch exists, err := operations.UserExists(ctx, adm, name); {
+		case err != nil:
+			return err
+		case exists:
 			return base.Errorf(base.ExitExists,
 				"user %s already exists; to change the password, use balsa user password %s", name, name)
-		case !errors.Is(u.Err, kerr.ResourceNotFound):
-			return operations.BrokerError("user "+name, u.Err, u.ErrMessage)
 		}
 		return setPassword(ctx, c, adm, name, chosen, "created")
 	})
 }
 
-func setPassword(ctx context.Context, c *cli.Context, adm *kadm.Client, name string, chosen []int8, done string) error {
+func setPassword(
+	ctx context.Context, c *cli.Context, adm operations.Client, name string, chosen []int8, done string,
+) error {
 	password, err := newCredential(c, name, "password")
 	if err != nil {
 		return err
 	}
-	row := UserRow{User: name, Status: done}
-	var upsertions []kadm.UpsertSCRAM
-	for _, m := range chosen {
-		upsertions = append(upsertions, kadm.UpsertSCRAM{User: name, Mechanism: kadm.ScramMechanism(m), Iterations: meta.MinIterations, Password: password})
-		row.Mechanisms = append(row.Mechanisms, auth.MechanismName(m))
-	}
-	if err := base.AlterUsers(ctx, adm, nil, upsertions); err != nil {
+	row := userRow(name, chosen, done)
+	if err := operations.SetPassword(ctx, adm, name, password, chosen); err != nil {
 		return err
 	}
 	if c.Bool("generate") {

@@ -2,12 +2,7 @@ package access
 
 import (
 	"context"
-	"errors"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
@@ -54,33 +49,22 @@ func userSecret(c *cli.Context) error {
 	if given > 1 {
 		return base.Usagef("use only one of --generate, --remove and --secret-file")
 	}
-	request, row := kmsg.NewPtrAlterUserSCRAMCredentialsRequest(), SecretRow{User: name, Status: "removed"}
-	if c.Bool("remove") {
-		request.Deletions = []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{
-			Name:      name,
-			Mechanism: meta.SigningMechanism,
-		}}
-	} else {
-		secret, err := newCredential(c, name, "secret")
-		if err != nil {
+	secret, row := "", SecretRow{User: name, Status: "removed"}
+	if !c.Bool("remove") {
+		var err error
+		if secret, err = newCredential(c, name, "secret"); err != nil {
 			return err
 		}
 		if err := meta.CheckSigningSecret([]byte(secret)); err != nil {
 			return base.Usagef("%v", err)
-		}
-		request.Upsertions = []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
-			{Name: name, Mechanism: meta.SigningMechanism, SaltedPassword: []byte(secret)},
 		}
 		row.Status = "set"
 		if c.Bool("generate") {
 			row.Secret = secret
 		}
 	}
-	err := withUsersClient(c, func(ctx context.Context, adm *kadm.Client, cl *kgo.Client) error {
-		if _, err := DescribeUsers(ctx, adm, name); err != nil {
-			return err
-		}
-		return alterSecret(ctx, cl, request)
+	err := withUsers(c, func(ctx context.Context, adm operations.Client) error {
+		return operations.SetSigningSecret(ctx, adm, name, secret)
 	})
 	if err != nil {
 		return err
@@ -90,22 +74,4 @@ func userSecret(c *cli.Context) error {
 		header, line = append(header, "SECRET"), append(line, row.Secret)
 	}
 	return base.Show(c, []SecretRow{row}, header, [][]string{line})
-}
-
-// alterSecret sends the request itself, because kadm accepts only SCRAM's mechanisms.
-func alterSecret(ctx context.Context, cl *kgo.Client, request *kmsg.AlterUserSCRAMCredentialsRequest) error {
-	response, err := request.RequestWith(ctx, cl)
-	if err != nil {
-		return operations.BrokerError("users", err, "")
-	}
-	for _, result := range response.Results {
-		err, message := kerr.ErrorForCode(result.ErrorCode), operations.TextOf(result.ErrorMessage)
-		if errors.Is(err, kerr.UnsupportedSaslMechanism) {
-			message = "this version of the broker does not serve RocketMQ clients"
-		}
-		if err != nil {
-			return operations.BrokerError("user "+result.User, err, message)
-		}
-	}
-	return nil
 }

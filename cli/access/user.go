@@ -3,17 +3,12 @@ package access
 import (
 	"context"
 	"errors"
-	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -58,15 +53,16 @@ func userListCommand() *cli.Command {
 		Flags: base.ClientFlags(localFlag(), dataDirFlag(), base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			names := c.Args().Slice()
-			return withUsers(c, func(ctx context.Context, adm *kadm.Client) error {
-				users, err := DescribeUsers(ctx, adm, names...)
+			return withUsers(c, func(ctx context.Context, adm operations.Client) error {
+				users, err := operations.DescribeUsers(ctx, adm, names...)
 				if err != nil {
 					return err
 				}
 				rows, table := []UserRow{}, [][]string(nil)
 				for _, name := range base.SortedKeys(users) {
-					rows = append(rows, UserRow{User: name, Mechanisms: users[name]})
-					table = append(table, []string{name, strings.Join(users[name], ",")})
+					row := userRow(name, users[name], "")
+					rows = append(rows, row)
+					table = append(table, []string{name, strings.Join(row.Mechanisms, ",")})
 				}
 				return base.Show(c, rows, []string{"USER", "MECHANISMS"}, table)
 			})
@@ -74,26 +70,12 @@ func userListCommand() *cli.Command {
 	}
 }
 
-// DescribeUsers returns the SASL mechanisms of the named users, or of all users. A named user that does not exist is an
-// error.
-func DescribeUsers(ctx context.Context, adm *kadm.Client, names ...string) (map[string][]string, error) {
-	described, err := adm.DescribeUserSCRAMs(ctx, names...)
-	if err != nil {
-		return nil, operations.BrokerError("users", err, "")
+func userRow(name string, mechanisms []int8, status string) UserRow {
+	row := UserRow{User: name, Mechanisms: []string{}, Status: status}
+	for _, m := range mechanisms {
+		row.Mechanisms = append(row.Mechanisms, auth.MechanismName(m))
 	}
-	out := map[string][]string{}
-	for _, u := range described.Sorted() {
-		if errors.Is(u.Err, kerr.ResourceNotFound) {
-			return nil, base.Errorf(base.ExitNotFound, "there is no user %s; balsa user list shows those that exist", u.User)
-		}
-		if u.Err != nil {
-			return nil, operations.BrokerError(u.User, u.Err, u.ErrMessage)
-		}
-		for _, info := range u.CredInfos {
-			out[u.User] = append(out[u.User], auth.MechanismName(int8(info.Mechanism)))
-		}
-	}
-	return out, nil
+	return row
 }
 
 func userDeleteCommand() *cli.Command {
@@ -121,43 +103,40 @@ Examples:
 					return err
 				}
 			}
-			return withUsers(c, func(ctx context.Context, adm *kadm.Client) error { return deleteUsers(ctx, c, adm, names) })
+			return withUsers(c, func(ctx context.Context, adm operations.Client) error {
+				return deleteUsers(ctx, c, adm, names)
+			})
 		},
 	}
 }
 
-func deleteUsers(ctx context.Context, c *cli.Context, adm *kadm.Client, names []string) error {
-	all, err := DescribeUsers(ctx, adm)
+func deleteUsers(ctx context.Context, c *cli.Context, adm operations.Client, names []string) error {
+	all, err := operations.DescribeUsers(ctx, adm)
 	if err != nil {
 		return err
 	}
 	var failures []error
-	var deletions []kadm.DeleteSCRAM
+	chosen := operations.Users{}
 	status := "deleted"
 	if c.Bool("dry-run") {
 		status = "would be deleted"
 	}
 	rows := []UserRow{}
 	for _, name := range names {
-		row := UserRow{User: name, Mechanisms: all[name], Status: status}
+		row := userRow(name, all[name], status)
 		switch {
 		case all[name] == nil && c.Bool("if-exists"):
-			row.Mechanisms, row.Status = []string{}, "not there"
+			row.Status = "not there"
 		case all[name] == nil:
-			failures = append(failures, base.Errorf(base.ExitNotFound, "there is no user %s; balsa user list shows those that exist", name))
+			failures = append(failures, operations.NoUser(name))
 			continue
-		}
-		for _, m := range mechanisms {
-			// Deleting SCRAM-SHA-256 makes the broker delete an imported PLAIN credential.
-			imported := m == meta.ScramSHA256 && row.has(meta.PlainOnly)
-			if (row.has(m) || imported) && !c.Bool("dry-run") {
-				deletions = append(deletions, kadm.DeleteSCRAM{User: name, Mechanism: kadm.ScramMechanism(m)})
-			}
+		case !c.Bool("dry-run"):
+			chosen[name] = all[name]
 		}
 		delete(all, name) // A user who is named twice is deleted once.
 		rows = append(rows, row)
 	}
-	if err := base.AlterUsers(ctx, adm, deletions, nil); err != nil {
+	if err := operations.DeleteUsers(ctx, adm, chosen); err != nil {
 		return errors.Join(append(failures, err)...)
 	}
 	if len(rows) == 0 && !base.JSONOutput(c) {
@@ -165,13 +144,6 @@ func deleteUsers(ctx context.Context, c *cli.Context, adm *kadm.Client, names []
 	}
 	return errors.Join(append(failures, showUsers(c, rows...))...)
 }
-
-func (r UserRow) has(mechanism int8) bool {
-	return slices.Contains(r.Mechanisms, auth.MechanismName(mechanism))
-}
-
-// mechanisms lists the SCRAM mechanisms for which a user can have credentials.
-var mechanisms = []int8{meta.ScramSHA256, meta.ScramSHA512}
 
 func localFlag() cli.Flag {
 	return &cli.BoolFlag{
@@ -188,19 +160,12 @@ func dataDirFlag() cli.Flag {
 }
 
 // withUsers is like base.WithAdmin, but connects through the broker's local socket if --local is given.
-func withUsers(c *cli.Context, f func(ctx context.Context, adm *kadm.Client) error) error {
-	return withUsersClient(c, func(ctx context.Context, adm *kadm.Client, _ *kgo.Client) error { return f(ctx, adm) })
-}
-
-// withUsersClient is like withUsers, and also passes the client that adm uses.
-func withUsersClient(c *cli.Context, f func(ctx context.Context, adm *kadm.Client, cl *kgo.Client) error) error {
+func withUsers(c *cli.Context, f func(ctx context.Context, adm operations.Client) error) error {
 	if !c.Bool("local") {
 		if c.IsSet("data-dir") {
 			return base.Usagef("--data-dir needs --local")
 		}
-		return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
-			return f(ctx, adm.Client, adm.Kafka)
-		})
+		return base.WithAdmin(c, f)
 	}
 	socket, err := base.FindSocket(c.String("data-dir"))
 	if err != nil {
@@ -213,5 +178,5 @@ func withUsersClient(c *cli.Context, f func(ctx context.Context, adm *kadm.Clien
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
-	return f(ctx, kadm.NewClient(cl), cl)
+	return f(ctx, operations.NewClient(cl))
 }

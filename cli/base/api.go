@@ -77,10 +77,13 @@ func CallAPI[T any](c *cli.Context, call func(api.Client) (T, error)) (result T,
 	return result, err
 }
 
-// Manage sends one request to the management API and returns the HTTP status. The request body `in` and the response
-// target `out` may be nil.
-func Manage(c *cli.Context, method, path string, in, out any) (status int, err error) {
-	return CallAPI(c, func(client api.Client) (int, error) { return client.Do(c.Context, method, path, in, out) })
+// InVHost calls a method such as api.Client.Queue in the virtual host that --vhost names.
+func InVHost[A, T any](
+	c *cli.Context, method func(api.Client, context.Context, string, A) (T, error), argument A,
+) (T, error) {
+	return CallAPI(c, func(client api.Client) (T, error) {
+		return method(client, c.Context, c.String("vhost"), argument)
+	})
 }
 
 // ReplaceNotFound replaces the management API's generic "Not Found" error with a specific message.

@@ -11,12 +11,10 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/auth/clientconf"
-	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/server"
 )
 
@@ -56,24 +54,6 @@ func DialLocal(ctx context.Context, socket string, timeout time.Duration) (*kgo.
 		err = Errorf(ExitUnreachable, "the broker does not answer at %s; is it running?", socket)
 	}
 	return cl, err
-}
-
-// AlterUsers sets and removes credentials.
-func AlterUsers(ctx context.Context, adm *kadm.Client, deletions []kadm.DeleteSCRAM, upsertions []kadm.UpsertSCRAM) error {
-	if len(deletions)+len(upsertions) == 0 {
-		return nil
-	}
-	altered, err := adm.AlterUserSCRAMs(ctx, deletions, upsertions)
-	if err != nil {
-		return operations.BrokerError("users", err, "")
-	}
-	var failures []error
-	for _, u := range altered.Sorted() {
-		if u.Err != nil {
-			failures = append(failures, operations.BrokerError("user "+u.User, u.Err, u.ErrMessage))
-		}
-	}
-	return errors.Join(failures...)
 }
 
 // UserLine formats a SCRAM credential for the file in balsa.first.users.location.

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
@@ -9,8 +8,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 // The commands for queues, exchanges and virtual hosts use the broker's RabbitMQ-compatible management API under /api.
@@ -24,26 +23,10 @@ func argumentFlag(usage string) cli.Flag {
 	return &cli.StringSliceFlag{Name: "argument", Aliases: []string{"a"}, KeepSpace: true, Usage: usage}
 }
 
-// amqpArguments parses the values of --argument. JSON numbers and booleans keep their type, and all other values are
-// strings.
+// amqpArguments parses the values of --argument.
 func amqpArguments(c *cli.Context) (map[string]any, error) {
 	pairs, err := base.KeyValues("argument", c.StringSlice("argument"))
-	arguments := map[string]any{}
-	for _, kv := range pairs {
-		d := json.NewDecoder(strings.NewReader(kv[1]))
-		d.UseNumber()
-		var v any
-		if d.Decode(&v) != nil || d.More() {
-			v = kv[1]
-		}
-		switch v.(type) {
-		case json.Number, bool:
-		default:
-			v = kv[1]
-		}
-		arguments[kv[0]] = v
-	}
-	return arguments, err
+	return operations.Arguments(pairs), err
 }
 
 // withNoEffect appends a note to text that lists the named arguments as having no effect.
@@ -87,9 +70,4 @@ func eachNamed(c *cli.Context, do func(name string) (done string, err error)) er
 		results = append(results, result{name, done})
 	}
 	return errors.Join(append(failures, base.ShowLines(c, results, func(r result) string { return r.Name + ": " + r.Status }))...)
-}
-
-// vhostPath returns the management API path of a resource in the virtual host that --vhost names.
-func vhostPath(c *cli.Context, kind string, parts ...string) string {
-	return api.Path(append([]string{kind, c.String("vhost")}, parts...)...)
 }

@@ -4,13 +4,13 @@ import (
 	"bufio"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"strconv"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/amqp/client"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
 	"github.com/balsa-broker/balsa/internal/words"
@@ -81,8 +81,9 @@ Examples:
 				return err
 			}
 			return eachNamed(c, func(name string) (string, error) {
-				body := map[string]any{"durable": !c.Bool("transient"), "auto_delete": c.Bool("auto-delete"), "arguments": arguments}
-				return declareStatus(base.Manage(c, http.MethodPut, vhostPath(c, "queues", name), body, nil))
+				return declareStatus(base.InVHost(c, api.Client.DeclareQueue, api.Declaration{
+					Name: name, Durable: !c.Bool("transient"), AutoDelete: c.Bool("auto-delete"), Arguments: arguments,
+				}))
 			})
 		},
 	}
@@ -115,9 +116,9 @@ func queueArguments(c *cli.Context) (map[string]any, error) {
 	return arguments, nil
 }
 
-// declareStatus returns the status text for the response to a PUT request.
-func declareStatus(status int, err error) (string, error) {
-	if status == http.StatusCreated {
+// declareStatus returns the status text for the result of a declaration.
+func declareStatus(created bool, err error) (string, error) {
+	if created {
 		return "declared", err
 	}
 	return "was there already", err
@@ -148,14 +149,10 @@ Examples:
 			if err != nil {
 				return err
 			}
-			var messages []struct {
-				Exchange   string `json:"exchange"`
-				RoutingKey string `json:"routing_key"`
-				Properties []byte `json:"properties"`
-				Body       []byte `json:"body"`
-			}
-			path := vhostPath(c, "queues", args[0], "peek") + "?count=" + strconv.Itoa(c.Int("count"))
-			if _, err := base.Manage(c, http.MethodGet, path, nil, &messages); err != nil {
+			messages, err := base.CallAPI(c, func(client api.Client) ([]api.Peeked, error) {
+				return client.Peek(c.Context, c.String("vhost"), args[0], c.Int("count"))
+			})
+			if err != nil {
 				return base.ReplaceNotFound(err, base.NoQueue(c, args[0]))
 			}
 			for _, m := range messages {
@@ -196,21 +193,20 @@ Examples:
 				query.Set("offset", args[1])
 				query.Set("partition", strconv.Itoa(c.Int("partition")))
 			}
-			var answer struct {
-				Cancelled int64 `json:"cancelled"`
-			}
-			path := vhostPath(c, "queues", args[0], "delayed") + "?" + query.Encode()
-			if _, err := base.Manage(c, http.MethodDelete, path, nil, &answer); err != nil {
+			cancelled, err := base.CallAPI(c, func(client api.Client) (int64, error) {
+				return client.CancelDelayed(c.Context, c.String("vhost"), args[0], query)
+			})
+			if err != nil {
 				return base.ReplaceNotFound(err, base.NoQueue(c, args[0]))
 			}
-			if answer.Cancelled == 0 {
+			if cancelled == 0 {
 				return base.Errorf(base.ExitNotFound, "queue %s has no such delayed message; it may already be due",
 					args[0])
 			}
 			if base.JSONOutput(c) {
-				return base.PrintJSON(c.App.Writer, answer)
+				return base.PrintJSON(c.App.Writer, map[string]int64{"cancelled": cancelled})
 			}
-			fmt.Fprintf(c.App.Writer, "%s cancelled\n", words.Plural(int(answer.Cancelled), "message"))
+			fmt.Fprintf(c.App.Writer, "%s cancelled\n", words.Plural(int(cancelled), "message"))
 			return nil
 		},
 	}

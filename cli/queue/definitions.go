@@ -25,13 +25,6 @@ func DefinitionsCommand() *cli.Command {
 	}
 }
 
-func definitionsPath(vhost string) string {
-	if vhost != "" {
-		return api.Path("definitions", vhost)
-	}
-	return api.Path("definitions")
-}
-
 func definitionsExportCommand() *cli.Command {
 	return &cli.Command{
 		Name: "export", Usage: "print definitions in RabbitMQ's JSON format",
@@ -47,8 +40,10 @@ Examples:
 			},
 		),
 		Action: func(c *cli.Context) error {
-			var all json.RawMessage
-			if _, err := base.Manage(c, http.MethodGet, definitionsPath(c.String("vhost")), nil, &all); err != nil {
+			all, err := base.CallAPI(c, func(client api.Client) (json.RawMessage, error) {
+				return client.Definitions(c.Context, c.String("vhost"))
+			})
+			if err != nil {
 				return base.ReplaceNotFound(err, noVHost(c.String("vhost")))
 			}
 			return base.PrintJSON(c.App.Writer, all)
@@ -163,7 +158,7 @@ func (i *definitionsImport) run(ctx context.Context, parts map[string]json.RawMe
 	var original string
 	_ = json.Unmarshal(parts["original_vhost_name"], &original) // Only an export of one virtual host has this field.
 	if i.vhost == "" && original != "" {
-		if _, err := i.client.Do(ctx, http.MethodPut, api.Path("vhosts", original), nil, nil); err != nil {
+		if _, err := i.client.CreateVHost(ctx, original); err != nil {
 			return err
 		}
 		i.vhost = original
@@ -239,7 +234,7 @@ const ignoredByOlderBroker = -1
 // index that the part's first entry has in its list.
 func (i *definitionsImport) send(ctx context.Context, name string, first int, value any) (left int, err error) {
 	var report management.ImportReport
-	path := fmt.Sprintf("%s?report=true&first-index=%d", definitionsPath(i.vhost), first)
+	path := fmt.Sprintf("%s?report=true&first-index=%d", api.DefinitionsPath(i.vhost), first)
 	status, err := i.client.Do(ctx, http.MethodPost, path, map[string]any{name: value}, &report)
 	// An older broker sends no report. It answers with 204, or with an error that lists the rejected entries.
 	if r, refused := errors.AsType[*api.Error](err); refused && len(r.NotTaken) > 0 {

@@ -3,12 +3,10 @@ package queue
 import (
 	"errors"
 	"fmt"
-	"net/http"
-	"net/url"
-	"strconv"
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/words"
 )
@@ -28,11 +26,16 @@ Examples:
 			&cli.BoolFlag{Name: "if-exists", Usage: "succeed even if a queue does not exist"},
 		)...),
 		Action: func(c *cli.Context) error {
-			query := url.Values{"if-empty": {strconv.FormatBool(c.Bool("if-empty"))}, "if-unused": {strconv.FormatBool(c.Bool("if-unused"))}}
+			only := api.Conditions{IfEmpty: c.Bool("if-empty"), IfUnused: c.Bool("if-unused")}
 			return removal{
 				noun: "queue", done: "deleted",
 				inspect: func(name string) (base.Contents, error) { return queueContents(c, name) },
-				remove:  func(name string) (base.Contents, error) { return removeMessages(c, name, "", query) },
+				remove: func(name string) (base.Contents, error) {
+					n, err := base.CallAPI(c, func(client api.Client) (*int64, error) {
+						return client.DeleteQueue(c.Context, c.String("vhost"), name, only)
+					})
+					return base.Contents{Messages: n}, missingQueue(c, name, err)
+				},
 			}.run(c)
 		},
 	}
@@ -77,27 +80,26 @@ Examples:
 					}
 					return base.Contents{Messages: new(q.Waiting())}, nil
 				},
-				remove: func(name string) (base.Contents, error) { return removeMessages(c, name, "/contents", url.Values{}) },
+				remove: func(name string) (base.Contents, error) {
+					n, err := base.InVHost(c, api.Client.PurgeQueue, name)
+					return base.Contents{Messages: n}, missingQueue(c, name, err)
+				},
 			}.run(c)
 		},
 	}
 }
 
-func readQueue(c *cli.Context, name string) (q base.QueueRow, err error) {
-	_, err = base.Manage(c, http.MethodGet, vhostPath(c, "queues", name), nil, &q)
+func readQueue(c *cli.Context, name string) (q api.Queue, err error) {
+	q, err = base.InVHost(c, api.Client.Queue, name)
 	return q, base.ReplaceNotFound(err, base.NoQueue(c, name))
 }
 
-// removeMessages deletes a queue or its contents, and returns the number of removed messages. That number is nil for a
-// stream, and also if the broker runs an older version.
-func removeMessages(c *cli.Context, name, below string, query url.Values) (n base.Contents, err error) {
-	query.Set("count", "true")
-	_, err = base.Manage(c, http.MethodDelete, vhostPath(c, "queues", name)+below+"?"+query.Encode(),
-		nil, &n)
+// missingQueue gives every error about a missing queue the same text.
+func missingQueue(c *cli.Context, name string, err error) error {
 	if base.ExitCode(err) == base.ExitNotFound {
-		err = base.Errorf(base.ExitNotFound, "%s", base.NoQueue(c, name))
+		return base.Errorf(base.ExitNotFound, "%s", base.NoQueue(c, name))
 	}
-	return n, err
+	return err
 }
 
 // removal purges or deletes objects of the management API, one for each argument.

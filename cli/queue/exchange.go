@@ -3,9 +3,6 @@ package queue
 import (
 	"cmp"
 	"fmt"
-	"net/http"
-	"slices"
-	"strconv"
 
 	"github.com/urfave/cli/v2"
 
@@ -13,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func ExchangeCommand() *cli.Command {
@@ -36,16 +34,10 @@ func exchangeListCommand() *cli.Command {
 			if len(args) == 1 {
 				return listBindings(c, args[0])
 			}
-			var all []struct {
-				Name       string         `json:"name"`
-				VHost      string         `json:"vhost"`
-				Type       string         `json:"type"`
-				AutoDelete bool           `json:"auto_delete"`
-				Internal   bool           `json:"internal"`
-				Arguments  map[string]any `json:"arguments"`
-			}
-			if _, err := base.Manage(c, http.MethodGet, vhostPath(c, "exchanges"), nil,
-				&all); err != nil {
+			all, err := base.CallAPI(c, func(client api.Client) ([]api.Exchange, error) {
+				return client.Exchanges(c.Context, c.String("vhost"))
+			})
+			if err != nil {
 				return base.ReplaceNotFound(err, noVHost(c.String("vhost")))
 			}
 			var rows [][]string
@@ -59,9 +51,8 @@ func exchangeListCommand() *cli.Command {
 }
 
 func listBindings(c *cli.Context, exchange string) error {
-	all := []bindingRow{}
-	if _, err := base.Manage(c, http.MethodGet,
-		vhostPath(c, "exchanges", exchange, "bindings", "source"), nil, &all); err != nil {
+	all, err := base.InVHost(c, api.Client.BindingsFrom, exchange)
+	if err != nil {
 		return base.ReplaceNotFound(err, noExchange(c, exchange))
 	}
 	var rows [][]string
@@ -94,9 +85,10 @@ Examples:
 				return err
 			}
 			return eachNamed(c, func(name string) (string, error) {
-				return declareStatus(base.Manage(c, http.MethodPut, vhostPath(c, "exchanges", name), map[string]any{
-					"type": c.String("type"), "durable": true, "auto_delete": c.Bool("auto-delete"), "internal": c.Bool("internal"), "arguments": arguments,
-				}, nil))
+				return declareStatus(base.InVHost(c, api.Client.DeclareExchange, api.Declaration{
+					Name: name, Type: c.String("type"), Durable: true, AutoDelete: c.Bool("auto-delete"),
+					Internal: c.Bool("internal"), Arguments: arguments,
+				}))
 			})
 		},
 	}
@@ -118,8 +110,10 @@ Examples:
 			look := func(name string) (base.Contents, error) { return exchangeContents(c, name) }
 			return removal{noun: "exchange", done: "deleted", inspect: look, remove: func(name string) (base.Contents, error) {
 				n, _ := look(name) // Ignore the error; the deletion below reports it.
-				path := vhostPath(c, "exchanges", name) + "?if-unused=" + strconv.FormatBool(c.Bool("if-unused"))
-				_, err := base.Manage(c, http.MethodDelete, path, nil, nil)
+				only := api.Conditions{IfUnused: c.Bool("if-unused")}
+				err := base.WithAPI(c, func(client api.Client) error {
+					return client.DeleteExchange(c.Context, c.String("vhost"), name, only)
+				})
 				return n, base.ReplaceNotFound(err, noExchange(c, name))
 			}}.run(c)
 		},
@@ -128,20 +122,17 @@ Examples:
 
 // exchangeContents counts the bindings from and to an exchange.
 func exchangeContents(c *cli.Context, name string) (base.Contents, error) {
-	var from, to []bindingRow
-	path := vhostPath(c, "exchanges", name, "bindings")
-	_, err := base.Manage(c, http.MethodGet, path+"/source", nil, &from)
-	if err == nil {
-		_, err = base.Manage(c, http.MethodGet, path+"/destination", nil, &to)
-	}
+	var from, to []api.Binding
+	err := base.WithAPI(c, func(client api.Client) (err error) {
+		from, to, err = operations.ExchangeBindings(c.Context, client, c.String("vhost"), name)
+		return err
+	})
 	if err != nil {
 		return base.Contents{}, base.ReplaceNotFound(err, noExchange(c, name))
 	}
 	if c.Bool("if-unused") && len(from) > 0 {
 		err = fmt.Errorf("exchange %s would not be deleted, because it has %s", name, words.Plural(len(from), "binding"))
 	}
-	// A binding from the exchange to itself is in both lists, so count it only once.
-	to = slices.DeleteFunc(to, func(b bindingRow) bool { return b.Source == name })
 	return base.Contents{Bindings: base.CountOf(append(from, to...))}, err
 }
 
@@ -154,13 +145,14 @@ func bindFlags() []cli.Flag {
 	)
 }
 
-// bindingsPath returns the path of the bindings from an exchange to a queue or another exchange.
-func bindingsPath(c *cli.Context, source, target string) string {
-	kind := "q"
+// bindingOf returns the binding that the arguments and bindFlags describe.
+func bindingOf(c *cli.Context) (b api.Binding, err error) {
+	b = api.Binding{Source: c.Args().Get(0), Target: c.Args().Get(1), TargetType: "queue", Key: c.String("key")}
 	if c.Bool("to-exchange") {
-		kind = "e"
+		b.TargetType = "exchange"
 	}
-	return vhostPath(c, "bindings", "e", source, kind, target)
+	b.Arguments, err = amqpArguments(c)
+	return b, err
 }
 
 func noBindingEnds(c *cli.Context, source, target string) string {
@@ -181,12 +173,12 @@ Examples:
 		Flags: bindFlags(),
 		Action: func(c *cli.Context) error {
 			args := c.Args().Slice()
-			arguments, err := amqpArguments(c)
+			b, err := bindingOf(c)
 			if err != nil {
 				return err
 			}
-			body := map[string]any{"routing_key": c.String("key"), "arguments": arguments}
-			if _, err := base.Manage(c, http.MethodPost, bindingsPath(c, args[0], args[1]), body, nil); err != nil {
+			err = base.WithAPI(c, func(client api.Client) error { return client.Bind(c.Context, c.String("vhost"), b) })
+			if err != nil {
 				return base.ReplaceNotFound(err, noBindingEnds(c, args[0], args[1]))
 			}
 			return base.Show(c, map[string]string{"exchange": args[0], "target": args[1], "status": "bound"}, nil, [][]string{{args[1] + ": bound to " + args[0]}})
@@ -205,21 +197,23 @@ Examples:
 		Flags: bindFlags(),
 		Action: func(c *cli.Context) error {
 			args := c.Args().Slice()
-			wanted, err := amqpArguments(c)
+			wanted, err := bindingOf(c)
 			if err != nil {
 				return err
 			}
-			var all []bindingRow
-			path := bindingsPath(c, args[0], args[1])
-			if _, err := base.Manage(c, http.MethodGet, path, nil, &all); err != nil {
+			all, err := base.InVHost(c, api.Client.BindingsBetween, wanted)
+			if err != nil {
 				return base.ReplaceNotFound(err, noBindingEnds(c, args[0], args[1]))
 			}
 			for _, b := range all {
-				if b.Key != c.String("key") || argumentsText(b.Arguments) != argumentsText(wanted) {
+				if b.Key != wanted.Key || argumentsText(b.Arguments) != argumentsText(wanted.Arguments) {
 					continue
 				}
-				if _, err := base.Manage(c, http.MethodDelete, path+api.Path(b.Properties)[len("/api"):], nil,
-					nil); err != nil {
+				wanted.ID = b.ID
+				err := base.WithAPI(c, func(client api.Client) error {
+					return client.Unbind(c.Context, c.String("vhost"), wanted)
+				})
+				if err != nil {
 					return err
 				}
 				return base.Show(c, map[string]string{"exchange": args[0], "target": args[1], "status": "unbound"}, nil, [][]string{{args[1] + ": unbound from " + args[0]}})

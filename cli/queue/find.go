@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"strconv"
 	"unicode/utf8"
@@ -123,8 +122,8 @@ func searchQueue(c *cli.Context, route string, atOnce int, text func(io.Writer, 
 				Cursor   string            `json:"cursor"`
 			}
 			query.Set("count", strconv.Itoa(min(c.Int("count")-len(all), atOnce)))
-			if _, err := client.Do(c.Context, http.MethodGet,
-				vhostPath(c, "queues", args[0], route)+"?"+query.Encode(), nil, &answer); err != nil {
+			path := api.Path("queues", c.String("vhost"), args[0], route) + "?" + query.Encode()
+			if err := client.Get(c.Context, path, &answer); err != nil {
 				return base.ReplaceNotFound(err, base.NoQueue(c, args[0]))
 			}
 			all, read = append(all, answer.Messages...), read+answer.Read

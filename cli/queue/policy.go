@@ -1,12 +1,9 @@
 package queue
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
-	"math"
-	"net/http"
-	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/operations"
 )
 
 func PolicyCommand() *cli.Command {
@@ -24,16 +22,6 @@ func PolicyCommand() *cli.Command {
 		Name: "policy", Usage: "manage policies, which configure queues and exchanges by name pattern",
 		Subcommands: []*cli.Command{policyListCommand(), policySetCommand(), policyDeleteCommand()},
 	}
-}
-
-// policyRow is a policy as the management API describes it.
-type policyRow struct {
-	Name       string         `json:"name"`
-	VHost      string         `json:"vhost"`
-	Pattern    string         `json:"pattern"`
-	ApplyTo    string         `json:"apply-to"`
-	Priority   int            `json:"priority"`
-	Definition map[string]any `json:"definition"`
 }
 
 func noVHost(vhost string) string {
@@ -52,42 +40,44 @@ Examples:
 		Flags: managementFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			type listed struct {
-				policyRow
+				api.Policy
 				Queues []string `json:"queues"`
 			}
-			all := []listed{}
-			if _, err := base.Manage(c, http.MethodGet, vhostPath(c, "policies"), nil,
-				&all); err != nil {
+			policies, err := base.CallAPI(c, func(client api.Client) ([]api.Policy, error) {
+				return client.Policies(c.Context, c.String("vhost"))
+			})
+			if err != nil {
 				return base.ReplaceNotFound(err, noVHost(c.String("vhost")))
 			}
-			queues, err := queuesOfVHost(c, c.String("vhost"))
+			queues, err := queuesByPolicy(c)
 			if err != nil {
 				return err
 			}
 			var rows [][]string
-			for i := range all {
-				p := &all[i]
-				p.Queues = queuesWithPolicy(queues, p.Name)
+			all := []listed{}
+			for _, policy := range policies {
+				p := listed{policy, queueNames(queues[policy.Name])}
+				all = append(all, p)
 				text := withNoEffect(argumentsText(p.Definition), meta.PolicyNoEffect(p.Definition))
-				rows = append(rows, []string{p.Name, p.Pattern, p.ApplyTo, strconv.Itoa(p.Priority), strconv.Itoa(len(p.Queues)), text})
+				rows = append(rows,
+					[]string{p.Name, p.Pattern, p.ApplyTo, fmt.Sprint(p.Priority), strconv.Itoa(len(p.Queues)), text})
 			}
 			return base.Show(c, all, []string{"POLICY", "PATTERN", "APPLIES TO", "PRIORITY", "QUEUES", "DEFINITION"}, rows)
 		},
 	}
 }
 
-func queuesOfVHost(c *cli.Context, vhost string) (all []base.QueueRow, err error) {
-	const columns = "name,type,policy,arguments,messages_ready,messages_delayed,messages_unacknowledged"
-	_, err = base.Manage(c, http.MethodGet, api.Path("queues", vhost)+"?columns="+columns, nil, &all)
-	return all, base.ReplaceNotFound(err, noVHost(vhost))
+func queuesByPolicy(c *cli.Context) (map[string][]api.Queue, error) {
+	all, err := base.CallAPI(c, func(client api.Client) (map[string][]api.Queue, error) {
+		return operations.QueuesByPolicy(c.Context, client, c.String("vhost"))
+	})
+	return all, base.ReplaceNotFound(err, noVHost(c.String("vhost")))
 }
 
-func queuesWithPolicy(queues []base.QueueRow, policy string) []string {
+func queueNames(queues []api.Queue) []string {
 	names := []string{}
 	for _, q := range queues {
-		if q.Policy != nil && *q.Policy == policy {
-			names = append(names, q.Name)
-		}
+		names = append(names, q.Name)
 	}
 	return names
 }
@@ -122,8 +112,11 @@ func policySet(c *cli.Context) error {
 	if !c.IsSet("pattern") {
 		return base.Usagef("policy set: --pattern is missing; --pattern '.*' matches all names")
 	}
-	p := policyRow{Name: args[0], VHost: c.String("vhost"), Pattern: c.String("pattern"), ApplyTo: c.String("apply-to"), Priority: c.Int("priority")}
-	if p.Priority < math.MinInt32 || p.Priority > math.MaxInt32 {
+	p := api.Policy{
+		Name: args[0], VHost: c.String("vhost"), Pattern: c.String("pattern"), ApplyTo: c.String("apply-to"),
+		Priority: int32(c.Int("priority")),
+	}
+	if int(p.Priority) != c.Int("priority") {
 		return base.Usagef("policy set: --priority must fit into 32 bits")
 	}
 	var err error
@@ -131,16 +124,16 @@ func policySet(c *cli.Context) error {
 		return err
 	}
 	result := struct {
-		policyRow
+		api.Policy
 		Status string   `json:"status"`
 		Queues []string `json:"queues"`
-	}{policyRow: p}
+	}{Policy: p}
 	verb := "applies"
 	if c.Bool("dry-run") {
 		result.Status, verb = "would be set", "would apply"
-		result.Queues, err = previewPolicy(c, &p)
+		result.Queues, err = previewPolicy(c, p)
 	} else {
-		result.Status, result.Queues, err = putPolicy(c, &p)
+		result.Status, result.Queues, err = putPolicy(c, p)
 	}
 	if err != nil {
 		return err
@@ -159,99 +152,52 @@ func policySet(c *cli.Context) error {
 
 // policyDefinition parses ARGUMENT=VALUE pairs, or one JSON object. A value that is not valid JSON becomes a string.
 func policyDefinition(args []string) (map[string]any, error) {
-	definition := map[string]any{}
 	if len(args) == 1 && strings.HasPrefix(strings.TrimSpace(args[0]), "{") {
-		if !decodeExactly(args[0], &definition) {
+		definition, ok := operations.TypedValue(args[0]).(map[string]any)
+		if !ok {
 			return nil, base.Usagef("policy set: the definition %q is not a JSON object", args[0])
 		}
 		return definition, nil
 	}
+	var pairs [][2]string
 	for _, arg := range args {
 		name, text, ok := strings.Cut(arg, "=")
 		if !ok || name == "" {
 			return nil, base.Usagef("policy set: %q is not ARGUMENT=VALUE; the pattern is given with --pattern", arg)
 		}
-		var value any
-		if !decodeExactly(text, &value) {
-			value = text
-		}
-		definition[strings.TrimPrefix(name, "x-")] = value
+		pairs = append(pairs, [2]string{name, text})
 	}
-	return definition, nil
+	return operations.PolicyDefinition(pairs), nil
 }
 
-// decodeExactly decodes JSON without rounding its numbers. It reports whether the whole text is valid JSON that fits
-// the target's type.
-func decodeExactly(text string, into any) bool {
-	d := json.NewDecoder(strings.NewReader(text))
-	d.UseNumber()
-	return json.Valid([]byte(text)) && d.Decode(into) == nil
-}
-
-func putPolicy(c *cli.Context, p *policyRow) (status string, applied []string, err error) {
-	code, err := base.Manage(c, http.MethodPut, api.Path("policies", p.VHost, p.Name), p, nil)
+func putPolicy(c *cli.Context, p api.Policy) (status string, applied []string, err error) {
+	created, err := base.CallAPI(c, func(client api.Client) (bool, error) { return client.SetPolicy(c.Context, p) })
 	if err != nil {
 		return "", nil, base.ReplaceNotFound(err, noVHost(c.String("vhost")))
 	}
 	status = "replaced"
-	if code == http.StatusCreated {
+	if created {
 		status = "created"
 	}
-	queues, err := queuesOfVHost(c, p.VHost)
+	queues, err := queuesByPolicy(c)
 	if err != nil {
 		err = fmt.Errorf("policy %s was %s, but its queues cannot be listed: %w", p.Name, status, err)
 	}
-	return status, queuesWithPolicy(queues, p.Name), err
+	return status, queueNames(queues[p.Name]), err
 }
 
-// previewPolicy validates a policy locally, with the same checks as a broker of this version. It returns the queues to
-// which the policy would apply.
-func previewPolicy(c *cli.Context, p *policyRow) ([]string, error) {
-	definition, err := json.Marshal(p.Definition)
-	if err != nil {
+// previewPolicy validates a policy, and returns the sorted names of the queues to which it would apply.
+func previewPolicy(c *cli.Context, p api.Policy) (names []string, err error) {
+	if err := operations.CheckPolicy(p); err != nil {
 		return nil, err
 	}
-	if err := (&meta.QueuePolicy{Pattern: p.Pattern, ApplyTo: p.ApplyTo, Definition: string(definition)}).Check(); err != nil {
-		return nil, err
-	}
-	var others []policyRow
-	if _, err := base.Manage(c, http.MethodGet, api.Path("policies", p.VHost), nil, &others); err != nil {
-		return nil, base.ReplaceNotFound(err, noVHost(c.String("vhost")))
-	}
-	queues, err := queuesOfVHost(c, p.VHost)
-	if err != nil {
-		return nil, err
-	}
-	matched := p.matching(queues)
-	for _, o := range others {
-		wins := o.Priority > p.Priority || (o.Priority == p.Priority && o.Name < p.Name)
-		if wins && o.Name != p.Name {
-			for name := range o.matching(queues) {
-				delete(matched, name)
-			}
-		}
-	}
-	return append([]string{}, base.SortedKeys(matched)...), nil
-}
-
-// matching returns the names of the queues and declared streams that a policy's pattern and kind select.
-func (p *policyRow) matching(queues []base.QueueRow) map[string]bool {
-	names := map[string]bool{}
-	pattern, err := regexp.Compile(p.Pattern)
-	if err != nil {
-		return names // as in the broker, such a pattern matches nothing
-	}
-	for _, q := range queues {
-		kind := q.Type + "_queues"
-		if q.Type == "stream" {
-			kind = "streams"
-		}
-		plainTopic := q.Type == "stream" && q.Arguments["x-queue-type"] == nil
-		if !plainTopic && (p.ApplyTo == "all" || p.ApplyTo == "queues" || p.ApplyTo == kind) && pattern.MatchString(q.Name) {
-			names[q.Name] = true
-		}
-	}
-	return names
+	err = base.WithAPI(c, func(client api.Client) error {
+		queues, _, err := operations.PreviewPolicy(c.Context, client, p)
+		names = queueNames(queues)
+		return err
+	})
+	slices.Sort(names)
+	return slices.Compact(names), base.ReplaceNotFound(err, noVHost(p.VHost))
 }
 
 func policyDeleteCommand() *cli.Command {
@@ -269,25 +215,27 @@ Examples:
 			Name: "if-exists", Usage: "succeed even if a policy does not exist",
 		})...),
 		Action: func(c *cli.Context) error {
-			request := func(method string) func(string) (base.Contents, error) {
-				return func(name string) (base.Contents, error) {
-					_, err := base.Manage(c, method, vhostPath(c, "policies", name), nil, nil)
-					if base.ExitCode(err) == base.ExitNotFound {
-						err = base.Errorf(base.ExitNotFound, "there is no policy %s in virtual host %s; balsa policy list shows those that exist", name, c.String("vhost"))
-					}
-					return base.Contents{}, err
+			missing := func(name string, err error) error {
+				if base.ExitCode(err) != base.ExitNotFound {
+					return err
 				}
+				return base.Errorf(base.ExitNotFound, "there is no policy %s in virtual host %s; balsa policy list "+
+					"shows those that exist", name, c.String("vhost"))
 			}
-			queues := sync.OnceValues(func() ([]base.QueueRow, error) { return queuesOfVHost(c, c.String("vhost")) })
-			inspect := func(name string) (n base.Contents, err error) {
-				if n, err = request(http.MethodGet)(name); err != nil {
-					return n, err
+			queues := sync.OnceValues(func() (map[string][]api.Queue, error) { return queuesByPolicy(c) })
+			inspect := func(name string) (base.Contents, error) {
+				if _, err := base.InVHost(c, api.Client.Policy, name); err != nil {
+					return base.Contents{}, missing(name, err)
 				}
 				all, err := queues()
-				n.Affected = queuesWithPolicy(all, name)
-				return n, err
+				return base.Contents{Affected: queueNames(all[name])}, err
 			}
-			return removal{noun: "policy", done: "deleted", inspect: inspect, remove: request(http.MethodDelete)}.run(c)
+			remove := func(name string) (base.Contents, error) {
+				return base.Contents{}, missing(name, base.WithAPI(c, func(client api.Client) error {
+					return client.DeletePolicy(c.Context, c.String("vhost"), name)
+				}))
+			}
+			return removal{noun: "policy", done: "deleted", inspect: inspect, remove: remove}.run(c)
 		},
 	}
 }

@@ -6,12 +6,12 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"net/http"
 	"strconv"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 )
 
@@ -43,18 +43,17 @@ Examples:
 			&cli.BoolFlag{Name: "streams", Usage: "also list streams and topics"}, base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error {
-			var all []base.QueueRow
 			columns := "name,type,state,messages_ready,messages_delayed,messages_unacknowledged,consumers," +
 				"head_message_timestamp"
 			if base.JSONOutput(c) {
 				columns += ",vhost,topic,partitions,leader,members,online,durable,auto_delete,exclusive,arguments," +
 					"policy,no_effect,messages"
 			}
-			if _, err := base.Manage(c, http.MethodGet, vhostPath(c, "queues")+"?columns="+columns, nil,
-				&all); err != nil {
+			all, err := base.InVHost(c, api.Client.Queues, columns)
+			if err != nil {
 				return base.ReplaceNotFound(err, noVHost(c.String("vhost")))
 			}
-			queues, rows := []base.QueueRow{}, [][]string{}
+			queues, rows := []api.Queue{}, [][]string{}
 			for _, q := range all {
 				if q.Type == "stream" && !c.Bool("streams") {
 					continue
@@ -67,16 +66,6 @@ Examples:
 	}
 }
 
-// bindingRow is a binding as the management API describes it.
-type bindingRow struct {
-	Source     string         `json:"source"`
-	Target     string         `json:"destination"`
-	TargetType string         `json:"destination_type"`
-	Key        string         `json:"routing_key"`
-	Arguments  map[string]any `json:"arguments"`
-	Properties string         `json:"properties_key"`
-}
-
 func queueDescribeCommand() *cli.Command {
 	return &cli.Command{
 		Name: "describe", Usage: "show a queue with its bindings, arguments, replicas and consumers", ArgsUsage: "QUEUE...",
@@ -86,23 +75,23 @@ func queueDescribeCommand() *cli.Command {
 		Flags: managementFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			type description struct {
-				base.QueueRow
-				Bindings []bindingRow `json:"bindings"`
+				api.Queue
+				Bindings []api.Binding `json:"bindings"`
 			}
 			var all []description
 			for _, name := range c.Args().Slice() {
-				d := description{}
-				if _, err := base.Manage(c, http.MethodGet, vhostPath(c, "queues", name), nil,
-					&d.QueueRow); err != nil {
-					return base.ReplaceNotFound(err, base.NoQueue(c, name))
-				}
-				if _, err := base.Manage(c, http.MethodGet, vhostPath(c, "queues", name, "bindings"),
-					nil, &d.Bindings); err != nil {
+				q, err := readQueue(c, name)
+				if err != nil {
 					return err
 				}
-				all = append(all, d)
+				bindings, err := base.InVHost(c, api.Client.QueueBindings, name)
+				if err != nil {
+					return err
+				}
+				all = append(all, description{q, bindings})
 			}
-			return base.ShowBlocks(c, all, func(w io.Writer, d description) error { return printQueue(w, &d.QueueRow, d.Bindings) })
+			return base.ShowBlocks(c, all,
+				func(w io.Writer, d description) error { return printQueue(w, &d.Queue, d.Bindings) })
 		},
 	}
 }
@@ -110,7 +99,7 @@ func queueDescribeCommand() *cli.Command {
 // nodePrefix is the prefix of broker names in the management API.
 const nodePrefix = "balsa@"
 
-func printQueue(w io.Writer, q *base.QueueRow, bindings []bindingRow) error {
+func printQueue(w io.Writer, q *api.Queue, bindings []api.Binding) error {
 	brokers := strings.ReplaceAll(strings.Join(q.Members, ","), nodePrefix, "")
 	fmt.Fprintf(w, "%s  type %s, topic %s, %s, leader %s, replicas on %s\n", base.OneLine(q.Name), q.Type, q.Topic, q.State,
 		cmp.Or(strings.TrimPrefix(q.Leader, nodePrefix), "-"), brokers)

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 
 	"github.com/urfave/cli/v2"
 
@@ -61,22 +60,15 @@ func redrive(c *cli.Context) error {
 			return base.Usagef("--%s is empty", flag)
 		}
 	}
-	request := map[string]any{"where": c.String("where"), "to": c.String("to"), "dry_run": c.Bool("dry-run")}
+	request := api.RedriveRequest{Where: c.String("where"), To: c.String("to"), DryRun: c.Bool("dry-run")}
 	if c.IsSet("message-id") {
-		request["message_ids"] = c.StringSlice("message-id")
+		request.MessageIDs = c.StringSlice("message-id")
 	}
-	all := api.RedriveResult{}
-	err := base.WithAPI(c, func(client api.Client) (err error) {
-		all, err = operations.Redrive(c.Int64("count"), request, func(moved int64, answer *api.RedriveResult) error {
-			if request["cursor"] != nil {
-				fmt.Fprintf(c.App.ErrWriter, "%s so far\n", words.Plural(int(moved), "message"))
-			}
-			_, err := client.Do(c.Context, http.MethodPost, vhostPath(c, "queues", args[0], "redrive"),
-				request, answer)
-			return base.ReplaceNotFound(err, base.NoQueue(c, args[0]))
-		})
-		return err
+	progress := func(moved int64) { fmt.Fprintf(c.App.ErrWriter, "%s so far\n", words.Plural(int(moved), "message")) }
+	all, err := base.CallAPI(c, func(client api.Client) (api.RedriveResult, error) {
+		return operations.Redrive(c.Context, client, c.String("vhost"), args[0], c.Int64("count"), request, progress)
 	})
+	err = base.ReplaceNotFound(err, base.NoQueue(c, args[0]))
 	if err != nil && all.Moved == 0 {
 		return err
 	}

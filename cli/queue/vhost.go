@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"net/http"
 	"strconv"
 	"strings"
 
@@ -25,12 +24,10 @@ func vhostListCommand() *cli.Command {
   balsa vhost list`,
 		Flags: base.APIFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			var all []struct {
-				Name  string `json:"name"`
-				Ready int64  `json:"messages_ready"`
-				Held  int64  `json:"messages_unacknowledged"`
-			}
-			if _, err := base.Manage(c, http.MethodGet, api.Path("vhosts"), nil, &all); err != nil {
+			all, err := base.CallAPI(c, func(client api.Client) ([]api.VHost, error) {
+				return client.VHosts(c.Context)
+			})
+			if err != nil {
 				return err
 			}
 			var rows [][]string
@@ -52,7 +49,9 @@ Examples:
 		Flags: base.APIFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			return eachNamed(c, func(name string) (string, error) {
-				done, err := declareStatus(base.Manage(c, http.MethodPut, api.Path("vhosts", name), nil, nil))
+				done, err := declareStatus(base.CallAPI(c, func(client api.Client) (bool, error) {
+					return client.CreateVHost(c.Context, name)
+				}))
 				if done == "declared" {
 					done = "created"
 				}
@@ -78,7 +77,7 @@ Examples:
 			look := func(name string) (base.Contents, error) { return vhostContents(c, name) }
 			return removal{noun: "virtual host", done: "deleted", alwaysConfirm: true, inspect: look, remove: func(name string) (base.Contents, error) {
 				n, _ := look(name) // Ignore the error; the deletion below reports it.
-				_, err := base.Manage(c, http.MethodDelete, api.Path("vhosts", name), nil, nil)
+				err := base.WithAPI(c, func(client api.Client) error { return client.DeleteVHost(c.Context, name) })
 				return n, base.ReplaceNotFound(err, "there is no virtual host "+name)
 			}}.run(c)
 		},
@@ -87,14 +86,16 @@ Examples:
 
 // vhostContents counts the queues of a virtual host, their messages, and the exchanges that clients have declared.
 func vhostContents(c *cli.Context, name string) (base.Contents, error) {
-	queues, err := queuesOfVHost(c, name)
+	var queues []api.Queue
+	exchanges, err := base.CallAPI(c, func(client api.Client) (_ []api.Exchange, err error) {
+		const columns = "name,messages_ready,messages_delayed,messages_unacknowledged"
+		if queues, err = client.Queues(c.Context, name, columns); err != nil {
+			return nil, err
+		}
+		return client.Exchanges(c.Context, name)
+	})
 	if err != nil {
-		return base.Contents{}, err
-	}
-	var exchanges []struct{ Name string }
-	if _, err := base.Manage(c, http.MethodGet, api.Path("exchanges", name)+"?columns=name",
-		nil, &exchanges); err != nil {
-		return base.Contents{}, err
+		return base.Contents{}, base.ReplaceNotFound(err, noVHost(name))
 	}
 	n := base.Contents{Queues: base.CountOf(queues), Exchanges: new(int64), Messages: new(int64)}
 	for _, q := range queues {

@@ -3,7 +3,6 @@ package serve
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -13,8 +12,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
@@ -296,19 +293,14 @@ func createDevAdmin(ctx context.Context, passwordFile, dataDir string) error {
 		return err
 	}
 	defer cl.Close()
-	adm := kadm.NewClient(cl)
-	users, err := adm.DescribeUserSCRAMs(ctx, firstUser)
-	if err != nil {
-		return err
-	}
-	if err := users[firstUser].Err; !errors.Is(err, kerr.ResourceNotFound) {
+	adm := operations.NewClient(cl)
+	if exists, err := operations.UserExists(ctx, adm, firstUser); exists || err != nil {
 		return err
 	}
 	password, err := os.ReadFile(passwordFile)
 	if err != nil {
 		return err
 	}
-	return base.AlterUsers(ctx, adm, nil, []kadm.UpsertSCRAM{{
-		User: firstUser, Mechanism: kadm.ScramMechanism(meta.ScramSHA256), Iterations: meta.MinIterations, Password: strings.TrimRight(string(password), "\r\n"),
-	}})
+	return operations.SetPassword(ctx, adm, firstUser, strings.TrimRight(string(password), "\r\n"),
+		[]int8{meta.ScramSHA256})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/operations"
@@ -184,7 +185,7 @@ func queueMessages(ctx context.Context, adm operations.Client, queues map[string
 	}
 	const columns = "topic,messages_ready,messages_delayed,messages_unacknowledged"
 	// The counts are optional.
-	all, _ := operations.ListQueues[base.QueueRow](ctx, adm, columns, base.SortedKeys(queues))
+	all, _ := operations.ListQueues[api.Queue](ctx, adm, columns, base.SortedKeys(queues))
 	counts := map[string]*int64{}
 	for _, q := range all {
 		counts[q.Topic] = new(q.Waiting() + base.OrZero(q.Held))

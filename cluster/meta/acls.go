@@ -15,6 +15,9 @@ import (
 // HardMaxACLs bounds the rules of a cluster.
 const HardMaxACLs = 100_000
 
+// ACLClusterName is the name of the only resource of type Cluster.
+const ACLClusterName = "kafka-cluster"
+
 // ACLResource is the resource pattern of an ACL: a literal name, or a prefix.
 type ACLResource struct {
 	Type     kmsg.ACLResourceType
@@ -278,7 +281,7 @@ func (a ACL) Check() error {
 		return refuse(kerr.InvalidRequest, "Invalid resource type")
 	case a.Name == "" || len(a.Name) > maxStringLength:
 		return refuse(kerr.InvalidRequest, "Resource name should not be empty, and has at most %d bytes", maxStringLength)
-	case a.Type == kmsg.ACLResourceTypeCluster && a.Name != "kafka-cluster":
+	case a.Type == kmsg.ACLResourceTypeCluster && a.Name != ACLClusterName:
 		return refuse(kerr.InvalidRequest, "The only valid name for the CLUSTER resource is kafka-cluster")
 	case !ok || kind != "User" || name == "" || len(name) > maxStringLength:
 		return refuse(kerr.InvalidRequest, "Could not parse principal from `%.100s` (User:NAME is expected)", a.Principal)

@@ -164,10 +164,3 @@ func (c SetPolicy) apply(e *edit) (any, error) {
 	img.Policies = img.Policies.with(c.Name, &p)
 	return nil, nil
 }
-
-// WithPolicy returns a copy of the image in which a policy is set, for previews. The policy must have passed Check.
-func (i *Image) WithPolicy(name QueueName, policy QueuePolicy) *Image {
-	preview := *i
-	preview.Policies = i.Policies.with(name, &policy)
-	return &preview
-}
