@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"slices"
 	"strings"
 	"sync"
 
@@ -48,14 +47,9 @@ func ConnectFlags() []cli.Flag {
 
 // WithConnectFlags appends ConnectFlags to a command's own flags, except those whose names the command already uses.
 func WithConnectFlags(own []cli.Flag) []cli.Flag {
-	// Each start of the program comes here once for every command, and Flag.Names runs a regular expression.
-	var taken []string
-	for _, f := range own {
-		taken = append(taken, f.Names()...)
-	}
 	out := own
 	for i, f := range ConnectFlags() {
-		if !slices.Contains(taken, connectFlagNames()[i]) {
+		if FindFlag(own, connectFlagNames()[i]) == nil {
 			out = append(out, f)
 		}
 	}

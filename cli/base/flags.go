@@ -22,11 +22,31 @@ func CommandPath(c *cli.Context) string {
 
 func FindFlag(flags []cli.Flag, name string) cli.Flag {
 	for _, f := range flags {
-		if slices.Contains(f.Names(), name) {
+		if hasName(f, name) {
 			return f
 		}
 	}
 	return nil
+}
+
+// hasName reports whether name is the name of a flag or one of its aliases. It avoids Flag.Names for the common types,
+// because that method runs a regular expression, and each start of the program searches the flags of all commands.
+func hasName(f cli.Flag, name string) bool {
+	switch f := f.(type) {
+	case *connectFlag:
+		return hasName(f.StringFlag, name)
+	case *cli.StringFlag:
+		return f.Name == name || slices.Contains(f.Aliases, name)
+	case *cli.BoolFlag:
+		return f.Name == name || slices.Contains(f.Aliases, name)
+	case *cli.StringSliceFlag:
+		return f.Name == name || slices.Contains(f.Aliases, name)
+	case *cli.IntFlag:
+		return f.Name == name || slices.Contains(f.Aliases, name)
+	case *cli.DurationFlag:
+		return f.Name == name || slices.Contains(f.Aliases, name)
+	}
+	return slices.Contains(f.Names(), name)
 }
 
 // DryRunFlag returns --dry-run for commands that otherwise act immediately.
