@@ -57,8 +57,6 @@ func aclSelection(in url.Values) (s operations.ACLSelection, flags []string, err
 		return s, nil, operations.Invalid("only a queue or an exchange is in a virtual host; leave that field empty")
 	case kind == "cluster":
 		s.Cluster = true
-	case kind == "vhost" && strings.HasSuffix(name, "*"):
-		return s, nil, operations.Invalid("name one virtual host; the queue * covers all virtual hosts")
 	case kind == "vhost":
 		s.VHost = &name
 	default:

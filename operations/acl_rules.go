@@ -54,6 +54,10 @@ func (s ACLSelection) checkNewRules(rules []meta.ACL, warn func(string)) error {
 	if err := checkRuleUser(TextOf(s.User)); err != nil {
 		return err
 	}
+	if strings.HasSuffix(TextOf(s.VHost), "*") {
+		return Invalid("name one virtual host; %s covers all virtual hosts",
+			s.wording("--queue '*' without --vhost", "the queue *"))
+	}
 	for _, named := range ACLNameKinds {
 		for _, name := range s.Names[named.Kind] {
 			if !strings.Contains(name, ",") {
