@@ -13,7 +13,6 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
@@ -25,6 +24,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -76,6 +76,7 @@ func main() {
 	flag.Var(&only, "rule", "only this rule, such as 15 or Q1")
 	list := flag.Bool("list", false, "list the tests of each rule, and run nothing")
 	timeout := flag.Duration("timeout", 3*time.Minute, "timeout for one run of tests")
+	parallel := flag.Int("parallel", runtime.GOMAXPROCS(0)+1, "how many removals to try at once")
 	flag.Parse()
 	root, err := moduleRoot()
 	if err == nil {
@@ -86,7 +87,7 @@ func main() {
 	case *list:
 		err = printTables(os.Stdout, only)
 	default:
-		err = prove(context.Background(), root, only, *timeout)
+		err = prove(context.Background(), root, only, *parallel, *timeout)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -98,52 +99,6 @@ func main() {
 func moduleRoot() (string, error) {
 	out, err := exec.CommandContext(context.Background(), "go", "env", "GOMOD").Output()
 	return filepath.Dir(filepath.Dir(strings.TrimSpace(string(out)))), err
-}
-
-func prove(ctx context.Context, root string, only rule, timeout time.Duration) error {
-	out := bufio.NewWriter(os.Stdout)
-	defer func() { _ = out.Flush() }()
-	tmp, err := os.MkdirTemp("", "rules")
-	if err != nil {
-		return err
-	}
-	defer func() { _ = os.RemoveAll(tmp) }() //nolint:forbidigo // of this program
-	baseline := map[string]error{}           // the results of tests without any removal
-	bad, n := 0, 0
-	for i := range removals {
-		r := &removals[i]
-		if only != 0 && r.rule != only {
-			continue
-		}
-		n++
-		key := r.pkg + " " + r.run
-		err, known := baseline[key]
-		if !known {
-			var failed []string
-			if failed, err = runTests(ctx, root, r, "", timeout); len(failed) > 0 {
-				err = fmt.Errorf("fails with the rule in place: %s", strings.Join(failed, " "))
-			}
-			baseline[key] = err
-		}
-		var failed []string
-		if err == nil {
-			failed, err = without(ctx, root, tmp, r, timeout)
-		}
-		if err == nil && len(failed) == 0 {
-			err = errors.New("no test fails without it")
-		}
-		if err != nil {
-			bad++
-			fmt.Fprintf(out, "BAD  rule %s: %s (%s): %v\n", r.rule, r.what, r.file, err)
-		} else {
-			fmt.Fprintf(out, "ok   rule %s: %s: %s\n", r.rule, r.what, strings.Join(failed, " "))
-		}
-		_ = out.Flush()
-	}
-	if bad > 0 {
-		return fmt.Errorf("%d of %d removals are not noticed", bad, n)
-	}
-	return nil
 }
 
 // printTables lists the tests of one rule or of all rules, starting with the tests that detect a removal.
@@ -177,11 +132,16 @@ func (r *removal) mutate(root string) ([]byte, error) {
 }
 
 // without runs the tests on the mutated source and returns those that fail.
-func without(ctx context.Context, root, tmp string, r *removal, timeout time.Duration) ([]string, error) {
+func without(ctx context.Context, root string, r *removal, timeout time.Duration) ([]string, error) {
 	src, err := r.mutate(root)
 	if err != nil {
 		return nil, err
 	}
+	tmp, err := os.MkdirTemp("", "rules")
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = os.RemoveAll(tmp) }() //nolint:forbidigo // of this program
 	changed := filepath.Join(tmp, filepath.Base(r.file))
 	overlay := filepath.Join(tmp, "overlay.json")
 	doc, err := json.Marshal(map[string]any{"Replace": map[string]string{filepath.Join(root, r.file): changed}})
@@ -197,6 +157,8 @@ func without(ctx context.Context, root, tmp string, r *removal, timeout time.Dur
 // runTests returns the names of the failed tests, or an error if the run is inconclusive.
 func runTests(ctx context.Context, root string, r *removal, overlay string, timeout time.Duration) (failed []string, err error) {
 	args := []string{"test", "-json", "-count=1", "-vet=off", "-timeout", timeout.String(), "-run", "^(" + r.run + ")$"}
+	// Compiling takes most of the time. Without optimizations, and with less garbage collection, it takes about half.
+	args = append(args, "-gcflags=./...=-N -l -dwarf=false", "-toolexec=env GOGC=400")
 	if overlay != "" {
 		args = append(args, "-overlay", overlay)
 	}
@@ -207,7 +169,7 @@ func runTests(ctx context.Context, root string, r *removal, overlay string, time
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir = root
 	// A test that waits for a condition must give up before go test ends the whole run.
-	cmd.Env = append(os.Environ(), "BALSA_TEST_TIMEOUT="+(timeout/2).String())
+	cmd.Env = append(os.Environ(), "BALSA_TEST_TIMEOUT="+(timeout/3).String())
 	out, runErr := cmd.Output()
 	var exit *exec.ExitError
 	if runErr != nil && !errors.As(runErr, &exit) {

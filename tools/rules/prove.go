@@ -1,0 +1,66 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// prove tries the removals of one rule, or of all rules if only is 0, and prints each result. It tries several at once,
+// because many tests notice a removal by waiting in vain.
+func prove(ctx context.Context, root string, only rule, parallel int, timeout time.Duration) error {
+	baselines := map[string]func() error{} // the results of tests without any removal
+	slots := make(chan struct{}, max(parallel, 1))
+	var running sync.WaitGroup
+	var bad atomic.Int32
+	tried := 0
+	for i := range removals {
+		r := &removals[i]
+		if only != 0 && r.rule != only {
+			continue
+		}
+		tried++
+		key := r.pkg + " " + r.run
+		if baselines[key] == nil {
+			baselines[key] = sync.OnceValue(func() error { return passes(ctx, root, r, timeout) })
+		}
+		baseline := baselines[key]
+		slots <- struct{}{}
+		running.Go(func() {
+			defer func() { <-slots }()
+			var failed []string
+			err := baseline()
+			if err == nil {
+				failed, err = without(ctx, root, r, timeout)
+			}
+			if err == nil && len(failed) == 0 {
+				err = errors.New("no test fails without it")
+			}
+			if err != nil {
+				bad.Add(1)
+				fmt.Fprintf(os.Stdout, "BAD  rule %s: %s (%s): %v\n", r.rule, r.what, r.file, err)
+			} else {
+				fmt.Fprintf(os.Stdout, "ok   rule %s: %s: %s\n", r.rule, r.what, strings.Join(failed, " "))
+			}
+		})
+	}
+	running.Wait()
+	if bad.Load() > 0 {
+		return fmt.Errorf("%d of %d removals are not noticed", bad.Load(), tried)
+	}
+	return nil
+}
+
+// passes returns an error unless the tests of a removal pass with the rule in place.
+func passes(ctx context.Context, root string, r *removal, timeout time.Duration) error {
+	failed, err := runTests(ctx, root, r, "", timeout)
+	if len(failed) > 0 {
+		return fmt.Errorf("fails with the rule in place: %s", strings.Join(failed, " "))
+	}
+	return err
+}
