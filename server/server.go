@@ -431,16 +431,29 @@ func (s *Server) WaitReady(ctx context.Context) error {
 // Stop shuts the broker down gracefully within stopTimeout. It first transfers the leadership of its partitions while
 // still serving clients. It then finishes the requests that have arrived, closes the logs and leaves the cluster.
 func (s *Server) Stop() error {
+	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	defer cancel()
+	return s.stop(ctx)
+}
+
+// Kill ends the broker like a crash, as far as that is possible within a process: it transfers no leadership and waits
+// for no request. It is for tests, and is not public API.
+func (s *Server) Kill() {
+	s.cancel()
+	s.node.Load().Kill()
+	_ = s.stop(s.ctx)
+}
+
+// stop closes all parts of the broker. It stops waiting for clients and other brokers when ctx ends.
+func (s *Server) stop(ctx context.Context) error {
 	s.stopping.Store(true)
 	s.cancel()
 	s.mu.Lock()
 	kafka, amqp, rocketMQ, ports := s.kafka, s.amqp, s.rocketMQ, s.ports
 	s.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
-	defer cancel()
 	node := s.node.Load()
 	var errs []error
-	if kafka != nil {
+	if kafka != nil && ctx.Err() == nil {
 		node.HandOver(ctx)
 	}
 	for _, p := range ports {

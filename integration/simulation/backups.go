@@ -9,39 +9,11 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/api"
-	"github.com/balsa-broker/balsa/backup"
 	"github.com/balsa-broker/balsa/cluster"
-	"github.com/balsa-broker/balsa/keeper"
 	"github.com/balsa-broker/balsa/remote"
 )
 
-// This file connects the brokers to the bucket, and has an operator's requests about backups.
-
-// openBucket returns the process's client of the object store, or nil if the cluster has none.
-func (p *Process) openBucket() *remote.Client {
-	bucket := p.Broker.c.o.Bucket
-	if bucket == nil {
-		return nil
-	}
-	return remote.NewClient(bucket.seenBy(p), remote.Options{
-		Location: "memory", Logger: p.Logger,
-		ClusterID: func() string {
-			if n := p.started.Load(); n != nil {
-				return n.Image().ClusterID
-			}
-			return ""
-		},
-	})
-}
-
-func (p *Process) startBackups() (stop func()) {
-	p.Backups = backup.Start(p.Node, backup.Options{Transactions: p.txn, Now: p.Now, Logger: p.Logger})
-	p.Keeper = keeper.Start(p.Node, keeper.Options{Backups: p.Backups, Logger: p.Logger})
-	return func() {
-		p.Keeper.Close()
-		p.Backups.Close()
-	}
-}
+// This file has an operator's requests about backups.
 
 // request runs an operator's request at a random broker.
 func request[T any](c *Cluster, f func(context.Context, *Process) (T, error)) (result T, err error) {

@@ -3,9 +3,8 @@
 package simulation
 
 import (
-	"context"
+	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -13,14 +12,10 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
-	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/coordinator"
 	"github.com/balsa-broker/balsa/coordinator/group"
-	"github.com/balsa-broker/balsa/internal/simnet"
-	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
-	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/server"
 )
 
 // Broker is one simulated machine with its disk. The broker process on it can be started and stopped many times.
@@ -34,13 +29,7 @@ type Broker struct {
 	busy   atomic.Bool // a fault has claimed the broker and is keeping it down
 	fuse   atomic.Pointer[fuse]
 
-	mu      sync.Mutex
-	node    *cluster.Node // nil while the broker is down
-	groups  *group.Coordinator
-	queues  *queue.Service
-	host    *simnet.Host
-	process *Process
-	down    chan struct{} // closed when the process ends
+	process atomic.Pointer[Process] // nil while the broker is down
 
 	// These fields belong to the goroutine that starts the broker.
 	latest        *cluster.Node // the process that was started last, even if it has ended
@@ -52,155 +41,104 @@ type Broker struct {
 
 func (b *Broker) ip() string { return fmt.Sprintf("10.0.%d.%d", b.c.o.Subnet, b.ID) }
 
+// Process returns the running process, or nil.
+func (b *Broker) Process() *Process { return b.process.Load() }
+
 // Node returns the running process's node, or nil. down is closed when the process ends.
 func (b *Broker) Node() (n *cluster.Node, down <-chan struct{}) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.node, b.down
+	if p := b.Process(); p != nil {
+		return p.Node, p.down
+	}
+	return nil, nil
 }
 
 // Groups returns the running process's group coordinator, or nil.
 func (b *Broker) Groups() (g *group.Coordinator, down <-chan struct{}) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.groups, b.down
+	if p := b.Process(); p != nil {
+		return p.Groups, p.down
+	}
+	return nil, nil
 }
 
 // Queues returns the running process's queue service, or nil.
 func (b *Broker) Queues() (s *queue.Service, down <-chan struct{}) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.queues, b.down
+	if p := b.Process(); p != nil {
+		return p.Queues, p.down
+	}
+	return nil, nil
 }
 
 // Start starts the process with the data on the disk.
 func (b *Broker) Start() error {
-	host := b.c.net.Host(b.ip())
-	gossip, err := host.Gossip(b.ip() + ":7946")
+	p, err := b.startProcess()
 	if err != nil {
-		return err
-	}
-	b.disk.FS().SetHook(b.disturb)
-	fs := vfs.FS(b.disk.FS())
-	if b.c.o.Disk != nil {
-		fs = b.c.o.Disk(fs)
-	}
-	var join []string
-	for _, o := range b.c.Brokers {
-		if o != b {
-			join = append(join, o.ip()+":7946")
-		}
-	}
-	now := func() time.Time { return time.Now().Add(time.Duration(b.skew.Load())) }
-	process := b.newProcess(host, now)
-	groups := process.Groups
-	queues := queue.New(queue.Options{Logger: slog.New(b.c.watchSilence(b.c.logger.With("on", b.ID).Handler()))})
-	process.queues = queues
-	machines := coordinator.Machines(process.tenants...)
-	n, err := cluster.Start(context.Background(), cluster.Options{
-		NodeID: b.ID, DataDir: b.disk.Dir(), FS: fs, ClusterListen: b.ip() + ":9300", GossipListen: b.ip() + ":7946",
-		Join: join, BootstrapExpect: b.c.expect, Version: "simulated", Timing: b.c.o.Timing, Config: b.c.o.config,
-		Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: b.ip(), Port: 9092}},
-		Logger:    b.c.logger.With("on", b.ID),
-		Now:       now, Machine: func(t *meta.Topic, p int32) partition.StateMachine {
-			if t.HasLedger() {
-				return queues.Machine(t, p)
-			}
-			return machines(t, p)
-		},
-		Listen: host.Listen, Dial: host.Dial, GossipTransport: gossip, BootID: fmt.Sprintf("%d-%d", b.ID, b.boots),
-		Remote:       process.openBucket(),
-		ReserveBytes: 1 << 20, JournalFrom: 1, ControllerStore: func() { time.Sleep(b.c.o.ControllerTime) },
-	})
-	if err != nil {
-		host.Kill(false)
-		_ = gossip.Shutdown()
 		return fmt.Errorf("start broker %d: %w", b.ID, err)
 	}
-	b.countSleeps(n)
-	queues.Start(n)
-	stop, err := process.start(n)
-	if err != nil {
-		queues.Close()
-		host.Kill(false)
-		n.Kill()
-		return fmt.Errorf("start broker %d: %w", b.ID, err)
-	}
-	down := make(chan struct{})
-	b.mu.Lock()
-	b.node, b.groups, b.queues, b.host, b.down = n, groups, queues, host, down
-	b.process = process
-	b.mu.Unlock()
-	go func() {
-		<-down
-		queues.Close()
-		stop()
-	}()
+	b.countSleeps(p.Node)
+	b.process.Store(p)
 	return nil
 }
 
-// end detaches the running process from the broker, so that clients no longer find it.
-func (b *Broker) end() (*cluster.Node, *simnet.Host) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	n, h := b.node, b.host
-	if n != nil {
-		close(b.down)
-	}
-	b.node, b.groups, b.queues, b.host = nil, nil, nil, nil
-	b.process = nil
-	return n, h
-}
-
-// die immediately cuts the running process off from its files and connections. It returns the process's node, or nil if
-// no process is running. The node's goroutines continue until the caller calls Node.Kill.
-func (b *Broker) die(power bool) (*cluster.Node, error) {
-	n, h := b.end()
-	if n == nil {
+// end detaches the running process from the broker, so that clients no longer find it. It returns the process or nil,
+// and an error if the process had failed by itself.
+func (b *Broker) end() (*Process, error) {
+	p := b.process.Swap(nil)
+	if p == nil {
 		return nil, nil
 	}
-	h.Kill(power)
+	close(p.down)
+	return p, p.failure()
+}
+
+// die immediately cuts the running process off from its files and connections. It returns the process's server, or nil
+// if no process is running. The server's goroutines continue until the caller calls Server.Kill.
+func (b *Broker) die(power bool) (*server.Server, error) {
+	p, failure := b.end()
+	if p == nil {
+		return nil, nil
+	}
+	p.host.Kill(power)
 	if power {
 		b.boots++
 	}
 	err := b.disk.Kill(power)
 	b.paused.open()
-	return n, err
+	return p.server, errors.Join(failure, err)
 }
 
-// Kill simulates kill -9, or a power loss if power is true. When it returns, no goroutine of the old process is
-// running.
+// Kill simulates kill -9, or a power loss if power is true. When it returns, the old process's services have ended.
 func (b *Broker) Kill(power bool) error {
-	n, err := b.die(power)
-	if n != nil {
-		n.Kill()
+	s, err := b.die(power)
+	if s != nil {
+		s.Kill()
 	}
 	return err
 }
 
 // fuse schedules a crash after a given number of file modifications, so that the broker dies in the middle of its work.
 type fuse struct {
-	ops   atomic.Int64
-	power bool
-	gone  chan error    // receives one value when the broker has died
-	node  *cluster.Node // valid after a value was received from fuse.gone
+	ops    atomic.Int64
+	power  bool
+	gone   chan error     // receives one value when the broker has died
+	server *server.Server // valid after a value was received from fuse.gone
 }
 
 // dieAt crashes the broker after the given number of file modifications, or when the time limit has passed. It returns
-// the node of the crashed process.
-func (b *Broker) dieAt(ops int64, power bool, limit time.Duration) (*cluster.Node, error) {
+// the server of the crashed process.
+func (b *Broker) dieAt(ops int64, power bool, limit time.Duration) (*server.Server, error) {
 	f := &fuse{power: power, gone: make(chan error, 1)}
 	f.ops.Store(ops)
 	b.fuse.Store(f)
 	select {
 	case err := <-f.gone:
-		return f.node, err
+		return f.server, err
 	case <-time.After(limit):
 	}
 	if b.fuse.CompareAndSwap(f, nil) {
 		return b.die(power)
 	}
-	return f.node, <-f.gone
+	err := <-f.gone
+	return f.server, err
 }
 
 // burn counts one file modification against b.fuse, and crashes the broker when the count reaches zero.
@@ -210,21 +148,21 @@ func (b *Broker) burn() {
 		return
 	}
 	var err error
-	f.node, err = b.die(f.power)
+	f.server, err = b.die(f.power)
 	f.gone <- err
 }
 
 // Stop shuts the broker down gracefully.
-func (b *Broker) Stop(ctx context.Context) error {
-	n, h := b.end()
-	if n == nil {
+func (b *Broker) Stop() error {
+	p, failure := b.end()
+	if p == nil {
 		return nil
 	}
-	// The broker stops even if a failing disk or a cut link makes Close fail, so the error is only logged.
-	err := n.Close(ctx)
+	// The broker stops even if a failing disk or a cut link makes Stop fail, so the error is only logged.
+	err := p.server.Stop()
 	b.c.logger.Info("broker stopped", "node", b.ID, "err", err)
-	h.Kill(false)
-	return b.disk.Next()
+	p.host.Kill(false)
+	return errors.Join(failure, b.disk.Next())
 }
 
 // disturb is the file system hook that injects pauses, crashes, and slow or failing syncs.

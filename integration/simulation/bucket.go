@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/simnet"
 	"github.com/balsa-broker/balsa/remote"
 	"github.com/balsa-broker/balsa/remote/remotetest"
 )
@@ -67,14 +68,14 @@ func (s *Bucket) inject(kind Kind, only *Broker) (undo func()) {
 }
 
 // seenBy returns the store as one process sees it. The calls of a paused process wait, and those of a dead one fail.
-func (s *Bucket) seenBy(p *Process) remote.Store {
+func (s *Bucket) seenBy(b *Broker, host *simnet.Host) remote.Store {
 	store := remotetest.NewFaulty(&s.Memory)
 	store.SetHook(func(op remote.Op, _ string) remotetest.Fault {
-		p.Broker.paused.wait()
-		if p.Host.Killed() {
+		b.paused.wait()
+		if host.Killed() {
 			return remotetest.Fault{Err: net.ErrClosed}
 		}
-		return s.faultOf(p.Broker, op)
+		return s.faultOf(b, op)
 	})
 	return store
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
@@ -18,7 +17,7 @@ func TestRule19JumpedClockDeletesNothing(t *testing.T) {
 	wholeOnly(t)
 	for _, limit := range []string{"300000", "0"} {
 		dir := tempDir(t)
-		synctest.Test(t, func(t *testing.T) {
+		bubble(t, func(t *testing.T) {
 			o := Options{Seed: 19, Brokers: 3, Dir: dir, Policy: "fsync"}
 			o.Timing.Retention = 10 * time.Second
 			c := startCluster(t, o)

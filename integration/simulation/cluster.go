@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"math/rand/v2"
 	"os"
 	"sync"
@@ -16,7 +15,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/timing"
-	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/simnet"
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
@@ -45,14 +43,8 @@ type Options struct {
 	// its own Subnet and its own Seed.
 	Network *simnet.Network
 	Subnet  int
-	// Kafka gives each broker a transaction coordinator and a port 9092 for real Kafka and AMQP clients.
-	Kafka bool
-	// Bucket, if set, is the cluster's object store. It implies Kafka, because a backup pauses the transactions.
+	// Bucket, if set, is the cluster's object store.
 	Bucket *Bucket
-	// Services, if set, starts further services in each new process. It returns a function that stops them.
-	Services func(*Process) (stop func())
-
-	config *config.Broker
 }
 
 // Cluster is the set of brokers in one simulation, with their network. It must be used inside a synctest bubble.
@@ -61,7 +53,6 @@ type Cluster struct {
 	logger  *slog.Logger
 	net     *simnet.Network
 	Brokers []*Broker
-	expect  int
 	began   time.Time
 
 	mu     sync.Mutex
@@ -74,28 +65,15 @@ func New(o Options) (*Cluster, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	o.Kafka = o.Kafka || o.Bucket != nil
 	c := &Cluster{
-		o: o, logger: o.Logger, net: simnet.New(o.Latency), expect: o.Brokers, began: time.Now(),
+		o: o, logger: o.Logger, net: simnet.New(o.Latency), began: time.Now(),
 		rng: rand.New(rand.NewPCG(o.Seed, 1)),
 	}
 	c.net.MachinesStay = o.Seed%2 == 1
 	if o.Network != nil {
 		c.net = o.Network
 	}
-	settings := map[string]string{
-		"balsa.flush.policy": o.Policy, "log.segment.bytes": "1048576", "log.roll.ms": "240000", "offsets.topic.num.partitions": "1",
-		"offsets.topic.segment.bytes": "1048576", "balsa.journal.bytes": "65536", // small, so that it fills up often
-		"transaction.state.log.num.partitions": "1",
-	}
-	if o.Sleep != 0 {
-		settings["balsa.replica.sleep.ms"] = fmt.Sprint(max(o.Sleep.Milliseconds(), 0))
-	}
-	maps.Copy(settings, o.Settings)
 	var err error
-	if c.o.config, err = config.NewBroker(settings); err != nil {
-		return nil, err
-	}
 	for id := range o.Brokers {
 		b := &Broker{ID: int32(id + 1), c: c}
 		if b.disk, err = NewDisk(o.Dir, fmt.Sprintf("%d-broker%d", o.Seed, b.ID), c.uint64()); err != nil {
@@ -166,15 +144,15 @@ func (c *Cluster) any() *cluster.Node {
 func (c *Cluster) WaitReady(limit time.Duration) error {
 	return c.wait(limit, func() error {
 		for _, b := range c.Brokers {
-			n, _ := b.Node()
-			if n == nil {
+			p := b.Process()
+			if p == nil {
 				return fmt.Errorf("broker %d does not run", b.ID)
 			}
-			if err := n.Ready(); err != nil {
+			if err := p.server.Ready(); err != nil {
 				return fmt.Errorf("broker %d: %w", b.ID, err)
 			}
 			for _, o := range c.Brokers {
-				if !n.Image().Unfenced(o.ID) || !n.Alive(o.ID) {
+				if !p.Node.Image().Unfenced(o.ID) || !p.Node.Alive(o.ID) {
 					return fmt.Errorf("broker %d does not know broker %d", b.ID, o.ID)
 				}
 			}

@@ -1,5 +1,5 @@
 // Package simulation runs clusters of three or five brokers in one process, in the simulated time of a testing/synctest
-// bubble. The brokers use the real segment, partition, transport, controller and cluster code, including Serf and Raft.
+// bubble. Package server starts the brokers, so they have all services of the product, including Serf and Raft.
 // Their in-memory disks can lose power, and their in-memory network can be cut, delayed and reset. A seed determines
 // the faults. Producers and consumers run throughout, and their history is checked.
 //

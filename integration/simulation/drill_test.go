@@ -9,8 +9,6 @@ import (
 	"strconv"
 	"testing"
 	"time"
-
-	"github.com/balsa-broker/balsa/internal/simnet"
 )
 
 var (
@@ -22,10 +20,13 @@ var (
 func forSeeds(t *testing.T, count int, f func(t *testing.T, seed uint64)) {
 	first, err := strconv.ParseUint(os.Getenv("BALSA_SEED"), 10, 64)
 	if err != nil {
-		first = 2 // This seed has three brokers in both tests, which costs least.
+		first = 2 // This seed has three brokers in all tests, which costs least.
 	}
 	for i := range uint64(count) {
-		t.Run(fmt.Sprint("seed=", first+i), func(t *testing.T) { f(t, first+i) })
+		t.Run(fmt.Sprint("seed=", first+i), func(t *testing.T) {
+			setSeed(t, first+i)
+			f(t, first+i)
+		})
 	}
 }
 
@@ -33,7 +34,7 @@ func runDrill(t *testing.T, p DrillPlan) {
 	t.Helper()
 	p.Dir, p.Logger, p.Timing = tempDir(t), testLogger(), Slower(2)
 	p.Latency, p.SyncTime = time.Millisecond, 4*time.Millisecond
-	simnet.Test(t, func(t *testing.T) {
+	bubble(t, func(t *testing.T) {
 		log, err := RunDrill(p)
 		t.Log("\n" + log)
 		if err != nil {
@@ -92,10 +93,7 @@ func TestTieredSimulation(t *testing.T) {
 		}
 		p := planOf(seed, length)
 		p.Bucket = &Bucket{}
-		r := simulate(t, p)
-		if len(r.Bad) > 0 {
-			t.Errorf("replay this schedule: BALSA_SEED=%d go test -count=5 -run TestTieredSimulation", seed)
-		} else if r.Store.Uploaded == 0 {
+		if r := sound(t, p); len(r.Bad) == 0 && r.Store.Uploaded == 0 {
 			t.Errorf("the run has not used the bucket: %+v", r.Store)
 		}
 	})

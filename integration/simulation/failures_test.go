@@ -5,7 +5,6 @@ package simulation
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -16,7 +15,7 @@ import (
 // ends, the message has failed once.
 func TestFailuresOfMessages(t *testing.T) {
 	dir := tempDir(t)
-	synctest.Test(t, func(t *testing.T) {
+	bubble(t, func(t *testing.T) {
 		c := startCluster(t, Options{Seed: 5, Brokers: 3, Dir: dir, Policy: "fsync"})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()

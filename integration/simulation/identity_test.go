@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
@@ -91,7 +90,7 @@ func TestIdentityMatrix(t *testing.T) {
 				}
 				for seed := first; seed < first+seeds; seed++ {
 					dir := tempDir(t)
-					synctest.Test(t, func(t *testing.T) { losePart(t, dir, part, with, seed) })
+					bubble(t, func(t *testing.T) { losePart(t, dir, part, with, seed) })
 				}
 			})
 		}

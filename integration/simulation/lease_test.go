@@ -10,7 +10,6 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
-	"github.com/balsa-broker/balsa/internal/simnet"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/message"
@@ -28,7 +27,7 @@ type scene struct {
 
 func inScene(t *testing.T, brokers int, f func(scene)) {
 	dir := tempDir(t)
-	simnet.Test(t, func(t *testing.T) {
+	bubble(t, func(t *testing.T) {
 		s := scene{startCluster(t, Options{Seed: 1, Brokers: brokers, Dir: dir, Policy: "fsync"}), t}
 		time.Sleep(10 * time.Second) // the voters are chosen
 		f(s)

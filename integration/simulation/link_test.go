@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
@@ -16,7 +15,7 @@ import (
 // all know who leads them.
 func TestCutLink(t *testing.T) {
 	dir := tempDir(t)
-	synctest.Test(t, func(t *testing.T) {
+	bubble(t, func(t *testing.T) {
 		c := startCluster(t, Options{Seed: 3, Brokers: 3, Dir: dir, Policy: "fsync"})
 		var cut []*Broker
 		for _, b := range c.Brokers {

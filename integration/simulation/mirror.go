@@ -12,7 +12,6 @@ import (
 	"net"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/balsa-broker/balsa/api"
@@ -31,13 +30,11 @@ const (
 // Pair is two clusters on one network. The target can mirror the source.
 type Pair struct {
 	Source, Target *Cluster
-	services       sync.Map // the *mirror.Service of each running *Process
 }
 
 // NewPair starts both clusters and waits until they are ready. The target always has three brokers.
 func NewPair(o Options) (*Pair, error) {
 	p := &Pair{}
-	o.Kafka = true
 	logger := o.Logger
 	o.Logger = logger.With("cluster", "source")
 	var err error
@@ -46,7 +43,7 @@ func NewPair(o Options) (*Pair, error) {
 	}
 	o.Logger = logger.With("cluster", "target")
 	o.Seed, o.Brokers, o.Network, o.Subnet = o.Seed+1<<32, 3, p.Source.net, 1
-	o.Settings, o.Services = map[string]string{"balsa.mirror.dir": ""}, p.startMirrors
+	o.Settings = map[string]string{"balsa.mirror.dir": ""}
 	if p.Target, err = New(o); err != nil {
 		return nil, errors.Join(err, p.Source.Close())
 	}
@@ -60,17 +57,6 @@ func NewPair(o Options) (*Pair, error) {
 func (p *Pair) Close() error {
 	defer time.Sleep(recoveryLimit)
 	return errors.Join(p.Target.Close(), p.Source.Close())
-}
-
-func (p *Pair) startMirrors(process *Process) (stop func()) {
-	service := mirror.New(mirror.Options{
-		Node: process.Node, Groups: process.Groups, Logger: process.Logger, Dial: dialer(process.Host),
-	})
-	p.services.Store(process, service)
-	return func() {
-		p.services.Delete(process)
-		service.Close()
-	}
 }
 
 func dialer(h *simnet.Host) func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -92,13 +78,13 @@ func (c *Cluster) kafkaAddresses() (addresses []string) {
 func (p *Pair) operate(call func(context.Context, *mirror.Service) error) error {
 	return p.Target.wait(2*recoveryLimit, func() error {
 		time.Sleep(time.Second)
-		service, ok := p.services.Load(p.Target.Brokers[p.Target.intN(len(p.Target.Brokers))].Process())
-		if !ok {
+		process := p.Target.Brokers[p.Target.intN(len(p.Target.Brokers))].Process()
+		if process == nil {
 			return errors.New("the broker is down")
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), callLimit)
 		defer cancel()
-		return call(ctx, service.(*mirror.Service))
+		return call(ctx, process.Mirrors)
 	})
 }
 

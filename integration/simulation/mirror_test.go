@@ -13,9 +13,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/api"
-	"github.com/balsa-broker/balsa/internal/simnet"
 	"github.com/balsa-broker/balsa/internal/testkit"
-	"github.com/balsa-broker/balsa/mirror"
 )
 
 // TestMirrorUnderFaults runs the same few schedules by default. BALSA_SIM_HOURS=n runs n simulated hours with new
@@ -31,17 +29,18 @@ func TestMirrorUnderFaults(t *testing.T) {
 		seed = rand.Uint64N(1e9)
 	}
 	for simulated := 0.0; !t.Failed() && (runs > 0 || simulated < hours); runs-- {
+		setSeed(t, seed)
 		plan := planOf(seed, 10*time.Minute)
 		if testing.Short() {
 			plan.Length = 2 * time.Minute
 		}
 		plan.Dir, plan.Logger = tempDir(t), testLogger()
 		plan.Brokers, plan.MeanGap = 3, min(plan.MeanGap, 40*time.Second)
-		simnet.Test(t, func(t *testing.T) {
+		bubble(t, func(t *testing.T) {
 			r, err := RunMirror(plan)
 			t.Log(r)
 			if err != nil || len(r.Bad) > 0 {
-				t.Fatalf("%v; replay this schedule with BALSA_SEED=%d", err, seed)
+				t.Fatalf("%d violations, error: %v", len(r.Bad), err)
 			}
 			if r.Compared == 0 {
 				t.Error("no records were compared during the faults")
@@ -55,7 +54,7 @@ func TestMirrorUnderFaults(t *testing.T) {
 func TestMirrorCommandWaitsForTheNextController(t *testing.T) {
 	wholeOnly(t)
 	dir := tempDir(t)
-	simnet.Test(t, func(t *testing.T) {
+	bubble(t, func(t *testing.T) {
 		p, err := NewPair(Options{
 			Seed: 1, Brokers: 3, Dir: dir, Policy: "fsync", Latency: time.Millisecond, Logger: testLogger(),
 		})
@@ -66,8 +65,8 @@ func TestMirrorCommandWaitsForTheNextController(t *testing.T) {
 		controller := p.Target.any().Controller()
 		testkit.Must(t, p.Target.Brokers[controller-1].Kill(false))
 		time.Sleep(10 * time.Millisecond) // the connections break
-		service, _ := p.services.Load(p.Target.up()[0].Process())
-		_, err = service.(*mirror.Service).Change(t.Context(), mirrorName, api.MirrorPause, api.MirrorChange{})
+		service := p.Target.up()[0].Process().Mirrors
+		_, err = service.Change(t.Context(), mirrorName, api.MirrorPause, api.MirrorChange{})
 		testkit.Must(t, err)
 	})
 }
@@ -77,7 +76,7 @@ func TestMirrorCommandWaitsForTheNextController(t *testing.T) {
 func TestMirrorStopsWhenItsSourceLosesRecords(t *testing.T) {
 	wholeOnly(t)
 	dir := tempDir(t)
-	simnet.Test(t, func(t *testing.T) {
+	bubble(t, func(t *testing.T) {
 		p, err := NewPair(Options{
 			Seed: 1, Brokers: 3, Dir: dir, Policy: "replicated", Latency: time.Millisecond, Logger: testLogger(),
 		})

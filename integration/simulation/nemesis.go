@@ -15,6 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/server"
 )
 
 // Kind is a kind of fault.
@@ -242,11 +243,7 @@ func (n *Nemesis) inflict(f Fault) {
 		all := append([]*Broker{a}, slices.DeleteFunc(slices.Clone(c.Brokers), func(b *Broker) bool { return b == a })...)
 		n.crash(all, f, rng, count)
 	case Stop:
-		n.down(a, f, count, func(b *Broker) error {
-			ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-			defer cancel()
-			return b.Stop(ctx)
-		})
+		n.down(a, f, count, (*Broker).Stop)
 	case Pause:
 		// The other brokers see a frozen process that sends nothing and writes nothing. Its own timers keep running.
 		undo := cut(slices.Concat(in, out)...)
@@ -481,26 +478,26 @@ func (n *Nemesis) crash(brokers []*Broker, f Fault, rng *rand.Rand, count func()
 	}
 	count()
 	power := f.Kind == Power || f.Kind == PowerAll
-	var dead []*cluster.Node
+	var dead []*server.Server
 	for i, b := range taken {
-		var node *cluster.Node
+		var s *server.Server
 		var err error
 		if ops := rng.Int64N(40) - 10; i == 0 && ops > 0 {
-			node, err = b.dieAt(ops, power, 15*time.Second)
+			s, err = b.dieAt(ops, power, 15*time.Second)
 		} else {
-			node, err = b.die(power)
+			s, err = b.die(power)
 		}
 		if err != nil {
 			n.failed(fmt.Errorf("%s of broker %d: %w", f.Kind, b.ID, err))
 		}
 		n.note(f, "broker %d is down", b.ID)
-		dead = append(dead, node)
+		dead = append(dead, s)
 	}
-	for i, node := range dead {
+	for i, s := range dead {
 		after := rng.Int64N(int64(f.For))
 		n.wg.Go(func() {
-			if node != nil {
-				node.Kill()
+			if s != nil {
+				s.Kill()
 			}
 			n.restart(taken[i], f, after)
 		})

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
@@ -18,9 +17,8 @@ import (
 // Rule 13: under `fsync` nothing is given up by itself. Two of a partition's three brokers are gone for good: it waits; an
 // operator sees what would be lost, accepts it, and the third goes on with all that it has.
 func TestRule13OperatorDecides(t *testing.T) {
-	wholeOnly(t)
 	dir := tempDir(t)
-	synctest.Test(t, func(t *testing.T) {
+	bubble(t, func(t *testing.T) {
 		c := startCluster(t, Options{Seed: 5, Brokers: 5, Dir: dir, Policy: "fsync"})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
@@ -97,7 +95,7 @@ func TestRule13OperatorDecides(t *testing.T) {
 // On slow disks a registration takes longer than a broker waits for it at first. All get ready.
 func TestSlowDisksAtTheStart(t *testing.T) {
 	dir := tempDir(t)
-	synctest.Test(t, func(t *testing.T) {
+	bubble(t, func(t *testing.T) {
 		startCluster(t, Options{Seed: 3, Brokers: 3, Dir: dir, Policy: "fsync", ControllerTime: 1100 * time.Millisecond})
 	})
 }
@@ -107,7 +105,7 @@ func TestSlowDisksAtTheStart(t *testing.T) {
 func TestRecoverAllWaitsForTheLiving(t *testing.T) {
 	wholeOnly(t)
 	dir := tempDir(t)
-	synctest.Test(t, func(t *testing.T) {
+	bubble(t, func(t *testing.T) {
 		c, topic := partitionOfFive(t, dir)
 		n, _ := c.Brokers[0].Node()
 		late := c.Brokers[2]
@@ -143,7 +141,7 @@ func TestRecoverAllWaitsForTheLiving(t *testing.T) {
 func TestRecoveryUnderWayStands(t *testing.T) {
 	wholeOnly(t)
 	dir := tempDir(t)
-	synctest.Test(t, func(t *testing.T) {
+	bubble(t, func(t *testing.T) {
 		c, topic := partitionOfFive(t, dir)
 		n, _ := c.Brokers[0].Node()
 		chosen := c.Brokers[1]
@@ -187,7 +185,7 @@ func TestRule13ChoiceFallsWhenOthersLead(t *testing.T) {
 // choiceFalls is the test with the partition on its way to other brokers; nil: to none.
 func choiceFalls(t *testing.T, to []int32) {
 	dir := tempDir(t)
-	synctest.Test(t, func(t *testing.T) {
+	bubble(t, func(t *testing.T) {
 		c, topic := partitionOfFive(t, dir)
 		n, _ := c.Brokers[0].Node()
 		chosen := c.Brokers[1]

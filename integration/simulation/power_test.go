@@ -8,7 +8,6 @@ import (
 	"os"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -80,7 +79,7 @@ func TestRule13PowerLoss(t *testing.T) {
 				lost := 0
 				for seed := range seeds {
 					dir := tempDir(t)
-					synctest.Test(t, func(t *testing.T) { lost += losePower(t, dir, policy, count, seed) })
+					bubble(t, func(t *testing.T) { lost += losePower(t, dir, policy, count, seed) })
 				}
 				t.Logf("%d acknowledged records were lost", lost)
 				if policy == "replicated" && count == 3 && lost == 0 && seeds > 1 {
@@ -184,7 +183,7 @@ func TestRule13PowerAgain(t *testing.T) {
 	}
 	for seed := range seeds {
 		dir := tempDir(t)
-		synctest.Test(t, func(t *testing.T) { losePowerAgain(t, dir, seed) })
+		bubble(t, func(t *testing.T) { losePowerAgain(t, dir, seed) })
 	}
 }
 

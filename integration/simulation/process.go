@@ -4,124 +4,117 @@ package simulation
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
-	"slices"
-	"sync/atomic"
+	"maps"
+	"strings"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp"
-	"github.com/balsa-broker/balsa/backup"
-	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/coordinator"
-	"github.com/balsa-broker/balsa/coordinator/group"
-	"github.com/balsa-broker/balsa/coordinator/txn"
 	"github.com/balsa-broker/balsa/internal/simnet"
-	"github.com/balsa-broker/balsa/kafka"
-	"github.com/balsa-broker/balsa/keeper"
-	clientports "github.com/balsa-broker/balsa/listener"
-	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/server"
 )
 
 // Process is one run of a broker, from its start until it is killed or stopped.
 type Process struct {
-	Broker *Broker
-	Host   *simnet.Host
-	Node   *cluster.Node
-	Groups *group.Coordinator
-	Now    func() time.Time // the broker's wall clock, which may be wrong
-	Logger *slog.Logger
+	server.Services
 
-	// These fields are nil unless Options.Bucket is set.
-	Backups *backup.Service
-	Keeper  *keeper.Keeper
-
-	txn     *txn.Coordinator // nil unless Options.Kafka is set
-	queues  *queue.Service
-	started atomic.Pointer[cluster.Node] // Node, for code that may run while the node is starting
-	tenants []coordinator.Tenant
+	server *server.Server
+	host   *simnet.Host
+	down   chan struct{} // closed when the process ends
 }
 
-// Process returns the running process, or nil.
-func (b *Broker) Process() *Process {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.process
-}
+func (b *Broker) kafkaAddress() string    { return b.ip() + ":9092" }
+func (b *Broker) rocketMQAddress() string { return b.ip() + ":9876" }
+func (b *Broker) gossipAddress() string   { return b.ip() + ":7946" }
 
-// newProcess creates the coordinators, which must exist before the node.
-func (b *Broker) newProcess(host *simnet.Host, now func() time.Time) *Process {
-	p := &Process{Broker: b, Host: host, Now: now, Logger: b.c.logger.With("on", b.ID)}
-	settings := func() *config.Broker { return b.c.o.config }
-	groups := group.Options{Config: settings, Now: now, Logger: p.Logger}
-	if b.c.o.Kafka {
-		p.txn = txn.New(txn.Options{Config: settings, Now: now, Logger: p.Logger})
-		p.tenants = append(p.tenants, p.txn.Tenant())
-		groups.Transactions = p.txn
-	}
-	p.Groups = group.New(groups)
-	p.tenants = append(p.tenants, p.Groups)
-	return p
-}
-
-// start starts the services that run on the node. The result stop ends them in the reverse order.
-func (p *Process) start(n *cluster.Node) (stop func(), err error) {
-	p.Node = n
-	p.started.Store(n)
-	for _, t := range p.tenants {
-		t.Attach(n)
-	}
-	var stops []func()
-	if p.txn != nil {
-		stopKafka, err := p.serveKafka()
-		if err != nil {
-			return nil, err
-		}
-		p.txn.Start(n)
-		stops = append(stops, p.txn.Close, stopKafka)
-	}
-	if n.Remote() != nil {
-		stops = append(stops, p.startBackups())
-	}
-	if services := p.Broker.c.o.Services; services != nil {
-		stops = append(stops, services(p))
-	}
-	return func() {
-		for _, stop := range slices.Backward(stops) {
-			stop()
-		}
-	}, nil
-}
-
-// serveKafka starts the Kafka and AMQP servers. As in a real broker, their port opens once the node can serve clients.
-func (p *Process) serveKafka() (stop func(), err error) {
-	n := p.Node
-	ports := clientports.New(clientports.Options{Config: n.Config, Image: n.Image, Logger: p.Logger})
-	server, err := kafka.New(kafka.Options{
-		Node: n, Listener: ports, Config: n.Config, Logger: p.Logger, Now: p.Now, Groups: p.Groups, Txn: p.txn,
-	})
+// startProcess starts the product's broker on the simulated machine.
+func (b *Broker) startProcess() (*Process, error) {
+	settings, err := config.NewBroker(b.settings())
 	if err != nil {
 		return nil, err
 	}
-	queues, err := amqp.New(amqp.Options{Queues: p.queues, Cluster: p.queues, Listener: ports, Logger: p.Logger})
+	host := b.c.net.Host(b.ip())
+	env, err := b.environment(host)
 	if err != nil {
 		return nil, err
 	}
-	n.OnForwarded(server.ServeBroker)
-	ctx, cancel := context.WithCancel(context.Background())
-	go func() {
-		defer func() { _ = server.Close(ctx) }() // The context has ended, so open requests are cut off.
-		defer func() { _ = queues.Close(ctx) }()
-		for n.Serves() != nil && ctx.Err() == nil {
-			time.Sleep(100 * time.Millisecond)
-		}
-		// Listen fails only if the process has been killed.
-		if socket, err := p.Host.Listen(p.Broker.kafkaAddress()); err == nil {
-			defer ports.Listen(socket, "PLAINTEXT", server.Protocol(), queues.Protocol()).Close()
-		}
-		<-ctx.Done()
-	}()
-	return cancel, nil
+	logger := slog.New(b.c.watchSilence(b.c.logger.Handler())).With("on", b.ID)
+	o := server.Options{Config: settings, Logger: logger, Version: "simulated"}
+	s, err := server.StartIn(context.Background(), o, env)
+	if err != nil {
+		host.Kill(false)
+		_ = env.GossipTransport.Shutdown()
+		return nil, err
+	}
+	return &Process{Services: s.Services(), server: s, host: host, down: make(chan struct{})}, nil
 }
 
-func (b *Broker) kafkaAddress() string { return b.ip() + ":9092" }
+// settings returns the static configuration of the broker's next process.
+func (b *Broker) settings() map[string]string {
+	o := &b.c.o
+	var join []string
+	for _, other := range b.c.Brokers {
+		if other != b {
+			join = append(join, other.gossipAddress())
+		}
+	}
+	settings := map[string]string{
+		"node.id":                fmt.Sprint(b.ID),
+		"log.dirs":               b.disk.Dir(),
+		"listeners":              "PLAINTEXT://" + b.kafkaAddress(),
+		"balsa.amqp.listen":      b.ip() + ":5672",
+		"balsa.rocketmq.listen":  b.rocketMQAddress(),
+		"balsa.http.listen":      b.ip() + ":9644",
+		"balsa.cluster.listen":   b.ip() + ":9300",
+		"balsa.gossip.listen":    b.gossipAddress(),
+		"balsa.join":             strings.Join(join, ","),
+		"balsa.bootstrap.expect": fmt.Sprint(o.Brokers),
+
+		"balsa.flush.policy":                   o.Policy,
+		"balsa.journal.bytes":                  "65536", // small, so that it fills up often
+		"log.segment.bytes":                    "1048576",
+		"log.roll.ms":                          "240000",
+		"offsets.topic.num.partitions":         "1",
+		"offsets.topic.segment.bytes":          "1048576",
+		"transaction.state.log.num.partitions": "1",
+	}
+	if o.Sleep != 0 {
+		settings["balsa.replica.sleep.ms"] = fmt.Sprint(max(o.Sleep.Milliseconds(), 0))
+	}
+	maps.Copy(settings, o.Settings)
+	return settings
+}
+
+// environment connects a process to the simulated network, disk, clock and object store.
+func (b *Broker) environment(host *simnet.Host) (server.Environment, error) {
+	o := &b.c.o
+	gossip, err := host.Gossip(b.gossipAddress())
+	if err != nil {
+		return server.Environment{}, err
+	}
+	b.disk.FS().SetHook(b.disturb)
+	env := server.Environment{
+		Listen: host.Listen, Dial: host.Dial, GossipTransport: gossip, FS: b.disk.FS(), Timing: o.Timing,
+		BootID: fmt.Sprintf("%d-%d", b.ID, b.boots), ReserveBytes: 1 << 20, JournalFrom: 1,
+		Now:             func() time.Time { return time.Now().Add(time.Duration(b.skew.Load())) },
+		ControllerStore: func() { time.Sleep(o.ControllerTime) },
+	}
+	if o.Disk != nil {
+		env.FS = o.Disk(env.FS)
+	}
+	if o.Bucket != nil {
+		env.Store = o.Bucket.seenBy(b, host)
+	}
+	return env, nil
+}
+
+// failure returns the error with which a real process would have exited by now, or nil.
+func (p *Process) failure() error {
+	select {
+	case err := <-p.server.Failed():
+		return fmt.Errorf("broker %d has failed: %w", p.Node.Self(), err)
+	default:
+		return nil
+	}
+}

@@ -343,7 +343,13 @@ type silenceWatcher struct {
 
 func (c *Cluster) watchSilence(h slog.Handler) slog.Handler { return &silenceWatcher{h, c} }
 
-func (h *silenceWatcher) Enabled(context.Context, slog.Level) bool { return true }
+func (h *silenceWatcher) Enabled(ctx context.Context, level slog.Level) bool {
+	return level == slog.LevelWarn || h.Handler.Enabled(ctx, level)
+}
+
+func (h *silenceWatcher) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return h.c.watchSilence(h.Handler.WithAttrs(attrs))
+}
 
 func (h *silenceWatcher) Handle(ctx context.Context, r slog.Record) error {
 	r.Attrs(func(a slog.Attr) bool {

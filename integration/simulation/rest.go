@@ -15,6 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/server"
 )
 
 // rest checks what must happen to sleeping partitions when no client wakes them. During the faults, the next request
@@ -141,16 +142,16 @@ func (r *rest) losePower() error {
 		return err
 	}
 	end := p.HighWatermark()
-	var nodes []*cluster.Node
+	var dead []*server.Server
 	for _, b := range r.c.Brokers {
-		n, err := b.die(true)
+		s, err := b.die(true)
 		if err != nil {
 			return err
 		}
-		nodes = append(nodes, n)
+		dead = append(dead, s)
 	}
-	for _, n := range nodes {
-		n.Kill()
+	for _, s := range dead {
+		s.Kill()
 	}
 	if err := r.c.Heal(); err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"os"
+	"regexp"
 	"runtime"
 	"runtime/debug"
 	"strconv"
@@ -82,11 +83,45 @@ func testLogger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level}))
 }
 
+// bubble runs f in simulated time. After a failure it prints the command that repeats the test with the same seeds.
+func bubble(t *testing.T, f func(*testing.T)) {
+	t.Helper()
+	failedBefore := t.Failed()
+	defer func() {
+		if t.Failed() && !failedBefore {
+			t.Log("to repeat:", repeatCommand(t))
+		}
+	}()
+	simnet.Test(t, f)
+}
+
+// repeatCommand runs the test several times, because a seed does not determine the order of goroutines.
+func repeatCommand(t *testing.T) string {
+	var words []string
+	for _, name := range []string{"BALSA_SEED", "BALSA_SIM_LENGTH", "BALSA_SIM_HOURS", "BALSA_CRASH"} {
+		if value := os.Getenv(name); value != "" {
+			words = append(words, name+"="+value)
+		}
+	}
+	words = append(words, "go test ./integration/simulation -count=5")
+	if testing.Short() {
+		words = append(words, "-short")
+	}
+	pattern := strings.NewReplacer("/", "$/^", "'", ".").Replace(regexp.QuoteMeta(t.Name()))
+	return fmt.Sprintf("%s -run '^%s$'", strings.Join(words, " "), pattern)
+}
+
+// setSeed makes repeatCommand select one of the seeds that a test runs.
+func setSeed(t *testing.T, seed uint64) {
+	t.Setenv("BALSA_SEED", fmt.Sprint(seed))
+	t.Setenv("BALSA_SIM_HOURS", "")
+}
+
 func simulate(t *testing.T, p Plan) (r Report) {
 	t.Helper()
 	p.Dir, p.Logger = tempDir(t), testLogger()
 	began := time.Now()
-	simnet.Test(t, func(t *testing.T) {
+	bubble(t, func(t *testing.T) {
 		var err error
 		if r, err = Run(p); err != nil {
 			t.Error(err)
@@ -96,19 +131,18 @@ func simulate(t *testing.T, p Plan) (r Report) {
 	return r
 }
 
-// sound is simulate without a violation. replay has the variables with which the calling test runs this plan again.
-func sound(t *testing.T, p Plan, replay ...string) Report {
+// sound is simulate without a violation.
+func sound(t *testing.T, p Plan) Report {
 	t.Helper()
 	r := simulate(t, p)
 	if len(r.Bad) > 0 {
-		t.Errorf("replay this schedule: %s go test -count=5 -run '^%s$' ./integration/simulation", strings.Join(replay, " "), t.Name())
+		t.Errorf("%d violations; to repeat: %s", len(r.Bad), repeatCommand(t))
 	}
 	return r
 }
 
 // Without faults everything is acknowledged and read.
 func TestCalm(t *testing.T) {
-	wholeOnly(t)
 	r := sound(t, Plan{Options: Options{Seed: 1, Brokers: 3, Policy: "fsync"}, Length: time.Minute, MeanGap: time.Hour, Partitions: 4, Pace: time.Second})
 	if r.Acked < 100 || r.Commits < 8 || r.Fetches < 4 || r.Changes < 100 || r.Gets < 10 {
 		t.Fatalf("%d records acknowledged, %d offsets committed, %d fetched, %d changes and %d gets checked", r.Acked,
@@ -118,7 +152,6 @@ func TestCalm(t *testing.T) {
 
 // Disks that say "synced" and are not lose acknowledged records when the power of all goes: the simulation must see it.
 func TestLyingDisksAreFound(t *testing.T) {
-	wholeOnly(t)
 	r := simulate(t, Plan{
 		Options: Options{Seed: 7, Brokers: 3, Policy: "fsync", Disk: func(f vfs.FS) vfs.FS { return lyingFS{f} }},
 		Length:  time.Minute, Partitions: 2, Pace: time.Second, Schedule: []Fault{{At: 30 * time.Second, For: time.Second, Kind: PowerAll}},
@@ -168,8 +201,10 @@ func TestSimulation(t *testing.T) {
 	if testing.Short() {
 		length = 3 * time.Minute
 	}
+	t.Setenv("BALSA_SIM_LENGTH", length.String())
 	for seed := range uint64(3) {
-		sound(t, planOf(seed, length), fmt.Sprint("BALSA_SEED=", seed), fmt.Sprint("BALSA_SIM_LENGTH=", length))
+		setSeed(t, seed)
+		sound(t, planOf(seed, length))
 	}
 }
 
@@ -242,7 +277,8 @@ func long(t *testing.T, hours float64, seed func() uint64) {
 		// One processor is twice as fast as two, which meet in other orders.
 		runtime.GOMAXPROCS(1 + rand.IntN(8)/7)
 		p := campaign(seed())
-		r := sound(t, p, fmt.Sprint("BALSA_SEED=", p.Seed))
+		setSeed(t, p.Seed)
+		r := sound(t, p)
 		total.Simulated += r.Simulated
 		if p.Length > time.Hour {
 			quiet += r.Simulated

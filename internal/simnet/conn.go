@@ -164,9 +164,10 @@ func (c *conn) Write(p []byte) (int, error) {
 			}
 			s.last = at
 			s.chunks = append(s.chunks, chunk{at, append([]byte(nil), p...)})
+			until := c.peer.readUntil
 			if d := time.Until(at); d <= 0 {
 				s.kick()
-			} else if until := c.peer.readUntil; s.reading && len(s.chunks) == 1 && (until.IsZero() || at.Before(until)) {
+			} else if s.reading && len(s.chunks) == 1 && (until.IsZero() || at.Before(until)) {
 				s.due.Reset(d)
 			}
 			return len(p), nil
