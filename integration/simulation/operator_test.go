@@ -5,6 +5,8 @@ package simulation
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -128,6 +130,11 @@ func TestRecoverAllWaitsForTheLiving(t *testing.T) {
 			}
 		}
 		late.paused.open()
+		// A sleeping partition has a stand-in as soon as the broker is alive, which is before its replica is open.
+		testkit.Must(t, c.wait(recoveryLimit, func() error {
+			_, err := c.replica(late.ID, topic.ID, 0)
+			return err
+		}))
 		if err := c.wait(recoveryLimit, func() error { _, _, err := c.leading(topic.ID, 0); return err }); err != nil {
 			t.Fatal(err)
 		}
@@ -230,6 +237,7 @@ func choiceFalls(t *testing.T, to []int32) {
 func partitionOfFive(t *testing.T, dir string) (*Cluster, *meta.Topic) {
 	t.Helper()
 	c := startCluster(t, Options{Seed: 5, Brokers: 7, Dir: dir, Policy: "fsync"})
+	time.Sleep(10 * time.Second) // the voters are chosen
 	topics, errs := c.any().CreateTopics(t.Context(), []cluster.TopicSpec{{Name: "orders", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1, 2, 3, 4, 5}}}}, false)
 	if errs[0] != nil {
 		t.Fatal(errs[0])
@@ -237,11 +245,17 @@ func partitionOfFive(t *testing.T, dir string) (*Cluster, *meta.Topic) {
 	// The replicas have a log only after the first write.
 	testkit.Must(t, c.writeOne(topics[0]))
 	testkit.Must(t, c.wait(time.Minute, func() error { return c.checkCaughtUp(topics[0].ID) }))
+	n := nodeOf(c.Brokers[0])
+	voters := len(n.Voters())
 	for _, b := range c.Brokers[2:5] {
-		if err := b.Kill(true); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(5 * time.Minute) // the controller finds other voters
+		testkit.Must(t, b.Kill(true))
+		testkit.Must(t, c.wait(recoveryLimit, func() error {
+			if now := n.Voters(); n.Image().Unfenced(b.ID) || slices.Contains(now, b.ID) || len(now) < voters {
+				return fmt.Errorf("broker %d is not yet fenced and replaced; the voters are %v", b.ID, now)
+			}
+			return nil
+		}))
 	}
+	time.Sleep(time.Minute) // The remaining replicas notice that they have no majority.
 	return c, topics[0]
 }

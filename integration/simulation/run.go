@@ -125,19 +125,19 @@ func (r *Report) run(c *Cluster, p Plan) error {
 	if err := c.Heal(); err != nil {
 		r.Bad = append(r.Bad, "stuck: "+err.Error())
 	}
-	stale, checks := routing.Finish(recoveryLimit)
+	stale, checks := routing.Finish(r.patience(recoveryLimit))
 	r.Bad, r.Changes = append(r.Bad, stale...), checks
 	for _, l := range []*Load{load, idle} {
-		if err := l.Finish(recoveryLimit); err != nil {
+		if err := l.Finish(r.patience(recoveryLimit)); err != nil {
 			r.Bad = append(r.Bad, fmt.Sprintf("stuck: %s: %v (%v)", l.Topic.Name, err, l.CheckReplicated()))
 		}
 	}
-	empty, gets := polling.Finish(recoveryLimit)
+	empty, gets := polling.Finish(r.patience(recoveryLimit))
 	r.Bad, r.Gets = append(r.Bad, empty...), gets
-	r.Bad = append(r.Bad, queues.Finish(recoveryLimit)...)
+	r.Bad = append(r.Bad, queues.Finish(r.patience(recoveryLimit))...)
 	// This queue gets more time. Delayed retries are suspended while clocks disagree, possibly for the whole run, and
 	// the backlog of each key is then delivered one message at a time.
-	r.Bad = append(r.Bad, styled.Finish(recoveryLimit+longestSkew+p.Length)...)
+	r.Bad = append(r.Bad, styled.Finish(r.patience(recoveryLimit+longestSkew+p.Length))...)
 	r.Messages, _ = queues.History.Counts()
 	if len(r.Bad) == 0 && p.Bucket != nil {
 		if r.Store, err = load.checkStore(); err != nil {
@@ -169,6 +169,15 @@ func (r *Report) run(c *Cluster, p Plan) error {
 	r.Commits, r.Fetches = load.committed()
 	r.Acked, r.Operations = load.History.Count(), load.History.Operations()
 	return nil
+}
+
+// patience returns how long to wait for a load to finish. It is less than limit once the run has failed, because every
+// load of a broken cluster would use up its limit.
+func (r *Report) patience(limit time.Duration) time.Duration {
+	if len(r.Bad) > 0 {
+		return 10 * time.Second
+	}
+	return limit
 }
 
 // String summarizes the report. It includes the log of faults if there are violations.

@@ -3,7 +3,6 @@
 package simulation
 
 import (
-	"flag"
 	"fmt"
 	"io/fs"
 	"log/slog"
@@ -22,13 +21,11 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// TestMain runs the short tests, which are those of the race detector, on one processor. With several, the detector's own runtime has aborted with
-// "ThreadSanitizer: CHECK failed" in a bubble full of timers. It still finds races, because it follows the order of synchronization.
+// TestMain runs the tests on one thread. Few goroutines are runnable at the same simulated instant, so further threads
+// mostly search for work. The race detector still finds races, because it follows the order of synchronization.
 func TestMain(m *testing.M) {
-	flag.Parse()
-	if testing.Short() {
-		runtime.GOMAXPROCS(1)
-	}
+	runtime.GOMAXPROCS(1)
+	debug.SetGCPercent(400) // The live heap is small, and each collection scans and shrinks thousands of stacks.
 	m.Run()
 }
 
@@ -120,6 +117,11 @@ func setSeed(t *testing.T, seed uint64) {
 func simulate(t *testing.T, p Plan) (r Report) {
 	t.Helper()
 	p.Dir, p.Logger = tempDir(t), testLogger()
+	// Two threads interleave goroutines differently. The short tests run under the race detector, which has aborted
+	// with "ThreadSanitizer: CHECK failed" on several threads.
+	if p.Seed%9 == 2 && !testing.Short() {
+		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
+	}
 	began := time.Now()
 	bubble(t, func(t *testing.T) {
 		var err error
@@ -268,14 +270,10 @@ func campaign(seed uint64) Plan {
 
 // long runs simulations until there are enough hours, and sums them up. It ends at the first violation.
 func long(t *testing.T, hours float64, seed func() uint64) {
-	debug.SetGCPercent(400) // little lives long
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
 	total := Report{Faults: map[Kind]int{}}
 	var quiet time.Duration
 	began := time.Now()
 	for runs := 1; total.Simulated.Hours() < hours; runs++ {
-		// One processor is twice as fast as two, which meet in other orders.
-		runtime.GOMAXPROCS(1 + rand.IntN(8)/7)
 		p := campaign(seed())
 		setSeed(t, p.Seed)
 		r := sound(t, p)
