@@ -5,13 +5,15 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // A broker that joins a cluster with automatic rebalancing gets its share, a few partitions at a time, and no record is
 // lost. The same happens when rebalancing is enabled later. A balanced cluster is left alone.
-func TestEvenLoop(t *testing.T) {
-	t.Parallel()
+func TestEvenLoop(t *testing.T) { testbed.Simulate(t, testEvenLoop) }
+
+func testEvenLoop(t *testing.T) {
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
 	n := testNode(t, 1, dirs[0], 1)
 	waitReady(t, n)

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -11,7 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
@@ -22,7 +21,7 @@ var errCrash = errors.New("crash")
 // not start.
 func recoverCrashing(t *testing.T, id int32, o datadir.RecoverOptions) *datadir.Recovery {
 	t.Helper()
-	o.Accept, o.Logger = true, testLogger()
+	o.Accept, o.Logger = true, testbed.Logger(t, id)
 	for kill := 1; ; kill++ {
 		steps := 0
 		o.BeforeStep = func() error {
@@ -46,7 +45,7 @@ func recoverCrashing(t *testing.T, id int32, o datadir.RecoverOptions) *datadir.
 		} else if now.Format == datadir.FormatVersion {
 			continue // nothing has been changed yet
 		}
-		_, err = Start(context.Background(), Options{NodeID: id, DataDir: o.DataDir, ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t)})
+		_, err = tryStart(t, Options{NodeID: id, DataDir: o.DataDir})
 		if !errors.Is(err, datadir.ErrFormat) || !strings.Contains(err.Error(), "interrupted") {
 			t.Fatalf("started on half a recovery, killed before step %d: %v", kill, err)
 		}
@@ -64,7 +63,10 @@ func recoverCrashing(t *testing.T, id int32, o datadir.RecoverOptions) *datadir.
 // one survivor, the other joins it with all its data, and new brokers replace the lost ones. When the lost brokers
 // return together, they are a different cluster.
 func TestControllerGoesOnWithoutItsMajority(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testControllerGoesOnWithoutItsMajority)
+}
+
+func testControllerGoesOnWithoutItsMajority(t *testing.T) {
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()}
 	nodes := startAll(t, dirs, 5)
 	create(t, nodes[0], "spread", 2, 3)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
@@ -40,8 +41,9 @@ func controllerOf(t *testing.T, nodes []*Node) (at int32) {
 
 // The controller itself, a voter with leaderships and the only replica of a partition among what it holds, is decommissioned:
 // everything moves, its vote too, it is forgotten, and not let in again with what it has on its disk. With an empty one it is.
-func TestDecommission(t *testing.T) {
-	t.Parallel()
+func TestDecommission(t *testing.T) { testbed.Simulate(t, testDecommission) }
+
+func testDecommission(t *testing.T) {
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()}
 	nodes := startAll(t, dirs[:3], 3)
 	topic := create(t, nodes[0], "t", 6, 3)
@@ -89,6 +91,7 @@ func TestDecommission(t *testing.T) {
 		return err != nil && strings.Contains(err.Error(), "was decommissioned")
 	})
 	old.Kill()
+	time.Sleep(time.Minute) // Serf keeps a failed member for this long
 	testkit.Until(t, "nobody looks for it", func() bool {
 		_, known := rest[0].resolve(id)
 		return !known
@@ -111,8 +114,9 @@ func TestDecommission(t *testing.T) {
 
 // A dead broker is decommissioned, and the controller dies meanwhile. Partitions that only this broker held are
 // reported as blocking until they are given up. A cancellation keeps the broker.
-func TestDecommissionDead(t *testing.T) {
-	t.Parallel()
+func TestDecommissionDead(t *testing.T) { testbed.Simulate(t, testDecommissionDead) }
+
+func testDecommissionDead(t *testing.T) {
 	var dirs []string
 	for range 5 {
 		dirs = append(dirs, t.TempDir())
@@ -168,6 +172,10 @@ func TestDecommissionDead(t *testing.T) {
 // A broker that is being emptied dies while the only replica of a partition is copied: that one waits for it, and keeps none of
 // the others.
 func TestDecommissionGoesOnWithoutTheLost(t *testing.T) {
+	testbed.Simulate(t, testDecommissionGoesOnWithoutTheLost)
+}
+
+func testDecommissionGoesOnWithoutTheLost(t *testing.T) {
 	var nodes []*Node
 	var join []string
 	for id := range int32(4) {

@@ -7,23 +7,23 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
-	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // A broker whose data directory is deleted exits and reports why. Otherwise it would keep acknowledging records that
 // are lost.
 func TestDeletedDataFolderEndsTheBroker(t *testing.T) {
+	testbed.Simulate(t, testDeletedDataFolderEndsTheBroker)
+}
+
+func testDeletedDataFolderEndsTheBroker(t *testing.T) {
 	dir := t.TempDir()
 	failed := make(chan error, 1)
-	n, err := Start(t.Context(), Options{
-		NodeID: 1, DataDir: dir, ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), BootstrapExpect: 1, Logger: testLogger(),
+	n := startNode(t, Options{
+		NodeID: 1, DataDir: dir, BootstrapExpect: 1,
 		OnFailure: func(err error) { failed <- err },
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer n.Kill()
 	waitReady(t, n)
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -12,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
-	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
@@ -52,9 +51,9 @@ func smallDisks(t *testing.T) (nodes []*Node, disks []*smallDisk) {
 	for id := range int32(3) {
 		d := &smallDisk{FS: vfs.OS()}
 		d.free.Store(muchRoom)
-		n, err := Start(context.Background(), Options{
-			NodeID: id + 1, DataDir: t.TempDir(), FS: d, ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), Join: join, BootstrapExpect: 3,
-			Logger: testLogger().With("on", id+1), Timing: timing.Settings{Disk: 10 * time.Millisecond, Rebalance: 100 * time.Millisecond},
+		n := startNode(t, Options{
+			NodeID: id + 1, DataDir: t.TempDir(), FS: d, Join: join, BootstrapExpect: 3,
+			Timing: timing.Settings{Disk: 10 * time.Millisecond, Rebalance: 100 * time.Millisecond},
 			Machine: func(topic *meta.Topic, _ int32) partition.StateMachine {
 				if topic.Name == "internal" {
 					return deaf{}
@@ -62,10 +61,6 @@ func smallDisks(t *testing.T) (nodes []*Node, disks []*smallDisk) {
 				return nil
 			},
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(n.Kill)
 		_, g := n.Addresses()
 		nodes, disks, join = append(nodes, n), append(disks, d), append(join, g)
 	}
@@ -102,7 +97,10 @@ func appendTo(p *partition.Partition) error {
 // Rule 14: a broker whose disk is full transfers its leaderships to brokers with free space, so its partitions accept
 // records again. It gets them back when it has space. If all disks are full, leaderships do not move.
 func TestRule14FullLeaderHandsOver(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRule14FullLeaderHandsOver)
+}
+
+func testRule14FullLeaderHandsOver(t *testing.T) {
 	nodes, disks := smallDisks(t)
 	topic := create(t, nodes[0], "t", 6, 3)
 	testkit.Until(t, "broker 1 leads its part", func() bool { return leads(nodes[1], topic, 1) == 2 })
@@ -167,8 +165,9 @@ func TestRule14FullLeaderHandsOver(t *testing.T) {
 
 // Rule 14: a leader accepts records only while a majority of the voters is alive and has free space. Commands that free
 // space are still committed.
-func TestRule14FullFollowers(t *testing.T) {
-	t.Parallel()
+func TestRule14FullFollowers(t *testing.T) { testbed.Simulate(t, testRule14FullFollowers) }
+
+func testRule14FullFollowers(t *testing.T) {
 	nodes, disks := smallDisks(t)
 	turnSleepOff(t, nodes) // after a sleep, a follower that was not heard is presumed to be in sync
 	topic := placed(t, nodes[0], "t", 1, 2, 3)
@@ -218,7 +217,10 @@ func TestRule14FullFollowers(t *testing.T) {
 // Rule 14: retention also frees space on a follower that rejects records, although the retention command follows those
 // records in the log.
 func TestRule14FullFollowerMakesRoom(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRule14FullFollowerMakesRoom)
+}
+
+func testRule14FullFollowerMakesRoom(t *testing.T) {
 	nodes, disks := smallDisks(t)
 	topic := createTopic(t, nodes[0], TopicSpec{
 		Name: "t", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1, 2, 3}}, Configs: map[string]string{"segment.bytes": "1048576"},
@@ -245,7 +247,10 @@ func TestRule14FullFollowerMakesRoom(t *testing.T) {
 
 // Rule 14: a full follower keeps rejecting the records that the other replicas have committed, however long it is full.
 func TestRule14FullFollowerRejectsCommittedRecords(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRule14FullFollowerRejectsCommittedRecords)
+}
+
+func testRule14FullFollowerRejectsCommittedRecords(t *testing.T) {
 	nodes, disks := smallDisks(t)
 	topic := placed(t, nodes[0], "t", 1, 2, 3)
 	testkit.Until(t, "broker 1 leads", func() bool { l, _ := nodes[0].Leader(topic.ID, 0); return l.Node == 1 })
@@ -258,6 +263,7 @@ func TestRule14FullFollowerRejectsCommittedRecords(t *testing.T) {
 	// Raft has resent the first record several times after the follower's patience of 2 s.
 	for began := time.Now(); time.Since(began) < 6*time.Second; {
 		produceOne(t, nodes, topic, 0, "y")
+		time.Sleep(50 * time.Millisecond)
 	}
 	if end := q.Status().LogEnd; end != had {
 		t.Errorf("the full follower went on from offset %d to %d", had, end)
@@ -267,7 +273,10 @@ func TestRule14FullFollowerRejectsCommittedRecords(t *testing.T) {
 // Rule 14: a follower does not fill its disk completely. When another broker is lost, idle partitions and internal
 // topics stay available with this follower. The others resume when it has free space.
 func TestRule14FullFollowerKeepsRoom(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRule14FullFollowerKeepsRoom)
+}
+
+func testRule14FullFollowerKeepsRoom(t *testing.T) {
 	nodes, disks := smallDisks(t)
 	busy, idle, internal := placed(t, nodes[0], "busy", 2, 1, 3), placed(t, nodes[0], "idle", 2, 1, 3), placed(t, nodes[0], "internal", 2, 1, 3)
 	topics := []*meta.Topic{busy, idle, internal}

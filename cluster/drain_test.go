@@ -10,6 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -24,8 +25,9 @@ func leads(n *Node, topic *meta.Topic, node int32) (count int) {
 
 // A drained broker hands everything over that another can lead, keeps what only it can, gets nothing new, and gets back what it
 // prefers when the mark is lifted, without waiting for the balancing.
-func TestDrain(t *testing.T) {
-	t.Parallel()
+func TestDrain(t *testing.T) { testbed.Simulate(t, testDrain) }
+
+func testDrain(t *testing.T) {
 	nodes, _ := testCluster(t)
 	topic := create(t, nodes[0], "t", 6, 3)
 	alone := placed(t, nodes[0], "alone", 2)
@@ -94,8 +96,9 @@ func TestDrain(t *testing.T) {
 
 // A drained broker that restarts, or that leads because no other could, transfers its leaderships as soon as another
 // broker can lead.
-func TestDrainGoesOnTrying(t *testing.T) {
-	t.Parallel()
+func TestDrainGoesOnTrying(t *testing.T) { testbed.Simulate(t, testDrainGoesOnTrying) }
+
+func testDrainGoesOnTrying(t *testing.T) {
 	nodes, dirs := testCluster(t)
 	topic := create(t, nodes[0], "t", 4, 2)
 	produce(t, nodes, topic, 0, 5)

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 )
 
 // Retention repeats until the partition is within its age and size limits. With one step per round, a partition that
@@ -49,10 +49,7 @@ func TestLeadersAreForgottenLater(t *testing.T) {
 
 // Compaction needs space before it frees any, so it does not use the last free space of a full disk.
 func TestCompactionLeavesTheLastRoom(t *testing.T) {
-	cfg, err := config.NewBroker(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	cfg := testbed.Config(t, nil)
 	n := &Node{disk: &diskGuard{}}
 	n.config.Store(cfg)
 	pace := (&cleaner{local: local{disk: n.disk}, node: n}).pacer(t.Context())

@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
-	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -22,14 +21,10 @@ import (
 func TestFailedVotesEndTheBroker(t *testing.T) {
 	dir := t.TempDir()
 	failed := make(chan error, 1)
-	n, err := Start(t.Context(), Options{
-		NodeID: 1, DataDir: dir, ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), BootstrapExpect: 1, Logger: testLogger(),
+	n := startNode(t, Options{
+		NodeID: 1, DataDir: dir, BootstrapExpect: 1,
 		OnFailure: func(err error) { failed <- err },
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer n.Kill()
 	waitReady(t, n)
 	breakWrites(t, filepath.Join(dir, datadir.VotesFile))
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)

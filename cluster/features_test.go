@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"errors"
 	"strings"
 	"testing"
@@ -10,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -20,15 +19,10 @@ func featureNode(t *testing.T, id int32, dir string, expect int, features map[st
 	if features == nil {
 		features = map[string]meta.FeatureRange{meta.FeatureMetadata: {}}
 	}
-	n, err := Start(context.Background(), Options{
-		NodeID: id, DataDir: dir, ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), Join: join, BootstrapExpect: expect,
-		Version: "test", Logger: testLogger().With("on", id), Features: features,
+	return startNode(t, Options{
+		NodeID: id, DataDir: dir, Join: join, BootstrapExpect: expect,
+		Features: features,
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(n.Kill)
-	return n
 }
 
 func newest() map[string]meta.FeatureRange {
@@ -36,7 +30,9 @@ func newest() map[string]meta.FeatureRange {
 }
 
 // A new cluster has the newest from its first moment, and keeps what is decided about them.
-func TestFeaturesOfANewCluster(t *testing.T) {
+func TestFeaturesOfANewCluster(t *testing.T) { testbed.Simulate(t, testFeaturesOfANewCluster) }
+
+func testFeaturesOfANewCluster(t *testing.T) {
 	dir := t.TempDir()
 	n := featureNode(t, 1, dir, 1, newest())
 	waitReady(t, n)
@@ -67,7 +63,9 @@ func TestFeaturesOfANewCluster(t *testing.T) {
 }
 
 // The cluster enables only the features that all founders support, and rejects a broker that lacks an enabled feature.
-func TestFeaturesOfMixedBrokers(t *testing.T) {
+func TestFeaturesOfMixedBrokers(t *testing.T) { testbed.Simulate(t, testFeaturesOfMixedBrokers) }
+
+func testFeaturesOfMixedBrokers(t *testing.T) {
 	less := newest()
 	less[meta.FeatureTransaction] = meta.FeatureRange{}
 	a := featureNode(t, 1, t.TempDir(), 2, newest())
@@ -101,8 +99,9 @@ func TestFeaturesOfMixedBrokers(t *testing.T) {
 }
 
 // A client may use a new level at any broker as soon as it has the answer.
-func TestAllBrokersKnowANewLevel(t *testing.T) {
-	t.Parallel()
+func TestAllBrokersKnowANewLevel(t *testing.T) { testbed.Simulate(t, testAllBrokersKnowANewLevel) }
+
+func testAllBrokersKnowANewLevel(t *testing.T) {
 	a := featureNode(t, 1, t.TempDir(), 3, newest())
 	_, join := a.Addresses()
 	nodes := []*Node{a, featureNode(t, 2, t.TempDir(), 3, newest(), join), featureNode(t, 3, t.TempDir(), 3, newest(), join)}
@@ -131,6 +130,10 @@ func TestAllBrokersKnowANewLevel(t *testing.T) {
 // A cluster with a broker that is older than features writes nothing that this one could not read. Once all know
 // features, they are finalized.
 func TestFeaturesWaitForTheLastBroker(t *testing.T) {
+	testbed.Simulate(t, testFeaturesWaitForTheLastBroker)
+}
+
+func testFeaturesWaitForTheLastBroker(t *testing.T) {
 	dir := t.TempDir()
 	a := featureNode(t, 1, t.TempDir(), 2, newest())
 	_, join := a.Addresses()
@@ -173,6 +176,10 @@ func TestFeaturesWaitForTheLastBroker(t *testing.T) {
 
 // Brokers before balsa.version 4 take some values for wrong and go by the default. As leaders they would delete what the topic is to keep.
 func TestSettingsThatOlderBrokersMisread(t *testing.T) {
+	testbed.Simulate(t, testSettingsThatOlderBrokersMisread)
+}
+
+func testSettingsThatOlderBrokersMisread(t *testing.T) {
 	invalid := &meta.Error{Code: kerr.InvalidConfig.Code}
 	for level, want := range map[int16]error{3: invalid, 4: nil} {
 		n := featureNode(t, 1, t.TempDir(), 1, map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: level}})
@@ -196,6 +203,10 @@ func TestSettingsThatOlderBrokersMisread(t *testing.T) {
 }
 
 func TestUpgradeDoesNotChangeTheRetentionOfStreams(t *testing.T) {
+	testbed.Simulate(t, testUpgradeDoesNotChangeTheRetentionOfStreams)
+}
+
+func testUpgradeDoesNotChangeTheRetentionOfStreams(t *testing.T) {
 	dir := t.TempDir()
 	n := featureNode(t, 1, dir, 1, map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: meta.TrustLevel - 1}})
 	waitReady(t, n)

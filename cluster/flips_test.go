@@ -31,8 +31,9 @@ var flipKinds = []struct {
 // in many partitions at once. In every case consumers get what was written, the peers' logs are unchanged, nothing is
 // removed, and the replica is repaired automatically until it equals its peers. BALSA_FLIPS sets the number of
 // positions per kind, which then differ in each run (default: one fixed position). BALSA_SEED replays them.
-func TestFlips(t *testing.T) {
-	t.Parallel()
+func TestFlips(t *testing.T) { awakeAndAsleep(t, testFlips) }
+
+func testFlips(t *testing.T, state sleepState) {
 	if testing.Short() {
 		t.Skip("restarts brokers again and again")
 	}
@@ -62,6 +63,7 @@ func TestFlips(t *testing.T) {
 		before := nodes[i].Image().TopicByID(topic.ID)
 		now := jobs[:min(len(jobs), int(partitions))]
 		jobs = jobs[len(now):]
+		state.enter(t, nodes, topic)
 		if err := nodes[i].Close(ctxFor(t)); err != nil {
 			t.Fatal(err)
 		}

@@ -1,41 +1,32 @@
 package cluster
 
 import (
-	"context"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
-	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // A broker restarts with its disk or with an empty one. Although its replicas were in sync just before, they are not
 // reported as in sync until they have confirmed that they have the whole log.
 func TestInSyncAfterARestart(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name  string
 		empty bool
 	}{{"its disk", false}, {"an empty disk", true}} {
-		t.Run(c.name, func(t *testing.T) {
-			t.Parallel()
-			cfg, err := config.NewBroker(map[string]string{"replica.lag.time.max.ms": "3600000"}) // time alone changes nothing
-			if err != nil {
-				t.Fatal(err)
-			}
+		testbed.SimulateCase(t, c.name, func(t *testing.T) {
+			// Time alone takes no replica out of sync.
+			cfg := testbed.Config(t, map[string]string{"replica.lag.time.max.ms": "3600000"})
 			start := func(id int32, dir string, join ...string) *Node {
 				timing := timing.Settings{Commit: 50 * time.Millisecond, Repeat: 200 * time.Millisecond, Members: 50 * time.Millisecond, FenceAfter: 100 * time.Millisecond}
-				n, err := Start(context.Background(), Options{
-					Config: cfg, NodeID: id, DataDir: dir, ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), Join: join, BootstrapExpect: 3,
-					Version: "test", Logger: testLogger().With("on", id), Timing: timing,
+				return startNode(t, Options{
+					Config: cfg, NodeID: id, DataDir: dir, Join: join, BootstrapExpect: 3,
+					Timing: timing,
 				})
-				if err != nil {
-					t.Fatal(err)
-				}
-				t.Cleanup(n.Kill)
-				return n
 			}
 			one, dir := start(1, t.TempDir()), t.TempDir()
 			_, join := one.Addresses()
@@ -74,8 +65,9 @@ func TestInSyncAfterARestart(t *testing.T) {
 
 // A broker is back with an empty disk, and its replica does not vote yet when another one begins to lead: the new leader does not tell that it
 // is in sync, not even at first.
-func TestNewLeaderKnowsWhoVotes(t *testing.T) {
-	t.Parallel()
+func TestNewLeaderKnowsWhoVotes(t *testing.T) { testbed.Simulate(t, testNewLeaderKnowsWhoVotes) }
+
+func testNewLeaderKnowsWhoVotes(t *testing.T) {
 	var nodes []*Node
 	var join []string
 	for id := range int32(3) {

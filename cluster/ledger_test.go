@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"encoding/binary"
 	"errors"
 	"io/fs"
@@ -13,7 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
@@ -64,8 +63,8 @@ func (f *formatFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, 
 
 func queueNode(t *testing.T, fsys vfs.FS, dir string) *Node {
 	t.Helper()
-	n, err := Start(context.Background(), Options{
-		NodeID: 1, DataDir: dir, FS: fsys, ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), BootstrapExpect: 1, Logger: testLogger(),
+	n := startNode(t, Options{
+		NodeID: 1, DataDir: dir, FS: fsys, BootstrapExpect: 1,
 		Machine: func(topic *meta.Topic, _ int32) partition.StateMachine {
 			if topic.Configs["retention.ms"] == "0" {
 				return &shelf{}
@@ -73,10 +72,6 @@ func queueNode(t *testing.T, fsys vfs.FS, dir string) *Node {
 			return nil
 		},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(n.Kill)
 	waitReady(t, n)
 	return n
 }
@@ -84,7 +79,10 @@ func queueNode(t *testing.T, fsys vfs.FS, dir string) *Node {
 // Rule Q14: a data directory has format 2 until it is about to store ledger data, and format 3 from then on. Storing
 // the cluster ID does not reset the format.
 func TestRuleQ14FolderIsMarkedFirst(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleQ14FolderIsMarkedFirst)
+}
+
+func testRuleQ14FolderIsMarkedFirst(t *testing.T) {
 	fsys := &formatFS{FS: vfs.OS(), dir: t.TempDir()}
 	format := func(want int) {
 		t.Helper()
@@ -110,8 +108,9 @@ func TestRuleQ14FolderIsMarkedFirst(t *testing.T) {
 }
 
 // A queue that keeps no settled records lets their segments go long before retention has its turn.
-func TestSettledSegmentsGoAtOnce(t *testing.T) {
-	t.Parallel()
+func TestSettledSegmentsGoAtOnce(t *testing.T) { testbed.Simulate(t, testSettledSegmentsGoAtOnce) }
+
+func testSettledSegmentsGoAtOnce(t *testing.T) {
 	n := queueNode(t, vfs.OS(), t.TempDir())
 	queue := createTopic(t, n, TopicSpec{
 		Name: "queue", Partitions: 1, ReplicationFactor: 1, Configs: map[string]string{"retention.ms": "0", "segment.bytes": "524288"},

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"os"
 	"slices"
@@ -16,43 +15,11 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
-	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
-
-func testLogger() *slog.Logger {
-	w := io.Discard
-	level := slog.LevelInfo
-	if os.Getenv("BALSA_TEST_LOG") != "" {
-		w = os.Stderr
-		if os.Getenv("BALSA_TEST_LOG") == "debug" {
-			level = slog.LevelDebug
-		}
-	}
-	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: level}))
-}
-
-// testNode starts a broker's cluster part on free ports; it is killed at the end.
-func testNode(t *testing.T, id int32, dir string, expect int, join ...string) *Node {
-	t.Helper()
-	cfg, err := config.NewBroker(map[string]string{"balsa.scrub.bytes.per.second": "1000000000"}) // tests do not wait for it
-	if err != nil {
-		t.Fatal(err)
-	}
-	n, err := Start(context.Background(), Options{
-		Config: cfg,
-		NodeID: id, DataDir: dir, ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), Join: join, BootstrapExpect: expect,
-		Version: "test", Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9000 + id}},
-		Logger: testLogger().With("on", id),
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(n.Kill)
-	return n
-}
 
 // testCluster forms a cluster of three.
 func testCluster(t *testing.T) ([]*Node, []string) {
@@ -72,12 +39,6 @@ func startAll(t *testing.T, dirs []string, expect int) []*Node {
 	}
 	waitReady(t, nodes...)
 	return nodes
-}
-
-// stayAwake turns sleeping off. On a slow machine, a partition may otherwise fall asleep between two steps of a test.
-func stayAwake(t *testing.T, n *Node) {
-	t.Helper()
-	setConfigs(t, n, "", "balsa.replica.sleep.ms", "0")
 }
 
 func controllerVoters(n *Node) (voters int) {
@@ -169,7 +130,7 @@ func TestSingleBroker(t *testing.T) {
 	if _, errs := n.CreateTopics(ctxFor(t), []TopicSpec{{Name: "one", Partitions: 1, ReplicationFactor: 1}}, false); !errors.Is(errs[0], meta.ErrTopicExists) {
 		t.Fatal(errs)
 	}
-	if _, err := Start(context.Background(), Options{NodeID: 1, DataDir: dir, ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t)}); !errors.Is(err, datadir.ErrLocked) {
+	if _, err := tryStart(t, Options{NodeID: 1, DataDir: dir}); !errors.Is(err, datadir.ErrLocked) {
 		t.Fatalf("second broker on the folder: %v", err)
 	}
 	first, count, err := n.ProducerIDs(ctxFor(t))
@@ -195,8 +156,9 @@ func TestSingleBroker(t *testing.T) {
 	})
 }
 
-func TestThreeBrokersFailOver(t *testing.T) {
-	t.Parallel()
+func TestThreeBrokersFailOver(t *testing.T) { testbed.Simulate(t, testThreeBrokersFailOver) }
+
+func testThreeBrokersFailOver(t *testing.T) {
 	nodes, _ := testCluster(t)
 	topic := create(t, nodes[1], "orders", 12, 3)
 	for i := 0; !led(topic, nodes...); i++ { // a broker that does not answer for two seconds is not waited for
@@ -244,8 +206,9 @@ func TestAllAddressesNew(t *testing.T) {
 	}
 }
 
-func TestBrokerJoinsLater(t *testing.T) {
-	t.Parallel()
+func TestBrokerJoinsLater(t *testing.T) { testbed.Simulate(t, testBrokerJoinsLater) }
+
+func testBrokerJoinsLater(t *testing.T) {
 	nodes, _ := testCluster(t)
 	_, g := nodes[0].Addresses()
 	four := testNode(t, 4, t.TempDir(), 0, g)
@@ -258,7 +221,10 @@ func TestBrokerJoinsLater(t *testing.T) {
 }
 
 func TestForeignBrokersAreRefused(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testForeignBrokersAreRefused)
+}
+
+func testForeignBrokersAreRefused(t *testing.T) {
 	a := testNode(t, 1, t.TempDir(), 1)
 	waitReady(t, a)
 	_, g := a.Addresses()
@@ -279,8 +245,9 @@ func TestForeignBrokersAreRefused(t *testing.T) {
 }
 
 // A broker that comes back with an empty disk is another disk: its replicas are rebuilt under new ids from the others.
-func TestWipedBrokerIsRebuilt(t *testing.T) {
-	t.Parallel()
+func TestWipedBrokerIsRebuilt(t *testing.T) { testbed.Simulate(t, testWipedBrokerIsRebuilt) }
+
+func testWipedBrokerIsRebuilt(t *testing.T) {
 	nodes, _ := testCluster(t)
 	topic := create(t, nodes[0], "orders", 3, 3)
 	nodes[2].Kill()
@@ -312,8 +279,9 @@ func TestWipedBrokerIsRebuilt(t *testing.T) {
 	})
 }
 
-func TestGracefulCloseHandsOver(t *testing.T) {
-	t.Parallel()
+func TestGracefulCloseHandsOver(t *testing.T) { testbed.Simulate(t, testGracefulCloseHandsOver) }
+
+func testGracefulCloseHandsOver(t *testing.T) {
 	nodes, _ := testCluster(t)
 	topic := create(t, nodes[0], "orders", 6, 3)
 	if err := nodes[0].Close(ctxFor(t)); err != nil {
@@ -322,8 +290,9 @@ func TestGracefulCloseHandsOver(t *testing.T) {
 	testkit.Until(t, "led by the others", func() bool { return led(topic, nodes[1:]...) })
 }
 
-func TestManyPartitions(t *testing.T) {
-	t.Parallel()
+func TestManyPartitions(t *testing.T) { testbed.Simulate(t, testManyPartitions) }
+
+func testManyPartitions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("hundreds of partitions")
 	}
@@ -362,7 +331,7 @@ func TestJoiningComesBeforeFounding(t *testing.T) {
 // The one that it is pointed at cannot be reached yet, as at the start of a machine whose network comes up later: it is waited for.
 func TestJoiningWaitsForAnAnswer(t *testing.T) {
 	t.Parallel()
-	way, err := net.Listen("tcp", "127.0.0.1:0") // to the first broker's gossip, once there is one
+	way, err := net.Listen("tcp", loopback.Any(t)) // to the first broker's gossip, once there is one
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,13 +5,17 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // Any broker can get the start and end offsets of partitions from their leaders. Partitions without a leader are
 // omitted.
 func TestOffsetsAreAskedOfTheLeaders(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testOffsetsAreAskedOfTheLeaders)
+}
+
+func testOffsetsAreAskedOfTheLeaders(t *testing.T) {
 	nodes, _ := testCluster(t)
 	topic := create(t, nodes[0], "orders", 6, 1)
 	for part := range int32(6) {

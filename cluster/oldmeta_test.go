@@ -17,7 +17,9 @@ import (
 
 // onOldMetadata starts three brokers, calls change, and restarts only the first broker. Its stored metadata predates
 // the change, and it cannot reach a controller. The topic has one partition, only on that broker.
-func onOldMetadata(t *testing.T, spec TopicSpec, settings timing.Settings, change func(one *Node, topic *meta.Topic)) (*Node, *meta.Topic) {
+func onOldMetadata(
+	t *testing.T, state sleepState, spec TopicSpec, settings timing.Settings, change func(one *Node, topic *meta.Topic),
+) (*Node, *meta.Topic) {
 	t.Helper()
 	settings.Controller = controller.Timing{SnapshotInterval: 20 * time.Millisecond, SnapshotThreshold: 100}
 	dir := t.TempDir()
@@ -25,11 +27,11 @@ func onOldMetadata(t *testing.T, spec TopicSpec, settings timing.Settings, chang
 	_, join := one.Addresses()
 	nodes := []*Node{one, timedNode(t, 2, t.TempDir(), 3, timing.Settings{}, join), timedNode(t, 3, t.TempDir(), 3, timing.Settings{}, join)}
 	waitReady(t, nodes...)
-	stayAwake(t, one) // a sleeping partition has no stand-in until its broker has current metadata
 	spec.Name, spec.Partitions, spec.ReplicationFactor, spec.Assignment = "t", -1, -1, map[int32][]int32{0: {1}}
 	topic := createTopic(t, one, spec)
 	snapshotted(t, one)
 	change(one, topic)
+	state.enter(t, nodes, topic)
 	for _, n := range nodes {
 		n.Kill()
 	}
@@ -41,8 +43,11 @@ func onOldMetadata(t *testing.T, spec TopicSpec, settings timing.Settings, chang
 // A broker that has not reached the controller since its start does not report a decommissioning broker as active. An
 // operator waiting for the decommission to end would wipe a disk that is still needed.
 func TestOldMetadataTellsNoBrokerState(t *testing.T) {
-	t.Parallel()
-	one, _ := onOldMetadata(t, TopicSpec{}, timing.Settings{}, func(one *Node, _ *meta.Topic) {
+	awakeAndAsleep(t, testOldMetadataTellsNoBrokerState)
+}
+
+func testOldMetadataTellsNoBrokerState(t *testing.T, state sleepState) {
+	one, _ := onOldMetadata(t, state, TopicSpec{}, timing.Settings{}, func(one *Node, _ *meta.Topic) {
 		if err := one.Decommission(ctxFor(t), 3, false); err != nil {
 			t.Fatal(err)
 		}
@@ -64,9 +69,13 @@ func TestOldMetadataTellsNoBrokerState(t *testing.T) {
 // A topic's retention was raised after the last snapshot of the metadata. A broker that is started by itself leads what only it has,
 // and deletes nothing by the settings that it finds on its disk.
 func TestOldMetadataDeletesNothing(t *testing.T) {
-	t.Parallel()
+	awakeAndAsleep(t, testOldMetadataDeletesNothing)
+}
+
+func testOldMetadataDeletesNothing(t *testing.T, state sleepState) {
 	spec := TopicSpec{Configs: map[string]string{"retention.bytes": "1", "segment.bytes": "1048576"}}
-	one, topic := onOldMetadata(t, spec, timing.Settings{Retention: 10 * time.Millisecond}, func(one *Node, topic *meta.Topic) {
+	often := timing.Settings{Retention: 10 * time.Millisecond}
+	one, topic := onOldMetadata(t, state, spec, often, func(one *Node, topic *meta.Topic) {
 		produce(t, []*Node{one}, topic, 0, 10)
 		all := "-1"
 		if err := one.AlterConfigs(ctxFor(t), 2, topic.Name, map[string]*string{"retention.bytes": &all}, false); err != nil {
@@ -76,7 +85,13 @@ func TestOldMetadataDeletesNothing(t *testing.T) {
 	if v := one.Image().TopicByID(topic.ID).Configs["retention.bytes"]; v != "1" {
 		t.Fatalf("the metadata is not from before the change: %s", v)
 	}
-	_, p := leaderOf(t, []*Node{one}, topic, 0)
+	if state == whileAwake { // a sleeping partition has no stand-in until its broker has current metadata
+		leaderOf(t, []*Node{one}, topic, 0)
+	}
+	p, ok := one.Partition(topic.ID, 0)
+	if !ok || p.Asleep() != (state == whileAsleep) {
+		t.Fatalf("the replica is not %s:%s", state, describeReplicas([]*Node{one}, topic, 0))
+	}
 	for range 30 {
 		if p.LogStart() > 0 {
 			t.Fatalf("deleted up to %d", p.LogStart())

@@ -4,12 +4,16 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // Before a command times out, the operator learns that the controller has no majority and which voters are down.
 func TestOperatorHearsOfLostMajority(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testOperatorHearsOfLostMajority)
+}
+
+func testOperatorHearsOfLostMajority(t *testing.T) {
 	nodes, _ := testCluster(t)
 	for _, n := range nodes[1:] {
 		if err := n.Close(ctxFor(t)); err != nil {

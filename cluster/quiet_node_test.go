@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
@@ -22,7 +23,10 @@ func quietNode(t *testing.T) *Node {
 
 // A request to create a topic ends when the topic is deleted meanwhile.
 func TestWaitForADeletedTopicEnds(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testWaitForADeletedTopicEnds)
+}
+
+func testWaitForADeletedTopicEnds(t *testing.T) {
 	n := quietNode(t)
 	gone := &meta.Topic{ID: meta.TopicID{7}, Name: "gone", Partitions: make([]meta.Partition, 3)}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -34,7 +38,10 @@ func TestWaitForADeletedTopicEnds(t *testing.T) {
 
 // A large plan that is sent again resumes where it stopped. Moves that are already recorded need no command.
 func TestRepeatedReassignmentTakesNoCommand(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRepeatedReassignmentTakesNoCommand)
+}
+
+func testRepeatedReassignmentTakesNoCommand(t *testing.T) {
 	n := quietNode(t)
 	create(t, n, "t", 1, 1)
 	over, cancel := context.WithCancel(t.Context())
@@ -47,7 +54,10 @@ func TestRepeatedReassignmentTakesNoCommand(t *testing.T) {
 // Clients may connect while replicas of their topics are still being opened, which takes minutes after a crash. Without the internal topics the
 // broker would answer as if there were no groups.
 func TestServesWhileReplicasAreOpened(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testServesWhileReplicasAreOpened)
+}
+
+func testServesWhileReplicasAreOpened(t *testing.T) {
 	n := quietNode(t)
 	orders := create(t, n, "orders", 1, 1)
 	groups := createTopic(t, n, TopicSpec{Name: "__consumer_offsets", Partitions: 1, ReplicationFactor: 1, Internal: true})
@@ -69,7 +79,10 @@ func TestServesWhileReplicasAreOpened(t *testing.T) {
 // A damaged replica's directory is kept until its successor votes. On a full disk it is deleted immediately, because
 // the successor needs the space.
 func TestFullDiskKeepsNoDamagedFolders(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testFullDiskKeepsNoDamagedFolders)
+}
+
+func testFullDiskKeepsNoDamagedFolders(t *testing.T) {
 	n := quietNode(t)
 	topic := create(t, n, "t", 1, 1)
 	defer openAgain(t, n, topic)() // a successor that does not vote yet

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -26,8 +27,9 @@ func factorOf(n *Node, topic *meta.Topic) int {
 // One broker becomes two, then three, and the controller dies while factors are raised: topics that were made without a number of
 // replicas have three, with all their records, those with a number keep it. By hand a factor is raised and lowered, and
 // stays so.
-func TestRaiseFactors(t *testing.T) {
-	t.Parallel()
+func TestRaiseFactors(t *testing.T) { testbed.Simulate(t, testRaiseFactors) }
+
+func testRaiseFactors(t *testing.T) {
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
 	nodes := []*Node{testNode(t, 1, dirs[0], 1)}
 	waitReady(t, nodes...)
@@ -103,8 +105,9 @@ func TestRaiseFactors(t *testing.T) {
 }
 
 // Where it is switched off, nothing is raised until it is switched on.
-func TestRaiseFactorsOff(t *testing.T) {
-	t.Parallel()
+func TestRaiseFactorsOff(t *testing.T) { testbed.Simulate(t, testRaiseFactorsOff) }
+
+func testRaiseFactorsOff(t *testing.T) {
 	n := testNode(t, 1, t.TempDir(), 1)
 	waitReady(t, n)
 	off, on := "false", "true"

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -17,28 +16,15 @@ import (
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
-
-// timedNode starts a broker's cluster part with some time settings of its own; it is killed at the end.
-func timedNode(t *testing.T, id int32, dir string, expect int, timing timing.Settings, join ...string) *Node {
-	t.Helper()
-	n, err := Start(context.Background(), Options{
-		NodeID: id, DataDir: dir, ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), Join: join, BootstrapExpect: expect,
-		Version: "test", Logger: testLogger().With("on", id), Timing: timing,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(n.Kill)
-	return n
-}
 
 func replicaNodes(n *Node, topic *meta.Topic, part int32) []int32 {
 	_, mp, _ := n.Image().Lookup(topic.ID, part)
@@ -94,8 +80,9 @@ func describeReplicas(nodes []*Node, topic *meta.Topic, part int32) string {
 
 // Five brokers; a partition moves, replica by replica, to others while records are written, its leader among those that go.
 // Its records are all there afterwards, on each replica, and nothing is left on the brokers that it left.
-func TestReassign(t *testing.T) {
-	t.Parallel()
+func TestReassign(t *testing.T) { testbed.Simulate(t, testReassign) }
+
+func testReassign(t *testing.T) {
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()}
 	nodes := startAll(t, dirs, 3)
 	testkit.Until(t, "all are registered", func() bool { return len(nodes[0].Image().Brokers) == 5 })
@@ -155,8 +142,9 @@ func TestReassign(t *testing.T) {
 
 // The targets of a move die during it. The partition stays on its current brokers and keeps accepting records, and the
 // reassignment can be cancelled.
-func TestReassignToTheDead(t *testing.T) {
-	t.Parallel()
+func TestReassignToTheDead(t *testing.T) { testbed.Simulate(t, testReassignToTheDead) }
+
+func testReassignToTheDead(t *testing.T) {
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()}
 	nodes := startAll(t, dirs, 3)
 	testkit.Until(t, "all are registered", func() bool { return len(nodes[0].Image().Brokers) == 5 })
@@ -188,7 +176,10 @@ func TestReassignToTheDead(t *testing.T) {
 // A replica moves from broker 3 to 4 while broker 2 is away. Then broker 1 dies and 2 comes back: 2 and 4 are a majority, though the
 // log of 2 knows nothing of 4.
 func TestElectionAfterAMoveInAbsence(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testElectionAfterAMoveInAbsence)
+}
+
+func testElectionAfterAMoveInAbsence(t *testing.T) {
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()}
 	nodes := startAll(t, dirs, 3)
 	topic := placed(t, nodes[0], "t", 1, 2, 3)
@@ -207,7 +198,9 @@ func TestElectionAfterAMoveInAbsence(t *testing.T) {
 // A partition moves away from a broker, which deletes its replica. The broker restarts in isolation, with stored
 // metadata from before the move. It must not recreate the replica, which would lead an empty log and vote without its
 // earlier promises.
-func TestMovedReplicaStaysGone(t *testing.T) {
+func TestMovedReplicaStaysGone(t *testing.T) { testbed.Simulate(t, testMovedReplicaStaysGone) }
+
+func testMovedReplicaStaysGone(t *testing.T) {
 	start := func(id int32, dir string, join ...string) *Node {
 		return timedNode(t, id, dir, 2, timing.Settings{Controller: controller.Timing{SnapshotInterval: 20 * time.Millisecond, SnapshotThreshold: 100}}, join...)
 	}
@@ -243,6 +236,7 @@ func TestMovedReplicaStaysGone(t *testing.T) {
 // A broker dies between two steps of a reassignment: while its replica is a learner, has caught up, or votes. The
 // partition does not come to depend on that replica, although the leader has just seen it in sync.
 func TestReassignStepsAfterADeath(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name     string
 		from, to []int32
@@ -252,8 +246,7 @@ func TestReassignStepsAfterADeath(t *testing.T) {
 		{"has caught up", []int32{1}, []int32{1, 3}, 1},
 		{"votes", []int32{1, 2}, []int32{1, 3}, 3},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			t.Parallel()
+		testbed.SimulateCase(t, c.name, func(t *testing.T) {
 			var nodes []*Node
 			var join []string
 			for id := range int32(3) {
@@ -316,6 +309,10 @@ func TestReassignStepsAfterADeath(t *testing.T) {
 
 // The only new replica of a partition is lost before it votes. It is rebuilt from the replica that it replaces.
 func TestReassignOfOneAndALostReplica(t *testing.T) {
+	testbed.Simulate(t, testReassignOfOneAndALostReplica)
+}
+
+func testReassignOfOneAndALostReplica(t *testing.T) {
 	one := timedNode(t, 1, t.TempDir(), 2, timing.Settings{Members: time.Hour}) // the test takes the steps
 	_, g := one.Addresses()
 	dir := t.TempDir()
@@ -353,11 +350,13 @@ func TestReassignOfOneAndALostReplica(t *testing.T) {
 
 // A broker starts with its disk unmounted, and then again with the disk. Partitions whose only log is there resume with
 // all their data.
-func TestDiskComesBack(t *testing.T) {
-	t.Parallel()
+func TestDiskComesBack(t *testing.T) { awakeAndAsleep(t, testDiskComesBack) }
+
+func testDiskComesBack(t *testing.T, state sleepState) {
 	nodes, dirs := testCluster(t)
 	topic := placed(t, nodes[0], "t", 3)
 	want := produce(t, nodes, topic, 0, 5)
+	state.enter(t, nodes, topic)
 	_, g := nodes[0].Addresses()
 	for _, dir := range []string{t.TempDir(), dirs[2]} {
 		nodes[2].Kill()
@@ -375,13 +374,14 @@ func TestDiskComesBack(t *testing.T) {
 
 // The only log of a partition is lost with its disk or its broker, and an operator restarts the partition empty. While
 // a broker that is down may have the log, the operator must name the broker that has none.
-func TestOnlyLogIsLost(t *testing.T) {
-	t.Parallel()
+func TestOnlyLogIsLost(t *testing.T) { awakeAndAsleep(t, testOnlyLogIsLost) }
+
+func testOnlyLogIsLost(t *testing.T, state sleepState) {
 	nodes, _ := testCluster(t)
-	stayAwake(t, nodes[0]) // the test waits for a new replica to open, which does not happen while its group sleeps
 	disk, down := placed(t, nodes[0], "disk", 3), placed(t, nodes[0], "down", 2)
 	produce(t, nodes, disk, 0, 5)
 	produce(t, nodes, down, 0, 5)
+	state.enter(t, nodes, disk, down)
 	_, g := nodes[0].Addresses()
 	nodes[2].Kill()
 	testkit.Until(t, "fenced", func() bool { return !nodes[0].Image().Unfenced(3) })
@@ -407,7 +407,14 @@ func TestOnlyLogIsLost(t *testing.T) {
 		holds(t, left, topic, 0, want)
 	}
 	recovered(disk, -1)
-	testkit.Until(t, "broker 3 has a replica", func() bool { _, ok := nodes[2].Partition(down.ID, 0); return ok })
+	testkit.Until(t, "broker 3 has a replica", func() (ok bool) {
+		if state == whileAsleep { // a new replica stays closed while its group sleeps
+			_, ok = nodes[2].replicas.find(meta.PartitionKey{Topic: down.ID})
+		} else {
+			_, ok = nodes[2].Partition(down.ID, 0)
+		}
+		return ok
+	})
 	testkit.Until(t, "a broker has to be named", func() bool {
 		plans, err := nodes[0].Recovery.RecoverPartitions(ctxFor(t), "down", true)
 		if err != nil || len(plans) != 1 || plans[0].Chosen {
@@ -425,12 +432,12 @@ func TestOnlyLogIsLost(t *testing.T) {
 // hungFS holds every sync of a partition's files while its gate is shut: the disk hangs while the process keeps running.
 type hungFS struct {
 	vfs.FS
-	gate *sync.RWMutex
+	gate *iolock.Mutex
 }
 
 type hungFile struct {
 	vfs.File
-	gate *sync.RWMutex
+	gate *iolock.Mutex
 }
 
 func (f hungFS) OpenFile(name string, flag int, perm os.FileMode) (vfs.File, error) {
@@ -442,34 +449,31 @@ func (f hungFS) OpenFile(name string, flag int, perm os.FileMode) (vfs.File, err
 }
 
 func (f hungFile) Sync() error {
-	f.gate.RLock()
-	defer f.gate.RUnlock()
+	f.gate.Lock()
+	defer f.gate.Unlock()
 	return f.File.Sync()
 }
 
 // hungCluster is a cluster of three, the first with some time settings of its own. The disk of broker 2 hangs while gate is held.
-func hungCluster(t *testing.T, timing timing.Settings) (nodes []*Node, gate *sync.RWMutex) {
+func hungCluster(t *testing.T, timing timing.Settings) (nodes []*Node, gate *iolock.Mutex) {
 	t.Helper()
-	gate = new(sync.RWMutex)
+	gate = new(iolock.Mutex)
 	one := timedNode(t, 1, t.TempDir(), 1, timing)
 	waitReady(t, one)
 	_, at := one.Addresses()
-	two, err := Start(t.Context(), Options{
-		NodeID: 2, DataDir: t.TempDir(), ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), Join: []string{at}, Logger: testLogger(),
+	two := startNode(t, Options{
+		NodeID: 2, DataDir: t.TempDir(), Join: []string{at},
 		FS: hungFS{vfs.OS(), gate},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(two.Kill)
 	nodes = []*Node{one, two, testNode(t, 3, t.TempDir(), 0, at)}
 	waitReady(t, nodes...)
 	return nodes, gate
 }
 
 // A leader whose disk hangs answers every ping, and can store nothing: another one takes over.
-func TestHungLeaderIsReplaced(t *testing.T) {
-	t.Parallel()
+func TestHungLeaderIsReplaced(t *testing.T) { testbed.Simulate(t, testHungLeaderIsReplaced) }
+
+func testHungLeaderIsReplaced(t *testing.T) {
 	nodes, gate := hungCluster(t, timing.Settings{})
 	one := nodes[0]
 	topic := placed(t, one, "t", 2, 1, 3)
@@ -496,7 +500,10 @@ func TestHungLeaderIsReplaced(t *testing.T) {
 // A broker's disk hangs, and a partition that needs it for a majority is to move: that change is not answered. Another partition of the
 // same leader moves all the same.
 func TestOneHungChangeHoldsNobodyUp(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testOneHungChangeHoldsNobodyUp)
+}
+
+func testOneHungChangeHoldsNobodyUp(t *testing.T) {
 	nodes, gate := hungCluster(t, timing.Settings{})
 	one := nodes[0]
 	stuck, moves := placed(t, one, "hangs", 1, 2), placed(t, one, "moves", 1)
@@ -517,7 +524,10 @@ func TestOneHungChangeHoldsNobodyUp(t *testing.T) {
 
 // A partition cannot commit what retention logs, since the disk of its other replica hangs. Another one's old records go all the same.
 func TestOneHungRetentionHoldsNobodyUp(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testOneHungRetentionHoldsNobodyUp)
+}
+
+func testOneHungRetentionHoldsNobodyUp(t *testing.T) {
 	nodes, gate := hungCluster(t, timing.Settings{Retention: 50 * time.Millisecond})
 	one := nodes[0]
 	kept := func(name string, on ...int32) *meta.Topic { // from the first moment on

@@ -15,6 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
@@ -157,6 +158,10 @@ func TestRule13NextStepDropsTheChoice(t *testing.T) {
 // More brokers start than are expected. One of them has written its list when another one comes, with a lower id: those that it needs
 // follow it.
 func TestMoreFoundersThanExpected(t *testing.T) {
+	testbed.Simulate(t, testMoreFoundersThanExpected)
+}
+
+func testMoreFoundersThanExpected(t *testing.T) {
 	dir := t.TempDir()
 	fourth, err := datadir.Load(vfs.OS(), dir, 4)
 	if err != nil {

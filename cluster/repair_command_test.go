@@ -13,14 +13,16 @@ import (
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // An operator rebuilds a replica that its broker considers healthy: first a follower, then the leader, through any
 // broker. No record is lost, each replica ends up complete, and a dry run changes nothing.
-func TestRebuildByCommand(t *testing.T) {
-	t.Parallel()
+func TestRebuildByCommand(t *testing.T) { testbed.Simulate(t, testRebuildByCommand) }
+
+func testRebuildByCommand(t *testing.T) {
 	nodes, _ := testCluster(t)
 	topic := createSmallSegments(t, nodes[0], "orders", 1, 3)
 	want := produce(t, nodes, topic, 0, 10)
@@ -105,8 +107,9 @@ func rebuildBy(t *testing.T, asked *Node, node int32, accept bool) (b *api.Rebui
 }
 
 // A rebuild that would leave no healthy majority is refused, and changes nothing.
-func TestRebuildIsRefused(t *testing.T) {
-	t.Parallel()
+func TestRebuildIsRefused(t *testing.T) { testbed.Simulate(t, testRebuildIsRefused) }
+
+func testRebuildIsRefused(t *testing.T) {
 	nodes, _ := testCluster(t)
 	three := create(t, nodes[0], "three", 1, 3)
 	two := create(t, nodes[0], "two", 1, 2)
@@ -152,7 +155,10 @@ func TestRebuildIsRefused(t *testing.T) {
 
 // A follower stops while its broker lives, and is in sync yet: a rebuild of the other one would take the last working majority.
 func TestRebuildAsksWhetherTheOthersRun(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRebuildAsksWhetherTheOthersRun)
+}
+
+func testRebuildAsksWhetherTheOthersRun(t *testing.T) {
 	var nodes []*Node
 	var join []string
 	for id := range int32(3) {
@@ -182,6 +188,10 @@ func TestRebuildAsksWhetherTheOthersRun(t *testing.T) {
 
 // A replica that is rebuilt by command is intact, so its directory is kept until the successor votes.
 func TestRebuildKeepsTheOldFolder(t *testing.T) {
+	testbed.Simulate(t, testRebuildKeepsTheOldFolder)
+}
+
+func testRebuildKeepsTheOldFolder(t *testing.T) {
 	var nodes []*Node
 	var join, dirs []string
 	for id := range int32(3) {

@@ -261,7 +261,10 @@ func TestStoreFailuresArePassing(t *testing.T) {
 
 // A replica that has lost the checkpoint below its first entry fills no other. It is rebuilt by itself, and works until then.
 func TestReplicaThatFillsNoneIsRebuilt(t *testing.T) {
-	t.Parallel()
+	awakeAndAsleep(t, testReplicaThatFillsNoneIsRebuilt)
+}
+
+func testReplicaThatFillsNoneIsRebuilt(t *testing.T, state sleepState) {
 	nodes, disks := smallDisks(t)
 	topic := createSmallSegments(t, nodes[0], "t", 1, 3)
 	want := produce(t, nodes, topic, 0, 10)[5:]
@@ -283,6 +286,7 @@ func TestReplicaThatFillsNoneIsRebuilt(t *testing.T) {
 			return replicaOn(mp, n.self) != old
 		})
 	}
+	state.enter(t, nodes, topic)
 	disks[n.self-1].free.Store(noRoom)
 	known(t, nodes, n.self)
 	first := fmt.Sprintf("%020d.checkpoint", q.FirstIndex()-1)
@@ -329,36 +333,42 @@ func TestReplicaDamagedAtStartIsRebuilt(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			nodes, dirs := testCluster(t)
-			topic := createSmallSegments(t, nodes[0], "orders", 1, 3)
-			want := produce(t, nodes, topic, 0, 14)
-			sameFrames(t, nodes, topic, 0)
-			old := replicaOn(&topic.Partitions[0], 3)
-			if err := nodes[2].Close(ctxFor(t)); err != nil {
-				t.Fatal(err)
-			}
-			damage(t, dirs[2], old.ID)
-			restart(t, nodes, 2)
-			testkit.Until(t, "rebuilt", func() bool { return nodes[2].Status().Rebuilt == 1 })
-			whole(t, nodes, topic)
-			_, mp, _ := nodes[2].Image().Lookup(topic.ID, 0)
-			if now := replicaOn(mp, 3); now == old {
-				t.Fatalf("replica %v is still the damaged one", now)
-			}
-			want = append(want, produce(t, nodes, topic, 0, 3)...)
-			sameFrames(t, nodes, topic, 0)
-			holds(t, nodes, topic, 0, want)
+			awakeAndAsleep(t, func(t *testing.T, state sleepState) {
+				nodes, dirs := testCluster(t)
+				topic := createSmallSegments(t, nodes[0], "orders", 1, 3)
+				want := produce(t, nodes, topic, 0, 14)
+				sameFrames(t, nodes, topic, 0)
+				state.enter(t, nodes, topic)
+				old := replicaOn(&topic.Partitions[0], 3)
+				if err := nodes[2].Close(ctxFor(t)); err != nil {
+					t.Fatal(err)
+				}
+				damage(t, dirs[2], old.ID)
+				restart(t, nodes, 2)
+				testkit.Until(t, "rebuilt", func() bool { return nodes[2].Status().Rebuilt == 1 })
+				whole(t, nodes, topic)
+				_, mp, _ := nodes[2].Image().Lookup(topic.ID, 0)
+				if now := replicaOn(mp, 3); now == old {
+					t.Fatalf("replica %v is still the damaged one", now)
+				}
+				want = append(want, produce(t, nodes, topic, 0, 3)...)
+				sameFrames(t, nodes, topic, 0)
+				holds(t, nodes, topic, 0, want)
+			})
 		})
 	}
 }
 
 // The leader has a damaged replica replaced, and its response is lost. The successor still counts as rebuilt.
 func TestRebuiltThoughTheAnswerIsLost(t *testing.T) {
-	t.Parallel()
+	awakeAndAsleep(t, testRebuiltThoughTheAnswerIsLost)
+}
+
+func testRebuiltThoughTheAnswerIsLost(t *testing.T, state sleepState) {
 	nodes, dirs := testCluster(t)
 	topic := create(t, nodes[0], "orders", 1, 3)
 	produce(t, nodes, topic, 0, 2)
+	state.enter(t, nodes, topic)
 	old := replicaOn(&topic.Partitions[0], 3)
 	if err := nodes[2].Close(ctxFor(t)); err != nil {
 		t.Fatal(err)
@@ -386,51 +396,58 @@ func TestLeaderWithAFlippedBitIsRebuilt(t *testing.T) {
 	t.Parallel()
 	for name, pos := range map[string]int64{"in a record": 300, "before the CRC": 5, "in the length": 10} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			nodes, dirs := testCluster(t)
-			topic := createSmallSegments(t, nodes[0], "orders", 1, 3)
-			want := produce(t, nodes, topic, 0, 14)
-			sameFrames(t, nodes, topic, 0)
-			for i := range nodes {
-				if err := nodes[i].Close(ctxFor(t)); err != nil {
-					t.Fatal(err)
+			awakeAndAsleep(t, func(t *testing.T, state sleepState) {
+				nodes, dirs := testCluster(t)
+				topic := createSmallSegments(t, nodes[0], "orders", 1, 3)
+				want := produce(t, nodes, topic, 0, 14)
+				sameFrames(t, nodes, topic, 0)
+				state.enter(t, nodes, topic)
+				for i := range nodes {
+					if err := nodes[i].Close(ctxFor(t)); err != nil {
+						t.Fatal(err)
+					}
 				}
-			}
-			nodes = startAll(t, dirs, 0)
-			on, p := leaderOf(t, nodes, topic, 0)
-			// In a batch of a closed segment, which nothing has read since the start.
-			file := replicaFiles(t, on.opt.DataDir, replicaOn(&topic.Partitions[0], on.self).ID, ".log")[1]
-			flipBit(t, file, batchAt(t, file, 1)+pos, 2)
-			testkit.Until(t, "it is read there", func() bool {
-				got, err := consume(p)
-				if lostLead(err) {
-					_, leader := leaderOf(t, nodes, topic, 0)
-					_ = leader.TransferLeadership(ctxFor(t), replicaOn(&topic.Partitions[0], on.self))
-					return false
+				nodes = startAll(t, dirs, 0)
+				state.enter(t, nodes, topic)
+				on, p := leaderOf(t, nodes, topic, 0)
+				// In a batch of a closed segment, which nothing has read since the start.
+				file := replicaFiles(t, on.opt.DataDir, replicaOn(&topic.Partitions[0], on.self).ID, ".log")[1]
+				flipBit(t, file, batchAt(t, file, 1)+pos, 2)
+				testkit.Until(t, "it is read there", func() bool {
+					got, err := consume(p)
+					if lostLead(err) {
+						_, leader := leaderOf(t, nodes, topic, 0)
+						_ = leader.TransferLeadership(ctxFor(t), replicaOn(&topic.Partitions[0], on.self))
+						return false
+					}
+					if !errors.Is(err, partition.ErrStorage) || !slices.Equal(got, want[:len(got)]) {
+						t.Fatalf("%d values read, then %v", len(got), err)
+					}
+					return true
+				})
+				if !partition.IsDamage(p.Err()) {
+					t.Fatalf("the leader goes on: %v", p.Err())
 				}
-				if !errors.Is(err, partition.ErrStorage) || !slices.Equal(got, want[:len(got)]) {
-					t.Fatalf("%d values read, then %v", len(got), err)
-				}
-				return true
+				testkit.Until(t, "rebuilt", func() bool { return on.Status().Rebuilt == 1 })
+				whole(t, nodes, topic)
+				sameFrames(t, nodes, topic, 0)
+				holds(t, nodes, topic, 0, want)
 			})
-			if !partition.IsDamage(p.Err()) {
-				t.Fatalf("the leader goes on: %v", p.Err())
-			}
-			testkit.Until(t, "rebuilt", func() bool { return on.Status().Rebuilt == 1 })
-			whole(t, nodes, topic)
-			sameFrames(t, nodes, topic, 0)
-			holds(t, nodes, topic, 0, want)
 		})
 	}
 }
 
 // A closed segment that is deleted under a running leader is found by the first reader, and the replica is rebuilt.
 func TestLeaderWithoutASegmentIsRebuilt(t *testing.T) {
-	t.Parallel()
+	awakeAndAsleep(t, testLeaderWithoutASegmentIsRebuilt)
+}
+
+func testLeaderWithoutASegmentIsRebuilt(t *testing.T, state sleepState) {
 	nodes, _ := testCluster(t)
 	topic := createSmallSegments(t, nodes[0], "orders", 1, 3)
 	want := produce(t, nodes, topic, 0, 14)
 	sameFrames(t, nodes, topic, 0)
+	state.enter(t, nodes, topic)
 	on, p := leaderOf(t, nodes, topic, 0)
 	if err := os.Remove(replicaFiles(t, on.opt.DataDir, replicaOn(&topic.Partitions[0], on.self).ID, ".log")[1]); err != nil {
 		t.Fatal(err)
@@ -475,11 +492,15 @@ func batchAt(t *testing.T, file string, n int) int64 {
 // Two of three replicas are damaged. Nothing is replaced, because no majority can vouch for the log, and the brokers
 // report that. The third replica is untouched until an operator recovers from it. The others are then rebuilt from it.
 func TestNothingIsRebuiltWithoutAMajority(t *testing.T) {
-	t.Parallel()
+	awakeAndAsleep(t, testNothingIsRebuiltWithoutAMajority)
+}
+
+func testNothingIsRebuiltWithoutAMajority(t *testing.T, state sleepState) {
 	nodes, dirs := testCluster(t)
 	topic := createSmallSegments(t, nodes[0], "orders", 1, 3)
 	want := produce(t, nodes, topic, 0, 10)
 	sameFrames(t, nodes, topic, 0)
+	state.enter(t, nodes, topic)
 	for i := range nodes {
 		if err := nodes[i].Close(ctxFor(t)); err != nil {
 			t.Fatal(err)
@@ -526,12 +547,14 @@ func TestNothingIsRebuiltWithoutAMajority(t *testing.T) {
 
 // The scrubber finds damage in data that is never read, a flipped bit in a follower's closed segment, and repairs what
 // it can.
-func TestScrubFindsDamage(t *testing.T) {
-	t.Parallel()
+func TestScrubFindsDamage(t *testing.T) { awakeAndAsleep(t, testScrubFindsDamage) }
+
+func testScrubFindsDamage(t *testing.T, state sleepState) {
 	nodes, dirs := testCluster(t)
 	topic := createSmallSegments(t, nodes[0], "orders", 1, 3)
 	want := produce(t, nodes, topic, 0, 14)
 	sameFrames(t, nodes, topic, 0)
+	state.enter(t, nodes, topic)
 	leader, _ := leaderOf(t, nodes, topic, 0)
 	i := int(leader.self) % 3 // a follower
 	n, old := nodes[i], replicaOn(&topic.Partitions[0], nodes[i].self)
@@ -555,6 +578,7 @@ func TestScrubFindsDamage(t *testing.T) {
 	if p, ok := n.Partition(topic.ID, 0); !ok || p.Err() != nil {
 		t.Fatal("the replica stopped over what can be mended")
 	}
+	state.enter(t, nodes, topic)
 	file := replicaFiles(t, dirs[i], old.ID, ".log")[0]
 	flipBit(t, file, batchAt(t, file, 2)+100_000, 7)
 	if err := n.scrubber.pass(ctxFor(t)); err != nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
@@ -37,7 +38,7 @@ func TestLargeReplicaGoesLittleByLittle(t *testing.T) {
 			}
 		}
 		start := func() *replicaTable {
-			rs, err := newReplicaTable(&openedHost{}, slowRemovals{disk}, "/topics", 1, 7, testLogger())
+			rs, err := newReplicaTable(&openedHost{}, slowRemovals{disk}, "/topics", 1, 7, testbed.Logger(t, 1))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -79,7 +80,7 @@ func TestHalfMadeReplicaIsRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	rs, err := newReplicaTable(&openedHost{}, disk, "/topics", 1, 7, testLogger())
+	rs, err := newReplicaTable(&openedHost{}, disk, "/topics", 1, 7, testbed.Logger(t, 1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,7 +109,7 @@ func TestReplicaIsNotRemovedWhileItIsOpened(t *testing.T) {
 			t.Fatal(err)
 		}
 		h := &slowHost{open: make(chan struct{})}
-		rs, err := newReplicaTable(h, disk, "/topics", 1, 7, testLogger())
+		rs, err := newReplicaTable(h, disk, "/topics", 1, 7, testbed.Logger(t, 1))
 		if err != nil {
 			t.Fatal(err)
 		}

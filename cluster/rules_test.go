@@ -11,6 +11,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 	"github.com/balsa-broker/balsa/partition"
@@ -70,7 +71,7 @@ func (h *openedHost) replicaOpened(*replica)               {}
 // Rule 1: a replica that was given to another disk of this broker is not made on this one.
 func TestRule1ReplicasOfAnotherDisk(t *testing.T) {
 	h := &openedHost{}
-	rs, err := newReplicaTable(h, crashfs.New(1), "/topics", 1, 7, testLogger())
+	rs, err := newReplicaTable(h, crashfs.New(1), "/topics", 1, 7, testbed.Logger(t, 1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +95,7 @@ func TestRule1OldMetadataMakesNoReplica(t *testing.T) {
 	if err := fs.MkdirAll("/topics/t-1-12", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	rs, err := newReplicaTable(h, fs, "/topics", 1, 7, testLogger())
+	rs, err := newReplicaTable(h, fs, "/topics", 1, 7, testbed.Logger(t, 1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,7 +124,7 @@ func TestRule13ChosenIsOpenedByNewMetadata(t *testing.T) {
 	if err := fs.MkdirAll("/topics/t-0-11", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	rs, err := newReplicaTable(h, fs, "/topics", 1, 7, testLogger())
+	rs, err := newReplicaTable(h, fs, "/topics", 1, 7, testbed.Logger(t, 1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,7 +149,7 @@ func TestNewestAsideStays(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	rs, err := newReplicaTable(&openedHost{}, fs, "/topics", 1, 7, testLogger())
+	rs, err := newReplicaTable(&openedHost{}, fs, "/topics", 1, 7, testbed.Logger(t, 1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -161,7 +162,7 @@ func TestNewestAsideStays(t *testing.T) {
 
 // Rule 3: metadata of another cluster is not followed, and the disk keeps its cluster's ID.
 func TestRule3MetadataOfAnotherCluster(t *testing.T) {
-	n := &Node{log: testLogger()}
+	n := &Node{log: testbed.Logger(t, 1)}
 	ours := "ours"
 	n.cluster.Store(&ours)
 	img := meta.NewImage()

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 )
 
 func topicACL(name string) meta.ACL {
@@ -25,8 +26,9 @@ func sha256User(name string) meta.UserChange {
 }
 
 // Whichever broker is asked: when a change of users or ACLs returns, it counts on all.
-func TestChangeUsersAndACLs(t *testing.T) {
-	t.Parallel()
+func TestChangeUsersAndACLs(t *testing.T) { testbed.Simulate(t, testChangeUsersAndACLs) }
+
+func testChangeUsersAndACLs(t *testing.T) {
 	nodes, _ := testCluster(t)
 	for i, n := range nodes {
 		user, acl := sha256User(fmt.Sprint("user", i)), topicACL(fmt.Sprint("topic", i))
@@ -67,8 +69,9 @@ func TestLargeChangesOfACLsAreSplit(t *testing.T) {
 }
 
 // A cluster that may have older brokers refuses at once, and names the command that helps.
-func TestSecurityNeedsItsLevel(t *testing.T) {
-	t.Parallel()
+func TestSecurityNeedsItsLevel(t *testing.T) { testbed.Simulate(t, testSecurityNeedsItsLevel) }
+
+func testSecurityNeedsItsLevel(t *testing.T) {
 	n := featureNode(t, 1, t.TempDir(), 1, map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: meta.SecurityLevel - 1}})
 	waitReady(t, n)
 	for _, err := range []error{

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -12,9 +11,9 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
@@ -49,15 +48,12 @@ func (c *sleepyCluster) startAll() {
 
 func (c *sleepyCluster) start(i int) *Node {
 	c.t.Helper()
-	cfg, err := config.NewBroker(map[string]string{
+	cfg := testbed.Config(c.t, map[string]string{
 		"balsa.replica.sleep.ms": "100", "balsa.scrub.bytes.per.second": "1000000000",
 	})
-	testkit.Must(c.t, err)
-	id := int32(i + 1)
 	o := Options{
-		Config: cfg, NodeID: id, DataDir: c.dirs[i], ClusterListen: loopback.Any(c.t), GossipListen: loopback.Any(c.t),
-		BootstrapExpect: len(c.nodes), Version: "test", Logger: testLogger().With("on", id),
-		Timing: timing.Settings{Retention: 200 * time.Millisecond}, ReserveBytes: 1 << 20,
+		Config: cfg, NodeID: int32(i + 1), DataDir: c.dirs[i], BootstrapExpect: len(c.nodes),
+		Timing: timing.Settings{Retention: 200 * time.Millisecond},
 	}
 	for _, n := range c.live() {
 		o.Join = append(o.Join, n.gossip.Addr)
@@ -65,9 +61,7 @@ func (c *sleepyCluster) start(i int) *Node {
 	if c.modify != nil {
 		c.modify(&o)
 	}
-	c.nodes[i], err = Start(context.Background(), o)
-	testkit.Must(c.t, err)
-	c.t.Cleanup(c.nodes[i].Kill)
+	c.nodes[i] = startNode(c.t, o)
 	return c.nodes[i]
 }
 
@@ -80,22 +74,9 @@ func (c *sleepyCluster) live() []*Node {
 	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *Node) bool { return n == nil })
 }
 
-// untilAsleep waits until no replica runs, and every live broker knows a stand-in for every partition of the topic.
 func (c *sleepyCluster) untilAsleep(topic *meta.Topic) {
 	c.t.Helper()
-	testkit.Until(c.t, "all replicas sleep", func() bool {
-		for _, n := range c.live() {
-			if s := n.Status(); s.Awake > 0 || s.Opening > 0 {
-				return false
-			}
-			for i := range topic.Partitions {
-				if !n.Asleep(topic.ID, int32(i)) {
-					return false
-				}
-			}
-		}
-		return true
-	})
+	untilAsleep(c.t, c.live(), topic)
 }
 
 // untilLedBy waits until all live brokers name a broker as the leader of partition 0, and until that broker serves.
@@ -140,8 +121,9 @@ func (c *sleepyCluster) replicaDirs(i int) []string {
 }
 
 // New partitions have leaders but no directories. Reading and verifying them wakes nothing.
-func TestNewPartitionsSleep(t *testing.T) {
-	t.Parallel()
+func TestNewPartitionsSleep(t *testing.T) { testbed.Simulate(t, testNewPartitionsSleep) }
+
+func testNewPartitionsSleep(t *testing.T) {
 	c := newSleepyCluster(t, 3, nil)
 	topic := create(t, c.nodes[0], "new", 300, 3)
 	c.untilAsleep(topic)
@@ -179,7 +161,10 @@ func TestNewPartitionsSleep(t *testing.T) {
 // A failover, a restart, a drain, and a restart of all brokers move the leader of a sleeping partition without waking
 // it.
 func TestSleepingLeaderMovesWithoutElections(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testSleepingLeaderMovesWithoutElections)
+}
+
+func testSleepingLeaderMovesWithoutElections(t *testing.T) {
 	c := newSleepyCluster(t, 3, nil)
 	topic := c.written("t")
 	epoch, _ := c.untilLedBy(topic, 1).Leading()
@@ -211,7 +196,10 @@ func TestSleepingLeaderMovesWithoutElections(t *testing.T) {
 
 // Rule L2: a voter confirms a term only if it is in no later one.
 func TestRuleL2VotersCompareTheirTerms(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleL2VotersCompareTheirTerms)
+}
+
+func testRuleL2VotersCompareTheirTerms(t *testing.T) {
 	c := newSleepyCluster(t, 3, nil)
 	topic := c.written("t")
 	n := c.nodes[0]
@@ -232,7 +220,10 @@ func TestRuleL2VotersCompareTheirTerms(t *testing.T) {
 // Rule L4: a replica without a directory is unwritten only if it cannot have voted. Otherwise it is lost, and is
 // replaced although nobody uses the partition (rule L6).
 func TestRuleL4LostDirectoryIsNotUnwritten(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleL4LostDirectoryIsNotUnwritten)
+}
+
+func testRuleL4LostDirectoryIsNotUnwritten(t *testing.T) {
 	c := newSleepyCluster(t, 3, nil)
 	topic := c.written("t")
 	for i, loseVotes := range []bool{false, true} {
@@ -259,7 +250,10 @@ func TestRuleL4LostDirectoryIsNotUnwritten(t *testing.T) {
 
 // Rule L5: retention deletes the records of a sleeping partition after its leader's broker has died.
 func TestRuleL5RetentionAfterAFailover(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleL5RetentionAfterAFailover)
+}
+
+func testRuleL5RetentionAfterAFailover(t *testing.T) {
 	c := newSleepyCluster(t, 3, nil)
 	topic := c.written("t")
 	c.kill(0)
@@ -276,7 +270,10 @@ func TestRuleL5RetentionAfterAFailover(t *testing.T) {
 
 // Rule L6: a replica that missed writes catches up, and a damaged one is found and replaced, without any client.
 func TestRuleL6SleepingReplicasAreRepaired(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleL6SleepingReplicasAreRepaired)
+}
+
+func testRuleL6SleepingReplicasAreRepaired(t *testing.T) {
 	c := newSleepyCluster(t, 3, nil)
 	topic := c.written("t")
 	c.kill(2)
@@ -303,7 +300,10 @@ func TestRuleL6SleepingReplicasAreRepaired(t *testing.T) {
 // A replaced disk gets all its replicas at once. They stay closed while their groups sleep, even without a stand-in,
 // unless a recovery asks for them.
 func TestNewReplicasWaitForSleepingGroups(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testNewReplicasWaitForSleepingGroups)
+}
+
+func testNewReplicasWaitForSleepingGroups(t *testing.T) {
 	c := newSleepyCluster(t, 3, nil)
 	n := c.nodes[0]
 	topic := placed(t, n, "t", 1, 2)
@@ -333,12 +333,15 @@ func TestNewReplicasWaitForSleepingGroups(t *testing.T) {
 // A broker that starts with stale metadata may have 100,000 replicas without a directory. They count as not open yet,
 // but the frequent walks over the pending replicas skip them.
 func TestUnwrittenReplicasAreNotPendingDuringAStart(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testUnwrittenReplicasAreNotPendingDuringAStart)
+}
+
+func testUnwrittenReplicasAreNotPendingDuringAStart(t *testing.T) {
 	c := newSleepyCluster(t, 3, nil)
 	topic := placed(t, c.nodes[0], "t", 1, 2, 3)
 	c.untilAsleep(topic)
 	img := c.nodes[0].Image()
-	rs, err := newReplicaTable(c.nodes[0], vfs.OS(), t.TempDir(), 1, img.Brokers[1].Incarnation, testLogger())
+	rs, err := newReplicaTable(c.nodes[0], vfs.OS(), t.TempDir(), 1, img.Brokers[1].Incarnation, testbed.Logger(t, 1))
 	testkit.Must(t, err)
 	rs.sleep = unwrittenRules{}
 
@@ -361,7 +364,10 @@ func (unwrittenRules) kindOf(*replica, *meta.Topic, *meta.Partition) (restKind, 
 
 // Rule L7: nothing sleeps until every broker understands it.
 func TestRuleL7NothingSleepsBeforeTheUpgrade(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleL7NothingSleepsBeforeTheUpgrade)
+}
+
+func testRuleL7NothingSleepsBeforeTheUpgrade(t *testing.T) {
 	c := newSleepyCluster(t, 1, func(o *Options) {
 		o.Features = map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: meta.LightLevel - 1}}
 	})
@@ -378,8 +384,9 @@ func TestRuleL7NothingSleepsBeforeTheUpgrade(t *testing.T) {
 }
 
 // Turning the setting off wakes every partition, and new partitions then start at once.
-func TestSleepCanBeTurnedOff(t *testing.T) {
-	t.Parallel()
+func TestSleepCanBeTurnedOff(t *testing.T) { testbed.Simulate(t, testSleepCanBeTurnedOff) }
+
+func testSleepCanBeTurnedOff(t *testing.T) {
 	c := newSleepyCluster(t, 3, nil)
 	c.written("written")
 	unwritten := create(t, c.nodes[0], "unwritten", 3, 3)
@@ -394,7 +401,10 @@ func TestSleepCanBeTurnedOff(t *testing.T) {
 
 // Sleeping and unwritten partitions are reassigned, and sleep again on their new brokers.
 func TestSleepingPartitionsAreReassigned(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testSleepingPartitionsAreReassigned)
+}
+
+func testSleepingPartitionsAreReassigned(t *testing.T) {
 	c := newSleepyCluster(t, 3, nil)
 	written, unwritten := placed(t, c.nodes[0], "written", 1, 2), placed(t, c.nodes[0], "unwritten", 1, 2)
 	produceOne(t, c.nodes, written, 0, "first")
@@ -411,8 +421,9 @@ func TestSleepingPartitionsAreReassigned(t *testing.T) {
 }
 
 // A burst of writes is served in turn. Above the limit on awake replicas, idle ones sleep long before their time.
-func TestBurstOfWakes(t *testing.T) {
-	t.Parallel()
+func TestBurstOfWakes(t *testing.T) { testbed.Simulate(t, testBurstOfWakes) }
+
+func testBurstOfWakes(t *testing.T) {
 	c := newSleepyCluster(t, 1, func(o *Options) { o.Config, o.MaxAwake = config.Default(), 20 })
 	n := c.nodes[0]
 	setSleepTime(t, n, 24*time.Hour)
@@ -435,7 +446,10 @@ func TestBurstOfWakes(t *testing.T) {
 
 // While wakes wait, an idle leader sleeps long before its time. If it is then written again, it stays awake.
 func TestIdleLeadersYieldToABacklogOnce(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testIdleLeadersYieldToABacklogOnce)
+}
+
+func testIdleLeadersYieldToABacklogOnce(t *testing.T) {
 	c := newSleepyCluster(t, 1, func(o *Options) { o.Config = config.Default() })
 	n := c.nodes[0]
 	setSleepTime(t, n, 24*time.Hour)
@@ -557,7 +571,10 @@ func TestElectionWindow(t *testing.T) {
 }
 
 func TestClientsDoNotStarveBackgroundWork(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testClientsDoNotStarveBackgroundWork)
+}
+
+func testClientsDoNotStarveBackgroundWork(t *testing.T) {
 	n := newSleepyCluster(t, 1, nil).nodes[0]
 	var st starter
 	st.init(n.sleep)
@@ -575,7 +592,10 @@ func TestClientsDoNotStarveBackgroundWork(t *testing.T) {
 
 // Groups that were woken to change their members sleep again at once, which admits the next ones.
 func TestBackgroundWorkTakesTurns(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testBackgroundWorkTakesTurns)
+}
+
+func testBackgroundWorkTakesTurns(t *testing.T) {
 	c := newSleepyCluster(t, 2, func(o *Options) { o.Config = config.Default() })
 	n := c.nodes[0]
 	setSleepTime(t, n, 24*time.Hour)
@@ -600,6 +620,10 @@ func TestBackgroundWorkTakesTurns(t *testing.T) {
 
 // A replica can be loaded after a change of settings was handled, but before the replica table has seen that image.
 func TestAReplicaThatLoadsDuringAChangeGetsTheNewSettings(t *testing.T) {
+	testbed.Simulate(t, testAReplicaThatLoadsDuringAChangeGetsTheNewSettings)
+}
+
+func testAReplicaThatLoadsDuringAChangeGetsTheNewSettings(t *testing.T) {
 	n := newSleepyCluster(t, 1, nil).nodes[0]
 	n.Kill() // The test takes the place of the image loop.
 	id := meta.TopicID{1}

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -16,20 +15,22 @@ import (
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 	"github.com/balsa-broker/balsa/segment"
 )
 
 // A damaged file of votes: the broker comes up, and each of its replicas is rebuilt under another id.
-func TestDamagedVotesAreRebuilt(t *testing.T) {
-	t.Parallel()
+func TestDamagedVotesAreRebuilt(t *testing.T) { awakeAndAsleep(t, testDamagedVotesAreRebuilt) }
+
+func testDamagedVotesAreRebuilt(t *testing.T, state sleepState) {
 	nodes, dirs := testCluster(t)
 	topic := create(t, nodes[0], "orders", 4, 3)
 	want := produce(t, nodes, topic, 0, 2)
 	sameFrames(t, nodes, topic, 0)
+	state.enter(t, nodes, topic)
 	if err := nodes[1].Close(ctxFor(t)); err != nil {
 		t.Fatal(err)
 	}
@@ -47,14 +48,14 @@ func TestDamagedVotesAreRebuilt(t *testing.T) {
 }
 
 // stopped returns the directory of a closed single broker with a topic "one", and the contents of its partition 0.
-func stopped(t *testing.T, partitions int32) (dir string, topic *meta.Topic, want []string) {
+func stopped(t *testing.T, partitions int32, state sleepState) (dir string, topic *meta.Topic, want []string) {
 	t.Helper()
 	dir = t.TempDir()
 	n := testNode(t, 1, dir, 1)
 	waitReady(t, n)
-	stayAwake(t, n) // a sleeping replica is not closed when its broker stops
 	topic = create(t, n, "one", partitions, 1)
 	want = produce(t, []*Node{n}, topic, 0, 2)
+	state.enter(t, []*Node{n}, topic)
 	if err := n.Close(ctxFor(t)); err != nil {
 		t.Fatal(err)
 	}
@@ -63,8 +64,11 @@ func stopped(t *testing.T, partitions int32) (dir string, topic *meta.Topic, wan
 
 // A single broker can lose its votes file, because its replicas have no other voter.
 func TestDamagedVotesOfASingleBroker(t *testing.T) {
-	t.Parallel()
-	dir, topic, want := stopped(t, 2)
+	awakeAndAsleep(t, testDamagedVotesOfASingleBroker)
+}
+
+func testDamagedVotesOfASingleBroker(t *testing.T, state sleepState) {
+	dir, topic, want := stopped(t, 2, state)
 	flipBit(t, filepath.Join(dir, datadir.VotesFile), 20, 1)
 	n := testNode(t, 1, dir, 1)
 	waitReady(t, n)
@@ -78,7 +82,7 @@ func TestDamagedVotesOfASingleBroker(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = Start(context.Background(), Options{NodeID: 1, DataDir: dir, ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), BootstrapExpect: 1})
+	_, err = tryStart(t, Options{NodeID: 1, DataDir: dir, BootstrapExpect: 1})
 	if err == nil || !strings.Contains(err.Error(), "No other broker") {
 		t.Fatalf("started: %v", err)
 	}
@@ -91,9 +95,11 @@ func TestDamagedVotesOfASingleBroker(t *testing.T) {
 // since a clean shutdown are served as usual. The others can be recovered from their logs, automatically if they have
 // one replica.
 func TestDamagedJournalsOfAllBrokers(t *testing.T) {
-	t.Parallel()
+	awakeAndAsleep(t, testDamagedJournalsOfAllBrokers)
+}
+
+func testDamagedJournalsOfAllBrokers(t *testing.T, state sleepState) {
 	nodes, dirs := testCluster(t)
-	stayAwake(t, nodes[0]) // a log that ends at its sleep point is known to be complete
 	idle, written, single := create(t, nodes[0], "idle", 1, 3), create(t, nodes[0], "written", 1, 3), create(t, nodes[0], "single", 1, 1)
 	want := make(map[*meta.Topic][]string)
 	for _, topic := range []*meta.Topic{idle, written, single} {
@@ -102,6 +108,7 @@ func TestDamagedJournalsOfAllBrokers(t *testing.T) {
 	for _, topic := range []*meta.Topic{idle, written} {
 		sameFrames(t, nodes, topic, 0)
 	}
+	state.enter(t, nodes, idle, written, single)
 	for _, n := range nodes {
 		if err := n.Close(ctxFor(t)); err != nil {
 			t.Fatal(err)
@@ -136,6 +143,10 @@ func TestDamagedJournalsOfAllBrokers(t *testing.T) {
 	}
 	check(idle)
 	check(single)
+	if state == whileAsleep { // a log that ends at its sleep point is known to be complete
+		check(written)
+		return
+	}
 	testkit.Until(t, "an operator's word", func() bool {
 		plan, err := nodes[0].Recovery.RecoverPartition(ctxFor(t), "written", 0, -1, true)
 		return err == nil && plan.Chosen
@@ -145,9 +156,13 @@ func TestDamagedJournalsOfAllBrokers(t *testing.T) {
 
 // A damaged log of the controller's member: the broker comes back as another member, and its replicas stay as they are.
 func TestDamagedControllerMemberComesBack(t *testing.T) {
-	t.Parallel()
+	awakeAndAsleep(t, testDamagedControllerMemberComesBack)
+}
+
+func testDamagedControllerMemberComesBack(t *testing.T, state sleepState) {
 	nodes, dirs := testCluster(t)
 	topic := create(t, nodes[0], "orders", 3, 3)
+	state.enter(t, nodes, topic)
 	i := int(controllerOf(t, nodes)) - 1 // the leader itself
 	if err := nodes[i].Close(ctxFor(t)); err != nil {
 		t.Fatal(err)
@@ -182,8 +197,9 @@ func TestDamagedControllerMemberComesBack(t *testing.T) {
 
 // Somebody puts balsa.meta back from before the log was damaged: the broker does not come back as the member that it was last, which
 // has voted.
-func TestOldIdentityIsPutBack(t *testing.T) {
-	t.Parallel()
+func TestOldIdentityIsPutBack(t *testing.T) { testbed.Simulate(t, testOldIdentityIsPutBack) }
+
+func testOldIdentityIsPutBack(t *testing.T) {
 	nodes, dirs := testCluster(t)
 	const i = 2
 	files := []string{filepath.Join(dirs[i], datadir.MetaFile), filepath.Join(dirs[i], datadir.MetaCopy)}
@@ -222,7 +238,8 @@ func TestRule10JournalSwitchedOff(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			n := &storage{opt: &Options{FS: fs, DataDir: "/data", JournalFrom: 1}, log: testLogger(), syncer: segment.NewSyncer(1)}
+			o := &Options{FS: fs, DataDir: "/data", JournalFrom: 1}
+			n := &storage{opt: o, log: testbed.Logger(t, 1), syncer: segment.NewSyncer(1)}
 			n.journal, err = n.openJournal(cfg.JournalBytes())
 			return n, err
 		}
@@ -273,8 +290,11 @@ func TestRule10JournalSwitchedOff(t *testing.T) {
 
 // The controller commits the end of a recovery but responds late. The replica continues, and no new choice is made.
 func TestRecoveryEndsThoughTheAnswerIsLate(t *testing.T) {
-	t.Parallel()
-	dir, topic, want := stopped(t, 1)
+	testbed.Simulate(t, testRecoveryEndsThoughTheAnswerIsLate)
+}
+
+func testRecoveryEndsThoughTheAnswerIsLate(t *testing.T) {
+	dir, topic, want := stopped(t, 1, whileAwake) // a sleeping replica needs no recovery
 	state := filepath.Join(dir, datadir.TopicsDir, replicaDirName("one", 0, topic.Partitions[0].Replicas[0].ID), "state")
 	if err := errors.Join(os.Remove(state), os.MkdirAll(filepath.Join(dir, datadir.JournalDir), 0o755),
 		os.WriteFile(filepath.Join(dir, datadir.JournalDir, "journal-left"), []byte("damaged"), 0o644)); err != nil {
@@ -282,8 +302,8 @@ func TestRecoveryEndsThoughTheAnswerIsLate(t *testing.T) {
 	}
 	var started atomic.Pointer[Node]
 	var once sync.Once
-	n, err := Start(context.Background(), Options{
-		NodeID: 1, DataDir: dir, ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), BootstrapExpect: 1, Logger: testLogger(),
+	n := startNode(t, Options{
+		NodeID: 1, DataDir: dir, BootstrapExpect: 1,
 		ControllerStore: func() {
 			n := started.Load()
 			if n == nil {
@@ -294,10 +314,6 @@ func TestRecoveryEndsThoughTheAnswerIsLate(t *testing.T) {
 			}
 		},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(n.Kill)
 	started.Store(n)
 	holds(t, []*Node{n}, topic, 0, want)
 	if _, p, _ := n.Image().Lookup(topic.ID, 0); p.Losses != 1 {

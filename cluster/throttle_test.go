@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
@@ -95,8 +96,9 @@ func rates(t *testing.T, nodes []*Node, leader, follower int64) {
 
 // A new replica is copied at the throttled rate of either side, which may change meanwhile. In-sync replicas are not
 // throttled. The topic's throttle settings are removed when the reassignment ends.
-func TestThrottledReassignment(t *testing.T) {
-	t.Parallel()
+func TestThrottledReassignment(t *testing.T) { testbed.Simulate(t, testThrottledReassignment) }
+
+func testThrottledReassignment(t *testing.T) {
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()}
 	nodes := startAll(t, dirs, 3)
 	topic := placed(t, nodes[0], "t", 1, 2, 3)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
@@ -80,7 +81,10 @@ func (c *tieredCluster) tiering() (sum TieringStatus) {
 }
 
 func TestTieredTopicSurvivesAnOutageAndMovesItsTail(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testTieredTopicSurvivesAnOutageAndMovesItsTail)
+}
+
+func testTieredTopicSurvivesAnOutageAndMovesItsTail(t *testing.T) {
 	c := newTieredCluster(t, 3, nil)
 	topic := createTopic(t, c.nodes[0], tieredSpec(1, 2))
 
@@ -125,7 +129,10 @@ func TestTieredTopicSurvivesAnOutageAndMovesItsTail(t *testing.T) {
 }
 
 func TestSleepingTieredReplicasMakeRoomWithoutWaking(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testSleepingTieredReplicasMakeRoomWithoutWaking)
+}
+
+func testSleepingTieredReplicasMakeRoomWithoutWaking(t *testing.T) {
 	c := newTieredCluster(t, 1, nil)
 	topic := createTopic(t, c.nodes[0], tieredSpec(1))
 	c.write(topic, 4)
@@ -154,7 +161,10 @@ func TestSleepingTieredReplicasMakeRoomWithoutWaking(t *testing.T) {
 
 // Writes are rejected, so the active segment never fills.
 func TestFullDisksUploadTheirActiveSegments(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testFullDisksUploadTheirActiveSegments)
+}
+
+func testFullDisksUploadTheirActiveSegments(t *testing.T) {
 	c := newTieredCluster(t, 1, nil)
 	topic := createTopic(t, c.nodes[0], tieredSpec(1))
 	c.write(topic, 2)
@@ -165,7 +175,10 @@ func TestFullDisksUploadTheirActiveSegments(t *testing.T) {
 }
 
 func TestRuleT11NoTieringBeforeTheFeatureLevel(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleT11NoTieringBeforeTheFeatureLevel)
+}
+
+func testRuleT11NoTieringBeforeTheFeatureLevel(t *testing.T) {
 	c := newTieredCluster(t, 1, map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: meta.RemoteLevel - 1}})
 	_, errs := c.nodes[0].CreateTopics(ctxFor(t), []TopicSpec{tieredSpec(1)}, false)
 	placed(t, c.nodes[0], "plain", 1)
@@ -178,7 +191,10 @@ func TestRuleT11NoTieringBeforeTheFeatureLevel(t *testing.T) {
 }
 
 func TestTieringNeedsAnObjectStore(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testTieringNeedsAnObjectStore)
+}
+
+func testTieringNeedsAnObjectStore(t *testing.T) {
 	c := newSleepyCluster(t, 1, nil)
 	_, errs := c.nodes[0].CreateTopics(ctxFor(t), []TopicSpec{tieredSpec(1)}, false)
 	if _, ok := errors.AsType[*meta.Error](errs[0]); !ok || !strings.Contains(errs[0].Error(), "balsa.remote.url") {

@@ -6,12 +6,14 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // Topics of one request are placed beside each other and led on all brokers when it returns.
-func TestTopicsOfOneRequest(t *testing.T) {
-	t.Parallel()
+func TestTopicsOfOneRequest(t *testing.T) { testbed.Simulate(t, testTopicsOfOneRequest) }
+
+func testTopicsOfOneRequest(t *testing.T) {
 	nodes, _ := testCluster(t)
 	specs := []TopicSpec{{Name: "twice", Partitions: 1, ReplicationFactor: 1}, {Name: "twice", Partitions: 1, ReplicationFactor: 1}}
 	for i := range 9 {

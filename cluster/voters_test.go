@@ -1,34 +1,25 @@
 package cluster
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"testing"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // The controller group heals: its voters come to lie in different racks, one that is dead for long loses its vote to another broker, and a
 // drained controller hands over and votes no more while others can.
-func TestVotersHeal(t *testing.T) {
-	cfg, err := config.NewBroker(map[string]string{"balsa.controller.voter.timeout.ms": "1000"})
-	if err != nil {
-		t.Fatal(err)
-	}
+func TestVotersHeal(t *testing.T) { testbed.Simulate(t, testVotersHeal) }
+
+func testVotersHeal(t *testing.T) {
+	cfg := testbed.Config(t, map[string]string{"balsa.controller.voter.timeout.ms": "1000"})
 	var join []string
 	begin := func(id int32, dir, rack string, expect int) *Node {
-		n, err := Start(context.Background(), Options{
-			Config: cfg, NodeID: id, DataDir: dir, ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), Join: join, BootstrapExpect: expect, Rack: rack,
-			Version: "test", Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9000 + id}}, Logger: testLogger().With("on", id),
+		n := startNode(t, Options{
+			Config: cfg, NodeID: id, DataDir: dir, Join: join, BootstrapExpect: expect, Rack: rack,
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(n.Kill)
 		_, g := n.Addresses()
 		join = append(join, g)
 		return n
@@ -61,7 +52,10 @@ func TestVotersHeal(t *testing.T) {
 
 // A graceful shutdown transfers the controller's leadership to a live voter, even if other voters are down.
 func TestControllerGoesToALivingVoter(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testControllerGoesToALivingVoter)
+}
+
+func testControllerGoesToALivingVoter(t *testing.T) {
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
 	nodes := startAll(t, dirs, 3)
 	for round := range 3 {

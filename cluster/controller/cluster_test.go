@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,8 +18,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/transport"
-	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -42,7 +40,7 @@ func testContext(t *testing.T) context.Context {
 	return ctx
 }
 
-// net of brokers on loopback, each with its Mux.
+// testNet connects brokers, each with its own Mux.
 type testNet struct {
 	t  *testing.T
 	mu sync.Mutex
@@ -88,15 +86,13 @@ func (n *testNet) start(m Member, dir string, timing Timing, opt func(*Options))
 
 func (n *testNet) tryStart(m Member, dir string, timing Timing, opt func(*Options)) (*testBroker, error) {
 	n.t.Helper()
-	l, err := net.Listen("tcp", loopback.Any(n.t))
-	if err != nil {
-		n.t.Fatal(err)
-	}
-	logger := slog.New(slog.DiscardHandler)
-	if os.Getenv("BALSA_TEST_LOG") != "" {
-		logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("node", m.Node)
-	}
-	mux, err := transport.New(transport.Options{Node: m.Node, Incarnation: m.Incarnation, Listener: l, Resolve: n.resolve, Logger: logger})
+	host := testbed.NewHost(n.t)
+	l, err := host.Listen(host.ClusterListen)
+	testkit.Must(n.t, err)
+	logger := testbed.Logger(n.t, m.Node)
+	mux, err := transport.New(transport.Options{
+		Node: m.Node, Incarnation: m.Incarnation, Listener: l, Dial: host.Dial, Resolve: n.resolve, Logger: logger,
+	})
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -206,7 +202,9 @@ func topic(name string, nodes ...int32) meta.CreateTopic {
 }
 
 // One broker leads at once, without waiting for an election timeout: here it would be an hour.
-func TestSingleBroker(t *testing.T) {
+func TestSingleBroker(t *testing.T) { testbed.Simulate(t, testSingleBroker) }
+
+func testSingleBroker(t *testing.T) {
 	n, m := newNet(t), members(1)[0]
 	b := n.start(m, t.TempDir(), hidden, nil)
 	if b.HasState() || b.Image().ClusterID != "" {
@@ -248,6 +246,10 @@ func TestSingleBroker(t *testing.T) {
 
 // A creation is retried until it is answered, even if the topic was created and deleted in the meantime.
 func TestRepeatedCreationOfADeletedTopic(t *testing.T) {
+	testbed.Simulate(t, testRepeatedCreationOfADeletedTopic)
+}
+
+func testRepeatedCreationOfADeletedTopic(t *testing.T) {
 	m := members(1)
 	b := newNet(t).start(m[0], t.TempDir(), fast, nil)
 	if err := b.Bootstrap(t.Context(), m, "", nil); err != nil {
@@ -270,7 +272,9 @@ func TestRepeatedCreationOfADeletedTopic(t *testing.T) {
 }
 
 // The cluster ID is the first command, however early others are proposed, so metadata never lacks an ID.
-func TestClusterIDComesFirst(t *testing.T) {
+func TestClusterIDComesFirst(t *testing.T) { testbed.Simulate(t, testClusterIDComesFirst) }
+
+func testClusterIDComesFirst(t *testing.T) {
 	n, m := newNet(t), members(1)[0]
 	elected, goOn := make(chan struct{}), make(chan struct{})
 	b := n.start(m, t.TempDir(), hidden, func(o *Options) {
@@ -293,7 +297,9 @@ func TestClusterIDComesFirst(t *testing.T) {
 }
 
 // A leader whose first command did not get through in time tries again: raft leads, and would tell it nothing new.
-func TestLeadershipIsTriedAgain(t *testing.T) {
+func TestLeadershipIsTriedAgain(t *testing.T) { testbed.Simulate(t, testLeadershipIsTriedAgain) }
+
+func testLeadershipIsTriedAgain(t *testing.T) {
 	n, m := newNet(t), members(1)[0]
 	failures := 3
 	b := n.start(m, t.TempDir(), hidden, func(o *Options) {
@@ -311,7 +317,9 @@ func TestLeadershipIsTriedAgain(t *testing.T) {
 	b.register()
 }
 
-func TestThreeBrokers(t *testing.T) {
+func TestThreeBrokers(t *testing.T) { testbed.Simulate(t, testThreeBrokers) }
+
+func testThreeBrokers(t *testing.T) {
 	bs := startThree(t, nil)
 	id := leaderOf(t, bs).Image().ClusterID
 	next := int64(0)
@@ -373,7 +381,9 @@ func TestThreeBrokers(t *testing.T) {
 
 // What is decided is in every broker's image at once, not when Raft next tells its followers what is committed: here that would
 // be in an hour.
-func TestDecisionsSpreadAtOnce(t *testing.T) {
+func TestDecisionsSpreadAtOnce(t *testing.T) { testbed.Simulate(t, testDecisionsSpreadAtOnce) }
+
+func testDecisionsSpreadAtOnce(t *testing.T) {
 	bs := startThreeTimed(t, Timing{Heartbeat: 5 * time.Second, Lease: 5 * time.Second, Commit: time.Hour}, nil) // a new leader would tell nobody either
 	for _, b := range bs {
 		b.register()
@@ -393,6 +403,10 @@ func same(t *testing.T, a, b *testBroker) {
 }
 
 func TestProposeEndsWithItsContext(t *testing.T) {
+	testbed.Simulate(t, testProposeEndsWithItsContext)
+}
+
+func testProposeEndsWithItsContext(t *testing.T) {
 	bs := startThree(t, nil)
 	leader := leaderOf(t, bs)
 	rest := others(bs, leader)
@@ -429,6 +443,10 @@ func (s *failingOpen) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error)
 
 // A member that cannot read a received snapshot must not apply the entries after it. It has everything after a restart.
 func TestSnapshotThatIsNotRestored(t *testing.T) {
+	testbed.Simulate(t, testSnapshotThatIsNotRestored)
+}
+
+func testSnapshotThatIsNotRestored(t *testing.T) {
 	small := func(o *Options) { o.Timing.TrailingLogs = 1 }
 	n, ms := newNet(t), members(1, 2)
 	first := n.start(ms[0], t.TempDir(), fast, small)
@@ -460,7 +478,9 @@ func TestSnapshotThatIsNotRestored(t *testing.T) {
 }
 
 // A broker that joins late gets the metadata by a snapshot, as a member without a vote.
-func TestSnapshotToNewMember(t *testing.T) {
+func TestSnapshotToNewMember(t *testing.T) { testbed.Simulate(t, testSnapshotToNewMember) }
+
+func testSnapshotToNewMember(t *testing.T) {
 	small := func(o *Options) { o.Timing.TrailingLogs = 1 }
 	n, m := newNet(t), members(1)[0]
 	first := n.start(m, t.TempDir(), fast, small)
@@ -521,7 +541,9 @@ func TestSnapshotToNewMember(t *testing.T) {
 }
 
 // A cluster grows from one voter to three, keeps three, and replaces one whose disk is gone.
-func TestReconcile(t *testing.T) {
+func TestReconcile(t *testing.T) { testbed.Simulate(t, testReconcile) }
+
+func testReconcile(t *testing.T) {
 	n, ms := newNet(t), members(1, 2, 3, 4)
 	var bs []*testBroker
 	for _, m := range ms {
@@ -580,7 +602,9 @@ func TestReconcile(t *testing.T) {
 }
 
 // Gossip that is behind still names the member that a disk was before its log was damaged: that one does not come back.
-func TestReconcileByOldGossip(t *testing.T) {
+func TestReconcileByOldGossip(t *testing.T) { testbed.Simulate(t, testReconcileByOldGossip) }
+
+func testReconcileByOldGossip(t *testing.T) {
 	n, m := newNet(t), members(1)[0]
 	leader := n.start(m, t.TempDir(), fast, nil)
 	if err := leader.Bootstrap(t.Context(), []Member{m}, "", nil); err != nil {
@@ -608,6 +632,10 @@ func TestReconcileByOldGossip(t *testing.T) {
 // Broker 4 replaces broker 3 as a voter while broker 2 is down. Then broker 1 dies and 2 returns. Brokers 2 and 4 are a
 // majority, although the log of 2 does not mention 4.
 func TestElectionAfterAChangeInAbsence(t *testing.T) {
+	testbed.Simulate(t, testElectionAfterAChangeInAbsence)
+}
+
+func testElectionAfterAChangeInAbsence(t *testing.T) {
 	bs := startThree(t, nil)
 	four := bs[0].net.start(members(4)[0], t.TempDir(), fast, nil)
 	bs[0].register()
@@ -629,7 +657,9 @@ func TestElectionAfterAChangeInAbsence(t *testing.T) {
 }
 
 // Rule 1: a broker that lost its disk is not taken for the member it was.
-func TestWipedDisk(t *testing.T) {
+func TestWipedDisk(t *testing.T) { testbed.Simulate(t, testWipedDisk) }
+
+func testWipedDisk(t *testing.T) {
 	bs := startThree(t, nil)
 	for _, b := range bs {
 		b.register()
@@ -676,7 +706,9 @@ func TestWipedDisk(t *testing.T) {
 	witness.propose(topic("x", 1))
 }
 
-func TestDataDirOfAnother(t *testing.T) {
+func TestDataDirOfAnother(t *testing.T) { testbed.Simulate(t, testDataDirOfAnother) }
+
+func testDataDirOfAnother(t *testing.T) {
 	n, m := newNet(t), members(1)[0]
 	b := n.start(m, t.TempDir(), hidden, nil)
 	if err := b.Bootstrap(t.Context(), []Member{m}, "", nil); err != nil {
@@ -698,7 +730,9 @@ func TestDataDirOfAnother(t *testing.T) {
 }
 
 // A crash between the two writes of a bootstrap leaves a term alone; the next start may found a cluster all the same.
-func TestHalfABootstrap(t *testing.T) {
+func TestHalfABootstrap(t *testing.T) { testbed.Simulate(t, testHalfABootstrap) }
+
+func testHalfABootstrap(t *testing.T) {
 	dir, m := t.TempDir(), members(1)[0]
 	if err := os.MkdirAll(controllerDir(dir), 0o755); err != nil {
 		t.Fatal(err)

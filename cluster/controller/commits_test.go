@@ -11,10 +11,15 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 )
 
 // Raft would tell the followers of a commit after an hour, or with the next entry.
 func TestACommandIsOneEntryAndIsAppliedEverywhere(t *testing.T) {
+	testbed.Simulate(t, testACommandIsOneEntryAndIsAppliedEverywhere)
+}
+
+func testACommandIsOneEntryAndIsAppliedEverywhere(t *testing.T) {
 	bs := startThreeTimed(t, Timing{Heartbeat: 2 * time.Second, Commit: time.Hour}, nil)
 	for _, b := range bs {
 		b.register()

@@ -128,6 +128,7 @@ func TestFlips(t *testing.T) {
 
 // After a bit flip in a bucket's name, raft-boltdb would recreate the missing bucket and lose the whole log.
 func TestFlipInBucketName(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := openTestStore(t, dir)
 	for i := range uint64(60) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 )
 
 // askedContext counts the proposals that are about to be handed to Raft: each asks for its deadline just before.
@@ -87,7 +88,9 @@ func (c *closeContext) Deadline() (time.Time, bool) {
 
 // A command is done, and its answer is lost. The second attempt is refused. By then the caller's image has what the first one did, so that
 // the caller does not take it for refused.
-func TestRefusalAfterALostAnswer(t *testing.T) {
+func TestRefusalAfterALostAnswer(t *testing.T) { testbed.Simulate(t, testRefusalAfterALostAnswer) }
+
+func testRefusalAfterALostAnswer(t *testing.T) {
 	var slow atomic.Int32
 	stored := make(chan struct{})
 	store := sync.OnceFunc(func() { close(stored) })

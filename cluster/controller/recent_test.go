@@ -13,6 +13,7 @@ import (
 // The log answers the same with its newest entries in memory as from the file, whatever was stored and cut, and nothing
 // of it lies in the caller's buffers.
 func TestRecentEntriesAreThoseOfTheLog(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		dir, err := os.MkdirTemp(memory(), "balsa-recent-") //nolint:usetesting // memory is faster than a disk
 		if err != nil {

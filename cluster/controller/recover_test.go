@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -46,11 +47,12 @@ func TestSuccessorID(t *testing.T) {
 // One member of three applies the tail of its log, committed or not, and continues alone, with and without snapshots. A
 // member that joins later gets the same image.
 func TestGoOn(t *testing.T) {
+	t.Parallel()
 	for name, timing := range map[string]Timing{
 		"log":      fast,
 		"snapshot": {Heartbeat: fast.Heartbeat, Commit: fast.Commit, SnapshotInterval: 1e7, SnapshotThreshold: 4, TrailingLogs: 2},
 	} {
-		t.Run(name, func(t *testing.T) {
+		testbed.SimulateCase(t, name, func(t *testing.T) {
 			bs := startThreeTimed(t, timing, nil)
 			for _, b := range bs {
 				b.register()

@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/votes"
 )
 
@@ -401,7 +402,9 @@ func TestAnswersOnTheWire(t *testing.T) {
 
 // Rule 6: a log that differs from the leader's snapshot is emptied by way of a restart, and the member does not vote
 // before it holds again what it had.
-func TestWipe(t *testing.T) {
+func TestWipe(t *testing.T) { testbed.Simulate(t, testWipe) }
+
+func testWipe(t *testing.T) {
 	n, m := newNet(t), members(1)[0]
 	b := n.start(m, t.TempDir(), hidden, nil)
 	if err := b.Bootstrap(t.Context(), []Member{m}, "", nil); err != nil {

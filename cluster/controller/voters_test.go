@@ -235,6 +235,7 @@ func TestNextVoterProperties(t *testing.T) {
 // A drained controller, and a voter whose disk hangs and which is alive all the same: the other one takes over, and what is proposed
 // is decided.
 func TestHandOverPassesAHangingDisk(t *testing.T) {
+	t.Parallel()
 	bs := startThree(t, nil)
 	l := leaderOf(t, bs)
 	for _, b := range bs {
@@ -242,7 +243,7 @@ func TestHandOverPassesAHangingDisk(t *testing.T) {
 	}
 	l.propose(meta.FinalizeFeatures{Levels: map[string]int16{meta.FeatureMetadata: meta.MetadataLevel}})
 	hangs, heir := others(bs, l)[0], others(bs, l)[1]
-	hangs.store.recent.mu.Lock() // StoreLogs waits for it
+	hangs.store.recent.mu.Lock() // StoreLogs waits for this mutex, which would stop simulated time
 	t.Cleanup(hangs.store.recent.mu.Unlock)
 	l.propose(meta.DrainBroker{ID: l.self.Node, Drained: true})
 	testkit.Until(t, "the healthy voter leads", func() bool {

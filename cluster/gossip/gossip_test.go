@@ -36,6 +36,7 @@ func testGossip(t *testing.T, m Member, join ...string) *Membership {
 func (g *Membership) sees(node int32) bool { m, ok := g.Member(node); return ok && m.Alive }
 
 func TestGossipFindsAndLoses(t *testing.T) {
+	t.Parallel()
 	a := testGossip(t, Member{Node: 1, Incarnation: 1, Rack: "r1", Expect: 3})
 	b := testGossip(t, Member{Node: 2, Incarnation: 2}, a.Addr)
 	c := testGossip(t, Member{Node: 3, Incarnation: 3}, a.Addr)
@@ -58,6 +59,7 @@ func TestGossipFindsAndLoses(t *testing.T) {
 }
 
 func TestGossipRefusesAnotherClusterAndASecondHolder(t *testing.T) {
+	t.Parallel()
 	a := testGossip(t, Member{Node: 1, Incarnation: 1, ClusterID: "one"})
 	other := testGossip(t, Member{Node: 2, Incarnation: 2, ClusterID: "two"}, a.Addr)
 	testkit.Until(t, "another cluster is refused", func() bool { return other.RefusedLately() != nil })
@@ -77,6 +79,7 @@ func TestGossipRefusesAnotherClusterAndASecondHolder(t *testing.T) {
 
 // Tags that could not be sent in time are set all the same, and travel later: a broker that starts beside slow peers starts.
 func TestGossipOfTagsIsSlow(t *testing.T) {
+	t.Parallel()
 	a := testGossip(t, Member{Node: 1, Incarnation: 1})
 	m := Member{Node: 2, Incarnation: 2, ClusterAddr: "127.0.0.1:1", Run: NewRun()}
 	b, err := Start(context.Background(), Options{
@@ -97,6 +100,7 @@ func TestGossipOfTagsIsSlow(t *testing.T) {
 // A broker has joined another, and stalls before it records that. It does not bootstrap a cluster meanwhile, even if
 // the other broker has since failed.
 func TestAskedWaitsForWhoWasFound(t *testing.T) {
+	t.Parallel()
 	a := testGossip(t, Member{Node: 1, Incarnation: 1})
 	still := make(chan struct{})
 	timing := timing.Settings{}.WithDefaults()
@@ -146,6 +150,7 @@ func TestGossipListensAtAName(t *testing.T) {
 
 // A broker that was taken out of the cluster is looked for no more, by a later process neither. One that is alive stays known.
 func TestForgetBrokersThatAreGone(t *testing.T) {
+	t.Parallel()
 	a := testGossip(t, Member{Node: 1, Incarnation: 1})
 	b := testGossip(t, Member{Node: 2, Incarnation: 2}, a.Addr)
 	c := testGossip(t, Member{Node: 3, Incarnation: 3}, a.Addr)

@@ -139,6 +139,7 @@ func secured(t *testing.T, node int32, e Encryption, join ...string) (*Membershi
 
 // Brokers with adjacent values of balsa.cluster.security find each other, whichever of them joins.
 func TestNeighboursGossip(t *testing.T) {
+	t.Parallel()
 	keys := keyFile(t, key('a', 32))
 	rows := []Encryption{{}, {KeyFile: keys}, {KeyFile: keys, Send: true}, {KeyFile: keys, Send: true, Require: true}}
 	for i := range rows {
@@ -158,6 +159,7 @@ func TestNeighboursGossip(t *testing.T) {
 
 // A broker that gossips otherwise stays out. Both sides say what is wrong, once.
 func TestStrangersStayOut(t *testing.T) {
+	t.Parallel()
 	right, wrong := keyFile(t, key('a', 32)), keyFile(t, key('b', 32))
 	for _, c := range []struct {
 		name        string
@@ -198,6 +200,7 @@ func TestStrangersStayOut(t *testing.T) {
 
 // The three steps by which the key of a running cluster is changed. A broker may be late with each: they never lose each other.
 func TestRotateKeys(t *testing.T) {
+	t.Parallel()
 	old, next := key('a', 32), key('b', 16)
 	files := []string{keyFile(t, old), keyFile(t, old)}
 	a, la := secured(t, 1, Encryption{files[0], true, true})
