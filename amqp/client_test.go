@@ -10,6 +10,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/internal/loopback"
 )
 
 // start starts a server with queues in memory. It stops with the test.
@@ -29,7 +30,7 @@ func startServer(t testing.TB, o Options) (s *Server, m *memory, address string)
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", loopback.Any(t))
 	if err != nil {
 		t.Fatal(err)
 	}

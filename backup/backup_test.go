@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -48,7 +49,10 @@ func (c *testCluster) wakes() (total uint64) {
 }
 
 func TestUnchangedPartitionsAreNeitherWokenNorUploaded(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testUnchangedPartitionsAreNeitherWokenNorUploaded)
+}
+
+func testUnchangedPartitionsAreNeitherWokenNorUploaded(t *testing.T) {
 	store := &remotetest.Memory{}
 	c := startCluster(t, store, 3, "balsa.replica.sleep.ms", "200")
 	c.createTopic("orders", 1)
@@ -85,7 +89,10 @@ func TestUnchangedPartitionsAreNeitherWokenNorUploaded(t *testing.T) {
 }
 
 func TestAnotherLeaderContinuesTheBackup(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testAnotherLeaderContinuesTheBackup)
+}
+
+func testAnotherLeaderContinuesTheBackup(t *testing.T) {
 	c := startCluster(t, &remotetest.Memory{}, 3)
 	_, errs := c.first().node.CreateTopics(t.Context(), []cluster.TopicSpec{{
 		Name: "orders", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {2, 3, 1}},
@@ -104,7 +111,10 @@ func TestAnotherLeaderContinuesTheBackup(t *testing.T) {
 }
 
 func TestRequestWaitsForTheNextController(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRequestWaitsForTheNextController)
+}
+
+func testRequestWaitsForTheNextController(t *testing.T) {
 	c := startCluster(t, &remotetest.Memory{}, 3, "balsa.controller.voters", "3")
 	for _, b := range c.brokers {
 		testkit.Until(t, "all brokers are voters", func() bool { return len(b.node.Voters()) == 3 })
@@ -142,7 +152,10 @@ func TestSmallPiecesAreMerged(t *testing.T) {
 
 // Neither the pieces of a partition nor an object that it shares may keep deleted records in later backups.
 func TestDeletedRecordsLeaveTheBackups(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testDeletedRecordsLeaveTheBackups)
+}
+
+func testDeletedRecordsLeaveTheBackups(t *testing.T) {
 	store := &remotetest.Memory{}
 	c := startCluster(t, store, 1)
 	c.createTopic("idle", 1)
@@ -176,7 +189,10 @@ func TestDeletedRecordsLeaveTheBackups(t *testing.T) {
 
 // Once the log has lost a tombstone, pieces that still have the deleted key must not be continued.
 func TestCompactionDoesNotResurrectKeys(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testCompactionDoesNotResurrectKeys)
+}
+
+func testCompactionDoesNotResurrectKeys(t *testing.T) {
 	store := &remotetest.Memory{}
 	c := startCluster(t, store, 1, "log.cleaner.backoff.ms", "100")
 	c.createTopic("state", 1,
@@ -199,8 +215,9 @@ func TestCompactionDoesNotResurrectKeys(t *testing.T) {
 	}
 }
 
-func TestHeldLogIsNotDeleted(t *testing.T) {
-	t.Parallel()
+func TestHeldLogIsNotDeleted(t *testing.T) { testbed.Simulate(t, testHeldLogIsNotDeleted) }
+
+func testHeldLogIsNotDeleted(t *testing.T) {
 	c := startCluster(t, &remotetest.Memory{}, 1, "balsa.disk.min.free.bytes", "1048576")
 	c.createTopic("orders", 1, "segment.bytes", "1048576")
 	values := []string{large(0), large(1), large(2), large(3)}
@@ -225,7 +242,10 @@ func TestHeldLogIsNotDeleted(t *testing.T) {
 }
 
 func TestPartitionWithoutLeaderMakesTheBackupPartial(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testPartitionWithoutLeaderMakesTheBackupPartial)
+}
+
+func testPartitionWithoutLeaderMakesTheBackupPartial(t *testing.T) {
 	store := &remotetest.Memory{}
 	c := startCluster(t, store, 2)
 	_, errs := c.first().node.CreateTopics(t.Context(), []cluster.TopicSpec{{
@@ -256,8 +276,9 @@ func TestPartitionWithoutLeaderMakesTheBackupPartial(t *testing.T) {
 	restored.wantValues("orders", 1)
 }
 
-func TestScheduledBackups(t *testing.T) {
-	t.Parallel()
+func TestScheduledBackups(t *testing.T) { testbed.Simulate(t, testScheduledBackups) }
+
+func testScheduledBackups(t *testing.T) {
 	c := startCluster(t, &remotetest.Memory{}, 1)
 	if s := c.status(); s.IntervalMillis != -1 || !s.Next.IsZero() || s.Last != nil {
 		t.Fatalf("the status is %+v", s)
@@ -291,7 +312,10 @@ func TestSchedule(t *testing.T) {
 }
 
 func TestFailingStoreFailsTheBackup(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testFailingStoreFailsTheBackup)
+}
+
+func testFailingStoreFailsTheBackup(t *testing.T) {
 	store := remotetest.NewFaulty(&remotetest.Memory{})
 	c := startCluster(t, store, 1)
 	c.createTopic("orders", 1)
@@ -319,7 +343,10 @@ func TestFailingStoreFailsTheBackup(t *testing.T) {
 }
 
 func TestDamageIsReportedAndDoesNotSpread(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testDamageIsReportedAndDoesNotSpread)
+}
+
+func testDamageIsReportedAndDoesNotSpread(t *testing.T) {
 	store := &remotetest.Memory{}
 	c := startCluster(t, store, 1)
 	c.createTopic("orders", 1)
@@ -363,7 +390,10 @@ func TestDamageIsReportedAndDoesNotSpread(t *testing.T) {
 }
 
 func TestRuleT4KeptBackupsNameTheirObjects(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleT4KeptBackupsNameTheirObjects)
+}
+
+func testRuleT4KeptBackupsNameTheirObjects(t *testing.T) {
 	store := &remotetest.Memory{}
 	c := startCluster(t, store, 1, "balsa.backup.retention.ms", "0")
 	s := c.first()
@@ -422,7 +452,10 @@ func (s *mountPoint) List(ctx context.Context, prefix string, visit func(remote.
 }
 
 func TestRuleT4BackupsOfAnotherClusterAreKept(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleT4BackupsOfAnotherClusterAreKept)
+}
+
+func testRuleT4BackupsOfAnotherClusterAreKept(t *testing.T) {
 	memory := &remotetest.Memory{}
 	old := startCluster(t, memory, 1)
 	old.createTopic("orders", 1)

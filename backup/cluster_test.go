@@ -10,17 +10,17 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/clustertest"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/coordinator"
 	"github.com/balsa-broker/balsa/coordinator/group"
 	"github.com/balsa-broker/balsa/coordinator/txn"
-	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue"
-	"github.com/balsa-broker/balsa/queue/queuetest"
 	"github.com/balsa-broker/balsa/queue/share"
 	"github.com/balsa-broker/balsa/remote"
 )
@@ -57,13 +57,10 @@ func startCluster(t *testing.T, store remote.Store, size int, settings ...string
 		static[pair[0]] = pair[1]
 	}
 	c := &testCluster{t: t, store: store}
-	var err error
-	c.settings, err = config.NewBroker(static)
-	testkit.Must(t, err)
+	c.settings = testbed.Config(t, static)
 	for i := range size {
 		b := &testBroker{id: int32(i + 1), dir: t.TempDir()}
 		c.brokers = append(c.brokers, b)
-		t.Cleanup(b.kill)
 		c.boot(b)
 	}
 	c.awaitBrokers()
@@ -77,7 +74,7 @@ func (c *testCluster) image() *meta.Image { return c.first().node.Image() }
 func (c *testCluster) boot(b *testBroker) {
 	t := c.t
 	t.Helper()
-	log := queuetest.Logger().With("test", t.Name(), "on", b.id)
+	log := testbed.Logger(t, b.id)
 	settings := func() *config.Broker { return c.settings }
 	b.queues = queue.New(queue.Options{Logger: log})
 	b.txn = txn.New(txn.Options{Config: settings, Logger: log})
@@ -86,8 +83,8 @@ func (c *testCluster) boot(b *testBroker) {
 	queues, internal := b.queues, coordinator.Machines(b.groups, b.txn.Tenant())
 	var started atomic.Pointer[cluster.Node]
 	o := cluster.Options{
-		NodeID: b.id, DataDir: b.dir, ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), BootstrapExpect: 1,
-		Config: c.settings, Logger: log, ReserveBytes: 1 << 20, Shares: b.shares.Machine,
+		NodeID: b.id, DataDir: b.dir, BootstrapExpect: 1,
+		Config: c.settings, Logger: log, Shares: b.shares.Machine,
 		Remote: remote.NewClient(c.store, remote.Options{ClusterID: func() string {
 			if n := started.Load(); n != nil {
 				return n.Image().ClusterID
@@ -107,8 +104,7 @@ func (c *testCluster) boot(b *testBroker) {
 			o.Join, o.BootstrapExpect = append(o.Join, gossip), 0
 		}
 	}
-	node, err := cluster.Start(t.Context(), o)
-	testkit.Must(t, err)
+	node := clustertest.Start(t, o)
 	started.Store(node)
 	b.groups.Attach(node)
 	b.txn.Tenant().Attach(node)
@@ -123,6 +119,7 @@ func (c *testCluster) boot(b *testBroker) {
 			}
 		},
 	})
+	t.Cleanup(b.kill)
 }
 
 func (b *testBroker) kill() {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/coordinator/txn"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
@@ -72,7 +73,10 @@ func (c *testCluster) restoredFrom(job *api.BackupJob) *testCluster {
 // After the marks, another broker may already have noted the end of the log to which a consumer writes its results. So
 // nothing that is consumed from then on may count as consumed, and everything that is written must be included.
 func TestRuleT8ConsumptionEndsBeforeTheRecords(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleT8ConsumptionEndsBeforeTheRecords)
+}
+
+func testRuleT8ConsumptionEndsBeforeTheRecords(t *testing.T) {
 	c := startCluster(t, &remotetest.Memory{}, 1)
 	q := c.first().queues
 	c.createTopic("orders", 1)
@@ -108,7 +112,10 @@ func TestRuleT8ConsumptionEndsBeforeTheRecords(t *testing.T) {
 
 // A message may be moved to a queue that is declared after the first step.
 func TestRuleT8NewQueuesAreIncluded(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleT8NewQueuesAreIncluded)
+}
+
+func testRuleT8NewQueuesAreIncluded(t *testing.T) {
 	c := startCluster(t, &remotetest.Memory{}, 1)
 	q := c.first().queues
 	queuetest.DeclareQueues(t, q, "in")
@@ -127,7 +134,10 @@ func TestRuleT8NewQueuesAreIncluded(t *testing.T) {
 
 // A queue's first delayed message turns on admission with a command. The restore must not drop it with the others.
 func TestRuleT8SettingsAfterTheMarkAreKept(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleT8SettingsAfterTheMarkAreKept)
+}
+
+func testRuleT8SettingsAfterTheMarkAreKept(t *testing.T) {
 	c := startCluster(t, &remotetest.Memory{}, 1)
 	q := c.first().queues
 	queuetest.DeclareQueues(t, q, "jobs")
@@ -176,7 +186,10 @@ func (c *testCluster) acquire(topic string) (offsets []int64, accept func(offset
 }
 
 func TestRuleT8ShareGroupsEndAtTheMark(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleT8ShareGroupsEndAtTheMark)
+}
+
+func testRuleT8ShareGroupsEndAtTheMark(t *testing.T) {
 	c := startCluster(t, &remotetest.Memory{}, 1,
 		"group.share.max.record.lock.duration.ms", "3600000", "group.share.record.lock.duration.ms", "3600000")
 	c.createTopic("orders", 1)
@@ -247,7 +260,10 @@ func (c *testCluster) wantTransactions(topic string, want ...string) {
 }
 
 func TestRuleT9TransactionsAreRestoredWholeOrNotAtAll(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleT9TransactionsAreRestoredWholeOrNotAtAll)
+}
+
+func testRuleT9TransactionsAreRestoredWholeOrNotAtAll(t *testing.T) {
 	c := startCluster(t, &remotetest.Memory{}, 1)
 	c.createTopic("accounts", 2)
 	c.beginTransaction("open", "accounts")
@@ -264,7 +280,10 @@ func TestRuleT9TransactionsAreRestoredWholeOrNotAtAll(t *testing.T) {
 }
 
 func TestRuleT9MarksAreTakenAgainAfterADecision(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleT9MarksAreTakenAgainAfterADecision)
+}
+
+func testRuleT9MarksAreTakenAgainAfterADecision(t *testing.T) {
 	c := startCluster(t, &remotetest.Memory{}, 1)
 	c.createTopic("accounts", 2)
 	x := c.beginTransaction("late", "accounts")
@@ -277,7 +296,10 @@ func TestRuleT9MarksAreTakenAgainAfterADecision(t *testing.T) {
 
 // A transaction that commits before the pause may be the first to store group offsets.
 func TestRuleT8FirstGroupOffsetsAreIncluded(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleT8FirstGroupOffsetsAreIncluded)
+}
+
+func testRuleT8FirstGroupOffsetsAreIncluded(t *testing.T) {
 	c := startCluster(t, &remotetest.Memory{}, 1)
 	c.createTopic("orders", 1)
 	c.produce("orders", 0, "a")

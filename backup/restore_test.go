@@ -13,6 +13,7 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue"
@@ -41,7 +42,10 @@ func newUser(name, salt string) meta.Command {
 }
 
 func TestClusterIsRestoredOnAnyNumberOfBrokers(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testClusterIsRestoredOnAnyNumberOfBrokers)
+}
+
+func testClusterIsRestoredOnAnyNumberOfBrokers(t *testing.T) {
 	store := &remotetest.Memory{}
 	c := startCluster(t, store, 3)
 	q := c.first().queues
@@ -116,7 +120,10 @@ func TestClusterIsRestoredOnAnyNumberOfBrokers(t *testing.T) {
 }
 
 func TestDeletedTopicAndQueueComeBack(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testDeletedTopicAndQueueComeBack)
+}
+
+func testDeletedTopicAndQueueComeBack(t *testing.T) {
 	c := startCluster(t, &remotetest.Memory{}, 3)
 	q := c.first().queues
 	c.createTopic("orders", 1)
@@ -162,7 +169,10 @@ func TestDeletedTopicAndQueueComeBack(t *testing.T) {
 }
 
 func TestRuleT10RestoreChecksItsObjectsFirst(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleT10RestoreChecksItsObjectsFirst)
+}
+
+func testRuleT10RestoreChecksItsObjectsFirst(t *testing.T) {
 	store := &remotetest.Memory{}
 	c := startCluster(t, store, 1)
 	c.createTopic("orders", 1)
@@ -173,7 +183,10 @@ func TestRuleT10RestoreChecksItsObjectsFirst(t *testing.T) {
 }
 
 func TestRuleT10RestoredClusterUsesNewIDs(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleT10RestoredClusterUsesNewIDs)
+}
+
+func testRuleT10RestoredClusterUsesNewIDs(t *testing.T) {
 	store := &remotetest.Memory{}
 	c := startCluster(t, store, 1)
 	c.createTopic("orders", 1)
@@ -213,7 +226,10 @@ func (c *testCluster) awaitProblem(text string) {
 
 // A damaged object stops only its partition. The restore then survives a restart of all brokers.
 func TestRuleT10RestoreWaitsForItsLogs(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleT10RestoreWaitsForItsLogs)
+}
+
+func testRuleT10RestoreWaitsForItsLogs(t *testing.T) {
 	store := &remotetest.Memory{}
 	c := startCluster(t, store, 1)
 	c.createTopic("orders", 2)
@@ -249,7 +265,10 @@ func TestRuleT10RestoreWaitsForItsLogs(t *testing.T) {
 }
 
 func TestRestoreOfATopicIsCancelled(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRestoreOfATopicIsCancelled)
+}
+
+func testRestoreOfATopicIsCancelled(t *testing.T) {
 	store := &remotetest.Memory{}
 	c := startCluster(t, store, 1)
 	c.createTopic("orders", 1)
@@ -271,7 +290,10 @@ func TestRestoreOfATopicIsCancelled(t *testing.T) {
 }
 
 func TestTieredRecordsAreNotCopied(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testTieredRecordsAreNotCopied)
+}
+
+func testTieredRecordsAreNotCopied(t *testing.T) {
 	store := &remotetest.Memory{}
 	c := startCluster(t, store, 1)
 	c.createTopic("history", 1, "remote.storage.enable", "true", "segment.bytes", "1048576")
@@ -311,7 +333,10 @@ func TestTieredRecordsAreNotCopied(t *testing.T) {
 }
 
 func TestBrokerThatIsDownCostsNoReplicas(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testBrokerThatIsDownCostsNoReplicas)
+}
+
+func testBrokerThatIsDownCostsNoReplicas(t *testing.T) {
 	c := startCluster(t, &remotetest.Memory{}, 2)
 	c.createTopic("orders", 1, minInsync, "2")
 	backup := c.image()

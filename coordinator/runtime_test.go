@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/clustertest"
 	"github.com/balsa-broker/balsa/coordinator"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -91,16 +92,9 @@ func newRuntime(o coordinator.Options[*counters]) *runtime {
 
 func start(t *testing.T, dir string, r *runtime) *cluster.Node {
 	t.Helper()
-	n, err := cluster.Start(t.Context(), cluster.Options{
-		NodeID: 1, DataDir: dir, ClusterListen: "127.0.0.1:0", GossipListen: "127.0.0.1:0", BootstrapExpect: 1,
-		Machine: coordinator.Machines(r),
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	n := clustertest.Start(t, cluster.Options{DataDir: dir, Machine: coordinator.Machines(r)})
 	r.Attach(n)
-	t.Cleanup(func() { n.Kill() })
-	testkit.Until(t, "the node is ready", func() bool { return n.Ready() == nil })
+	clustertest.WaitReady(t, n)
 	return n
 }
 

@@ -19,6 +19,7 @@ import (
 
 // Users with the minimal permissions for a role can do that work with an ordinary client, and nothing else.
 func TestRoles(t *testing.T) {
+	t.Parallel()
 	var r authtest.Rights
 	_, addr := groupServer(t, nil, withRights(t, &r))
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
@@ -115,6 +116,7 @@ func TestRoles(t *testing.T) {
 // A pattern matches only topics that the member may describe. A change of permissions applies at the next metadata
 // change.
 func TestPatternStandsForVisibleTopics(t *testing.T) {
+	t.Parallel()
 	var r authtest.Rights
 	s, addr := groupServer(t, nil, withRights(t, &r))
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -143,6 +145,7 @@ func TestPatternStandsForVisibleTopics(t *testing.T) {
 
 // Listings and descriptions also depend on the client's permissions.
 func TestAuthorizedOperationsAreThoseAllowed(t *testing.T) {
+	t.Parallel()
 	var r authtest.Rights
 	_, addr := groupServer(t, nil, withRights(t, &r))
 	adm := adminOf(groupClient(t, addr))
@@ -161,6 +164,7 @@ func TestAuthorizedOperationsAreThoseAllowed(t *testing.T) {
 
 // A waiting fetch returns no records once its permission is revoked.
 func TestFetchLosesItsRight(t *testing.T) {
+	t.Parallel()
 	var r authtest.Rights
 	s, addr := groupServer(t, nil, withRights(t, &r))
 	if _, err := adminOf(groupClient(t, addr)).CreateTopic(t.Context(), 1, 1, nil, "orders"); err != nil {
@@ -189,6 +193,7 @@ func TestFetchLosesItsRight(t *testing.T) {
 
 // Automatic topic creation needs Create in addition to Describe.
 func TestAutoCreateNeedsRights(t *testing.T) {
+	t.Parallel()
 	var r authtest.Rights
 	s, addr := groupServer(t, nil, withRights(t, &r))
 	client := dialRaw(t, addr)

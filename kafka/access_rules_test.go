@@ -15,6 +15,7 @@ import (
 // Settings that grant permissions need more than AlterConfigs. Otherwise a user who may change quotas or timeouts could
 // become a super user.
 func TestSettingsThatGiveRights(t *testing.T) {
+	t.Parallel()
 	var r authtest.Rights
 	_, addr := groupServer(t, nil, withRights(t, &r))
 	client := dialRaw(t, addr)
@@ -57,6 +58,7 @@ func TestSettingsThatGiveRights(t *testing.T) {
 
 // Creating a queue over Kafka needs the same permissions as over AMQP, on its AMQP name and its dead-letter target.
 func TestCreatingQueuesNeedsTheirRights(t *testing.T) {
+	t.Parallel()
 	var r authtest.Rights
 	_, addr := groupServer(t, nil, withRights(t, &r))
 	client := dialRaw(t, addr)

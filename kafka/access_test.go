@@ -166,6 +166,7 @@ func told(v reflect.Value) (codes []int16, names []string) {
 // For every request and version, a user without permissions gets errors or empty lists, learns no name, and changes
 // nothing.
 func TestStranger(t *testing.T) {
+	t.Parallel()
 	var r authtest.Rights
 	s, addr := groupServer(t, nil, withRights(t, &r))
 	prepareSecrets(t, addr)

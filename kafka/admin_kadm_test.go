@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"testing"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/cluster/clustertest"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 )
@@ -26,14 +26,11 @@ func kadmClient(t *testing.T) (*kadm.Client, *metaNode) {
 
 func metaClient(t *testing.T) (*kgo.Client, *metaNode) {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	l, advertised := clustertest.Listen(t, "P")
 	n := newMetaNode()
 	n.controller = 1
-	port := l.Addr().(*net.TCPAddr).Port
-	if _, err := n.apply(meta.RegisterBroker{Broker: meta.Broker{ID: 1, Incarnation: 1, Listeners: []meta.Listener{{Name: "P", Host: "127.0.0.1", Port: int32(port)}}}}); err != nil {
+	broker := meta.Broker{ID: 1, Incarnation: 1, Listeners: advertised}
+	if _, err := n.apply(meta.RegisterBroker{Broker: broker}); err != nil {
 		t.Fatal(err)
 	}
 	b, err := config.NewBroker(map[string]string{"log.dirs": t.TempDir()})
@@ -130,6 +127,7 @@ func TestKadm(t *testing.T) {
 
 // A reassignment as an administration tool starts, lists and cancels it (KIP-455).
 func TestKadmReassignments(t *testing.T) {
+	t.Parallel()
 	cl, n := metaClient(t)
 	adm := kadm.NewClient(cl)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)

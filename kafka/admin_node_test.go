@@ -3,8 +3,6 @@ package kafka
 import (
 	"context"
 	"errors"
-	"log/slog"
-	"net"
 	"path/filepath"
 	"testing"
 	"time"
@@ -14,31 +12,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/cluster"
-	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/cluster/clustertest"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // realBroker starts a complete single broker: the node, replicas on disk and the Kafka server.
 func realBroker(t *testing.T) *kgo.Client {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	l, advertised := clustertest.Listen(t, "P")
 	dir := filepath.Join(t.TempDir(), "data")
-	b, err := config.NewBroker(map[string]string{"log.dirs": dir})
-	if err != nil {
-		t.Fatal(err)
-	}
-	log := slog.New(slog.DiscardHandler)
-	node, err := cluster.Start(t.Context(), cluster.Options{
-		NodeID: 1, DataDir: dir, ClusterListen: "127.0.0.1:0", GossipListen: "127.0.0.1:0", BootstrapExpect: 1, Config: b, Logger: log, Features: Features(),
-		Listeners: []meta.Listener{{Name: "P", Host: "127.0.0.1", Port: int32(l.Addr().(*net.TCPAddr).Port)}},
+	b := testbed.Config(t, map[string]string{"log.dirs": dir})
+	log := testbed.Logger(t, 1)
+	node := clustertest.Start(t, cluster.Options{
+		DataDir: dir, Config: b, Logger: log, Features: Features(),
+		Listeners: advertised,
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	s, err := New(Options{Node: node, Config: node.Config, Logger: log})
 	if err != nil {
 		t.Fatal(err)
@@ -57,13 +46,14 @@ func realBroker(t *testing.T) *kgo.Client {
 			t.Error(err)
 		}
 	})
-	testkit.UntilOK(t, "the expected state", node.Ready)
+	clustertest.WaitReady(t, node)
 	return cl
 }
 
 // The administrative APIs act on real partitions: what is created can be written to at once, settings take effect, and
 // what is deleted is gone from the disk.
 func TestAdminOnRealBroker(t *testing.T) {
+	t.Parallel()
 	cl := realBroker(t)
 	adm := adminOf(cl)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)

@@ -13,6 +13,7 @@ import (
 
 // Incomplete requests use none of the shared memory budget, whatever size they claim.
 func TestPartialRequestsHoldNobodyUp(t *testing.T) {
+	t.Parallel()
 	node, s, addr := startSolo(t, map[string]string{
 		"queued.max.request.bytes": "2097152", "socket.request.max.bytes": "2097152", "balsa.partial.input.max.bytes": "2097152",
 	})

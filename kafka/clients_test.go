@@ -51,6 +51,7 @@ func consume(t testing.TB, addr, topic string, n int, opts ...kgo.Opt) []*kgo.Re
 
 // TestFranz: all codecs, keys, headers, tombstones, sizes from nothing to a megabyte, through a real client.
 func TestFranz(t *testing.T) {
+	t.Parallel()
 	node, _, addr := startSolo(t, nil)
 	rng := rand.New(rand.NewPCG(1, 2))
 	for name, codec := range map[string]kgo.CompressionCodec{
@@ -98,6 +99,7 @@ func TestFranz(t *testing.T) {
 
 // TestFranzManyPartitions: several partitions, pipelined, a fetch session over them, and a long poll that wakes.
 func TestFranzManyPartitions(t *testing.T) {
+	t.Parallel()
 	node, s, addr := startSolo(t, nil)
 	node.topic("many", 12, nil)
 	ctx := testContext(t)
@@ -134,6 +136,7 @@ func TestFranzManyPartitions(t *testing.T) {
 }
 
 func TestAutoCreate(t *testing.T) {
+	t.Parallel()
 	_, _, addr := startSolo(t, nil)
 	cl := newClient(t, addr, kgo.AllowAutoTopicCreation())
 	if err := cl.ProduceSync(testContext(t), &kgo.Record{Topic: "auto", Value: []byte("v")}).FirstErr(); err != nil {
@@ -150,6 +153,7 @@ func TestAutoCreate(t *testing.T) {
 }
 
 func TestSarama(t *testing.T) {
+	t.Parallel()
 	node, _, addr := startSolo(t, nil)
 	node.topic("sarama", 1, nil)
 	for _, codec := range []sarama.CompressionCodec{
@@ -201,6 +205,7 @@ func TestSarama(t *testing.T) {
 }
 
 func TestKcat(t *testing.T) {
+	t.Parallel()
 	kcat, err := exec.LookPath("kcat")
 	if err != nil {
 		t.Skip("kcat is not installed")

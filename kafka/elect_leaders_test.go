@@ -36,6 +36,7 @@ func (n *settling) Forward(_ context.Context, _ int32, req kmsg.Request) (kmsg.R
 
 // An election during a leadership change waits for it to finish. If there is no leader, it reports that.
 func TestElectionWaitsForALeader(t *testing.T) {
+	t.Parallel()
 	for _, x := range []struct {
 		unknown, moved int
 		want           int16

@@ -14,6 +14,7 @@ import (
 
 // A new cluster of a real broker has the newest features, and quotas that an administrator sets take effect.
 func TestFeaturesAndQuotasEndToEnd(t *testing.T) {
+	t.Parallel()
 	cl := realBroker(t)
 	ctx := testContext(t)
 	adm := adminOf(cl)

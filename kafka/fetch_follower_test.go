@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
-	"net"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -17,10 +15,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/clustertest"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol"
 )
@@ -29,33 +28,24 @@ import (
 // stalls.
 func realBrokers(t *testing.T, racks []string, settings map[string]string) ([]*cluster.Node, *kgo.Client) {
 	t.Helper()
-	log := slog.New(slog.DiscardHandler)
 	var nodes []*cluster.Node
-	var seeds, join []string
+	var seeds []string
 	for i, rack := range racks {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		log := testbed.Logger(t, int32(i+1))
+		l, advertised := clustertest.Listen(t, "P")
 		set := map[string]string{"log.dirs": filepath.Join(t.TempDir(), "data")}
 		maps.Copy(set, settings)
-		c, err := config.NewBroker(set)
-		if err != nil {
-			t.Fatal(err)
-		}
-		node, err := cluster.Start(t.Context(), cluster.Options{
-			NodeID: int32(i + 1), DataDir: set["log.dirs"], ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), Join: slices.Clone(join),
+		c := testbed.Config(t, set)
+		node := clustertest.Start(t, cluster.Options{
+			NodeID: int32(i + 1), DataDir: set["log.dirs"], Join: clustertest.Join(nodes...),
 			BootstrapExpect: len(racks), Config: c, Logger: log, Features: Features(), Rack: rack,
-			Listeners: []meta.Listener{{Name: "P", Host: "127.0.0.1", Port: int32(l.Addr().(*net.TCPAddr).Port)}},
+			Listeners: advertised,
 			Timing: timing.Settings{
 				Heartbeat: time.Minute, Election: time.Minute, Lease: time.Minute, Silence: time.Minute, ConnSilence: time.Minute, FenceAfter: time.Minute,
+				CandidateStuck: 20 * time.Second, // restarting a candidate fails the writes that woke it
 			},
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, gossip := node.Addresses()
-		join, seeds, nodes = append(join, gossip), append(seeds, l.Addr().String()), append(nodes, node)
+		seeds, nodes = append(seeds, l.Addr().String()), append(nodes, node)
 		s, err := New(Options{Node: node, Config: node.Config, Logger: log})
 		if err != nil {
 			t.Fatal(err)
@@ -75,14 +65,13 @@ func realBrokers(t *testing.T, racks []string, settings map[string]string) ([]*c
 		t.Fatal(err)
 	}
 	t.Cleanup(cl.Close)
-	for _, n := range nodes {
-		testkit.UntilOK(t, "the expected state", n.Ready)
-	}
+	clustertest.WaitReady(t, nodes...)
 	return nodes, cl
 }
 
 // The responses of a leader and a follower to clients with and without a rack.
 func TestFetchFromFollower(t *testing.T) {
+	t.Parallel()
 	nodes, cl := realBrokers(t, []string{"a", "b", "c"}, map[string]string{"replica.selector.class": config.RackAwareSelector})
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()

@@ -40,6 +40,7 @@ func TestServeForwarded(t *testing.T) {
 // If one partition hangs, the response still reports the other markers before the coordinator times out. Otherwise it
 // would resend them all, and none of the transactions could end until the partition recovers.
 func TestForwardedAnswersInTime(t *testing.T) {
+	t.Parallel()
 	node, s, _ := startSolo(t, nil)
 	node.topic("t", 2, nil)
 	h := &hang{name: "t-1", until: make(chan struct{})}

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -21,7 +19,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster"
-	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/clustertest"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/coordinator"
 	"github.com/balsa-broker/balsa/coordinator/group"
@@ -40,33 +39,21 @@ func groupBroker(t *testing.T, settings map[string]string) string {
 
 func groupServer(t *testing.T, settings map[string]string, with ...func(*Options)) (*Server, string) {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	l, advertised := clustertest.Listen(t, "P")
 	dir := filepath.Join(t.TempDir(), "data")
 	all := map[string]string{"log.dirs": dir, "offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "3", "group.initial.rebalance.delay.ms": "100"}
 	maps.Copy(all, settings)
-	b, err := config.NewBroker(all)
-	if err != nil {
-		t.Fatal(err)
-	}
-	log := slog.New(slog.DiscardHandler)
-	if os.Getenv("BALSA_TEST_LOG") != "" {
-		log = slog.New(slog.NewTextHandler(os.Stderr, nil))
-	}
+	b := testbed.Config(t, all)
+	log := testbed.Logger(t, 1)
 	txns := txn.New(txn.Options{Config: func() *config.Broker { return b }, Logger: log})
 	queues := queue.New(queue.Options{Logger: log})
 	shares := share.New(share.Options{Logger: log, Queues: queues, LetterWait: time.Minute})
 	groups := group.New(group.Options{Config: func() *config.Broker { return b }, Logger: log, Transactions: txns, Shares: shares})
-	node, err := cluster.Start(t.Context(), cluster.Options{
-		NodeID: 1, DataDir: dir, ClusterListen: "127.0.0.1:0", GossipListen: "127.0.0.1:0", BootstrapExpect: 1, Config: b, Logger: log,
-		Listeners: []meta.Listener{{Name: "P", Host: "127.0.0.1", Port: int32(l.Addr().(*net.TCPAddr).Port)}},
+	node := clustertest.Start(t, cluster.Options{
+		DataDir: dir, Config: b, Logger: log,
+		Listeners: advertised,
 		Machine:   coordinator.Machines(groups, txns.Tenant()), Features: Features(), Shares: shares.Machine,
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	groups.Attach(node)
 	txns.Tenant().Attach(node)
 	txns.Start(node)
@@ -96,7 +83,7 @@ func groupServer(t *testing.T, settings map[string]string, with ...func(*Options
 			t.Error(err)
 		}
 	})
-	testkit.UntilOK(t, "the expected state", node.Ready)
+	clustertest.WaitReady(t, node)
 	return s, l.Addr().String()
 }
 
@@ -168,6 +155,7 @@ func (o *owners) all(n, want int) error {
 
 // Two franz-go members share a topic. When one leaves, the other takes over from the committed offsets.
 func TestGroupOfTwo(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name     string
 		balancer kgo.GroupBalancer
@@ -347,6 +335,7 @@ func checkDescribed(ctx context.Context, t *testing.T, adm *kadm.Client, next bo
 
 // The coordinators' topics are marked as internal, and clients may read them.
 func TestInternalTopics(t *testing.T) {
+	t.Parallel()
 	addr := groupBroker(t, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
@@ -400,6 +389,7 @@ func TestInternalTopics(t *testing.T) {
 
 // Tests every version of FindCoordinator. Unsupported key types are rejected.
 func TestFindCoordinator(t *testing.T) {
+	t.Parallel()
 	addr := groupBroker(t, nil)
 	c := dialRaw(t, addr)
 	req := kmsg.NewPtrFindCoordinatorRequest()
@@ -460,6 +450,7 @@ func TestFindCoordinatorWaits(t *testing.T) {
 
 // A disconnect ends a JoinGroup's wait, and waiting joins use none of the request memory budget.
 func TestJoinsThatWait(t *testing.T) {
+	t.Parallel()
 	s, addr := groupServer(t, map[string]string{"group.initial.rebalance.delay.ms": "600000", "queued.max.request.bytes": "1100000", "socket.request.max.bytes": "1100000"})
 	find := dialRaw(t, addr)
 	freq := kmsg.NewPtrFindCoordinatorRequest()
@@ -520,6 +511,7 @@ func TestJoinsThatWait(t *testing.T) {
 // A group converts to KIP-848 while a classic member consumes, and back when the last KIP-848 member leaves. Every
 // record arrives once, and each partition has one owner.
 func TestGroupChangesItsProtocol(t *testing.T) {
+	t.Parallel()
 	addr := groupBroker(t, map[string]string{"group.consumer.min.heartbeat.interval.ms": "100", "group.consumer.heartbeat.interval.ms": "100"})
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
@@ -603,6 +595,7 @@ func TestGroupChangesItsProtocol(t *testing.T) {
 
 // Every requested partition appears exactly once in the response, even if it is named twice.
 func TestOffsetsAskedTwice(t *testing.T) {
+	t.Parallel()
 	addr := groupBroker(t, nil)
 	cl := groupClient(t, addr)
 	if _, err := adminOf(cl).CreateTopic(t.Context(), 3, 1, nil, "t"); err != nil {
@@ -639,6 +632,7 @@ func TestOffsetsAskedTwice(t *testing.T) {
 // An interrupted Java consumer sends LeaveGroup and disconnects without waiting. The leave and its earlier commits must
 // take effect.
 func TestLastWords(t *testing.T) {
+	t.Parallel()
 	addr := groupBroker(t, nil)
 	adm := adminOf(groupClient(t, addr))
 	if _, err := adm.CreateTopic(t.Context(), 1, 1, nil, "t"); err != nil {

@@ -32,6 +32,7 @@ func (n *electing) Leadership(t *meta.Topic, p *meta.Partition) (cluster.Leader,
 // Metadata does not report a partition as leaderless during an election, because librdkafka would cache that for
 // minutes.
 func TestMetadataWaitsForAnElection(t *testing.T) {
+	t.Parallel()
 	n := &electing{metaNode: newMetaNode(1, 2, 3)}
 	topic := &meta.Topic{Name: "t", ID: meta.TopicID{1}, Partitions: []meta.Partition{{Replicas: []meta.Replica{{Node: 1}, {Node: 2}, {Node: 3}}}}}
 	n.img = n.img.WithTopics(topic)

@@ -270,6 +270,7 @@ func (n cutOff) Leader(meta.TopicID, int32) (cluster.Leader, bool) {
 
 // Clients replace their broker list with each response, so an isolated broker must not hide the healthy ones.
 func TestMetadataOfAMinority(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		brokers, unheard []int32
 		named            string

@@ -4,9 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"io"
-	"log/slog"
 	"net"
-	"os"
 	"slices"
 	"testing"
 	"time"
@@ -17,7 +15,9 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
@@ -36,17 +36,13 @@ func startServer(t testing.TB, node Node, settings map[string]string, with ...fu
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", loopback.Any(t))
 	if err != nil {
 		t.Fatal(err)
 	}
-	logger := slog.New(slog.DiscardHandler)
-	if os.Getenv("BALSA_TEST_LOG") != "" {
-		logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	}
 	o := Options{
 		Node: node, Config: func() *config.Broker { return conf },
-		Logger: logger, Registry: prometheus.NewRegistry(),
+		Logger: testbed.Logger(t, 1), Registry: prometheus.NewRegistry(),
 	}
 	for _, f := range with {
 		f(&o)

@@ -31,7 +31,6 @@ type shareStage struct {
 
 func newShareStage(t *testing.T, settings map[string]string, with ...func(*Options)) *shareStage {
 	t.Helper()
-	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
 	w := &shareStage{t: t, ctx: ctx}

@@ -4,6 +4,7 @@ import "testing"
 
 // Stored acknowledgements are reported as successful, even if the dead letter cannot be written yet.
 func TestShareCommitSucceedsWithoutItsDeadLetterTopic(t *testing.T) {
+	t.Parallel()
 	w := newShareStage(t, nil)
 	enabled := map[string]*string{"errors.deadletterqueue.group.enable": new("true")}
 	w.createTopic("dlq.t", enabled)

@@ -20,6 +20,7 @@ import (
 )
 
 func TestShareSessionEpochs(t *testing.T) {
+	t.Parallel()
 	w := newShareStage(t, map[string]string{"group.share.max.share.sessions": "1"})
 	w.produceN(3)
 	m := w.join("a")
@@ -43,6 +44,7 @@ func TestShareSessionEpochs(t *testing.T) {
 }
 
 func TestShareAcknowledgements(t *testing.T) {
+	t.Parallel()
 	w := newShareStage(t, nil)
 	w.produceN(6)
 	m := w.join("a")
@@ -78,6 +80,7 @@ func TestShareAcknowledgements(t *testing.T) {
 
 // A fetch that waits wakes for new records, and for those that another member releases or loses with its connection.
 func TestShareFetchWakes(t *testing.T) {
+	t.Parallel()
 	w := newShareStage(t, nil)
 	a, b := w.join("a"), w.join("b")
 	waits := func(m *sharer, then func(), want string) {
@@ -94,6 +97,7 @@ func TestShareFetchWakes(t *testing.T) {
 }
 
 func TestShareGroupBegins(t *testing.T) {
+	t.Parallel()
 	w := newShareStage(t, nil)
 	w.is(w.set("share.auto.offset.reset", "latest"), 0)
 	early := w.stranger("early")
@@ -128,6 +132,7 @@ func TestShareGroupBegins(t *testing.T) {
 }
 
 func TestShareOffsetsAreAlteredAndDeleted(t *testing.T) {
+	t.Parallel()
 	w := newShareStage(t, nil)
 	w.produceN(10)
 	w.stands(-1, -1)
@@ -165,6 +170,7 @@ func TestShareOffsetsAreAlteredAndDeleted(t *testing.T) {
 }
 
 func TestShareGroupReadsCommitted(t *testing.T) {
+	t.Parallel()
 	w := newShareStage(t, nil)
 	w.is(w.set("share.isolation.level", "read_committed"), 0)
 	producer := groupClient(t, w.addr, kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"))
@@ -199,6 +205,7 @@ func TestShareGroupReadsCommitted(t *testing.T) {
 }
 
 func TestShareGroupFilters(t *testing.T) {
+	t.Parallel()
 	w := newShareStage(t, nil)
 	w.is(w.set("balsa.filter.sql", "amount >"), protocol.InvalidConfig)
 	w.is(w.set("balsa.filter.tags", "a | b"), protocol.InvalidConfig)
@@ -221,6 +228,7 @@ func TestShareGroupFilters(t *testing.T) {
 }
 
 func TestShareDeadLetters(t *testing.T) {
+	t.Parallel()
 	w := newShareStage(t, nil)
 	enabled := map[string]*string{"errors.deadletterqueue.group.enable": new("true"), "max.message.bytes": new("1000")}
 	w.createTopic("dlq.closed", nil)
@@ -266,6 +274,7 @@ func TestShareDeadLetters(t *testing.T) {
 }
 
 func TestShareDeadLetterTopicIsCreated(t *testing.T) {
+	t.Parallel()
 	w := newShareStage(t, map[string]string{"errors.deadletterqueue.auto.create.topics.enable": "true"})
 	w.is(w.set("errors.deadletterqueue.topic.name", "dlq.new"), 0)
 	w.produceN(1)
@@ -279,6 +288,7 @@ func TestShareDeadLetterTopicIsCreated(t *testing.T) {
 
 // Permission on the group is not enough, and revoking a topic permission affects an open session.
 func TestShareRightsOnTopics(t *testing.T) {
+	t.Parallel()
 	var r authtest.Rights
 	w := newShareStage(t, nil, withRights(t, &r))
 	w.produceN(2)
@@ -316,6 +326,7 @@ func TestShareRightsOnTopics(t *testing.T) {
 }
 
 func TestShareFetchIsThrottled(t *testing.T) {
+	t.Parallel()
 	w := newShareStage(t, nil)
 	_, err := w.adm.AlterClientQuotas(w.ctx, []kadm.AlterClientQuotaEntry{{
 		Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: new("raw")}}, Ops: []kadm.AlterClientQuotaOp{{Key: meta.QuotaConsumerRate, Value: 1}},
@@ -331,6 +342,7 @@ func TestShareFetchIsThrottled(t *testing.T) {
 }
 
 func TestShareGroupsWaitForTheirFeature(t *testing.T) {
+	t.Parallel()
 	w := newShareStage(t, nil)
 	w.must(w.s.node.UpdateFeatures(w.ctx, []meta.FeatureUpdate{{Name: meta.FeatureShare, Type: meta.SafeDowngrade}}, false))
 	m := w.stranger("a")
@@ -344,6 +356,7 @@ func TestShareGroupsWaitForTheirFeature(t *testing.T) {
 // The broker writes a group's dead letters without a client. The user who sets their topic therefore needs permission
 // to write to it and create it.
 func TestShareDeadLetterTopicNeedsRights(t *testing.T) {
+	t.Parallel()
 	var r authtest.Rights
 	w := newShareStage(t, map[string]string{"errors.deadletterqueue.auto.create.topics.enable": "true"}, withRights(t, &r))
 	w.createTopic("dlq.t", map[string]*string{"errors.deadletterqueue.group.enable": new("true")})
@@ -372,6 +385,7 @@ func TestShareDeadLetterTopicNeedsRights(t *testing.T) {
 // A share group removes messages from a queue, so the ACLs of the queue's name apply, even if its topic has another
 // name.
 func TestShareGroupNeedsTheRightOnAQueue(t *testing.T) {
+	t.Parallel()
 	var r authtest.Rights
 	w := newShareStage(t, nil, withRights(t, &r))
 	configs := map[string]*string{"balsa.queue": new(`{"durable":true,"name":"orders"}`)}
@@ -394,6 +408,7 @@ func TestShareGroupNeedsTheRightOnAQueue(t *testing.T) {
 
 // A waiting fetch holds every partition that it names, including those that it forgets in the same request.
 func TestShareFetchNamesFewPartitions(t *testing.T) {
+	t.Parallel()
 	w := newShareStage(t, nil)
 	m := w.join("a")
 	req := m.request()

@@ -84,6 +84,7 @@ func (x *sleepyTopic) ends() []kmsg.ListOffsetsResponseTopicPartition {
 
 // Requests that only read wake nothing, and confirm the leaders of many partitions with few requests.
 func TestReadingWakesNoPartition(t *testing.T) {
+	t.Parallel()
 	const partitions, written = 200, 10
 	x := newSleepyTopic(t, partitions)
 	x.produce(written, 0)
@@ -150,6 +151,7 @@ func TestReadingWakesNoPartition(t *testing.T) {
 
 // A produce wakes its partitions without an error. A consumer that knows them from before continues with its epoch.
 func TestProduceWakesPartitions(t *testing.T) {
+	t.Parallel()
 	const partitions = 20
 	x := newSleepyTopic(t, partitions)
 	for offset := range int64(3) {
@@ -182,6 +184,7 @@ func TestProduceWakesPartitions(t *testing.T) {
 
 // Rule L2: without a majority, the leader of a sleeping partition does not report its latest offset.
 func TestRuleL2SleepingLeaderConfirmsTheLatestOffset(t *testing.T) {
+	t.Parallel()
 	x := newSleepyTopic(t, 1)
 	x.produce(1, 0)
 	x.awaitAsleep()
@@ -206,6 +209,7 @@ func TestRuleL2SleepingLeaderConfirmsTheLatestOffset(t *testing.T) {
 
 // A transaction may begin in a sleeping partition, and stay open while the partition sleeps. Its marker wakes it.
 func TestTransactionsInASleepingPartition(t *testing.T) {
+	t.Parallel()
 	for name, opts := range txnGenerations {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -93,6 +93,7 @@ func checkLayout(t *testing.T, rng *rand.Rand, name string, version int16, fresh
 
 // TestTagsOfEveryRequest: the layouts are those of kmsg.
 func TestTagsOfEveryRequest(t *testing.T) {
+	t.Parallel()
 	rng := rand.New(rand.NewPCG(1, 2))
 	for key, h := range handlers {
 		if key == protocol.Produce || key == protocol.Fetch {

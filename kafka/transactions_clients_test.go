@@ -49,6 +49,7 @@ func committed(t *testing.T, addr string, n int, topics ...string) []string {
 
 // Transactions of franz-go over two topics: what was committed is read, what was aborted is not.
 func TestFranzTransactions(t *testing.T) {
+	t.Parallel()
 	for name, opts := range txnGenerations {
 		t.Run(name, func(t *testing.T) {
 			addr := groupBroker(t, nil)
@@ -103,6 +104,7 @@ func TestFranzTransactions(t *testing.T) {
 
 // A second producer with the same transactional id aborts the first one's transaction and fences it.
 func TestFranzFencing(t *testing.T) {
+	t.Parallel()
 	for name, opts := range txnGenerations {
 		t.Run(name, func(t *testing.T) {
 			addr := groupBroker(t, nil)
@@ -138,6 +140,7 @@ func TestFranzFencing(t *testing.T) {
 
 // An abandoned transaction is aborted at its timeout, and consumers continue.
 func TestTransactionTimesOut(t *testing.T) {
+	t.Parallel()
 	addr := groupBroker(t, map[string]string{"transaction.abort.timed.out.transaction.cleanup.interval.ms": "100"})
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
@@ -180,6 +183,7 @@ func TestTransactionTimesOut(t *testing.T) {
 // In a consume-transform-produce loop, each record is output once despite aborts, and the group's offsets are committed
 // with it.
 func TestGroupTransactSession(t *testing.T) {
+	t.Parallel()
 	for name, opts := range txnGenerations {
 		t.Run(name, func(t *testing.T) {
 			addr := groupBroker(t, nil)
@@ -255,6 +259,7 @@ func TestGroupTransactSession(t *testing.T) {
 
 // Sarama adds its partitions and offsets itself, in the old way.
 func TestSaramaTransactions(t *testing.T) {
+	t.Parallel()
 	addr := groupBroker(t, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
@@ -316,6 +321,7 @@ func TestSaramaTransactions(t *testing.T) {
 
 // The admin APIs can find and abort a hanging transaction.
 func TestAbortByAdministration(t *testing.T) {
+	t.Parallel()
 	addr := groupBroker(t, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()

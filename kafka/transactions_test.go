@@ -87,6 +87,7 @@ func (a *txnAsker) describe() kmsg.DescribeTransactionsResponseTransactionState 
 
 // Tests the transactional requests directly: their error codes by version, and what the admin APIs report.
 func TestTransactionRequests(t *testing.T) {
+	t.Parallel()
 	addr := groupBroker(t, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
@@ -214,6 +215,7 @@ func TestTransactionRequests(t *testing.T) {
 // A KIP-848 member's epoch is one behind, because its heartbeat response is in flight. With its old epoch, it can
 // commit transactional offsets for the partitions that it keeps, but not for revoked ones.
 func TestTransactionDuringRebalance(t *testing.T) {
+	t.Parallel()
 	addr := groupBroker(t, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -166,6 +166,7 @@ func TestProduceTransactional(t *testing.T) {
 
 // The coordinator's errors are translated as Kafka does for each Produce version.
 func TestProduceTransactionalErrors(t *testing.T) {
+	t.Parallel()
 	node, x, addr := startTxns(t, nil)
 	topic := node.topic("t", 2, nil)
 	c := dialRaw(t, addr)
@@ -348,6 +349,7 @@ func consumeAll(t *testing.T, addr, topic string, committed bool, n int) []strin
 // A real consumer with isolation read_committed sees what was committed, in order, over many interleaved transactions, in
 // many small fetches.
 func TestReadCommittedConsumer(t *testing.T) {
+	t.Parallel()
 	node, _, addr := startTxns(t, nil)
 	topic := node.topic("t", 1, nil)
 	c := dialRaw(t, addr)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -12,6 +11,8 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/clustertest"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
@@ -66,19 +67,16 @@ func (c deafConn) Read(p []byte) (int, error) {
 
 // start runs one broker for each store. Broker 1 bootstraps the cluster, and remains its only controller voter.
 func start(t *testing.T, stores ...remote.Store) (brokers []*broker) {
-	settings, err := config.NewBroker(map[string]string{
+	settings := testbed.Config(t, map[string]string{
 		"balsa.remote.sweep.interval.ms": "-1", "balsa.controller.voters": "1",
 	})
-	testkit.Must(t, err)
 	for i, store := range stores {
 		var started atomic.Pointer[cluster.Node]
-		o := cluster.Options{
-			NodeID: int32(i + 1), DataDir: t.TempDir(), ClusterListen: "127.0.0.1:0", GossipListen: "127.0.0.1:0",
-			BootstrapExpect: 1, Config: settings, Logger: slog.New(slog.DiscardHandler), ReserveBytes: 1 << 20,
-		}
-		b := &broker{}
-		o.Listen = func(address string) (net.Listener, error) {
-			l, err := net.Listen("tcp", address)
+		o := cluster.Options{NodeID: int32(i + 1), BootstrapExpect: 1, Config: settings}
+		b, host := &broker{}, testbed.NewHost(t)
+		listen := host.Listen
+		host.Listen = func(address string) (net.Listener, error) {
+			l, err := listen(address)
 			return deafListener{l, &b.deaf}, err
 		}
 		if store != nil {
@@ -87,11 +85,9 @@ func start(t *testing.T, stores ...remote.Store) (brokers []*broker) {
 			}})
 		}
 		if i > 0 {
-			_, gossip := brokers[0].node.Addresses()
-			o.Join, o.BootstrapExpect = []string{gossip}, 0
+			o.Join, o.BootstrapExpect = clustertest.Join(brokers[0].node), 0
 		}
-		node, err := cluster.Start(t.Context(), o)
-		testkit.Must(t, err)
+		node := clustertest.StartOn(t, host, o)
 		started.Store(node)
 		b.Keeper = Start(node, Options{Backups: &b.backups})
 		t.Cleanup(b.stop)
@@ -126,7 +122,10 @@ func (b *broker) awaitCause(t *testing.T, want remote.Cause) {
 }
 
 func TestRuleT5MarkerIsCreatedOnlyOnce(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleT5MarkerIsCreatedOnlyOnce)
+}
+
+func testRuleT5MarkerIsCreatedOnlyOnce(t *testing.T) {
 	store := &remotetest.Memory{}
 	b := start(t, store)[0]
 	b.Close() // no renewal is in progress
@@ -144,7 +143,10 @@ func TestRuleT5MarkerIsCreatedOnlyOnce(t *testing.T) {
 }
 
 func TestStatusNoticesTheEndOfAFailure(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testStatusNoticesTheEndOfAFailure)
+}
+
+func testStatusNoticesTheEndOfAFailure(t *testing.T) {
 	store := remotetest.NewFaulty(&remotetest.Memory{})
 	b := start(t, store)[0]
 	store.Set(remotetest.Fault{Err: remote.ErrRefused})
@@ -157,7 +159,10 @@ func TestStatusNoticesTheEndOfAFailure(t *testing.T) {
 }
 
 func TestCheckFindsBrokersWithAnotherStore(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testCheckFindsBrokersWithAnotherStore)
+}
+
+func testCheckFindsBrokersWithAnotherStore(t *testing.T) {
 	shared, other := &remotetest.Memory{}, &remotetest.Memory{}
 	brokers := start(t, shared, other, nil)
 	want := func(problems ...string) {
@@ -178,7 +183,10 @@ func TestCheckFindsBrokersWithAnotherStore(t *testing.T) {
 }
 
 func TestRuleT4SweepNeedsTheControllerAndEveryPartition(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleT4SweepNeedsTheControllerAndEveryPartition)
+}
+
+func testRuleT4SweepNeedsTheControllerAndEveryPartition(t *testing.T) {
 	store := &remotetest.Memory{}
 	brokers := start(t, store, store)
 	controller := brokers[0]
@@ -226,7 +234,10 @@ func TestRuleT4SweepNeedsTheControllerAndEveryPartition(t *testing.T) {
 
 // The other replica stays alive but receives nothing, so the leader cannot know whether it has been deposed.
 func TestRuleT4OnlyAConfirmedLeaderListsObjects(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleT4OnlyAConfirmedLeaderListsObjects)
+}
+
+func testRuleT4OnlyAConfirmedLeaderListsObjects(t *testing.T) {
 	store := &remotetest.Memory{}
 	brokers := start(t, store, store)
 	topics, errs := brokers[0].node.CreateTopics(t.Context(), []cluster.TopicSpec{
@@ -247,7 +258,10 @@ func TestRuleT4OnlyAConfirmedLeaderListsObjects(t *testing.T) {
 }
 
 func TestRuleT4SweepKeepsTheObjectsOfPartitions(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleT4SweepKeepsTheObjectsOfPartitions)
+}
+
+func testRuleT4SweepKeepsTheObjectsOfPartitions(t *testing.T) {
 	store := &remotetest.Memory{}
 	brokers := start(t, store, store)
 	topics, errs := brokers[0].node.CreateTopics(t.Context(), []cluster.TopicSpec{{
@@ -297,7 +311,10 @@ func (s *remounted) List(ctx context.Context, prefix string, visit func(remote.O
 }
 
 func TestRuleT4TieredObjectsStayUnlessThePartitionsWereAsked(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleT4TieredObjectsStayUnlessThePartitionsWereAsked)
+}
+
+func testRuleT4TieredObjectsStayUnlessThePartitionsWereAsked(t *testing.T) {
 	store := &remotetest.Memory{}
 	b := start(t, &remounted{Store: store})[0]
 	tiered := remote.TopicObjectName(b.store.ClusterID(), [16]byte{1}, 0, 0, 1, 1)

@@ -3,7 +3,6 @@ package mirror_test
 import (
 	"context"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -19,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -179,8 +179,8 @@ func startBroker(t *testing.T, set ...string) *broker {
 	// A broker chooses its Kafka port before it listens on it, so other tests must not share the address.
 	settings := map[string]string{
 		"log.dirs": t.TempDir(), "balsa.mirror.dir": t.TempDir(), "listeners": "PLAINTEXT://" + loopback.Any(t),
-		"balsa.http.listen": "127.0.0.1:0", "balsa.amqp.listen": "", "balsa.cluster.listen": "127.0.0.1:0",
-		"balsa.gossip.listen": "127.0.0.1:0", "balsa.rocketmq.listen": "", "offsets.topic.num.partitions": "1",
+		"balsa.http.listen": loopback.Any(t), "balsa.amqp.listen": "", "balsa.cluster.listen": loopback.Any(t),
+		"balsa.gossip.listen": loopback.Any(t), "balsa.rocketmq.listen": "", "offsets.topic.num.partitions": "1",
 		"transaction.state.log.num.partitions": "1", "group.initial.rebalance.delay.ms": "0",
 	}
 	for i := 0; i < len(set); i += 2 {
@@ -195,18 +195,12 @@ func startBroker(t *testing.T, set ...string) *broker {
 func (b *broker) start() {
 	t := b.t
 	t.Helper()
-	c, err := config.NewBroker(b.settings)
-	testkit.Must(t, err)
+	c := testbed.Config(t, b.settings)
 	o := server.Options{Config: c, Version: "test"}
-	o.Logger, o.Tail = server.NewLogger(c, io.Discard)
+	o.Logger, o.Tail = server.NewLogger(c, testbed.Log(t))
 	s, err := server.Start(t.Context(), o)
 	testkit.Must(t, err)
 	b.stop = sync.OnceFunc(func() { testkit.Must(t, s.Stop()) })
-	t.Cleanup(func() {
-		if t.Failed() {
-			_, _ = o.Tail.WriteTo(t.Output())
-		}
-	})
 	t.Cleanup(b.stop)
 	testkit.Must(t, s.WaitReady(t.Context()))
 	b.api = api.Client{Root: "http://" + s.HTTPAddress()}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -15,7 +16,9 @@ import (
 	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
-func TestDelayedExchange(t *testing.T) {
+func TestDelayedExchange(t *testing.T) { testbed.Simulate(t, testDelayedExchange) }
+
+func testDelayedExchange(t *testing.T) {
 	s, ctx := OneBroker(t, meta.BalsaLevel), t.Context()
 	x := Exchange{VHost: "/", Name: "later", Type: "x-delayed-message", Durable: true}
 	WantRefusal(t, s.DeclareExchange(ctx, x), refusal.Invalid, "x-delayed-type")
@@ -49,7 +52,9 @@ func TestDelayedExchange(t *testing.T) {
 	WantEmpty(t, s, "plain")
 }
 
-func TestDelayHeaders(t *testing.T) {
+func TestDelayHeaders(t *testing.T) { testbed.Simulate(t, testDelayHeaders) }
+
+func testDelayHeaders(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "jobs", fieldtable.Table{"x-message-ttl": int32(60_000)})
 	now, _ := s.Clock()
@@ -86,7 +91,9 @@ func TestDelayHeaders(t *testing.T) {
 }
 
 // The time to live of a delayed message begins when it could be delivered.
-func TestDelayedMessageExpires(t *testing.T) {
+func TestDelayedMessageExpires(t *testing.T) { testbed.Simulate(t, testDelayedMessageExpires) }
+
+func testDelayedMessageExpires(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "jobs", fieldtable.Table{"x-message-ttl": int32(1)})
 	began := time.Now()
@@ -99,7 +106,9 @@ func TestDelayedMessageExpires(t *testing.T) {
 	}
 }
 
-func TestCancelDelayed(t *testing.T) {
+func TestCancelDelayed(t *testing.T) { testbed.Simulate(t, testCancelDelayed) }
+
+func testCancelDelayed(t *testing.T) {
 	s, ctx := OneBroker(t, meta.BalsaLevel), t.Context()
 	DeclareWithDLQ(t, s, "jobs", fieldtable.Table{})
 	for _, id := range []string{"a", "b", "b", "c"} {
@@ -123,7 +132,9 @@ func TestCancelDelayed(t *testing.T) {
 	})
 }
 
-func TestOrderByKey(t *testing.T) {
+func TestOrderByKey(t *testing.T) { testbed.Simulate(t, testOrderByKey) }
+
+func testOrderByKey(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "jobs", fieldtable.Table{"x-order-by-key": true})
 	if err := s.DeclareExchange(t.Context(), Exchange{VHost: "/", Name: "keys", Type: "fanout", Durable: true}); err != nil {
@@ -153,6 +164,10 @@ func TestOrderByKey(t *testing.T) {
 // One of two living brokers has a clock that is ahead, by less than the limit of trust. The time of a ledger never goes back, so the earlier clock
 // has to count.
 func TestOneClockAheadEndsNoDelay(t *testing.T) {
+	testbed.Simulate(t, testOneClockAheadEndsNoDelay)
+}
+
+func testOneClockAheadEndsNoDelay(t *testing.T) {
 	brokers := ClusterWith(t, 2, func() time.Time { return time.Now().Add(4 * time.Minute) })
 	for _, b := range brokers {
 		testkit.Until(t, "the clocks are compared", func() bool { _, trusted := b.Clock(); return trusted })
@@ -169,6 +184,10 @@ func TestOneClockAheadEndsNoDelay(t *testing.T) {
 // A leader with a wrong clock keeps the cluster's time when it no longer hears the other brokers. A frame with its own time could be committed when
 // they are back.
 func TestLeaderThatIsCutOffKeepsTheClustersTime(t *testing.T) {
+	testbed.Simulate(t, testLeaderThatIsCutOffKeepsTheClustersTime)
+}
+
+func testLeaderThatIsCutOffKeepsTheClustersTime(t *testing.T) {
 	brokers := ClusterWith(t, 3, func() time.Time { return time.Now().Add(time.Hour) })
 	wrong := brokers[2]
 	right := func() bool { return time.Until(wrong.Node.MedianTime().Latest).Abs() < time.Minute }
@@ -183,6 +202,10 @@ func TestLeaderThatIsCutOffKeepsTheClustersTime(t *testing.T) {
 
 // Two of three brokers agree. The third one goes by their time, so the delays of the queues that it leads still end.
 func TestBrokerWithAWrongClockUsesTheMedian(t *testing.T) {
+	testbed.Simulate(t, testBrokerWithAWrongClockUsesTheMedian)
+}
+
+func testBrokerWithAWrongClockUsesTheMedian(t *testing.T) {
 	for _, b := range ClusterWith(t, 3, func() time.Time { return time.Now().Add(time.Hour) }) {
 		testkit.Until(t, "it trusts the right time", func() bool {
 			before := time.Now()

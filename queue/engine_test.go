@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	. "github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/consumer"
@@ -30,7 +31,9 @@ func (s *storedAt) Stored(tags []uint64, partition int32, first int64) {
 }
 
 // A front end for another protocol needs no AMQP type, so this file must not import protocol/amqp.
-func TestEngineWithoutAMQP(t *testing.T) {
+func TestEngineWithoutAMQP(t *testing.T) { testbed.Simulate(t, testEngineWithoutAMQP) }
+
+func testEngineWithoutAMQP(t *testing.T) {
 	s, ctx := OneBroker(t, meta.BalsaLevel), t.Context()
 	d := Declare{VHost: "/", Name: "jobs", Durable: true, Arguments: map[string]any{"x-max-length": 1, "x-overflow": "reject-publish"}}
 	_, err := s.DeclareQueue(ctx, d)
@@ -67,6 +70,10 @@ func TestRefusalsKeepTheirEncodingBetweenBrokers(t *testing.T) {
 }
 
 func TestPublishToAPartitionReportsTheOffset(t *testing.T) {
+	testbed.Simulate(t, testPublishToAPartitionReportsTheOffset)
+}
+
+func testPublishToAPartitionReportsTheOffset(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	for _, kind := range []string{"classic", "stream"} {
 		DeclareDurable(t, s, kind, map[string]any{"x-queue-type": kind, "x-partitions": 3})
@@ -99,6 +106,10 @@ func TestPublishToAPartitionReportsTheOffset(t *testing.T) {
 }
 
 func TestConsumerWithZeroWindowGetsNothing(t *testing.T) {
+	testbed.Simulate(t, testConsumerWithZeroWindowGetsNothing)
+}
+
+func testConsumerWithZeroWindowGetsNothing(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	for _, kind := range []string{"classic", "stream"} {
 		DeclareDurable(t, s, kind, map[string]any{"x-queue-type": kind})

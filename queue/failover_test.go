@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	. "github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/message"
@@ -45,7 +46,9 @@ func (p *publisher) Confirmed(tags []uint64, err error) {
 }
 
 // While the leader of a queue is killed again and again, every confirmed message is delivered, and each repeated delivery says so.
-func TestKilledLeaders(t *testing.T) {
+func TestKilledLeaders(t *testing.T) { testbed.Simulate(t, testKilledLeaders) }
+
+func testKilledLeaders(t *testing.T) {
 	brokers := Cluster(t, 3)
 	key := NewQueue(t, brokers[0], "orders")
 	h := &history{confirmed: map[string]bool{}, delivered: map[string]int{}}
@@ -147,6 +150,7 @@ func consumeAt(b *Broker, h *history, seed uint64, stop <-chan struct{}) {
 
 // What the clients of a broker held returns when it has started again, also if it has no consumers yet. Its end counts as a failure.
 func TestRestartWithoutConsumers(t *testing.T) {
+	t.Parallel()
 	b := Cluster(t, 1)[0]
 	key := NewQueue(t, b, "work")
 	PublishBodies(t, b.Service, "work", "", "1")

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -24,6 +25,10 @@ import (
 )
 
 func TestKafkaHeadersDoNotLoseADeadLetter(t *testing.T) {
+	testbed.Simulate(t, testKafkaHeadersDoNotLoseADeadLetter)
+}
+
+func testKafkaHeadersDoNotLoseADeadLetter(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	Succeeds(t, s.DeclareExchange(t.Context(), Exchange{VHost: "/", Name: "dlx", Type: "fanout"}))
 	DeclareWithDLQ(t, s, "mails", fieldtable.Table{"x-dead-letter-exchange": "dlx"})
@@ -49,6 +54,10 @@ func TestExpirationMayBeTenYears(t *testing.T) {
 }
 
 func TestConsumerTimeoutOfQueuePolicyAndBroker(t *testing.T) {
+	testbed.Simulate(t, testConsumerTimeoutOfQueuePolicyAndBroker)
+}
+
+func testConsumerTimeoutOfQueuePolicyAndBroker(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "long", fieldtable.Table{"x-consumer-timeout": int32(7_200_000)})
 	DeclareWithDLQ(t, s, "longer", fieldtable.Table{"x-consumer-timeout": int64(36_000_000)})
@@ -70,6 +79,10 @@ func TestConsumerTimeoutOfQueuePolicyAndBroker(t *testing.T) {
 }
 
 func TestDelayedExchangeAppliesOnEveryRoute(t *testing.T) {
+	testbed.Simulate(t, testDelayedExchangeAppliesOnEveryRoute)
+}
+
+func testDelayedExchangeAppliesOnEveryRoute(t *testing.T) {
 	s, ctx := OneBroker(t, meta.BalsaLevel), t.Context()
 	DeclareWithDLQ(t, s, "work", fieldtable.Table{"x-dead-letter-exchange": "later"})
 	DeclareQueues(t, s, "now", "due")
@@ -126,6 +139,7 @@ func TestUnreadableDelayOfAKafkaClientIsRefused(t *testing.T) {
 }
 
 func TestQuorumQueueDeliversHighPriorityFirst(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	for kind, want := range map[string][]string{"quorum": {"5", "9", "1", "4", "0"}, "classic": {"1", "4", "5", "0", "9"}} {
 		DeclareWithDLQ(t, s, kind, fieldtable.Table{"x-queue-type": kind})
@@ -144,6 +158,7 @@ func TestQuorumQueueDeliversHighPriorityFirst(t *testing.T) {
 }
 
 func TestDefaultQueueType(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	expect := func(d Declare, want string) {
 		t.Helper()
@@ -176,6 +191,7 @@ func TestDefaultQueueType(t *testing.T) {
 }
 
 func TestStreamHasALengthAndFollowsItsPolicy(t *testing.T) {
+	t.Parallel()
 	s, ctx := OneBroker(t, meta.BalsaLevel), t.Context()
 	d := Declare{VHost: "/", Name: "clicks", Durable: true, Arguments: fieldtable.Table{"x-queue-type": "stream", "x-partitions": int32(2)}}
 	_, err := s.DeclareQueue(ctx, d)
@@ -192,6 +208,10 @@ func TestStreamHasALengthAndFollowsItsPolicy(t *testing.T) {
 }
 
 func TestClassicQueueRefusesExactlyWhatDoesNotFit(t *testing.T) {
+	testbed.Simulate(t, testClassicQueueRefusesExactlyWhatDoesNotFit)
+}
+
+func testClassicQueueRefusesExactlyWhatDoesNotFit(t *testing.T) {
 	brokers := Cluster(t, 3)
 	s := brokers[0].Service
 	DeclareWithDLQ(t, s, "tickets", fieldtable.Table{"x-max-length": int32(70), "x-overflow": "reject-publish"})
@@ -226,6 +246,10 @@ func TestClassicQueueRefusesExactlyWhatDoesNotFit(t *testing.T) {
 }
 
 func TestLargerMessagesCanBeAllowedForExistingQueues(t *testing.T) {
+	testbed.Simulate(t, testLargerMessagesCanBeAllowedForExistingQueues)
+}
+
+func testLargerMessagesCanBeAllowedForExistingQueues(t *testing.T) {
 	brokers := Cluster(t, 2)
 	s := brokers[0].Service
 	DeclareWithDLQ(t, s, "films", fieldtable.Table{})
@@ -241,6 +265,7 @@ func TestLargerMessagesCanBeAllowedForExistingQueues(t *testing.T) {
 }
 
 func TestConsistentHashExchangeIsChecked(t *testing.T) {
+	t.Parallel()
 	s, ctx := OneBroker(t, meta.BalsaLevel), t.Context()
 	x := Exchange{VHost: "/", Name: "hash", Type: meta.HashExchange}
 	WantRefusal(t, OneBroker(t, meta.ShareLevel).DeclareExchange(ctx, x), refusal.Invalid, "balsa.version 9")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -18,7 +19,9 @@ import (
 )
 
 // Messages that are published at one broker reach a consumer at another, once, in order, and leave the queue when they are acknowledged.
-func TestPublishAndConsume(t *testing.T) {
+func TestPublishAndConsume(t *testing.T) { testbed.Simulate(t, testPublishAndConsume) }
+
+func testPublishAndConsume(t *testing.T) {
 	brokers := Cluster(t, 3)
 	key := NewQueue(t, brokers[0], "orders")
 	const count = 5000
@@ -60,7 +63,9 @@ func TestPublishAndConsume(t *testing.T) {
 }
 
 // Messages of any size up to the limit go through, however many are published at once.
-func TestLargeMessages(t *testing.T) {
+func TestLargeMessages(t *testing.T) { testbed.Simulate(t, testLargeMessages) }
+
+func testLargeMessages(t *testing.T) {
 	brokers := Cluster(t, 3)
 	key := NewQueue(t, brokers[0], "films")
 	sizes := []int{1 << 20, 10, 600 << 10, 500 << 10, 100, rpc.MaxMessage - 2<<10}
@@ -102,7 +107,9 @@ func TestLargeMessages(t *testing.T) {
 }
 
 // A client gets what it has just published, though the queue needs a moment for it.
-func TestGetAfterPublish(t *testing.T) {
+func TestGetAfterPublish(t *testing.T) { testbed.Simulate(t, testGetAfterPublish) }
+
+func testGetAfterPublish(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareQueues(t, s, "q")
 	var heard Confirms
@@ -120,7 +127,9 @@ func TestGetAfterPublish(t *testing.T) {
 }
 
 // Kafka's DeleteRecords purges a queue up to an offset. What a consumer holds stays until it is settled.
-func TestDeleteRecordsPurges(t *testing.T) {
+func TestDeleteRecordsPurges(t *testing.T) { testbed.Simulate(t, testDeleteRecordsPurges) }
+
+func testDeleteRecordsPurges(t *testing.T) {
 	s, ctx := OneBroker(t, meta.BalsaLevel), t.Context()
 	DeclareWithDLQ(t, s, "work", fieldtable.Table{})
 	PublishBodies(t, s, "work", "", "a", "b", "c", "d")

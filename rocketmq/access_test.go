@@ -18,6 +18,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/certs"
+	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/rocketmq"
@@ -28,7 +29,7 @@ import (
 // everything.
 func startSecured(t *testing.T, settings ...string) *broker {
 	return start(t, 1, append([]string{
-		"balsa.rocketmq.listen=SASL_PLAINTEXT://127.0.0.1:0", "super.users=User:ANONYMOUS;User:root",
+		"balsa.rocketmq.listen=SASL_PLAINTEXT://" + loopback.Any(t), "super.users=User:ANONYMOUS;User:root",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 	}, settings...)...)[0]
 }
@@ -118,10 +119,11 @@ func TestTLS(t *testing.T) {
 	from, until := time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
 	ca, err := certs.NewAuthority("test", from, until.Add(time.Hour))
 	testkit.Must(t, err)
-	pair, err := ca.Issue(pkix.Name{CommonName: "broker"}, []string{"127.0.0.1"}, from, until)
+	host := strings.TrimSuffix(loopback.Any(t), ":0")
+	pair, err := ca.Issue(pkix.Name{CommonName: "broker"}, []string{host}, from, until)
 	keystore := filepath.Join(t.TempDir(), "broker.pem")
 	testkit.Must(t, errors.Join(err, os.WriteFile(keystore, pair, 0o600)))
-	b := start(t, 1, "balsa.rocketmq.listen=SSL://127.0.0.1:0", "ssl.keystore.location="+keystore)[0]
+	b := start(t, 1, "balsa.rocketmq.listen=SSL://"+loopback.Any(t), "ssl.keystore.location="+keystore)[0]
 	roots := x509.NewCertPool()
 	certificate, _ := ca.PEM()
 	roots.AppendCertsFromPEM(certificate)

@@ -3,9 +3,7 @@ package rocketmq_test
 import (
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
-	"os"
 	"strconv"
 	"strings"
 	"testing"
@@ -13,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -35,14 +33,15 @@ func start(t testing.TB, size int, settings ...string) []*broker {
 	t.Helper()
 	ports, err := harness.FreePorts(3 * size)
 	testkit.Must(t, err)
+	host := strings.TrimSuffix(loopback.Any(t), ":0")
 	var brokers []*broker
 	var join []string
 	for i := range size {
-		at := func(n int) string { return fmt.Sprint("127.0.0.1:", ports[3*i+n]) }
+		at := func(n int) string { return fmt.Sprint(host, ":", ports[3*i+n]) }
 		b := &broker{t: t, kafka: at(0), settings: map[string]string{
 			"node.id": strconv.Itoa(i + 1), "log.dirs": t.TempDir(), "listeners": "PLAINTEXT://" + at(0),
 			"balsa.cluster.listen": at(1), "balsa.gossip.listen": at(2), "balsa.join": strings.Join(join, ","),
-			"balsa.bootstrap.expect": strconv.Itoa(size), "balsa.http.listen": "127.0.0.1:0", "balsa.amqp.listen": "",
+			"balsa.bootstrap.expect": strconv.Itoa(size), "balsa.http.listen": loopback.Any(t), "balsa.amqp.listen": "",
 			"balsa.rocketmq.listen": "PLAINTEXT://" + loopback.Any(t), "balsa.rocketmq.gateway.port": "0",
 			"offsets.topic.num.partitions": "1", "connection.failed.authentication.delay.ms": "0",
 		}}
@@ -63,15 +62,13 @@ func start(t testing.TB, size int, settings ...string) []*broker {
 	return brokers
 }
 
-// launch starts the broker without waiting for it. BALSA_TEST_LOG shows its log.
+// launch starts the broker without waiting for it.
 func (b *broker) launch() {
 	b.t.Helper()
-	c, err := config.NewBroker(maps.Clone(b.settings))
-	testkit.Must(b.t, err)
+	c := testbed.Config(b.t, b.settings)
 	o := server.Options{Config: c}
-	if os.Getenv("BALSA_TEST_LOG") != "" {
-		o.Logger, o.Tail = server.NewLogger(c, os.Stderr)
-	}
+	o.Logger, o.Tail = server.NewLogger(c, testbed.Log(b.t))
+	var err error
 	b.Server, err = server.Start(b.t.Context(), o)
 	testkit.Must(b.t, err)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
@@ -13,7 +14,7 @@ import (
 
 func TestClientIDBelongsToItsUser(t *testing.T) {
 	t.Parallel()
-	brokers := start(t, 2, "balsa.rocketmq.listen=SASL_PLAINTEXT://127.0.0.1:0")
+	brokers := start(t, 2, "balsa.rocketmq.listen=SASL_PLAINTEXT://"+loopback.Any(t))
 	alice, bob := brokers[0].login("alice"), brokers[0].login("bob")
 	dial := func(user string) *rocketmqtest.Client {
 		c := brokers[1].dial()

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/balsa-broker/balsa/internal/loopback"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
@@ -147,7 +148,7 @@ func (s *server) answer(m any) {
 
 func connect(t *testing.T, o Options) *Client {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", loopback.Any(t))
 	if err != nil {
 		t.Fatal(err)
 	}

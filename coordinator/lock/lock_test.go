@@ -3,7 +3,6 @@ package lock
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -13,9 +12,10 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/clustertest"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/coordinator"
 	"github.com/balsa-broker/balsa/coordinator/logtest"
-	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -28,27 +28,18 @@ type brokers struct {
 
 func start(t *testing.T, size int) *brokers {
 	b := &brokers{t: t}
-	var join []string
+	var nodes []*cluster.Node
 	for i := range size {
 		c := New(Options{Now: func() time.Time { return time.Unix(0, b.elapsed.Load()) }})
-		n, err := cluster.Start(t.Context(), cluster.Options{
-			NodeID: int32(i + 1), DataDir: t.TempDir(), Join: slices.Clone(join), BootstrapExpect: size,
-			ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t),
-			Machine: coordinator.Machines(c.Tenant()), Logger: slog.New(slog.DiscardHandler),
+		n := clustertest.Start(t, cluster.Options{
+			NodeID: int32(i + 1), Join: clustertest.Join(nodes...), BootstrapExpect: size,
+			Machine: coordinator.Machines(c.Tenant()),
 		})
-		testkit.Must(t, err)
-		t.Cleanup(func() { n.Kill() })
 		c.Tenant().Attach(n)
 		c.Start(n)
-		_, gossip := n.Addresses()
-		join, b.all = append(join, gossip), append(b.all, c)
+		nodes, b.all = append(nodes, n), append(b.all, c)
 	}
-	for _, c := range b.all {
-		testkit.Until(t, "a broker is ready", func() bool {
-			img := c.node.Image()
-			return c.node.Ready() == nil && len(img.Brokers) == size && img.Features.Epoch > 0
-		})
-	}
+	clustertest.WaitReady(t, nodes...)
 	return b
 }
 
@@ -94,6 +85,10 @@ func want(t *testing.T, call Call, ids ...int32) {
 }
 
 func TestALockHasOneHolderUntilItIsReleasedOrExpires(t *testing.T) {
+	testbed.Simulate(t, testALockHasOneHolderUntilItIsReleasedOrExpires)
+}
+
+func testALockHasOneHolderUntilItIsReleasedOrExpires(t *testing.T) {
 	b := start(t, 1)
 	c := b.all[0]
 	want(t, c.Lock(of("a", 0, 1, 2)), 0, 1, 2)
@@ -138,6 +133,10 @@ func TestALockHasOneHolderUntilItIsReleasedOrExpires(t *testing.T) {
 }
 
 func TestRuleR7LockOutlivesItsCoordinator(t *testing.T) {
+	testbed.Simulate(t, testRuleR7LockOutlivesItsCoordinator)
+}
+
+func testRuleR7LockOutlivesItsCoordinator(t *testing.T) {
 	b := start(t, 3)
 	want(t, b.all[0].Lock(of("a", 0)), 0)
 	b.advance(Duration - time.Second)
@@ -167,6 +166,10 @@ func TestRuleR7LockOutlivesItsCoordinator(t *testing.T) {
 }
 
 func TestRuleR7LateUnlockReleasesNothing(t *testing.T) {
+	testbed.Simulate(t, testRuleR7LateUnlockReleasesNothing)
+}
+
+func testRuleR7LateUnlockReleasesNothing(t *testing.T) {
 	b := start(t, 2)
 	first, second := b.all[0], b.all[1]
 

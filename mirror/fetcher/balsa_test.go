@@ -3,7 +3,6 @@ package fetcher
 import (
 	"context"
 	"log/slog"
-	"net"
 	"reflect"
 	"slices"
 	"testing"
@@ -12,9 +11,10 @@ import (
 
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/clustertest"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/listener"
@@ -24,18 +24,15 @@ import (
 // startBalsa starts a cluster of one broker whose partitions sleep after 100 ms, and creates the topic there. It
 // returns the address for Kafka clients.
 func startBalsa(t *testing.T, partitions int32) (*cluster.Node, *meta.Topic, string) {
-	log := slog.New(slog.DiscardHandler)
-	socket, err := net.Listen("tcp", "127.0.0.1:0")
-	testkit.Must(t, err)
+	log := testbed.Logger(t, 1)
+	socket, advertised := clustertest.Listen(t, "P")
 	dir := t.TempDir()
-	c, err := config.NewBroker(map[string]string{"log.dirs": dir, "balsa.replica.sleep.ms": "100"})
-	testkit.Must(t, err)
-	node, err := cluster.Start(t.Context(), cluster.Options{
-		NodeID: 1, DataDir: dir, ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), BootstrapExpect: 1,
-		Config: c, Logger: log, Features: kafka.Features(),
-		Listeners: []meta.Listener{{Name: "P", Host: "127.0.0.1", Port: int32(socket.Addr().(*net.TCPAddr).Port)}},
+	c := testbed.Config(t, map[string]string{"log.dirs": dir, "balsa.replica.sleep.ms": "100"})
+	node := clustertest.Start(t, cluster.Options{
+		DataDir: dir,
+		Config:  c, Logger: log, Features: kafka.Features(),
+		Listeners: advertised,
 	})
-	testkit.Must(t, err)
 	clients := listener.New(listener.Options{Config: node.Config, Image: node.Image, Guard: auth.Open(), Logger: log})
 	s, err := kafka.New(kafka.Options{Node: node, Config: node.Config, Logger: log, Listener: clients})
 	testkit.Must(t, err)
@@ -47,9 +44,7 @@ func startBalsa(t *testing.T, partitions int32) (*cluster.Node, *meta.Topic, str
 		node.Kill()
 		testkit.Must(t, s.Close(ctx))
 	})
-	testkit.Until(t, "partitions may sleep", func() bool {
-		return node.Ready() == nil && node.Image().Feature(meta.FeatureBalsa) >= meta.LightLevel
-	})
+	clustertest.WaitReady(t, node)
 	spec := cluster.TopicSpec{Name: topicName, Partitions: partitions, ReplicationFactor: 1}
 	made, errs := node.CreateTopics(t.Context(), []cluster.TopicSpec{spec}, false)
 	testkit.Must(t, errs[0])

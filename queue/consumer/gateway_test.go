@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -23,6 +24,10 @@ import (
 
 // A broker whose clock was set back before its restart has consumers like before.
 func TestClockSetBackBeforeRestart(t *testing.T) {
+	testbed.Simulate(t, testClockSetBackBeforeRestart)
+}
+
+func testClockSetBackBeforeRestart(t *testing.T) {
 	brokers := Cluster(t, 3)
 	old, fresh := NewQueue(t, brokers[0], "old"), NewQueue(t, brokers[0], "fresh")
 	var b *Broker
@@ -62,7 +67,10 @@ func TestClockSetBackBeforeRestart(t *testing.T) {
 
 // No broker remembers the earlier process, whose session has the higher number. The message that it held returns all the same.
 func TestClockSetBackBeforeRestartOfAll(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testClockSetBackBeforeRestartOfAll)
+}
+
+func testClockSetBackBeforeRestartOfAll(t *testing.T) {
 	b := Cluster(t, 1)[0]
 	key := NewQueue(t, b, "q")
 	c, wake := Subscribe(t, b, key, 1)
@@ -75,7 +83,9 @@ func TestClockSetBackBeforeRestartOfAll(t *testing.T) {
 }
 
 // A consumer of a queue with several partitions holds no more than its prefetch in all, and gets the rest when it settles.
-func TestPrefetchOfAllPartitions(t *testing.T) {
+func TestPrefetchOfAllPartitions(t *testing.T) { testbed.Simulate(t, testPrefetchOfAllPartitions) }
+
+func testPrefetchOfAllPartitions(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "wide", fieldtable.Table{"x-partitions": int32(4)})
 	const count = 4 * StickyMessages
@@ -115,7 +125,9 @@ func TestPrefetchOfAllPartitions(t *testing.T) {
 }
 
 // A client that goes on with what it got in an earlier session gets more when it is done.
-func TestNewSessionWithUnacked(t *testing.T) {
+func TestNewSessionWithUnacked(t *testing.T) { testbed.Simulate(t, testNewSessionWithUnacked) }
+
+func testNewSessionWithUnacked(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "work", fieldtable.Table{})
 	PublishBodies(t, s, "work", "", "1", "2")
@@ -137,7 +149,9 @@ func TestNewSessionWithUnacked(t *testing.T) {
 }
 
 // What a cancelled consumer was not sent goes back to the queue, also when its window was full.
-func TestCancelWithFullWindow(t *testing.T) {
+func TestCancelWithFullWindow(t *testing.T) { testbed.Simulate(t, testCancelWithFullWindow) }
+
+func testCancelWithFullWindow(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "work", fieldtable.Table{})
 	key := meta.PartitionKey{Topic: s.Node.Image().Queue("/", "work").ID}
@@ -160,7 +174,9 @@ func TestCancelWithFullWindow(t *testing.T) {
 }
 
 // Many clients read nothing. Their broker keeps little for them, another client goes on, and they get everything when they read again.
-func TestClientsThatReadNothing(t *testing.T) {
+func TestClientsThatReadNothing(t *testing.T) { testbed.Simulate(t, testClientsThatReadNothing) }
+
+func testClientsThatReadNothing(t *testing.T) {
 	const (
 		clients, prefetch, size = 20, 50, 16 << 10
 		limit                   = 1 << 20
@@ -200,7 +216,9 @@ func TestClientsThatReadNothing(t *testing.T) {
 	}
 }
 
-func TestOnlyDoneAcknowledges(t *testing.T) {
+func TestOnlyDoneAcknowledges(t *testing.T) { testbed.Simulate(t, testOnlyDoneAcknowledges) }
+
+func testOnlyDoneAcknowledges(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "work", fieldtable.Table{})
 	PublishBodies(t, s, "work", "", "job")
@@ -228,6 +246,10 @@ func TestOnlyDoneAcknowledges(t *testing.T) {
 
 // A taker learns offsets, and ends with the leadership. What it held returns without a failure, and what it settles then is not confirmed.
 func TestTakerEndsWithTheLeadership(t *testing.T) {
+	testbed.Simulate(t, testTakerEndsWithTheLeadership)
+}
+
+func testTakerEndsWithTheLeadership(t *testing.T) {
 	brokers := Cluster(t, 3)
 	key := NewQueue(t, brokers[0], "mails")
 	var heard Confirms
@@ -288,6 +310,7 @@ func TestTakerEndsWithTheLeadership(t *testing.T) {
 }
 
 func TestOnlyClassicQueuesHaveNoDefaultPrefetch(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	const count = 3*consumer.Unlimited + 1
 	for kind, want := range map[string]int{"classic": count, "quorum": consumer.Unlimited} {
@@ -312,6 +335,10 @@ func TestOnlyClassicQueuesHaveNoDefaultPrefetch(t *testing.T) {
 
 // Rule Q4: an acknowledgement that the leader did not commit reaches the next leader.
 func TestRuleQ4AckOutlivesTheLeader(t *testing.T) {
+	testbed.Simulate(t, testRuleQ4AckOutlivesTheLeader)
+}
+
+func testRuleQ4AckOutlivesTheLeader(t *testing.T) {
 	brokers := Cluster(t, 3)
 	key := NewQueue(t, brokers[0], "test")
 	PublishAll(t, brokers[0], key, []byte("job"))

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/queue"
 	. "github.com/balsa-broker/balsa/queue/queuetest"
@@ -11,6 +12,10 @@ import (
 
 // The acknowledgement of the last get of a polling loop is committed although no get follows it.
 func TestLastAcknowledgementOfAPollingLoopIsCommitted(t *testing.T) {
+	testbed.Simulate(t, testLastAcknowledgementOfAPollingLoopIsCommitted)
+}
+
+func testLastAcknowledgementOfAPollingLoopIsCommitted(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	LedQueue(t, s, "work")
 	PublishNumbered(t, s, "work", 1, 20, "")

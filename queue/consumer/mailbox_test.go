@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	. "github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/consumer"
@@ -14,7 +15,9 @@ import (
 )
 
 // An answer finds the client that asked, from every broker and in order. One that nobody waits for any more is confirmed and goes nowhere.
-func TestDirectReply(t *testing.T) {
+func TestDirectReply(t *testing.T) { testbed.Simulate(t, testDirectReply) }
+
+func testDirectReply(t *testing.T) {
 	brokers := Cluster(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), Hangs)
 	defer cancel()
@@ -74,6 +77,7 @@ func TestDirectReply(t *testing.T) {
 
 // A client that reads none of its answers holds up others for a moment only, and takes no more memory.
 func TestMailboxIsBounded(t *testing.T) {
+	t.Parallel()
 	b := Cluster(t, 1, Options{BufferBytes: consumer.MailboxBytes})[0]
 	box, err := b.OpenMailbox(Consume{NoAck: true, Wake: func() {}})
 	if err != nil {
@@ -93,6 +97,7 @@ func TestMailboxIsBounded(t *testing.T) {
 }
 
 func TestClientThatPausesGetsAllReplies(t *testing.T) {
+	t.Parallel()
 	b := Cluster(t, 1)[0]
 	box, err := b.OpenMailbox(Consume{NoAck: true, Wake: func() {}})
 	if err != nil {

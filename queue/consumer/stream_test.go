@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -19,7 +20,9 @@ import (
 )
 
 // A consumer of a stream begins where it asks to, gets everything in order, and holds no more than its prefetch.
-func TestStream(t *testing.T) {
+func TestStream(t *testing.T) { testbed.Simulate(t, testStream) }
+
+func testStream(t *testing.T) {
 	brokers := Cluster(t, 3)
 	key := NewQueue(t, brokers[0], "events")
 	publish := func(from, to int) {
@@ -84,7 +87,9 @@ func TestStream(t *testing.T) {
 }
 
 // A consumer with a filter gets only what it asks for, also from brokers that it is not connected to, and while everything else is skipped.
-func TestStreamFilter(t *testing.T) {
+func TestStreamFilter(t *testing.T) { testbed.Simulate(t, testStreamFilter) }
+
+func testStreamFilter(t *testing.T) {
 	brokers := Cluster(t, 3)
 	key := NewQueue(t, brokers[0], "events")
 	var heard Confirms
@@ -138,6 +143,7 @@ func TestStreamFilter(t *testing.T) {
 
 // A consumer of a stream also gets what is written to partitions that the topic gets later. A queue keeps the partitions that it has.
 func TestMorePartitions(t *testing.T) {
+	t.Parallel()
 	b := Cluster(t, 1)[0]
 	ctx, cancel := context.WithTimeout(t.Context(), Hangs)
 	defer cancel()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
@@ -45,7 +46,9 @@ func foundText(list []Found) string {
 }
 
 // A search tells how each message of a queue stands, and changes nothing.
-func TestFindInQueue(t *testing.T) {
+func TestFindInQueue(t *testing.T) { testbed.Simulate(t, testFindInQueue) }
+
+func testFindInQueue(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "work", fieldtable.Table{})
 	PublishNumbered(t, s, "work", 0, 4, "")
@@ -70,7 +73,9 @@ func TestFindInQueue(t *testing.T) {
 }
 
 // Records of Kafka clients are found in all partitions: compressed, with times in any order, and without those of aborted transactions.
-func TestFindInTopic(t *testing.T) {
+func TestFindInTopic(t *testing.T) { testbed.Simulate(t, testFindInTopic) }
+
+func testFindInTopic(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel, Options{SearchTime: time.Nanosecond}) // one step for each request
 	d := Declare{VHost: "/", Name: "log", Durable: true, Arguments: fieldtable.Table{"x-queue-type": "stream", "x-partitions": int32(2)}}
 	if _, err := s.DeclareQueue(t.Context(), d); err != nil {
@@ -118,6 +123,7 @@ func TestFindInTopic(t *testing.T) {
 
 // Older brokers do not know the call, so nobody is asked before all have this version.
 func TestLookupsWaitForTheirLevel(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.ShareLevel-1)
 	DeclareQueues(t, s, "dead")
 	_, err := s.Find(t.Context(), Search{VHost: "/", Queue: "dead", Limit: 1})

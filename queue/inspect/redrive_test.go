@@ -10,6 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -47,6 +48,7 @@ func redriven(t *testing.T, s *Service, o Redrive) string {
 
 // A letter goes back to the queue in which it died and to no other, as the message that it was.
 func TestRedriveReturnsTheMessage(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "work", fieldtable.Table{"x-delivery-limit": int32(1)})
 	DeclareQueues(t, s, "audit")
@@ -79,8 +81,9 @@ func TestRedriveReturnsTheMessage(t *testing.T) {
 
 // Letters that are not chosen keep their place, and come as if nothing had happened.
 func TestRedriveOfSome(t *testing.T) {
+	t.Parallel()
 	for name, arguments := range map[string]fieldtable.Table{"plain": nil, "priorities": {"x-max-priority": int32(5)}} {
-		t.Run(name, func(t *testing.T) {
+		testbed.SimulateCase(t, name, func(t *testing.T) {
 			s := OneBroker(t, meta.BalsaLevel)
 			if _, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "dead", Durable: true, Arguments: arguments}); err != nil {
 				t.Fatal(err)
@@ -118,6 +121,7 @@ func TestRedriveOfSome(t *testing.T) {
 
 // A letter stays if its target does not take it, and the answer says why.
 func TestRedriveLeavesWhatCannotGo(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	for i, queue := range []string{"gone", "secret", "full", "fine"} {
 		DeclareWithDLQ(t, s, queue, fieldtable.Table{"x-max-length": int32(1), "x-overflow": "reject-publish"})
@@ -165,6 +169,10 @@ func TestRedriveLeavesWhatCannotGo(t *testing.T) {
 
 // Each letter is moved once, also if it is back in the dead-letter queue before the next request of the same redrive.
 func TestRedriveEndsIfLettersDieAgain(t *testing.T) {
+	testbed.Simulate(t, testRedriveEndsIfLettersDieAgain)
+}
+
+func testRedriveEndsIfLettersDieAgain(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel, Options{SearchTime: time.Nanosecond}) // one step for each request
 	for _, d := range []Declare{
 		{Name: "dead", Arguments: fieldtable.Table{"x-partitions": int32(2)}},
@@ -185,8 +193,9 @@ func TestRedriveEndsIfLettersDieAgain(t *testing.T) {
 
 // No letter is lost if the broker that moves letters dies, or the leader of the dead-letter queue, while letters are on their way.
 func TestRedriveLosesNothingInACrash(t *testing.T) {
+	t.Parallel()
 	for _, victim := range []string{"mover", "leader"} {
-		t.Run(victim, func(t *testing.T) {
+		testbed.SimulateCase(t, victim, func(t *testing.T) {
 			brokers := Cluster(t, 3, Options{SearchTime: Hangs}) // a slow first step does not end the request
 			DeclareWithDLQ(t, brokers[0].Service, "work", fieldtable.Table{})
 			const count = 3 * inspect.ScanMessages
@@ -240,6 +249,7 @@ func TestRedriveLosesNothingInACrash(t *testing.T) {
 
 // A delayed message for a stream has its key again when it is moved back from the dead letters.
 func TestRedriveKeepsKeyOfDelayedMessage(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareDurable(t, s, "audit", StreamType)
 	BindAll(t, s, "amq.fanout", "audit")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -87,7 +88,9 @@ func tagged(t *testing.T, s *Service, queue, tag string) (Consumer, <-chan struc
 }
 
 // Each entry that ends a delivery also assigns the message again, to the same consumer: the trace has both.
-func TestTraceOfRetries(t *testing.T) {
+func TestTraceOfRetries(t *testing.T) { testbed.Simulate(t, testTraceOfRetries) }
+
+func testTraceOfRetries(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "work", fieldtable.Table{"x-delivery-limit": int32(2)})
 	began := time.Now().UnixMilli()
@@ -110,7 +113,9 @@ func TestTraceOfRetries(t *testing.T) {
 	}
 }
 
-func TestTraceOfEachEnd(t *testing.T) {
+func TestTraceOfEachEnd(t *testing.T) { testbed.Simulate(t, testTraceOfEachEnd) }
+
+func testTraceOfEachEnd(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	for i, c := range []struct {
 		arguments  fieldtable.Table
@@ -173,6 +178,10 @@ func settles(t *testing.T, s *Service, outcomes ...Outcome) func(string) error {
 // A trace is the same when the log's first segments are gone, when another broker leads, and when all have restarted. It reads only the segments in
 // which something happened to the message.
 func TestTraceOutlivesSegmentsLeadersAndProcesses(t *testing.T) {
+	testbed.Simulate(t, testTraceOutlivesSegmentsLeadersAndProcesses)
+}
+
+func testTraceOutlivesSegmentsLeadersAndProcesses(t *testing.T) {
 	brokers := Cluster(t, 3)
 	key := NewQueue(t, brokers[0], "work")
 	Configure(t, brokers[0].Service, "work", "retention.ms", "-1")
@@ -272,7 +281,9 @@ func rejoin(t *testing.T, b *Broker, brokers []*Broker) {
 }
 
 // The messages of a broker that dies come again, and the trace says why.
-func TestTraceOfADeadBroker(t *testing.T) {
+func TestTraceOfADeadBroker(t *testing.T) { testbed.Simulate(t, testTraceOfADeadBroker) }
+
+func testTraceOfADeadBroker(t *testing.T) {
 	brokers := Cluster(t, 3)
 	key := NewQueue(t, brokers[0], "work")
 	leader := LeaderOf(t, brokers, key)
@@ -287,7 +298,9 @@ func TestTraceOfADeadBroker(t *testing.T) {
 }
 
 // A message that comes back without end has a trace that ends.
-func TestTraceHasALimit(t *testing.T) {
+func TestTraceHasALimit(t *testing.T) { testbed.Simulate(t, testTraceHasALimit) }
+
+func testTraceHasALimit(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	if _, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "work"}); err != nil { // not durable: its log is not synced
 		t.Fatal(err)
@@ -303,7 +316,9 @@ func TestTraceHasALimit(t *testing.T) {
 }
 
 // A half message whose sender is silent dies. A redrive makes it a half message again, which can be committed.
-func TestTraceOfHalfMessages(t *testing.T) {
+func TestTraceOfHalfMessages(t *testing.T) { testbed.Simulate(t, testTraceOfHalfMessages) }
+
+func testTraceOfHalfMessages(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareQueues(t, s, "orders", "questions")
 	half := fieldtable.Table{"x-forward-exchange": "", "x-forward-routing-key": "orders", "x-half-check": "questions"}
@@ -330,7 +345,9 @@ func TestTraceOfHalfMessages(t *testing.T) {
 }
 
 // A message goes through its retries to the queue's own dead letters. After a redrive it has all its retries again.
-func TestTraceOfARedrive(t *testing.T) {
+func TestTraceOfARedrive(t *testing.T) { testbed.Simulate(t, testTraceOfARedrive) }
+
+func testTraceOfARedrive(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	arguments := fieldtable.Table{"x-retries": int32(1), "x-delayed-retry-min": int32(1), "x-filter-sql": "n IS NULL"}
 	if _, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "work", Durable: true, Arguments: arguments}); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -100,6 +101,10 @@ func find(t testing.TB, s *queue.Service, n int, byID bool) (read int64) {
 }
 
 func TestIndexFollowsItsSettingAndSurvivesAFailover(t *testing.T) {
+	testbed.Simulate(t, testIndexFollowsItsSettingAndSurvivesAFailover)
+}
+
+func testIndexFollowsItsSettingAndSurvivesAFailover(t *testing.T) {
 	const messages = 10_000
 	brokers := queuetest.Cluster(t, 3)
 	fill(t, brokers[0].Service, 1, messages)
@@ -138,6 +143,7 @@ func TestIndexFollowsItsSettingAndSurvivesAFailover(t *testing.T) {
 }
 
 func TestIndexWaitsForItsLevel(t *testing.T) {
+	t.Parallel()
 	s := queuetest.OneBroker(t, meta.RocketMQLevel-1)
 	fill(t, s, 1, 1)
 	if s.Node.AlterConfigs(t.Context(), cluster.ResourceTopic, "orders",

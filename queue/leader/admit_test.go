@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -33,6 +34,7 @@ func prioritized(t *testing.T, s *Service, queue string, priorities ...uint8) {
 }
 
 func TestPriorities(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "jobs", fieldtable.Table{"x-max-priority": int32(5)})
 	prioritized(t, s, "jobs", 0, 3, 9, 3, 5)
@@ -59,7 +61,9 @@ func TestPriorities(t *testing.T) {
 }
 
 // A queue that is too long drops the first message that it would deliver, as RabbitMQ does.
-func TestPrioritiesWithLimits(t *testing.T) {
+func TestPrioritiesWithLimits(t *testing.T) { testbed.Simulate(t, testPrioritiesWithLimits) }
+
+func testPrioritiesWithLimits(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "short", fieldtable.Table{"x-max-priority": int32(5), "x-max-length": int32(2)})
 	prioritized(t, s, "short", 1, 2, 3)
@@ -77,6 +81,7 @@ func TestPrioritiesWithLimits(t *testing.T) {
 
 // Below their level, ledgers of older brokers would not understand what is new.
 func TestNoPrioritiesBeforeTheirLevel(t *testing.T) {
+	t.Parallel()
 	s, ctx := OneBroker(t, meta.PrioritiesLevel-1), t.Context()
 	for _, arguments := range []fieldtable.Table{{"x-max-priority": int32(5)}, {"x-single-active-consumer": true}} {
 		_, err := s.DeclareQueue(ctx, Declare{VHost: "/", Name: "jobs", Durable: true, Arguments: arguments})
@@ -99,6 +104,7 @@ func consuming(t *testing.T, s *Service, queue string, arguments fieldtable.Tabl
 }
 
 func TestConsumerPriorities(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "jobs", fieldtable.Table{})
 	low, lowWake := consuming(t, s, "jobs", nil)
@@ -114,7 +120,9 @@ func TestConsumerPriorities(t *testing.T) {
 	WantRefusal(t, err, refusal.Invalid, "x-priority")
 }
 
-func TestSingleActiveConsumer(t *testing.T) {
+func TestSingleActiveConsumer(t *testing.T) { testbed.Simulate(t, testSingleActiveConsumer) }
+
+func testSingleActiveConsumer(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "jobs", fieldtable.Table{"x-single-active-consumer": true})
 	first, firstWake := consuming(t, s, "jobs", nil)
@@ -141,6 +149,7 @@ func TestSingleActiveConsumer(t *testing.T) {
 
 // One batch has more messages with different priorities than a command of the ledger takes.
 func TestLargeBatchIsScreenedInParts(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareDurable(t, s, "jobs", fieldtable.Table{"x-max-priority": int32(1)})
 	l := LeadershipNamed(t, s, "jobs")
@@ -160,6 +169,10 @@ func TestLargeBatchIsScreenedInParts(t *testing.T) {
 
 // An older leader would ignore the priorities, so the order would depend on which broker leads.
 func TestScreenedQuorumQueueHasNoPrioritiesBeforeTheirLevel(t *testing.T) {
+	testbed.Simulate(t, testScreenedQuorumQueueHasNoPrioritiesBeforeTheirLevel)
+}
+
+func testScreenedQuorumQueueHasNoPrioritiesBeforeTheirLevel(t *testing.T) {
 	s := OneBroker(t, meta.TrustLevel-1)
 	DeclareWithDLQ(t, s, "jobs", fieldtable.Table{"x-queue-type": "quorum", "x-delayed": true})
 	prioritized(t, s, "jobs", 1, 9)

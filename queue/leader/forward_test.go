@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -30,6 +31,10 @@ func storedIn(t *testing.T, s *Service, queue string) []Found {
 
 // The other targets of an exchange take a half message as a plain one.
 func TestHalfMessageBesideOtherTargets(t *testing.T) {
+	testbed.Simulate(t, testHalfMessageBesideOtherTargets)
+}
+
+func testHalfMessageBesideOtherTargets(t *testing.T) {
 	s := halfQueue(t, Never, Never, 15)
 	DeclareDurable(t, s, "audit", StreamType)
 	DeclareDurable(t, s, "plain", nil)
@@ -50,6 +55,10 @@ func TestHalfMessageBesideOtherTargets(t *testing.T) {
 
 // Half messages count for x-max-delayed, and decisions do not.
 func TestFullHalfQueueTakesDecisions(t *testing.T) {
+	testbed.Simulate(t, testFullHalfQueueTakesDecisions)
+}
+
+func testFullHalfQueueTakesDecisions(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareDurable(t, s, "orders", nil)
 	DeclareDurable(t, s, "tx", fieldtable.Table{
@@ -70,11 +79,12 @@ func TestFullHalfQueueTakesDecisions(t *testing.T) {
 
 // While one target is full, the others do not get the message again with each attempt.
 func TestFullTargetDoublesNothing(t *testing.T) {
+	t.Parallel()
 	for name, arguments := range map[string]fieldtable.Table{
 		"forwarded":   {meta.ForwardExchange: "amq.fanout"},
 		"dead letter": {"x-dead-letter-exchange": "amq.fanout", "x-dead-letter-strategy": "at-least-once", "x-message-ttl": int64(0)},
 	} {
-		t.Run(name, func(t *testing.T) {
+		testbed.SimulateCase(t, name, func(t *testing.T) {
 			s := OneBroker(t, meta.BalsaLevel)
 			DeclareDurable(t, s, "source", arguments)
 			DeclareDurable(t, s, "audit", StreamType)
@@ -99,6 +109,7 @@ func TestFullTargetDoublesNothing(t *testing.T) {
 
 // Messages that fit into their target are not refused because their batch does not.
 func TestForwardToTopicWithSmallBatches(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareDurable(t, s, "audit", StreamType)
 	Configure(t, s, "audit", "max.message.bytes", "2000")
@@ -116,7 +127,9 @@ func TestForwardToTopicWithSmallBatches(t *testing.T) {
 }
 
 // A message that only expires does not go round for ever through queues that forward.
-func TestForwardEndsCycles(t *testing.T) {
+func TestForwardEndsCycles(t *testing.T) { testbed.Simulate(t, testForwardEndsCycles) }
+
+func testForwardEndsCycles(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	for from, to := range map[string]string{"a": "b", "b": "a"} {
 		DeclareDurable(t, s, from, fieldtable.Table{"x-message-ttl": int64(0), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "to-" + to})
@@ -134,6 +147,7 @@ func TestForwardEndsCycles(t *testing.T) {
 
 // Dead letters that their exchange does not take must not keep a committed message from its target.
 func TestLettersWithoutRouteDoNotStopForwarding(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareDurable(t, s, "orders", nil)
 	DeclareDurable(t, s, "later", fieldtable.Table{meta.ForwardExchange: "amq.direct", "x-dead-letter-exchange": "amq.fanout"})
@@ -151,6 +165,10 @@ func TestLettersWithoutRouteDoNotStopForwarding(t *testing.T) {
 
 // A leader that cannot trust the clocks leaves the delay of a committed message to the target.
 func TestCommittedDelayWithWrongClock(t *testing.T) {
+	testbed.Simulate(t, testCommittedDelayWithWrongClock)
+}
+
+func testCommittedDelayWithWrongClock(t *testing.T) {
 	brokers := ClusterWith(t, 2, func() time.Time { return time.Now().Add(2 * time.Hour) })
 	tx := declareHalfQueue(t, brokers[0].Service, Never, Never, 15).Node.Image().Queue("/", "tx")
 	s := LeaderOf(t, brokers, meta.PartitionKey{Topic: tx.ID}).Service

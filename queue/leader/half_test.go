@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -45,7 +46,9 @@ func sendHalf(t *testing.T, s *Service, id, body string) {
 }
 
 // A decision counts for the half messages of its transaction that stand before it, and the first decision wins.
-func TestHalfMessages(t *testing.T) {
+func TestHalfMessages(t *testing.T) { testbed.Simulate(t, testHalfMessages) }
+
+func testHalfMessages(t *testing.T) {
 	s := halfQueue(t, Never, Never, 15)
 	for _, m := range [][2]string{
 		{"a", "a1"},
@@ -85,6 +88,10 @@ func TestHalfMessages(t *testing.T) {
 }
 
 func TestHalfMessageDiesAfterTheLastQuestion(t *testing.T) {
+	testbed.Simulate(t, testHalfMessageDiesAfterTheLastQuestion)
+}
+
+func testHalfMessageDiesAfterTheLastQuestion(t *testing.T) {
 	s := halfQueue(t, 1, 1, 3)
 	sendHalf(t, s, "a", "silent")
 	for want := range int64(3) {
@@ -103,7 +110,9 @@ func TestHalfMessageDiesAfterTheLastQuestion(t *testing.T) {
 }
 
 // A committed message whose target was deleted is not lost.
-func TestForwardWithoutTarget(t *testing.T) {
+func TestForwardWithoutTarget(t *testing.T) { testbed.Simulate(t, testForwardWithoutTarget) }
+
+func testForwardWithoutTarget(t *testing.T) {
 	s := halfQueue(t, Never, Never, 15)
 	sendHalf(t, s, "a", "kept")
 	if _, err := s.DeleteQueue(t.Context(), "/", "orders", "", false, false); err != nil {
@@ -116,6 +125,7 @@ func TestForwardWithoutTarget(t *testing.T) {
 
 // Nobody has checked the sender's right to the queues that its header CC names.
 func TestForwardIgnoresCC(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareDurable(t, s, "orders", nil)
 	DeclareDurable(t, s, "private", nil)
@@ -133,7 +143,9 @@ func TestForwardIgnoresCC(t *testing.T) {
 	WantEmpty(t, s, "private")
 }
 
-func TestForwardingRefusals(t *testing.T) {
+func TestForwardingRefusals(t *testing.T) { testbed.Simulate(t, testForwardingRefusals) }
+
+func testForwardingRefusals(t *testing.T) {
 	s, ctx := halfQueue(t, Never, Never, 15), t.Context()
 	WantRefusal(t, SendOne(t, s, "", "tx", "x", wire.Properties{}), refusal.Invalid, "balsa-half-id")
 	wrong := fieldtable.Table{message.HeaderHalfID: "a", message.HeaderHalfDecision: "yes"}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	. "github.com/balsa-broker/balsa/queue"
@@ -15,7 +16,9 @@ import (
 	. "github.com/balsa-broker/balsa/queue/queuetest"
 )
 
-func TestDeadLetters(t *testing.T) {
+func TestDeadLetters(t *testing.T) { testbed.Simulate(t, testDeadLetters) }
+
+func testDeadLetters(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 
 	// Rejected, and rejected too often.
@@ -54,7 +57,9 @@ func TestDeadLetters(t *testing.T) {
 	})
 }
 
-func TestExpiry(t *testing.T) {
+func TestExpiry(t *testing.T) { testbed.Simulate(t, testExpiry) }
+
+func testExpiry(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "ttl", fieldtable.Table{"x-message-ttl": int32(1)})
 	PublishBodies(t, s, "ttl", "3600000", "1", "2", "3")
@@ -114,6 +119,10 @@ func TestExpiry(t *testing.T) {
 // Two brokers whose clocks are an hour apart: nobody knows which one is right. If messages expired by either, a wrong clock could take a
 // whole queue.
 func TestRuleQ16NothingExpiresByADoubtfulClock(t *testing.T) {
+	testbed.Simulate(t, testRuleQ16NothingExpiresByADoubtfulClock)
+}
+
+func testRuleQ16NothingExpiresByADoubtfulClock(t *testing.T) {
 	brokers := ClusterWith(t, 2, func() time.Time { return time.Now().Add(time.Hour) })
 	s := brokers[0].Service
 	DeclareWithDLQ(t, s, "q", fieldtable.Table{"x-message-ttl": int32(1)})
@@ -129,7 +138,9 @@ func TestRuleQ16NothingExpiresByADoubtfulClock(t *testing.T) {
 }
 
 // A queue with auto-delete goes with its last consumer, and one with x-expires when nobody has used it for so long.
-func TestUnusedQueuesGo(t *testing.T) {
+func TestUnusedQueuesGo(t *testing.T) { testbed.Simulate(t, testUnusedQueuesGo) }
+
+func testUnusedQueuesGo(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	exists := func(name string) bool { return s.Node.Image().Queue("/", name) != nil }
 	for _, d := range []Declare{{Name: "auto", AutoDelete: true}, {Name: "short", Arguments: fieldtable.Table{"x-expires": int32(300)}}} {
@@ -164,7 +175,9 @@ func TestUnusedQueuesGo(t *testing.T) {
 }
 
 // x-max-length-bytes counts the bodies of ready messages. The oldest go, or the newest are refused.
-func TestMaxLengthBytes(t *testing.T) {
+func TestMaxLengthBytes(t *testing.T) { testbed.Simulate(t, testMaxLengthBytes) }
+
+func testMaxLengthBytes(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "heavy", fieldtable.Table{"x-max-length-bytes": int32(10)})
 	PublishBodies(t, s, "heavy", "", "1234", "5678")
@@ -187,7 +200,9 @@ func TestMaxLengthBytes(t *testing.T) {
 }
 
 // With overflow=reject-publish a full queue refuses messages until there is room.
-func TestRejectPublish(t *testing.T) {
+func TestRejectPublish(t *testing.T) { testbed.Simulate(t, testRejectPublish) }
+
+func testRejectPublish(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	for _, limit := range []string{"x-max-length", "x-max-length-bytes"} {
 		name := "full" + limit
@@ -226,7 +241,9 @@ func TestRejectPublish(t *testing.T) {
 }
 
 // A queue's failed messages wait before the next try, longer each time.
-func TestDelayedRetries(t *testing.T) {
+func TestDelayedRetries(t *testing.T) { testbed.Simulate(t, testDelayedRetries) }
+
+func testDelayedRetries(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "retry", fieldtable.Table{"x-delayed-retry-type": "failed", "x-delayed-retry-min": int32(100)})
 	PublishBodies(t, s, "retry", "", "m")
@@ -241,6 +258,10 @@ func TestDelayedRetries(t *testing.T) {
 
 // The next leader publishes the letters that the last one had in hand. None is lost.
 func TestDeadLettersSurviveLeaders(t *testing.T) {
+	testbed.Simulate(t, testDeadLettersSurviveLeaders)
+}
+
+func testDeadLettersSurviveLeaders(t *testing.T) {
 	brokers := Cluster(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), Hangs)
 	defer cancel()
@@ -294,6 +315,7 @@ func TestDeadLettersSurviveLeaders(t *testing.T) {
 
 // Dead letters wait while many others have not reached their targets, and then go on.
 func TestLettersWaitForRoom(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "work", fieldtable.Table{})
 	l := s.LeadershipOf(meta.PartitionKey{Topic: s.Node.Image().Queue("/", "work").ID})
@@ -312,6 +334,7 @@ func TestLettersWaitForRoom(t *testing.T) {
 
 // A recovered log ends all sessions. A queue with auto-delete waits for its consumers to come back.
 func TestRecoveredQueueStays(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	if _, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "auto", Durable: true, AutoDelete: true}); err != nil {
 		t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -16,6 +17,7 @@ import (
 )
 
 func TestForwardedMessageNamesItsPartition(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareDurable(t, s, "audit", fieldtable.Table{"x-queue-type": "stream", "x-partitions": int32(3)})
 	DeclareDurable(t, s, "later", fieldtable.Table{meta.ForwardExchange: "", meta.ForwardKey: "audit"})
@@ -35,6 +37,10 @@ func TestForwardedMessageNamesItsPartition(t *testing.T) {
 }
 
 func TestHalfMessageSetsItsFirstCheck(t *testing.T) {
+	testbed.Simulate(t, testHalfMessageSetsItsFirstCheck)
+}
+
+func testHalfMessageSetsItsFirstCheck(t *testing.T) {
 	s := halfQueue(t, Never, Never, 15)
 	sendHalf(t, s, "a", "patient")
 	headers := fieldtable.Table{message.HeaderHalfID: "b", message.HeaderFirstCheck: int32(1)}
@@ -44,6 +50,7 @@ func TestHalfMessageSetsItsFirstCheck(t *testing.T) {
 }
 
 func TestRuleR10OnlyBrokersChooseTheTopic(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareDurable(t, s, "secret", StreamType)
 	DeclareDurable(t, s, "public", StreamType)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -61,6 +62,10 @@ func delayedIn(l *leader.Leadership) (offsets, dues []int64) {
 
 // Messages that wait for long do not keep the settled ones behind them. Consumers and those who cancel notice nothing of the copies.
 func TestDelayedMessagesLetTheLogGo(t *testing.T) {
+	testbed.Simulate(t, testDelayedMessagesLetTheLogGo)
+}
+
+func testDelayedMessagesLetTheLogGo(t *testing.T) {
 	s, l := smallSegments(t)
 	produce(t, s, l, "of Kafka", "balsa-delay", "3600000")
 	produce(t, s, l, "cancelled", "balsa-delay", "3700000")
@@ -107,6 +112,10 @@ func TestDelayedMessagesLetTheLogGo(t *testing.T) {
 
 // A leader that fails may have written a copy twice, or for a message that has left meanwhile. A client may make one up. Each message is there once.
 func TestRuleQ18ACopyCountsInsteadOfItsOriginal(t *testing.T) {
+	testbed.Simulate(t, testRuleQ18ACopyCountsInsteadOfItsOriginal)
+}
+
+func testRuleQ18ACopyCountsInsteadOfItsOriginal(t *testing.T) {
 	s, l := smallSegments(t)
 	produce(t, s, l, "mine", "balsa-delay", "3600000")
 	_, stored, err := l.Read(0, 1)

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -31,7 +32,9 @@ func gauges(t *testing.T, s *Service) map[string]float64 {
 	return values
 }
 
-func TestReports(t *testing.T) {
+func TestReports(t *testing.T) { testbed.Simulate(t, testReports) }
+
+func testReports(t *testing.T) {
 	b := Cluster(t, 1)[0]
 	key, before := NewQueue(t, b, "jobs"), time.Now().Truncate(time.Millisecond)
 	testkit.Until(t, "the queue is led", func() bool { return len(b.Reports()) == 1 })
@@ -71,6 +74,10 @@ func TestReports(t *testing.T) {
 
 // A message that is meant to wait is not old: the alert about old messages would fire for each long delay.
 func TestDelayedMessageIsNotTheOldest(t *testing.T) {
+	testbed.Simulate(t, testDelayedMessageIsNotTheOldest)
+}
+
+func testDelayedMessageIsNotTheOldest(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareDurable(t, s, "jobs", nil)
 	if err := SendOne(t, s, "", "jobs", "late", wire.Properties{Headers: fieldtable.Table{"balsa-delay": Never}}); err != nil {
@@ -91,6 +98,7 @@ func TestDelayedMessageIsNotTheOldest(t *testing.T) {
 
 // Messages that return count as delivered again, and only acknowledgements count as such.
 func TestTraffic(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "work", fieldtable.Table{})
 	PublishBodies(t, s, "work", "", "a", "b", "c")

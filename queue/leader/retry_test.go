@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -21,7 +22,9 @@ import (
 )
 
 // A message comes back later each time, and then goes to a dead-letter queue that nobody has declared.
-func TestRetries(t *testing.T) {
+func TestRetries(t *testing.T) { testbed.Simulate(t, testRetries) }
+
+func testRetries(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareDurable(t, s, "jobs", fieldtable.Table{"x-retries": int32(3), "x-delayed-retry-min": int32(40)})
 	PublishBodies(t, s, "jobs", "", "poison")
@@ -40,6 +43,7 @@ func TestRetries(t *testing.T) {
 
 // A Kafka client may fill max.message.bytes, and then the dead letter is larger than that. The letter waits until its queue takes it.
 func TestLetterOfTheLargestRecord(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareDurable(t, s, "jobs", fieldtable.Table{"x-retries": int32(0)})
 	large := strings.Repeat("x", rpc.MaxMessage-100)
@@ -75,6 +79,10 @@ func TestLetterOfTheLargestRecord(t *testing.T) {
 }
 
 func TestRetriesHaveRocketMQsTable(t *testing.T) {
+	testbed.Simulate(t, testRetriesHaveRocketMQsTable)
+}
+
+func testRetriesHaveRocketMQsTable(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareDurable(t, s, "jobs", fieldtable.Table{"x-retries": int32(16)})
 	PublishBodies(t, s, "jobs", "", "slow")
@@ -89,6 +97,7 @@ func TestRetriesHaveRocketMQsTable(t *testing.T) {
 }
 
 func TestFilterOfAQueue(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareDurable(t, s, "large", fieldtable.Table{"x-filter-sql": "amount > 100"})
 	for _, amount := range []string{"5", "500", "100", "101"} {
@@ -110,7 +119,9 @@ func TestFilterOfAQueue(t *testing.T) {
 }
 
 // What older brokers cannot do is refused until the feature level is raised.
-func TestShareLevel(t *testing.T) {
+func TestShareLevel(t *testing.T) { testbed.Simulate(t, testShareLevel) }
+
+func testShareLevel(t *testing.T) {
 	s := OneBroker(t, meta.ShareLevel-1)
 	for _, arguments := range []fieldtable.Table{{"x-retries": int32(1)}, {"x-filter-tags": "a"}, {meta.ForwardExchange: "x"}, {"x-max-delayed": int32(5)}} {
 		_, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "q", Durable: true, Arguments: arguments})
@@ -121,7 +132,9 @@ func TestShareLevel(t *testing.T) {
 }
 
 // A queue that is full of delayed messages refuses more of them, and still delivers others.
-func TestMaxDelayed(t *testing.T) {
+func TestMaxDelayed(t *testing.T) { testbed.Simulate(t, testMaxDelayed) }
+
+func testMaxDelayed(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareDurable(t, s, "jobs", fieldtable.Table{"x-max-delayed": int32(2)})
 	late := wire.Properties{Headers: fieldtable.Table{message.HeaderDelay: Never}}
@@ -143,6 +156,7 @@ func TestMaxDelayed(t *testing.T) {
 
 // Copies that were read ahead are the messages of their offsets, and keep no memory of a batch.
 func TestReadAhead(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareDurable(t, s, "jobs", nil)
 	var offsets []int64

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
@@ -23,6 +24,10 @@ import (
 
 // Rule Q3: the leader ends the session of a silent gateway only when that gateway has certainly stopped delivering.
 func TestRuleQ3LeaderWaitsForASilentGateway(t *testing.T) {
+	testbed.Simulate(t, testRuleQ3LeaderWaitsForASilentGateway)
+}
+
+func testRuleQ3LeaderWaitsForASilentGateway(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	l := s.LeadershipOf(LedQueue(t, s, "work"))
 	silent := ledger.Session{Broker: 7, Number: 1 << rpc.SessionBits}
@@ -50,6 +55,7 @@ func TestRuleQ3LeaderWaitsForASilentGateway(t *testing.T) {
 
 // Rule Q10: a late call for a deleted queue does not reach a new queue with the same name.
 func TestRuleQ10LateCallMissesTheNewQueue(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	old := NewQueue(t, &Broker{Service: s}, "work")
 	if _, err := s.DeleteQueue(t.Context(), "/", "work", "", false, false); err != nil {
@@ -67,6 +73,10 @@ func TestRuleQ10LateCallMissesTheNewQueue(t *testing.T) {
 
 // The leader began its work with the limits of a policy that is deleted meanwhile. Messages that were confirmed after the deletion must stay.
 func TestDeletedPolicyRemovesNoLaterMessage(t *testing.T) {
+	testbed.Simulate(t, testDeletedPolicyRemovesNoLaterMessage)
+}
+
+func testDeletedPolicyRemovesNoLaterMessage(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareDurable(t, s, "q", fieldtable.Table{"x-max-priority": int32(1)})
 	policy := Policy{VHost: "/", Name: "p", Pattern: "q", Definition: map[string]any{"max-length": 1, "max-length-bytes": 1, "message-ttl": 1}}
@@ -90,6 +100,10 @@ func TestDeletedPolicyRemovesNoLaterMessage(t *testing.T) {
 }
 
 func TestLeaderSaysThatAPostponedBatchWasNotStored(t *testing.T) {
+	testbed.Simulate(t, testLeaderSaysThatAPostponedBatchWasNotStored)
+}
+
+func testLeaderSaysThatAPostponedBatchWasNotStored(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	for flags, want := range map[byte]rpc.AppendOutcome{
 		0: rpc.AppendRetry, rpc.FlagDelayed: rpc.AppendRetry, rpc.FlagSplittable: rpc.AppendNotStored, rpc.FlagSplittable | rpc.FlagDelayed: rpc.AppendNotStored,
@@ -103,6 +117,7 @@ func TestLeaderSaysThatAPostponedBatchWasNotStored(t *testing.T) {
 }
 
 func TestStoredMessagesSurviveALowerSizeLimit(t *testing.T) {
+	t.Parallel()
 	const setting = "balsa.amqp.message.max.bytes"
 	if config.ValidateBroker(setting, fmt.Sprint(leader.MaxMessageSetting)) != nil || config.ValidateBroker(setting, fmt.Sprint(leader.MaxMessageSetting+1)) == nil {
 		t.Errorf("%d is not the maximum of %s", leader.MaxMessageSetting, setting)
@@ -125,7 +140,9 @@ func TestStoredMessagesSurviveALowerSizeLimit(t *testing.T) {
 }
 
 // What a consumer holds is sent again when its gateway begins a new watch. The gateway drops it, and gets the messages behind it.
-func TestNewWatchWithMuchUnacked(t *testing.T) {
+func TestNewWatchWithMuchUnacked(t *testing.T) { testbed.Simulate(t, testNewWatchWithMuchUnacked) }
+
+func testNewWatchWithMuchUnacked(t *testing.T) {
 	brokers := Cluster(t, 3)
 	key := NewQueue(t, brokers[0], "test")
 	leader := LeaderOf(t, brokers, key)
@@ -142,7 +159,9 @@ func TestNewWatchWithMuchUnacked(t *testing.T) {
 }
 
 // A client that has cancelled its consumer still has its unacked messages, whatever happens to the leader.
-func TestNewWatchAfterCancel(t *testing.T) {
+func TestNewWatchAfterCancel(t *testing.T) { testbed.Simulate(t, testNewWatchAfterCancel) }
+
+func testNewWatchAfterCancel(t *testing.T) {
 	brokers := Cluster(t, 3)
 	key := NewQueue(t, brokers[0], "test")
 	leader := LeaderOf(t, brokers, key)
@@ -166,8 +185,9 @@ func TestNewWatchAfterCancel(t *testing.T) {
 
 // The broker that wanted to delete a queue is killed, whether it leads the queue or not. Its successor opens the queue without a long wait.
 func TestDeletionByKilledBroker(t *testing.T) {
+	t.Parallel()
 	for name, leads := range map[string]bool{"leader": true, "another broker": false} {
-		t.Run(name, func(t *testing.T) {
+		testbed.SimulateCase(t, name, func(t *testing.T) {
 			brokers := Cluster(t, 3, Options{ReopenAfter: time.Hour})
 			key := NewQueue(t, brokers[0], "q")
 			leader := LeaderOf(t, brokers, key)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -90,8 +91,9 @@ func halfArguments(after int64) fieldtable.Table {
 
 // Waiting consumers, gets from empty queues, passive declarations and statistics wake no queue. Neither do new feeds,
 // new policies for empty queues, or a new leader. A publish does.
-func TestReadingWakesNoQueue(t *testing.T) {
-	t.Parallel()
+func TestReadingWakesNoQueue(t *testing.T) { testbed.Simulate(t, testReadingWakesNoQueue) }
+
+func testReadingWakesNoQueue(t *testing.T) {
 	brokers := sleepyCluster(t, 3)
 	s, ctx := brokers[0].Service, t.Context()
 	messages := map[string]int64{"unwritten": 0, "drained": 0, "waited": 0, "backlog": 2, "delayed": 0, "half": 0}
@@ -171,9 +173,9 @@ func TestReadingWakesNoQueue(t *testing.T) {
 
 // Rule L5: whatever is due happens in a sleeping queue that no client touches, also at the next leader.
 func TestRuleL5DueWorkWakesAQueue(t *testing.T) {
+	t.Parallel()
 	for _, failover := range []bool{false, true} {
-		t.Run(fmt.Sprint("failover=", failover), func(t *testing.T) {
-			t.Parallel()
+		testbed.SimulateCase(t, fmt.Sprint("failover=", failover), func(t *testing.T) {
 			const due = int64(4000)
 			brokers := sleepyCluster(t, 3)
 			gateway, first := brokers[0], brokers[2]
@@ -233,7 +235,10 @@ func TestRuleL5DueWorkWakesAQueue(t *testing.T) {
 
 // After a restart, sleeping queues keep their limits, do what is due, and release the messages of the earlier process.
 func TestRestartWithSleepingQueues(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRestartWithSleepingQueues)
+}
+
+func testRestartWithSleepingQueues(t *testing.T) {
 	b := sleepyCluster(t, 1)[0]
 	DeclareWithDLQ(t, b.Service, "brief", fieldtable.Table{"x-message-ttl": int64(2000)})
 	DeclareDurable(t, b.Service, "full", fieldtable.Table{"x-max-length": int64(1), "x-overflow": "reject-publish"})
@@ -262,7 +267,10 @@ func TestRestartWithSleepingQueues(t *testing.T) {
 
 // Rule L5: a new policy applies to the messages of a sleeping queue.
 func TestRuleL5PolicyWakesAQueueWithMessages(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleL5PolicyWakesAQueueWithMessages)
+}
+
+func testRuleL5PolicyWakesAQueueWithMessages(t *testing.T) {
 	b := sleepyCluster(t, 1)[0]
 	DeclareWithDLQ(t, b.Service, "work", fieldtable.Table{})
 	PublishBodies(t, b.Service, "work", "", "old")
@@ -276,7 +284,10 @@ func TestRuleL5PolicyWakesAQueueWithMessages(t *testing.T) {
 
 // An unused queue is reported as empty without being loaded. Rule L5: it still expires under a policy that comes later.
 func TestRuleL5PolicyExpiresAnUnusedQueue(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleL5PolicyExpiresAnUnusedQueue)
+}
+
+func testRuleL5PolicyExpiresAnUnusedQueue(t *testing.T) {
 	brokers := sleepyCluster(t, 3)
 	b := brokers[0]
 	name := declareAt(t, brokers, b, "unused", nil)
@@ -302,7 +313,10 @@ func TestRuleL5PolicyExpiresAnUnusedQueue(t *testing.T) {
 
 // Rule L5: the consumers and unacknowledged messages of a gateway that ends are released, although their queues sleep.
 func TestRuleL5LostGatewayWakesItsQueues(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleL5LostGatewayWakesItsQueues)
+}
+
+func testRuleL5LostGatewayWakesItsQueues(t *testing.T) {
 	brokers := sleepyCluster(t, 3)
 	at, gateway := brokers[0], brokers[2]
 	held, waited := declareAt(t, brokers, at, "held", nil), declareAt(t, brokers, at, "waited", nil)
@@ -328,7 +342,10 @@ func TestRuleL5LostGatewayWakesItsQueues(t *testing.T) {
 
 // Consumers keep their place and their messages when the leader of a sleeping queue is lost.
 func TestConsumersOutliveASleepingLeader(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testConsumersOutliveASleepingLeader)
+}
+
+func testConsumersOutliveASleepingLeader(t *testing.T) {
 	brokers := sleepyCluster(t, 3)
 	gateway, first := brokers[0], brokers[2]
 	name := declareAt(t, brokers, first, "work", nil)
@@ -349,7 +366,10 @@ func TestConsumersOutliveASleepingLeader(t *testing.T) {
 
 // Rule Q3: the leader of a sleeping queue has no lease, so a gateway delivers a buffered message only after waking it.
 func TestRuleQ3SleepingQueueConfirmsNoDelivery(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleQ3SleepingQueueConfirmsNoDelivery)
+}
+
+func testRuleQ3SleepingQueueConfirmsNoDelivery(t *testing.T) {
 	b := sleepyCluster(t, 1)[0]
 	key := NewQueue(t, b, "work")
 	c, wake := Subscribe(t, b, key, 2)
@@ -366,8 +386,9 @@ func TestRuleQ3SleepingQueueConfirmsNoDelivery(t *testing.T) {
 
 // A gateway that has lost an answer receives its messages although the queue has fallen asleep, and learns that its
 // session has ended.
-func TestNewFeedOfASleepingQueue(t *testing.T) {
-	t.Parallel()
+func TestNewFeedOfASleepingQueue(t *testing.T) { testbed.Simulate(t, testNewFeedOfASleepingQueue) }
+
+func testNewFeedOfASleepingQueue(t *testing.T) {
 	b := sleepyCluster(t, 1)[0]
 	key := NewQueue(t, b, "work")
 	c, wake := Subscribe(t, b, key, 1)
@@ -390,7 +411,10 @@ func TestNewFeedOfASleepingQueue(t *testing.T) {
 
 // A client may work on a message beyond its TTL. Waking the queue must not expire that message.
 func TestWakingExpiresNoUnacknowledgedMessage(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testWakingExpiresNoUnacknowledgedMessage)
+}
+
+func testWakingExpiresNoUnacknowledgedMessage(t *testing.T) {
 	b := sleepyCluster(t, 1)[0]
 	DeclareWithDLQ(t, b.Service, "work", fieldtable.Table{})
 	key := KeyOf(b.Service, "work")
@@ -410,7 +434,10 @@ func TestWakingExpiresNoUnacknowledgedMessage(t *testing.T) {
 
 // Rule Q22: a queue that was never written has its settings before its first consumer and its first record.
 func TestRuleQ22SettingsPrecedeTheFirstUse(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleQ22SettingsPrecedeTheFirstUse)
+}
+
+func testRuleQ22SettingsPrecedeTheFirstUse(t *testing.T) {
 	b := sleepyCluster(t, 1)[0]
 	for name, use := range map[string]func(meta.PartitionKey){
 		"consumer": func(key meta.PartitionKey) {
@@ -440,7 +467,10 @@ func TestRuleQ22SettingsPrecedeTheFirstUse(t *testing.T) {
 
 // A temporary queue never sleeps, but its leader stops visiting it. Its messages still expire.
 func TestUnusedTemporaryQueueBecomesIdle(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testUnusedTemporaryQueueBecomesIdle)
+}
+
+func testUnusedTemporaryQueueBecomesIdle(t *testing.T) {
 	b := Cluster(t, 1)[0]
 	_, err := b.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "reply"})
 	testkit.Must(t, err)

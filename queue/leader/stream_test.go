@@ -50,6 +50,7 @@ func askStream(t testing.TB, s *Service, key meta.PartitionKey, from uint64, fil
 
 // Readers that take turns in the same batches each get every message once, and no batch is kept when they are done.
 func TestReadersOfLargeBatches(t *testing.T) {
+	t.Parallel()
 	const count = 2400
 	s, key := largeBatches(t, count)
 	places, kept := []uint64{0, 0, 777}, false

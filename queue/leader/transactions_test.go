@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -41,6 +42,7 @@ func openTransaction(t *testing.T, l *leader.Leadership, producer int64, values 
 }
 
 func TestRuleQ21OnlyCommittedRecordsAreDelivered(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareDurable(t, s, "jobs", nil)
 	l := LeadershipNamed(t, s, "jobs")
@@ -66,8 +68,9 @@ func TestRuleQ21OnlyCommittedRecordsAreDelivered(t *testing.T) {
 
 // An aborted record takes no room from other messages, and gets no dead letter.
 func TestAbortedRecordsDoNotDie(t *testing.T) {
+	t.Parallel()
 	for name, limit := range map[string]int64{"x-max-length": 1, "x-max-length-bytes": 5} {
-		t.Run(name, func(t *testing.T) {
+		testbed.SimulateCase(t, name, func(t *testing.T) {
 			s := OneBroker(t, meta.BalsaLevel)
 			DeclareDurable(t, s, "dead", nil)
 			DeclareDurable(t, s, "jobs", fieldtable.Table{name: limit, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
@@ -98,6 +101,10 @@ func TestDecisionBehindAnOpenTransaction(t *testing.T) {
 
 // A transaction may end under another leader than the one that stored its records.
 func TestTransactionsOverAFailover(t *testing.T) {
+	testbed.Simulate(t, testTransactionsOverAFailover)
+}
+
+func testTransactionsOverAFailover(t *testing.T) {
 	brokers := Cluster(t, 3)
 	key := NewQueue(t, brokers[0], "jobs")
 	atLeader := func(f func(*partition.Partition) error) {
@@ -133,6 +140,7 @@ func TestTransactionsOverAFailover(t *testing.T) {
 
 // A queue that refuses messages when it is full also counts those behind an open transaction.
 func TestFullBehindAnOpenTransaction(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareDurable(t, s, "jobs", fieldtable.Table{"x-max-length-bytes": int64(10), "x-overflow": "reject-publish"})
 	l := LeadershipNamed(t, s, "jobs")
@@ -143,6 +151,10 @@ func TestFullBehindAnOpenTransaction(t *testing.T) {
 
 // A message expires behind an open transaction, also if a consumer is there when the transaction ends.
 func TestExpiryBehindAnOpenTransaction(t *testing.T) {
+	testbed.Simulate(t, testExpiryBehindAnOpenTransaction)
+}
+
+func testExpiryBehindAnOpenTransaction(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareDurable(t, s, "dead", nil)
 	DeclareDurable(t, s, "jobs", fieldtable.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
@@ -159,8 +171,9 @@ func TestExpiryBehindAnOpenTransaction(t *testing.T) {
 
 // A screened ledger admits no more than its ReturnedLimit. The limits of a longer queue hold all the same.
 func TestLimitsBeyondWhatIsAdmitted(t *testing.T) {
+	t.Parallel()
 	for _, limit := range []string{"x-max-length", "x-max-length-bytes"} {
-		t.Run(limit, func(t *testing.T) {
+		testbed.SimulateCase(t, limit, func(t *testing.T) {
 			s := OneBroker(t, meta.BalsaLevel)
 			DeclareDurable(t, s, "dead", nil)
 			DeclareDurable(t, s, "jobs", fieldtable.Table{limit: int64(4), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
@@ -181,6 +194,7 @@ func TestLimitsBeyondWhatIsAdmitted(t *testing.T) {
 
 // The ledger's own MaxLength would drop records that the leader has not read. A new policy must not set it while screening begins.
 func TestPolicyWhileScreeningBegins(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	for i := range 10 {
 		name := fmt.Sprint("jobs", i)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -17,6 +18,10 @@ import (
 )
 
 func TestMaxDelayedRefusesNoDeadLetter(t *testing.T) {
+	testbed.Simulate(t, testMaxDelayedRefusesNoDeadLetter)
+}
+
+func testMaxDelayedRefusesNoDeadLetter(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "work", fieldtable.Table{"x-dead-letter-exchange": "later"})
 	DeclareDurable(t, s, "due", fieldtable.Table{"x-max-delayed": int32(1)})
@@ -61,6 +66,7 @@ func TestMaxDelayedRefusesNoDeadLetter(t *testing.T) {
 
 // The outcomes are those of RabbitMQ 4.2.
 func TestClassicQueueRefusesExactlyTheBytesThatDoNotFit(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "small", fieldtable.Table{"x-max-length-bytes": int32(10), "x-overflow": "reject-publish-dlx"})
 	var heard Confirms
@@ -84,6 +90,7 @@ func TestClassicQueueRefusesExactlyTheBytesThatDoNotFit(t *testing.T) {
 
 // Rule Q7: batches that wait in a pipe are stored in the order of their messages.
 func TestRuleQ7WaitingBatchesKeepTheirOrder(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	key := LedQueue(t, s, "work")
 	resume := s.Stall(key)
@@ -104,6 +111,7 @@ func TestRuleQ7WaitingBatchesKeepTheirOrder(t *testing.T) {
 
 // Rule Q7: a batch that is sent again, because the leader's answer was lost, is stored once.
 func TestRuleQ7RepeatedBatchIsStoredOnce(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	key := LedQueue(t, s, "work")
 	PublishBodies(t, s, "work", "", "first")
@@ -115,6 +123,7 @@ func TestRuleQ7RepeatedBatchIsStoredOnce(t *testing.T) {
 
 // Rule Q8: a message for two queues is confirmed when both have committed it.
 func TestRuleQ8ConfirmWaitsForEveryTarget(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	quick, slow := LedQueue(t, s, "quick"), LedQueue(t, s, "slow")
 	resume := s.Stall(slow)

@@ -31,6 +31,7 @@ func subscribers(t *testing.T, s *Service) (names []string) {
 
 // Rule Q7: messages for many queues and messages for one of them stay in the order of their publisher.
 func TestRuleQ7SharedAndSingleMessagesKeepTheirOrder(t *testing.T) {
+	t.Parallel()
 	for _, level := range []int16{meta.LightLevel - 1, meta.LightLevel} {
 		s := OneBroker(t, level)
 		names := subscribers(t, s)
@@ -66,6 +67,7 @@ func TestRuleQ7SharedAndSingleMessagesKeepTheirOrder(t *testing.T) {
 
 // Rule Q7: a shared batch that is sent again is stored once.
 func TestRuleQ7RepeatedSharedBatchIsStoredOnce(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	names := subscribers(t, s)
 	for range 3 {
@@ -79,6 +81,7 @@ func TestRuleQ7RepeatedSharedBatchIsStoredOnce(t *testing.T) {
 }
 
 func TestFullQueuesRefuseTheirCopyOfASharedMessage(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	names := subscribers(t, s)
 	DeclareQueues(t, s, "dead")

@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/clustertest"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
-	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/queue/host"
 	"github.com/balsa-broker/balsa/queue/message"
@@ -17,12 +17,9 @@ import (
 
 // A leader does not check its limits for a batch with appendAgain, so only a batch that may be stored must have that flag.
 func TestPipeMarksOnlyABatchThatMayBeStored(t *testing.T) {
-	n, err := cluster.Start(t.Context(), cluster.Options{
-		NodeID: 1, DataDir: t.TempDir(), ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), BootstrapExpect: 1,
-	})
-	testkit.Must(t, err)
-	t.Cleanup(n.Kill)
-	testkit.Until(t, "the broker is ready", func() bool { return n.Ready() == nil })
+	t.Parallel()
+	n := clustertest.Start(t, cluster.Options{})
+	clustertest.WaitReady(t, n)
 	topics, errs := n.CreateTopics(t.Context(), []cluster.TopicSpec{{Name: "t", Partitions: 1, ReplicationFactor: 1}}, false)
 	testkit.Must(t, errs[0])
 	outcomes := []rpc.AppendOutcome{rpc.AppendNotStored, rpc.AppendNotStored, rpc.AppendRetry, rpc.AppendNotStored, rpc.AppendStored}

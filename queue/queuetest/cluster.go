@@ -4,16 +4,13 @@ package queuetest
 import (
 	"context"
 	"errors"
-	"io"
-	"log/slog"
-	"os"
-	"slices"
 	"testing"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/clustertest"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -37,29 +34,19 @@ type Broker struct {
 // Hangs is the timeout after which a test assumes that an operation hangs.
 const Hangs = 90 * time.Second
 
-func Logger() *slog.Logger {
-	w := io.Discard
-	if os.Getenv("BALSA_TEST_LOG") != "" {
-		w = os.Stderr
-	}
-	return slog.New(slog.NewTextHandler(w, nil))
-}
-
 func (b *Broker) Boot(t testing.TB, expect int) {
 	t.Helper()
-	b.options.Logger = Logger().With("on", b.ID)
+	b.options.Logger = testbed.Logger(t, b.ID)
 	s := queue.New(b.options)
 	s.Incarnation.Store(s.Incarnation.Load() - b.SetBack)
-	n, err := cluster.Start(t.Context(), cluster.Options{
-		NodeID: b.ID, DataDir: b.dir, ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), Join: b.Join, BootstrapExpect: expect,
-		Version: "test", Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9000 + b.ID}}, Logger: Logger().With("on", b.ID), Now: b.now,
+	n := clustertest.Start(t, cluster.Options{
+		NodeID: b.ID, DataDir: b.dir, Join: b.Join, BootstrapExpect: expect,
+		Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9000 + b.ID}}, Now: b.now,
 		Machine: func(t *meta.Topic, p int32) partition.StateMachine { return s.Machine(t, p) },
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	s.Start(n)
 	b.Service = s
+	t.Cleanup(b.Kill)
 }
 
 // Kill ends the broker as a crash would.
@@ -78,9 +65,9 @@ func Cluster(t testing.TB, size int, options ...queue.Options) []*Broker {
 func ClusterWith(t testing.TB, size int, now func() time.Time, options ...queue.Options) []*Broker {
 	t.Helper()
 	var brokers []*Broker
-	var join []string
+	var nodes []*cluster.Node
 	for i := range size {
-		b := &Broker{ID: int32(i + 1), dir: t.TempDir(), Join: slices.Clone(join)}
+		b := &Broker{ID: int32(i + 1), dir: t.TempDir(), Join: clustertest.Join(nodes...)}
 		if len(options) > 0 {
 			b.options = options[0]
 		}
@@ -88,15 +75,12 @@ func ClusterWith(t testing.TB, size int, now func() time.Time, options ...queue.
 			b.now = now
 		}
 		b.Boot(t, size)
-		t.Cleanup(func() { b.Kill() })
-		_, gossip := b.Node.Addresses()
-		join = append(join, gossip)
-		brokers = append(brokers, b)
+		brokers, nodes = append(brokers, b), append(nodes, b.Node)
 	}
 	for _, b := range brokers {
-		b.Join = join
-		testkit.Until(t, "a broker is ready", func() bool { return b.Node.Ready() == nil && len(b.Node.Image().Brokers) == size })
+		b.Join = clustertest.Join(nodes...)
 	}
+	clustertest.WaitReady(t, nodes...)
 	return brokers
 }
 
@@ -104,10 +88,9 @@ func ClusterWith(t testing.TB, size int, now func() time.Time, options ...queue.
 func OneBroker(t testing.TB, level int16, options ...queue.Options) *queue.Service {
 	t.Helper()
 	o := append(options, queue.Options{})[0]
-	o.Logger = Logger()
+	o.Logger = testbed.Logger(t, 1)
 	s := queue.New(o)
-	n, err := cluster.Start(t.Context(), cluster.Options{
-		NodeID: 1, DataDir: t.TempDir(), ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), BootstrapExpect: 1, Logger: Logger(),
+	n := clustertest.Start(t, cluster.Options{
 		Features: map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: level}},
 		Machine: func(t *meta.Topic, p int32) partition.StateMachine {
 			if t.HasLedger() {
@@ -116,16 +99,13 @@ func OneBroker(t testing.TB, level int16, options ...queue.Options) *queue.Servi
 			return nil
 		},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	s.Start(n)
 	t.Cleanup(func() {
 		s.Stop()
 		n.Kill()
 		s.Close()
 	})
-	testkit.Until(t, "the broker is ready", func() bool { return n.Ready() == nil && n.Image().Features.Epoch > 0 })
+	clustertest.WaitReady(t, n)
 	return s
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
@@ -46,7 +47,10 @@ func TestSuspectRecordsComeInSmallerParts(t *testing.T) {
 
 // A record that has failed goes to another session first. If none takes it, it comes back to the same one.
 func TestOthersGetAFailedRecordFirst(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testOthersGetAFailedRecordFirst)
+}
+
+func testOthersGetAFailedRecordFirst(t *testing.T) {
 	w := newWorld(t, 1, nil)
 	w.produce(numbers(2)...)
 	c, d := w.session("g"), w.session("g")
@@ -69,7 +73,10 @@ func TestOthersGetAFailedRecordFirst(t *testing.T) {
 }
 
 func TestLocksRunOutUnlessRenewed(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testLocksRunOutUnlessRenewed)
+}
+
+func testLocksRunOutUnlessRenewed(t *testing.T) {
 	w := newWorld(t, 1, nil)
 	w.set("share.record.lock.duration.ms", "60000")
 	w.produce(numbers(3)...)
@@ -90,8 +97,9 @@ func TestLocksRunOutUnlessRenewed(t *testing.T) {
 	testkit.Must(t, w.ack(c, Ack{0, 0, Accept}))
 }
 
-func TestLogStartPassesALedger(t *testing.T) {
-	t.Parallel()
+func TestLogStartPassesALedger(t *testing.T) { testbed.Simulate(t, testLogStartPassesALedger) }
+
+func testLogStartPassesALedger(t *testing.T) {
 	w := newWorld(t, 1, nil)
 	w.createTopic("dlq.t", map[string]string{takesLetters: "true"})
 	w.set("errors.deadletterqueue.topic.name", "dlq.t", "errors.deadletterqueue.copy.record.enable", "true")
@@ -118,8 +126,9 @@ func TestLogStartPassesALedger(t *testing.T) {
 // Sessions acquire, acknowledge and close at random. No record is held by two of them. Each delivery has the next count
 // and includes its batch. No record is delivered after it was accepted or rejected, or has failed three times. In the
 // end, each record was accepted or dead-lettered once.
-func TestRandomSessions(t *testing.T) {
-	t.Parallel()
+func TestRandomSessions(t *testing.T) { testbed.Simulate(t, testRandomSessions) }
+
+func testRandomSessions(t *testing.T) {
 	for seed := range uint64(3) {
 		rnd := rand.New(rand.NewPCG(seed, 3))
 		w := newWorld(t, 1, nil)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,9 +12,9 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/clustertest"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
@@ -47,31 +46,29 @@ func newWorld(t testing.TB, size int, topic map[string]string) *world {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*hangs)
 	t.Cleanup(cancel)
 	w := &world{t: t, ctx: ctx, brokers: make([]*Service, size), grants: map[string]Grant{"g": {ID: 1, Start: Earliest}}}
+	var nodes []*cluster.Node
 	for i := range size {
 		w.dirs = append(w.dirs, t.TempDir())
 		w.start(i)
+		nodes = append(nodes, w.brokers[i].node)
 		t.Cleanup(func() { w.kill(i) })
 	}
-	for _, b := range w.brokers {
-		testkit.Until(t, "a broker is ready", func() bool { return b.node.Ready() == nil && len(b.node.Image().Brokers) == size })
-	}
+	clustertest.WaitReady(t, nodes...)
 	w.key.Topic = w.createTopic("t", topic)
 	return w
 }
 
 func (w *world) start(i int) {
 	w.t.Helper()
-	settings, err := config.NewBroker(map[string]string{
+	settings := testbed.Config(w.t, map[string]string{
 		"group.share.min.record.lock.duration.ms": "1000", "log.cleaner.backoff.ms": "50", "log.dirs": w.dirs[i],
 	})
-	testkit.Must(w.t, err)
 	s := New(Options{Store: w.store, MaintainEvery: 20 * time.Millisecond, SnapshotEvery: 1000})
-	n, err := cluster.Start(w.ctx, cluster.Options{
-		NodeID: int32(i + 1), DataDir: w.dirs[i], ClusterListen: loopback.Any(w.t), GossipListen: loopback.Any(w.t), Join: slices.Clone(w.join),
-		BootstrapExpect: len(w.brokers), Version: "test", Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9000 + int32(i)}},
-		Logger: slog.New(slog.DiscardHandler), Config: settings, Shares: s.Machine, FS: w.fs,
+	n := clustertest.Start(w.t, cluster.Options{
+		NodeID: int32(i + 1), DataDir: w.dirs[i], Join: slices.Clone(w.join), BootstrapExpect: len(w.brokers),
+		Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9000 + int32(i)}},
+		Config:    settings, Shares: s.Machine, FS: w.fs,
 	})
-	testkit.Must(w.t, err)
 	s.Start(n, localCoordinator{w, n.Self()})
 	_, gossip := n.Addresses()
 	w.brokers[i], w.join = s, append(w.join, gossip)

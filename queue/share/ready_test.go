@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -32,7 +33,10 @@ func redirected(c *Session, within time.Duration, then func()) bool {
 }
 
 func TestIdleFetchEndsWhenARecordIsReadyAtAnotherBroker(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testIdleFetchEndsWhenARecordIsReadyAtAnotherBroker)
+}
+
+func testIdleFetchEndsWhenARecordIsReadyAtAnotherBroker(t *testing.T) {
 	w := newWorld(t, 2, nil)
 	busy, idle := w.rotating()
 	if redirected(idle, 100*time.Millisecond, func() {}) {
@@ -50,7 +54,10 @@ func TestIdleFetchEndsWhenARecordIsReadyAtAnotherBroker(t *testing.T) {
 }
 
 func TestClientThatIgnoresReadyRecordsDoesNotSpin(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testClientThatIgnoresReadyRecordsDoesNotSpin)
+}
+
+func testClientThatIgnoresReadyRecordsDoesNotSpin(t *testing.T) {
 	w := newWorld(t, 2, nil)
 	w.produce("a")
 	busy, idle := w.rotating()

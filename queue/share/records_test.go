@@ -12,6 +12,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -46,8 +47,9 @@ func (w *world) produceHuge() {
 
 // A record that is too large to examine does not block a group with a filter. The consumer gets it, and the rest of its
 // batch.
-func TestHugeRecordPassesAFilter(t *testing.T) {
-	t.Parallel()
+func TestHugeRecordPassesAFilter(t *testing.T) { testbed.Simulate(t, testHugeRecordPassesAFilter) }
+
+func testHugeRecordPassesAFilter(t *testing.T) {
 	w := newWorld(t, 1, nil)
 	w.set("balsa.filter.tags", "a", "share.record.lock.duration.ms", "60000")
 	w.produce("before")

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/segment"
@@ -17,7 +18,10 @@ import (
 // Rule S1: a data directory gets format 4 with its first frame, and not before. Settlements and delivery counts survive
 // kills.
 func TestRuleS1LedgerSurvivesKills(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleS1LedgerSurvivesKills)
+}
+
+func testRuleS1LedgerSurvivesKills(t *testing.T) {
 	w := newWorld(t, 3, nil)
 	formats := func(want int) {
 		t.Helper()
@@ -49,7 +53,10 @@ func TestRuleS1LedgerSurvivesKills(t *testing.T) {
 
 // Rule S2: a leader without a majority sends no record, and confirms no acknowledgement.
 func TestRuleS2NothingCountsBeforeItsCommit(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleS2NothingCountsBeforeItsCommit)
+}
+
+func testRuleS2NothingCountsBeforeItsCommit(t *testing.T) {
 	w := newWorld(t, 3, nil)
 	w.produce(numbers(4)...)
 	c, l := w.session("g"), w.leader()
@@ -140,7 +147,10 @@ func TestRuleS4LedgerFollowsTheGrant(t *testing.T) {
 
 // Rule S5: compaction removes frames. A replica that was offline meanwhile and an empty one both get the same ledgers.
 func TestRuleS5CompactionTakesOutFrames(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleS5CompactionTakesOutFrames)
+}
+
+func testRuleS5CompactionTakesOutFrames(t *testing.T) {
 	w := newWorld(t, 3, map[string]string{"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.dirty.ratio": "0.01"})
 	w.grant("gone", Grant{ID: 9, Start: 0})
 	w.produce("first")
@@ -190,7 +200,10 @@ func TestRuleS5CompactionTakesOutFrames(t *testing.T) {
 
 // Rule S6: a rejected record stays in the ledger until it is dead-lettered, and the next leader completes that.
 func TestRuleS6RecordWaitsForItsLetter(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testRuleS6RecordWaitsForItsLetter)
+}
+
+func testRuleS6RecordWaitsForItsLetter(t *testing.T) {
 	w := newWorld(t, 3, nil)
 	w.createTopic("dlq.t", map[string]string{takesLetters: "true"})
 	w.set("errors.deadletterqueue.topic.name", "dlq.t", "errors.deadletterqueue.copy.record.enable", "true")

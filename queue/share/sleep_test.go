@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -27,7 +28,10 @@ func (w *world) awaitAsleep() (wakes uint64) {
 // A group that waits for records, or whose lag is described, wakes nothing. Its locks survive sleep and expire during
 // it.
 func TestGroupOfASleepingPartition(t *testing.T) {
-	t.Parallel()
+	testbed.Simulate(t, testGroupOfASleepingPartition)
+}
+
+func testGroupOfASleepingPartition(t *testing.T) {
 	w := newWorld(t, 3, map[string]string{"cleanup.policy": "compact,delete"})
 	sleep := meta.SetBrokerConfigs{Node: -1, Set: map[string]*string{"balsa.replica.sleep.ms": new("100")}}
 	testkit.Must(t, w.brokers[0].node.Change(w.ctx, sleep)[0])

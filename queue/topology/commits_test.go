@@ -6,6 +6,7 @@ import (
 	"math"
 	"testing"
 
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	. "github.com/balsa-broker/balsa/queue"
 	. "github.com/balsa-broker/balsa/queue/queuetest"
 )
@@ -13,6 +14,10 @@ import (
 // The version of the metadata is an index of the controller's log. The cluster may log commands of its own at any time,
 // so the test takes the lowest cost of several queues.
 func TestDeclareBindAndDeleteAreOneEntryEach(t *testing.T) {
+	testbed.Simulate(t, testDeclareBindAndDeleteAreOneEntryEach)
+}
+
+func testDeclareBindAndDeleteAreOneEntryEach(t *testing.T) {
 	brokers := Cluster(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), Hangs)
 	defer cancel()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	. "github.com/balsa-broker/balsa/queue"
@@ -17,7 +18,9 @@ import (
 	"github.com/balsa-broker/balsa/queue/topology"
 )
 
-func TestDeclareQueue(t *testing.T) {
+func TestDeclareQueue(t *testing.T) { testbed.Simulate(t, testDeclareQueue) }
+
+func testDeclareQueue(t *testing.T) {
 	s, ctx := OneBroker(t, meta.BalsaLevel), t.Context()
 	first := Declare{VHost: "/", Name: "orders", Durable: true, Arguments: fieldtable.Table{"x-message-ttl": int32(5000), "x-queue-type": "quorum", "note": "mine"}}
 	declare := func(change func(*Declare)) error {
@@ -82,6 +85,7 @@ func TestDeclareQueue(t *testing.T) {
 
 // Each queue has a topic of its own, whatever its name is.
 func TestQueueNames(t *testing.T) {
+	t.Parallel()
 	s, ctx := OneBroker(t, meta.BalsaLevel), t.Context()
 	topics := map[string]bool{}
 	names := []meta.QueueName{
@@ -114,7 +118,9 @@ func TestQueueNames(t *testing.T) {
 	}
 }
 
-func TestStreams(t *testing.T) {
+func TestStreams(t *testing.T) { testbed.Simulate(t, testStreams) }
+
+func testStreams(t *testing.T) {
 	s, ctx := OneBroker(t, meta.BalsaLevel), t.Context()
 	if _, errs := s.Node.CreateTopics(ctx, []cluster.TopicSpec{{Name: "events", Partitions: 2, ReplicationFactor: 1, Configs: map[string]string{"retention.ms": "60000"}}}, false); errs[0] != nil {
 		t.Fatal(errs)
@@ -148,6 +154,7 @@ func TestStreams(t *testing.T) {
 
 // Clients are told what to do in a cluster that was upgraded and is not raised yet.
 func TestNoQueuesBeforeTheirLevel(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.QueuesLevel-1)
 	_, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "q", Durable: true})
 	WantRefusal(t, err, refusal.Invalid, "balsa feature upgrade")
@@ -161,6 +168,7 @@ func TestNoQueuesBeforeTheirLevel(t *testing.T) {
 
 // Two clients that declare the same queue at once both succeed.
 func TestDeclareAtOnce(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	errs := make(chan error, 20)
 	for range cap(errs) {
@@ -178,6 +186,10 @@ func TestDeclareAtOnce(t *testing.T) {
 
 // A broker closes a queue to delete it, and fails. The queue opens again.
 func TestRuleQ11AbandonedDeletion(t *testing.T) {
+	testbed.Simulate(t, testRuleQ11AbandonedDeletion)
+}
+
+func testRuleQ11AbandonedDeletion(t *testing.T) {
 	s, ctx := OneBroker(t, meta.BalsaLevel, Options{ReopenAfter: 50 * time.Millisecond}), t.Context()
 	DeclareQueues(t, s, "q")
 	if _, err := topology.CloseQueue(s.Topology, ctx, s.Node.Image().Queue("/", "q"), false, false); err != nil {
@@ -194,6 +206,7 @@ func TestRuleQ11AbandonedDeletion(t *testing.T) {
 
 // A basic.get is not told that a queue is empty which is being deleted, and has messages.
 func TestGetWhileDeleted(t *testing.T) {
+	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "work", fieldtable.Table{})
 	PublishBodies(t, s, "work", "", "1")
@@ -212,7 +225,9 @@ func TestGetWhileDeleted(t *testing.T) {
 }
 
 // An exclusive queue goes with its connection, and what is not durable with its broker: when that one restarts, or when it is gone for good.
-func TestQueuesGoWithTheirOwners(t *testing.T) {
+func TestQueuesGoWithTheirOwners(t *testing.T) { testbed.Simulate(t, testQueuesGoWithTheirOwners) }
+
+func testQueuesGoWithTheirOwners(t *testing.T) {
 	brokers := Cluster(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), Hangs)
 	defer cancel()
@@ -263,6 +278,7 @@ func TestQueuesGoWithTheirOwners(t *testing.T) {
 // An auto-delete queue that was just left is gone: whoever declares it gets a new one, and can consume from it. Each round takes the leader less
 // time than it needs to read the queue's settings.
 func TestAutoDeleteAndDeclareAgain(t *testing.T) {
+	t.Parallel()
 	b := Cluster(t, 1)[0]
 	ctx, cancel := context.WithTimeout(t.Context(), Hangs)
 	defer cancel()
@@ -282,6 +298,7 @@ func TestAutoDeleteAndDeclareAgain(t *testing.T) {
 }
 
 func TestNamesWithLineBreaks(t *testing.T) {
+	t.Parallel()
 	s, ctx := OneBroker(t, meta.BalsaLevel), t.Context()
 	_, err := s.DeclareQueue(ctx, Declare{VHost: "/", Name: "orders\r"})
 	WantRefusal(t, err, refusal.Invalid, "line break")

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/filter"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -22,6 +23,7 @@ import (
 )
 
 func TestDeclareExchange(t *testing.T) {
+	t.Parallel()
 	s, ctx := OneBroker(t, meta.BalsaLevel), t.Context()
 	first := Exchange{VHost: "/", Name: "x", Type: "topic", Durable: true, Arguments: fieldtable.Table{"alternate-exchange": "lost", "note": int32(1)}}
 	declare := func(change func(*Exchange)) error {
@@ -74,6 +76,7 @@ func TestDeclareExchange(t *testing.T) {
 }
 
 func TestBind(t *testing.T) {
+	t.Parallel()
 	s, ctx := OneBroker(t, meta.BalsaLevel), t.Context()
 	DeclareQueues(t, s, "q")
 	mine, err := s.DeclareQueue(ctx, Declare{VHost: "/", Exclusive: true, Owner: "me"})
@@ -119,6 +122,7 @@ func TestBind(t *testing.T) {
 }
 
 func TestSetPolicy(t *testing.T) {
+	t.Parallel()
 	s, ctx := OneBroker(t, meta.BalsaLevel), t.Context()
 	DeclareQueues(t, s, "q")
 	p := Policy{VHost: "/", Name: "short", Pattern: "^q", Priority: 1, Definition: map[string]any{"max-length": 5}}
@@ -144,6 +148,7 @@ func TestSetPolicy(t *testing.T) {
 
 // A message reaches each queue that its exchange chooses once, and is confirmed when all have it.
 func TestPublishThroughExchanges(t *testing.T) {
+	t.Parallel()
 	s, ctx := OneBroker(t, meta.BalsaLevel), t.Context()
 	DeclareQueues(t, s, "a", "b", "c")
 	for _, b := range []Binding{{Source: "amq.topic", Target: "a", Key: "k.*"}, {Source: "amq.topic", Target: "a", Key: "#"}, {Source: "amq.topic", Target: "b", Key: "k.#"}} {
@@ -177,6 +182,10 @@ func TestPublishThroughExchanges(t *testing.T) {
 
 // bind-ok waits for all living brokers: a message that is published at another one right after it finds the queue.
 func TestRuleQ9BindIsKnownEverywhere(t *testing.T) {
+	testbed.Simulate(t, testRuleQ9BindIsKnownEverywhere)
+}
+
+func testRuleQ9BindIsKnownEverywhere(t *testing.T) {
 	brokers := Cluster(t, 3)
 	DeclareQueues(t, brokers[0].Service, "q")
 	ctx, cancel := context.WithTimeout(t.Context(), Hangs)
@@ -199,6 +208,7 @@ func TestRuleQ9BindIsKnownEverywhere(t *testing.T) {
 
 // Older versions had no limit for the cost of a filter, and programs repeat their declarations at each start.
 func TestStoredExpensiveFilterCanBeDeclaredAgain(t *testing.T) {
+	t.Parallel()
 	s, ctx := OneBroker(t, meta.BalsaLevel), t.Context()
 	arguments := fieldtable.Table{router.SQLArgument: strings.Repeat("a = 2 OR ", filter.MaxCost) + "a = 1"}
 	d := Declare{VHost: "/", Name: "old", Durable: true, Arguments: arguments}
