@@ -33,9 +33,9 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// deadline returns a context that ends a step that hangs.
+// deadline returns a context that ends a step that hangs. A step may download a client, or read half a gigabyte.
 func deadline(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -63,7 +63,7 @@ func s3Store(t *testing.T) store {
 	t.Helper()
 	s, err := peers.StartS3(deadline(t), t.TempDir())
 	if errors.Is(err, peers.ErrUnavailable) {
-		t.Logf("SKIP S3, using a directory instead: %v", err)
+		t.Logf("SKIP: S3, which a directory replaces: %v", err)
 		return directoryStore(t)
 	}
 	testkit.Must(t, err)

@@ -35,8 +35,8 @@ const mark = "\x16"
 var (
 	eventLine   = regexp.MustCompile(`^=== (RUN|PAUSE|CONT|NAME) *(\S*)`)
 	verdictLine = regexp.MustCompile(`^ *--- (PASS|FAIL|SKIP): (\S+) \((\S+)\)`)
-	// skipLine is how a program or a TestMain reports what it has left out.
-	skipLine  = regexp.MustCompile(`^ *(?:SKIP|skipped): (.*)`)
+	// skipLine is how a program, or a test that continues, reports what it has left out.
+	skipLine  = regexp.MustCompile(`^ *(?:\S+\.go:\d+: )?(?:SKIP|skipped): (.*)`)
 	crashLine = regexp.MustCompile(`^(panic|fatal error): `)
 )
 
@@ -50,10 +50,10 @@ func parse(text string) (o output) {
 		}
 		switch {
 		case marked && printed == "":
-		case current != nil:
-			current.lines = append(current.lines, printed)
 		case skipLine.MatchString(printed):
 			o.tests = append(o.tests, &test{name: skipLine.FindStringSubmatch(printed)[1], verdict: skipped})
+		case current != nil:
+			current.lines = append(current.lines, printed)
 		default:
 			o.lines = append(o.lines, printed)
 		}

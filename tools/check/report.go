@@ -29,7 +29,7 @@ func printStep(w io.Writer, s *step, since time.Duration, verbose bool) {
 		text, _ := os.ReadFile(s.log)
 		fmt.Fprint(w, strings.ReplaceAll(string(text), mark, ""))
 	case s.err != nil:
-		printFailure(w, s, 200)
+		printFailure(w, s, 100)
 	}
 }
 
@@ -56,6 +56,7 @@ func printEnds(w io.Writer, lines []string, limit int) {
 // report prints the summary of a run, and returns whether all steps passed.
 func report(w io.Writer, steps []*step, elapsed time.Duration) bool {
 	printSkipped(w, steps)
+	printRepeated(w, steps)
 	printSlowest(w, steps)
 	printTimes(w, steps, elapsed)
 	count := map[string]int{}
@@ -113,6 +114,17 @@ func printSkipped(w io.Writer, steps []*step) {
 			}
 			fmt.Fprintf(w, "%s  %s %.200s\n", heading, s, t.name+reason)
 			heading = ""
+		}
+	}
+}
+
+// printRepeated lists the tests that the suite of a client library has run again.
+func printRepeated(w io.Writer, steps []*step) {
+	for _, s := range steps {
+		for _, line := range s.output.lines {
+			if tests, ok := strings.CutPrefix(line, "repeated: "); ok {
+				fmt.Fprintf(w, "\nRepeated in %s: %s\n", s, tests)
+			}
 		}
 	}
 }

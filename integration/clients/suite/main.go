@@ -322,7 +322,7 @@ func runPatiently(ctx context.Context, s suite, c *harness.Cluster, o options, f
 		if err != nil || names == nil || try == tries {
 			return before.plus(t), err
 		}
-		fmt.Println("\nonce more, for they timed out and give the brokers little time:", strings.Join(names, " "))
+		fmt.Println("\nrepeated:", strings.Join(names, " "), "(after their own short timeouts)")
 		if t.ended {
 			o.run = "^(" + strings.Join(names, "|") + ")$"
 		} else { // A panic aborted the run, so repeat all tests.
