@@ -27,6 +27,8 @@ PROMTOOL ?= promtool
 export CGO_ENABLED ?= 0
 # No binary keeps its DWARF data, so the compiler need not write it.
 export GOFLAGS := $(GOFLAGS) -trimpath -gcflags=all=-dwarf=false
+# Maven only downloads, so its JVM need not optimize.
+export MAVEN_OPTS ?= -XX:TieredStopAtLevel=1 -XX:+UseSerialGC
 
 # The output directory of `make dist`. tools/dist describes the contents of a release and what makes it reproducible.
 DIST ?= dist

@@ -3,13 +3,10 @@ package mirror_test
 import (
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -18,11 +15,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/api"
-	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
-	"github.com/balsa-broker/balsa/server"
+	"github.com/balsa-broker/balsa/server/servertest"
 )
 
 // side is a cluster as its clients see it. All records go to partition 0.
@@ -176,11 +172,9 @@ type broker struct {
 
 func startBroker(t *testing.T, set ...string) *broker {
 	t.Helper()
-	// A broker chooses its Kafka port before it listens on it, so other tests must not share the address.
 	settings := map[string]string{
-		"log.dirs": t.TempDir(), "balsa.mirror.dir": t.TempDir(), "listeners": "PLAINTEXT://" + loopback.Any(t),
-		"balsa.http.listen": loopback.Any(t), "balsa.amqp.listen": "", "balsa.cluster.listen": loopback.Any(t),
-		"balsa.gossip.listen": loopback.Any(t), "balsa.rocketmq.listen": "", "offsets.topic.num.partitions": "1",
+		"log.dirs": t.TempDir(), "balsa.mirror.dir": t.TempDir(), "balsa.http.listen": loopback.Any(t),
+		"offsets.topic.num.partitions":         "1",
 		"transaction.state.log.num.partitions": "1", "group.initial.rebalance.delay.ms": "0",
 	}
 	for i := 0; i < len(set); i += 2 {
@@ -195,23 +189,9 @@ func startBroker(t *testing.T, set ...string) *broker {
 func (b *broker) start() {
 	t := b.t
 	t.Helper()
-	c := testbed.Config(t, b.settings)
-	o := server.Options{Config: c, Version: "test"}
-	o.Logger, o.Tail = server.NewLogger(c, testbed.Log(t))
-	s, err := server.Start(t.Context(), o)
-	testkit.Must(t, err)
-	b.stop = sync.OnceFunc(func() { testkit.Must(t, s.Stop()) })
-	t.Cleanup(b.stop)
-	testkit.Must(t, s.WaitReady(t.Context()))
-	b.api = api.Client{Root: "http://" + s.HTTPAddress()}
-	local, err := kgo.NewClient(kgo.Dialer(func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return server.DialLocal(ctx, filepath.Join(b.settings["log.dirs"], server.LocalSocket))
-	}))
-	testkit.Must(t, err)
-	defer local.Close()
-	brokers, err := kadm.NewClient(local).ListBrokers(t.Context())
-	testkit.Must(t, err)
-	b.side = newSide(t, net.JoinHostPort(brokers[0].Host, strconv.Itoa(int(brokers[0].Port))))
+	s := servertest.Start(t, b.settings)
+	b.stop, b.api = s.Stop, api.Client{Root: "http://" + s.HTTPAddress()}
+	b.side = newSide(t, s.KafkaAddress())
 }
 
 func (b *broker) writeFile(name, content string) {

@@ -11,36 +11,33 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/balsa-broker/balsa/cluster/testbed"
-	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
 	"github.com/balsa-broker/balsa/server"
+	"github.com/balsa-broker/balsa/server/servertest"
 )
 
 // broker is a whole broker in the test's process.
 type broker struct {
-	*server.Server        // nil while it is stopped
-	kafka          string // the address for Kafka and AMQP clients
-	t              testing.TB
-	settings       map[string]string
+	*server.Server
+	stop     func()
+	kafka    string // the address for Kafka and AMQP clients
+	t        testing.TB
+	settings map[string]string
 }
 
 // start starts a cluster, and waits until it is ready. Each setting is NAME=VALUE.
 func start(t testing.TB, size int, settings ...string) []*broker {
 	t.Helper()
-	ports, err := harness.FreePorts(3 * size)
-	testkit.Must(t, err)
-	host := strings.TrimSuffix(loopback.Any(t), ":0")
 	var brokers []*broker
 	var join []string
 	for i := range size {
-		at := func(n int) string { return fmt.Sprint(host, ":", ports[3*i+n]) }
-		b := &broker{t: t, kafka: at(0), settings: map[string]string{
-			"node.id": strconv.Itoa(i + 1), "log.dirs": t.TempDir(), "listeners": "PLAINTEXT://" + at(0),
-			"balsa.cluster.listen": at(1), "balsa.gossip.listen": at(2), "balsa.join": strings.Join(join, ","),
+		kafka, gossip := loopback.Fixed(t), loopback.Fixed(t) // They stay the same after a restart.
+		b := &broker{t: t, kafka: kafka, settings: map[string]string{
+			"node.id": strconv.Itoa(i + 1), "log.dirs": t.TempDir(), "listeners": "PLAINTEXT://" + kafka,
+			"balsa.cluster.listen": loopback.Fixed(t), "balsa.gossip.listen": gossip, "balsa.join": strings.Join(join, ","),
 			"balsa.bootstrap.expect": strconv.Itoa(size), "balsa.http.listen": loopback.Any(t), "balsa.amqp.listen": "",
 			"balsa.rocketmq.listen": "PLAINTEXT://" + loopback.Any(t), "balsa.rocketmq.gateway.port": "0",
 			"offsets.topic.num.partitions": "1", "connection.failed.authentication.delay.ms": "0",
@@ -50,8 +47,7 @@ func start(t testing.TB, size int, settings ...string) []*broker {
 			b.settings[name] = value
 		}
 		b.launch()
-		t.Cleanup(b.stop)
-		brokers, join = append(brokers, b), append(join, at(2))
+		brokers, join = append(brokers, b), append(join, gossip)
 	}
 	for _, b := range brokers {
 		testkit.Must(t, b.WaitReady(t.Context()))
@@ -65,19 +61,8 @@ func start(t testing.TB, size int, settings ...string) []*broker {
 // launch starts the broker without waiting for it.
 func (b *broker) launch() {
 	b.t.Helper()
-	c := testbed.Config(b.t, b.settings)
-	o := server.Options{Config: c}
-	o.Logger, o.Tail = server.NewLogger(c, testbed.Log(b.t))
-	var err error
-	b.Server, err = server.Start(b.t.Context(), o)
-	testkit.Must(b.t, err)
-}
-
-func (b *broker) stop() {
-	if b.Server != nil {
-		testkit.Must(b.t, b.Stop())
-		b.Server = nil
-	}
+	s := servertest.Launch(b.t, b.settings)
+	b.Server, b.stop = s.Server, s.Stop
 }
 
 // dial connects a RocketMQ client.

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/loopback"
 )
 
@@ -35,14 +35,10 @@ func launchIn(t *testing.T, set map[string]string, env Environment) (string, *Se
 	static := loopback.Broker(t)
 	address := strings.TrimPrefix(static["listeners"], "PLAINTEXT://")
 	static["log.dirs"], static["balsa.log.level"] = filepath.Join(t.TempDir(), "data"), "error"
-	static["balsa.replica.sleep.ms"] = "3600000"
 	maps.Copy(static, set)
 	maps.DeleteFunc(static, func(_, value string) bool { return value == unset })
-	b, err := config.NewBroker(static)
-	if err != nil {
-		t.Fatal(err)
-	}
-	logger, tail := NewLogger(b, t.Output())
+	b := testbed.Config(t, static)
+	logger, tail := NewLogger(b, testbed.Log(t))
 	s, err := StartIn(t.Context(), Options{Config: b, Logger: logger, Tail: tail}, env)
 	if err != nil {
 		t.Fatal(err)

@@ -15,8 +15,8 @@ import (
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/clustertest"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/queue"
@@ -42,15 +42,11 @@ func startNode(t *testing.T, guard *auth.Guard) (*httptest.Server, *cluster.Node
 func startAtLevel(t *testing.T, guard *auth.Guard, level int16) (*httptest.Server, *cluster.Node) {
 	t.Helper()
 	queues := queue.New(queue.Options{})
-	n, err := cluster.Start(t.Context(), cluster.Options{
-		NodeID: 1, DataDir: t.TempDir(), ClusterListen: loopback.Any(t), GossipListen: loopback.Any(t), BootstrapExpect: 1, Version: "test",
+	n := clustertest.Start(t, cluster.Options{
 		Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9092}},
 		Features:  map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: level}},
 		Machine:   func(t *meta.Topic, p int32) partition.StateMachine { return queues.Machine(t, p) },
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	queues.Start(n)
 	t.Cleanup(func() { n.Kill(); queues.Close() })
 	testkit.Until(t, "the cluster", func() bool {

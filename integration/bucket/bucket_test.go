@@ -8,6 +8,7 @@ import (
 	"flag"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/integration/peers"
@@ -39,7 +40,7 @@ func TestGivenBucket(t *testing.T) {
 }
 
 func TestSeaweedFS(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute) // This includes the download.
 	defer cancel()
 	server, err := peers.StartS3(ctx, t.TempDir())
 	if errors.Is(err, peers.ErrUnavailable) {

@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -17,7 +18,7 @@ import (
 // Package mirrors has the same test for Java and librdkafka.
 func TestClientsReadAcrossTheGapsOfAMirror(t *testing.T) {
 	t.Parallel()
-	ctx := deadline(t, testkit.Timeout)
+	ctx := deadline(t, 5*time.Minute)
 	const name, start = "compacted", 2
 	settings := []string{
 		"log.cleaner.backoff.ms=100", "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0",

@@ -35,9 +35,9 @@ func TestMain(m *testing.M) {
 // exitProblem is the exit status of a command that has found a problem or a difference.
 const exitProblem = 6
 
-// deadline ends a call that hangs.
+// deadline ends a call that hangs. A call may last as long as a Java application runs.
 func deadline(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/logtail"
 	"github.com/balsa-broker/balsa/internal/loopback"
@@ -30,11 +31,11 @@ type Broker struct {
 	stop sync.Once
 }
 
-// Start starts a broker and waits until it is ready. The settings override those of loopback.Broker. The broker's log
-// is part of the test's output.
+// Start starts a broker and waits until it is ready. The settings override those of loopback.Broker and
+// testbed.Config. A failed test prints the broker's log.
 func Start(t testing.TB, settings map[string]string) *Broker {
 	t.Helper()
-	b := launch(t, settings)
+	b := Launch(t, settings)
 	b.awaitReady()
 	return b
 }
@@ -49,7 +50,7 @@ func StartCluster(t testing.TB, n int, settings func(id int) map[string]string) 
 			static["balsa.join"] = brokers[0].GossipAddress()
 		}
 		maps.Copy(static, settings(id))
-		brokers = append(brokers, launch(t, static))
+		brokers = append(brokers, Launch(t, static))
 	}
 	// Brokers that stop one by one would each try to hand their partitions over.
 	t.Cleanup(func() {
@@ -65,19 +66,15 @@ func StartCluster(t testing.TB, n int, settings func(id int) map[string]string) 
 	return brokers
 }
 
-func launch(t testing.TB, settings map[string]string) *Broker {
+// Launch is like Start, but does not wait until the broker is ready.
+func Launch(t testing.TB, settings map[string]string) *Broker {
 	t.Helper()
 	static := loopback.Broker(t)
-	maps.Copy(static, map[string]string{
-		"log.dirs": filepath.Join(t.TempDir(), "data"),
-		// A new partition sleeps, as by default. A written one stays awake, however slow the machine is.
-		"balsa.replica.sleep.ms": "3600000",
-	})
+	static["log.dirs"] = filepath.Join(t.TempDir(), "data")
 	maps.Copy(static, settings)
-	c, err := config.NewBroker(static)
-	testkit.Must(t, err)
+	c := testbed.Config(t, static)
 	o := server.Options{Config: c, Version: "test"}
-	o.Logger, o.Tail = server.NewLogger(c, t.Output())
+	o.Logger, o.Tail = server.NewLogger(c, testbed.Log(t))
 	s, err := server.Start(t.Context(), o)
 	testkit.Must(t, err)
 	_, address, _ := strings.Cut(c.Listeners()[0], "://")
