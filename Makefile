@@ -149,8 +149,8 @@ rabbit-hole: build ## run rabbit-hole's own test suite, for RabbitMQ's managemen
 ##@ Long safety tests
 .PHONY: rules crash flips ledger drill robustness robustness-ci fuzz
 
-rules: ## remove each safety rule from the code and check that a test fails (half an hour; RULE=15 or Q1: one rule; LIST=1: list the tests)
-	$(GO) -C tools run ./rules $(if $(RULE),-rule $(RULE)) $(if $(LIST),-list)
+rules: ## remove each safety rule from the code and check that a test fails (half an hour; RULE=15 or Q1: one rule; PACKAGES=queue: by package; LIST=1: list the tests)
+	$(GO) -C tools run ./rules $(if $(RULE),-rule $(RULE)) $(if $(PACKAGES),-packages '$(value PACKAGES)') $(if $(LIST),-list)
 
 # This visits every sync point, whereas `make test` takes a sample.
 crash: ## test power loss, kills, torn sectors, and failing or lying syncs at every sync point (minutes)

@@ -1,7 +1,7 @@
 // Command rules proves that the safety rules of docs/design/safety.md are tested. It removes each rule, or a part of
 // it, by replacing a piece of source code, and runs the tests that must then fail.
 //
-//	go -C tools run ./rules [-rule 15] [-list]
+//	go -C tools run ./rules [-rule 15] [-packages REGEXP] [-list]
 //
 // The rules of queues have a Q before their number, here and in docs/design/queues.md. Those of share groups have an S.
 // Those of sleeping partitions have an L, those of RocketMQ an R, those of mirrors an M, and those of backups and
@@ -24,6 +24,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strconv"
@@ -77,6 +78,8 @@ func main() {
 	list := flag.Bool("list", false, "list the tests of each rule, and run nothing")
 	timeout := flag.Duration("timeout", 3*time.Minute, "timeout for one run of tests")
 	parallel := flag.Int("parallel", runtime.GOMAXPROCS(0)+1, "how many removals to try at once")
+	var packages regexp.Regexp
+	flag.TextVar(&packages, "packages", regexp.MustCompile(""), "only the removals whose tests are in a matching package")
 	flag.Parse()
 	root, err := moduleRoot()
 	if err == nil {
@@ -87,7 +90,10 @@ func main() {
 	case *list:
 		err = printTables(os.Stdout, only)
 	default:
-		err = prove(context.Background(), root, only, *parallel, *timeout)
+		selected := slices.DeleteFunc(slices.Clone(removals), func(r removal) bool {
+			return (only != 0 && r.rule != only) || !packages.MatchString(r.pkg)
+		})
+		err = prove(context.Background(), root, selected, *parallel, *timeout)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

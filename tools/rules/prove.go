@@ -11,20 +11,18 @@ import (
 	"time"
 )
 
-// prove tries the removals of one rule, or of all rules if only is 0, and prints each result. It tries several at once,
-// because many tests notice a removal by waiting in vain.
-func prove(ctx context.Context, root string, only rule, parallel int, timeout time.Duration) error {
+// prove tries removals, and prints each result. It tries several at once, because many tests notice
+// a removal by waiting in vain.
+func prove(ctx context.Context, root string, selected []removal, parallel int, timeout time.Duration) error {
+	if len(selected) == 0 {
+		return errors.New("no removal is selected")
+	}
 	baselines := map[string]func() error{} // the results of tests without any removal
 	slots := make(chan struct{}, max(parallel, 1))
 	var running sync.WaitGroup
 	var bad atomic.Int32
-	tried := 0
-	for i := range removals {
-		r := &removals[i]
-		if only != 0 && r.rule != only {
-			continue
-		}
-		tried++
+	for i := range selected {
+		r := &selected[i]
 		key := r.pkg + " " + r.run
 		if baselines[key] == nil {
 			baselines[key] = sync.OnceValue(func() error { return passes(ctx, root, r, timeout) })
@@ -51,7 +49,7 @@ func prove(ctx context.Context, root string, only rule, parallel int, timeout ti
 	}
 	running.Wait()
 	if bad.Load() > 0 {
-		return fmt.Errorf("%d of %d removals are not noticed", bad.Load(), tried)
+		return fmt.Errorf("%d of %d removals are not noticed", bad.Load(), len(selected))
 	}
 	return nil
 }
