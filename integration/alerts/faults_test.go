@@ -113,14 +113,19 @@ func TestDiskAndClock(t *testing.T) {
 	c := harness.StartForTest(t, harness.Options{Nodes: 3, Binary: binary, Set: []string{"log.cleaner.backoff.ms=50"}})
 	cl := kafka(t, c)
 	create(t, cl, "orders", 3, 3, nil)
-	create(t, cl, "compacted", 1, 3, map[string]*string{
+	// The alert needs three failures, and a replica waits a minute before it tries again.
+	const compacted = 3
+	create(t, cl, "compacted", compacted, 3, map[string]*string{
 		"cleanup.policy": new("compact"), "segment.ms": new("100"), "min.cleanable.dirty.ratio": new("0.01"),
 	})
 	w := watch(t, c)
 
+	w.tick()
 	testkit.Must(t, c.Node(1).SetFaults(harness.Faults{SyncFails: ".cleaned"}))
 	w.expect(func() {
-		produce(t, cl, "compacted", 0, 5)
+		for partition := range int32(compacted) {
+			produce(t, cl, "compacted", partition, 5)
+		}
 		time.Sleep(50 * time.Millisecond)
 	}, "BalsaCompactionFails")
 	testkit.Must(t, c.Node(1).SetFaults(harness.Faults{ClockOffset: time.Hour}))
@@ -331,7 +336,8 @@ func TestPartitionsInTrouble(t *testing.T) {
 
 // Clients: too many of them, files that run out, a group that falls behind.
 func TestClients(t *testing.T) {
-	c := harness.StartForTest(t, harness.Options{Nodes: 1, Set: []string{"max.connections=10"}}, func(c *harness.Cluster) {
+	settings := []string{"max.connections=10", "balsa.replica.sleep.ms=0"} // A sleeping partition has no open files.
+	c := harness.StartForTest(t, harness.Options{Nodes: 1, Set: settings}, func(c *harness.Cluster) {
 		c.Nodes[0].Wrap = []string{"sh", "-c", `ulimit -n 300 && exec "$@"`, "sh"}
 	})
 	cl := kafka(t, c)
