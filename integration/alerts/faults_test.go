@@ -110,7 +110,9 @@ func TestBrokersAreGone(t *testing.T) {
 func TestDiskAndClock(t *testing.T) {
 	binary, err := harness.BuildFaulty(t.TempDir())
 	testkit.Must(t, err)
-	c := harness.StartForTest(t, harness.Options{Nodes: 3, Binary: binary, Set: []string{"log.cleaner.backoff.ms=50"}})
+	// The alerts measure appends, so the partitions must be awake when the disks become slow.
+	settings := []string{"log.cleaner.backoff.ms=50", "balsa.replica.sleep.ms=0"}
+	c := harness.StartForTest(t, harness.Options{Nodes: 3, Binary: binary, Set: settings})
 	cl := kafka(t, c)
 	create(t, cl, "orders", 3, 3, nil)
 	// The alert needs three failures, and a replica waits a minute before it tries again.
