@@ -32,6 +32,7 @@ func TestUsers(t *testing.T) {
 	}
 	c.fails("user password carol --generate", base.ExitNotFound, "there is no user carol")
 	c.fails("user list carol", base.ExitNotFound, "there is no user carol")
+	c.fails("user delete <carol>", base.ExitNotFound, `there is no user "<carol>"`)
 	c.fails("user delete carol", base.ExitNotFound, "there is no user carol")
 	c.must("user delete alice carol --if-exists", "alice SCRAM-SHA-256,SCRAM-SHA-512 deleted", "carol not there")
 	c.must("user list", "USER MECHANISMS bob SCRAM-SHA-256")

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/words"
 )
 
 // ScramMechanisms returns the mechanisms for which a password can be set. By default, a new user gets all of them.
@@ -25,7 +26,7 @@ func CheckUserName(name string) error {
 
 // NoUser returns the error for a user that does not exist.
 func NoUser(name string) error {
-	return Missing("there is no user %s; balsa user list shows those that exist", name)
+	return Missing("there is no user %s; balsa user list shows those that exist", words.Name(name))
 }
 
 // Users maps the names of users to the mechanisms of their credentials.
