@@ -10,7 +10,7 @@ type lane int
 
 const (
 	// timed is for tests with real timeouts, which fail if they get too little CPU time. The steps of the other lanes
-	// run at a low priority, so that they use only the CPU time that these tests leave.
+	// run at a low priority, so that they mostly use the CPU time that these tests leave.
 	timed lane = iota
 	// compiling runs one step at a time, because concurrent builds would each compile their common dependencies.
 	compiling
@@ -18,6 +18,10 @@ const (
 	computing
 	lanes
 )
+
+// niceness is the priority of the lanes other than timed. The simulation has one thread, and would be left to run alone
+// at the end if it had no advantage over the compiler.
+var niceness = [lanes]string{compiling: "15", computing: "5"}
 
 // core is the load of a step that keeps one core busy.
 const core = 100

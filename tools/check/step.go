@@ -64,7 +64,7 @@ func (s *step) execute(ctx context.Context) error {
 	defer log.Close()
 	args := s.args
 	if nice, err := exec.LookPath("nice"); err == nil && s.lane != timed {
-		args = slices.Concat([]string{nice, "-n", "15"}, args)
+		args = slices.Concat([]string{nice, "-n", niceness[s.lane]}, args)
 	}
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir = s.dir

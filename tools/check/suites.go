@@ -80,6 +80,8 @@ func suites(bin string, seed uint64) []suite {
 			name: "mirrors", packages: "./integration/mirrors", build: "-tags=integration", env: broker,
 			flags: flags("-parallel=3 -short"), load: 100,
 		},
+		race("race", concurrent),
+		library("amqp091", "amqp091", 25),
 		{
 			name: "clients", module: clients, packages: ". ./queues ./logins", env: []string{binary, "CGO_ENABLED="},
 			flags: flags("-parallel=4"), load: 50,
@@ -94,9 +96,7 @@ func suites(bin string, seed uint64) []suite {
 		library("kgo-share", "kgo -brokers=3 -moves=1s -timeout=5m -run=Share", 50),
 		library("watermill", "watermill -short", 50),
 		library("watermill-amqp", "watermill-amqp -short", 50),
-		library("amqp091", "amqp091", 25),
 		library("rabbit-hole", "rabbit-hole", 25),
-		race("race", concurrent),
 		race("race-sequential", func(dir string) bool { return !concurrent(dir) }),
 		{
 			// The other suites include the test suites of docs/design/robustness.md. Share groups are left out, because
