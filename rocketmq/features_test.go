@@ -264,8 +264,9 @@ func TestRuleR10ClientsCannotReachAnotherTopicThroughAHalfQueue(t *testing.T) {
 	b.addACLs(kadm.NewACLs().Allow("User:alice").TransactionalIDs(rocketmqtest.ProducerGroup).Operations(kadm.OpWrite))
 
 	// A client can claim to be in any producer group, but receives checks only with the permission for that group.
+	// Each check goes to a random producer, so a few checks could all miss the spy by chance.
 	joinProducers(spy, "spy")
-	for i := range 8 {
+	for i := range 24 {
 		expectCode(t, sendHalf(alice, "orders", 0, strconv.Itoa(i), checkTime, "0"), wire.Success, "")
 		testkit.Until(t, "a check is sent", func() bool { return len(alice.Requests)+len(spy.Requests) > i })
 		expectText(t, len(spy.Requests), "0")

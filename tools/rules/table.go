@@ -68,7 +68,7 @@ var ofLogs = []removal{
 	},
 	{
 		1, "metadata of an earlier run makes no replica", "cluster/replicas.go",
-		" || !r.found && !current {", " {",
+		" || !r.found && !current {", " || false && !current {",
 		"cluster", "TestRule1OldMetadataMakesNoReplica|TestMovedReplicaStaysGone",
 	},
 	{
