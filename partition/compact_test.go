@@ -437,10 +437,12 @@ func TestRule20TombstoneWaitsForAllToCompact(t *testing.T) {
 		c.append(l, keyedBatch("k", ""))
 		c.append(l, keyedBatch("other", "x"))
 		c.converge()
-		c.settleAll(c.members[0], c.members[1])
-		for _, m := range c.members[:2] {
+		// The uncompacted replica must be a follower, because an uncompacted leader has no horizon to propose.
+		followers := c.others(l)
+		c.settleAll(l, followers[0])
+		for _, m := range []*member{l, followers[0]} {
 			if got := find(visible(t, m.p, m.p.LastStableOffset()), "k"); len(got) != 1 || !got[0].tombstone {
-				t.Errorf("%s: %s is not compacted, and of the deleted key this is left: %+v", m.r, c.members[2].r, got)
+				t.Errorf("%s: %s is not compacted, and of the deleted key this is left: %+v", m.r, followers[1].r, got)
 			}
 		}
 	})

@@ -658,7 +658,7 @@ var ofLogs = []removal{
 	},
 	{
 		16, "OFFSET_OUT_OF_RANGE follows a VerifyLeader", "partition/read.go",
-		"		err := p.VerifyLeader(ctx)\n		cancel()\n", "		cancel()\n		_ = ctx\n",
+		"		err := p.VerifyLeader(ctx)\n		cancel()\n", "		err := ctx.Err()\n		cancel()\n",
 		"partition", "TestRule16StaleLeaderIsSilent",
 	},
 	{
