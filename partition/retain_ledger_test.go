@@ -301,7 +301,13 @@ func TestLedgerPowerLoss(t *testing.T) {
 								appended = max(appended, r.BaseOffset+1)
 							}
 						case 3:
-							to := settled + rnd.Int64N(max(end-settled, 0)+1)
+							// An unanswered settlement may have been committed, and its records deleted. A lower
+							// offset would rewind the tally to those records.
+							logStart, from := p.LogStart(), p.ledger.Start()
+							if from < settled || from < logStart {
+								t.Fatalf("settled to %d, but %d was answered, and the log starts at %d", from, settled, logStart)
+							}
+							to := from + rnd.Int64N(max(end-from, 0)+1)
 							if r := p.ProposeIn(epoch, settleTo(to), time.Minute).Result(); r.Err == nil {
 								settled = max(settled, to)
 							}
