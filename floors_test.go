@@ -23,7 +23,7 @@ var floors = [][]string{
 	{"cluster/meta", "cluster/plan", "cluster/transport", "cluster/votes", "cluster/wire"},
 	{"api"}, // the types and the client of the HTTP API
 	{"cluster/controller"},
-	{"cluster/calls", "cluster/datadir", "cluster/timing"},
+	{"cluster/calls", "cluster/datadir", "cluster/health", "cluster/timing"},
 	{"cluster/gossip"},
 	{"cluster/leaders"},
 	{"cluster/failover"},

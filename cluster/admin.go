@@ -164,9 +164,9 @@ func (d *newTopicsDraft) renew(ctx context.Context) bool {
 	return true
 }
 
-// placeable returns a function that reports whether a broker is both unfenced and alive in this broker's view.
+// placeable returns a function that reports whether a broker is unfenced, alive and not sick in this broker's view.
 func (n *Node) placeable(img *meta.Image) func(int32) bool {
-	return func(id int32) bool { return img.Unfenced(id) && n.Alive(id) }
+	return func(id int32) bool { return img.Unfenced(id) && n.Alive(id) && !n.sick(id) }
 }
 
 // defaultFactor is the replication factor if neither the request nor default.replication.factor sets one, provided that
@@ -225,7 +225,7 @@ func (n *Node) awaitLeaders(ctx context.Context, topics []*meta.Topic) []error {
 	ctx, cancel := context.WithTimeout(ctx, confirmGrace)
 	defer cancel()
 	var wg sync.WaitGroup
-	for _, node := range n.alive.Peers() {
+	for _, node := range slices.DeleteFunc(n.alive.Peers(), n.sick) {
 		wg.Go(func() {
 			rest := topics
 			for pause := (retry.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond}); ; {

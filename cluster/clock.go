@@ -144,7 +144,7 @@ func (n *Node) clockLoop(ctx context.Context) {
 func (n *Node) measureClocks(ctx context.Context) {
 	questions := make(map[int32][]byte)
 	for _, node := range n.alive.Peers() {
-		questions[node] = n.disk.ping()
+		questions[node] = n.ping()
 	}
 	sent, round := time.Now(), map[int32]clockRange{}
 	n.askEach(ctx, n.timing.Silence, wire.KindPing, questions, func(node int32, answer []byte) {

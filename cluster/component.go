@@ -27,6 +27,7 @@ type clusterView interface {
 	Image() *meta.Image
 	Config() *config.Broker
 	Alive(id int32) bool
+	Works(id int32) bool
 	DiskFull(id int32) bool
 	Leader(t meta.TopicID, p int32) (Leader, bool)
 	currentImage() (*meta.Image, error)

@@ -17,7 +17,7 @@ func (n *Node) startController() (*controller.Controller, error) {
 	return controller.Open(controller.Options{
 		Dir: filepath.Join(n.opt.DataDir, datadir.ControllerDir), Node: n.self, Incarnation: n.identity.Member().Incarnation, Mux: n.mux,
 		WasMember: n.ClusterID() != "", ReserveBytes: n.opt.ReserveBytes, OnStore: n.opt.ControllerStore,
-		Timing: n.timing.Controller, Logger: n.log,
+		OnVote: n.opt.VoteStore, Timing: n.timing.Controller, Logger: n.log,
 		Voters:       func() int { return n.Config().ControllerVoters() },
 		VoterTimeout: func() time.Duration { return n.Config().ControllerVoterTimeout() },
 		Peers: func() []int32 {
@@ -45,7 +45,7 @@ func (n *Node) HandOver(ctx context.Context) {
 	img := n.Image()
 	for _, drained := range []bool{false, true} {
 		for _, m := range n.ctl.Members() {
-			if !m.Voter || m.Node == n.self || !n.Alive(m.Node) || !n.ctl.Follows(m.Member) ||
+			if !m.Voter || m.Node == n.self || !n.Works(m.Node) || !n.ctl.Follows(m.Member) ||
 				img.Draining(m.Node) != drained {
 				continue
 			}
@@ -82,28 +82,34 @@ func (n *Node) aliveMembers() []controller.Member {
 	return list
 }
 
-// replaceController is called when a broker is down. If that broker was the controller, the live voter with the lowest
-// ID starts an election; brokers that are not drained are preferred. If the election fails, Raft's timers start another
-// after 2 s.
-func (n *Node) replaceController(gone int32) {
-	if id, ok := n.ctl.Leader(); !ok || id != gone {
-		return
-	}
-	img, lowest := n.Image(), int32(-1)
-	voters, living := 0, 0
+// controllerVoters returns the brokers of the controller's voters that meet a condition, sorted by ID, and whether
+// they are a majority.
+func (n *Node) controllerVoters(meets func(id int32) bool) (ids []int32, majority bool) {
+	voters := 0
 	for _, m := range n.ctl.Members() {
 		if !m.Voter {
 			continue
 		}
 		voters++
-		if n.Alive(m.Node) {
-			living++
-			if d, e := img.Draining(m.Node), img.Draining(lowest); lowest < 0 || e && !d || d == e && m.Node < lowest {
-				lowest = m.Node
-			}
+		if meets(m.Node) {
+			ids = append(ids, m.Node)
 		}
 	}
-	if lowest != n.self || living < voters/2+1 {
+	slices.Sort(ids)
+	return ids, len(ids) > voters/2
+}
+
+// replaceController is called when a broker is down or cannot replicate. If that broker is the controller, the
+// remaining voter with the lowest ID starts an election; brokers that are not drained are preferred. If the election
+// fails, Raft's timers start another after 2 s.
+func (n *Node) replaceController(gone int32) {
+	if id, ok := n.ctl.Leader(); !ok || id != gone {
+		return
+	}
+	img := n.Image()
+	voters, majority := n.controllerVoters(n.replicates)
+	first := max(0, slices.IndexFunc(voters, func(id int32) bool { return !img.Draining(id) }))
+	if !majority || voters[first] != n.self {
 		return
 	}
 	if err := n.ctl.Campaign(); err != nil {
@@ -111,49 +117,32 @@ func (n *Node) replaceController(gone int32) {
 	}
 }
 
-// controllerLoop does the controller's periodic work. It marks dead brokers as fenced and clears that mark for live
-// brokers. It also moves replicas off brokers that are leaving, raises replication factors, and adjusts the membership
-// of the controller group.
+// controllerLoop does the controller's periodic work. It fences and unfences brokers, moves replicas off brokers that
+// are leaving, raises replication factors, and adjusts the membership of the controller group. On the other brokers it
+// replaces a sick controller, whose heartbeats may keep Raft from doing so.
 func (n *Node) controllerLoop(ctx context.Context) {
-	var featuresAgain time.Time
-	deadSince := make(map[int32]time.Time)
+	var featuresAgain, controllerFit time.Time
+	fences := newFencer(n)
 	for retry.Sleep(ctx, n.timing.Duties) == nil {
 		if !n.ctl.IsLeader() {
-			clear(deadSince)
+			fences.reset()
+			// The delay lets a broker whose own fault has just ended reconnect to all others first.
+			id := n.Controller()
+			if id < 0 || n.replicates(id) {
+				controllerFit = time.Now()
+			} else if lasted(controllerFit, n.timing.FenceAfter) {
+				n.replaceController(id)
+			}
 			continue
 		}
 		img := n.Image()
-		now := time.Now()
-		for id, b := range img.Brokers {
-			alive := n.aliveAs(id, b.Incarnation)
-			if alive {
-				delete(deadSince, id)
-			} else if lost, _ := n.alive.DownSince(id); deadSince[id].IsZero() || lost.After(deadSince[id]) {
-				// The broker may have been up since the last iteration, so its downtime starts now.
-				deadSince[id] = now
-			}
-			var cmd meta.Command
-			switch {
-			case alive && b.Fenced:
-				cmd = meta.UnfenceBroker{ID: id, Incarnation: b.Incarnation}
-			case !alive && !b.Fenced && now.Sub(deadSince[id]) >= n.timing.FenceAfter:
-				cmd = meta.FenceBroker{ID: id, Incarnation: b.Incarnation}
-			default:
-				continue
-			}
-			if err := n.propose(ctx, 2*time.Second, cmd); err != nil && ctx.Err() == nil {
-				n.log.Debug("Fencing", "node", id, "err", err)
-			} else if !alive {
-				n.log.Warn("Broker fenced", "node", id)
-			}
-		}
+		fences.pass(ctx, img)
 		if img.Features.Epoch == 0 && len(img.Brokers) > 0 && !time.Now().Before(featuresAgain) {
 			featuresAgain = time.Now().Add(featuresEvery)
 			n.firstFeatures(ctx, img)
 		}
 		n.planner.evacuate(ctx, n.Image(), func(id int32) bool {
-			since := deadSince[id]
-			return !since.IsZero() && now.Sub(since) >= n.Config().ControllerVoterTimeout()
+			return fences.deadFor(id, n.Config().ControllerVoterTimeout())
 		})
 		n.planner.raiseFactors(ctx, img)
 		if err := n.reconcileController(ctx, img); err != nil && ctx.Err() == nil {

@@ -192,7 +192,7 @@ func mostCaughtUp(node clusterView, r *replica, among []partition.Replica) (targ
 	living := 0
 	var most uint64
 	for _, v := range voters {
-		if !node.Alive(v.Node) {
+		if !node.Works(v.Node) {
 			continue
 		}
 		living++

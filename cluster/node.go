@@ -24,6 +24,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/gossip"
+	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/timing"
@@ -56,6 +57,8 @@ type Node struct {
 	ctl          *controller.Controller
 	gossip       *gossip.Membership
 	alive        *gossip.Liveness
+	health       *health.Monitor
+	diskProbe    health.DiskProbe
 	leaders      *leaders.Table
 	announce     *leaders.Announcer
 	failover     *failover.Driver
@@ -161,7 +164,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if n.replicas, err = newReplicaTable(n, o.FS, topics, n.self, n.identity.Incarnation, n.log); err != nil {
 		return nil, err
 	}
-	n.failover = failover.New(n.mux, n.alive, electable{n.replicas}, n.self, n.timing, n.log)
+	n.failover = failover.New(n.mux, replicating{n}, electable{n.replicas}, n.self, n.timing, n.log)
 	n.replicas.sleep, n.replicas.newest = n.sleep, n.Image
 	n.failover.OnPoll = n.sleep.starts.polled
 	if n.ctl, err = n.openController(); err != nil {
@@ -181,6 +184,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		n.wg.Go(func() { loop(n.ctx) })
 	}
 	n.wg.Go(func() { n.disk.watch(n.ctx, n.timing.Disk) })
+	n.wg.Go(func() { n.probeDisk(n.ctx) })
 	n.wg.Go(func() {
 		select {
 		case <-n.ctl.Failed():
@@ -207,9 +211,10 @@ func (n *Node) listen() error {
 	}
 	maps.Copy(n.features, n.opt.Features)
 	n.alive = gossip.NewLiveness(n.self, n.timing.Silence, n.knownMembers, n.onAlive)
+	n.health = n.newHealthMonitor()
 	to := transport.Options{
 		Node: n.self, Incarnation: n.identity.Incarnation, ClusterID: n.ClusterID, Version: n.opt.Version, Listener: l,
-		Resolve: n.resolve, Dial: n.opt.Dial, OnPeer: n.onPeer, Relay: n.mayRelay, Logger: n.log,
+		Resolve: n.resolve, Dial: n.opt.Dial, OnPeer: n.onPeer, Relay: n.mayRelay, Replicates: n.replicates, Logger: n.log,
 		VitalKinds: []wire.Kind{wire.KindVersion, wire.KindPing, wire.KindRound, wire.KindTerms},
 		Heartbeat:  n.timing.Gather, Repeat: n.timing.Repeat, PingInterval: n.timing.ConnPing, SilenceTimeout: n.timing.ConnSilence,
 	}
@@ -228,7 +233,10 @@ func (n *Node) listen() error {
 	handle(wire.KindPing, func(from int32, b []byte) ([]byte, error) {
 		n.disk.recordPing(from, b)
 		if len(b) > 1 {
+			n.health.Pinged(from, health.ParseReport(b[2:]))
 			n.sleep.recordOffer(from, min(offer(b[1]), offerReady))
+		} else {
+			n.health.Pinged(from, nil)
 		}
 		return binary.BigEndian.AppendUint64(nil, uint64(n.opt.Now().UnixMicro())), nil
 	})

@@ -64,7 +64,7 @@ func waitReady(t *testing.T, nodes ...*Node) {
 	}
 	for _, n := range nodes {
 		for _, o := range nodes {
-			testkit.Until(t, "all know all", func() bool { return n.Image().Unfenced(o.self) && n.Alive(o.self) })
+			testkit.Until(t, "all know all", func() bool { return n.Image().Unfenced(o.self) && n.Works(o.self) })
 		}
 	}
 }

@@ -79,7 +79,8 @@ type Options struct {
 	// UDP on GossipListen). BootID identifies the machine's current boot (default: the kernel's boot ID). ReserveBytes
 	// is the space that the votes file and the controller's log each preallocate to keep working on a full disk
 	// (default: 16 and 8 MiB). JournalFrom is how many appends must be waiting for the disk before small appends are
-	// journaled (default: 4). ControllerStore is called before each write to the controller's log.
+	// journaled (default: 4). ControllerStore is called before each write to the controller's log, and VoteStore before
+	// each write of terms and votes.
 	Listen          func(addr string) (net.Listener, error)
 	Dial            func(ctx context.Context, addr string) (net.Conn, error)
 	GossipTransport memberlist.Transport
@@ -87,6 +88,7 @@ type Options struct {
 	ReserveBytes    int64
 	JournalFrom     int
 	ControllerStore func()
+	VoteStore       func()
 }
 
 // Leading is a state machine that is notified, in order, when its replica gains or loses leadership. It must not block.

@@ -37,7 +37,7 @@ func (b *Balancer) rebalance(ctx context.Context, limit int, wanted func(node in
 		if !leads || !ok {
 			continue
 		}
-		if to == r.Self || !wanted(to.Node) || !b.node.Alive(to.Node) || b.node.DiskFull(to.Node) {
+		if to == r.Self || !wanted(to.Node) || !b.node.Works(to.Node) || b.node.DiskFull(to.Node) {
 			continue
 		}
 		if !canTakeLeadership(p.Status(), to, func() bool { return caughtUp(r, p, to) }) {
@@ -89,7 +89,7 @@ func (b *Balancer) ElectPreferred(ctx context.Context, t *meta.Topic, part int32
 	if b.node.DiskFull(to.Node) {
 		return refused(kerr.PreferredLeaderNotAvailable, "the disk of the preferred leader of %s-%d, broker %d, is full", t.Name, part, to.Node)
 	}
-	if s := p.Status(); !b.node.Alive(to.Node) || !slices.Contains(s.InSync, to) || !slices.Contains(s.Voters, to) {
+	if s := p.Status(); !b.node.Works(to.Node) || !slices.Contains(s.InSync, to) || !slices.Contains(s.Voters, to) {
 		return refused(kerr.PreferredLeaderNotAvailable, "the preferred leader of %s-%d, broker %d, is not in sync", t.Name, part, to.Node)
 	}
 	if err := p.TransferLeadership(ctx, to); err != nil {

@@ -17,6 +17,8 @@ import (
 
 var _ partition.Heartbeats = (*transport.Endpoint)(nil)
 
+var _ partition.Elections = (*transport.Endpoint)(nil)
+
 // openPartition opens or creates one replica of t. A resting replica is opened asleep.
 func (n *Node) openPartition(r *replica, t *meta.Topic, bootstrap []partition.Replica, cfg func() config.Topic) (*partition.Partition, error) {
 	rest := n.replicas.stateOf(r).rest
@@ -124,7 +126,7 @@ func (n *Node) partitionOptions(r *replica, t *meta.Topic, fsys vfs.FS, cfg func
 			}
 			return time.Since(last), match, true
 		},
-		Timing: n.timing.Raft(), Logger: n.log, Now: n.opt.Now,
+		DiskHung: &n.diskProbe.Hung, Timing: n.timing.Raft(), Logger: n.log, Now: n.opt.Now,
 		ReplicaLagMax: c.ReplicaLagTimeMax(), ProducerExpiry: func() time.Duration { return n.Config().ProducerIDExpiration() }, BootID: n.opt.BootID,
 	}
 }

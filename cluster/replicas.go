@@ -435,28 +435,6 @@ func (rs *replicaTable) openOne(r *replica, t *meta.Topic, bootstrap []partition
 	}
 }
 
-// restart closes a replica and opens it again. This turns a candidate that cannot win its election back into a follower
-// (safety rule 17).
-func (rs *replicaTable) restart(r *replica) {
-	rs.mu.Lock()
-	if rs.closed || r.busy || r.Running.Load() == nil {
-		rs.mu.Unlock()
-		return
-	}
-	r.busy = true
-	rs.mu.Unlock()
-	rs.log.Info("Restarting a replica whose candidacy is stuck", "topic", r.topic, "partition", r.key.Partition)
-	if p := rs.take(r); p != nil {
-		if err := p.Close(); err != nil {
-			rs.log.Warn("Closing a replica", "topic", r.topic, "partition", r.key.Partition, "err", err)
-		}
-	}
-	rs.mu.Lock()
-	r.busy = false
-	rs.mu.Unlock()
-	rs.reconcileSoon()
-}
-
 // closeAll closes every replica, many at a time. No replica is opened afterwards.
 func (rs *replicaTable) closeAll() error {
 	rs.mu.Lock()

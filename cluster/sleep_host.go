@@ -28,11 +28,11 @@ func (h *sleepHost) MaySleep(voters []partition.Replica) bool {
 	}
 	view := h.s.brokers.view()
 	return !slices.ContainsFunc(voters, func(v partition.Replica) bool {
-		return n.Alive(v.Node) && view[v.Node].offer == offerNone
+		return n.replicates(v.Node) && view[v.Node].offer == offerNone
 	})
 }
 
-func (h *sleepHost) Alive(r partition.Replica) bool { return h.s.node.Alive(r.Node) }
+func (h *sleepHost) Alive(r partition.Replica) bool { return h.s.node.replicates(r.Node) }
 
 func (h *sleepHost) Failed(r partition.Replica) bool {
 	entry, ok := h.s.node.leaders.Get(h.r.key)

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
@@ -22,7 +23,7 @@ type offer uint8
 
 const (
 	offerNone      offer = iota // the broker is starting, or its replicas do not sleep
-	offerReluctant              // it is still loading its replicas, is stopping, or has a hung disk
+	offerReluctant              // it is still loading its replicas, is stopping, or is sick
 	offerReady
 )
 
@@ -31,11 +32,15 @@ type brokerState struct {
 	incarnation    uint64
 	offer          offer
 	draining, full bool
+	// A sick broker stands in only where no other can. An unreachable one does not count towards a majority either.
+	sick, unreachable bool
 }
 
 // rank orders the brokers that can stand in. The lowest rank is preferred.
 func (b brokerState) rank() int {
 	switch {
+	case b.sick:
+		return 4
 	case b.offer != offerReady:
 		return 3
 	case b.draining:
@@ -72,7 +77,7 @@ func (v brokerView) standIn(
 	usable, bestRank, bestPosition := 0, 0, 0
 	for i, voter := range at.Voters {
 		position, isUsable := v.usable(mp, voter)
-		if !isUsable || failed.Has(i) {
+		if !isUsable || failed.Has(i) || (v[voter.Node].unreachable && len(at.Voters) > 1) {
 			continue
 		}
 		usable++
@@ -127,7 +132,7 @@ func (s *sleeper) ownOffer(enabled bool) offer {
 	switch {
 	case !s.serving.Load(), !enabled && s.node.Sleeping() == 0:
 		return offerNone
-	case !enabled || !s.loaded.Load() || s.stopping.Load() || s.starts.stalled():
+	case !enabled || !s.loaded.Load() || s.stopping.Load() || s.starts.stalled() || s.node.sick(s.node.self):
 		return offerReluctant
 	}
 	return offerReady
@@ -148,7 +153,8 @@ func (s *sleeper) refresh() {
 			continue
 		}
 		state := brokerState{incarnation: broker.Incarnation, offer: b.offers[id], draining: img.Draining(id)}
-		if broker.Fenced { // clients are not sent to it
+		state.sick, state.unreachable = n.sick(id), n.health.State(id) == health.Unreachable
+		if broker.Fenced || state.sick { // clients are not sent to it
 			state.offer = min(state.offer, offerReluctant)
 		}
 		_, state.full = n.disk.others.Load(id)

@@ -152,6 +152,7 @@ func (st *starter) start(r *replica, why startReason) {
 	st.mu.Lock()
 	delete(st.beginnings, began)
 	closeAndDelete(st.started, r)
+	r.Starting.Store(false)
 	if started && p.Sleeping() == nil {
 		r.wanted &^= 1 << startInBackground // a request from during the start would wake the group again later
 	}
@@ -275,13 +276,13 @@ func (st *starter) isComplete(r *replica, p *partition.Partition) bool {
 	return ok && !status.Asleep && !membersChanging(mp, status.Voters) && len(status.InSync) == len(status.Voters)
 }
 
-// stalled reports whether a start has taken so long that the disk is considered hung. The other replicas then have not
-// been woken, so only a change of the stand-in lets the partition continue.
+// stalled reports whether a start has taken so long that its files are considered hung, although the disk probe may
+// succeed. The other replicas then have not been woken, so only a change of the stand-in lets the partition continue.
 func (st *starter) stalled() bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	for began := range st.beginnings {
-		if time.Since(*began) > st.s.node.timing.Heartbeat {
+		if time.Since(*began) > st.s.node.timing.Raft().StartLimit() {
 			return true
 		}
 	}
@@ -313,11 +314,12 @@ func (st *starter) polled(polls []failover.Poll) {
 			continue
 		}
 		st.mu.Lock()
-		if st.started[r] == nil {
+		if st.started[r] == nil { // repeated polls must not fill all slots with one slow start
 			st.started[r] = make(chan struct{})
+			r.Starting.Store(true)
+			st.requestLocked(r, startForPeer)
 		}
 		waits = append(waits, st.started[r])
-		st.requestLocked(r, startForPeer)
 		st.mu.Unlock()
 	}
 	if len(waits) == 0 {

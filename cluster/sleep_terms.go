@@ -31,9 +31,8 @@ const (
 )
 
 const (
-	maxTermChecks   = 100_000 // in one request
-	termCallTimeout = time.Second
-	termRetry       = 50 * time.Millisecond
+	maxTermChecks = 100_000 // in one request
+	termRetry     = 50 * time.Millisecond
 )
 
 var (
@@ -162,7 +161,7 @@ func (tc *termChecker) call(node int32, questions []termQuestion) []termAnswer {
 	for _, q := range questions {
 		request = binary.AppendUvarint(binary.AppendUvarint(request, q.replica), q.check.term)
 	}
-	ctx, cancel := context.WithTimeout(tc.node.ctx, termCallTimeout)
+	ctx, cancel := context.WithTimeout(tc.node.ctx, tc.node.timing.Lease)
 	defer cancel()
 	tc.calls.Add(1)
 	answers, err := tc.node.Call(ctx, node, wire.KindTerms, request)

@@ -96,6 +96,7 @@ func (st *storage) markReplicasUnclean() error {
 // rebuilt under a new ID (safety rule 1). A missing file has the same effect if the disk already belongs to a cluster.
 func (st *storage) openVotes(inCluster bool) (*votes.Store, error) {
 	o := votes.Options{Logger: st.log, ReserveBytes: st.opt.ReserveBytes, Lost: inCluster, OnFailure: st.opt.OnFailure}
+	o.OnStore = st.opt.VoteStore
 	s, err := votes.Open(filepath.Join(st.opt.DataDir, datadir.VotesFile), o)
 	if !errors.Is(err, votes.ErrDamaged) {
 		return s, err

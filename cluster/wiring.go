@@ -33,12 +33,6 @@ func (e electable) Open() []*failover.Replica {
 	return out
 }
 
-func (e electable) Restart(id uint64) {
-	if r, ok := e.get(id); ok {
-		e.restart(r)
-	}
-}
-
 // resigned is called when another broker has resigned as a partition's leader.
 func (n *Node) resigned(l *leaders.Leadership) {
 	if r, ok := n.replicas.find(l.Key); ok {
@@ -105,6 +99,7 @@ func (n *Node) onPeer(e transport.PeerEvent) {
 	}
 	n.links.Store(e.Node, time.Now())
 	signal(n.linked)
+	n.health.Linked(e.Node, e.Up)
 	if e.Ended {
 		n.ended.Store(e.Node, n.Image())
 	} else {
@@ -141,6 +136,7 @@ func (n *Node) onAlive(node int32, alive bool) {
 // pingLoop periodically tells every known broker that this one is alive.
 func (n *Node) pingLoop(ctx context.Context) {
 	for retry.Sleep(ctx, n.timing.Ping) == nil {
+		n.checkHealth()
 		n.pingAll()
 		n.alive.Tick(n.timing.Ping)
 	}
@@ -153,12 +149,12 @@ func (n *Node) pingAll() {
 	}
 }
 
-// ping returns the payload of a ping: 1 if the disk is full, and then the offer to stand in. Older brokers read only
-// the first byte.
+// ping returns the payload of a ping: 1 if the disk is full, the offer to stand in, and a health.Report. Older
+// brokers send and read at most the first two bytes.
 func (n *Node) ping() []byte {
 	ping := []byte{0, byte(n.sleep.brokers.own.Load())}
 	copy(ping, n.disk.ping())
-	return ping
+	return n.healthReport().Append(ping)
 }
 
 func (n *Node) knownBrokers() []int32 {

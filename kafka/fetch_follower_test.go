@@ -42,7 +42,6 @@ func realBrokers(t *testing.T, racks []string, settings map[string]string) ([]*c
 			Listeners: advertised,
 			Timing: timing.Settings{
 				Heartbeat: time.Minute, Election: time.Minute, Lease: time.Minute, Silence: time.Minute, ConnSilence: time.Minute, FenceAfter: time.Minute,
-				CandidateStuck: 20 * time.Second, // restarting a candidate fails the writes that woke it
 			},
 		})
 		seeds, nodes = append(seeds, l.Addr().String()), append(nodes, node)

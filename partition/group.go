@@ -196,6 +196,9 @@ func (g *guardedPreVote) RequestPreVote(id raft.ServerID, to raft.ServerAddress,
 	if !g.p.mayVote() {
 		return errMayNotVote
 	}
+	if err := g.p.beginPreVote(args.Term); err != nil {
+		return err
+	}
 	return g.pre.RequestPreVote(id, to, args, resp)
 }
 

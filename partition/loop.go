@@ -192,10 +192,10 @@ func (p *Partition) fenceWanted(now time.Time) (time.Duration, bool) {
 	wait, every := time.Duration(0), fenceEvery
 	switch {
 	// Retry less and less often: the new leader may be waiting until a majority has disk space, and every attempt adds
-	// an entry to the log.
+	// an entry to the log, which a slow follower must sync.
 	case !p.leader.ready:
 		led := time.Duration(p.o.Now().UnixMilli()-p.leader.since) * time.Millisecond
-		every = min(max(led/8, fenceEvery), reconcileEvery)
+		every = min(max(led/2, fenceEvery), reconcileEvery)
 	case p.leader.refence:
 	case len(p.leader.inflight) > 0 && p.leader.storedTickets <= p.leader.inflight[len(p.leader.inflight)-1].ticket.n:
 		// The oldest append that was not stored.
@@ -484,10 +484,14 @@ func (p *Partition) restartIfAsked() {
 
 // group is one run of the partition's Raft instance. A restart creates a new one.
 type group struct {
-	raft     *raft.Raft
-	trans    raft.Transport
-	stopping atomic.Bool
-	ended    chan struct{}
+	raft      *raft.Raft
+	trans     raft.Transport
+	elections Elections // nil if the transport does not implement it
+	// yielded is when the replica last learned of an election that waits for a disk, or nil.
+	yielded     atomic.Pointer[time.Time]
+	preVoteTerm atomic.Uint64 // of the last pre-vote request
+	stopping    atomic.Bool
+	ended       chan struct{}
 }
 
 // stop shuts down Raft and waits for its goroutines. It closes the transport before waiting, so that none of them is

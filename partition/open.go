@@ -539,7 +539,11 @@ func (p *Partition) startRaft() error {
 		}
 		return false
 	}))
-	p.group.Store(&group{raft: r, trans: trans, ended: make(chan struct{})})
+	elections, ok := inner.(Elections)
+	if ok {
+		elections.AdaptElections(r)
+	}
+	p.group.Store(&group{raft: r, trans: trans, elections: elections, ended: make(chan struct{})})
 	p.wakeLoop()
 	return nil
 }

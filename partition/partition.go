@@ -98,6 +98,8 @@ type Options struct {
 	// DiskExhausted is set while so little of the reserve is left that a follower also rejects the client batches that
 	// cannot be committed without it. It may be nil.
 	DiskExhausted *atomic.Bool
+	// DiskHung is set while the disk completes no sync. A stand-in then does not serve. It may be nil.
+	DiskHung *atomic.Bool
 	// Overruled is set while a recovery continues the partition from another replica's log (safety rule 13). The leader
 	// then rejects all appends, because they would be lost. It may be nil.
 	Overruled *atomic.Bool

@@ -236,7 +236,7 @@ func (p *Partition) Leading() (epoch int32, ok bool) {
 // does not notice such an election, because it is blocked on the disk. The replica counts as deposed until it commits
 // an entry again.
 func (p *Partition) deposed() bool {
-	return (p.Stalled() || p.store.stalledEntry.Load() != nil) && p.quorum.Load() > 1
+	return (p.Stalled() || p.store.stalledEntry.Load() != nil || p.standInHangs()) && p.quorum.Load() > 1
 }
 
 // Changed returns a channel that is closed when the high watermark or the last stable offset moves, when the leadership

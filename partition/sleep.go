@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/iolock"
+	"github.com/balsa-broker/balsa/internal/stopwatch"
 	"github.com/balsa-broker/balsa/segment"
 )
 
@@ -33,7 +34,7 @@ type SleepHost interface {
 	SleepAfter() time.Duration
 	// MaySleep reports whether a group with these voters may fall asleep now.
 	MaySleep(voters []Replica) bool
-	// Alive reports whether the broker of another replica is alive.
+	// Alive reports whether the broker of another replica is alive and able to replicate.
 	Alive(r Replica) bool
 	// Failed reports whether another replica of the sleeping group is known to have failed.
 	Failed(r Replica) bool
@@ -78,6 +79,7 @@ type sleepState struct {
 	point     atomic.Pointer[SleepPoint]  // where the replica last slept, or nil
 	presumed  atomic.Pointer[presumption] // nil unless the current leadership includes a sleep
 	unwritten atomic.Bool                 // the replica has no directory yet
+	creating  stopwatch.Watch             // times the creation of the directory
 	starting  atomic.Bool                 // Start is running
 	early     atomic.Bool                 // see SleepEarly
 	idleSince atomic.Int64                // when the loop first saw the log end at idleIndex, in Unix ns
@@ -86,10 +88,10 @@ type sleepState struct {
 	told       *SleepPoint // the point at which this follower should fall asleep
 	polledTerm uint64      // the term of the last entry at polledAt; see Polled
 	polledAt   time.Time
+	electingAt time.Time // when the replica started, or ElectionContinues was last called
 
 	// Owned by the loop.
 	idleIndex uint64
-	startedAt time.Time
 }
 
 const (

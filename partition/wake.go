@@ -64,9 +64,9 @@ func (p *Partition) Start() bool {
 	defer p.sleep.starting.Store(false)
 	var err error
 	if p.Unwritten() {
-		p.store.storing.Begin() // a stand-in whose disk hangs stops serving, like any leader
+		p.sleep.creating.Begin()
 		err = p.create()
-		p.store.storing.End()
+		p.sleep.creating.End()
 	}
 	if err == nil {
 		err = p.startRaft()
@@ -75,14 +75,27 @@ func (p *Partition) Start() bool {
 		p.failStop(fmt.Errorf("wake: %w", err))
 		return false
 	}
-	p.sleep.startedAt, p.sleep.idleIndex = time.Now(), 0
+	p.sleep.idleIndex = 0
 	p.mu.Lock()
-	p.sleep.polledTerm, p.sleep.polledAt = p.sleep.point.Load().Term, p.sleep.startedAt
+	p.sleep.polledTerm, p.sleep.polledAt = p.sleep.point.Load().Term, time.Now()
+	p.sleep.electingAt = p.sleep.polledAt
 	p.mu.Unlock()
 	p.setPhase(phaseRunning)
 	p.o.Host.Started()
 	p.life.loop.Go(p.run)
 	return true
+}
+
+// StartLimit is the time after which the start of a sleeping replica is considered hung. A start can need ten syncs.
+func (t Timing) StartLimit() time.Duration { return 3 * t.Heartbeat }
+
+// standInHangs reports whether this replica is a stand-in whose disk hangs. The others replace it, but Stand has no
+// effect while the replica is stuck in waking or in falling asleep.
+func (p *Partition) standInHangs() bool {
+	if !p.sleep.held.Load() {
+		return false
+	}
+	return (p.o.DiskHung != nil && p.o.DiskHung.Load()) || p.sleep.creating.Longer(p.o.Timing.StartLimit())
 }
 
 // requestWake asks the host to wake a stand-in, unless Raft already runs.
@@ -120,9 +133,17 @@ func (p *Partition) Wake(ctx context.Context) error {
 	}
 }
 
+// ElectionContinues records that a majority of the voters has answered, and has no leader. A stand-in then holds its
+// proposals for another leader lease.
+func (p *Partition) ElectionContinues() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.sleep.electingAt = time.Now()
+}
+
 // awaitElection is called by the loop. It resumes the leadership of a stand-in that has won the election, and ends the
-// leadership of one that has lost it or has waited for a leader lease. While the election is open, it returns the
-// remaining time. Otherwise it returns 0.
+// leadership of one that has lost it or has not heard from a majority for a leader lease. While the election is open,
+// it returns the remaining time. Otherwise it returns 0.
 func (p *Partition) awaitElection() time.Duration {
 	if !p.sleep.held.Load() {
 		return 0
@@ -131,7 +152,9 @@ func (p *Partition) awaitElection() time.Duration {
 	_, leader := r.LeaderWithID()
 	lost := p.log.LastIndex() > at.Index || (leader != "" && leader != p.o.Self.ServerID())
 	term := leadingTerm(r) // read after the log, which this replica's own victory makes longer
-	left := p.o.Timing.Lease - time.Since(p.sleep.startedAt)
+	p.mu.Lock()
+	left := p.o.Timing.Lease - time.Since(p.sleep.electingAt)
+	p.mu.Unlock()
 	switch {
 	case p.failed() != nil:
 	case term != 0 && p.unchangedUntil(at, term):

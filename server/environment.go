@@ -33,6 +33,7 @@ type Environment struct {
 	ReserveBytes    int64
 	JournalFrom     int
 	ControllerStore func()
+	VoteStore       func()
 }
 
 func (e *Environment) listenTCP(address string) (net.Listener, error) {

@@ -246,7 +246,7 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 
 		Listen: env.Listen, Dial: env.Dial, GossipTransport: env.GossipTransport, FS: env.FS, Now: env.Now,
 		Timing: env.Timing, BootID: env.BootID, ReserveBytes: env.ReserveBytes, JournalFrom: env.JournalFrom,
-		ControllerStore: env.ControllerStore,
+		ControllerStore: env.ControllerStore, VoteStore: env.VoteStore,
 	})
 	if err != nil {
 		return explainStart(err, b)

@@ -113,6 +113,7 @@ func (c *Controller) openDir() (err error) {
 	}
 	c.store.first, c.snapshots.first = c.mark, c.mark
 	c.store.snapshot, c.store.stop, c.store.onStore = c.snapshots.newest, c.fail, c.o.OnStore
+	c.store.onVote = c.o.OnVote
 	c.store.leads = func() bool { r := c.raft.Load(); return r != nil && r.State() == raft.Leader }
 	c.snapshots.leads, c.snapshots.stop = c.store.leads, c.fail
 
@@ -193,6 +194,7 @@ func (c *Controller) start() error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("start the controller group: %w", err), endpoint.Close())
 	}
+	endpoint.AdaptElections(r)
 	c.raft.Store(r)
 	if f := c.failed(); f != nil {
 		return errors.Join(f, c.stopRaft())

@@ -30,8 +30,9 @@ type Options struct {
 
 	// ReserveBytes is the disk space that the log preallocates. Default 8 MiB.
 	ReserveBytes int64
-	// OnStore, if set, is called before each write to the log. Simulations use it to slow the disk.
-	OnStore func()
+	// OnStore, if set, is called before each write to the log, and OnVote before each write of the term and the vote.
+	// Simulations use them to slow the disk.
+	OnStore, OnVote func()
 
 	// Test hooks. The hook elected runs between an election and the first command. The hook firstCommand replaces the
 	// result of that command, and the hook forwarded replaces the result of a forwarded proposal.

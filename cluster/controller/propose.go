@@ -21,8 +21,11 @@ const (
 	retryMin = 10 * time.Millisecond
 	retryMax = 200 * time.Millisecond
 
-	// proposeTimeout limits both an attempt to forward a proposal and the leader's work on a forwarded proposal.
-	proposeTimeout = 10 * time.Second
+	// proposeTimeout limits both an attempt to forward a proposal and the leader's work on a forwarded proposal. It is
+	// long, because on slow disks each repeated attempt would time out too.
+	proposeTimeout = time.Minute
+	// enqueueTimeout is how long a proposal waits for Raft to accept it, before the leader is looked up again.
+	enqueueTimeout = 10 * time.Second
 )
 
 // Propose commits a command from any broker, and returns its result once this broker's image includes it. A rejection
@@ -172,7 +175,7 @@ func (c *Controller) applyHere(ctx context.Context, cmd meta.Command, entry []by
 }
 
 func (c *Controller) apply(ctx context.Context, entry []byte) (answer, error) {
-	timeout := proposeTimeout
+	timeout := enqueueTimeout
 	if d, ok := ctx.Deadline(); ok {
 		timeout = min(timeout, max(time.Until(d), time.Millisecond))
 	}
@@ -251,6 +254,7 @@ func decodeAnswer(b []byte) (answer, error) {
 func (c *Controller) forward(ctx context.Context, node int32, entry []byte) (answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
+	go c.cancelIfReplaced(ctx, cancel, node)
 	b, err := c.o.Mux.Call(ctx, node, kindPropose, entry)
 	if c.o.forwarded != nil {
 		err = c.o.forwarded(err)
@@ -259,6 +263,17 @@ func (c *Controller) forward(ctx context.Context, node int32, entry []byte) (ans
 		return answer{leader: -1}, fmt.Errorf("ask the controller on broker %d: %w", node, err)
 	}
 	return decodeAnswer(b)
+}
+
+// cancelIfReplaced ends an attempt when a broker other than its target is elected. A leader whose disk hangs never
+// answers.
+func (c *Controller) cancelIfReplaced(ctx context.Context, cancel context.CancelFunc, target int32) {
+	before, _ := c.Leader()
+	for retry.Sleep(ctx, retryMax) == nil {
+		if now, ok := c.Leader(); ok && now != before && now != target {
+			cancel()
+		}
+	}
 }
 
 // handlePropose serves a proposal from another broker.

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -34,8 +33,8 @@ type store struct {
 	first func() error
 	// snapshot returns the newest snapshot's metadata. It is nil until the snapshot store is open.
 	snapshot func() *raft.SnapshotMeta
-	// onStore, if set, is called before each write to the log.
-	onStore func()
+	// onStore, if set, is called before each write to the log, and onVote before each write of the term and the vote.
+	onStore, onVote func()
 	// leads reports whether this member is the Raft leader.
 	leads func() bool
 	// stop stops the member after an error that Raft cannot handle (safety rule 7).
@@ -47,7 +46,7 @@ type store struct {
 	recent                recent
 	storing               stopwatch.Watch // times the current StoreLogs
 
-	mu       sync.Mutex // guards the fields below; Raft's vote and heartbeat paths run concurrently
+	mu       iolock.Mutex // guards the fields below; Raft's vote and heartbeat paths run concurrently
 	term     uint64
 	hasTerm  bool
 	voteTerm uint64 // the term of the vote on disk
@@ -294,6 +293,9 @@ func (s *store) SetUint64(key []byte, v uint64) error {
 //
 //	"State" -> | term 8 | 1: it was set | term of the vote 8 | candidate's server id | CRC-32C 4 |
 func (s *store) save(term uint64, hasTerm bool, voteTerm uint64, cand []byte) error {
+	if s.onVote != nil {
+		s.onVote()
+	}
 	v := binary.BigEndian.AppendUint64(nil, term)
 	if hasTerm {
 		v = append(v, 1)

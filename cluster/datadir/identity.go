@@ -33,6 +33,7 @@ const (
 	PeersFile      = "peers.json"
 	ControllerDir  = "controller"
 	VotesFile      = "votes.db"
+	ProbeFile      = "balsa.probe"
 	JournalDir     = "journal"
 	TopicsDir      = "topics"
 	TemporaryDir   = "temporary"

@@ -19,6 +19,7 @@ type answer struct {
 	lastIndex uint64
 	leader    partition.Replica // the leader that the replica knows; zero if it knows none
 	lost      bool              // the replica knows no leader, or considers the leader's broker down
+	busy      bool              // the replica is starting, or is saving a term or a vote
 }
 
 type replicaState uint8
@@ -38,7 +39,7 @@ const (
 	verdictCampaign                 // start an election now
 	verdictDefer                    // another replica is better: wait for it, then ask again
 	verdictLed                      // the group has a leader
-	verdictRestart                  // this replica is a candidate that cannot win: restart it if that persists
+	verdictRestart                  // this replica is a candidate that cannot win: start over if that persists
 	verdictCandidate                // an election is in progress: give it time
 )
 
@@ -94,6 +95,27 @@ func decide(self partition.Replica, voters []partition.Replica, answers map[part
 		return verdictRestart
 	}
 	return verdictCampaign
+}
+
+// isSaving reports whether an election waits for the disk of a running replica.
+func isSaving(answers map[partition.Replica]answer) bool {
+	for _, a := range answers {
+		if a.busy && a.state != stateUnknown {
+			return true
+		}
+	}
+	return false
+}
+
+// isElecting reports whether a majority of the voters has no leader, and takes part in an election or is starting to.
+func isElecting(voters []partition.Replica, answers map[partition.Replica]answer) bool {
+	count := 0
+	for _, v := range voters {
+		if a := answers[v]; a.lost || a.busy {
+			count++
+		}
+	}
+	return count > len(voters)/2
 }
 
 // isGone reports whether the leader that a replica knows can be ruled out. That is the case if the replica knows no

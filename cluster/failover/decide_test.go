@@ -108,7 +108,7 @@ func TestRoundMessages(t *testing.T) {
 	if err != nil || len(qs) != 2 || qs[1] != q {
 		t.Fatalf("%+v, %v", qs, err)
 	}
-	s := answer{state: stateCandidate, voter: true, lost: true, term: 3, lastTerm: 2, lastIndex: 5, leader: r3}
+	s := answer{state: stateCandidate, voter: true, lost: true, busy: true, term: 3, lastTerm: 2, lastIndex: 5, leader: r3}
 	ss, err := decodeAnswers(s.encode(nil))
 	if err != nil || len(ss) != 1 || ss[0] != s {
 		t.Fatalf("%+v, %v", ss, err)

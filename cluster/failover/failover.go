@@ -47,31 +47,35 @@ type Poll struct {
 	By      partition.Replica
 }
 
-// network is the transport: it calls other brokers, and puts a TimeoutNow into the inbox of a local replica.
+// network is the transport: it calls other brokers, and puts requests into the inbox of a local replica.
 type network interface {
 	Call(ctx context.Context, node int32, k wire.Kind, payload []byte) ([]byte, error)
 	TimeoutNow(replica uint64) error
+	RaiseTerm(replica, term uint64) error
 }
 
-// liveness reports which brokers are alive.
+// liveness reports which brokers, including this one, are alive and able to replicate.
 type liveness interface{ IsAlive(node int32) bool }
 
 // replicaTable provides the local replicas.
 type replicaTable interface {
 	Get(id uint64) (*Replica, bool)
 	Open() []*Replica
-	Restart(id uint64)
 }
 
 type orphan struct {
 	r         *Replica
 	next      time.Time
 	rounds    int       // polls since the group last had a leader
-	candidate time.Time // when the election in progress began
+	candidate time.Time // when the running election began or last made progress
 	suspect   suspicion
 	busy      bool
 	woken     bool // the group slept, so its election is no failover
 	claims    bool // the replica is the stand-in, and wins ties
+
+	late      map[int32]lateAnswer // by broker
+	roundTrip time.Duration        // of the last late answer
+	restarts  int                  // candidacies that were given up since the group last had a leader
 }
 
 // leaderGone is called when the broker of the known leader is down. It schedules the first poll of the voters
@@ -92,6 +96,7 @@ type suspicion struct {
 const (
 	maxRoundGroups  = 1400 // groups per request, about 64 KB; a larger request would queue behind records
 	maxRetry        = 500 * time.Millisecond
+	maxDoublings    = 3 // of the time after which a candidate starts over
 	campaignTimeout = 30 * time.Second
 )
 
@@ -170,7 +175,7 @@ func (f *Driver) scan() {
 	}
 	f.mu.Lock()
 	for id, p := range f.promises {
-		if now.After(p.until.Add(2 * f.t.DeferFor)) {
+		if now.After(p.until.Add(f.t.CandidateStuck)) {
 			delete(f.promises, id)
 		}
 	}

@@ -54,8 +54,8 @@ func decodeQuestions(b []byte) ([]question, error) {
 	return out, nil
 }
 
-// The response has one answer per question. The flags are voter (bit 0) and lost (bit 1); older brokers also set bit 2,
-// which is ignored.
+// The response has one answer per question. The flags are voter (bit 0), lost (bit 1) and busy (bit 3). Older brokers
+// never set bit 3, and may set bit 2, which is ignored.
 //
 //	state 1 | flags 1 | term 8 | last term 8 | last index 8 | leader node 4 | leader replica 8
 const answerSize = 38
@@ -63,7 +63,7 @@ const answerSize = 38
 func (s answer) encode(b []byte) []byte {
 	le := binary.LittleEndian
 	var f byte
-	for i, v := range []bool{s.voter, s.lost} {
+	for i, v := range []bool{s.voter, s.lost, false, s.busy} {
 		if v {
 			f |= 1 << i
 		}
@@ -84,7 +84,7 @@ func decodeAnswers(b []byte) ([]answer, error) {
 	out := make([]answer, 0, len(b)/answerSize)
 	for ; len(b) > 0; b = b[answerSize:] {
 		out = append(out, answer{
-			state: replicaState(b[0]), voter: b[1]&1 != 0, lost: b[1]&2 != 0,
+			state: replicaState(b[0]), voter: b[1]&1 != 0, lost: b[1]&2 != 0, busy: b[1]&8 != 0,
 			term: le.Uint64(b[2:]), lastTerm: le.Uint64(b[10:]), lastIndex: le.Uint64(b[18:]),
 			leader: partition.Replica{Node: int32(le.Uint32(b[26:])), ID: le.Uint64(b[30:])},
 		})

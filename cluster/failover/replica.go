@@ -18,6 +18,7 @@ type Replica struct {
 	Opened  time.Time                           // set before Running
 
 	HadLeader  atomic.Bool
+	Starting   atomic.Bool // a poll has asked the sleeping replica to start
 	lastLeader atomic.Pointer[seenLeader]
 	electing   atomic.Pointer[raft.Raft] // set while a TimeoutNow for this Raft instance is pending
 }

@@ -9,13 +9,13 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/balsa-broker/balsa/cluster/transport"
-	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/partition"
 )
 
 // asked holds the answers of one group's voters to one poll.
 type asked struct {
 	o       *orphan
+	term    uint64 // the local replica's term when the poll began
 	voters  []partition.Replica
 	answers map[partition.Replica]answer
 }
@@ -23,7 +23,7 @@ type asked struct {
 // round polls the other voters of the groups in batch, and acts on the answers.
 func (f *Driver) round(ctx context.Context, batch []*orphan) {
 	groups := make([]*asked, 0, len(batch))
-	perNode := make(map[int32][]int) // node -> groups to ask it about, by position in groups
+	perNode := make(map[int32][]*asked)
 	for _, o := range batch {
 		g := &asked{o: o, answers: make(map[partition.Replica]answer)}
 		mine, ok := f.answerFor(o.r)
@@ -35,60 +35,33 @@ func (f *Driver) round(ctx context.Context, batch []*orphan) {
 			if o.claims {
 				g.voters = OrderVoters(g.voters, &[]partition.Replica{o.r.Self})
 			}
-			g.answers[o.r.Self] = mine
-			if mine.state != stateLeader {
+			g.answers[o.r.Self], g.term = mine, mine.term
+			// A replica whose disk hangs would only keep waking the others.
+			if mine.state != stateLeader && !f.gone(f.self) {
 				for _, v := range g.voters {
 					if v.Node != f.self && !f.gone(v.Node) {
-						perNode[v.Node] = append(perNode[v.Node], len(groups))
+						perNode[v.Node] = append(perNode[v.Node], g)
 					}
 				}
 			}
 		}
 		groups = append(groups, g)
 	}
-	type reply struct {
-		node    int32
-		answers []answer
-		asked   []int
-	}
-	replies := make(chan reply, len(perNode))
-	cctx, cancel := context.WithTimeout(ctx, f.t.RoundTimeout)
-	defer cancel()
-	for node, which := range perNode {
-		payload := make([]byte, 0, len(which)*questionSize)
-		for _, i := range which {
-			payload = f.question(groups[i], node).encode(payload)
-		}
-		f.wg.Go(func() {
-			r := reply{node: node, asked: which}
-			if b, err := f.net.Call(cctx, node, wire.KindRound, payload); err == nil {
-				if s, err := decodeAnswers(b); err == nil && len(s) == len(which) {
-					r.answers = s
-				}
-			}
-			replies <- r
-		})
-	}
-	for range len(perNode) {
-		r := <-replies
-		if r.answers == nil {
-			continue
-		}
-		for k, i := range r.asked {
-			for _, v := range groups[i].voters {
-				if v.Node == r.node {
-					groups[i].answers[v] = r.answers[k]
-				}
-			}
-		}
-	}
+	f.poll(ctx, perNode)
 	if ctx.Err() != nil {
 		return
 	}
 	var stand []*Replica
 	for _, g := range groups {
+		stands := f.conclude(g)
+		if p := g.o.r.Partition(); p != nil && isElecting(g.voters, g.answers) {
+			p.ElectionContinues()
+			if isSaving(g.answers) {
+				p.YieldToElection()
+			}
+		}
 		switch {
-		case !f.conclude(g):
+		case !stands:
 		case g.o.woken:
 			f.timeoutNow(g.o.r)
 		default:
@@ -130,11 +103,17 @@ func (f *Driver) timeoutNow(r *Replica) bool {
 	}
 	over := func() { r.electing.CompareAndSwap(ra, nil) }
 	// Check the state after the swap, because the replica may have won the previous election.
-	if ra.State() != raft.Follower {
+	term, p := ra.CurrentTerm(), r.Partition()
+	if p == nil || electionState(p, ra) != raft.Follower {
 		over()
 		return false
 	}
 	f.wg.Go(func() {
+		f.withdraw(r, term) // from a pre-vote
+		if ra.State() != raft.Follower {
+			over()
+			return
+		}
 		err := f.net.TimeoutNow(r.Self.ID)
 		if err != nil {
 			f.log.Debug("Starting an election", "replica", r.Self.String(), "err", err)
@@ -161,8 +140,16 @@ func (f *Driver) conclude(g *asked) (stand bool) {
 		f.forgetLocked(o)
 		return false
 	}
-	grace := o.candidate.IsZero() || now.Sub(o.candidate) < f.t.CandidateGrace
-	v := decide(o.r.Self, g.voters, g.answers, grace)
+	f.addLateLocked(g, now)
+	saving := isSaving(g.answers)
+	if saving {
+		o.candidate = now
+	}
+	idle := now.Sub(o.candidate) - 2*o.roundTrip // without the time that requests and answers spend on a slow link
+	v := decide(o.r.Self, g.voters, g.answers, o.candidate.IsZero() || idle < f.t.CandidateGrace)
+	if v == verdictCampaign && (g.overtaken() || f.awaitsPromisedLocked(g, now)) {
+		v = verdictCandidate
+	}
 	if v == verdictCampaign && f.promisedLocked(o.r.Self, now) {
 		v = verdictDefer
 	}
@@ -171,7 +158,7 @@ func (f *Driver) conclude(g *asked) (stand bool) {
 	}
 	switch v {
 	case verdictLed:
-		o.rounds, o.suspect = 0, suspicion{}
+		o.rounds, o.restarts, o.suspect = 0, 0, suspicion{}
 		o.next = now.Add(time.Second)
 		if g.answers[o.r.Self].state == stateLeader {
 			f.forgetLocked(o)
@@ -185,18 +172,52 @@ func (f *Driver) conclude(g *asked) (stand bool) {
 			o.candidate = now
 		}
 		o.next = now.Add(f.t.RoundRetry)
+		if saving {
+			o.next = now.Add(f.t.CandidateGrace / 2)
+		}
 	case verdictDefer:
 		o.next = now.Add(f.t.DeferFor)
 	case verdictRestart:
 		o.next = now.Add(f.t.RoundRetry << min(o.rounds, 3))
-		if now.Sub(o.candidate) >= f.t.CandidateStuck {
+		// The limit grows, because older brokers and brokers that lack CPU time report no progress.
+		if idle >= f.t.CandidateStuck<<min(o.restarts, maxDoublings) {
 			o.candidate = time.Time{}
-			f.wg.Go(func() { f.replicas.Restart(o.r.Self.ID) })
+			o.restarts++
+			f.wg.Go(func() {
+				f.log.Info("An election has made no progress, and starts over", "replica", o.r.Self.String())
+				f.withdraw(o.r, g.term)
+			})
 		}
 	default:
 		o.next = now.Add(min(f.t.RoundRetry<<min(o.rounds, 8), maxRetry))
 	}
 	return stand
+}
+
+// overtaken reports whether another replica's election has reached the local replica, which outdates the answers.
+func (g *asked) overtaken() bool {
+	p, ra := g.o.r.Partition(), g.o.r.Raft()
+	return p != nil && ra != nil && (p.SavingVote() || ra.CurrentTerm() != g.term)
+}
+
+// withdraw turns a candidate that cannot win in a term into a follower, because only a follower can be told to
+// campaign. A stand-in keeps its proposals.
+func (f *Driver) withdraw(r *Replica, term uint64) {
+	if ra := r.Raft(); ra == nil || ra.State() != raft.Candidate {
+		return
+	}
+	if err := f.net.RaiseTerm(r.Self.ID, term+1); err != nil {
+		f.log.Debug("Ending a candidacy", "replica", r.Self.String(), "err", err)
+	}
+}
+
+// electionState is Raft's state, except that a candidate counts as a follower until it has won the pre-vote. After a
+// failed pre-vote it only waits for Raft's timer.
+func electionState(p *partition.Partition, ra *raft.Raft) raft.RaftState {
+	if p.PreVoting() {
+		return raft.Follower
+	}
+	return ra.State()
 }
 
 // answerFor returns the answer about a local replica. ok is false if it is not open, or sleeps.
@@ -211,7 +232,7 @@ func (f *Driver) answerFor(r *Replica) (answer, bool) {
 	}
 	voters := Voters(ra)
 	s := answer{term: ra.CurrentTerm(), leader: Leader(ra), voter: slices.Contains(voters, r.Self) && (p.Writable() || len(voters) == 1)}
-	switch ra.State() {
+	switch electionState(p, ra) {
 	case raft.Follower:
 		s.state = stateFollower
 		if r.electing.Load() == ra {
@@ -225,7 +246,7 @@ func (f *Driver) answerFor(r *Replica) (answer, bool) {
 	default:
 		return answer{}, false
 	}
-	s.lastIndex = ra.LastIndex()
+	s.lastIndex, s.busy = ra.LastIndex(), p.SavingVote()
 	s.lastTerm, _ = p.Term(s.lastIndex)
 	s.lost = s.state != stateLeader && (s.leader == (partition.Replica{}) || f.gone(s.leader.Node))
 	return s, true
@@ -264,6 +285,7 @@ func (f *Driver) Answer(payload []byte) ([]byte, error) {
 				}
 				f.mu.Unlock()
 			}
+			s.busy = s.busy || r.Starting.Load()
 		}
 		out = s.encode(out)
 	}
@@ -273,6 +295,15 @@ func (f *Driver) Answer(payload []byte) ([]byte, error) {
 func (f *Driver) promisedLocked(self partition.Replica, now time.Time) bool {
 	p, ok := f.promises[self.ID]
 	return ok && now.Before(p.until)
+}
+
+// awaitsPromisedLocked reports whether a better replica has polled this one lately, but has not answered yet. It may be
+// winning an election over a slow link.
+func (f *Driver) awaitsPromisedLocked(g *asked, now time.Time) bool {
+	p, ok := f.promises[g.o.r.Self.ID]
+	_, answered := g.answers[p.to]
+	return ok && !answered && slices.Contains(g.voters, p.to) && !f.gone(p.to.Node) &&
+		now.Before(p.until.Add(f.t.CandidateStuck))
 }
 
 // promiseLocked postpones a replica's election in favor of another replica. It does nothing if the previous

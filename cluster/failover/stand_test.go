@@ -34,6 +34,8 @@ func (e *elections) TimeoutNow(uint64) error {
 	return e.answer()
 }
 
+func (e *elections) RaiseTerm(uint64, uint64) error { return nil }
+
 type allAlive struct{}
 
 func (allAlive) IsAlive(int32) bool { return true }

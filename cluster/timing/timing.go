@@ -41,10 +41,16 @@ type Settings struct {
 	// when it has sent no ping for the duration Silence. This keeps a busy broker from being mistaken for dead.
 	Ping, Silence time.Duration
 
-	// These are used by package failover, which polls the voters of leaderless partitions. RoundTimeout limits the
-	// requests of one poll, and RoundRetry is the pause before an undecided poll is repeated. CandidateGrace is the
-	// time that a candidate has to win. A candidate is restarted after CandidateStuck, because Raft's own timer would
-	// take 10 to 20 s. DeferFor is how long a replica waits for a more up-to-date replica to start an election.
+	// A live broker is sick after Unheard without a ping or without a connection, which is enough time to find a relay.
+	// It is also sick if a sync of its disk, or applying the metadata, takes longer than Stall. Probe is the interval
+	// between the syncs that test the disk.
+	Unheard, Stall, Probe time.Duration
+
+	// These are used by package failover, which polls the voters of leaderless partitions. RoundTimeout is how long one
+	// poll waits; later answers count in the next poll. RoundRetry is the pause before an undecided poll is repeated.
+	// After CandidateGrace without progress, another replica may campaign. After CandidateStuck without progress, the
+	// candidate starts over, because Raft's own timer would take 10 to 20 s. DeferFor is how long a replica waits for a
+	// more up-to-date replica to start an election.
 	RoundTimeout, RoundRetry, CandidateGrace, CandidateStuck, DeferFor time.Duration
 	// ColdPreferred is the delay from opening a leaderless replica to its first poll of the voters, if the replica is
 	// the preferred leader. ColdOther is that delay for the other replicas. Scan is how often all local replicas are
@@ -55,7 +61,7 @@ type Settings struct {
 	// announced, and AntiEntropy how often the leader tables are compared.
 	Announce, ISRAnnounce, AntiEntropy time.Duration
 
-	// FenceAfter is how long a broker is down before the controller fences it. Duties is the interval of the
+	// FenceAfter is how long a broker is down or sick before the controller fences it. Duties is the interval of the
 	// controller's periodic work.
 	FenceAfter, Duties time.Duration
 
@@ -112,6 +118,9 @@ func (t Settings) WithDefaults() Settings {
 	def(&t.ConnSilence, 3*time.Second)
 	def(&t.Ping, 250*time.Millisecond)
 	def(&t.Silence, 1500*time.Millisecond)
+	def(&t.Unheard, t.ConnPing+t.ConnSilence+4*time.Second)
+	def(&t.Stall, max(10*time.Second, t.Heartbeat))
+	def(&t.Probe, 2*time.Second)
 	def(&t.RoundTimeout, 250*time.Millisecond)
 	def(&t.RoundRetry, 30*time.Millisecond)
 	def(&t.CandidateGrace, 500*time.Millisecond)

@@ -46,6 +46,7 @@ type Endpoint struct {
 	requests  serialQueue[*inbound]
 	answers   serialQueue[*pendingAnswer]
 	received  atomic.Int64 // bytes of entries that wait for Raft
+	election  electionTimer
 
 	targets  sync.Map // raft.ServerAddress -> *target
 	throttle func(Copying) Throttle
@@ -257,8 +258,12 @@ func (e *Endpoint) askTarget(t *target, h header, expect frameType, body func(ro
 	if err != nil {
 		return nil, err
 	}
+	timeout := e.m.o.RPCTimeout
+	if h.typ == frameVote {
+		timeout = e.m.o.AppendTimeout // the voter syncs its term and its vote
+	}
 	w := make(waiter, 1)
-	id, err := l.control.register(&request{expect: expect, timeout: e.m.o.RPCTimeout, done: w.done})
+	id, err := l.control.register(&request{expect: expect, timeout: timeout, done: w.done})
 	if err != nil {
 		return nil, err
 	}
@@ -278,7 +283,13 @@ func (e *Endpoint) askTarget(t *target, h header, expect frameType, body func(ro
 
 // RequestVote implements raft.Transport.
 func (e *Endpoint) RequestVote(_ raft.ServerID, a raft.ServerAddress, q *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	b, err := e.ask(a, header{typ: frameVote, kind: uint8(q.ProtocolVersion)}, frameVoteAnswer, func(r route) []byte {
+	t, err := e.target(a)
+	if err != nil {
+		return err
+	}
+	defer e.awaitVote(t.peer, q.Term)()
+	h := header{typ: frameVote, kind: uint8(q.ProtocolVersion)}
+	b, err := e.askTarget(t, h, frameVoteAnswer, func(r route) []byte {
 		return appendVote(nil, voteRequest{r, q.Term, q.LastLogIndex, q.LastLogTerm, q.LeadershipTransfer})
 	})
 	if err != nil {

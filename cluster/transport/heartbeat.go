@@ -53,7 +53,11 @@ func (t terms) SetUint64(key []byte, v uint64) error {
 		t.e.saved.Store(v)
 		t.e.beating.Unlock()
 	}
-	return t.StableStore.SetUint64(key, v)
+	return t.e.election.save(func() error { return t.StableStore.SetUint64(key, v) })
+}
+
+func (t terms) Set(key, v []byte) error {
+	return t.e.election.save(func() error { return t.StableStore.Set(key, v) })
 }
 
 // workers run heartbeat handlers outside the connections' readers. One worker is enough for thousands of groups. More

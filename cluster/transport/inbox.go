@@ -196,6 +196,7 @@ func (e *Endpoint) process(it *inbound) {
 			e.finish(it, raft.RPCResponse{Error: err})
 			return
 		}
+		e.admitHeartbeats(it, q)
 		e.deliver(it, q)
 	case frameVote, framePreVote:
 		// Safety rule 1: an empty replica would grant any vote.
@@ -208,6 +209,10 @@ func (e *Endpoint) process(it *inbound) {
 		// passed to Raft without an ID. A pre-vote request requires an ID, so it gets the ID of any local voter.
 		v, from := it.vote, it.rpcHeader()
 		if it.h.typ == framePreVote {
+			if e.Saving() {
+				e.finish(it, raft.RPCResponse{Error: errSaving})
+				return
+			}
 			if id := e.group.Voter(); id != "" {
 				from.ID = []byte(id)
 			}
@@ -375,12 +380,26 @@ func (it *inbound) reply(r raft.RPCResponse) {
 	}
 }
 
-// errLocalTimeout means that Raft did not process a TimeoutNow in time.
+// errLocalTimeout means that Raft did not process a local request in time.
 var errLocalTimeout = errors.New("raft did not answer")
 
 // TimeoutNow makes a local replica start an election immediately, bypassing pre-vote and leader stickiness. The caller
 // must have checked the conditions of safety rule 17.
 func (m *Mux) TimeoutNow(replicaID uint64) error {
+	return m.tellLocal(replicaID, func(h raft.RPCHeader) any { return &raft.TimeoutNowRequest{RPCHeader: h} })
+}
+
+// RaiseTerm makes a local replica a follower in the given term, unless it has reached that term. Raft has no call for
+// this, so the replica receives a vote request from a candidate with an empty log. It saves the term, and refuses the
+// vote.
+func (m *Mux) RaiseTerm(replicaID, term uint64) error {
+	return m.tellLocal(replicaID, func(h raft.RPCHeader) any {
+		return &raft.RequestVoteRequest{RPCHeader: h, Term: term, LeadershipTransfer: true}
+	})
+}
+
+// tellLocal puts a request from a local replica into its own inbox, and waits until Raft has processed it.
+func (m *Mux) tellLocal(replicaID uint64, request func(raft.RPCHeader) any) error {
 	m.mu.RLock()
 	e, ok := m.endpoints[replicaID]
 	if !ok || m.closed {
@@ -395,14 +414,14 @@ func (m *Mux) TimeoutNow(replicaID uint64) error {
 	}
 	h := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(e.addr), Addr: []byte(e.addr)}
 	resp := make(chan raft.RPCResponse, 1)
-	timeout := time.NewTimer(m.o.RPCTimeout)
+	timeout := time.NewTimer(m.o.AppendTimeout) // Raft may be waiting for the disk
 	defer timeout.Stop()
 	select {
-	case e.consumer <- raft.RPC{Command: &raft.TimeoutNowRequest{RPCHeader: h}, RespChan: resp}:
+	case e.consumer <- raft.RPC{Command: request(h), RespChan: resp}:
 	case <-e.ctx.Done():
 		return ErrClosed
 	case <-timeout.C:
-		return fmt.Errorf("%w: TimeoutNow of replica %s: %w", ErrTimeout, e.addr, errLocalTimeout)
+		return fmt.Errorf("%w: local request to replica %s: %w", ErrTimeout, e.addr, errLocalTimeout)
 	}
 	select {
 	case r := <-resp:
@@ -410,6 +429,6 @@ func (m *Mux) TimeoutNow(replicaID uint64) error {
 	case <-e.ctx.Done():
 		return ErrClosed
 	case <-timeout.C:
-		return fmt.Errorf("%w: TimeoutNow of replica %s: %w", ErrTimeout, e.addr, errLocalTimeout)
+		return fmt.Errorf("%w: local request to replica %s: %w", ErrTimeout, e.addr, errLocalTimeout)
 	}
 }

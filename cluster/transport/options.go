@@ -39,6 +39,8 @@ type Options struct {
 	// Relay reports whether a broker that cannot be reached directly may be reached through another broker. If it is
 	// nil, connections are never relayed.
 	Relay func(node int32) bool
+	// Replicates reports whether a connected broker is expected to answer a vote request. If it is nil, all are.
+	Replicates func(node int32) bool
 	// VitalKinds lists the kinds of calls that client load must not crowd out. They are counted separately against
 	// MaxConcurrentCall.
 	VitalKinds []uint8
@@ -56,9 +58,10 @@ type Options struct {
 	// Repeat is how often an unchanged commit index is resent to a follower that is caught up. The result of
 	// Endpoint.Progress may therefore be this old. Default 10 s.
 	Repeat time.Duration
-	// RPCTimeout bounds heartbeats, votes and TimeoutNow. Default 5 s.
+	// RPCTimeout bounds heartbeats, pre-votes and TimeoutNow. Default 5 s.
 	RPCTimeout time.Duration
-	// AppendTimeout is how long an AppendEntries may make no progress. It must allow for slow fsyncs. Default 30 s.
+	// AppendTimeout is how long an AppendEntries or a vote may make no progress. It must allow for slow fsyncs.
+	// Default 30 s.
 	AppendTimeout time.Duration
 	// ConnectWait is how long heartbeats and AppendEntries wait for a lost broker before they fail. Waiting is faster
 	// than failing, because Raft backs off for up to 10 s after a failure. Default 15 s.
@@ -104,6 +107,9 @@ func (o *Options) setDefaults() error {
 	}
 	if o.OnPeer == nil {
 		o.OnPeer = func(PeerEvent) {}
+	}
+	if o.Replicates == nil {
+		o.Replicates = func(int32) bool { return true }
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)

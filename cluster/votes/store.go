@@ -53,6 +53,8 @@ type Options struct {
 	LockTimeout time.Duration
 	// OnFailure is called once, in its own goroutine, when a write has failed.
 	OnFailure func(error)
+	// OnStore, if set, is called before each transaction. Simulations use it to slow the disk.
+	OnStore func()
 	// Lost is set if the file should already exist. If the file must be created nevertheless, any replica may have
 	// voted; see ForgottenBelow.
 	Lost bool
@@ -369,6 +371,9 @@ func (s *Store) fail(err error) error {
 }
 
 func (s *Store) commit(batch []*write) error {
+	if s.o.OnStore != nil {
+		s.o.OnStore()
+	}
 	return s.db.Update(func(tx *bolt.Tx) error {
 		b := tx.Bucket(bucketName)
 		was := func(k []byte) {

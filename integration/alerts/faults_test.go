@@ -110,8 +110,7 @@ func TestBrokersAreGone(t *testing.T) {
 func TestDiskAndClock(t *testing.T) {
 	binary, err := harness.BuildFaulty(t.TempDir())
 	testkit.Must(t, err)
-	// The alerts measure appends, so the partitions must be awake when the disks become slow.
-	settings := []string{"log.cleaner.backoff.ms=50", "balsa.replica.sleep.ms=0"}
+	settings := []string{"log.cleaner.backoff.ms=50"}
 	c := harness.StartForTest(t, harness.Options{Nodes: 3, Binary: binary, Set: settings})
 	cl := kafka(t, c)
 	create(t, cl, "orders", 3, 3, nil)

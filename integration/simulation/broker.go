@@ -36,6 +36,8 @@ type Broker struct {
 	sleeps, wakes uint64        // of the replicas of all earlier processes
 
 	slow     atomic.Int64 // the maximum extra duration of a sync, in nanoseconds
+	delay    atomic.Int64 // the fixed extra duration of a sync, including those of bbolt, in nanoseconds
+	hung     gate         // closed while syncs do not return
 	failSync atomic.Int64 // the number of upcoming syncs that will fail
 }
 
@@ -103,6 +105,7 @@ func (b *Broker) die(power bool) (*server.Server, error) {
 	}
 	err := b.disk.Kill(power)
 	b.paused.open()
+	b.hung.open()
 	return p.server, errors.Join(failure, err)
 }
 
@@ -174,6 +177,7 @@ func (b *Broker) disturb(op crashfs.Op, name string) error {
 	if op != crashfs.OpSync && op != crashfs.OpSyncDir {
 		return nil
 	}
+	b.awaitSyncs(1)
 	if d := b.c.o.SyncTime + time.Duration(b.slow.Load()); d > 0 {
 		time.Sleep(b.c.between(0, d))
 	}

@@ -152,7 +152,7 @@ func (c *Cluster) WaitReady(limit time.Duration) error {
 				return fmt.Errorf("broker %d: %w", b.ID, err)
 			}
 			for _, o := range c.Brokers {
-				if !p.Node.Image().Unfenced(o.ID) || !p.Node.Alive(o.ID) {
+				if !p.Node.Image().Unfenced(o.ID) || !p.Node.Works(o.ID) {
 					return fmt.Errorf("broker %d does not know broker %d", b.ID, o.ID)
 				}
 			}

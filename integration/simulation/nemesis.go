@@ -281,6 +281,14 @@ func (n *Nemesis) inflict(f Fault) {
 		most := time.Duration(rng.Int64N(int64(3 * time.Second)))
 		a.slow.Store(int64(most))
 		during(func() { a.slow.Store(0) }, "broker %d, a sync takes up to %v", a.ID, most)
+	case HungDisk, BlockedPort, BlockedInbound, BlockedOutbound:
+		during(c.sicken(f.Kind, a), "broker %d", a.ID)
+	case SlowDisks:
+		by := time.Duration(rng.Int64N(int64(slowestSync)))
+		during(slowDisks(by, c.Brokers...), "a sync takes %v", by)
+	case SlowLinks:
+		by := time.Duration(rng.Int64N(int64(slowestLink)))
+		during(c.slowLinks(by, c.Brokers...), "a message takes %v", by)
 	case FullDisk:
 		left := rng.Int64N(256 << 10)
 		a.disk.Fill(left)

@@ -66,7 +66,7 @@ func (b *Broker) settings() map[string]string {
 		"balsa.amqp.listen":      b.ip() + ":5672",
 		"balsa.rocketmq.listen":  b.rocketMQAddress(),
 		"balsa.http.listen":      b.ip() + ":9644",
-		"balsa.cluster.listen":   b.ip() + ":9300",
+		"balsa.cluster.listen":   b.ip() + ":" + clusterPort,
 		"balsa.gossip.listen":    b.gossipAddress(),
 		"balsa.join":             strings.Join(join, ","),
 		"balsa.bootstrap.expect": fmt.Sprint(o.Brokers),
@@ -97,8 +97,12 @@ func (b *Broker) environment(host *simnet.Host) (server.Environment, error) {
 	env := server.Environment{
 		Listen: host.Listen, Dial: host.Dial, GossipTransport: gossip, FS: b.disk.FS(), Timing: o.Timing,
 		BootID: fmt.Sprintf("%d-%d", b.ID, b.boots), ReserveBytes: 1 << 20, JournalFrom: 1,
-		Now:             func() time.Time { return time.Now().Add(time.Duration(b.skew.Load())) },
-		ControllerStore: func() { time.Sleep(o.ControllerTime) },
+		Now: func() time.Time { return time.Now().Add(time.Duration(b.skew.Load())) },
+		ControllerStore: func() {
+			time.Sleep(o.ControllerTime)
+			b.awaitSyncs(boltSyncs)
+		},
+		VoteStore: func() { b.awaitSyncs(boltSyncs) },
 	}
 	if o.Disk != nil {
 		env.FS = o.Disk(env.FS)

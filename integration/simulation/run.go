@@ -112,6 +112,7 @@ func (r *Report) run(c *Cluster, p Plan) error {
 	schedule := p.Schedule
 	if schedule == nil {
 		schedule = Schedule(p.Seed, p.Brokers, p.Policy, p.Length, p.MeanGap, cmp.Or(p.MeanFor, 8*time.Second))
+		schedule = WithSickness(schedule, p.Seed, p.Brokers, p.Length, 4*p.MeanGap, 2*p.Timing.WithDefaults().Unheard)
 		if p.Bucket != nil {
 			schedule = WithBucketFaults(schedule, p.Seed, p.Brokers, p.Length, 2*p.MeanGap, 20*time.Second)
 		}

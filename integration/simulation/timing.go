@@ -34,5 +34,6 @@ func Slower(x int) timing.Settings {
 		Repair: d(500 * time.Millisecond), Recovery: d(500 * time.Millisecond),
 		MetadataLease: d(3 * time.Second), LeaseRenewal: d(time.Second), Isolation: d(5 * time.Second),
 		Clock: d(10 * time.Second), Disk: d(time.Second),
+		Probe: d(2 * time.Second), Stall: 10*time.Second + d(time.Second),
 	}
 }

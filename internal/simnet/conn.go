@@ -75,7 +75,9 @@ func (s *stream) await(until time.Time, blocked bool) {
 type conn struct {
 	n             *Network
 	local, remote *Host
-	addr          string // the address of the other end
+	addr          string     // the address of the other end
+	dialed        *direction // from the dialer to the listener
+	port          string     // of the listener
 	peer          *conn
 	in, out       *stream
 	err           error // set when this end is closed or reset
@@ -88,6 +90,8 @@ var errReset = &net.OpError{Op: "read", Net: "simulated", Err: syscall.ECONNRESE
 
 // reset fails this end as if the other side's kernel had sent a TCP reset.
 func (c *conn) reset() { c.failLocked(errReset) }
+
+func (c *conn) firewalled() bool { return c.dialed.ports[c.port] > 0 }
 
 func (c *conn) failLocked(err error) {
 	if c.err != nil {
@@ -113,7 +117,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for {
-		now, blocked := time.Now(), n.blocked(c.remote.ip, c.local.ip)
+		now, blocked := time.Now(), n.blocked(c.remote.ip, c.local.ip) || c.firewalled()
 		switch {
 		case c.err != nil:
 			return 0, c.err
@@ -153,7 +157,7 @@ func (c *conn) Write(p []byte) (int, error) {
 		case c.orphan && n.hosts[c.remote.ip] != nil && n.connected(c.local.ip, c.remote.ip):
 			c.reset()
 			continue
-		case c.peer.err != nil && !c.orphan && n.connected(c.local.ip, c.remote.ip):
+		case c.peer.err != nil && !c.orphan && n.connected(c.local.ip, c.remote.ip) && !c.firewalled():
 			c.failLocked(&net.OpError{Op: "write", Net: "simulated", Err: syscall.EPIPE})
 			continue
 		case s.bytes < window:

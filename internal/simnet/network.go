@@ -37,6 +37,8 @@ type Network struct {
 type direction struct {
 	cuts  int // the number of active faults that cut this direction
 	extra time.Duration
+	// ports counts the active faults that block the connections which are dialed in this direction, by port.
+	ports map[string]int
 }
 
 // New returns a network with the given latency per message.
@@ -125,7 +127,7 @@ func (h *Host) ephemeralAddress() string {
 func (n *Network) direction(from, to string) *direction {
 	d := n.links[[2]string{from, to}]
 	if d == nil {
-		d = &direction{}
+		d = &direction{ports: map[string]int{}}
 		n.links[[2]string{from, to}] = d
 	}
 	return d
@@ -156,6 +158,26 @@ func (n *Network) Heal(from, to string) {
 		}
 	}
 	n.moved.Broadcast()
+}
+
+// Block drops the traffic of all connections from one host to a port of another, as a firewall does. It returns the
+// function that removes the block.
+func (n *Network) Block(from, to, port string) (unblock func()) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	d := n.direction(from, to)
+	d.ports[port]++
+	return func() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		d.ports[port]--
+		for c := range n.conns {
+			if c.dialed == d {
+				c.in.kick()
+			}
+		}
+		n.moved.Broadcast()
+	}
 }
 
 // Delay adds to the time that messages take in one direction.
@@ -251,7 +273,7 @@ func (l *listener) Addr() net.Addr { return address(l.addr) }
 // Dial connects to an address. A running host that does not listen there refuses the connection. A host that is down or
 // behind a cut link does not answer.
 func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	ip, _, err := net.SplitHostPort(addr)
+	ip, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return nil, err
 	}
@@ -264,7 +286,8 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		n.mu.Unlock()
 	})
 	defer stop()
-	for (n.hosts[ip] == nil && !n.refusing[ip]) || !n.connected(h.ip, ip) {
+	dialed := n.direction(h.ip, ip)
+	for (n.hosts[ip] == nil && !n.refusing[ip]) || !n.connected(h.ip, ip) || dialed.ports[port] > 0 {
 		if h.dead {
 			return nil, net.ErrClosed
 		}
@@ -286,8 +309,8 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, &net.OpError{Op: "dial", Net: "simulated", Addr: address(addr), Err: syscall.ECONNREFUSED}
 	}
 	ab, ba := newStream(n), newStream(n)
-	ours := &conn{n: n, local: h, remote: to, addr: addr, in: ba, out: ab}
-	theirs := &conn{n: n, local: to, remote: h, addr: h.ephemeralAddress(), in: ab, out: ba}
+	ours := &conn{n: n, local: h, remote: to, addr: addr, in: ba, out: ab, dialed: dialed, port: port}
+	theirs := &conn{n: n, local: to, remote: h, addr: h.ephemeralAddress(), in: ab, out: ba, dialed: dialed, port: port}
 	ours.peer, theirs.peer = theirs, ours
 	n.conns[ours], n.conns[theirs] = struct{}{}, struct{}{}
 	l := to.listeners[addr]

@@ -4,6 +4,7 @@ import "slices"
 
 // removals holds all patches that disable a rule, in the order of the rules.
 var removals = slices.SortedStableFunc(slices.Values(slices.Concat(
+	ofLiveness,
 	ofLogs, ofQueues, ofShares, ofSleep, ofRocketMQ, ofMirrors, ofTiering, ofBackups, ofObjectStore,
 )), func(a, b removal) int { return int(a.rule - b.rule) })
 

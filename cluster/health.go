@@ -1,0 +1,63 @@
+package cluster
+
+import (
+	"context"
+	"path/filepath"
+
+	"github.com/balsa-broker/balsa/cluster/datadir"
+	"github.com/balsa-broker/balsa/cluster/health"
+)
+
+// This file connects package health to the node (docs/design/liveness.md).
+
+// Works reports whether a broker, which may be this one, is alive and has shown that it works: it exchanges messages
+// with this broker on the cluster port, its disk completes syncs, and it applies the metadata. It takes no lock.
+func (n *Node) Works(id int32) bool { return n.Alive(id) && n.health.State(id) == health.Working }
+
+// sick reports whether a broker is alive but known not to work. A broker that has just been discovered neither works
+// nor is sick.
+func (n *Node) sick(id int32) bool { return n.Alive(id) && n.health.State(id).Sick() }
+
+// replicates reports whether it is worth waiting for a broker's replicas. Raft does not need current metadata.
+func (n *Node) replicates(id int32) bool { return n.Alive(id) && n.health.State(id).Replicates() }
+
+// replicating tells the failover driver which brokers can take part in an election.
+type replicating struct{ node *Node }
+
+func (r replicating) IsAlive(id int32) bool { return r.node.replicates(id) }
+
+func (n *Node) newHealthMonitor() *health.Monitor {
+	return health.NewMonitor(health.Options{
+		Self: n.self, Unheard: n.timing.Unheard, Stall: n.timing.Stall, OnChange: n.onHealth,
+	})
+}
+
+func (n *Node) probeDisk(ctx context.Context) {
+	n.diskProbe.Run(ctx, n.opt.FS, filepath.Join(n.opt.DataDir, datadir.ProbeFile), n.timing.Probe)
+}
+
+func (n *Node) healthReport() health.Report {
+	return health.Report{Hung: n.diskProbe.Hung.Load(), Version: n.Image().Version}
+}
+
+// checkHealth is called once in each ping interval.
+func (n *Node) checkHealth() {
+	n.diskProbe.Tick(n.timing.Ping, n.timing.Stall)
+	n.health.Tick(n.timing.Ping, n.knownBrokers(), n.healthReport())
+}
+
+// onHealth is called when the state of a broker changes.
+func (n *Node) onHealth(node int32, from, to health.State) {
+	switch {
+	case !n.Alive(node):
+		return
+	case to.Sick() && !from.Sick():
+		n.log.Warn("Broker is alive but does not work", "node", node, "reason", to.String())
+	case from.Sick() && !to.Sick():
+		n.log.Info("Broker works again", "node", node)
+	}
+	n.sleep.refresh()
+	if !to.Replicates() {
+		n.failover.NodeDown()
+	}
+}

@@ -1,0 +1,30 @@
+package health
+
+import "encoding/binary"
+
+// Report is what a broker says about itself in each ping.
+//
+//	flags 1 (bit 0: the disk hangs) | metadata version 8, big endian
+type Report struct {
+	Hung    bool
+	Version uint64
+}
+
+const reportSize = 9
+
+// Append appends the encoded report to b.
+func (r Report) Append(b []byte) []byte {
+	var flags byte
+	if r.Hung {
+		flags = 1
+	}
+	return binary.BigEndian.AppendUint64(append(b, flags), r.Version)
+}
+
+// ParseReport returns the report at the start of b, or nil if b is too short.
+func ParseReport(b []byte) *Report {
+	if len(b) < reportSize {
+		return nil
+	}
+	return &Report{Hung: b[0]&1 != 0, Version: binary.BigEndian.Uint64(b[1:])}
+}
