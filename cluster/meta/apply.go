@@ -64,6 +64,7 @@ func newEdit(img *Image) *edit {
 	next := *img
 	next.topics, next.groupConfigs = img.topics.fork(), img.groupConfigs.Fork()
 	next.exchanges, next.sources = img.exchanges.Fork(), img.sources.Fork()
+	next.epochs = img.epochs.fork()
 	return &edit{img: &next}
 }
 
@@ -83,6 +84,9 @@ func (e *edit) putBroker(b *Broker) {
 func (e *edit) putTopic(t *Topic) {
 	old := e.img.topics.put(t)
 	e.img.PartitionCount += len(t.Partitions) - len(old.partitions())
+	if old == nil {
+		e.img.epochs.inherit(t)
+	}
 }
 
 // newReplica allocates the next replica ID. The broker must be registered.
@@ -222,12 +226,16 @@ func (c DeleteTopic) apply(e *edit) (any, error) {
 		return nil, e.img.unknownTopic(c.ID)
 	}
 	e.dropTopic(t)
+	if e.img.Feature(FeatureBalsa) >= EpochLevel {
+		e.img.epochs.remember(t.Name, c.LastEpoch)
+	}
 	return t, nil
 }
 
 // dropTopic removes a topic, and the bindings to it.
 func (e *edit) dropTopic(t *Topic) {
 	e.img.topics.drop(t)
+	e.img.epochs.forget(t.ID)
 	e.img.PartitionCount -= len(t.Partitions)
 	e.unbindTarget(target{topic: t.ID})
 }

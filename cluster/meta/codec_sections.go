@@ -14,6 +14,7 @@ type section struct {
 var sections = []section{
 	{1, writeMirrors, readMirrors},
 	{3, writeRestore, readRestore},
+	{4, writeEpochs, readEpochs},
 }
 
 // sections writes the sections that are not empty, in the order of their tags:

@@ -112,7 +112,11 @@ type CreateTopic struct {
 }
 
 // DeleteTopic deletes a topic by ID. Result: the deleted *Topic.
-type DeleteTopic struct{ ID TopicID }
+type DeleteTopic struct {
+	ID TopicID
+	// LastEpoch is at least the highest leader epoch of the topic's partitions, or 0. It needs EpochLevel.
+	LastEpoch int32
+}
 
 // CreatePartitions appends partitions to a topic. From must be its current number of partitions. Result: *Topic.
 type CreatePartitions struct {
@@ -277,6 +281,10 @@ func versionOf(c Command) byte {
 		if c.DefaultFactor {
 			return createVersion
 		}
+	case DeleteTopic:
+		if c.LastEpoch != 0 {
+			return deleteVersion
+		}
 	case ReplicasRemoved:
 		if c.Epoch != 0 {
 			return reportVersion
@@ -300,7 +308,6 @@ func (c SetClusterID) encode(w *writer)  { w.string(c.ClusterID) }
 func (c FenceBroker) encode(w *writer)   { w.varint(int64(c.ID)); w.fixed64(c.Incarnation) }
 func (c UnfenceBroker) encode(w *writer) { w.varint(int64(c.ID)); w.fixed64(c.Incarnation) }
 func (c RemoveBroker) encode(w *writer)  { w.varint(int64(c.ID)) }
-func (c DeleteTopic) encode(w *writer)   { w.b = append(w.b, c.ID[:]...) }
 
 func (c CreateTopic) encode(w *writer) {
 	w.b = append(w.b, c.ID[:]...)
@@ -431,6 +438,8 @@ func DecodeCommand(b []byte) (Command, error) {
 		newest = registerVersion
 	case kindCreateTopic:
 		newest = createQueueVersion
+	case kindDeleteTopic:
+		newest = deleteVersion
 	case kindReplicasRemoved, kindReplicasAdded:
 		newest = reportVersion
 	}
@@ -459,7 +468,9 @@ func DecodeCommand(b []byte) (Command, error) {
 	case kindCreateTopic:
 		c = r.createTopic(version)
 	case kindDeleteTopic:
-		c = DeleteTopic{ID: r.topicID()}
+		c = r.deleteTopic(version)
+	case kindAppoint:
+		c = r.appoint()
 	case kindDeleteTopics:
 		c = r.deleteTopics()
 	case kindCreatePartitions:

@@ -31,11 +31,16 @@ const (
 	//	9  see TrustLevel
 	//	10 see LightLevel and RocketMQLevel
 	//	11 see MirrorLevel and RemoteLevel
+	//	12 see EpochLevel
 	FeatureBalsa = "balsa.version"
 )
 
 // BalsaLevel is the balsa.version of this version of Balsa.
-const BalsaLevel = 11
+const BalsaLevel = 12
+
+// EpochLevel is the balsa.version that adds leader epochs for stand-ins and for recreated topics. Older brokers would
+// elect leaders in terms that these epochs have taken.
+const EpochLevel = 12
 
 // MirrorLevel is the balsa.version that adds mirrors. Older brokers would let clients write to a mirrored topic.
 const MirrorLevel = 11

@@ -233,6 +233,7 @@ type Image struct {
 	Retired        []Retired           // the last maxRetired decommissioned disks, oldest first
 
 	topics       topicTable
+	epochs       epochTable
 	mirrors      map[string]*Mirror
 	groupConfigs persistent.Sorted[map[string]string]
 	exchanges    persistent.Map[QueueName, *Exchange] // omits predeclared exchanges without bindings
