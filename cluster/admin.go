@@ -309,9 +309,9 @@ func (n *Node) answerConfirm(payload []byte) ([]byte, error) {
 }
 
 func (n *Node) DeleteTopics(ctx context.Context, ids []meta.TopicID) []error {
-	cmds := make([]meta.Command, len(ids))
+	img, cmds := n.Image(), make([]meta.Command, len(ids))
 	for i, id := range ids {
-		cmds[i] = meta.DeleteTopic{ID: id}
+		cmds[i] = meta.DeleteTopic{ID: id, LastEpoch: n.lastEpoch(img, id)}
 	}
 	return n.ctl.ProposeAll(ctx, cmds)
 }

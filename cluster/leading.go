@@ -78,6 +78,7 @@ func (n *Node) leadersLoop(ctx context.Context) {
 			if !leading || p.Asleep() {
 				continue
 			}
+			n.repeatOutdatedElection(r, epoch)
 			nodes := inSyncNodes(r,
 				slices.DeleteFunc(p.InSync(), func(x partition.Replica) bool { return n.unconfirmed(r, x) }))
 			l, ok := n.leaders.Get(r.key)

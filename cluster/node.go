@@ -78,6 +78,7 @@ type Node struct {
 	scrubber   *scrubber
 	cleaner    *cleaner
 	throttler  *throttler
+	appointer  *appointer
 
 	kafka     atomic.Pointer[ServeForwarded]
 	onChange  atomic.Pointer[func(context.Context)]
@@ -164,19 +165,21 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if n.replicas, err = newReplicaTable(n, o.FS, topics, n.self, n.identity.Incarnation, n.log); err != nil {
 		return nil, err
 	}
-	n.failover = failover.New(n.mux, replicating{n}, electable{n.replicas}, n.self, n.timing, n.log)
+	n.failover = failover.New(campaigner{n.mux, n}, replicating{n}, electable{n.replicas}, n.self, n.timing, n.log)
 	n.replicas.sleep, n.replicas.newest = n.sleep, n.Image
 	n.failover.OnPoll = n.sleep.starts.polled
 	if n.ctl, err = n.openController(); err != nil {
 		return nil, err
 	}
 	n.newComponents()
+	n.appointer = &appointer{node: n, pending: make(chan struct{}, 1)}
 	if err = n.join(ctx); err != nil {
 		return nil, err
 	}
 	close(n.started)
 	for _, loop := range []func(context.Context){
 		n.bootstrapLoop, n.imageLoop, n.registerLoop, n.controllerLoop, n.pingLoop, n.leadersLoop, n.reassigner.run,
+		n.appointer.run,
 		n.Balancer.rebalanceLoop, n.planner.autoRebalanceLoop, n.Balancer.drainLoop, n.retention.run, n.diskLoop,
 		n.Recovery.overruleLoop, n.Repair.run, n.scrubber.run, n.cleaner.run, n.Recovery.run, n.clockLoop, n.leaseLoop,
 		n.failover.Run, n.temporaryLoop, n.sleep.run, n.sleep.start, n.sleep.watch, n.tierer.run,

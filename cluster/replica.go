@@ -24,6 +24,7 @@ type replica struct {
 	stepping  atomic.Bool // a membership change is pending
 	retaining atomic.Bool // retention is running, or its command is not committed yet
 	overruled atomic.Bool // another replica's log was chosen for recovery; see func overruled
+	repeating atomic.Bool // see Node.repeatOutdatedElection
 
 	stands atomic.Bool // the replica is the stand-in of its sleeping partition
 	// nextYield is the earliest Unix time, in ns, at which starter.yieldToBacklog may put the replica to sleep again.

@@ -43,6 +43,7 @@ func (n *Node) openPartition(r *replica, t *meta.Topic, bootstrap []partition.Re
 	o.Bootstrap, o.OldMetadata, o.Asleep = bootstrap, r.old, rest == restStored
 	if maySleep(t) {
 		o.Host = &sleepHost{s: n.sleep, r: r, staged: made}
+		o.AppointedEpoch = func() int32 { return n.Image().Appointment(r.key).Epoch }
 	}
 	if _, ok := o.Machine.(partition.Ledger); ok {
 		if err := n.store.folder.MarkQueues(n.opt.FS); err != nil {

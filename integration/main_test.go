@@ -35,7 +35,7 @@ func TestPrerequisites(t *testing.T) {
 			t.Errorf("%s: %v\n%s", dir, err, out)
 		}
 	}
-	for _, commit := range []string{released, beforeUsers, beforeRetries, beforeSleep} {
+	for _, commit := range []string{released, beforeUsers, beforeRetries, beforeSleep, beforeAppointments} {
 		buildOld(t, commit)
 	}
 }

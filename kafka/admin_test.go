@@ -81,6 +81,10 @@ func (n *metaNode) Image() *meta.Image {
 func (n *metaNode) Partition(meta.TopicID, int32) (*partition.Partition, bool) { return nil, false }
 func (n *metaNode) Leader(meta.TopicID, int32) (cluster.Leader, bool)          { return cluster.Leader{}, false }
 
+func (n *metaNode) ClientLeader(_ *meta.Topic, _ *meta.Partition, l cluster.Leader) (cluster.Leader, bool) {
+	return l, true
+}
+
 func (n *metaNode) Leadership(*meta.Topic, *meta.Partition) (cluster.Leader, []int32) {
 	return cluster.Leader{Node: -1, Epoch: -1}, nil
 }

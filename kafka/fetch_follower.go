@@ -44,11 +44,13 @@ func (c *fetchCall) routeByRack(img *meta.Image, t *meta.Topic, r *fetchResult, 
 		return false
 	case !known: // this broker may be isolated, and another replica may know the leader
 		return c.redirectToAnyReplica(img, t, r)
-	case p.currentEpoch >= 0 && p.currentEpoch < leader.Epoch: // older clients send -1
+	case p.currentEpoch < 0: // older clients send -1
+	case p.currentEpoch < leader.Epoch && (local == nil || !local.OnlyWokenSince(p.currentEpoch, leader.Epoch)):
 		r.code = protocol.FencedLeaderEpoch
 		r.leader, r.hasHint = c.hints.add(t.ID, p.partition)
 		return true
-	case p.currentEpoch > leader.Epoch:
+	case p.currentEpoch > leader.Epoch &&
+		p.currentEpoch > img.Appointment(meta.PartitionKey{Topic: t.ID, Partition: p.partition}).Epoch:
 		r.code = protocol.UnknownLeaderEpoch
 		return true
 	}

@@ -169,7 +169,8 @@ func TestFetchFromFollower(t *testing.T) {
 	}
 	is("a follower, at the end", fetch(follower, racks[follower], 10, epoch), 0, -1, false)
 	is("a follower, behind the end", fetch(follower, racks[follower], 12, epoch), protocol.OffsetNotAvailable, -1, false)
-	is("a follower, an old epoch", fetch(follower, racks[follower], 3, epoch-1), protocol.FencedLeaderEpoch, -1, false)
+	is("a follower, the epoch before the wake", fetch(follower, racks[follower], 3, epoch-1), 0, -1, true)
+	is("a follower, an old epoch", fetch(follower, racks[follower], 3, 0), protocol.FencedLeaderEpoch, -1, false)
 	is("a follower, a new epoch", fetch(follower, racks[follower], 3, epoch+1), protocol.UnknownLeaderEpoch, -1, false)
 	is("a follower, no rack", fetch(follower, "", 3, epoch), protocol.NotLeaderOrFollower, -1, false)
 	is("a follower, a client that does not know epochs", fetch(follower, racks[follower], 3, -1), 0, -1, true)

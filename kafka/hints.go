@@ -41,7 +41,7 @@ func (h *hintSet) add(t meta.TopicID, p int32) (cluster.Leader, bool) {
 	if !h.on {
 		return cluster.Leader{}, false
 	}
-	l, ok := h.s.node.Leader(t, p)
+	l, ok := h.s.clientLeader(t, p)
 	if !ok || l.Node < 0 {
 		return cluster.Leader{}, false
 	}

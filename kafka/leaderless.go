@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
@@ -59,11 +60,22 @@ func (l *leaderless) forget(gone func(partitionKey) bool) {
 	maps.DeleteFunc(l.timedOut, func(p partitionKey, _ struct{}) bool { return gone(p) })
 }
 
+// clientLeader returns a partition's leader and epoch as a client may be told them. ok is false while there is no leader,
+// or the leader has no epoch of its own yet (rule E1).
+func (s *Server) clientLeader(id meta.TopicID, p int32) (_ cluster.Leader, ok bool) {
+	l, known := s.node.Leader(id, p)
+	t, mp, exists := s.image().Lookup(id, p)
+	if !known || !exists {
+		return l, false
+	}
+	return s.node.ClientLeader(t, mp, l)
+}
+
 // withLeaders calls the function answer, which builds a response and returns the partitions that are electing a leader.
 // If there are any, withLeaders waits for the elections and builds the response again.
 func (s *Server) withLeaders(ctx context.Context, answer func() []partitionKey) {
 	led := func(p partitionKey) bool {
-		l, known := s.node.Leader(p.topic, p.partition)
+		l, known := s.clientLeader(p.topic, p.partition)
 		return known && s.alive(s.image(), l.Node)
 	}
 	s.leaderless.forget(func(p partitionKey) bool { return s.image().TopicByID(p.topic) == nil || led(p) })

@@ -202,7 +202,7 @@ type leadership struct {
 	leader, epoch int32
 	replicas      []int32
 	isr, offline  []int32
-	electing      bool // there is no leader, but a majority is alive to elect one
+	electing      bool // a leader is being elected or appointed
 }
 
 // leaderships describes the partitions of one response. A response may have hundreds of thousands, so each broker is
@@ -253,9 +253,11 @@ func (x *leaderships) replicas(p *meta.Partition, leader int32) []int32 {
 func (x *leaderships) of(t *meta.Topic, p *meta.Partition) leadership {
 	l := leadership{leader: -1, epoch: -1, offline: []int32{}}
 	who, inSync := x.s.node.Leadership(t, p)
+	who, current := x.s.node.ClientLeader(t, p, who)
+	l.electing = !current
 	if who.Node >= 0 {
 		l.epoch = who.Epoch
-		if x.alive[who.Node] {
+		if x.alive[who.Node] && (current || slices.Contains(inSync, who.Node)) {
 			l.leader = who.Node
 		}
 	}

@@ -47,6 +47,8 @@ type Node interface {
 	Leader(t meta.TopicID, p int32) (cluster.Leader, bool)
 	InSync(t meta.TopicID, p int32) []int32
 	Leadership(t *meta.Topic, p *meta.Partition) (leader cluster.Leader, inSync []int32)
+	// ClientLeader converts a leader to what a client may be told. While current is false, that is its predecessor.
+	ClientLeader(t *meta.Topic, p *meta.Partition, l cluster.Leader) (_ cluster.Leader, current bool)
 
 	CreateTopics(ctx context.Context, specs []cluster.TopicSpec, validateOnly bool) ([]*meta.Topic, []error)
 	DeleteTopics(ctx context.Context, ids []meta.TopicID) []error

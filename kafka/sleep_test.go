@@ -235,3 +235,42 @@ func TestTransactionsInASleepingPartition(t *testing.T) {
 		})
 	}
 }
+
+// Rule E1: the first response that names a new stand-in has a higher epoch, which the stand-in accepts.
+func TestRuleE1MetadataNamesAStandInWithANewEpoch(t *testing.T) {
+	t.Parallel()
+	x := newSleepyTopic(t, 4)
+	x.produce(2, 0)
+	wakes := x.awaitAsleep()
+	describe := func() []kmsg.MetadataResponseTopicPartition {
+		resp, err := x.cl.Broker(2).Request(x.ctx, kmsg.NewPtrMetadataRequest())
+		testkit.Must(t, err)
+		return resp.(*kmsg.MetadataResponse).Topics[0].Partitions
+	}
+	before, fetch := describe(), fetchOf("t", x.id, 0, x.all...)
+	x.nodes[0].HandOver(x.ctx)
+	testkit.Until(t, "broker 2 leads all partitions", func() bool {
+		moved := 0
+		for i, p := range describe() {
+			if p.Leader != 2 {
+				continue
+			}
+			if before[i].Leader != 2 && p.LeaderEpoch <= before[i].LeaderEpoch {
+				t.Fatalf("%+v follows %+v", p, before[i])
+			}
+			fetch.Topics[0].Partitions[i].CurrentLeaderEpoch = p.LeaderEpoch
+			moved++
+		}
+		return moved == len(before)
+	})
+	resp, err := x.cl.Broker(2).Request(x.ctx, fetch)
+	testkit.Must(t, err)
+	for _, p := range resp.(*kmsg.FetchResponse).Topics[0].Partitions {
+		if p.ErrorCode != 0 {
+			t.Errorf("a fetch with the new epoch: %+v", p)
+		}
+	}
+	if n := x.awaitAsleep() - wakes; n != 0 {
+		t.Errorf("the new epochs woke %d replicas", n)
+	}
+}

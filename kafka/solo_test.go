@@ -138,6 +138,10 @@ func (n *soloNode) Leader(t meta.TopicID, p int32) (cluster.Leader, bool) {
 	return cluster.Leader{Node: 1, Epoch: epoch}, ok
 }
 
+func (n *soloNode) ClientLeader(_ *meta.Topic, _ *meta.Partition, l cluster.Leader) (cluster.Leader, bool) {
+	return l, true
+}
+
 func (n *soloNode) Leadership(t *meta.Topic, p *meta.Partition) (cluster.Leader, []int32) {
 	if leader, ok := n.Leader(t.ID, p.ID); ok {
 		return leader, nil

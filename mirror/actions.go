@@ -306,7 +306,7 @@ func (s *Service) delete(ctx context.Context, a *action) error {
 		return err
 	}
 	a.result.Mirror = *status
-	var copies []meta.Command
+	var copies []meta.TopicID
 	err = s.apply(ctx, a, func(img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) error {
 		if m.Reverse != "" {
 			return fmt.Errorf("mirror %s is being reversed; wait for that, or run `balsa mirror cancel %[1]s`", m.Name)
@@ -315,7 +315,7 @@ func (s *Service) delete(ctx context.Context, a *action) error {
 		draft := meta.NewDraft(img)
 		copies = nil
 		for _, t := range topics {
-			copies = append(copies, meta.DeleteTopic{ID: t.ID})
+			copies = append(copies, t.ID)
 			_, _ = draft.Apply(meta.DeleteTopic{ID: t.ID}) // the topic is in the image
 		}
 		_, err := draft.Apply(meta.DeleteMirror{Name: m.Name})
@@ -325,7 +325,7 @@ func (s *Service) delete(ctx context.Context, a *action) error {
 	if err != nil || a.DryRun {
 		return err
 	}
-	if err := cmp.Or(s.node.Change(ctx, copies...)...); err != nil {
+	if err := cmp.Or(s.node.DeleteTopics(ctx, copies)...); err != nil {
 		return err
 	}
 	return s.node.Change(ctx, meta.DeleteMirror{Name: a.Name})[0]

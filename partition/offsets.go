@@ -171,7 +171,7 @@ func (p *Partition) EpochEnd(ctx context.Context, epoch int32) (int32, int64, er
 func (p *Partition) epochEnd(epoch int32) (e int32, end int64, sure bool) {
 	hw := p.HighWatermark()
 	if now, ok := p.Leading(); ok {
-		if epoch == now {
+		if epoch == now || p.appointedSince(now, epoch) {
 			return epoch, hw, false
 		}
 		if epoch > now {

@@ -89,6 +89,8 @@ type Options struct {
 	// NewTransport registers the replica with the broker's transport. p is ready to be used as a transport.Group.
 	NewTransport func(p *Partition) (raft.Transport, error)
 	Config       func() config.Topic
+	// AppointedEpoch returns the highest leader epoch with which a stand-in was appointed, or 0. It may be nil.
+	AppointedEpoch func() int32
 	// DiskFull returns an error that wraps ErrDiskFull while produce requests must be rejected for lack of disk space
 	// (safety rule 14).
 	DiskFull func() error

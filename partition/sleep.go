@@ -84,6 +84,9 @@ type sleepState struct {
 	early     atomic.Bool                 // see SleepEarly
 	idleSince atomic.Int64                // when the loop first saw the log end at idleIndex, in Unix ns
 
+	// firstSleep is the term since which every election up to point was a wake. It is 0 until the replica falls asleep.
+	firstSleep atomic.Uint64
+
 	// Guarded by Partition.mu.
 	told       *SleepPoint // the point at which this follower should fall asleep
 	polledTerm uint64      // the term of the last entry at polledAt; see Polled
@@ -263,6 +266,7 @@ func (p *Partition) fallAsleep(at *SleepPoint, leads bool) bool {
 		p.setPhase(phaseRunning)
 		return false
 	}
+	p.noteSleep(at)
 	p.sleep.point.Store(at)
 	if leads {
 		p.sleep.presumed.Store(&presumption{at: at})

@@ -55,13 +55,14 @@ func (p *Partition) continues(earlier, term uint64) bool {
 }
 
 // CheckEpoch compares a client's leader epoch with that of the serving leader, which it returns. Epoch -1 matches any
-// epoch, and so does an older epoch since which this replica has led (see LeadsSince).
+// epoch, and so does an older epoch since which this replica has led (see LeadsSince). A stand-in also accepts the
+// epoch of its appointment.
 func (p *Partition) CheckEpoch(asked int32) (int32, error) {
 	epoch, err := p.serving()
 	if err != nil {
 		return -1, err
 	}
-	if asked >= 0 && p.continues(uint64(asked), uint64(epoch)) {
+	if asked >= 0 && (p.continues(uint64(asked), uint64(epoch)) || p.appointedSince(epoch, asked)) {
 		return epoch, nil
 	}
 	return epoch, checkEpoch(asked, epoch)

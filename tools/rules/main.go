@@ -43,7 +43,8 @@ type removal struct {
 }
 
 // rule is the number of a rule. The rules of queues are offset by q, those of share groups by sh, those of
-// sleeping partitions by sl, those of RocketMQ by rq, those of mirrors by mi, and those of object storage by ti.
+// sleeping partitions by sl, those of RocketMQ by rq, those of mirrors by mi, those of object storage by ti, and those
+// of leader epochs by ep.
 type rule int
 
 const (
@@ -53,10 +54,11 @@ const (
 	rq rule = 400
 	mi rule = 500
 	ti rule = 600
+	ep rule = 700
 )
 
 // prefixes has the letter of each hundred of rules.
-var prefixes = []string{"", "Q", "S", "L", "R", "M", "T"}
+var prefixes = []string{"", "Q", "S", "L", "R", "M", "T", "E"}
 
 func (r rule) String() string { return prefixes[r/q] + strconv.Itoa(int(r%q)) }
 
@@ -66,7 +68,7 @@ func (r *rule) Set(s string) error {
 	hundred := slices.Index(prefixes, strings.TrimSuffix(s, digits))
 	n, err := strconv.ParseUint(digits, 10, 8)
 	if err != nil || hundred < 0 || n == 0 || rule(n) >= q {
-		return errors.New("want a number such as 15, Q1, S1, L1, R1, M1 or T1")
+		return errors.New("want a number such as 15, Q1, S1, L1, R1, M1, T1 or E1")
 	}
 	*r = rule(hundred)*q + rule(n)
 	return nil

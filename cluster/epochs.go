@@ -1,0 +1,198 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/leaders"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/transport"
+	"github.com/balsa-broker/balsa/partition"
+)
+
+// Kafka's clients expect each new leader to have a higher epoch. An elected leader has its Raft term. A stand-in is not
+// elected, so the controller appoints it with an epoch of its own when a client asks for it (docs/design/epochs.md).
+
+const (
+	// maxAppointments keeps a command below 1 MiB.
+	maxAppointments = 20_000
+	// deletionMargin covers the elections that the broker which deletes a topic has not heard of. The replicas stop one
+	// after the other, so the last ones may still elect a leader.
+	deletionMargin = 10
+)
+
+func supportsAppointments(img *meta.Image) bool {
+	return img.Feature(meta.FeatureBalsa) >= meta.EpochLevel
+}
+
+// ClientLeader converts a result of Leader or Leadership to the leader and epoch that a Kafka client may be told (rule
+// E1). If the leader has no epoch of its own yet, ClientLeader returns its predecessor and false. The caller should then
+// ask again after some milliseconds. ClientLeader does not block.
+func (n *Node) ClientLeader(t *meta.Topic, p *meta.Partition, l Leader) (_ Leader, current bool) {
+	img, key := n.Image(), meta.PartitionKey{Topic: t.ID, Partition: p.ID}
+	if l.Node < 0 || t.InMemory() || !supportsAppointments(img) {
+		return l, true
+	}
+	entry, _ := n.leaders.Get(key)
+	elected := lastElected(p, entry)
+	if elected.Epoch != l.Epoch { // the entry is newer than l
+		l = elected
+	}
+	appointed := img.Appointment(key)
+	last := elected
+	if appointed.Epoch > elected.Epoch {
+		last = Leader(appointed)
+	}
+	// An election and a concurrent appointment have given the same epoch to two brokers.
+	contested := appointed.Epoch == elected.Epoch && appointed.Node != elected.Node
+	switch {
+	case entry != nil && entry.Asleep == nil:
+		if elected.Epoch < appointed.MinTerm(elected.Node) { // see repeatOutdatedElection
+			return Leader(appointed), false
+		}
+		return elected, true
+	case last.Node == l.Node && !contested:
+		return last, true
+	}
+	n.appointer.request(key, meta.Appointment{Node: l.Node, Epoch: last.Epoch + 1})
+	if n.appointer.overdue.Load() {
+		return Leader{Node: l.Node, Epoch: last.Epoch}, true
+	}
+	return last, false
+}
+
+// lastElected returns a partition's last elected leader. entry is its entry in the leader table, or nil. An unwritten
+// partition counts as led by its first replica.
+func lastElected(p *meta.Partition, entry *leaders.Leadership) Leader {
+	if entry == nil {
+		return Leader{Node: p.Initial[0].Node, Epoch: partition.UnwrittenEpoch}
+	}
+	return Leader{Node: entry.Node, Epoch: entry.Epoch}
+}
+
+// lastEpoch returns an upper bound of the leader epochs that clients have seen in a topic that is being deleted (rule
+// E3). It returns 0 if the metadata cannot store that.
+func (n *Node) lastEpoch(img *meta.Image, id meta.TopicID) (epoch int32) {
+	t := img.TopicByID(id)
+	if t == nil || t.InMemory() || !supportsAppointments(img) {
+		return 0
+	}
+	for i := range t.Partitions {
+		key := meta.PartitionKey{Topic: id, Partition: int32(i)}
+		entry, _ := n.leaders.Get(key)
+		epoch = max(epoch, lastElected(&t.Partitions[i], entry).Epoch, img.Appointment(key).Epoch)
+	}
+	return epoch + deletionMargin
+}
+
+// appointer proposes the appointments that this broker's clients wait for. One command is in flight at a time.
+type appointer struct {
+	node    *Node
+	pending chan struct{}
+	// overdue is set while the controller is slow or has no majority. Clients are then sent to stand-ins that have no
+	// new epoch yet, because partitions must not depend on the controller.
+	overdue atomic.Bool
+
+	mu     sync.Mutex // guards wanted
+	wanted map[meta.PartitionKey]meta.Appointment
+}
+
+// request queues an appointment. It does not block.
+func (a *appointer) request(key meta.PartitionKey, want meta.Appointment) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.wanted == nil {
+		a.wanted = map[meta.PartitionKey]meta.Appointment{}
+		signal(a.pending)
+	}
+	a.wanted[key] = want
+}
+
+func (a *appointer) run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-a.pending:
+			for some := range slices.Chunk(a.take(), maxAppointments) {
+				a.propose(ctx, meta.Appoint{Partitions: some})
+			}
+		}
+	}
+}
+
+// take empties the queue. It omits the partitions that have reached the wanted epoch in the meantime.
+func (a *appointer) take() (list []meta.PartitionAppointment) {
+	a.mu.Lock()
+	wanted := a.wanted
+	a.wanted = nil
+	a.mu.Unlock()
+	img := a.node.Image()
+	for key, want := range wanted {
+		entry, elected := a.node.leaders.Get(key)
+		if img.Appointment(key).Epoch < want.Epoch && (!elected || entry.Epoch < want.Epoch) {
+			list = append(list, meta.PartitionAppointment{PartitionKey: key, Appointment: want})
+		}
+	}
+	return list
+}
+
+// propose commits a command, however long that takes. A client that was sent to a stand-in without a new epoch needs a
+// higher epoch even if the previous leader has returned by then.
+func (a *appointer) propose(ctx context.Context, cmd meta.Appoint) {
+	n, result := a.node, make(chan error, 1)
+	n.wg.Go(func() {
+		_, err := n.ctl.Propose(ctx, cmd)
+		result <- err
+	})
+	var err error
+	select {
+	case err = <-result:
+	case <-time.After(n.timing.Silence):
+		a.overdue.Store(true)
+		err = <-result
+	}
+	a.overdue.Store(err != nil)
+	if err != nil && ctx.Err() == nil {
+		n.log.Debug("Appointing stand-ins", "partitions", len(cmd.Partitions), "err", err)
+	}
+}
+
+// campaigner is the transport as the failover driver uses it. Its elections skip the terms that appointments have taken
+// (rule E2).
+type campaigner struct {
+	*transport.Mux
+	node *Node
+}
+
+func (c campaigner) TimeoutNow(id uint64) error {
+	if r, ok := c.node.replicas.get(id); ok {
+		before := uint64(max(c.node.Image().Appointment(r.key).MinTerm(c.node.self)-1, 0))
+		if ra := r.Raft(); ra != nil && ra.CurrentTerm() < before {
+			if err := c.RaiseTerm(id, before); err != nil {
+				return err
+			}
+		}
+	}
+	return c.Mux.TimeoutNow(id)
+}
+
+// repeatOutdatedElection makes a local leader campaign again if an appointment has taken its term (rule E2). That happens
+// if the appointment was concurrent with the election, or if Raft's own timer started the election. It does not block.
+func (n *Node) repeatOutdatedElection(r *replica, term int32) {
+	if term >= n.Image().Appointment(r.key).MinTerm(n.self) || r.repeating.Swap(true) {
+		return
+	}
+	n.wg.Go(func() {
+		defer r.repeating.Store(false)
+		if p := r.Partition(); p == nil || !p.Leads(uint64(term)) {
+			return
+		}
+		if err := (campaigner{n.mux, n}).TimeoutNow(r.Self.ID); err != nil {
+			n.log.Debug("Repeating an election", "topic", r.topic, "partition", r.key.Partition, "err", err)
+		}
+	})
+}
