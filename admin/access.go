@@ -15,6 +15,7 @@ import (
 // a route that is public or checks permissions itself. Only super users may use a route that is not listed.
 var routePermissions = map[string]kmsg.ACLOperation{
 	"GET /{$}": 0, "GET /healthz": 0, "GET /readyz": 0, "GET " + manualRoot: 0, "GET " + manualRoot + "/{page...}": 0,
+	"GET " + api.InSyncProbe: 0, "GET /v1/safety": kmsg.ACLOperationDescribe,
 
 	"GET /metrics": kmsg.ACLOperationDescribe, "GET /metrics/kafka": kmsg.ACLOperationDescribe,
 	"GET /v1/cluster": kmsg.ACLOperationDescribe, "GET /v1/traffic": kmsg.ACLOperationDescribe, "GET /v1/metadata": kmsg.ACLOperationDescribe,

@@ -29,3 +29,10 @@ func (s *Server) broker(do api.BrokerAction) http.HandlerFunc {
 		writeResult(w, answer, err)
 	}
 }
+
+// safety responds with the brokers that can stop now.
+func (s *Server) safety(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), brokerTimeout)
+	defer cancel()
+	writeResult(w, s.o.Safety(ctx), nil)
+}

@@ -25,5 +25,5 @@ func (s *Server) Serve(socket net.Listener) error {
 // isHealthCheck reports whether a request is a health probe from a supervisor or load balancer. A request with a body
 // never counts as a probe.
 func isHealthCheck(r *http.Request) bool {
-	return (r.URL.Path == "/healthz" || r.URL.Path == "/readyz") && r.ContentLength == 0
+	return isProbe(r.URL.Path) && r.ContentLength == 0
 }

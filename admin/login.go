@@ -17,7 +17,7 @@ import (
 type Security struct {
 	Guard *auth.Guard // required if TLS or Login is set
 	TLS   bool
-	// Login requires authentication by password, OAuth token or certificate on every path except /healthz and /readyz.
+	// Login requires authentication by password, OAuth token or certificate on every path except the probes.
 	// It requires TLS.
 	Login bool
 }
@@ -29,7 +29,7 @@ func (s Security) authenticate(next http.Handler, log *slog.Logger) http.Handler
 		return next
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/healthz" || r.URL.Path == "/readyz" { // supervisors and load balancers have no credentials
+		if isProbe(r.URL.Path) {
 			next.ServeHTTP(w, r)
 			return
 		}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -63,6 +64,7 @@ func newSecuredPort(t *testing.T, set map[string]string) *securedPort {
 	p.guard = auth.New(auth.Options{Config: func() *config.Broker { return c }, Image: func() *meta.Image { return img }})
 	encrypted, login := c.HTTPSecurity()
 	s := New(Options{
+		InSync:   func(context.Context) error { return nil },
 		Status:   func(StatusQuery) any { return map[string]int{"controller": 2} },
 		Security: Security{Guard: p.guard, TLS: encrypted, Login: login},
 	})
@@ -145,6 +147,8 @@ func TestLogin(t *testing.T) {
 	}{
 		{"/healthz", "", "", 200, "ok"},
 		{"/readyz", "", "", 200, "ready"},
+		{"/readyz/in-sync", "", "", 200, "ready"},
+		{"/v1/safety", "", "", 401, "asks for a user"},
 		{"/healthz", "alice:wrong", "", 200, "ok"},
 		{"/v1/cluster", "", "", 401, "asks for a user"},
 		{"/", "", "", 401, "asks for a user"},

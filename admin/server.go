@@ -44,6 +44,10 @@ type Options struct {
 	// Ready returns the reason why the broker cannot serve clients now, or nil. It must not block. If Ready is nil,
 	// /readyz always succeeds.
 	Ready func() error
+	// InSync provides api.InSyncProbe. It is like Ready, but also fails while the broker's replicas lag.
+	InSync func(context.Context) error
+	// Safety provides /v1/safety.
+	Safety func(context.Context) *api.Safety
 	// Registry provides /metrics.
 	Registry prometheus.Gatherer
 	// Status provides /v1/cluster.
@@ -157,6 +161,12 @@ func (s *Server) routes() http.Handler {
 	mux.HandleFunc("GET /readyz", s.readyz)
 	mux.HandleFunc("GET "+manualRoot, s.manual)
 	mux.HandleFunc("GET "+manualRoot+"/{page...}", s.manual)
+	if s.o.InSync != nil {
+		mux.HandleFunc("GET "+api.InSyncProbe, s.inSync)
+	}
+	if s.o.Safety != nil {
+		mux.HandleFunc("GET /v1/safety", s.safety)
+	}
 	if s.o.Registry != nil {
 		mux.Handle("GET /metrics", promhttp.HandlerFor(s.o.Registry, promhttp.HandlerOpts{
 			MaxRequestsInFlight: maxScrapes,
@@ -252,22 +262,9 @@ func (s *Server) management(w http.ResponseWriter, r *http.Request) {
 
 func (s *Server) index(w http.ResponseWriter, _ *http.Request) {
 	writeText(w, http.StatusOK, "balsa "+s.o.Version+"\n\n/healthz  the process is alive\n/readyz   it serves clients, or why not\n"+
+		api.InSyncProbe+"  it is ready, and its replicas have caught up\n"+
 		"/metrics  for Prometheus\n/metrics/kafka  a series per partition and group, as kafka_exporter has them\n/v1/cluster  brokers, controller, partitions as this broker sees them\n/v1/config  settings in force\n"+
 		manualRoot+"  the manual\n/console  the console, for browsers\n")
-}
-
-// healthz is the liveness probe. It succeeds as long as the process runs, regardless of the state of the cluster.
-func (s *Server) healthz(w http.ResponseWriter, _ *http.Request) { writeText(w, http.StatusOK, "ok\n") }
-
-// readyz is the readiness probe for load balancers.
-func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
-	if s.o.Ready != nil {
-		if err := s.o.Ready(); err != nil {
-			writeText(w, http.StatusServiceUnavailable, "not ready: "+err.Error()+"\n")
-			return
-		}
-	}
-	writeText(w, http.StatusOK, "ready\n")
 }
 
 func writeText(w http.ResponseWriter, status int, body string) {

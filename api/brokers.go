@@ -61,10 +61,15 @@ type BrokerState struct {
 	// each with its reason.
 	Waiting int            `json:"waiting"`
 	Waits   []meta.Waiting `json:"waits,omitempty"`
+	// Safety says whether the broker can stop. It is set only while the broker is drained and alive.
+	Safety *BrokerSafety `json:"safety,omitempty"`
 }
 
 // Done reports whether the broker has no drain or decommission in progress. The operation may have finished, or another
-// operator may have canceled it.
+// operator may have canceled it. A drain is finished when the broker can stop.
 func (s *BrokerState) Done() bool {
+	if s.Safety != nil && !s.Safety.CanStop {
+		return false
+	}
 	return s.State == StateActive || s.State == StateDrained || s.State == StateDecommissioned
 }

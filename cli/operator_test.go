@@ -50,6 +50,10 @@ func TestClusterStatus(t *testing.T) {
 // A broker without a controller accepts no Kafka clients, but its HTTP port reports the missing voters.
 func TestStatusOfBrokerWithoutController(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/safety" {
+			_ = json.NewEncoder(w).Encode(api.Safety{Unknown: "no current metadata"})
+			return
+		}
 		_ = json.NewEncoder(w).Encode(api.ClusterStatus{Controller: -1, Brokers: []api.BrokerStatus{
 			{ID: 1, Alive: true, Voter: true}, {ID: 2, Voter: true}, {ID: 3, Voter: true},
 		}})

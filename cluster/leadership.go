@@ -33,7 +33,8 @@ func (n *Node) electedLeader(entry *leaders.Leadership) (Leader, bool) {
 }
 
 // InSync returns the in-sync replicas as the leader last announced them. For a sleeping partition it omits those that
-// have since failed or whose broker is down. The caller must not change the slice.
+// have since failed or whose broker is down. Without a leader, no replica is known to be in sync. The caller must not
+// change the slice.
 func (n *Node) InSync(t meta.TopicID, p int32) []int32 {
 	topic, mp, ok := n.Image().Lookup(t, p)
 	if !ok {
@@ -51,8 +52,10 @@ func (n *Node) Leadership(t *meta.Topic, p *meta.Partition) (leader Leader, inSy
 	case ok && entry.Resigned:
 		return noLeader, nil
 	case ok && entry.Asleep == nil:
-		l, _ := n.electedLeader(entry)
-		return l, entry.InSync
+		if l, alive := n.electedLeader(entry); alive {
+			return l, entry.InSync
+		}
+		return noLeader, nil
 	case t.InMemory():
 		l, _ := n.temporaryLeader(t, p.ID)
 		return l, []int32{t.Queue.Broker}

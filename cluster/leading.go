@@ -7,7 +7,6 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/leaders"
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -28,31 +27,57 @@ func (n *Node) onLeader(r *replica, p *partition.Partition, leading bool, epoch 
 	n.failover.Kick()
 }
 
+// wonElection is an election that a local replica has won and announced.
+type wonElection struct {
+	epoch int32
+	at    time.Time
+}
+
 // announceLeader announces that a local replica has been elected.
 func (n *Node) announceLeader(r *replica, p *partition.Partition, epoch int32) {
 	r.HadLeader.Store(true)
-	inSync := n.liveVoters(r.key, p)
-	n.announce.Announce(&leaders.Leadership{Key: r.key, Node: n.self, Epoch: epoch, Seq: 1, InSync: inSync})
+	r.elected.Store(&wonElection{epoch, time.Now()})
+	n.announceUntilInSync(r, p, epoch, firstRecheck)
 	n.sleep.starts.elected(r)
 	n.failover.Kick()
 	n.Balancer.wakeDrain(n.Image())
 }
 
-// liveVoters returns the brokers that a new leader announces as in sync before all followers have responded. It
-// excludes a broker that returned with an empty disk: that broker's old replica is lost, and its new replica is not a
-// voter yet.
-func (n *Node) liveVoters(k meta.PartitionKey, p *partition.Partition) (nodes []int32) {
-	img := n.Image()
-	_, mp, ok := img.Lookup(k.Topic, k.Partition)
-	if !ok {
-		return nil
+// A new leader checks again for followers that have answered, after pauses that double between these limits.
+const (
+	firstRecheck = 5 * time.Millisecond
+	lastRecheck  = 500 * time.Millisecond
+)
+
+// announceUntilInSync announces a new leader's in-sync set. While a live voter is missing, it does so again after a
+// pause, because a healthy follower answers long before the next pass of leadersLoop.
+func (n *Node) announceUntilInSync(r *replica, p *partition.Partition, epoch int32, pause time.Duration) {
+	nodes := n.announceInSync(r, p, epoch)
+	missing := func(v partition.Replica) bool { return n.Alive(v.Node) && !slices.Contains(nodes, v.Node) }
+	if pause > lastRecheck || !slices.ContainsFunc(p.Voters(), missing) {
+		return
 	}
-	voters := p.Voters()
-	for _, x := range preference(img, mp) {
-		if b := img.Brokers[x.Node]; b != nil && n.aliveAs(x.Node, b.Incarnation) && slices.Contains(voters, x) {
-			nodes = append(nodes, x.Node)
+	time.AfterFunc(pause, func() {
+		if now, leading := p.Leading(); leading && now == epoch && !p.Asleep() && n.ctx.Err() == nil {
+			n.announceUntilInSync(r, p, epoch, 2*pause)
 		}
+	})
+}
+
+// announceInSync announces an elected leader with its in-sync set, unless the leader table has both. It returns the
+// set.
+func (n *Node) announceInSync(r *replica, p *partition.Partition, epoch int32) []int32 {
+	// The entry is read first, so that a concurrent call with a newer set is not overruled.
+	l, ok := n.leaders.Get(r.key)
+	inSync := slices.DeleteFunc(p.InSync(), func(x partition.Replica) bool { return n.unconfirmed(r, p, x) })
+	nodes, seq := inSyncNodes(r, inSync), uint32(1)
+	if ok && l.Epoch == epoch {
+		if l.Node == n.self && slices.Equal(l.InSync, nodes) {
+			return nodes
+		}
+		seq = l.Seq + 1
 	}
+	n.announce.Announce(&leaders.Leadership{Key: r.key, Node: n.self, Epoch: epoch, Seq: seq, InSync: nodes})
 	return nodes
 }
 
@@ -75,21 +100,10 @@ func (n *Node) leadersLoop(ctx context.Context) {
 				continue
 			}
 			epoch, leading := p.Leading()
-			if !leading || p.Asleep() {
-				continue
+			if won := r.elected.Load(); leading && !p.Asleep() && won != nil && won.epoch == epoch {
+				n.repeatOutdatedElection(r, epoch)
+				n.announceInSync(r, p, epoch)
 			}
-			n.repeatOutdatedElection(r, epoch)
-			nodes := inSyncNodes(r,
-				slices.DeleteFunc(p.InSync(), func(x partition.Replica) bool { return n.unconfirmed(r, x) }))
-			l, ok := n.leaders.Get(r.key)
-			if ok && l.Node == n.self && l.Epoch == epoch && slices.Equal(l.InSync, nodes) && !l.Resigned {
-				continue
-			}
-			seq := uint32(1)
-			if ok && l.Epoch == epoch {
-				seq = l.Seq + 1
-			}
-			n.announce.Announce(&leaders.Leadership{Key: r.key, Node: n.self, Epoch: epoch, Seq: seq, InSync: nodes})
 		}
 		if time.Since(last) >= n.timing.AntiEntropy {
 			last = time.Now()
@@ -102,14 +116,28 @@ func (n *Node) leadersLoop(ctx context.Context) {
 // caught up. That broker may have restarted, even with an empty disk, so a rolling restart must not rely on the
 // follower's earlier state. The check of min.insync.replicas still counts such a follower, because a connection may
 // break only briefly.
-func (n *Node) unconfirmed(r *replica, x partition.Replica) bool {
-	at, ok := n.links.Load(x.Node)
-	e := r.endpoint.Load()
-	if !ok || e == nil || x == r.Self {
+//
+// A follower that has not answered since a wake stays in sync if it was in sync while the group slept.
+func (n *Node) unconfirmed(r *replica, p *partition.Partition, x partition.Replica) bool {
+	if x == r.Self {
 		return false
 	}
-	_, last, _ := e.Progress(x.ID)
-	return last.Before(at.(time.Time))
+	if p.PresumedInSync(x) {
+		_, mp, ok := n.Image().Lookup(r.key.Topic, r.key.Partition)
+		view := n.sleep.brokers.view()
+		if ok {
+			_, ok = view.usable(mp, x)
+		}
+		return !ok || view[x.Node].offer != offerReady || n.linkChanged(x.Node, r.elected.Load().at)
+	}
+	_, caughtUp, _ := r.progress(x.ID)
+	return n.linkChanged(x.Node, caughtUp)
+}
+
+// linkChanged reports whether the connection to a broker was lost or established after a time.
+func (n *Node) linkChanged(node int32, since time.Time) bool {
+	at, ok := n.links.Load(node)
+	return ok && since.Before(at.(time.Time))
 }
 
 // inSyncNodes returns the brokers of the in-sync replicas, in the order of the metadata.

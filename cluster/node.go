@@ -79,6 +79,7 @@ type Node struct {
 	cleaner    *cleaner
 	throttler  *throttler
 	appointer  *appointer
+	surveys    *surveyor
 
 	kafka     atomic.Pointer[ServeForwarded]
 	onChange  atomic.Pointer[func(context.Context)]
@@ -173,6 +174,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	}
 	n.newComponents()
 	n.appointer = &appointer{node: n, pending: make(chan struct{}, 1)}
+	n.surveys = newSurveyor(n)
 	if err = n.join(ctx); err != nil {
 		return nil, err
 	}
@@ -188,6 +190,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	}
 	n.wg.Go(func() { n.disk.watch(n.ctx, n.timing.Disk) })
 	n.wg.Go(func() { n.probeDisk(n.ctx) })
+	n.wg.Go(func() { n.surveys.run(n.ctx) })
 	n.wg.Go(func() {
 		select {
 		case <-n.ctl.Failed():

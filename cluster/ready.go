@@ -8,6 +8,9 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
+// ErrControllerElection means that a broker which had joined knows no controller, but that one can be elected.
+var ErrControllerElection = errors.New("no controller is known: one is being elected")
+
 // Ready returns nil if the broker has joined, is not isolated and has opened its replicas, except those that sleep.
 // Failed replicas are ignored; Status reports them.
 func (n *Node) Ready() error {
@@ -64,6 +67,9 @@ func (n *Node) Joined() error {
 		}
 		select {
 		case <-n.gossip.Asked:
+			if isolated, _ := n.Isolated(); n.registered.Load() && !isolated && n.majorityLost() == nil {
+				return ErrControllerElection
+			}
 			return errors.New("no controller is known")
 		default:
 			return errors.New("no controller is known, and no address in --join has answered: the broker does not " +

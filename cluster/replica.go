@@ -26,6 +26,8 @@ type replica struct {
 	overruled atomic.Bool // another replica's log was chosen for recovery; see func overruled
 	repeating atomic.Bool // see Node.repeatOutdatedElection
 
+	elected atomic.Pointer[wonElection] // the last one, or nil
+
 	stands atomic.Bool // the replica is the stand-in of its sleeping partition
 	// nextYield is the earliest Unix time, in ns, at which starter.yieldToBacklog may put the replica to sleep again.
 	nextYield atomic.Int64

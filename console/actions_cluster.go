@@ -81,6 +81,13 @@ func onBroker(action api.BrokerAction, says, verb string, flags ...string) func(
 				return sentence(operations.BrokerLine(after)), nil
 			},
 		}
+		if action == api.Drain {
+			var safety api.Safety
+			if err := v.local("/v1/safety", &safety); err != nil {
+				return nil, err
+			}
+			c.Says += " It " + operations.StopText(new(safety.Of(int32(id)))) + "."
+		}
 		c.row(id, s.State, s.Leads, s.Replicas)
 		return c, nil
 	}

@@ -52,6 +52,10 @@ func brokerOperations() []operation {
 			about:   "Brokers, controller, unhealthy partitions and local replicas, as this broker sees them.",
 			answers: answer[api.ClusterStatus](), query: query("local", "partitions", "topic", "offset"),
 		},
+		{
+			pattern: "GET /v1/safety", about: "Which brokers can stop now, and what would stop with each.",
+			answers: answer[api.Safety](),
+		},
 		{pattern: "GET /v1/config", about: "The effective settings, without secrets.", answers: answer[[]api.SettingStatus]()},
 		{pattern: "GET /v1/traffic", about: "Counters of records and bytes, and the lag of the groups that this broker coordinates.", answers: answer[server.Traffic]()},
 		{pattern: "GET /v1/pulse", about: "The rates and the load of this broker, and its stuck consumers.", answers: answer[api.Pulse](), query: query("curves", "topics", "groups", "queue")},

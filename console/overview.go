@@ -141,7 +141,9 @@ func (v *visit) status() (*operations.Status, error) {
 	if err := v.local("/v1/cluster?local=false", &known); err != nil {
 		return nil, err
 	}
-	return operations.StatusOf(&known), nil
+	s := operations.StatusOf(&known)
+	s.Safety = &api.Safety{Unknown: "this broker does not serve clients"}
+	return s, nil
 }
 
 // DiskFull reports whether the disk of any live broker is full.

@@ -38,6 +38,7 @@ func TestMonitoringWakesNothing(t *testing.T) {
 	paths := []string{
 		"/readyz", "/metrics/kafka", "/v1/cluster", "/v1/traffic", "/v1/pulse?topics=true&queue=jobs", "/v1/metadata",
 		"/api/overview", "/api/queues", "/api/queues/%2F/jobs", "/api/queue-totals", "/api/vhosts",
+		"/readyz/in-sync", "/v1/safety",
 	}
 	for _, view := range []string{
 		"overview", "topics", "topics?sort=size", "topic?topic=orders", "messages?topic=orders", "groups",

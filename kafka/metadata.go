@@ -267,7 +267,7 @@ func (x *leaderships) of(t *meta.Topic, p *meta.Partition) leadership {
 		switch {
 		case !x.alive[node]:
 			l.offline = append(l.offline, node)
-		case len(inSync) == 0 || slices.Contains(inSync, node) || node == l.leader:
+		case slices.Contains(inSync, node) || node == l.leader:
 			l.isr = append(l.isr, node)
 		}
 	}

@@ -28,6 +28,9 @@ func BrokerLine(s *api.BrokerState) string {
 	if s.Waiting > 0 {
 		line += fmt.Sprintf("; %d blocked, the first: %s", s.Waiting, WaitLine(s, 0))
 	}
+	if s.Safety != nil {
+		line += "; it " + StopText(s.Safety)
+	}
 	return line
 }
 

@@ -32,6 +32,7 @@ type Finding struct {
 // line that reaches the same brokers.
 func (r *Status) Diagnose(now time.Time, program string, command func(string) string) {
 	slices.SortFunc(r.Brokers, func(a, b Broker) int { return cmp.Compare(a.ID, b.ID) })
+	r.applySafety()
 	d := &diagnosis{r: r, now: now, program: program, command: command, up: map[int32]bool{}}
 	for _, b := range r.Brokers {
 		d.up[b.ID] = b.Up
@@ -42,6 +43,7 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 	d.leaderless()
 	d.damaged()
 	d.underReplicated()
+	d.unconfirmed()
 	d.security()
 	d.refusedPeers()
 	d.unauthenticated()
@@ -64,6 +66,7 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 		}
 	}
 	d.inProgress()
+	d.tooFewReplicas()
 	d.mirrorNotes()
 	r.Diagnosis = d.found
 }
@@ -124,7 +127,10 @@ func (d *diagnosis) brokersDown() {
 		if !b.Down.IsZero() {
 			f.Says = fmt.Sprintf("Broker %d is down, for %s.", b.ID, max(0, d.now.Sub(b.Down)).Truncate(time.Second))
 		}
-		if !d.noQuorum {
+		if b.NotWorking {
+			f.Says = fmt.Sprintf("Broker %d runs, but has not shown that it works.", b.ID)
+			f.Next = []string{"unless it is just starting, check its log, its disk and its cluster port"}
+		} else if !d.noQuorum {
 			f.Start = true
 			f.Next = []string{"start it at " + b.Address, "if it is lost for good: " + d.command(fmt.Sprintf("cluster decommission %d", b.ID))}
 		}

@@ -80,6 +80,9 @@ type Status struct {
 	// Access is the state of authorization on one broker, or nil if no broker reports it.
 	Access *api.AccessStatus `json:"access,omitempty"`
 
+	// Safety says which brokers can stop. It is nil if no broker reports it.
+	Safety *api.Safety `json:"safety,omitempty"`
+
 	Mirrors []api.Mirror `json:"mirrors,omitempty"`
 
 	Stuck       []StuckGroup     `json:"stuck_groups,omitempty"`
@@ -151,6 +154,10 @@ type Broker struct {
 	// Up is false for a broker that is registered or has replicas, but is not among the live brokers.
 	Up   bool      `json:"up"`
 	Down time.Time `json:"down_since,omitzero"`
+	// NotWorking is true if the broker is not up although its process runs.
+	NotWorking bool `json:"not_working,omitempty"`
+	// CanStop is nil if no broker reports it. Status.Safety has the details.
+	CanStop *bool `json:"can_stop,omitempty"`
 	// Drained and Leaving are set by an operator.
 	Drained bool `json:"drained,omitempty"`
 	Leaving bool `json:"decommissioning,omitempty"`
@@ -205,6 +212,7 @@ func ReadHealth(ctx context.Context, adm Client) (*Status, error) {
 		}
 	}
 	var wg sync.WaitGroup
+	wg.Go(func() { r.addSafety(ctx, adm, up) })
 	wg.Go(func() { r.addRemote(ctx, adm) })
 	wg.Go(func() { r.Mirrors = readMirrors(ctx, adm) })
 	wg.Go(func() { r.AddDisks(ctx, adm) })

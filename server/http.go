@@ -25,6 +25,8 @@ func (s *Server) startHTTP() error {
 		Ready: s.acceptsClients, Registry: s.registry, Pprof: s.o.Pprof, Version: s.o.Version, Logger: loglevel.For(s.o.Logger, loglevel.HTTP), Log: s.o.Tail,
 		Config:   func() any { return admin.Settings(s.config()) },
 		Status:   s.status,
+		InSync:   s.inSync,
+		Safety:   s.safety,
 		Traffic:  s.whenStarted(func(n *cluster.Node) any { return s.traffic(n) }),
 		Metadata: s.whenStarted(func(n *cluster.Node) any { return admin.Metadata(n) }),
 		Raft:     s.whenStarted(func(n *cluster.Node) any { return n.RaftStatus() }),
@@ -123,5 +125,9 @@ func (s *Server) actOnBroker(ctx context.Context, id int32, do api.BrokerAction)
 	if err != nil {
 		return nil, err
 	}
-	return n.BrokerState(id)
+	state, err := n.BrokerState(id)
+	if err == nil && state.State == api.StateDrained && state.Alive {
+		state.Safety = new(n.Safety(ctx).Of(id))
+	}
+	return state, err
 }

@@ -93,7 +93,8 @@ type Server struct {
 	cancel       context.CancelFunc
 	kafkaStarted chan struct{} // closed when clients are served
 	stopping     atomic.Bool
-	failed       chan error // receives the error if the broker fails
+	wasInSync    atomic.Bool // the last result of inSync
+	failed       chan error  // receives the error if the broker fails
 
 	mu    sync.Mutex // guards the fields below
 	kafka *kafka.Server
@@ -265,7 +266,7 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 	s.startRemote(node)
 	s.serveManagement(node)
 	s.startMirrors(node)
-	s.registry.MustRegister(admin.Collector(node, admin.MinISR(node.Config)))
+	s.registry.MustRegister(admin.Collector(node, admin.MinISR(node.Config)), canStopMetric(node))
 	return nil
 }
 

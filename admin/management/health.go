@@ -39,26 +39,19 @@ func (a *handlers) checkReady(*http.Request) (any, error) {
 }
 
 // checkCritical fails if queues would lose their majority without this broker.
-func (a *handlers) checkCritical(*http.Request) (any, error) {
+func (a *handlers) checkCritical(r *http.Request) (any, error) {
 	img, self := a.Node.Image(), a.Node.Self()
 	if len(img.Brokers) == 1 {
 		return object{"status": "ok", "reason": "single node cluster"}, nil
 	}
-	var critical []string // the topic of each critical partition
+	if s := a.Node.Safety(r.Context()).Of(self); !s.CanStop {
+		return nil, unavailable("this broker cannot stop yet: " + s.Reason)
+	}
+	var critical []string // the topic of each partition with two replicas, which always needs both
 	for t := range img.Topics() {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			if _, here := p.OnNode(self); !here || len(p.Replicas) == 1 {
-				continue
-			}
-			others := 0
-			_, inSync := a.Node.Leadership(t, p)
-			for _, id := range inSync {
-				if id != self && a.Node.Alive(id) {
-					others++
-				}
-			}
-			if others <= len(p.Replicas)/2 {
+			if _, here := p.OnNode(self); here && len(p.Replicas) == 2 {
 				critical = append(critical, t.Name)
 			}
 		}

@@ -41,7 +41,7 @@ The broker keeps its replicas, its client connections and their temporary queues
 remain. It stays drained, even across restarts, until you run balsa cluster undrain.
 
 Examples:
-  balsa cluster drain 3 --wait  # until broker 3 leads no partition
+  balsa cluster drain 3 --wait  # until it leads nothing and can stop
   balsa cluster drain 3 --brokers broker-1:9092`,
 		Flags:  brokerFlags(),
 		Action: func(c *cli.Context) error { return brokerAction(c, api.Drain) },
@@ -158,7 +158,13 @@ func waitForBroker(c *cli.Context, client api.Client, s *api.BrokerState) error 
 			if c.Context.Err() != nil {
 				return context.Cause(c.Context)
 			}
-			return errors.Join(printBrokerState(c, s), base.Errorf(base.ExitFailed, "broker %d is still %s after %s", s.Broker, s.State, c.Duration("timeout")))
+			state := s.State
+			if state == api.StateDrained {
+				state = "needed"
+			}
+			late := base.Errorf(base.ExitFailed, "broker %d is still %s after %s",
+				s.Broker, state, c.Duration("timeout"))
+			return errors.Join(printBrokerState(c, s), late)
 		}
 		if next, err := client.Broker(ctx, s.Broker, api.Inspect); err == nil {
 			*s, heard = *next, time.Now()

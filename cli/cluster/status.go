@@ -33,8 +33,9 @@ func clusterStatusCommand() *cli.Command {
 	return &cli.Command{
 		Name: "status", Usage: "show cluster health, with problems and suggested next steps",
 		Description: `Any broker can answer, even if most others are down. --check is meant for rolling restarts: it
-exits with 6 while it is not safe to stop another broker. That is the case while a partition has no leader or an
-out-of-sync replica, a controller voter is down, or a disk is full.
+exits with 6 while it is not safe to stop another broker. That is the case while a partition has no leader, a replica
+or a controller voter has not confirmed that it is in sync, or a disk is full. Topics that have too few replicas to
+survive any stop are named, but do not fail the check.
 
 Examples:
   balsa cluster status
@@ -138,6 +139,7 @@ func readStatus(ctx context.Context, c *cli.Context) (*operations.Status, error)
 			var s *api.ClusterStatus
 			if s, err = client.Cluster(ctx); err == nil {
 				r = operations.StatusOf(s)
+				r.Safety = operations.ReadSafety(ctx, client)
 			}
 		}
 	}
@@ -169,10 +171,11 @@ func printStatus(c *cli.Context, r *operations.Status) error {
 	for _, b := range r.Brokers {
 		rows = append(rows, []string{
 			strconv.Itoa(int(b.ID)), b.Address, b.State(), cmp.Or(b.Rack, "-"),
-			strconv.Itoa(b.Leads), strconv.Itoa(b.Replicas), b.FreeText(),
+			strconv.Itoa(b.Leads), strconv.Itoa(b.Replicas), b.FreeText(), b.CanStopText(),
 		})
 	}
-	if err := base.PrintTable(w, []string{"BROKER", "ADDRESS", "STATE", "RACK", "LEADS", "REPLICAS", "FREE"}, rows); err != nil {
+	columns := []string{"BROKER", "ADDRESS", "STATE", "RACK", "LEADS", "REPLICAS", "FREE", "CAN-STOP"}
+	if err := base.PrintTable(w, columns, rows); err != nil {
 		return err
 	}
 	fmt.Fprintf(w, "\nunder-replicated %d  leaderless %d  reassigning %d%s\n", len(r.UnderReplicated), len(r.Leaderless), len(r.Reassigning),

@@ -168,8 +168,8 @@ func (c *Controller) caughtUp(ctx context.Context, candidates []Member) []Member
 	var wg sync.WaitGroup
 	for i, m := range candidates {
 		wg.Go(func() {
-			applied, answered := c.appliedIndex(ctx, m)
-			ok[i] = answered && caughtUp(applied, last)
+			applied, err := c.Applied(ctx, m)
+			ok[i] = err == nil && caughtUp(applied, last)
 		})
 	}
 	wg.Wait()

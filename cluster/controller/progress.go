@@ -3,6 +3,7 @@ package controller
 import (
 	"context"
 	"encoding/binary"
+	"fmt"
 	"sync"
 	"time"
 )
@@ -24,7 +25,7 @@ func (c *Controller) Progress(ctx context.Context) []Progress {
 	for i, m := range members {
 		out[i].MemberStatus = m
 		wg.Go(func() {
-			if applied, ok := c.appliedIndex(ctx, m.Member); ok {
+			if applied, err := c.Applied(ctx, m.Member); err == nil {
 				out[i].Applied, out[i].At = applied, time.Now()
 			}
 		})
@@ -33,11 +34,14 @@ func (c *Controller) Progress(ctx context.Context) []Progress {
 	return out
 }
 
-// appliedIndex asks a member for the index of the last entry that it has applied.
-func (c *Controller) appliedIndex(ctx context.Context, m Member) (index uint64, ok bool) {
+// Applied asks a member for the index of the last entry that it has applied.
+func (c *Controller) Applied(ctx context.Context, m Member) (uint64, error) {
 	b, err := c.o.Mux.Call(ctx, m.Node, kindStatus, nil)
-	if err != nil || len(b) != 16 || binary.BigEndian.Uint64(b) != m.Incarnation {
-		return 0, false
+	if err != nil {
+		return 0, err
 	}
-	return binary.BigEndian.Uint64(b[8:]), true
+	if len(b) != 16 || binary.BigEndian.Uint64(b) != m.Incarnation {
+		return 0, fmt.Errorf("controller: the broker does not run member %s", m)
+	}
+	return binary.BigEndian.Uint64(b[8:]), nil
 }

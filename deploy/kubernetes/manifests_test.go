@@ -172,7 +172,8 @@ func (m manifests) check(t *testing.T) {
 	if got := m.budget.Spec.MaxUnavailable; got == nil || *got != intstr.FromInt32(1) {
 		t.Errorf("the budget lets %v go", got)
 	}
-	for what, probe := range map[string]*corev1.Probe{"/readyz": broker.ReadinessProbe, "/healthz": broker.LivenessProbe} {
+	probes := map[string]*corev1.Probe{"/readyz/in-sync": broker.ReadinessProbe, "/healthz": broker.LivenessProbe}
+	for what, probe := range probes {
 		if probe == nil || probe.HTTPGet == nil || probe.HTTPGet.Path != what || ports[probe.HTTPGet.Port].ContainerPort != 9644 {
 			t.Errorf("%s: %+v", what, probe)
 		}

@@ -1,5 +1,5 @@
 # A node drain evicts one broker at a time, so that two of three replicas remain. A broker that is not ready uses up the
-# budget, and no second broker is evicted until it recovers.
+# budget, and no second broker is evicted until its replicas have caught up.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

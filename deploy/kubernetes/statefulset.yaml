@@ -118,8 +118,9 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # Unlike /readyz, this also waits until the broker's replicas have caught up. Updates and evictions rely on it.
           readinessProbe:
-            httpGet: { path: /readyz, port: http }
+            httpGet: { path: /readyz/in-sync, port: http }
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 2

@@ -4,7 +4,7 @@ import "slices"
 
 // removals holds all patches that disable a rule, in the order of the rules.
 var removals = slices.SortedStableFunc(slices.Values(slices.Concat(
-	ofLiveness,
+	ofLiveness, ofStopping,
 	ofLogs, ofQueues, ofShares, ofSleep, ofRocketMQ, ofMirrors, ofTiering, ofBackups, ofObjectStore, ofEpochs,
 )), func(a, b removal) int { return int(a.rule - b.rule) })
 

@@ -1,0 +1,63 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+)
+
+// CaughtUp returns nil if the other brokers can rely on this broker's replicas, so that an orchestrator may stop one of
+// them (docs/design/stopping.md). The failure of another broker does not make it fail. While all is well, it sends no
+// request and visits no sleeping replica.
+func (n *Node) CaughtUp(ctx context.Context) error {
+	probe := &n.surveys.probe
+	if probe.result() == nil && !n.seemsOutOfSync() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, periodicWait)
+	defer cancel()
+	n.surveys.verdict(ctx, probeReuse) // if the survey takes longer, a later call sees its result
+	return probe.result()
+}
+
+// inSyncProbe holds the result of CaughtUp, which each survey updates.
+type inSyncProbe struct {
+	mu      sync.Mutex // guards the fields below
+	passed  bool       // the broker has caught up once since it started
+	failure string
+}
+
+// record takes the result of a survey. A broker that starts must prove that it has caught up. Afterwards it fails only
+// on evidence, and only if it seems to be out of sync too, so that a short delay does not take it out of service.
+func (p *inSyncProbe) record(v *verdict, seemsOutOfSync bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case !p.passed:
+		p.passed, p.failure = v.unproven == "", v.unproven
+	case v.Unknown != "":
+	case v.firstLagging && (seemsOutOfSync || p.failure != ""):
+		p.failure = v.unproven
+	default:
+		p.failure = ""
+	}
+}
+
+func (p *inSyncProbe) result() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.passed && p.failure == "" {
+		return nil
+	}
+	return errors.New(cmp.Or(p.failure, "the replicas have not confirmed their positions yet"))
+}
+
+// seemsOutOfSync reports whether a local replica has failed, or is awake and missing from its leader's in-sync set.
+func (n *Node) seemsOutOfSync() bool {
+	return len(n.replicas.failures()) > 0 || slices.ContainsFunc(n.replicas.open(), func(r *replica) bool {
+		l, ok := n.leaders.Get(r.key)
+		return ok && !l.Resigned && l.Asleep == nil && !slices.Contains(l.InSync, n.self)
+	})
+}

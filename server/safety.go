@@ -1,0 +1,46 @@
+package server
+
+import (
+	"context"
+	"errors"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster"
+)
+
+// safety provides /v1/safety.
+func (s *Server) safety(ctx context.Context) *api.Safety {
+	if n := s.node.Load(); n != nil {
+		return n.Safety(ctx)
+	}
+	return &api.Safety{Unknown: errStarting.Error()}
+}
+
+// inSync is the readiness check for orchestrators, which stop another broker when it succeeds.
+func (s *Server) inSync(ctx context.Context) error {
+	err := s.acceptsClients()
+	if errors.Is(err, cluster.ErrControllerElection) && s.wasInSync.Load() {
+		err = nil // the failure of the controller must not take the other brokers out of service
+	}
+	if err == nil {
+		err = s.node.Load().CaughtUp(ctx)
+	}
+	s.wasInSync.Store(err == nil)
+	return err
+}
+
+// canStopMetric returns the gauge that says whether this broker can stop.
+func canStopMetric(n *cluster.Node) prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "balsa_broker_can_stop",
+		Help: "1 if enough other replicas have confirmed their positions that this broker can stop, and 0 if not " +
+			"or if that is unknown. The value can be half a second old for every 1,000 partitions.",
+	}, func() float64 {
+		if n.RecentSafety(context.Background()).Of(n.Self()).CanStop {
+			return 1
+		}
+		return 0
+	})
+}
