@@ -14,6 +14,12 @@ import (
 // with this broker on the cluster port, its disk completes syncs, and it applies the metadata. It takes no lock.
 func (n *Node) Works(id int32) bool { return n.Alive(id) && n.health.State(id) == health.Working }
 
+// Outdated reports whether this broker is sick or isolated, so that another broker may know newer topics and leaders.
+func (n *Node) Outdated() bool {
+	isolated, _ := n.Isolated()
+	return (isolated || n.sick(n.self)) && len(n.Image().Brokers) > 1
+}
+
 // sick reports whether a broker is alive but known not to work. A broker that has just been discovered neither works
 // nor is sick.
 func (n *Node) sick(id int32) bool { return n.Alive(id) && n.health.State(id).Sick() }

@@ -81,6 +81,8 @@ func (n *metaNode) Image() *meta.Image {
 func (n *metaNode) Partition(meta.TopicID, int32) (*partition.Partition, bool) { return nil, false }
 func (n *metaNode) Leader(meta.TopicID, int32) (cluster.Leader, bool)          { return cluster.Leader{}, false }
 
+func (n *metaNode) Outdated() bool { return false }
+
 func (n *metaNode) ClientLeader(_ *meta.Topic, _ *meta.Partition, l cluster.Leader) (cluster.Leader, bool) {
 	return l, true
 }

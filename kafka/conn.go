@@ -64,6 +64,8 @@ type conn struct {
 	stop       chan struct{} // closed by stopReading
 	stopOnce   sync.Once
 
+	outdatedSince time.Time // used only by the reader; see shouldAskElsewhere
+
 	// Used only by the writer.
 	out    []byte // buffered responses
 	broken bool   // nothing more can be written
@@ -322,7 +324,7 @@ func (k *conn) readRequest() (*request, error) {
 	}()
 	r.start = time.Now()
 	r.frame = frame
-	if err := k.s.guard.AwaitLeaseFor(k.ctx, k.identity); err != nil {
+	if err := k.s.guard.AwaitLeaseFor(k.ctx, k.identity); err != nil || k.shouldAskElsewhere(kmsg.Key(hd.Key)) {
 		k.finish(r, true)
 		return nil, net.ErrClosed // the node has logged the reason; the client tries another broker
 	}

@@ -38,6 +38,7 @@ type Node interface {
 	Controller() int32
 	Alive(id int32) bool
 	Silent(id int32) bool
+	Outdated() bool
 	DownSince(id int32) (at time.Time, known bool)
 	DiskFull(id int32) bool
 	Security(id int32) api.Security

@@ -138,6 +138,8 @@ func (n *soloNode) Leader(t meta.TopicID, p int32) (cluster.Leader, bool) {
 	return cluster.Leader{Node: 1, Epoch: epoch}, ok
 }
 
+func (n *soloNode) Outdated() bool { return false }
+
 func (n *soloNode) ClientLeader(_ *meta.Topic, _ *meta.Partition, l cluster.Leader) (cluster.Leader, bool) {
 	return l, true
 }

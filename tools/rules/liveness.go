@@ -47,4 +47,9 @@ var ofLiveness = []removal{
 		" || !f.mayJudge() {", " {",
 		"integration/simulation", "TestRule24SickControllerFencesNobody",
 	},
+	{
+		24, "a sick broker disconnects clients that keep asking for metadata", "kafka/outdated.go",
+		">= outdatedGrace", "< 0",
+		"kafka", "TestRule24OutdatedBrokerSendsClientsElsewhere",
+	},
 }

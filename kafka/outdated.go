@@ -1,0 +1,30 @@
+package kafka
+
+import (
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// A sick or isolated broker may not know the current topics and leaders. Clients prefer to ask a broker to which they
+// are connected, so they would get the same outdated answer for as long as the fault lasts. Such a broker therefore
+// disconnects a client that keeps asking (safety rule 24). It answers at first, because the client may know no other
+// broker yet, or may be an operator's tool.
+
+// outdatedGrace is how long a connection gets answers that may be outdated.
+const outdatedGrace = time.Second
+
+// shouldAskElsewhere reports whether the connection must be closed instead of serving a request.
+func (k *conn) shouldAskElsewhere(key kmsg.Key) bool {
+	if (key != kmsg.Metadata && key != kmsg.FindCoordinator) || k.listener == LocalListener {
+		return false
+	}
+	if !k.s.node.Outdated() {
+		k.outdatedSince = time.Time{}
+		return false
+	}
+	if k.outdatedSince.IsZero() {
+		k.outdatedSince = k.s.now()
+	}
+	return k.s.now().Sub(k.outdatedSince) >= outdatedGrace
+}
