@@ -53,7 +53,6 @@ func (o *PlanOptions) Plan(v *View) (plan.Plan, error) {
 			return plan.Plan{}, Missing("there is no topic %q", t)
 		}
 	}
-	o.EvenTopics = true
 	made := plan.Make(brokers, parts, o.Options)
 	for _, loads := range [][]plan.Load{made.Before, made.After} {
 		for i := range loads {

@@ -34,8 +34,8 @@ func clusterPlanCommand() *cli.Command {
 	return &cli.Command{
 		Name: "plan", Usage: "show the moves that would balance the cluster",
 		Description: `Computes the fewest moves that balance replicas, leaders and bytes across the brokers, and that
-keep the replicas of a partition in different racks where possible. Each topic with at least 1% of all bytes is also
-balanced on its own. With --topic, only that topic is balanced. Brokers that are down or drained are left alone.
+keep the replicas of a partition in different racks where possible. Each topic is spread evenly first, and then the
+totals are balanced. With --topic, only that topic is balanced. Brokers that are down or drained are left alone.
 
 Nothing is changed. To apply the plan, use balsa cluster rebalance, or pass the --out file to balsa partition reassign.
 The column WHY gives the reason for each move:
@@ -43,7 +43,7 @@ The column WHY gives the reason for each move:
   leaving   a broker is being decommissioned
   racks     replicas share a rack
   replicas  a broker has more replicas than others
-  topics    a broker has more replicas of a large topic
+  topics    a broker has more replicas of one topic
   bytes     a broker has more bytes
   leaders   a broker leads more partitions; nothing is copied
 

@@ -3,7 +3,6 @@ package meta
 import (
 	"cmp"
 	"maps"
-	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -155,7 +154,7 @@ func ValidateGrow(img *Image, topic string, count int32, assignment [][]int32, a
 	}
 	factor := len(t.Partitions[0].Replicas)
 	if assignment == nil {
-		return Place(img, more, factor, alive)
+		return place(img, t.Partitions, more, factor, alive)
 	}
 	if len(assignment) != more {
 		return nil, refuse(kerr.InvalidReplicaAssignment, "Attempted to add %d additional partition(s), but only %d assignment(s) were specified.", more, len(assignment))
@@ -201,13 +200,75 @@ type load struct {
 	drained  bool
 	replicas int
 	leaders  int
+
+	topicReplicas, topicLeaders int // the same, for the topic that is being placed
 }
 
-// Place deterministically chooses the brokers of count new partitions. Each partition is spread over as many racks as
-// possible. Subject to that, replicas go to the brokers with the fewest replicas, and preferred leaders to the brokers
-// with the fewest leaders. Dead brokers are used only if there are no others, and never for a majority of a partition's
-// replicas. Drained brokers are used only if there are too few others. Leaving brokers are never used.
+// cost orders the brokers for one replica. The lowest is the best, and earlier elements take precedence.
+type cost [5]int
+
+func (c cost) less(other cost) bool { return slices.Compare(c[:], other[:]) < 0 }
+
+// costOf returns the cost of a leader or a follower on this broker. racks counts the partition's other replicas.
+func (l *load) costOf(leader bool, racks map[string]int) cost {
+	state := 0
+	switch {
+	case !l.alive:
+		state = 2
+	case l.drained:
+		state = 1
+	}
+	if leader {
+		return cost{state, l.topicLeaders, l.leaders, l.topicReplicas, l.replicas}
+	}
+	return cost{state, racks[l.rack], l.topicReplicas, l.replicas, l.leaders}
+}
+
+func (l *load) addReplicas(n int) {
+	l.replicas += n
+	l.topicReplicas += n
+}
+
+func (l *load) addLeaders(n int) {
+	l.leaders += n
+	l.topicLeaders += n
+}
+
+// loadOf returns the load of a broker, or nil. loads is sorted by ID.
+func loadOf(loads []load, id int32) *load {
+	if n, ok := slices.BinarySearchFunc(loads, id, func(l load, id int32) int { return cmp.Compare(l.id, id) }); ok {
+		return &loads[n]
+	}
+	return nil
+}
+
+// countTopic begins the placement of a topic that already has the given partitions.
+func countTopic(loads []load, existing []Partition) {
+	for n := range loads {
+		loads[n].topicReplicas, loads[n].topicLeaders = 0, 0
+	}
+	for i := range existing {
+		for k, r := range existing[i].Replicas {
+			if l := loadOf(loads, r.Node); l != nil {
+				l.topicReplicas++
+				if k == 0 {
+					l.topicLeaders++
+				}
+			}
+		}
+	}
+}
+
+// Place deterministically chooses the brokers of a new topic's partitions. Each partition is spread over as many racks
+// as possible. Subject to that, the topic's preferred leaders and replicas are spread evenly, and the brokers' totals
+// break ties. Dead brokers are used only if there are no others, and never for a majority of a partition's replicas.
+// Drained brokers are used only if there are too few others. Leaving brokers are never used.
 func Place(img *Image, count, factor int, alive func(int32) bool) ([][]int32, error) {
+	return place(img, nil, count, factor, alive)
+}
+
+// place is Place for a topic that already has some partitions.
+func place(img *Image, existing []Partition, count, factor int, alive func(int32) bool) ([][]int32, error) {
 	if factor <= 0 || factor > HardMaxReplicas {
 		return nil, refuse(kerr.InvalidReplicationFactor, "Replication factor must be between 1 and %d.", HardMaxReplicas)
 	}
@@ -223,9 +284,15 @@ func Place(img *Image, count, factor int, alive func(int32) bool) ([][]int32, er
 		return nil, refuse(kerr.InvalidReplicationFactor,
 			"The target replication factor of %d cannot be reached because only %d broker(s) are registered, and %d of them are alive.", factor, len(loads), living)
 	}
+	countTopic(loads, existing)
 	parts := make([][]int32, count)
 	for i := range parts {
 		parts[i] = placeOne(loads, nil, map[string]int{}, factor)
+	}
+	for range reviewPasses {
+		for _, nodes := range parts {
+			reviewFollowers(loads, nodes)
+		}
 	}
 	return parts, nil
 }
@@ -252,9 +319,8 @@ func (i *Image) loadsOf(alive func(int32) bool, usable func(*Broker) bool) (load
 }
 
 // placeOne adds brokers to nodes until the partition has factor replicas. It updates loads, and the partition's replica
-// count per rack in racks. The leader goes to the broker with the fewest leaders. Each follower goes to the rack with
-// the fewest replicas of this partition, and within that rack to the broker with the fewest replicas. Ties are broken
-// round-robin from the previous choice, so that the same brokers do not always share partitions.
+// count per rack in racks. Each replica goes to the broker with the lowest cost. Ties are broken round-robin from the
+// previous choice, so that the same brokers do not always share partitions.
 func placeOne(loads []load, nodes []int32, racks map[string]int, factor int) []int32 {
 	taken := make([]bool, len(loads))
 	last := len(loads) - 1
@@ -264,36 +330,51 @@ func placeOne(loads []load, nodes []int32, racks map[string]int, factor int) []i
 		}
 	}
 	for len(nodes) < factor {
-		best, bestCost := -1, [4]int{math.MaxInt}
+		best, bestCost := -1, cost{}
 		for k := range loads {
 			n := (last + 1 + k) % len(loads)
 			if taken[n] {
 				continue
 			}
-			l := &loads[n]
-			cost := [4]int{0, racks[l.rack], l.replicas, l.leaders}
-			if len(nodes) == 0 {
-				cost = [4]int{0, l.leaders, l.replicas, 0}
-			}
-			switch {
-			case !l.alive:
-				cost[0] = 2
-			case l.drained:
-				cost[0] = 1
-			}
-			if best < 0 || slices.Compare(cost[:], bestCost[:]) < 0 {
-				best, bestCost = n, cost
+			if c := loads[n].costOf(len(nodes) == 0, racks); best < 0 || c.less(bestCost) {
+				best, bestCost = n, c
 			}
 		}
 		l := &loads[best]
 		if len(nodes) == 0 {
-			l.leaders++
+			l.addLeaders(1)
 		}
-		l.replicas++
+		l.addReplicas(1)
 		taken[best] = true
 		racks[l.rack]++
 		last = best
 		nodes = append(nodes, l.id)
 	}
 	return nodes
+}
+
+// reviewPasses is constant, so that the cost of a placement stays linear in the number of partitions.
+const reviewPasses = 2
+
+// reviewFollowers moves each follower of a new partition to a broker with a lower cost, if there is one. The followers
+// were chosen before the leaders of the later partitions, which may have landed on the same brokers.
+func reviewFollowers(loads []load, nodes []int32) {
+	racks := map[string]int{}
+	for _, id := range nodes {
+		racks[loadOf(loads, id).rack]++
+	}
+	for k := 1; k < len(nodes); k++ {
+		best := loadOf(loads, nodes[k])
+		best.addReplicas(-1)
+		racks[best.rack]--
+		for n := range loads {
+			l := &loads[n]
+			if !slices.Contains(nodes, l.id) && l.costOf(false, racks).less(best.costOf(false, racks)) {
+				best = l
+			}
+		}
+		best.addReplicas(1)
+		racks[best.rack]++
+		nodes[k] = best.id
+	}
 }

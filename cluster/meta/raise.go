@@ -1,6 +1,9 @@
 package meta
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // Raise deterministically plans additional replicas for topics with DefaultFactor, up to the given replication factor.
 // It uses only live brokers that are not drained. If they are too few to reach that factor, it stops at an odd number
@@ -37,6 +40,7 @@ func Raise(img *Image, factor, limit int, alive func(int32) bool, led func(Topic
 	var loads []load // computed on first use
 	var out []RaiseFactor
 	for _, t := range topics {
+		counted := false
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			if len(p.Replicas) >= factor || p.Reassign != nil || p.Recovery != nil || !led(t.ID, p.ID) {
@@ -45,6 +49,10 @@ func Raise(img *Image, factor, limit int, alive func(int32) bool, led func(Topic
 			if loads == nil {
 				all, _ := img.loads(alive)
 				loads = slices.DeleteFunc(all, func(l load) bool { return !l.alive })
+			}
+			if !counted {
+				countTopic(loads, t.Partitions)
+				counted = true
 			}
 			nodes := p.raised(img, loads, factor)
 			if len(nodes) == len(p.Replicas) {
@@ -91,23 +99,19 @@ func (p *Partition) raised(img *Image, loads []load, factor int) []int32 {
 		return nodes
 	}
 	nodes = placeOne(loads, nodes, racks, reach)
-	// Both variables are indexes into loads. The variable first is the preferred leader. The variable least is the
-	// partition's broker that is the preferred leader of the fewest partitions.
-	first, least := -1, -1
+	best := loadOf(loads, nodes[0])
+	if best == nil {
+		return nodes
+	}
+	best.addLeaders(-1)
 	for n := range loads {
-		k := slices.Index(nodes, loads[n].id)
-		if k == 0 {
-			first = n
-		}
-		if k >= 0 && (least < 0 || loads[n].leaders < loads[least].leaders) {
-			least = n
+		l := &loads[n]
+		if slices.Contains(nodes, l.id) && cmp.Or(l.topicLeaders-best.topicLeaders, l.leaders-best.leaders) < 0 {
+			best = l
 		}
 	}
-	if first >= 0 && loads[first].leaders-loads[least].leaders >= 2 {
-		loads[first].leaders--
-		loads[least].leaders++
-		k := slices.Index(nodes, loads[least].id)
-		nodes[0], nodes[k] = nodes[k], nodes[0]
-	}
+	best.addLeaders(1)
+	k := slices.Index(nodes, best.id)
+	nodes[0], nodes[k] = nodes[k], nodes[0]
 	return nodes
 }

@@ -69,16 +69,19 @@ func TestRaise(t *testing.T) {
 			w.must(ReplicasAdded{Topic: c.Topic, Partition: c.Partition, IDs: p.Reassign.Adding})
 		}
 	}
-	leaders := map[int32]int{}
+	leaders := map[string][3]int{}
 	for name, want := range map[string]int{"auto": 3, "asked": 1, "__own": 3} {
 		for _, p := range w.img.Topic(name).Partitions {
-			leaders[p.Replicas[0].Node]++
+			counts := leaders[name]
+			counts[p.Replicas[0].Node-1]++
+			leaders[name] = counts
 			if len(p.Replicas) != want || len(p.Removing) > 0 || slices.Contains(p.Members(), 4) {
 				t.Errorf("%s: %+v", name, p)
 			}
 		}
 	}
-	if steps != 3 || leaders[1]-leaders[2] > 1 || leaders[1]-leaders[3] > 1 {
+	// Each topic is spread, and the remainders avoid broker 1, which leads all of "asked".
+	if steps != 3 || leaders["auto"] != [3]int{1, 2, 1} || leaders["__own"] != [3]int{0, 1, 1} {
 		t.Errorf("%d steps, preferred leaders %v", steps, leaders)
 	}
 

@@ -76,7 +76,7 @@ func (s *state) swap(from, to int, want, gap, slack int64) bool {
 	giver, taker := &s.brokers[from], &s.brokers[to]
 	if giver.load > taker.load {
 		one := s.nearest(giver.held, want, math.MaxInt64, func(i int) bool {
-			return helps(s.parts[i].Bytes) && s.fair(i, to) && s.may(i, from, to) && (!s.EvenTopics || s.unevenness(i, from, to) <= 0)
+			return helps(s.parts[i].Bytes) && s.fair(i, to) && s.mayShift(i, from, to)
 		})
 		if one >= 0 {
 			s.move(one, from, to, Bytes)

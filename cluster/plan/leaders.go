@@ -2,132 +2,96 @@ package plan
 
 import (
 	"cmp"
-	"math"
 	"slices"
 )
 
-// countSole marks the partitions that only one broker can lead. It also computes s.share, the number of partitions that
-// each broker should lead.
-func (s *state) countSole() {
-	led := 0
-	for i := range s.parts {
-		p := &s.parts[i]
-		open, at := 0, 0
-		for _, b := range p.now {
-			if s.brokers[b].open {
-				open, at = open+1, b
-			}
+// handovers lists, for a pair of brokers, the partitions through which the first can pass a leadership to the second.
+// Entries may be stale.
+type handovers map[[2]int][]int
+
+func (h handovers) add(from, to, i int) { h[[2]int{from, to}] = append(h[[2]int{from, to}], i) }
+
+// next returns the last valid entry for two brokers, or -1. It drops the stale entries after it.
+func (h handovers) next(from, to int, valid func(i int) bool) int {
+	pair := [2]int{from, to}
+	for list := h[pair]; len(list) > 0; list = h[pair] {
+		if i := list[len(list)-1]; valid(i) {
+			return i
 		}
-		if open > 0 {
-			led++
-		}
-		if open == 1 {
-			p.sole = true
-			s.brokers[at].sole++
-		}
+		h[pair] = list[:len(list)-1]
 	}
-	s.share = (led + len(s.open) - 1) / max(1, len(s.open))
+	return -1
 }
 
-// fair reports whether a broker may receive partition i. It may not if it would then be the only possible leader of
-// more than s.share partitions.
-func (s *state) fair(i, to int) bool { return !s.parts[i].sole || s.brokers[to].sole < s.share }
-
-// evenSole handles brokers that are the only possible leader of more than s.share partitions, which reordering replicas
-// cannot fix. It swaps such partitions for other partitions of similar size.
-func (s *state) evenSole() {
-	for _, from := range s.open {
-		for _, to := range s.open {
-			for s.brokers[from].sole > s.share && s.brokers[to].sole < s.share && s.swapSole(from, to) {
-			}
-		}
-	}
-}
-
-func (s *state) swapSole(from, to int) bool {
-	giver, taker := &s.brokers[from], &s.brokers[to]
-	for _, i := range giver.held {
-		if !s.parts[i].sole || !s.may(i, from, to) {
-			continue
-		}
-		if giver.load > taker.load {
-			s.move(i, from, to, Leaders)
-			return true
-		}
-		j := s.nearest(taker.held, s.parts[i].Bytes, math.MaxInt64, func(j int) bool { return !s.parts[j].sole && s.may(j, to, from) })
-		if j >= 0 {
-			s.move(i, from, to, Leaders)
-			s.move(j, to, from, Leaders)
-			return true
-		}
-	}
-	return false
+// leaderState is the state of evenLeaders.
+type leaderState struct {
+	*state
+	leads []int // by broker
+	// neutral has the handovers that keep all topics balanced. A topic with several partitions is listed under its first
+	// one, and may need a chain of its partitions.
+	neutral handovers
 }
 
 // evenLeaders reorders replicas, with few changes, so that all available brokers (s.open) are the preferred leader
-// equally often. A preferred leader that is down is kept, and takes over when it returns.
+// equally often: first within each topic, and then in total. A preferred leader that is down is kept, and takes over
+// when it returns.
 func (s *state) evenLeaders() {
-	leads := make([]int, len(s.brokers))
-	// can[a][b] lists the partitions that broker a leads and broker b could lead. Entries may be stale.
-	can := make([][][]int, len(s.brokers))
-	for i := range can {
-		can[i] = make([][]int, len(s.brokers))
+	l := &leaderState{state: s, leads: make([]int, len(s.brokers)), neutral: handovers{}}
+	for _, t := range s.topics {
+		t.handovers = handovers{}
 	}
-	offer := func(i int) {
-		p := &s.parts[i]
-		for _, b := range p.now[1:] {
-			if s.brokers[b].open {
-				can[p.now[0]][b] = append(can[p.now[0]][b], i)
+	l.countLeaders()
+	for _, t := range s.topics {
+		for path := l.chain(t.leads, l.within(t)); path != nil; path = l.chain(t.leads, l.within(t)) {
+			l.passWithin(t, path)
+		}
+		l.offerTopic(t)
+	}
+	for path := l.chain(l.leads, l.across); path != nil; path = l.chain(l.leads, l.across) {
+		// The steps of a shortest chain do not interfere. If two met within a topic, there would be a shortcut.
+		steps := make([]int, len(path)-1)
+		for k := range steps {
+			steps[k] = l.across(path[k], path[k+1])
+		}
+		for k, i := range steps {
+			to := path[k+1]
+			if t := s.parts[i].spread; t != nil {
+				l.passWithin(t, l.routeWithin(t, path[k], to))
+				l.offerTopic(t)
+			} else {
+				l.pass(i, to)
 			}
 		}
 	}
-	var displaced []int // partitions whose preferred leader has moved or is leaving
-	for i := range s.parts {
-		p := &s.parts[i]
+}
+
+// countLeaders counts the preferred leaders, and replaces those that have moved or are leaving.
+func (l *leaderState) countLeaders() {
+	var displaced []int
+	for i := range l.parts {
+		p := &l.parts[i]
 		p.arrange()
 		switch {
 		case len(p.now) == 0:
-		case p.Fixed:
-			leads[p.now[0]]++
-		case p.now[0] == p.home[0] && !s.brokers[p.now[0]].Leaving:
-			leads[p.now[0]]++
-			if s.brokers[p.now[0]].open {
-				offer(i)
-			}
+		case p.Fixed || (p.now[0] == p.home[0] && !l.brokers[p.now[0]].Leaving):
+			l.lead(i, p.now[0])
 		default:
 			displaced = append(displaced, i)
 		}
 	}
 	for _, i := range displaced {
-		p := &s.parts[i]
+		p, ofTopic := &l.parts[i], l.leads
+		if p.spread != nil {
+			ofTopic = p.spread.leads
+		}
 		best := p.now[0]
 		for _, b := range p.now {
-			x, y := &s.brokers[b], &s.brokers[best]
-			if x.open && (!y.open || leads[b] < leads[best]) {
+			fewer := cmp.Or(ofTopic[b]-ofTopic[best], l.leads[b]-l.leads[best]) < 0
+			if l.brokers[b].open && (fewer || !l.brokers[best].open) {
 				best = b
 			}
 		}
-		s.lead(p, best)
-		leads[best]++
-		if s.brokers[best].open {
-			offer(i)
-		}
-	}
-	for {
-		path := s.leaderChain(leads, can)
-		if path == nil {
-			return
-		}
-		leads[path[0]]--
-		leads[path[len(path)-1]]++
-		for k, from := range path[:len(path)-1] {
-			to := path[k+1]
-			list := can[from][to]
-			i := list[len(list)-1]
-			can[from][to] = list[:len(list)-1]
-			s.lead(&s.parts[i], to)
-			offer(i)
-		}
+		l.lead(i, best)
 	}
 }
 
@@ -143,55 +107,115 @@ func (p *part) arrange() {
 	p.now = next
 }
 
-// lead puts a broker at the head of a partition's replicas; the others keep their order.
-func (s *state) lead(p *part, b int) {
-	i := slices.Index(p.now, b)
-	if i > 0 {
-		copy(p.now[1:i+1], p.now[:i])
-		p.now[0] = b
+// lead puts a broker at the head of a partition's replicas, and counts it. The other replicas keep their order.
+func (l *leaderState) lead(i, b int) {
+	p, offers := &l.parts[i], l.neutral
+	k := slices.Index(p.now, b)
+	copy(p.now[1:k+1], p.now[:k])
+	p.now[0] = b
+	l.leads[b]++
+	if p.spread != nil {
+		p.spread.leads[b]++
+		offers = p.spread.handovers
+	}
+	if !p.Fixed {
+		for _, to := range p.now[1:] {
+			offers.add(b, to, i)
+		}
 	}
 }
 
-// leaderChain returns the shortest chain of brokers in which each can hand a partition's leadership to the next, and
-// the last broker leads at least two partitions fewer than the first. It returns nil if there is no such chain.
-func (s *state) leaderChain(leads []int, can [][][]int) []int {
-	order := slices.SortedFunc(slices.Values(s.open), func(a, b int) int {
-		return cmp.Or(cmp.Compare(leads[b], leads[a]), cmp.Compare(a, b))
-	})
-	for _, start := range order {
-		if leads[start]-leads[order[len(order)-1]] < 2 {
-			return nil
+// pass gives a partition another preferred leader.
+func (l *leaderState) pass(i, to int) {
+	p := &l.parts[i]
+	l.leads[p.now[0]]--
+	if p.spread != nil {
+		p.spread.leads[p.now[0]]--
+	}
+	l.lead(i, to)
+}
+
+// passWithin passes one leadership of a topic from each broker of a path to the next.
+func (l *leaderState) passWithin(t *spread, path []int) {
+	for k, to := range path[1:] {
+		l.pass(l.within(t)(path[k], to), to)
+	}
+}
+
+// offerTopic lists a topic for the pairs of brokers between which one of its leaderships may be free to move.
+func (l *leaderState) offerTopic(t *spread) {
+	for _, from := range l.open {
+		if t.leads[from] == 0 {
+			continue
 		}
-		before := map[int]int{start: -1}
-		for queue := []int{start}; len(queue) > 0; queue = queue[1:] {
-			at := queue[0]
-			if leads[start]-leads[at] >= 2 {
-				var path []int
-				for ; at >= 0; at = before[at] {
-					path = append(path, at)
-				}
-				slices.Reverse(path)
-				return path
+		for _, to := range l.open {
+			if t.replicas[to] > 0 && t.leads[from] > t.leads[to] {
+				l.neutral.add(from, to, t.parts[0])
 			}
-			for _, to := range slices.Backward(order) {
-				if _, ok := before[to]; ok || !s.canLead(can, at, to) {
-					continue
-				}
-				before[to] = at
-				queue = append(queue, to)
-			}
+		}
+	}
+}
+
+// A link returns the partition through which one broker can pass a leadership to another, or -1.
+type link func(from, to int) int
+
+// within returns the link that uses only the partitions of one topic.
+func (l *leaderState) within(t *spread) link {
+	return func(from, to int) int {
+		return t.handovers.next(from, to, func(i int) bool { return l.parts[i].now[0] == from })
+	}
+}
+
+// across is the link that uses any topic, but unbalances none.
+func (l *leaderState) across(from, to int) int {
+	return l.neutral.next(from, to, func(i int) bool {
+		if t := l.parts[i].spread; t != nil {
+			return t.leads[from] > t.leads[to] && l.routeWithin(t, from, to) != nil
+		}
+		return l.parts[i].now[0] == from
+	})
+}
+
+func (l *leaderState) routeWithin(t *spread, from, to int) []int {
+	return route(from, l.open, l.within(t), func(b int) bool { return b == to })
+}
+
+// chain returns a shortest chain of linked brokers in which the last one leads at least two partitions fewer than the
+// first, according to leads. It returns nil if there is no such chain. The totals break ties.
+func (l *leaderState) chain(leads []int, linked link) []int {
+	order := slices.SortedFunc(slices.Values(l.open), func(a, b int) int {
+		return cmp.Or(leads[a]-leads[b], l.leads[a]-l.leads[b], b-a)
+	})
+	for _, start := range slices.Backward(order) {
+		if leads[start]-leads[order[0]] < 2 {
+			break
+		}
+		if path := route(start, order, linked, func(b int) bool { return leads[start]-leads[b] >= 2 }); path != nil {
+			return path
 		}
 	}
 	return nil
 }
 
-// canLead reports whether a partition led by one broker could be led by another. It drops stale entries from the table
-// can.
-func (s *state) canLead(can [][][]int, from, to int) bool {
-	list := can[from][to]
-	for len(list) > 0 && s.parts[list[len(list)-1]].now[0] != from {
-		list = list[:len(list)-1]
+// route returns a shortest path of linked brokers from start to a goal, or nil. It prefers the earlier brokers.
+func route(start int, brokers []int, linked link, isGoal func(b int) bool) []int {
+	before := map[int]int{start: -1}
+	for queue := []int{start}; len(queue) > 0; queue = queue[1:] {
+		for _, to := range brokers {
+			if _, seen := before[to]; seen || linked(queue[0], to) < 0 {
+				continue
+			}
+			before[to] = queue[0]
+			if isGoal(to) {
+				var path []int
+				for at := to; at >= 0; at = before[at] {
+					path = append(path, at)
+				}
+				slices.Reverse(path)
+				return path
+			}
+			queue = append(queue, to)
+		}
 	}
-	can[from][to] = list
-	return len(list) > 0
+	return nil
 }

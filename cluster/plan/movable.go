@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"cmp"
 	"math"
 	"slices"
 )
@@ -13,11 +12,7 @@ type pairs struct {
 }
 
 // movable holds the subsets of broker.moved and broker.held that may go to one other broker.
-type movable struct{ moved, held byTopic }
-
-// byTopic has one list of partitions for each large topic, and one under the key nil for all other topics. The lists
-// are sorted by bytes.
-type byTopic map[*spread][]int
+type movable struct{ moved, held []int }
 
 func (s *state) newPairs() *pairs {
 	return &pairs{stuck: map[[2]int]bool{}, movable: make([]map[int]*movable, len(s.brokers))}
@@ -28,14 +23,8 @@ func (s *state) movable(known *pairs, from, to int) *movable {
 	if m := known.movable[from][to]; m != nil {
 		return m
 	}
-	filter := func(list []int) byTopic {
-		lists := byTopic{}
-		for _, i := range list {
-			if s.may(i, from, to) {
-				lists[s.parts[i].spread] = append(lists[s.parts[i].spread], i)
-			}
-		}
-		return lists
+	filter := func(list []int) []int {
+		return slices.DeleteFunc(slices.Clone(list), func(i int) bool { return !s.mayShift(i, from, to) })
 	}
 	m := &movable{filter(s.brokers[from].moved), filter(s.brokers[from].held)}
 	if known.movable[from] == nil {
@@ -48,44 +37,27 @@ func (s *state) movable(known *pairs, from, to int) *movable {
 // updateMovable corrects the lists of a broker after a replica of partition i has moved.
 func (s *state) updateMovable(known *pairs, i, from int) {
 	p := &s.parts[i]
-	set := func(lists byTopic, member bool) {
+	set := func(list []int, member bool) []int {
 		if member {
-			lists[p.spread] = s.with(lists[p.spread], i)
-		} else if list, ok := lists[p.spread]; ok {
-			lists[p.spread] = s.without(list, i)
+			return s.with(list, i)
 		}
+		return s.without(list, i)
 	}
 	for to, m := range known.movable[from] {
-		may := slices.Contains(p.now, from) && s.may(i, from, to)
-		set(m.held, may)
-		set(m.moved, may && !slices.Contains(p.home, from))
+		may := slices.Contains(p.now, from) && s.mayShift(i, from, to)
+		m.held = set(m.held, may)
+		m.moved = set(m.moved, may && !slices.Contains(p.home, from))
 	}
 }
 
-// nearestOf is like nearest for the union of the lists whose topics the function topic accepts.
-func (s *state) nearestOf(lists byTopic, size int64, topic func(*spread) bool, ok func(i int) bool) int {
-	// The function rank gives the order in which nearest visits a list.
-	rank := func(i int) (distance int64, position int) {
-		if bytes := s.parts[i].Bytes; bytes >= size {
-			return bytes - size, i
+// nearestMovable is like nearest for a list of a movable. It drops the partitions that would unbalance their topic,
+// because other partitions of that topic have moved since the list was made.
+func (s *state) nearestMovable(list *[]int, from, to int, size int64, ok func(i int) bool) int {
+	for {
+		i := s.nearest(*list, size, math.MaxInt64, ok)
+		if i < 0 || s.unevenness(i, from, to) <= 0 {
+			return i
 		}
-		return size - s.parts[i].Bytes, -1 - i
+		*list = s.without(*list, i)
 	}
-	best := -1
-	for t, list := range lists {
-		if !topic(t) {
-			continue
-		}
-		i := s.nearest(list, size, math.MaxInt64, ok)
-		if i < 0 || best < 0 {
-			best = max(best, i)
-			continue
-		}
-		distance, position := rank(i)
-		bestDistance, bestPosition := rank(best)
-		if cmp.Or(cmp.Compare(distance, bestDistance), cmp.Compare(position, bestPosition)) < 0 {
-			best = i
-		}
-	}
-	return best
 }

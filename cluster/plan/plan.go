@@ -33,8 +33,6 @@ type Options struct {
 	// GiB), whichever is more.
 	Tolerance  float64
 	SlackBytes int64
-	// EvenTopics adds swaps that balance each large topic (at least 1 % of all bytes) on its own.
-	EvenTopics bool
 }
 
 // Reason says why a partition moves. There may be several.
@@ -44,7 +42,7 @@ const (
 	Leaving  Reason = "leaving"  // a broker is being emptied
 	Racks    Reason = "racks"    // replicas shared a rack unnecessarily
 	Replicas Reason = "replicas" // replica counts were imbalanced
-	Topics   Reason = "topics"   // a large topic was imbalanced
+	Topics   Reason = "topics"   // a topic was imbalanced
 	Bytes    Reason = "bytes"    // bytes were imbalanced
 	Leaders  Reason = "leaders"  // preferred leaders were imbalanced; usually only the order changes
 )
@@ -79,12 +77,11 @@ type Plan struct {
 // Make computes a plan in six steps, each of which preserves the results of the earlier steps.
 //
 //  1. Empty the leaving brokers, and spread each partition's replicas over racks as evenly as possible.
-//  2. Balance the replica counts to within one, as far as replication factors and racks allow.
-//  3. Move partitions so that no broker is the only possible leader of more than its fair share of them.
-//  4. With EvenTopics, balance the replicas of each large topic, as far as swaps can.
+//  2. Balance the replica counts of each topic to within one, as far as replication factors and racks allow.
+//  3. Balance the total replica counts in the same way.
+//  4. Move partitions so that no broker is the only possible leader of more than its fair share of them.
 //  5. Bring the bytes within the tolerance, as far as whole replicas allow.
-//  6. Balance the preferred leaders by reordering replicas, which copies nothing. With EvenTopics, do so for each large
-//     topic too.
+//  6. Balance the preferred leaders of each topic and then their totals, by reordering replicas, which copies nothing.
 //
 // Replication factors never change. Planning again on the result gives no moves.
 func Make(brokers []Broker, partitions []Partition, o Options) Plan {
@@ -95,15 +92,14 @@ func Make(brokers []Broker, partitions []Partition, o Options) Plan {
 	s.release()
 	s.place()
 	s.countSole()
-	s.evenReplicas()
-	s.evenSole()
-	for s.evenBytes(); o.EvenTopics && s.evenTopics(); {
+	for before := -1; before != s.changes; { // a later step can make another move of an earlier step possible
+		before = s.changes
+		s.evenTopics()
+		s.evenReplicas()
+		s.evenSole()
 		s.evenBytes()
 	}
 	s.evenLeaders()
-	if o.EvenTopics {
-		s.evenTopicLeaders()
-	}
 	p.Moves, p.After = s.moves(), s.loads()
 	return p
 }

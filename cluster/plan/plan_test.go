@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"reflect"
@@ -96,11 +97,11 @@ func (w world) after(p Plan) world {
 
 // measure returns the scores of a plan, the most important first. Lower is better.
 type measure struct {
-	onLeaving, crowded, squares int
+	onLeaving, crowded, topicSquares, squares int
 }
 
 func (m measure) less(o measure) bool {
-	return slices.Compare([]int{m.onLeaving, m.crowded, m.squares}, []int{o.onLeaving, o.crowded, o.squares}) < 0
+	return cmp.Or(m.onLeaving-o.onLeaving, m.crowded-o.crowded, m.topicSquares-o.topicSquares, m.squares-o.squares) < 0
 }
 
 // capFor is what capOf finds, by trying: the least bound on replicas in a rack under which a set of this size fits, on open
@@ -128,7 +129,7 @@ func (w world) capFor(p Partition, stays []int32) int {
 }
 
 func (w world) measure() (m measure, spread int) {
-	loads := map[int32]int{}
+	loads, shares := map[int32]int{}, map[share]int{}
 	for _, p := range w.parts {
 		racks := map[string]int{}
 		var stays []int32
@@ -136,6 +137,7 @@ func (w world) measure() (m measure, spread int) {
 		for _, id := range p.Replicas {
 			if w.isOpen(id) {
 				loads[id]++
+				shares[share{p.Topic, id}]++
 				open++
 			} else {
 				stays = append(stays, id)
@@ -155,6 +157,7 @@ func (w world) measure() (m measure, spread int) {
 			m.crowded += max(0, n-c)
 		}
 	}
+	m.topicSquares = sumOfSquares(shares)
 	lo, hi := math.MaxInt, 0
 	for _, b := range w.brokers {
 		if w.isOpen(b.ID) {
@@ -188,7 +191,9 @@ func (w world) scatter() (sum float64) {
 func TestMake(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := genWorld(t, 9, 30, rapid.IntRange(0, 4).Draw(t, "racks"), 1, true)
-		w.o.EvenTopics = rapid.Bool().Draw(t, "even topics")
+		if rapid.Bool().Draw(t, "separate topics") {
+			w.separate()
+		}
 		got := Make(w.brokers, w.parts, w.o)
 		for _, m := range got.Moves {
 			i := slices.IndexFunc(w.parts, func(p Partition) bool { return p.Topic == m.Topic && p.ID == m.Partition })
@@ -228,7 +233,7 @@ func TestMake(t *testing.T) {
 			t.Fatalf("worse: %+v, before %+v", now, before)
 		}
 		swapped := slices.ContainsFunc(got.Moves, func(m Move) bool { return len(m.Added) > 0 && slices.Contains(m.Reasons, Leaders) })
-		if before == now && !swapped && !w.o.EvenTopics && w.scatter() < after.scatter() {
+		if before == now && !swapped && w.scatter() < after.scatter() {
 			t.Fatalf("bytes are less even: %v, before %v", got.After, got.Before)
 		}
 		for _, l := range got.After {
@@ -264,6 +269,7 @@ func TestFewestMovesWithoutRacks(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		factor := rapid.IntRange(1, 2).Draw(t, "least factor")
 		w := genWorld(t, 8, 40, 0, factor, false)
+		w.separate()
 		w.o.SlackBytes = math.MaxInt64 / 4
 		got := Make(w.brokers, w.parts, w.o)
 		var before []int
@@ -362,6 +368,7 @@ func TestBestOfSmallClusters(t *testing.T) {
 			w.brokers[0].Leaving = true
 			w.parts = slices.DeleteFunc(w.parts, func(p Partition) bool { return len(p.Replicas) >= len(w.brokers) })
 		}
+		w.separate()
 		w.o.SlackBytes = math.MaxInt64 / 4
 		got := Make(w.brokers, w.parts, w.o)
 		want, fewest := w.best()
@@ -381,39 +388,41 @@ func TestBestOfSmallClusters(t *testing.T) {
 	t.Logf("%d moves more than the %d needed", extra, all)
 }
 
-// Leaderships are as even as the replica sets allow, found by trying every choice of a first replica.
+// Leaderships are as even as the replica sets allow, within each topic and then in total. The test tries every choice
+// of a first replica.
 func TestLeadersOfSmallClusters(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := genWorld(t, 5, 6, rapid.IntRange(0, 2).Draw(t, "racks"), 1, false)
-		w.o.EvenTopics = rapid.Bool().Draw(t, "even topics")
+		if rapid.Bool().Draw(t, "separate topics") {
+			w.separate()
+		}
 		got := Make(w.brokers, w.parts, w.o)
 		parts := w.after(got).parts
-		squares := func(leads map[int32]int) (sum int) {
-			for _, n := range leads {
-				sum += n * n
-			}
-			return sum
+		leads, shares := map[int32]int{}, map[share]int{}
+		count := func(p Partition, leader int32, n int) {
+			leads[leader] += n
+			shares[share{p.Topic, leader}] += n
 		}
-		least, leads := math.MaxInt, map[int32]int{}
+		score := func() int { return 1000*sumOfSquares(shares) + sumOfSquares(leads) }
+		least := math.MaxInt
 		var walk func(i int)
 		walk = func(i int) {
 			if i == len(parts) {
-				least = min(least, squares(leads))
+				least = min(least, score())
 				return
 			}
 			for _, id := range parts[i].Replicas {
-				leads[id]++
+				count(parts[i], id, 1)
 				walk(i + 1)
-				leads[id]--
+				count(parts[i], id, -1)
 			}
 		}
 		walk(0)
-		now := map[int32]int{}
-		for _, l := range got.After {
-			now[l.Broker] = l.Leaders
+		for _, p := range parts {
+			count(p, p.Replicas[0], 1)
 		}
-		if squares(now) != least {
-			t.Fatalf("%+v: %d, the least is %d", got.After, squares(now), least)
+		if score() != least {
+			t.Fatalf("%+v: %d, the least is %d", parts, score(), least)
 		}
 	})
 }
@@ -465,6 +474,7 @@ func TestBytes(t *testing.T) {
 		{Topic: "b", ID: 0, Replicas: []int32{2}, Bytes: 8 * gib},
 		{Topic: "b", ID: 1, Replicas: []int32{2}, Bytes: 9 * gib},
 	}
+	world{parts: parts}.separate()
 	p := Make(brokers, parts, Options{})
 	if len(p.Moves) != 2 || p.After[0].Replicas != 2 || p.After[0].Bytes < 35*gib || p.After[0].Bytes > 52*gib {
 		t.Errorf("%+v", p)
@@ -480,7 +490,7 @@ func TestBytes(t *testing.T) {
 
 // BenchmarkMakeLarge adds a fourth broker to three that have 100,000 empty partitions.
 func BenchmarkMakeLarge(b *testing.B) {
-	for _, perTopic := range []int{1, 10_000} {
+	for _, perTopic := range []int{1, 2, 10_000} {
 		b.Run(fmt.Sprint(perTopic, " partitions per topic"), func(b *testing.B) {
 			brokers, parts := grown(4, 1, 100_000, 3)
 			for i := range brokers {
@@ -490,7 +500,7 @@ func BenchmarkMakeLarge(b *testing.B) {
 				parts[i].Topic, parts[i].ID, parts[i].Bytes = fmt.Sprint("topic", i/perTopic), int32(i%perTopic), 0
 			}
 			for b.Loop() {
-				Make(brokers, parts, Options{EvenTopics: true})
+				Make(brokers, parts, Options{})
 			}
 		})
 	}
@@ -521,7 +531,7 @@ func BenchmarkMake(b *testing.B) {
 			c.change(brokers, parts)
 			var p Plan
 			for b.Loop() {
-				p = Make(brokers, parts, Options{EvenTopics: true})
+				p = Make(brokers, parts, Options{})
 			}
 			b.ReportMetric(float64(len(p.Moves)), "moves")
 		})
@@ -559,7 +569,7 @@ func TestNewBrokerGetsTheBusyTopic(t *testing.T) {
 	}
 	replicas := func(p Partition, id int32) bool { return slices.Contains(p.Replicas, id) }
 	leads := func(p Partition, id int32) bool { return p.Replicas[0] == id }
-	p := Make(brokers, parts, Options{EvenTopics: true})
+	p := Make(brokers, parts, Options{})
 	after := world{brokers: brokers, parts: parts}.after(p).parts
 	moved := 0
 	for _, m := range p.Moves {
@@ -575,7 +585,7 @@ func TestNewBrokerGetsTheBusyTopic(t *testing.T) {
 			parts[i].Replicas[i%3] = 4
 		}
 	}
-	after = world{brokers: brokers, parts: parts}.after(Make(brokers, parts, Options{EvenTopics: true})).parts
+	after = world{brokers: brokers, parts: parts}.after(Make(brokers, parts, Options{})).parts
 	if r, l := count(after, replicas), count(after, leads); r != [4]int{9, 9, 9, 9} || l != [4]int{3, 3, 3, 3} {
 		t.Errorf("orders has %v replicas and %v leaders", r, l)
 	}

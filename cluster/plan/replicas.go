@@ -54,7 +54,8 @@ func (s *state) free(i, from int, why Reason) {
 	s.pending = append(s.pending, i)
 }
 
-// place assigns the released replicas, largest first, to the broker with the fewest replicas and then the fewest bytes.
+// place assigns the released replicas, largest first, to the broker with the fewest replicas of the topic, then the
+// fewest replicas in all, and then the fewest bytes.
 // The partition's limit per rack (part.cap) is chosen so that some broker is always eligible.
 func (s *state) place() {
 	slices.SortStableFunc(s.pending, func(a, b int) int { return cmp.Compare(s.parts[b].Bytes, s.parts[a].Bytes) })
@@ -65,7 +66,11 @@ func (s *state) place() {
 				continue
 			}
 			x, y := &s.brokers[b], &s.brokers[max(best, 0)]
-			if best < 0 || x.load < y.load || x.load == y.load && x.bytes < y.bytes {
+			ofTopic := 0
+			if t := s.parts[i].spread; t != nil {
+				ofTopic = t.replicas[b] - t.replicas[max(best, 0)]
+			}
+			if best < 0 || cmp.Or(ofTopic, x.load-y.load, cmp.Compare(x.bytes, y.bytes)) < 0 {
 				best = b
 			}
 		}
@@ -77,7 +82,7 @@ func (s *state) place() {
 
 // evenReplicas balances the replica counts. It stops when no broker can pass a replica, directly or through a chain of
 // brokers, to a broker that has at least two replicas fewer. That minimizes the sum of the squared counts. Chains are
-// needed only with racks.
+// needed only with racks. No move unbalances a topic.
 func (s *state) evenReplicas() {
 	known := s.newPairs()
 	for s.evenStep(known) || s.evenChain(known) {
@@ -115,7 +120,7 @@ func (s *state) shift(i, from, to int, known *pairs) {
 		}
 		s.updateMovable(known, i, b)
 		for _, other := range s.open {
-			if s.may(i, b, other) {
+			if s.mayShift(i, b, other) {
 				delete(known.stuck, [2]int{b, other})
 			}
 		}
@@ -123,8 +128,8 @@ func (s *state) shift(i, from, to int, known *pairs) {
 }
 
 // choose returns the partition to move between two brokers, or -1. It prefers partitions that the plan already moves,
-// then partitions that help to balance leaders, then partitions that help to balance a large topic. Among equals, it
-// picks the size that just brings both brokers' bytes within the tolerance, so that as little as possible is copied.
+// then partitions that help to balance leaders. Among equals, it picks the size that just brings both brokers' bytes
+// within the tolerance, so that as little as possible is copied.
 func (s *state) choose(from, to int, known *pairs) int {
 	mean, slack := s.mean()
 	replicas := 0
@@ -135,23 +140,18 @@ func (s *state) choose(from, to int, known *pairs) int {
 	lacks := max(1, replicas/len(s.open)-taker.load)
 	surplus := max(1, giver.load-(replicas+len(s.open)-1)/len(s.open))
 	size := max(0, (mean-slack/2-taker.bytes)/int64(lacks), (giver.bytes-mean-slack/2)/int64(surplus))
-	fair := func(i int) bool { return s.fair(i, to) }
-	anyTopic := func(*spread) bool { return true }
-	crowded := func(*spread) bool { return giver.sole > s.share && taker.sole < s.share }
-	uneven := func(t *spread) bool { return t != nil && t.replicas[from]-t.replicas[to] >= 2 }
-	preferences := [...]struct {
-		topic func(*spread) bool
-		part  func(i int) bool
-	}{
-		{crowded, func(i int) bool { return s.parts[i].sole }},
-		{uneven, fair},
-		{anyTopic, fair},
-		{anyTopic, func(int) bool { return true }},
+	preferences := []func(i int) bool{
+		func(i int) bool { return s.parts[i].sole },
+		func(i int) bool { return s.fair(i, to) },
+		func(int) bool { return true },
+	}
+	if giver.sole <= s.share || taker.sole >= s.share {
+		preferences = preferences[1:]
 	}
 	m := s.movable(known, from, to)
-	for _, lists := range [2]byTopic{m.moved, m.held} {
+	for _, list := range [2]*[]int{&m.moved, &m.held} {
 		for _, prefer := range preferences {
-			if i := s.nearestOf(lists, size, prefer.topic, prefer.part); i >= 0 {
+			if i := s.nearestMovable(list, from, to, size, prefer); i >= 0 {
 				return i
 			}
 		}
@@ -191,7 +191,7 @@ func (s *state) evenChain(known *pairs) bool {
 					if reached[to].cost <= cost {
 						continue
 					}
-					k := slices.IndexFunc(list, func(i int) bool { return s.may(i, at, to) })
+					k := slices.IndexFunc(list, func(i int) bool { return s.mayShift(i, at, to) })
 					if k < 0 {
 						continue
 					}

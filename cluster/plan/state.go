@@ -16,7 +16,8 @@ type state struct {
 	racks   int
 	pending []int // partitions with an unplaced replica, once per replica
 	share   int   // the number of partitions that each available broker should lead, rounded up
-	heavy   []*spread
+	topics  []*spread
+	changes int // number of moves so far
 }
 
 type broker struct {
@@ -40,8 +41,7 @@ type part struct {
 	cap  int   // maximum replicas per rack
 	sole bool  // only one available broker has a replica
 	why  []Reason
-	// spread is the distribution of the partition's topic over the brokers, or nil unless the topic is large (see
-	// heavyShare).
+	// spread is the distribution of the partition's topic over the brokers, or nil if it is the only partition.
 	spread *spread
 }
 
@@ -89,7 +89,7 @@ func newState(brokers []Broker, partitions []Partition, o Options) *state {
 	for i := range s.brokers {
 		slices.SortFunc(s.brokers[i].held, s.byBytes)
 	}
-	s.findHeavyTopics()
+	s.findTopics()
 	return s
 }
 
@@ -159,6 +159,7 @@ func (s *state) may(i, from, to int) bool {
 func (s *state) move(i, from, to int, why Reason) {
 	p := &s.parts[i]
 	p.now[slices.Index(p.now, from)] = to
+	s.changes++
 	if !slices.Contains(p.why, why) {
 		p.why = append(p.why, why)
 	}
