@@ -100,6 +100,12 @@ var accessOf = map[int16][]accessRule{
 	protocol.ListReassignments:    {onCluster(opDescribe)},
 	protocol.ElectLeaders:         {onCluster(opAlter)},
 	protocol.ListConfigResources:  {onCluster(opDescribeConfigs)},
+	protocol.AlterReplicaLogDirs:  {{"Alter on the cluster", checkAlterReplicaLogDirs}},
+
+	protocol.CreateDelegationToken:   {},
+	protocol.RenewDelegationToken:    {},
+	protocol.ExpireDelegationToken:   {},
+	protocol.DescribeDelegationToken: {},
 }
 
 // inHandler is the rule of an API whose handler does its own authorization.

@@ -80,6 +80,11 @@ var strangersRequests = func() map[int16][]strangersRequest {
 		protocol.DescribeLogDirs: one(cluster, 0) /* versions 1 and 2 have no error */, protocol.ElectLeaders: one(cluster), protocol.AlterReassignments: one(cluster), protocol.ListReassignments: one(cluster),
 		protocol.DescribeClientQuotas: one(cluster), protocol.AlterClientQuotas: one(cluster), protocol.DescribeUserSCRAM: one(cluster), protocol.AlterUserSCRAM: one(cluster),
 		protocol.DescribeQuorum: one(cluster), protocol.UpdateFeatures: one(cluster), protocol.UnregisterBroker: one(cluster), protocol.ListConfigResources: one(cluster),
+		protocol.AlterReplicaLogDirs:     one(cluster),
+		protocol.CreateDelegationToken:   one(protocol.DelegationTokenRequestNotAllowed),
+		protocol.RenewDelegationToken:    one(protocol.DelegationTokenRequestNotAllowed),
+		protocol.ExpireDelegationToken:   one(protocol.DelegationTokenRequestNotAllowed),
+		protocol.DescribeDelegationToken: one(protocol.DelegationTokenRequestNotAllowed),
 		protocol.DescribeCluster: {{want: nil}, {nil, func(req kmsg.Request) {
 			r := req.(*kmsg.DescribeClusterRequest)
 			r.IncludeClusterAuthorizedOperations = true
@@ -257,6 +262,9 @@ func checkRefused(t *testing.T, what string, want []int16, req kmsg.Request, res
 
 // namesSecret reports whether a request names a resource in the fields that its version transmits.
 func namesSecret(req kmsg.Request) bool {
+	if r, ok := req.(*kmsg.AlterReplicaLogDirsRequest); ok {
+		return r.Dirs[0].Topics[0].Topic != ""
+	}
 	if topics := reflect.ValueOf(req).Elem().FieldByName("Topics"); topics.IsValid() && topics.Len() > 0 && topics.Index(0).Kind() == reflect.Struct {
 		sent := kmsg.RequestForKey(req.Key())
 		sent.SetVersion(req.GetVersion())

@@ -26,4 +26,9 @@ var adminAPIs = []apiHandler{
 	{key: protocol.ListReassignments, handle: typed(handleListPartitionReassignments), maxBytes: 4 << 20},
 	{key: protocol.ElectLeaders, handle: typed(handleElectLeaders)},
 	{key: protocol.ListConfigResources, handle: typed(handleListConfigResources)},
+	{key: protocol.AlterReplicaLogDirs, handle: typed(handleAlterReplicaLogDirs)},
+	{key: protocol.CreateDelegationToken, handle: handleDelegationToken},
+	{key: protocol.RenewDelegationToken, handle: handleDelegationToken},
+	{key: protocol.ExpireDelegationToken, handle: handleDelegationToken},
+	{key: protocol.DescribeDelegationToken, handle: handleDelegationToken},
 }

@@ -30,12 +30,18 @@ func encodeLacks(lacks []partition.ReplicaBacklog) []byte {
 	return b
 }
 
+// logDir returns the name under which clients know the data directory.
+func (s *Server) logDir() string {
+	dir := s.config().DataDir()
+	if abs, err := filepath.Abs(dir); err == nil {
+		return abs
+	}
+	return dir
+}
+
 func handleDescribeLogDirs(s *Server, _ *requestContext, req *kmsg.DescribeLogDirsRequest, resp *kmsg.DescribeLogDirsResponse) {
 	dir := kmsg.NewDescribeLogDirsResponseDir()
-	dir.Dir = s.config().DataDir()
-	if abs, err := filepath.Abs(dir.Dir); err == nil {
-		dir.Dir = abs
-	}
+	dir.Dir = s.logDir()
 	if free, total, err := vfs.OS().Free(dir.Dir); err != nil {
 		s.log.Warn("cannot tell how full the disk is", "dir", dir.Dir, "error", err)
 		dir.ErrorCode = protocol.KafkaStorageError

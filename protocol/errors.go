@@ -69,6 +69,7 @@ const (
 	UnknownProducerID                  int16 = 59
 	ReassignmentInProgress             int16 = 60
 	DelegationTokenAuthDisabled        int16 = 61
+	DelegationTokenRequestNotAllowed   int16 = 64
 	NonEmptyGroup                      int16 = 68
 	GroupIDNotFound                    int16 = 69
 	FetchSessionIDNotFound             int16 = 70
@@ -186,6 +187,7 @@ var errorNames = map[int16]string{
 	UnknownProducerID:                  "UNKNOWN_PRODUCER_ID",
 	ReassignmentInProgress:             "REASSIGNMENT_IN_PROGRESS",
 	DelegationTokenAuthDisabled:        "DELEGATION_TOKEN_AUTH_DISABLED",
+	DelegationTokenRequestNotAllowed:   "DELEGATION_TOKEN_REQUEST_NOT_ALLOWED",
 	NonEmptyGroup:                      "NON_EMPTY_GROUP",
 	GroupIDNotFound:                    "GROUP_ID_NOT_FOUND",
 	FetchSessionIDNotFound:             "FETCH_SESSION_ID_NOT_FOUND",

@@ -104,6 +104,14 @@ func flexibleLayout(key, version int16) (string, bool) {
 		return "[1s(s)]11", true
 	case AlterConfigs:
 		return "[1s[ss]]1", true
+	case AlterReplicaLogDirs:
+		return "[s[s(4)]]", true
+	case CreateDelegationToken:
+		return later(3, "[ss]8", "ss[ss]8"), true
+	case RenewDelegationToken, ExpireDelegationToken:
+		return "b8", true
+	case DescribeDelegationToken:
+		return "[ss]", true
 	case DescribeLogDirs:
 		return "[s(4)]", true
 	case CreatePartitions:

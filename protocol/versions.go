@@ -32,9 +32,14 @@ const (
 	DeleteACLs              int16 = 31
 	DescribeConfigs         int16 = 32
 	AlterConfigs            int16 = 33
+	AlterReplicaLogDirs     int16 = 34
 	DescribeLogDirs         int16 = 35
 	SaslAuthenticate        int16 = 36
 	CreatePartitions        int16 = 37
+	CreateDelegationToken   int16 = 38
+	RenewDelegationToken    int16 = 39
+	ExpireDelegationToken   int16 = 40
+	DescribeDelegationToken int16 = 41
 	DeleteGroups            int16 = 42
 	ElectLeaders            int16 = 43
 	IncrementalAlterConfigs int16 = 44
@@ -106,9 +111,14 @@ var Versions = map[int16]Range{
 	DeleteACLs:              same(1, 3),
 	DescribeConfigs:         same(1, 4),
 	AlterConfigs:            same(0, 2),
+	AlterReplicaLogDirs:     same(1, 2),
 	DescribeLogDirs:         same(1, 5),
 	SaslAuthenticate:        same(0, 2),
 	CreatePartitions:        same(0, 3),
+	CreateDelegationToken:   same(1, 3),
+	RenewDelegationToken:    same(1, 2),
+	ExpireDelegationToken:   same(1, 2),
+	DescribeDelegationToken: same(1, 3),
 	DeleteGroups:            same(0, 3),
 	ElectLeaders:            same(0, 2),
 	IncrementalAlterConfigs: same(0, 1),
