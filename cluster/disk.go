@@ -3,13 +3,11 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
@@ -44,6 +42,8 @@ const (
 	// reserveAfter is how long a disk must be full before followers reject client records. In that time, leaders learn
 	// that the disk is full and followers store the entries in flight.
 	reserveAfter = time.Second
+	// exhaustedShare divides the threshold into the free space below which a follower stores no client records at all.
+	exhaustedShare = 8
 	// maxLagEntries is how far a voter may lag behind the commit index and still be counted by majorityHasSpace. Normal
 	// load causes a lag of up to this size.
 	maxLagEntries = 512
@@ -60,6 +60,9 @@ func (d *diskGuard) isFull() bool {
 
 // isTight reports whether space is too low for preallocation.
 func (d *diskGuard) isTight() bool { return d.tight.Load() }
+
+// reserveLeft returns how many bytes the followers may still use for records that block their groups.
+func (d *diskGuard) reserveLeft() int64 { return d.free.Load() - d.mark.Load()/exhaustedShare }
 
 func (d *diskGuard) check() (full bool, free uint64, err error) {
 	d.mu.Lock()
@@ -89,7 +92,7 @@ func (d *diskGuard) checkLocked() (full bool, free uint64, err error) {
 	}
 	mark := d.minFree(int64(total))
 	d.tight.Store(int64(free) < mark+lowSpaceMargin)
-	d.exhausted.Store(int64(free) < mark/8)
+	d.exhausted.Store(int64(free) < mark/exhaustedShare)
 	d.free.Store(int64(free))
 	d.total.Store(int64(total))
 	d.mark.Store(mark)
@@ -183,20 +186,6 @@ func (n *Node) diskFull(r *replica) error {
 	return fmt.Errorf("%w: on brokers %v", partition.ErrDiskFull, full)
 }
 
-// followLogStarts asks the leaders for their log start offsets, and makes the local followers delete the records before
-// those offsets. The followers may not receive the retention commands, which can be stuck behind rejected records.
-func (n *Node) followLogStarts(ctx context.Context) {
-	followers := map[meta.PartitionKey]*partition.Partition{}
-	for _, r := range n.replicas.open() {
-		if p, leads := r.led(); p != nil && !leads {
-			followers[r.key] = p
-		}
-	}
-	for k, o := range n.Offsets(ctx, slices.Collect(maps.Keys(followers))) {
-		followers[k].FollowStart(o.Start)
-	}
-}
-
 // forgetRemoved drops the disk state and the addresses of brokers that were removed from the cluster. It keeps the data
 // of brokers that are merely down.
 func (n *Node) forgetRemoved() {
@@ -214,7 +203,7 @@ func (n *Node) forgetRemoved() {
 
 // diskLoop periodically checks the free space. It also stops the broker if the data directory no longer exists.
 func (n *Node) diskLoop(ctx context.Context) {
-	failed, was := false, false
+	failed, was, wasReserved := false, false, false
 	for {
 		if err := n.store.folder.Check(n.opt.FS); err != nil {
 			n.log.Error("The broker stops: its data directory is missing", "err", err)
@@ -235,9 +224,11 @@ func (n *Node) diskLoop(ctx context.Context) {
 		}
 		was = full
 		n.forgetRemoved()
-		if n.disk.reserved.Load() {
-			n.followLogStarts(ctx)
+		reserved := n.disk.reserved.Load()
+		if reserved || wasReserved { // the last pass tells the leaders that there is space again
+			n.tendFullFollowers(ctx)
 		}
+		wasReserved = reserved
 		if retry.Sleep(ctx, n.timing.Disk) != nil {
 			return
 		}

@@ -285,7 +285,7 @@ func testRule14FullFollowerKeepsRoom(t *testing.T) {
 		produceOne(t, nodes, topic, 0, "x")
 		sameFrames(t, nodes, topic, 0)
 	}
-	disks[2].free.Store(lastRoom)
+	disks[2].free.Store(reserveFloor + 1000) // the backlog does not fit
 	known(t, nodes, 3)
 	testkit.Until(t, "what is left is for commands", nodes[2].disk.reserved.Load)
 	_, p := leaderOf(t, nodes, busy, 0)

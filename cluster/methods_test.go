@@ -9,6 +9,7 @@ import (
 // Older brokers use these routes during a rolling upgrade.
 func TestMethodsKeepTheirRoutes(t *testing.T) {
 	for _, c := range [][2]calls.Route{
+		{calls.Route(methodLag), {Kind: 77, Name: "lag", Envelope: calls.Standard}},
 		{calls.Route(methodDamaged), {Kind: 39, Envelope: calls.Plain}},
 		{calls.Route(methodRebuild), {Kind: 44, Envelope: calls.Plain}},
 	} {

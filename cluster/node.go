@@ -260,6 +260,7 @@ func (n *Node) listen() error {
 	handle(wire.KindThrottle, func(_ int32, b []byte) ([]byte, error) { return n.throttler.answerThrottle(b) })
 	handle(wire.KindOffsets, func(_ int32, b []byte) ([]byte, error) { return n.answerOffsets(b) })
 	calls.Serve(n,
+		methodLag.Handler(n.answerLags),
 		methodDamaged.HandlerFrom(func(_ context.Context, from int32, d damageReport) (damageAnswer, error) {
 			return n.Repair.answerDamaged(n.ctx, from, d), nil
 		}),

@@ -32,14 +32,17 @@ const (
 
 // run starts the first pass after a delay, and then one per interval. The settings may change at any time.
 func (s *scrubber) run(ctx context.Context) {
-	began, wait := time.Now(), s.timing.ScrubDelay
-	for retry.Sleep(ctx, min(max(wait-time.Since(began), time.Second), time.Minute)) == nil {
-		if time.Since(began) < wait || s.node.Config().ScrubBytesPerSecond() == 0 {
-			continue
+	if retry.Sleep(ctx, s.timing.ScrubDelay) != nil {
+		return
+	}
+	var began time.Time // of the last pass
+	for ctx.Err() == nil {
+		c := s.node.Config()
+		if c.ScrubBytesPerSecond() > 0 && (began.IsZero() || time.Since(began) >= c.ScrubInterval()) {
+			began = time.Now()
+			_ = s.pass(ctx)
 		}
-		began = time.Now()
-		_ = s.pass(ctx)
-		wait = s.node.Config().ScrubInterval()
+		_ = retry.Sleep(ctx, time.Second) // the loop checks ctx
 	}
 }
 

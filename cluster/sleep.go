@@ -310,6 +310,8 @@ func (s *sleeper) settleAsleep(
 	case entry.Asleep == nil: // there is a newer leader, or an election
 		s.starts.request(r, startForPeer)
 		return false
+	case entry.Asleep.Term == at.Term && !at.IsInSync(r.Self) && s.node.disk.full.Load() && s.sleepAfter() > 0:
+		return false // it could not store the records that it lacks
 	case entry.Asleep.Term != at.Term || !canFollow(r, entry): // rule L6
 		s.starts.request(r, startInBackground)
 		return false

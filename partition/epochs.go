@@ -24,7 +24,7 @@ func (p *Partition) OnlyWokenSince(earlier, term int32) bool {
 // noteSleep updates sleepState.firstSleep. It must be called before the new point is stored.
 func (p *Partition) noteSleep(at *SleepPoint) {
 	first := at.Term
-	if before := p.sleep.point.Load(); before != nil && p.unchangedUntil(before, at.Term) {
+	if before := p.sleep.point.Load(); before != nil && p.endsAt(at) && p.unchangedUntil(before, at.Term) {
 		first = cmp.Or(p.sleep.firstSleep.Load(), before.Term)
 	}
 	p.sleep.firstSleep.Store(first)

@@ -142,10 +142,11 @@ func (p *Partition) DecodeEntries(first uint64, count int, payload []byte) ([]*r
 }
 
 // guardedTransport wraps Raft's transport. It blocks vote requests while this replica's log lacks entries that it has
-// acknowledged (safety rule 6). It also records which requests the followers have accepted (rule 16), and makes Close
-// idempotent.
+// acknowledged (safety rule 6). It also records which requests the followers have accepted (rule 16), paces the
+// requests to full followers (rule 14), and makes Close idempotent.
 type guardedTransport struct {
 	raft.Transport
+	resender
 	p    *Partition
 	once sync.Once
 }
@@ -158,8 +159,14 @@ type guardedPreVote struct {
 
 var errMayNotVote = errors.New("partition: the log does not reach what this replica acknowledged")
 
-func guardTransport(p *Partition, t raft.Transport) raft.Transport {
-	g := &guardedTransport{Transport: t, p: p}
+// guarded is a guardedTransport or a guardedPreVote.
+type guarded interface {
+	raft.Transport
+	failing(follower Replica) *failingFollower
+}
+
+func guardTransport(p *Partition, t raft.Transport) guarded {
+	g := &guardedTransport{Transport: t, p: p, resender: resender{closed: make(chan struct{})}}
 	if pre, ok := t.(raft.WithPreVote); ok {
 		return &guardedPreVote{g, pre}
 	}
@@ -177,6 +184,9 @@ func (g *guardedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 	}
 	if err == nil && !resp.Success {
 		err = g.sendShortSnapshot(id, to, args, resp)
+	}
+	if err == nil {
+		err = g.pace(id, args, resp)
 	}
 	return err
 }
@@ -204,6 +214,7 @@ func (g *guardedPreVote) RequestPreVote(id raft.ServerID, to raft.ServerAddress,
 
 func (g *guardedTransport) Close() (err error) {
 	g.once.Do(func() {
+		close(g.closed)
 		if c, ok := g.Transport.(raft.WithClose); ok {
 			err = c.Close()
 		}

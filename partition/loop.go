@@ -485,7 +485,7 @@ func (p *Partition) restartIfAsked() {
 // group is one run of the partition's Raft instance. A restart creates a new one.
 type group struct {
 	raft      *raft.Raft
-	trans     raft.Transport
+	trans     guarded
 	elections Elections // nil if the transport does not implement it
 	// yielded is when the replica last learned of an election that waits for a disk, or nil.
 	yielded     atomic.Pointer[time.Time]

@@ -290,9 +290,8 @@ type storeState struct {
 	gate      ticketGate
 	truncated bool // a suffix was truncated, and nothing has been stored since (safety rule 7)
 	scratch   []segment.NewEntry
-	rejected  rejection
 
-	leaderCommit atomic.Uint64 // the highest commit index that a leader has sent
+	reserve reserveState
 
 	storing     stopwatch.Watch           // times the running StoreLogs
 	lastFailure atomic.Pointer[time.Time] // when an append to the log last failed

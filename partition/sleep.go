@@ -111,7 +111,8 @@ const (
 // replica has won the election.
 func (p *Partition) Asleep() bool { return p.sleep.held.Load() || p.sleep.phase.Load() != phaseRunning }
 
-// Sleeping returns the point at which the replica sleeps, or nil if its Raft instance runs.
+// Sleeping returns the point at which the replica sleeps, or nil if its Raft instance runs. The replica has the log up
+// to that point only if the point counts it as in sync.
 func (p *Partition) Sleeping() *SleepPoint {
 	if p.sleep.phase.Load() != phaseAsleep {
 		return nil
@@ -139,7 +140,7 @@ func (p *Partition) SleepEarly() bool {
 }
 
 // FollowToSleep tells a running follower that the leader has fallen asleep at a point. The follower falls asleep too
-// if its log and its term match the point. It does not block.
+// if its term matches the point, and its log does too or cannot for lack of disk space. It does not block.
 func (p *Partition) FollowToSleep(at *SleepPoint) {
 	p.mu.Lock()
 	p.sleep.told = at
@@ -160,6 +161,9 @@ func (p *Partition) Polled(by Replica) (running bool) {
 	}
 	if _, leader := r.LeaderWithID(); leader == "" || leader == by.ServerID() {
 		p.sleep.polledTerm, _ = p.log.Term(p.log.LastIndex())
+		if p.lacksRejected() {
+			p.sleep.polledTerm = r.CurrentTerm()
+		}
 		p.sleep.polledAt = time.Now()
 	}
 	return true
@@ -181,7 +185,7 @@ func (p *Partition) sleepIfDue() (wait time.Duration, asleep bool) {
 		return p.sleepAsLeader(uint64(epoch), now.Sub(p.IdleSince()))
 	}
 	p.mu.Lock()
-	if at := p.sleep.told; at != nil && (!p.endsAt(at) || p.Raft().CurrentTerm() != at.Term) {
+	if at := p.sleep.told; at != nil && (!p.maySleepAt(at) || p.Raft().CurrentTerm() != at.Term) {
 		p.sleep.told = nil
 	}
 	at := p.sleep.told
@@ -194,6 +198,12 @@ func (p *Partition) sleepIfDue() (wait time.Duration, asleep bool) {
 		return wait, false
 	}
 	return fenceEvery, p.fallAsleep(at, false)
+}
+
+// maySleepAt reports whether the log allows this replica to sleep at a point. A follower that rejects records sleeps
+// with a shorter log, if the point does not count it as in sync.
+func (p *Partition) maySleepAt(at *SleepPoint) bool {
+	return p.endsAt(at) || (p.lacksRejected() && !at.IsInSync(p.o.Self))
 }
 
 // pollWaitLocked returns how long a poll still keeps this follower from falling asleep at a point, which may be nil.
@@ -232,6 +242,7 @@ func (p *Partition) idlePoint(term uint64) *SleepPoint {
 		switch {
 		case v == p.o.Self || match >= last:
 			at.InSync |= 1 << i
+		case p.rejectsForSpace(v): // it wakes the group when it has space
 		case p.o.Host.Alive(v):
 			return nil // the follower is catching up, or has failed and must be replaced (rule L6)
 		}
@@ -258,7 +269,7 @@ func (p *Partition) fallAsleep(at *SleepPoint, leads bool) bool {
 	// A Raft instance never resumes the leadership of an earlier instance, so the term is over now (rule L1).
 	g := p.group.Load()
 	g.stop()
-	if g.raft.CurrentTerm() != at.Term || !p.endsAt(at) { // a vote or a change of members came first
+	if g.raft.CurrentTerm() != at.Term || !p.maySleepAt(at) { // a vote or a change of members came first
 		p.setLeaderTerm(0)
 		if err := p.startRaft(); err != nil {
 			p.failStop(err)
@@ -290,7 +301,7 @@ func (p *Partition) beginStopping(at *SleepPoint, leads bool) bool {
 	defer p.mu.Unlock()
 	l := &p.leader
 	switch {
-	case p.isClosing() || p.restart != nil || p.verify.running != nil || !p.endsAt(at):
+	case p.isClosing() || p.restart != nil || p.verify.running != nil || !p.maySleepAt(at):
 		return false
 	case leads && (l.term != at.Term || l.paused || l.broken || len(l.inflight)+len(l.awaitingISR) > 0):
 		return false
@@ -310,19 +321,26 @@ func (p *Partition) setPhase(phase int32) {
 	p.notifyChanged()
 }
 
-// rest applies the whole log, makes it durable, and then saves the point (rule L3). Raft must be stopped.
+// rest applies the whole log, makes it durable, and then saves the point (rule L3). Raft must be stopped. A follower
+// that lacks entries neither applies nor saves anything, because the end of its log may not be committed.
 func (p *Partition) rest(at *SleepPoint) error {
-	if err := p.applyUpTo(at.Index); err != nil {
-		return err
+	complete := p.endsAt(at)
+	if complete {
+		if err := p.applyUpTo(at.Index); err != nil {
+			return err
+		}
 	}
 	if err := p.releaseFiles(); err != nil {
 		return err
 	}
 	p.saveMark(false)
 	p.loop.markSyncing = false
-	if err := p.o.Votes.Set([]byte(keyAsleep), at.Append([]byte{asleepVersion})); err != nil {
-		return err
+	if complete {
+		if err := p.o.Votes.Set([]byte(keyAsleep), at.Append([]byte{asleepVersion})); err != nil {
+			return err
+		}
 	}
+	p.store.reserve.rejected.Store(nil)
 	p.store.stalledEntry.Store(nil)
 	p.store.mu.Lock()
 	p.store.scratch = nil

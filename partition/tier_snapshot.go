@@ -67,9 +67,8 @@ func (g *guardedTransport) sendShortSnapshot(id raft.ServerID, to raft.ServerAdd
 ) error {
 	p := g.p
 	empty := resp.LastLog <= 1 // an initial replica has its configuration
-	cannotStore := !resp.NoRetryBackoff && len(q.Entries) > 0 && resp.LastLog >= q.PrevLogEntry
 	list := p.tier.list.Load()
-	if list.empty() || resp.Term != q.Term || !(empty || cannotStore) || !p.o.ShortMoves() {
+	if list.empty() || resp.Term != q.Term || !(empty || cannotStore(q, resp)) || !p.o.ShortMoves() {
 		return nil
 	}
 	index := p.shortIndex(list)

@@ -67,6 +67,8 @@ func (p *Partition) Start() bool {
 		p.sleep.creating.Begin()
 		err = p.create()
 		p.sleep.creating.End()
+	} else {
+		err = p.log.CheckSizes() // a replica that has lost entries must not vote (safety rule 12)
 	}
 	if err == nil {
 		err = p.startRaft()

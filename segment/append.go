@@ -203,6 +203,9 @@ func (l *Log) openActive(firstIndex uint64) error {
 			return err
 		}
 		size, err := f.Size()
+		if err == nil {
+			err = s.checkSize(size)
+		}
 		if err != nil {
 			s.unpin()
 			return err

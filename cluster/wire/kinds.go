@@ -45,6 +45,9 @@ const (
 	KindRocketMQWake Kind = 98 // partitions have changed for which the receiver's pulls are waiting
 )
 
+// KindReserve reports followers with a full disk to their leaders.
+const KindReserve Kind = 77
+
 // KindMirror calls a method of the receiver's mirror service. It needs balsa.version 11.
 const KindMirror Kind = 110
 

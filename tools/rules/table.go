@@ -4,7 +4,7 @@ import "slices"
 
 // removals holds all patches that disable a rule, in the order of the rules.
 var removals = slices.SortedStableFunc(slices.Values(slices.Concat(
-	ofLiveness, ofStopping,
+	ofLiveness, ofStopping, ofDisks,
 	ofLogs, ofQueues, ofShares, ofSleep, ofRocketMQ, ofMirrors, ofTiering, ofBackups, ofObjectStore, ofEpochs,
 )), func(a, b removal) int { return int(a.rule - b.rule) })
 
@@ -570,7 +570,7 @@ var ofLogs = []removal{
 	},
 	{
 		14, "full followers store the records in flight", "partition/reserve.go",
-		"time.Since(last.since) < uncommittedFor", "true",
+		"index > r.leaderCommit.Load()", "false",
 		"partition", "TestRule14FullFollowersStoreRecordsInFlight",
 	},
 	{

@@ -1,0 +1,132 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/calls"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/partition"
+)
+
+// This file has the periodic work of a broker whose followers reject client records, because the rest of its disk is
+// reserved (safety rule 14). It visits only the replicas that are awake.
+
+// methodLag reports followers to their leaders' broker, which returns one backlog for each. An older broker does not
+// know the call. Its groups stay awake, and wait until the follower has space.
+var methodLag = calls.Method[[]partition.Lag, []partition.Backlog]{
+	Kind: wire.KindReserve, Name: "lag", Envelope: calls.Standard,
+}
+
+const (
+	lagTimeout     = 2 * time.Second
+	maxLagsPerCall = 2000
+)
+
+// laggard is a local follower that has rejected records.
+type laggard struct {
+	p       *partition.Partition
+	lag     partition.Lag
+	backlog partition.Backlog // zero if the leader has not answered
+}
+
+// tendFullFollowers lets the local followers unblock their groups, delete old segments, and fall asleep.
+func (n *Node) tendFullFollowers(ctx context.Context) {
+	followers := map[meta.PartitionKey]*partition.Partition{}
+	points := map[meta.PartitionKey]*partition.SleepPoint{}
+	var laggards []*laggard
+	for _, r := range n.replicas.open() {
+		p, leads := r.led()
+		if p == nil || leads {
+			continue
+		}
+		followers[r.key] = p
+		lag, lags := p.Lag()
+		if !lags {
+			continue
+		}
+		laggards = append(laggards, &laggard{p: p, lag: lag})
+		if entry, ok := n.leaders.Get(r.key); ok && entry.Asleep != nil {
+			points[r.key] = entry.Asleep
+		}
+	}
+	n.reportLags(ctx, laggards)
+	n.reportLags(ctx, admitBacklogs(laggards, n.disk.reserveLeft()))
+
+	// The commands that move the log start can be stuck behind rejected records. The points were read before the
+	// offsets, so a follower falls asleep only after it has learned the final log start.
+	for k, o := range n.Offsets(ctx, slices.Collect(maps.Keys(followers))) {
+		followers[k].FollowStart(o.Start)
+		if at := points[k]; at != nil {
+			followers[k].FollowToSleep(at)
+		}
+	}
+}
+
+// admitBacklogs admits the backlogs that block their groups, as far as they fit into the given space together. The
+// smallest come first, which unblocks the most groups. It returns the followers that it has admitted.
+func admitBacklogs(laggards []*laggard, spaceBytes int64) (admitted []*laggard) {
+	var blocking []*laggard
+	for _, l := range laggards {
+		if l.lag.Accepts {
+			spaceBytes -= l.backlog.Bytes
+		} else if l.p.Blocks(l.backlog) {
+			blocking = append(blocking, l)
+		}
+	}
+	slices.SortFunc(blocking, func(a, b *laggard) int { return cmp.Compare(a.backlog.Bytes, b.backlog.Bytes) })
+	for _, l := range blocking {
+		if l.backlog.Bytes > spaceBytes {
+			break
+		}
+		spaceBytes -= l.backlog.Bytes
+		l.p.Admit(l.backlog)
+		l.lag.Accepts = true
+		admitted = append(admitted, l)
+	}
+	return admitted
+}
+
+// reportLags reports the followers to their leaders, and stores the backlogs that these return.
+func (n *Node) reportLags(ctx context.Context, laggards []*laggard) {
+	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
+	defer cancel()
+	byNode := map[int32][]*laggard{}
+	for _, l := range laggards {
+		byNode[l.lag.Leader.Node] = append(byNode[l.lag.Leader.Node], l)
+	}
+	// The next pass repeats a call that fails.
+	calls.CallAll(slices.Collect(maps.Keys(byNode)), func(node int32) (none struct{}, _ error) {
+		for some := range slices.Chunk(byNode[node], maxLagsPerCall) {
+			lags := make([]partition.Lag, len(some))
+			for i, l := range some {
+				lags[i] = l.lag
+			}
+			backlogs, err := methodLag.Call(ctx, n, node, lags)
+			if err != nil {
+				return none, err
+			}
+			for i := range min(len(some), len(backlogs)) {
+				some[i].backlog = backlogs[i]
+			}
+		}
+		return none, nil
+	})
+}
+
+// answerLags serves methodLag.
+func (n *Node) answerLags(_ context.Context, lags []partition.Lag) ([]partition.Backlog, error) {
+	backlogs := make([]partition.Backlog, len(lags))
+	for i, lag := range lags {
+		if r, ok := n.replicas.get(lag.Leader.ID); ok {
+			if p := r.Partition(); p != nil {
+				backlogs[i] = p.AnswerLag(lag)
+			}
+		}
+	}
+	return backlogs, nil
+}

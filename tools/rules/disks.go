@@ -1,0 +1,40 @@
+package main
+
+// ofDisks holds the patches that disable the handling of full followers and of truncated files.
+var ofDisks = []removal{
+	{
+		12, "a file that has lost its end is not written", "segment/append.go",
+		"err = s.checkSize(size)", "_ = size",
+		"segment", "TestRule12TruncatedFileIsNotExtended",
+	},
+	{
+		14, "a full follower stores a backlog that blocks its group", "cluster/disk_reserve.go",
+		"		l.p.Admit(l.backlog)\n", "",
+		"cluster", "TestRule14FullFollowerUnblocksCommands",
+	},
+	{
+		14, "a backlog is stored only if it fits", "cluster/disk_reserve.go",
+		"l.backlog.Bytes > spaceBytes", "false",
+		"cluster", "TestRule14BacklogMustFit",
+	},
+	{
+		14, "a leader resends as soon as the follower has space", "partition/resend.go",
+		"	case <-f.ready:\n", "",
+		"cluster", "TestRule14BacklogMustFit",
+	},
+	{
+		sl + 6, "a replica checks the sizes of its files when it wakes", "partition/wake.go",
+		"err = p.log.CheckSizes()", "err = nil",
+		"cluster", "TestRuleL6WakeFindsTruncatedSegments",
+	},
+	{
+		sl + 6, "a leader sleeps without a full follower", "partition/resend.go",
+		"return f != nil && f.full.Load()", "return f != nil && false",
+		"cluster", "TestRuleL6GroupSleepsWithoutAFullFollower",
+	},
+	{
+		sl + 6, "a full follower wakes when it has space", "cluster/sleep.go",
+		"!at.IsInSync(r.Self) && s.node.disk.full.Load()", "!at.IsInSync(r.Self)",
+		"cluster", "TestRuleL6GroupSleepsWithoutAFullFollower",
+	},
+}
