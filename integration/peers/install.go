@@ -30,7 +30,7 @@ func requireTool(tool, hint string) error {
 	return nil
 }
 
-// unreachable matches what Maven and micromamba print when they cannot connect to their registry.
+// unreachable matches what Maven, pip and micromamba print when they cannot connect to their registry.
 var unreachable = regexp.MustCompile(`(?i)unknown host|resolve (host|proxy)|name resolution|name or service not known|` +
 	`network is unreachable|no route to host|connection refused|(n't|not|failed to) connect|timed out`)
 
@@ -93,6 +93,34 @@ func InstallJars(ctx context.Context, name string, artifacts ...string) (string,
 		return "", err
 	}
 	return classPath, os.Rename(partial, lib)
+}
+
+// InstallWheel installs a binary package from PyPI for python3, and returns the directory for PYTHONPATH.
+func InstallWheel(ctx context.Context, name, version string) (string, error) {
+	const printTag = "import pip, sys; print(sys.implementation.cache_tag)"
+	tag, err := exec.CommandContext(ctx, "python3", "-c", printTag).Output()
+	if err != nil {
+		return "", fmt.Errorf("%w: pip is not installed (Debian: apt-get install python3-pip): %w", ErrUnavailable, err)
+	}
+	dir, err := installDir(name + "-" + version + "-" + strings.TrimSpace(string(tag)))
+	if err != nil {
+		return "", err
+	}
+	unlock, err := lockInstall(ctx, dir)
+	if err != nil {
+		return "", err
+	}
+	defer unlock()
+	if _, err := os.Stat(dir); err == nil {
+		return dir, nil
+	}
+	partial := dir + ".partial"
+	err = download(ctx, "", "PyPI", "python3", "-m", "pip", "install", "--quiet", "--retries=1", "--upgrade",
+		"--only-binary=:all:", "--target", partial, name+"=="+version)
+	if err != nil {
+		return "", err
+	}
+	return dir, os.Rename(partial, dir)
 }
 
 // installConda installs a package from conda-forge into an environment of its own, and returns the environment's

@@ -14,4 +14,12 @@
 //	NAME stopped             the producer has ended, after a line on standard input; the consumer now catches up
 //
 // At the end of its standard input the process closes its clients. It exits with status 0 if all of them closed cleanly.
+//
+// TestClientGenerations runs several releases of the Kafka clients, including librdkafka from PyPI and the Go clients. Its
+// echo programs get the brokers and a topic as arguments, and read all partitions. Each line of input is a command:
+//
+//	PARTITION VALUE          write a record, and wait for its acknowledgement
+//	stop                     close the consumer
+//
+// A program prints "ok" when it is ready and after each command, and "got VALUE" for each record. Any error ends it.
 package runtimes

@@ -15,6 +15,9 @@ import (
 // installTime bounds a download on a machine with empty caches.
 const installTime = 5 * time.Minute
 
+// Compiling less and using a simpler collector saves CPU time in programs that run for seconds.
+const quickJIT, serialGC = "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"
+
 var examples = filepath.Join("..", "..", "..", "examples")
 
 // unreachable matches what Maven and npm print when they cannot connect to their registry. A version that the registry does
@@ -24,7 +27,7 @@ var unreachable = regexp.MustCompile(`(?i)unknown host|name resolution|name or s
 
 // language has the installed libraries of Java or Node.js, and says how to start programs that use them.
 type language struct {
-	// command runs the program with the given name: "clients", "echo", "kafka" or "queues". The last two are examples.
+	// command runs the program with the given name: "clients", "kafka" or "queues". The last two are examples.
 	command func(program string, args ...string) []string
 	env     []string
 }
@@ -62,8 +65,6 @@ func installJava(t *testing.T, caFile string) language {
 	lib, classes, trust := filepath.Join(dir, "lib"), filepath.Join(dir, "classes"), filepath.Join(dir, "trust.p12")
 	download(t, "java", "mvn", "--batch-mode", "--quiet", "dependency:copy-dependencies", "-DoutputDirectory="+lib)
 
-	// Compiling less and using a simpler collector saves CPU time in programs that run for seconds.
-	const quickJIT, serialGC = "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"
 	classPath := filepath.Join(lib, "*")
 	javac := []string{"javac", "-J" + quickJIT, "-J" + serialGC, "-Xlint:all", "-Werror", "-proc:none", "-cp", classPath, "-d", classes}
 	for _, sources := range []string{"java", filepath.Join(examples, "java")} {
@@ -75,7 +76,7 @@ func installJava(t *testing.T, caFile string) language {
 	const storePassword = "changeit"
 	run(t, nil, "keytool", "-importcert", "-noprompt", "-file", caFile, "-keystore", trust, "-storepass", storePassword)
 
-	mainClass := map[string]string{"clients": "Clients", "kafka": "Example", "queues": "Queues", "echo": "Echo"}
+	mainClass := map[string]string{"clients": "Clients", "kafka": "Example", "queues": "Queues"}
 	return language{command: func(program string, args ...string) []string {
 		return append([]string{
 			"java", quickJIT, serialGC, "-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
@@ -87,11 +88,8 @@ func installJava(t *testing.T, caFile string) language {
 
 // installNode installs the libraries beside a copy of the clients and the examples. The programs trust the CA in caFile.
 func installNode(t *testing.T, caFile string) language {
-	need(t, "nodejs npm", "node", "npm")
 	dir := t.TempDir()
-	testkit.Must(t, os.CopyFS(dir, os.DirFS("node")))
-	testkit.Must(t, os.CopyFS(dir, os.DirFS(filepath.Join(examples, "node"))))
-	download(t, dir, "npm", "ci", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", "--fetch-retries=1")
+	installNodeModules(t, dir)
 	script := map[string]string{"clients": "clients.js", "kafka": "example.js", "queues": "queues.js"}
 	return language{
 		env: []string{"NODE_EXTRA_CA_CERTS=" + caFile},
@@ -99,4 +97,11 @@ func installNode(t *testing.T, caFile string) language {
 			return append([]string{"node", filepath.Join(dir, script[program])}, args...)
 		},
 	}
+}
+
+func installNodeModules(t *testing.T, dir string) {
+	need(t, "nodejs npm", "node", "npm")
+	testkit.Must(t, os.CopyFS(dir, os.DirFS("node")))
+	testkit.Must(t, os.CopyFS(dir, os.DirFS(filepath.Join(examples, "node"))))
+	download(t, dir, "npm", "ci", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", "--fetch-retries=1")
 }

@@ -16,6 +16,11 @@ func TestManualNamesThePinnedVersions(t *testing.T) {
 		return string(text)
 	}
 	page, pins := read("../../../docs/ecosystem.md"), read("java/pom.xml")+read("node/package.json")
+	for _, versions := range [][]string{javaVersions, librdkafkaVersions} {
+		if cell := "| " + strings.Join(versions, ", ") + " |"; !strings.Contains(page, cell) {
+			t.Errorf("docs/ecosystem.md lacks the versions %q", cell)
+		}
+	}
 	for library, title := range map[string]string{
 		"kafka-clients": "Apache Kafka's Java client", "amqp-client": "RabbitMQ's Java client", "spring-rabbit": "Spring AMQP",
 		"kafkajs": "kafkajs", "amqplib": "amqplib",
