@@ -18,6 +18,8 @@ import (
 type Faults struct {
 	// SyncDelay is added to every fdatasync, fsync and syncfs, for segments, votes, metadata and directories.
 	SyncDelay time.Duration
+	// SyncHangs blocks all syncs until it is cleared.
+	SyncHangs bool
 	// SyncFails makes syncs fail with EIO for files whose path contains this text. If it is empty, no sync fails.
 	SyncFails string
 	// ClockOffset is added to the wall clock that retention, producer expiry, groups and transactions use.
@@ -59,6 +61,7 @@ import (
 
 type faults struct {
 	SyncDelay   time.Duration
+	SyncHangs   bool
 	SyncFails   string
 	ClockOffset time.Duration
 
@@ -82,6 +85,9 @@ func readFaults() (f faults) {
 // Sync comes before each sync of the file or folder of that name.
 func Sync(name string) error {
 	f := readFaults()
+	for ; f.SyncHangs; f = readFaults() {
+		time.Sleep(50 * time.Millisecond)
+	}
 	time.Sleep(f.SyncDelay)
 	if f.SyncFails != "" && strings.Contains(name, f.SyncFails) {
 		return &os.PathError{Op: "fdatasync", Path: name, Err: syscall.EIO}

@@ -139,6 +139,17 @@ func (n *Network) IsolateRules(a int) []Rule {
 	return append(n.MuteRules(a), Rule{a, "INPUT ! -i lo -j DROP"})
 }
 
+// ReplicationRules drop a broker's replication traffic in both directions. Gossip and clients still reach it.
+func (n *Network) ReplicationRules(a int) []Rule {
+	var rules []Rule
+	for _, chain := range []string{"INPUT ! -i lo", "OUTPUT ! -o lo"} {
+		for _, end := range []string{"--sport", "--dport"} {
+			rules = append(rules, Rule{a, chain + " -p tcp " + end + " 9192 -j DROP"})
+		}
+	}
+	return rules
+}
+
 // LossRules drop the given fraction of the packets that a broker sends.
 func (n *Network) LossRules(a int, share float64) []Rule {
 	return []Rule{{a, fmt.Sprintf("OUTPUT ! -o lo -m statistic --mode random --probability %.4f -j DROP", share)}}

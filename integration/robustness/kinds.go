@@ -26,6 +26,8 @@ type kind struct {
 	damages bool
 	// rolled is true if the fault needs partitions with more than one segment.
 	rolled bool
+	// liveness is true if begin also checks that partitions accept writes while the fault lasts.
+	liveness bool
 	// needs returns the reason why the fault cannot be used in an environment, or nil.
 	needs func(e *environment) error
 	// begin starts the fault at broker n and describes what it did. undo ends the fault.
@@ -78,7 +80,7 @@ func kinds() []*kind {
 				begin: damage(f, harness.Remove),
 			})
 	}
-	return all
+	return append(all, livenessKinds()...)
 }
 
 func startAgain(nodes ...*harness.Node) func() error {

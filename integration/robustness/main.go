@@ -95,8 +95,12 @@ func main() {
 	}
 }
 
+// wants reports whether a kind of fault or a suite is selected. The name "liveness" stands for all liveness faults.
 func (o options) wants(name string) bool {
-	in := func(list string) bool { return strings.Contains(","+list+",", ","+name+",") }
+	in := func(list string) bool {
+		list = strings.ReplaceAll(list, "liveness", names(livenessKinds()))
+		return strings.Contains(","+list+",", ","+name+",")
+	}
 	return (o.only == "" || in(o.only)) && !in(o.skip)
 }
 

@@ -48,7 +48,11 @@ func newPlan(seed uint64, round int, from []*kind) plan {
 	// The kinds take turns, in an order that depends on the seed.
 	order := rand.New(rand.NewPCG(seed, math.MaxUint64)).Perm(len(from))
 	p.kinds = []*kind{from[order[round%len(from)]]}
-	mixed := round%4 == 3 && len(from) > 3
+	turn := round
+	if len(from)%4 == 0 { // the same kinds would always get the mixed rounds
+		turn += round / len(from)
+	}
+	mixed := turn%4 == 3 && len(from) > 3
 	for mixed && len(p.kinds) < 3 {
 		if k := from[rng.IntN(len(from))]; !slices.Contains(p.kinds, k) {
 			p.kinds = append(p.kinds, k)

@@ -38,6 +38,7 @@ type environment struct {
 
 	clockWrong bool // the clock of a broker is wrong
 
+	sleepTime   time.Duration         // of the current round
 	scraped     map[int]processCounts // by broker
 	roundSleeps harness.SleepCounts   // the sleeps and wakes of the current round
 }
@@ -292,7 +293,7 @@ func (e *environment) settle(flush func() error, s step, together int, damaged *
 	for p := range int32(partitions) {
 		gap = max(gap, e.load.Gap(p))
 	}
-	if together > 0 {
+	if together > 1 || (together == 1 && !s.kind.liveness) {
 		name := s.kind.name
 		if together > 1 {
 			name = overlapping

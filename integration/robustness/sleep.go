@@ -43,14 +43,17 @@ const idlePartitions = 4
 // the round's topic, so the faults that damage files choose among the files of both topics.
 func (e *environment) idleTopic() string { return e.topic + "-idle" }
 
+func (e *environment) setSleepTime(d time.Duration) error {
+	return e.until("the sleep time cannot be set", func(ctx context.Context) error { return e.c.SetSleepTime(ctx, d) })
+}
+
 // startIdle sets the round's sleep time, and starts the load of its idle topic.
 func (e *environment) startIdle(p plan) (*harness.Load, error) {
-	after := defaultSleep
+	e.sleepTime = defaultSleep
 	if p.sleeps() {
-		after = shortSleep
+		e.sleepTime = shortSleep
 	}
-	err := e.until("the sleep time cannot be set",
-		func(ctx context.Context) error { return e.c.SetSleepTime(ctx, after) })
+	err := e.setSleepTime(e.sleepTime)
 	if err == nil {
 		err = e.createTopic(e.idleTopic(), idlePartitions)
 	}

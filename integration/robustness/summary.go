@@ -26,6 +26,8 @@ import (
 type gaps struct {
 	Faults int   `json:"faults"`
 	Millis []int `json:"gap_millis,omitempty"`
+	// FirstWrites is set for liveness faults. For each of stateNames, it has the longest wait for a write.
+	FirstWrites []int `json:"first_write_millis,omitempty"`
 }
 
 // summary is the result for one commit. It covers several runs if the command was stopped and resumed with the same
@@ -160,6 +162,39 @@ func (s *summary) gap(kind string, d time.Duration) {
 	}
 }
 
+// firstWrites notes how long the partitions in each state took to accept a write during a liveness fault.
+func (s *summary) firstWrites(kind string, took [states]time.Duration) {
+	s.update(func() {
+		k := s.kind(kind)
+		if k.FirstWrites == nil {
+			k.FirstWrites = make([]int, states)
+		}
+		for state, d := range took {
+			k.FirstWrites[state] = max(k.FirstWrites[state], int(d.Milliseconds()))
+		}
+	})
+}
+
+// livenessTable returns the section of the page about liveness faults, or "" if there were none.
+func (s *summary) livenessTable() string {
+	var rows strings.Builder
+	for _, k := range livenessKinds() {
+		if g := s.Kinds[k.name]; g != nil && g.Faults > 0 {
+			fmt.Fprintf(&rows, "| %s | %s | %s |", k.name, k.what, count(g.Faults))
+			for _, millis := range g.FirstWrites {
+				fmt.Fprintf(&rows, " %.1f s |", float64(millis)/1000)
+			}
+			rows.WriteString("\n")
+		}
+	}
+	if rows.Len() == 0 {
+		return ""
+	}
+	return "\n## Liveness\n\nThese faults last until partitions in every state have accepted a write. The table has the " +
+		"longest waits. A wait\nbeyond the time that the manual states is a violation.\n\n" +
+		"| Fault | Description | Injected | Awake | Sleeping | Unwritten |\n|---|---|---|---|---|---|\n" + rows.String()
+}
+
 // log notes what was done in a round, with the time since the start.
 func (s *summary) log(round, format string, args ...any) {
 	s.update(func() {
@@ -259,7 +294,7 @@ func (s *summary) page() string {
 			"| Fault | Description | Injected | Write pause, median | Write pause, maximum |\n|---|---|---|---|---|\n")
 		for _, k := range append(kinds(), &kind{name: overlapping, what: "some of the faults above overlap"}) {
 			g := s.Kinds[k.name]
-			if g == nil || g.Faults == 0 {
+			if g == nil || g.Faults == 0 || k.liveness {
 				continue
 			}
 			pause := func(p float64) string {
@@ -271,6 +306,7 @@ func (s *summary) page() string {
 			row(k.name, k.what, count(g.Faults), pause(0.5), pause(1))
 		}
 	}
+	b.WriteString(s.livenessTable())
 	if len(s.Suites) > 0 {
 		b.WriteString("\n## Test suites\n\n| Suite | Passes | Duration | Result |\n|---|---|---|---|\n")
 		for _, r := range s.Suites {

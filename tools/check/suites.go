@@ -101,8 +101,10 @@ func suites(bin string, seed uint64) []suite {
 		{
 			// The other suites include the test suites of docs/design/robustness.md. Share groups are left out, because
 			// waiting for their record locks would take most of so short a run. The suite integration has their faults.
+			// The liveness faults have time limits, which a saturated machine would miss. The simulation has them too.
 			name: "faults", prepare: robustness + "-compile", load: 200,
-			command: fmt.Sprint(robustness, "-suites=false -shares=false -clusters=8 -duration=1m -seed=", seed),
+			command: fmt.Sprint(robustness,
+				"-suites=false -shares=false -skip=liveness -clusters=8 -duration=1m -seed=", seed),
 		},
 		{name: "dist-check", module: "tools/dist", packages: ".", load: 100},
 		{name: "deploy-check", module: "deploy/compose", packages: ".", load: 25},
