@@ -73,6 +73,8 @@ type conn struct {
 	// redirected records when the client was redirected to another replica, by partition (fetch_follower.go).
 	redirected map[fetchKey]time.Time
 	sharing    bool // the connection has opened a share session
+	// unfenced has the high watermarks of the partitions that the last fetch read with an old epoch (overtaken.go).
+	unfenced map[fetchKey]int64
 }
 
 // request is a request that the reader passes to the writer.
@@ -510,6 +512,9 @@ func (k *conn) handle(r *request) {
 		var resp kmsg.Response
 		began := time.Now()
 		resp, err = k.s.dispatch(r.h, &r.requestContext, req)
+		if ends, ok := resp.(*kmsg.OffsetForLeaderEpochResponse); ok {
+			k.fenceOvertaken(ends)
+		}
 		if err != nil {
 			break
 		}

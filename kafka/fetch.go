@@ -79,6 +79,7 @@ func (k *conn) serveFetch(r *request) error {
 	defer c.close()
 	c.limit(&r.requestContext)
 	began := time.Now()
+	clear(k.unfenced)
 	c.openSession()
 	if c.code == 0 {
 		c.poll(r.ctx)
@@ -312,6 +313,7 @@ func (c *fetchCall) setResult(t *meta.Topic, r *fetchResult, local *partition.Pa
 	}
 	r.read = read
 	if err == nil {
+		c.k.noteUnfenced(t, r, local)
 		return
 	}
 	r.read.Release()

@@ -37,4 +37,9 @@ var ofEpochs = []removal{
 		"|| p.unchangedUntil(at, uint64(term))", "|| true",
 		"cluster", "TestRuleE4OnlyWakesFenceNobody",
 	},
+	{
+		ep + 5, "a validation that a fetch has overtaken is repeated", "kafka/fetch.go",
+		"		c.k.noteUnfenced(t, r, local)\n", "",
+		"kafka", "TestRuleE5OvertakenValidationIsRepeated",
+	},
 }
