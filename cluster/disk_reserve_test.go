@@ -120,7 +120,8 @@ func TestRuleL6GroupSleepsWithoutAFullFollower(t *testing.T) {
 		if c.follower(topic).FirstIndex() == 1 {
 			t.Error("the full follower has deleted no segment")
 		}
-		if at := partition.SavedSleepPoint(c.nodes[2].store.votes.Replica(topic.Partitions[0].Replicas[2].ID)); at != nil {
+		votes := c.nodes[2].store.votes.Replica(topic.Partitions[0].Replicas[2].ID)
+		if at := partition.SavedSleepPoint(votes); at != nil {
 			t.Errorf("the full follower has saved a point that its log does not reach: %+v", at)
 		}
 		c.disk.free.Store(muchRoom)

@@ -2,8 +2,8 @@ package kafka
 
 // AlterReplicaLogDirs (key 34, versions 1 to 2)
 //
-// A broker has one data directory, so nothing moves. As on a Kafka broker with one directory, the request succeeds for a
-// replica that is already in the named directory.
+// A broker has one data directory, so nothing moves. As on a Kafka broker with one directory, the request succeeds for
+// a replica that is already in the named directory.
 
 import (
 	"strings"
@@ -63,7 +63,8 @@ func answerLogDirs(
 				if !listed {
 					k = len(out.Partitions)
 					partitions[[2]int{i, int(p)}] = k
-					out.Partitions = append(out.Partitions, kmsg.AlterReplicaLogDirsResponseTopicPartition{Partition: p})
+					out.Partitions = append(out.Partitions,
+						kmsg.AlterReplicaLogDirsResponseTopicPartition{Partition: p})
 				}
 				out.Partitions[k].ErrorCode = code(dir.Dir, t.Topic, p)
 			}

@@ -1,7 +1,7 @@
 package kafka
 
-// CreateDelegationToken (key 38, versions 1 to 3), RenewDelegationToken (39, 1 to 2), ExpireDelegationToken (40, 1 to 2)
-// and DescribeDelegationToken (41, 1 to 3)
+// CreateDelegationToken (key 38, versions 1 to 3), RenewDelegationToken (39, 1 to 2), ExpireDelegationToken
+// (40, 1 to 2) and DescribeDelegationToken (41, 1 to 3)
 //
 // Balsa has no delegation tokens, and responds like a Kafka broker without delegation.token.secret.key. The APIs are
 // advertised because tools infer the broker's version from the list of APIs.

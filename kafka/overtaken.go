@@ -8,8 +8,8 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// A consumer that learns of a new epoch validates its position with OffsetForLeaderEpoch. That request can wait behind a
-// fetch with the old epoch. Kafka would fence the fetch, but a wake does not, so the fetch may return later records.
+// A consumer that learns of a new epoch validates its position with OffsetForLeaderEpoch. That request can wait behind
+// a fetch with the old epoch. Kafka would fence the fetch, but a wake does not, so the fetch may return later records.
 // librdkafka then compares its new position with the response for the old one, and reports a truncation (rule E5).
 
 // noteUnfenced records a read that has returned records although its leader epoch is outdated.

@@ -34,8 +34,10 @@ func TestRuleE5OvertakenValidationIsRepeated(t *testing.T) {
 		t.Helper()
 		req := kmsg.NewPtrOffsetForLeaderEpochRequest()
 		req.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{
-			Topic:      "t",
-			Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{CurrentLeaderEpoch: current, LeaderEpoch: epoch}},
+			Topic: "t",
+			Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{
+				{CurrentLeaderEpoch: current, LeaderEpoch: epoch},
+			},
 		}}
 		p := client.ask(req, 3).(*kmsg.OffsetForLeaderEpochResponse).Topics[0].Partitions[0]
 		if p.ErrorCode != code || p.EndOffset != end {

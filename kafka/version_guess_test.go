@@ -47,7 +47,9 @@ func TestAlterReplicaLogDirs(t *testing.T) {
 	s := adminServer(t, n, map[string]string{"log.dirs": dir})
 	type topics = []kmsg.AlterReplicaLogDirsRequestDirTopic
 	req := &kmsg.AlterReplicaLogDirsRequest{Dirs: []kmsg.AlterReplicaLogDirsRequestDir{
-		{Dir: dir, Topics: topics{{Topic: "t", Partitions: []int32{0, 1, 2, -1}}, {Topic: "u", Partitions: []int32{0}}}},
+		{Dir: dir, Topics: topics{
+			{Topic: "t", Partitions: []int32{0, 1, 2, -1}}, {Topic: "u", Partitions: []int32{0}},
+		}},
 		{Dir: dir + "2", Topics: topics{{Topic: "t", Partitions: []int32{2}}}},
 	}}
 	unknown := protocol.UnknownTopicOrPartition

@@ -50,7 +50,8 @@ func (n *Network) SlowLinks(a int, delay time.Duration) (undo func() error, err 
 	for node, host := range n.hosts {
 		if node != a {
 			others = append(others, netip.MustParseAddr(host).As4())
-			commands = append(commands, fmt.Sprintf("ip -n %s route add %s dev %s src %s", n.ns(a), host, name, n.ip(a)))
+			commands = append(commands,
+				fmt.Sprintf("ip -n %s route add %s dev %s src %s", n.ns(a), host, name, n.ip(a)))
 		}
 	}
 	n.mu.Unlock()

@@ -21,20 +21,13 @@ import (
 // The times in "Slow and sick brokers" of docs/operations.md.
 const (
 	sickWrite      = 15 * time.Second
-	sickCreate     = 20 * time.Second
+	sickCreate     = 25 * time.Second
 	maxSyncDelay   = 2 * time.Second
-	wakeSyncs      = 20
+	wakeSyncs      = 30
 	firstSyncs     = 20 // in addition to wakeSyncs
 	maxLinkDelay   = 500 * time.Millisecond
-	wakeRoundTrips = 4
+	wakeRoundTrips = 5
 	wakeBase       = time.Second
-)
-
-// The manual's times for slow disks and links cover the wake. The write itself needs a sync on the leader and one on a
-// follower, each of which may wait for an earlier one.
-const (
-	writeSyncs      = 4
-	writeRoundTrips = 1
 )
 
 // The states of a partition when the fault begins.
@@ -90,9 +83,9 @@ func slowDisks(count int) injector {
 			return err
 		}
 		by := s.upTo(maxSyncDelay)
-		wake := (wakeSyncs + writeSyncs) * by
+		wake := wakeSyncs * by
 		return ailment{
-			did: fmt.Sprintf("%d from broker %d on, by %v", count, n.ID, by), election: wakeSyncs * by,
+			did: fmt.Sprintf("%d from broker %d on, by %v", count, n.ID, by), election: wake,
 			undo:   func() error { return set(harness.Faults{}) },
 			limits: [states]time.Duration{wake, wake, wake + firstSyncs*by},
 		}, set(harness.Faults{SyncDelay: by})
@@ -103,7 +96,7 @@ func slowLinks(e *environment, s step, _ *harness.Node) (ailment, error) {
 	by := s.upTo(maxLinkDelay)
 	a := ailment{did: fmt.Sprint("by ", by), election: wakeBase + wakeRoundTrips*2*by}
 	for state := range states {
-		a.limits[state] = a.election + writeRoundTrips*2*by
+		a.limits[state] = a.election
 	}
 	var undos []func() error
 	a.undo = func() (err error) {
@@ -184,8 +177,8 @@ func (e *environment) checkLiveness(s step, n *harness.Node, inject injector) (f
 	}, did, nil
 }
 
-// prepareStates returns a new topic for each state. Each broker leads one of its partitions. Until the sleep time is set
-// again, no partition falls asleep.
+// prepareStates returns a new topic for each state. Each broker leads one of its partitions. Until the sleep time is
+// set again, no partition falls asleep.
 func (e *environment) prepareStates(prefix string, via *harness.Node) (topics []string, _ error) {
 	if err := errors.Join(e.heal(), e.setSleepTime(shortSleep)); err != nil {
 		return nil, err

@@ -19,8 +19,8 @@ func TestLimitsAreThoseOfTheManual(t *testing.T) {
 		fmt.Sprintf("accepts writes again within %.0f s", sickWrite.Seconds()),
 		fmt.Sprintf("created within %.0f s", sickCreate.Seconds()),
 		fmt.Sprintf("up to %.0f s per sync", maxSyncDelay.Seconds()),
-		fmt.Sprintf("takes up to %d syncs", wakeSyncs),
-		fmt.Sprintf("up to %d more", firstSyncs),
+		fmt.Sprintf("as long as %d syncs", wakeSyncs),
+		fmt.Sprintf("new partition %d more", firstSyncs),
 		fmt.Sprintf("up to %d ms in each direction", maxLinkDelay.Milliseconds()),
 		fmt.Sprintf("up to %s round trips and %s second", number[wakeRoundTrips], number[int(wakeBase.Seconds())]),
 	} {
