@@ -53,7 +53,9 @@ func (n *Node) newComponents() {
 		local: l, node: n, probe: probe, ctl: n.ctl, leaders: n.leaders, failures: n.Repair.Damaged, now: n.opt.Now,
 		finishing: make(chan struct{}, maxProposals),
 	}
-	n.Balancer = &Balancer{local: l, node: n, wake: make(chan struct{}, 1), undrained: map[int32]time.Time{}}
+	n.Balancer = &Balancer{
+		local: l, node: n, lagging: n.lagging, wake: make(chan struct{}, 1), undrained: map[int32]time.Time{},
+	}
 	n.reassigner = &reassigner{local: l, node: n, probe: probe, woken: n.sleep.starts.inBackground}
 	n.planner = &planner{local: l, node: n, isController: n.ctl.IsLeader}
 	n.retention = &retention{local: l, settled: make(chan *replica, 64)}

@@ -23,8 +23,9 @@ import (
 // replicas.
 type Balancer struct {
 	local
-	node clusterView
-	wake chan struct{}
+	node    clusterView
+	lagging func() bool // whether this broker is sick because its metadata lags
+	wake    chan struct{}
 
 	mu        sync.Mutex          // guards the fields below
 	undrained map[int32]time.Time // recently undrained brokers, and when their giveBackPeriod ends
@@ -81,7 +82,7 @@ func (b *Balancer) drainLoop(ctx context.Context) {
 		case <-tick.C:
 		case <-b.wake:
 		}
-		if b.node.Image().Draining(b.self) || b.disk.isFull() {
+		if b.mustLeadNothing() || b.disk.isFull() {
 			b.drainOnce(ctx, retryAt)
 		} else {
 			clear(retryAt)
@@ -101,16 +102,20 @@ func (b *Balancer) drainLoop(ctx context.Context) {
 	}
 }
 
+// mustLeadNothing reports whether this broker is drained, or cannot apply metadata. A broker whose disk hangs cannot
+// transfer anything, so the others depose it instead.
+func (b *Balancer) mustLeadNothing() bool { return b.node.Image().Draining(b.self) || b.lagging() }
+
 // drainOnce transfers the leadership of each partition that has a suitable new leader. It skips a partition until the
 // partition's time in retryAt.
 func (b *Balancer) drainOnce(ctx context.Context, retryAt map[meta.PartitionKey]time.Time) {
-	img, now := b.node.Image(), time.Now()
+	onlyFull, now := !b.mustLeadNothing(), time.Now()
 	b.handOver(ctx, func(r *replica, p *partition.Partition) (target partition.Replica, ok bool) {
 		if now.Before(retryAt[r.key]) {
 			return target, false
 		}
 		among := leaderTiers(b.node, p.InSync())[:2]
-		if !img.Draining(b.self) {
+		if onlyFull {
 			if _, enough := b.disk.majorityHasSpace(b.node, r); !enough {
 				return target, false // no leader could accept produce requests
 			}
@@ -192,7 +197,7 @@ func mostCaughtUp(node clusterView, r *replica, among []partition.Replica) (targ
 	living := 0
 	var most uint64
 	for _, v := range voters {
-		if !node.Works(v.Node) {
+		if v != r.Self && !node.Works(v.Node) {
 			continue
 		}
 		living++

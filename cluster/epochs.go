@@ -68,7 +68,7 @@ func (n *Node) ClientLeader(t *meta.Topic, p *meta.Partition, l Leader) (_ Leade
 // partition counts as led by its first replica.
 func lastElected(p *meta.Partition, entry *leaders.Leadership) Leader {
 	if entry == nil {
-		return Leader{Node: p.Initial[0].Node, Epoch: partition.UnwrittenEpoch}
+		return Leader{Node: p.FirstLeader(), Epoch: partition.UnwrittenEpoch}
 	}
 	return Leader{Node: entry.Node, Epoch: entry.Epoch}
 }

@@ -257,3 +257,14 @@ func TestEpochsRiseUnderRandomChanges(t *testing.T) {
 		})
 	}
 }
+
+// A restored partition has no initial replicas, and no leader while it is being downloaded.
+func TestLastEpochOfARestoredTopic(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		n := newSleepyCluster(t, 1, nil).nodes[0]
+		restored := &meta.Topic{Name: "t", ID: meta.TopicID{1}, Partitions: make([]meta.Partition, 1)}
+		if got := n.lastEpoch(n.Image().WithTopics(restored), restored.ID); got != 1+deletionMargin {
+			t.Errorf("the last epoch is %d", got)
+		}
+	})
+}

@@ -14,11 +14,24 @@ import (
 // with this broker on the cluster port, its disk completes syncs, and it applies the metadata. It takes no lock.
 func (n *Node) Works(id int32) bool { return n.Alive(id) && n.health.State(id) == health.Working }
 
-// Outdated reports whether this broker is sick or isolated, so that another broker may know newer topics and leaders.
+// Outdated reports whether another broker may know newer topics and leaders, because this one is sick or cut off. An
+// isolated broker that reaches most brokers is not outdated: the controller then has no majority anywhere.
 func (n *Node) Outdated() bool {
-	isolated, _ := n.Isolated()
-	return (isolated || n.sick(n.self)) && len(n.Image().Brokers) > 1
+	brokers := n.Image().Brokers
+	if n.sick(n.self) {
+		return len(brokers) > 1
+	}
+	if isolated, _ := n.Isolated(); !isolated {
+		return false
+	}
+	working := 0
+	for id := range brokers {
+		working += int(countOf(n.Works(id)))
+	}
+	return working <= len(brokers)/2
 }
+
+func (n *Node) lagging() bool { return n.health.State(n.self) == health.Lagging }
 
 // sick reports whether a broker is alive but known not to work. A broker that has just been discovered neither works
 // nor is sick.

@@ -33,10 +33,11 @@ type replica struct {
 	nextYield atomic.Int64
 
 	// settling serializes sleeper.settle and the loading of a resting replica. It is taken before replicaTable.mu.
-	settling iolock.Mutex
-	timer    *time.Timer // see sleeper.schedule; guarded by settling
-	queued   bool        // for sleeper.settle; guarded by sleeper.mu
-	wanted   uint8       // a bit for each startReason for which a start is queued; guarded by starter.mu
+	settling   iolock.Mutex
+	timer      *time.Timer // see sleeper.schedule; guarded by settling
+	leftBehind bool        // see sleeper.setLeftBehind
+	queued     bool        // for sleeper.settle; guarded by sleeper.mu
+	wanted     uint8       // a bit for each startReason for which a start is queued; guarded by starter.mu
 
 	// The remaining fields are guarded by replicaTable.mu.
 	point               *partition.SleepPoint // set with restStored

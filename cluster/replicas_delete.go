@@ -28,6 +28,7 @@ func (rs *replicaTable) removeLocked(r *replica) {
 func (rs *replicaTable) remove(r *replica) {
 	r.settling.Lock()
 	r.stopTimer()
+	rs.sleep.setLeftBehind(r, false)
 	r.settling.Unlock()
 	p := rs.take(r)
 	rs.mu.Lock()

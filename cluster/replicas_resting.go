@@ -28,6 +28,7 @@ func (k restKind) sleeps() bool { return k == restUnwritten || k == restStored }
 
 // sleepRules is what the table needs from the sleeper.
 type sleepRules interface {
+	setLeftBehind(r *replica, behind bool)
 	kindOf(r *replica, t *meta.Topic, p *meta.Partition) (restKind, *partition.SleepPoint)
 	beforeUse(r *replica, p *partition.Partition)
 	changed(r *replica)
@@ -41,6 +42,7 @@ func (neverSleep) kindOf(*replica, *meta.Topic, *meta.Partition) (restKind, *par
 	return restNone, nil
 }
 func (neverSleep) beforeUse(*replica, *partition.Partition) {}
+func (neverSleep) setLeftBehind(*replica, bool)             {}
 func (neverSleep) changed(*replica)                         {}
 func (neverSleep) changedAll()                              {}
 

@@ -6,6 +6,9 @@ import (
 	"errors"
 	"slices"
 	"sync"
+
+	"github.com/balsa-broker/balsa/cluster/leaders"
+	"github.com/balsa-broker/balsa/partition"
 )
 
 // CaughtUp returns nil if the other brokers can rely on this broker's replicas, so that an orchestrator may stop one of
@@ -54,10 +57,24 @@ func (p *inSyncProbe) result() error {
 	return errors.New(cmp.Or(p.failure, "the replicas have not confirmed their positions yet"))
 }
 
-// seemsOutOfSync reports whether a local replica has failed, or is awake and missing from its leader's in-sync set.
+// seemsOutOfSync reports whether a local replica has failed, or is missing from its group's in-sync set.
 func (n *Node) seemsOutOfSync() bool {
-	return len(n.replicas.failures()) > 0 || slices.ContainsFunc(n.replicas.open(), func(r *replica) bool {
-		l, ok := n.leaders.Get(r.key)
-		return ok && !l.Resigned && l.Asleep == nil && !slices.Contains(l.InSync, n.self)
+	if len(n.replicas.failures()) > 0 || n.sleep.leftBehind.Load() > 0 {
+		return true
+	}
+	return slices.ContainsFunc(n.replicas.open(), func(r *replica) bool {
+		entry, ok := n.leaders.Get(r.key)
+		return ok && !entry.Resigned && !listsInSync(entry, r.Self)
 	})
+}
+
+// listsInSync reports whether an entry of the leader table, which may be nil, counts a replica as in sync.
+func listsInSync(entry *leaders.Leadership, r partition.Replica) bool {
+	switch {
+	case entry == nil:
+		return false
+	case entry.Asleep == nil:
+		return slices.Contains(entry.InSync, r.Node)
+	}
+	return entry.Asleep.IsInSync(r) && !entry.Failed.Has(slices.Index(entry.Asleep.Voters, r))
 }

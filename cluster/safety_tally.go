@@ -36,6 +36,7 @@ type stopTally struct {
 type brokerTally struct {
 	api.BrokerSafety
 	full, lagging bool
+	unlisted      bool // a lagging replica has also left its in-sync set, so that the broker's own probe fails
 }
 
 func newStopTally(
@@ -125,6 +126,7 @@ func (t *stopTally) addPartition(g *groupPositions) {
 		if !g.confirmed(r) {
 			b.Unconfirmed.Add(name)
 			b.lagging = b.lagging || (g.known && r.heard)
+			b.unlisted = b.unlisted || (g.known && r.heard && !listsInSync(g.entry, r.Replica))
 		}
 		if r.Node == t.self && wanted > 1 && !t.reliable(g, r) {
 			t.awaited.Add(name)
@@ -168,7 +170,7 @@ func (t *stopTally) finish() *verdict {
 		}
 		b.CanStop = b.Reason == ""
 		v.Brokers = append(v.Brokers, b.BrokerSafety)
-		if b.lagging && id < t.self {
+		if b.unlisted && id < t.self {
 			v.firstLagging = false
 		}
 	}

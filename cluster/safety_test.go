@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/controller"
+	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -170,4 +171,35 @@ func testSurveyLoadsAndWakesNothing(t *testing.T) {
 	if s := c.nodes[0].RecentSafety(t.Context()).Of(1); s.CanStop {
 		t.Errorf("a result from before the failure was reused: %+v", s)
 	}
+}
+
+// A broker that is a little behind passes its own probe, so it must not excuse one that has left the in-sync set.
+func TestSlowBrokerDoesNotHideALaggingOne(t *testing.T) {
+	tally := tallyFor(t, "vvv")
+	tally.self = 3
+	for _, replicas := range []string{"bvv", "vvb"} {
+		g := positionsOf(tally.img, replicas, "1")
+		g.entry = &leaders.Leadership{InSync: []int32{1, 2}}
+		tally.addPartition(g)
+	}
+	if !tally.finish().firstLagging {
+		t.Error("broker 3 leaves it to broker 1 to fail the probe")
+	}
+}
+
+func TestRule25ProbeNoticesAGroupThatSleepsWithoutIt(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		c := newFullCluster(t)
+		topic := c.written("t")
+		probe := func() error { return c.nodes[2].CaughtUp(t.Context()) }
+		testkit.UntilOK(t, "the probe passes", probe)
+		c.fill(lastRoom)
+		produceOne(t, c.nodes, topic, 0, "rejected")
+		c.untilAsleep(topic)
+		if probe() == nil {
+			t.Error("the probe passes, although a replica lacks a record")
+		}
+		c.disk.free.Store(muchRoom)
+		testkit.UntilOK(t, "the probe passes again", probe)
+	})
 }

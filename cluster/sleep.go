@@ -35,6 +35,7 @@ type sleeper struct {
 	stopping atomic.Bool
 
 	sleeps, wakes atomic.Uint64
+	leftBehind    atomic.Int64 // the local replicas whose groups sleep without them
 
 	mu      sync.Mutex // guards queue, all, and replica.queued
 	queue   []*replica // to be settled
@@ -265,6 +266,7 @@ func (s *sleeper) settle(r *replica) {
 	}
 	p := r.Partition()
 	entry, _ := s.node.leaders.Get(r.key)
+	s.setLeftBehind(r, entry != nil && entry.Asleep != nil && !canFollow(r, entry))
 	at := state.point
 	switch {
 	case p != nil:
@@ -338,8 +340,14 @@ func (s *sleeper) isStandIn(r *replica, mp *meta.Partition, entry *leaders.Leade
 }
 
 // canFollow reports whether a sleeping group counts a replica as in sync.
-func canFollow(r *replica, entry *leaders.Leadership) bool {
-	return entry.Asleep.IsInSync(r.Self) && !entry.Failed.Has(slices.Index(entry.Asleep.Voters, r.Self))
+func canFollow(r *replica, entry *leaders.Leadership) bool { return listsInSync(entry, r.Self) }
+
+// setLeftBehind records whether a replica's group sleeps without it. r.settling must be held.
+func (s *sleeper) setLeftBehind(r *replica, behind bool) {
+	if r.leftBehind != behind {
+		r.leftBehind = behind
+		s.leftBehind.Add(2*countOf(behind) - 1)
+	}
 }
 
 // membersChanging reports whether the leader of a group with these voters must still change its configuration.

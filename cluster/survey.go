@@ -141,9 +141,9 @@ func (s *survey) askPartitions(ctx context.Context, img *meta.Image, done func(*
 			g := spare[len(spare)-1]
 			spare = spare[:len(spare)-1]
 			g.reset(img, t, &t.Partitions[i])
+			g.entry, _ = s.node.leaders.Get(meta.PartitionKey{Topic: t.ID, Partition: g.partition.ID})
 			if sleeps {
-				entry, _ := s.node.leaders.Get(meta.PartitionKey{Topic: t.ID, Partition: g.partition.ID})
-				g.asleep, _ = s.node.sleepPointOf(t, g.partition, entry)
+				g.asleep, _ = s.node.sleepPointOf(t, g.partition, g.entry)
 			}
 			if batch = append(batch, g); len(batch) == surveyBatch {
 				ask(batch, 0)

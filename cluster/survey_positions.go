@@ -3,6 +3,7 @@ package cluster
 import (
 	"slices"
 
+	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -21,6 +22,7 @@ type replicaPosition struct {
 type groupPositions struct {
 	topic     *meta.Topic
 	partition *meta.Partition
+	entry     *leaders.Leadership   // of the leader table, or nil
 	asleep    *partition.SleepPoint // nil if the group is awake
 	replicas  []replicaPosition     // without those on lost disks
 
@@ -45,7 +47,7 @@ func (g *groupPositions) reset(img *meta.Image, t *meta.Topic, p *meta.Partition
 
 // woke forgets the reports about a sleep point that has turned out to be old.
 func (g *groupPositions) woke() {
-	*g = groupPositions{topic: g.topic, partition: g.partition, replicas: g.replicas}
+	*g = groupPositions{topic: g.topic, partition: g.partition, entry: g.entry, replicas: g.replicas}
 	for i, r := range g.replicas {
 		g.replicas[i] = replicaPosition{Replica: r.Replica}
 	}

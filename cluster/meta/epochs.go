@@ -90,10 +90,19 @@ func (i *Image) Appointment(k PartitionKey) Appointment {
 	if int(k.Partition) < len(epochs.appointed) && epochs.appointed[k.Partition].Epoch > 0 {
 		return epochs.appointed[k.Partition]
 	}
-	if _, p, ok := i.Lookup(k.Topic, k.Partition); ok && epochs.first > 0 && len(p.Initial) > 0 {
-		return Appointment{Node: p.Initial[0].Node, Epoch: epochs.first}
+	if _, p, ok := i.Lookup(k.Topic, k.Partition); ok && epochs.first > 0 {
+		return Appointment{Node: p.FirstLeader(), Epoch: epochs.first}
 	}
 	return Appointment{}
+}
+
+// FirstLeader returns the broker that a new partition's first epoch belongs to. It is -1 for a partition that was
+// restored with records, because that has no initial replicas.
+func (p *Partition) FirstLeader() int32 {
+	if len(p.Initial) == 0 {
+		return -1
+	}
+	return p.Initial[0].Node
 }
 
 func (c Appoint) apply(e *edit) (any, error) {
