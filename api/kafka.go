@@ -22,6 +22,9 @@ const (
 	// TunnelTag carries an HTTP/1.1 request in a DescribeCluster request, and the HTTP response in the DescribeCluster
 	// response.
 	TunnelTag = 64_401
+	// OutdatedTag asks, in a Metadata request, which brokers may give outdated answers. The response has the tag if the
+	// responding broker may, with its fault as the value if that is known. Each other such broker has an empty tag.
+	OutdatedTag = 64_403
 	// ReplicaLagTag is set on a partition in a DescribeLogDirs response by the partition's leader. It has one entry for
 	// each other replica: the broker ID (int32), followed by the number of bytes of the leader's log that the replica
 	// lacks (int64).

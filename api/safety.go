@@ -10,6 +10,9 @@ import (
 // InSyncProbe is the path of the readiness probe for orchestrators, which stop the next broker when it succeeds.
 const InSyncProbe = "/readyz/in-sync"
 
+// DrainedReason begins the reason of a probe that fails only because the broker is drained.
+const DrainedReason = "drained: "
+
 // Safety asks which brokers can stop now. An older broker responds with status 404.
 func (c Client) Safety(ctx context.Context) (*Safety, error) {
 	return fetch[Safety](ctx, c, http.MethodGet, "/v1/safety", "")
@@ -41,6 +44,8 @@ type BrokerSafety struct {
 	Up bool  `json:"up"` // the broker has shown that it works
 	// NotWorking is true if the broker is not up although its process runs.
 	NotWorking bool `json:"not_working,omitempty"`
+	// Fault is the reason for NotWorking, if it is known.
+	Fault string `json:"fault,omitempty"`
 	// CanStop is true if nothing would stop with the broker, except what has too few replicas to survive any stop.
 	CanStop bool   `json:"can_stop"`
 	Reason  string `json:"reason,omitempty"` // why it cannot stop

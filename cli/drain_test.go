@@ -36,7 +36,7 @@ func TestClusterDrain(t *testing.T) {
 		case left == 0 && leaving:
 			b.State = api.StateDecommissioned
 		case left == 0:
-			b.State = api.StateDrained
+			b.State, b.Safety = api.StateDrained, &api.BrokerSafety{CanStop: true}
 		default:
 			b.Waiting, b.Waits = 1, []meta.Waiting{{Topic: "t", Partition: 3, Reason: "nobody is in sync"}}
 		}

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 	"path/filepath"
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
@@ -31,6 +32,38 @@ func (n *Node) Outdated() bool {
 	return working <= len(brokers)/2
 }
 
+// Fault returns an error if this broker is sick, or is cut off from brokers that are alive.
+func (n *Node) Fault() error {
+	if n.sick(n.self) {
+		return fmt.Errorf("broker %d does not work: %s", n.self, n.faultOf(n.self))
+	}
+	if !n.Outdated() {
+		return nil
+	}
+	brokers, unreachable := n.Image().Brokers, 0
+	for id := range brokers {
+		unreachable += int(countOf(n.Alive(id) && n.health.State(id) == health.Unreachable))
+	}
+	if 2*unreachable < len(brokers) {
+		return nil
+	}
+	return fmt.Errorf("broker %d is cut off: other brokers run, but it cannot reach them on the cluster port", n.self)
+}
+
+// faultOf returns why a live broker is not dependable, or "" if no reason is known.
+func (n *Node) faultOf(id int32) string {
+	switch state := n.health.State(id); {
+	case state.Sick():
+		return state.String()
+	case n.health.Stalled(id):
+		return "its disk has not completed a sync for several seconds"
+	}
+	return ""
+}
+
+// dependable reports whether a survey may count a broker's replicas.
+func (n *Node) dependable(id int32) bool { return n.Works(id) && !n.health.Stalled(id) }
+
 func (n *Node) lagging() bool { return n.health.State(n.self) == health.Lagging }
 
 // sick reports whether a broker is alive but known not to work. A broker that has just been discovered neither works
@@ -56,7 +89,7 @@ func (n *Node) probeDisk(ctx context.Context) {
 }
 
 func (n *Node) healthReport() health.Report {
-	return health.Report{Hung: n.diskProbe.Hung.Load(), Version: n.Image().Version}
+	return health.Report{Hung: n.diskProbe.Hung.Load(), Stalled: n.diskProbe.Stalled.Load(), Version: n.Image().Version}
 }
 
 // checkHealth is called once in each ping interval.

@@ -76,7 +76,7 @@ func (s *surveyor) verdict(ctx context.Context, reuse time.Duration) *verdict {
 // outdated reports whether a broker that worked during a survey may have failed or restarted since.
 func (s *surveyor) outdated(run *surveyRun) bool {
 	for _, b := range run.verdict.Brokers {
-		if b.Up != s.node.Works(b.ID) || (b.Up && s.node.linkChanged(b.ID, run.began)) {
+		if b.Up != s.node.dependable(b.ID) || (b.Up && s.node.linkChanged(b.ID, run.began)) {
 			return true
 		}
 	}

@@ -15,6 +15,9 @@ import (
 // them (docs/design/stopping.md). The failure of another broker does not make it fail. While all is well, it sends no
 // request and visits no sleeping replica.
 func (n *Node) CaughtUp(ctx context.Context) error {
+	if err := n.Fault(); err != nil {
+		return err
+	}
 	probe := &n.surveys.probe
 	if probe.result() == nil && !n.seemsOutOfSync() {
 		return nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -40,6 +41,12 @@ func surveyPauses() retry.Backoff {
 
 // surveyCluster runs a survey, and evaluates it.
 func (n *Node) surveyCluster(ctx context.Context) (*verdict, error) {
+	if err := n.Fault(); err != nil {
+		return nil, err
+	}
+	if n.health.Stalled(n.self) {
+		return nil, fmt.Errorf("broker %d confirms nothing: %s", n.self, n.faultOf(n.self))
+	}
 	if isolated, _ := n.Isolated(); isolated {
 		return nil, ErrIsolated
 	}
@@ -48,7 +55,7 @@ func (n *Node) surveyCluster(ctx context.Context) (*verdict, error) {
 	}
 	working := map[int32]bool{}
 	for id := range n.Image().Brokers {
-		working[id] = n.Works(id)
+		working[id] = n.dependable(id)
 	}
 	s := survey{node: n, answers: maps.Clone(working)}
 	s.answers[n.self] = true
@@ -61,7 +68,9 @@ func (n *Node) surveyCluster(ctx context.Context) (*verdict, error) {
 	t.addController(members, confirmed)
 	s.askPartitions(ctx, img, t.addPartition)
 	for id, b := range t.brokers {
-		b.NotWorking = !b.Up && n.Alive(id)
+		if !b.Up && n.Alive(id) {
+			b.NotWorking, b.Fault = true, n.faultOf(id)
+		}
 	}
 	return t.finish(), ctx.Err()
 }

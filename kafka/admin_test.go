@@ -82,6 +82,7 @@ func (n *metaNode) Partition(meta.TopicID, int32) (*partition.Partition, bool) {
 func (n *metaNode) Leader(meta.TopicID, int32) (cluster.Leader, bool)          { return cluster.Leader{}, false }
 
 func (n *metaNode) Outdated() bool { return false }
+func (n *metaNode) Fault() error   { return nil }
 
 func (n *metaNode) ClientLeader(_ *meta.Topic, _ *meta.Partition, l cluster.Leader) (cluster.Leader, bool) {
 	return l, true

@@ -103,6 +103,7 @@ func handleMetadata(s *Server, r *requestContext, req *kmsg.MetadataRequest, res
 		}
 		return a.electing
 	})
+	s.tagOutdated(req, resp)
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
 		s.m.failed(t.ErrorCode)

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/api"
 )
 
 // A sick or isolated broker may not know the current topics and leaders. Clients prefer to ask a broker to which they
@@ -27,4 +29,25 @@ func (k *conn) shouldAskElsewhere(key kmsg.Key) bool {
 		k.outdatedSince = k.s.now()
 	}
 	return k.s.now().Sub(k.outdatedSince) >= outdatedGrace
+}
+
+// tagOutdated tells a client that sends api.OutdatedTag which brokers it should not ask.
+func (s *Server) tagOutdated(req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) {
+	if api.TagValue(&req.UnknownTags, api.OutdatedTag) == nil {
+		return
+	}
+	if s.node.Outdated() {
+		var fault []byte
+		if err := s.node.Fault(); err != nil {
+			fault = []byte(err.Error())
+		}
+		resp.UnknownTags.Set(api.OutdatedTag, fault)
+		return
+	}
+	img := s.image()
+	for i := range resp.Brokers {
+		if b := &resp.Brokers[i]; b.NodeID != s.node.Self() && s.alive(img, b.NodeID) && !img.Unfenced(b.NodeID) {
+			b.UnknownTags.Set(api.OutdatedTag, nil)
+		}
+	}
 }

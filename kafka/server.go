@@ -39,6 +39,7 @@ type Node interface {
 	Alive(id int32) bool
 	Silent(id int32) bool
 	Outdated() bool
+	Fault() error
 	DownSince(id int32) (at time.Time, known bool)
 	DiskFull(id int32) bool
 	Security(id int32) api.Security

@@ -139,6 +139,7 @@ func (n *soloNode) Leader(t meta.TopicID, p int32) (cluster.Leader, bool) {
 }
 
 func (n *soloNode) Outdated() bool { return false }
+func (n *soloNode) Fault() error   { return nil }
 
 func (n *soloNode) ClientLeader(_ *meta.Topic, _ *meta.Partition, l cluster.Leader) (cluster.Leader, bool) {
 	return l, true

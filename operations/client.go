@@ -23,6 +23,8 @@ type Client struct {
 	Kafka *kgo.Client
 	// OptionalTimeout bounds the wait for optional parts of a result. The default is ControllerWait.
 	OptionalTimeout time.Duration
+
+	seedOnly bool // API asks a seed broker, because another broker is outdated
 }
 
 // AnyBroker hides the type of a request from kgo, which would otherwise route it to the controller or split it among
@@ -68,7 +70,11 @@ func NewClient(cl *kgo.Client) Client { return Client{Client: kadm.NewClient(cl)
 // API returns a client for the HTTP API that sends its requests on the Kafka connection.
 func (a Client) API() api.Client {
 	return api.Tunnel(func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-		return a.Kafka.Request(ctx, AnyBroker{Request: req, Within: api.Timeout})
+		req = AnyBroker{Request: req, Within: api.Timeout}
+		if a.seedOnly {
+			return a.Kafka.SeedBrokers()[0].RetriableRequest(ctx, req)
+		}
+		return a.Kafka.Request(ctx, req)
 	}).Client()
 }
 

@@ -33,6 +33,14 @@ type Finding struct {
 func (r *Status) Diagnose(now time.Time, program string, command func(string) string) {
 	slices.SortFunc(r.Brokers, func(a, b Broker) int { return cmp.Compare(a.ID, b.ID) })
 	r.applySafety()
+	if r.Outdated != "" {
+		r.Healthy, r.Diagnosis = false, []Finding{{
+			Says:    "The state of the cluster is not known, because " + r.Outdated + ". Its view may be out of date.",
+			Next:    []string{"ask another broker", "check this broker's log, its disk and its cluster port"},
+			Trouble: true,
+		}}
+		return
+	}
 	d := &diagnosis{r: r, now: now, program: program, command: command, up: map[int32]bool{}}
 	for _, b := range r.Brokers {
 		d.up[b.ID] = b.Up
@@ -64,6 +72,9 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 		} else {
 			d.found = append([]Finding{{Says: "All is well: " + well, Well: true}}, d.found...)
 		}
+	}
+	if r.WeakEvidence != "" {
+		d.note(r.WeakEvidence)
 	}
 	d.inProgress()
 	d.tooFewReplicas()
@@ -119,17 +130,22 @@ func (d *diagnosis) controller() {
 }
 
 func (d *diagnosis) brokersDown() {
+	// A user who sees no voters may not see all topics either, so any broker may be needed.
+	partial := d.r.WeakEvidence != "" && !slices.ContainsFunc(d.r.Brokers, func(b Broker) bool { return b.Voter })
 	for _, b := range d.r.Brokers {
 		if b.Up || b.Leaving {
 			continue
 		}
-		f := Finding{Says: fmt.Sprintf("Broker %d is down.", b.ID), Trouble: b.Voter || b.Replicas > 0}
+		f := Finding{Says: fmt.Sprintf("Broker %d is down.", b.ID), Trouble: b.Voter || b.Replicas > 0 || partial}
 		if !b.Down.IsZero() {
 			f.Says = fmt.Sprintf("Broker %d is down, for %s.", b.ID, max(0, d.now.Sub(b.Down)).Truncate(time.Second))
 		}
 		if b.NotWorking {
 			f.Says = fmt.Sprintf("Broker %d runs, but has not shown that it works.", b.ID)
 			f.Next = []string{"unless it is just starting, check its log, its disk and its cluster port"}
+			if s := d.r.Safety; s != nil && s.Of(b.ID).Fault != "" {
+				f.Says = fmt.Sprintf("Broker %d runs, but does not work: %s.", b.ID, s.Of(b.ID).Fault)
+			}
 		} else if !d.noQuorum {
 			f.Start = true
 			f.Next = []string{"start it at " + b.Address, "if it is lost for good: " + d.command(fmt.Sprintf("cluster decommission %d", b.ID))}
@@ -176,7 +192,7 @@ func (d *diagnosis) leaderless() {
 	if len(others) > 0 {
 		first := fewNames(usersFirst(others)[:1])
 		next := []string{d.command("partition describe " + first)}
-		if !d.noQuorum {
+		if !d.noQuorum && d.r.Controller >= 0 {
 			next = append(next, "if it stays so, see what recovery would lose: "+d.command("partition recover "+first))
 		}
 		d.trouble(fmt.Sprintf("%s no leader, though enough replicas are up: %s.", hasText(len(others), "partition"), fewNames(others)), next...)

@@ -1,32 +1,55 @@
 package operations
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
+	"sync"
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
-// ReadSafety asks which brokers can stop. During an upgrade only some brokers can tell, so it tries the clients in
+// OnlyInSyncSets is the warning for a result that no broker could base on confirmed positions.
+const OnlyInSyncSets = "The brokers that were asked cannot confirm the replicas' positions, so this result relies " +
+	"only on the in-sync sets, which can be out of date."
+
+const onlyProbes = "This user lacks Describe on the cluster, so this result relies only on the brokers' readiness " +
+	"probes and on the topics that the user may describe."
+
+// readSafety asks which brokers can stop. During an upgrade only some brokers can tell, so it tries the clients in
 // turn. The result is nil if none supports the request, or if the user may not ask. Any other failure is an unknown
 // result.
-func ReadSafety(ctx context.Context, clients ...api.Client) *api.Safety {
+func readSafety(ctx context.Context, clients ...api.Client) (_ *api.Safety, forbidden bool) {
 	for _, client := range clients {
 		s, err := client.Safety(ctx)
 		switch {
 		case err == nil:
-			return s
-		case errors.Is(err, api.ErrUnsupported), api.HasStatus(err, http.StatusForbidden):
-			return nil
+			return s, false
+		case errors.Is(err, api.ErrUnsupported):
+			return nil, false
+		case api.HasStatus(err, http.StatusForbidden):
+			return nil, true
 		case !api.HasStatus(err, http.StatusNotFound):
-			return &api.Safety{Unknown: err.Error()}
+			return &api.Safety{Unknown: err.Error()}, false
 		}
 	}
-	return nil
+	return nil, false
+}
+
+// AskSafety sets r.Safety from the first client that can tell, or else r.WeakEvidence.
+func (r *Status) AskSafety(ctx context.Context, clients ...api.Client) {
+	var forbidden bool
+	r.Safety, forbidden = readSafety(ctx, clients...)
+	if forbidden {
+		r.WeakEvidence, r.unproven = onlyProbes, "It is not known whether all brokers are in sync."
+	} else if r.Safety == nil {
+		r.WeakEvidence = OnlyInSyncSets
+	}
 }
 
 // addSafety asks one of the given brokers. If the cluster is already known to be unhealthy, the answer is optional.
@@ -40,7 +63,48 @@ func (r *Status) addSafety(ctx context.Context, adm Client, brokers []int32) {
 	for _, id := range brokers {
 		clients = append(clients, adm.API().At(id))
 	}
-	r.Safety = ReadSafety(ctx, clients...)
+	r.AskSafety(ctx, clients...)
+	switch {
+	case r.Safety != nil:
+		r.unproven = probeEach(ctx, adm, brokers, r.whyNotServing)
+	case r.WeakEvidence == onlyProbes && r.hasNodes:
+		r.unproven = probeEach(ctx, adm, brokers, whyNotInSync)
+	}
+}
+
+// probeEach probes the brokers concurrently, and returns the first objection.
+func probeEach(
+	ctx context.Context, adm Client, brokers []int32, probe func(context.Context, api.Client, int32) string,
+) string {
+	ctx, cancel := context.WithTimeout(ctx, adm.optionalTimeout())
+	defer cancel()
+	objections := make([]string, len(brokers))
+	var wg sync.WaitGroup
+	for i, id := range brokers {
+		wg.Go(func() { objections[i] = probe(ctx, adm.API().At(id), id) })
+	}
+	wg.Wait()
+	return cmp.Or(objections...)
+}
+
+// whyNotServing finds a broker that replicates, but has not opened its client ports. It rejects forwarded requests.
+func (r *Status) whyNotServing(ctx context.Context, client api.Client, id int32) string {
+	if r.Safety.Of(id).HasMetadata && api.HasStatus(client.Get(ctx, "/healthz", nil), http.StatusBadGateway) {
+		return fmt.Sprintf("Broker %d does not serve clients yet.", id)
+	}
+	return ""
+}
+
+// whyNotInSync asks a broker's own probe, which needs no permission. An older broker has only /readyz.
+func whyNotInSync(ctx context.Context, client api.Client, id int32) string {
+	err := client.Get(ctx, api.InSyncProbe, nil)
+	if api.HasStatus(err, http.StatusNotFound) {
+		err = client.Get(ctx, "/readyz", nil)
+	}
+	if err == nil || strings.HasPrefix(err.Error(), "not ready: "+api.DrainedReason) {
+		return ""
+	}
+	return fmt.Sprintf("Broker %d has not shown that it is in sync (%v).", id, err)
 }
 
 // applySafety copies the answer for each broker to r.Brokers.
@@ -72,16 +136,18 @@ func (b *Broker) CanStopText() string {
 // unconfirmed reports the first reason why the replicas' positions do not allow a stop. It adds nothing to an earlier
 // problem, which is usually the cause.
 func (d *diagnosis) unconfirmed() {
-	s := d.r.Safety
-	if s == nil || slices.ContainsFunc(d.found, func(f Finding) bool { return f.Trouble }) {
+	if slices.ContainsFunc(d.found, func(f Finding) bool { return f.Trouble }) {
 		return
 	}
-	if says := d.r.whyUnsafe(); says != "" {
+	if says := cmp.Or(d.r.whyUnsafe(), d.r.unproven); says != "" {
 		d.trouble(says, d.command("cluster status --check --wait"))
 	}
 }
 
 func (r *Status) whyUnsafe() string {
+	if r.Safety == nil {
+		return ""
+	}
 	if r.Safety.Unknown != "" {
 		return "It is not known whether a broker can stop: " + r.Safety.Unknown + "."
 	}

@@ -35,7 +35,7 @@ func TestReadSafetySkipsOnlyOlderBrokers(t *testing.T) {
 		for _, status := range c.statuses {
 			clients = append(clients, api.Client{Root: "http://broker", Transport: status})
 		}
-		s := ReadSafety(t.Context(), clients...)
+		s, _ := readSafety(t.Context(), clients...)
 		if (s != nil) != c.reported || (s != nil && s.Of(1).CanStop != c.passes) {
 			t.Errorf("%+v: got %+v", c, s)
 		}

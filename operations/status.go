@@ -82,12 +82,19 @@ type Status struct {
 
 	// Safety says which brokers can stop. It is nil if no broker reports it.
 	Safety *api.Safety `json:"safety,omitempty"`
+	// WeakEvidence says why Safety is nil, and what Healthy relies on instead.
+	WeakEvidence string `json:"weak_evidence,omitempty"`
+	// Outdated is the fault of the responding broker, if it has one. The other fields may then be wrong.
+	Outdated string `json:"outdated,omitempty"`
 
 	Mirrors []api.Mirror `json:"mirrors,omitempty"`
 
 	Stuck       []StuckGroup     `json:"stuck_groups,omitempty"`
 	StuckQueues []api.StuckQueue `json:"stuck_queues,omitempty"`
 	Pulses      []*api.Pulse     `json:"-"` // from the brokers that responded
+
+	hasNodes bool   // Brokers includes those that are down
+	unproven string // what a broker has failed to show when it was probed, as a sentence
 }
 
 // SleepingReplicas returns the number of sleeping replicas on the brokers that reported it.
@@ -195,14 +202,27 @@ func ReadStatus(ctx context.Context, adm Client) (*Status, error) {
 // ReadHealth is ReadStatus without the queue totals, which require a scan of all topics and are not needed for the
 // diagnosis.
 func ReadHealth(ctx context.Context, adm Client) (*Status, error) {
-	r, err := readPartitionHealth(ctx, adm)
+	answer, err := adm.Kafka.Request(ctx, AnyBroker{Request: BrokersRequest()})
 	if err != nil {
 		return nil, err
 	}
+	brokers := answer.(*kmsg.MetadataResponse)
+	outdated := OutdatedIn(brokers)
+	adm.seedOnly = len(outdated.Others) > 0
+	r, err := readPartitionHealth(ctx, adm, brokers)
+	if err != nil {
+		return nil, err
+	}
+	r.Outdated = outdated.Fault
 	// Everything else is optional, so errors are ignored.
 	if view, err := ViewNodes(ctx, adm); err == nil {
-		r.Controller = view.Controller
+		r.Controller, r.hasNodes = view.Controller, true
 		r.AddNodes(view.Nodes)
+	}
+	for _, sick := range outdated.Others {
+		if i := slices.IndexFunc(r.Brokers, func(b Broker) bool { return b.ID == sick.NodeID }); i >= 0 {
+			r.Brokers[i].NotWorking = !r.Brokers[i].Up
+		}
 	}
 	r.Access = ReadAccess(ctx, adm)
 	var up []int32

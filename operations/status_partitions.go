@@ -12,14 +12,8 @@ import (
 
 // readPartitionHealth returns the part of a Status that describes partitions and replicas. A cluster without unhealthy
 // partitions needs only counts, which a broker computes far more cheaply than the metadata of every topic.
-func readPartitionHealth(ctx context.Context, adm Client) (*Status, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{} // no topics: list only the brokers
-	answer, err := adm.Kafka.Request(ctx, AnyBroker{Request: req})
-	if err != nil {
-		return nil, err
-	}
-	r := statusFromMetadata(answer.(*kmsg.MetadataResponse), nil)
+func readPartitionHealth(ctx context.Context, adm Client, brokers *kmsg.MetadataResponse) (*Status, error) {
+	r := statusFromMetadata(brokers, nil)
 	known, _ := adm.API().Brokers(ctx) // nil for Apache Kafka, or without the permission
 	if known != nil && r.hasAllBrokers(known) {
 		if counts, err := adm.API().Cluster(ctx); err == nil && r.takeCounts(counts) {

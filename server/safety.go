@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -20,7 +21,7 @@ func (s *Server) safety(ctx context.Context) *api.Safety {
 
 // inSync is the readiness check for orchestrators, which stop another broker when it succeeds.
 func (s *Server) inSync(ctx context.Context) error {
-	err := s.acceptsClients()
+	err := s.Ready()
 	if errors.Is(err, cluster.ErrControllerElection) && s.wasInSync.Load() {
 		err = nil // the failure of the controller must not take the other brokers out of service
 	}
@@ -28,7 +29,17 @@ func (s *Server) inSync(ctx context.Context) error {
 		err = s.node.Load().CaughtUp(ctx)
 	}
 	s.wasInSync.Store(err == nil)
-	return err
+	if err != nil {
+		return err
+	}
+	return s.notDrained() // last, so that this reason implies that the broker has caught up
+}
+
+func (s *Server) notDrained() error {
+	if id := s.o.Config.NodeID(); s.node.Load().Image().Draining(id) {
+		return fmt.Errorf("%sbalsa cluster undrain %d ends it", api.DrainedReason, id)
+	}
+	return nil
 }
 
 // canStopMetric returns the gauge that says whether this broker can stop.

@@ -346,10 +346,10 @@ func (s *Server) serveClients(addresses []Listener) (err error) {
 	if err != nil {
 		return err
 	}
-	node.OnForwarded(s.kafka.ServeBroker)
 	if err := s.serveRocketMQ(node); err != nil {
 		return err
 	}
+	node.OnForwarded(s.kafka.ServeBroker) // An answer shows the status check that all client ports are open.
 	for _, l := range sockets {
 		s.ports = append(s.ports, s.listener.Listen(l.Listener, l.name, s.kafka.Protocol(), s.amqp.Protocol()))
 	}
@@ -394,6 +394,9 @@ func (s *Server) Ready() error {
 		return errors.New("starting")
 	}
 	if err := n.Ready(); err != nil {
+		if fault := n.Fault(); fault != nil {
+			return fmt.Errorf("%w; %w", fault, err)
+		}
 		return err
 	}
 	select {
@@ -406,11 +409,10 @@ func (s *Server) Ready() error {
 
 // acceptsClients is the readiness check for load balancers. Unlike Ready, it also fails on a drained broker.
 func (s *Server) acceptsClients() error {
-	err := s.Ready()
-	if id := s.o.Config.NodeID(); err == nil && s.node.Load().Image().Draining(id) {
-		err = fmt.Errorf("drained: balsa cluster undrain %d ends it", id)
+	if err := s.Ready(); err != nil {
+		return err
 	}
-	return err
+	return s.notDrained()
 }
 
 // WaitReady waits until the broker serves clients. It returns an error if the context ends or the broker fails first.

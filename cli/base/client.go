@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -14,7 +15,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/internal/words"
@@ -89,63 +89,23 @@ func (a *Connector) Dial(ctx context.Context, timeout time.Duration, opts ...kgo
 	}
 	pingCtx, cancel := context.WithTimeout(ctx, min(timeout, 2*dialTimeout))
 	defer cancel()
-	if err := probeSeeds(pingCtx, cl, a.seeds); err != nil {
+	outdated, err := probeSeeds(pingCtx, cl, a.seeds)
+	if err != nil {
 		cl.Close()
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
 		return nil, a.connectError(ctx, err)
 	}
+	if outdated.Fault != "" && a.warnings != nil {
+		a.warned.Do(func() {
+			fmt.Fprintf(a.warnings, "balsa: warning: %s; its answers may be out of date, so add another broker to "+
+				"--brokers\n", outdated.Fault)
+		})
+	}
+	dialer.avoided.Store(avoid(outdated.Others))
 	dialer.answered.Store(true)
 	return cl, nil
-}
-
-// seedGracePeriod is how long probeSeeds waits for the other brokers after the first response.
-const seedGracePeriod = 100 * time.Millisecond
-
-// probeSeeds sends a request to all seed brokers in parallel. Seeds that have not responded within seedGracePeriod of
-// the first response are removed from the client, because a frozen broker would delay every command. If no seed
-// responds, probeSeeds returns the last error.
-func probeSeeds(ctx context.Context, cl *kgo.Client, seeds []string) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	type answer struct {
-		from string
-		err  error
-	}
-	all := cl.SeedBrokers()
-	answers := make(chan answer, len(all))
-	for i, b := range all {
-		go func() {
-			req := kmsg.NewPtrMetadataRequest()
-			req.Topics = []kmsg.MetadataRequestTopic{} // Empty means no topics, while nil means all.
-			_, err := b.Request(ctx, req)
-			answers <- answer{seeds[i], err}
-		}()
-	}
-	var live []string
-	var err error
-	var enough <-chan time.Time
-	for waiting := len(all); waiting > 0; {
-		select {
-		case a := <-answers:
-			waiting--
-			if a.err != nil {
-				err = a.err
-			} else if live = append(live, a.from); enough == nil {
-				enough = time.After(seedGracePeriod)
-			}
-		case <-enough:
-			waiting = 0
-		}
-	}
-	switch len(live) {
-	case 0:
-		return err
-	case len(all):
-		return nil
-	}
-	return cl.UpdateSeedBrokers(live...)
 }
 
 // WithAdmin runs f with an admin client and a context that ends after --timeout.
@@ -188,6 +148,7 @@ func ProgramName() string {
 type brokerDialer struct {
 	connector *Connector
 	answered  atomic.Bool
+	avoided   atomic.Pointer[avoidedBrokers]
 }
 
 func (d *brokerDialer) dial(ctx context.Context, _, address string) (net.Conn, error) {
@@ -198,7 +159,7 @@ func (d *brokerDialer) dial(ctx context.Context, _, address string) (net.Conn, e
 	if err != nil {
 		return nil, err
 	}
-	return &brokerConn{Conn: conn, dialer: d}, nil
+	return &brokerConn{Conn: conn, dialer: d, address: address}, nil
 }
 
 // open connects to an address, and performs the TLS handshake if TLS is configured.
@@ -225,8 +186,9 @@ func (e handshakeError) Unwrap() error { return e.error }
 
 type brokerConn struct {
 	net.Conn
-	dialer *brokerDialer
-	read   atomic.Bool // true once any data has been received
+	dialer  *brokerDialer
+	address string
+	read    atomic.Bool // true once any data has been received
 }
 
 func (c *brokerConn) Read(p []byte) (int, error) {
@@ -238,6 +200,14 @@ func (c *brokerConn) Read(p []byte) (int, error) {
 		err = abortedError(c.RemoteAddr())
 	}
 	return n, err
+}
+
+// Write sends one whole request. If that fails, the Kafka client tries its next broker.
+func (c *brokerConn) Write(p []byte) (int, error) {
+	if c.dialer.avoided.Load().refuses(c.address, p) {
+		return 0, abortedError(c.RemoteAddr())
+	}
+	return c.Conn.Write(p)
 }
 
 func abortedError(remote net.Addr) error {

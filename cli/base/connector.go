@@ -3,6 +3,7 @@ package base
 import (
 	"crypto/tls"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"strings"
@@ -20,6 +21,9 @@ type Connector struct {
 	seeds []string
 	conf  *clientconf.Config
 	tls   *tls.Config // nil if connections are not encrypted
+
+	warnings io.Writer // may be nil
+	warned   sync.Once
 }
 
 // connectFlag marks a flag from ConnectFlags. Some commands define their own flag with the same name and another
@@ -96,6 +100,9 @@ func ConnectorOf(c *cli.Context) (*Connector, error) {
 			Brokers: given, Config: connectFlagValue(c, "client-config"), User: connectFlagValue(c, "user"), PasswordFile: connectFlagValue(c, "password-file"),
 			CaFile: connectFlagValue(c, "ca-file"), AskPassword: func(user string) (string, error) { return askPassword(c, user) },
 		})
+		if o.err == nil {
+			o.connector.warnings = c.App.ErrWriter
+		}
 	})
 	return o.connector, o.err
 }

@@ -47,7 +47,8 @@ func (a *Connector) explainSecurityError(ctx context.Context, err error) string 
 			strings.ReplaceAll(a.conf.Protocol, "SSL", "PLAINTEXT")
 	case closed && a.conf.LogsIn() && (first || a.tls != nil):
 		return fmt.Sprintf("the broker closed the connection while authenticating %s: wrong user or password, or "+
-			"this port does not use SASL", a.identity())
+			"this port does not use SASL, or the broker is cut off from its cluster and cannot check passwords; "+
+			"balsa health --http shows the broker's state", a.identity())
 	case !first:
 		return ""
 	case a.tls == nil && strings.Contains(err.Error(), "broker requires TLS"):

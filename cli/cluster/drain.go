@@ -103,7 +103,7 @@ func brokerAction(c *cli.Context, action api.BrokerAction) error {
 		if !c.Bool("wait") {
 			return printBrokerState(c, s)
 		}
-		if err := waitForBroker(c, client, s); err != nil {
+		if err := waitForBroker(c, client, action, s); err != nil {
 			return err
 		}
 		return checkFinalState(action, s)
@@ -139,11 +139,14 @@ const (
 )
 
 // waitForBroker prints the state whenever it changes, and returns when nothing is left to do.
-func waitForBroker(c *cli.Context, client api.Client, s *api.BrokerState) error {
+func waitForBroker(c *cli.Context, client api.Client, action api.BrokerAction, s *api.BrokerState) error {
 	ctx, cancel := base.WithTimeLimit(c, "timeout")
 	defer cancel()
 	shown, heard := "", time.Now()
 	for {
+		if action == api.Drain && operations.ConfirmDrain(c.Context, client, s) && s.Done() {
+			fmt.Fprintln(c.App.ErrWriter, "balsa: warning: "+operations.OnlyInSyncSets)
+		}
 		if line := operations.BrokerLine(s); line != shown && !base.JSONOutput(c) {
 			fmt.Fprintln(c.App.Writer, line)
 			shown = line

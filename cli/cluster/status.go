@@ -139,7 +139,7 @@ func readStatus(ctx context.Context, c *cli.Context) (*operations.Status, error)
 			var s *api.ClusterStatus
 			if s, err = client.Cluster(ctx); err == nil {
 				r = operations.StatusOf(s)
-				r.Safety = operations.ReadSafety(ctx, client)
+				r.AskSafety(ctx, client)
 			}
 		}
 	}

@@ -71,6 +71,14 @@ func NewMonitor(o Options) *Monitor {
 // State returns the state of a broker. It takes no lock.
 func (m *Monitor) State(node int32) State { return (*m.states.Load())[node] }
 
+// Stalled reports whether a broker has said in its last report that its disk is stalled.
+func (m *Monitor) Stalled(node int32) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	e := m.brokers[node]
+	return e != nil && e.report != nil && e.report.Stalled
+}
+
 // Pinged records a broker's ping. The report is nil if the ping has none.
 func (m *Monitor) Pinged(node int32, report *Report) {
 	m.update(func() { m.evidenceOf(node).pinged(report) })

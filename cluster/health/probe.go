@@ -14,6 +14,8 @@ import (
 type DiskProbe struct {
 	// Hung is set by Tick while a write of the probe is overdue.
 	Hung atomic.Bool
+	// Stalled is set earlier than Hung. It is too soon to replace the broker, but nothing should rely on its disk.
+	Stalled atomic.Bool
 
 	// waited is how long the running write has taken, or nil. Only Tick uses the duration.
 	waited atomic.Pointer[time.Duration]
@@ -44,11 +46,12 @@ func (p *DiskProbe) Run(ctx context.Context, fsys vfs.FS, path string, interval 
 	}
 }
 
-// Tick records that an interval has passed, and updates Hung. Only one goroutine may call it.
+// Tick records that an interval has passed, and updates Hung and Stalled. Only one goroutine may call it.
 func (p *DiskProbe) Tick(interval, limit time.Duration) {
 	waited := p.waited.Load()
 	if waited != nil {
 		*waited += interval
 	}
+	p.Stalled.Store(waited != nil && *waited > limit*2/5)
 	p.Hung.Store(waited != nil && *waited > limit)
 }

@@ -4,9 +4,10 @@ import "encoding/binary"
 
 // Report is what a broker says about itself in each ping.
 //
-//	flags 1 (bit 0: the disk hangs) | metadata version 8, big endian
+//	flags 1 (bit 0: the disk hangs, bit 1: it is stalled) | metadata version 8, big endian
 type Report struct {
 	Hung    bool
+	Stalled bool
 	Version uint64
 }
 
@@ -18,6 +19,9 @@ func (r Report) Append(b []byte) []byte {
 	if r.Hung {
 		flags = 1
 	}
+	if r.Stalled {
+		flags |= 2
+	}
 	return binary.BigEndian.AppendUint64(append(b, flags), r.Version)
 }
 
@@ -26,5 +30,5 @@ func ParseReport(b []byte) *Report {
 	if len(b) < reportSize {
 		return nil
 	}
-	return &Report{Hung: b[0]&1 != 0, Version: binary.BigEndian.Uint64(b[1:])}
+	return &Report{Hung: b[0]&1 != 0, Stalled: b[0]&2 != 0, Version: binary.BigEndian.Uint64(b[1:])}
 }

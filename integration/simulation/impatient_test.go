@@ -293,8 +293,11 @@ func (o *impatientOperator) probesPass(ctx context.Context, stopping *Broker) er
 
 // checkPasses is `balsa cluster status --check`.
 func (o *impatientOperator) checkPasses(ctx context.Context, _ *Broker) error {
-	client, err := kgo.NewClient(kgo.SeedBrokers(o.anyBroker().kafkaAddress()), kgo.Dialer(o.dial),
-		kgo.DisableClientMetrics())
+	return o.checkThrough(ctx, o.anyBroker())
+}
+
+func (o *impatientOperator) checkThrough(ctx context.Context, b *Broker) error {
+	client, err := kgo.NewClient(kgo.SeedBrokers(b.kafkaAddress()), kgo.Dialer(o.dial), kgo.DisableClientMetrics())
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -87,6 +88,7 @@ func TestRule25IsolatedBrokerHoldsTheNextStop(t *testing.T) {
 		if s := nodeOf(controller).Safety(t.Context()).Of(isolated.ID); s.Up || !s.NotWorking || !s.CanStop {
 			t.Errorf("the isolated broker: %+v", s)
 		}
+		o.mustNameFault(isolated, "is cut off")
 		testkit.Must(t, o.probesPass(t.Context(), isolated))
 		o.mustRefuse(controller)
 	})
@@ -200,6 +202,41 @@ func TestRule25LeaderlessPartitionHasNoInSyncReplicas(t *testing.T) {
 		time.Sleep(10 * time.Second) // The other partitions are copied.
 		if o.http(b).Get(t.Context(), api.InSyncProbe, nil) == nil {
 			t.Error("the probe allows the last copy to be wiped")
+		}
+	})
+}
+
+// mustNameFault checks that a sick broker gives its fault as the reason, and does not diagnose the cluster.
+func (o *impatientOperator) mustNameFault(b *Broker, fault string) {
+	o.t.Helper()
+	ctx := o.t.Context()
+	for i, says := range []any{o.checkThrough(ctx, b), o.http(b).Get(ctx, "/readyz", nil), nodeOf(b).Safety(ctx)} {
+		if !strings.Contains(fmt.Sprint(says), fault) {
+			o.t.Errorf("signal %d does not say %q: %v", i, fault, says)
+		}
+	}
+}
+
+func TestRule25StalledDiskConfirmsNothing(t *testing.T) {
+	withSignals(t, func(t *testing.T, o *impatientOperator) {
+		controller := o.c.Brokers[o.c.any().Controller()-1]
+		hung := o.c.Brokers[controller.ID%3]
+		hung.paused.close()
+		defer hung.paused.open()
+		time.Sleep(7 * time.Second)
+		for _, b := range o.c.Brokers {
+			if nodeOf(b).Safety(t.Context()).Of(controller.ID).CanStop {
+				t.Errorf("broker %d relies on a stalled disk", b.ID)
+			}
+		}
+		time.Sleep(6 * time.Second)
+		if o.probesPass(t.Context(), nil) == nil {
+			t.Error("the probe passes on a hung disk")
+		}
+		time.Sleep(30 * time.Second)
+		o.mustNameFault(hung, "its disk hangs")
+		if s := nodeOf(controller).Safety(t.Context()).Of(hung.ID); s.Fault != "its disk hangs" {
+			t.Errorf("the hung broker: %+v", s)
 		}
 	})
 }

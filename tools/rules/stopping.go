@@ -14,8 +14,23 @@ var ofStopping = []removal{
 	},
 	{
 		25, "the check needs confirmed positions", "operations/safety.go",
-		"	r.Safety = ReadSafety(ctx, clients...)", "	_ = clients",
+		"	r.AskSafety(ctx, clients...)", "	_ = clients",
 		"integration/simulation", "TestRule25CheckNeedsPositions",
+	},
+	{
+		25, "a check without the permission asks the probes", "operations/safety.go",
+		"probeEach(ctx, adm, brokers, whyNotInSync)", `""`,
+		"cli", "TestRule25CheckWithoutPermissionNeedsEvidence",
+	},
+	{
+		25, "a drain through an older broker asks the others", "cli/cluster/drain.go",
+		"action == api.Drain && ", "false && ",
+		"cli", "TestRule25DrainThroughAnOlderBroker",
+	},
+	{
+		25, "a stalled disk confirms nothing", "cluster/health.go",
+		" && !n.health.Stalled(id)", "",
+		"integration/simulation", "TestRule25StalledDiskConfirmsNothing",
 	},
 	{
 		25, "a replica must reach the most recent log", "cluster/survey_positions.go",
