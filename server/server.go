@@ -45,6 +45,8 @@ import (
 const (
 	// stopTimeout limits a graceful stop, which transfers partition leadership, finishes requests and closes the logs.
 	stopTimeout = 30 * time.Second
+	// ExitLimit is how long a process should wait for Stop. The margin is for closing the logs after stopTimeout.
+	ExitLimit = stopTimeout + 2*time.Second
 	// drainTimeout is the part of stopTimeout for finishing requests.
 	drainTimeout = 3 * time.Second
 	// readyPoll is how often a starting broker checks whether it is ready.
@@ -433,6 +435,7 @@ func (s *Server) WaitReady(ctx context.Context) error {
 
 // Stop shuts the broker down gracefully within stopTimeout. It first transfers the leadership of its partitions while
 // still serving clients. It then finishes the requests that have arrived, closes the logs and leaves the cluster.
+// It cannot interrupt a file operation, so it does not return while the disk hangs.
 func (s *Server) Stop() error {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()

@@ -51,7 +51,7 @@ Examples:
 				DefaultText: words.Bytes(server.MemoryLimit) + " each, raised as needed",
 			},
 		}, configFlags()...),
-		Action: dev,
+		Action: withExitLimit(dev),
 	}
 }
 

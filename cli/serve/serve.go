@@ -69,7 +69,7 @@ Examples:
 				EnvVars:     []string{"BALSA_MEMORY_LIMIT"},
 			},
 		),
-		Action: serve,
+		Action: withExitLimit(serve),
 	}
 }
 
@@ -106,7 +106,7 @@ func serve(c *cli.Context) error {
 		return err
 	}
 	if err := s.WaitReady(c.Context); err != nil {
-		return orInterrupted(c.Context, s.Stop(), err)
+		return orInterrupted(c.Context, awaitExit(s.Done(), s.Stop), err)
 	}
 	printReady(c.App.Writer, o.Config, s.HTTPAddress(), c.String("secure"))
 	select {
@@ -114,7 +114,7 @@ func serve(c *cli.Context) error {
 		o.Logger.Info("stopping; a second signal stops the broker immediately")
 		return s.Stop()
 	case err := <-s.Failed():
-		_ = s.Stop()
+		_ = awaitExit(s.Done(), s.Stop)
 		return err
 	}
 }
