@@ -207,8 +207,8 @@ func (r *Runtime[S]) create(ctx context.Context) (*meta.Topic, error) {
 	case <-ctx.Done():
 		return nil, ErrNotAvailable
 	}
-	if t, err := r.topic(); err == nil {
-		return t, nil
+	if t, err := r.topic(); err == nil || ctx.Err() != nil {
+		return t, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, createLimit)
 	defer cancel()

@@ -186,6 +186,10 @@ func (l *Lead[S]) Log() *partition.Partition { return l.partition }
 // Context returns a context that ends when this broker stops leading the partition.
 func (l *Lead[S]) Context() context.Context { return l.ctx }
 
+// Deposed reports whether another broker may have taken over because this broker's disk hangs. Requests must then stop
+// waiting. Context does not end and decisions keep their locks, because this term continues if nobody has taken over.
+func (l *Lead[S]) Deposed() bool { return l.partition.Deposed() }
+
 // Verify returns nil once a majority has confirmed, at some time after the call, that this broker is still the leader.
 // Call it before a response that cannot be taken back (safety rule 16).
 func (l *Lead[S]) Verify(ctx context.Context) error {
@@ -200,12 +204,15 @@ func (l *Lead[S]) Verify(ctx context.Context) error {
 
 // Decide runs f with the lock of key held, and returns its result. Decisions on one key are serialized. Each decision
 // sees the records of the previous decision applied, unless this broker is no longer the leader. If ctx ends first,
-// Decide returns REQUEST_TIMED_OUT. f is then skipped if it has not started, and otherwise runs to completion.
+// Decide returns REQUEST_TIMED_OUT, and if l is deposed first, NOT_COORDINATOR. f is then skipped if it has not
+// started, and otherwise runs to completion.
 func Decide[S State, T any](ctx context.Context, l *Lead[S], key string, f func() (T, error)) (T, error) {
 	type outcome struct {
 		v   T
 		err error
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	var zero T
 	c := make(chan outcome, 1)
 	go func() {
@@ -218,11 +225,17 @@ func Decide[S State, T any](ctx context.Context, l *Lead[S], key string, f func(
 		v, err := f()
 		c <- outcome{v, err}
 	}()
-	select {
-	case o := <-c:
-		return o.v, o.err
-	case <-ctx.Done():
-		return zero, kerr.RequestTimedOut
+	for {
+		select {
+		case o := <-c:
+			return o.v, o.err
+		case <-ctx.Done():
+			return zero, kerr.RequestTimedOut
+		case <-time.After(partition.DeposedPoll):
+			if l.Deposed() {
+				return zero, ErrNotCoordinator
+			}
+		}
 	}
 }
 

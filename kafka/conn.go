@@ -511,7 +511,7 @@ func (k *conn) handle(r *request) {
 		r.release = func() { k.finish(r, true) }
 		var resp kmsg.Response
 		began := time.Now()
-		resp, err = k.s.dispatch(r.h, &r.requestContext, req)
+		resp, err = k.dispatchOrRedirect(r, req)
 		if ends, ok := resp.(*kmsg.OffsetForLeaderEpochResponse); ok {
 			k.fenceOvertaken(ends)
 		}

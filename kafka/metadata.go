@@ -81,7 +81,7 @@ func handleMetadata(s *Server, r *requestContext, req *kmsg.MetadataRequest, res
 	})
 	s.withLeaders(r.waitCtx, func() []partitionKey {
 		img := s.image()
-		resp.ControllerID = s.node.Controller()
+		resp.ControllerID = s.advertisedController()
 		if img.ClusterID != "" {
 			resp.ClusterID = &img.ClusterID
 		}

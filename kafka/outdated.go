@@ -16,6 +16,16 @@ import (
 // outdatedGrace is how long a connection gets answers that may be outdated.
 const outdatedGrace = time.Second
 
+// advertisedController returns the broker to which clients should send changes, or -1. A controller whose disk hangs
+// does not learn that it has been replaced.
+func (s *Server) advertisedController() int32 {
+	id := s.node.Controller()
+	if id == s.node.Self() && s.node.Outdated() {
+		return -1
+	}
+	return id
+}
+
 // shouldAskElsewhere reports whether the connection must be closed instead of serving a request.
 func (k *conn) shouldAskElsewhere(key kmsg.Key) bool {
 	if (key != kmsg.Metadata && key != kmsg.FindCoordinator) || k.listener == LocalListener {

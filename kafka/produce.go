@@ -54,8 +54,9 @@ type producedTopic struct {
 type producedPart struct {
 	partition int32
 	topic     *meta.Topic
-	pending   *partition.Pending // nil if the append was not started; the field code then has the error
-	prepared  <-chan bool        // see Options.PrepareQueue
+	pending   *partition.Pending   // nil if the append was not started; the field code then has the error
+	leader    *partition.Partition // set if pending is
+	prepared  <-chan bool          // see Options.PrepareQueue
 	size      int
 	records   int32
 	code      int16
@@ -240,6 +241,7 @@ func (s *Server) startAppend(id auth.Identity, c *produceCall, p *producedPart, 
 		return
 	}
 	// Back-pressure may block here. All partitions of the request share its deadline.
+	p.leader = part
 	p.pending = part.AppendFrom(c.sender, batch, c.acks, partition.TxnGuard{}, max(time.Until(c.deadline), time.Millisecond))
 }
 
@@ -390,9 +392,9 @@ func (k *conn) awaitAppend(c *produceCall, p *producedPart, out *kmsg.ProduceRes
 	case <-p.pending.Done():
 	default:
 		k.flush() // send earlier responses first, so that they do not wait for this append
-		if !k.wait(p.pending.Done(), time.Until(c.deadline)) {
+		p.code = k.awaitPending(p, c.deadline)
+		if p.code != 0 {
 			c.reuse = false
-			p.code = protocol.RequestTimedOut
 			return
 		}
 	}
@@ -407,6 +409,20 @@ func (k *conn) awaitAppend(c *produceCall, p *producedPart, out *kmsg.ProduceRes
 	k.s.m.producedBytes.Add(float64(p.size))
 	k.s.m.producedBatches.Inc()
 	k.s.traffic.In(p.topic.ID, int(p.records), p.size)
+}
+
+// awaitPending returns 0 when the append has a result, or else the error code with which the wait has ended.
+func (k *conn) awaitPending(p *producedPart, deadline time.Time) int16 {
+	for !p.leader.Deposed() {
+		left := time.Until(deadline)
+		if k.wait(p.pending.Done(), min(left, partition.DeposedPoll)) {
+			return 0
+		}
+		if left <= partition.DeposedPoll || k.ctx.Err() != nil {
+			return protocol.RequestTimedOut
+		}
+	}
+	return protocol.NotLeaderOrFollower
 }
 
 // wait waits for the channel done to close, for at most the duration d. It returns false on a timeout or if the client

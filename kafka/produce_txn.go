@@ -142,6 +142,7 @@ func (s *Server) tryTxn(ctx context.Context, c *produceCall, t *txnProduce, last
 				continue
 			}
 		}
+		w.p.leader = w.part
 		w.p.pending = w.part.AppendFrom(c.sender, w.batch, c.acks, w.guard, max(time.Until(c.deadline), time.Millisecond))
 	}
 	return again, busy

@@ -439,7 +439,7 @@ func (p *Partition) servingLocked() error {
 		return ErrClosed
 	case p.failed() != nil:
 		return ErrStorage
-	case p.leader.term == 0 || p.Stalled() || p.deposed():
+	case p.leader.term == 0 || p.Stalled() || p.Deposed():
 		return ErrNotLeader
 	case p.leading.Load() < 0:
 		return ErrLeaderNotReady

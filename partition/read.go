@@ -229,13 +229,17 @@ func (p *Partition) serving() (int32, error) {
 // Leading reports whether this replica is the serving leader, and its epoch. It takes no lock.
 func (p *Partition) Leading() (epoch int32, ok bool) {
 	e := p.leading.Load()
-	return e, e >= 0 && p.failed() == nil && !p.deposed()
+	return e, e >= 0 && p.failed() == nil && !p.Deposed()
 }
 
-// deposed reports whether the other replicas may have elected a new leader while this replica's disk was stalled. Raft
+// DeposedPoll is how often a waiting request checks Deposed. No event announces that state, because the replica's
+// goroutines may all be blocked on the disk.
+const DeposedPoll = time.Second
+
+// Deposed reports whether the other replicas may have elected a new leader while this replica's disk was stalled. Raft
 // does not notice such an election, because it is blocked on the disk. The replica counts as deposed until it commits
 // an entry again.
-func (p *Partition) deposed() bool {
+func (p *Partition) Deposed() bool {
 	return (p.Stalled() || p.store.stalledEntry.Load() != nil || p.standInHangs()) && p.quorum.Load() > 1
 }
 

@@ -41,12 +41,8 @@ func (p *Partition) VerifyLeader(ctx context.Context) error {
 			return err
 		}
 	}
-	select {
-	case <-r.done:
-	case <-ctx.Done():
-		return fmt.Errorf("%w: no majority confirmed the leader: %w", ErrTimedOut, ctx.Err())
-	case <-p.life.closing:
-		return ErrClosed
+	if err := p.awaitRound(ctx, r); err != nil {
+		return err
 	}
 	if r.err != nil {
 		return fmt.Errorf("%w: %w", ErrNotLeader, r.err)
@@ -55,6 +51,22 @@ func (p *Partition) VerifyLeader(ctx context.Context) error {
 		return ErrNotLeader
 	}
 	return nil
+}
+
+// awaitRound returns nil when the round has a result.
+func (p *Partition) awaitRound(ctx context.Context, r *verifyRound) error {
+	for !p.Deposed() {
+		select {
+		case <-r.done:
+			return nil
+		case <-ctx.Done():
+			return fmt.Errorf("%w: no majority confirmed the leader: %w", ErrTimedOut, ctx.Err())
+		case <-p.life.closing:
+			return ErrClosed
+		case <-time.After(DeposedPoll):
+		}
+	}
+	return ErrNotLeader
 }
 
 // joinRound returns a round that begins after the call, or nil on a stand-in. A leader does not fall asleep during a

@@ -15,7 +15,8 @@ import (
 
 func TestHungBrokerExitsAfterASignal(t *testing.T) {
 	const signalAt = time.Hour
-	for stopTime, want := range map[time.Duration]error{server.ExitLimit - time.Second: io.EOF, time.Hour: errStopHangs} {
+	results := map[time.Duration]error{server.ExitLimit - time.Second: io.EOF, time.Hour: errStopHangs}
+	for stopTime, want := range results {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), signalAt)
 			defer cancel()

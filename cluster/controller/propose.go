@@ -156,7 +156,8 @@ func (a *answer) acceptDeleted(cmd meta.Command) {
 // applyHere appends an entry as the leader. If it returns ErrNotLeader, the entry was not appended. After any other
 // error, the entry may or may not have been appended.
 func (c *Controller) applyHere(ctx context.Context, cmd meta.Command, entry []byte) (answer, error) {
-	if !c.leading.Load() { // Raft may already be the leader, but c.lead must finish first
+	// Raft may already be the leader, but c.lead must finish first. On a hung disk, Raft would block regardless of ctx.
+	if !c.leading.Load() || (group{c: c}).Stalled() {
 		a := answer{leader: -1}
 		if node, ok := c.Leader(); ok && node != c.self.Node {
 			a.leader = node

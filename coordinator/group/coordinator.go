@@ -165,6 +165,7 @@ type leadership interface {
 	Start(done func(error), records ...Record)
 	Verify(ctx context.Context) error
 	Context() context.Context
+	Deposed() bool
 }
 
 var _ leadership = (*coordinator.Lead[*State])(nil)
@@ -313,7 +314,7 @@ func (s *shard) evictIfUnused(g *group) {
 }
 
 // decide runs f with the group's exclusive lock, so f sees all earlier decisions and commits. f may append records. If
-// ctx ends first, decide returns immediately, but f still runs to completion.
+// ctx ends or this broker is deposed first, decide returns, but f still runs to completion.
 func (s *shard) decide(ctx context.Context, id string, f func(*group) error) error {
 	done := make(chan error, 1)
 	go func() {
@@ -325,11 +326,22 @@ func (s *shard) decide(ctx context.Context, id string, f func(*group) error) err
 		defer s.unlock(g)
 		done <- f(g)
 	}()
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return kerr.RequestTimedOut
+	return s.await(ctx, done)
+}
+
+// await returns the result of an operation, unless ctx ends or this broker is deposed first.
+func (s *shard) await(ctx context.Context, done <-chan error) error {
+	for {
+		select {
+		case err := <-done:
+			return err
+		case <-ctx.Done():
+			return kerr.RequestTimedOut
+		case <-time.After(partition.DeposedPoll):
+			if s.lead.Deposed() {
+				return coordinator.ErrNotCoordinator
+			}
+		}
 	}
 }
 
@@ -360,9 +372,11 @@ func (s *shard) withShared(ctx context.Context, id string, f func(*group) ([]Rec
 // withSharedAppend is like withShared, but the caller performs the append. f returns nil or a function that starts the
 // append. That function must call done once the append is applied or has failed.
 func (s *shard) withSharedAppend(ctx context.Context, id string, f func(*group) (start func(done func(error)), err error)) error {
-	g, err := s.lock(ctx, id, 1)
+	waiting, stop := retry.CancelWhen(ctx, partition.DeposedPoll, s.lead.Deposed)
+	g, err := s.lock(waiting, id, 1)
+	deposed := stop()
 	switch {
-	case s.lead.Context().Err() != nil:
+	case deposed || s.lead.Context().Err() != nil:
 		err = coordinator.ErrNotCoordinator
 	case err != nil:
 		err = kerr.RequestTimedOut
@@ -387,12 +401,7 @@ func (s *shard) withSharedAppend(ctx context.Context, id string, f func(*group) 
 		done <- err
 	})
 	g.mu.Unlock()
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return kerr.RequestTimedOut
-	}
+	return s.await(ctx, done)
 }
 
 // alarm is a timer of a group. The group's exclusive lock guards it.

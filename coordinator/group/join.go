@@ -7,6 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/partition"
 )
 
 // Client identifies the sender of a request.
@@ -44,6 +46,8 @@ func (c *Coordinator) JoinGroup(ctx context.Context, client Client, req *kmsg.Jo
 	if req.Version < 1 {
 		req.RebalanceTimeoutMillis = req.SessionTimeoutMillis
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	id := req.MemberID // copied, because the function below may change req.MemberID after ctx has ended
 	wait := make(chan *kmsg.JoinGroupResponse, 1)
 	err = s.decide(ctx, req.Group, func(g *group) error {
@@ -58,6 +62,9 @@ func (c *Coordinator) JoinGroup(ctx context.Context, client Client, req *kmsg.Jo
 		resp, err = answered(ctx, s, wait)
 	}
 	if err != nil {
+		if s.lead.Deposed() {
+			cancel() // The term may continue without this client.
+		}
 		// Because ctx has ended, decide returns at once. The cleanup runs in the background, after any join in
 		// progress.
 		if ctx.Err() != nil {
@@ -70,13 +77,19 @@ func (c *Coordinator) JoinGroup(ctx context.Context, client Client, req *kmsg.Jo
 
 // answered waits for a deferred response, until this broker stops being the coordinator or ctx ends.
 func answered[T any](ctx context.Context, s *shard, wait <-chan T) (answer T, err error) {
-	select {
-	case answer = <-wait:
-		return answer, nil
-	case <-s.lead.Context().Done():
-		return answer, kerr.NotCoordinator
-	case <-ctx.Done():
-		return answer, kerr.CoordinatorNotAvailable // the client disconnected, or the broker is stopping
+	for {
+		select {
+		case answer = <-wait:
+			return answer, nil
+		case <-s.lead.Context().Done():
+			return answer, kerr.NotCoordinator
+		case <-ctx.Done():
+			return answer, kerr.CoordinatorNotAvailable // the client disconnected, or the broker is stopping
+		case <-time.After(partition.DeposedPoll):
+			if s.lead.Deposed() {
+				return answer, kerr.NotCoordinator
+			}
+		}
 	}
 }
 

@@ -190,6 +190,8 @@ func (d *testLead) Verify(context.Context) error {
 
 func (d *testLead) Context() context.Context { return d.ctx }
 
+func (d *testLead) Deposed() bool { return false }
+
 func testOffset(n int64) Record {
 	return offsetRecord("g", Partition{"t", 0}, Offset{Offset: n, LeaderEpoch: -1, ExpireTime: -1})
 }

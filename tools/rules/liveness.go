@@ -52,4 +52,14 @@ var ofLiveness = []removal{
 		">= outdatedGrace", "< 0",
 		"kafka", "TestRule24OutdatedBrokerSendsClientsElsewhere",
 	},
+	{
+		24, "a coordinator whose disk hangs holds no request", "coordinator/shard.go",
+		"{ return l.partition.Deposed() }", "{ return false }",
+		"integration/simulation", "TestRule24HungLeaderHoldsNoRequest",
+	},
+	{
+		24, "a sick broker redirects requests that need the controller", "kafka/redirect.go",
+		"case k.listener == LocalListener:", "case true:",
+		"integration/simulation", "TestRule24SickBrokerDoesNotWaitForTheController",
+	},
 }
