@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/listener"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol"
@@ -73,8 +74,8 @@ type conn struct {
 	// redirected records when the client was redirected to another replica, by partition (fetch_follower.go).
 	redirected map[fetchKey]time.Time
 	sharing    bool // the connection has opened a share session
-	// unfenced has the high watermarks of the partitions that the last fetch read with an old epoch (overtaken.go).
-	unfenced map[fetchKey]int64
+	// unfenced has the partitions that the client reads with an epoch from before a wake (overtaken.go).
+	unfenced map[meta.PartitionKey]unfencedRead
 }
 
 // request is a request that the reader passes to the writer.
@@ -513,7 +514,7 @@ func (k *conn) handle(r *request) {
 		began := time.Now()
 		resp, err = k.dispatchOrRedirect(r, req)
 		if ends, ok := resp.(*kmsg.OffsetForLeaderEpochResponse); ok {
-			k.fenceOvertaken(ends)
+			k.extendOvertaken(ends)
 		}
 		if err != nil {
 			break

@@ -79,7 +79,6 @@ func (k *conn) serveFetch(r *request) error {
 	defer c.close()
 	c.limit(&r.requestContext)
 	began := time.Now()
-	clear(k.unfenced)
 	c.openSession()
 	if c.code == 0 {
 		c.poll(r.ctx)

@@ -7,11 +7,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/partition"
 )
 
-// Rule E5: a validation is fenced once if the fetch before it has returned records from after a wake.
-func TestRuleE5OvertakenValidationIsRepeated(t *testing.T) {
+// Rule E5: a validation covers the records from after a wake that a fetch before it has returned.
+func TestRuleE5OvertakenValidationFindsNoTruncation(t *testing.T) {
 	t.Parallel()
 	x := newSleepyTopic(t, 1)
 	x.produce(1, 0)
@@ -30,7 +30,7 @@ func TestRuleE5OvertakenValidationIsRepeated(t *testing.T) {
 			t.Fatalf("a fetch in epoch %d: %+v", epoch, p)
 		}
 	}
-	validate := func(epoch int32, code int16, end int64) {
+	validate := func(epoch int32, end int64) {
 		t.Helper()
 		req := kmsg.NewPtrOffsetForLeaderEpochRequest()
 		req.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{
@@ -40,15 +40,16 @@ func TestRuleE5OvertakenValidationIsRepeated(t *testing.T) {
 			},
 		}}
 		p := client.ask(req, 3).(*kmsg.OffsetForLeaderEpochResponse).Topics[0].Partitions[0]
-		if p.ErrorCode != code || p.EndOffset != end {
-			t.Errorf("the end of epoch %d: %+v, want error %d and offset %d", epoch, p, code, end)
+		if p.ErrorCode != 0 || p.EndOffset != end {
+			t.Errorf("the end of epoch %d: %+v, want offset %d", epoch, p, end)
 		}
 	}
+	validate(old, 1)
 	fetch(old)
-	validate(current, 0, 2)
-	validate(old, protocol.FencedLeaderEpoch, -1)
-	validate(old, 0, 1)
-	fetch(old)
+	validate(current, 2)
+	validate(old, 2)
+	validate(old, 2)                      // librdkafka sends one for each refresh of its metadata
+	validate(partition.UnwrittenEpoch, 0) // the fetch began beyond the end of this epoch, which is a real truncation
 	fetch(current)
-	validate(old, 0, 1)
+	validate(old, 1)
 }

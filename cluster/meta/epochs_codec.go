@@ -1,10 +1,10 @@
 package meta
 
-// Both need EpochLevel.
-const (
-	kindAppoint   kind = 80
-	deleteVersion      = 2 // the version of DeleteTopic that includes the last epoch
-)
+// kindAppoint needs EpochLevel.
+const kindAppoint kind = 80
+
+// deleteVersion is the version of DeleteTopic that includes the last epoch. It needs EpochLevel.
+const deleteVersion = 2
 
 func (Appoint) kind() kind { return kindAppoint }
 

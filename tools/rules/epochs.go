@@ -38,8 +38,8 @@ var ofEpochs = []removal{
 		"cluster", "TestRuleE4OnlyWakesFenceNobody",
 	},
 	{
-		ep + 5, "a validation that a fetch has overtaken is repeated", "kafka/fetch.go",
+		ep + 5, "a validation that a fetch has overtaken covers its records", "kafka/fetch.go",
 		"		c.k.noteUnfenced(t, r, local)\n", "",
-		"kafka", "TestRuleE5OvertakenValidationIsRepeated",
+		"kafka", "TestRuleE5OvertakenValidationFindsNoTruncation",
 	},
 }
