@@ -4,6 +4,10 @@ package main
 import (
 	"os"
 
+	// Outgoing TLS connections trust Mozilla's root certificates if the system has none, as in the image. The
+	// certificates of clients and of other brokers are verified only against the configured truststore.
+	_ "golang.org/x/crypto/x509roots/fallback"
+
 	"github.com/balsa-broker/balsa/cli"
 )
 
