@@ -80,7 +80,7 @@ func TestLogin(t *testing.T) {
 		c.fails("topic list --ca-file "+ca.file+" --user bob --password-file "+password, base.ExitRefused, "while authenticating bob: wrong user or password")
 		c.fails("topic list --user alice --password-file "+password, base.ExitRefused, "no trusted CA has signed the certificate of 127.0.0.1; its issuer is CN=our-authority; use --ca-file")
 		c.fails("topic list --ca-file "+ca.file, base.ExitRefused, "it probably requires authentication; use --user")
-		c.fails("topic list", base.ExitRefused, "this port is probably encrypted; use --ca-file")
+		c.fails("topic list", base.ExitRefused, "this port is encrypted; use --ca-file")
 	})
 	t.Run("file", func(t *testing.T) {
 		c := commands{t, encrypted.addr}
@@ -109,7 +109,7 @@ func TestFaultsOfTLS(t *testing.T) {
 		{"wrong host", otherBroker(t, kfake.TLS(serverTLS(t, ours.sign("broker-1", in(time.Hour))))), "the certificate is not for 127.0.0.1, but for broker-1; use one of those names in --brokers"},
 		{"expired", otherBroker(t, kfake.TLS(serverTLS(t, ours.sign("127.0.0.1", in(-time.Minute))))), "the certificate of 127.0.0.1 expired on "},
 		{"not valid yet", otherBroker(t, kfake.TLS(serverTLS(t, ours.sign("127.0.0.1", in(2*time.Hour))))), "this machine's clock shows"},
-		{"no TLS", plain, "this port is probably not encrypted"},
+		{"no TLS", plain, "this port is not encrypted"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			c.at.t = t

@@ -77,6 +77,9 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	if msg := operations.ErrorText(err); msg != "" {
 		fmt.Fprintf(errOut, "balsa: %s\n", msg)
 	}
+	if hint := base.AdvertisedAddressHint(app, err); hint != "" {
+		fmt.Fprintf(errOut, "balsa: %s\n", hint)
+	}
 	return base.ExitCode(err)
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -173,5 +174,35 @@ func TestProduceEndsWhenTheBrokerIsGone(t *testing.T) {
 	}
 	if code := <-ended; code != base.ExitUnreachable || !strings.Contains(said.String(), "(1 record acknowledged)") {
 		t.Errorf("exit code %d: %s", code, said.String())
+	}
+}
+
+func TestPortWithoutABrokerIsNotBlamedOnSecurity(t *testing.T) {
+	t.Parallel()
+	f, c := frontedBroker(t)
+	f.leave()
+	login := writeFile(t, "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=a\nsasl.password=b")
+	for _, flags := range []string{"", " --ca-file " + testAuthority(t, "ca").file, " --client-config " + login} {
+		for _, command := range []string{"topic list", "queue list", "get jobs"} {
+			c.fails(command+flags, base.ExitUnreachable, "the port accepts connections and closes them")
+		}
+	}
+}
+
+func TestUnreachableAdvertisedAddressIsNamed(t *testing.T) {
+	t.Parallel()
+	advertised := loopback.Fixed(t)
+	address := testBroker(t, map[string]string{
+		"advertised.listeners": "PLAINTEXT://" + advertised, "balsa.create.topics": "t",
+	})
+	for _, command := range []string{"produce t", "consume t", "consume t --group g", "topic create u", "group list"} {
+		t.Run(command, func(t *testing.T) {
+			t.Parallel()
+			code, _, stderr := commands{t, address}.runWith("one\n", command+" --timeout 5s")
+			if code == base.ExitOK || !strings.Contains(stderr, "advertises the address "+advertised) ||
+				!strings.Contains(stderr, "advertised.listeners") {
+				t.Errorf("exit code %d: %s", code, stderr)
+			}
+		})
 	}
 }

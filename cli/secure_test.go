@@ -23,7 +23,7 @@ func TestSecuredBroker(t *testing.T) {
 	testkit.Must(t, serve.ApplySecureDefaults(dir, set))
 	testBroker(t, set)
 	stranger := commands{t, at(0)}
-	stranger.fails("topic list", base.ExitRefused, "this port is probably encrypted")
+	stranger.fails("topic list", base.ExitRefused, "this port is encrypted")
 	stranger.fails("topic list --ca-file "+filepath.Join(dir, "ca.crt"), base.ExitRefused, "it probably requires authentication")
 	stranger.fails("vhost list --http https://"+at(2)+" --ca-file "+filepath.Join(dir, "ca.crt"), base.ExitRefused, "asks for a user")
 	stranger.fails("topic list --user admin --ca-file "+filepath.Join(dir, "ca.crt")+" --password-file "+writeFile(t, "wrong"), base.ExitRefused, "refuses the login of admin: wrong user or password")

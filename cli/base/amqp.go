@@ -3,9 +3,7 @@ package base
 import (
 	"context"
 	"errors"
-	"io"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -44,9 +42,13 @@ func ConnectAMQP(c *cli.Context, o client.Options) (*client.Client, error) {
 		}
 		last = err
 	}
-	if a.tls == nil && (errors.Is(last, io.EOF) || errors.Is(last, syscall.ECONNRESET)) {
-		return nil, Errorf(ExitUnreachable, "%s does not accept AMQP: it runs an older version, is not Balsa, or "+
-			"requires TLS (use --client-config or --ca-file)", strings.Join(a.seeds, ","))
+	if at := strings.Join(a.seeds, ","); a.tls == nil && isClosed(last) {
+		switch {
+		case a.speaksPlaintext(c.Context):
+			return nil, Errorf(ExitUnreachable, "%s does not accept AMQP: it runs an older version, or is not Balsa", at)
+		case a.speaksTLS(c.Context):
+			return nil, Errorf(ExitUnreachable, "%s: %s", at, a.encryptedPort())
+		}
 	}
 	return nil, a.connectError(c.Context, last)
 }

@@ -152,7 +152,11 @@ type brokerDialer struct {
 }
 
 func (d *brokerDialer) dial(ctx context.Context, _, address string) (net.Conn, error) {
+	d.connector.contacts.record(address, errNoResponse)
 	conn, err := d.connector.open(ctx, address)
+	if err != nil && ctx.Err() == nil {
+		d.connector.contacts.record(address, err)
+	}
 	if errors.Is(err, io.EOF) && d.answered.Load() {
 		return nil, abortedError(nil)
 	}
@@ -195,9 +199,12 @@ func (c *brokerConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	switch {
 	case n > 0:
-		c.read.Store(true)
+		if !c.read.Swap(true) {
+			c.dialer.connector.contacts.record(c.address, nil)
+		}
 	case errors.Is(err, io.EOF) && !c.read.Load() && c.dialer.answered.Load():
 		err = abortedError(c.RemoteAddr())
+		c.dialer.connector.contacts.record(c.address, err)
 	}
 	return n, err
 }

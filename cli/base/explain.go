@@ -23,6 +23,10 @@ func (a *Connector) connectError(ctx context.Context, err error) error {
 	if text := a.explainSecurityError(ctx, err); text != "" {
 		return Errorf(ExitRefused, "%s: %s", at, text)
 	}
+	if isClosed(err) {
+		return Errorf(ExitUnreachable, "no broker answers at %s: the port accepts connections and closes them; the "+
+			"broker behind it may be starting, listen on another address, or be at its connection limit", at)
+	}
 	return Errorf(ExitUnreachable, "no broker answers at %s (%w); check that it is running, or use --brokers",
 		at, neterr.Cause(err))
 }
@@ -32,34 +36,54 @@ func (a *Connector) explainSecurityError(ctx context.Context, err error) string 
 	if e, ok := errors.AsType[*neterr.TLSError](neterr.Cause(err)); ok {
 		return e.Error() + a.tlsAdvice(e.Fault)
 	}
-	_, handshake := errors.AsType[handshakeError](err)
-	_, first := errors.AsType[*kgo.ErrFirstReadEOF](err)
-	closed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
 	switch {
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):
 		return fmt.Sprintf("the broker does not support %s%s; set sasl.mechanism in the --client-config file",
 			cmp.Or(a.conf.Mechanism, "SCRAM"), a.offeredMechanisms(ctx))
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
 		return fmt.Sprintf("the broker refuses the login of %s: wrong user or password", a.identity())
-	case closed && handshake:
-		return "the broker closed the connection during the TLS handshake, so this port is probably not encrypted; " +
-			"use another port in --brokers, or set security.protocol=" +
-			strings.ReplaceAll(a.conf.Protocol, "SSL", "PLAINTEXT")
-	case closed && a.conf.LogsIn() && (first || a.tls != nil):
+	case isClosed(err):
+		return a.explainClose(ctx, err)
+	}
+	return ""
+}
+
+// isClosed reports whether the other side closed a connection that it had accepted.
+func isClosed(err error) bool {
+	_, first := errors.AsType[*kgo.ErrFirstReadEOF](err)
+	return first || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+}
+
+// explainClose is explainSecurityError for a closed connection. It returns "" unless a broker is behind the port.
+func (a *Connector) explainClose(ctx context.Context, err error) string {
+	_, handshake := errors.AsType[handshakeError](err)
+	_, first := errors.AsType[*kgo.ErrFirstReadEOF](err)
+	// The Kafka client uses this text if it has received nothing. Otherwise the broker has answered ApiVersions.
+	answered := first && !strings.Contains(err.Error(), "broker requires TLS")
+	switch {
+	case handshake:
+		if a.speaksPlaintext(ctx) {
+			return "this port is not encrypted; use another port in --brokers, or set security.protocol=" +
+				strings.ReplaceAll(a.conf.Protocol, "SSL", "PLAINTEXT")
+		}
+	case a.tls == nil && !answered:
+		if a.speaksTLS(ctx) {
+			return a.encryptedPort()
+		}
+	case a.conf.LogsIn():
 		return fmt.Sprintf("the broker closed the connection while authenticating %s: wrong user or password, or "+
 			"this port does not use SASL, or the broker is cut off from its cluster and cannot check passwords; "+
 			"balsa health --http shows the broker's state", a.identity())
-	case !first:
-		return ""
-	case a.tls == nil && strings.Contains(err.Error(), "broker requires TLS"):
-		return "the broker closed the connection immediately, so this port is probably encrypted; use --ca-file, or " +
-			"a --client-config file with security.protocol=" + strings.ReplaceAll(a.conf.Protocol+"SSL", "PLAINTEXT",
-			"")
-	case !a.conf.LogsIn():
+	case first:
 		return "the broker closed the connection at the first request, so it probably requires authentication; use " +
 			"--user or --client-config"
 	}
 	return ""
+}
+
+func (a *Connector) encryptedPort() string {
+	return "this port is encrypted; use --ca-file, or a --client-config file with security.protocol=" +
+		strings.ReplaceAll(a.conf.Protocol+"SSL", "PLAINTEXT", "")
 }
 
 func (a *Connector) identity() string {

@@ -51,14 +51,14 @@ func TestMistakes(t *testing.T) {
 			listener: "SASL_SSL", change: map[string]string{"security.protocol": "PLAINTEXT"},
 			franz: "is TLS missing?",
 			kcat:  "might be caused by incorrect security.protocol configuration (connecting to a SSL listener?)",
-			balsa: "this port is probably encrypted; use --ca-file",
+			balsa: "this port is encrypted; use --ca-file",
 			log:   `listener=SASL_SSL reason="the client speaks plain text to SASL_SSL"`,
 		},
 		"TLS to plain text": {
 			listener: "PLAINTEXT", change: map[string]string{"security.protocol": "SSL"},
 			franz: "is TLS misconfigured on the client or the broker?",
 			kcat:  "unexpected eof while reading",
-			balsa: "this port is probably not encrypted",
+			balsa: "this port is not encrypted",
 			log:   `listener=PLAINTEXT reason="the client speaks TLS to PLAINTEXT"`,
 		},
 		"no login": {
