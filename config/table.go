@@ -19,7 +19,8 @@ var (
 )
 
 func init() {
-	brokerSettings = slices.Concat(brokerSettings, securitySettings, coordinatorSettings, remoteSettings, tierSettings)
+	brokerSettings = slices.Concat(brokerSettings, startupSettings, securitySettings, coordinatorSettings,
+		remoteSettings, tierSettings)
 	for _, t := range slices.Concat(unusedSettings, unusedSecurity, unusedGroups, unusedRemote) {
 		for _, s := range t.rows {
 			s.Doc = t.doc

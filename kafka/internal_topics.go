@@ -15,6 +15,9 @@ var internalTopics = map[string]bool{
 	group.Topic: true, "__transaction_state": true, "__queue_locks": true, "__cluster_metadata": true,
 }
 
+// IsInternalTopic reports whether a name is reserved for a topic that only brokers create.
+func IsInternalTopic(name string) bool { return internalTopics[name] }
+
 // refuseInternal is the error for a client that would change an internal topic.
 func refuseInternal(name string) error {
 	return apiError(protocol.InvalidTopicException, fmt.Sprintf("%s is an internal topic.", name))

@@ -2,7 +2,10 @@ package server
 
 import (
 	"errors"
+	"fmt"
+	"io"
 	"io/fs"
+	"os"
 
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/gossip"
@@ -24,6 +27,13 @@ func CheckFiles(b *config.Broker) (mistakes, warnings []error) {
 			problems = append(problems, firstUsersError(file, err))
 		}
 	}
+	if _, err := readStartupObjects(b); err != nil {
+		if _, denied := readFile(b.DefinitionsFile(), 0); errors.Is(denied, fs.ErrPermission) {
+			warnings = append(warnings, err)
+		} else {
+			problems = append(problems, err)
+		}
+	}
 	for _, err := range problems {
 		switch {
 		case errors.Is(err, fs.ErrPermission):
@@ -33,4 +43,21 @@ func CheckFiles(b *config.Broker) (mistakes, warnings []error) {
 		}
 	}
 	return mistakes, warnings
+}
+
+// readFile reads a file of at most limit bytes. Its errors do not repeat the path.
+func readFile(path string, limit int) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, errors.Unwrap(err)
+	}
+	defer func() { _ = f.Close() }()
+	b, err := io.ReadAll(io.LimitReader(f, int64(limit)+1))
+	if err != nil {
+		return nil, errors.Unwrap(err)
+	}
+	if len(b) > limit {
+		return nil, fmt.Errorf("the file is larger than %d bytes", limit)
+	}
+	return b, nil
 }

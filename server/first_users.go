@@ -2,10 +2,6 @@ package server
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"io"
-	"os"
 	"time"
 
 	"github.com/balsa-broker/balsa/auth"
@@ -79,17 +75,9 @@ func firstUsersError(file string, err error) error {
 }
 
 func readUsers(file string) ([]meta.UserChange, error) {
-	f, err := os.Open(file)
-	if err != nil {
-		return nil, errors.Unwrap(err)
-	}
-	defer func() { _ = f.Close() }()
-	b, err := io.ReadAll(io.LimitReader(f, firstUsersSize+1))
+	b, err := readFile(file, firstUsersSize)
 	if err != nil {
 		return nil, err
-	}
-	if len(b) > firstUsersSize {
-		return nil, fmt.Errorf("the file is larger than %d bytes", firstUsersSize)
 	}
 	return auth.ParseUsers(b)
 }

@@ -50,7 +50,7 @@ func (s *Server) startHTTP() error {
 		MirrorChecks: &mirrorChecks{s: s, console: console},
 		Management: func() http.Handler {
 			if h := s.management.Load(); h != nil {
-				return *h
+				return h
 			}
 			return nil
 		},

@@ -29,7 +29,7 @@ func (s *Server) serveManagement(node *cluster.Node) {
 			}).Client().At(id)
 		},
 	})
-	s.management.Store(&h)
+	s.management.Store(h)
 }
 
 // otherListeners lists the AMQP-only ports and the HTTP port for the management API.

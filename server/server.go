@@ -9,8 +9,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/http"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/admin/management"
 	"github.com/balsa-broker/balsa/amqp"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/backup"
@@ -84,12 +83,13 @@ type Server struct {
 	backups    atomic.Pointer[backup.Service] // nil until the node has started
 	guard      *auth.Guard
 	listener   *listener.Server
-	management atomic.Pointer[http.Handler] // nil until the queues have started
+	management atomic.Pointer[management.API] // nil until the queues have started
 	http       *admin.Server
 	history    admin.History
 	httpAt     string
 	kafkaAt    string
 	began      time.Time
+	startup    *provisioner // set before kafkaStarted is closed
 
 	ctx          context.Context // ends when the broker stops
 	cancel       context.CancelFunc
@@ -102,6 +102,8 @@ type Server struct {
 	kafka *kafka.Server
 	amqp  *amqp.Server
 	ports []*listener.Port
+	// kafkaPorts are the ports of the Kafka listeners, until they are served.
+	kafkaPorts []kafkaPort
 	// amqpSockets are the sockets of the AMQP-only ports.
 	amqpSockets []namedSocket
 	rocketMQ    *rocketmq.Server
@@ -135,6 +137,10 @@ func StartIn(ctx context.Context, o Options, env Environment) (_ *Server, err er
 	if s.addresses, err = AddressesOf(o.Config); err != nil {
 		return nil, err
 	}
+	objects, err := readStartupObjects(o.Config)
+	if err != nil {
+		return nil, err
+	}
 	if err := checkDataDir(o.Config.DataDir()); err != nil {
 		return nil, err
 	}
@@ -161,11 +167,10 @@ func StartIn(ctx context.Context, o Options, env Environment) (_ *Server, err er
 		return nil, certificateError(err)
 	}
 	go s.guard.FollowCertificates(s.ctx)
-	listeners, advertised, err := s.tryListeners()
+	advertised, err := s.tryKafka()
 	if err != nil {
 		return nil, err
 	}
-	s.kafkaAt = listeners[0].Listen
 	if err := s.tryAMQP(); err != nil {
 		return nil, err
 	}
@@ -183,31 +188,11 @@ func StartIn(ctx context.Context, o Options, env Environment) (_ *Server, err er
 		return nil, err
 	}
 	go func() {
-		if err := s.serveClients(listeners); err != nil {
+		if err := s.serveClients(objects); err != nil {
 			s.fail(err)
 		}
 	}()
 	return s, nil
-}
-
-// tryListeners checks that each listener's port can be opened. It returns the listeners with port 0 replaced by the
-// system's choice, and their advertised addresses.
-func (s *Server) tryListeners() (listeners []Listener, advertised []meta.Listener, err error) {
-	listeners = slices.Clone(s.addresses.Kafka)
-	for i, l := range listeners {
-		socket, err := s.env.listen("kafka-listen", l.Listen)
-		if err != nil {
-			return nil, nil, err
-		}
-		listeners[i].Listen = socket.Addr().String()
-		at, err := advertisedListener(l, socket.Addr())
-		_ = socket.Close()
-		if err != nil {
-			return nil, nil, err
-		}
-		advertised = append(advertised, at)
-	}
-	return listeners, advertised, nil
 }
 
 // startNode starts the cluster node and the state machines that run on it.
@@ -303,7 +288,7 @@ var noMetadata = meta.NewImage()
 
 // serveClients opens the client listeners as soon as the node can serve. It does not wait until all replicas are open,
 // because the replicas that are already open may be leaders.
-func (s *Server) serveClients(addresses []Listener) (err error) {
+func (s *Server) serveClients(objects startupObjects) (err error) {
 	node := s.node.Load()
 	tick := time.NewTicker(readyPoll)
 	defer tick.Stop()
@@ -317,25 +302,19 @@ func (s *Server) serveClients(addresses []Listener) (err error) {
 	if err := s.createFirstUsers(s.ctx, node); err != nil {
 		return err
 	}
+	s.startup = &provisioner{
+		objects: objects, node: node, queues: s.queues, api: s.management.Load(), log: s.o.Logger,
+		done: make(chan struct{}),
+	}
+	s.startup.start(s.ctx, s.fail)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ctx.Err() != nil {
 		return nil
 	}
-	var sockets []namedSocket
-	defer func() {
-		if err != nil {
-			for _, l := range sockets {
-				_ = l.Close()
-			}
-		}
-	}()
-	for _, l := range addresses {
-		socket, err := s.env.listen("kafka-listen", l.Listen)
-		if err != nil {
-			return err
-		}
-		sockets = append(sockets, namedSocket{socket, l.Name})
+	defer s.releaseKafkaPorts()
+	if err := s.listenKafka(); err != nil {
+		return err
 	}
 	if err := s.serveAMQP(node); err != nil {
 		return err
@@ -352,9 +331,10 @@ func (s *Server) serveClients(addresses []Listener) (err error) {
 		return err
 	}
 	node.OnForwarded(s.kafka.ServeBroker) // An answer shows the status check that all client ports are open.
-	for _, l := range sockets {
-		s.ports = append(s.ports, s.listener.Listen(l.Listener, l.name, s.kafka.Protocol(), s.amqp.Protocol()))
+	for _, p := range s.kafkaPorts {
+		s.ports = append(s.ports, s.listener.Listen(p.socket, p.name, s.kafka.Protocol(), s.amqp.Protocol()))
 	}
+	s.kafkaPorts = nil
 	s.serveLocal()
 	close(s.kafkaStarted)
 	go s.keepHistory(node)
@@ -403,7 +383,7 @@ func (s *Server) Ready() error {
 	}
 	select {
 	case <-s.kafkaStarted:
-		return nil
+		return s.startup.pending()
 	default:
 		return errors.New("starting to listen for clients")
 	}
@@ -456,6 +436,7 @@ func (s *Server) stop(ctx context.Context) error {
 	s.cancel()
 	s.mu.Lock()
 	kafka, amqp, rocketMQ, ports := s.kafka, s.amqp, s.rocketMQ, s.ports
+	s.releaseKafkaPorts()
 	s.mu.Unlock()
 	node := s.node.Load()
 	var errs []error

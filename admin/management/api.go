@@ -62,8 +62,14 @@ type handlers struct {
 // object is a JSON object with RabbitMQ's field names.
 type object = map[string]any
 
-// New returns the handler for /api/, LocalQueues and LocalConnections. It is safe for concurrent use.
-func New(o Options) http.Handler {
+// API is the handler for /api/, LocalQueues and LocalConnections. It is safe for concurrent use.
+type API struct {
+	http.Handler
+	handlers *handlers
+}
+
+// New returns the API of a broker whose queue service has started.
+func New(o Options) *API {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -82,7 +88,7 @@ func New(o Options) http.Handler {
 		return nil, &httpError{http.StatusNotFound, "Balsa does not have " + r.Method + " " + r.URL.Path}
 	}))
 	// A page on another site can make a browser send requests here. Reject cross-origin requests that change something.
-	return http.NewCrossOriginProtection().Handler(a.limited(keepEscapes(mux)))
+	return &API{http.NewCrossOriginProtection().Handler(a.limited(keepEscapes(mux))), a}
 }
 
 // limited bounds the number of concurrent requests below /api/. Requests between brokers are exempt, because two

@@ -37,11 +37,6 @@ var originFields = []string{
 // vhostFields are the top-level fields that describe the virtual host in an export of a single virtual host.
 var vhostFields = []string{"metadata", "description", "tags", "default_queue_type", "limits"}
 
-// IsDefinitionField reports whether an import recognizes this top-level field of a definitions file.
-func IsDefinitionField(name string) bool {
-	return slices.Contains(DefinitionLists, name) || slices.Contains(originFields, name) || slices.Contains(vhostFields, name)
-}
-
 // needsUpgrade is the reason given for skipping entries that the cluster cannot store at its current feature level.
 var needsUpgrade = skip(fmt.Sprintf("this needs balsa.version %d; run `balsa feature upgrade` and import the file again", meta.TrustLevel))
 
@@ -69,33 +64,9 @@ func (a *handlers) importDefinitions(r *http.Request, vhost string) (any, error)
 		return nil, badRequest("first-index must be a whole number from 0 to 1073741823")
 	}
 	i := &importer{a: a, r: r, vhost: vhost, parts: parts, first: int(first)}
-	if err := i.ownVHost(); err != nil {
+	if err := i.run(); err != nil {
 		return nil, err
 	}
-	importList(i, "vhosts", importConcurrency, i.virtualHost)
-	if a.Node.Image().Feature(meta.FeatureBalsa) < meta.TrustLevel {
-		for _, list := range []string{"users", "permissions", "topic_permissions"} {
-			importList(i, list, 1, func(*json.RawMessage) error { return needsUpgrade })
-		}
-	}
-	importList(i, "users", 1, i.user)
-	importList(i, "permissions", 1, i.permission) // in file order, because two permissions can conflict
-	importList(i, "topic_permissions", 1, (*topicPermission).check)
-	importList(i, "global_parameters", importConcurrency, i.globalParameter)
-	importList(i, "parameters", importConcurrency, i.parameter)
-	importList(i, "policies", importConcurrency, func(p *policy) error {
-		p.VHost = cmp.Or(p.VHost, i.vhost)
-		return a.setPolicy(r.Context(), p)
-	})
-	importList(i, "exchanges", importConcurrency, i.exchange)
-	importList(i, "queues", importConcurrency, i.queue)
-	importList(i, "bindings", importConcurrency, i.binding)
-	for _, name := range slices.Sorted(maps.Keys(i.parts)) {
-		if !slices.Contains(originFields, name) {
-			i.add(&i.report.NotTaken, name+": Balsa does not have this")
-		}
-	}
-	slices.Sort(i.report.NotTaken)
 	switch {
 	case r.URL.Query().Get("report") == "true":
 		return &i.report, nil
@@ -114,9 +85,43 @@ type importer struct {
 	// first is the index that the first entry of each list has in the original file. It is not 0 when a client splits a
 	// large file into several requests.
 	first int
+	// keepExisting skips the entries of existing queues and exchanges, instead of checking that they are equivalent.
+	keepExisting bool
 
 	mu     sync.Mutex // guards report
 	report ImportReport
+}
+
+// run imports all parts, and fills in the report.
+func (i *importer) run() error {
+	if err := i.ownVHost(); err != nil {
+		return err
+	}
+	importList(i, "vhosts", importConcurrency, i.virtualHost)
+	if i.a.Node.Image().Feature(meta.FeatureBalsa) < meta.TrustLevel {
+		for _, list := range []string{"users", "permissions", "topic_permissions"} {
+			importList(i, list, 1, func(*json.RawMessage) error { return needsUpgrade })
+		}
+	}
+	importList(i, "users", 1, i.user)
+	importList(i, "permissions", 1, i.permission) // in file order, because two permissions can conflict
+	importList(i, "topic_permissions", 1, (*topicPermission).check)
+	importList(i, "global_parameters", importConcurrency, i.globalParameter)
+	importList(i, "parameters", importConcurrency, i.parameter)
+	importList(i, "policies", importConcurrency, func(p *policy) error {
+		p.VHost = cmp.Or(p.VHost, i.vhost)
+		return i.a.setPolicy(i.r.Context(), p)
+	})
+	importList(i, "exchanges", importConcurrency, i.exchange)
+	importList(i, "queues", importConcurrency, i.queue)
+	importList(i, "bindings", importConcurrency, i.binding)
+	for _, name := range slices.Sorted(maps.Keys(i.parts)) {
+		if !slices.Contains(originFields, name) {
+			i.add(&i.report.NotTaken, name+": Balsa does not have this")
+		}
+	}
+	slices.Sort(i.report.NotTaken)
+	return nil
 }
 
 func (i *importer) add(to *[]string, line string) {
@@ -324,6 +329,9 @@ func (i *importer) exchange(d *declaration) error {
 		return nil // the default exchange
 	}
 	d.VHost = cmp.Or(d.VHost, i.vhost)
+	if i.keepExisting && i.a.Node.Image().Exchange(d.VHost, d.Name) != nil {
+		return nil
+	}
 	return i.a.declareExchange(i.r.Context(), d)
 }
 
@@ -332,8 +340,11 @@ func (i *importer) queue(d *declaration) error {
 		return errNoName
 	}
 	d.VHost = cmp.Or(d.VHost, i.vhost)
-	// A queue gets the type in the file, even if its virtual host has another default type.
 	img := i.a.Node.Image()
+	if t := img.Queue(d.VHost, d.Name); i.keepExisting && t != nil && t.Queue != nil {
+		return nil
+	}
+	// A queue gets the type in the file, even if its virtual host has another default type.
 	usual := cmp.Or(img.VHostSettings(d.VHost).DefaultQueueType, i.a.Node.Config().AMQPDefaultQueueType())
 	if d.Type != "" && d.Type != usual && d.Arguments["x-queue-type"] == nil {
 		if d.Arguments == nil {

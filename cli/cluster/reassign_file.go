@@ -89,7 +89,7 @@ func parsePlan(b []byte) ([]operations.Move, error) {
 			err = fmt.Errorf("%s is listed twice", m.Name())
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", base.Location(b, at), err)
+			return nil, fmt.Errorf("%s: %w", text.Location(b, at), err)
 		}
 		at += len(raw.Partitions[i])
 		seen[m.Name()] = true

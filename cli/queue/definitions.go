@@ -77,20 +77,14 @@ Examples:
 	}
 }
 
-func readDefinitions(c *cli.Context, file string) (map[string]json.RawMessage, error) {
+func readDefinitions(c *cli.Context, file string) (management.Definitions, error) {
 	b, err := base.ReadDocument(c, file)
 	if err != nil {
 		return nil, base.Usagef("%v", err)
 	}
-	parts := map[string]json.RawMessage{}
-	if err := json.Unmarshal(b, &parts); err != nil {
-		return nil, base.Usagef("%s is not a definitions file: %v", file, base.WithLocation(b, err))
-	}
-	if !slices.ContainsFunc(management.DefinitionLists, func(list string) bool { return parts[list] != nil }) {
-		keys := base.SortedKeys(parts) // Report only keys, because values may be passwords.
-		return nil, base.Usagef("%s is not a definitions file: it has no queues, exchanges, users or similar lists; "+
-			"its keys include %.40q",
-			file, keys[:min(len(keys), 10)])
+	parts, err := management.ParseDefinitions(b)
+	if err != nil {
+		return nil, base.Usagef("%s is not a definitions file: %v", file, err)
 	}
 	return parts, nil
 }
@@ -111,7 +105,7 @@ type definitionsImport struct {
 	management.ImportReport
 }
 
-func importDefinitions(c *cli.Context, parts map[string]json.RawMessage) error {
+func importDefinitions(c *cli.Context, parts management.Definitions) error {
 	i := &definitionsImport{
 		vhost: c.String("vhost"), Taken: map[string]int{},
 		ImportReport: management.ImportReport{NotTaken: []string{}, Skipped: []string{}, Notes: []string{}},
@@ -154,7 +148,7 @@ func (i *definitionsImport) summary() string {
 	return "created or already present: " + strings.Join(counts, ", ")
 }
 
-func (i *definitionsImport) run(ctx context.Context, parts map[string]json.RawMessage) error {
+func (i *definitionsImport) run(ctx context.Context, parts management.Definitions) error {
 	var original string
 	_ = json.Unmarshal(parts["original_vhost_name"], &original) // Only an export of one virtual host has this field.
 	if i.vhost == "" && original != "" {
@@ -167,7 +161,7 @@ func (i *definitionsImport) run(ctx context.Context, parts map[string]json.RawMe
 	rest := maps.Clone(parts)
 	maps.DeleteFunc(rest, func(name string, _ json.RawMessage) bool { return slices.Contains(management.DefinitionLists, name) })
 	for _, name := range base.SortedKeys(rest) {
-		if !management.IsDefinitionField(name) && !hasEntries(rest[name]) {
+		if rest.IsComment(name) {
 			i.Skipped = append(i.Skipped, fmt.Sprintf("%.100s: this field is unknown and has no definitions", name))
 		} else if encodedSize(rest[name]) > importBatchBytes {
 			i.NotTaken = append(i.NotTaken, fmt.Sprintf("%s: it is larger than the limit of %d bytes", name, importBatchBytes))
@@ -181,12 +175,6 @@ func (i *definitionsImport) run(ctx context.Context, parts map[string]json.RawMe
 		}
 	}
 	return nil
-}
-
-// hasEntries reports whether a value is a list that is not empty.
-func hasEntries(value json.RawMessage) bool {
-	var entries []json.RawMessage
-	return json.Unmarshal(value, &entries) == nil && len(entries) > 0
 }
 
 // encodedSize returns the size of a value in a request, after compaction and escaping.
