@@ -428,8 +428,10 @@ func (g *Membership) Forget(gone func(node int32) bool) {
 
 // Leave announces that this broker is leaving, and stops gossip.
 func (g *Membership) Leave() {
-	if err := g.serf.Leave(); err != nil {
-		g.log.Debug("Leaving gossip", "err", err)
+	if g.serf.NumNodes() > 1 { // Serf waits for the message to spread, even if there is no other member
+		if err := g.serf.Leave(); err != nil {
+			g.log.Debug("Leaving gossip", "err", err)
+		}
 	}
 	g.Kill()
 }
