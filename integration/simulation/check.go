@@ -88,6 +88,27 @@ func (l *Load) CheckReplicated() error {
 	return nil
 }
 
+// checkLeadersAgreed returns an error unless all running brokers name the same leader for each partition. Their views
+// differ briefly after a change, and leading asks a random one.
+func (c *Cluster) checkLeadersAgreed(t *meta.Topic) error {
+	for _, mp := range t.Partitions {
+		leader, _, err := c.leading(t.ID, mp.ID)
+		if err != nil {
+			return err
+		}
+		for _, b := range c.Brokers {
+			n, _ := b.Node()
+			if n == nil {
+				continue
+			}
+			if l, ok := n.Leader(t.ID, mp.ID); !ok || l.Node != leader.ID {
+				return fmt.Errorf("partition %d: broker %d does not know that broker %d leads", mp.ID, b.ID, leader.ID)
+			}
+		}
+	}
+	return nil
+}
+
 // leading finds the serving leader of a partition.
 func (c *Cluster) leading(id meta.TopicID, part int32) (*Broker, *partition.Partition, error) {
 	b, n, _, _ := c.leader(id, part)

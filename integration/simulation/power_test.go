@@ -255,6 +255,10 @@ func losePowerAgain(t *testing.T, dir string, seed uint64) {
 // readAll is what a partition's leader has, by offset.
 func readAll(t *testing.T, c *Cluster, topic meta.TopicID, part int32) map[int64]string {
 	t.Helper()
+	described := c.any().Image().TopicByID(topic)
+	if err := c.wait(answerLimit, func() error { return c.checkLeadersAgreed(described) }); err != nil {
+		t.Fatal(err)
+	}
 	_, p, err := c.leading(topic, part)
 	if err != nil {
 		t.Fatal(err)

@@ -102,7 +102,7 @@ func (c *Cluster) writeOne(t *meta.Topic) error {
 func (r *rest) awaitSleep(topics ...*meta.Topic) error {
 	return r.c.wait(recoveryLimit, func() error {
 		for _, t := range topics {
-			if err := r.c.checkCaughtUp(t.ID); err != nil {
+			if err := cmp.Or(r.c.checkCaughtUp(t.ID), r.c.checkLeadersAgreed(t)); err != nil {
 				return fmt.Errorf("%s: %w", t.Name, err)
 			}
 			for _, node := range t.Partitions[0].Members() {
@@ -137,7 +137,7 @@ func (r *rest) failOver() error {
 
 // losePower cuts the power of all brokers. A sleeping partition must lose nothing, whatever its flush.policy.
 func (r *rest) losePower() error {
-	_, p, err := r.c.leading(r.kept.ID, 0)
+	p, err := r.c.replica(r.kept.Partitions[0].Replicas[0].Node, r.kept.ID, 0) // all replicas have caught up
 	if err != nil {
 		return err
 	}
