@@ -6,50 +6,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
+
+	"github.com/balsa-broker/balsa/internal/install"
 )
-
-// installDir returns the absolute path of the directory in which the named peer is installed.
-func installDir(name string) (string, error) {
-	if dir := os.Getenv("BALSA_PEERS_DIR"); dir != "" {
-		return filepath.Abs(filepath.Join(dir, name))
-	}
-	cache, err := os.UserCacheDir()
-	if err != nil {
-		return "", fmt.Errorf("%w: set BALSA_PEERS_DIR: %w", ErrUnavailable, err)
-	}
-	return filepath.Join(cache, "balsa-peers", name), nil
-}
-
-// requireTool returns ErrUnavailable if tool is not in PATH. hint says how to get it.
-func requireTool(tool, hint string) error {
-	if _, err := exec.LookPath(tool); err != nil {
-		return fmt.Errorf("%w: %s is not installed (%s)", ErrUnavailable, tool, hint)
-	}
-	return nil
-}
-
-// unreachable matches what Maven, pip and micromamba print when they cannot connect to their registry.
-var unreachable = regexp.MustCompile(`(?i)unknown host|resolve (host|proxy)|name resolution|name or service not known|` +
-	`network is unreachable|no route to host|connection refused|(n't|not|failed to) connect|timed out`)
-
-// download runs a package manager in dir. An unreachable registry results in ErrUnavailable. Any other failure, such as
-// a version that does not exist, is an ordinary error.
-func download(ctx context.Context, dir, registry, tool string, args ...string) error {
-	cmd := exec.CommandContext(ctx, tool, args...)
-	cmd.Dir = dir
-	out, err := output(cmd)
-	if reason := unreachable.Find(out); err != nil && reason != nil {
-		return fmt.Errorf("%w: %s cannot reach %s (%s)", ErrUnavailable, tool, registry, reason)
-	}
-	return err
-}
 
 // InstallJars installs Maven artifacts, given as GROUP:ARTIFACT:VERSION, with their dependencies. It returns the class
 // path. The name must change whenever the artifacts do.
 func InstallJars(ctx context.Context, name string, artifacts ...string) (string, error) {
-	dir, err := installDir(name)
+	dir, err := install.Dir(name)
 	if err != nil {
 		return "", err
 	}
@@ -58,10 +23,10 @@ func InstallJars(ctx context.Context, name string, artifacts ...string) (string,
 	if _, err := os.Stat(lib); err == nil {
 		return classPath, nil
 	}
-	if err := requireTool("mvn", "Debian: apt-get install maven"); err != nil {
+	if err := install.RequireTool("mvn", "Debian: apt-get install maven"); err != nil {
 		return "", err
 	}
-	unlock, err := lockInstall(ctx, dir)
+	unlock, err := install.Lock(ctx, dir)
 	if err != nil {
 		return "", err
 	}
@@ -87,8 +52,8 @@ func InstallJars(ctx context.Context, name string, artifacts ...string) (string,
 	// Download into a temporary directory and rename it, so that an interrupted download is not mistaken for an
 	// installation.
 	partial := lib + ".partial"
-	err = download(ctx, dir, "Maven Central", "mvn", "--batch-mode", "--quiet", "dependency:copy-dependencies",
-		"-DoutputDirectory="+partial)
+	err = install.Download(ctx, dir, "Maven Central", "mvn", "--batch-mode", "--quiet",
+		"dependency:copy-dependencies", "-DoutputDirectory="+partial)
 	if err != nil {
 		return "", err
 	}
@@ -102,11 +67,11 @@ func InstallWheel(ctx context.Context, name, version string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%w: pip is not installed (Debian: apt-get install python3-pip): %w", ErrUnavailable, err)
 	}
-	dir, err := installDir(name + "-" + version + "-" + strings.TrimSpace(string(tag)))
+	dir, err := install.Dir(name + "-" + version + "-" + strings.TrimSpace(string(tag)))
 	if err != nil {
 		return "", err
 	}
-	unlock, err := lockInstall(ctx, dir)
+	unlock, err := install.Lock(ctx, dir)
 	if err != nil {
 		return "", err
 	}
@@ -115,49 +80,10 @@ func InstallWheel(ctx context.Context, name, version string) (string, error) {
 		return dir, nil
 	}
 	partial := dir + ".partial"
-	err = download(ctx, "", "PyPI", "python3", "-m", "pip", "install", "--quiet", "--retries=1", "--upgrade",
+	err = install.Download(ctx, "", "PyPI", "python3", "-m", "pip", "install", "--quiet", "--retries=1", "--upgrade",
 		"--only-binary=:all:", "--target", partial, name+"=="+version)
 	if err != nil {
 		return "", err
 	}
 	return dir, os.Rename(partial, dir)
-}
-
-// installConda installs a package from conda-forge into an environment of its own, and returns the environment's
-// prefix. It replaces an installation that is incomplete or has another version.
-func installConda(ctx context.Context, name, version string) (string, error) {
-	prefix, err := installDir(name)
-	if err != nil {
-		return "", err
-	}
-	if condaVersion(prefix, name) == version {
-		return prefix, nil
-	}
-	if err := requireTool("micromamba", "it installs "+name+" from conda-forge"); err != nil {
-		return "", err
-	}
-	// Parallel tests need the same package, and would otherwise delete or overwrite the installation in progress.
-	unlock, err := lockInstall(ctx, prefix)
-	if err != nil {
-		return "", err
-	}
-	defer unlock()
-	if condaVersion(prefix, name) == version {
-		return prefix, nil
-	}
-	if err := os.RemoveAll(prefix); err != nil {
-		return "", err
-	}
-	return prefix, download(ctx, "", "conda-forge", "micromamba", "create", "--yes", "--prefix", prefix,
-		"--override-channels", "--channel", "conda-forge", name+"=="+version)
-}
-
-// condaVersion returns the version of a package in an environment, or "" if the package is not installed.
-func condaVersion(prefix, name string) string {
-	records, _ := filepath.Glob(filepath.Join(prefix, "conda-meta", name+"-[0-9]*.json")) // NAME-VERSION-BUILD.json
-	if len(records) == 0 {
-		return ""
-	}
-	version, _, _ := strings.Cut(strings.TrimPrefix(filepath.Base(records[0]), name+"-"), "-")
-	return version
 }

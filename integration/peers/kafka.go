@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/install"
 )
 
 // The versions of Apache Kafka that the tests use.
@@ -72,7 +73,7 @@ func StartKafka(ctx context.Context, dir string, settings ...string) (*Cluster, 
 // NewKafka starts Apache Kafka, and returns when all brokers have joined.
 func NewKafka(ctx context.Context, o KafkaOptions) (*Kafka, error) {
 	o.Version, o.JVM = cmp.Or(o.Version, KafkaVersion), cmp.Or(o.JVM, kafkaJVM)
-	if err := requireTool("java", "Debian: apt-get install default-jre-headless"); err != nil {
+	if err := install.RequireTool("java", "Debian: apt-get install default-jre-headless"); err != nil {
 		return nil, err
 	}
 	classPath, err := InstallJars(ctx, "kafka-"+o.Version, "org.apache.kafka:kafka_2.13:"+o.Version,

@@ -7,6 +7,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+
+	"github.com/balsa-broker/balsa/internal/install"
 )
 
 const mirrorMakerVersion = "4.3.1"
@@ -14,7 +16,7 @@ const mirrorMakerVersion = "4.3.1"
 // StartMirrorMaker starts MirrorMaker 2 with its files in dir, and returns at once. The settings are lines of its
 // configuration file. The result has no nodes.
 func StartMirrorMaker(ctx context.Context, dir string, settings ...string) (*Cluster, error) {
-	if err := requireTool("java", "Debian: apt-get install default-jre-headless"); err != nil {
+	if err := install.RequireTool("java", "Debian: apt-get install default-jre-headless"); err != nil {
 		return nil, err
 	}
 	classPath, err := InstallJars(ctx, "mirrormaker-"+mirrorMakerVersion,

@@ -16,13 +16,14 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/install"
 )
 
 const nodes = 3
 
 // ErrUnavailable means that a peer cannot run on this machine, because a tool is missing or a registry is unreachable.
 // Callers skip their work and print the error.
-var ErrUnavailable = errors.New("peer unavailable")
+var ErrUnavailable = install.ErrUnavailable
 
 // Cluster is a running cluster of a peer.
 type Cluster struct {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/balsa-broker/balsa/internal/conda"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -54,12 +55,12 @@ func TestInstalledPeersNeedNoPackageManager(t *testing.T) {
 	onlyTools(t, nil)
 	dir := os.Getenv("BALSA_PEERS_DIR")
 	testkit.Must(t, os.MkdirAll(filepath.Join(dir, "jars-1", "lib"), 0o755))
-	testkit.Must(t, os.MkdirAll(filepath.Join(dir, "some-server", "conda-meta", "some-server-1.2-h0_1.json"), 0o755))
+	testkit.Must(t, os.MkdirAll(filepath.Join(dir, "some-server-1.2", ".complete"), 0o755))
 	_, err := InstallJars(t.Context(), "jars-1", "group:artifact:1")
 	testkit.Must(t, err)
-	_, err = installConda(t.Context(), "some-server", "1.2")
+	_, err = conda.Install(t.Context(), "some-server==1.2")
 	testkit.Must(t, err)
-	if _, err := installConda(t.Context(), "some-server", "1.3"); !errors.Is(err, ErrUnavailable) {
+	if _, err := conda.Install(t.Context(), "some-server==1.3"); !errors.Is(err, ErrUnavailable) {
 		t.Errorf("another version counts as installed: %v", err)
 	}
 }

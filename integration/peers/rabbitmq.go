@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/conda"
 )
 
 const rabbitMQVersion = "4.2.5"
@@ -19,14 +20,14 @@ const rabbitMQVersion = "4.2.5"
 // StartRabbitMQ starts RabbitMQ with its files in dir, and returns when all nodes have joined. The user is guest, with
 // the password guest. If management is true, the nodes also run the management plugin.
 func StartRabbitMQ(ctx context.Context, dir string, management bool) (*Cluster, error) {
-	prefix, err := installConda(ctx, "rabbitmq-server", rabbitMQVersion)
+	prefix, err := conda.Install(ctx, "rabbitmq-server=="+rabbitMQVersion)
 	if err != nil {
 		return nil, err
 	}
 	if dir, err = filepath.Abs(dir); err != nil {
 		return nil, err
 	}
-	c := &Cluster{Version: "RabbitMQ " + rabbitMQVersion + " on Erlang " + condaVersion(prefix, "erlang")}
+	c := &Cluster{Version: "RabbitMQ " + rabbitMQVersion + " on Erlang " + conda.Version(prefix, "erlang")}
 	if err := c.startRabbitMQ(ctx, dir, prefix, management); err != nil {
 		c.Close()
 		return nil, fmt.Errorf("start RabbitMQ: %w", err)

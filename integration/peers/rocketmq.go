@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/install"
 )
 
 // RocketMQVersion is the version of the server that StartRocketMQ starts.
@@ -30,7 +31,7 @@ type RocketMQOptions struct {
 
 // InstallRocketMQ installs RocketMQ's server and tools, and returns their class path.
 func InstallRocketMQ(ctx context.Context) (string, error) {
-	if err := requireTool("java", "Debian: apt-get install default-jdk-headless"); err != nil {
+	if err := install.RequireTool("java", "Debian: apt-get install default-jdk-headless"); err != nil {
 		return "", err
 	}
 	var artifacts []string
@@ -43,7 +44,7 @@ func InstallRocketMQ(ctx context.Context) (string, error) {
 // InstallRocketMQClient installs a version of RocketMQ's Java client, with the library that signs requests, and returns
 // the class path.
 func InstallRocketMQClient(ctx context.Context, version string) (string, error) {
-	if err := requireTool("javac", "Debian: apt-get install default-jdk-headless"); err != nil {
+	if err := install.RequireTool("javac", "Debian: apt-get install default-jdk-headless"); err != nil {
 		return "", err
 	}
 	artifacts := []string{"org.apache.rocketmq:rocketmq-client:" + version}

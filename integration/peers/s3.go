@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/conda"
 )
 
 const seaweedFSVersion = "4.18"
@@ -28,7 +29,7 @@ type S3 struct {
 
 // StartS3 starts SeaweedFS on loopback with its files in dir, and returns when the bucket accepts objects.
 func StartS3(ctx context.Context, dir string) (*S3, error) {
-	prefix, err := installConda(ctx, "seaweedfs", seaweedFSVersion)
+	prefix, err := conda.Install(ctx, "seaweedfs=="+seaweedFSVersion)
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,6 @@
 //go:build unix
 
-package peers
+package install
 
 import (
 	"context"
@@ -14,9 +14,9 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// lockInstall waits until no other goroutine or process installs into dir. The lock ends with unlock, or with the
+// Lock waits until no other goroutine or process installs into dir. The lock ends with unlock, or with the
 // process. Its file lies next to dir, so that dir can be replaced.
-func lockInstall(ctx context.Context, dir string) (unlock func(), err error) {
+func Lock(ctx context.Context, dir string) (unlock func(), err error) {
 	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
 		return nil, err
 	}
