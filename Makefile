@@ -70,7 +70,7 @@ fmt: ## format the sources
 lint: ## run golangci-lint, which includes gofumpt, go vet and staticcheck
 	$(GO) -C tools build -ldflags="-s -w" -o $(LINTER) github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 	GOGC=400 $(LINTER) run --allow-parallel-runners --build-tags integration,verify,robustness ./...
-	cd tools && $(LINTER) run --allow-parallel-runners ./check ./rules
+	cd tools && $(LINTER) run --allow-parallel-runners ./check ./notices ./rules
 
 lint-fast: ## run only gofumpt and go vet
 	@unformatted=$$($(TOOL) mvdan.cc/gofumpt -l $$(git ls-files '*.go')); \
@@ -206,6 +206,10 @@ console-bench: build ## measure the console's load times and CPU cost on a large
 
 dist: ## build a release in dist/: make dist VERSION=v0.1.0 (archives for six targets, deb, rpm, SBOM, SHA256SUMS)
 	$(GO) -C tools/dist run . -repository $(CURDIR) -out $(abspath $(DIST)) -version $(VERSION) $(if $(ONLY),-only $(ONLY))
+
+.PHONY: notices
+notices: ## regenerate NOTICES, the licences of the dependencies, after a change of go.mod
+	$(GO) -C tools run ./notices
 
 dist-check: ## check that a release is reproducible, then install the deb and run its broker (BALSA_DIST=full: all targets)
 	$(CHECK) $@ -- -timeout=30m

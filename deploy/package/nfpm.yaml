@@ -33,6 +33,8 @@ contents:
   - { src: CHANGELOG.md, dst: /usr/share/doc/balsa/CHANGELOG.md, file_info: { mode: 0o644 } }
   - { src: LICENSE, dst: /usr/share/doc/balsa/copyright, packager: deb, file_info: { mode: 0o644 } }
   - { src: LICENSE, dst: /usr/share/licenses/balsa/LICENSE, packager: rpm, file_info: { mode: 0o644 } }
+  - { src: NOTICES, dst: /usr/share/doc/balsa/NOTICES, packager: deb, file_info: { mode: 0o644 } }
+  - { src: NOTICES, dst: /usr/share/licenses/balsa/NOTICES, packager: rpm, file_info: { mode: 0o644 } }
 scripts:
   postinstall: deploy/package/postinstall.sh
   preremove: deploy/package/preremove.sh

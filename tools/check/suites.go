@@ -69,7 +69,7 @@ func suites(bin string, seed uint64) []suite {
 	}
 	return []suite{
 		{name: "test", packages: "./...", flags: flags("-parallel=8 -timeout=15m"), load: 50},
-		{name: "test", module: "tools", packages: "./check ./rules", load: 50},
+		{name: "test", module: "tools", packages: "./check ./notices ./rules", load: 50},
 		{name: "test", module: "examples/gotest", packages: ".", flags: flags("-parallel=20"), load: 100},
 		{
 			name: "integration", packages: "./integration/...", build: "-tags=integration,robustness",

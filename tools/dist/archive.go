@@ -34,7 +34,7 @@ func (r *release) archive(t target, binary string, extras map[string][]byte) err
 	for name, text := range extras {
 		files[name] = file{text, 0o644}
 	}
-	for _, name := range []string{"README.md", "LICENSE", "CHANGELOG.md"} {
+	for _, name := range []string{"README.md", "LICENSE", "NOTICES", "CHANGELOG.md"} {
 		if files[name], err = r.sourceFile(name); err != nil {
 			return err
 		}

@@ -64,8 +64,10 @@ func TestDist(t *testing.T) {
 		}
 		for _, name := range rpms {
 			out, err := command("", nil, "rpm", "--query", "--package", "--list", name)
-			if err != nil || !strings.Contains(string(out), "/usr/bin/balsa\n") || !strings.Contains(string(out), "/etc/balsa/balsa.yaml\n") {
-				t.Errorf("%s: %v\n%s", filepath.Base(name), err, out)
+			for _, want := range []string{"/usr/bin/balsa", "/etc/balsa/balsa.yaml", "/licenses/balsa/NOTICES"} {
+				if err != nil || !strings.Contains(string(out), want+"\n") {
+					t.Errorf("%s lacks %s: %v\n%s", filepath.Base(name), want, err, out)
+				}
 			}
 		}
 	})
@@ -186,8 +188,8 @@ func anonymous(t *testing.T, dir string) {
 func archived(t *testing.T, dir, version string, w target) {
 	root := "balsa-" + version + "-" + w.String()
 	want := []string{
-		"CHANGELOG.md", "LICENSE", "README.md", "balsa", "completions/_balsa", "completions/balsa.bash", "completions/balsa.fish",
-		"man/balsa.1",
+		"CHANGELOG.md", "LICENSE", "NOTICES", "README.md", "balsa", "completions/_balsa", "completions/balsa.bash",
+		"completions/balsa.fish", "man/balsa.1",
 	}
 	switch w.os {
 	case "windows":
@@ -249,6 +251,15 @@ func bill(t *testing.T, name string) {
 	if err := json.Unmarshal(data, &bom); err != nil || bom.BomFormat != "CycloneDX" {
 		t.Fatalf("%q %v", bom.BomFormat, err)
 	}
+	notices, err := git(".", "show", "HEAD:NOTICES")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range bom.Components {
+		if c.Name != "std" && !bytes.Contains(notices, []byte("\n"+c.Name+" "+c.Version+": ")) {
+			t.Errorf("the binary contains %s %s, but NOTICES does not", c.Name, c.Version)
+		}
+	}
 	for _, module := range []string{"std", "github.com/hashicorp/raft", "github.com/twmb/franz-go/pkg/kmsg", "go.etcd.io/bbolt"} {
 		i := slices.IndexFunc(bom.Components, func(c struct {
 			Name, Version string
@@ -276,7 +287,7 @@ func unpacked(t *testing.T, deb string) {
 		"usr/bin/balsa": 0o755, "usr/lib/systemd/system/balsa.service": 0o644, "usr/lib/sysusers.d/balsa.conf": 0o644,
 		"etc/balsa/balsa.yaml": 0o644, "usr/share/man/man1/balsa.1.gz": 0o644, "usr/share/doc/balsa/copyright": 0o644,
 		"usr/share/bash-completion/completions/balsa": 0o644, "usr/share/zsh/vendor-completions/_balsa": 0o644,
-		"usr/share/fish/vendor_completions.d/balsa.fish": 0o644,
+		"usr/share/fish/vendor_completions.d/balsa.fish": 0o644, "usr/share/doc/balsa/NOTICES": 0o644,
 	} {
 		if fi, err := os.Stat(filepath.Join(root, name)); err != nil || fi.Mode() != mode {
 			t.Errorf("%s: %v %v, want %v", name, fi, err, mode)

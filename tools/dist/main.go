@@ -1,7 +1,7 @@
 // Dist builds a release of Balsa: `make dist VERSION=v0.1.0`. It builds the commit HEAD, without uncommitted changes,
 // for every target, and writes these files into one directory:
 //
-//	balsa-VERSION-OS-ARCH.tar.gz     binary, man page, completions, licence and files from deploy/ (.zip for Windows)
+//	balsa-VERSION-OS-ARCH.tar.gz     binary, man page, completions, licences and files from deploy/ (.zip for Windows)
 //	balsa-VERSION-OS-ARCH.cdx.json   the modules linked into the binary, in CycloneDX format
 //	balsa_VERSION_ARCH.deb, balsa-VERSION-1.ARCH.rpm
 //	SHA256SUMS
@@ -34,6 +34,7 @@ type target struct{ os, arch string }
 
 func (t target) String() string { return t.os + "-" + t.arch }
 
+// tools/notices has the same list.
 var targets = []target{
 	{"darwin", "amd64"},
 	{"darwin", "arm64"},
