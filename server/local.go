@@ -19,9 +19,9 @@ const LocalSocket = "balsa.sock"
 // maxSocketPath is a socket path length that every system supports.
 const maxSocketPath = 100
 
-// listenLocal creates the local socket. The broker has locked its data directory, so an existing socket is stale and is
-// replaced.
-func listenLocal(dataDir string) (net.Listener, error) {
+// ListenLocal creates the local socket in a directory that only the caller uses, so an existing socket is stale and is
+// replaced. It is not public API.
+func ListenLocal(dataDir string) (net.Listener, error) {
 	// A socket's mode can be set only after it is created, so create it in a private directory and then move it.
 	closed := filepath.Join(dataDir, ".socket")
 	if err := errors.Join(os.RemoveAll(closed), os.Mkdir(closed, 0o700)); err != nil {
@@ -88,7 +88,7 @@ func (s *Server) serveLocal() {
 	if s.env.Listen != nil {
 		return // A goroutine that waits at a real socket would stop simulated time.
 	}
-	socket, err := listenLocal(s.o.Config.DataDir())
+	socket, err := ListenLocal(s.o.Config.DataDir())
 	if err != nil {
 		s.o.Logger.Warn("there is no local socket, so commands with --local do not reach this broker", "err", err)
 		return

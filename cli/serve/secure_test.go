@@ -103,11 +103,11 @@ func TestSecureDevKeepsTheUser(t *testing.T) {
 		}
 		return string(b)
 	}
-	if _, err := secureDev(data, 3); err != nil {
+	if err := secureDev(filepath.Join(data, "secure"), []string{"127.0.0.1:9092"}, nil); err != nil {
 		t.Fatal(err)
 	}
 	password, certificate := read("admin.password"), read("localhost.pem")
-	if _, err := secureDev(data, 3); err != nil {
+	if err := secureDev(filepath.Join(data, "secure"), []string{"127.0.0.1:9092"}, nil); err != nil {
 		t.Fatal(err)
 	}
 	if read("admin.password") != password || read("localhost.pem") == certificate {
