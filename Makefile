@@ -207,14 +207,17 @@ console-bench: build ## measure the console's load times and CPU cost on a large
 dist: ## build a release in dist/: make dist VERSION=v0.1.0 (archives for six targets, deb, rpm, SBOM, SHA256SUMS)
 	$(GO) -C tools/dist run . -repository $(CURDIR) -out $(abspath $(DIST)) -version $(VERSION) $(if $(ONLY),-only $(ONLY))
 
-.PHONY: notices
+.PHONY: manifests notices
+manifests: ## regenerate deploy/kubernetes and deploy/kubernetes-secure from the Helm chart (needs micromamba)
+	$(GO) -C deploy/kubernetes test -count=1 -run '^TestManifestsAreCurrent$$' . -update
+
 notices: ## regenerate NOTICES, the licences of the dependencies, after a change of go.mod
 	$(GO) -C tools run ./notices
 
 dist-check: ## check that a release is reproducible, then install the deb and run its broker (BALSA_DIST=full: all targets)
 	$(CHECK) $@ -- -timeout=30m
 
-deploy-check: build ## validate docker-compose.yml and the Kubernetes manifests, and run brokers with their settings (Docker adds tests)
+deploy-check: build ## validate docker-compose.yml, the Helm chart and the manifests, and run brokers with their settings (Docker and micromamba add tests)
 	$(CHECK) $@
 
 # The image is FROM scratch. It contains the binary and an empty data directory that belongs to the broker's user.

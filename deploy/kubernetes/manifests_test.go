@@ -1,5 +1,5 @@
-// Package kubernetes checks the manifests beside it without a cluster: strictly against the types of the API, against each
-// other, and their settings with the broker itself. It is a module of its own, so that the product depends on none of that.
+// Package kubernetes tests the Helm chart and the manifests that are generated from it: against the types of the API,
+// on an API server, and with real brokers. It is a separate module, so that the product depends on none of that.
 package kubernetes
 
 import (
@@ -33,6 +33,8 @@ type manifests struct {
 	budget   *policyv1.PodDisruptionBudget
 	network  *networkingv1.NetworkPolicy
 }
+
+func (m manifests) broker() *corev1.Container { return &m.set.Spec.Template.Spec.Containers[0] }
 
 // read decodes the manifests of this folder.
 func read(t *testing.T) manifests {
@@ -107,7 +109,7 @@ func decode(t *testing.T, text []byte) manifests {
 			m.services[s.Name] = s
 		}
 	}
-	if m.set == nil || m.budget == nil || m.network == nil || len(m.services) != 2 || len(m.set.Spec.Template.Spec.Containers) != 1 {
+	if m.set == nil || m.budget == nil || m.network == nil || len(m.services) < 2 || len(m.set.Spec.Template.Spec.Containers) != 1 {
 		t.Fatal("something is missing")
 	}
 	return m
@@ -215,6 +217,7 @@ func environment(t *testing.T, m manifests, index int, ip string) map[string]str
 		"metadata.name": fmt.Sprintf("%s-%d", m.set.Name, index), "metadata.namespace": "default", "status.podIP": ip,
 		"metadata.labels['apps.kubernetes.io/pod-index']": strconv.Itoa(index),
 		"metadata.labels['topology.kubernetes.io/zone']":  zone(index),
+		"status.hostIP": nodeIP,
 	}
 	env := map[string]string{}
 	for _, v := range m.set.Spec.Template.Spec.Containers[0].Env {
@@ -231,7 +234,10 @@ func environment(t *testing.T, m manifests, index int, ip string) map[string]str
 		if strings.Contains(value, "$(") {
 			t.Errorf("%s: %s refers to a variable that is not there before it", v.Name, value)
 		}
-		env[v.Name] = value
+		if _, twice := env[v.Name]; twice {
+			t.Errorf("%s is set twice", v.Name)
+		}
+		env[v.Name] = strings.ReplaceAll(value, "$$", "$")
 	}
 	return env
 }
@@ -389,7 +395,7 @@ func TestContainers(t *testing.T) {
 			t.Fatalf("%v\n%s", err, out)
 		}
 	}
-	// As docs/install.md grows and shrinks a StatefulSet.
+	// As docs/kubernetes.md grows and shrinks a StatefulSet.
 	run(4, 1)
 	ready(4)
 	in(1, "cluster", "rebalance", "--yes", "--wait")

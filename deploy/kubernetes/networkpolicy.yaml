@@ -1,15 +1,18 @@
+# Generated from deploy/helm/balsa by `make manifests`.
 # Any pod may connect to the client ports and read the metrics. Only brokers may reach the inter-broker ports, which
 # have no authentication. This needs a network plugin that enforces policies.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: balsa
-  labels: &labels
-    app.kubernetes.io/name: balsa
+  labels:
     app.kubernetes.io/component: broker
+    app.kubernetes.io/name: balsa
 spec:
   podSelector:
-    matchLabels: *labels
+    matchLabels:
+      app.kubernetes.io/name: balsa
+      app.kubernetes.io/component: broker
   policyTypes: [Ingress]
   ingress:
     - ports:
@@ -21,7 +24,9 @@ spec:
         - { port: http }
     - from:
         - podSelector:
-            matchLabels: *labels
+            matchLabels:
+              app.kubernetes.io/name: balsa
+              app.kubernetes.io/component: broker
       ports:
         - { port: cluster }
         - { port: gossip }

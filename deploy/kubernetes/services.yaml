@@ -1,16 +1,19 @@
+# Generated from deploy/helm/balsa by `make manifests`.
 # Gives each broker a DNS name, such as balsa-1.balsa-brokers. The names exist before the brokers are ready, because the
 # brokers must find each other to become ready.
 apiVersion: v1
 kind: Service
 metadata:
   name: balsa-brokers
-  labels: &labels
-    app.kubernetes.io/name: balsa
+  labels:
     app.kubernetes.io/component: broker
+    app.kubernetes.io/name: balsa
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: *labels
+  selector:
+    app.kubernetes.io/name: balsa
+    app.kubernetes.io/component: broker
   ports:
     - { name: kafka, port: 9092, targetPort: kafka }
     - { name: amqp, port: 5672, targetPort: amqp }
@@ -29,11 +32,13 @@ apiVersion: v1
 kind: Service
 metadata:
   name: balsa
-  labels: &clients
+  labels:
+    app.kubernetes.io/component: broker
+    app.kubernetes.io/name: balsa
+spec:
+  selector:
     app.kubernetes.io/name: balsa
     app.kubernetes.io/component: broker
-spec:
-  selector: *clients
   ports:
     - { name: kafka, port: 9092, targetPort: kafka }
     - { name: amqp, port: 5672, targetPort: amqp }

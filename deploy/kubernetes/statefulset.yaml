@@ -1,12 +1,12 @@
-# Three brokers, balsa-1 to balsa-3, each on its own node. Requires Kubernetes 1.31 or later. docs/install.md describes
-# scaling: decommission a broker before you remove it.
+# Generated from deploy/helm/balsa by `make manifests`.
+# The brokers. docs/kubernetes.md describes scaling: decommission a broker before you remove it.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: balsa
-  labels: &labels
-    app.kubernetes.io/name: balsa
+  labels:
     app.kubernetes.io/component: broker
+    app.kubernetes.io/name: balsa
 spec:
   replicas: 3
   serviceName: balsa-brokers
@@ -20,7 +20,9 @@ spec:
     type: RollingUpdate
   minReadySeconds: 10
   selector:
-    matchLabels: *labels
+    matchLabels:
+      app.kubernetes.io/name: balsa
+      app.kubernetes.io/component: broker
   # The volumes are kept when a pod or the StatefulSet is deleted.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
@@ -35,72 +37,93 @@ spec:
             storage: 100Gi
   template:
     metadata:
-      labels: *labels
+      labels:
+        app.kubernetes.io/component: broker
+        app.kubernetes.io/name: balsa
     spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
       # A shutdown takes at most 30 s, after the 5 s of preStop.
       terminationGracePeriodSeconds: 60
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
       affinity:
         podAntiAffinity:
-          # Two brokers on the same node would fail together.
           requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: *labels
+          - labelSelector:
+              matchLabels:
+                app.kubernetes.io/component: broker
+                app.kubernetes.io/name: balsa
+            topologyKey: kubernetes.io/hostname
       topologySpreadConstraints:
-        - topologyKey: topology.kubernetes.io/zone
-          maxSkew: 1
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: *labels
+      - labelSelector:
+          matchLabels:
+            app.kubernetes.io/component: broker
+            app.kubernetes.io/name: balsa
+        maxSkew: 1
+        topologyKey: topology.kubernetes.io/zone
+        whenUnsatisfiable: ScheduleAnyway
       containers:
         - name: balsa
-          image: balsa:latest # built by `make image`; push it to your registry and pin a version
-          args: [serve]
+          image: balsa:latest
+          # The BALSA_* variables are broker settings; see docs/configuration.md. Keep BALSA_MEMORY_LIMIT below the
+          # container's limit.
+          args: ["serve"]
           env:
             - name: POD_NAME
-              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
             - name: POD_NAMESPACE
-              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
             - name: POD_IP
-              valueFrom: { fieldRef: { fieldPath: status.podIP } }
-            # Each BALSA_* variable is a broker setting; see docs/configuration.md.
+              valueFrom:
+                fieldRef:
+                  fieldPath: status.podIP
             - name: BALSA_NODE_ID
-              valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
-            # Replicas are spread over racks. Kubernetes 1.35 and newer copy the node's zone to the pod's labels; without that the rack is empty.
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
             - name: BALSA_BROKER_RACK
-              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
-            # A subdirectory, because the root of a new volume contains lost+found.
-            - { name: BALSA_LOG_DIRS, value: /var/lib/balsa/data }
-            - { name: BALSA_LISTENERS, value: "PLAINTEXT://0.0.0.0:9092" }
-            - { name: BALSA_ADVERTISED_LISTENERS, value: "PLAINTEXT://$(POD_NAME).balsa-brokers.$(POD_NAMESPACE).svc:9092" }
-            - { name: BALSA_AMQP_LISTEN, value: "0.0.0.0:5672" }
-            # RocketMQ clients get routes to port 10911 of the host in BALSA_ADVERTISED_LISTENERS. If a Kafka
-            # listener requires authentication, this listener has the same security.
-            - { name: BALSA_ROCKETMQ_LISTEN, value: "0.0.0.0:9876" }
-            # Brokers exchange IP addresses by gossip, so the new address of a restarted pod is known at once, whereas a
-            # DNS name would be cached. If pods have only IPv6 addresses, use "[$(POD_IP)]:9192".
-            - { name: BALSA_CLUSTER_LISTEN, value: "0.0.0.0:9192" }
-            - { name: BALSA_CLUSTER_ADVERTISE, value: "$(POD_IP):9192" }
-            - { name: BALSA_GOSSIP_LISTEN, value: "0.0.0.0:9193" }
-            - { name: BALSA_GOSSIP_ADVERTISE, value: "$(POD_IP):9193" }
-            - { name: BALSA_HTTP_LISTEN, value: "0.0.0.0:9644" }
-            - { name: BALSA_JOIN, value: "balsa-1.balsa-brokers:9193,balsa-2.balsa-brokers:9193,balsa-3.balsa-brokers:9193" }
-            # The number of brokers that bootstrap the cluster. Leave it at 3 when the cluster grows: a broker that has
-            # data never bootstraps.
-            - { name: BALSA_BOOTSTRAP_EXPECT, value: "3" }
-            - { name: BALSA_LOG_FORMAT, value: json }
-            # Below the container's limit, to leave room for memory that the Go runtime does not count.
-            - { name: BALSA_MEMORY_LIMIT, value: 1536MiB }
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            - name: BALSA_LOG_DIRS
+              value: /var/lib/balsa/data
+            - name: BALSA_LISTENERS
+              value: PLAINTEXT://0.0.0.0:9092
+            - name: BALSA_ADVERTISED_LISTENERS
+              value: PLAINTEXT://$(POD_NAME).balsa-brokers.$(POD_NAMESPACE).svc:9092
+            - name: BALSA_AMQP_LISTEN
+              value: 0.0.0.0:5672
+            - name: BALSA_ROCKETMQ_LISTEN
+              value: 0.0.0.0:9876
+            - name: BALSA_CLUSTER_LISTEN
+              value: 0.0.0.0:9192
+            - name: BALSA_CLUSTER_ADVERTISE
+              value: $(POD_IP):9192
+            - name: BALSA_GOSSIP_LISTEN
+              value: 0.0.0.0:9193
+            - name: BALSA_GOSSIP_ADVERTISE
+              value: $(POD_IP):9193
+            - name: BALSA_HTTP_LISTEN
+              value: 0.0.0.0:9644
+            - name: BALSA_JOIN
+              value: balsa-1.balsa-brokers:9193,balsa-2.balsa-brokers:9193,balsa-3.balsa-brokers:9193
+            - name: BALSA_BOOTSTRAP_EXPECT
+              value: "3"
+            - name: BALSA_LOG_FORMAT
+              value: json
+            - name: BALSA_MEMORY_LIMIT
+              value: 1536MiB
           ports:
             - { name: kafka, containerPort: 9092 }
             - { name: amqp, containerPort: 5672 }
@@ -118,7 +141,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # Unlike /readyz, this also waits until the broker's replicas have caught up. Updates and evictions rely on it.
+          # Unlike /readyz, this waits until the broker's replicas have caught up. Updates and evictions rely on it.
           readinessProbe:
             httpGet: { path: /readyz/in-sync, port: http }
             periodSeconds: 2
@@ -131,12 +154,16 @@ spec:
               sleep:
                 seconds: 5
           resources:
-            requests: { cpu: "1", memory: 2Gi }
-            limits: { memory: 2Gi }
+            limits:
+              memory: 2Gi
+            requests:
+              cpu: "1"
+              memory: 2Gi
           securityContext:
             allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
             capabilities:
-              drop: [ALL]
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
           volumeMounts:
             - { name: data, mountPath: /var/lib/balsa }

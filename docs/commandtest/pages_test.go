@@ -80,6 +80,7 @@ var notRun = map[string]string{
 	"balsa partition recover": "needs a cluster that has lost a majority",
 	"sudo":                    "needs root",
 	"docker":                  "needs Docker",
+	"helm":                    "needs Kubernetes",
 	"kubectl":                 "needs Kubernetes",
 }
 

@@ -33,7 +33,7 @@ var (
 	// onDisk lists the packages whose temporary files stay on a real file system, because they test how it is used.
 	onDisk = []string{"internal/vfs", "segment", "cluster/votes", "cluster/datadir", "integration", "tools/dist"}
 	// prerequisites lists the packages that build or download programs in TestPrerequisites or in TestMain.
-	prerequisites = []string{"integration", "integration/clients/rocketmq"}
+	prerequisites = []string{"integration", "integration/clients/rocketmq", "deploy/kubernetes"}
 )
 
 // sequential matches the packages that have little or no concurrency of their own, and are slow under the race detector.
@@ -109,7 +109,7 @@ func suites(bin string, seed uint64) []suite {
 		},
 		{name: "dist-check", module: "tools/dist", packages: ".", load: 100},
 		{name: "deploy-check", module: "deploy/compose", packages: ".", load: 25},
-		{name: "deploy-check", module: "deploy/kubernetes", packages: ".", env: broker, load: 25},
+		{name: "deploy-check", module: "deploy/kubernetes", packages: ".", env: broker, load: 50},
 		{name: "lint", command: "make lint", lane: compiling, load: core},
 		{name: "vet", command: "make vet", lane: compiling, load: core},
 		{name: "cross", command: "make cross", lane: compiling, load: core},

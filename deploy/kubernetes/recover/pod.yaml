@@ -11,11 +11,17 @@ spec:
     runAsUser: 65532
     runAsGroup: 65532
     fsGroup: 65532
+    seccompProfile:
+      type: RuntimeDefault
   containers:
     - name: balsa
       image: balsa:latest # as in statefulset.yaml
       # This only shows what would be done. Add --accept-data-loss to do it.
       args: [cluster, recover, --data-dir, /var/lib/balsa/data]
+      securityContext:
+        allowPrivilegeEscalation: false
+        capabilities:
+          drop: [ALL]
       volumeMounts:
         - { name: data, mountPath: /var/lib/balsa }
   volumes:

@@ -1,0 +1,8 @@
+apiVersion: v2
+name: balsa
+description: A replicated message broker for Kafka, AMQP 0-9-1 and RocketMQ clients
+type: application
+version: 0.1.0
+# "-0" admits the versions of managed clusters, such as v1.31.2-eks-7f9249a.
+kubeVersion: ">=1.31.0-0"
+keywords: [kafka, amqp, rabbitmq, rocketmq]
