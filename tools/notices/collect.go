@@ -20,7 +20,7 @@ var mozillaData = map[string]struct{ name, source string }{
 	"golang.org/x/net/publicsuffix": {"The Public Suffix List", "https://publicsuffix.org/list/public_suffix_list.dat"},
 	"golang.org/x/crypto/x509roots/fallback": {
 		"Mozilla's root certificates",
-		"https://hg.mozilla.org/mozilla-central/raw-file/tip/security/nss/lib/ckfw/builtins/certdata.txt",
+		"https://raw.githubusercontent.com/mozilla/nss/refs/heads/master/lib/ckfw/builtins/certdata.txt",
 	},
 }
 
