@@ -33,7 +33,7 @@ func serveFlags() []cli.Flag {
 		}
 		flags = append(flags, &cli.StringFlag{Name: f.flag, Usage: f.usage, DefaultText: defaultText})
 	}
-	return append(append(flags, secureFlag()), configFlags()...)
+	return append(append(flags, secureFlag(), previousSecurityFlag()), configFlags()...)
 }
 
 // defaultValues maps each broker setting to its default. Every command builds the flags of serve several times.
@@ -79,6 +79,9 @@ func loadServe(c *cli.Context) (server.Options, error) {
 	if err != nil {
 		return server.Options{}, err
 	}
+	if err := checkPreviousSecurity(c.String("previous-security"), b); err != nil {
+		return server.Options{}, err
+	}
 	o := serverOptions(b)
 	o.Pprof = o.Pprof || c.Bool("pprof")
 	_, err = server.AddressesOf(b)
@@ -103,6 +106,10 @@ func serve(c *cli.Context) error {
 	}
 	s, err := server.Start(c.Context, o)
 	if err != nil {
+		return err
+	}
+	if err := recordSecurity(c.String("previous-security"), o.Config); err != nil {
+		_ = awaitExit(s.Done(), s.Stop)
 		return err
 	}
 	if err := s.WaitReady(c.Context); err != nil {
