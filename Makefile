@@ -50,11 +50,12 @@ test: ## run the tests that need only Go (a few minutes)
 demo: build ## a tour of a cluster: kill a broker, restart it, add another, check every record (half a minute)
 	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run ./integration/demo
 
-up: image ## start three brokers in containers at 127.0.0.1:19092 to 19094 (SECURE=1: TLS and authentication; PROFILES="scale watch": a fourth broker, Prometheus and Grafana)
-	@COMPOSE="$(COMPOSE)" BALSA="$(BALSA)" SECURE="$(SECURE)" deploy/compose/up.sh $(PROFILES:%=--profile %)
+up: image ## start three brokers in containers at 127.0.0.1:19092 to 19094 (SECURE=1 or 0: TLS and authentication on or off; PROFILES="scale watch": a fourth broker, Prometheus and Grafana)
+	@COMPOSE="$(COMPOSE)" BALSA="$(BALSA)" SECURE="$(SECURE)" PROBE_IMAGE=balsa:local \
+	  deploy/compose/up.sh $(PROFILES:%=--profile %)
 
 down: ## remove the containers; V=1 also removes their volumes
-	$(COMPOSE) --profile scale --profile watch down --remove-orphans $(if $(V),--volumes)
+	$(COMPOSE) --profile scale --profile watch down --remove-orphans $(if $(filter-out 0 false no off,$(V)),--volumes)
 
 help: ## print this list
 	@awk -F ':.*## ' '/^##@ / { printf "%s%s\n", gap, substr($$0, 5); gap = "\n" } \
@@ -223,7 +224,7 @@ deploy-check: build ## validate docker-compose.yml, the Helm chart and the manif
 # The image is FROM scratch. It contains the binary and an empty data directory that belongs to the broker's user.
 image: build
 	@rm -rf $(BIN)/image && mkdir -p $(BIN)/image/data && cp $(BALSA) $(BIN)/image/balsa
-	docker build -t balsa:$(VERSION) -t balsa:latest -f Dockerfile $(BIN)/image
+	docker build -t balsa:$(VERSION) -t balsa:latest -t balsa:local -f Dockerfile $(BIN)/image
 
 man: build ## generate the man page bin/balsa.1
 	$(BALSA) __man > $(BIN)/balsa.1

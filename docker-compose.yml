@@ -1,5 +1,5 @@
-# Three brokers. `make up` builds the image, starts them and waits until all are ready; `make down` removes the
-# containers, `make down V=1` also the data. docker-compose 1.29 and docker compose v2 both read this file.
+# Three brokers; docs/local.md is the manual. `docker compose up` builds the image and starts them. `make up` also waits
+# until all are ready, and replaces running brokers one at a time. Compose 1.29 and later can read this file.
 #
 # On the host:      127.0.0.1:19092, 127.0.0.1:19093, 127.0.0.1:19094   (HTTP: 19644, 19645, 19646)
 # In the network:   broker-1:9092, broker-2:9092, broker-3:9092
@@ -12,7 +12,7 @@
 # Two profiles add containers (make up PROFILES="scale watch"):
 #   scale   a fourth broker, 127.0.0.1:19095; `balsa cluster rebalance` moves replicas to it
 #   watch   Prometheus on 127.0.0.1:9090 and Grafana on 127.0.0.1:3000, with the alerts and dashboards of deploy/
-# While their containers run, `make up` keeps including them.
+# `make up` keeps including them while their containers run, and the fourth broker while it is in the cluster.
 #
 # `make up SECURE=1` starts the same brokers with TLS, authentication and ACLs, and writes client configurations into secure/: see
 # deploy/compose/secure.yml.
@@ -22,8 +22,12 @@
 # CLUSTER_HTTP_1 to _4, CLUSTER_PROMETHEUS and CLUSTER_GRAFANA.
 
 x-broker: &broker
-  image: "${CLUSTER_IMAGE:-balsa:latest}"
+  # Not balsa:latest, which may be left from a version that ignores CLUSTER_PREVIOUS_SECURITY.
+  image: "${CLUSTER_IMAGE:-balsa:local}"
+  pull_policy: never # broker-1 pulls or builds the image for all brokers
   environment:
+    # A broker whose volume was secured refuses to start without deploy/compose/secure.yml.
+    CLUSTER_PREVIOUS_SECURITY: "${CLUSTER_PREVIOUS_SECURITY:-keep}"
     # The ports are published only on the host's loopback, but a broker in a container cannot detect that.
     BALSA_CONSOLE_ANONYMOUS_ACCESS: everywhere
   restart: unless-stopped
@@ -33,6 +37,8 @@ x-broker: &broker
 services:
   broker-1:
     <<: *broker
+    build: .
+    pull_policy: if_not_present
     hostname: broker-1
     container_name: "${CLUSTER_NAME:-balsa}-1"
     command:

@@ -29,6 +29,7 @@ import (
 type containers struct {
 	*harness.Cluster
 	project string
+	dir     string   // has copies of the compose files and scripts, so that the test has its own directory secure
 	compose []string // the command
 	env     []string
 	fourth  *harness.Node // of the profile scale
@@ -78,6 +79,9 @@ func startContainers(t *testing.T) *containers {
 	ports, err := harness.FreePorts(8)
 	testkit.Must(t, err)
 	c := &containers{project: fmt.Sprintf("balsa-test-%d-%d", os.Getpid(), time.Now().UnixMilli()), compose: compose}
+	c.dir = t.TempDir()
+	_, err = command(nil, "cp", "-R", "../docker-compose.yml", "../deploy", c.dir)
+	testkit.Must(t, err)
 	image := c.project + ":latest"
 	c.env = []string{"CLUSTER_NAME=" + c.project, "CLUSTER_IMAGE=" + image, "COMPOSE_PROJECT_NAME=" + c.project}
 	var kafka, http []string
@@ -158,7 +162,8 @@ func containerNetwork(t *testing.T) *harness.Containers {
 }
 
 func (c *containers) run(args ...string) error {
-	_, err := command(c.env, append(append(slices.Clip(c.compose), "--file", filepath.Join("..", "docker-compose.yml")), args...)...)
+	file := []string{"--file", filepath.Join(c.dir, "docker-compose.yml")}
+	_, err := command(c.env, slices.Concat(c.compose, file, args)...)
 	return err
 }
 
@@ -300,4 +305,49 @@ func TestContainers(t *testing.T) {
 			t.Error(err)
 		}
 	}
+}
+
+// TestContainersKeepSecurityAndMembers runs the script of `make up` with a real engine. deploy/compose has the same
+// scenario without one.
+func TestContainersKeepSecurityAndMembers(t *testing.T) {
+	t.Parallel()
+	c := startContainers(t)
+	binary, err := harness.Build()
+	testkit.Must(t, err)
+	binary, err = filepath.Abs(binary)
+	testkit.Must(t, err)
+	sh := func(line, says string) {
+		t.Helper()
+		cmd := exec.CommandContext(deadline(t, 6*time.Minute), "bash", "-c", line)
+		cmd.Dir, cmd.WaitDelay = c.dir, 10*time.Second
+		cmd.Env = append(slices.Concat(os.Environ(), c.env),
+			"SECURE=", "BALSA="+binary, "COMPOSE="+strings.Join(c.compose, " "))
+		out, err := cmd.CombinedOutput()
+		if err != nil || !strings.Contains(string(out), says) {
+			t.Fatalf("$ %s\n%s%v; want %q", line, out, err, says)
+		}
+	}
+	const (
+		up        = "deploy/compose/up.sh"
+		admin     = `"$BALSA" --client-config secure/client.properties `
+		anonymous = `"$BALSA" --brokers 127.0.0.1:$CLUSTER_KAFKA_1 `
+	)
+	sh(anonymous+"topic create orders && echo tea | "+anonymous+"produce orders", "")
+	sh("SECURE=1 "+up, "amqps://")
+	sh(up+" --profile scale", "stays secured")
+	sh(anonymous+"consume orders; echo exit $?", "exit 7")
+
+	sh("$COMPOSE --profile scale down && $COMPOSE up -d", "")
+	testkit.Until(t, "the broker refuses to start without security", func() bool {
+		log, _ := command(nil, "docker", "logs", c.container(c.Nodes[0]))
+		return strings.Contains(log, "was secured")
+	})
+	sh(up, "Starting broker 4")
+
+	sh(admin+"cluster decommission 4 --wait", "")
+	removal := fmt.Sprintf("docker rm --force %s-4 && docker volume rm %[1]s_broker-4", c.project)
+	sh("! "+up+" --profile scale", removal)
+	sh(removal, "")
+	sh("SECURE=0 "+up, "amqp://")
+	sh(anonymous+"consume orders", "tea")
 }

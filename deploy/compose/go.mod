@@ -3,6 +3,7 @@ module github.com/balsa-broker/balsa/deploy/compose
 go 1.26.0
 
 require (
+	github.com/balsa-broker/balsa v0.0.0
 	github.com/compose-spec/compose-go/v2 v2.16.2
 	go.yaml.in/yaml/v4 v4.0.0
 )
@@ -17,8 +18,9 @@ require (
 	github.com/santhosh-tekuri/jsonschema/v6 v6.0.1 // indirect
 	github.com/sirupsen/logrus v1.10.1 // indirect
 	github.com/xhit/go-str2duration/v2 v2.1.0 // indirect
-	go.yaml.in/yaml/v3 v3.0.6 // indirect
-	golang.org/x/sync v0.3.0 // indirect
-	golang.org/x/sys v0.13.0 // indirect
-	golang.org/x/text v0.14.0 // indirect
+	golang.org/x/sync v0.25.0 // indirect
+	golang.org/x/sys v0.51.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
 )
+
+replace github.com/balsa-broker/balsa => ../..
