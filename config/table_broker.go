@@ -43,6 +43,14 @@ var brokerSettings = []*Setting{
 	brokerRow("listeners", List, ReadOnly, "PLAINTEXT://127.0.0.1:9092", "The Kafka listeners, each as `NAME://host:port`.").
 		differs("PLAINTEXT://:9092", "By default, only local clients can connect.").with(listener()),
 	nullRow("advertised.listeners", List, ReadOnly, "The addresses that clients are given, one for each listener name. Defaults to the listeners' own addresses.").with(listener()),
+	brokerRow("balsa.advertise.mode", String, ReadOnly, AdvertiseFixed,
+		"What Kafka and RocketMQ clients receive for the advertised host 127.0.0.1. With `pod`, a client receives the "+
+			"IP address to which it connected. With `container`, only other containers on the same network do, and "+
+			"other clients receive balsa.published.ports. The container image sets this when it opens its default ports.").
+		with(oneOf(AdvertiseFixed, AdvertiseContainer, AdvertisePod)),
+	brokerRow("balsa.published.ports", List, PerBroker, "",
+		"Where the container's Kafka and RocketMQ gateway ports are published, if not at the same port of 127.0.0.1. "+
+			"It applies only if balsa.advertise.mode is `container`.").with(publishedPorts()),
 	brokerRow("listener.security.protocol.map", String, ReadOnly, "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL",
 		"The security protocol of each listener, as `NAME:PROTOCOL,...`: PLAINTEXT, SSL (TLS), SASL_PLAINTEXT "+
 			"(authentication) or SASL_SSL (both). If this setting or a key store is configured, every listener must "+

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/listener"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
@@ -20,6 +21,7 @@ type requestContext struct {
 	header    protocol.Header
 	clientID  string
 	listener  string // the listener that the client connected to
+	view      *listener.View
 	identity  auth.Identity
 	forwarded bool // sent by another broker
 	// release returns the request's frame and memory budget before a long wait. The handler must not keep anything that

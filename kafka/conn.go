@@ -346,7 +346,7 @@ func (k *conn) readRequest() (*request, error) {
 		return nil, err
 	}
 	r.ctx, r.waitCtx, r.clientID, r.listener = k.ctx, k.waitCtx, r.header.ClientID, k.listener
-	r.identity = k.identity
+	r.identity, r.view = k.identity, k.link.View
 	k.activity.request(r, size)
 	if hd.Key == protocol.Produce {
 		r.sender = &k.sender

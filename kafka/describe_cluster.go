@@ -78,7 +78,7 @@ func handleDescribeCluster(s *Server, r *requestContext, kreq kmsg.Request) (kms
 		}
 		for _, l := range b.Listeners {
 			if l.Name == r.listener {
-				rb.Host, rb.Port = l.Host, l.Port
+				rb.Host, rb.Port = r.view.HostPort(l.Host, l.Port)
 				resp.Brokers = append(resp.Brokers, rb)
 				break
 			}

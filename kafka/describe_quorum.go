@@ -42,6 +42,7 @@ func handleDescribeQuorum(s *Server, r *requestContext, req *kmsg.DescribeQuorum
 		n := kmsg.NewDescribeQuorumResponseNode()
 		n.NodeID = id
 		if e, ok := endpointOf(img.Brokers[id], r.listener); ok {
+			e = e.seenFrom(r.view)
 			n.Listeners = append(n.Listeners, kmsg.DescribeQuorumResponseNodeListener{Name: r.listener, Host: e.host, Port: uint16(e.port)})
 		}
 		resp.Nodes = append(resp.Nodes, n)

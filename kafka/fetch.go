@@ -73,7 +73,7 @@ func (k *conn) serveFetch(r *request) error {
 		s: k.s, k: k, req: req, version: r.header.Version, full: true,
 		deadline: r.start.Add(min(time.Duration(max(req.maxWaitMillis, 0))*time.Millisecond, maxFetchWait)),
 		maxBytes: int(min(max(req.maxBytes, 0), int32(k.s.config().FetchMaxBytes()))),
-		hints:    hintSet{s: k.s, listener: r.listener, on: r.header.Version >= 16},
+		hints:    hintSet{s: k.s, listener: r.listener, view: r.view, on: r.header.Version >= 16},
 	}
 	c.racks = c.version >= 11 && req.rack != "" && k.s.config().ReadFromFollowers()
 	defer c.close()

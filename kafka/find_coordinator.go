@@ -83,6 +83,7 @@ func (s *Server) lookForCoordinator(r *requestContext, kind int8, key string) km
 	if !ok {
 		return refuse(protocol.CoordinatorNotAvailable, "The coordinator does not have the listener that this client connected to.")
 	}
+	e = e.seenFrom(r.view)
 	out.NodeID, out.Host, out.Port = e.id, e.host, e.port
 	return out
 }

@@ -3,6 +3,7 @@ package kafka
 import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/listener"
 )
 
 // endpoint is a broker's address on the client's listener.
@@ -28,10 +29,17 @@ func endpointOf(b *meta.Broker, listener string) (endpoint, bool) {
 	return endpoint{}, false
 }
 
+// seenFrom returns the endpoint as one client reaches it.
+func (e endpoint) seenFrom(view *listener.View) endpoint {
+	e.host, e.port = view.HostPort(e.host, e.port)
+	return e
+}
+
 // hintSet collects the current leaders that a response reports to a client that asked the wrong broker (KIP-951).
 type hintSet struct {
 	s        *Server
 	listener string
+	view     *listener.View
 	on       bool // the request's version supports leader hints
 	brokers  []endpoint
 }
@@ -58,6 +66,6 @@ func (h *hintSet) add(t meta.TopicID, p int32) (cluster.Leader, bool) {
 	if !ok {
 		return cluster.Leader{}, false
 	}
-	h.brokers = append(h.brokers, e)
+	h.brokers = append(h.brokers, e.seenFrom(h.view))
 	return l, true
 }

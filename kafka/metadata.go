@@ -88,6 +88,7 @@ func handleMetadata(s *Server, r *requestContext, req *kmsg.MetadataRequest, res
 		resp.Brokers, resp.Topics = nil, nil
 		for _, id := range s.advertisedBrokers(img) {
 			if e, ok := endpointOf(img.Brokers[id], r.listener); ok {
+				e = e.seenFrom(r.view)
 				resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: id, Host: e.host, Port: e.port, Rack: e.rack})
 			}
 		}

@@ -330,7 +330,7 @@ func codecOf(name string) (codec int8, given bool) {
 func (k *conn) serveProduce(r *request) (reuse bool, err error) {
 	c := r.produce
 	resp := kmsg.ProduceResponse{Topics: make([]kmsg.ProduceResponseTopic, len(c.topics))}
-	hints := hintSet{s: k.s, listener: r.listener, on: r.header.Version >= 10}
+	hints := hintSet{s: k.s, listener: r.listener, view: r.view, on: r.header.Version >= 10}
 	partitions := make([]kmsg.ProduceResponseTopicPartition, len(c.parts))
 	failed := int16(0)
 	for i := range c.parts {

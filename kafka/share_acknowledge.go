@@ -53,7 +53,8 @@ type sharePart struct {
 }
 
 func newShareCall(s *Server, r *requestContext, renews bool) shareCall {
-	return shareCall{s: s, r: r, renews: renews, byKey: map[meta.PartitionKey]*sharePart{}, hints: hintSet{s: s, listener: r.listener, on: true}}
+	hints := hintSet{s: s, listener: r.listener, view: r.view, on: true}
+	return shareCall{s: s, r: r, renews: renews, byKey: map[meta.PartitionKey]*sharePart{}, hints: hints}
 }
 
 // admit validates and authorizes the group and member ids.

@@ -22,6 +22,8 @@ type Conn struct {
 	Identity auth.Identity
 	// Memory is the connection's share of the budget for partial input.
 	Memory *Account
+	// View translates advertised addresses for this client. It is usually nil.
+	View *View
 
 	ahead []byte        // read from Conn, and not yet returned by Read
 	login *pendingLogin // set until the client has authenticated

@@ -143,6 +143,7 @@ func (p *Port) serve(c *Conn) {
 	}
 	p.busy.Done()
 	if err == nil {
+		c.View = p.s.viewOf(c.Socket)
 		protocol.Serve(c)
 	}
 }

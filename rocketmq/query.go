@@ -106,7 +106,10 @@ func (s *Server) ownPartitions(ctx context.Context, c *conn, t *meta.Topic, rout
 	routed, first := map[int32]bool{}, false
 	for id, gateways := range s.gateways(ctx, s.liveBrokers()) {
 		for i, b := range route {
-			if slices.Contains(gateways, Gateway{c.nc.Listener, b.Address}) && s.node.Alive(id) {
+			inRoute := slices.ContainsFunc(gateways, func(g Gateway) bool {
+				return g.Listener == c.nc.Listener && c.nc.View.Address(g.Address) == b.Address
+			})
+			if inRoute && s.node.Alive(id) {
 				routed[id], first = true, first || (i == 0 && id == s.node.Self())
 			}
 		}

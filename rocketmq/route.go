@@ -86,10 +86,11 @@ func (s *Server) gatewayAddress(nc *listener.Conn) netip.AddrPort {
 		if g.Listener != nc.Listener {
 			continue
 		}
-		if advertised, err := netip.ParseAddrPort(g.Address); err == nil {
+		address := nc.View.Address(g.Address)
+		if advertised, err := netip.ParseAddrPort(address); err == nil {
 			return advertised
 		}
-		_, text, _ := net.SplitHostPort(g.Address)
+		_, text, _ := net.SplitHostPort(address)
 		port, _ := strconv.ParseUint(text, 10, 16)
 		return netip.AddrPortFrom(local.Addr(), uint16(port))
 	}
@@ -127,11 +128,11 @@ func (s *Server) brokersFor(ctx context.Context, c *conn) []wire.RouteBroker {
 	chosen := slices.MaxFunc(all, func(a, b candidate) int {
 		return cmp.Compare(weight(c.remote.Addr(), a.id), weight(c.remote.Addr(), b.id))
 	})
-	brokers := []wire.RouteBroker{{Name: brokerName, Address: chosen.address}}
+	brokers := []wire.RouteBroker{{Name: brokerName, Address: c.nc.View.Address(chosen.address)}}
 	for _, b := range all {
 		if b != chosen {
 			name := brokerName + "-" + strconv.Itoa(int(b.id))
-			brokers = append(brokers, wire.RouteBroker{Name: name, Address: b.address})
+			brokers = append(brokers, wire.RouteBroker{Name: name, Address: c.nc.View.Address(b.address)})
 		}
 	}
 	return brokers
