@@ -121,7 +121,7 @@ func throttled() (func(string) error, string) {
 }
 
 func listener() (func(string) error, string) {
-	re := regexp.MustCompile(`^[A-Za-z0-9_]+://(.*)$`)
+	re := regexp.MustCompile(`^[A-Za-z0-9_-]+://(.*)$`)
 	return func(v string) error {
 		m := re.FindStringSubmatch(v)
 		if m == nil {

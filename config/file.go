@@ -69,7 +69,7 @@ func loadFile(file []byte, out map[string]string) []error {
 		}
 	}
 	if isProperties {
-		dropControllerListeners(out)
+		DropControllerListeners(out)
 	}
 	return mistakes
 }
@@ -84,12 +84,9 @@ func (e fileEntry) putInto(out map[string]string) error {
 	if e.err != nil {
 		return e.err
 	}
-	name := e.name
-	if s := brokerByName[name]; s != nil && s.alias != "" {
-		name = s.alias
-	}
+	name := Canonical(e.name)
 	before, twice := out[name]
-	if err := put(out, e.name, e.value); err != nil {
+	if err := Put(out, e.name, e.value); err != nil {
 		return err
 	}
 	if twice && out[name] != before {
@@ -109,9 +106,9 @@ func joinMistakes(mistakes []error) error {
 	return errors.Join(mistakes...)
 }
 
-// dropControllerListeners removes the listeners of Kafka's controller, and their settings. Balsa's brokers talk to each other on their own ports,
+// DropControllerListeners removes the listeners of Kafka's controller, and their settings. Balsa's brokers talk to each other on their own ports,
 // and such a listener would otherwise serve clients, often without authentication.
-func dropControllerListeners(static map[string]string) {
+func DropControllerListeners(static map[string]string) {
 	for _, controller := range SplitList(strings.ToLower(static["controller.listener.names"])) {
 		for _, setting := range []string{"listeners", "advertised.listeners"} {
 			list := slices.DeleteFunc(SplitList(static[setting]), func(l string) bool { return strings.HasPrefix(strings.ToLower(l), controller+"://") })

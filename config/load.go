@@ -3,17 +3,8 @@ package config
 import (
 	"errors"
 	"fmt"
-	"regexp"
-	"slices"
 	"strings"
 )
-
-// reserved lists the BALSA_* variables that are not broker settings.
-var reserved = []string{"BALSA_BROKERS", "BALSA_CLIENT_CONFIG", "BALSA_CONFIG_FILE", "BALSA_OUTPUT", "BALSA_MEMORY_LIMIT", "BALSA_SECURE"}
-
-// serviceLink matches the variables that Kubernetes injects into pods for a Service named balsa (BALSA_SERVICE_HOST,
-// BALSA_PORT_9092_TCP, ...). They are not settings.
-var serviceLink = regexp.MustCompile(`^BALSA_([A-Z0-9_]+_)?(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?|PORT|PORT_[0-9]+_(TCP|UDP|SCTP)(_[A-Z]+)?)$`)
 
 // Load merges the static configuration. In increasing precedence, the sources are the file, the environment
 // (BALSA_NUM_PARTITIONS is num.partitions, BALSA_JOIN is balsa.join) and name=value pairs from the command line. The
@@ -24,14 +15,11 @@ func Load(file []byte, env, sets []string) (map[string]string, error) {
 	mistakes := loadFile(file, out)
 	for _, kv := range env {
 		key, value, ok := strings.Cut(kv, "=")
-		if !ok || !strings.HasPrefix(key, "BALSA_") || slices.Contains(reserved, key) || serviceLink.MatchString(key) {
+		name := SettingOf(key, value)
+		if !ok || name == "" {
 			continue
 		}
-		name := strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(key, "BALSA_")), "_", ".")
-		if brokerByName[name] == nil && brokerByName["balsa."+name] != nil {
-			name = "balsa." + name
-		}
-		if err := put(out, name, value); err != nil {
+		if err := Put(out, name, value); err != nil {
 			mistakes = append(mistakes, fmt.Errorf("environment variable %s: %w", key, err))
 		}
 	}
@@ -41,7 +29,7 @@ func Load(file []byte, env, sets []string) (map[string]string, error) {
 			mistakes = append(mistakes, fmt.Errorf("--set %s: %w: want name=value", kv, ErrInvalid))
 			continue
 		}
-		if err := put(out, strings.TrimSpace(name), value); err != nil {
+		if err := Put(out, strings.TrimSpace(name), value); err != nil {
 			mistakes = append(mistakes, fmt.Errorf("--set: %w", err))
 		}
 	}
@@ -51,9 +39,9 @@ func Load(file []byte, env, sets []string) (map[string]string, error) {
 	return out, nil
 }
 
-// put validates a setting and stores it under its canonical name. It keeps values that only older versions accepted,
+// Put validates a setting and stores it under its canonical name. It keeps values that only older versions accepted,
 // for NewBroker to handle.
-func put(out map[string]string, name, value string) error {
+func Put(out map[string]string, name, value string) error {
 	if _, _, ok := forListener(name); ok {
 		name = strings.ToLower(name) // listeners are often written in upper case
 	}

@@ -69,7 +69,7 @@ func TestCheckSecurity(t *testing.T) {
 		maps.Copy(static, c.more)
 		var err error
 		for name, value := range static {
-			err = errors.Join(err, put(map[string]string{}, name, value))
+			err = errors.Join(err, Put(map[string]string{}, name, value))
 		}
 		if err == nil {
 			if e := resolveBroker(static, nil, nil).checkSecurity(); e != nil {
