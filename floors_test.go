@@ -47,6 +47,7 @@ var floors = [][]string{
 	{"operations"}, // a client of the protocol servers
 	{"console"},
 	{"server"},
+	{"cli/container"},
 	{"cli/base", "balsatest"},
 	{"cli/recordio"},
 	{"cli/topic", "cli/records", "cli/queue", "cli/cluster", "cli/access", "cli/bench", "cli/serve", "cli/backup", "cli/mirror"}, // the commands

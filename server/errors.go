@@ -3,6 +3,8 @@ package server
 import (
 	"errors"
 	"fmt"
+	"io/fs"
+	"path/filepath"
 	"strings"
 	"syscall"
 
@@ -45,6 +47,19 @@ func listenError(flag, address string, err error) error {
 	return &SettingError{Flag: flag, Value: address, Problem: problem}
 }
 
+// dataDirError explains why the broker cannot write to its data directory.
+func dataDirError(dir string, err error) error {
+	file := dir
+	if pe, ok := errors.AsType[*fs.PathError](err); ok {
+		file, err = pe.Path, pe.Err
+	}
+	problem := "cannot write there: " + err.Error()
+	if errors.Is(err, fs.ErrPermission) {
+		problem += permissionAdvice(dir, file)
+	}
+	return &SettingError{Flag: "data-dir", Value: dir, Problem: problem}
+}
+
 // certificateError turns an error about a certificate file into a SettingError.
 func certificateError(err error) error {
 	if file, ok := errors.AsType[*auth.FileError](err); ok {
@@ -55,7 +70,10 @@ func certificateError(err error) error {
 
 // explainStart turns an error of cluster.Start into a SettingError, if a flag is the cause.
 func explainStart(err error, b *config.Broker) error {
+	file, isFile := errors.AsType[*fs.PathError](err)
 	switch {
+	case isFile && errors.Is(err, fs.ErrPermission) && strings.HasPrefix(file.Path, filepath.Clean(b.DataDir())):
+		return fmt.Errorf("%w%s", file, permissionAdvice(b.DataDir(), file.Path))
 	case errors.Is(err, datadir.ErrLocked):
 		return &SettingError{Flag: "data-dir", Value: b.DataDir(), Problem: "in use by another balsa process"}
 	case errors.Is(err, datadir.ErrWrongNode):

@@ -2,8 +2,6 @@ package server
 
 import (
 	"context"
-	"errors"
-	"io/fs"
 	"log/slog"
 	"os"
 	"runtime/debug"
@@ -44,22 +42,16 @@ func PrepareProcess(ctx context.Context, logger *slog.Logger, memory MemoryRange
 // checkDataDir creates the data directory and tests that it is writable, so that a wrong --data-dir gives one clear
 // error.
 func checkDataDir(dir string) error {
-	fail := func(err error) error {
-		if pe, ok := errors.AsType[*fs.PathError](err); ok {
-			err = pe.Err
-		}
-		return &SettingError{Flag: "data-dir", Value: dir, Problem: "cannot write there: " + err.Error()}
-	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return fail(err)
+		return dataDirError(dir, err)
 	}
 	f, err := os.CreateTemp(dir, ".writable-")
 	if err != nil {
-		return fail(err)
+		return dataDirError(dir, err)
 	}
 	_ = f.Close()
 	if err := os.Remove(f.Name()); err != nil {
-		return fail(err)
+		return dataDirError(dir, err)
 	}
 	return nil
 }

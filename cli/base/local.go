@@ -15,6 +15,7 @@ import (
 
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/auth/clientconf"
+	"github.com/balsa-broker/balsa/cli/container"
 	"github.com/balsa-broker/balsa/server"
 )
 
@@ -24,6 +25,9 @@ func FindSocket(dir string) (string, error) {
 	folders := []string{dir}
 	if dir == "" {
 		folders = []string{"balsa-data", "/var/lib/balsa"}
+		if container.Inside() {
+			folders = append(folders, container.RunningBrokers()...)
+		}
 	}
 	for _, f := range folders {
 		path := filepath.Join(f, server.LocalSocket)

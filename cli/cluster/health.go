@@ -9,20 +9,22 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/container"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 func HealthCommand() *cli.Command {
 	return &cli.Command{
 		Name: "health", Usage: "check whether a broker is ready",
-		Description: `Exits with 0 if the broker is ready, 6 if it is not, and 5 if it does not respond.
+		Description: `Exits with 0 if the broker is ready, 6 if it is not, and 5 if it does not respond. Without
+an address, it follows BALSA_HTTP_LISTEN and BALSA_CONFIG_FILE. In the container image, it finds the broker itself.
 
 Examples:
   balsa health
   balsa health --wait 30s
   balsa health --brokers broker-1:9092  # through the Kafka port`,
 		Flags: base.WithConnectFlags([]cli.Flag{
-			&cli.StringFlag{Name: "http", Value: "127.0.0.1:9644", Usage: "the broker's HTTP `ADDRESS`"},
+			&cli.StringFlag{Name: "http", DefaultText: localHTTP, Usage: "the broker's HTTP `ADDRESS`"},
 			&cli.StringFlag{
 				Name: "brokers", Aliases: []string{"b", "bootstrap-server"},
 				Usage: "use this Kafka `HOST:PORT` instead; it accepts no clients until the broker is ready",
@@ -36,7 +38,11 @@ Examples:
 			if err != nil {
 				return err
 			}
-			overHTTP, err := a.HTTPClient(c.String("http"))
+			address := c.String("http")
+			if !c.IsSet("http") {
+				address = configuredHTTP()
+			}
+			overHTTP, err := a.HTTPClient(address)
 			if err != nil {
 				return err
 			}
@@ -64,8 +70,14 @@ Examples:
 	}
 }
 
-// askHealth asks the broker at --brokers, or over HTTP.
+// askHealth asks the broker at --brokers, in this container, or over HTTP.
 func askHealth(c *cli.Context, a *base.Connector, client api.Client, path string) (string, error) {
+	if c.String("brokers") == "" && !c.IsSet("http") && container.Inside() {
+		// A broker has no socket while it starts, or if its file system supports none.
+		if answer, err := askContainer(c.Context, path); err == nil || base.ExitCode(err) == base.ExitUnhealthy {
+			return answer, err
+		}
+	}
 	if c.String("brokers") != "" && !c.IsSet("http") {
 		cl, err := a.Dial(c.Context, api.Timeout)
 		if err != nil {

@@ -81,7 +81,7 @@ func dev(c *cli.Context) error {
 		return err
 	}
 	d := newDevCluster(plan)
-	err = runDev(c, d)
+	err = spellingsOf(c, plan.given).explain(runDev(c, d))
 	if !c.IsSet("log-level") {
 		silenceWarnings(d.options())
 	}

@@ -65,7 +65,7 @@ func sendDevRequest(c *cli.Context) error {
 			return base.Usagef("dev %s: --%s applies only when the whole cluster starts", request.Action, name)
 		}
 	}
-	dir := c.String("data-dir")
+	dir := devDir(c)
 	conn, err := server.DialLocal(c.Context, filepath.Join(dir, devControlDir, server.LocalSocket))
 	if errors.Is(err, fs.ErrPermission) {
 		return base.Errorf(base.ExitFailed, "%s: permission denied; run the command as the user of balsa dev", dir)

@@ -16,6 +16,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/container"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/vfs"
@@ -30,10 +31,11 @@ type devPlan struct {
 	offset  int               // added to every default port
 	given   map[string]string // the settings from the file, the environment and the flags
 	log     io.Writer
+	openIn  *container.Container // nil unless the open defaults of the image apply
 }
 
 func newDevPlan(c *cli.Context) (*devPlan, error) {
-	p := &devPlan{dir: c.String("data-dir"), size: c.Int("nodes"), offset: c.Int("port-offset"), log: c.App.ErrWriter}
+	p := &devPlan{dir: devDir(c), size: c.Int("nodes"), offset: c.Int("port-offset"), log: c.App.ErrWriter}
 	if p.size < 1 || p.size > maxDevNodes {
 		return nil, base.Usagef("--nodes must be 1 to %d, not %d", maxDevNodes, p.size)
 	}
@@ -55,6 +57,9 @@ func newDevPlan(c *cli.Context) (*devPlan, error) {
 		p.warn("this cluster ran with --secure before, and now runs without it")
 	}
 	if err := p.readSettings(c); err != nil {
+		return nil, err
+	}
+	if err := p.inspectContainer(); err != nil {
 		return nil, err
 	}
 	if p.secured != "" {
@@ -162,6 +167,9 @@ func (p *devPlan) options(id int) (server.Options, error) {
 		if err := ApplySecureDefaults(p.secured, static); err != nil {
 			return server.Options{}, err
 		}
+	}
+	if p.openIn != nil {
+		p.openIn.OpenDev(static, p.given)
 	}
 	b, err := config.NewBroker(static)
 	if err != nil {

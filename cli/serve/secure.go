@@ -32,8 +32,8 @@ func secureFlag() cli.Flag {
 // take precedence.
 func ApplySecureDefaults(dir string, static map[string]string) error {
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-		return base.Usagef("--secure %s: there is no such directory; create it with balsa cert create %s --hosts HOST",
-			dir, dir)
+		return base.Usagef("%s: there is no such directory; create it with balsa cert create %s --hosts HOST",
+			secureSource(dir), dir)
 	}
 	in := func(name string) string { return filepath.Join(dir, name) }
 	for _, s := range [][2]string{
@@ -120,18 +120,20 @@ func ownCertificate(dir string, static map[string]string) (string, error) {
 	}
 	all, err := filepath.Glob(filepath.Join(dir, "*.pem"))
 	if err != nil {
-		return "", base.Usagef("--secure %s: %v", dir, err)
+		return "", base.Usagef("%s: %v", secureSource(dir), err)
 	}
 	switch len(all) {
 	case 0:
-		return "", base.Usagef("--secure %s: there is no certificate; create one with balsa cert create %s --hosts "+
-			"HOST", dir, dir)
+		return "", base.Usagef("%s: there is no certificate; create one with balsa cert create %s --hosts "+
+			"HOST", secureSource(dir), dir)
 	case 1:
 		return all[0], nil
 	}
-	return "", base.Usagef("--secure %s: no certificate matches this broker; give its host with --cluster-advertise "+
-		"HOST:PORT, or its file with --set ssl.keystore.location=%s", dir, all[0])
+	return "", base.Usagef("%s: no certificate matches this broker; give its host with --cluster-advertise "+
+		"HOST:PORT, or its file with --set ssl.keystore.location=%s", secureSource(dir), all[0])
 }
+
+func secureSource(dir string) string { return flagOrVariable("secure", dir) + " " + dir }
 
 func hostOf(address string) string {
 	host, _, _ := net.SplitHostPort(address)

@@ -73,19 +73,17 @@ Examples:
 	}
 }
 
-// loadServe builds validated broker options from the flags, environment and file. The options have no logger yet.
-func loadServe(c *cli.Context) (server.Options, error) {
-	b, err := loadSettings(c)
+// loadServe is like loadSettings, but also checks that the addresses can be connected to.
+func loadServe(c *cli.Context) (settings, error) {
+	s, err := loadSettings(c)
 	if err != nil {
-		return server.Options{}, err
+		return s, err
 	}
-	if err := checkPreviousSecurity(c.String("previous-security"), b); err != nil {
-		return server.Options{}, err
+	if err := checkPreviousSecurity(c.String("previous-security"), s.Broker); err != nil {
+		return s, err
 	}
-	o := serverOptions(b)
-	o.Pprof = o.Pprof || c.Bool("pprof")
-	_, err = server.AddressesOf(b)
-	return o, err
+	_, err = server.AddressesOf(s.Broker)
+	return s, s.explain(err)
 }
 
 func serverOptions(b *config.Broker) server.Options {
@@ -96,11 +94,19 @@ func serve(c *cli.Context) error {
 	if err := checkPlatform(runtime.GOOS); err != nil {
 		return err
 	}
-	o, err := loadServe(c)
+	s, err := loadServe(c)
 	if err != nil {
 		return err
 	}
+	o := serverOptions(s.Broker)
+	o.Pprof = o.Pprof || c.Bool("pprof")
 	o.Logger, o.Tail = server.NewLogger(o.Config, c.App.ErrWriter)
+	s.notes.Log(c.Context, o.Logger)
+	return s.explain(runBroker(c, o))
+}
+
+// runBroker runs a broker until it fails or the process receives a signal.
+func runBroker(c *cli.Context, o server.Options) error {
 	if err := prepareProcess(c, o.Logger, 1); err != nil {
 		return err
 	}
@@ -213,7 +219,7 @@ func prepareProcess(c *cli.Context, logger *slog.Logger, brokers int) error {
 	case given != "":
 		limit, err := parseSize(given)
 		if err != nil {
-			return base.Usagef("--memory-limit: %v", err)
+			return base.Usagef("%s: %v", flagOrVariable("memory-limit", given), err)
 		}
 		memory = server.MemoryRange{Min: limit, Max: limit}
 	case os.Getenv("GOMEMLIMIT") == "": // Otherwise the Go runtime has already applied it.

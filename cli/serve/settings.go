@@ -3,6 +3,7 @@ package serve
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/container"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/text"
 	"github.com/balsa-broker/balsa/server"
@@ -44,28 +46,49 @@ func configFlags() []cli.Flag {
 	}
 }
 
-// loadSettings merges the file, the environment, --set and the shorthand flags. Later sources take precedence.
-func loadSettings(c *cli.Context) (*config.Broker, error) {
-	static, err := staticSettings(c)
-	if err != nil {
-		return nil, err
-	}
-	b, err := config.NewBroker(static)
-	if err != nil {
-		return nil, base.Usagef("%v", err)
-	}
-	return b, nil
+// settings is the static configuration of one broker, and where it came from.
+type settings struct {
+	*config.Broker
+	spellings
+	notes container.Notes
 }
 
+// loadSettings adds the defaults of the container image to staticSettings, and checks the combination.
+func loadSettings(c *cli.Context) (settings, error) {
+	static, err := staticSettings(c)
+	if err != nil {
+		return settings{}, err
+	}
+	s := settings{spellings: spellingsOf(c, static)}
+	if container.Inside() {
+		image, err := container.Inspect()
+		if err == nil {
+			// The other commands may run beside the broker, which then has the ports.
+			free := func(address string) bool { return c.Command.Name != "serve" || portIsFree(address) }
+			err = image.Apply(static, free)
+		}
+		if err != nil {
+			return settings{}, base.Usagef("%v", err)
+		}
+		maps.Copy(s.spellings, image.Variables)
+		s.notes = image.Notes
+	}
+	if s.Broker, err = config.NewBroker(static); err != nil {
+		return settings{}, s.explain(base.Usagef("%v", err))
+	}
+	return s, nil
+}
+
+// staticSettings merges the file, the environment, --set and the shorthand flags. Later sources take precedence.
 func staticSettings(c *cli.Context) (map[string]string, error) {
 	var file []byte
 	if name := c.String("config-file"); name != "" {
 		var err error
 		if file, err = os.ReadFile(name); err != nil {
-			return nil, base.Usagef("--config-file: %v", err)
+			return nil, base.Usagef("%s: %v", flagOrVariable("config-file", name), err)
 		}
 		if file, err = text.Document(file); err != nil {
-			return nil, base.Usagef("--config-file %s: %v", name, err)
+			return nil, base.Usagef("%s %s: %v", flagOrVariable("config-file", name), name, err)
 		}
 	}
 	secured := ""
@@ -150,21 +173,24 @@ Examples:
 				if err != nil {
 					return err
 				}
-				mistakes, unread := server.CheckFiles(s.Config)
-				for _, ignored := range s.Config.Ignored() {
+				mistakes, unread := server.CheckFiles(s.Broker)
+				for _, ignored := range s.Ignored() {
 					mistakes = append(mistakes, ignored)
 				}
 				if len(mistakes) > 0 {
-					return base.Usagef("%v", errors.Join(mistakes...))
+					return s.explain(base.Usagef("%v", errors.Join(mistakes...)))
+				}
+				for _, note := range s.notes {
+					fmt.Fprintln(c.App.ErrWriter, note.Text)
 				}
 				for _, err := range unread {
 					fmt.Fprintln(c.App.ErrWriter, "not checked:", err)
 				}
-				for _, name := range s.Config.Unused() {
+				for _, name := range s.Unused() {
 					fmt.Fprintf(c.App.ErrWriter, "%s is one of Kafka's settings that have no effect in Balsa\n", name)
 				}
-				for _, warning := range server.LoopbackNames(c.Context, s.Config, net.DefaultResolver.LookupNetIP) {
-					fmt.Fprintln(c.App.ErrWriter, warning)
+				for _, warning := range server.LoopbackNames(c.Context, s.Broker, net.DefaultResolver.LookupNetIP) {
+					fmt.Fprintln(c.App.ErrWriter, s.respell(warning))
 				}
 				fmt.Fprintln(c.App.Writer, "sound") // scripts check for this exact word
 				return nil
@@ -187,7 +213,7 @@ Examples:
 }
 
 func configShow(c *cli.Context) error {
-	b, err := loadSettings(c)
+	s, err := loadSettings(c)
 	if err != nil {
 		return err
 	}
@@ -199,7 +225,7 @@ func configShow(c *cli.Context) error {
 		Doc     string  `json:"doc"`
 	}
 	rows, table := []row{}, [][]string{}
-	for _, e := range config.DescribeBroker(b) {
+	for _, e := range config.DescribeBroker(s.Broker) {
 		r := row{Name: e.Name, Value: &e.Value, Type: e.Type.String(), Default: e.Source == config.SourceDefault, Doc: e.Doc}
 		if (r.Default && !c.Bool("all")) || !e.Listed() {
 			continue

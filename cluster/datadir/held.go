@@ -58,7 +58,7 @@ func (h *Held) Check(fsys vfs.FS) error {
 	if errors.Is(err, os.ErrClosed) {
 		return nil // the lock was released
 	}
-	if there, err := os.Stat(filepath.Join(h.dir, lockFile)); err == nil && ours != nil && !os.SameFile(ours, there) {
+	if there, err := os.Stat(filepath.Join(h.dir, LockFile)); err == nil && ours != nil && !os.SameFile(ours, there) {
 		return fmt.Errorf("%w: %s was replaced while the broker ran", ErrGone, h.dir)
 	}
 	for _, name := range []string{MetaFile, MetaCopy} {

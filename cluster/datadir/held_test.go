@@ -16,7 +16,7 @@ func TestFolderOfARunningBrokerIsGone(t *testing.T) {
 	}{
 		"nothing happens":        {func(string) error { return nil }, false},
 		"the identity is stored": {func(dir string) error { return (&Identity{Format: 1, NodeID: 1, Incarnation: 5}).Save(vfs.OS(), dir) }, false},
-		"the lock is deleted":    {func(dir string) error { return os.Remove(filepath.Join(dir, lockFile)) }, false},
+		"the lock is deleted":    {func(dir string) error { return os.Remove(filepath.Join(dir, LockFile)) }, false},
 		"the folder is deleted":  {os.RemoveAll, true},
 		"the folder is moved":    {func(dir string) error { return os.Rename(dir, dir+".old") }, true},
 		"a backup is put in its place": {func(dir string) error {
@@ -26,7 +26,7 @@ func TestFolderOfARunningBrokerIsGone(t *testing.T) {
 		"a backup is copied into it": {func(dir string) error {
 			backup := dir + ".backup"
 			err := os.CopyFS(backup, os.DirFS(dir))
-			for _, name := range []string{MetaFile, MetaCopy, lockFile} {
+			for _, name := range []string{MetaFile, MetaCopy, LockFile} {
 				err = errors.Join(err, os.Remove(filepath.Join(dir, name)))
 			}
 			return errors.Join(err, os.CopyFS(dir, os.DirFS(backup)))

@@ -29,7 +29,7 @@ import (
 const (
 	MetaFile       = "balsa.meta"
 	MetaCopy       = "balsa.meta.copy"
-	lockFile       = "balsa.lock"
+	LockFile       = "balsa.lock"
 	PeersFile      = "peers.json"
 	ControllerDir  = "controller"
 	VotesFile      = "votes.db"

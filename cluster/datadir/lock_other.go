@@ -13,7 +13,7 @@ import (
 // Lock locks the data directory for this process. It first removes a lock file that a crash may have left. On Windows
 // that fails while another process has the file open.
 func Lock(dir string) (*Held, error) {
-	name := filepath.Join(dir, lockFile)
+	name := filepath.Join(dir, LockFile)
 	if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%w: %s", ErrLocked, dir)
 	}

@@ -15,7 +15,7 @@ import (
 
 // Lock locks the data directory for this process. The operating system releases the lock when the process ends.
 func Lock(dir string) (*Held, error) {
-	name := filepath.Join(dir, lockFile)
+	name := filepath.Join(dir, LockFile)
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o644) //nolint:forbidigo // a lock is no data: it never goes through the seam
 	if err != nil {
 		return nil, fmt.Errorf("cluster: locking %s: %w", dir, err)

@@ -1,0 +1,124 @@
+// Package container provides the defaults of the container image: open ports, the data directory, and the variables of
+// Kafka's images. docs/image.md has the rules, and docs/design/image.md the reasons.
+package container
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/containernet"
+)
+
+// modeVariable is set in the image, to one of the following values.
+const modeVariable = "BALSA_CONTAINER_DEFAULTS"
+
+const (
+	modeAuto   = "auto"
+	modeOpen   = "open"
+	modeClosed = "closed"
+)
+
+// Container is the container in which this process runs. It is not safe for concurrent use.
+type Container struct {
+	// Notes explain the defaults that were chosen so far.
+	Notes Notes
+	// Variables maps each setting that came from one of Kafka's variables to that variable.
+	Variables map[string]string
+
+	mode       string
+	env        map[string]string
+	root       fs.FS
+	workingDir string
+	hostname   string
+	shared     error // why the network may not be the container's own
+}
+
+// Inside reports whether this process runs in the image.
+func Inside() bool { return os.Getenv(modeVariable) != "" }
+
+// Inspect examines the container. The process must be Inside.
+func Inspect() (*Container, error) {
+	c := &Container{env: map[string]string{}, root: os.DirFS("/"), shared: containernet.CheckOwn()}
+	for _, entry := range os.Environ() {
+		name, value, _ := strings.Cut(entry, "=")
+		c.env[name] = strings.TrimSpace(value)
+	}
+	c.mode = c.env[modeVariable]
+	if c.mode != modeAuto && c.mode != modeOpen && c.mode != modeClosed {
+		return nil, fmt.Errorf("%s must be auto, open or closed, not %.40q", modeVariable, c.mode)
+	}
+	var err error
+	if c.workingDir, err = os.Getwd(); err != nil {
+		return nil, err
+	}
+	c.hostname, err = os.Hostname()
+	return c, err
+}
+
+// Apply adds the defaults of a single broker to the settings that the user gave. The function free reports whether an
+// address can be opened.
+func (c *Container) Apply(static map[string]string, free func(address string) bool) error {
+	own := c.spelled(cmp.Or(firstSetting(static, isAddress), firstSetting(static, isSecurity)))
+	if c.mode == modeClosed {
+		own = modeVariable + "=" + modeClosed
+	}
+	kafka := kafkaSettings{}
+	if own != "" {
+		c.IgnoreKafka(own + " is set")
+	} else if err := c.readKafka(kafka); err != nil {
+		return err
+	}
+	static["log.dirs"] = c.dataDir(static["log.dirs"], own == "")
+	if dir := c.env["BALSA_LOG_DIRS"]; dir != "" && dir != static["log.dirs"] {
+		c.notef(slog.LevelWarn, "the command overrides BALSA_LOG_DIRS; to use the variable, give only the command serve")
+	}
+	for name, value := range kafka {
+		if _, set := static[name]; set {
+			delete(c.Variables, name)
+		} else {
+			static[name] = value
+		}
+	}
+	if c.MayOpen(static) {
+		c.openDefaults(static, free)
+	}
+	return nil
+}
+
+// Note is a message for the broker's log, which does not exist yet when the defaults are chosen.
+type Note struct {
+	Level slog.Level
+	Text  string
+}
+
+// Notes is a list of notes in the order in which they were made.
+type Notes []Note
+
+// Log writes the notes to a log.
+func (notes Notes) Log(ctx context.Context, logger *slog.Logger) {
+	for _, n := range notes {
+		logger.Log(ctx, n.Level, "container defaults", "note", n.Text)
+	}
+}
+
+func (c *Container) notef(level slog.Level, format string, args ...any) {
+	c.Notes = append(c.Notes, Note{level, fmt.Sprintf(format, args...)})
+}
+
+// spelled returns the name under which the user gave a setting.
+func (c *Container) spelled(setting string) string {
+	for _, name := range slices.Sorted(maps.Keys(c.env)) {
+		if setting != "" && config.SettingOf(name, c.env[name]) == setting {
+			return name
+		}
+	}
+	return cmp.Or(c.Variables[setting], setting)
+}

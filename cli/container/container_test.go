@@ -1,0 +1,182 @@
+package container
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"github.com/balsa-broker/balsa/config"
+)
+
+// scenario describes a container. Its lists are separated by white space.
+type scenario struct {
+	env, own      string // variables, and the user's own settings
+	files, mounts string // a file is PATH or PATH=CONTENT
+	hostNetwork   bool
+	taken         string // an address that is in use
+
+	want, says string // effective settings, and a part of the notes
+	refused    string // a part of the error
+}
+
+func pairs(list string) map[string]string {
+	all := map[string]string{}
+	for pair := range strings.FieldsSeq(list) {
+		name, value, _ := strings.Cut(pair, "=")
+		all[name] = value
+	}
+	return all
+}
+
+func (s scenario) run(t *testing.T) {
+	mounts := &fstest.MapFile{}
+	for point := range pairs("/ " + s.mounts) {
+		mounts.Data = fmt.Appendf(mounts.Data, "/dev/sda %s ext4 rw 0 0\n", point)
+	}
+	root := fstest.MapFS{"proc/self/mounts": mounts}
+	for file, content := range pairs(s.files) {
+		root[file[1:]] = &fstest.MapFile{Data: []byte(content)}
+	}
+	c := &Container{env: pairs(s.env), root: root, workingDir: "/", hostname: "box"}
+	c.mode = cmp.Or(c.env[modeVariable], modeAuto)
+	if s.hostNetwork {
+		c.shared = errors.New("the network is shared")
+	}
+	static := pairs(s.own)
+	var b *config.Broker
+	err := c.Apply(static, func(address string) bool { return address != s.taken })
+	if err == nil {
+		b, err = config.NewBroker(static)
+	}
+	if (err != nil) != (s.refused != "") || !strings.Contains(fmt.Sprint(err), s.refused) {
+		t.Fatalf("the error is %v, want %q", err, s.refused)
+	}
+	for name, want := range pairs(s.want) {
+		if got, _ := b.Get(name); got != want {
+			t.Errorf("%s is %q, want %q", name, got, want)
+		}
+	}
+	if !strings.Contains(fmt.Sprint(c.Notes), s.says) {
+		t.Errorf("%q is missing from %v", s.says, c.Notes)
+	}
+}
+
+const (
+	othersClosed = ` balsa.amqp.listen=127.0.0.1:5672 balsa.rocketmq.listen=127.0.0.1:9876
+		balsa.http.listen=127.0.0.1:9644 `
+	allClosed = " listeners=PLAINTEXT://127.0.0.1:9092 balsa.advertise.mode=fixed" + othersClosed
+	allOpen   = " listeners=PLAINTEXT://0.0.0.0:9092 balsa.http.listen=0.0.0.0:9644 balsa.gossip.listen=127.0.0.1:9193 "
+	forceOpen = modeVariable + "=open "
+)
+
+func TestPortsOpenOnlyIfNothingIsConfigured(t *testing.T) {
+	for name, s := range map[string]scenario{
+		"nothing":         {own: "num.partitions=3", want: allOpen, says: "opened"},
+		"host network":    {hostNetwork: true, want: allClosed, says: "shared"},
+		"closed":          {env: modeVariable + "=closed KAFKA_LISTENERS=A://:1", want: allClosed},
+		"forced":          {env: forceOpen, hostNetwork: true, want: allOpen},
+		"forced, secured": {env: forceOpen, own: "super.users=User:a", want: allClosed},
+		"forced, in part": {env: forceOpen, own: "balsa.amqp.listen=", want: allOpen + "balsa.amqp.listen="},
+		"port in use":     {taken: ":5672", want: allOpen + "balsa.amqp.listen=127.0.0.1:5672"},
+		"pod": {
+			env:  "KUBERNETES_SERVICE_HOST=a KAFKA_PORT=tcp://a:1 KAFKA_SASL_SERVICE_HOST=a KAFKA_SERVICE_PORT_TLS=1",
+			want: allOpen + "balsa.advertise.mode=pod",
+		},
+	} {
+		t.Run(name, s.run)
+	}
+	for own := range strings.FieldsSeq(`listeners=PLAINTEXT://127.0.0.1:9092 advertised.listeners=PLAINTEXT://a:1
+		balsa.http.listen=127.0.0.1:9644 balsa.cluster.listen=a:1 balsa.join=a:1 balsa.rocketmq.gateway.port=1
+		balsa.first.users.location=a ssl.keystore.location=a balsa.console.anonymous.access=loopback
+		balsa.gossip.keys.location=a authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer`) {
+		t.Run(own, scenario{
+			own: own, env: "KAFKA_LISTENERS=PLAINTEXT://:1 KAFKA_NUM_PARTITIONS=3",
+			want: allClosed + "num.partitions=1", says: "Kafka's variables are ignored",
+		}.run)
+	}
+}
+
+func TestSingleKafkaBrokers(t *testing.T) {
+	for name, s := range map[string]scenario{
+		"no listeners": {
+			env:  "KAFKA_NUM_PARTITIONS=3 KAFKA_BROKER_RACK=a KAFKA_HEAP_OPTS=-Xmx1G KAFKA_NODE_ID=",
+			own:  "broker.rack=b",
+			want: allOpen + "num.partitions=3 broker.rack=b", says: "ignored: KAFKA_HEAP_OPTS",
+		},
+		"loopback": {
+			env:  "KAFKA_LISTENERS=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
+			want: "listeners=PLAINTEXT://localhost:9092 advertised.listeners=PLAINTEXT://localhost:9092" + othersClosed,
+		},
+		"Bitnami": {
+			env: `KAFKA_CFG_NODE_ID=0 KAFKA_CFG_PROCESS_ROLES=controller,broker
+				KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@k:9093
+				KAFKA_CFG_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093
+				KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://:9092`,
+			want: "node.id=0 advertised.listeners=PLAINTEXT://127.0.0.1:9092 balsa.advertise.mode=container",
+		},
+		"Confluent": {
+			env: forceOpen + `KAFKA_BROKER_ID=1 KAFKA_ZOOKEEPER_CONNECT=z:2181
+				KAFKA_ADVERTISED_LISTENERS=in://k:1,OUT-2://h:2
+				KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=IN:PLAINTEXT,OUT-2:PLAINTEXT,SSL:SSL`,
+			want: "listeners=IN://:1,OUT-2://:2 balsa.http.listen=0.0.0.0:9644", says: "single broker",
+		},
+		"host network": {
+			env: "KAFKA_ADVERTISED_LISTENERS=A://localhost:1", hostNetwork: true, want: "listeners=A://localhost:1",
+		},
+		"file":      {files: kafkaFiles[0] + "=\ufefflisteners=A://:1", want: "listeners=A://:1" + othersClosed},
+		"bad value": {env: "KAFKA_NUM_PARTITIONS=many", refused: "KAFKA_NUM_PARTITIONS"},
+	} {
+		t.Run(name, s.run)
+	}
+}
+
+func TestKafkaClustersAreRefused(t *testing.T) {
+	for _, env := range []string{
+		"KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:1,2@b:1", "KAFKA_CFG_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=a:1,b:1",
+		"KAFKA_PROCESS_ROLES=broker", "KAFKA_PROCESS_ROLES=controller", "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3",
+		"KAFKA_NODE_ID=2 KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:1", "KAFKA_BROKER_ID=2 KAFKA_ZOOKEEPER_CONNECT=z:1",
+	} {
+		t.Run(env, scenario{env: env, refused: strings.Fields(env)[0] + " describes a cluster"}.run)
+	}
+}
+
+func TestKafkaSecurityIsNeverDroppedSilently(t *testing.T) {
+	for _, s := range []scenario{
+		{env: "KAFKA_ADVERTISED_LISTENERS=SASL_PLAINTEXT://a:1", refused: "requires SASL"},
+		{env: "KAFKA_LISTENERS=a://:1 KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=A:sasl_ssl", refused: "requires SASL"},
+		{files: kafkaFiles[0] + "=listeners=SASL_SSL://:1", refused: "requires SASL"},
+		{env: "KAFKA_LISTENERS=SSL://:1 KAFKA_SSL_KEYSTORE_FILENAME=a.jks", refused: "needs a certificate"},
+		{env: "KAFKA_CFG_LISTENERS=CLIENT://:1 KAFKA_CLIENT_USERS=a", refused: "has no protocol"},
+		{env: "KAFKA_LISTENER_NAME_A_B_SSL_CLIENT_AUTH=required", refused: "KAFKA_LISTENER_NAME_A_B"},
+		{env: "KAFKA_AUTHORIZER_CLASS_NAME=kafka.security.authorizer.AclAuthorizer", refused: "the only authorizer"},
+		{env: "KAFKA_OPTS=-Djava.security.auth.login.config=a", want: allClosed, says: "KAFKA_OPTS configures security"},
+		{env: forceOpen + "KAFKA_CLIENT_PASSWORDS=a", want: allClosed},
+		{env: "KAFKA_LISTENERS=PLAINTEXT://:1 KAFKA_CLIENT_USERS=a", says: "no authentication despite"},
+		{env: "KAFKA_LISTENERS=SSL://:1 KAFKA_SSL_KEYSTORE_LOCATION=a", want: "advertised.listeners=SSL://box:1"},
+	} {
+		t.Run(s.env, s.run)
+	}
+}
+
+func TestExistingDataIsFound(t *testing.T) {
+	const inVolume, kafka = "log.dirs=" + volume, "/var/lib/kafka/data"
+	for name, s := range map[string]scenario{
+		"new":             {mounts: "/tmp", want: inVolume},
+		"given":           {own: "log.dirs=/data", files: volume + "/balsa.meta", want: "log.dirs=/data"},
+		"old default":     {files: "/balsa-data/balsa.meta", want: "log.dirs=./balsa-data"},
+		"default command": {own: inVolume, files: "/balsa-data/balsa.meta", want: inVolume},
+		"not mounted":     {env: "KAFKA_LOG_DIRS=/data", want: inVolume},
+		"mounted":         {own: inVolume, env: "KAFKA_LOG_DIRS=/a/b", mounts: "/a", want: "log.dirs=/a/b/balsa"},
+		"volume first":    {mounts: kafka, files: volume + "/balsa.meta", want: inVolume},
+		"own listeners":   {own: "listeners=A://a:1", mounts: kafka, want: inVolume},
+		"own listeners later": {
+			own: "listeners=A://a:1", mounts: kafka, files: kafka + "/balsa/balsa.meta",
+			want: "log.dirs=" + kafka + "/balsa",
+		},
+	} {
+		t.Run(name, s.run)
+	}
+}

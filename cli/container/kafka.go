@@ -1,0 +1,137 @@
+package container
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/text"
+)
+
+// kafkaFiles are the places at which users of Kafka's images mount their settings.
+var kafkaFiles = []string{
+	"/mnt/shared/config/server.properties", "/opt/kafka/config/server.properties", "/etc/kafka/server.properties",
+	"/bitnami/kafka/config/server.properties",
+}
+
+// kafkaSpelling turns the name of a variable into that of a setting, as Kafka's images do.
+var kafkaSpelling = strings.NewReplacer("___", "-", "__", "_", "_", ".")
+
+// kafkaVariable is a variable for one of Kafka's images. Its setting may not exist.
+type kafkaVariable struct{ name, setting, value string }
+
+// kafkaVariables returns the variables for Kafka's images, sorted by name.
+func (c *Container) kafkaVariables() (all []kafkaVariable) {
+	for _, name := range slices.Sorted(maps.Keys(c.env)) {
+		rest, prefixed := strings.CutPrefix(name, "KAFKA_")
+		if (!prefixed && name != "CLUSTER_ID") || c.env[name] == "" || config.IsServiceLink(name) {
+			continue
+		}
+		setting := config.Canonical(kafkaSpelling.Replace(strings.ToLower(strings.TrimPrefix(rest, "CFG_"))))
+		if setting == "create.topics" {
+			setting = config.CreateTopics
+		}
+		all = append(all, kafkaVariable{name, setting, c.env[name]})
+	}
+	return all
+}
+
+// kafkaSecurity returns the first of Kafka's variables that asks for security, or "".
+func (c *Container) kafkaSecurity() string {
+	for _, v := range c.kafkaVariables() {
+		if isSecurity(v.setting, v.value) {
+			return v.name
+		}
+	}
+	return ""
+}
+
+// IgnoreKafka notes that Kafka's variables have no effect, if there are any.
+func (c *Container) IgnoreKafka(reason string) {
+	var names []string
+	for _, v := range c.kafkaVariables() {
+		names = append(names, v.name)
+	}
+	if len(names) > 0 {
+		c.notef(slog.LevelWarn, "Kafka's variables are ignored, because %s: %s", reason, strings.Join(names, " "))
+	}
+}
+
+// readKafka puts the settings that were meant for one of Kafka's images into k, and adapts them to Balsa.
+func (c *Container) readKafka(k kafkaSettings) error {
+	if err := errors.Join(c.readKafkaFile(k), c.readKafkaVariables(k)); err != nil {
+		return err
+	}
+	if name := k.clusterSetting(c.zooKeeper() != ""); name != "" {
+		return fmt.Errorf("%s=%s describes a cluster of several nodes, but Kafka's settings can only start a single "+
+			"broker. Remove it, or configure a cluster with BALSA_JOIN and BALSA_BOOTSTRAP_EXPECT",
+			c.spelled(name), k[name])
+	}
+	if name := c.zooKeeper(); name != "" {
+		c.notef(slog.LevelWarn, "this is a single broker: it does not join others through %s", name)
+	}
+	return c.adaptListeners(k)
+}
+
+// zooKeeper returns the variable that connects the broker to ZooKeeper, or "".
+func (c *Container) zooKeeper() string {
+	for _, v := range c.kafkaVariables() {
+		if v.setting == "zookeeper.connect" {
+			return v.name
+		}
+	}
+	return ""
+}
+
+func (c *Container) readKafkaFile(k kafkaSettings) error {
+	i := slices.IndexFunc(kafkaFiles, c.exists)
+	if i < 0 {
+		return nil
+	}
+	file, err := fs.ReadFile(c.root, kafkaFiles[i][1:])
+	if err == nil {
+		file, err = text.Document(file)
+	}
+	var settings map[string]string
+	if err == nil {
+		settings, err = config.Load(file, nil, nil)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", kafkaFiles[i], err)
+	}
+	maps.Copy(k, settings)
+	c.notef(slog.LevelInfo, "read Kafka's settings from %s", kafkaFiles[i])
+	return nil
+}
+
+func (c *Container) readKafkaVariables(k kafkaSettings) error {
+	c.Variables = map[string]string{}
+	var used, ignored []string
+	var mistakes []error
+	for _, v := range c.kafkaVariables() {
+		// Without one of its own security settings, a listener might admit more clients than it should.
+		essential := strings.HasPrefix(v.setting, "listener.name.") && isSecurity(v.setting, v.value)
+		if config.Lookup(config.ScopeBroker, v.setting) == nil && !essential {
+			ignored = append(ignored, v.name)
+			continue
+		}
+		if err := config.Put(k, v.setting, v.value); err != nil {
+			mistakes = append(mistakes, fmt.Errorf("environment variable %s: %w", v.name, err))
+		}
+		c.Variables[v.setting] = v.name
+		used = append(used, v.name)
+	}
+	if len(used) > 0 {
+		c.notef(slog.LevelInfo, "read Kafka's variables: %s. If the service has a health check for Kafka, delete it, "+
+			"because this image has its own and no shell", strings.Join(used, " "))
+	}
+	if len(ignored) > 0 {
+		c.notef(slog.LevelWarn, "these variables are no settings, and are ignored: %s", strings.Join(ignored, " "))
+	}
+	return errors.Join(mistakes...)
+}

@@ -1,0 +1,149 @@
+package container
+
+import (
+	"cmp"
+	"log/slog"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/balsa-broker/balsa/config"
+)
+
+const (
+	listeners           = "listeners"
+	advertisedListeners = "advertised.listeners"
+	protocolMap         = "listener.security.protocol.map"
+	anonymousAccess     = "balsa.console.anonymous.access"
+)
+
+var (
+	addressName = regexp.MustCompile(`^((advertised\.)?listeners|balsa\.(join|.*\.(listen|advertise|gateway\.port)))$`)
+	// securityName also matches names that only Kafka's images have, such as ssl.keystore.filename and client.users.
+	securityName = regexp.MustCompile(
+		`(^|\.)(ssl|tls|sasl|jaas|security|authorizer|acl|users|passwords?|gossip\.keys|anonymous)(\.|$)`)
+	securityValue = regexp.MustCompile(`(?i)SSL|SASL`)
+)
+
+func isAddress(name, _ string) bool { return name == protocolMap || addressName.MatchString(name) }
+
+// isSecurity reports whether a setting shows that the user wants to restrict access, even if it does not achieve that.
+func isSecurity(name, value string) bool {
+	switch name {
+	case listeners, "balsa.amqp.listen", "balsa.rocketmq.listen":
+		return securityValue.MatchString(value)
+	case protocolMap:
+		return slices.ContainsFunc(config.SplitList(value), func(entry string) bool {
+			listener, protocol, _ := strings.Cut(entry, ":")
+			return listener != protocol && securityValue.MatchString(protocol) // SSL:SSL only repeats the default.
+		})
+	case anonymousAccess:
+		return value != config.ConsoleEverywhere
+	case "opts": // KAFKA_OPTS
+		return strings.Contains(value, "java.security.auth.login.config")
+	}
+	return securityName.MatchString(name) && value != "" && !strings.EqualFold(value, "plaintext")
+}
+
+// firstSetting returns the name of the first setting that matches, or "".
+func firstSetting(settings map[string]string, match func(name, value string) bool) string {
+	for _, name := range slices.Sorted(maps.Keys(settings)) {
+		if match(name, settings[name]) {
+			return name
+		}
+	}
+	return ""
+}
+
+// MayOpen reports whether ports that the user's settings do not mention may listen on all addresses.
+func (c *Container) MayOpen(static map[string]string) bool {
+	const closed = "ports without a configured address stay on 127.0.0.1, where publishing does not reach them"
+	const advice = modeVariable + "=open opens them"
+	security := cmp.Or(c.spelled(firstSetting(static, isSecurity)), c.kafkaSecurity())
+	address := c.spelled(firstSetting(static, isAddress))
+	level := slog.LevelInfo
+	if static[listeners] == "" { // No Kafka client can reach this broker.
+		level = slog.LevelWarn
+	}
+	switch {
+	case c.mode == modeClosed:
+		c.notef(slog.LevelInfo, "%s, because %s is %s", closed, modeVariable, modeClosed)
+	case security != "":
+		c.notef(level, "%s, because %s configures security", closed, security)
+	case c.mode == modeOpen:
+		return true
+	case address != "":
+		c.notef(level, "%s, because %s is set; %s", closed, address, advice)
+	case c.shared != nil:
+		c.notef(slog.LevelInfo, "%s, because %v; %s", closed, c.shared, advice)
+	default:
+		return true
+	}
+	return false
+}
+
+// openDefaults opens the default ports that have no setting.
+func (c *Container) openDefaults(static map[string]string, free func(address string) bool) {
+	var opened []string
+	for _, port := range []struct {
+		setting, value string
+		needs          []string // A broker starts without these default ports if they are in use.
+	}{
+		{listeners, "PLAINTEXT://0.0.0.0:9092", nil},
+		{"balsa.amqp.listen", "PLAINTEXT://0.0.0.0:5672", []string{":5672"}},
+		{"balsa.rocketmq.listen", "0.0.0.0:9876", []string{":9876", ":10911"}},
+		{"balsa.http.listen", "0.0.0.0:9644", nil},
+	} {
+		taken := slices.ContainsFunc(port.needs, func(address string) bool { return !free(address) })
+		if taken || !setDefault(static, port.setting, port.value) {
+			continue
+		}
+		opened = append(opened, port.setting+"="+port.value)
+		switch port.setting {
+		case listeners:
+			setDefault(static, advertisedListeners, "PLAINTEXT://127.0.0.1:9092")
+		case "balsa.rocketmq.listen":
+			setDefault(static, "balsa.rocketmq.advertise", "127.0.0.1")
+		}
+	}
+	if len(opened) > 0 {
+		c.notef(slog.LevelInfo, "opened without authentication: %s", strings.Join(opened, " "))
+	}
+	c.admitOthers(static)
+}
+
+// OpenDev moves the client ports of a broker of balsa dev from 127.0.0.1 to all addresses, unless the user gave them.
+func (c *Container) OpenDev(static, given map[string]string) {
+	setDefault(static, advertisedListeners, static[listeners])
+	for _, name := range []string{listeners, "balsa.amqp.listen", "balsa.rocketmq.listen", "balsa.http.listen"} {
+		if _, own := given[name]; !own {
+			setDefault(static, name, config.Lookup(config.ScopeBroker, name).Default)
+			static[name] = strings.Replace(static[name], "127.0.0.1", "0.0.0.0", 1)
+		}
+	}
+	c.admitOthers(static)
+}
+
+// admitOthers lets clients outside the container use the ports that were opened.
+func (c *Container) admitOthers(static map[string]string) {
+	setDefault(static, anonymousAccess, config.ConsoleEverywhere)
+	c.advertiseByConnection(static)
+}
+
+func (c *Container) advertiseByConnection(static map[string]string) {
+	mode := config.AdvertiseContainer
+	if c.env["KUBERNETES_SERVICE_HOST"] != "" {
+		mode = config.AdvertisePod
+	}
+	setDefault(static, "balsa.advertise.mode", mode)
+}
+
+// setDefault sets a setting unless it is set, and reports whether it did.
+func setDefault(static map[string]string, name, value string) bool {
+	_, set := static[name]
+	if !set {
+		static[name] = value
+	}
+	return !set
+}
