@@ -1,11 +1,40 @@
-# `make image` builds this from bin/image, which contains the static binary and an empty directory.
+# docs/image.md describes the image. This file also works with the classic builder, so it uses no syntax of BuildKit.
+FROM golang:1.26 AS build
+WORKDIR /src
+COPY go.mod go.sum ./
+RUN go mod download
+COPY . .
+ARG VERSION=dev
+ARG COMMIT
+RUN cli=github.com/balsa-broker/balsa/cli && CGO_ENABLED=0 go build -trimpath -buildvcs=false \
+    -ldflags "-s -w -X $cli.Version=$VERSION -X $cli.Commit=$COMMIT" -o /out/balsa .
+COPY LICENSE NOTICES /out/doc/
+RUN chmod 644 /out/doc/*
+# A new volume inherits the owner and mode of its directory. The second line has the usual volumes of Kafka's images.
+RUN mkdir -p -m 770 /out/var/lib/balsa
+RUN mkdir -p -m 770 /out/var/lib/kafka/data /out/tmp/kraft-combined-logs /out/tmp/kafka-logs /out/bitnami/kafka
+
+# `make image` uses only this stage; see deploy/image/context.sh.
 FROM scratch
-# The directory belongs to the broker's user, and a new volume that is mounted here inherits that owner.
-COPY --chown=65532:65532 data /var/lib/balsa
-COPY balsa /balsa
+COPY --from=build --chown=65532:0 /out/var /var
+COPY --from=build --chown=65532:0 /out/tmp /tmp
+COPY --from=build --chown=65532:0 /out/bitnami /bitnami
+COPY --from=build /out/doc /usr/share/doc/balsa
+COPY --from=build /out/balsa /balsa
+ARG VERSION=dev
+ARG COMMIT
+LABEL org.opencontainers.image.title="Balsa" \
+      org.opencontainers.image.description="A replicated message broker for Kafka, AMQP and RocketMQ clients" \
+      org.opencontainers.image.source="https://github.com/balsa-broker/balsa" \
+      org.opencontainers.image.documentation="https://github.com/balsa-broker/balsa/blob/main/docs/image.md" \
+      org.opencontainers.image.licenses="Apache-2.0" \
+      org.opencontainers.image.version="$VERSION" \
+      org.opencontainers.image.revision="$COMMIT"
+ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/
+ENV BALSA_CONTAINER_DEFAULTS=auto
 USER 65532:65532
 VOLUME /var/lib/balsa
 EXPOSE 5672 9092 9192 9193 9644 9876 10909 10911
-HEALTHCHECK --interval=5s --timeout=4s --start-period=30s --retries=3 CMD ["/balsa", "health", "--http", "127.0.0.1:9644"]
+HEALTHCHECK --interval=2s --timeout=4s --start-period=30s --retries=7 CMD ["/balsa", "health"]
 ENTRYPOINT ["/balsa"]
 CMD ["serve", "--data-dir", "/var/lib/balsa"]

@@ -221,10 +221,14 @@ dist-check: ## check that a release is reproducible, then install the deb and ru
 deploy-check: build ## validate docker-compose.yml, the Helm chart and the manifests, and run brokers with their settings (Docker and micromamba add tests)
 	$(CHECK) $@
 
-# The image is FROM scratch. It contains the binary and an empty data directory that belongs to the broker's user.
-image: build
-	@rm -rf $(BIN)/image && mkdir -p $(BIN)/image/data && cp $(BALSA) $(BIN)/image/balsa
-	docker build -t balsa:$(VERSION) -t balsa:latest -t balsa:local -f Dockerfile $(BIN)/image
+# The engine may run on another system and architecture than make does.
+image: build ## build the container image balsa:latest with the local Go, without a registry
+	@rm -rf $(BIN)/image
+	arch=$$(docker version --format '{{.Server.Arch}}' 2>/dev/null) || arch=$$($(GO) env GOARCH); \
+	  GOOS=linux GOARCH=$$arch $(BUILD) -o $(BIN)/balsa-linux .
+	deploy/image/context.sh $(BIN)/balsa-linux $(BIN)/image
+	docker build --build-arg VERSION=$(VERSION) --build-arg COMMIT=$(COMMIT) \
+	  -t balsa:$(VERSION) -t balsa:latest -t balsa:local $(BIN)/image
 
 man: build ## generate the man page bin/balsa.1
 	$(BALSA) __man > $(BIN)/balsa.1

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -134,16 +133,9 @@ func buildImage(t *testing.T, image string) {
 	binary, err := harness.Build()
 	testkit.Must(t, err)
 	dir := t.TempDir()
-	testkit.Must(t, os.Mkdir(filepath.Join(dir, "data"), 0o755))
-	from, err := os.Open(binary)
+	_, err = command(nil, "../deploy/image/context.sh", binary, dir)
 	testkit.Must(t, err)
-	defer from.Close()
-	to, err := os.OpenFile(filepath.Join(dir, "balsa"), os.O_CREATE|os.O_WRONLY, 0o755)
-	testkit.Must(t, err)
-	_, err = io.Copy(to, from)
-	testkit.Must(t, err)
-	testkit.Must(t, to.Close())
-	testkit.Must(t, docker("build", "--quiet", "--tag", image, "--file", filepath.Join("..", "Dockerfile"), dir))
+	testkit.Must(t, docker("build", "--quiet", "--tag", image, dir))
 }
 
 // containerNetwork is where the brokers of harness.Options.Containers run, for the length of the test.

@@ -313,10 +313,6 @@ func TestContainers(t *testing.T) {
 	m, bin := read(t), balsa(t)
 	name := fmt.Sprintf("balsa-k8s-%d", os.Getpid())
 	dir := t.TempDir()
-	data, err := os.ReadFile(bin)
-	if err != nil {
-		t.Fatal(err)
-	}
 	must := func(args ...string) string {
 		t.Helper()
 		out, err := docker(args...)
@@ -325,8 +321,8 @@ func TestContainers(t *testing.T) {
 		}
 		return out
 	}
-	if err := errors.Join(os.WriteFile(filepath.Join(dir, "balsa"), data, 0o755), os.Mkdir(filepath.Join(dir, "data"), 0o755)); err != nil {
-		t.Fatal(err)
+	if out, err := exec.Command("../image/context.sh", bin, dir).CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
 	}
 	pod := m.set.Spec.Template.Spec
 	user := fmt.Sprintf("%d:%d", *pod.SecurityContext.RunAsUser, *pod.SecurityContext.RunAsGroup)
@@ -343,7 +339,7 @@ func TestContainers(t *testing.T) {
 		_, _ = docker("network", "rm", name)
 		_, _ = docker("image", "rm", "--force", name)
 	})
-	must("build", "--quiet", "--tag", name, "--file", filepath.Join("..", "..", "Dockerfile"), dir)
+	must("build", "--quiet", "--tag", name, dir)
 	subnet := fmt.Sprintf("172.%d.%d.0/24", 29, os.Getpid()%250)
 	must("network", "create", "--subnet", subnet, name)
 	address := func(i, life int) string {

@@ -110,6 +110,7 @@ func suites(bin string, seed uint64) []suite {
 		{name: "dist-check", module: "tools/dist", packages: ".", load: 100},
 		{name: "deploy-check", module: "deploy/kubernetes", packages: ".", env: broker, load: 50},
 		{name: "deploy-check", module: "deploy/compose", packages: ".", env: broker, load: 50},
+		{name: "deploy-check", module: clients + "/rocketmq", packages: "./image", env: broker, load: 50},
 		{name: "lint", command: "make lint", lane: compiling, load: core},
 		{name: "vet", command: "make vet", lane: compiling, load: core},
 		{name: "cross", command: "make cross", lane: compiling, load: core},
