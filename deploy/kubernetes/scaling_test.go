@@ -25,13 +25,13 @@ func TestAddedPodsNeverFormASecondCluster(t *testing.T) {
 
 func grow(t *testing.T, p pods, values, waiting string) {
 	const direct = `external: {enabled: true, allowAnonymous: true, type: None, host: "10.244.0.{id}",
-  protocols: [kafka], ports: {kafka: 9094}}`
+  protocols: [kafka], ports: {kafka: 9094}}
+config: {balsa.create.topics: [orders], auto.create.topics.enable: false}`
 	one, more := render(t, direct, "--set=replicaCount=1"), render(t, direct, "--set="+values)
 	first := podIP(1) + ":9094"
 	command := program{balsa(t), []string{"BALSA_BROKERS=" + first}}
 	kill := p.start(one, 1)
 	p.awaitReady(one)
-	command.must(t, "", "topic", "create", "orders")
 	command.must(t, "tea\n", "produce", "orders")
 	kill()
 
