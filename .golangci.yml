@@ -55,7 +55,7 @@ linters:
     generated: lax
     rules:
       # The seam itself; what reads flags and files; tests and their harness.
-      - path: ^(internal/(vfs|conda|install)|auth/clientconf|server|cli|integration)/|_test\.go$
+      - path: ^(internal/(vfs|conda|install)|auth/clientconf|balsatest|server|cli|integration)/|_test\.go$
         linters: [forbidigo]
       # The runner of the tests, and the generator of NOTICES.
       - path: ^tools/(check|notices)/

@@ -32,7 +32,7 @@ type publishedPort struct {
 	hostPort, port int32
 }
 
-const publishedSyntax = "[host:]hostPort:containerPort,..."
+const publishedSyntax = "[host:]hostPort:containerPort"
 
 func parsePublishedPort(entry string) (publishedPort, error) {
 	const maxHostLength = 253
@@ -54,5 +54,5 @@ func parsePublishedPort(entry string) (publishedPort, error) {
 }
 
 func publishedPorts() (func(string) error, string) {
-	return func(v string) error { _, err := parsePublishedPort(v); return err }, publishedSyntax
+	return func(v string) error { _, err := parsePublishedPort(v); return err }, publishedSyntax + ",..."
 }
