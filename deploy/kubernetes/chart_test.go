@@ -92,6 +92,7 @@ func TestMistakesInValuesAreNamed(t *testing.T) {
 	for _, c := range [][2]string{
 		{"image: {repository: ''}", "image.repository is required"},
 		{"image: {repository: 'balsa:v1'}", "set image.tag"},
+		{"{replicaCount: 1, initialReplicaCount: 3}", "lower it to 1"},
 		{"replicas: 5", "'replicas' not allowed"},
 		{"fullnameOverride: " + strings.Repeat("a", 51), "at most 50"},
 		{"resources: {limits: {memory: 512m}}", "at least 128Mi"},

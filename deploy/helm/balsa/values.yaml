@@ -12,6 +12,7 @@ imagePullSecrets: []
 # The number of brokers. Decommission the highest-numbered brokers before you lower it.
 replicaCount: 3
 # The replicaCount at installation. If it is set, a change of replicaCount does not restart the existing brokers.
+# Lower it if replicaCount falls below it. Never raise it, because added pods could then form a second cluster.
 initialReplicaCount: 0
 
 # Broker settings from docs/configuration.md, such as `num.partitions: 6`. A change restarts one broker at a time.

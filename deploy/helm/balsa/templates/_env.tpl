@@ -59,8 +59,11 @@ manifests may address variables by index, so add new ones at the end.
 {{/* Added pods must never form a second cluster, even while the others are down. See docs/design/dist.md. */}}
 {{- define "balsa.bootstrapEnv" -}}
 {{- $name := include "balsa.name" . }}
-{{- $count := .Values.replicaCount | default 3 }}
-{{- $count = min $count (.Values.initialReplicaCount | default $count) | int }}
+{{- $replicas := int .Values.replicaCount }}
+{{- $count := .Values.initialReplicaCount | default $replicas | default 3 | int }}
+{{- if and $replicas (gt $count $replicas) }}
+  {{- fail (printf "initialReplicaCount exceeds replicaCount: lower it to %d, and never raise it" $replicas) }}
+{{- end }}
 {{- if eq $count 1 }}
 # Only brokers that expect the same number bootstrap together, so only broker 1 can. It first asks all other pods.
 - { name: BALSA_JOIN, value: "{{ $name }}-brokers:9193" }
