@@ -135,7 +135,7 @@ func buildImage(t *testing.T, image string) {
 	dir := t.TempDir()
 	_, err = command(nil, "../deploy/image/context.sh", binary, dir)
 	testkit.Must(t, err)
-	testkit.Must(t, docker("build", "--quiet", "--tag", image, dir))
+	testkit.Must(t, docker("build", "--no-cache", "--quiet", "--tag", image, dir))
 }
 
 // containerNetwork is where the brokers of harness.Options.Containers run, for the length of the test.

@@ -29,7 +29,11 @@ func permissionAdvice(dataDir, file string) string {
 	} else if int(owner.Uid) == os.Geteuid() {
 		command = "chmod -R u+rwX " + dir
 	}
+	alternative := ""
+	if owner.Gid == 0 && os.Getegid() != 0 && int(owner.Uid) != os.Geteuid() && info.Mode().Perm()&0o020 != 0 {
+		alternative = fmt.Sprintf(". Group 0 may write there, so a container can instead run as user %d:0", os.Geteuid())
+	}
 	return fmt.Sprintf(". The broker runs as user %s, and %s belongs to %d:%d with mode %o. Run `%s` as root "+
-		"(for a container: on the host, with the path of the mounted directory)",
-		user, file, owner.Uid, owner.Gid, info.Mode().Perm(), command)
+		"(for a container: on the host, with the path of the mounted directory)%s",
+		user, file, owner.Uid, owner.Gid, info.Mode().Perm(), command, alternative)
 }

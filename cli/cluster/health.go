@@ -13,6 +13,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
+const livePath = "/healthz"
+
 func HealthCommand() *cli.Command {
 	return &cli.Command{
 		Name: "health", Usage: "check whether a broker is ready",
@@ -48,7 +50,7 @@ Examples:
 			}
 			path := "/readyz"
 			if c.Bool("live") {
-				path = "/healthz"
+				path = livePath
 			}
 			deadline := time.Now().Add(c.Duration("wait"))
 			for {
@@ -73,10 +75,7 @@ Examples:
 // askHealth asks the broker at --brokers, in this container, or over HTTP.
 func askHealth(c *cli.Context, a *base.Connector, client api.Client, path string) (string, error) {
 	if c.String("brokers") == "" && !c.IsSet("http") && container.Inside() {
-		// A broker has no socket while it starts, or if its file system supports none.
-		if answer, err := askContainer(c.Context, path); err == nil || base.ExitCode(err) == base.ExitUnhealthy {
-			return answer, err
-		}
+		return askContainer(c.Context, client, path)
 	}
 	if c.String("brokers") != "" && !c.IsSet("http") {
 		cl, err := a.Dial(c.Context, api.Timeout)

@@ -4,8 +4,11 @@ import (
 	"context"
 	"net"
 	"os"
+	"slices"
+	"strconv"
 	"time"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/container"
 	"github.com/balsa-broker/balsa/config"
@@ -35,8 +38,42 @@ func configuredHTTP() string {
 	return address
 }
 
-// askContainer asks every broker in this container through its local socket, which needs no address and no certificate.
-func askContainer(ctx context.Context, path string) (answer string, err error) {
+// askContainer asks the brokers in this container. It uses HTTP if one has no socket, because it is starting or its
+// file system supports none.
+func askContainer(ctx context.Context, overHTTP api.Client, path string) (string, error) {
+	answer, socketErr := askSockets(ctx, path)
+	if socketErr == nil || base.ExitCode(socketErr) == base.ExitUnhealthy {
+		return answer, socketErr
+	}
+	answer, err := base.CheckHealth(ctx, overHTTP, path)
+	if err == nil && !httpSpeaksFor(container.FindBrokers(), path) {
+		const reason = "not ready: a broker of this container does not answer at its local socket"
+		return reason, base.Errorf(base.ExitUnhealthy, "%s, and the answer at %s may be another broker's",
+			reason, configuredHTTP())
+	}
+	return answer, err
+}
+
+// httpSpeaksFor reports whether a success at the HTTP address applies to the brokers.
+func httpSpeaksFor(brokers container.Brokers, path string) bool {
+	if len(brokers.Dirs) == 0 { // The broker belongs to another user, or to another container of the pod.
+		return true
+	}
+	_, number, _ := net.SplitHostPort(configuredHTTP())
+	if port, _ := strconv.Atoi(number); !brokers.OwnPort(port) {
+		return false
+	}
+	// The brokers of balsa dev share a process. If not even the ready one has a socket, the others cannot be asked.
+	return len(brokers.Dirs) == 1 || path == livePath || !slices.ContainsFunc(brokers.Dirs, hasSocket)
+}
+
+func hasSocket(dataDir string) bool {
+	_, err := base.FindSocket(dataDir)
+	return err == nil
+}
+
+// askSockets asks every broker in this container through its local socket, which needs no address and no certificate.
+func askSockets(ctx context.Context, path string) (answer string, err error) {
 	for _, dir := range container.RunningBrokers() {
 		if answer, err = askSocket(ctx, dir, path); err != nil {
 			break

@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/container"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/internal/words"
 )
@@ -44,6 +45,13 @@ Examples:
 
 func recoverCluster(c *cli.Context) error {
 	dir := c.String("data-dir")
+	if !c.IsSet("data-dir") && container.Inside() {
+		image, err := container.Inspect()
+		if err != nil {
+			return base.Usagef("%v", err)
+		}
+		dir = image.StoredDir()
+	}
 	if dir == "" {
 		return base.Usagef("--data-dir DIR is missing; it selects the broker from which the cluster is recovered")
 	}

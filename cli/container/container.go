@@ -32,13 +32,18 @@ type Container struct {
 	Notes Notes
 	// Variables maps each setting that came from one of Kafka's variables to that variable.
 	Variables map[string]string
+	// Opened is true if Apply has opened ports without authentication.
+	Opened bool
+	// DropSecurity lets Apply open a data directory that was secured.
+	DropSecurity bool
 
 	mode       string
 	env        map[string]string
 	root       fs.FS
 	workingDir string
 	hostname   string
-	shared     error // why the network may not be the container's own
+	kafkaDir   string // the directory that was meant for Kafka, if it holds the data
+	shared     error  // why the network may not be the container's own
 }
 
 // Inside reports whether this process runs in the image.
@@ -70,13 +75,16 @@ func (c *Container) Apply(static map[string]string, free func(address string) bo
 	if c.mode == modeClosed {
 		own = modeVariable + "=" + modeClosed
 	}
+	static["log.dirs"] = c.dataDir(static["log.dirs"], own == "")
 	kafka := kafkaSettings{}
 	if own != "" {
 		c.IgnoreKafka(own + " is set")
 	} else if err := c.readKafka(kafka); err != nil {
 		return err
 	}
-	static["log.dirs"] = c.dataDir(static["log.dirs"], own == "")
+	if dir := kafka["log.dirs"]; dir != "" && dir != c.kafkaDir && dir != static["log.dirs"] {
+		c.notef(slog.LevelWarn, "Kafka's log.dirs %s is not used; the data is in %s", dir, static["log.dirs"])
+	}
 	if dir := c.env["BALSA_LOG_DIRS"]; dir != "" && dir != static["log.dirs"] {
 		c.notef(slog.LevelWarn, "the command overrides BALSA_LOG_DIRS; to use the variable, give only the command serve")
 	}
@@ -87,7 +95,7 @@ func (c *Container) Apply(static map[string]string, free func(address string) bo
 			static[name] = value
 		}
 	}
-	if c.MayOpen(static) {
+	if c.Opened = c.MayOpen(static, !c.DropSecurity && c.WasSecured(static["log.dirs"])); c.Opened {
 		c.openDefaults(static, free)
 	}
 	return nil

@@ -164,14 +164,24 @@ func TestKafkaSecurityIsNeverDroppedSilently(t *testing.T) {
 func TestExistingDataIsFound(t *testing.T) {
 	const inVolume, kafka = "log.dirs=" + volume, "/var/lib/kafka/data"
 	for name, s := range map[string]scenario{
-		"new":             {mounts: "/tmp", want: inVolume},
-		"given":           {own: "log.dirs=/data", files: volume + "/balsa.meta", want: "log.dirs=/data"},
-		"old default":     {files: "/balsa-data/balsa.meta", want: "log.dirs=./balsa-data"},
-		"default command": {own: inVolume, files: "/balsa-data/balsa.meta", want: inVolume},
-		"not mounted":     {env: "KAFKA_LOG_DIRS=/data", want: inVolume},
-		"mounted":         {own: inVolume, env: "KAFKA_LOG_DIRS=/a/b", mounts: "/a", want: "log.dirs=/a/b/balsa"},
-		"volume first":    {mounts: kafka, files: volume + "/balsa.meta", want: inVolume},
-		"own listeners":   {own: "listeners=A://a:1", mounts: kafka, want: inVolume},
+		"new":               {mounts: "/tmp", want: inVolume},
+		"given":             {own: "log.dirs=/data", files: volume + "/balsa.meta", want: "log.dirs=/data"},
+		"old default":       {files: "/balsa-data/balsa.meta", want: "log.dirs=./balsa-data"},
+		"default command":   {own: inVolume, files: "/balsa-data/balsa.meta", want: inVolume},
+		"not mounted":       {env: "KAFKA_LOG_DIRS=/data", want: inVolume},
+		"mounted":           {own: inVolume, env: "KAFKA_LOG_DIRS=/a/b", mounts: "/a", want: "log.dirs=/a/b/balsa"},
+		"volume first":      {mounts: kafka, files: volume + "/balsa.meta", want: inVolume},
+		"own listeners":     {own: "listeners=A://a:1", mounts: kafka, want: inVolume},
+		"file":              {files: kafkaFiles[0] + "=log.dirs=/a/b", mounts: "/a", want: "log.dirs=/a/b/balsa"},
+		"file, not mounted": {files: kafkaFiles[0] + "=log.dirs=/a", want: inVolume, says: "/a is not used"},
+		"file, own listeners later": {
+			own: "listeners=A://a:1", mounts: "/a", files: kafkaFiles[0] + "=log.dirs=/a /a/balsa/balsa.meta",
+			want: "log.dirs=/a/balsa",
+		},
+		"variable, own listeners later": {
+			own: "listeners=A://a:1", env: "KAFKA_LOG_DIRS=/a KAFKA_NODE_ID=1", mounts: "/a",
+			files: "/a/balsa/balsa.meta", want: "log.dirs=/a/balsa", says: "is set: KAFKA_NODE_ID",
+		},
 		"own listeners later": {
 			own: "listeners=A://a:1", mounts: kafka, files: kafka + "/balsa/balsa.meta",
 			want: "log.dirs=" + kafka + "/balsa",

@@ -1,6 +1,7 @@
 package container
 
 import (
+	"errors"
 	"io/fs"
 	"log/slog"
 	"path"
@@ -32,25 +33,60 @@ func (c *Container) dataDir(given string, replacesKafka bool) string {
 	case c.hasData(volume):
 		return volume
 	}
-	var mounted []string
+	mounted := c.kafkaMounts()
+	switch i := slices.IndexFunc(mounted, func(dir string) bool { return c.hasData(path.Join(dir, subdirectory)) }); {
+	case i >= 0:
+		c.kafkaDir = mounted[i]
+		c.notef(slog.LevelInfo, "found the broker's data in Kafka's directory %s", c.kafkaDir)
+	case len(mounted) > 0 && replacesKafka:
+		c.kafkaDir = mounted[0]
+		c.notef(slog.LevelWarn, "the broker starts empty in the volume %s, and does not read Kafka's files", c.kafkaDir)
+	default:
+		return volume
+	}
+	return path.Join(c.kafkaDir, subdirectory)
+}
+
+// kafkaMounts returns the directories that were meant for Kafka's data and are on a mount, in order of precedence.
+func (c *Container) kafkaMounts() (mounted []string) {
 	for _, v := range c.kafkaVariables() {
-		if v.setting == "log.dirs" && c.mountOf(v.value) != "/" {
+		if v.setting == "log.dirs" {
 			mounted = append(mounted, v.value)
 		}
 	}
+	if _, file, err := c.kafkaFile(); err == nil && file["log.dirs"] != "" { // readKafkaFile reports the error.
+		mounted = append(mounted, file["log.dirs"])
+	}
+	mounted = slices.DeleteFunc(mounted, func(dir string) bool { return c.mountOf(dir) == "/" })
 	for _, dir := range kafkaVolumes {
 		if c.mountOf(dir) == dir {
 			mounted = append(mounted, dir)
 		}
 	}
-	if i := slices.IndexFunc(mounted, func(dir string) bool { return c.hasData(path.Join(dir, subdirectory)) }); i >= 0 {
-		return path.Join(mounted[i], subdirectory)
+	return mounted
+}
+
+// StoredDir returns the default data directory of a command that works on the files of a stopped broker.
+func (c *Container) StoredDir() string { return c.dataDir(c.env["BALSA_LOG_DIRS"], false) }
+
+// WasSecured reports whether a secured broker has used a data directory.
+func (c *Container) WasSecured(dir string) bool {
+	secured, _ := HasSecuredData(c.root, c.absolute(dir)[1:]) // A broker that cannot read its directory does not start.
+	return secured
+}
+
+// HasSecuredData reports whether a directory has a broker's data and is private. A secured broker of any version makes
+// its directory private, so unlike a marker file, the mode stays correct after a downgrade.
+func HasSecuredData(root fs.FS, dir string) (bool, error) {
+	_, err := fs.Stat(root, path.Join(dir, datadir.MetaFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		_, err = fs.Stat(root, path.Join(dir, datadir.MetaCopy))
 	}
-	if len(mounted) == 0 || !replacesKafka {
-		return volume
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
 	}
-	c.notef(slog.LevelWarn, "the broker starts empty in the volume %s, and does not read Kafka's files", mounted[0])
-	return path.Join(mounted[0], subdirectory)
+	info, err := fs.Stat(root, dir)
+	return err == nil && info.Mode().Perm()&0o077 == 0, err
 }
 
 // DevDir returns the default data directory of balsa dev, given its default outside a container.

@@ -55,7 +55,9 @@ func (c *Container) kafkaSecurity() string {
 func (c *Container) IgnoreKafka(reason string) {
 	var names []string
 	for _, v := range c.kafkaVariables() {
-		names = append(names, v.name)
+		if v.setting != "log.dirs" || v.value != c.kafkaDir {
+			names = append(names, v.name)
+		}
 	}
 	if len(names) > 0 {
 		c.notef(slog.LevelWarn, "Kafka's variables are ignored, because %s: %s", reason, strings.Join(names, " "))
@@ -88,24 +90,31 @@ func (c *Container) zooKeeper() string {
 	return ""
 }
 
-func (c *Container) readKafkaFile(k kafkaSettings) error {
+// kafkaFile returns the name and the settings of a mounted server.properties. The name is empty if there is none.
+func (c *Container) kafkaFile() (name string, settings map[string]string, err error) {
 	i := slices.IndexFunc(kafkaFiles, c.exists)
 	if i < 0 {
-		return nil
+		return "", nil, nil
 	}
 	file, err := fs.ReadFile(c.root, kafkaFiles[i][1:])
 	if err == nil {
 		file, err = text.Document(file)
 	}
-	var settings map[string]string
 	if err == nil {
 		settings, err = config.Load(file, nil, nil)
 	}
+	return kafkaFiles[i], settings, err
+}
+
+func (c *Container) readKafkaFile(k kafkaSettings) error {
+	name, settings, err := c.kafkaFile()
 	if err != nil {
-		return fmt.Errorf("%s: %w", kafkaFiles[i], err)
+		return fmt.Errorf("%s: %w", name, err)
 	}
-	maps.Copy(k, settings)
-	c.notef(slog.LevelInfo, "read Kafka's settings from %s", kafkaFiles[i])
+	if name != "" {
+		maps.Copy(k, settings)
+		c.notef(slog.LevelInfo, "read Kafka's settings from %s", name)
+	}
 	return nil
 }
 

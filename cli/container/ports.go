@@ -57,10 +57,13 @@ func firstSetting(settings map[string]string, match func(name, value string) boo
 }
 
 // MayOpen reports whether ports that the user's settings do not mention may listen on all addresses.
-func (c *Container) MayOpen(static map[string]string) bool {
+func (c *Container) MayOpen(static map[string]string, wasSecured bool) bool {
 	const closed = "ports without a configured address stay on 127.0.0.1, where publishing does not reach them"
 	const advice = modeVariable + "=open opens them"
 	security := cmp.Or(c.spelled(firstSetting(static, isSecurity)), c.kafkaSecurity())
+	if c.env["BALSA_SECURE"] != "" {
+		security = "BALSA_SECURE"
+	}
 	address := c.spelled(firstSetting(static, isAddress))
 	level := slog.LevelInfo
 	if static[listeners] == "" { // No Kafka client can reach this broker.
@@ -75,6 +78,9 @@ func (c *Container) MayOpen(static map[string]string) bool {
 		return true
 	case address != "":
 		c.notef(level, "%s, because %s is set; %s", closed, address, advice)
+	case wasSecured:
+		c.notef(slog.LevelWarn, "%s, because the data directory is private, as after a start with security; "+
+			"restore the security settings, or %s", closed, advice)
 	case c.shared != nil:
 		c.notef(slog.LevelInfo, "%s, because %v; %s", closed, c.shared, advice)
 	default:
@@ -114,15 +120,20 @@ func (c *Container) openDefaults(static map[string]string, free func(address str
 }
 
 // OpenDev moves the client ports of a broker of balsa dev from 127.0.0.1 to all addresses, unless the user gave them.
-func (c *Container) OpenDev(static, given map[string]string) {
+// It returns the settings that it opened.
+func (c *Container) OpenDev(static, given map[string]string) (opened []string) {
 	setDefault(static, advertisedListeners, static[listeners])
 	for _, name := range []string{listeners, "balsa.amqp.listen", "balsa.rocketmq.listen", "balsa.http.listen"} {
 		if _, own := given[name]; !own {
 			setDefault(static, name, config.Lookup(config.ScopeBroker, name).Default)
 			static[name] = strings.Replace(static[name], "127.0.0.1", "0.0.0.0", 1)
+			if static[name] != "" {
+				opened = append(opened, name+"="+static[name])
+			}
 		}
 	}
 	c.admitOthers(static)
+	return opened
 }
 
 // admitOthers lets clients outside the container use the ports that were opened.

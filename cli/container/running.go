@@ -1,8 +1,11 @@
 package container
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
 )
@@ -10,22 +13,57 @@ import (
 // maxDescriptors limits the search in each process. A broker locks its directory before it opens any partition.
 const maxDescriptors = 1024
 
-// RunningBrokers returns the data directories of the brokers that run in this container, whichever flags they have.
-// If it sees none, for example because they belong to another user, it returns the image's volume.
-func RunningBrokers() (dirs []string) {
+// Brokers are the brokers that run in this container, whichever flags they have. Those of other users are invisible.
+type Brokers struct {
+	// Dirs are their data directories.
+	Dirs []string
+
+	open []string // the targets of their processes' descriptors
+}
+
+// FindBrokers looks for processes that have the lock file of a data directory open.
+func FindBrokers() (b Brokers) {
 	processes, _ := filepath.Glob("/proc/[0-9]*/fd")
 	for _, process := range processes {
+		var dirs, open []string
 		for _, descriptor := range firstNames(process) {
 			link := filepath.Join(process, descriptor)
-			if file, _ := os.Readlink(link); filepath.Base(file) == datadir.LockFile && sameFile(link, file) {
+			file, _ := os.Readlink(link)
+			open = append(open, file)
+			if filepath.Base(file) == datadir.LockFile && sameFile(link, file) {
 				dirs = append(dirs, filepath.Dir(file))
 			}
 		}
+		if len(dirs) > 0 {
+			b.Dirs, b.open = append(b.Dirs, dirs...), append(b.open, open...)
+		}
 	}
-	if len(dirs) == 0 {
-		return []string{volume}
+	return b
+}
+
+// RunningBrokers returns the data directories of FindBrokers, or the image's volume if there are none.
+func RunningBrokers() []string {
+	if dirs := FindBrokers().Dirs; len(dirs) > 0 {
+		return dirs
 	}
-	return dirs
+	return []string{volume}
+}
+
+// OwnPort reports whether these brokers, and no other process, listen on a TCP port.
+func (b Brokers) OwnPort(port int) (own bool) {
+	const address, state, inode, listening = 1, 3, 9, "0A"
+	suffix := fmt.Sprintf(":%04X", port)
+	for _, file := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
+		table, _ := os.ReadFile(file)
+		for line := range strings.Lines(string(table)) {
+			if f := strings.Fields(line); len(f) > inode && f[state] == listening && strings.HasSuffix(f[address], suffix) {
+				if own = slices.Contains(b.open, "socket:["+f[inode]+"]"); !own {
+					return false
+				}
+			}
+		}
+	}
+	return own
 }
 
 func firstNames(dir string) []string {

@@ -1,7 +1,10 @@
 package serve
 
 import (
+	"fmt"
 	"log/slog"
+	"path/filepath"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -30,7 +33,7 @@ func (p *devPlan) inspectContainer() error {
 	}
 	image.IgnoreKafka("the command is dev")
 	switch {
-	case p.secured == "" && image.MayOpen(p.given):
+	case p.secured == "" && image.MayOpen(p.given, p.wasSecured(image)):
 		p.openIn = image
 	case p.secured != "" && !p.isGiven("listeners"):
 		p.warn("with --secure, the ports stay on 127.0.0.1, where publishing does not reach them; " +
@@ -39,7 +42,27 @@ func (p *devPlan) inspectContainer() error {
 	for _, note := range image.Notes {
 		if note.Level >= slog.LevelWarn {
 			p.warn("%s", note.Text)
+		} else {
+			fmt.Fprintln(p.log, "balsa:", note.Text)
 		}
 	}
 	return nil
+}
+
+// wasSecured reports whether the cluster has run with --secure, or with security settings.
+func (p *devPlan) wasSecured(image *container.Container) bool {
+	for id := 1; id <= p.size; id++ {
+		if image.WasSecured(p.brokerDir(id)) {
+			return true
+		}
+	}
+	return exists(filepath.Join(p.dir, "secure"))
+}
+
+// openPorts applies the image's open defaults to the settings of a broker, and reports them once.
+func (p *devPlan) openPorts(id int, static map[string]string) {
+	opened := strings.Join(p.openIn.OpenDev(static, p.given), " ")
+	if _, reported := p.reported.LoadOrStore(opened, true); !reported && opened != "" {
+		fmt.Fprintf(p.log, "balsa: broker %d opened without authentication: %s\n", id, opened)
+	}
 }

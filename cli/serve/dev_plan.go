@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/urfave/cli/v2"
 
@@ -25,13 +26,14 @@ import (
 
 // devPlan derives the settings of each broker of balsa dev from the user's settings and the data directory.
 type devPlan struct {
-	dir     string
-	secured string            // the directory with the certificates; empty without --secure
-	size    int               // the highest broker ID
-	offset  int               // added to every default port
-	given   map[string]string // the settings from the file, the environment and the flags
-	log     io.Writer
-	openIn  *container.Container // nil unless the open defaults of the image apply
+	dir      string
+	secured  string            // the directory with the certificates; empty without --secure
+	size     int               // the highest broker ID
+	offset   int               // added to every default port
+	given    map[string]string // the settings from the file, the environment and the flags
+	log      io.Writer
+	openIn   *container.Container // nil unless the open defaults of the image apply
+	reported sync.Map             // the lists of ports that openPorts has printed
 }
 
 func newDevPlan(c *cli.Context) (*devPlan, error) {
@@ -169,7 +171,7 @@ func (p *devPlan) options(id int) (server.Options, error) {
 		}
 	}
 	if p.openIn != nil {
-		p.openIn.OpenDev(static, p.given)
+		p.openPorts(id, static)
 	}
 	b, err := config.NewBroker(static)
 	if err != nil {

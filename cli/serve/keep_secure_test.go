@@ -19,28 +19,26 @@ func TestSecuredDataOpensOnlyOnRequest(t *testing.T) {
 		if err := checkPreviousSecurity(mode, b); (err == nil) != allowed {
 			t.Fatalf("%s: %v", what, err)
 		}
-		if allowed {
-			testkit.Must(t, recordSecurity(mode, b))
+		if allowed && mode != "" {
+			testkit.Must(t, recordUnsecured(b))
 		}
 	}
 	const open, secured = "PLAINTEXT", "SASL_PLAINTEXT"
-	record := filepath.Join(dir, securedFile)
 	testkit.Must(t, os.Chmod(dir, 0o700))
 	start("an empty private directory", "keep", open, true)
 	testkit.Must(t, os.WriteFile(filepath.Join(dir, datadir.MetaFile), nil, 0o600))
 	start("its second start", "keep", open, true)
 
-	testkit.Must(t, os.Remove(record))
+	testkit.Must(t, os.Chmod(dir, 0o700))
 	start("secured by an older version", "keep", open, false)
 	start("without the flag", "", open, true)
 	testkit.Must(t, os.Chmod(dir, 0o755))
 	start("left open by an older version", "keep", open, true)
 
+	testkit.Must(t, os.Chmod(dir, 0o700)) // as server.Start does
 	start("securing", "keep", secured, true)
 	start("secured", "keep", open, false)
 	start("an invalid mode", "kepe", open, false)
 	start("opening", "drop", open, true)
 	start("opened", "keep", open, true)
-	testkit.Must(t, os.WriteFile(record, nil, 0o600))
-	start("a damaged record", "keep", open, false)
 }

@@ -102,11 +102,11 @@ func serve(c *cli.Context) error {
 	o.Pprof = o.Pprof || c.Bool("pprof")
 	o.Logger, o.Tail = server.NewLogger(o.Config, c.App.ErrWriter)
 	s.notes.Log(c.Context, o.Logger)
-	return s.explain(runBroker(c, o))
+	return s.explain(runBroker(c, o, s.opened))
 }
 
 // runBroker runs a broker until it fails or the process receives a signal.
-func runBroker(c *cli.Context, o server.Options) error {
+func runBroker(c *cli.Context, o server.Options, openDefaults bool) error {
 	if err := prepareProcess(c, o.Logger, 1); err != nil {
 		return err
 	}
@@ -114,9 +114,10 @@ func runBroker(c *cli.Context, o server.Options) error {
 	if err != nil {
 		return err
 	}
-	if err := recordSecurity(c.String("previous-security"), o.Config); err != nil {
-		_ = awaitExit(s.Done(), s.Stop)
-		return err
+	if openDefaults || c.String("previous-security") != "" {
+		if err := recordUnsecured(o.Config); err != nil {
+			o.Logger.Warn("the data directory stays private, so the next start treats it as secured", "err", err)
+		}
 	}
 	if err := s.WaitReady(c.Context); err != nil {
 		return orInterrupted(c.Context, awaitExit(s.Done(), s.Stop), err)

@@ -50,7 +50,8 @@ func configFlags() []cli.Flag {
 type settings struct {
 	*config.Broker
 	spellings
-	notes container.Notes
+	notes  container.Notes
+	opened bool // whether the open defaults of the image apply
 }
 
 // loadSettings adds the defaults of the container image to staticSettings, and checks the combination.
@@ -65,13 +66,14 @@ func loadSettings(c *cli.Context) (settings, error) {
 		if err == nil {
 			// The other commands may run beside the broker, which then has the ports.
 			free := func(address string) bool { return c.Command.Name != "serve" || portIsFree(address) }
+			image.DropSecurity = c.String("previous-security") == "drop"
 			err = image.Apply(static, free)
 		}
 		if err != nil {
 			return settings{}, base.Usagef("%v", err)
 		}
 		maps.Copy(s.spellings, image.Variables)
-		s.notes = image.Notes
+		s.notes, s.opened = image.Notes, image.Opened
 	}
 	if s.Broker, err = config.NewBroker(static); err != nil {
 		return settings{}, s.explain(base.Usagef("%v", err))

@@ -26,14 +26,16 @@ func TestLifeOfACluster(t *testing.T) {
 	printed := func(out, program string) string {
 		return regexp.MustCompile(`(?m)^  ` + program + ` .*`).FindString(out)
 	}
+	sh(up, "amqp://")
+	sh("export BALSA_BROKERS=127.0.0.1:19092; $BALSA topic create orders && echo tea | $BALSA produce orders", "")
 	admin := printed(sh("SECURE=1 "+up, "amqps://127.0.0.1:19092/"), "export") + "; "
-	sh(admin+"$BALSA topic create orders && echo tea | $BALSA produce orders", "")
+	sh(admin+"$BALSA consume orders", "tea")
 	sh(up+" --profile scale", "stays secured")
 	sh(anonymous+"; echo exit $?", "exit 7")
 	sh(down, "")
 
-	// Older versions wrote no balsa.secured. flock returns when the broker has ended.
-	sh("rm volumes/broker-[12]/balsa.secured && docker compose --profile scale up -d", "")
+	// flock returns when the broker has ended.
+	sh("docker compose --profile scale up -d", "")
 	for _, id := range []string{"1", "2", "3", "4"} {
 		sh("flock broker-"+id+".log docker compose --profile scale logs broker-"+id, "make up SECURE=0")
 	}

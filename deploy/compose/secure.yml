@@ -6,6 +6,7 @@ x-secure: &secure
     BALSA_SECURE: /secure
   volumes:
     - ./secure/containers:/secure:ro
+  # The health check of an older CLUSTER_IMAGE does not work with TLS.
   healthcheck:
     test: [CMD, /balsa, health, --http, "https://127.0.0.1:9644", --ca-file, /secure/ca.crt]
 

@@ -339,7 +339,7 @@ func TestContainers(t *testing.T) {
 		_, _ = docker("network", "rm", name)
 		_, _ = docker("image", "rm", "--force", name)
 	})
-	must("build", "--quiet", "--tag", name, dir)
+	must("build", "--no-cache", "--quiet", "--tag", name, dir)
 	subnet := fmt.Sprintf("172.%d.%d.0/24", 29, os.Getpid()%250)
 	must("network", "create", "--subnet", subnet, name)
 	address := func(i, life int) string {

@@ -45,6 +45,7 @@ func (c *Containers) command(n *Node, env, args []string) ([]string, error) {
 	out := []string{
 		"docker", "run", "--rm", "--no-healthcheck", "--name", c.container(n.ID), "--network", c.network(), "--ip", c.host(n.ID),
 		"--volume", n.Dir + ":" + n.Dir, "--volume", args[0] + ":/balsa:ro",
+		"--env", "BALSA_CONTAINER_DEFAULTS", // Without a value, this unsets a variable that older binaries reject.
 	}
 	for _, kv := range env {
 		out = append(out, "--env", kv)

@@ -29,7 +29,8 @@ func buildImage(t *testing.T, dir string) string {
 		t.Skipf("no Docker engine answers: %v", err)
 	}
 	image := uniqueName()
-	value(docker("build", "--quiet", "--tag", image, dir))(t)
+	// Cached layers would be shared with concurrent tests, which remove them.
+	value(docker("build", "--no-cache", "--quiet", "--tag", image, dir))(t)
 	t.Cleanup(func() { docker("image", "rm", "--force", image) })
 	return image
 }
@@ -95,16 +96,21 @@ func (e dockerEngine) asNeighbour(t testing.TB, targets ...string) error {
 	return err
 }
 
+// pace limits the commands with which the checks poll a container, because each one starts a process.
+var pace = time.NewTicker(200 * time.Millisecond)
+
 type dockerContainer struct {
 	t    testing.TB
 	name string
 }
 
 func (c dockerContainer) inspect(field string) string {
+	<-pace.C
 	return value(docker("inspect", "--format", "{{json "+field+"}}", c.name))(c.t)
 }
 
 func (c dockerContainer) exec(args ...string) (string, error) {
+	<-pace.C
 	return docker(append([]string{"exec", c.name}, args...)...)
 }
 

@@ -2,6 +2,8 @@ package image
 
 import (
 	"fmt"
+	"net"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -12,6 +14,7 @@ import (
 var checks = map[string]func(*testing.T, engine){
 	"defaults": checkDefaults, "random ports": checkRandomPorts, "dev": checkDev, "Kafka service": checkKafkaService,
 	"volume": checkVolume, "users": checkUsers, "configured": checkConfigured, "secured": checkSecured,
+	"secured dev": checkSecuredDev,
 }
 
 func TestWithoutEngine(t *testing.T) {
@@ -86,7 +89,7 @@ func checkDev(t *testing.T, e engine) {
 	}
 	o.env = append([]string{published}, quickGroups...)
 	c := startHealthy(t, e, o)
-	contains(t, c.logs(), "3 brokers", "data in /var/lib/balsa/dev,")
+	contains(t, c.logs(), "3 brokers", "data in /var/lib/balsa/dev,", "broker 3 opened without authentication")
 	useAllProtocols(t, e, c)
 	balsa(t, c, "dev kill 3")
 }
@@ -124,6 +127,8 @@ func checkVolume(t *testing.T, e engine) {
 		contains(t, balsa(t, c, "topic list")+balsa(t, c, "queue list"), "orders", "jobs")
 		balsa(t, c, "topic create kept")
 		c.remove()
+		recovery := options{args: []string{"cluster", "recover"}, user: o.user, volumes: o.volumes}
+		contains(t, runOnce(t, e, recovery), "this broker is the only voter")
 		contains(t, balsa(t, startHealthy(t, e, o), "topic list"), "kept", "orders")
 	}
 }
@@ -134,7 +139,7 @@ func checkUsers(t *testing.T, e engine) {
 	contains(t, runOnce(t, e, options{user: "1001:0", volumes: volumes}),
 		"belongs to 1000:0", "chown -R 1001:0 /var/lib/balsa")
 	contains(t, runOnce(t, e, options{user: "1000:1000"}),
-		"runs as user 1000:1000", "belongs to 65532:0", "chown -R 1000:1000 /var/lib/balsa")
+		"runs as user 1000:1000", "belongs to 65532:0", "chown -R 1000:1000 /var/lib/balsa", "as user 1000:0")
 }
 
 var allClosed = strings.Fields(
@@ -157,8 +162,42 @@ func checkConfigured(t *testing.T, e engine) {
 func checkSecured(t *testing.T, e engine) {
 	volumes := map[string]string{"/var/lib/balsa": "data"}
 	runOnce(t, e, options{args: strings.Fields("cert create /var/lib/balsa/tls --hosts localhost"), volumes: volumes})
-	startHealthy(t, e, options{env: []string{"BALSA_SECURE=/var/lib/balsa/tls"}, volumes: volumes})
+	c := startHealthy(t, e, options{env: []string{"BALSA_SECURE=/var/lib/balsa/tls"}, volumes: volumes})
 	testkit.Must(t, e.asNeighbour(t, append([]string{"closed=balsa:5671"}, allClosed...)...))
+	c.remove()
+	contains(t, startHealthy(t, e, options{volumes: volumes}).logs(), "restore the security settings")
+	testkit.Must(t, e.asNeighbour(t, allClosed...))
+}
+
+func checkSecuredDev(t *testing.T, e engine) {
+	dev, volumes := []string{"dev", "--nodes=1"}, map[string]string{"/var/lib/balsa": "data"}
+	c := startHealthy(t, e, options{args: dev, env: []string{"BALSA_SECURE=/tls"}})
+	contains(t, c.logs(), "BALSA_SECURE configures security")
+	c.remove()
+	startHealthy(t, e, options{args: append(dev, "--secure"), volumes: volumes}).remove()
+	contains(t, startHealthy(t, e, options{args: dev, volumes: volumes}).logs(), "restore the security settings")
+	testkit.Must(t, e.asNeighbour(t, allClosed...))
+}
+
+// A broker without a socket is healthy only if the answer over HTTP is its own.
+func TestHealthIgnoresOtherBrokers(t *testing.T) {
+	e := newChroots(t, buildContext(t), viaProxy)
+	withoutSocket := func(command, dir string) *chroot {
+		c := startHealthy(t, e, options{args: strings.Fields(command)}).(*chroot)
+		c.shell(t, `rm "$1/balsa.sock"`, c.root+"/var/lib/balsa"+dir)
+		return c
+	}
+	testkit.Must(t, withoutSocket("serve", "").health())
+
+	c := withoutSocket("dev --nodes=2", "/dev/broker-2")
+	contains(t, fmt.Sprint(c.health()), "another broker's")
+	balsa(t, c, "health --live")
+
+	c = withoutSocket("serve --http-listen=127.0.0.1:8080", "")
+	socket := value(within(c.namespace, func() (net.Listener, error) { return net.Listen("tcp", "127.0.0.1:9644") }))(t)
+	defer socket.Close()
+	go http.Serve(socket, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ready") }))
+	contains(t, fmt.Sprint(c.health()), "another broker's")
 }
 
 // On the host's network, a container sees the engine's bridge. With Docker, this test would use the real host's ports.
