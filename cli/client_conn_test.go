@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"io"
 	"net"
 	"strings"
@@ -96,37 +95,19 @@ func (f *front) refused() int {
 	return f.closed
 }
 
-// lockedBuffer is a buffer that a test can read while a command writes to it.
-type lockedBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (b *lockedBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.Write(p)
-}
-
-func (b *lockedBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.String()
-}
-
 // A producer and a consumer resume when the broker returns, although a proxy accepted and closed their connections in
 // the meantime.
 func TestClientsOutliveABrokerBehindAPort(t *testing.T) {
 	t.Parallel()
 	f, c := frontedBroker(t)
 	c.must("topic create t -p 1")
-	var consumed, consumeErr lockedBuffer
+	var consumed, consumeErr testkit.Buffer
 	consumerEnded := make(chan int, 1)
 	go func() {
 		consumerEnded <- run(t.Context(), []string{"balsa", "consume", "t", "--count", "2", "--follow", "--brokers", c.addr}, strings.NewReader(""), &consumed, &consumeErr)
 	}()
 	in, lines := io.Pipe()
-	var said lockedBuffer
+	var said testkit.Buffer
 	producerEnded := make(chan int, 1)
 	go func() {
 		code := run(t.Context(), []string{"balsa", "produce", "t", "--timeout", "1m", "--brokers", c.addr}, in, io.Discard, &said)
@@ -159,7 +140,7 @@ func TestProduceEndsWhenTheBrokerIsGone(t *testing.T) {
 	c.must("topic create t -p 1")
 	in, lines := io.Pipe()
 	defer func() { _ = lines.Close() }()
-	var said lockedBuffer
+	var said testkit.Buffer
 	ended := make(chan int, 1)
 	go func() {
 		ended <- run(t.Context(), []string{"balsa", "produce", "t", "--timeout", "2s", "--brokers", c.addr}, in, io.Discard, &said)

@@ -143,7 +143,7 @@ func TestFollowRecreatedTopic(t *testing.T) {
 		c := commands{t, testBroker(t, nil)}
 		c.must("topic create t -p 1")
 		c.produce("t", 0, 1)
-		var out, said lockedBuffer
+		var out, said testkit.Buffer
 		ended := make(chan int, 1)
 		go func() {
 			ended <- run(t.Context(), strings.Fields("balsa consume --follow --count 2 --brokers "+c.addr+" "+what), strings.NewReader(""), &out, &said)

@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/certs"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // encryptedSolo is startSolo with TLS on its listener. The client's configuration knows the server.
@@ -71,27 +71,9 @@ func TestEncryptedClient(t *testing.T) {
 	}
 }
 
-// logLines is a log that can be read while it is written.
-type logLines struct {
-	mu sync.Mutex
-	b  strings.Builder
-}
-
-func (l *logLines) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(b)
-}
-
-func (l *logLines) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
-}
-
 // A client that speaks TLS to a listener without it is closed at once, and so is one that speaks plain text to one with it.
 func TestWrongSecurityProtocol(t *testing.T) {
-	log := &logLines{}
+	log := &testkit.Buffer{}
 	logged := func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(log, nil)) }
 	_, encrypted, client := encryptedSolo(t, nil, logged)
 	_, _, plain := startSolo(t, nil, logged, guarded)

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/urfave/cli/v2"
@@ -17,24 +16,6 @@ import (
 	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
-
-// devOutput collects what a running command prints.
-type devOutput struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (o *devOutput) Write(p []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.text.Write(p)
-}
-
-func (o *devOutput) String() string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.text.String()
-}
 
 func runDevCommand(ctx context.Context, command *cli.Command, out io.Writer, args ...string) error {
 	command.HideHelp = true // The library's help flag is shared, and cannot be used concurrently.
@@ -135,7 +116,7 @@ func TestDevStartsTheBrokersThatItsClusterHas(t *testing.T) {
 	flags := devTestFlags(t, dir)
 	run := func(args string, brokers int, says string, then func(d *devCluster)) {
 		t.Helper()
-		var out devOutput
+		var out testkit.Buffer
 		plan, err := planDev(t, &out, append(flags, strings.Fields(args)...)...)
 		testkit.Must(t, err)
 		d := newDevCluster(plan)
@@ -163,7 +144,7 @@ func TestDevStartsTheBrokersThatItsClusterHas(t *testing.T) {
 func TestDevStopsAndStartsOneBroker(t *testing.T) {
 	dir := t.TempDir()
 	flags := devTestFlags(t, dir)
-	var log devOutput
+	var log testkit.Buffer
 	request := func(args string, code int, says string) {
 		t.Helper()
 		var out strings.Builder
