@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -39,11 +38,13 @@ type startupObjects struct {
 func readStartupObjects(b *config.Broker) (startupObjects, error) {
 	o := startupObjects{topics: b.StartupTopics(), queues: b.StartupQueues(), file: b.DefinitionsFile()}
 	seen := map[string]bool{}
-	for _, t := range o.topics {
+	for i, t := range o.topics {
 		err := meta.ValidateName(t.Name)
 		switch {
 		case kafka.IsInternalTopic(t.Name):
 			err = errors.New("this is an internal topic")
+		case i > 0 && o.topics[i-1].Configs != nil && t.Partitions < 0 && (t.Name == "delete" || t.Name == "compact"):
+			err = errors.New("a topic in this list can have only one cleanup policy, because commas separate topics")
 		case seen[t.Name]:
 			err = errors.New("the topic is listed twice")
 		}
@@ -52,8 +53,13 @@ func readStartupObjects(b *config.Broker) (startupObjects, error) {
 		}
 		seen[t.Name] = true
 	}
-	if i := slices.IndexFunc(o.queues, func(name string) bool { return seen[name] }); i >= 0 {
-		return o, startupError(config.CreateQueues, o.queues[i], errors.New("the name is also listed as a topic"))
+	for _, name := range o.queues {
+		switch {
+		case seen[name]:
+			return o, startupError(config.CreateQueues, name, errors.New("the name is also listed as a topic"))
+		case strings.Trim(name, `"'`) != name: // `docker run --env-file` keeps quotes
+			return o, startupError(config.CreateQueues, name, errors.New("remove the quotes from the value"))
+		}
 	}
 	if o.file == "" {
 		return o, nil
@@ -125,6 +131,9 @@ func (p *provisioner) run(ctx context.Context) error {
 		err := p.create(ctx)
 		if err == nil || p.alone() {
 			return err
+		}
+		if e, ok := errors.AsType[*SettingError](err); ok {
+			err = fmt.Errorf("%s: %s", e.Value, e.Problem) // the setting may not come from a flag
 		}
 		p.failure.Store(&err)
 		if err := pause.Wait(ctx); err != nil {

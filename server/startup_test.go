@@ -123,6 +123,8 @@ func TestMistakeInStartupObjectsStopsASingleBroker(t *testing.T) {
 		{config.CreateTopics, "a:1,a:2", "listed twice"},
 		{config.CreateTopics, "__consumer_offsets", "internal topic"},
 		{config.CreateTopics, "a:1:3", "replication factor"},
+		{config.CreateTopics, "a:1:1:compact,delete", "only one cleanup policy"},
+		{config.CreateQueues, `"a,b"`, "remove the quotes"},
 		{config.CreateQueues, "amq.x", "reserved prefix"},
 		{config.DefinitionsFile, t.TempDir(), "is a directory"},
 		{config.DefinitionsFile, definitionsFile(t, "{\n\"queues\": [],\n}"), "line 3"},

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"strings"
 	"syscall"
 	"time"
@@ -17,11 +18,22 @@ import (
 	"github.com/balsa-broker/balsa/internal/neterr"
 )
 
+// otherDefaultPorts says what a broker's other default ports are for.
+var otherDefaultPorts = map[string]string{
+	"5671": "AMQP", "5672": "AMQP", "9644": "HTTP", "9876": "RocketMQ", "10911": "RocketMQ",
+	"9192": "other brokers", "9193": "other brokers",
+}
+
 // connectError explains a failure to connect to any broker, and gives it an exit code.
 func (a *Connector) connectError(ctx context.Context, err error) error {
 	at := strings.Join(a.seeds, ",")
 	if text := a.explainSecurityError(ctx, err); text != "" {
 		return Errorf(ExitRefused, "%s: %s", at, text)
+	}
+	_, port, _ := net.SplitHostPort(a.seeds[0])
+	if use := otherDefaultPorts[port]; use != "" {
+		return Errorf(ExitUnreachable, "no broker answers at %s (%.60v); port %s is normally for %s, but --brokers "+
+			"needs the Kafka port", at, neterr.Cause(err), port, use)
 	}
 	if isClosed(err) {
 		return Errorf(ExitUnreachable, "no broker answers at %s: the port accepts connections and closes them; the "+
