@@ -10,15 +10,17 @@ RUN cli=github.com/balsa-broker/balsa/cli && CGO_ENABLED=0 go build -trimpath -b
     -ldflags "-s -w -X $cli.Version=$VERSION -X $cli.Commit=$COMMIT" -o /out/balsa .
 COPY LICENSE NOTICES /out/doc/
 RUN chmod 644 /out/doc/*
-# A new volume inherits the owner and mode of its directory. The second line has the usual volumes of Kafka's images.
+# A new volume inherits the owner and mode of its directory. The later lines have the usual volumes of Kafka's images.
 RUN mkdir -p -m 770 /out/var/lib/balsa
 RUN mkdir -p -m 770 /out/var/lib/kafka/data /out/tmp/kraft-combined-logs /out/tmp/kafka-logs /out/bitnami/kafka
+RUN mkdir -p -m 770 /out/kafka
 
 # `make image` uses only this stage; see deploy/image/context.sh.
 FROM scratch
 COPY --from=build --chown=65532:0 /out/var /var
 COPY --from=build --chown=65532:0 /out/tmp /tmp
 COPY --from=build --chown=65532:0 /out/bitnami /bitnami
+COPY --from=build --chown=65532:0 /out/kafka /kafka
 COPY --from=build /out/doc /usr/share/doc/balsa
 COPY --from=build /out/balsa /balsa
 ARG VERSION=dev

@@ -338,6 +338,7 @@ func (s *Server) serveClients(objects startupObjects) (err error) {
 	s.serveLocal()
 	close(s.kafkaStarted)
 	go s.keepHistory(node)
+	go s.watchPublishedPorts(node)
 	return nil
 }
 

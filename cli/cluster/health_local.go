@@ -2,10 +2,13 @@ package cluster
 
 import (
 	"context"
+	"crypto/tls"
 	"net"
+	"net/http"
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/balsa-broker/balsa/api"
@@ -46,12 +49,28 @@ func askContainer(ctx context.Context, overHTTP api.Client, path string) (string
 		return answer, socketErr
 	}
 	answer, err := base.CheckHealth(ctx, overHTTP, path)
+	if strings.Contains(answer, "HTTP request to an HTTPS server") {
+		answer, err = askHTTPS(ctx, path)
+	}
 	if err == nil && !httpSpeaksFor(container.FindBrokers(), path) {
 		const reason = "not ready: a broker of this container does not answer at its local socket"
 		return reason, base.Errorf(base.ExitUnhealthy, "%s, and the answer at %s may be another broker's",
 			reason, configuredHTTP())
 	}
 	return answer, err
+}
+
+// askHTTPS asks a secured broker without verifying its certificate, which rarely names the local address.
+func askHTTPS(ctx context.Context, path string) (string, error) {
+	transport := &http.Transport{
+		DisableKeepAlives: true,
+		TLSClientConfig:   &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // no credentials are sent
+	}
+	answer, err := base.CheckHealth(ctx, api.Client{Root: "https://" + configuredHTTP(), Transport: transport}, path)
+	if err != nil {
+		return answer, base.Errorf(base.ExitUnhealthy, "%v", err)
+	}
+	return answer, nil
 }
 
 // httpSpeaksFor reports whether a success at the HTTP address applies to the brokers.

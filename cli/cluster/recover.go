@@ -50,7 +50,9 @@ func recoverCluster(c *cli.Context) error {
 		if err != nil {
 			return base.Usagef("%v", err)
 		}
-		dir = image.StoredDir()
+		if dir, err = image.StoredDir(); err != nil {
+			return base.Usagef("%v", err)
+		}
 	}
 	if dir == "" {
 		return base.Usagef("--data-dir DIR is missing; it selects the broker from which the cluster is recovered")

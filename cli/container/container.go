@@ -43,7 +43,9 @@ type Container struct {
 	workingDir string
 	hostname   string
 	kafkaDir   string // the directory that was meant for Kafka, if it holds the data
-	shared     error  // why the network may not be the container's own
+	newDir     string // the data directory, if it has no data yet
+	readsKafka bool
+	shared     error // why the network may not be the container's own
 }
 
 // Inside reports whether this process runs in the image.
@@ -71,15 +73,13 @@ func Inspect() (*Container, error) {
 // Apply adds the defaults of a single broker to the settings that the user gave. The function free reports whether an
 // address can be opened.
 func (c *Container) Apply(static map[string]string, free func(address string) bool) error {
-	own := c.spelled(cmp.Or(firstSetting(static, isAddress), firstSetting(static, isSecurity)))
-	if c.mode == modeClosed {
-		own = modeVariable + "=" + modeClosed
+	own := c.ownSetup(static)
+	var err error
+	if static["log.dirs"], err = c.dataDir(static["log.dirs"], own == ""); err != nil {
+		return err
 	}
-	static["log.dirs"] = c.dataDir(static["log.dirs"], own == "")
-	kafka := kafkaSettings{}
-	if own != "" {
-		c.IgnoreKafka(own + " is set")
-	} else if err := c.readKafka(kafka); err != nil {
+	kafka, err := c.chooseKafka(static, own)
+	if err != nil {
 		return err
 	}
 	if dir := kafka["log.dirs"]; dir != "" && dir != c.kafkaDir && dir != static["log.dirs"] {

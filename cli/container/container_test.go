@@ -14,7 +14,7 @@ import (
 // scenario describes a container. Its lists are separated by white space.
 type scenario struct {
 	env, own      string // variables, and the user's own settings
-	files, mounts string // a file is PATH or PATH=CONTENT
+	files, mounts string // a file is PATH[=CONTENT], and a mount PATH[=TYPE]
 	hostNetwork   bool
 	taken         string // an address that is in use
 
@@ -33,8 +33,8 @@ func pairs(list string) map[string]string {
 
 func (s scenario) run(t *testing.T) {
 	mounts := &fstest.MapFile{}
-	for point := range pairs("/ " + s.mounts) {
-		mounts.Data = fmt.Appendf(mounts.Data, "/dev/sda %s ext4 rw 0 0\n", point)
+	for point, kind := range pairs("/ " + s.mounts) {
+		mounts.Data = fmt.Appendf(mounts.Data, "/dev/sda %s %s rw 0 0\n", point, cmp.Or(kind, "ext4"))
 	}
 	root := fstest.MapFS{"proc/self/mounts": mounts}
 	for file, content := range pairs(s.files) {
@@ -70,6 +70,7 @@ const (
 	allClosed = " listeners=PLAINTEXT://127.0.0.1:9092 balsa.advertise.mode=fixed" + othersClosed
 	allOpen   = " listeners=PLAINTEXT://0.0.0.0:9092 balsa.http.listen=0.0.0.0:9644 balsa.gossip.listen=127.0.0.1:9193 "
 	forceOpen = modeVariable + "=open "
+	oldData   = volume + "/balsa.meta "
 )
 
 func TestPortsOpenOnlyIfNothingIsConfigured(t *testing.T) {
@@ -93,7 +94,7 @@ func TestPortsOpenOnlyIfNothingIsConfigured(t *testing.T) {
 		balsa.first.users.location=a ssl.keystore.location=a balsa.console.anonymous.access=loopback
 		balsa.gossip.keys.location=a authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer`) {
 		t.Run(own, scenario{
-			own: own, env: "KAFKA_LISTENERS=PLAINTEXT://:1 KAFKA_NUM_PARTITIONS=3",
+			own: own, env: "KAFKA_LISTENERS=PLAINTEXT://:1 KAFKA_NUM_PARTITIONS=3", files: oldData,
 			want: allClosed + "num.partitions=1", says: "Kafka's variables are ignored",
 		}.run)
 	}
@@ -161,6 +162,45 @@ func TestKafkaSecurityIsNeverDroppedSilently(t *testing.T) {
 	}
 }
 
+// kafkaData returns the files of a broker that reads Kafka's settings.
+func kafkaData(dir string) string { return dir + "/balsa.meta " + dir + "/reads-kafka-settings " }
+
+func TestDataDecidesWhetherKafkaSettingsApply(t *testing.T) {
+	const id, tls = "KAFKA_NODE_ID=0 ", "KAFKA_LISTENERS=SSL://:1 KAFKA_SSL_KEYSTORE_LOCATION=a"
+	const http, plain = "balsa.http.listen=:1", "listeners=PLAINTEXT://a:2"
+	marked := kafkaData(volume)
+	for name, s := range map[string]scenario{
+		"new, console":     {env: id, own: http, want: "node.id=0"},
+		"new, listeners":   {env: id + "KAFKA_SASL_MECHANISM=PLAIN", own: plain, want: "node.id=1"},
+		"new, TLS lost":    {env: tls, own: plain, refused: "KAFKA_LISTENERS asks for security"},
+		"new, file's TLS":  {files: kafkaFiles[0] + "=listeners=SSL://:1", own: plain, refused: "asks for security"},
+		"console":          {files: marked, env: tls, own: http, want: "listeners=SSL://:1"},
+		"listeners":        {files: marked, env: id + "KAFKA_LISTENERS=A://:1", own: plain, want: "node.id=0 " + plain},
+		"closed":           {files: marked, env: id + modeVariable + "=closed", want: "node.id=0" + allClosed},
+		"file":             {files: marked + kafkaFiles[0] + "=node.id=2", own: http, want: "node.id=2"},
+		"TLS lost":         {files: marked, env: tls, own: plain, refused: "asks for security"},
+		"AMQP without TLS": {files: marked, env: tls, own: "balsa.amqp.listen=0.0.0.0:5672", refused: "AMQP has no"},
+		"old":              {files: oldData, env: id + "KAFKA_COMPRESSION_TYPE=none", want: "node.id=1"},
+		"old, TLS":         {files: oldData, env: tls, want: allClosed},
+		"old, file's TLS":  {files: oldData + kafkaFiles[0] + "=listeners=SSL://:1", want: allClosed},
+		"old, listeners":   {files: oldData, env: tls, own: plain, want: plain},
+	} {
+		t.Run(name, s.run)
+	}
+}
+
+func TestVariablesOfOtherImages(t *testing.T) {
+	for _, s := range []scenario{
+		{env: "KAFKA_ADVERTISED_LISTENERS=A://_{HOSTNAME_COMMAND}:1", refused: "placeholder"},
+		{env: "RABBITMQ_DEFAULT_USER=a", says: "RABBITMQ_DEFAULT_USER"},
+		{env: "KAFKA_ADVERTISED_PORT=1", says: "ignored: KAFKA_ADVERTISED_PORT"},
+		{env: "KAFKA_BROKER_ID=-1", want: "node.id=1"},
+		{env: "BALSA_SECURE=/a KAFKA_NODE_ID=2", own: "super.users=User:a", says: "because BALSA_SECURE is set"},
+	} {
+		t.Run(s.env, s.run)
+	}
+}
+
 func TestExistingDataIsFound(t *testing.T) {
 	const inVolume, kafka = "log.dirs=" + volume, "/var/lib/kafka/data"
 	for name, s := range map[string]scenario{
@@ -174,6 +214,14 @@ func TestExistingDataIsFound(t *testing.T) {
 		"own listeners":     {own: "listeners=A://a:1", mounts: kafka, want: inVolume},
 		"file":              {files: kafkaFiles[0] + "=log.dirs=/a/b", mounts: "/a", want: "log.dirs=/a/b/balsa"},
 		"file, not mounted": {files: kafkaFiles[0] + "=log.dirs=/a", want: inVolume, says: "/a is not used"},
+		"moved":             {files: kafkaData(volume + "/balsa"), want: inVolume + "/balsa"},
+		"moved back":        {mounts: kafka, files: kafkaData(kafka), want: "log.dirs=" + kafka},
+		"variable removed":  {mounts: "/kafka", files: kafkaData("/kafka/a/balsa"), want: "log.dirs=/kafka/a/balsa"},
+		"variable renamed":  {own: "log.dirs=/a", files: kafkaData("/a/balsa"), want: "log.dirs=/a/balsa"},
+		"unknown mount":     {mounts: "/a", files: kafkaData("/a/balsa"), refused: "/a/balsa"},
+		"two":               {mounts: kafka, files: kafkaData(volume) + kafkaData(kafka), refused: "several"},
+		"old and another":   {mounts: kafka, files: oldData + kafkaData(kafka), want: inVolume},
+		"tmpfs":             {env: "KAFKA_LOG_DIRS=/tmp/a", mounts: "/tmp=tmpfs " + volume, want: inVolume},
 		"file, own listeners later": {
 			own: "listeners=A://a:1", mounts: "/a", files: kafkaFiles[0] + "=log.dirs=/a /a/balsa/balsa.meta",
 			want: "log.dirs=/a/balsa",

@@ -2,8 +2,10 @@ package container
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"log/slog"
+	"os"
 	"path"
 	"slices"
 	"strings"
@@ -18,33 +20,102 @@ const volume = "/var/lib/balsa"
 // kafkaVolumes are the usual mount points of volumes for Kafka's images.
 var kafkaVolumes = []string{
 	"/var/lib/kafka/data", "/var/lib/kafka", "/tmp/kraft-combined-logs", "/tmp/kafka-logs", "/bitnami/kafka", "/bitnami",
+	"/kafka",
 }
+
+// subdirectory keeps Balsa's files apart from Kafka's.
+const subdirectory = "balsa"
 
 // dataDir returns the data directory of a broker whose log.dirs is given, or empty. Existing data always comes first.
 // The image's default command gives the volume, so that value does not rule out a volume that was meant for Kafka.
-func (c *Container) dataDir(given string, replacesKafka bool) string {
-	const subdirectory = "balsa" // keeps Balsa's files apart from Kafka's
+func (c *Container) dataDir(given string, replacesKafka bool) (string, error) {
 	usual := config.Default().DataDir()
 	switch {
-	case given == "" && (c.hasData(usual) || (c.persists(usual) && !c.hasData(volume))):
-		return usual
+	case given == "" && c.hasData(usual):
+		return usual, nil
 	case given != "" && given != volume:
-		return given
-	case c.hasData(volume):
-		return volume
+		if below := path.Join(given, subdirectory); !c.hasData(given) && c.isMarked(below) {
+			return below, nil
+		}
+		return given, nil
+	case c.hasData(volume) && !c.isMarked(volume):
+		return volume, nil
 	}
 	mounted := c.kafkaMounts()
-	switch i := slices.IndexFunc(mounted, func(dir string) bool { return c.hasData(path.Join(dir, subdirectory)) }); {
-	case i >= 0:
-		c.kafkaDir = mounted[i]
-		c.notef(slog.LevelInfo, "found the broker's data in Kafka's directory %s", c.kafkaDir)
-	case len(mounted) > 0 && replacesKafka:
-		c.kafkaDir = mounted[0]
-		c.notef(slog.LevelWarn, "the broker starts empty in the volume %s, and does not read Kafka's files", c.kafkaDir)
-	default:
-		return volume
+	if dir, err := c.existingDir(mounted); dir != "" || err != nil {
+		return dir, err
 	}
-	return path.Join(c.kafkaDir, subdirectory)
+	if given == "" && c.persists(usual) {
+		return usual, nil
+	}
+	i := slices.IndexFunc(mounted, func(dir string) bool { return c.onDisk(dir) || !c.onDisk(volume) })
+	if i < 0 || !replacesKafka {
+		return volume, nil
+	}
+	c.kafkaDir = mounted[i]
+	c.notef(slog.LevelWarn, "the broker starts empty in the volume %s, and does not read Kafka's files", c.kafkaDir)
+	return path.Join(c.kafkaDir, subdirectory), nil
+}
+
+// existingDir returns the only data directory in the image's volume and Kafka's, or "" if the broker is new.
+func (c *Container) existingDir(kafkaMounts []string) (string, error) {
+	const advice = "select a directory with the command serve --data-dir DIR/"
+	switch found := c.findData(append([]string{volume}, kafkaMounts...), c.hasData); {
+	case len(found) > 1:
+		return "", fmt.Errorf("several directories have a broker's data (%s); %s", strings.Join(found, ", "), advice)
+	case len(found) == 1:
+		if found[0] != volume {
+			c.kafkaDir = path.Dir(found[0])
+			c.notef(slog.LevelInfo, "found the broker's data in %s", found[0])
+		}
+		return found[0], nil
+	}
+	// On any other mount, the data may also be a copy or another broker's.
+	wasKafkas := func(dir string) bool { return path.Base(dir) == subdirectory && c.isMarked(dir) }
+	if found := c.findData(c.userMounts(), wasKafkas); len(found) > 0 {
+		return "", fmt.Errorf("the broker would start empty, although %s has a broker's data; restore "+
+			"KAFKA_LOG_DIRS, or %s", slices.Min(found), advice)
+	}
+	return "", nil
+}
+
+// findData returns the distinct directories that match, among the roots and Balsa's subdirectories below them.
+func (c *Container) findData(roots []string, match func(dir string) bool) (found []string) {
+	for _, root := range roots {
+		for _, dir := range c.candidates(c.absolute(root)) {
+			if match(dir) && !slices.ContainsFunc(found, func(other string) bool { return c.sameDir(dir, other) }) {
+				found = append(found, dir)
+			}
+		}
+	}
+	return found
+}
+
+// candidates returns the places at which a volume may have data, nearest first.
+func (c *Container) candidates(root string) []string {
+	const maxDirs, maxDepth = 1000, 2
+	places, queue := []string{root}, []string{root}
+	for i := 0; i < min(len(queue), maxDirs); i++ {
+		dir := queue[i]
+		places = append(places, path.Join(dir, subdirectory))
+		if strings.Count(dir[len(root):], "/") == maxDepth || c.hasData(dir) {
+			continue
+		}
+		entries, _ := fs.ReadDir(c.root, dir[1:]) // The broker could not use an unreadable directory.
+		for _, e := range entries {
+			if e.IsDir() {
+				queue = append(queue, path.Join(dir, e.Name()))
+			}
+		}
+	}
+	return places
+}
+
+// sameDir also recognizes a volume that is mounted twice.
+func (c *Container) sameDir(a, b string) bool {
+	first, _ := fs.Stat(c.root, a[1:])
+	second, _ := fs.Stat(c.root, b[1:])
+	return a == b || os.SameFile(first, second)
 }
 
 // kafkaMounts returns the directories that were meant for Kafka's data and are on a mount, in order of precedence.
@@ -67,7 +138,7 @@ func (c *Container) kafkaMounts() (mounted []string) {
 }
 
 // StoredDir returns the default data directory of a command that works on the files of a stopped broker.
-func (c *Container) StoredDir() string { return c.dataDir(c.env["BALSA_LOG_DIRS"], false) }
+func (c *Container) StoredDir() (string, error) { return c.dataDir(c.env["BALSA_LOG_DIRS"], false) }
 
 // WasSecured reports whether a secured broker has used a data directory.
 func (c *Container) WasSecured(dir string) bool {
@@ -113,19 +184,4 @@ func (c *Container) absolute(file string) string {
 		return path.Clean(file)
 	}
 	return path.Join(c.workingDir, file)
-}
-
-// mountOf returns the mount point that contains a directory, which need not exist.
-func (c *Container) mountOf(dir string) string {
-	mounts, _ := fs.ReadFile(c.root, "proc/self/mounts") // Without /proc, only the root is known.
-	longest := "/"
-	for line := range strings.Lines(string(mounts)) {
-		_, rest, _ := strings.Cut(line, " ")
-		point, _, _ := strings.Cut(rest, " ")
-		point = strings.ReplaceAll(point, `\040`, " ")
-		if len(point) > len(longest) && strings.HasPrefix(c.absolute(dir)+"/", point+"/") {
-			longest = point
-		}
-	}
-	return longest
 }

@@ -29,7 +29,8 @@ type kafkaVariable struct{ name, setting, value string }
 func (c *Container) kafkaVariables() (all []kafkaVariable) {
 	for _, name := range slices.Sorted(maps.Keys(c.env)) {
 		rest, prefixed := strings.CutPrefix(name, "KAFKA_")
-		if (!prefixed && name != "CLUSTER_ID") || c.env[name] == "" || config.IsServiceLink(name) {
+		link := config.IsServiceLink(name) && !strings.HasSuffix(name, "_ADVERTISED_PORT")
+		if (!prefixed && name != "CLUSTER_ID") || c.env[name] == "" || link {
 			continue
 		}
 		setting := config.Canonical(kafkaSpelling.Replace(strings.ToLower(strings.TrimPrefix(rest, "CFG_"))))
@@ -41,14 +42,15 @@ func (c *Container) kafkaVariables() (all []kafkaVariable) {
 	return all
 }
 
-// kafkaSecurity returns the first of Kafka's variables that asks for security, or "".
-func (c *Container) kafkaSecurity() string {
+// firstOfKafka returns the first of Kafka's variables that matches, or else such a setting of its file, or "".
+func (c *Container) firstOfKafka(match func(name, value string) bool) string {
 	for _, v := range c.kafkaVariables() {
-		if isSecurity(v.setting, v.value) {
+		if match(v.setting, v.value) {
 			return v.name
 		}
 	}
-	return ""
+	_, file, _ := c.kafkaFile() // readKafkaFile reports the error.
+	return firstSetting(file, match)
 }
 
 // IgnoreKafka notes that Kafka's variables have no effect, if there are any.
@@ -59,13 +61,16 @@ func (c *Container) IgnoreKafka(reason string) {
 			names = append(names, v.name)
 		}
 	}
+	if file, _, _ := c.kafkaFile(); file != "" {
+		names = append(names, file)
+	}
 	if len(names) > 0 {
 		c.notef(slog.LevelWarn, "Kafka's variables are ignored, because %s: %s", reason, strings.Join(names, " "))
 	}
 }
 
 // readKafka puts the settings that were meant for one of Kafka's images into k, and adapts them to Balsa.
-func (c *Container) readKafka(k kafkaSettings) error {
+func (c *Container) readKafka(k kafkaSettings, ownListeners bool) error {
 	if err := errors.Join(c.readKafkaFile(k), c.readKafkaVariables(k)); err != nil {
 		return err
 	}
@@ -76,6 +81,10 @@ func (c *Container) readKafka(k kafkaSettings) error {
 	}
 	if name := c.zooKeeper(); name != "" {
 		c.notef(slog.LevelWarn, "this is a single broker: it does not join others through %s", name)
+	}
+	if ownListeners {
+		config.DropControllerListeners(k)
+		return nil
 	}
 	return c.adaptListeners(k)
 }
@@ -123,6 +132,9 @@ func (c *Container) readKafkaVariables(k kafkaSettings) error {
 	var used, ignored []string
 	var mistakes []error
 	for _, v := range c.kafkaVariables() {
+		if v.setting == "node.id" && v.value == "-1" { // Kafka then chooses an ID.
+			continue
+		}
 		// Without one of its own security settings, a listener might admit more clients than it should.
 		essential := strings.HasPrefix(v.setting, "listener.name.") && isSecurity(v.setting, v.value)
 		if config.Lookup(config.ScopeBroker, v.setting) == nil && !essential {

@@ -99,6 +99,9 @@ func (c *Container) adaptListeners(k kafkaSettings) error {
 	}
 	for i, l := range advertised {
 		switch {
+		case strings.ContainsAny(l.host, "{}$()<>`"):
+			return fmt.Errorf("%s: the host %q is a placeholder, which this image does not expand; give the host's name",
+				c.spelled(advertisedListeners), l.host)
 		case !l.isWildcard():
 		case c.shared != nil || k.protocol(l) == "SSL": // A certificate names the host.
 			advertised[i].host = c.hostname
@@ -114,7 +117,7 @@ func (c *Container) adaptListeners(k kafkaSettings) error {
 
 // checkProtocol refuses a listener that cannot have the security that the service asks for.
 func (c *Container) checkProtocol(name, protocol string) error {
-	security := c.kafkaSecurity()
+	security := c.firstOfKafka(isSecurity)
 	switch {
 	case strings.HasPrefix(protocol, "SASL"):
 		return fmt.Errorf("%s: the listener %s requires SASL, but Balsa cannot read Kafka's users. Configure it with "+

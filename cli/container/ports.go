@@ -23,7 +23,9 @@ var (
 	// securityName also matches names that only Kafka's images have, such as ssl.keystore.filename and client.users.
 	securityName = regexp.MustCompile(
 		`(^|\.)(ssl|tls|sasl|jaas|security|authorizer|acl|users|passwords?|gossip\.keys|anonymous)(\.|$)`)
-	securityValue = regexp.MustCompile(`(?i)SSL|SASL`)
+	rabbitMQVariable = regexp.MustCompile(`^RABBITMQ_(DEFAULT_)?(USER|PASS|VHOST)`)
+	securityValue    = regexp.MustCompile(`(?i)SSL|SASL`)
+	securedListener  = regexp.MustCompile(`(?i)(SSL|SASL)\w*://`)
 )
 
 func isAddress(name, _ string) bool { return name == protocolMap || addressName.MatchString(name) }
@@ -56,14 +58,31 @@ func firstSetting(settings map[string]string, match func(name, value string) boo
 	return ""
 }
 
+// ownSecurity returns the name under which the user configured security, or "".
+func (c *Container) ownSecurity(static map[string]string) string {
+	if c.env["BALSA_SECURE"] != "" {
+		return "BALSA_SECURE"
+	}
+	return c.spelled(firstSetting(static, isSecurity))
+}
+
+// ignoreRabbitMQ warns about the variables with which RabbitMQ's images create a user or a virtual host.
+func (c *Container) ignoreRabbitMQ() {
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(c.env)), func(name string) bool {
+		return !rabbitMQVariable.MatchString(name)
+	})
+	if len(names) > 0 {
+		c.notef(slog.LevelWarn, "RabbitMQ's variables are ignored: %s. BALSA_DEFINITIONS_FILE creates users and "+
+			"virtual hosts, and BALSA_SECURE requires a login", strings.Join(names, " "))
+	}
+}
+
 // MayOpen reports whether ports that the user's settings do not mention may listen on all addresses.
 func (c *Container) MayOpen(static map[string]string, wasSecured bool) bool {
 	const closed = "ports without a configured address stay on 127.0.0.1, where publishing does not reach them"
 	const advice = modeVariable + "=open opens them"
-	security := cmp.Or(c.spelled(firstSetting(static, isSecurity)), c.kafkaSecurity())
-	if c.env["BALSA_SECURE"] != "" {
-		security = "BALSA_SECURE"
-	}
+	c.ignoreRabbitMQ()
+	security := cmp.Or(c.ownSecurity(static), c.firstOfKafka(restrictsClients), c.firstOfKafka(isSecurity))
 	address := c.spelled(firstSetting(static, isAddress))
 	level := slog.LevelInfo
 	if static[listeners] == "" { // No Kafka client can reach this broker.

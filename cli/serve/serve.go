@@ -4,6 +4,7 @@ package serve
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -18,6 +19,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/container"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/units"
 	"github.com/balsa-broker/balsa/internal/words"
@@ -101,20 +103,24 @@ func serve(c *cli.Context) error {
 	o := serverOptions(s.Broker)
 	o.Pprof = o.Pprof || c.Bool("pprof")
 	o.Logger, o.Tail = server.NewLogger(o.Config, c.App.ErrWriter)
-	s.notes.Log(c.Context, o.Logger)
-	return s.explain(runBroker(c, o, s.opened))
+	s.image.Notes.Log(c.Context, o.Logger)
+	return s.explain(runBroker(c, o, &s.image))
 }
 
 // runBroker runs a broker until it fails or the process receives a signal.
-func runBroker(c *cli.Context, o server.Options, openDefaults bool) error {
+func runBroker(c *cli.Context, o server.Options, image *container.Container) error {
 	if err := prepareProcess(c, o.Logger, 1); err != nil {
 		return err
 	}
+	recordErr := image.RecordChoice() // Start has the better explanation for an unusable directory.
 	s, err := server.Start(c.Context, o)
 	if err != nil {
 		return err
 	}
-	if openDefaults || c.String("previous-security") != "" {
+	if recordErr != nil {
+		return errors.Join(recordErr, s.Stop())
+	}
+	if image.Opened || c.String("previous-security") != "" {
 		if err := recordUnsecured(o.Config); err != nil {
 			o.Logger.Warn("the data directory stays private, so the next start treats it as secured", "err", err)
 		}

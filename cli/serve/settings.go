@@ -50,8 +50,7 @@ func configFlags() []cli.Flag {
 type settings struct {
 	*config.Broker
 	spellings
-	notes  container.Notes
-	opened bool // whether the open defaults of the image apply
+	image container.Container // zero outside the image
 }
 
 // loadSettings adds the defaults of the container image to staticSettings, and checks the combination.
@@ -73,7 +72,7 @@ func loadSettings(c *cli.Context) (settings, error) {
 			return settings{}, base.Usagef("%v", err)
 		}
 		maps.Copy(s.spellings, image.Variables)
-		s.notes, s.opened = image.Notes, image.Opened
+		s.image = *image
 	}
 	if s.Broker, err = config.NewBroker(static); err != nil {
 		return settings{}, s.explain(base.Usagef("%v", err))
@@ -182,7 +181,7 @@ Examples:
 				if len(mistakes) > 0 {
 					return s.explain(base.Usagef("%v", errors.Join(mistakes...)))
 				}
-				for _, note := range s.notes {
+				for _, note := range s.image.Notes {
 					fmt.Fprintln(c.App.ErrWriter, note.Text)
 				}
 				for _, err := range unread {

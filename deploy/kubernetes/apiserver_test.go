@@ -86,8 +86,12 @@ metadata:
 		contains(t, notes, "shop-balsa.chart.svc:5671", "NODE_ADDRESS:30091")
 		helm.must(t, "", upgrade(manyValues)...)
 
+		_, err := helm.run(t, "", upgrade("--dry-run=server")...)
+		contains(t, fmt.Sprint(err), "this release is secured")
+		helm.must(t, "", upgrade("--dry-run=server", "--set=security.allowDisable=true")...)
+
 		resize := upgrade(manyValues, "--set=persistence.size=200Gi")
-		_, err := helm.run(t, "", resize...)
+		_, err = helm.run(t, "", resize...)
 		contains(t, fmt.Sprint(err), "updates to statefulset spec")
 		// The manual adds --cascade=orphan, which needs the garbage collector.
 		kubectl.must(t, "", "delete", "statefulset", "shop-balsa", namespace)

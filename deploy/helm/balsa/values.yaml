@@ -43,6 +43,8 @@ persistence:
 # TLS, authentication and ACLs. Choose this at installation. docs/security.md shows how to create the Secrets.
 security:
   enabled: false
+  # Lets `helm upgrade` turn security off, which opens the existing data to every client.
+  allowDisable: false
   # An existing Secret with tls.crt, tls.key and ca.crt. The default is NAME-tls.
   tlsSecret: ""
   # An existing Secret with gossip.keys and users. The default is NAME-secure.

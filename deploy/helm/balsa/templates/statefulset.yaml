@@ -1,3 +1,4 @@
+{{- include "balsa.keepSecurity" . -}}
 {{- $secure := .Values.security.enabled -}}
 # The brokers. docs/kubernetes.md describes scaling: decommission a broker before you remove it.
 apiVersion: apps/v1

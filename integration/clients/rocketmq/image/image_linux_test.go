@@ -112,7 +112,7 @@ func checkKafkaService(t *testing.T, e engine) {
 	testkit.Must(t, e.asNeighbour(t, "kafka=balsa:19092", "closed=balsa:29093", "closed=balsa:9644"))
 	contains(t, balsa(t, c, "topic create kept --brokers balsa:19092"), "3 partitions")
 	c.remove()
-	o.ports = nil
+	o.ports, o.env = nil, append(o.env, "BALSA_HTTP_LISTEN=:9644")
 	contains(t, balsa(t, startHealthy(t, e, o), "topic list --brokers balsa:19092"), "kept", "orders")
 }
 
@@ -147,8 +147,10 @@ var allClosed = strings.Fields(
 
 // A broker with an address of its own opens nothing else, and the health check follows its settings.
 func checkConfigured(t *testing.T, e engine) {
-	c := startHealthy(t, e, options{env: []string{"BALSA_HTTP_LISTEN=:8080", "KAFKA_LISTENERS=PLAINTEXT://:9092"}})
-	contains(t, c.logs(), "ignored, because BALSA_HTTP_LISTEN is set: KAFKA_LISTENERS")
+	c := startHealthy(t, e, options{env: []string{
+		"BALSA_HTTP_LISTEN=:8080", "BALSA_LISTENERS=PLAINTEXT://127.0.0.1:9092", "KAFKA_LISTENERS=PLAINTEXT://:9092",
+	}})
+	contains(t, c.logs(), "ignored, because BALSA_LISTENERS is set: KAFKA_LISTENERS")
 	testkit.Must(t, e.asNeighbour(t, allClosed...))
 	startHealthy(t, e, options{args: []string{"serve", "--http-listen=", "--data-dir=/var/lib/balsa/other"}})
 
@@ -162,6 +164,15 @@ func checkConfigured(t *testing.T, e engine) {
 func checkSecured(t *testing.T, e engine) {
 	volumes := map[string]string{"/var/lib/balsa": "data"}
 	runOnce(t, e, options{args: strings.Fields("cert create /var/lib/balsa/tls --hosts localhost"), volumes: volumes})
+	waiting := e.start(t, options{
+		args: strings.Fields("serve --data-dir=/var/lib/balsa/waiting --join=127.0.0.1:1"),
+		env:  []string{"BALSA_SECURE=/var/lib/balsa/tls"}, volumes: volumes,
+	})
+	testkit.UntilOK(t, "a secured broker that waits for others is alive", func() error {
+		_, err := waiting.exec("balsa", "health", "--live")
+		return err
+	})
+	waiting.remove()
 	c := startHealthy(t, e, options{env: []string{"BALSA_SECURE=/var/lib/balsa/tls"}, volumes: volumes})
 	testkit.Must(t, e.asNeighbour(t, append([]string{"closed=balsa:5671"}, allClosed...)...))
 	c.remove()
