@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // callSize is the size of the field that begins a call's body. The field holds the timeout in milliseconds, or 0 for no
@@ -162,7 +164,7 @@ func (m *Mux) serveCall(c *conn, h header, body []byte) error {
 		}
 		to, flags := c, uint8(0)
 		if h.flags&flagViaData != 0 && len(out) > bigCall {
-			if data := m.dataConnOf(c); data != nil {
+			if data := m.awaitDataConn(ctx, c); data != nil {
 				to, flags = data, flagViaData
 			}
 		}
@@ -172,6 +174,17 @@ func (m *Mux) serveCall(c *conn, h header, body []byte) error {
 		_ = to.sendBuffer(b)
 	})
 	return nil
+}
+
+// awaitDataConn is dataConnOf for a call that arrived on c. It returns nil if ctx ends first. The caller has finished
+// both handshakes, but its call can arrive before this broker has registered the data connection. If that connection
+// has failed instead, the caller closes c, which ends ctx.
+func (m *Mux) awaitDataConn(ctx context.Context, c *conn) *conn {
+	for pause := (retry.Backoff{Min: time.Millisecond, Max: 100 * time.Millisecond}); ; {
+		if data := m.dataConnOf(c); data != nil || pause.Wait(ctx) != nil {
+			return data
+		}
+	}
 }
 
 func (m *Mux) serveNotify(c *conn, h header, body []byte) {

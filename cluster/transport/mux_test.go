@@ -91,6 +91,30 @@ func (p *proxy) reset() {
 	p.conns = nil
 }
 
+func TestLargeAnswerWaitsUntilTheDataConnectionIsRegistered(t *testing.T) {
+	n := newNetwork(t)
+	a, b := n.mux(1, nil), n.mux(2, nil)
+	const size = 1 << 20
+	b.Handle(7, func(context.Context, int32, []byte) ([]byte, error) { return make([]byte, size), nil })
+	a.Connect(2)
+	var data *conn
+	testkit.Until(t, "the data connection", func() bool {
+		b.mu.RLock()
+		defer b.mu.RUnlock()
+		for c := range b.inbound {
+			if c.class == classData {
+				data = c
+			}
+		}
+		return data != nil
+	})
+	b.leave(data)
+	time.AfterFunc(100*time.Millisecond, func() { b.enter(data) })
+	if _, err := a.Call(short(t), 2, 7, nil); err != nil || a.Stats().Received["control"] > size {
+		t.Errorf("%v, received: %v", err, a.Stats().Received)
+	}
+}
+
 // A large answer comes by the data connection, also to a small question, unless the caller is a broker of before that.
 func TestLargeAnswersTakeTheDataConnection(t *testing.T) {
 	n := newNetwork(t)
