@@ -17,12 +17,12 @@ import (
 
 func TestKafkaClientCannotDeleteGroupWithRocketMQMembers(t *testing.T) {
 	t.Parallel()
-	ports, err := harness.FreePorts(2)
+	nameServerPort, gatewayPort, err := harness.FreeRocketMQPorts()
 	testkit.Must(t, err)
 	address, s := launch(t, map[string]string{
 		"balsa.amqp.listen": "", "offsets.topic.num.partitions": "1",
-		"balsa.rocketmq.listen":       fmt.Sprint("127.0.0.1:", ports[0]),
-		"balsa.rocketmq.gateway.port": fmt.Sprint(ports[1]),
+		"balsa.rocketmq.listen":       fmt.Sprint("127.0.0.1:", nameServerPort),
+		"balsa.rocketmq.gateway.port": fmt.Sprint(gatewayPort),
 	})
 	testkit.Must(t, s.WaitReady(t.Context()))
 	cl, err := kgo.NewClient(kgo.SeedBrokers(address))
@@ -35,7 +35,7 @@ func TestKafkaClientCannotDeleteGroupWithRocketMQMembers(t *testing.T) {
 		offsets := kadm.OffsetsList{{Topic: "mails", LeaderEpoch: -1}}.Offsets()
 		testkit.UntilOK(t, "a commit", func() error { return adm.CommitAllOffsets(t.Context(), group, offsets) })
 	}
-	consumer := rocketmqtest.Dial(t, fmt.Sprint("127.0.0.1:", ports[1]))
+	consumer := rocketmqtest.Dial(t, fmt.Sprint("127.0.0.1:", gatewayPort))
 	consumer.Join("mailer", "running", wire.Subscription{Topic: "mails"})
 
 	deleted, err := adm.DeleteGroups(t.Context(), "running", "idle")

@@ -17,20 +17,15 @@ import (
 
 func TestAllThreeRocketMQPortsServe(t *testing.T) {
 	t.Parallel()
-	var ports []int
-	for len(ports) == 0 || ports[2] != ports[0]+vipOffset {
-		var err error
-		ports, err = harness.FreePorts(3)
-		testkit.Must(t, err)
-	}
-	vip, nameServer, gateway := ports[0], ports[1], ports[2]
+	nameServer, gateway, err := harness.FreeRocketMQPorts()
+	testkit.Must(t, err)
 	settings := map[string]string{
 		"balsa.amqp.listen": "", "balsa.rocketmq.listen": fmt.Sprint("127.0.0.1:", nameServer),
 		"balsa.rocketmq.gateway.port": fmt.Sprint(gateway), "balsa.rocketmq.advertise": "broker.example",
 	}
 	_, s := launch(t, settings)
 	testkit.Must(t, s.WaitReady(t.Context()))
-	for _, port := range []int{nameServer, gateway, vip} {
+	for _, port := range []int{nameServer, gateway, gateway - vipOffset} {
 		c := rocketmqtest.Dial(t, fmt.Sprint("127.0.0.1:", port))
 		route := c.Must(wire.GetRoute, nil, wire.Text("topic", wire.DefaultTopic)).Body
 		if !strings.Contains(string(route), fmt.Sprint(`"broker.example:`, gateway, `"`)) {

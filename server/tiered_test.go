@@ -56,14 +56,14 @@ func readsInOrder(t *testing.T, next func(offset int64) (values []string)) {
 
 func TestEveryProtocolReadsTieredRecords(t *testing.T) {
 	t.Parallel()
-	ports, err := harness.FreePorts(2)
+	nameServerPort, gatewayPort, err := harness.FreeRocketMQPorts()
 	testkit.Must(t, err)
-	store, gateway := t.TempDir(), fmt.Sprint("127.0.0.1:", ports[1])
+	store, gateway := t.TempDir(), fmt.Sprint("127.0.0.1:", gatewayPort)
 	location := url.URL{Scheme: "file", Path: filepath.ToSlash(store)}
 	ctx, address, _ := readyBroker(t, map[string]string{
 		"balsa.remote.url": location.String(), "balsa.backup.interval.ms": "-1", "balsa.amqp.listen": "",
-		"balsa.rocketmq.listen":       fmt.Sprint("127.0.0.1:", ports[0]),
-		"balsa.rocketmq.gateway.port": fmt.Sprint(ports[1]),
+		"balsa.rocketmq.listen":       fmt.Sprint("127.0.0.1:", nameServerPort),
+		"balsa.rocketmq.gateway.port": fmt.Sprint(gatewayPort),
 	})
 	cl := client(t, address, kgo.ProducerBatchCompression(kgo.NoCompression()))
 	admin, written := kadm.NewClient(cl), time.Now().UnixMilli()
