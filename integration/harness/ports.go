@@ -54,6 +54,9 @@ func free(port int) bool {
 	if port >= 10900 && port < 11000 {
 		return false
 	}
+	if port == 10080 { // the only port of this range to which browsers refuse to connect
+		return false
+	}
 	at := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 	l, err := net.Listen("tcp", at)
 	if err != nil {
