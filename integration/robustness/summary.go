@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strconv"
@@ -245,28 +246,28 @@ func count(n int) string {
 	return fmt.Sprintf("%s,%03d", count(n/1000), n%1000)
 }
 
+var brokerNumber = regexp.MustCompile(`^broker \d+`)
+
 // page returns the summary as Markdown, with the totals of all runs.
 func (s *summary) page() string {
-	var commits, seeds []string
+	var commits []string
 	var seconds float64
 	clusters, violations := 0, 0
 	found := map[string]int{}
 	for _, r := range s.Runs {
-		commits, seeds = append(commits, r.Commit), append(seeds, strconv.FormatUint(r.Seed, 10))
+		commits = append(commits, r.Commit)
 		seconds, clusters, violations = seconds+r.Seconds, max(clusters, r.Clusters), violations+len(r.Violations)
 		for _, v := range r.Violations {
-			found[v]++
+			found[brokerNumber.ReplaceAllString(v, "a broker")]++
 		}
 	}
 	var b strings.Builder
 	row := func(cells ...string) { b.WriteString("| " + strings.Join(cells, " | ") + " |\n") }
 	b.WriteString("# Fault injection results\n\n`make robustness` injects faults into clusters of three brokers under load, " +
-		"checks everything that the clients saw, and\nwrites this page.\n\n| Item | Value |\n|---|---|\n")
-	dates := slices.Compact([]string{s.Runs[0].Date, s.current().Date})
-	row("Commit", strings.Join(slices.Compact(commits), ", "))
-	row("Date", strings.Join(dates, " to "))
+		"checks everything that the clients saw, and\nwrites this page. " +
+		"The file `robustness.json` beside it has the commit, date and seed of each run.\n\n| Item | Value |\n|---|---|\n")
+	row("Runs; builds tested", fmt.Sprintf("%d; %d", len(s.Runs), len(slices.Compact(commits))))
 	row("Test", fmt.Sprintf("%.0f minutes with up to %d clusters at once on %d cores", seconds/60, clusters, s.current().CPUs))
-	row("Seed", strings.Join(seeds, ", "))
 	row("Faults injected", count(s.total()))
 	row("Client operations checked", count(s.Operations))
 	row("Acknowledged records checked", count(s.Acked))
@@ -292,18 +293,14 @@ func (s *summary) page() string {
 			"the duration of the fault\n(up to 8 s), the client's timeout (1.5 s) and a pause of the load. " +
 			"All clusters share the machine, so\nthese are not failover benchmarks.\n\n" +
 			"| Fault | Description | Injected | Write pause, median | Write pause, maximum |\n|---|---|---|---|---|\n")
-		for _, k := range append(kinds(), &kind{name: overlapping, what: "some of the faults above overlap"}) {
-			g := s.Kinds[k.name]
-			if g == nil || g.Faults == 0 || k.liveness {
-				continue
-			}
+		for _, g := range s.faultRows() {
 			pause := func(p float64) string {
 				if len(g.Millis) == 0 { // The fault only occurred together with others.
 					return "-"
 				}
 				return fmt.Sprintf("%.1f s", float64(percentile(g.Millis, p))/1000)
 			}
-			row(k.name, k.what, count(g.Faults), pause(0.5), pause(1))
+			row(g.name, g.what, count(g.Faults), pause(0.5), pause(1))
 		}
 	}
 	b.WriteString(s.livenessTable())
@@ -317,6 +314,39 @@ func (s *summary) page() string {
 		fmt.Fprintf(&b, "\nSkipped on this machine: %s\n", line)
 	}
 	return b.String()
+}
+
+// faultRow is a row in the table of faults.
+type faultRow struct {
+	name, what string
+	gaps
+}
+
+// faultRows returns a row for each kind of fault that was injected, except the liveness faults. All damage to the
+// journal shares one row, because its pauses are longer, and all damage to other files shares another.
+func (s *summary) faultRows() (rows []faultRow) {
+	const damage = " has a flipped bit, is truncated or is deleted while the broker is down"
+	for _, k := range append(kinds(), &kind{name: overlapping, what: "some of the faults above overlap"}) {
+		g := s.Kinds[k.name]
+		if g == nil || g.Faults == 0 || k.liveness {
+			continue
+		}
+		name, what := k.name, k.what
+		if how, file, _ := strings.Cut(name, "-"); how == "flip" || how == "truncate" || how == "remove" {
+			name, what = "file damage", "a file other than the journal"+damage
+			if file == "journal" {
+				name, what = "journal damage", "the journal"+damage
+			}
+		}
+		i := slices.IndexFunc(rows, func(r faultRow) bool { return r.name == name })
+		if i < 0 {
+			i = len(rows)
+			rows = append(rows, faultRow{name: name, what: what})
+		}
+		rows[i].Faults += g.Faults
+		rows[i].Millis = append(rows[i].Millis, g.Millis...)
+	}
+	return rows
 }
 
 func percentile(samples []int, p float64) int {

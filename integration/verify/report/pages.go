@@ -24,7 +24,7 @@ const (
 type Section struct {
 	Name, Title string
 	// Table names the table in benchmarks.md that shows the section as a column, with Title as the column's heading. If
-	// Table is empty, the section gets its own table in checks.md.
+	// Table is empty, the section's figures are rows in checks.md.
 	Table string
 }
 
@@ -115,56 +115,38 @@ func (r *Results) setup(sections []Section) string {
 		row("Machine", r.Machine) + row("Disk and network", r.Hardware)
 }
 
-// checks returns the page checks.md.
+const checksIntroduction = `# Further measurements
+
+These figures come from the setup in [Benchmarks](../benchmarks.md#hardware-and-versions). Unless stated otherwise, a
+cluster has three brokers and three replicas, and CPU use is the sum over the brokers. Scenarios that are not listed
+were not measured on that setup; [Measuring performance](../design/performance.md) explains how to run them.
+
+`
+
+// checks returns the page checks.md. It mentions a target only if the target was missed.
 func (r *Results) checks(sections []Section) string {
-	var b, targets strings.Builder
-	b.WriteString("# Performance checks\n\n`make verify` measures Balsa against the targets below, and writes this page. " +
-		"All figures come from the commit and the\nmachine that [Benchmarks](../benchmarks.md#hardware-and-versions) " +
-		"names. Unless stated otherwise, a cluster has three brokers and\nthree replicas, and CPU use is the sum over " +
-		"the brokers.\n")
-	var missing []string
+	var table, problems strings.Builder
+	table.WriteString(header("Scenario", "Measurement", "Value", "Range of the samples"))
 	for _, s := range sections {
-		result := r.Sections[s.Name]
-		switch {
-		case s.Table != "" && result != nil:
-			for _, f := range result.Figures {
-				if f.Target() != "" {
-					targets.WriteString(row(f.Name, f.Target(), verdict(f)))
-				}
+		result := cmp.Or(r.Sections[s.Name], &Result{})
+		for _, f := range result.Figures {
+			if f.Missed() {
+				fmt.Fprintf(&problems, "\n**%s: %q missed its target of %s.**\n", s.Title, f.Name, f.Target())
 			}
-		case s.Table != "":
-		case result == nil:
-			missing = append(missing, row("`"+s.Name+"`", s.Title))
-		default:
-			fmt.Fprintf(&b, "\n## %s\n\nSection `%s`.\n\n", s.Title, s.Name)
-			b.WriteString(header("Measurement", "Value", "Range of the samples", "Target", "Result"))
-			for _, f := range result.Figures {
-				spread := ""
-				if f.Samples > 1 {
-					spread = Quantity(f.Min, "") + " to " + Quantity(f.Max, f.Unit)
-				}
-				b.WriteString(row(f.Name, Quantity(f.Value, f.Unit), spread, f.Target(), verdict(f)))
-			}
-			if result.Problem != "" {
-				fmt.Fprintf(&b, "\n**This section did not complete: %s.**\n", result.Problem)
+			if s.Table == "" {
+				table.WriteString(row(s.Title, f.Name, Quantity(f.Value, f.Unit), sampleRange(f)))
 			}
 		}
+		if s.Table == "" && result.Problem != "" {
+			fmt.Fprintf(&problems, "\n**%s did not complete: %s.**\n", s.Title, result.Problem)
+		}
 	}
-	if targets.Len() > 0 {
-		b.WriteString("\n## Targets for the figures in Benchmarks\n\n" + header("Measurement", "Target", "Result") + targets.String())
-	}
-	if len(missing) > 0 {
-		b.WriteString("\n## Not measured at this commit\n\n" + header("Section", "What it measures") + strings.Join(missing, ""))
-	}
-	return b.String()
+	return checksIntroduction + table.String() + problems.String()
 }
 
-func verdict(f Figure) string {
-	switch {
-	case f.Missed():
-		return "**missed**"
-	case f.Target() != "":
-		return "met"
+func sampleRange(f Figure) string {
+	if f.Samples <= 1 {
+		return ""
 	}
-	return ""
+	return Quantity(f.Min, "") + " to " + Quantity(f.Max, f.Unit)
 }

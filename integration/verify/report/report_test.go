@@ -65,14 +65,17 @@ func TestFailedProductKeepsWhatWasMeasured(t *testing.T) {
 	}})
 	pages := run(t, docs, "a", "kafka", Result{Figures: []Figure{{Name: "Produce", Unit: "records/s", Value: 1003000}}, Problem: Failed})
 	wantRows(t, pages, "| Produce | 1,800,000 records/s | 1,000,000 records/s |", "| Pause | 57 ms | failed |",
-		"| Produce | at least 2,000,000 records/s | **missed** |", "| `ready` | Startup |")
+		`**Balsa: "Produce" missed its target of at least 2,000,000 records/s.**`)
 }
 
 func TestAnotherCommitRemovesAllEarlierFigures(t *testing.T) {
 	docs := copyOfDocs(t)
 	run(t, docs, "a", "balsa", Result{Figures: []Figure{{Name: "Produce", Value: 1}}})
 	pages := run(t, docs, "a", "ready", Result{Figures: []Figure{{Name: "Ready", Unit: "s", Value: 2, AtMost: new(3.0)}}})
-	wantRows(t, pages, "| Produce | 1 | not measured |", "| Ready | 2 s |  | at most 3 s | met |")
+	wantRows(t, pages, "| Produce | 1 | not measured |", "| Startup | Ready | 2 s |  |")
 	pages = run(t, docs, "b", "kafka", Result{Figures: []Figure{{Name: "Produce", Value: 4}}})
-	wantRows(t, pages, "| Produce | not measured | 4 |", "| `ready` | Startup |")
+	wantRows(t, pages, "| Produce | not measured | 4 |")
+	if strings.Contains(pages, "| Ready |") {
+		t.Errorf("a figure of the earlier commit remains:\n%s", pages)
+	}
 }
