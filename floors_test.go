@@ -49,7 +49,7 @@ var floors = [][]string{
 	{"server"},
 	{"cli/container"},
 	{"cli/base", "balsatest"},
-	{"cli/recordio"},
+	{"cli/recordio", "cli/profile"},
 	{"cli/topic", "cli/records", "cli/queue", "cli/cluster", "cli/access", "cli/bench", "cli/serve", "cli/backup", "cli/mirror"}, // the commands
 	{"cli"},
 	{""}, // main

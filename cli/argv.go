@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -39,10 +40,16 @@ func normalizeArgs(app *cli.App, argv []string) ([]string, error) {
 		word := words[0]
 		if len(word) > 1 && word[0] == '-' {
 			n := 1
-			name, _, hasValue := strings.Cut(strings.TrimLeft(word, "-"), "=")
+			name, _, hasValue := cutFlag(word)
 			// The command is not known yet, and a flag may take a value in some commands but not in others. For such a
 			// flag, the next word is its value unless that word names a command.
 			with, without := flagKindsBelow(commands, name)
+			if !with && !without {
+				if err := modeFlag(path[1:], word, commands); err != nil {
+					return nil, err
+				}
+				with = slices.ContainsFunc(spellings, func(s spelling) bool { return s.hasName(name) && s.value != "" })
+			}
 			if with && !hasValue && (!without || len(words) < 2 || findCommand(commands, words[1]) == nil) {
 				n = 2
 			}
@@ -53,9 +60,12 @@ func normalizeArgs(app *cli.App, argv []string) ([]string, error) {
 			words = words[n:]
 			continue
 		}
+		if ours := acceptedCommands[strings.Join(append(slices.Clone(path[1:]), word), " ")]; ours != "" {
+			path, commands, word = path[:1], app.Commands, ours
+		}
 		next := findCommand(commands, word)
 		if next == nil {
-			return nil, unknownCommand(path[1:], word, commands)
+			return nil, unknownCommand(app, path[1:], word, commands)
 		}
 		path = append(path, next.Name)
 		command, commands, words = next, next.Subcommands, words[1:]
@@ -71,9 +81,16 @@ func normalizeArgs(app *cli.App, argv []string) ([]string, error) {
 		}
 		return append(path, early...), nil
 	}
-	flags, args, err := splitArgs(command, path[1:], append(early, words...))
+	words, named, err := translate(command, path[1:], append(early, words...))
 	if err != nil {
 		return nil, err
+	}
+	flags, args, err := splitArgs(app.ErrWriter, command, path[1:], words)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.Equal(flags, []string{"--help"}) {
+		args = append(named, args...)
 	}
 	out := append(path, flags...)
 	if len(args) > 0 {
@@ -83,10 +100,24 @@ func normalizeArgs(app *cli.App, argv []string) ([]string, error) {
 }
 
 // splitArgs sorts a leaf command's words into flags (each with its value) and arguments.
-func splitArgs(command *cli.Command, path, words []string) (flags, args []string, err error) {
+func splitArgs(warnings io.Writer, command *cli.Command, path, words []string) (flags, args []string, err error) {
 	// forms maps each flag to the spelling in which it first appeared. Later occurrences get that spelling, because
 	// urfave/cli rejects a mix such as -p 1 --partition 2.
 	forms := map[cli.Flag]string{}
+	previous := map[cli.Flag]string{}
+	spell := func(f cli.Flag, word, value string) string {
+		before, repeated := previous[f]
+		if !repeated {
+			forms[f], _, _ = strings.Cut(word, "=")
+		}
+		// The standard error of a broker is its log, which has its own format.
+		if repeated && before != value && !repeatable(f) && base.FindFlag(command.Flags, "profile") != nil {
+			fmt.Fprintf(warnings, "balsa: warning: --%s is given more than once; the last value applies\n",
+				f.Names()[0])
+		}
+		previous[f] = value
+		return forms[f]
+	}
 	for i := 0; i < len(words); i++ {
 		word := words[i]
 		if word == "--" {
@@ -96,7 +127,7 @@ func splitArgs(command *cli.Command, path, words []string) (flags, args []string
 			args = append(args, word)
 			continue
 		}
-		name, value, hasValue := strings.Cut(strings.TrimLeft(word, "-"), "=")
+		name, value, hasValue := cutFlag(word)
 		if name == "help" || name == "h" {
 			return []string{"--help"}, nil, nil
 		}
@@ -104,8 +135,8 @@ func splitArgs(command *cli.Command, path, words []string) (flags, args []string
 		switch {
 		case f == nil:
 			return nil, nil, unknownFlag(path, word, command)
-		case !takesValue(f):
-			flags = append(flags, word)
+		case !takesValue(f) && !hasValue:
+			flags = append(flags, spell(f, word, "true"))
 			continue
 		case hasValue:
 			word, _, _ = strings.Cut(word, "=")
@@ -115,18 +146,16 @@ func splitArgs(command *cli.Command, path, words []string) (flags, args []string
 			i++
 			value = words[i]
 		}
-		if forms[f] == "" {
-			forms[f] = word
-		}
+		form := spell(f, word, value)
 		values, err := normalizeValue(f, value)
 		if err != nil {
 			return nil, nil, base.Usagef("%s: %v", word, err)
 		}
 		for _, v := range values {
 			if hasValue {
-				flags = append(flags, forms[f]+"="+v)
+				flags = append(flags, form+"="+v)
 			} else {
-				flags = append(flags, forms[f], v)
+				flags = append(flags, form, v)
 			}
 		}
 	}
@@ -173,6 +202,11 @@ func takesValue(f cli.Flag) bool {
 	return ok && d.TakesValue()
 }
 
+func repeatable(f cli.Flag) bool {
+	s, ok := f.(cli.DocGenerationSliceFlag)
+	return ok && s.IsSliceFlag()
+}
+
 func commandNames(commands []*cli.Command) []string {
 	var out []string
 	for _, c := range commands {
@@ -183,8 +217,23 @@ func commandNames(commands []*cli.Command) []string {
 	return out
 }
 
-func unknownCommand(path []string, word string, commands []*cli.Command) error {
+// modeFlag returns an error for a flag with which another tool selects what to do, such as --list or kcat's -C.
+func modeFlag(path []string, word string, commands []*cli.Command) error {
+	ours := suggestedCommands[word]
+	if name := strings.TrimLeft(word, "-"); findCommand(commands, name) != nil {
+		ours = strings.Join(append(slices.Clone(path), name), " ")
+	}
+	if ours == "" {
+		return nil
+	}
+	return base.Usagef("unknown flag %s; did you mean balsa %s?", word, ours)
+}
+
+func unknownCommand(app *cli.App, path []string, word string, commands []*cli.Command) error {
 	what := strings.Join(append(slices.Clone(path), word), " ")
+	if ours := equivalentCommand(app, path, word); ours != "" {
+		return base.Usagef("unknown command %q; did you mean %s?", what, ours)
+	}
 	return base.Usagef("unknown command %q%s", what, base.Suggest(word, commandNames(commands)))
 }
 

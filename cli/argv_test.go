@@ -62,6 +62,9 @@ func TestFlagsAnywhere(t *testing.T) {
 						case *cli.IntFlag, *cli.Int64Flag, *cli.IntSliceFlag:
 							behind = "7"
 						}
+						if name == "o" {
+							apart = "json" // consume reads -o -5 as an offset, like kcat.
+						}
 						forms = [][]string{{dashes + name, apart}, {dashes + name + "=" + behind}}
 					}
 					for _, form := range forms {
@@ -142,7 +145,7 @@ func TestWrongCommandLines(t *testing.T) {
 		{"balsa topic alter orders", "nothing to change"},
 		{"balsa topic list -o xml", "table or json"},
 		{"balsa produce", "TOPIC is missing"},
-		{"balsa produce a b", "too many arguments"},
+		{"balsa produce a b", "the arguments after the topic must be files"},
 		{"balsa produce a --acks 2", "--acks must be"},
 		{"balsa produce a --compression br", "--compression must be"},
 		{"balsa consume a --from yesterday", "expected start, end, an offset, -N or @TIME"},

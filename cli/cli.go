@@ -23,6 +23,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/bench"
 	"github.com/balsa-broker/balsa/cli/cluster"
 	"github.com/balsa-broker/balsa/cli/mirror"
+	"github.com/balsa-broker/balsa/cli/profile"
 	"github.com/balsa-broker/balsa/cli/queue"
 	"github.com/balsa-broker/balsa/cli/records"
 	"github.com/balsa-broker/balsa/cli/serve"
@@ -130,7 +131,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 			access.QuotaCommand(), access.UserCommand(), access.ACLCommand(),
 			cluster.FeatureCommand(), cluster.LogLevelCommand(), bench.Command(), cluster.SegmentCommand(),
 			serve.CertCommand(), cluster.TopCommand(), cluster.HealthCommand(), cluster.DebugCommand(),
-			versionCommand(), completionCommand(), completeCommand(), manCommand(),
+			profile.Command(), versionCommand(), completionCommand(), completeCommand(), manCommand(),
 		},
 		Metadata:        base.NewMetadata(),
 		HideHelpCommand: true,

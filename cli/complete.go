@@ -54,7 +54,7 @@ type completionState struct {
 
 // readWords parses the words that precede the one being completed. Flags may appear anywhere.
 func readWords(commands []*cli.Command, words []string) completionState {
-	s := completionState{values: map[string][]string{}}
+	s, top := completionState{values: map[string][]string{}}, commands
 	for _, word := range words {
 		if s.flag != nil {
 			name := s.flag.Names()[0]
@@ -64,7 +64,7 @@ func readWords(commands []*cli.Command, words []string) completionState {
 		if strings.HasPrefix(word, "-") {
 			name, value, given := strings.Cut(strings.TrimLeft(word, "-"), "=")
 			f := findFlagBelow(commands, name)
-			if s.command != nil {
+			if s.command != nil && len(commands) == 0 {
 				f = base.FindFlag(s.command.Flags, name)
 			}
 			switch {
@@ -74,6 +74,9 @@ func readWords(commands []*cli.Command, words []string) completionState {
 				s.flag = f
 			}
 			continue
+		}
+		if ours := acceptedCommands[strings.TrimSpace(s.path+" "+word)]; ours != "" {
+			commands, word, s.path = top, ours, ""
 		}
 		if next := findCommand(commands, word); next != nil {
 			s.command, commands, s.path = next, next.Subcommands, s.path+" "+next.Name
@@ -92,6 +95,12 @@ func complete(commands []*cli.Command, words []string, ask nameLookup) []string 
 	last := words[len(words)-1]
 	s := readWords(commands, words[:len(words)-1])
 	if s.command != nil {
+		// Flags in another spelling must select the same cluster as when the command runs.
+		if own, _, err := translate(s.command, strings.Fields(s.path), words[:len(words)-1]); err == nil {
+			s.values = readWords(commands, own).values
+		} else {
+			ask = func(string, map[string][]string) []string { return nil }
+		}
 		commands = s.command.Subcommands
 	}
 	before := "" // the "--flag=" prefix of the last word, if any
@@ -176,6 +185,12 @@ func (s completionState) valuesOf(word, last string, ask nameLookup) []string {
 			out = append(out, name+"=")
 		}
 		return out
+	case "PROFILE":
+		if all, err := base.ReadProfiles(); err == nil {
+			return base.SortedKeys(all.ByName)
+		}
+	case "PARTITIONER":
+		return []string{"java", "librdkafka", "sarama", "round-robin", "random"}
 	case "OPERATION":
 		return operations.OperationWords()
 	case "RESOURCE":
@@ -241,14 +256,6 @@ func completePath(begin string) []string {
 // errNoPrompt aborts a connection that would have to prompt for a password.
 var errNoPrompt = errors.New("completion cannot prompt for a password")
 
-// orEnvironment returns the values of a flag, or the value of its environment variable if the flag was not given.
-func orEnvironment(variable string, given []string) []string {
-	if v := os.Getenv(variable); len(given) == 0 && v != "" {
-		return []string{v}
-	}
-	return given
-}
-
 func lastValue(values []string) string {
 	if len(values) == 0 {
 		return ""
@@ -256,14 +263,22 @@ func lastValue(values []string) string {
 	return values[len(values)-1]
 }
 
-// clusterLookup queries the brokers in --brokers or BALSA_BROKERS. After a timeout or an error, it returns no names.
+// clusterLookup queries the cluster that the command would use. After a timeout or an error, it returns no names.
 func clusterLookup(ctx context.Context) nameLookup {
 	return func(kind string, given map[string][]string) []string {
 		noQuestion := func(string) (string, error) { return "", errNoPrompt }
-		a, err := base.NewConnector(base.ConnectorOptions{
-			Brokers: orEnvironment("BALSA_BROKERS", given["brokers"]), Config: lastValue(orEnvironment("BALSA_CLIENT_CONFIG", given["client-config"])),
-			User: lastValue(given["user"]), PasswordFile: lastValue(given["password-file"]), CaFile: lastValue(given["ca-file"]), AskPassword: noQuestion,
-		})
+		target, err := base.Target{
+			Profile: lastValue(given["profile"]), Direct: len(given["http"]) > 0,
+			ConnectorOptions: base.ConnectorOptions{
+				Brokers: given["brokers"], Config: lastValue(given["client-config"]),
+				User: lastValue(given["user"]), PasswordFile: lastValue(given["password-file"]),
+				CaFile: lastValue(given["ca-file"]), Properties: given["client-property"], AskPassword: noQuestion,
+			},
+		}.Resolve()
+		if err != nil {
+			return nil
+		}
+		a, err := base.NewConnector(target.ConnectorOptions)
 		if err != nil {
 			return nil
 		}
@@ -358,7 +373,7 @@ func completionCommand() *cli.Command {
 	return &cli.Command{
 		Name: "completion", Usage: "print a shell completion script", ArgsUsage: "bash|zsh|fish",
 		Description: `The scripts complete commands, flags, files and settings. They also complete the names of
-topics, queues, groups and other objects by querying the brokers in --brokers or BALSA_BROKERS.
+topics, queues, groups and other objects by querying the cluster that the command would use.
 
 Examples:
   source <(balsa completion bash)

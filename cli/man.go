@@ -27,7 +27,8 @@ unchanged, and can exchange messages with each other. It stores topics, queues a
 is a Raft group. By default, a write is acknowledged once it is on disk on a majority of the replicas. One binary
 contains both the broker and these commands, and needs no other service.`
 
-const manEnvironment = `BALSA_BROKERS sets the default of --brokers, and BALSA_CLIENT_CONFIG that of --client-config. A
+const manEnvironment = `BALSA_BROKERS sets the default of --brokers, and BALSA_CLIENT_CONFIG that of --client-config.
+BALSA_PROFILE selects a profile instead. A
 broker reads each setting from a variable with the prefix BALSA_ and an underscore for each dot: BALSA_NUM_PARTITIONS
 sets num.partitions, and BALSA_JOIN sets balsa.join. BALSA_CONFIG_FILE, BALSA_SECURE and BALSA_MEMORY_LIMIT set
 --config-file, --secure and --memory-limit. A broker rejects unknown BALSA_* variables.`

@@ -85,10 +85,15 @@ func withTopicNames(c *cli.Context, inArguments bool, flags []cli.Flag) (*cli.Co
 	}
 	args := c.Args().Slice()
 	if inArguments {
-		var err error
-		if args, err = topicsOfNames(c, args, c.Command.ArgsUsage); err != nil {
+		n := len(args)
+		if strings.Contains(c.Command.ArgsUsage, "FILE") { // Files follow the topic.
+			n = min(n, 1)
+		}
+		topics, err := topicsOfNames(c, args[:n], c.Command.ArgsUsage)
+		if err != nil {
 			return nil, err
 		}
+		args = append(topics, args[n:]...)
 	}
 	renamed := cli.NewContext(c.App, set, c)
 	renamed.Command = c.Command

@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/magiconair/properties"
@@ -29,8 +30,11 @@ type Config struct {
 	// Certificate and Key are the client certificate and its key. Both may be in one file.
 	Certificate, Key PEM
 	AnyHost          bool // skip hostname verification
+	ClientID         string
 
-	folder                                            string // the directory of the configuration file, a fallback for relative paths
+	properties []Property // in the order in which they were applied
+
+	folder                                            string // the file's directory, a fallback for relative paths
 	module                                            string // login module in sasl.jaas.config
 	keyPassword, keystorePassword, truststorePassword string
 }
@@ -56,18 +60,43 @@ func (p PEM) Where() string {
 // maxFile bounds each file that is read here.
 const maxFile = 1 << 20
 
-// Read reads a file of properties. It checks the names and values, and opens no other file.
-func Read(path string) (*Config, error) {
+// Property is one setting of a client.
+type Property struct {
+	Name, Value string
+	Override    bool // It was given separately from the file.
+}
+
+// Read reads a file of properties, and then applies the overrides, each of which is NAME=VALUE. An empty path stands
+// for an empty file. Read checks the names and values, and opens no other file.
+func Read(path string, overrides ...string) (*Config, error) {
+	if path == "" {
+		return parse(nil, overrides...)
+	}
 	b, err := readFile(path)
 	if err != nil {
 		return nil, err
 	}
-	c, err := parse(b)
+	c, err := parse(b, overrides...)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	c.folder = filepath.Dir(path)
 	return c, nil
+}
+
+// Unused returns the properties that have no effect on connections, with the overrides last. If https is set, the TLS
+// settings count as used with any security.protocol.
+func (c *Config) Unused(https bool) []Property {
+	return slices.DeleteFunc(slices.Clone(c.properties), func(p Property) bool {
+		switch {
+		case strings.HasPrefix(p.Name, "sasl.") && !c.LogsIn(),
+			strings.HasPrefix(p.Name, "ssl.") && !c.Encrypted() && !https:
+			return false
+		case p.Name == "ssl.keystore.type", p.Name == "ssl.truststore.type":
+			return true // Every type is recognized by its content.
+		}
+		return settings[p.Name] != nil
+	})
 }
 
 func readFile(path string) ([]byte, error) {
@@ -83,7 +112,7 @@ func readFile(path string) ([]byte, error) {
 	return b, err
 }
 
-func parse(file []byte) (*Config, error) {
+func parse(file []byte, overrides ...string) (*Config, error) {
 	file, err := text.Document(file)
 	if err != nil {
 		return nil, err
@@ -99,11 +128,24 @@ func parse(file []byte) (*Config, error) {
 		return nil, err
 	}
 	c := &Config{}
-	_, hasProtocol := p.Get("security.protocol")
-	var mistakes []error
 	for _, name := range p.Keys() {
 		value, _ := p.Get(name)
-		err := c.set(name, strings.TrimSpace(value))
+		c.properties = append(c.properties, Property{Name: name, Value: strings.TrimSpace(value)})
+	}
+	for _, o := range overrides {
+		name, value, ok := strings.Cut(o, "=")
+		name = strings.TrimSpace(name)
+		if !ok || name == "" {
+			return nil, errors.New("a property must be written as NAME=VALUE")
+		}
+		c.properties = slices.DeleteFunc(c.properties, func(p Property) bool { return p.Name == name && !p.Override })
+		c.properties = append(c.properties, Property{Name: name, Value: value, Override: true})
+	}
+	hasProtocol := slices.ContainsFunc(c.properties, func(p Property) bool { return p.Name == "security.protocol" })
+	var mistakes []error
+	for _, property := range c.properties {
+		name, value := property.Name, property.Value
+		err := c.set(name, value)
 		if err == nil && settings[name] == nil {
 			err = checkSpelling(name, value, hasProtocol)
 		}

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Unknown settings are ignored, because a client's file has many that do not matter here. This file detects the
+// Unknown settings are accepted, because a client's file has many that do not matter here. This file detects the
 // mistakes that must not be ignored, because the command would connect without the encryption or authentication that
 // the user intended.
 
@@ -47,7 +47,7 @@ func checkSpelling(name, value string, hasProtocol bool) error {
 	if !hasProtocol && strings.Contains(plain, "security.protocol") {
 		plain = "security.protocol"
 	}
-	if settings[plain] != nil {
+	if settings[plain] != nil && plain != "client.id" {
 		return fmt.Errorf("this spelling has no effect; write the setting as %s=VALUE", plain)
 	}
 	return nil

@@ -19,6 +19,7 @@ var (
 var settings = map[string]func(c *Config, name, value string) error{
 	"bootstrap.servers":    brokers,
 	"metadata.broker.list": brokers,
+	"client.id":            func(c *Config, _, v string) error { c.ClientID = v; return nil },
 	"security.protocol": func(c *Config, _, v string) error {
 		c.Protocol = strings.ToUpper(v)
 		return oneOf(c.Protocol, protocols)
@@ -75,8 +76,8 @@ var rdkafkaTexts = map[string]bool{
 	"sasl.username": true, "sasl.password": true, "ssl.ca.location": true, "ssl.certificate.location": true, "ssl.key.location": true,
 }
 
-// withoutEffect lists known client settings that are ignored. Names outside ssl.*, sasl.* and security.* are ignored
-// without a check.
+// withoutEffect lists known client settings that are accepted but not used. Names outside ssl.*, sasl.* and security.*
+// are accepted without a check.
 var withoutEffect = strings.Fields(`
 	security.providers
 	ssl.ca.certificate.stores ssl.cipher.suites ssl.crl.location ssl.curves.list ssl.enabled.protocols ssl.engine.factory.class ssl.engine.id ssl.engine.location

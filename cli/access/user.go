@@ -167,6 +167,9 @@ func withUsers(c *cli.Context, f func(ctx context.Context, adm operations.Client
 		}
 		return base.WithAdmin(c, f)
 	}
+	if c.IsSet("profile") {
+		return base.Usagef("--local and --profile cannot be combined")
+	}
 	socket, err := base.FindSocket(c.String("data-dir"))
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package base
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -17,7 +18,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -35,8 +35,8 @@ func ClientFlags(own ...cli.Flag) []cli.Flag {
 
 func brokersFlag() cli.Flag {
 	return &cli.StringSliceFlag{
-		Name: "brokers", Aliases: []string{"b", "bootstrap-server"}, Usage: "bootstrap brokers: `HOST:PORT,...`",
-		DefaultText: DefaultBrokers, EnvVars: []string{"BALSA_BROKERS"},
+		Name: "brokers", Aliases: []string{"b", "bootstrap-server"}, DefaultText: DefaultBrokers,
+		Usage: "bootstrap brokers: `HOST:PORT,...` [$BALSA_BROKERS]",
 	}
 }
 
@@ -77,7 +77,7 @@ func Connect(c *cli.Context, opts ...kgo.Opt) (*kgo.Client, error) {
 func (a *Connector) Dial(ctx context.Context, timeout time.Duration, opts ...kgo.Opt) (*kgo.Client, error) {
 	dialer := &brokerDialer{connector: a}
 	opts = append(append(a.kafkaOptions(),
-		kgo.ClientID("balsa"),
+		kgo.ClientID(cmp.Or(a.conf.ClientID, "balsa")),
 		kgo.SoftwareNameAndVersion("balsa", Version),
 		kgo.Dialer(dialer.dial),
 		kgo.RetryTimeout(timeout),
@@ -124,11 +124,7 @@ func WithAdmin(c *cli.Context, f func(ctx context.Context, adm operations.Client
 
 // CommandFormatter returns a function that formats a suggested command with the current connection flags.
 func CommandFormatter(c *cli.Context) func(command string) string {
-	at := ""
-	if list := strings.Join(c.StringSlice("brokers"), ","); list != os.Getenv("BALSA_BROKERS") {
-		at = " --brokers " + words.Shell(list)
-	}
-	at += repeatConnectFlags(c)
+	at := repeatConnectFlags(c)
 	return func(command string) string { return ProgramName() + " " + command + at }
 }
 

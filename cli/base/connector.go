@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"strings"
 	"sync"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/auth/clientconf"
-	"github.com/balsa-broker/balsa/internal/words"
 )
 
 // Connector holds the addresses, TLS configuration and credentials with which a command connects to brokers.
@@ -36,10 +34,16 @@ func ConnectFlags() []cli.Flag {
 	return []cli.Flag{
 		brokersFlag(),
 		&connectFlag{&cli.StringFlag{
-			Name:    "client-config",
-			Usage:   "`FILE` with TLS and SASL settings, in the format of the Java client or librdkafka",
-			EnvVars: []string{"BALSA_CLIENT_CONFIG"},
+			Name: "profile", Usage: "connect as saved in `PROFILE`; see balsa profile --help [$BALSA_PROFILE]",
 		}},
+		&connectFlag{&cli.StringFlag{
+			Name:  "client-config",
+			Usage: "`FILE` with properties of the Java client or librdkafka, as for TLS [$BALSA_CLIENT_CONFIG]",
+		}},
+		&cli.StringSliceFlag{
+			Name: "client-property", Aliases: []string{"X"}, KeepSpace: true,
+			Usage: "set `PROPERTY=VALUE`, as in the --client-config file",
+		},
 		&connectFlag{&cli.StringFlag{Name: "user", Usage: "authenticate as `USER`"}},
 		&connectFlag{&cli.StringFlag{
 			Name: "password-file", Usage: "`FILE` with the password; without it, the command prompts for one",
@@ -82,6 +86,10 @@ type connectorCache struct {
 	once      sync.Once
 	connector *Connector
 	err       error
+
+	targetOnce sync.Once
+	target     Target
+	targetErr  error
 }
 
 const connectorKey = "connector"
@@ -89,20 +97,23 @@ const connectorKey = "connector"
 // NewMetadata returns the initial value for cli.App.Metadata. ConnectorOf caches its result there.
 func NewMetadata() map[string]any { return map[string]any{connectorKey: &connectorCache{}} }
 
-// ConnectorOf returns the Connector that the flags, the environment and the client configuration file describe.
+// ConnectorOf returns the Connector that the flags, the environment and the profile describe. The first call also
+// sets the flags that client properties stand for.
 func ConnectorOf(c *cli.Context) (*Connector, error) {
 	o := c.App.Metadata[connectorKey].(*connectorCache)
 	o.once.Do(func() {
-		given := c.StringSlice("brokers")
-		if _, one := FindFlag(c.Command.Flags, "brokers").(*cli.StringFlag); one && c.String("brokers") != "" {
-			given = []string{c.String("brokers")}
+		var target Target
+		if target, o.err = targetOf(c); o.err != nil {
+			return
 		}
-		o.connector, o.err = NewConnector(ConnectorOptions{
-			Brokers: given, Config: connectFlagValue(c, "client-config"), User: connectFlagValue(c, "user"), PasswordFile: connectFlagValue(c, "password-file"),
-			CaFile: connectFlagValue(c, "ca-file"), AskPassword: func(user string) (string, error) { return askPassword(c, user) },
-		})
-		if o.err == nil {
+		target.announce(c)
+		o.connector, o.err = NewConnector(target.ConnectorOptions)
+		switch {
+		case o.err == nil:
 			o.connector.warnings = c.App.ErrWriter
+			o.connector.ApplyProperties(c)
+		case target.Profile != "":
+			o.err = fmt.Errorf("profile %s: %w", target.Profile, o.err)
 		}
 	})
 	return o.connector, o.err
@@ -112,21 +123,24 @@ type ConnectorOptions struct {
 	Brokers                            []string // the values of --brokers; each is a comma-separated list
 	Config, User, PasswordFile, CaFile string
 	AskPassword                        func(user string) (password string, err error)
+	Properties                         []string // NAME=VALUE; they override the file in Config
+
+	needsAddress bool // The credentials of a profile must not go to the default address.
 }
 
 func NewConnector(o ConnectorOptions) (*Connector, error) {
-	a := &Connector{conf: &clientconf.Config{}}
-	if o.Config != "" {
-		var err error
-		if a.conf, err = clientconf.Read(o.Config); err != nil {
-			return nil, Usagef("--client-config: %v", err)
-		}
+	conf, err := o.readConfig()
+	if err != nil {
+		return nil, err
 	}
+	a := &Connector{conf: conf}
 	brokers := o.Brokers
 	if len(brokers) == 0 && a.conf.Brokers != "" {
 		brokers = []string{a.conf.Brokers}
 	}
-	var err error
+	if o.needsAddress && strings.Trim(strings.Join(brokers, ""), ", ") == "" {
+		return nil, Usagef("a profile needs --brokers, or a --client-config file with bootstrap.servers")
+	}
 	if a.seeds, err = seedBrokers(brokers); err != nil {
 		return nil, err
 	}
@@ -139,6 +153,22 @@ func NewConnector(o ConnectorOptions) (*Connector, error) {
 	return a, nil
 }
 
+func (o ConnectorOptions) readConfig() (*clientconf.Config, error) {
+	source, properties := "--client-config", o.Properties
+	switch {
+	case len(properties) == 0:
+	case o.Config != "":
+		source += " with -X"
+	case o.User != "": // as in applyFlags, unless a later property sets another protocol
+		source = "-X"
+		properties = append([]string{"security.protocol=SASL_SSL"}, properties...)
+	default:
+		source = "-X"
+	}
+	conf, err := clientconf.Read(o.Config, properties...)
+	return conf, AsUsage(source, err)
+}
+
 // applyFlags overrides the configuration file with the flags. If no protocol is configured, --user implies TLS, so that
 // a password is never sent in plain text by accident.
 func (a *Connector) applyFlags(o ConnectorOptions) error {
@@ -147,7 +177,11 @@ func (a *Connector) applyFlags(o ConnectorOptions) error {
 		conf.CA = clientconf.PEM{Setting: "--ca-file", Path: o.CaFile}
 	}
 	if o.User != "" && o.User != conf.User {
+		password := conf.Password
 		conf.User, conf.Password = o.User, ""
+		if o.hasProperty("sasl.password") && !o.hasProperty("sasl.username") {
+			conf.Password = password
+		}
 		if conf.Mechanism == "OAUTHBEARER" {
 			conf.Mechanism = ""
 		}
@@ -215,15 +249,4 @@ func (a *Connector) tlsFor(address string) *tls.Config {
 	t := a.tls.Clone()
 	t.ServerName, _, _ = net.SplitHostPort(address)
 	return t
-}
-
-// repeatConnectFlags formats the current authentication and TLS flags for use in a suggested command.
-func repeatConnectFlags(c *cli.Context) string {
-	var b strings.Builder
-	for _, name := range []string{"client-config", "user", "password-file", "ca-file"} {
-		if v := connectFlagValue(c, name); v != "" && v != os.Getenv("BALSA_CLIENT_CONFIG") {
-			fmt.Fprintf(&b, " --%s %s", name, words.Shell(v))
-		}
-	}
-	return b.String()
 }

@@ -85,6 +85,11 @@ func ShowWith(c *cli.Context, value any, header []string, rows [][]string, err e
 	return errors.Join(err, Show(c, value, header, rows))
 }
 
+// Notef prints one line on standard error.
+func Notef(c *cli.Context, format string, args ...any) {
+	fmt.Fprintf(c.App.ErrWriter, "balsa: %s\n", fmt.Sprintf(format, args...))
+}
+
 // PrintJSON writes v, indented, with a newline.
 func PrintJSON(w io.Writer, v any) error {
 	e := json.NewEncoder(w)

@@ -49,6 +49,9 @@ func Confirm(c *cli.Context, question string) (bool, error) {
 
 // ConfirmOn is like Confirm but prints the question on w, for commands whose output may be redirected.
 func ConfirmOn(c *cli.Context, w io.Writer, question string) (bool, error) {
+	if name := ProfileName(c); name != "" {
+		question = "Profile " + name + ": " + question
+	}
 	fmt.Fprintf(w, "\n%s [y/N] ", question)
 	line, err := bufio.NewReader(Interruptible(c.Context, c.App.Reader)).ReadString('\n')
 	answer := strings.ToLower(strings.TrimSpace(line))

@@ -51,7 +51,8 @@ func (n *TopicSelector) HasPatterns() bool {
 	return slices.ContainsFunc(n.patterns, func(p func(string) bool) bool { return p != nil })
 }
 
-// Resolve returns the names of the topics, sorted if there is a pattern. A pattern that matches no topic is an error.
+// Resolve returns the names of the topics, sorted if there is a pattern. A pattern that matches no topic is an error,
+// which is returned together with the other topics.
 func (n *TopicSelector) Resolve(ctx context.Context, cl *kgo.Client) ([]string, error) {
 	if !n.HasPatterns() {
 		return n.given, nil
@@ -72,12 +73,12 @@ func (n *TopicSelector) Resolve(ctx context.Context, cl *kgo.Client) ([]string, 
 				out = append(out, name)
 			}
 		}
-		if len(out) == before {
-			return nil, Errorf(ExitNotFound, "no topic matches %q", given)
+		if len(out) == before && err == nil {
+			err = Errorf(ExitNotFound, "no topic matches %q", given)
 		}
 	}
 	slices.Sort(out)
-	return slices.Compact(out), nil
+	return slices.Compact(out), err
 }
 
 // TopicPartition names a partition.

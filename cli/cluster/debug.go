@@ -157,7 +157,7 @@ type bundleSource struct {
 func bundleSources(c *cli.Context) (sources []bundleSource, done func(), err error) {
 	if !c.IsSet("http") {
 		sources, done, err = clusterSources(c)
-		if err == nil || c.IsSet("brokers") || c.Context.Err() != nil || base.ExitCode(err) == base.ExitUsage {
+		if err == nil || base.NamesBrokers(c) || c.Context.Err() != nil || base.ExitCode(err) == base.ExitUsage {
 			return sources, done, err
 		}
 		fmt.Fprintf(c.App.ErrWriter, "balsa: warning: the bundle covers only %s, because the brokers cannot be listed: %v\n", localHTTP, err)

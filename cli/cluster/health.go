@@ -74,10 +74,10 @@ Examples:
 
 // askHealth asks the broker at --brokers, in this container, or over HTTP.
 func askHealth(c *cli.Context, a *base.Connector, client api.Client, path string) (string, error) {
-	if c.String("brokers") == "" && !c.IsSet("http") && container.Inside() {
+	if !base.NamesBrokers(c) && !c.IsSet("http") && container.Inside() {
 		return askContainer(c.Context, client, path)
 	}
-	if c.String("brokers") != "" && !c.IsSet("http") {
+	if base.NamesBrokers(c) && !c.IsSet("http") {
 		cl, err := a.Dial(c.Context, api.Timeout)
 		if err != nil {
 			return "", err

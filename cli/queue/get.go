@@ -118,6 +118,10 @@ func getMessages(c *cli.Context, cl *client.Client, queue string, show func(*cli
 
 // messagePrinter returns a function that prints a message according to --format, or as one line of JSON with -o json.
 func messagePrinter(c *cli.Context, out *bufio.Writer) (func(*client.Delivery) error, error) {
+	show, err := recordio.RecordPrinter(c, out)
+	if err != nil {
+		return nil, err
+	}
 	if base.JSONOutput(c) {
 		e := json.NewEncoder(out)
 		e.SetEscapeHTML(false)
@@ -128,10 +132,6 @@ func messagePrinter(c *cli.Context, out *bufio.Writer) (func(*client.Delivery) e
 			}
 			return e.Encode(m)
 		}, nil
-	}
-	show, err := recordio.RecordPrinter(c, out)
-	if err != nil {
-		return nil, err
 	}
 	return func(d *client.Delivery) error {
 		p, err := wire.ReadProperties(d.Properties)

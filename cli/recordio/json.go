@@ -1,11 +1,13 @@
 package recordio
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -15,10 +17,12 @@ import (
 	"github.com/balsa-broker/balsa/internal/units"
 )
 
-// jsonSource makes a record of each JSON object. It is the inverse of jsonRecord.
+// jsonSource makes a record of each JSON object. It is the inverse of jsonRecord, and also reads the output of
+// kcat -J and rpk.
 type jsonSource struct {
 	template kgo.Record
 	spread   bool // --partition overrides each record's partition
+	null     bool // an empty or missing value is null
 	limit    int
 
 	in      *lineCounter
@@ -42,14 +46,20 @@ type recordInput struct {
 	KeyBase64   []byte          `json:"key_base64"`
 	Value       json.RawMessage `json:"value"`
 	ValueBase64 []byte          `json:"value_base64"`
-	Headers     []headerInput   `json:"headers"`
+	Headers     json.RawMessage `json:"headers"`
 	Partition   *int32          `json:"partition"`
 	Timestamp   json.RawMessage `json:"timestamp"`
+
+	// These are kcat's names for the value and the timestamp.
+	Payload json.RawMessage `json:"payload"`
+	Millis  *int64          `json:"ts"`
 
 	// These fields are accepted but ignored, because the new record gets its own values.
 	Topic       json.RawMessage `json:"topic"`
 	Offset      json.RawMessage `json:"offset"`
 	LeaderEpoch json.RawMessage `json:"leader_epoch"`
+	Broker      json.RawMessage `json:"broker"`
+	TimeType    json.RawMessage `json:"tstype"`
 }
 
 type headerInput struct {
@@ -69,7 +79,7 @@ func (s *jsonSource) Next() (*kgo.Record, int, error) {
 	case errors.Is(err, io.EOF):
 		return nil, line, err
 	case err != nil:
-		return nil, line, fmt.Errorf("this is not a JSON record: %w", err)
+		return nil, line, fmt.Errorf("this is not a JSON record: %w", expectedForm(err))
 	}
 	r, err := s.record(&in)
 	return r, line, err
@@ -81,14 +91,29 @@ func (s *jsonSource) record(in *recordInput) (*kgo.Record, error) {
 	if r.Key, err = bytesOf("key", in.Key, in.KeyBase64); err != nil {
 		return nil, err
 	}
-	if in.Value == nil && in.ValueBase64 == nil {
-		return nil, errors.New(`the record has no "value"; a tombstone has "value":null`)
+	switch {
+	case in.Payload != nil && in.Value != nil:
+		return nil, errors.New(`the record has both "value" and "payload"`)
+	case in.Millis != nil && in.Timestamp != nil:
+		return nil, errors.New(`the record has both "timestamp" and "ts"`)
+	case in.Payload != nil:
+		in.Value = in.Payload
+	case in.Value == nil && in.ValueBase64 == nil && !s.null:
+		return nil, errors.New(`the record has no "value"; a tombstone has "value":null, or needs --null`)
 	}
 	if r.Value, err = bytesOf("value", in.Value, in.ValueBase64); err != nil {
 		return nil, err
 	}
+	if s.null && len(r.Value) == 0 {
+		r.Value = nil
+	}
+	headers, ok := headersOf(in.Headers)
+	if !ok {
+		return nil, fmt.Errorf(`"headers" must look like {"a":"1"}, ["a","1"] or [{"key":"a","value":"1"}], not %s`,
+			base.Truncate(string(in.Headers)))
+	}
 	r.Headers = slices.Clip(r.Headers) // All records share the headers from --header.
-	for _, h := range in.Headers {
+	for _, h := range headers {
 		key, err := bytesOf("header's key", h.Key, h.KeyBase64)
 		if err != nil {
 			return nil, err
@@ -103,10 +128,59 @@ func (s *jsonSource) record(in *recordInput) (*kgo.Record, error) {
 		r.Partition = *in.Partition
 	}
 	r.Timestamp, err = timeOf(in.Timestamp)
+	if in.Millis != nil && *in.Millis >= 0 {
+		r.Timestamp = time.UnixMilli(*in.Millis)
+	}
 	return &r, err
 }
 
-// bytesOf returns the bytes of a field that is text, base64 or null.
+// expectedForm rewords the errors of encoding/json, which name Go types.
+func expectedForm(err error) error {
+	const form = `a record is an object such as {"key":"k","value":"v"}`
+	if name, unknown := strings.CutPrefix(err.Error(), "json: unknown field "); unknown {
+		return fmt.Errorf("the field %s is not known; %s. To send each line as a value, omit --input json", name, form)
+	}
+	switch e, ok := errors.AsType[*json.UnmarshalTypeError](err); {
+	case !ok:
+		return err
+	case e.Field == "":
+		return errors.New(form + "; jq '.[]' splits a list of them")
+	case strings.HasSuffix(e.Field, "_base64"):
+		return fmt.Errorf("%q must be a string in base64", e.Field)
+	default:
+		return fmt.Errorf("%q must be a whole number within its range", e.Field)
+	}
+}
+
+// headersOf reads a list of headers, a list of alternating keys and values, or an object. It keeps the order of the
+// headers, and repeated keys.
+func headersOf(raw json.RawMessage) (headers []headerInput, ok bool) {
+	if raw == nil || string(raw) == "null" {
+		return nil, true
+	}
+	if raw[0] != '[' && raw[0] != '{' {
+		return nil, false
+	}
+	d := json.NewDecoder(bytes.NewReader(raw))
+	d.DisallowUnknownFields()
+	if bytes.TrimSpace(raw[1:])[0] == '{' {
+		err := d.Decode(&headers)
+		return headers, err == nil
+	}
+	_, _ = d.Token() // the opening bracket
+	for d.More() {
+		token, _ := d.Token()
+		key, isText := token.(string)
+		h := headerInput{KeyBase64: []byte(key)}
+		if !isText || d.Decode(&h.Value) != nil {
+			return nil, false
+		}
+		headers = append(headers, h)
+	}
+	return headers, true
+}
+
+// bytesOf returns the bytes of a field that is text, base64 or null. Any other value stands for its own JSON text.
 func bytesOf(what string, raw json.RawMessage, base64 []byte) ([]byte, error) {
 	switch {
 	case base64 != nil && raw != nil:
@@ -115,13 +189,14 @@ func bytesOf(what string, raw json.RawMessage, base64 []byte) ([]byte, error) {
 		return base64, nil
 	case raw == nil || string(raw) == "null":
 		return nil, nil
+	case raw[0] != '"':
+		var compact bytes.Buffer
+		err := json.Compact(&compact, raw)
+		return compact.Bytes(), err
 	}
 	var s string
-	if err := json.Unmarshal(raw, &s); err != nil {
-		return nil, fmt.Errorf("the %s must be a string, not %s; nested JSON must be quoted",
-			what, base.Truncate(string(raw)))
-	}
-	return []byte(s), nil
+	err := json.Unmarshal(raw, &s)
+	return []byte(s), err
 }
 
 // timeOf parses the timestamp of a record. It returns the zero time if there is none, which makes the Kafka client use

@@ -5,11 +5,13 @@ package recordio
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"regexp"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -23,14 +25,18 @@ import (
 type Source interface {
 	// Open is called once, before Next.
 	Open(in io.Reader) error
-	// Next returns a record that the caller owns, and the line on which it begins. It returns io.EOF at the end.
+	// Next returns a record that the caller owns, and the line on which it begins. A source without lines numbers
+	// its records from 1 instead. Next returns io.EOF at the end.
 	Next() (r *kgo.Record, line int, err error)
 	// Warning returns a warning about the input, to be printed when the command ends, or "".
 	Warning() string
 }
 
-// NewSource returns the source that the flags describe.
-func NewSource(c *cli.Context, template kgo.Record) (Source, error) {
+// NewSource returns the source that the flags and the FILE arguments describe.
+func NewSource(c *cli.Context, template kgo.Record, files []string) (Source, error) {
+	if len(files) > 0 {
+		return newFileSource(c, template, files)
+	}
 	switch c.String("input") {
 	case "lines":
 		return NewLineSource(c, template)
@@ -38,12 +44,14 @@ func NewSource(c *cli.Context, template kgo.Record) (Source, error) {
 	default:
 		return nil, base.Usagef("--input must be lines or json, not %q", c.String("input"))
 	}
-	for _, flag := range []string{"key", "key-separator", "null", "encoding"} {
+	for _, flag := range []string{"key", "key-separator", "delimiter", "encoding"} {
 		if c.IsSet(flag) {
 			return nil, base.Usagef("--%s applies to lines, not to --input json", flag)
 		}
 	}
-	return &jsonSource{template: template, spread: c.IsSet("partition"), limit: c.Int("max-line-bytes")}, nil
+	return &jsonSource{
+		template: template, spread: c.IsSet("partition"), null: c.Bool("null"), limit: c.Int("max-line-bytes"),
+	}, nil
 }
 
 // NewLineSource returns the source that makes a record of each line.
@@ -57,20 +65,37 @@ func NewLineSource(c *cli.Context, template kgo.Record) (Source, error) {
 			return nil, base.Usagef("--encoding: %v", err)
 		}
 	}
+	delimiter, encoding := cmp.Or(unescape(c.String("delimiter")), "\n"), c.String("encoding")
+	switch {
+	case c.IsSet("delimiter") && c.String("delimiter") == "":
+		return nil, base.Usagef("--delimiter must not be empty; the argument - sends the whole input as one record")
+	case strings.Contains(separator, delimiter):
+		return nil, base.Usagef("--key-separator must not contain the delimiter of the records, %q", delimiter)
+	case c.IsSet("key-separator") && separator == "":
+		base.Notef(c, "warning: --key-separator is empty, and has no effect")
+	}
+	if encoding == "" && (strings.Contains(delimiter, "\x00") || !utf8.ValidString(delimiter)) {
+		encoding = text.Binary // Such a delimiter would mislead the detection of the encoding.
+	}
 	return &lineSource{
-		template: template, encoding: c.String("encoding"), separator: []byte(separator), null: c.Bool("null"), limit: c.Int("max-line-bytes"),
+		template: template, encoding: encoding, separator: []byte(separator), delimiter: []byte(delimiter),
+		null: c.Bool("null"), limit: c.Int("max-line-bytes"),
 	}, nil
 }
 
-var escapes = regexp.MustCompile(`\\(?:t|0|x[0-9A-Fa-f]{2})`)
+var escapes = regexp.MustCompile(`\\(?:[tnr0]|x[0-9A-Fa-f]{2})`)
 
-// unescape replaces the escape sequences \t, \0 and \xHH with the bytes that they stand for, which are hard to type in
-// a shell. It leaves everything else unchanged.
+// unescape replaces the escape sequences \t, \n, \r, \0 and \xHH with the bytes that they stand for, which are hard
+// to type in a shell. It leaves everything else unchanged.
 func unescape(s string) string {
 	return escapes.ReplaceAllStringFunc(s, func(e string) string {
 		switch e[1] {
 		case 't':
 			return "\t"
+		case 'n':
+			return "\n"
+		case 'r':
+			return "\r"
 		case '0':
 			return "\x00"
 		}
@@ -79,11 +104,12 @@ func unescape(s string) string {
 	})
 }
 
-// lineSource makes a record of each line.
+// lineSource makes a record of each line. A line ends at the delimiter.
 type lineSource struct {
 	template  kgo.Record
 	encoding  string
 	separator []byte
+	delimiter []byte
 	null      bool
 	limit     int
 
@@ -91,6 +117,7 @@ type lineSource struct {
 	number  int
 	blank   int   // number of the first trailing blank line, or 0
 	notUTF8 error // describes the first line that is not valid UTF-8
+	unsplit bool  // the input is a single record that contains line feeds
 	onlyCR  bool  // the input is a single line that contains carriage returns
 }
 
@@ -105,7 +132,7 @@ func (s *lineSource) Open(in io.Reader) error {
 
 func (s *lineSource) Next() (*kgo.Record, int, error) {
 	for {
-		line, err := readLine(s.lines, s.limit)
+		line, err := s.readLine()
 		if errors.Is(err, io.EOF) {
 			return nil, 0, err
 		}
@@ -131,7 +158,7 @@ func (s *lineSource) inspect(line []byte, blank bool) {
 	case s.blank == 0 && s.number > 1:
 		s.blank = s.number
 	}
-	s.onlyCR = s.number == 1 && bytes.IndexByte(line, '\r') >= 0
+	s.onlyCR = s.number == 1 && s.textLines() && bytes.IndexByte(line, '\r') >= 0
 	if s.notUTF8 == nil && s.encoding == "" && !utf8.Valid(line) {
 		s.notUTF8 = fmt.Errorf("line %d is not UTF-8", s.number)
 	}
@@ -139,11 +166,16 @@ func (s *lineSource) inspect(line []byte, blank bool) {
 
 func (s *lineSource) Warning() string {
 	switch {
+	case s.unsplit:
+		return fmt.Sprintf("the input does not contain the delimiter %q, and became one record", s.delimiter)
 	case s.onlyCR:
 		return "the input is one line that contains carriage returns, and became one record; if they are line ends, " +
 			"convert them with tr '\\r' '\\n'"
 	case s.blank > 0:
 		return fmt.Sprintf("the input ends in blank lines: line %d and what follows became empty records", s.blank)
+	case s.notUTF8 != nil && s.number > 1 && s.template.Topic != "": // Only produce has a topic, and takes files.
+		return s.notUTF8.Error() + ", and was sent unchanged; use --encoding to convert it, or name a binary file " +
+			"as an argument to send it as one record"
 	case s.notUTF8 != nil:
 		return s.notUTF8.Error() + ", and was sent unchanged; use --encoding to convert it"
 	}
@@ -166,35 +198,51 @@ func (s *lineSource) record(line []byte) (*kgo.Record, error) {
 	return &r, nil
 }
 
-// readLine returns a copy of the next line without its \n or \r\n. The last line needs no terminator.
-func readLine(in *bufio.Reader, limit int) ([]byte, error) {
+// textLines reports whether the input is text with ordinary line ends, which may include a carriage return.
+func (s *lineSource) textLines() bool {
+	return s.encoding != text.Binary && string(s.delimiter) == "\n"
+}
+
+// readLine returns a copy of the next line without its delimiter. The last line needs none. Editors and echo end a text
+// with a line end whatever the delimiter is, so that line end is not part of the last record.
+func (s *lineSource) readLine() ([]byte, error) {
 	var line []byte
 	for {
-		part, err := in.ReadSlice('\n')
-		if len(line)+len(part) > limit+2 {
-			return nil, fmt.Errorf("longer than --max-line-bytes %d", limit)
+		part, err := s.lines.ReadSlice(s.delimiter[len(s.delimiter)-1])
+		if len(line)+len(part)-len(s.delimiter)-len("\r") > s.limit {
+			return nil, fmt.Errorf("longer than --max-line-bytes %d", s.limit)
 		}
 		line = append(line, part...)
-		switch {
-		case errors.Is(err, bufio.ErrBufferFull):
+		switch record, complete := bytes.CutSuffix(line, s.delimiter); {
+		case complete && s.textLines():
+			return bytes.TrimSuffix(record, []byte("\r")), nil
+		case complete:
+			return record, nil
+		case err == nil, errors.Is(err, bufio.ErrBufferFull):
 			continue
-		case errors.Is(err, io.EOF) && len(line) > 0, err == nil:
-			line = bytes.TrimSuffix(line, []byte("\n"))
-			return bytes.TrimSuffix(line, []byte("\r")), nil
-		default:
+		case s.encoding != text.Binary:
+			line = bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r"))
+		}
+		if len(line) == 0 || !errors.Is(err, io.EOF) {
 			return nil, err
 		}
+		s.unsplit = s.number == 0 && bytes.Contains(line, []byte("\n"))
+		return line, nil
 	}
 }
 
 // LineError is an error about a particular input line.
 type LineError struct {
 	Line   int
+	Name   string      // names the place instead of the line, if set
 	Record *kgo.Record // nil if the line could not be parsed
 	Err    error
 }
 
-func (e *LineError) Error() string { return fmt.Sprintf("line %d: %v", e.Line, e.Err) }
+// Where names the place in the input.
+func (e *LineError) Where() string { return cmp.Or(e.Name, "line "+strconv.Itoa(e.Line)) }
+
+func (e *LineError) Error() string { return fmt.Sprintf("%s: %v", e.Where(), e.Err) }
 func (e *LineError) Unwrap() error { return e.Err }
 
 // RecordTemplate returns a record with the topic, partition, key and headers that the flags set for all records.

@@ -3,7 +3,6 @@ package recordio
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,7 +10,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/cli/base"
@@ -35,6 +33,11 @@ type ReadPlan struct {
 	Starts map[string]map[int32]kgo.Offset
 	Ends   map[base.TopicPartition]int64 // end offsets of the partitions that are not finished; nil if unbounded
 	Next   map[base.TopicPartition]int64 // next offset to read, for a bounded read
+	// Notes has a sentence for each partition that does not start at the requested position.
+	Notes []string
+
+	topics   kadm.TopicDetails
+	existing map[base.TopicPartition]int64 // the end of the planned records that already exist
 }
 
 func (p *ReadPlan) PastEnd(part base.TopicPartition, offset int64) bool {
@@ -73,21 +76,18 @@ func (p *ReadPlan) Missing() string {
 func (p *ReadPlan) Skip(ctx context.Context, cl *kgo.Client, committed bool) (moved bool) {
 	ctx, cancel := context.WithTimeout(ctx, SkipTime)
 	defer cancel()
-	adm := kadm.NewClient(cl)
-	var names []string
+	var open kadm.TopicsSet
 	for part := range p.Ends {
-		names = append(names, part.Topic)
+		open.Add(part.Topic, part.Partition)
 	}
-	slices.Sort(names)
-	names = slices.Compact(names)
-	if len(names) == 0 {
+	if len(open) == 0 {
 		return false
 	}
-	topics, err := adm.ListTopics(ctx, names...)
+	topics, err := kadm.NewClient(cl).ListTopicsWithInternal(ctx, open.Topics()...)
 	if err != nil {
 		return false
 	}
-	starts, _ := adm.ListStartOffsets(ctx, names...) // Partial results are enough.
+	starts, _ := StartOffsets(ctx, cl, open) // Partial results are enough.
 	for part, end := range p.Ends {
 		start, _ := starts.Lookup(part.Topic, part.Partition)
 		at := max(p.Next[part], start.Offset)
@@ -106,114 +106,129 @@ func (p *ReadPlan) Skip(ctx context.Context, cl *kgo.Client, committed bool) (mo
 	return moved
 }
 
-// PlanRead asks the brokers for the offsets of a range.
+// PlanRead asks the brokers for the offsets of a range. Only the partitions in the range need a leader.
 func PlanRead(ctx context.Context, cl *kgo.Client, r ReadRange) (*ReadPlan, error) {
-	adm := kadm.NewClient(cl)
-	list := adm.ListEndOffsets
-	if r.Committed {
-		list = adm.ListCommittedOffsets
-	}
-	starts, err := CheckOffsets(adm.ListStartOffsets(ctx, r.Topics...))
+	topics, err := kadm.NewClient(cl).ListTopicsWithInternal(ctx, r.Topics...)
 	if err != nil {
 		return nil, err
 	}
-	ends, err := CheckOffsets(list(ctx, r.Topics...))
+	parts, err := r.partitionsIn(topics)
+	list := func(needed bool, millis int64, committed bool) (listed kadm.ListedOffsets) {
+		if needed && err == nil {
+			listed, err = CheckOffsets(listOffsets(ctx, cl, parts, millis, committed))
+		}
+		return listed
+	}
+	starts, ends := list(true, logStart, false), list(true, logEnd, r.Committed)
+	// A time after the last record means the end of the log, even if a transaction is open before it.
+	logEnds := ends
+	if r.Committed && r.From.Kind == AtTime {
+		logEnds = list(true, logEnd, false)
+	}
+	from := list(r.From.Kind == AtTime, max(r.From.Value, 0), false)
+	until := list(r.Until.Kind == AtTime, max(r.Until.Value, 0), false)
 	if err != nil {
 		return nil, err
 	}
-	var from, until kadm.ListedOffsets
-	if r.From.Kind == AtTime {
-		if from, err = CheckOffsets(adm.ListOffsetsAfterMilli(ctx, r.From.Value, r.Topics...)); err != nil {
-			return nil, err
-		}
+	plan := &ReadPlan{
+		Starts: map[string]map[int32]kgo.Offset{}, Ends: map[base.TopicPartition]int64{},
+		Next: map[base.TopicPartition]int64{}, existing: map[base.TopicPartition]int64{}, topics: topics,
 	}
-	if r.Until.Kind == AtTime {
-		if until, err = CheckOffsets(adm.ListOffsetsAfterMilli(ctx, r.Until.Value, r.Topics...)); err != nil {
-			return nil, err
-		}
-	}
-	for _, p := range r.Partitions {
-		if !slices.ContainsFunc(r.Topics, func(t string) bool { _, ok := starts.Lookup(t, int32(p)); return ok }) {
-			return nil, base.Errorf(base.ExitNotFound, "%s has no partition %d", strings.Join(r.Topics, ", "), p)
-		}
-	}
-	plan := &ReadPlan{Starts: map[string]map[int32]kgo.Offset{}, Ends: map[base.TopicPartition]int64{}, Next: map[base.TopicPartition]int64{}}
 	endless := r.Follow && r.Until.Kind != AtOffset && r.Until.Kind != AtTime
-	for topic, parts := range starts {
-		for p, first := range parts {
-			if len(r.Partitions) > 0 && !slices.Contains(r.Partitions, int(p)) {
-				continue
+	parts.Each(func(topic string, p int32) {
+		part := base.TopicPartition{Topic: topic, Partition: p}
+		start, end := starts[topic][p].Offset, ends[topic][p].Offset
+		switch r.From.Kind {
+		case AtEnd:
+			start = end
+		case AtOffset:
+			start = plan.clamp(part, r.From.Value, start, end)
+		case AtLast:
+			s := scanner{cl, topics[topic], part, r.Committed, SkipTime}
+			var err error
+			if start, err = s.nthLast(ctx, start, end, r.From.Value); err != nil && !operations.Refused(err) {
+				plan.notef("%s: the start is an estimate, because the records could not be counted: %v", part, err)
 			}
-			start, end := first.Offset, ends[topic][p].Offset
-			switch r.From.Kind {
-			case AtEnd:
-				start = end
-			case AtOffset:
-				start = min(max(start, r.From.Value), end)
-			case AtLast:
-				start = nthLastOffset(ctx, cl, base.TopicPartition{Topic: topic, Partition: p}, start, end, r.From.Value, r.Committed)
-			case AtTime:
-				start = from[topic][p].Offset
-			}
-			switch r.Until.Kind {
-			case AtOffset:
-				if end = min(end, r.Until.Value); r.Follow {
-					end = r.Until.Value
-				}
-			case AtTime:
-				end = min(end, until[topic][p].Offset)
-			}
-			if !endless && start >= end {
-				continue // The range is empty in this partition.
-			}
-			if plan.Starts[topic] == nil {
-				plan.Starts[topic] = map[int32]kgo.Offset{}
-			}
-			plan.Starts[topic][p] = kgo.NewOffset().At(start)
-			plan.Ends[base.TopicPartition{Topic: topic, Partition: p}], plan.Next[base.TopicPartition{Topic: topic, Partition: p}] = end, start
+		case AtTime:
+			start = offsetOr(from[topic][p], logEnds[topic][p].Offset)
 		}
-	}
+		switch {
+		case r.Until.Kind == AtOffset && (r.Follow || r.Until.Value < end):
+			end = r.Until.Value
+		case r.Until.Kind == AtTime:
+			end = min(end, offsetOr(until[topic][p], end))
+		}
+		if !endless && start >= end {
+			return // The range is empty in this partition.
+		}
+		if plan.Starts[topic] == nil {
+			plan.Starts[topic] = map[int32]kgo.Offset{}
+		}
+		plan.Starts[topic][p] = kgo.NewOffset().At(start)
+		plan.Next[part], plan.Ends[part] = start, end
+		plan.existing[part] = max(start, min(end, ends[topic][p].Offset))
+	})
 	if endless {
 		plan.Ends = nil
 	}
 	return plan, nil
 }
 
-// CheckOffsets returns the listed offsets, or an error if the listing failed for any partition.
-func CheckOffsets(offsets kadm.ListedOffsets, err error) (kadm.ListedOffsets, error) {
-	if parts, ok := errors.AsType[*kadm.ShardErrors](err); ok {
-		for _, p := range parts.Errs {
-			if errors.Is(p.Err, kerr.LeaderNotAvailable) {
-				return nil, operations.Reworded("a partition has no leader; see balsa partition list --unhealthy "+
-					"(LEADER_NOT_AVAILABLE)", p.Err)
-			}
-		}
+func offsetOr(o kadm.ListedOffset, fallback int64) int64 {
+	if o.Offset < 0 {
+		return fallback
 	}
-	if err != nil {
-		return nil, err
-	}
-	for topic, parts := range offsets {
-		for p, o := range parts {
-			if o.Err == nil {
-				continue
-			}
-			name := topic
-			if p >= 0 {
-				name = base.TopicPartition{Topic: topic, Partition: p}.String()
-			}
-			return nil, operations.BrokerError(name, o.Err, "")
-		}
-	}
-	return offsets, nil
+	return o.Offset
 }
 
-// LooksLikeUnixTime reports whether an offset is probably a Unix time for which the user forgot the prefix @. That is
-// assumed if it is beyond the end of every partition and, read as a time, is after the start of the year 2000.
-func LooksLikeUnixTime(ctx context.Context, cl *kgo.Client, topics []string, offset int64) bool {
-	ends, err := kadm.NewClient(cl).ListEndOffsets(ctx, topics...)
-	past := err == nil && len(ends) > 0
-	ends.Each(func(o kadm.ListedOffset) { past = past && o.Err == nil && offset > o.Offset })
-	return past && offset > time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC).Unix()
+// PartitionsOf returns the partitions of a topic that belong to the range.
+func (r ReadRange) PartitionsOf(t kadm.TopicDetail) (ids []int32) {
+	if len(r.Partitions) == 0 {
+		return t.Partitions.Numbers()
+	}
+	for _, p := range r.Partitions {
+		if p >= 0 && p < len(t.Partitions) {
+			ids = append(ids, int32(p))
+		}
+	}
+	return ids
+}
+
+// partitionsIn returns the partitions of the range. Each topic must exist, and each partition in at least one of them.
+func (r ReadRange) partitionsIn(topics kadm.TopicDetails) (parts kadm.TopicsSet, err error) {
+	most := 0
+	for _, t := range topics.Sorted() {
+		if t.Err != nil {
+			return nil, operations.BrokerError(t.Topic, t.Err, "")
+		}
+		if ids := r.PartitionsOf(t); len(ids) > 0 {
+			parts.Add(t.Topic, ids...)
+		}
+		most = max(most, len(t.Partitions))
+	}
+	for _, p := range r.Partitions {
+		if p < 0 || p >= most {
+			return nil, base.Errorf(base.ExitNotFound, "%s has no partition %d", strings.Join(r.Topics, ", "), p)
+		}
+	}
+	return parts, nil
+}
+
+// clamp moves a requested offset into the range of its partition, with a note.
+func (p *ReadPlan) clamp(part base.TopicPartition, offset, start, end int64) int64 {
+	switch {
+	case offset < start:
+		p.notef("%s: offset %d was deleted; starting at offset %d", part, offset, start)
+	case offset > end && offset > time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC).Unix():
+		p.notef("%s: offset %d is beyond the end, which is %d; a time is written @%d", part, offset, end, offset)
+	case offset > end:
+		p.notef("%s: offset %d is beyond the end; starting at the end, offset %d", part, offset, end)
+	}
+	return min(max(start, offset), end)
+}
+
+func (p *ReadPlan) notef(format string, args ...any) {
+	p.Notes = append(p.Notes, fmt.Sprintf(format, args...))
 }
 
 const (

@@ -25,7 +25,7 @@ func RecordWriter(c *cli.Context) io.Writer {
 // styledFormat reports whether the --format string itself contains control characters, such as color codes. Those come
 // from the user and are not escaped.
 func styledFormat(c *cli.Context) bool {
-	format, err := kgo.NewRecordFormatter(c.String("format"))
+	format, err := formatter(c)
 	if err != nil || base.JSONOutput(c) {
 		return false
 	}
@@ -45,14 +45,17 @@ func escapedRecord(r *kgo.Record) *kgo.Record {
 
 // RecordPrinter returns a function that prints a record according to --format, or as one line of JSON with -o json.
 func RecordPrinter(c *cli.Context, out *bufio.Writer) (func(*kgo.Record) error, error) {
+	if err := checkFormat(c); err != nil {
+		return nil, err
+	}
 	if base.JSONOutput(c) {
 		e := json.NewEncoder(out)
 		e.SetEscapeHTML(false)
 		return func(r *kgo.Record) error { return e.Encode(jsonRecord(r)) }, nil
 	}
-	format, err := kgo.NewRecordFormatter(c.String("format"))
+	format, err := formatter(c)
 	if err != nil {
-		return nil, base.Usagef("--format: %v", err)
+		return nil, err
 	}
 	escapeFields := styledFormat(c) && base.IsTerminal(c.App.Writer)
 	var buf []byte

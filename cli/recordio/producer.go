@@ -12,7 +12,10 @@ func CompressionFlag(value string) cli.Flag {
 }
 
 func AcksFlag() cli.Flag {
-	return &cli.StringFlag{Name: "acks", Value: "all", Usage: "all, 1 (the leader) or 0 (none)"}
+	return &cli.StringFlag{
+		Name: "acks", Value: "all",
+		Usage: "all, 1 or 0 (no acknowledgement); in Balsa, 1 also waits for a majority of the replicas",
+	}
 }
 
 // ProducerOptions turns --compression and --acks into the client's options.

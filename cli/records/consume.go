@@ -6,20 +6,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"maps"
 	"regexp"
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
-	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -36,6 +33,7 @@ Examples:
   balsa consume orders --from @2024-05-01T12:00:00Z --count 10
   balsa consume orders --from @2h --until @1h  # from two hours to one hour ago
   balsa consume orders --from @15m --partition 0,3
+  balsa consume orders --last 10 --follow
   balsa consume orders --key customer-7
   balsa consume orders --grep '(?i)refund' --count 10
   balsa consume orders --group billing --follow  # commits what it prints
@@ -45,9 +43,18 @@ Examples:
 
 --format accepts %t (topic), %p (partition), %o (offset), %k (key), %v (value), %d (timestamp, or formatted as in
 %d{go[2006-01-02T15:04:05Z]}), %h{%k=%v } (headers), %K and %V (key and value size), %e (leader epoch), %% (percent
-sign), \n and \t.`,
+sign), \n and \t. For binary data, %v{hex} and %v{base64} encode the value, and %k{hex} and %k{base64} the key.
+kcat's %s also prints the value. --format json is the same as -o json.`,
 		Flags: base.ClientFlags(
-			&cli.StringFlag{Name: "from", Aliases: []string{"offset"}, Value: "start", Usage: "start, end, an `OFFSET`, -N (the last N) or @TIME (RFC 3339, Unix time, or 15m for 15 minutes ago)"},
+			&cli.StringFlag{
+				Name: "from", Aliases: []string{"offset"}, Value: "start",
+				Usage: "start, end, an `OFFSET`, -N (the last N of each partition) or @TIME (RFC 3339, Unix time, or " +
+					"15m for 15 minutes ago)",
+			},
+			&cli.IntFlag{
+				Name:  "last",
+				Usage: "only the `N` newest records of all partitions together that pass the filters, by timestamp",
+			},
 			&cli.StringFlag{
 				Name: "until", Value: "end",
 				Usage: "stop before this `OFFSET` or @TIME; with --follow, it may lie in the future",
@@ -62,6 +69,13 @@ sign), \n and \t.`,
 			&cli.Int64Flag{Name: "count", Aliases: []string{"n"}, Usage: "stop after `N` records"},
 			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "wait for new records"},
 			&cli.StringFlag{Name: "format", Value: `%v\n`, Usage: "format string for each record"},
+			&cli.StringFlag{
+				Name: "key-separator", Aliases: []string{"K"}, Usage: "print the key and this `TEXT` before each value",
+			},
+			&cli.StringFlag{
+				Name: "delimiter", Aliases: []string{"D"}, DefaultText: `\n`,
+				Usage: "print this `TEXT` after each value",
+			},
 			&cli.StringFlag{
 				Name: "group", Aliases: []string{"g"}, Usage: "join consumer `GROUP`, start at its offsets, and commit",
 			},
@@ -99,10 +113,20 @@ func consumeFlags(c *cli.Context) (r recordio.ReadRange, err error) {
 		return r, base.Usagef("--until must be after --from")
 	case c.IsSet("count") && c.Int64("count") <= 0:
 		return r, base.Usagef("--count must be at least 1")
+	case c.IsSet("last") && c.Int("last") <= 0:
+		return r, base.Usagef("--last must be at least 1")
+	case c.IsSet("last") && (c.IsSet("group") || c.IsSet("share-group") || c.IsSet("count")):
+		return r, base.Usagef("--last cannot be combined with --group, --share-group or --count")
+	case c.IsSet("last") && r.Follow && c.IsSet("until"):
+		return r, base.Usagef("--last can be combined with --follow or --until, but not with both")
 	case c.IsSet("group-protocol") && !c.IsSet("group"):
 		return r, base.Usagef("--group-protocol needs --group")
 	case c.IsSet("until") && c.IsSet("group"):
 		return r, base.Usagef("--until and --group cannot be combined: the group continues at its committed offsets")
+	case r.Until.Kind == recordio.AtOffset && r.From.Kind == recordio.AtOffset && r.Until.Value <= r.From.Value:
+		base.Notef(c, "warning: the range is empty, because --until is not after --from")
+	case c.IsSet("until") && r.Until.Kind == recordio.AtEnd && r.Follow:
+		base.Notef(c, "warning: --until end has no effect with --follow")
 	}
 	if r.Until.Kind == recordio.AtTime && r.Follow {
 		if over := time.UnixMilli(r.Until.Value); time.Now().Before(over) {
@@ -115,6 +139,9 @@ func consumeFlags(c *cli.Context) (r recordio.ReadRange, err error) {
 }
 
 func consume(c *cli.Context) error {
+	if _, err := base.ConnectorOf(c); err != nil { // Client properties may set flags.
+		return err
+	}
 	args := c.Args().Slice()
 	wanted, err := consumeFlags(c)
 	if err != nil {
@@ -153,15 +180,32 @@ func consume(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if wanted.From.Kind == recordio.AtOffset && recordio.LooksLikeUnixTime(planCtx, cl, wanted.Topics,
-		wanted.From.Value) {
-		fmt.Fprintf(c.App.ErrWriter, "balsa: --from %d is an offset beyond the end; a time is written @%d\n",
-			wanted.From.Value, wanted.From.Value)
+	printNotes(c, plan.Notes)
+	if c.IsSet("last") {
+		records, err := plan.Last(c.Context, cl, wanted, c.Int("last"), c.Duration("timeout"))
+		for i := 0; i < len(records) && err == nil; i++ {
+			err = show(records[i])
+		}
+		if err := errors.Join(err, out.Flush()); err != nil || !wanted.Follow {
+			return err
+		}
 	}
 	if len(plan.Starts) == 0 && plan.Ends != nil {
 		return nil
 	}
 	return printPlanned(c, cl, plan, wanted, names, show, out)
+}
+
+// printNotes prints the first notes about partitions, and counts the others.
+func printNotes(c *cli.Context, notes []string) {
+	const most = 5
+	slices.Sort(notes)
+	for _, note := range notes[:min(len(notes), most)] {
+		base.Notef(c, "%s", note)
+	}
+	if len(notes) > most {
+		base.Notef(c, "the start also differs in %s", words.Plural(len(notes)-most, "other partition"))
+	}
 }
 
 // printPlanned prints the records of a plan until its end, --count or an interruption.
@@ -173,8 +217,8 @@ func printPlanned(c *cli.Context, cl *kgo.Client, plan *recordio.ReadPlan, wante
 		defer cancel()
 	}
 	cl.AddConsumePartitions(plan.Starts)
-	if plan.Ends == nil && len(wanted.Partitions) == 0 {
-		f := newTopicWatcher(c, cl, plan.Starts, names)
+	if plan.Ends == nil {
+		f := newTopicWatcher(c, cl, plan.Starts, names, wanted)
 		f.refresh(ctx)
 		go f.run(ctx)
 	}
@@ -246,106 +290,4 @@ func recordFilter(c *cli.Context) (func(*kgo.Record) bool, error) {
 		}
 		return pattern == nil || pattern.Match(r.Value)
 	}, nil
-}
-
-// refreshInterval is how often --follow looks for new partitions and topics.
-const refreshInterval = 3 * time.Second
-
-// topicWatcher adds new topics and partitions to a client's assignment. If a topic is deleted and recreated, it makes
-// the client read the new topic from its start, because the client would otherwise wait for the old topic forever. It
-// is not safe for concurrent use.
-type topicWatcher struct {
-	c       *cli.Context
-	cl      *kgo.Client
-	names   *base.TopicSelector
-	known   map[string]map[int32]kgo.Offset
-	tracker topicTracker
-}
-
-func newTopicWatcher(c *cli.Context, cl *kgo.Client, reads map[string]map[int32]kgo.Offset, names *base.TopicSelector) *topicWatcher {
-	known := map[string]map[int32]kgo.Offset{}
-	for topic, parts := range reads {
-		known[topic] = maps.Clone(parts) // The client owns the original map.
-	}
-	return &topicWatcher{c, cl, names, known, newTopicTracker(c)}
-}
-
-// topicTracker notices when a topic is deleted or replaced by a new topic of the same name, and prints a note about
-// that.
-type topicTracker struct {
-	w       io.Writer
-	ids     map[string]kadm.TopicID
-	deleted map[string]bool
-}
-
-func newTopicTracker(c *cli.Context) topicTracker {
-	return topicTracker{w: c.App.ErrWriter, ids: map[string]kadm.TopicID{}, deleted: map[string]bool{}}
-}
-
-// recreated reports whether a topic was replaced since the last call.
-func (l *topicTracker) recreated(t kadm.TopicDetail) bool {
-	id, had := l.ids[t.Topic]
-	if errors.Is(t.Err, kerr.UnknownTopicOrPartition) && had && !l.deleted[t.Topic] {
-		l.deleted[t.Topic] = true
-		fmt.Fprintf(l.w, "balsa: %s was deleted; waiting for it to be recreated\n", t.Topic)
-	}
-	if t.Err != nil {
-		return false
-	}
-	l.ids[t.Topic], l.deleted[t.Topic] = t.ID, false
-	if !had || id == t.ID {
-		return false
-	}
-	fmt.Fprintf(l.w, "balsa: %s was deleted and recreated; reading the new topic\n", t.Topic)
-	return true
-}
-
-// run calls refresh periodically until ctx ends.
-func (f *topicWatcher) run(ctx context.Context) {
-	for retry.Sleep(ctx, refreshInterval) == nil {
-		f.refresh(ctx)
-	}
-}
-
-// refresh updates the client's assignment. Call it once before run to record the topic IDs, so that later calls notice
-// a recreated topic.
-func (f *topicWatcher) refresh(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, refreshInterval)
-	defer cancel()
-	adm := kadm.NewClient(f.cl)
-	names, err := f.names.Resolve(ctx, f.cl)
-	if err != nil && base.ExitCode(err) != base.ExitNotFound {
-		return // The next refresh tries again.
-	}
-	names = append(slices.Clone(names), slices.Collect(maps.Keys(f.known))...) // Add the known topics, because patterns do not match a deleted topic.
-	slices.Sort(names)
-	names = slices.Compact(names)
-	topics, err := adm.ListTopicsWithInternal(ctx, names...)
-	if err != nil {
-		return
-	}
-	starts, _ := adm.ListStartOffsets(ctx, names...) // Partial results are enough.
-	for _, t := range topics {
-		if f.tracker.recreated(t) {
-			f.cl.PurgeTopicsFromConsuming(t.Topic)
-			delete(f.known, t.Topic)
-		}
-		if t.Err != nil {
-			continue // The topic was deleted, but may be recreated.
-		}
-		fresh := map[int32]kgo.Offset{}
-		for id, o := range starts[t.Topic] {
-			if _, known := f.known[t.Topic][id]; !known && id >= 0 && o.Err == nil {
-				fresh[id] = kgo.NewOffset().At(o.Offset)
-			}
-		}
-		if len(fresh) == 0 {
-			continue
-		}
-		if f.known[t.Topic] == nil {
-			f.known[t.Topic] = map[int32]kgo.Offset{}
-		}
-		maps.Copy(f.known[t.Topic], fresh)
-		f.cl.AddConsumePartitions(map[string]map[int32]kgo.Offset{t.Topic: fresh})
-	}
 }

@@ -13,11 +13,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
-	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -49,13 +49,14 @@ func consumeAsMember(c *cli.Context, names *base.TopicSelector, wanted recordio.
 		})
 	}
 	defer handleClosedOutput(c)()
+	own = append(own, kgo.OnOffsetsFetched(noteDeletedOffsets(c)))
 	cl, err := base.Connect(c, append(opts, own...)...)
 	if err != nil {
 		return err
 	}
 	defer leaveGroup(c, cl)
 	if c.Bool("follow") {
-		go followMember(c, cl, topics, &lives)
+		go followMember(c.Context, cl, names, &lives, nil)
 	}
 	remaining := int64(-1)
 	if c.IsSet("count") {
@@ -111,6 +112,35 @@ func consumeAsMember(c *cli.Context, names *base.TopicSelector, wanted recordio.
 			}
 		}
 		cl.AllowRebalance()
+	}
+}
+
+// noteDeletedOffsets returns a callback that reports committed offsets below the start of their partition. The client
+// resets such offsets silently.
+func noteDeletedOffsets(c *cli.Context) func(context.Context, *kgo.Client, *kmsg.OffsetFetchResponse) error {
+	return func(ctx context.Context, cl *kgo.Client, fetched *kmsg.OffsetFetchResponse) error {
+		var committed kadm.Offsets
+		for _, g := range fetched.Groups {
+			for _, t := range g.Topics {
+				for _, p := range t.Partitions {
+					if p.Offset >= 0 && p.ErrorCode == 0 {
+						committed.AddOffset(t.Topic, p.Partition, p.Offset, -1)
+					}
+				}
+			}
+		}
+		ctx, cancel := context.WithTimeout(ctx, recordio.SkipTime)
+		defer cancel()
+		starts, _ := recordio.StartOffsets(ctx, cl, committed.TopicsSet()) // Partial results are enough.
+		var notes []string
+		committed.Each(func(o kadm.Offset) {
+			if start := starts[o.Topic][o.Partition]; start.Err == nil && o.At < start.Offset {
+				notes = append(notes, fmt.Sprintf("%s/%d: offsets %d to %d were deleted before the group read them",
+					o.Topic, o.Partition, o.At, start.Offset-1))
+			}
+		})
+		printNotes(c, notes)
+		return nil
 	}
 }
 
@@ -262,25 +292,6 @@ func topicsOfMember(c *cli.Context, names *base.TopicSelector, lives *topicTrack
 		return nil
 	})
 	return topics, err
-}
-
-// followMember subscribes again to a topic that was deleted and created again, because the client would wait for the
-// old one forever.
-func followMember(c *cli.Context, cl *kgo.Client, topics []string, lives *topicTracker) {
-	for {
-		ctx, cancel := context.WithTimeout(c.Context, refreshInterval)
-		details, _ := kadm.NewClient(cl).ListTopics(ctx, topics...)
-		cancel()
-		for _, t := range details {
-			if lives.recreated(t) {
-				cl.PurgeTopicsFromConsuming(t.Topic)
-				cl.AddConsumeTopics(t.Topic)
-			}
-		}
-		if retry.Sleep(c.Context, refreshInterval) != nil {
-			return
-		}
-	}
 }
 
 func ignoreNotFound(err error) error {

@@ -65,6 +65,11 @@ func consumeShared(c *cli.Context, names *base.TopicSelector, from recordio.Posi
 		return err
 	}
 	defer closeWithTimeout(cl)
+	if c.Bool("follow") && names.HasPatterns() {
+		go followMember(c.Context, cl, names, &lives, func(added []string) error {
+			return beginShareGroup(c, group, added, from)
+		})
+	}
 	for last := time.Now(); ; {
 		records, err := pollMember(c, cl, group)
 		if errors.Is(err, kerr.InvalidRequest) { // The client drops the broker's error message.

@@ -115,6 +115,7 @@ func connectDestination(c *cli.Context) (operations.Client, error) {
 	if err != nil {
 		return operations.Client{}, destinationError(err)
 	}
+	connector.ApplyProperties(c)
 	cl, err := connector.Dial(c.Context, c.Duration("timeout"))
 	if err != nil {
 		return operations.Client{}, destinationError(err)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
+	"golang.org/x/time/rate"
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
@@ -22,6 +23,8 @@ import (
 type sender struct {
 	client  *kgo.Client
 	timeout time.Duration // maximum time without an acknowledgement while records are outstanding
+	pace    *rate.Limiter // nil if the rate is unlimited
+	pinned  bool          // some record named its partition
 
 	mu      sync.Mutex // guards waiting, records, bytes, changed and failure
 	waiting int
@@ -31,8 +34,13 @@ type sender struct {
 	failure error     // the first error
 }
 
-func newSender(cl *kgo.Client, timeout time.Duration) *sender {
-	return &sender{client: cl, timeout: timeout}
+// newPace returns a limiter for a number of records per second, or nil for 0. Its burst of 10 ms makes up for late
+// timers, and is all that a pause in the input can save up.
+func newPace(perSecond float64) *rate.Limiter {
+	if perSecond == 0 {
+		return nil
+	}
+	return rate.NewLimiter(rate.Limit(perSecond), int(min(perSecond/100, 1e6))+1)
 }
 
 func (s *sender) acknowledged() (records, bytes int64) {
@@ -57,6 +65,12 @@ func (s *sender) run(ctx context.Context, from recordio.Source, in io.Reader) er
 			}
 			break
 		}
+		if s.pace != nil {
+			if readErr = s.pace.Wait(ctx); readErr != nil {
+				break
+			}
+		}
+		s.pinned = s.pinned || r.Partition >= 0
 		s.begin()
 		open.Add(1)
 		s.client.Produce(toPartition(ctx, r), r, func(r *kgo.Record, err error) {
@@ -146,7 +160,7 @@ func (e *ackTimeoutError) Unwrap() error { return kgo.ErrRecordTimeout }
 
 // progress prints the progress every second on a terminal, after the first two seconds. The returned function stops it.
 func (s *sender) progress(c *cli.Context) func() {
-	if !base.IsTerminal(c.App.ErrWriter) {
+	if !base.IsTerminal(c.App.ErrWriter) || c.Bool("quiet") {
 		return func() {}
 	}
 	done, stopped := make(chan struct{}), make(chan struct{})
@@ -172,52 +186,4 @@ func (s *sender) progress(c *cli.Context) func() {
 		}
 	}()
 	return func() { close(done); <-stopped }
-}
-
-// partitionKey is the context key under which toPartition stores a record's partition.
-type partitionKey struct{}
-
-// toPartition returns a context that pins a record to its partition. A record with partition -1 is partitioned by key.
-// Record.Partition cannot carry this choice to the partitioner, because the client overwrites that field.
-func toPartition(ctx context.Context, r *kgo.Record) context.Context {
-	if r.Partition < 0 {
-		return ctx
-	}
-	return context.WithValue(ctx, partitionKey{}, r.Partition)
-}
-
-// explicitPartitioner uses the partition from toPartition, and otherwise partitions by key.
-type explicitPartitioner struct{ byKey kgo.Partitioner }
-
-func newExplicitPartitioner() kgo.Partitioner {
-	return explicitPartitioner{kgo.StickyKeyPartitioner(nil)}
-}
-
-func (p explicitPartitioner) ForTopic(topic string) kgo.TopicPartitioner {
-	return &explicitTopicPartitioner{p.byKey.ForTopic(topic)}
-}
-
-type explicitTopicPartitioner struct{ kgo.TopicPartitioner }
-
-func requestedPartition(r *kgo.Record) (partition int32, ok bool) {
-	partition, ok = r.Context.Value(partitionKey{}).(int32)
-	return partition, ok
-}
-
-func (p *explicitTopicPartitioner) RequiresConsistency(r *kgo.Record) bool {
-	_, ok := requestedPartition(r)
-	return ok || p.TopicPartitioner.RequiresConsistency(r)
-}
-
-func (p *explicitTopicPartitioner) Partition(r *kgo.Record, n int) int {
-	if to, ok := requestedPartition(r); ok {
-		return int(to) // The client rejects a partition that does not exist.
-	}
-	return p.TopicPartitioner.Partition(r, n)
-}
-
-func (p *explicitTopicPartitioner) OnNewBatch() {
-	if next, ok := p.TopicPartitioner.(kgo.TopicPartitionerOnNewBatch); ok {
-		next.OnNewBatch()
-	}
 }

@@ -17,7 +17,8 @@ import (
 // record. That value must not count as the user's choice: fewer partitions may have a leader by then, and all records
 // would go to one partition.
 func TestPartitionerTakesOnlyTheUsersChoice(t *testing.T) {
-	p := newExplicitPartitioner().ForTopic("orders")
+	java, _ := newPartitioner("java")
+	p := java.ForTopic("orders")
 	free := &kgo.Record{Partition: -1}
 	free.Context = toPartition(t.Context(), free)
 	free.Partition = 5

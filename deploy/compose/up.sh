@@ -7,7 +7,7 @@
 # The script must work with bash 3.2, which macOS has. There, expanding an empty array is an error.
 set -euo pipefail
 : "${COMPOSE:=docker compose}" "${BALSA:=bin/balsa}"
-unset BALSA_CLIENT_CONFIG # It may belong to another cluster.
+unset BALSA_CLIENT_CONFIG BALSA_PROFILE # They may belong to another cluster.
 read -ra compose <<<"$COMPOSE"
 [ $# = 0 ] || compose+=("$@")
 

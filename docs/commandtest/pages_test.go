@@ -68,7 +68,8 @@ var fixtures = map[string]fixture{
 		"balsa queue declare failed jobs",
 		"echo tea | balsa publish --queue jobs --message-id order-7 --header region=eu",
 	}},
-	"tiered.md": {store: true},
+	"records.md": {after: []string{`test "$(BALSA_BROKERS= balsa consume copy --key bob)" = milk`}},
+	"tiered.md":  {store: true},
 	// Securing a running cluster is an alternative to securing a new one, so it starts without certificates.
 	"security.md": {before: map[string]string{"--brokers broker-1:9093": "rm -r secure"}},
 }

@@ -132,6 +132,7 @@ func newShell(t *testing.T, f fixture) *shell {
 	first := startCluster(t, max(f.brokers, 1), f.store)
 	address := first.Address
 	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "BALSA_") })
+	env = append(env, "XDG_CONFIG_HOME="+t.TempDir()) // for profiles
 	return &shell{
 		t:   t,
 		dir: t.TempDir(),

@@ -1,0 +1,83 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kfake"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/testkit"
+)
+
+// TestMain keeps the commands away from the clusters and profiles of the person who runs the tests.
+func TestMain(m *testing.M) {
+	dir, err := os.MkdirTemp("", "balsa-config")
+	if err != nil {
+		panic(err)
+	}
+	defer os.RemoveAll(dir)
+	os.Setenv("XDG_CONFIG_HOME", dir)
+	for _, name := range []string{"BALSA_PROFILE", "BALSA_BROKERS", "BALSA_CLIENT_CONFIG"} {
+		os.Unsetenv(name)
+	}
+	m.Run()
+}
+
+// Only one of the two clusters accepts a login, so a command fails if it mixes their addresses and credentials.
+func TestProfilesSelectOneCluster(t *testing.T) {
+	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
+	prod := otherBroker(t, kfake.EnableSASL(), kfake.Superuser("PLAIN", "ann", "secret"),
+		kfake.SeedTopics(1, "in-prod"))
+	test, c := otherBroker(t, kfake.SeedTopics(1, "in-test")), commands{t, ""}
+	login := writeFile(t, "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=ann")
+	password := writeFile(t, "secret")
+	c.fails("profile create prod --client-config "+login, base.ExitUsage, "needs --brokers")
+	prod.must("profile create prod --client-config " + login + " --password-file " + password)
+	test.must("profile create test")
+	test.fails("profile create prod", base.ExitExists, "--replace")
+	c.fails("topic list --profile prd", base.ExitUsage, "only prod")
+	c.fails("topic list --profile=", base.ExitUsage, "--profile is empty")
+	c.fails("topic list --profile test --client-config "+login, base.ExitUsage, "cannot be combined")
+	c.fails("topic list --profile prod --user bob", base.ExitUsage, "the password of bob is missing")
+	prod.must("topic list --user ann -X security.protocol=SASL_PLAINTEXT -Xsasl.mechanism=PLAIN -Xsasl.password=secret")
+
+	c.must("profile use prod")
+	c.must("profile list", "prod (default)")
+	c.must("topic list", "in-prod")
+	c.must("--profile test topic list", "in-test")
+	for _, flag := range []string{"--brokers ", "-b", "-X bootstrap.servers=", "-Xbrokers="} {
+		c.must("topic list "+flag+test.addr, "in-test")
+	}
+	c.must("__complete topic list --profile p", "prod")
+	c.awaits("__complete consume in", "in-prod")
+	c.awaits("__complete topic consume --context test in", "in-test")
+	var keyboard, screen fakeTerminal
+	keyboard.WriteString("n\n")
+	run(t.Context(), strings.Fields("balsa topic delete orders"), &keyboard, &screen, &screen)
+	if !strings.Contains(screen.String(), "Profile prod: Continue?") {
+		t.Errorf("the question does not name the profile: %s", screen.String())
+	}
+
+	t.Setenv("BALSA_PROFILE", "test")
+	c.must("topic list", "in-test")
+	t.Setenv("BALSA_BROKERS", test.addr)
+	c.fails("topic list", base.ExitUsage, "BALSA_PROFILE is set together with")
+	t.Setenv("BALSA_PROFILE", "")
+	c.must("topic list", "in-test")
+	c.must("topic list --profile prod", "in-prod")
+	t.Setenv("BALSA_CLIENT_CONFIG", login)
+	c.must("topic list --profile test", "in-test")
+	t.Setenv("BALSA_CLIENT_CONFIG", "")
+	t.Setenv("BALSA_BROKERS", "")
+
+	c.must("profile delete prod --dry-run")
+	c.must("profile delete prod")
+	c.fails("profile use prod", base.ExitNotFound, "only test")
+	file := filepath.Join(os.Getenv("XDG_CONFIG_HOME"), "balsa", "profiles.json")
+	testkit.Must(t, os.WriteFile(file, []byte("{,"), 0o600))
+	test.fails("profile create other", base.ExitUsage, "profiles.json: line 1")
+	test.must("topic list")
+}

@@ -1,0 +1,91 @@
+package recordio
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+)
+
+// fileSource makes one record of each file, without changing a byte. The name "-" stands for standard input.
+type fileSource struct {
+	ctx      context.Context // ends a read from a named pipe
+	template kgo.Record
+	names    []string
+	null     bool
+	limit    int
+
+	stdin io.Reader
+	done  int
+}
+
+// newFileSource checks all files first, so that a mistyped name does not leave the earlier files sent.
+func newFileSource(c *cli.Context, template kgo.Record, names []string) (Source, error) {
+	for _, flag := range []string{"input", "delimiter", "key-separator", "encoding"} {
+		if c.IsSet(flag) {
+			return nil, base.Usagef("--%s does not apply to a FILE, which is sent unchanged as one record; to split "+
+				"a file, use < FILE", flag)
+		}
+	}
+	for i, name := range names {
+		if name == "-" {
+			if slices.Contains(names[:i], name) {
+				return nil, base.Usagef("standard input (-) can be sent only once")
+			}
+			continue
+		}
+		switch info, err := os.Stat(name); {
+		case err != nil:
+			return nil, base.Usagef("the arguments after the topic must be files: %v", err)
+		case info.IsDir():
+			return nil, base.Usagef("%s is a directory", name)
+		}
+	}
+	return &fileSource{
+		ctx: c.Context, template: template, names: names, null: c.Bool("null"), limit: c.Int("max-line-bytes"),
+	}, nil
+}
+
+func (s *fileSource) Warning() string { return "" }
+
+func (s *fileSource) Open(in io.Reader) error {
+	s.stdin = in
+	return nil
+}
+
+func (s *fileSource) Next() (*kgo.Record, int, error) {
+	if s.done == len(s.names) {
+		return nil, 0, io.EOF
+	}
+	value, err := s.read(s.names[s.done])
+	s.done++
+	r := s.template
+	if len(value) > 0 || !s.null {
+		r.Value = value
+	}
+	return &r, s.done, err
+}
+
+func (s *fileSource) read(name string) ([]byte, error) {
+	in := s.stdin
+	if name != "-" {
+		f, err := os.Open(name)
+		if err != nil {
+			return nil, err
+		}
+		defer f.Close()
+		in = base.Interruptible(s.ctx, f)
+	}
+	limit := min(s.limit, 1<<30)
+	value, err := io.ReadAll(io.LimitReader(in, int64(limit)+1))
+	if len(value) > limit {
+		return nil, fmt.Errorf("longer than --max-line-bytes %d", limit)
+	}
+	return value, err
+}

@@ -1,0 +1,55 @@
+package records
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// Each digit is the partition, of seven, to which kcat sent a key; for java, Kafka's console producer. The last two
+// keys are empty and null, and have no digit if their partition is random.
+func TestPartitionersAgreeWithOtherClients(t *testing.T) {
+	var keys [][]byte
+	for key := range strings.SplitSeq("ann,bob,customer-7,Zoë,a,abcd,123456,order/2024/05,", ",") {
+		keys = append(keys, []byte(key))
+	}
+	keys = append(keys, nil)
+	for name, want := range map[string]string{
+		"librdkafka": "52544420", "consistent_random": "52544420", "consistent": "5254442000",
+		"java": "056155362", "murmur2_random": "056155362", "murmur2": "0561553622",
+		"sarama": "515161632", "fnv1a_random": "515161632", "fnv1a": "5151616322",
+		"random": "", "round-robin": "",
+	} {
+		p, err := newPartitioner(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var got []byte
+		for _, key := range keys {
+			if r := (&kgo.Record{Key: key, Context: t.Context()}); p.ForTopic("t").RequiresConsistency(r) {
+				got = append(got, '0'+byte(p.ForTopic("t").Partition(r, 7)))
+			}
+		}
+		if string(got) != want {
+			t.Errorf("%s: got %s, want %s", name, got, want)
+		}
+	}
+}
+
+// The rate holds with a coarse timer, and a pause in the input does not allow a flood afterwards.
+func TestPaceKeepsTheRate(t *testing.T) {
+	for _, perSecond := range []float64{0.5, 10, 5000} {
+		pace, now, sent := newPace(perSecond), time.Now().Add(time.Hour), 0.0
+		for range 2000 {
+			now = now.Add(5 * time.Millisecond)
+			for pace.AllowN(now, 1) {
+				sent++
+			}
+		}
+		if sent < 9.9*perSecond || sent > 10.1*perSecond {
+			t.Errorf("--rate %v sends %v records in 10 s", perSecond, sent)
+		}
+	}
+}
