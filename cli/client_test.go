@@ -52,6 +52,7 @@ func TestTransferLeader(t *testing.T) {
 		c.must("partition describe two:0", fmt.Sprintf("leader %d", to))
 	}
 	c.fails("partition reassign two --cancel", base.ExitFailed, "none of these partitions is being reassigned")
+	c.fails("partition reassign two:0 --cancel", base.ExitFailed, "NO_REASSIGNMENT_IN_PROGRESS")
 
 	// Right after a cancellation, the replica being removed is still listed. A transfer to it must not keep it.
 	replicas := func() []int32 {
@@ -61,16 +62,10 @@ func TestTransferLeader(t *testing.T) {
 	}
 	c.must("topic create one -p 1 -r 1")
 	has := replicas()[0]
-	for cancelled := 0; cancelled < 3; {
-		c.must(fmt.Sprintf("partition reassign one:0 --to %d,%d", has, 3-has))
-		if code, _, stderr := c.run("partition reassign one:0 --cancel"); code != 0 { // on a slow machine it may be done by then
-			if !strings.Contains(stderr, "NO_REASSIGNMENT_IN_PROGRESS") {
-				t.Fatal(stderr)
-			}
-			c.must(fmt.Sprintf("partition reassign one:0 --to %d --wait", has))
-			continue
-		}
-		cancelled++
+	c.fillForMove("one")
+	for range 3 {
+		c.must(fmt.Sprintf("partition reassign one:0 --to %d,%d --throttle 1KiB", has, 3-has))
+		c.must("partition reassign one:0 --cancel")
 		_, _, _ = c.run(fmt.Sprintf("partition transfer-leader one:0 --to %d", 3-has)) // refused, whatever it sees
 		for begin := time.Now(); !slices.Equal(replicas(), []int32{has}); time.Sleep(20 * time.Millisecond) {
 			if time.Since(begin) > time.Minute {

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/cli/cluster"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
@@ -24,7 +23,7 @@ func TestRebalanceCommand(t *testing.T) {
 	c := commands{t, address}
 	c.must("topic create orders -p 6 -r 1")
 	c.produce("orders", 3, 100)
-	c.must("cluster plan", "the cluster is even")
+	c.must("cluster plan", "the cluster is balanced")
 	c.must("cluster rebalance --wait", "every preferred replica leads")
 	c.must("cluster nodes", "1 "+c.addr+" -", "up 6 6")
 	c.fails("cluster plan --topic none", base.ExitNotFound, `no topic "none"`)
@@ -45,11 +44,11 @@ func TestRebalanceCommand(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "plan.json")
 	c.must("cluster plan --out "+file, "orders 0 1 2", "replicas", "1 6 -> 3 6 -> 3", "3 replicas of 3 partitions to copy")
 	c.must("partition reassign --dry-run --file "+file, "orders 0 1 2")
-	c.must("cluster plan --exclude 2", "the cluster is even")
+	c.must("cluster plan --exclude 2", "the cluster is balanced")
 	c.fails("cluster rebalance", base.ExitUsage, "no answer; use --yes to skip the question")
 	c.must("cluster nodes", "up 6 6", "up 0 0")
 	c.must("cluster rebalance --yes --wait --max-moves 2 --throttle 50MB", "3 of 3 partitions done", "every preferred replica leads")
-	c.must("cluster plan", "the cluster is even")
+	c.must("cluster plan", "the cluster is balanced")
 	c.must("cluster nodes", "up 3 3")
 	if out := c.must("topic describe orders"); strings.Contains(out, "throttled") {
 		t.Errorf("the throttle is still there:\n%s", out)
@@ -87,24 +86,4 @@ func (s *shownTwice) Write(b []byte) (int, error) {
 		s.done()
 	}
 	return n, err
-}
-
-// A move that was cancelled or replaced by another is reported as an error.
-func TestMoveThatEndsElsewhere(t *testing.T) {
-	t.Parallel()
-	c := commands{t, testBroker(t, nil)}
-	c.must("topic create orders")
-	cl := c.client()
-	adm := operations.NewClient(cl)
-	details, err := adm.ListTopics(t.Context(), "orders")
-	testkit.Must(t, err)
-	has := details["orders"].Partitions[0].Replicas
-	for _, plan := range [][]operations.Move{nil, {{Topic: "orders", To: has}}, {{Topic: "orders"}}} {
-		if elsewhere, err := cluster.VerifyMoves(t.Context(), adm, plan); err != nil || elsewhere != nil {
-			t.Errorf("%+v: %v, %v", plan, elsewhere, err)
-		}
-	}
-	if elsewhere, err := cluster.VerifyMoves(t.Context(), adm, []operations.Move{{Topic: "orders", To: []int32{has[0] + 1}}}); err != nil || elsewhere == nil {
-		t.Errorf("%v, %v", elsewhere, err)
-	}
 }

@@ -48,6 +48,8 @@ const (
 var spellings = []spelling{
 	{on: "partition reassign", theirs: "reassignment-json-file", value: anyValue, ours: "--file=$0"},
 	{on: "partition reassign", theirs: "execute additional"},
+	{on: "partition reassign", theirs: "broker-list", value: anyValue, ours: "--spread=$0"},
+	{on: "partition reassign", theirs: "preserve-throttles", hint: "--verify and --cancel never remove the rates"},
 	{on: "partition reassign", theirs: "generate", ours: "--dry-run"},
 	{on: "partition reassign", theirs: "topics-to-move-json-file", hint: "name the topics as arguments"},
 	{on: "partition reassign", theirs: "list", hint: "use balsa partition reassignments"},

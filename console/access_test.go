@@ -209,6 +209,7 @@ func TestRightsAreThoseOfClients(t *testing.T) {
 		"publish": {"key", "jobs"}, "set-setting": {"name", "log.retention.ms", "value", "5"}, "unset-setting": {"topic", "orders"}, "set-topic-setting": {"value", "5"},
 		"set-quota": {"client", "c"}, "remove-quota": {"client", "c"}, "create-topic": {"topic", "more"},
 		"add-partitions": {"partitions", "3"}, "create-user": {"user", "more", "password", "p"}, "set-password": {"password", "p"}, "add-acl": {"name", "*"},
+		"reassign":   {"to", "1"},
 		"remove-acl": {"permission", "allow", "operation", "describe", "resource", "topic", "name", "orders", "host", "127.0.0.1"},
 	}
 	tryAll := func(user string) {

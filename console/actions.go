@@ -32,6 +32,8 @@ type action struct {
 	verb    string // the label of the confirmation button
 	danger  bool   // the action loses data or is hard to undo
 	fields  []field
+	// listsBrokers adds a table of the brokers to the form.
+	listsBrokers bool
 	// prepare validates the input and describes what would happen, without changing anything. It may replace relative
 	// values in the input, such as "an hour ago", by absolute ones.
 	prepare func(v *visit, in url.Values) (*Change, error)
@@ -63,6 +65,8 @@ type Change struct {
 	Rows    [][]string `json:"rows,omitempty"` // at most maxPreview
 	More    int        `json:"more_rows,omitempty"`
 	Done    string     `json:"done,omitempty"` // the outcome; empty in a preview
+
+	Warnings []string `json:"warnings,omitempty"`
 
 	back string // the URL of the page that shows the effect of the change
 	do   func() (done string, err error)

@@ -12,7 +12,6 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
-	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -32,9 +31,9 @@ func clusterActions() []*action {
 			prepare: onBroker(api.Undrain, "Let broker %d lead partitions again.", "cluster undrain"),
 		},
 		{
-			name: "decommission", section: section, title: "Decommission a broker", verb: "Decommission", danger: true, fields: ofBroker,
-			prepare: onBroker(api.Decommission,
-				"Move all replicas away from broker %d, and remove it from the cluster. Its data directory cannot rejoin.", "cluster decommission"),
+			name: "decommission", section: section, title: "Decommission a broker", verb: "Decommission", danger: true,
+			fields:  []field{ofBroker[0], throttleField},
+			prepare: decommission,
 		},
 		{
 			name: "cancel-decommission", section: section, title: "Cancel a decommission", verb: "Let it stay", fields: ofBroker,
@@ -42,9 +41,19 @@ func clusterActions() []*action {
 		},
 		{
 			name: "reassign", section: section, title: "Move partitions", verb: "Move", prepare: reassign,
-			fields: []field{ofPartitions, {name: "to", label: "To the brokers", help: "The preferred leader first: 2,3,4", required: true}, throttleField},
+			listsBrokers: true,
+			fields: []field{
+				ofPartitions,
+				{name: "to", label: "To the brokers", help: "One per replica, the preferred leader first: 2,3,4"},
+				{name: "spread", label: "Or spread over the brokers", help: "Keeps the number of replicas: 1,2,3,4"},
+				{name: "replication-factor", label: "Or set the replication factor", help: "Also with a spread."},
+				throttleField,
+			},
 		},
-		{name: "cancel-reassignment", section: section, title: "Cancel a reassignment", verb: "Go back", prepare: reassign, fields: []field{ofPartitions}},
+		{
+			name: "cancel-reassignment", section: section, title: "Cancel a reassignment", verb: "Go back",
+			prepare: cancelReassignment, fields: []field{ofPartitions},
+		},
 		{name: "remove-throttle", section: section, title: "Remove the throttle", verb: "Remove", prepare: removeThrottle},
 		{
 			name: "rebalance", section: section, title: "Rebalance the cluster", verb: "Rebalance", prepare: rebalance,
@@ -100,61 +109,24 @@ func rateOf(in url.Values) (int64, error) {
 	return 0, nil
 }
 
-// reassign moves partitions. If the input names no brokers, it cancels their reassignments.
-func reassign(v *visit, in url.Values) (*Change, error) {
-	which := strings.TrimSpace(in.Get("partitions"))
-	nodes, err := operations.NodeIDs("to", in.Get("to"))
-	rate, other := rateOf(in)
-	if err := cmp.Or(err, other); err != nil {
-		return nil, err
-	}
-	moves, err := operations.CompletePlan(v.ctx, v.adm, nil, []string{which}, nodes)
-	if err != nil {
-		return nil, err
-	}
-	some, flags := words.Plural(len(moves), "partition"), flagsOf(in, "to", "throttle")
-	c := &Change{Says: fmt.Sprintf("Move %s of %s to the brokers %s.", some, moves[0].Topic, words.Ints(nodes)), back: link("operations")}
-	done := "The move of " + some + " has begun."
-	if nodes == nil {
-		c.Says, done, flags = fmt.Sprintf("Cancel the move of %s of %s.", some, moves[0].Topic), "The move of "+some+" was cancelled.", []string{"--cancel"}
-	}
-	c.Command, c.Columns = v.command("partition reassign", []string{which}, flags...), []string{"Partition", "From", "To"}
-	for _, m := range moves {
-		if nodes == nil {
-			c.row(m.Name(), words.Ints(m.From), "as before")
-		} else {
-			c.row(m.Name(), words.Ints(m.From), words.Ints(m.To))
-		}
-	}
-	c.do = func() (_ string, err error) {
-		var throttle operations.Throttle
-		if rate > 0 {
-			if throttle, err = operations.ThrottleMoves(v.ctx, v.adm, moves, rate); err != nil {
-				return "", err
-			}
-		}
-		return done, throttle.SubmitMoves(v.ctx, v.adm, moves)
-	}
-	return c, nil
-}
-
 func removeThrottle(v *visit, _ url.Values) (*Change, error) {
 	return &Change{
 		Says: "Remove the throttle of all topics and brokers. Moves in progress continue at full speed.", back: link("operations"),
 		Command: v.command("partition reassign", nil, "--remove-throttle"),
 		do: func() (string, error) {
-			_, _, err := operations.RemoveThrottle(v.ctx, v.adm)
+			_, _, err := operations.RemoveThrottle(v.ctx, v.adm, false)
 			return "The throttle was removed.", err
 		},
 	}, nil
 }
 
-// mayRebalance checks in advance that the visitor may reassign partitions. The brokers check that permission for each
-// move too, but the moves start only after the action has returned.
-func (v *visit) mayRebalance() error {
+// mayMove checks in advance that the visitor may reassign partitions. The brokers check that permission for each
+// move too, but a rebalance's moves start only after the action has returned.
+func (v *visit) mayMove(action string) error {
 	guard := v.c.o.Security.Guard
-	if guard.Checks(v.id) && !guard.Check(v.id, "console rebalance", kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster, auth.ClusterName) {
-		return forbidden("a rebalance needs alter on the cluster")
+	if guard.Checks(v.id) &&
+		!guard.Check(v.id, "console "+action, kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster, auth.ClusterName) {
+		return forbidden("moving partitions needs alter on the cluster")
 	}
 	return nil
 }
@@ -162,10 +134,14 @@ func (v *visit) mayRebalance() error {
 func rebalance(v *visit, in url.Values) (*Change, error) {
 	limit, err := number(in, "max-moves", operations.DefaultMoves, 1, operations.MaxMoves)
 	rate, other := rateOf(in)
-	if err := cmp.Or(err, other, v.mayRebalance()); err != nil {
+	if err := cmp.Or(err, other, v.mayMove("rebalance")); err != nil {
 		return nil, err
 	}
-	options, p, err := v.plan(in)
+	options, err := v.planOptions(in)
+	if err != nil {
+		return nil, err
+	}
+	p, reviewed, err := options.Review(v.ctx, v.adm, rate)
 	if err != nil {
 		return nil, err
 	}
@@ -175,19 +151,18 @@ func rebalance(v *visit, in url.Values) (*Change, error) {
 	}
 	c := &Change{
 		Says:    "Rebalance the cluster: " + cmp.Or(operations.CostText(p.Moves), "no replica has to move") + ". In the end the preferred replicas lead.",
-		Command: v.command("cluster rebalance", nil, append(flags, "--wait")...), back: link("operations"), Columns: []string{"Partition", "From", "To", "Copies"},
+		Command: v.command("cluster rebalance", nil, append(flags, "--wait")...), back: link("operations"),
 		do: func() (string, error) {
-			return "The rebalance has begun. It continues when you close this page.", v.beginRebalance(&operations.Rebalancer{Options: options, Limit: int(limit), Rate: rate}, p)
+			r := &operations.Rebalancer{Options: options, Limit: int(limit), Throttler: reviewed.Throttler}
+			return "The rebalance has begun. It continues when you close this page.", v.beginRebalance(r, p)
 		},
 	}
-	for _, m := range p.Moves {
-		c.row(fmt.Sprintf("%s:%d", m.Topic, m.Partition), words.Ints(m.From), words.Ints(m.To), words.Bytes(m.Bytes))
-	}
+	c.showPlan(reviewed)
 	return c, nil
 }
 
 func stopRebalance(v *visit, _ url.Values) (*Change, error) {
-	if err := v.mayRebalance(); err != nil {
+	if err := v.mayMove("rebalance"); err != nil {
 		return nil, err
 	}
 	if r := v.c.moves.rebalance(); r == nil || !r.Running {

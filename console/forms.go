@@ -22,6 +22,7 @@ type form struct {
 	Inputs       []input
 	Secrets      []input // entered on the confirmation page
 	Editable     bool
+	Brokers      []operations.Node
 	Error        string
 	Change       *Change // the preview, or nil while the form is being filled in
 	// Request is the validated input. It is base64-encoded, because browsers alter line endings and some bytes in field
@@ -73,6 +74,9 @@ func (a *action) show(w http.ResponseWriter, v *visit, in url.Values, c *Change,
 			in.Del(x.Name)
 		}
 		f.Change, f.Request = c, base64.RawURLEncoding.EncodeToString([]byte(in.Encode()))
+	}
+	if a.listsBrokers && f.Change == nil {
+		f.Brokers = v.brokersToChoose()
 	}
 	v.render(w, status, &page{Template: "action", Title: a.title, Section: a.section, D: f})
 }

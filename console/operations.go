@@ -67,6 +67,7 @@ func readOperations(v *visit) (*Operations, error) {
 	v.seen = "progress"
 	out.note(err)
 	out.Reassignments, out.Paging, err = pageOf(v, all, rowsPerPage)
+	operations.AddThrottles(v.ctx, v.adm, out.Reassignments)
 	return out, err
 }
 
@@ -88,7 +89,11 @@ type Plan struct {
 }
 
 func readPlan(v *visit) (*Plan, error) {
-	_, p, err := v.plan(v.query)
+	options, err := v.planOptions(v.query)
+	if err != nil {
+		return nil, err
+	}
+	p, _, err := options.Review(v.ctx, v.adm, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -97,20 +102,13 @@ func readPlan(v *visit) (*Plan, error) {
 	return out, err
 }
 
-// plan computes the same plan as `balsa cluster plan`, with the parameters topic and exclude.
-func (v *visit) plan(values url.Values) (o *operations.PlanOptions, p plan.Plan, err error) {
+// planOptions reads the parameters topic and exclude, which work as in `balsa cluster plan`.
+func (v *visit) planOptions(values url.Values) (o *operations.PlanOptions, err error) {
 	if err := v.mayDescribe(); err != nil {
-		return nil, p, err
+		return nil, err
 	}
 	o = &operations.PlanOptions{Topics: strings.Fields(values.Get("topic"))}
 	o.Tolerance = operations.DefaultTolerance / 100.0
-	if o.Exclude, err = operations.NodeIDs("exclude", strings.TrimSpace(values.Get("exclude"))); err != nil {
-		return nil, p, err
-	}
-	view, err := operations.ViewCluster(v.ctx, v.adm)
-	if err != nil {
-		return nil, p, err
-	}
-	p, err = o.Plan(view)
-	return o, p, err
+	o.Exclude, err = operations.NodeIDs("exclude", strings.TrimSpace(values.Get("exclude")))
+	return o, err
 }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/plan"
-	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -80,10 +79,11 @@ func (v *visit) beginRebalance(r *operations.Rebalancer, p plan.Plan) error {
 		defer stop()
 		defer adm.Close()
 		err := r.Run(ctx)
-		if err == nil && len(r.Throttled) > 0 {
-			err = operations.EndThrottle(ctx, m, adm, r.Throttled)
-		} else if len(r.Throttled) > 0 {
-			fmt.Fprintf(m, "The rate stays set on brokers %s until the throttle is removed.\n", words.Ints(r.Throttled))
+		if err == nil {
+			err = r.Throttler.End(ctx, adm, m)
+		}
+		if note := r.Throttler.Remaining(); note != "" {
+			fmt.Fprintln(m, note)
 		}
 		m.mu.Lock()
 		defer m.mu.Unlock()

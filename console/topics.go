@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -31,8 +32,9 @@ type TopicRow struct {
 	Topic      string `json:"topic"`
 	Internal   bool   `json:"internal,omitempty"`
 	Partitions int    `json:"partitions"`
-	Replicas   int    `json:"replication_factor"`
-	// Leaderless and UnderReplicated count partitions.
+	Replicas   int    `json:"replication_factor"` // during a move, that of the target
+	// Moving, Leaderless and UnderReplicated count partitions.
+	Moving          int        `json:"moving"`
 	Leaderless      int        `json:"leaderless"`
 	UnderReplicated int        `json:"under_replicated"`
 	Bytes           *int64     `json:"bytes"` // the size, counting one replica of each partition
@@ -93,14 +95,19 @@ func (v *visit) topicRows(m *kmsg.MetadataResponse) []TopicRow {
 		brokers = append(brokers, b.NodeID)
 	}
 	pulses := operations.Pulses(v.ctx, v.adm, brokers, "topics=true")
+	moves := v.reassignmentsOf(m)
 	rows := make([]TopicRow, 0, len(m.Topics))
 	for _, t := range m.Topics {
 		row := TopicRow{Topic: operations.TextOf(t.Topic), Internal: t.IsInternal, Partitions: len(t.Partitions)}
 		for _, p := range t.Partitions {
-			row.Replicas = cmp.Or(row.Replicas, len(p.Replicas))
+			adding, removing := moves.Counts(row.Topic, p.Partition)
+			if adding+removing > 0 {
+				row.Moving++
+			}
+			row.Replicas = cmp.Or(row.Replicas, len(p.Replicas)-removing)
 			if p.Leader < 0 {
 				row.Leaderless++
-			} else if len(p.ISR) < len(p.Replicas) {
+			} else if len(p.ISR) < len(p.Replicas)-adding {
 				row.UnderReplicated++
 			}
 		}
@@ -113,6 +120,20 @@ func (v *visit) topicRows(m *kmsg.MetadataResponse) []TopicRow {
 		rows = append(rows, row)
 	}
 	return rows
+}
+
+// reassignmentsOf lists the reassignments, if the visitor may see them. It asks only if one of the topics is moving,
+// because every refusal is logged.
+func (v *visit) reassignmentsOf(m *kmsg.MetadataResponse) operations.Reassignments {
+	img := v.c.o.Node().Image()
+	for i := range m.Topics {
+		t := img.Topic(operations.TextOf(m.Topics[i].Topic))
+		if t != nil && slices.ContainsFunc(t.Partitions, func(p meta.Partition) bool { return p.Reassign != nil }) {
+			moves, _ := operations.ListReassignments(v.ctx, v.adm)
+			return moves
+		}
+	}
+	return nil
 }
 
 // addSizes sets the size of each row. It asks all replicas, so that a partition has a size even without a leader.

@@ -179,6 +179,13 @@ func TestRebalanceUnderLoad(t *testing.T) {
 	t.Log(out)
 
 	// The first run is killed after some moves: the second one goes on from where they are.
+	// A rate of 0 holds some moves until just before the controller is killed.
+	set := func(args ...string) {
+		_, err := balsa(deadline(t, 30*time.Second), c, append([]string{"config", "set"}, args...)...)
+		testkit.Must(t, err)
+	}
+	set("follower.replication.throttled.rate=0", "--broker", "4")
+	set("follower.replication.throttled.replicas=*", "--topic", "load")
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 	defer cancel()
 	if out, err := balsa(ctx, c, "cluster", "rebalance", "--yes", "--wait", "--max-moves", "1"); err == nil {
@@ -194,6 +201,8 @@ func TestRebalanceUnderLoad(t *testing.T) {
 		result <- err
 	}()
 	time.Sleep(1500 * time.Millisecond)
+	_, err = balsa(deadline(t, 30*time.Second), c, "partition", "reassign", "--remove-throttle")
+	testkit.Must(t, err)
 	killController(t, c)
 	testkit.Must(t, <-result)
 	testkit.Must(t, c.WaitReady(deadline(t, 30*time.Second)))

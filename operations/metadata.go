@@ -15,6 +15,10 @@ import (
 // ReadMetadata returns the metadata of the given topics, or of all topics, sorted by name. It returns the response
 // itself, because converting it to kadm's maps takes longer than the request in a cluster with many topics.
 func ReadMetadata(ctx context.Context, adm Client, topics ...string) (*kmsg.MetadataResponse, error) {
+	return readMetadataFrom(ctx, adm.Kafka.Request, topics)
+}
+
+func readMetadataFrom(ctx context.Context, request requestFunc, topics []string) (*kmsg.MetadataResponse, error) {
 	const mostNamed = 1000 // A request that names more topics could exceed the size limit.
 	wanted := map[string]bool{}
 	req := kmsg.NewPtrMetadataRequest()
@@ -24,7 +28,7 @@ func ReadMetadata(ctx context.Context, adm Client, topics ...string) (*kmsg.Meta
 		}
 		wanted[name] = true
 	}
-	answer, err := adm.Kafka.Request(ctx, AnyBroker{Request: req})
+	answer, err := request(ctx, AnyBroker{Request: req})
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/api"
@@ -195,15 +196,35 @@ func (r Reassignments) of(topic string, partition int32) (kmsg.ListPartitionReas
 	return move, ok
 }
 
-// ListReassignments asks for the reassignments of all topics.
+// Counts returns the number of replicas that a partition is gaining and losing.
+func (r Reassignments) Counts(topic string, partition int32) (adding, removing int) {
+	move, _ := r.of(topic, partition)
+	return len(move.AddingReplicas), len(move.RemovingReplicas)
+}
+
+// ListReassignments asks for the reassignments of all topics. The result is empty if the broker refuses the request,
+// so that users without permissions on the cluster can still describe their topics.
 func ListReassignments(ctx context.Context, adm Client) (Reassignments, error) {
+	moves, err := requireReassignments(ctx, adm)
+	if Refused(err) {
+		return Reassignments{}, nil
+	}
+	return moves, err
+}
+
+// requireReassignments is ListReassignments for callers that must not mistake a refusal for an empty list.
+func requireReassignments(ctx context.Context, adm Client) (Reassignments, error) {
 	req := kmsg.NewPtrListPartitionReassignmentsRequest() // kadm cannot request all topics
 	resp, err := adm.askController(ctx, req)
 	if err != nil {
 		return nil, err
 	}
+	list := resp.(*kmsg.ListPartitionReassignmentsResponse)
+	if err := kerr.ErrorForCode(list.ErrorCode); err != nil {
+		return nil, BrokerError("listing the reassignments", err, TextOf(list.ErrorMessage))
+	}
 	out := Reassignments{}
-	for _, t := range resp.(*kmsg.ListPartitionReassignmentsResponse).Topics {
+	for _, t := range list.Topics {
 		for _, p := range t.Partitions {
 			out[fmt.Sprintf("%s:%d", t.Topic, p.Partition)] = p
 		}

@@ -84,7 +84,8 @@ func CostText(moves []plan.Move) string {
 	partitions, replicas, size := costOf(moves)
 	var costs []string
 	if partitions > 0 {
-		costs = append(costs, fmt.Sprintf("%s of %s to copy, %s in all", words.Plural(replicas, "replica"), words.Plural(partitions, "partition"), words.Bytes(size)))
+		costs = append(costs, fmt.Sprintf("%s of %s to copy, %s in total",
+			words.Plural(replicas, "replica"), words.Plural(partitions, "partition"), words.Bytes(size)))
 	}
 	switch turned := len(moves) - partitions; turned {
 	case 0:

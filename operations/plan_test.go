@@ -33,9 +33,9 @@ func TestPlanForOneTopic(t *testing.T) {
 func TestCostsOfPlan(t *testing.T) {
 	copied, turned := plan.Move{Added: []int32{4}, Bytes: 1024}, plan.Move{}
 	for want, moves := range map[string][]plan.Move{
-		"1 replica of 1 partition to copy, 1.0 KiB in all":                                                       {copied},
-		"2 replicas of 2 partitions to copy, 2.0 KiB in all; 1 partition only changes the order of its replicas": {copied, copied, turned},
-		"2 partitions only change the order of their replicas":                                                   {turned, turned},
+		"1 replica of 1 partition to copy, 1.0 KiB in total":                                                       {copied},
+		"2 replicas of 2 partitions to copy, 2.0 KiB in total; 1 partition only changes the order of its replicas": {copied, copied, turned},
+		"2 partitions only change the order of their replicas":                                                     {turned, turned},
 	} {
 		if got := CostText(moves); got != want {
 			t.Errorf("%q, want %q", got, want)

@@ -21,6 +21,10 @@ type Progress struct {
 	PerSecond *float64 `json:"bytes_per_second"` // nil if not known yet
 	ETA       *float64 `json:"eta_seconds"`
 	State     string   `json:"state"`
+	// Throttled is nil if it is not known. Throttle is the lowest rate limit of the sending and receiving brokers,
+	// which all their moves share.
+	Throttled *bool  `json:"throttled"`
+	Throttle  *int64 `json:"throttle_bytes_per_second"`
 }
 
 // sample is the state of a reassignment at one time.
@@ -41,7 +45,13 @@ func (m *ProgressMeter) Update(states []PartitionState, now time.Time) []Progres
 	for _, s := range states {
 		p := Progress{PartitionState: s, State: s.Step()}
 		p.Copied, p.Left = s.copied()
-		old := slices.DeleteFunc(m.seen[s.Name()], func(o sample) bool { return now.Sub(o.at) > rateWindow })
+		old := m.seen[s.Name()]
+		for len(old) > 0 && now.Sub(old[0].at) > rateWindow {
+			if len(old) == 1 && now.Sub(old[0].at) < 2*rateWindow {
+				break // A caller that samples once per window still gets a rate.
+			}
+			old = old[1:]
+		}
 		next[s.Name()] = append(old, sample{now, p.Copied, p.Left})
 		if len(old) > 0 && len(s.Adding) > 0 {
 			first := old[0]
@@ -99,7 +109,7 @@ func (s *PartitionState) Step() string {
 
 // Reassigning returns the partitions that are being reassigned.
 func Reassigning(ctx context.Context, adm Client) ([]PartitionState, error) {
-	moves, err := ListReassignments(ctx, adm)
+	moves, err := requireReassignments(ctx, adm)
 	if err != nil || len(moves) == 0 {
 		return []PartitionState{}, err
 	}

@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,118 +10,115 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/balsa-broker/balsa/cluster/plan"
+	"github.com/balsa-broker/balsa/internal/words"
 )
 
 // Move is the reassignment of one partition.
 type Move struct {
-	Topic     string  `json:"topic"`
-	Partition int32   `json:"partition"`
-	From      []int32 `json:"from"`
-	To        []int32 `json:"to"` // nil cancels the reassignment
-	Error     string  `json:"error,omitempty"`
-	failure   error   // the error behind Error
+	Topic        string        `json:"topic"`
+	Partition    int32         `json:"partition"`
+	From         []int32       `json:"from"`
+	To           []int32       `json:"to"`                // nil cancels the reassignment
+	Reasons      []plan.Reason `json:"reasons,omitempty"` // only in a rebalance
+	NamesLogDirs bool          `json:"-"`                 // the file asks for specific directories
+
+	// The following fields are set when a plan is validated.
+	Added       []int32  `json:"added,omitempty"` // the brokers that must copy the log
+	Bytes       int64    `json:"bytes"`           // the total that they copy
+	SizeUnknown bool     `json:"size_unknown,omitempty"`
+	FromFactor  int      `json:"from_replication_factor,omitempty"`
+	ToFactor    int      `json:"to_replication_factor,omitempty"`
+	Racks       []string `json:"racks,omitempty"` // of the brokers in To; nil if none has a rack
+	state       *PartitionState
+
+	Error   string `json:"error,omitempty"`
+	failure error  // the error behind Error
 }
 
 // Name returns TOPIC:PARTITION.
 func (m *Move) Name() string { return fmt.Sprintf("%s:%d", m.Topic, m.Partition) }
 
-// CompletePlan fills in the current replicas of each move in the plan. It also adds a move for each partition that args
-// names as TOPIC or TOPIC:PARTITION. The target brokers of the added moves are in the argument `nodes`; if that is nil,
-// the added moves cancel reassignments.
-func CompletePlan(ctx context.Context, adm Client, plan []Move, args []string, nodes []int32) ([]Move, error) {
-	var topics []string
-	for _, m := range plan {
-		topics = append(topics, m.Topic)
+// changes reports whether the target differs from the one that the partition has.
+func (m *Move) changes() bool { return !slices.Equal(m.state.target(), m.To) }
+
+// ToText returns the target brokers.
+func (m *Move) ToText() string {
+	if m.To == nil {
+		return "(as before)"
 	}
-	var moving Reassignments // needed only to cancel the moves of a whole topic
-	if nodes == nil && len(args) > 0 {
-		var err error
-		if moving, err = ListReassignments(ctx, adm); err != nil {
-			return nil, err
-		}
-	}
-	type target struct {
-		topic string
-		part  int32
-	}
-	var targets []target
-	for _, a := range args {
-		topic, part, err := TopicPartition(a)
-		if err != nil {
-			return nil, err
-		}
-		topics = append(topics, topic)
-		targets = append(targets, target{topic, part})
-	}
-	slices.Sort(topics)
-	details, err := adm.ListTopicsWithInternal(ctx, slices.Compact(topics)...)
-	if err != nil {
-		return nil, err
-	}
-	for _, d := range details.Sorted() {
-		if d.Err != nil {
-			return nil, BrokerError(d.Topic, d.Err, "")
-		}
-	}
-	for i := range plan {
-		p, ok := details[plan[i].Topic].Partitions[plan[i].Partition]
-		if !ok {
-			return nil, fmt.Errorf("there is no partition %s", plan[i].Name())
-		}
-		plan[i].From = p.Replicas
-	}
-	for _, t := range targets {
-		found := false
-		for k, p := range details[t.topic].Partitions.Sorted() {
-			if t.part >= 0 && p.Partition != t.part {
-				continue
-			}
-			found = true
-			m := Move{Topic: t.topic, Partition: p.Partition, From: p.Replicas}
-			if _, ok := moving[m.Name()]; nodes == nil && t.part < 0 && !ok {
-				continue // nothing to cancel
-			}
-			if nodes != nil {
-				shift := 0
-				if t.part < 0 {
-					shift = k % len(nodes)
-				}
-				m.To = slices.Concat(nodes[shift:], nodes[:shift])
-			}
-			plan = append(plan, m)
-		}
-		if !found {
-			return nil, fmt.Errorf("there is no partition %s:%d", t.topic, t.part)
-		}
-	}
-	if len(plan) == 0 {
-		return nil, errors.New("none of these partitions is being reassigned")
-	}
-	return plan, nil
+	return words.Ints(m.To)
 }
 
-// SubmitMoves submits the moves, and stores the error of each rejected move in the plan.
-func SubmitMoves(ctx context.Context, adm Client, plan []Move) error {
-	var req kadm.AlterPartitionAssignmentsReq
-	for _, m := range plan {
-		req.Assign(m.Topic, m.Partition, m.To)
+// BytesText returns the amount to copy, or a dash.
+func (m *Move) BytesText() string {
+	switch {
+	case len(m.Added) == 0:
+		return "-"
+	case m.SizeUnknown:
+		return "unknown"
 	}
-	answers, err := adm.AlterPartitionAssignments(ctx, req)
-	if err != nil {
-		return err
+	return words.Bytes(m.Bytes)
+}
+
+// FactorText returns the replication factor, such as "3" or "3 -> 1".
+func (m *Move) FactorText() string {
+	switch m.ToFactor {
+	case 0:
+		return "-"
+	case m.FromFactor:
+		return strconv.Itoa(m.ToFactor)
 	}
+	return fmt.Sprintf("%d -> %d", m.FromFactor, m.ToFactor)
+}
+
+// RacksText returns the racks of the target brokers, or a dash.
+func (m *Move) RacksText() string {
+	racks := make([]string, len(m.Racks))
+	for i, rack := range m.Racks {
+		racks[i] = cmp.Or(rack, "-")
+	}
+	return cmp.Or(strings.Join(racks, ","), "-")
+}
+
+// maxSubmitted keeps a request below the brokers' size limit.
+const maxSubmitted = 10_000
+
+// SubmitMoves submits the moves without validating them, and stores the error of each failed move in it.
+func SubmitMoves(ctx context.Context, adm Client, moves []Move) error {
 	var failures []error
-	for i := range plan {
-		m := &plan[i]
-		a, ok := answers[m.Topic][m.Partition]
-		if !ok {
-			m.Error, m.failure = "not answered", fmt.Errorf("%s: the broker did not answer for it", m.Name())
-		} else if a.Err != nil {
-			m.Error, m.failure = a.Err.Error(), BrokerError(m.Name(), a.Err, a.ErrMessage)
+	for some := range slices.Chunk(moves, maxSubmitted) {
+		var req kadm.AlterPartitionAssignmentsReq
+		for _, m := range some {
+			req.Assign(m.Topic, m.Partition, m.To)
 		}
-		failures = append(failures, m.failure)
+		answers, err := adm.AlterPartitionAssignments(ctx, req)
+		if err != nil {
+			failures = append(failures, err)
+		}
+		for i := range some {
+			m := &some[i]
+			switch a, ok := answers[m.Topic][m.Partition]; {
+			case err != nil:
+				m.Error, m.failure = err.Error(), fmt.Errorf("%s: %w", m.Name(), err)
+			case !ok:
+				m.Error, m.failure = "not answered", fmt.Errorf("%s: the broker did not answer for it", m.Name())
+				failures = append(failures, m.failure)
+			case a.Err != nil:
+				m.Error, m.failure = a.Err.Error(), BrokerError(m.Name(), a.Err, a.ErrMessage)
+				failures = append(failures, m.failure)
+			}
+		}
 	}
-	return errors.Join(failures...)
+	return joinFirst(failures)
+}
+
+// isRejection reports whether err proves that a move was not accepted. After a timeout, for example, it may have been.
+func isRejection(err error) bool {
+	return Refused(err) || NotFound(err) || isAny(err, kerr.InvalidReplicaAssignment, kerr.InvalidReplicationFactor,
+		kerr.NoReassignmentInProgress, kerr.InvalidRequest, kerr.PolicyViolation)
 }
 
 // NodeIDs parses the value of a flag as a list of broker IDs.
@@ -139,23 +137,33 @@ func NodeIDs(flag, s string) ([]int32, error) {
 	return nodes, nil
 }
 
-// ThrottleMoves limits the copy rate, in bytes per second, for the moves of a plan that is about to start and for the
-// reassignments in progress.
-func ThrottleMoves(ctx context.Context, adm Client, plan []Move, rate int64) (Throttle, error) {
-	now, err := ListReassignments(ctx, adm)
-	if err != nil {
-		return Throttle{}, err
+// movesOf converts the moves of package plan.
+func movesOf(planned []plan.Move) []Move {
+	moves := make([]Move, len(planned))
+	for i, m := range planned {
+		moves[i] = Move{Topic: m.Topic, Partition: m.Partition, From: m.From, To: m.To, Reasons: m.Reasons}
 	}
-	th := ThrottleOf(plan, now)
-	return th, th.Set(ctx, adm, rate)
+	return moves
 }
 
-// SubmitMoves submits the moves, and removes the rejected moves from the throttle. It also works on the zero Throttle,
-// which throttles nothing.
-func (t Throttle) SubmitMoves(ctx context.Context, adm Client, plan []Move) error {
-	failed := SubmitMoves(ctx, adm, plan)
-	if failed == nil {
-		return nil
+func topicsOfMoves(moves []Move) []string {
+	topics := map[string]bool{}
+	for i := range moves {
+		topics[moves[i].Topic] = true
 	}
-	return errors.Join(failed, t.Forget(ctx, adm, slices.DeleteFunc(slices.Clone(plan), func(m Move) bool { return m.Error == "" })))
+	return sortedKeys(topics)
+}
+
+// except returns the brokers that are not among the excluded ones, in their order.
+func except(brokers, excluded []int32) []int32 {
+	return slices.DeleteFunc(slices.Clone(brokers), func(id int32) bool { return slices.Contains(excluded, id) })
+}
+
+// joinFirst joins the first errors, and counts the others.
+func joinFirst(all []error) error {
+	const most = 10
+	if len(all) <= most {
+		return errors.Join(all...)
+	}
+	return errors.Join(errors.Join(all[:most]...), fmt.Errorf("and %d more", len(all)-most))
 }

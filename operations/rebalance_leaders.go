@@ -57,7 +57,8 @@ func (r *Rebalancer) replan(v *View) (again bool, err error) {
 		return false, err
 	}
 	if r.plans == maxPlans {
-		return false, fmt.Errorf("the cluster is uneven after %d plans, because it keeps changing; run it again later", maxPlans)
+		return false, fmt.Errorf("the cluster is unbalanced after %d plans, because it keeps changing; "+
+			"run it again later", maxPlans)
 	}
 	fmt.Fprintln(r.Out, "planned again: the cluster has changed since the last plan")
 	r.Follow(p)
@@ -67,13 +68,21 @@ func (r *Rebalancer) replan(v *View) (again bool, err error) {
 // elect transfers leadership to the preferred replicas that are in sync. It is done when a new plan has no moves and no
 // election is needed.
 func (r *Rebalancer) elect(ctx context.Context) (done bool, err error) {
-	v, err := ViewCluster(ctx, r.Adm)
+	v, err := viewForMoves(ctx, r.Adm, nil)
 	if err != nil {
 		return false, err
 	}
 	again, err := r.replan(v)
 	if again || err != nil {
 		return err != nil, err // give up after an error, because a retry would fail in the same way
+	}
+	for i := range v.Partitions {
+		if p := &v.Partitions[i]; p.Moving && r.started[p.Name()] {
+			if len(p.waits()) == 0 {
+				return false, nil
+			}
+			return true, fmt.Errorf("the rebalance is incomplete, because %s %s", p.Name(), p.Step())
+		}
 	}
 	set, leaderless := r.Options.unpreferred(v)
 	if len(set) == 0 {

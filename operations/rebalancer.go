@@ -31,13 +31,13 @@ type Rebalancer struct {
 	Options *PlanOptions
 	// Out receives a line whenever there is progress. Warnings receives a line for each blocked move.
 	Out, Warnings io.Writer
-	Limit         int           // the maximum number of concurrent copies, including those that other clients started
-	Rate          int64         // the throttle in bytes per second and broker, or 0 for none
+	Limit         int // the maximum number of concurrent copies, including those that other clients started
+	Throttler     Throttler
 	Wait          bool          // wait until all moves are done and the preferred replicas lead
 	Timeout       time.Duration // limits one step, and also how long Run continues without progress
 
-	Throttled      []int32 // the brokers on which the throttle was set
-	partitions     int     // the number of partitions that the plan copies
+	started        map[string]bool // the partitions whose moves were accepted
+	partitions     int             // the number of partitions that the plan copies
 	copies, orders []plan.Move
 	refused        map[string]error // by partition: why its last move or election was rejected
 	plans          int              // the number of plans so far
@@ -52,6 +52,9 @@ func (r *Rebalancer) Follow(p plan.Plan) {
 	r.copies, r.orders = splitMoves(p.Moves)
 	r.partitions, _, _ = costOf(p.Moves)
 	r.plans++
+	if r.started == nil {
+		r.started = map[string]bool{}
+	}
 	r.progress = time.Now()
 }
 
@@ -59,6 +62,7 @@ func (r *Rebalancer) Follow(p plan.Plan) {
 // until there has been no progress for r.Timeout.
 func (r *Rebalancer) Run(ctx context.Context) error {
 	for {
+		began := time.Now()
 		done, err := r.step(ctx)
 		if ctx.Err() != nil {
 			fmt.Fprintln(r.Out, "interrupted: the moves that have started continue (balsa partition reassignments); run it again for the rest")
@@ -80,7 +84,32 @@ func (r *Rebalancer) Run(ctx context.Context) error {
 			}
 			return errors.Join(append(failures, err, fmt.Errorf("no progress for %s; run it again to continue", idle.Round(time.Second)))...)
 		}
-		_ = retry.Sleep(ctx, stepPause) // the next iteration reports a cancellation
+		// The next iteration reports a cancellation.
+		switch {
+		case err != nil || len(r.refused) > 0:
+			_ = retry.Sleep(ctx, stepPause)
+		case r.underway > 0:
+			r.awaitRoom(ctx)
+		default:
+			_ = retry.Sleep(ctx, PollPause(idle, time.Since(began)))
+		}
+	}
+}
+
+// awaitRoom waits until a reassignment ends, or for about stepPause.
+func (r *Rebalancer) awaitRoom(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
+	defer cancel()
+	var poll time.Duration
+	for began := time.Now(); time.Since(began) < stepPause; {
+		if retry.Sleep(ctx, PollPause(stepPause, poll)) != nil {
+			return
+		}
+		asked := time.Now()
+		if now, err := requireReassignments(ctx, r.Adm); err == nil && len(now) < r.underway+len(r.stalled) {
+			return
+		}
+		poll = time.Since(asked)
 	}
 }
 
@@ -113,7 +142,7 @@ func (r *Rebalancer) step(ctx context.Context) (done bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		r.copies = append(slices.Clone(r.copies[n:]), r.begin(ctx, batch)...)
+		r.copies = append(r.copies[n:], r.begin(ctx, batch)...)
 		moving, err = Reassigning(ctx, r.Adm)
 		if err != nil {
 			return false, err
@@ -144,23 +173,14 @@ func (r *Rebalancer) step(ctx context.Context) (done bool, err error) {
 // unchanged returns the moves whose partitions still have the replicas that they had when the plan was made. Skipping
 // the other moves avoids undoing changes that an operator or the controller has made since.
 func (r *Rebalancer) unchanged(ctx context.Context, moves []plan.Move) (still []plan.Move, err error) {
-	var topics []string
-	for _, m := range moves {
-		topics = append(topics, m.Topic)
-	}
-	slices.Sort(topics)
-	details, err := r.Adm.ListTopicsWithInternal(ctx, slices.Compact(topics)...)
+	asked := movesOf(moves)
+	v, err := viewAssignments(ctx, r.Adm, topicsOfMoves(asked))
 	if err != nil {
 		return nil, err
 	}
-	underway, err := ListReassignments(ctx, r.Adm)
-	if err != nil {
-		return nil, err
-	}
-	for _, m := range moves {
-		s := PartitionState{Topic: m.Topic, Partition: m.Partition, Replicas: details[m.Topic].Partitions[m.Partition].Replicas}
-		s.Removing = underway[s.Name()].RemovingReplicas
-		if slices.Equal(s.target(), m.From) {
+	states := v.byName()
+	for i, m := range moves {
+		if s := states[asked[i].Name()]; s != nil && slices.Equal(s.target(), m.From) {
 			still = append(still, m)
 		}
 	}
@@ -169,11 +189,8 @@ func (r *Rebalancer) unchanged(ctx context.Context, moves []plan.Move) (still []
 
 // begin submits moves, and returns the rejected moves that should be retried.
 func (r *Rebalancer) begin(ctx context.Context, moves []plan.Move) (again []plan.Move) {
-	asked := make([]Move, len(moves))
-	for i, m := range moves {
-		asked[i] = Move{Topic: m.Topic, Partition: m.Partition, From: m.From, To: m.To}
-	}
-	th, err := r.throttle(ctx, asked)
+	asked := movesOf(moves)
+	th, err := r.Throttler.limit(ctx, r.Adm, asked)
 	if err == nil {
 		err = SubmitMoves(kadm.ForbidAlterRf(ctx), r.Adm, asked)
 	}
@@ -188,7 +205,7 @@ func (r *Rebalancer) begin(ctx context.Context, moves []plan.Move) (again []plan
 			why = fmt.Errorf("%s: %w", m.Name(), err)
 		}
 		if why == nil {
-			r.progress = time.Now()
+			r.progress, r.started[m.Name()] = time.Now(), true
 			continue
 		}
 		r.refused[m.Name()] = why
@@ -196,23 +213,9 @@ func (r *Rebalancer) begin(ctx context.Context, moves []plan.Move) (again []plan
 			again = append(again, moves[i])
 		}
 	}
-	if r.Rate > 0 && len(r.refused) > 0 {
-		refused := slices.DeleteFunc(asked, func(m Move) bool { return r.refused[m.Name()] == nil })
-		_ = th.Forget(ctx, r.Adm, refused) // a failure is harmless: a stale entry in a throttle list has no effect
-	}
+	rejected := slices.DeleteFunc(asked, func(m Move) bool { return !isRejection(m.failure) })
+	_ = th.forget(ctx, r.Adm, rejected) // A stale entry has no effect once the rates are removed.
 	return again
-}
-
-// throttle limits the copy rate for the moves that are about to start and for the reassignments in progress.
-func (r *Rebalancer) throttle(ctx context.Context, moves []Move) (Throttle, error) {
-	if r.Rate == 0 {
-		return Throttle{}, nil
-	}
-	th, err := ThrottleMoves(ctx, r.Adm, moves, r.Rate)
-	r.Throttled = append(r.Throttled, th.Brokers...)
-	slices.Sort(r.Throttled)
-	r.Throttled = slices.Compact(r.Throttled)
-	return th, err
 }
 
 // show prints the progress if it has changed.

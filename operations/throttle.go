@@ -4,13 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -24,19 +21,18 @@ import (
 type Throttle struct {
 	leaders, followers map[string][]string // by topic; each entry has the form PARTITION:BROKER
 	Brokers            []int32
+	running            Reassignments
 }
 
-// ThrottleOf returns the throttle for a plan and for the reassignments in progress. It must include both, because
-// setting a topic's lists of throttled replicas replaces the previous lists.
+// ThrottleOf returns the throttle for a plan and for the reassignments in progress.
 func ThrottleOf(plan []Move, now Reassignments) Throttle {
-	t := Throttle{leaders: map[string][]string{}, followers: map[string][]string{}}
+	t := Throttle{leaders: map[string][]string{}, followers: map[string][]string{}, running: now}
 	add := func(topic string, part int32, from, to []int32) {
-		name := func(node int32) string { return fmt.Sprintf("%d:%d", part, node) }
 		for _, node := range from {
-			t.leaders[topic] = append(t.leaders[topic], name(node))
+			t.leaders[topic] = append(t.leaders[topic], replicaName(part, node))
 		}
 		for _, node := range to {
-			t.followers[topic] = append(t.followers[topic], name(node))
+			t.followers[topic] = append(t.followers[topic], replicaName(part, node))
 		}
 		t.Brokers = append(append(t.Brokers, from...), to...)
 	}
@@ -47,8 +43,8 @@ func ThrottleOf(plan []Move, now Reassignments) Throttle {
 		}
 		planned[m.Name()] = true
 		coming := now[m.Name()].AddingReplicas
-		come := slices.DeleteFunc(slices.Clone(m.To), func(n int32) bool { return slices.Contains(m.From, n) && !slices.Contains(coming, n) })
-		stay := slices.DeleteFunc(slices.Clone(m.From), func(n int32) bool { return slices.Contains(coming, n) })
+		stay := except(m.From, coming)
+		come := except(m.To, stay)
 		if len(come) > 0 {
 			add(m.Topic, m.Partition, stay, come)
 		}
@@ -58,8 +54,7 @@ func ThrottleOf(plan []Move, now Reassignments) Throttle {
 		if planned[name] || len(p.AddingReplicas) == 0 {
 			continue
 		}
-		from := slices.DeleteFunc(slices.Clone(p.Replicas), func(n int32) bool { return slices.Contains(p.AddingReplicas, n) })
-		add(topic, p.Partition, from, p.AddingReplicas)
+		add(topic, p.Partition, except(p.Replicas, p.AddingReplicas), p.AddingReplicas)
 	}
 	slices.Sort(t.Brokers)
 	t.Brokers = slices.Compact(t.Brokers)
@@ -81,159 +76,168 @@ func listOf(replicas []string) string {
 	return "*"
 }
 
-// Set stores each topic's lists of throttled replicas, and then sets every broker's rate limit in bytes per second. It
-// does not change a list that is currently "*".
-func (t Throttle) Set(ctx context.Context, adm Client, perSecond int64) error {
-	if len(t.Brokers) == 0 {
-		return nil // nothing is copied
+// ThrottleOfRunning returns the throttle for the reassignments in progress.
+func ThrottleOfRunning(ctx context.Context, adm Client) (Throttle, error) {
+	running, err := requireReassignments(ctx, adm)
+	return ThrottleOf(nil, running), err
+}
+
+var listSettings = []string{config.LeaderThrottledReplicas, config.FollowerThrottledReplicas}
+
+// listsOf returns a topic's entries in the order of listSettings.
+func (t Throttle) listsOf(topic string) [2][]string {
+	return [2][]string{t.leaders[topic], t.followers[topic]}
+}
+
+func replicaName(partition, broker int32) string { return fmt.Sprintf("%d:%d", partition, broker) }
+
+// replicaList holds the entries of a list of throttled replicas.
+type replicaList map[string]bool
+
+func parseReplicaList(value *string) replicaList {
+	list := replicaList{}
+	for entry := range strings.FieldsSeq(strings.ReplaceAll(TextOf(value), ",", " ")) {
+		list[entry] = true
 	}
+	return list
+}
+
+func (l replicaList) has(replica string) bool { return l["*"] || l[replica] }
+
+// listChange changes one topic's lists of throttled replicas.
+type listChange struct {
+	topic    string
+	required bool // a missing topic is an error
+	configs  []kmsg.IncrementalAlterConfigsRequestResourceConfig
+}
+
+func (c *listChange) add(op kmsg.IncrementalAlterConfigOp, name string, value *string) {
+	c.configs = append(c.configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Op: op, Name: name, Value: value})
+}
+
+// listChanges returns the changes that add the throttled replicas to their topics' lists. Existing entries stay,
+// because they may belong to a decommission whose moves have not started. The result undo restores the lists that
+// are new or become "*". Balsa's controller never removes "*", and Apache Kafka removes nothing.
+func (t Throttle) listChanges(ctx context.Context, adm Client) (changes, undo []listChange, err error) {
 	topics := sortedKeys(t.followers)
-	now, err := throttledTopics(ctx, adm, topics)
+	settings, err := readSettings(ctx, adm, kmsg.ConfigResourceTypeTopic, topics, listSettings...)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	for _, topic := range topics {
-		var set []kadm.AlterConfig
-		for name, list := range map[string]string{
-			config.LeaderThrottledReplicas: listOf(t.leaders[topic]), config.FollowerThrottledReplicas: listOf(t.followers[topic]),
-		} {
-			if now[topic][name] != "*" {
-				set = append(set, kadm.AlterConfig{Op: kadm.SetConfig, Name: name, Value: &list})
+		change, back := listChange{topic: topic, required: true}, listChange{topic: topic}
+		for i, wanted := range t.listsOf(topic) {
+			name := listSettings[i]
+			value := settings[topic][name].Value
+			current := parseReplicaList(value)
+			missing := slices.DeleteFunc(slices.Clone(wanted), current.has)
+			if current["*"] || len(wanted) == 0 {
+				continue
+			}
+			fits := listOf(append(missing, sortedKeys(current)...)) != "*"
+			if fits { // Send the existing entries too, because the broker that reported them may be out of date.
+				change.add(kmsg.IncrementalAlterConfigOpAppend, name, new(listOf(wanted)))
+			} else {
+				change.add(kmsg.IncrementalAlterConfigOpSet, name, new("*"))
+			}
+			if len(current) == 0 {
+				back.add(kmsg.IncrementalAlterConfigOpDelete, name, nil)
+			} else if !fits {
+				back.add(kmsg.IncrementalAlterConfigOpSet, name, value)
 			}
 		}
-		if len(set) > 0 {
-			if err := altered(adm.AlterTopicConfigs(ctx, set, topic)); err != nil {
-				return err
+		changes = append(changes, change)
+		if len(back.configs) > 0 {
+			undo = append(undo, back)
+		}
+	}
+	return changes, undo, nil
+}
+
+// forget removes the partitions of rejected moves from their topics' lists, unless they were already moving.
+func (t Throttle) forget(ctx context.Context, adm Client, rejected []Move) error {
+	unused := map[string]bool{}
+	for _, m := range rejected {
+		_, moving := t.running[m.Name()]
+		unused[m.Name()] = !moving
+	}
+	var changes []listChange
+	for _, topic := range topicsOfMoves(rejected) {
+		change := listChange{topic: topic}
+		for i, entries := range t.listsOf(topic) {
+			list := listOf(slices.DeleteFunc(slices.Clone(entries), func(entry string) bool {
+				partition, _, _ := strings.Cut(entry, ":")
+				return !unused[topic+":"+partition]
+			}))
+			if list != "" && list != "*" {
+				change.add(kmsg.IncrementalAlterConfigOpSubtract, listSettings[i], &list)
 			}
 		}
+		changes = append(changes, change)
 	}
-	rate := strconv.FormatInt(perSecond, 10)
-	return AlterRates(ctx, adm, t.Brokers, &rate)
+	return alterLists(ctx, adm, changes, false)
 }
 
-// Forget removes the partitions of rejected moves from their topics' lists of throttled replicas.
-func (t Throttle) Forget(ctx context.Context, adm Client, refused []Move) error {
-	var errs []error
-	for _, m := range refused {
-		of := func(list []string) *string {
-			prefix := fmt.Sprintf("%d:", m.Partition)
-			s := strings.Join(slices.DeleteFunc(slices.Clone(list), func(r string) bool { return !strings.HasPrefix(r, prefix) }), ",")
-			return &s
-		}
-		if len(t.followers[m.Topic]) == 0 {
-			continue
-		}
-		errs = append(errs, altered(adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{
-			{Op: kadm.SubtractConfig, Name: config.LeaderThrottledReplicas, Value: of(t.leaders[m.Topic])},
-			{Op: kadm.SubtractConfig, Name: config.FollowerThrottledReplicas, Value: of(t.followers[m.Topic])},
-		}, m.Topic)))
-	}
-	return errors.Join(errs...)
-}
-
-// altered joins the errors of a request that changed settings.
-func altered(responses kadm.AlterConfigsResponses, err error) error {
-	if err != nil {
-		return err
-	}
-	var errs []error
-	for _, r := range responses {
-		if r.Err != nil {
-			errs = append(errs, BrokerError("settings of "+r.Name, r.Err, r.ErrMessage))
-		}
-	}
-	return errors.Join(errs...)
-}
-
-// throttledTopics returns the lists of throttled replicas, by topic and setting. If the slice of topics is nil, it
-// covers all topics.
-func throttledTopics(ctx context.Context, adm Client, topics []string) (map[string]map[string]string, error) {
-	if topics == nil {
-		details, err := adm.ListTopicsWithInternal(ctx)
-		if err != nil {
-			return nil, err
-		}
-		topics = details.Names()
-	}
-	out := map[string]map[string]string{}
-	const atOnce = 1000
-	for some := range slices.Chunk(topics, atOnce) {
-		req := kmsg.NewPtrDescribeConfigsRequest()
-		for _, t := range some {
-			r := kmsg.NewDescribeConfigsRequestResource()
-			r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeTopic, t
-			r.ConfigNames = []string{config.LeaderThrottledReplicas, config.FollowerThrottledReplicas}
-			req.Resources = append(req.Resources, r)
+// alterLists applies the changes, or only validates them.
+func alterLists(ctx context.Context, adm Client, changes []listChange, validateOnly bool) error {
+	const atOnce = 25 // topics with two full lists that fit into a request
+	changes = slices.DeleteFunc(slices.Clone(changes), func(c listChange) bool { return len(c.configs) == 0 })
+	var failures []error
+	for some := range slices.Chunk(changes, atOnce) {
+		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+		req.ValidateOnly = validateOnly
+		required := map[string]bool{}
+		for _, c := range some {
+			required[c.topic] = c.required
+			req.Resources = append(req.Resources, kmsg.IncrementalAlterConfigsRequestResource{
+				ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: c.topic, Configs: c.configs,
+			})
 		}
 		resp, err := req.RequestWith(ctx, adm.Kafka)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		for _, r := range resp.Resources {
-			for _, c := range r.Configs {
-				if c.Source == kmsg.ConfigSourceDynamicTopicConfig && c.Value != nil {
-					if out[r.ResourceName] == nil {
-						out[r.ResourceName] = map[string]string{}
-					}
-					out[r.ResourceName][c.Name] = *c.Value
-				}
+			if err := kerr.ErrorForCode(r.ErrorCode); err != nil && (required[r.ResourceName] || !NotFound(err)) {
+				failures = append(failures, BrokerError("settings of "+r.ResourceName, err, TextOf(r.ErrorMessage)))
 			}
 		}
 	}
-	return out, nil
-}
-
-// AlterRates sets the throttle rate on brokers. A nil rate removes it.
-func AlterRates(ctx context.Context, adm Client, brokers []int32, rate *string) error {
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	for _, id := range brokers {
-		r := kmsg.NewIncrementalAlterConfigsRequestResource()
-		r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id))
-		for _, name := range []string{config.LeaderThrottledRate, config.FollowerThrottledRate} {
-			c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-			c.Name, c.Value = name, rate
-			if rate == nil {
-				c.Op = kmsg.IncrementalAlterConfigOpDelete
-			}
-			r.Configs = append(r.Configs, c)
-		}
-		req.Resources = append(req.Resources, r)
-	}
-	resp, err := adm.Kafka.Request(ctx, AnyBroker{Request: req})
-	if err != nil {
-		return err
-	}
-	var errs []error
-	for _, r := range resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
-		// An unregistered broker has no rate to remove.
-		if err := kerr.ErrorForCode(r.ErrorCode); err != nil && (rate != nil || !errors.Is(err, kerr.BrokerIDNotRegistered)) {
-			errs = append(errs, BrokerError("settings of broker "+r.ResourceName, err, TextOf(r.ErrorMessage)))
-		}
-	}
-	return errors.Join(errs...)
+	return joinFirst(failures)
 }
 
 // RemoveThrottle removes the lists of throttled replicas from all topics, and the rate limits from all brokers. It
 // returns the number of topics that had such lists, and the IDs of the brokers.
-func RemoveThrottle(ctx context.Context, adm Client) (topics int, brokers []int32, err error) {
-	lists, err := throttledTopics(ctx, adm, nil)
+func RemoveThrottle(ctx context.Context, adm Client, validateOnly bool) (topics int, brokers []int32, err error) {
+	details, err := adm.ListTopicsWithInternal(ctx)
 	if err != nil {
 		return 0, nil, err
 	}
-	names := sortedKeys(lists)
-	if len(names) > 0 {
-		err = altered(adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{
-			{Op: kadm.DeleteConfig, Name: config.LeaderThrottledReplicas}, {Op: kadm.DeleteConfig, Name: config.FollowerThrottledReplicas},
-		}, names...))
+	settings, err := readSettings(ctx, adm, kmsg.ConfigResourceTypeTopic, details.Names(), listSettings...)
+	if err != nil {
+		return 0, nil, err
 	}
-	v, verr := ViewNodes(ctx, adm)
-	if verr != nil {
-		return len(names), nil, errors.Join(err, verr)
+	var changes []listChange
+	for _, topic := range sortedKeys(settings) {
+		change := listChange{topic: topic}
+		for _, name := range listSettings {
+			if settings[topic][name].Source == kmsg.ConfigSourceDynamicTopicConfig {
+				change.add(kmsg.IncrementalAlterConfigOpDelete, name, nil)
+			}
+		}
+		if len(change.configs) > 0 {
+			changes = append(changes, change)
+		}
+	}
+	v, err := ViewNodes(ctx, adm)
+	if err != nil {
+		return 0, nil, err
 	}
 	for _, n := range v.Nodes {
 		brokers = append(brokers, n.ID)
 	}
-	return len(names), brokers, errors.Join(err, AlterRates(ctx, adm, brokers, nil))
+	return len(changes), brokers, errors.Join(
+		alterLists(ctx, adm, changes, validateOnly), alterRates(ctx, adm, brokers, ownRates(nil), validateOnly))
 }
 
 // ParseRate parses 50MB, 50MB/s, 20MiB or a number of bytes per second.
@@ -243,18 +247,4 @@ func ParseRate(s string) (int64, error) {
 		return 0, Invalid("--throttle: %q is not a rate such as 50MB (per second)", s)
 	}
 	return n, nil
-}
-
-// EndThrottle removes the rate limits from the given brokers after a move has ended. If other reassignments are in
-// progress, it keeps the limits and prints a warning.
-func EndThrottle(ctx context.Context, warnings io.Writer, adm Client, brokers []int32) error {
-	now, err := ListReassignments(ctx, adm)
-	if err != nil {
-		return err
-	}
-	if len(now) > 0 {
-		_, err := fmt.Fprintln(warnings, "Other reassignments are under way: the rates stay set until balsa partition reassign --remove-throttle.")
-		return err
-	}
-	return AlterRates(ctx, adm, brokers, nil)
 }

@@ -43,7 +43,7 @@ func TestThrottleOf(t *testing.T) {
 
 // If nothing is copied, no rate is set. A rate without brokers would apply to the whole cluster.
 func TestNoThrottleForNothing(t *testing.T) {
-	if err := (Throttle{}).Set(t.Context(), Client{}, 1000); err != nil {
+	if err := (&Throttler{Rate: 1000}).Set(t.Context(), Client{}, Throttle{}); err != nil {
 		t.Error(err)
 	}
 }

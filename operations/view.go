@@ -105,7 +105,7 @@ func ViewCluster(ctx context.Context, adm Client) (*View, error) {
 		}
 	}
 	v.count(logs)
-	return v, v.findTemporary(ctx, adm)
+	return v, nil
 }
 
 // findTemporary finds the topics of temporary queues, which cannot move to another broker. It checks only topics with a
@@ -180,7 +180,7 @@ func (v *View) count(logs kadm.DescribedAllLogDirs) {
 
 // target returns the replica set that a partition has, or will have after its reassignment.
 func (s *PartitionState) target() []int32 {
-	return slices.DeleteFunc(slices.Clone(s.Replicas), func(id int32) bool { return slices.Contains(s.Removing, id) })
+	return except(s.Replicas, s.Removing)
 }
 
 // Size returns the size of the leader's replica. If that is unknown, it returns the largest known replica size.

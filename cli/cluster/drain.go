@@ -61,57 +61,43 @@ Examples:
 	}
 }
 
-func clusterDecommissionCommand() *cli.Command {
-	return &cli.Command{
-		Name: "decommission", Usage: "move all replicas off a broker and remove it from the cluster",
-		ArgsUsage: "BROKER",
-		Description: `Drains the broker and moves its replicas, balsa.decommission.moves partitions at a time. Each
-replica moves to the rack that has the fewest replicas of its partition, and there to the broker with the fewest
-replicas. When the broker has no replicas and no vote in the controller quorum, it is unregistered and you can stop it.
-
-The operation survives crashes of any broker, and also works for a broker that is permanently down. The broker cannot
-rejoin with its old data directory, but its ID can be reused with an empty one.
-
---cancel reverts the moves in progress. Replicas that have already moved stay where they are.
-
-Examples:
-  balsa cluster decommission 4 --wait  # show progress and obstacles
-  balsa cluster decommission 4 --cancel`,
-		Flags: brokerFlags(&cli.BoolFlag{Name: "cancel", Usage: "cancel the decommission"}),
-		Action: func(c *cli.Context) error {
-			if c.Bool("cancel") {
-				return brokerAction(c, api.CancelDecommission)
-			}
-			return brokerAction(c, api.Decommission)
-		},
+func brokerArgument(c *cli.Context) (int32, error) {
+	id, err := strconv.ParseInt(c.Args().First(), 10, 32)
+	if err != nil || id < 0 {
+		return 0, base.Usagef("%q is not a broker ID", c.Args().First())
 	}
+	return int32(id), nil
 }
 
 // brokerAction applies an action, such as a drain, to the broker that the command line names. With --wait, it returns
 // when the action is complete.
 func brokerAction(c *cli.Context, action api.BrokerAction) error {
-	args := c.Args().Slice()
-	node, err := strconv.ParseInt(args[0], 10, 32)
-	if err != nil || node < 0 {
-		return base.Usagef("%q is not a broker ID", args[0])
+	node, err := brokerArgument(c)
+	if err != nil {
+		return err
 	}
 	var s *api.BrokerState
 	err = base.WithAPI(c, func(client api.Client) error {
-		if s, err = client.Broker(c.Context, int32(node), action); err != nil {
+		if s, err = client.Broker(c.Context, node, action); err != nil {
 			return err
 		}
-		if !c.Bool("wait") {
-			return printBrokerState(c, s)
-		}
-		if err := waitForBroker(c, client, action, s); err != nil {
-			return err
-		}
-		return checkFinalState(action, s)
+		return followBroker(c, client, action, s)
 	})
 	if err == nil && c.Bool("wait") { // The command's own connections are closed by now.
 		printRemainingClients(c, s)
 	}
 	return err
+}
+
+// followBroker prints a broker's state after an action. With --wait, it updates s until the action is complete.
+func followBroker(c *cli.Context, client api.Client, action api.BrokerAction, s *api.BrokerState) error {
+	if !c.Bool("wait") {
+		return printBrokerState(c, s)
+	}
+	if err := waitForBroker(c, client, action, s); err != nil {
+		return err
+	}
+	return checkFinalState(action, s)
 }
 
 // checkFinalState returns an error if a broker did not end in the requested state. This matters because another

@@ -146,7 +146,7 @@ Examples:
 			}
 			to := int32(c.Int("to"))
 			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
-				plan, err := operations.CompletePlan(ctx, adm, nil, args, []int32{to})
+				plan, err := (&operations.MoveRequest{Partitions: args, To: []int32{to}}).Select(ctx, adm)
 				if err != nil {
 					return err
 				}

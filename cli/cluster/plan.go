@@ -2,10 +2,8 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strconv"
 	"strings"
 
@@ -50,27 +48,18 @@ The column WHY gives the reason for each move:
 Examples:
   balsa cluster plan
   balsa cluster plan --topic orders --exclude 4 --out plan.json`,
-		Flags: planFlags(&cli.StringFlag{Name: "out", Usage: "also write the moves to `FILE`, for balsa partition reassign or kafka-reassign-partitions.sh"}),
+		Flags: planFlags(outFlag()),
 		Action: func(c *cli.Context) error {
 			o, err := readPlanOptions(c)
 			if err != nil {
 				return err
 			}
 			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
-				v, err := operations.ViewCluster(ctx, adm)
+				made, p, err := o.Review(ctx, adm, 0)
 				if err != nil {
 					return err
 				}
-				p, err := o.Plan(v)
-				if err != nil {
-					return err
-				}
-				if file := c.String("out"); file != "" {
-					if err := writePlan(file, p.Moves); err != nil {
-						return err
-					}
-				}
-				return base.ShowText(c, p, func(w io.Writer) error { return printMoves(w, p, len(p.Moves)) })
+				return presentRebalance(c, made, p, len(p.Moves))
 			})
 		},
 	}
@@ -89,57 +78,26 @@ func readPlanOptions(c *cli.Context) (o operations.PlanOptions, err error) {
 	return o, nil
 }
 
-// reassignmentFile is the JSON file format of kafka-reassign-partitions.sh.
-type reassignmentFile struct {
-	Version    int                     `json:"version"`
-	Partitions []reassignmentPartition `json:"partitions"`
-}
-
-type reassignmentPartition struct {
-	Topic     string  `json:"topic"`
-	Partition int32   `json:"partition"`
-	Replicas  []int32 `json:"replicas"`
-}
-
-func writePlan(file string, moves []plan.Move) (err error) {
-	out := reassignmentFile{Version: 1, Partitions: []reassignmentPartition{}}
-	for _, m := range moves {
-		out.Partitions = append(out.Partitions, reassignmentPartition{m.Topic, m.Partition, m.To})
-	}
-	f, err := os.Create(file)
-	if err != nil {
+// presentRebalance is presentPlan followed by each broker's load before and after the moves.
+func presentRebalance(c *cli.Context, made plan.Plan, p *operations.MovePlan, limit int) error {
+	if err := presentPlan(c, p, limit); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	return base.PrintJSON(f, out)
+	value := struct {
+		*operations.MovePlan
+		Before []plan.Load `json:"before"`
+		After  []plan.Load `json:"after"`
+	}{p, made.Before, made.After}
+	return base.ShowText(c, value, func(w io.Writer) error { return printBalance(w, made) })
 }
 
-// printMoves prints up to limit moves of a plan, each broker's load before and after, and the amount of data to copy.
-func printMoves(w io.Writer, p plan.Plan, limit int) error {
+func printBalance(w io.Writer, p plan.Plan) error {
 	if len(p.Moves) == 0 {
-		fmt.Fprintln(w, "the cluster is even: nothing is to be moved")
+		fmt.Fprintln(w, "the cluster is balanced: nothing needs to move")
 		return nil
 	}
-	var rows [][]string
-	for _, m := range p.Moves[:min(limit, len(p.Moves))] {
-		size := "-"
-		if len(m.Added) > 0 {
-			size = words.Bytes(m.Bytes)
-		}
-		var why []string
-		for _, r := range m.Reasons {
-			why = append(why, string(r))
-		}
-		rows = append(rows, []string{m.Topic, strconv.Itoa(int(m.Partition)), words.Ints(m.From), words.Ints(m.To), size, strings.Join(why, ", ")})
-	}
-	if err := base.PrintTable(w, []string{"TOPIC", "PARTITION", "FROM", "TO", "COPIES", "WHY"}, rows); err != nil {
-		return err
-	}
-	if rest := len(p.Moves) - limit; rest > 0 {
-		fmt.Fprintf(w, "... and %d more; balsa cluster plan lists all\n", rest)
-	}
 	fmt.Fprintln(w)
-	rows = nil
+	var rows [][]string
 	for i, b := range p.Before {
 		a := p.After[i]
 		rows = append(rows, []string{
@@ -147,11 +105,7 @@ func printMoves(w io.Writer, p plan.Plan, limit int) error {
 			changeText(strconv.Itoa(b.Leaders), strconv.Itoa(a.Leaders)), changeText(words.Bytes(b.Bytes), words.Bytes(a.Bytes)),
 		})
 	}
-	if err := base.PrintTable(w, []string{"BROKER", "REPLICAS", "PREFERRED", "BYTES"}, rows); err != nil {
-		return err
-	}
-	fmt.Fprintf(w, "\n%s\n", operations.CostText(p.Moves))
-	return nil
+	return base.PrintTable(w, []string{"BROKER", "REPLICAS", "PREFERRED", "BYTES"}, rows)
 }
 
 func changeText(before, after string) string {
@@ -169,24 +123,20 @@ reassignments, a few partitions at a time. Clients keep working throughout. You 
 Moves in progress continue, and the next run computes a new plan.
 
 The command returns when the last move has started. With --wait, it returns when all moves are complete and the
-preferred replicas lead.
+preferred replicas lead. It plans again if the cluster has changed by then; --out and --save-rollback cover only the
+first plan.
 
 Examples:
   balsa cluster rebalance --wait
   balsa cluster rebalance --yes --max-moves 2 --topic orders
   balsa cluster rebalance --throttle 50MB --wait`,
-		Flags: planFlags(
-			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"},
-			&cli.BoolFlag{Name: "dry-run", Usage: "show the plan without executing it"},
+		Flags: planFlags(moveFlags(
 			&cli.IntFlag{
 				Name: "max-moves", Value: operations.DefaultMoves,
 				Usage: "number of `PARTITIONS` to copy at the same time",
 			},
-			&cli.StringFlag{
-				Name: "throttle", Usage: "limit copying to `BYTES` per second to and from each broker, such as 50MB",
-			},
 			&cli.BoolFlag{Name: "wait", Usage: "wait for completion"},
-		),
+		)...),
 		Action: func(c *cli.Context) error {
 			o, err := readPlanOptions(c)
 			if err != nil {
@@ -198,11 +148,9 @@ Examples:
 			if base.JSONOutput(c) && !c.Bool("yes") && !c.Bool("dry-run") {
 				return base.Usagef("-o json cannot ask for confirmation, so --yes is needed")
 			}
-			var rate int64
-			if text := c.String("throttle"); text != "" {
-				if rate, err = operations.ParseRate(text); err != nil {
-					return err
-				}
+			rate, err := throttleRate(c)
+			if err != nil {
+				return err
 			}
 			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error { return rebalance(ctx, c, adm, &o, rate) })
 		},
@@ -210,25 +158,12 @@ Examples:
 }
 
 func rebalance(ctx context.Context, c *cli.Context, adm operations.Client, o *operations.PlanOptions, rate int64) error {
-	v, err := operations.ViewCluster(ctx, adm)
+	made, p, err := o.Review(ctx, adm, rate)
 	if err != nil {
 		return err
 	}
-	p, err := o.Plan(v)
-	if err != nil {
+	if err := presentRebalance(c, made, p, listedMoves(c, p)); err != nil || c.Bool("dry-run") {
 		return err
-	}
-	w := c.App.Writer
-	if base.JSONOutput(c) {
-		if err := base.PrintJSON(w, p); err != nil {
-			return err
-		}
-		w = io.Discard
-	} else if err := printMoves(w, p, maxListed); err != nil {
-		return err
-	}
-	if c.Bool("dry-run") {
-		return nil
 	}
 	if len(p.Moves) > 0 && !c.Bool("yes") {
 		if ok, err := base.Confirm(c, "Continue?"); !ok || err != nil {
@@ -236,17 +171,12 @@ func rebalance(ctx context.Context, c *cli.Context, adm operations.Client, o *op
 		}
 	}
 	r := &operations.Rebalancer{
-		Adm: adm, Options: o, Out: w, Warnings: c.App.ErrWriter, Limit: c.Int("max-moves"), Rate: rate, Wait: c.Bool("wait"), Timeout: c.Duration("timeout"),
+		Adm: adm, Options: o, Out: c.App.Writer, Warnings: c.App.ErrWriter, Limit: c.Int("max-moves"),
+		Throttler: p.Throttler, Wait: c.Bool("wait"), Timeout: c.Duration("timeout"),
 	}
-	r.Follow(p)
-	if err := r.Run(c.Context); err != nil || !c.Bool("wait") || len(r.Throttled) == 0 {
-		if len(r.Throttled) > 0 {
-			fmt.Fprintf(c.App.ErrWriter, "The throttle stays set on brokers %s until you run balsa partition "+
-				"reassign --remove-throttle.\n", words.Ints(r.Throttled))
-		}
-		return err
+	if base.JSONOutput(c) {
+		r.Out = io.Discard
 	}
-	last, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
-	defer cancel()
-	return operations.EndThrottle(last, c.App.ErrWriter, adm, r.Throttled)
+	r.Follow(made)
+	return finishThrottle(c, adm, &r.Throttler, r.Timeout, r.Run(c.Context))
 }

@@ -41,7 +41,7 @@ func TestPlanOfView(t *testing.T) {
 		t.Errorf("%+v", p.Moves)
 	}
 	file := filepath.Join(t.TempDir(), "plan.json")
-	if err := writePlan(file, p.Moves); err != nil {
+	if err := writePlan(file, []operations.Move{{Topic: "t", Partition: 2, To: p.Moves[0].To}}); err != nil {
 		t.Fatal(err)
 	}
 	moves, err := readMoves(cli.NewContext(cli.NewApp(), nil, nil), file)

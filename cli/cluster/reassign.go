@@ -1,343 +1,169 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
-	"maps"
-	"math"
-	"slices"
-	"strconv"
-	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/retry"
-	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
 
 func partitionReassignCommand() *cli.Command {
 	return &cli.Command{
-		Name: "reassign", Usage: "move partitions to other brokers", ArgsUsage: "[TOPIC[:PARTITION]...]",
-		Description: `Each new replica copies the log and becomes a voter once it has caught up. Only then are the
-old replicas removed, one at a time. Clients keep working throughout. A reassignment survives broker crashes, and can
-be cancelled until it completes. If you name a whole topic, all its partitions get the same brokers in rotating order,
-which spreads the leaders.
+		Name: "reassign", Usage: "move partitions, or change their replication factor",
+		ArgsUsage: "[TOPIC[:PARTITION]...]",
+		Description: `Makes a plan, validates all of it, shows it and starts it. At a terminal, a plan that lowers a
+replication factor asks first. Old replicas are removed only after the new ones have caught up. Clients keep working
+throughout. A reassignment survives broker crashes, and can be cancelled until it completes.
 
---throttle limits the bytes per second that each broker sends and receives for new replicas. In-sync replicas are never
-throttled. The limit must exceed the producers' write rate, or the new replicas never catch up. A topic's throttle
-settings are removed when each move ends. The brokers' rate settings then have no effect; --wait or --remove-throttle
-removes them.
+--to lists every replica, so its length is the new replication factor. For a whole topic the order rotates, which
+spreads the leaders. --spread keeps the factor, and balances replicas and leaders over the named brokers and their
+racks. --replication-factor only adds or removes replicas, unless it is combined with --spread.
 
---file uses the format of kafka-reassign-partitions.sh:
+--throttle never limits in-sync replicas. It must exceed the producers' write rate, or the new replicas never catch up.
+Without a plan, it changes the limit of the running reassignments. A partition's throttle ends with its move. The
+brokers' rate settings remain until --wait restores their earlier values, or --remove-throttle removes them.
+
+Files have the format of kafka-reassign-partitions.sh:
 
   {"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,2,3]}]}
 
 Examples:
-  balsa partition reassign orders:3 --to 2,3,4
-  balsa partition reassign orders --to 1,2,3,4,5 --dry-run
-  balsa partition reassign --file plan.json --wait
-  balsa partition reassign orders:3 --cancel
+  balsa partition reassign orders:3 --to 2,3,4 --throttle 50MB --wait
+  balsa partition reassign orders --replication-factor 3
+  balsa partition reassign orders --spread 1,2,3,4 --dry-run --out plan.json
+  balsa partition reassign --file plan.json --save-rollback undo.json
+  balsa partition reassign --file plan.json --verify
+  balsa partition reassign --file plan.json --cancel
   balsa partition reassign --cancel  # all reassignments
-  balsa partition reassign orders --to 2,3,4 --throttle 50MB --wait
   balsa partition reassign --throttle 100MB  # change the current limit
   balsa partition reassign --remove-throttle`,
-		Flags: base.ClientFlags(
+		Flags: base.ClientFlags(moveFlags(
 			&cli.StringFlag{Name: "to", Usage: "target `BROKERS`, preferred leader first, such as 2,3,4"},
-			&cli.StringFlag{Name: "file", Usage: "`FILE` with a JSON plan, or - for standard input"},
-			&cli.BoolFlag{Name: "cancel", Usage: "cancel and return to the previous replicas"},
-			&cli.StringFlag{
-				Name: "throttle",
-				Usage: "limit copying to `BYTES` per second to and from each broker, such as 50MB; on its own, it " +
-					"changes the limit of running reassignments",
+			&cli.StringFlag{Name: "spread", Usage: "balance the replicas over these `BROKERS`"},
+			&cli.IntFlag{
+				Name: "replication-factor", Aliases: []string{"r"}, DefaultText: "unchanged",
+				Usage: "give each partition this `NUMBER` of replicas",
 			},
+			&cli.StringFlag{Name: "file", Usage: "`FILE` with a JSON plan, or - for standard input"},
+			&cli.BoolFlag{Name: keepFactorFlag, Usage: "reject a plan that changes a replication factor"},
+			&cli.BoolFlag{Name: "verify", Usage: "only compare the cluster with --file; exit with 6 if it differs"},
+			&cli.BoolFlag{Name: "cancel", Usage: "cancel and return to the previous replicas"},
 			&cli.BoolFlag{Name: "remove-throttle", Usage: "remove all replication throttles"},
-			&cli.BoolFlag{Name: "dry-run", Usage: "show the plan without executing it"},
-			&cli.BoolFlag{Name: "wait", Usage: "wait for completion and show progress"},
+			&cli.BoolFlag{Name: "wait", Usage: "wait until the partitions are on their targets, and show progress"},
 			base.OutputFlag(),
-		),
+		)...),
 		Action: partitionReassign,
 	}
 }
 
+const keepFactorFlag = "disallow-replication-factor-change"
+
 func partitionReassign(c *cli.Context) error {
-	args := c.Args().Slice()
-	ways := 0
-	for _, set := range []bool{c.String("to") != "", c.String("file") != "", c.Bool("cancel")} {
-		if set {
-			ways++
-		}
+	if err := checkReassignFlags(c); err != nil {
+		return err
 	}
-	var rate int64
-	if text := c.String("throttle"); text != "" {
-		var err error
-		if rate, err = operations.ParseRate(text); err != nil {
+	request, err := readMoveRequest(c)
+	if err != nil {
+		return err
+	}
+	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		makePlan := request.Plan
+		switch {
+		case c.Bool("remove-throttle"):
+			return removeThrottle(ctx, c, adm)
+		case c.Bool("verify"):
+			return verifyPlan(c, adm, request.Moves)
+		case c.Bool("cancel"):
+			makePlan = request.PlanCancellation
+		case len(request.Moves)+len(request.Partitions) == 0:
+			return changeThrottle(ctx, c, adm, request.Rate)
+		}
+		p, err := makePlan(ctx, adm)
+		if err != nil {
 			return err
 		}
-	}
-	if c.Bool("remove-throttle") || ways == 0 && rate > 0 {
-		if ways > 0 || len(args) > 0 || c.Bool("remove-throttle") && rate > 0 {
+		return executePlan(c, adm, p)
+	})
+}
+
+// checkReassignFlags rejects combinations in which a flag or argument would have no effect.
+func checkReassignFlags(c *cli.Context) error {
+	target := firstGiven(c, "to", "file", "spread", "replication-factor")
+	ofPlans := []string{"to", "spread", "replication-factor", keepFactorFlag, "out", "save-rollback"}
+	hasFile, hasArguments := c.String("file") != "", c.Args().Present()
+	switch {
+	case hasFile && hasArguments, target != "" && !hasFile && !hasArguments:
+		return base.Usagef("give the partitions either as arguments (TOPIC or TOPIC:PARTITION) or in --file")
+	case c.Bool("verify") && !hasFile:
+		return base.Usagef("--verify needs the plan in --file")
+	case c.Bool("verify"):
+		return refuseWith(c, "verify", append(ofPlans, "cancel", "throttle", "remove-throttle")...)
+	case c.Bool("cancel"):
+		return refuseWith(c, "cancel", append(ofPlans, "throttle", "remove-throttle")...)
+	case c.Bool("remove-throttle") && c.String("throttle") != "":
+		return refuseWith(c, "remove-throttle", "throttle")
+	case c.Bool("remove-throttle"), target == "" && c.String("throttle") != "":
+		if hasFile || hasArguments || firstGiven(c, ofPlans...) != "" {
 			return base.Usagef("--remove-throttle, and --throttle without a plan, apply to all running reassignments " +
 				"and accept no partitions or other actions")
 		}
-		return changeThrottle(c, rate)
+	case target == "":
+		return base.Usagef("specify one of --to, --spread, --replication-factor, --file and --cancel")
+	case target == "to":
+		return refuseWith(c, target, "file", "spread", "replication-factor")
+	case target == "file":
+		return refuseWith(c, target, "spread", "replication-factor")
+	case c.IsSet("replication-factor") && c.Int("replication-factor") < 1:
+		return base.Usagef("--replication-factor must be at least 1")
 	}
-	if ways != 1 {
-		return base.Usagef("specify exactly one of --to, --file and --cancel")
+	return nil
+}
+
+func readMoveRequest(c *cli.Context) (*operations.MoveRequest, error) {
+	to, toErr := operations.NodeIDs("--to", c.String("to"))
+	spread, spreadErr := operations.NodeIDs("--spread", c.String("spread"))
+	rate, rateErr := throttleRate(c)
+	r := &operations.MoveRequest{
+		Partitions: c.Args().Slice(), To: to, Spread: spread, Factor: c.Int("replication-factor"),
+		KeepFactor: c.Bool(keepFactorFlag), Rate: rate,
 	}
-	if c.Bool("cancel") && rate > 0 {
-		return base.Usagef("--throttle and --cancel cannot be combined")
+	err := cmp.Or(toErr, spreadErr, rateErr)
+	if file := c.String("file"); file != "" && err == nil {
+		r.Moves, err = readMoves(c, file)
 	}
-	if all := c.Bool("cancel") && len(args) == 0; !all && (len(args) == 0) != (c.String("file") != "") {
-		return base.Usagef("give the partitions either as arguments (TOPIC or TOPIC:PARTITION) or in --file")
-	}
-	nodes, err := operations.NodeIDs("--to", c.String("to"))
+	return r, err
+}
+
+func executePlan(c *cli.Context, adm operations.Client, p *operations.MovePlan) error {
+	err := presentPlan(c, p, len(p.Moves))
 	if err != nil {
 		return err
 	}
-	var plan []operations.Move
-	if file := c.String("file"); file != "" {
-		if plan, err = readMoves(c, file); err != nil {
+	asks := p.LowersFactor() && base.ShouldPrompt(c)
+	if asks {
+		if ok, err := base.ConfirmOn(c, c.App.ErrWriter, "Continue?"); !ok || err != nil {
 			return err
 		}
 	}
-	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
-		if c.Bool("cancel") && len(args) == 0 {
-			now, err := operations.ListReassignments(ctx, adm)
-			if err != nil {
-				return err
-			}
-			if args = slices.Sorted(maps.Keys(now)); len(args) == 0 {
-				return errors.New("no reassignment is under way")
-			}
-		}
-		plan, err := operations.CompletePlan(ctx, adm, plan, args, nodes)
-		if err != nil {
+	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
+	defer cancel()
+	if asks {
+		if err := p.Recheck(ctx, adm); err != nil {
 			return err
 		}
-		if c.Bool("dry-run") {
-			if err := checkMoves(ctx, adm, plan); err != nil {
-				return err
-			}
-		}
-		var failed error
-		var th operations.Throttle
-		if !c.Bool("dry-run") {
-			if rate > 0 {
-				if th, err = operations.ThrottleMoves(ctx, adm, plan, rate); err != nil {
-					return err
-				}
-			}
-			failed = th.SubmitMoves(ctx, adm, plan)
-		}
-		if i := slices.IndexFunc(plan, func(m operations.Move) bool { return len(m.To) == 2 && len(m.From) != 2 }); i >= 0 {
-			base.WarnTwoReplicas(ctx, c, adm, plan[i].Name())
-		}
-		err = base.ShowText(c, plan, func(io.Writer) error { return printPlanOfMoves(c, plan) })
-		if err = errors.Join(failed, err); err != nil || !c.Bool("wait") || c.Bool("dry-run") {
-			if len(th.Brokers) > 0 {
-				fmt.Fprintf(c.App.ErrWriter, "The throttle stays set on brokers %s until you run balsa partition "+
-					"reassign --remove-throttle.\n", words.Ints(th.Brokers))
-			}
-			return err
-		}
-		err = watchReassignments(c, adm, plan)
-		if len(th.Brokers) == 0 || c.Context.Err() != nil {
-			return err
-		}
-		ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
-		defer cancel()
-		return errors.Join(err, operations.EndThrottle(ctx, c.App.ErrWriter, adm, th.Brokers))
-	})
-}
-
-// changeThrottle sets the rate limit of the running reassignments. A rate of 0 removes every throttle.
-func changeThrottle(c *cli.Context, rate int64) error {
-	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
-		if rate == 0 {
-			topics, brokers, err := operations.RemoveThrottle(ctx, adm)
-			if err == nil {
-				_, err = fmt.Fprintf(c.App.Writer, "removed from %d topics and brokers %s\n", topics, words.Ints(brokers))
-			}
-			return err
-		}
-		now, err := operations.ListReassignments(ctx, adm)
-		if err != nil {
-			return err
-		}
-		th := operations.ThrottleOf(nil, now)
-		if len(th.Brokers) == 0 {
-			return errors.New("no running reassignment is copying data")
-		}
-		if err := th.Set(ctx, adm, rate); err != nil {
-			return err
-		}
-		_, err = fmt.Fprintf(c.App.Writer, "%s/s on brokers %s\n", words.Bytes(rate), words.Ints(th.Brokers))
-		return err
-	})
-}
-
-func printPlanOfMoves(c *cli.Context, plan []operations.Move) error {
-	var rows [][]string
-	for _, m := range plan {
-		to := words.Ints(m.To)
-		if m.To == nil {
-			to = "(as before)"
-		}
-		rows = append(rows, []string{m.Topic, strconv.Itoa(int(m.Partition)), words.Ints(m.From), to, m.Error})
 	}
-	return base.PrintTable(c.App.Writer, []string{"TOPIC", "PARTITION", "FROM", "TO", ""}, rows)
-}
-
-func partitionReassignmentsCommand() *cli.Command {
-	return &cli.Command{
-		Name: "reassignments", Usage: "show the reassignments in progress",
-		Description: `Examples:
-  balsa partition reassignments
-  balsa partition reassignments --watch  # with rates and remaining time
-  balsa partition reassignments --watch -o json  # one JSON line per second`,
-		Flags: base.ClientFlags(
-			&cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "refresh every second until all are complete"},
-			base.OutputFlag(),
-		),
-		Action: func(c *cli.Context) error {
-			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
-				if c.Bool("watch") {
-					return watchReassignments(c, adm, nil)
-				}
-				states, err := operations.Reassigning(ctx, adm)
-				if err != nil {
-					return err
-				}
-				var meter operations.ProgressMeter
-				now := meter.Update(states, time.Now())
-				return base.ShowText(c, now, func(w io.Writer) error {
-					if len(now) == 0 {
-						_, err := fmt.Fprintln(w, "no reassignment is under way")
-						return err
-					}
-					return printProgress(c, now)
-				})
-			})
-		},
+	if !c.Bool("dry-run") {
+		err = p.Start(ctx, adm)
 	}
-}
-
-const (
-	watchInterval = time.Second
-	// logInterval is the time between progress tables when the output is not a terminal.
-	logInterval = 10 * time.Second
-)
-
-// metadataLag is how long a broker may still report the previous replicas after a reassignment.
-const metadataLag = 5 * time.Second
-
-// watchReassignments shows the progress until all reassignments of the plan are done. If plan is nil, it watches every
-// reassignment. It returns an error if a partition ends up on other brokers than planned, which happens if someone
-// cancelled or replaced its move.
-func watchReassignments(c *cli.Context, adm operations.Client, plan []operations.Move) error {
-	of := map[string]bool{}
-	for _, m := range plan {
-		of[m.Name()] = true
+	if base.JSONOutput(c) {
+		err = errors.Join(err, base.PrintJSON(c.App.Writer, p.Moves))
 	}
-	var meter operations.ProgressMeter
-	var ended, shown time.Time
-	for {
-		ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
-		states, err := operations.Reassigning(ctx, adm)
-		if plan != nil {
-			states = slices.DeleteFunc(states, func(s operations.PartitionState) bool { return !of[s.Name()] })
-		}
-		var elsewhere error
-		if err == nil && len(states) == 0 {
-			elsewhere, err = VerifyMoves(ctx, adm, plan)
-		}
-		cancel()
-		var ke *kerr.Error
-		if err != nil && (errors.As(err, &ke) && !ke.Retriable || c.Context.Err() != nil) {
-			return err
-		}
-		if len(states) > 0 {
-			ended = time.Time{}
-		}
-		if elsewhere != nil {
-			if ended.IsZero() {
-				ended = time.Now()
-			}
-			if time.Since(ended) > metadataLag {
-				return elsewhere
-			}
-			err = elsewhere // The metadata may be stale, so ask again.
-		}
-		if err == nil {
-			seen := meter.Update(states, time.Now())
-			switch {
-			case base.JSONOutput(c):
-				err = json.NewEncoder(c.App.Writer).Encode(seen)
-			case len(states) == 0:
-				_, err = fmt.Fprintln(c.App.Writer, "all reassignments are done")
-			case base.IsTerminal(c.App.Writer) || time.Since(shown) >= logInterval:
-				shown = time.Now()
-				if err = printProgress(c, seen); err == nil {
-					_, err = fmt.Fprintln(c.App.Writer)
-				}
-			}
-			if err != nil || len(states) == 0 {
-				return err
-			}
-		}
-		if retry.Sleep(c.Context, watchInterval) != nil {
-			return context.Cause(c.Context)
-		}
+	if err == nil {
+		err = waitIfAsked(c, adm, p.Moves)
 	}
-}
-
-// VerifyMoves checks that partitions are on their planned brokers. The first result is an error that names the
-// partitions that are not. The second result is an error from fetching the metadata.
-func VerifyMoves(ctx context.Context, adm operations.Client, plan []operations.Move) (elsewhere, err error) {
-	if len(plan) == 0 {
-		return nil, nil
-	}
-	var names []string
-	for _, m := range plan {
-		names = append(names, m.Topic)
-	}
-	slices.Sort(names)
-	details, err := adm.ListTopicsWithInternal(ctx, slices.Compact(names)...)
-	if err != nil {
-		return nil, err
-	}
-	var all []error
-	for _, m := range plan {
-		// Replicas that are about to be removed may still be listed after the target replicas.
-		if p, ok := details[m.Topic].Partitions[m.Partition]; m.To != nil && ok && !slices.Equal(p.Replicas[:min(len(p.Replicas), len(m.To))], m.To) {
-			all = append(all, fmt.Errorf("%s is on brokers %s, not %s: its move was cancelled, or replaced by another",
-				m.Name(), words.Ints(p.Replicas), words.Ints(m.To)))
-		}
-	}
-	return errors.Join(all...), nil
-}
-
-// printProgress prints a line for each reassignment, with its progress, rate and remaining time.
-func printProgress(c *cli.Context, all []operations.Progress) error {
-	var rows [][]string
-	for _, p := range all {
-		rate, eta := "-", "-"
-		if p.PerSecond != nil {
-			rate = words.Bytes(int64(*p.PerSecond)) + "/s"
-		}
-		if p.ETA != nil && *p.ETA < 1e9 {
-			eta = (time.Duration(math.Ceil(*p.ETA)) * time.Second).String()
-		}
-		rows = append(rows, []string{
-			p.Topic, strconv.Itoa(int(p.Partition)), words.Ints(p.Adding), words.Ints(p.Removing),
-			operations.ProgressBar(p.Copied, p.Copied+p.Left), words.Bytes(p.Left), rate, eta, p.State,
-		})
-	}
-	return base.PrintTable(c.App.Writer, []string{"TOPIC", "PARTITION", "ADDING", "REMOVING", "PROGRESS", "LEFT", "RATE", "ETA", "STATE"}, rows)
+	return finishThrottle(c, adm, &p.Throttler, c.Duration("timeout"), err)
 }

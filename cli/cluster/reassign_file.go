@@ -2,11 +2,11 @@ package cluster
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/urfave/cli/v2"
@@ -19,9 +19,9 @@ import (
 
 const maxPlanBytes = 64 << 20
 
-// planInput is used to decode a file in the format of kafka-reassign-partitions.sh. A pointer field is nil if the file
+// planFile is a file in the format of kafka-reassign-partitions.sh. A pointer field is nil if the file
 // omits it.
-type planInput struct {
+type planFile struct {
 	Version    *int              `json:"version"`
 	Partitions []partitionInPlan `json:"partitions"`
 }
@@ -30,7 +30,7 @@ type partitionInPlan struct {
 	Topic     *string  `json:"topic"`
 	Partition *int32   `json:"partition"`
 	Replicas  []int32  `json:"replicas"`
-	LogDirs   []string `json:"log_dirs"` // ignored, because a broker has one data directory
+	LogDirs   []string `json:"log_dirs,omitempty"` // ignored, because a broker has one data directory
 }
 
 // readMoves reads a plan from a file, or from standard input for "-".
@@ -63,7 +63,7 @@ func parsePlan(b []byte) ([]operations.Move, error) {
 	if err != nil {
 		return nil, err
 	}
-	var plan planInput
+	var plan planFile
 	if err := base.DecodeDocument(b, &plan); err != nil {
 		return nil, err
 	}
@@ -108,34 +108,65 @@ func (p *partitionInPlan) move() (operations.Move, error) {
 		return operations.Move{}, fmt.Errorf("%s has no partition %d", *p.Topic, *p.Partition)
 	}
 	m := operations.Move{Topic: *p.Topic, Partition: *p.Partition, To: p.Replicas}
+	m.NamesLogDirs = slices.ContainsFunc(p.LogDirs, func(dir string) bool { return dir != "any" })
 	if len(p.Replicas) == 0 {
 		return m, fmt.Errorf("%s has no replicas", m.Name())
 	}
 	return m, nil
 }
 
-// checkMoves rejects the moves that the cluster would reject, so that a dry run reports them too.
-func checkMoves(ctx context.Context, adm operations.Client, plan []operations.Move) error {
-	v, err := operations.ViewNodes(ctx, adm)
+// savePlan writes the files that --save-rollback and --out name.
+func savePlan(c *cli.Context, p *operations.MovePlan) error {
+	out, rollback := c.String("out"), c.String("save-rollback")
+	if rollback != "" {
+		if filepath.Clean(rollback) == filepath.Clean(out) {
+			return base.Usagef("--out and --save-rollback need different files")
+		}
+		if err := writeRollback(rollback, p.Rollback()); err != nil {
+			return err
+		}
+	}
+	if out == "" {
+		return nil
+	}
+	return writePlan(out, p.Moves)
+}
+
+// writeRollback never replaces a file with other content. A repeated command would otherwise overwrite the only record
+// of the original assignment.
+func writeRollback(file string, moves []operations.Move) error {
+	b, err := encodePlan(moves)
 	if err != nil {
 		return err
 	}
-	for _, m := range plan {
-		for i, id := range m.To {
-			at := slices.IndexFunc(v.Nodes, func(n operations.Node) bool { return n.ID == id })
-			switch {
-			case at < 0:
-				return fmt.Errorf("%s: there is no broker %d", m.Name(), id)
-			case slices.Contains(m.To[:i], id):
-				return fmt.Errorf("%s: broker %d is named twice", m.Name(), id)
-			case slices.Contains(m.From, id):
-				continue
-			case v.Nodes[at].Drained || v.Nodes[at].Leaving:
-				return fmt.Errorf("%s: broker %d is drained or decommissioned: it gets no new replicas", m.Name(), id)
-			case !v.Nodes[at].Up:
-				return fmt.Errorf("%s: broker %d is down: a new replica on it would not catch up", m.Name(), id)
-			}
+	info, err := os.Stat(file)
+	if err != nil || info.Size() == 0 {
+		return os.WriteFile(file, b, 0o666)
+	}
+	if info.Size() == int64(len(b)) {
+		if saved, err := os.ReadFile(file); err != nil || bytes.Equal(saved, b) {
+			return err
 		}
 	}
-	return nil
+	return base.Errorf(base.ExitExists, "--save-rollback: %s exists, and may be needed to undo an earlier plan; "+
+		"choose another file. Nothing was changed", file)
+}
+
+func writePlan(file string, moves []operations.Move) error {
+	b, err := encodePlan(moves)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(file, b, 0o666)
+}
+
+func encodePlan(moves []operations.Move) ([]byte, error) {
+	plan := planFile{Version: new(1), Partitions: make([]partitionInPlan, len(moves))}
+	for i := range moves {
+		m := &moves[i]
+		plan.Partitions[i] = partitionInPlan{Topic: &m.Topic, Partition: &m.Partition, Replicas: m.To}
+	}
+	var b bytes.Buffer
+	err := base.PrintJSON(&b, plan)
+	return b.Bytes(), err
 }

@@ -59,7 +59,7 @@ var fixtures = map[string]fixture{
 			`test "$(balsa consume orders --format '%o=%v ' --brokers east-1:9092)" = '0=1 1=2 2=3 3=4 '`,
 		},
 	},
-	"operations.md": {brokers: 4, setup: []string{
+	"operations.md": {brokers: 3, setup: []string{
 		"balsa topic create orders --partitions 4 --replication-factor 3",
 		"echo tea | balsa produce orders",
 		"balsa consume orders --group billing",
@@ -69,7 +69,19 @@ var fixtures = map[string]fixture{
 		"echo tea | balsa publish --queue jobs --message-id order-7 --header region=eu",
 	}},
 	"records.md": {after: []string{`test "$(BALSA_BROKERS= balsa consume copy --key bob)" = milk`}},
-	"tiered.md":  {store: true},
+	"reassignment.md": {
+		brokers: 4,
+		setup: []string{
+			"balsa topic create orders --partitions 4 --replication-factor 3",
+			"balsa topic create events logs --partitions 1 --replication-factor 1",
+			"balsa partition reassign logs --to 1 --wait",
+			// The throttled move must still be running when the page cancels it.
+			"head -c 3000000 /dev/urandom | base64 | tr -d '\\n' | fold -w 100000 | balsa produce logs",
+		},
+		before: map[string]string{"--remove-throttle": "balsa partition reassign --file undo.json --verify"},
+		after:  []string{"balsa partition reassign events --to 1,2,3 --disallow-replication-factor-change --dry-run"},
+	},
+	"tiered.md": {store: true},
 	// Securing a running cluster is an alternative to securing a new one, so it starts without certificates.
 	"security.md": {before: map[string]string{"--brokers broker-1:9093": "rm -r secure"}},
 }

@@ -35,7 +35,7 @@ func (v *tour) moves() {
 	v.c.shows("balsa partition reassignments; balsa cluster plan --topic bulk", `(?s)no reassignment.*1 replica of 1 partition to copy`)
 	v.click("Rebalance")
 	v.act("topic", "bulk")
-	v.c.shows("balsa partition reassignments; balsa cluster plan --topic bulk", `(?s)no reassignment.*the cluster is even`)
+	v.c.shows("balsa partition reassignments; balsa cluster plan --topic bulk", `(?s)no reassignment.*the cluster is balanced`)
 	v.shows("#rebalance", `(?s)has ended.*done: every preferred replica leads`)
 }
 

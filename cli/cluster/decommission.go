@@ -1,0 +1,139 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/operations"
+)
+
+func clusterDecommissionCommand() *cli.Command {
+	return &cli.Command{
+		Name: "decommission", Usage: "move all replicas off a broker and remove it from the cluster",
+		ArgsUsage: "BROKER",
+		Description: `Shows the plan, and asks for confirmation at a terminal. The controller then drains the broker
+and moves its replicas, balsa.decommission.moves partitions at a time. Each replica moves to the rack that has the
+fewest replicas of its partition, and there to the broker with the fewest replicas. The targets can differ from the plan
+if the cluster changes. When the broker has no replicas and no vote in the controller quorum, it is unregistered and you
+can stop it.
+
+The operation survives crashes of any broker, and also works for a broker that is permanently down. The broker cannot
+rejoin with its old data directory, but its ID can be reused with an empty one.
+
+Repeat the command to wait again or to change the throttle. The plan and the throttle need --brokers, not --http.
+--cancel reverts the moves in progress. Replicas that have already moved stay where they are, unless you then pass the
+--save-rollback file to balsa partition reassign.
+
+Examples:
+  balsa cluster decommission 4 --dry-run
+  balsa cluster decommission 4 --throttle 50MB --wait
+  balsa cluster decommission 4 --cancel`,
+		Flags:  brokerFlags(moveFlags(&cli.BoolFlag{Name: "cancel", Usage: "cancel the decommission"})...),
+		Action: clusterDecommission,
+	}
+}
+
+func clusterDecommission(c *cli.Context) error {
+	broker, err := brokerArgument(c)
+	if err != nil {
+		return err
+	}
+	rate, err := throttleRate(c)
+	if err != nil {
+		return err
+	}
+	needPlan := []string{"throttle", "out", "save-rollback"}
+	if flag := firstGiven(c, "cancel", "http"); flag != "" {
+		if err := refuseWith(c, flag, needPlan...); err != nil {
+			return err
+		}
+		return decommissionWithoutPlan(c, broker)
+	}
+	connector, err := base.ConnectorOf(c)
+	if err != nil {
+		return err
+	}
+	cl, err := connector.Dial(c.Context, api.Timeout)
+	if err != nil {
+		if _, ok := base.FallbackAPI(c.Context, c); ok && firstGiven(c, needPlan...) == "" {
+			return decommissionWithoutPlan(c, broker)
+		}
+		return err
+	}
+	defer cl.Close()
+	return decommission(c, operations.NewClient(cl), broker, rate)
+}
+
+func decommission(c *cli.Context, adm operations.Client, broker int32, rate int64) error {
+	planning, cancel := context.WithTimeout(c.Context, api.Timeout)
+	defer cancel()
+	d, err := operations.PlanDecommission(planning, adm, broker, rate)
+	if err != nil {
+		return err
+	}
+	if err := presentPlan(c, &d.MovePlan, listedMoves(c, &d.MovePlan)); err != nil {
+		return err
+	}
+	if c.Bool("dry-run") {
+		return showUnchanged(c, d, &d.BrokerState)
+	}
+	if !d.Begun() {
+		if ok, err := confirmDecommission(c, broker); !ok || err != nil {
+			return err
+		}
+	}
+	// There is no overall deadline, because the time to set the throttle grows with the number of topics.
+	s, err := d.Start(c.Context, adm)
+	if err == nil {
+		err = followBroker(c, base.Tunnel(adm.Kafka), api.Decommission, s)
+	}
+	return finishThrottle(c, adm, &d.Throttler, api.Timeout, err)
+}
+
+// decommissionWithoutPlan cancels a decommission, or starts one when only the HTTP API is reachable.
+func decommissionWithoutPlan(c *cli.Context, broker int32) error {
+	if c.Bool("dry-run") {
+		return base.WithAPI(c, func(client api.Client) error {
+			s, err := client.Broker(c.Context, broker, api.Inspect)
+			if err != nil {
+				return err
+			}
+			if !c.Bool("cancel") {
+				fmt.Fprintln(c.App.ErrWriter, "balsa: warning: the moves were not validated; that needs --brokers")
+			}
+			return showUnchanged(c, s, s)
+		})
+	}
+	if c.Bool("cancel") {
+		return brokerAction(c, api.CancelDecommission)
+	}
+	if ok, err := confirmDecommission(c, broker); !ok || err != nil {
+		return err
+	}
+	return brokerAction(c, api.Decommission)
+}
+
+// showUnchanged ends a dry run with the broker's current state.
+func showUnchanged(c *cli.Context, value any, s *api.BrokerState) error {
+	return base.ShowText(c, value, func(w io.Writer) error {
+		_, err := fmt.Fprintf(w, "%s\nnothing was changed\n", operations.BrokerLine(s))
+		return err
+	})
+}
+
+// confirmDecommission asks at a terminal. In a script without --yes, it only warns.
+func confirmDecommission(c *cli.Context, broker int32) (bool, error) {
+	effect := fmt.Sprintf("broker %d will be removed from the cluster, and cannot rejoin with its data", broker)
+	if base.ShouldPrompt(c) {
+		return base.ConfirmRemoval(c, []string{effect})
+	}
+	if !c.Bool("yes") {
+		fmt.Fprintln(c.App.ErrWriter, "balsa: warning: "+effect)
+	}
+	return true, nil
+}

@@ -1,0 +1,179 @@
+package operations
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// viewAssignments returns the brokers and the partitions of the given topics, or of all topics, without sizes. It omits
+// topics that do not exist. Unlike ViewCluster it asks the controller, because a plan that is based on a broker's
+// outdated metadata could undo the previous command.
+func viewAssignments(ctx context.Context, adm Client, topics []string) (*View, error) {
+	v, err := ViewNodes(ctx, adm)
+	if err != nil {
+		return nil, err
+	}
+	// The metadata does not distinguish old from new replicas. The list is read before and after it, so that a move
+	// that begins or ends in between is not mistaken for a larger replica set.
+	earlier, err := requireReassignments(ctx, adm)
+	if err != nil {
+		return nil, err
+	}
+	m, err := readMetadataFrom(ctx, adm.preferring(v.Controller), topics)
+	if err != nil {
+		return nil, err
+	}
+	moves, err := requireReassignments(ctx, adm)
+	if err != nil {
+		return nil, err
+	}
+	for name, move := range earlier {
+		if _, ok := moves[name]; !ok {
+			moves[name] = move
+		}
+	}
+	for _, t := range m.Topics {
+		topic := TextOf(t.Topic)
+		if err := kerr.ErrorForCode(t.ErrorCode); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
+			return nil, BrokerError(topic, err, "")
+		}
+		for _, p := range t.Partitions {
+			if move, ok := moves.of(topic, p.Partition); ok {
+				p.Replicas = move.Replicas
+			}
+			v.Partitions = append(v.Partitions, newPartitionState(kadm.PartitionDetail{
+				Topic: topic, Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch,
+				Replicas: p.Replicas, ISR: p.ISR, OfflineReplicas: p.OfflineReplicas,
+			}, moves))
+		}
+	}
+	return v, nil
+}
+
+type requestFunc func(context.Context, kmsg.Request) (kmsg.Response, error)
+
+// preferring returns a function that sends a request to the given broker, or to any broker if that fails.
+func (a Client) preferring(broker int32) requestFunc {
+	return func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+		if broker >= 0 {
+			short, cancel := context.WithTimeout(ctx, ControllerWait)
+			defer cancel()
+			if resp, err := a.Kafka.Broker(int(broker)).Request(short, req); err == nil {
+				return resp, nil
+			}
+		}
+		return a.Kafka.Request(ctx, req)
+	}
+}
+
+// optional returns a context for information that a command can do without. It leaves most of the time of ctx.
+func (a Client) optional(ctx context.Context) (context.Context, context.CancelFunc) {
+	limit := a.optionalTimeout()
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline)/4)
+	}
+	return context.WithTimeout(ctx, limit)
+}
+
+// viewForMoves is viewAssignments plus the sizes and the free space on the brokers that respond.
+func viewForMoves(ctx context.Context, adm Client, topics []string) (*View, error) {
+	v, err := viewAssignments(ctx, adm, topics)
+	if err != nil {
+		return nil, err
+	}
+	const mostNamed = 1000 // A larger request could exceed the size limit. The nil set stands for all partitions.
+	var set kadm.TopicsSet
+	if len(v.Partitions) <= mostNamed {
+		for i := range v.Partitions {
+			set.Add(v.Partitions[i].Topic, v.Partitions[i].Partition)
+		}
+	} else {
+		adm.OptionalTimeout = StatusTimeout / 3
+	}
+	short, cancel := adm.optional(ctx)
+	defer cancel()
+	logs := kadm.DescribedAllLogDirs{}
+	var mu sync.Mutex // guards logs
+	var wg sync.WaitGroup
+	for _, n := range v.Nodes {
+		if !n.Up {
+			continue
+		}
+		wg.Go(func() {
+			if dirs, err := adm.DescribeBrokerLogDirs(short, n.ID, set); err == nil {
+				mu.Lock()
+				defer mu.Unlock()
+				logs[n.ID] = dirs
+			}
+		})
+	}
+	wg.Wait()
+	v.count(logs)
+	return v, v.findTemporary(ctx, adm)
+}
+
+// node returns a registered broker, or nil.
+func (v *View) node(id int32) *Node {
+	for i := range v.Nodes {
+		if v.Nodes[i].ID == id {
+			return &v.Nodes[i]
+		}
+	}
+	return nil
+}
+
+// isBalsa distinguishes Balsa from Apache Kafka, whose brokers report no version.
+func (v *View) isBalsa() bool {
+	return slices.ContainsFunc(v.Nodes, func(n Node) bool { return n.Version != "" })
+}
+
+// byName indexes the partitions by TOPIC:PARTITION.
+func (v *View) byName() map[string]*PartitionState {
+	index := make(map[string]*PartitionState, len(v.Partitions))
+	for i := range v.Partitions {
+		index[v.Partitions[i].Name()] = &v.Partitions[i]
+	}
+	return index
+}
+
+// namedSettings holds some settings of a topic or broker, by name.
+type namedSettings map[string]kmsg.DescribeConfigsResponseResourceConfig
+
+// readSettings returns the named settings of topics or brokers. It omits those that cannot be described, and returns
+// an error only if a request has failed as a whole.
+func readSettings(
+	ctx context.Context, adm Client, of kmsg.ConfigResourceType, resources []string, names ...string,
+) (map[string]namedSettings, error) {
+	out := map[string]namedSettings{}
+	var failures []error
+	for some := range slices.Chunk(resources, maxDescribed) {
+		req := kmsg.NewPtrDescribeConfigsRequest()
+		for _, name := range some {
+			req.Resources = append(req.Resources,
+				kmsg.DescribeConfigsRequestResource{ResourceType: of, ResourceName: name, ConfigNames: names})
+		}
+		for _, shard := range adm.Kafka.RequestSharded(ctx, req) {
+			if shard.Err != nil {
+				failures = append(failures, shard.Err)
+				continue
+			}
+			for _, r := range shard.Resp.(*kmsg.DescribeConfigsResponse).Resources {
+				if r.ErrorCode != 0 {
+					continue
+				}
+				out[r.ResourceName] = namedSettings{}
+				for _, c := range r.Configs {
+					out[r.ResourceName][c.Name] = c
+				}
+			}
+		}
+	}
+	return out, joinFirst(failures)
+}
