@@ -159,28 +159,6 @@ func readsMessages(r auth.Right) bool {
 	return r.Operation == consume || r.Operation == kmsg.ACLOperationClusterAction
 }
 
-// audited wraps f so that each request that changed something is written to the audit log. Publishing and getting
-// messages do not count as changes.
-func (a *handlers) audited(pattern string, f func(*http.Request) (any, error)) func(*http.Request) (any, error) {
-	if strings.HasPrefix(pattern, "GET ") || !strings.Contains(pattern, " /api/") || strings.HasSuffix(pattern, "/publish") || strings.HasSuffix(pattern, "/get") {
-		return f
-	}
-	return func(r *http.Request) (any, error) {
-		before := a.Node.Image().Version
-		result, err := f(r)
-		const most = 1000 // bytes of the path and query to log
-		what := strings.TrimSuffix(r.URL.Path+"?"+r.URL.RawQuery, "?")
-		what = r.Method + " " + what[:min(len(what), most)]
-		switch {
-		case err == nil:
-			a.Guard.Changed(auth.IdentityOfRequest(r), "HTTP", what)
-		case strings.Contains(pattern, "/definitions") && a.Node.Image().Version != before:
-			a.Guard.Changed(auth.IdentityOfRequest(r), "HTTP", what+" (in part)")
-		}
-		return result, err
-	}
-}
-
 // authorize returns an error unless the client has all of these permissions.
 func (a *handlers) authorize(r *http.Request, rights ...auth.Right) error {
 	if _, ok := a.Guard.Authorize(auth.IdentityOfRequest(r), r.Method+" "+r.URL.Path, rights...); !ok {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -44,6 +45,16 @@ func (f *fields) UnmarshalJSON(b []byte) error {
 		return err
 	}
 	return wire.CheckTable(table(*f))
+}
+
+// normalizeNumbers rewrites whole numbers such as 1000.0 and 1e3 as integers, because many programs write them so.
+// It is for the settings of queues. Headers and bindings keep their types.
+func (f fields) normalizeNumbers() {
+	for name, v := range f {
+		if n, ok := fromJSON(v).(float64); ok && n == math.Trunc(n) && math.Abs(n) < 1<<53 {
+			f[name] = json.Number(strconv.FormatInt(int64(n), 10))
+		}
+	}
 }
 
 // table converts decoded JSON to an AMQP table. Integers become int64.

@@ -250,6 +250,7 @@ func (a *handlers) bind(r *http.Request) (any, error) {
 }
 
 func (a *handlers) addBinding(ctx context.Context, b *binding) error {
+	auditSettings(ctx, object{"routing_key": b.Key})
 	if err := wire.CheckShort("the routing key", b.Key); err != nil {
 		return err
 	}

@@ -79,6 +79,7 @@ func (a *handlers) putExchange(r *http.Request) (any, error) {
 }
 
 func (a *handlers) declareExchange(ctx context.Context, d *declaration) error {
+	auditSettings(ctx, object{"type": d.Type, "arguments": d.Arguments})
 	return a.Queues.DeclareExchange(ctx, queue.Exchange{
 		VHost: d.VHost, Name: d.Name, Type: d.Type, Durable: d.isDurable(), AutoDelete: bool(d.AutoDelete), Internal: bool(d.Internal), Arguments: table(d.Arguments),
 	})

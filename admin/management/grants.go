@@ -10,7 +10,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
@@ -281,9 +280,4 @@ func (a *handlers) commit(r *http.Request, c *aclChange) error {
 		a.audit(r, "added "+rule.String())
 	}
 	return nil
-}
-
-// audit logs a change of users or ACLs.
-func (a *handlers) audit(r *http.Request, what string) {
-	a.Guard.Changed(auth.IdentityOfRequest(r), r.Method+" "+r.URL.Path, what)
 }

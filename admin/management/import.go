@@ -14,13 +14,15 @@ import (
 
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/words"
 )
 
 // importError lists the definitions that could not be imported. All others were imported.
 type importError struct{ what []string }
 
 func (n *importError) Error() string {
-	return fmt.Sprintf("%d definitions were not taken: %s", len(n.what), strings.Join(n.what, "; "))
+	return fmt.Sprintf("%s could not be imported: %s",
+		words.Plural(len(n.what), "definition"), strings.Join(n.what, "; "))
 }
 
 // DefinitionLists names the lists in a definitions file, in dependency order.
@@ -64,6 +66,7 @@ func (a *handlers) importDefinitions(r *http.Request, vhost string) (any, error)
 		return nil, badRequest("first-index must be a whole number from 0 to 1073741823")
 	}
 	i := &importer{a: a, r: r, vhost: vhost, parts: parts, first: int(first)}
+	i.confined = vhost != "" && r.URL.Query().Get("keep-vhosts") != "true"
 	if err := i.run(); err != nil {
 		return nil, err
 	}
@@ -85,6 +88,8 @@ type importer struct {
 	// first is the index that the first entry of each list has in the original file. It is not 0 when a client splits a
 	// large file into several requests.
 	first int
+	// confined imports every entry into vhost, whichever virtual host the entry names.
+	confined bool
 	// keepExisting skips the entries of existing queues and exchanges, instead of checking that they are equivalent.
 	keepExisting bool
 
@@ -109,7 +114,7 @@ func (i *importer) run() error {
 	importList(i, "global_parameters", importConcurrency, i.globalParameter)
 	importList(i, "parameters", importConcurrency, i.parameter)
 	importList(i, "policies", importConcurrency, func(p *policy) error {
-		p.VHost = cmp.Or(p.VHost, i.vhost)
+		p.VHost = i.vhostOf(p.VHost)
 		return i.a.setPolicy(i.r.Context(), p)
 	})
 	importList(i, "exchanges", importConcurrency, i.exchange)
@@ -128,6 +133,22 @@ func (i *importer) add(to *[]string, line string) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	*to = append(*to, line)
+}
+
+// vhostOf returns the virtual host for an entry that names the given one, or none.
+func (i *importer) vhostOf(named string) string {
+	if i.confined || named == "" {
+		return i.vhost
+	}
+	return named
+}
+
+// checkConfined skips an entry that describes another virtual host, or grants access to it.
+func (i *importer) checkConfined(named string) error {
+	if named != "" && i.vhostOf(named) != named {
+		return skip("this import changes only the virtual host " + i.vhost)
+	}
+	return nil
 }
 
 // ownVHost chooses the default virtual host for entries that do not name one. This is the virtual host in the URL path,
@@ -222,6 +243,9 @@ func EntryName(list string, index int, entry json.RawMessage) string {
 }
 
 func (i *importer) virtualHost(v *virtualHost) error {
+	if err := i.checkConfined(v.Name); err != nil {
+		return err
+	}
 	skipped, err := i.a.setVHost(i.r, v)
 	if err != nil {
 		return err
@@ -266,10 +290,13 @@ func (u *user) isDefaultGuest() bool {
 }
 
 func (i *importer) permission(p *permission) error {
+	if err := i.checkConfined(p.VHost); err != nil {
+		return err
+	}
 	if p.User == "guest" && credentialsOf(i.a.Node.Image(), p.User) == nil {
 		return skip("there is no user guest")
 	}
-	p.VHost = cmp.Or(p.VHost, i.vhost)
+	p.VHost = i.vhostOf(p.VHost)
 	notes, err := i.a.setPermission(i.r, p)
 	for _, note := range notes {
 		i.add(&i.report.Notes, fmt.Sprintf("permissions %s in vhost %s: %s", p.User, p.VHost, note))
@@ -302,7 +329,7 @@ func (i *importer) parameter(p *componentParameter) error {
 		if err := decodeObject(p.Value, &bounds); err != nil {
 			return err
 		}
-		bounds.VHost, bounds.Name, bounds.operator = cmp.Or(p.VHost, i.vhost), p.Name, true
+		bounds.VHost, bounds.Name, bounds.operator = i.vhostOf(p.VHost), p.Name, true
 		return i.a.setPolicy(i.r.Context(), &bounds)
 	}
 	if p.Component != meta.VHostLimit {
@@ -312,7 +339,7 @@ func (i *importer) parameter(p *componentParameter) error {
 	if err := json.Unmarshal(p.Value, &values); err != nil {
 		return err
 	}
-	list, err := vhostLimits.parameters(cmp.Or(p.VHost, i.vhost), values)
+	list, err := vhostLimits.parameters(i.vhostOf(p.VHost), values)
 	if err != nil {
 		return err
 	}
@@ -328,7 +355,7 @@ func (i *importer) exchange(d *declaration) error {
 	if d.Name == "" {
 		return nil // the default exchange
 	}
-	d.VHost = cmp.Or(d.VHost, i.vhost)
+	d.VHost = i.vhostOf(d.VHost)
 	if i.keepExisting && i.a.Node.Image().Exchange(d.VHost, d.Name) != nil {
 		return nil
 	}
@@ -339,7 +366,7 @@ func (i *importer) queue(d *declaration) error {
 	if d.Name == "" {
 		return errNoName
 	}
-	d.VHost = cmp.Or(d.VHost, i.vhost)
+	d.VHost = i.vhostOf(d.VHost)
 	img := i.a.Node.Image()
 	if t := img.Queue(d.VHost, d.Name); i.keepExisting && t != nil && t.Queue != nil {
 		return nil
@@ -364,6 +391,6 @@ func (i *importer) binding(b *binding) error {
 	case b.Source == "" && b.Key == b.Target && b.TargetType != "exchange":
 		return nil // every queue has this binding
 	}
-	b.VHost = cmp.Or(b.VHost, i.vhost)
+	b.VHost = i.vhostOf(b.VHost)
 	return i.a.addBinding(i.r.Context(), b)
 }

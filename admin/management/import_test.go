@@ -104,3 +104,33 @@ func TestWhatNeedsAFeatureUpgradeIsSkipped(t *testing.T) {
 	expect(t, server, `GET /api/queues`, 200, `[{"vhost": "one"}, {"vhost": "shop"}]`)
 	expect(t, server, `GET /api/users`, 200, `[]`)
 }
+
+func TestImportChangesOnlyTheVirtualHostInItsPath(t *testing.T) {
+	server := start(t)
+	expect(t, server, `PUT /api/vhosts/stage`, 201, ``)
+	const file = ` {"vhosts": [{"name": "other"}], "users": [{"name": "app", "password": "secret", "tags": ""}],
+		"permissions": [{"user": "app", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}],
+		"policies": [{"name": "p", "vhost": "/", "pattern": "q", "definition": {"max-length": 5}}],
+		"exchanges": [{"name": "x", "vhost": "/", "type": "fanout"}], "queues": [{"name": "q", "vhost": "/"}],
+		"bindings": [{"source": "x", "vhost": "/", "destination": "q"}]}`
+	expect(t, server, `POST /api/definitions/stage?report=true`+file, 200, `{"not_taken": null, "skipped": [
+		"vhosts other: this import changes only the virtual host stage",
+		"permissions app: this import changes only the virtual host stage"]}`)
+	for _, path := range []string{"queues/V/q", "exchanges/V/x", "policies/V/p"} {
+		expect(t, server, "GET /api/"+strings.Replace(path, "V", "stage", 1), 200, ``)
+		expect(t, server, "GET /api/"+strings.Replace(path, "V", "%2F", 1), 404, ``)
+	}
+	expect(t, server, `POST /api/definitions/stage?keep-vhosts=true {"queues": [{"name": "q", "vhost": "/"}]}`, 204, ``)
+	expect(t, server, `GET /api/queues/%2F/q`, 200, ``)
+}
+
+func TestWholeNumbersMayHaveADecimalPoint(t *testing.T) {
+	server := start(t)
+	expect(t, server, `POST /api/definitions {"queues": [{"name": "q", "arguments": {"x-max-length": 1000.0}}],
+		"policies": [{"name": "p", "pattern": "q", "definition": {"message-ttl": 6e4}}]}`, 204, ``)
+	expect(t, server, `GET /api/queues/%2F/q`, 200, `{"arguments": {"x-max-length": 1000}}`)
+	_, answer := expect(t, server, `PUT /api/queues/%2F/r {"arguments": {"x-max-length": 1.5}}`, 400, ``)
+	if !strings.Contains(answer, "floating-point") {
+		t.Error(answer)
+	}
+}

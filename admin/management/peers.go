@@ -80,7 +80,8 @@ func gather[T any](ctx context.Context, a *handlers, path string, own func() []T
 	}
 	for _, o := range calls.CallAll(peers, fetch) {
 		if o.Err != nil {
-			a.Logger.Warn("Cannot fetch queues or connections from another broker", "broker", o.Node, "path", route,
+			// A broker that starts or stops does not answer, and one that has failed has its own warning.
+			a.Logger.Info("Cannot fetch queues or connections from another broker", "peer", o.Node, "path", route,
 				"err", o.Err)
 			continue
 		}

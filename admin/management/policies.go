@@ -78,6 +78,8 @@ func (a *handlers) putPolicy(r *http.Request) (any, error) {
 }
 
 func (a *handlers) setPolicy(ctx context.Context, p *policy) error {
+	p.Definition.normalizeNumbers()
+	auditSettings(ctx, object{"pattern": p.Pattern, "definition": p.Definition})
 	priority, err := strconv.ParseInt(cmp.Or(p.Priority.String(), "0"), 10, 32)
 	if err != nil {
 		return badRequest("the priority must be a whole number")

@@ -120,6 +120,8 @@ func (a *handlers) putQueue(r *http.Request) (any, error) {
 }
 
 func (a *handlers) declareQueue(ctx context.Context, d *declaration) error {
+	d.Arguments.normalizeNumbers()
+	auditSettings(ctx, d.Arguments)
 	_, err := a.Queues.DeclareQueue(ctx, queue.Declare{
 		VHost: d.VHost, Name: d.Name, Durable: d.isDurable(), AutoDelete: bool(d.AutoDelete), Arguments: table(d.Arguments),
 	})

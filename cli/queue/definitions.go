@@ -222,7 +222,7 @@ const ignoredByOlderBroker = -1
 // index that the part's first entry has in its list.
 func (i *definitionsImport) send(ctx context.Context, name string, first int, value any) (left int, err error) {
 	var report management.ImportReport
-	path := fmt.Sprintf("%s?report=true&first-index=%d", api.DefinitionsPath(i.vhost), first)
+	path := fmt.Sprintf("%s?report=true&keep-vhosts=true&first-index=%d", api.DefinitionsPath(i.vhost), first)
 	status, err := i.client.Do(ctx, http.MethodPost, path, map[string]any{name: value}, &report)
 	// An older broker sends no report. It answers with 204, or with an error that lists the rejected entries.
 	if r, refused := errors.AsType[*api.Error](err); refused && len(r.NotTaken) > 0 {

@@ -141,9 +141,12 @@ func intRange(least, most int64) func(any) error {
 	return func(v any) error {
 		n, ok := v.(int64)
 		_, isText := v.(string)
+		_, isFloat := v.(float64)
 		switch {
 		case isText:
 			return errors.New("a whole number is expected, but the value is a string")
+		case isFloat:
+			return errors.New("a whole number is expected, but the value is a floating-point number")
 		case !ok:
 			return fmt.Errorf("a whole number is expected")
 		case n < least:
