@@ -46,10 +46,14 @@ func (s *Server) backupRoutes(mux *authorizingMux) {
 		return b.Status(r.Context())
 	}))
 	mux.HandleFunc("POST /v1/backups", s.backups(func(b Backups, r *http.Request) (any, error) {
-		return b.Create(r.Context())
+		job, err := b.Create(r.Context())
+		s.auditURL(r, err)
+		return job, err
 	}))
 	mux.HandleFunc("POST /v1/backups/{backup}/verify", limited(s.backups(func(b Backups, r *http.Request) (any, error) {
-		return b.Verify(r.Context(), r.PathValue("backup"))
+		job, err := b.Verify(r.Context(), r.PathValue("backup"))
+		s.auditURL(r, err)
+		return job, err
 	})))
 	mux.HandleFunc("POST /v1/restore", limited(s.restore))
 	mux.HandleFunc("DELETE /v1/restore", s.backups(func(b Backups, r *http.Request) (any, error) {

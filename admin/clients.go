@@ -5,7 +5,6 @@ import (
 	"net/http"
 
 	"github.com/balsa-broker/balsa/api"
-	"github.com/balsa-broker/balsa/auth"
 )
 
 // maxCloseReason bounds the reason for closing a connection. AMQP sends the reason after a prefix, in a string of at
@@ -33,8 +32,7 @@ func (s *Server) closeClient(w http.ResponseWriter, r *http.Request) {
 	case !s.o.Clients.Close(name, reason):
 		writeText(w, http.StatusNotFound, "this broker has no such connection\n")
 	default:
-		by := auth.IdentityOfRequest(r)
-		s.o.Logger.Info("An operator closed a client connection", "connection", name, "reason", reason, "user", by.Principal, "remote", by.Host)
+		s.audit(r, "closed the connection "+name+": "+reason)
 		writeCompact(w, api.ClosedConnection{Name: name})
 	}
 }

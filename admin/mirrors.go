@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/api"
-	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/words"
 )
 
 const (
@@ -73,7 +73,8 @@ func (s *Server) changeMirror(r *http.Request, m Mirrors, do api.MirrorAction) (
 	}
 	result, err := m.Change(r.Context(), r.PathValue("name"), do, req)
 	if err == nil && !req.DryRun {
-		s.audit(r, fmt.Sprintf("%s of mirror %s, which affects %d topics", do, result.Mirror.Name, len(result.Topics)))
+		s.audit(r, fmt.Sprintf("%s of mirror %s, which affects %s",
+			do, result.Mirror.Name, words.Plural(len(result.Topics), "topic")))
 	}
 	return result, err
 }
@@ -85,16 +86,10 @@ func (s *Server) reverseMirror(r *http.Request, m Mirrors) (any, error) {
 	}
 	result, err := m.Reverse(r.Context(), req)
 	if err == nil && !req.DryRun && req.Step != api.ReversalClose { // that step is repeated until the topics are closed
-		s.audit(r, fmt.Sprintf("step %s of the reversal into mirror %s, with %d topics",
-			req.Step, result.Name, len(req.Topics)))
+		s.audit(r, fmt.Sprintf("step %s of the reversal into mirror %s, with %s",
+			req.Step, result.Name, words.Plural(len(req.Topics), "topic")))
 	}
 	return result, err
-}
-
-func (s *Server) audit(r *http.Request, what string) {
-	if s.o.Guard != nil {
-		s.o.Guard.Changed(auth.IdentityOfRequest(r), r.Pattern, what)
-	}
 }
 
 // badMirrorRequest is the error for a body that cannot be decoded.

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/api"
-	"github.com/balsa-broker/balsa/auth"
 )
 
 // remoteTimeout is longer than the default of balsa.remote.timeout.ms, and shorter than api.Timeout.
@@ -40,9 +39,7 @@ func (s *Server) remoteRoutes(mux *authorizingMux) {
 			ctx, cancel := context.WithTimeoutCause(r.Context(), remoteTimeout, tooSlow)
 			defer cancel()
 			result, err := call(ctx, store, r)
-			if err == nil && r.Method == http.MethodPost && s.o.Guard != nil {
-				s.o.Guard.Changed(auth.IdentityOfRequest(r), pattern, r.URL.Path)
-			}
+			s.auditURL(r, err)
 			writeResult(w, result, err)
 		})
 	}

@@ -3,7 +3,6 @@ package kafka
 import (
 	"fmt"
 	"reflect"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -35,11 +34,13 @@ var changes = map[int16]change{
 	protocol.UnregisterBroker:        {"unregistered broker", ""},
 }
 
-// namesInLine bounds the resources in one audit line.
-const namesInLine = 50
+// An audit line ends after namesInLine resources, or after the resource with which it reaches bytesInLine.
+const (
+	namesInLine = 50
+	bytesInLine = 4 << 10
+)
 
-// audit logs the changes that the response reports as successful. It omits the values of settings, because some are
-// secret.
+// audit logs the changes that the response reports as successful.
 func (s *Server) audit(r *requestContext, req kmsg.Request, resp kmsg.Response) {
 	c, audited := changes[req.Key()]
 	if !audited {
@@ -58,13 +59,23 @@ func (s *Server) audit(r *requestContext, req kmsg.Request, resp kmsg.Response) 
 		subject = " for group " + subject
 	}
 	var names []string
+	size, details := 0, auditDetailsOf(req)
+	flush := func() {
+		s.guard.Changed(r.identity, api, c.did+" "+strings.Join(names, ", ")+subject)
+		names, size = nil, 0
+	}
 	for _, entry := range answer.FieldByName(c.list).Seq2() {
-		if succeeded(entry) {
-			names = append(names, describeEntry(entry))
+		if !succeeded(entry) {
+			continue
+		}
+		name := details.describe(entry)
+		names, size = append(names, name), size+len(name)
+		if len(names) == namesInLine || size >= bytesInLine {
+			flush()
 		}
 	}
-	for some := range slices.Chunk(names, namesInLine) {
-		s.guard.Changed(r.identity, api, c.did+" "+strings.Join(some, ", ")+subject)
+	if len(names) > 0 {
+		flush()
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 func (s *Server) ServeForwarded(ctx context.Context, from int32, req kmsg.Request) (resp kmsg.Response, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			s.log.Error("panic while handling a forwarded request", "api", kmsg.NameForKey(req.Key()), "from", from, "panic", p, "stack", string(debug.Stack()))
+			s.log.Error("panic while handling a forwarded request", "api", kmsg.NameForKey(req.Key()), "peer", from, "panic", p, "stack", string(debug.Stack()))
 			err = fmt.Errorf("kafka: panic: %v", p)
 		}
 	}()

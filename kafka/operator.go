@@ -67,7 +67,8 @@ func (s *Server) operate(r *requestContext, client auth.Identity, message []byte
 		return refuseOperator(http.StatusNotFound, "404 page not found")
 	}
 	if req.Method != http.MethodGet {
-		s.log.Info("An operator's request", "method", req.Method, "path", req.URL.Path, "client", r.clientID, "user", client.Principal, "remote", client.Host)
+		s.log.Debug("An operator's request", "method", req.Method, "path", req.URL.Path,
+			"client", r.clientID, "user", client.Principal, "remote", client.Host)
 	}
 	a := &operatorAnswer{header: http.Header{}, status: http.StatusOK}
 	s.operator.ServeHTTP(a, req.WithContext(auth.WithIdentity(r.ctx, client)))
