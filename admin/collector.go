@@ -57,7 +57,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 			p := &t.Partitions[i]
 			h := healthOf(c.node, t, p)
 			underReplicated += boolToInt(h.inSync < h.replicas)
-			underMinISR += boolToInt(h.inSync < need)
+			underMinISR += boolToInt(h.inSync < min(need, p.ReplicationFactor()))
 			leaderless += boolToInt(h.leader < 0)
 			offline += boolToInt(h.offline())
 			reassigning += boolToInt(p.Reassign != nil)

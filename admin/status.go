@@ -230,7 +230,7 @@ func countPartitions(s *api.ClusterStatus, n Node, img *meta.Image, minISR func(
 			if h.inSync < h.replicas {
 				addAffected(&s.UnderReplicated, named)
 			}
-			if h.inSync < need {
+			if h.inSync < min(need, p.ReplicationFactor()) {
 				addAffected(&s.UnderMinISR, named)
 			}
 			if p.Reassign != nil {

@@ -13,6 +13,9 @@ const InSyncProbe = "/readyz/in-sync"
 // DrainedReason begins the reason of a probe that fails only because the broker is drained.
 const DrainedReason = "drained: "
 
+// StartupReason begins the reason of a probe that fails because a configured topic or queue does not exist yet.
+const StartupReason = "creating the configured topics and queues"
+
 // Safety asks which brokers can stop now. An older broker responds with status 404.
 func (c Client) Safety(ctx context.Context) (*Safety, error) {
 	return fetch[Safety](ctx, c, http.MethodGet, "/v1/safety", "")
@@ -25,6 +28,8 @@ type Safety struct {
 	Brokers []BrokerSafety `json:"brokers,omitempty"` // sorted by ID
 	// TooFewReplicas has the partitions that accept no writes while any one of their brokers is stopped.
 	TooFewReplicas PartitionSet `json:"too_few_replicas"`
+	// MinISRCapped has the partitions whose min.insync.replicas exceeds their replication factor.
+	MinISRCapped PartitionSet `json:"min_isr_capped"`
 }
 
 // Of returns the answer for one broker. A broker about which nothing is known cannot stop.

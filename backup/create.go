@@ -330,7 +330,7 @@ func (a *attempt) uploadAll(ctx context.Context, tasks map[int32]table) error {
 		encoded := t.encode()
 		uploads.Go(func() {
 			if err := a.uploadOn(ctx, broker, encoded, receive); err != nil && ctx.Err() == nil {
-				a.s.log.Warn("A broker has not finished its part of a backup", "broker", broker, "err", err)
+				a.s.log.Warn("A broker has not finished its part of a backup", "peer", broker, "err", err)
 			}
 		})
 	}

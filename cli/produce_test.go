@@ -103,14 +103,10 @@ func TestProduceNamesTheLine(t *testing.T) {
 	}
 }
 
-// If a topic has too few in-sync replicas, the error gives the broker's reason and not only the timeout.
+// If the broker rejects every attempt, the error gives the broker's reason and not only the timeout.
 func TestProduceSaysWhyNothingIsAcknowledged(t *testing.T) {
 	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
-	c.must("topic create t -p 1 -c min.insync.replicas=2")
-	if code, said := c.send("t --timeout 1s", "a\n"); code != base.ExitUnreachable || !strings.Contains(said, "NOT_ENOUGH_REPLICAS") || !strings.Contains(said, "t needs 2 in sync") {
-		t.Errorf("exit code %d: %s", code, said)
-	}
 	c.must("topic create u -p 1")
 	c.must("config set --broker 1 balsa.disk.min.free.bytes=4611686018427387904") // no disk has so much: it counts as full
 	testkit.Until(t, "the broker to look at its disk", func() bool {

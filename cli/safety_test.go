@@ -150,7 +150,7 @@ func TestRule25DrainThroughAnOlderBroker(t *testing.T) {
 func TestRule25CheckNeedsBrokersThatServeClients(t *testing.T) {
 	t.Parallel()
 	p := fakePair{routes: map[string]any{
-		"2/healthz": api.Error{Status: 502},
+		"2/readyz": api.Error{Status: 502},
 		"any/v1/safety": api.Safety{Brokers: []api.BrokerSafety{
 			{ID: 1, Up: true, CanStop: true, HasMetadata: true}, {ID: 2, Up: true, CanStop: true, HasMetadata: true},
 		}},

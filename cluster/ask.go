@@ -24,7 +24,7 @@ func (n *Node) askEach(
 	})
 	for range len(questions) {
 		if o := <-arrivals; o.Err != nil {
-			n.log.Debug("Request to a broker failed", "node", o.Node, "kind", k, "err", o.Err)
+			n.log.Debug("Request to a broker failed", "peer", o.Node, "kind", k, "err", o.Err)
 		} else {
 			heard(o.Node, o.Result)
 		}

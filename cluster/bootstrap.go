@@ -305,7 +305,7 @@ func (n *Node) fetchViews(ctx context.Context, list []controller.Member) map[int
 	return n.bootstrapper.ask(ctx, list, func(ctx context.Context, node int32) ([]byte, error) {
 		b, err := n.Call(ctx, node, wire.KindBootstrap, nil)
 		if err != nil {
-			n.log.Debug("Bootstrap request failed", "node", node, "err", err)
+			n.log.Debug("Bootstrap request failed", "peer", node, "err", err)
 		}
 		return b, err
 	})

@@ -150,7 +150,7 @@ func (n *Node) measureClocks(ctx context.Context) {
 	n.askEach(ctx, n.timing.Silence, wire.KindPing, questions, func(node int32, answer []byte) {
 		r, err := n.clock.record(node, answer, sent)
 		if err != nil {
-			n.log.Warn("Reading a broker's clock", "node", node, "err", err)
+			n.log.Warn("Reading a broker's clock", "peer", node, "err", err)
 			return
 		}
 		round[node] = r

@@ -55,7 +55,7 @@ func (pl *planner) evacuate(ctx context.Context, img *meta.Image, lost func(int3
 		}
 		for _, c := range begin {
 			if err := pl.node.propose(ctx, 2*time.Second, c); err != nil && ctx.Err() == nil {
-				pl.log.Debug("Moving a replica from a broker that is leaving", "node", b.ID, "err", err)
+				pl.log.Debug("Moving a replica from a broker that is leaving", "peer", b.ID, "err", err)
 			}
 		}
 	}
@@ -79,9 +79,9 @@ func (pl *planner) retire(ctx context.Context, b *meta.Broker) {
 	cancel()
 	if err := pl.node.propose(ctx, 2*time.Second, meta.RetireBroker{ID: b.ID, Incarnation: b.Incarnation}); err != nil {
 		if ctx.Err() == nil {
-			pl.log.Debug("Retiring a broker", "node", b.ID, "err", err)
+			pl.log.Debug("Retiring a broker", "peer", b.ID, "err", err)
 		}
 		return
 	}
-	pl.log.Info("Broker decommissioned", "node", b.ID)
+	pl.log.Info("Broker decommissioned", "peer", b.ID)
 }

@@ -43,9 +43,12 @@ func (f *fencer) pass(ctx context.Context, img *meta.Image) {
 			continue
 		}
 		if err := n.propose(ctx, memberTimeout, cmd); err != nil {
-			n.log.Debug("Fencing", "node", id, "err", err)
+			n.log.Debug("Fencing", "peer", id, "err", err)
 		} else if !b.Fenced {
-			n.log.Warn("Broker fenced", "node", id)
+			// The cause has its own warning, unless it is a planned stop.
+			n.log.Info("Broker fenced", "peer", id)
+		} else {
+			n.log.Info("Broker unfenced", "peer", id)
 		}
 	}
 }

@@ -17,7 +17,10 @@ func tryStart(t *testing.T, o Options) (*Node, error) {
 	if o.Config == nil {
 		o.Config = testbed.Config(t, map[string]string{"balsa.scrub.bytes.per.second": "1000000000"})
 	}
-	o.Version, o.Logger, o.ReserveBytes = "test", testbed.Logger(t, o.NodeID), testbed.ReserveBytes
+	if o.Logger == nil {
+		o.Logger = testbed.Logger(t, o.NodeID)
+	}
+	o.Version, o.ReserveBytes = "test", testbed.ReserveBytes
 	o.Listeners = []meta.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9000 + o.NodeID}}
 	host := testbed.NewHost(t)
 	o.ClusterListen, o.GossipListen = host.ClusterListen, host.GossipListen

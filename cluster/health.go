@@ -104,9 +104,9 @@ func (n *Node) onHealth(node int32, from, to health.State) {
 	case !n.Alive(node):
 		return
 	case to.Sick() && !from.Sick():
-		n.log.Warn("Broker is alive but does not work", "node", node, "reason", to.String())
+		n.peerLog.sick(node, to)
 	case from.Sick() && !to.Sick():
-		n.log.Info("Broker works again", "node", node)
+		n.peerLog.works(node)
 	}
 	n.sleep.refresh()
 	if !to.Replicates() {

@@ -124,7 +124,7 @@ func (n *Node) adopt(img *meta.Image) bool {
 	if err := n.gossip.JoinedCluster(img.ClusterID); err != nil {
 		n.log.Warn("Announcing the cluster ID", "err", err)
 	}
-	n.log.Info("Member of the cluster", "cluster", img.ClusterID, "node", n.self)
+	n.log.Info("Member of the cluster", "cluster", img.ClusterID)
 	return true
 }
 

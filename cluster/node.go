@@ -58,6 +58,7 @@ type Node struct {
 	gossip       *gossip.Membership
 	alive        *gossip.Liveness
 	health       *health.Monitor
+	peerLog      *peerLog
 	diskProbe    health.DiskProbe
 	leaders      *leaders.Table
 	announce     *leaders.Announcer
@@ -138,9 +139,10 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if n.store.folder, err = datadir.Lock(o.DataDir); err != nil {
 		return nil, err
 	}
+	lastStop := n.store.beginRun()
 	defer func() {
 		if err != nil {
-			_ = n.release()
+			_ = n.release(lastStop) // a failed start has opened no replica
 		}
 	}()
 	if n.identity, err = datadir.Load(o.FS, o.DataDir, o.NodeID); err != nil {
@@ -181,7 +183,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	close(n.started)
 	for _, loop := range []func(context.Context){
 		n.bootstrapLoop, n.imageLoop, n.registerLoop, n.controllerLoop, n.pingLoop, n.leadersLoop, n.reassigner.run,
-		n.appointer.run,
+		n.appointer.run, newAvailabilityLog(n).run,
 		n.Balancer.rebalanceLoop, n.planner.autoRebalanceLoop, n.Balancer.drainLoop, n.retention.run, n.diskLoop,
 		n.Recovery.overruleLoop, n.Repair.run, n.scrubber.run, n.cleaner.run, n.Recovery.run, n.clockLoop, n.leaseLoop,
 		n.failover.Run, n.temporaryLoop, n.sleep.run, n.sleep.start, n.sleep.watch, n.tierer.run,
@@ -218,9 +220,11 @@ func (n *Node) listen() error {
 	maps.Copy(n.features, n.opt.Features)
 	n.alive = gossip.NewLiveness(n.self, n.timing.Silence, n.knownMembers, n.onAlive)
 	n.health = n.newHealthMonitor()
+	n.peerLog = &peerLog{log: n.log, members: n.knownMembers}
 	to := transport.Options{
 		Node: n.self, Incarnation: n.identity.Incarnation, ClusterID: n.ClusterID, Version: n.opt.Version, Listener: l,
 		Resolve: n.resolve, Dial: n.opt.Dial, OnPeer: n.onPeer, Relay: n.mayRelay, Replicates: n.replicates, Logger: n.log,
+		Stopping:   n.peerLog.stopping,
 		VitalKinds: []wire.Kind{wire.KindVersion, wire.KindPing, wire.KindRound, wire.KindTerms},
 		Heartbeat:  n.timing.Gather, Repeat: n.timing.Repeat, PingInterval: n.timing.ConnPing, SilenceTimeout: n.timing.ConnSilence,
 	}
@@ -251,6 +255,7 @@ func (n *Node) listen() error {
 	handle(wire.KindPull, func(_ int32, b []byte) ([]byte, error) { return n.announce.AnswerPull(b) })
 	handle(wire.KindChanges, func(_ int32, b []byte) ([]byte, error) { return n.announce.AnswerChanges(b) })
 	handle(wire.KindTerms, func(_ int32, b []byte) ([]byte, error) { return n.sleep.terms.answer(b) })
+	handle(wire.KindStopping, n.peerLog.receiveStop)
 	handle(wire.KindDigest, n.announce.AnswerDigest)
 	handle(wire.KindDamages, func(from int32, b []byte) ([]byte, error) { return n.Repair.receiveFailures(from, b) })
 	handle(wire.KindBootstrap, func(int32, []byte) ([]byte, error) { return json.Marshal(n.bootstrapView()) })
@@ -314,8 +319,11 @@ func (n *Node) Close(ctx context.Context) error {
 	var err error
 	n.once.Do(func() {
 		n.HandOver(ctx)
+		for _, id := range n.alive.Peers() {
+			n.mux.Notify(id, wire.KindStopping, nil)
+		}
 		n.gossip.Leave()
-		err = n.stop()
+		err = n.stop(datadir.CleanStop)
 	})
 	return err
 }
@@ -326,21 +334,24 @@ func (n *Node) Kill() {
 	n.once.Do(func() {
 		_ = n.mux.Close()
 		n.gossip.Kill()
-		_ = n.stop()
+		_ = n.stop(datadir.UncleanStop)
 	})
 }
 
 // stop ends the background loops and closes all components, each before the components that it depends on.
-func (n *Node) stop() error {
+func (n *Node) stop(kind datadir.Stop) error {
 	n.cancel()
 	n.wg.Wait()
 	n.announce.Wait()
 	err := n.replicas.closeAll()
-	return errors.Join(err, n.release())
+	if err != nil {
+		kind = datadir.UncleanStop
+	}
+	return errors.Join(err, n.release(kind))
 }
 
-// release closes whatever Start has opened so far.
-func (n *Node) release() error {
+// release closes whatever Start has opened so far. If that succeeds, it records the kind of stop for the next start.
+func (n *Node) release(kind datadir.Stop) error {
 	n.cancel()
 	var errs []error
 	if n.gossip != nil {
@@ -359,6 +370,9 @@ func (n *Node) release() error {
 		errs = append(errs, n.store.votes.Close())
 	}
 	if n.store.folder != nil {
+		if errors.Join(errs...) == nil {
+			n.store.recordStop(kind)
+		}
 		n.store.folder.Release()
 	}
 	return errors.Join(errs...)

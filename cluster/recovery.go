@@ -116,7 +116,7 @@ func (rc *Recoverer) ask(ctx context.Context, all []*recoveryQuery) {
 		}
 		reports, err := decodeReports(o.Result)
 		if err != nil || len(reports) != len(asks[o.Node]) {
-			rc.log.Warn("Querying the state of replicas", "node", o.Node, "err", err)
+			rc.log.Warn("Querying the state of replicas", "peer", o.Node, "err", err)
 			continue
 		}
 		for i, a := range asks[o.Node] {

@@ -188,6 +188,6 @@ func (rc *Recoverer) choose(ctx context.Context, q *recoveryQuery, j recoveryDec
 	}
 	plan.Chosen = true
 	rc.log.Warn("An operator chose the log from which a partition is recovered",
-		"topic", plan.Topic, "partition", plan.Partition, "node", plan.Choice)
+		"topic", plan.Topic, "partition", plan.Partition, "peer", plan.Choice)
 	return nil
 }

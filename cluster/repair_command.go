@@ -147,7 +147,7 @@ func (rp *Repairer) rebuild(ctx context.Context, q rebuildRequest) (*api.Rebuild
 	}
 	b.Successor = successor.ID
 	rp.log.Warn("Replacing a working replica on request",
-		"partition", q.Partition, "topic_id", q.Topic, "node", q.Node, "replica", b.Replica, "successor", b.Successor)
+		"partition", q.Partition, "topic_id", q.Topic, "peer", q.Node, "replica", b.Replica, "successor", b.Successor)
 	return b, nil
 }
 

@@ -100,6 +100,12 @@ func (n *Node) partitionOptions(r *replica, t *meta.Topic, fsys vfs.FS, cfg func
 		Sync: n.store.syncer, Votes: n.store.votes.Replica(r.Self.ID),
 		VotesLost: r.Self.ID < n.store.votes.ForgottenBelow(), Config: cfg, ClockTrusted: n.clock.trusted,
 		DiskFull: func() error { return n.diskFull(r) }, DiskTight: n.disk.isTight, Overruled: &r.overruled,
+		ReplicationFactor: func() int {
+			if _, p, ok := n.Image().Lookup(r.key.Topic, r.key.Partition); ok {
+				return p.ReplicationFactor()
+			}
+			return 0
+		},
 		DiskReserved: &n.disk.reserved, DiskExhausted: &n.disk.exhausted,
 		NewTransport: func(p *partition.Partition) (raft.Transport, error) {
 			e, err := n.mux.Register(r.Self.Node, r.Self.ID, p)

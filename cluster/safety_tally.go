@@ -109,6 +109,9 @@ func (t *stopTally) addPartition(g *groupPositions) {
 	if tooFew {
 		t.TooFewReplicas.Add(name)
 	}
+	if minInSync > g.partition.ReplicationFactor() {
+		t.MinISRCapped.Add(name)
+	}
 	usable := func(r *replicaPosition) bool { return g.confirmed(r) && !t.brokers[r.Node].full }
 	ready, needed := g.count(usable), mustRemain(len(g.voters), wanted, minInSync)
 	for i := range g.replicas {

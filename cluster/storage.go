@@ -34,6 +34,30 @@ type storage struct {
 	opens     *openSync
 }
 
+// beginRun logs and returns how the last process ended. From now on, this process counts as crashed until it records
+// another kind of stop.
+func (st *storage) beginRun() datadir.Stop {
+	last := st.folder.LastStop()
+	switch _, err := datadir.Read(st.opt.FS, st.opt.DataDir); {
+	case errors.Is(err, fs.ErrNotExist):
+		st.log.Info("The data directory is new", "last_stop", "none")
+	case last == datadir.CleanStop:
+		st.log.Info("The last stop was clean", "last_stop", last)
+	case last == datadir.UncleanStop:
+		st.log.Warn("The last stop was not clean: the logs are recovered as they are opened", "last_stop", last)
+	default:
+		st.log.Info("The data directory has no record of the last stop", "last_stop", last)
+	}
+	st.recordStop(datadir.UncleanStop)
+	return last
+}
+
+func (st *storage) recordStop(kind datadir.Stop) {
+	if err := st.folder.RecordStop(kind); err != nil {
+		st.log.Warn("The next start will not know how this process ended", "err", err)
+	}
+}
+
 // quarantine durably appends ".damaged" to the name of a file or directory in the data directory. It first deletes
 // anything that already has the new name. The renamed file is kept for inspection only.
 func (st *storage) quarantine(name string) error {

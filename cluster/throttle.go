@@ -215,7 +215,7 @@ func (t *throttle) ask(ctx context.Context, n int) (given int, wait time.Duratio
 	case errors.Is(err, transport.ErrNoHandler): // an older broker without throttling
 		return n, 0, nil
 	case err != nil: // the broker may be busy, so retry later
-		t.log.Debug("Requesting throttle tokens", "node", t.c.Node, "err", err)
+		t.log.Debug("Requesting throttle tokens", "peer", t.c.Node, "err", err)
 		return 0, throttlePause, nil
 	}
 	r := wire.Reader{Rest: b}

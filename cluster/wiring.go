@@ -107,6 +107,7 @@ func (n *Node) onPeer(e transport.PeerEvent) {
 	}
 	switch {
 	case e.Up:
+		n.peerLog.connected(e.Node)
 		n.alive.SetRefused(e.Node, false)
 		n.failover.NodeUp(e.Node)
 		n.announce.Pull(e.Node)
@@ -119,12 +120,12 @@ func (n *Node) onPeer(e transport.PeerEvent) {
 // onAlive is called when another broker goes down or comes back.
 func (n *Node) onAlive(node int32, alive bool) {
 	if alive {
-		n.log.Info("Broker is reachable", "node", node)
+		n.peerLog.up(node)
 		n.announce.Pull(node)
 		n.sleep.refresh()
 		return
 	}
-	n.log.Warn("Broker is gone", "node", node)
+	n.peerLog.down(node)
 	n.sleep.recordOffer(node, offerNone) // it may come back as a new process
 	n.sleep.refresh()
 	n.failover.NodeDown()

@@ -46,6 +46,7 @@ type field struct {
 	choices           []string // the allowed values, if any; the first is the default
 	descending        []string // for the parameter sort: the choices that sort in descending order
 	required          bool
+	isName            bool // a form ignores white space around the value; see field.typed
 }
 
 type fieldKind string
@@ -111,6 +112,10 @@ func checkFields(fields []field, in url.Values) error {
 	return nil
 }
 
+// auditedHere lists the actions for which the console writes the audit line. The others send requests that the brokers
+// audit under the user's name.
+var auditedHere = []string{"produce", "publish", "reset-offsets", "rebalance", "stop-rebalance"}
+
 // execute prepares the action, and applies it if the argument `do` is true. An applied action is logged whether it
 // succeeds or fails.
 func (a *action) execute(v *visit, in url.Values, do bool) (c *Change, err error) {
@@ -133,7 +138,9 @@ func (a *action) execute(v *visit, in url.Values, do bool) (c *Change, err error
 			v.c.o.Logger.Warn("A change in the console failed", "user", v.id.Principal, "host", v.id.Host, "action", a.name, "what", c.Says, "err", err)
 			return err
 		}
-		v.c.o.Security.Guard.Changed(v.id, "console "+a.name, c.Says)
+		if slices.Contains(auditedHere, a.name) {
+			v.c.o.Security.Guard.Changed(v.id, "console "+a.name, c.Says)
+		}
 		return nil
 	})
 	return c, err

@@ -18,7 +18,7 @@ func aclActions() []*action {
 		{
 			name: "add-acl", section: "clients", list: "acls", title: "Add ACLs", verb: "Add", prepare: addACLs,
 			fields: []field{
-				{name: "user", label: "User", required: true, help: "* is every user."},
+				{name: "user", label: "User", required: true, isName: true, help: "* is every user."},
 				{name: "permission", label: "Permission", choices: []string{"allow", "deny"}, help: "A rule that denies overrides all rules that allow."},
 				{
 					name: "operations", label: "Operations", required: true,

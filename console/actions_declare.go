@@ -22,7 +22,7 @@ func declareActions() []*action {
 			name: "declare-queue", section: "queues", title: "Declare a queue", verb: "Declare", prepare: declareQueue,
 			fields: []field{
 				vhostParam,
-				{name: "queue", label: "Name", required: true},
+				{name: "queue", label: "Name", required: true, isName: true},
 				{
 					name: "type", label: "Type", choices: []string{"default", "classic", "quorum", "stream"},
 					help: "A stream is a topic: it keeps messages after they were read.",
@@ -46,7 +46,7 @@ func declareActions() []*action {
 			name: "declare-exchange", section: "queues", list: "exchanges", title: "Declare an exchange", verb: "Declare", prepare: declareExchange,
 			fields: []field{
 				vhostParam,
-				{name: "exchange", label: "Name", required: true},
+				{name: "exchange", label: "Name", required: true, isName: true},
 				{
 					name: "type", label: "Type", choices: []string{"direct", "topic", "fanout", "headers", meta.HashExchange, meta.DelayedExchange},
 					help: "direct compares the routing key, topic matches it with patterns, fanout copies to every binding, and headers compares headers.",
@@ -70,10 +70,10 @@ func inVHost(vhost string) string {
 	return " in the virtual host " + words.Name(vhost)
 }
 
-// nameOf returns the trimmed value of a field that names a new object. The value must not be empty.
+// nameOf returns the value of a field that names a new object. The value must not be blank.
 func nameOf(in url.Values, field string) (string, error) {
-	name := strings.TrimSpace(in.Get(field))
-	if name == "" {
+	name := in.Get(field)
+	if strings.TrimSpace(name) == "" {
 		return "", operations.Invalid("the field %s is empty", field)
 	}
 	return name, nil

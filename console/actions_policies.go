@@ -19,7 +19,10 @@ func policyActions() []*action {
 			name: "set-policy", section: "queues", list: "policies", title: "Set a policy", verb: "Set", prepare: setPolicy,
 			fields: []field{
 				vhostParam,
-				{name: "policy", label: "Name", required: true, help: "A policy with this name is replaced."},
+				{
+					name: "policy", label: "Name", required: true, isName: true,
+					help: "A policy with this name is replaced.",
+				},
 				{name: "pattern", label: "Pattern", required: true, help: `A regular expression for names, such as ^mail\. or .* for all.`},
 				{name: "apply-to", label: "Apply to", choices: []string{"queues", "classic_queues", "quorum_queues", "streams", "exchanges", "all"}},
 				{name: "priority", label: "Priority", help: "Of the policies that match, only the one with the highest priority applies. Empty: 0."},

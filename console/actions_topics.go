@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 	"net/url"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -28,6 +29,10 @@ func topicActions() []*action {
 				{name: "topic", label: "Name", required: true},
 				{name: "partitions", label: "Partitions", help: "Empty: the broker's default."},
 				{name: "replication-factor", label: "Replication factor", help: "Empty: the broker's default."},
+				{
+					name: "settings", label: "Settings", kind: area,
+					help: "One NAME=VALUE in each line, such as retention.ms=7d or cleanup.policy=compact.",
+				},
 			},
 		},
 		{name: "delete-topic", section: "topics", title: "Delete a topic", verb: "Delete", danger: true, prepare: deleteTopic, fields: []field{topicParam}},
@@ -52,8 +57,13 @@ func createTopic(v *visit, in url.Values) (*Change, error) {
 	if err := cmp.Or(err, other); err != nil {
 		return nil, err
 	}
+	c := &Change{back: link("messages", "topic", name)}
+	settings, flags, err := c.topicSettings(in)
+	if err != nil {
+		return nil, err
+	}
 	create := func(how func(context.Context, int32, int16, map[string]*string, ...string) (kadm.CreateTopicResponses, error)) (kadm.CreateTopicResponse, error) {
-		answers, err := how(v.ctx, int32(partitions), int16(replicas), nil, name)
+		answers, err := how(v.ctx, int32(partitions), int16(replicas), settings, name)
 		if err = cmp.Or(err, answers[name].Err); err != nil {
 			err = operations.BrokerError("topic "+words.Name(name), err, answers[name].ErrMessage)
 		}
@@ -67,17 +77,40 @@ func createTopic(v *visit, in url.Values) (*Change, error) {
 	if would.NumPartitions > 0 {
 		says += fmt.Sprintf(" with %s and a replication factor of %d", words.Plural(int(would.NumPartitions), "partition"), would.ReplicationFactor)
 	}
-	return &Change{
-		Says: says + ".", Command: v.command("topic create", []string{name}, flagsOf(in, "partitions", "replication-factor")...), back: link("messages", "topic", name),
-		do: func() (string, error) {
-			_, err := create(v.adm.CreateTopics)
-			return "The topic " + name + " was created.", err
-		},
-	}, nil
+	flags = append(flagsOf(in, "partitions", "replication-factor"), flags...)
+	c.Says, c.Command = says+".", v.command("topic create", []string{name}, flags...)
+	c.do = func() (string, error) {
+		_, err := create(v.adm.CreateTopics)
+		return "The topic " + name + " was created.", err
+	}
+	return c, nil
+}
+
+// topicSettings parses the settings of a new topic, and lists them in the preview. It also returns them as flags.
+func (c *Change) topicSettings(in url.Values) (settings map[string]*string, flags []string, err error) {
+	pairs, err := trimmedPairsOf(in, "settings")
+	if err != nil {
+		return nil, nil, err
+	}
+	settings = map[string]*string{}
+	for _, pair := range pairs {
+		name, value := pair[0], pair[1]
+		if settings[name] != nil {
+			return nil, nil, operations.Invalid("the setting %s is given twice", words.Name(name))
+		}
+		c.Columns = []string{"Setting", "Value"}
+		c.row(name, value)
+		flags = append(flags, "--config", name+"="+value)
+		if n, hasUnit := operations.PlainSetting(name, value); hasUnit {
+			value = strconv.FormatInt(n, 10)
+		}
+		settings[name] = &value
+	}
+	return settings, flags, nil
 }
 
 func deleteTopic(v *visit, in url.Values) (*Change, error) {
-	name := in.Get("topic")
+	name := strings.TrimSpace(in.Get("topic"))
 	m, err := v.topicOf(name)
 	if err != nil {
 		return nil, err

@@ -16,7 +16,13 @@ func userActions() []*action {
 	return []*action{
 		{
 			name: "create-user", section: "clients", list: "users", title: "Create a user", verb: "Create", prepare: createUser,
-			fields: []field{{name: "user", label: "Name", required: true, help: "The next page asks for the password."}, password, repeated},
+			fields: []field{
+				{
+					name: "user", label: "Name", required: true, isName: true,
+					help: "The next page asks for the password.",
+				},
+				password, repeated,
+			},
 		},
 		{
 			name: "set-password", section: "clients", list: "users", title: "Change a password", verb: "Change", prepare: setPassword,

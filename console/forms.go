@@ -96,6 +96,15 @@ func (a *action) serveForm(w http.ResponseWriter, v *visit) error {
 	return nil
 }
 
+// typed returns the value of a field in a submitted form. White space around a name is a slip if the user has typed it,
+// whether to create or to delete. A name from a link or from JSON is exact, because "q" and "q " may both exist.
+func (f field) typed(value string, link url.Values) string {
+	if f.isName || (f.kind == fixed && link.Get(f.name) == "") {
+		return strings.TrimSpace(value)
+	}
+	return strings.ReplaceAll(value, "\r\n", "\n")
+}
+
 // servePost handles a submitted form, or the choice on the confirmation page: confirm or edit.
 func (a *action) servePost(w http.ResponseWriter, v *visit) error {
 	if err := v.mayChange(); err != nil {
@@ -106,7 +115,7 @@ func (a *action) servePost(w http.ResponseWriter, v *visit) error {
 	}
 	posted, in := v.r.PostForm, url.Values{}
 	for _, f := range a.fields {
-		in.Set(f.name, cmp.Or(strings.ReplaceAll(posted.Get(f.name), "\r\n", "\n"), v.query.Get(f.name)))
+		in.Set(f.name, cmp.Or(f.typed(posted.Get(f.name), v.query), v.query.Get(f.name)))
 	}
 	if posted.Has("request") {
 		text, err := base64.RawURLEncoding.DecodeString(posted.Get("request"))

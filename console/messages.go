@@ -1,7 +1,6 @@
 package console
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -38,6 +37,8 @@ var messagesParams = []field{
 	{name: "partition", help: "The default is all partitions."},
 	{name: "key", help: "Only records with exactly this key."},
 	{name: "contains", help: "Only records whose value contains this text, in upper or lower case."},
+	{name: "header", help: "Only records with this header: NAME, or NAME=VALUE for exactly this value."},
+	{name: "field", help: "Only records whose JSON value has this field: PATH or PATH=VALUE, such as items.0.id=7."},
 	{name: "committed", help: "true: without open and aborted transactions."},
 	{name: "cursor", help: "The value of next from the previous page."},
 	{name: "tail", help: "true: the page follows the newest records."},
@@ -50,6 +51,7 @@ type Messages struct {
 	Partial
 	Topic      string    `json:"topic"`
 	Partitions int       `json:"partitions"`
+	From       string    `json:"from"` // newest, oldest, offset or time
 	Messages   []Message `json:"messages"`
 	Scanned    int64     `json:"scanned"` // the number of offsets examined
 	// Stopped is true if the page reached its read limit. Some partitions may then have unread records that would sort
@@ -106,20 +108,21 @@ func readMessages(v *visit) (*Messages, error) {
 	}
 	topic := metadata.Topics[out.Topic]
 	out.Partitions = len(topic.Partitions)
-	m := &merger{limit: messagesPerPage, backwards: out.Tail || cmp.Or(v.query.Get("from"), "newest") == "newest"}
+	out.From = startOf(v.query)
+	if out.Tail && strings.TrimSpace(v.query.Get("at")) != "" {
+		out.note(errors.New("a live tail shows the newest records, so the offset or time has no effect"))
+	}
+	m := &merger{limit: messagesPerPage, backwards: out.Tail || out.From == "newest"}
 	m.kafka, m.topic, m.id, m.committed = v.adm.Kafka, topic.Topic, topic.ID, v.query.Get("committed") == "true"
-	key, contains := []byte(v.query.Get("key")), containing(v.query.Get("contains"))
-	if len(key) > 0 || contains != nil {
-		m.match = func(r *kgo.Record) bool {
-			return (len(key) == 0 || bytes.Equal(r.Key, key)) && (contains == nil || contains(r.Value))
-		}
+	if m.match, err = recordFilter(v.query); err != nil {
+		return nil, err
 	}
 	cursor, err := v.addSpans(m, topic, &out.Partial)
 	if err != nil {
 		return nil, err
 	}
-	if len(key) > 0 && !out.Tail {
-		v.narrowByKey(m, string(key))
+	if key := v.query.Get("key"); key != "" && !out.Tail {
+		v.narrowByKey(m, key)
 	}
 	m.budget.Store(readBytes)
 	if out.Tail {
@@ -147,13 +150,17 @@ func readMessages(v *visit) (*Messages, error) {
 	return out, nil
 }
 
-// containing returns a test of whether a value contains a text, ignoring case. It returns nil for an empty text.
-func containing(text string) func(value []byte) bool {
-	if text == "" {
-		return nil
+// startOf returns where a page begins. If the parameter at has a value, it overrides newest and oldest: a number is an
+// offset, and anything else is a time.
+func startOf(query url.Values) string {
+	from, at := cmp.Or(query.Get("from"), "newest"), strings.TrimSpace(query.Get("at"))
+	switch {
+	case at == "" || from == "offset" || from == "time":
+		return from
+	case strings.Trim(at, "-0123456789") == "" && strings.LastIndex(at, "-") <= 0:
+		return "offset"
 	}
-	lower := bytes.ToLower([]byte(text))
-	return func(value []byte) bool { return bytes.Contains(bytes.ToLower(value), lower) }
+	return "time"
 }
 
 // addSpans gives the merger the offset range to read in each partition. It returns the cursor of the request.
@@ -168,7 +175,8 @@ func (v *visit) addSpans(m *merger, topic kadm.TopicDetail, problems *Partial) (
 	}
 	var least int64
 	var atTime kadm.ListedOffsets
-	switch from := v.query.Get("from"); {
+	from := startOf(v.query)
+	switch {
 	case m.backwards:
 	case from == "offset":
 		if least, err = number(url.Values{"offset": v.query["at"]}, "offset", 0, 0, math.MaxInt64); err != nil {
@@ -194,7 +202,7 @@ func (v *visit) addSpans(m *merger, topic kadm.TopicDetail, problems *Partial) (
 			continue
 		}
 		start, end := operations.OffsetOf(starts, topic.Topic, p.Partition), operations.OffsetOf(ends, topic.Topic, p.Partition)
-		if !m.backwards && v.query.Get("from") == "time" {
+		if !m.backwards && from == "time" {
 			start = operations.OffsetOf(atTime, topic.Topic, p.Partition)
 		}
 		if start == nil || end == nil || p.Leader < 0 {

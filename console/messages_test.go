@@ -161,3 +161,30 @@ func TestPagesKeepTextAsText(t *testing.T) {
 		}
 	}
 }
+
+func TestEveryFieldOfTheRecordBrowserApplies(t *testing.T) {
+	t.Parallel()
+	b := start(t)
+	b.createTopic("t", 1)
+	for _, r := range [][2]string{
+		{`{"user": {"id": 9007199254740993, "name": "Zo\u00eb"}, "a.b": null}`, "trace=a=b"},
+		{`{"user": {"id": 9007199254740992}, "items": [{"sku": "7"}]}`, "trace=c"},
+		{`user`, ""},
+	} {
+		b.expect("produce", b.try("produce", "topic", "t", "value", r[0], "headers", r[1]), http.StatusOK, "")
+	}
+	for query, want := range map[string]string{
+		"from=newest&at=1": "0:1 0:2", "from=oldest&at=2": "0:2", "at=2001-01-01": "0:0 0:1 0:2", "at=2999-01-01": "",
+		"header=trace": "0:1 0:0", "header=trace=a=b": "0:0", "header=trace=": "", "header=trace=c&field=user": "0:1",
+		"field=user.id=9007199254740993": "0:0", "field=$.user.name=Zo%C3%AB": "0:0", "field=items[0].sku=7": "0:1",
+		"field=a.b=null": "0:0", "field=a.b=": "", "field=items.1": "", "field=items.-1": "",
+	} {
+		if got := strings.Join(b.pages("topic=t&"+query), " "); got != want {
+			t.Errorf("%s: %q, want %q", query, got, want)
+		}
+	}
+	for _, query := range []string{"at=soon", "at=-1", "header==a", "field=a!=1", "field=" + strings.Repeat("a.", 20)} {
+		b.expect(query, b.send("GET", "/v1/console/messages?topic=t&"+query, ""), http.StatusBadRequest, "")
+	}
+	b.expect("the form", b.send("GET", "/console/messages?topic=t&at=1", ""), http.StatusOK, `"offset" selected`)
+}

@@ -59,7 +59,7 @@ func even(ctx context.Context, t *testing.T, c *harness.Cluster) {
 // givenUp counts how often brokers held others for gone.
 func givenUp(c *harness.Cluster) (count int) {
 	for _, n := range c.Nodes {
-		count += strings.Count(n.Tail(1<<30), "Broker is gone")
+		count += strings.Count(n.Tail(1<<30), "Broker is down")
 	}
 	return count
 }

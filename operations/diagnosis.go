@@ -52,6 +52,8 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 	d.damaged()
 	d.underReplicated()
 	d.unconfirmed()
+	d.underMinISR()
+	d.sharedAddresses()
 	d.security()
 	d.refusedPeers()
 	d.unauthenticated()
@@ -78,6 +80,7 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 	}
 	d.inProgress()
 	d.tooFewReplicas()
+	d.cappedMinISR()
 	d.mirrorNotes()
 	r.Diagnosis = d.found
 }
@@ -148,7 +151,11 @@ func (d *diagnosis) brokersDown() {
 			}
 		} else if !d.noQuorum {
 			f.Start = true
-			f.Next = []string{"start it at " + b.Address, "if it is lost for good: " + d.command(fmt.Sprintf("cluster decommission %d", b.ID))}
+			f.Next = []string{
+				"start it at " + b.Address,
+				fmt.Sprintf("if it is lost, start a replacement with --node-id %d, --join and an empty disk", b.ID),
+				"or remove it from the cluster: " + d.command(fmt.Sprintf("cluster decommission %d", b.ID)),
+			}
 		}
 		d.found = append(d.found, f)
 	}
@@ -230,7 +237,7 @@ func (d *diagnosis) underReplicated() {
 			d.command("cluster status --check --wait"))
 	}
 	if short > 0 {
-		d.trouble(hasText(short, "partition") + " fewer replicas than wanted while brokers are down, but a leader.")
+		d.trouble(areText(short, "partition") + " under-replicated because brokers are down.")
 	}
 }
 

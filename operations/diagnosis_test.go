@@ -73,8 +73,10 @@ func TestDiagnosis(t *testing.T) {
 			Status{Controller: 1, Brokers: down(2), UnderReplicated: part("orders", 1, 1, 3)},
 			false,
 			[]string{
-				"Broker 2 is down, for 1m30s. -> start it at b:9092 -> if it is lost for good: balsa cluster decommission 2",
-				"1 partition has fewer replicas than wanted while brokers are down, but a leader.",
+				"Broker 2 is down, for 1m30s. -> start it at b:9092" +
+					" -> if it is lost, start a replacement with --node-id 2, --join and an empty disk" +
+					" -> or remove it from the cluster: balsa cluster decommission 2",
+				"1 partition is under-replicated because brokers are down.",
 			},
 		},
 		"no controller majority": {

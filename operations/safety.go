@@ -87,10 +87,17 @@ func probeEach(
 	return cmp.Or(objections...)
 }
 
-// whyNotServing finds a broker that replicates, but has not opened its client ports. It rejects forwarded requests.
+// whyNotServing finds a broker that replicates, but lacks its configured topics or has not opened its client ports. In
+// the second case it rejects forwarded requests.
 func (r *Status) whyNotServing(ctx context.Context, client api.Client, id int32) string {
-	if r.Safety.Of(id).HasMetadata && api.HasStatus(client.Get(ctx, "/healthz", nil), http.StatusBadGateway) {
+	if !r.Safety.Of(id).HasMetadata {
+		return ""
+	}
+	switch err := client.Get(ctx, "/readyz", nil); {
+	case api.HasStatus(err, http.StatusBadGateway):
 		return fmt.Sprintf("Broker %d does not serve clients yet.", id)
+	case err != nil && strings.HasPrefix(err.Error(), "not ready: "+api.StartupReason):
+		return fmt.Sprintf("Broker %d is %s.", id, strings.TrimRight(err.Error(), ".\n"))
 	}
 	return ""
 }
@@ -172,7 +179,7 @@ func (r *Status) whyUnsafe() string {
 func (d *diagnosis) tooFewReplicas() {
 	if s := d.r.Safety; s != nil && s.TooFewReplicas.Partitions > 0 && len(d.r.Brokers) > 1 {
 		d.note(fmt.Sprintf("%s too few replicas to accept writes while a broker is stopped, in %s. "+
-			"That takes three replicas, and more than min.insync.replicas.",
+			"A topic needs at least three replicas for that, and more than its min.insync.replicas.",
 			hasText(s.TooFewReplicas.Partitions, "partition"), s.TooFewReplicas.Names()))
 	}
 }

@@ -74,6 +74,8 @@ type Status struct {
 	Reassigning     []Partition      `json:"reassigning"`
 	Damaged         []DamagedReplica `json:"damaged,omitempty"`
 	Queues          *QueueTotals     `json:"queues,omitempty"` // nil if there are no queues or no broker reports them
+	// UnderMinISR has the partitions with a leader, but with fewer in-sync replicas than min.insync.replicas.
+	UnderMinISR api.PartitionSet `json:"under_min_isr,omitzero"`
 	// Remote and Backups are nil if the cluster has no object store, or if no broker reports them.
 	Remote  *api.RemoteStatus `json:"remote,omitempty"`
 	Backups *api.BackupStatus `json:"backups,omitempty"`
@@ -284,6 +286,7 @@ func StatusOf(s *api.ClusterStatus) *Status {
 		return out
 	}
 	r.UnderReplicated, r.Leaderless = named(s.UnderReplicated.Named), named(s.Leaderless.Named)
+	r.takeUnderMinISR(s)
 	return r
 }
 

@@ -15,10 +15,14 @@ import (
 func readPartitionHealth(ctx context.Context, adm Client, brokers *kmsg.MetadataResponse) (*Status, error) {
 	r := statusFromMetadata(brokers, nil)
 	known, _ := adm.API().Brokers(ctx) // nil for Apache Kafka, or without the permission
-	if known != nil && r.hasAllBrokers(known) {
-		if counts, err := adm.API().Cluster(ctx); err == nil && r.takeCounts(counts) {
-			return r, nil
+	var counts *api.ClusterStatus
+	if known != nil {
+		if s, err := adm.API().Cluster(ctx); err == nil {
+			counts = s
 		}
+	}
+	if counts != nil && r.takeCounts(counts) {
+		return r, nil
 	}
 	m, err := ReadMetadata(ctx, adm)
 	if err != nil {
@@ -29,7 +33,20 @@ func readPartitionHealth(ctx context.Context, adm Client, brokers *kmsg.Metadata
 	if known != nil {
 		r.Damaged = DamagedReplicas(known)
 	}
+	if counts != nil && len(r.UnderReplicated) > 0 { // Otherwise the replicas have caught up since the count.
+		r.takeUnderMinISR(counts)
+	}
 	return r, nil
+}
+
+// takeUnderMinISR sets r.UnderMinISR. The broker's count includes the partitions without a leader.
+func (r *Status) takeUnderMinISR(s *api.ClusterStatus) {
+	for _, p := range s.UnderMinISR.Named {
+		if p.Leader >= 0 {
+			r.UnderMinISR.Add(p.Topic)
+		}
+	}
+	r.UnderMinISR.Partitions = max(r.UnderMinISR.Partitions, s.UnderMinISR.Count-s.Leaderless.Count)
 }
 
 // hasAllBrokers reports whether all registered brokers are alive, and are the brokers of r. Kafka's metadata omits a
@@ -49,6 +66,7 @@ func (r *Status) takeCounts(s *api.ClusterStatus) bool {
 		r.Brokers[i].Replicas, r.Brokers[i].Leads = b.Replicas, b.Leads
 	}
 	r.Topics, r.Partitions, r.Damaged = s.Topics, s.Partitions, DamagedReplicas(s)
+	r.takeUnderMinISR(s) // An older broker does not cap the minimum.
 	return true
 }
 

@@ -161,7 +161,7 @@ func (p *Partition) appendBatch(o *proposal, timeout time.Duration) *Pending {
 		}
 	}
 	if o.acks == -1 {
-		if least := p.o.Config().MinInsyncReplicas; least > 1 {
+		if least := p.minInSync(); least > 1 {
 			if p.inSyncCount() < least {
 				p.wakeForLaggards()
 				return failedPending(ErrNotEnoughReplicas)
@@ -172,6 +172,19 @@ func (p *Partition) appendBatch(o *proposal, timeout time.Duration) *Pending {
 		}
 	}
 	return p.submit(o, timeoutOrDefault(timeout), nil)
+}
+
+// minInSync returns min.insync.replicas, capped at the replication factor as in Kafka. The number of voters alone must
+// not lower it, because a repair or a recovery removes voters. It does raise the cap, because the metadata may be old.
+func (p *Partition) minInSync() int {
+	least := p.o.Config().MinInsyncReplicas
+	if least <= 1 || p.o.ReplicationFactor == nil {
+		return least
+	}
+	if factor := p.o.ReplicationFactor(); factor > 0 && factor < least {
+		return min(least, max(factor, len(p.Voters())))
+	}
+	return least
 }
 
 // Propose logs a state machine command and returns the result of its Apply. If ctx ends first, the command may still be

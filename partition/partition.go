@@ -91,6 +91,9 @@ type Options struct {
 	Config       func() config.Topic
 	// AppointedEpoch returns the highest leader epoch with which a stand-in was appointed, or 0. It may be nil.
 	AppointedEpoch func() int32
+	// ReplicationFactor returns the number of replicas in the metadata, which caps min.insync.replicas. If it is nil
+	// or returns 0, there is no cap.
+	ReplicationFactor func() int
 	// DiskFull returns an error that wraps ErrDiskFull while produce requests must be rejected for lack of disk space
 	// (safety rule 14).
 	DiskFull func() error

@@ -77,7 +77,7 @@ func callLive[Q, A any](
 	return gather(ctx, s.liveBrokers, func(node int32) (A, error) {
 		answer, err := m.Call(ctx, s.node, node, question)
 		if err != nil {
-			s.log.Debug("a broker did not answer", "node", node, "call", m.Name, "err", err)
+			s.log.Debug("a broker did not answer", "peer", node, "call", m.Name, "err", err)
 		}
 		return answer, err
 	})

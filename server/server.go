@@ -95,8 +95,9 @@ type Server struct {
 	cancel       context.CancelFunc
 	kafkaStarted chan struct{} // closed when clients are served
 	stopping     atomic.Bool
-	wasInSync    atomic.Bool // the last result of inSync
-	failed       chan error  // receives the error if the broker fails
+	wasInSync    atomic.Bool           // the last result of inSync
+	failed       chan error            // receives the error if the broker fails
+	failure      atomic.Pointer[error] // the first such error
 
 	mu    sync.Mutex // guards the fields below
 	kafka *kafka.Server
@@ -184,9 +185,11 @@ func StartIn(ctx context.Context, o Options, env Environment) (_ *Server, err er
 	if err := s.startHTTP(); err != nil {
 		return nil, err
 	}
+	s.logStart()
 	if err := s.startNode(ctx, advertised); err != nil {
 		return nil, err
 	}
+	go s.logReadiness(s.node.Load())
 	go func() {
 		if err := s.serveClients(objects); err != nil {
 			s.fail(err)
@@ -343,6 +346,9 @@ func (s *Server) serveClients(objects startupObjects) (err error) {
 }
 
 func (s *Server) fail(err error) {
+	if !s.stopping.Load() { // A stop interrupts the work of a starting broker.
+		s.failure.CompareAndSwap(nil, &err)
+	}
 	select {
 	case s.failed <- err:
 	default:
@@ -420,7 +426,12 @@ func (s *Server) WaitReady(ctx context.Context) error {
 func (s *Server) Stop() error {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
-	return s.stop(ctx)
+	began, first := time.Now(), !s.stopping.Swap(true)
+	err := s.stop(ctx)
+	if first && s.node.Load() != nil {
+		s.logEnd(began, err)
+	}
+	return err
 }
 
 // Kill ends the broker like a crash, as far as that is possible within a process: it transfers no leadership and waits

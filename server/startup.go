@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/admin/management"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
@@ -118,9 +119,9 @@ func (p *provisioner) pending() error {
 	default:
 	}
 	if failure := p.failure.Load(); failure != nil {
-		return *failure
+		return fmt.Errorf("%s: %w", api.StartupReason, *failure)
 	}
-	return errors.New("creating the configured topics and queues")
+	return errors.New(api.StartupReason)
 }
 
 // run returns when all objects exist. A broker that runs alone gives up at the first failure. In a cluster, the cause

@@ -50,7 +50,7 @@ func TestDevStopsWithoutWarnings(t *testing.T) {
 	o.Logger, o.Tail = server.NewLogger(b, &out)
 	o.Logger.Warn("before")
 	silenceWarnings([]server.Options{o})
-	o.Logger.Warn("Broker is gone")
+	o.Logger.Warn("Broker is down")
 	o.Logger.Error("a disk fails")
 	if s := out.String(); !strings.Contains(s, "before") || strings.Contains(s, "gone") || !strings.Contains(s, "a disk fails") {
 		t.Error(s)

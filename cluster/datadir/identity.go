@@ -18,7 +18,7 @@ import (
 
 // The layout of a data directory:
 //
-//	<data>/balsa.lock                              held by the running broker
+//	<data>/balsa.lock                              held by the running broker; records how it stopped
 //	<data>/balsa.meta, balsa.meta.copy             the identity of this disk, twice
 //	<data>/peers.json                              the last addresses of the other brokers: a hint for gossip
 //	<data>/journal/                                small appends of all logs, until the segments are synced

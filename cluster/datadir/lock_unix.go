@@ -25,15 +25,14 @@ func Lock(dir string) (*Held, error) {
 		if !errors.Is(err, unix.EWOULDBLOCK) {
 			return nil, fmt.Errorf("cluster: locking %s: %w", dir, err)
 		}
-		var pid [16]byte
+		var pid [lockLineBytes]byte
 		n, _ := f.ReadAt(pid[:], 0)
 		if p, perr := strconv.Atoi(strings.TrimSpace(string(pid[:n]))); perr == nil {
 			return nil, fmt.Errorf("%w: %s is locked by process %d", ErrLocked, dir, p)
 		}
 		return nil, fmt.Errorf("%w: %s", ErrLocked, dir)
 	}
-	_ = f.Truncate(0)
-	_, _ = f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0) // the PID is used only in the error message above
+	_, _ = f.WriteAt(lockLine(os.Getpid()), 0) // the PID is used only in the error message above
 	return &Held{dir: dir, lock: f}, nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -51,9 +52,10 @@ type Membership struct {
 	// mismatches lists brokers whose gossip encryption is incompatible with this broker's.
 	mismatches refusals.List
 
-	events chan serf.Event
-	stop   context.CancelFunc
-	wg     sync.WaitGroup
+	leaving atomic.Bool // Leave has been called
+	events  chan serf.Event
+	stop    context.CancelFunc
+	wg      sync.WaitGroup
 }
 
 // Options of Start.
@@ -292,6 +294,7 @@ func (g *Membership) apply(t serf.EventType, sm serf.Member) {
 		return
 	}
 	m.Alive = t == serf.EventMemberJoin || t == serf.EventMemberUpdate && sm.Status == serf.StatusAlive
+	m.Left = t == serf.EventMemberLeave
 	var hints map[int32]Hint
 	g.mu.Lock()
 	g.newest = nil
@@ -314,13 +317,11 @@ func (g *Membership) apply(t serf.EventType, sm serf.Member) {
 	if m.Node != g.opt.Self.Node {
 		switch t {
 		case serf.EventMemberJoin:
-			g.log.Info("Broker found", "node", m.Node, "address", m.ClusterAddr, "disk", strconv.FormatUint(m.Incarnation, 16))
+			g.log.Info("Broker found", "peer", m.Node, "address", m.ClusterAddr, "disk", strconv.FormatUint(m.Incarnation, 16))
 		case serf.EventMemberFailed:
-			if now, _ := g.Member(m.Node); !now.Alive { // otherwise the broker has restarted
-				g.log.Warn("Broker is silent", "node", m.Node, "address", m.ClusterAddr)
-			}
+			g.log.Debug("Broker does not answer gossip probes", "peer", m.Node, "address", m.ClusterAddr)
 		case serf.EventMemberLeave:
-			g.log.Info("Broker left", "node", m.Node)
+			g.log.Debug("Broker left gossip", "peer", m.Node)
 		}
 	}
 	if g.opt.OnChange != nil {
@@ -344,7 +345,7 @@ func (g *Membership) joinLoop(ctx context.Context) {
 				last = ""
 			case err.Error() != last:
 				last = err.Error()
-				g.log.Info("Looking for brokers", "addresses", targets, "err", err)
+				g.log.Info("Looking for brokers", "addresses", targets, "err", strings.Join(strings.Fields(last), " "))
 			}
 		}
 		if !asked && (g.opt.Self.Expect != 1 || len(g.opt.Join) == 0 || len(g.serf.Members()) > 1 || g.onlyItself(ctx, targets)) {
@@ -428,6 +429,7 @@ func (g *Membership) Forget(gone func(node int32) bool) {
 
 // Leave announces that this broker is leaving, and stops gossip.
 func (g *Membership) Leave() {
+	g.leaving.Store(true)
 	if g.serf.NumNodes() > 1 { // Serf waits for the message to spread, even if there is no other member
 		if err := g.serf.Leave(); err != nil {
 			g.log.Debug("Leaving gossip", "err", err)

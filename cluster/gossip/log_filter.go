@@ -29,6 +29,10 @@ var encryptionErrors = []struct{ line, means string }{
 }
 
 func (s logFilter) Write(p []byte) (int, error) {
+	if s.g.leaving.Load() { // Closing the sockets fails the exchanges that are in progress.
+		s.g.log.Debug("Leaving gossip", "line", strings.TrimSpace(string(p)))
+		return len(p), nil
+	}
 	line := strings.ToLower(string(p))
 	for _, m := range encryptionErrors {
 		if !strings.Contains(line, m.line) {

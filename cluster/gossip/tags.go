@@ -40,6 +40,7 @@ type Member struct {
 	Generation  uint8  // the generation of the broker's member of the controller group
 	Security    string // balsa.cluster.security; empty for plaintext and older versions
 	Alive       bool
+	Left        bool // the process has left on purpose
 }
 
 func (m Member) name() string { return fmt.Sprintf("%d.%x.%x", m.Node, m.Incarnation, m.Run) }

@@ -75,6 +75,9 @@ func NewTable() *Table {
 	return t
 }
 
+// Version changes whenever an announcement is stored.
+func (t *Table) Version() uint64 { return t.version.Load() }
+
 var leaderSeed = maphash.MakeSeed()
 
 func (t *Table) shard(k meta.PartitionKey) *leaderShard {

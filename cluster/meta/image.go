@@ -78,6 +78,14 @@ type Partition struct {
 	Reassign *Reassignment
 }
 
+// ReplicationFactor returns the number of replicas. During a reassignment, it is the higher of the old and the new one.
+func (p *Partition) ReplicationFactor() int {
+	if p.Reassign != nil {
+		return max(len(p.Replicas), len(p.Reassign.Before))
+	}
+	return len(p.Replicas)
+}
+
 // Reassignment describes a change of a partition's replica set that is in progress. It is immutable.
 type Reassignment struct {
 	Before []int32  // the original brokers, preferred leader first; a cancellation restores them

@@ -41,6 +41,8 @@ type Options struct {
 	Relay func(node int32) bool
 	// Replicates reports whether a connected broker is expected to answer a vote request. If it is nil, all are.
 	Replicates func(node int32) bool
+	// Stopping reports whether a broker has announced its stop, so that losing it is no warning. It may be nil.
+	Stopping func(node int32) bool
 	// VitalKinds lists the kinds of calls that client load must not crowd out. They are counted separately against
 	// MaxConcurrentCall.
 	VitalKinds []uint8
@@ -107,6 +109,9 @@ func (o *Options) setDefaults() error {
 	}
 	if o.OnPeer == nil {
 		o.OnPeer = func(PeerEvent) {}
+	}
+	if o.Stopping == nil {
+		o.Stopping = func(int32) bool { return false }
 	}
 	if o.Replicates == nil {
 		o.Replicates = func(int32) bool { return true }

@@ -178,7 +178,8 @@ func (p *peer) run() {
 			}
 			reported = PeerEvent{Node: p.node, Refused: processGone(l.err), Err: l.err}
 			p.m.counts.lost.Add(1)
-			log.Warn("connection to broker lost", "process_gone", reported.Refused, "error", l.err)
+			log.Log(p.m.ctx, p.lossLevel(), "connection to broker lost",
+				"process_gone", reported.Refused, "error", l.err)
 			p.m.o.OnPeer(reported)
 			if time.Since(since) > steady {
 				backoff = 0
@@ -196,9 +197,9 @@ func (p *peer) run() {
 				p.m.insecure.to.Add(fmt.Sprintf("broker %d", p.node), e.why)
 			}
 			if p.failed(err) {
-				level := slog.LevelWarn
+				level := p.lossLevel()
 				if errors.Is(err, errNoAddress) {
-					level = slog.LevelInfo // gossip has not found it yet, or has forgotten it
+					level = min(level, slog.LevelInfo) // gossip has not found it yet, or has forgotten it
 				}
 				log.Log(p.m.ctx, level, "cannot reach broker", "error", err)
 			}
@@ -211,6 +212,14 @@ func (p *peer) run() {
 		}
 		p.pause(backoff)
 	}
+}
+
+// lossLevel returns the level at which a failed connection to the peer is logged.
+func (p *peer) lossLevel() slog.Level {
+	if p.m.o.Stopping(p.node) {
+		return slog.LevelDebug
+	}
+	return slog.LevelWarn
 }
 
 // pause waits for d. A signal on p.kick shortens the wait, but not below minBackoff.

@@ -45,6 +45,9 @@ const (
 	KindRocketMQWake Kind = 98 // partitions have changed for which the receiver's pulls are waiting
 )
 
+// KindStopping announces that the sender stops on purpose. It affects only the log, and older brokers ignore it.
+const KindStopping Kind = 79
+
 // KindReserve reports followers with a full disk to their leaders.
 const KindReserve Kind = 77
 

@@ -16,6 +16,12 @@ document.addEventListener("click", async (event) => {
   }
 });
 
+// An offset or time overrides "the newest" and "the oldest", so choosing one of these clears it.
+document.addEventListener("change", ({ target }) => {
+  const at = target.name === "from" && target.form?.elements.namedItem("at");
+  if (at && ["newest", "oldest"].includes(target.value)) at.value = "";
+});
+
 // patch makes the children of a node equal to those of another.
 // Reused nodes keep their focus, selection and scroll position.
 function patch(node, wanted) {

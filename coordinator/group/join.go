@@ -311,7 +311,8 @@ func (s *shard) finishJoin(g *group) {
 	if k.phase == phaseEmpty {
 		// If the append fails, the next coordinator loads the previous generation, whose members then time out.
 		if err := s.lead.Append(classicRecord(g.id, k.record())); err != nil {
-			s.c.log.Warn("Cannot log that a group is empty", "group", g.id, "err", err)
+			s.c.log.Log(context.Background(), appendFailureLevel(err), "Cannot log that a group is empty",
+				"group", g.id, "err", err)
 		}
 		return
 	}

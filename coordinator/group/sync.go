@@ -2,6 +2,8 @@ package group
 
 import (
 	"context"
+	"errors"
+	"log/slog"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -86,7 +88,8 @@ func (s *shard) assign(g *group, assignments []kmsg.SyncGroupRequestGroupAssignm
 		}
 	}
 	if err := s.lead.Append(classicRecord(g.id, k.record())); err != nil {
-		s.c.log.Warn("Cannot log a group's assignments", "group", g.id, "generation", k.generation, "err", err)
+		s.c.log.Log(context.Background(), appendFailureLevel(err), "Cannot log a group's assignments",
+			"group", g.id, "generation", k.generation, "err", err)
 		s.cancelSyncs(g, err)
 		s.prepare(g, "the assignments could not be logged")
 		return
@@ -121,4 +124,12 @@ func (s *shard) expireSyncs(g *group, generation int32) {
 		s.removeMember(g, id)
 	}
 	s.prepare(g, "members sent no SyncGroup")
+}
+
+// appendFailureLevel returns the log level for a failed append. Every planned stop moves coordinators.
+func appendFailureLevel(err error) slog.Level {
+	if errors.Is(err, kerr.NotCoordinator) {
+		return slog.LevelInfo
+	}
+	return slog.LevelWarn
 }

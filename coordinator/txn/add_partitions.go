@@ -222,7 +222,7 @@ func (s *addBatcher) send(c *Coordinator, node int32, batch map[string]*addReque
 			}
 		}
 	} else if c.ctx.Err() == nil {
-		c.log.Debug("Asking a transaction coordinator", "broker", node, "transactions", len(batch), "err", err)
+		c.log.Debug("Asking a transaction coordinator", "peer", node, "transactions", len(batch), "err", err)
 	}
 	for _, a := range batch {
 		a.code = code

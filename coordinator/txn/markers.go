@@ -187,7 +187,7 @@ func (s *markerSender) send(node int32, ms []marker) {
 			}
 		}
 	} else if s.c.ctx.Err() == nil {
-		s.c.log.Debug("Writing transaction markers", "broker", node, "markers", len(ms), "err", err)
+		s.c.log.Debug("Writing transaction markers", "peer", node, "markers", len(ms), "err", err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

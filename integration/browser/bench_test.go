@@ -41,10 +41,10 @@ func BenchmarkConsole(b *testing.B) {
 	}{
 		{"overview", "overview", "All is well", true},
 		{"topics", "topics", "3,000", true},
-		{"partitions", "topic?topic=wide", "3,000 in all", true},
+		{"partitions", "topic?topic=wide", "3,000 in total", true},
 		{"messages", "messages?topic=wide", "Older", false},
 		{"tail", "messages?topic=wide&tail=true", "Older", true},
-		{"groups", "groups", `(?s)Topics\s+group-999\s.*1,000 in all`, true},
+		{"groups", "groups", `(?s)Topics\s+group-999\s.*1,000 in total`, true},
 		{"group", "group?group=group-7", "wide:21", true},
 		{"large-in-list", "messages?topic=large", "9.5 MiB", false},
 		{"large-message", "message?topic=large&partition=0&offset=0", "the beginning of 9.5 MiB", false},

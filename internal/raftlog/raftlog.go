@@ -46,6 +46,9 @@ var perPeer = []string{
 	"appendEntries rejected, sending older logs", "failed to get previous log", "previous log term mis-match",
 	"heartbeat timeout reached, starting election", "Election timeout reached, restarting election",
 	"rejecting vote request since", "rejecting pre-vote request since", "failed to send snapshot to", "lost leadership because received",
+	// A transfer of leadership or the planned stop of a peer also causes these.
+	"failed to start pipeline replication to", "peer has newer term", "new leader elected, stepping down",
+	"memberlist: Push/Pull with", "memberlist: Failed fallback",
 }
 
 func isPerPeer(msg string) bool {

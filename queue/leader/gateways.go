@@ -168,8 +168,8 @@ func (l *Leadership) detachSilent(now time.Time, urgent bool) (again bool) {
 func (l *Leadership) logDetach(commands []ledger.Command) {
 	for i := range commands {
 		if c := &commands[i]; c.Outcome == ledger.Released {
-			l.s.Log.Warn("A broker is silent: the messages of its consumers return to the queue", "queue", l.queue,
-				"silent", c.Session.Broker)
+			l.s.Log.Warn("A broker does not respond: the messages of its consumers return to the queue",
+				"queue", l.queue, "peer", c.Session.Broker)
 		}
 	}
 	l.s.Log.Info("A broker's consumers are gone: their messages return to the queue", "queue", l.queue, "sessions",

@@ -69,7 +69,7 @@ func (r *replySender) send() {
 		r.mu.Unlock()
 		ctx, cancel := context.WithTimeout(r.s.Ctx, rpc.AttemptTimeout)
 		if _, err := r.s.Node.Call(ctx, r.to, clusterwire.KindReply, next.payload); err != nil {
-			r.s.Log.Debug("Direct replies were lost", "broker", r.to, "messages", len(next.confirms), "err", err)
+			r.s.Log.Debug("Direct replies were lost", "peer", r.to, "messages", len(next.confirms), "err", err)
 		}
 		cancel()
 		for _, h := range next.confirms {

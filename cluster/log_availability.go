@@ -1,0 +1,107 @@
+package cluster
+
+import (
+	"context"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/retry"
+)
+
+// scanPause is the least time per partition between two scans while the state of the brokers stays the same.
+const scanPause = 50 * time.Microsecond
+
+// availabilityLog logs what this broker sees of the controller and of all partitions (docs/design/logging.md). It
+// sends no request, so it also works without a controller or a majority. It belongs to the goroutine of run.
+type availabilityLog struct {
+	node       *Node
+	partitions *partitionLog
+
+	controller     int32 // as last logged; -1 for none
+	controllerSeen time.Time
+
+	scanned   scanInputs
+	scannedAt time.Time
+}
+
+// scanInputs changes whenever the leader or the in-sync set of a partition may have changed.
+type scanInputs struct {
+	metadata, leaders uint64
+	brokers           *brokerView
+}
+
+func newAvailabilityLog(n *Node) *availabilityLog {
+	partitions := newPartitionLog(n.log, n.timing.CandidateStuck, n.timing.Election)
+	return &availabilityLog{node: n, partitions: partitions, controller: -1}
+}
+
+func (a *availabilityLog) run(ctx context.Context) {
+	n, serves := a.node, false
+	for retry.Sleep(ctx, n.timing.ISRAnnounce) == nil && !n.sleep.stopping.Load() {
+		serves = serves || n.Serves() == nil // Until then, this broker does not know the leaders.
+		if serves {
+			a.checkController()
+			a.checkPartitions()
+		}
+	}
+}
+
+func (a *availabilityLog) checkController() {
+	n := a.node
+	id := n.Controller()
+	if id >= 0 {
+		a.controllerSeen = time.Now()
+	}
+	switch {
+	case id == a.controller:
+	case id >= 0:
+		a.controller = id
+		n.log.Info("The cluster has a controller", "controller", id)
+	case lasted(a.controllerSeen, n.timing.Isolation):
+		a.controller = id
+		up, majority := n.controllerVoters(n.Alive)
+		n.log.Warn("The cluster has no controller", "voters_up", up, "majority", majority)
+	}
+}
+
+func (a *availabilityLog) checkPartitions() {
+	n, img := a.node, a.node.Image()
+	in := scanInputs{img.Version, n.leaders.Version(), n.sleep.brokers.current.Load()}
+	if in == a.scanned && !a.partitions.undecided {
+		return
+	}
+	if in.brokers == a.scanned.brokers && time.Since(a.scannedAt) < scanPause*time.Duration(img.PartitionCount) {
+		return
+	}
+	a.scanned, a.scannedAt = in, time.Now()
+	a.partitions.scan(a.scannedAt, func(yield func(partitionHealth) bool) {
+		for t := range img.Topics() {
+			if t.InMemory() { // A temporary queue ends with its broker.
+				continue
+			}
+			for i := range t.Partitions {
+				if !yield(a.healthOf(t, &t.Partitions[i])) {
+					return
+				}
+			}
+		}
+	})
+}
+
+func (a *availabilityLog) healthOf(t *meta.Topic, p *meta.Partition) partitionHealth {
+	leader, inSync := a.node.Leadership(t, p)
+	up, missing := 0, len(p.Replicas)
+	if p.Reassign != nil {
+		missing -= len(p.Reassign.Adding)
+	}
+	for _, r := range p.Replicas {
+		up += int(countOf(a.node.Alive(r.Node)))
+	}
+	for _, id := range inSync {
+		missing -= int(countOf(a.node.Alive(id)))
+	}
+	return partitionHealth{
+		key: meta.PartitionKey{Topic: t.ID, Partition: p.ID}, topic: t.Name, leader: leader.Node,
+		noMajority: p.Reassign == nil && up <= len(p.Replicas)/2, underReplicated: missing > 0,
+	}
+}

@@ -1,0 +1,56 @@
+package cluster
+
+import (
+	"log/slog"
+	"sync"
+
+	"github.com/balsa-broker/balsa/cluster/gossip"
+	"github.com/balsa-broker/balsa/cluster/health"
+)
+
+// peerLog logs the state of the other brokers, and tells a planned stop from a failure (docs/design/logging.md). It is
+// safe for concurrent use.
+type peerLog struct {
+	log     *slog.Logger
+	members func() map[int32]gossip.Member
+
+	announced sync.Map // the IDs of the brokers that have announced a stop since they were last connected
+	faulty    sync.Map // the IDs of the brokers that were logged as sick
+}
+
+// receiveStop handles wire.KindStopping.
+func (l *peerLog) receiveStop(from int32, _ []byte) ([]byte, error) {
+	l.announced.Store(from, true)
+	return nil, nil
+}
+
+// connected forgets an announcement, which must not hide a crash of the broker's next process.
+func (l *peerLog) connected(id int32) { l.announced.Delete(id) }
+
+// stopping reports whether a broker stops, or has stopped, on purpose. An older broker only leaves gossip.
+func (l *peerLog) stopping(id int32) bool {
+	_, announced := l.announced.Load(id)
+	return announced || l.members()[id].Left
+}
+
+func (l *peerLog) up(id int32) { l.log.Info("Broker is up", "peer", id) }
+
+func (l *peerLog) down(id int32) {
+	l.faulty.Delete(id)
+	if l.stopping(id) {
+		l.log.Info("Broker has shut down", "peer", id)
+	} else {
+		l.log.Warn("Broker is down", "peer", id)
+	}
+}
+
+func (l *peerLog) sick(id int32, state health.State) {
+	l.faulty.Store(id, true)
+	l.log.Warn("Broker is alive but does not work", "peer", id, "reason", state.String())
+}
+
+func (l *peerLog) works(id int32) {
+	if _, was := l.faulty.LoadAndDelete(id); was {
+		l.log.Info("Broker works again", "peer", id)
+	}
+}

@@ -1,0 +1,52 @@
+package operations
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// sharedAddresses reports live brokers that advertise the same address. The check does not fail, because the remedy is
+// a restart.
+func (d *diagnosis) sharedAddresses() {
+	brokers := map[string][]int32{}
+	for _, b := range d.r.Brokers {
+		// A broker without the client's listener has no host.
+		if address := strings.ToLower(b.Address); b.Up && strings.LastIndex(address, ":") > 0 {
+			brokers[address] = append(brokers[address], b.ID)
+		}
+	}
+	for _, address := range slices.Sorted(maps.Keys(brokers)) {
+		if ids := brokers[address]; len(ids) > 1 {
+			d.found = append(d.found, Finding{
+				Says: fmt.Sprintf("Brokers %s advertise the same address, %s, so clients reach only one of them.",
+					idsText(ids), address),
+				Next:    []string{"restart each with its own address in advertised.listeners or --kafka-advertise"},
+				Warning: true,
+			})
+		}
+	}
+}
+
+// underMinISR reports the partitions that reject writes although they have a leader.
+func (d *diagnosis) underMinISR() {
+	set := d.r.UnderMinISR
+	if set.Partitions == 0 {
+		return
+	}
+	says := hasText(set.Partitions, "partition") +
+		" fewer in-sync replicas than min.insync.replicas, so writes with acks=all are rejected"
+	if len(set.Topics) > 0 {
+		says += ", in " + set.Names()
+	}
+	d.found = append(d.found, Finding{Says: says + ".", Warning: true})
+}
+
+// cappedMinISR names the topics that store fewer copies than their setting asks for.
+func (d *diagnosis) cappedMinISR() {
+	if s := d.r.Safety; s != nil && s.MinISRCapped.Partitions > 0 {
+		d.note(fmt.Sprintf("min.insync.replicas exceeds the replication factor of %s. "+
+			"Writes with acks=all wait only for the replicas that exist.", s.MinISRCapped.Names()))
+	}
+}
