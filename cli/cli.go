@@ -113,7 +113,7 @@ func signalContext(ctx context.Context) (context.Context, func()) {
 func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 	app := &cli.App{
 		Name:      "balsa",
-		Usage:     "a replicated message broker for the Kafka protocol and AMQP 0-9-1",
+		Usage:     "a replicated message broker for Kafka, AMQP 0-9-1 and RocketMQ clients",
 		UsageText: "balsa COMMAND [FLAGS] [ARGUMENTS]",
 		Version:   base.VersionString(),
 		Reader:    stdin,

@@ -21,7 +21,7 @@ func TestShareGroupCommands(t *testing.T) {
 	}
 	prints("workers --count 2", "0,1,")
 	c.must("group list --type share", "workers share share Empty")
-	c.must("group lag workers", "jobs 0 2 6 4", "lag in all: 4")
+	c.must("group lag workers", "jobs 0 2 6 4", "total lag: 4")
 	c.must("group lag", "workers Empty 0 1 4 0")
 	c.must("group describe workers", "share, Empty")
 	c.must("group export-offsets workers", "jobs,0,2")
@@ -57,5 +57,5 @@ func TestShareGroupTakesFromAQueue(t *testing.T) {
 	c.must("config set --group senders balsa.queue=mails")
 	c.must("consume mails --share-group senders --count 1", "high")
 	c.must("consume mails --share-group senders", "low")
-	c.must("group lag senders", "lag in all: 0")
+	c.must("group lag senders", "total lag: 0")
 }

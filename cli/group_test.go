@@ -38,8 +38,8 @@ func TestGroupCommands(t *testing.T) {
 	c.must("group delete next")
 	c.produce("orders", 0, 2)
 	c.must("group list", "billing classic consumer Empty 1")
-	c.must("group lag billing", "orders 0 5 7 2", "orders 1 3 3 0", "lag in all: 2")
-	c.must("group describe billing", "group billing classic, Empty", "0 members", "lag in all: 2")
+	c.must("group lag billing", "orders 0 5 7 2", "orders 1 3 3 0", "total lag: 2")
+	c.must("group describe billing", "group billing classic, Empty", "0 members", "total lag: 2")
 	if out := c.must("consume orders --group billing --count 1"); out != "v0\n" {
 		t.Errorf("the group goes on at its offset: %q", out)
 	}
@@ -56,18 +56,18 @@ func TestGroupCommands(t *testing.T) {
 
 	// A reset is only previewed unless --execute is given.
 	c.must("group reset-offsets billing --to-start", "orders 0 6 0", "orders 1 3 0", "Nothing was changed")
-	c.must("group lag billing", "lag in all: 1")
+	c.must("group lag billing", "total lag: 1")
 	c.must("group reset-offsets billing --to-start --execute", "orders 0 6 0")
-	c.must("group lag billing", "lag in all: 10")
+	c.must("group lag billing", "total lag: 10")
 	c.must("group reset-offsets billing --to-offset 4 --topic orders:0 --execute", "orders 0 0 4")
 	c.must("group reset-offsets billing --shift 2 --execute", "orders 0 4 6", "orders 1 0 2")
 	c.must("group reset-offsets billing --shift 100", "orders 0 6 7", "orders 1 2 3")
 	c.must("group reset-offsets billing --to-time -1h", "orders 0 6 0")
 	c.must("group reset-offsets billing --to-time 1h", "orders 0 6 0") // an hour ago, as -1h
 	c.must("group reset-offsets billing --to-end --execute")
-	c.must("group lag billing", "lag in all: 0")
+	c.must("group lag billing", "total lag: 0")
 	c.must("group reset-offsets fresh --to-end --topic orders --execute", "orders 0 - 7")
-	c.must("group lag fresh", "lag in all: 0")
+	c.must("group lag fresh", "total lag: 0")
 
 	c.fails("group reset-offsets billing", base.ExitUsage, "specify the new offsets")
 	c.fails("group reset-offsets billing --to-start --to-end", base.ExitUsage, "cannot be combined")

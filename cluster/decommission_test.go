@@ -52,7 +52,7 @@ func testDecommission(t *testing.T) {
 	want := produce(t, nodes, topic, 0, 10)
 	single := produce(t, nodes, alone, 0, 10)
 	var e *meta.Error
-	if err := nodes[0].Decommission(ctxFor(t), id, false); !errors.As(err, &e) || !strings.Contains(e.Message, "6 partitions in all") {
+	if err := nodes[0].Decommission(ctxFor(t), id, false); !errors.As(err, &e) || !strings.Contains(e.Message, "affected partitions: 6") {
 		t.Fatalf("there is nowhere to go: %v", err)
 	}
 	_, join := nodes[0].Addresses()

@@ -80,7 +80,7 @@ func (n *Node) Decommission(ctx context.Context, node int32, cancel bool) error 
 			w := ev.Nowhere[0]
 			return refused(kerr.InvalidReplicaAssignment,
 				"broker %d cannot be decommissioned: every broker that is alive and not drained already has "+
-					"a replica of %s-%d (%d partitions in all). "+
+					"a replica of %s-%d (affected partitions: %d). "+
 					"Add a broker, or lower the number of replicas (balsa partition reassign)",
 				node, w.Topic, w.Partition, len(ev.Nowhere))
 		}

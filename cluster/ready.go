@@ -34,7 +34,7 @@ func (n *Node) Serves() error {
 		return err
 	}
 	if opening := n.replicas.openingInternal(); opening > 0 {
-		return fmt.Errorf("%d replicas of internal topics are being opened", opening)
+		return fmt.Errorf("replicas of internal topics are being opened (%d left)", opening)
 	}
 	return n.sleep.starting()
 }

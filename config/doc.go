@@ -34,6 +34,7 @@ func Markdown() []byte {
 		for _, s := range Settings(scope) {
 			switch {
 			case s.Why == "" || s.unused || scope == ScopeBroker && s.inert && s.derived():
+			case scope == ScopeBroker && s.fixed && Known(ScopeTopic, s.Name) == nil: // listed as a topic setting
 			case s.Kafka != "":
 				p("| `%s` | default %s | default %s | %s |", s.Name, code(s.Kafka), s.shown(), s.Why)
 			case s.fixed:

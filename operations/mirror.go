@@ -102,7 +102,7 @@ func MirrorProgress(m *api.Mirror) string {
 	if m.Observed.IsZero() {
 		return "the source has not reported its offsets yet"
 	}
-	text := fmt.Sprintf("%d %% of %d offsets", int(100*MirrorShare(m.MirrorCounts)), m.Total)
+	text := fmt.Sprintf("%d %% of %s", int(100*MirrorShare(m.MirrorCounts)), words.Plural(m.Total, "offset"))
 	if m.Lag > 0 && m.Rate > 0 {
 		text += fmt.Sprintf(", %.0f per second", m.Rate)
 	}

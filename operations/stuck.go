@@ -88,7 +88,8 @@ func (d *diagnosis) stuck() {
 	}
 	for _, g := range d.r.Stuck[:min(len(d.r.Stuck), maxStuckNamed)] {
 		p := g.Partitions[0]
-		where := fmt.Sprintf("its offset in %s:%d has stood at %d for %s, and %d records wait there.", p.Topic, p.Partition, p.Committed, seconds(p.Seconds), p.Lag)
+		where := fmt.Sprintf("its offset in %s:%d has been %d for %s, with a lag of %d.",
+			p.Topic, p.Partition, p.Committed, seconds(p.Seconds), p.Lag)
 		describe := words.Command(d.command, "group describe", []string{g.Group})
 		if g.Members == 0 {
 			warn(fmt.Sprintf("Group %s has lost its members: %s", words.Name(g.Group), where), "start its consumers", "see how far it is behind: "+describe)
@@ -111,7 +112,7 @@ func (d *diagnosis) stuck() {
 			"see which consumer holds them, and restart it: "+words.Command(d.command, "queue describe", []string{q.Queue}, flags...))
 	}
 	if more := max(0, len(d.r.Stuck)-maxStuckNamed) + max(0, len(d.r.StuckQueues)-maxStuckNamed); more > 0 {
-		warn(fmt.Sprintf("At least %d more groups or queues are stuck.", more), d.command("group lag"), d.command("queue list"))
+		warn(fmt.Sprintf("More groups or queues are stuck: at least %d.", more), d.command("group lag"), d.command("queue list"))
 	}
 }
 

@@ -28,10 +28,10 @@ func TestDiagnosisOfStuckConsumers(t *testing.T) {
 	for _, f := range r.Diagnosis {
 		got = append(append(got, f.Says), f.Next...)
 	}
-	want := `Group "a; b" is stuck: its offset in orders:2 has stood at 7 for 1m10s, and 40 records wait there. The client "shop\n1" at 192.0.2.7 has this partition.
+	want := `Group "a; b" is stuck: its offset in orders:2 has been 7 for 1m10s, with a lag of 40. The client "shop\n1" at 192.0.2.7 has this partition.
 find the member that makes no progress, and restart it: balsa group describe 'a; b'
 see the record at that offset: balsa consume orders --partition 2 --offset 7 --count 1
-Group gone has lost its members: its offset in earlier:0 has stood at 0 for 10m0s, and 900 records wait there.
+Group gone has lost its members: its offset in earlier:0 has been 0 for 10m0s, with a lag of 900.
 start its consumers
 see how far it is behind: balsa group describe gone
 Queue jobs is stuck: its consumers hold 1 message and have acknowledged none for 1m10s.

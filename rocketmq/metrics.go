@@ -38,7 +38,7 @@ func newMetrics() *metrics {
 		pulled:    counter("pulled_messages_total", "Messages sent to RocketMQ clients."),
 		refused:   counter("connections_refused_total", "Connections refused by a limit."),
 		throttled: counter("throttled_seconds_total", "Time for which quotas have delayed RocketMQ clients."),
-		waiting:   prometheus.NewGauge(prometheus.GaugeOpts(metricOptions("waiting_pulls", "Pulls waiting for news."))),
+		waiting:   prometheus.NewGauge(prometheus.GaugeOpts(metricOptions("waiting_pulls", "Pulls waiting for messages."))),
 		requests:  vector("requests_total", "Requests of RocketMQ clients, by type.", "request"),
 		errors:    vector("errors_total", "Requests that failed, by RocketMQ's response code.", "code"),
 	}

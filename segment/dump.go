@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/vfs"
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -162,7 +163,7 @@ func (d *dumper) dump(t *tail, path string) error {
 	case d.recErr != "":
 		d.sum.Index = d.recErr
 	default:
-		d.sum.Index = fmt.Sprintf("%d records", d.recs)
+		d.sum.Index = fmt.Sprintf("%s", words.Plural(d.recs, "record"))
 	}
 	if d.sum.Problem == "" && d.recErr != "" {
 		d.sum.Problem = "index: " + d.recErr
@@ -231,7 +232,8 @@ func (d *dumper) entry(pos int64, e Entry) error {
 	}
 	text := fmt.Sprintf("%12d %10d %10d %6d %-13s %d", pos, e.Size, e.Index, e.Term, e.Type, e.BaseOffset)
 	if e.Type == Batch {
-		text += fmt.Sprintf("..%d  %d records, %s, timestamp %d", *v.LastOffset, *v.Records, v.Codec, *v.MaxTimestamp)
+		text += fmt.Sprintf("..%d  %s, %s, timestamp %d", *v.LastOffset,
+			words.Plural(*v.Records, "record"), v.Codec, *v.MaxTimestamp)
 		if *v.ProducerID >= 0 {
 			text += fmt.Sprintf(", producer %d epoch %d sequence %d", *v.ProducerID, *v.ProducerEpoch, *v.BaseSequence)
 		}
@@ -250,11 +252,12 @@ func (d *dumper) summary() error {
 	if d.json {
 		return d.line(d.sum)
 	}
-	verdict := "sound"
+	verdict := "valid"
 	if !d.sum.Sound {
 		verdict = "DAMAGED: " + d.sum.Problem
 	}
-	_, err := fmt.Fprintf(d.w, "%d entries, %d batches, %d bytes and %d preallocated; index: %s; %s\n", d.sum.Entries,
-		d.sum.Batches, d.sum.Size, d.sum.Preallocated, d.sum.Index, verdict)
+	_, err := fmt.Fprintf(d.w, "%s, %s, %d bytes and %d preallocated; index: %s; %s\n",
+		words.Plural(d.sum.Entries, "entry"),
+		words.Plural(d.sum.Batches, "batch"), d.sum.Size, d.sum.Preallocated, d.sum.Index, verdict)
 	return err
 }

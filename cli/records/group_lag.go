@@ -36,7 +36,7 @@ func printLag(w io.Writer, l *operations.GroupLag) error {
 			total += ", and unknown in " + words.Plural(l.Unknown, "partition")
 		}
 	}
-	_, err := fmt.Fprintf(w, "lag in all: %s\n", total)
+	_, err := fmt.Fprintf(w, "total lag: %s\n", total)
 	return err
 }
 

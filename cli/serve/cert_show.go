@@ -19,6 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/neterr"
+	"github.com/balsa-broker/balsa/internal/words"
 )
 
 const (
@@ -139,7 +140,8 @@ func certificateProblems(chain []*x509.Certificate, host string, roots *x509.Cer
 			out = append(out,
 				fmt.Sprintf("the certificate of %s is not valid before %s", name, one.NotBefore.Format(time.DateTime)))
 		case one.NotAfter.Sub(now) < expiryWarningDays*24*time.Hour:
-			out = append(out, fmt.Sprintf("the certificate of %s expires in %d days", name, daysUntil(one.NotAfter)))
+			out = append(out, fmt.Sprintf("the certificate of %s expires in %s", name,
+				words.Plural(daysUntil(one.NotAfter), "day")))
 		}
 	}
 	if host != "" {
@@ -195,7 +197,8 @@ func printCertificates(c *cli.Context, chain []*x509.Certificate, problems []str
 				{"subject", s.Subject},
 				{"hosts", cmp.Or(strings.Join(s.Names, ", "), "none")},
 				{"issuer", s.Issuer},
-				{"valid", fmt.Sprintf("%s to %s, %d days left", s.From.Format(time.DateOnly), s.Until.Format(time.DateOnly), daysUntil(s.Until))},
+				{"valid", fmt.Sprintf("%s to %s, %s left", s.From.Format(time.DateOnly), s.Until.Format(time.DateOnly),
+					words.Plural(daysUntil(s.Until), "day"))},
 			}
 			if s.CA {
 				rows[1] = []string{"authority", "signs other certificates"}

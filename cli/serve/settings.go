@@ -162,8 +162,8 @@ func ConfigCommands() []*cli.Command {
 		{
 			Name: "check", Usage: "validate a broker's configuration without starting it",
 			Description: `Checks the configuration file, environment and flags, and reads the keys, certificates and
-other files that the settings refer to. If everything is valid, it prints "sound" and exits with 0.
-Otherwise it lists the errors and exits with 2.
+other files that the settings refer to. If everything is valid, it exits with 0. Otherwise it lists the errors and
+exits with 2. Success prints "valid" at a terminal, and the fixed word "sound" for scripts.
 
 Examples:
   balsa config check --config-file balsa.yaml
@@ -193,7 +193,11 @@ Examples:
 				for _, warning := range server.LoopbackNames(c.Context, s.Broker, net.DefaultResolver.LookupNetIP) {
 					fmt.Fprintln(c.App.ErrWriter, s.respell(warning))
 				}
-				fmt.Fprintln(c.App.Writer, "sound") // scripts check for this exact word
+				verdict := "sound" // scripts check for this exact word
+				if base.IsTerminal(c.App.Writer) {
+					verdict = "valid"
+				}
+				fmt.Fprintln(c.App.Writer, verdict)
 				return nil
 			},
 		},

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/balsa-broker/balsa/internal/words"
 )
 
 // Hard limits. They are not configurable, because Apply must give the same result on every broker. The configurable
@@ -214,8 +216,8 @@ func (i *Image) checkGrowth(name string, have, more, perTopic, perCluster int) e
 			"topic %s would have %d partitions, the limit is %d (balsa.max.partitions.per.topic)", name, have+more, perTopic)
 	case i.PartitionCount+more > perCluster:
 		return refuse(kerr.PolicyViolation,
-			"the cluster has %d partitions, %d more would exceed the limit of %d (balsa.max.partitions)",
-			i.PartitionCount, more, perCluster)
+			"the cluster has %s, %d more would exceed the limit of %d (balsa.max.partitions)",
+			words.Plural(i.PartitionCount, "partition"), more, perCluster)
 	}
 	return nil
 }
@@ -249,7 +251,8 @@ func (c CreatePartitions) apply(e *edit) (any, error) {
 		return t, nil
 	}
 	if int(c.From) != len(t.Partitions) {
-		return nil, refuse(kerr.InvalidPartitions, "topic %s has %d partitions, not %d: another request changed it", t.Name, len(t.Partitions), c.From)
+		return nil, refuse(kerr.InvalidPartitions, "topic %s has %s, not %d: another request changed it", t.Name,
+			words.Plural(len(t.Partitions), "partition"), c.From)
 	}
 	if err := e.img.checkGrowth(t.Name, len(t.Partitions), len(c.Partitions), HardMaxPartitionsPerTopic, HardMaxPartitions); err != nil {
 		return nil, err

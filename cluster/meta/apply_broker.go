@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/balsa-broker/balsa/internal/words"
 )
 
 func (c RegisterBroker) apply(e *edit) (any, error) {
@@ -175,7 +177,8 @@ func (c RemoveBroker) apply(e *edit) (any, error) {
 		return nil, e.img.unknownBroker(c.ID)
 	}
 	if held := e.img.ReplicaCounts(c.ID); held.Replicas+held.Removing > 0 {
-		return nil, refuse(kerr.InvalidRequest, "broker %d still holds %d replicas", c.ID, held.Replicas+held.Removing)
+		return nil, refuse(kerr.InvalidRequest, "broker %d still holds %s", c.ID,
+			words.Plural(held.Replicas+held.Removing, "replica"))
 	}
 	brokers := maps.Clone(e.img.Brokers)
 	delete(brokers, c.ID)

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/balsa-broker/balsa/internal/words"
 )
 
 // Policy holds the configured defaults and limits for new topics.
@@ -124,7 +126,8 @@ func ValidateReassign(img *Image, topic string, part int32, nodes []int32, facto
 		have = len(p.Reassign.Before)
 	}
 	if !factorMayChange && len(nodes) != have {
-		return nil, refuse(kerr.InvalidReplicationFactor, "%s-%d has %d replicas and would get %d", t.Name, p.ID, have, len(nodes))
+		return nil, refuse(kerr.InvalidReplicationFactor, "%s-%d has %s and would get %d", t.Name, p.ID,
+			words.Plural(have, "replica"), len(nodes))
 	}
 	return c, nil
 }
@@ -143,7 +146,8 @@ func ValidateGrow(img *Image, topic string, count int32, assignment [][]int32, a
 	more := int(count) - have
 	switch {
 	case t.HasLedger(): // consumers hold messages of the existing partitions
-		return nil, refuse(kerr.InvalidPartitions, "queue '%s' keeps the %d partition(s) that it was declared with: x-partitions", t.Queue.Name, have)
+		return nil, refuse(kerr.InvalidPartitions, "queue '%s' keeps the %s that it was declared with: x-partitions", t.Queue.Name,
+			words.Plural(have, "partition"))
 	case more == 0:
 		return nil, refuse(kerr.InvalidPartitions, "Topic already has %d partition(s).", have)
 	case more < 0:

@@ -99,7 +99,7 @@ var incidents = []incident{
 			c.run(`printf 'poison\nsecond\nthird\n' | balsa produce orders`)
 			return work
 		},
-		says:    `^Group billing is stuck: its offset in orders:0 has stood at 1 for \w+, and 3 records wait there\.\nThe client invoicer at 127\.0\.0\.1 has this partition\.$`,
+		says:    `^Group billing is stuck: its offset in orders:0 has been 1 for \w+, with a lag of 3\.\nThe client invoicer at 127\.0\.0\.1 has this partition\.$`,
 		step:    `^Find the member that makes no progress, and restart it:\s+balsa group describe billing `,
 		command: `^balsa consume orders --partition 0 --offset 1 --count 1 --brokers \S+$`, prints: `^poison\n$`,
 	},

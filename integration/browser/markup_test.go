@@ -103,6 +103,6 @@ func TestMarkupStaysText(t *testing.T) {
 	b.fill("to", "end")
 	b.click("Preview")
 	c.run(b.text(".command code"))
-	c.shows(`balsa group lag -- "$1"`, "lag in all: 0", markup)
+	c.shows(`balsa group lag -- "$1"`, "total lag: 0", markup)
 	c.run("test ! -e ran")
 }

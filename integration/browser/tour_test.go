@@ -196,7 +196,7 @@ func (v *tour) groups() {
 	v.click("billing", "Reset offsets")
 	v.ask("to", "offset", "at", "100", "topic", "orders:0")
 	v.shows("#preview tbody", `^orders\s+0\s+12\d\s+100\s+2\d again$`)
-	v.c.shows("balsa group lag billing", `lag in all: 30\n`) // it has only asked so far
+	v.c.shows("balsa group lag billing", `total lag: 30\n`) // it has only asked so far
 	v.click("Edit")
 	v.act("at", "110")
 	v.c.shows("balsa group lag billing", `orders +0 +110 `)

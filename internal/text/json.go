@@ -24,8 +24,8 @@ func WithLocation(b []byte, err error) error {
 		return fmt.Errorf("%s: %w%s", Location(b, at), err, syntaxHint(b, at))
 	case errors.As(err, &kind):
 		field := cmp.Or(kind.Field, "the document")
-		return fmt.Errorf("%s: %s is a %s, and must be %s",
-			Location(b, max(int(kind.Offset)-1, 0)), field, kind.Value, kindName(kind))
+		return fmt.Errorf("%s: %s is %s, and must be %s",
+			Location(b, max(int(kind.Offset)-1, 0)), field, valueName(kind.Value), kindName(kind))
 	case unknown:
 		return fmt.Errorf("%s: the field %s is not known", Location(b, max(bytes.Index(b, []byte(name)), 0)), name)
 	}
@@ -34,14 +34,26 @@ func WithLocation(b []byte, err error) error {
 
 func kindName(e *json.UnmarshalTypeError) string {
 	switch e.Type.Kind().String() {
-	case "int", "int32", "int64", "float64":
+	case "int", "int8", "int16", "int32", "int64", "uint", "uint8", "uint16", "uint32", "uint64":
 		return "a whole number"
-	case "slice":
+	case "float32", "float64":
+		return "a number"
+	case "bool":
+		return "true or false"
+	case "slice", "array":
 		return "a list"
 	case "struct", "map":
 		return "an object"
 	}
-	return "a " + e.Type.String()
+	return "a string"
+}
+
+// valueName describes the Value of a json.UnmarshalTypeError.
+func valueName(value string) string {
+	if number, ok := strings.CutPrefix(value, "number "); ok {
+		return number
+	}
+	return cmp.Or(map[string]string{"array": "a list", "object": "an object", "bool": "a boolean"}[value], "a "+value)
 }
 
 // syntaxHint explains common mistakes in JSON.

@@ -11,12 +11,21 @@ import (
 	"unicode/utf8"
 )
 
-// Plural is "1 topic" or "2 topics".
-func Plural(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
+// Plural is "1 topic" or "2 topics". It knows the regular endings, as in "entries" and "batches".
+func Plural[T int | int32 | int64](n T, noun string) string {
+	ends := func(suffixes ...string) bool {
+		return slices.ContainsFunc(suffixes, func(s string) bool { return strings.HasSuffix(noun, s) })
 	}
-	return strconv.Itoa(n) + " " + noun + "s"
+	switch {
+	case n == 1:
+	case ends("s", "x", "tch", "sh"):
+		noun += "es"
+	case ends("y") && !ends("ay", "ey", "oy"):
+		noun = noun[:len(noun)-1] + "ies"
+	default:
+		noun += "s"
+	}
+	return strconv.FormatInt(int64(n), 10) + " " + noun
 }
 
 // Ints formats a list as "1,2,3", and an empty list as "-".

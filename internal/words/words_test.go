@@ -36,3 +36,11 @@ func TestOperandsWithADashAreNoFlags(t *testing.T) {
 		}
 	}
 }
+
+func TestPluralEndings(t *testing.T) {
+	for noun, want := range map[string]string{"entry": "entries", "day": "days", "batch": "batches", "epoch": "epochs"} {
+		if got := Plural(1, noun) + ", " + Plural(2, noun); got != "1 "+noun+", 2 "+want {
+			t.Error(got)
+		}
+	}
+}

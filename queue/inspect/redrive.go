@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/queue/deadletter"
 	"github.com/balsa-broker/balsa/queue/host"
 	"github.com/balsa-broker/balsa/queue/message"
@@ -59,7 +60,7 @@ func (s *Inspector) Redrive(ctx context.Context, o Redrive) (api.RedriveResult, 
 	}
 	err = rpc.Explain(err, o.Queue)
 	if moved := m.moved.Load(); moved > 0 {
-		err = refusal.Errorf(refusal.Unavailable, "%v (after %d messages were moved)", err, moved)
+		err = refusal.Errorf(refusal.Unavailable, "%v (after moving %s)", err, words.Plural(moved, "message"))
 	}
 	return api.RedriveResult{}, err
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/refusal"
 	"github.com/balsa-broker/balsa/queue/router"
@@ -131,8 +132,8 @@ func streamPartition(arguments fieldtable.Table, count int) (int, error) {
 	if n, ok := fieldtable.Integer(value); ok && n >= 0 && n < int64(count) {
 		return int(n), nil
 	}
-	return 0, refusal.Errorf(refusal.Invalid, "invalid arg 'x-partition' with value '%v': the stream has %d partitions",
-		value, count)
+	return 0, refusal.Errorf(refusal.Invalid, "invalid arg 'x-partition' with value '%v': the stream has %s",
+		value, words.Plural(count, "partition"))
 }
 
 // NoTimeout is an infinite consumer timeout. Adding the current time to it does not overflow.

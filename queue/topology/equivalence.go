@@ -8,6 +8,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/queue/options"
 	"github.com/balsa-broker/balsa/queue/refusal"
 )
@@ -70,8 +71,8 @@ func (s *Topology) checkPlainTopic(topic *meta.Topic, stream *meta.Queue) error 
 		}
 	}
 	if n := stream.Partitions(); stream.Arguments["x-partitions"] != nil && int(n) != len(topic.Partitions) {
-		return refusal.Errorf(refusal.Invalid, "stream '%s' in vhost '%s' asks for %d partitions, but topic %s has %d",
-			stream.Name, stream.VHost, n, topic.Name, len(topic.Partitions))
+		return refusal.Errorf(refusal.Invalid, "stream '%s' in vhost '%s' asks for %s, but topic %s has %d",
+			stream.Name, stream.VHost, words.Plural(n, "partition"), topic.Name, len(topic.Partitions))
 	}
 	return nil
 }

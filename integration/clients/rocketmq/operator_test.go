@@ -95,7 +95,7 @@ func TestOperatorsSeeGroupsAndConnections(t *testing.T) {
 	}, consumer.WithInstance("mailer-1"))
 
 	c.awaitOutput(t, "group describe mailers", "group mailers rocketmq, Stable assignor clustering .* 1 member",
-		"waiting for a retry: 1 dead letters: 2 ", "@mailer-1 .* mails$", "^mails 0 3 6 3 ", "lag in all: 3")
+		"waiting for a retry: 1 dead letters: 2 ", "@mailer-1 .* mails$", "^mails 0 3 6 3 ", "total lag: 3")
 	c.awaitOutput(t, "group list --type rocketmq --state stable", "^mailers rocketmq - Stable")
 	c.awaitOutput(t, "group list --topic mails", "^mailers rocketmq Stable 1 3")
 	c.awaitOutput(t, "top --interval 100ms", "LAG RETRYING DEAD", "^mailers 1 [0-9.]+ 3 1 2")
