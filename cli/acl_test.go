@@ -102,3 +102,15 @@ func TestACLsForQueuesExchangesAndVirtualHosts(t *testing.T) {
 	c.must("acl remove --queue mails --vhost shop", "mailer allow read topic shop.mails literal * removed")
 	c.must("acl remove web two-phase-commit", "web allow two-phase-commit transactional-id t literal * removed")
 }
+
+func TestACLsAreSelectedByPermission(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	for removed, kept := range map[string]string{"allow": "deny", "deny": "allow"} {
+		c.must("acl allow ann read --topic orders")
+		c.must("acl deny ann read --topic orders")
+		c.must("acl remove ann --"+removed, "ann "+removed)
+		c.must("acl list --"+kept, "ann "+kept)
+		c.must("acl list -o json --"+removed, "[]")
+	}
+}

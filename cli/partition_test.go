@@ -48,7 +48,7 @@ func TestPartitionRebuild(t *testing.T) {
 	} {
 		asked = ""
 		var stdout, stderr bytes.Buffer
-		line := "balsa partition rebuild " + c.line + " --http " + strings.TrimPrefix(s.URL, "http://")
+		line := "balsa partition rebuild --yes " + c.line + " --http " + strings.TrimPrefix(s.URL, "http://")
 		code := run(t.Context(), strings.Fields(line), strings.NewReader(""), &stdout, &stderr)
 		if code != c.code || asked != c.asked || !strings.Contains(stdout.String(), c.stdout) || !strings.Contains(stderr.String(), c.stderr) ||
 			(c.stdout == "") != (stdout.Len() == 0) || (c.stderr == "") != (stderr.Len() == 0) {

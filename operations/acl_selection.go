@@ -22,6 +22,7 @@ type ACLSelection struct {
 	VHost              *string             // of the queues and exchanges; without any, it selects the whole virtual host
 	Cluster            bool
 	Hosts              []string // empty means any host
+	Allow, Deny        bool     // filters select only rules with this permission; neither means both
 	Form               bool     // errors refer to the fields of the console's form instead of flags
 }
 
@@ -163,6 +164,12 @@ func (s ACLSelection) filters(about []meta.ACLResource) []ACLFilter {
 	every := kmsg.NewDeleteACLsRequestFilter()
 	every.ResourceType, every.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
 	every.Operation, every.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+	switch {
+	case s.Allow && !s.Deny:
+		every.PermissionType = kmsg.ACLPermissionTypeAllow
+	case s.Deny && !s.Allow:
+		every.PermissionType = kmsg.ACLPermissionTypeDeny
+	}
 	if s.User != nil {
 		every.Principal = new(principal(*s.User))
 	}

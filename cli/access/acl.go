@@ -59,6 +59,7 @@ func aclSelection(c *cli.Context) (s operations.ACLSelection, err error) {
 	s = operations.ACLSelection{
 		Producer: c.Bool("producer"), Consumer: c.Bool("consumer"), Hosts: c.StringSlice("host"),
 		Names: map[string][]string{}, Prefix: c.Bool("prefix"), Cluster: c.Bool("cluster"),
+		Allow: c.Bool("allow"), Deny: c.Bool("deny"),
 	}
 	for _, named := range operations.ACLNameKinds {
 		s.Names[named.Kind] = c.StringSlice(named.Kind)

@@ -16,6 +16,13 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
+// filterFlags returns the flags that select stored ACLs.
+func filterFlags() []cli.Flag {
+	return append(resourceFlags(),
+		&cli.BoolFlag{Name: "allow", Usage: "only ACLs that allow"},
+		&cli.BoolFlag{Name: "deny", Usage: "only ACLs that deny"})
+}
+
 func aclListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls", "describe"}, Usage: "list ACLs", ArgsUsage: "[USER]",
@@ -25,7 +32,7 @@ Examples:
   balsa acl list
   balsa acl list billing
   balsa acl list --topic orders -o json`,
-		Flags: base.ClientFlags(append(resourceFlags(), base.OutputFlag())...),
+		Flags: base.ClientFlags(append(filterFlags(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
 			s, err := aclSelection(c)
 			if err != nil {
@@ -56,10 +63,11 @@ prefix ACLs for it instead.
 Examples:
   balsa acl remove billing --dry-run  # all ACLs of a user
   balsa acl remove billing write --topic orders
+  balsa acl remove billing --deny
   balsa acl remove --topic orders`,
-		Flags: base.ClientFlags(append(append(resourceFlags(), roleFlags()...),
+		Flags: base.ClientFlags(append(append(filterFlags(), roleFlags()...),
 			&cli.StringSliceFlag{Name: "host", Usage: "only ACLs for this IP `ADDRESS`"}, base.DryRunFlag(),
-			base.OutputFlag())...),
+			base.YesFlag(), base.OutputFlag())...),
 		Action: aclRemove,
 	}
 }
@@ -71,6 +79,9 @@ func aclRemove(c *cli.Context) error {
 	}
 	filters, err := s.RemovalFilters()
 	if err != nil {
+		return err
+	}
+	if ok, err := confirmACLRemoval(c, filters); !ok {
 		return err
 	}
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
@@ -87,6 +98,27 @@ func aclRemove(c *cli.Context) error {
 		}
 		return showRules(c, rules, status)
 	})
+}
+
+func confirmACLRemoval(c *cli.Context, filters []operations.ACLFilter) (bool, error) {
+	if c.Bool("yes") || c.Bool("dry-run") {
+		return true, nil
+	}
+	var effects []string
+	err := base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		rules, err := operations.ListACLs(ctx, adm, filters)
+		for _, rule := range rules {
+			effects = append(effects, "this removes the ACL: "+rule.String())
+		}
+		if err != nil && base.ShouldPrompt(c) { // A user may be allowed to remove ACLs without listing them.
+			effects = []string{"this removes all matching ACLs, which cannot be listed: " + operations.ErrorText(err)}
+		}
+		return nil
+	})
+	if err != nil {
+		return false, err
+	}
+	return base.ConfirmEffects(c, effects...)
 }
 
 func aclExplainCommand() *cli.Command {

@@ -158,15 +158,24 @@ func printUser(c *cli.Context, name string, chosen []int8) error {
 	if err != nil {
 		return err
 	}
+	printed := struct {
+		User     string   `json:"user"`
+		Lines    []string `json:"lines"`
+		Password string   `json:"password,omitempty"` // set only if it was generated
+	}{User: name}
 	for _, m := range chosen {
-		if _, err := io.WriteString(c.App.Writer, base.UserLine(name, m, password)); err != nil {
-			return err
-		}
+		printed.Lines = append(printed.Lines, strings.TrimSuffix(base.UserLine(name, m, password), "\n"))
 	}
 	if c.Bool("generate") {
-		fmt.Fprintf(c.App.ErrWriter, "the password of %s is %s\n", name, password)
+		printed.Password = password
 	}
-	return nil
+	return base.ShowText(c, printed, func(w io.Writer) error {
+		_, err := fmt.Fprintln(w, strings.Join(printed.Lines, "\n"))
+		if err == nil && c.Bool("generate") {
+			fmt.Fprintf(c.App.ErrWriter, "the password of %s is %s\n", name, password)
+		}
+		return err
+	})
 }
 
 // newCredential generates a password or a secret, reads it from a file, or prompts for it twice. The argument what is

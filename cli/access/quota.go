@@ -149,7 +149,7 @@ func quotaRemoveCommand() *cli.Command {
 Examples:
   balsa quota remove --client billing
   balsa quota remove producer_byte_rate --client billing --dry-run`,
-		Flags: base.ClientFlags(append(quotaFlags(), base.DryRunFlag(), base.OutputFlag())...),
+		Flags: base.ClientFlags(append(quotaFlags(), base.YesFlag(), base.DryRunFlag(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
 			var ops []kadm.AlterClientQuotaOp
 			for _, key := range c.Args().Slice() {
@@ -193,6 +193,17 @@ func changeQuotas(c *cli.Context, ops []kadm.AlterClientQuotaOp) error {
 				return base.Errorf(base.ExitNotFound, "%s has no %s", operations.QuotaText(entity), o.Key)
 			}
 		}
+		if ops[0].Remove && !c.Bool("dry-run") {
+			var effects []string
+			for _, o := range ops {
+				effects = append(effects, "this removes the "+o.Key+" of "+operations.QuotaText(entity))
+			}
+			if ok, err := base.ConfirmEffects(c, effects...); !ok {
+				return err
+			}
+		}
+		ctx, cancel := base.WithTimeLimit(c, "timeout")
+		defer cancel()
 		if err := operations.AlterQuotas(ctx, adm.Client, entity, ops, c.Bool("dry-run")); err != nil {
 			return err
 		}

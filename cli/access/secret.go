@@ -34,7 +34,7 @@ Examples:
 			&cli.StringFlag{Name: "secret-file", Usage: "`FILE` with the secret; - is standard input"},
 			&cli.BoolFlag{Name: "generate", Usage: "generate a secret and print it"},
 			&cli.BoolFlag{Name: "remove", Usage: "remove the secret"},
-			localFlag(), dataDirFlag(), base.OutputFlag()),
+			localFlag(), dataDirFlag(), base.YesFlag(), base.DryRunFlag(), base.OutputFlag()),
 		Action: userSecret,
 	}
 }
@@ -48,6 +48,15 @@ func userSecret(c *cli.Context) error {
 	}
 	if given > 1 {
 		return base.Usagef("use only one of --generate, --remove and --secret-file")
+	}
+	if c.Bool("remove") || c.Bool("dry-run") {
+		effect := "this sets the secret of user " + name
+		if c.Bool("remove") {
+			effect = "this removes the secret of user " + name + ", which locks out its RocketMQ clients"
+		}
+		if ok, err := base.PreviewOrConfirm(c, effect); !ok {
+			return err
+		}
 	}
 	secret, row := "", SecretRow{User: name, Status: "removed"}
 	if !c.Bool("remove") {

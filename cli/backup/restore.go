@@ -40,7 +40,7 @@ Examples:
 			&cli.StringFlag{Name: "as", Usage: "give the topic or queue another `NAME`"},
 			&cli.BoolFlag{Name: "allow-partial", Usage: "accept a partial backup; the partitions that it lacks are empty"},
 			&cli.BoolFlag{Name: "cancel", Usage: "end the running restore of a topic or queue, and delete what it has created"},
-			base.DryRunFlag(), waitFlag(), timeoutFlag(), base.OutputFlag(),
+			base.YesFlag(), base.DryRunFlag(), waitFlag(), timeoutFlag(), base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error {
 			if c.Bool("cancel") {
@@ -147,8 +147,11 @@ func restoreText(r *api.Restore) string {
 }
 
 func cancelRestore(c *cli.Context) error {
-	if c.Args().Present() || c.Bool("dry-run") || slices.ContainsFunc(selectors, c.IsSet) {
-		return base.Usagef("--cancel ends the running restore, and cannot be combined with --dry-run or a selection")
+	if c.Args().Present() || slices.ContainsFunc(selectors, c.IsSet) {
+		return base.Usagef("--cancel ends the running restore, and cannot be combined with a selection")
+	}
+	if ok, err := base.PreviewOrConfirm(c, "this ends any running restore, and deletes what it has created"); !ok {
+		return err
 	}
 	r, err := base.CallAPI(c, func(client api.Client) (*api.Restore, error) { return client.CancelRestore(c.Context) })
 	if err != nil {

@@ -42,6 +42,7 @@ func loadFlags(own ...cli.Flag) []cli.Flag {
 	return benchFlags(append(own,
 		&cli.BoolFlag{Name: "create", Usage: "create the topic if it does not exist"},
 		&cli.BoolFlag{Name: "delete", Usage: "delete the topic at the end"},
+		base.YesFlag(), base.DryRunFlag(),
 		&cli.IntFlag{Name: "partitions", Aliases: []string{"p"}, Value: 16, Usage: "`N` partitions, with --create"},
 		&cli.IntFlag{
 			Name: "replication-factor", Aliases: []string{"r"}, Value: -1, DefaultText: "set by the broker",
@@ -138,6 +139,32 @@ func (r *benchReport) print(c *cli.Context) error {
 		return nil
 	}
 	return base.PrintTable(c.App.Writer, []string{"LATENCY ms", "MEAN", "P50", "P90", "P99", "P99.9", "MAX"}, rows)
+}
+
+// confirmed wraps a benchmark that changes the topic or queues in the flag named target. It asks before the benchmark
+// deletes data, unless the target is the default, which only benchmarks use.
+func confirmed(target string, run cli.ActionFunc) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		name := c.String("topic")
+		if target == "queue" {
+			name = base.ShortList(c.StringSlice("queue"))
+		}
+		effect, deletes := "writes test data to", true
+		switch {
+		case c.Bool("delete"):
+			effect = "ends by deleting"
+		case c.Command.Name == "deliver":
+			effect = "removes messages from"
+		default:
+			deletes = false
+		}
+		if c.Bool("dry-run") || (deletes && c.IsSet(target)) {
+			if ok, err := base.PreviewOrConfirm(c, "the benchmark "+effect+" "+target+" "+name); !ok {
+				return err
+			}
+		}
+		return run(c)
+	}
 }
 
 // benchSetup checks the common flags and creates the topic if --create is given. The returned function deletes the

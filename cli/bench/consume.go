@@ -146,7 +146,7 @@ Examples:
 			&cli.DurationFlag{Name: "linger", Usage: "how long a batch waits for more records"},
 			&cli.BoolFlag{Name: "bins", Usage: "include the full histogram in the JSON output"},
 		),
-		Action: benchLatency,
+		Action: confirmed("topic", benchLatency),
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/amqp/client"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/histogram"
+	"github.com/balsa-broker/balsa/internal/words"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
 
@@ -40,7 +41,7 @@ Examples:
 				Name: "prefetch", Value: 10_000, Usage: "allow `N` unacknowledged messages per client, at most 65535",
 			},
 		),
-		Action: benchDeliver,
+		Action: confirmed("queue", benchDeliver),
 	}
 }
 
@@ -167,7 +168,8 @@ func (d *deliverTotal) setLimit(c *cli.Context, cl *client.Client, queues []stri
 	switch {
 	case c.Float64("rate") > 0 && ready > 0:
 		return base.Errorf(base.ExitFailed,
-			"%s: %d messages are already ready, but --rate needs empty queues; use balsa queue purge", names, ready)
+			"%s: found %s, but --rate needs empty queues; use balsa queue purge", names,
+			words.Plural(ready, "message"))
 	case d.limit > 0:
 	case c.IsSet("duration"):
 		d.limit = 1 << 62

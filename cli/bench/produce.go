@@ -31,7 +31,7 @@ Examples:
 			&cli.IntFlag{Name: "window", Value: 100_000, Usage: "unacknowledged records per client"},
 			&cli.BoolFlag{Name: "bins", Usage: "include the full histogram in the JSON output"},
 		),
-		Action: benchProduce,
+		Action: confirmed("topic", benchProduce),
 	}
 }
 

@@ -33,7 +33,7 @@ func queueBenchFlags(own ...cli.Flag) []cli.Flag {
 			Usage: "queue `TYPE`: classic or quorum (equivalent in Balsa), or a type of another server",
 		},
 		&cli.BoolFlag{Name: "delete", Usage: "delete the queues at the end"},
-		base.VHostFlag(), base.OutputFlag(),
+		base.YesFlag(), base.DryRunFlag(), base.VHostFlag(), base.OutputFlag(),
 	}, own...)...)
 }
 
@@ -54,7 +54,7 @@ Examples:
 			&cli.Float64Flag{Name: "rate", Usage: "`N` messages per second in total"},
 			&cli.IntFlag{Name: "window", Value: 10_000, Usage: "unconfirmed messages per client"},
 		),
-		Action: benchPublish,
+		Action: confirmed("queue", benchPublish),
 	}
 }
 

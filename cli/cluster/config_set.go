@@ -25,7 +25,7 @@ Examples:
   balsa config set log.retention.ms=86400000
   balsa config set retention.ms=7d retention.bytes=10GB --topic orders --dry-run
   balsa config set consumer.session.timeout.ms=60000 --group billing`,
-		Flags: base.ClientFlags(append(targetFlags(), base.DryRunFlag(), base.OutputFlag())...),
+		Flags: base.ClientFlags(append(targetFlags(), base.YesFlag(), base.DryRunFlag(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
 			targets, err := targetsOf(c)
 			if err != nil {
@@ -59,7 +59,7 @@ that value in the column OTHERWISE.
 Examples:
   balsa config unset log.retention.ms
   balsa config unset retention.ms --topic orders --dry-run`,
-		Flags: base.ClientFlags(append(targetFlags(), base.DryRunFlag(), base.OutputFlag())...),
+		Flags: base.ClientFlags(append(targetFlags(), base.YesFlag(), base.DryRunFlag(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
 			targets, err := targetsOf(c)
 			if err != nil {
@@ -108,6 +108,9 @@ func changeSettings(c *cli.Context, changes []operations.SettingChange) error {
 	}
 	if len(targets) == 0 {
 		targets = []operations.ConfigTarget{{Kind: kmsg.ConfigResourceTypeBroker}}
+	}
+	if ok, err := base.ConfirmSettings(c, targets, changes); !ok {
+		return err
 	}
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		// Ignore the error: the settings of a broker that is down cannot be read, but they can still be changed.

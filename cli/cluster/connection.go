@@ -198,6 +198,14 @@ func closeConnections(c *cli.Context, s connections, names []string) error {
 		if ok, err := base.ConfirmOn(c, c.App.ErrWriter, fmt.Sprintf("Close %s?", words.Plural(len(all), "connection"))); !ok {
 			return err
 		}
+	} else if len(all) > 0 && !c.Bool("dry-run") {
+		var effects []string
+		for _, connection := range all {
+			effects = append(effects, "this closes the connection of "+connection.User+" from "+connection.Peer)
+		}
+		if ok, err := base.ConfirmEffects(c, effects...); !ok {
+			return err
+		}
 	}
 	type result struct {
 		api.Connection

@@ -105,6 +105,9 @@ func debugBundle(c *cli.Context) error {
 	if timeout <= 0 || timeout > maxBundleTimeout {
 		return base.Usagef("--timeout must be between 0 and %v", maxBundleTimeout)
 	}
+	if base.JSONOutput(c) {
+		return base.Usagef("--output names the archive, not a format; for a file named json, write ./json")
+	}
 	sources, done, err := bundleSources(c)
 	if err != nil {
 		return err

@@ -141,7 +141,7 @@ Examples:
   balsa feature upgrade --dry-run
   balsa feature upgrade
   balsa feature upgrade balsa.version`,
-		Flags:  base.ClientFlags(base.DryRunFlag(), base.OutputFlag()),
+		Flags:  base.ClientFlags(base.YesFlag(), base.DryRunFlag(), base.OutputFlag()),
 		Action: featureUpgrade,
 	}
 }
@@ -158,7 +158,22 @@ func featureUpgrade(c *cli.Context) error {
 			return err
 		}
 		if len(updates) > 0 {
-			if err := updateFeatures(ctx, adm, updates, c.Bool("dry-run")); err != nil {
+			if err := updateFeatures(ctx, adm, updates, true); err != nil {
+				return err
+			}
+		}
+		if len(updates) > 0 && !c.Bool("dry-run") {
+			var effects []string
+			for _, u := range updates {
+				effects = append(effects, fmt.Sprintf("raising %s to %d prevents a downgrade to versions without that level",
+					u.Feature, u.MaxVersionLevel))
+			}
+			if ok, err := base.ConfirmEffects(c, effects...); !ok {
+				return err
+			}
+			ctx, cancel := base.WithTimeLimit(c, "timeout")
+			defer cancel()
+			if err := updateFeatures(ctx, adm, updates, false); err != nil {
 				return err
 			}
 		}

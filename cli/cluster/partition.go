@@ -65,7 +65,7 @@ Examples:
 				Flags: base.APIFlags(
 					&cli.IntFlag{Name: "node", Value: -1, Usage: "`BROKER` with the replica (required)"},
 					&cli.BoolFlag{Name: "dry-run", Usage: "show what would be done, without doing it"},
-					base.OutputFlag(),
+					base.YesFlag(), base.OutputFlag(),
 				),
 				Action: rebuildReplica,
 			},
@@ -105,9 +105,16 @@ func rebuildReplica(c *cli.Context) error {
 		return base.Usagef("--node BROKER is missing; it selects the replica to rebuild")
 	}
 	b, err := base.CallAPI(c, func(client api.Client) (*api.Rebuild, error) {
+		if !c.Bool("dry-run") {
+			effect := fmt.Sprintf("this deletes the replica of %s:%d on broker %d, and copies it again",
+				topic, partition, nodeFlag(c))
+			if ok, err := base.ConfirmEffects(c, effect); !ok {
+				return nil, err
+			}
+		}
 		return client.RebuildReplica(c.Context, topic, partition, nodeFlag(c), !c.Bool("dry-run"))
 	})
-	if err != nil {
+	if err != nil || b == nil {
 		return err
 	}
 	if base.JSONOutput(c) {

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
@@ -175,6 +176,7 @@ Examples:
 		Flags: managementFlags(
 			&cli.StringFlag{Name: "message-id", Usage: "all delayed messages with this `ID`"},
 			&cli.IntFlag{Name: "partition", Usage: "`PARTITION` of the offset, if the queue has several"},
+			base.YesFlag(), base.DryRunFlag(),
 			base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error {
@@ -192,6 +194,11 @@ Examples:
 				}
 				query.Set("offset", args[1])
 				query.Set("partition", strconv.Itoa(c.Int("partition")))
+			}
+			effect := fmt.Sprintf("this deletes the delayed message %s from %s, if it exists",
+				cmp.Or(id, "at offset "+query.Get("offset")), args[0])
+			if ok, err := base.PreviewOrConfirm(c, effect); !ok {
+				return err
 			}
 			cancelled, err := base.CallAPI(c, func(client api.Client) (int64, error) {
 				return client.CancelDelayed(c.Context, c.String("vhost"), args[0], query)
@@ -217,7 +224,9 @@ func queueCommitCommand() *cli.Command {
 }
 
 func queueRollbackCommand() *cli.Command {
-	return decisionCommand(message.Rollback, "roll back transactions, which drops their half messages")
+	command := decisionCommand(message.Rollback, "roll back transactions, which drops their half messages")
+	command.Flags = append(command.Flags, base.YesFlag(), base.DryRunFlag())
+	return command
 }
 
 // decisionCommand returns the command queue commit or queue rollback. It publishes that decision to a queue of half
@@ -234,6 +243,12 @@ Examples:
 		Flags: base.ClientFlags(base.VHostFlag(), base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			args := c.Args().Slice()
+			if decision == message.Rollback {
+				effect := "this drops any half messages of " + base.ShortList(args[1:]) + " from " + args[0]
+				if ok, err := base.PreviewOrConfirm(c, effect); !ok {
+					return err
+				}
+			}
 			if err := publishDecisions(c, args[0], args[1:], decision); err != nil {
 				return base.AMQPError(err)
 			}

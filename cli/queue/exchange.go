@@ -194,7 +194,7 @@ shows them.
 
 Examples:
   balsa exchange unbind orders eu-orders --key 'eu.#'`,
-		Flags: bindFlags(),
+		Flags: append(bindFlags(), base.YesFlag(), base.DryRunFlag()),
 		Action: func(c *cli.Context) error {
 			args := c.Args().Slice()
 			wanted, err := bindingOf(c)
@@ -208,6 +208,10 @@ Examples:
 			for _, b := range all {
 				if b.Key != wanted.Key || argumentsText(b.Arguments) != argumentsText(wanted.Arguments) {
 					continue
+				}
+				effect := fmt.Sprintf("this unbinds %s from %s for the key %q", args[1], args[0], b.Key)
+				if ok, err := base.PreviewOrConfirm(c, effect); !ok {
+					return err
 				}
 				wanted.ID = b.ID
 				err := base.WithAPI(c, func(client api.Client) error {

@@ -101,7 +101,7 @@ Examples:
 			&cli.StringFlag{Name: "apply-to", Value: "all", Usage: "the `KIND` of object: queues, classic_queues, quorum_queues, streams, exchanges or all"},
 			&cli.IntFlag{Name: "priority", Usage: "priority `N` among the policies that match a name"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "check the policy and show the queues that it would apply to"},
-			base.OutputFlag(),
+			base.YesFlag(), base.OutputFlag(),
 		),
 		Action: policySet,
 	}
@@ -121,6 +121,9 @@ func policySet(c *cli.Context) error {
 	}
 	var err error
 	if p.Definition, err = policyDefinition(args[1:]); err != nil {
+		return err
+	}
+	if ok, err := base.ConfirmEffects(c, policyLosses(c, p)...); !ok {
 		return err
 	}
 	result := struct {
@@ -148,6 +151,23 @@ func policySet(c *cli.Context) error {
 		_, err := fmt.Fprintln(w, base.OneLine(line))
 		return err
 	})
+}
+
+// policyLosses describes the limits of a policy that can delete messages from existing queues.
+func policyLosses(c *cli.Context, p api.Policy) []string {
+	limits := slices.DeleteFunc([]string{"expires", "max-age", "max-length", "max-length-bytes", "message-ttl"},
+		func(key string) bool { return p.Definition[key] == nil })
+	if len(limits) == 0 {
+		return nil
+	}
+	queues, err := previewPolicy(c, p)
+	if err != nil && base.ShouldPrompt(c) && operations.CheckPolicy(p) == nil {
+		queues = []string{"the matching queues"}
+	}
+	if len(queues) == 0 {
+		return nil
+	}
+	return []string{strings.Join(limits, " and ") + " can delete messages from " + base.ShortList(queues)}
 }
 
 // policyDefinition parses ARGUMENT=VALUE pairs, or one JSON object. A value that is not valid JSON becomes a string.

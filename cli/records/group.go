@@ -144,7 +144,7 @@ rejoins the group.
 Examples:
   balsa group remove-member billing billing-3 --dry-run
   balsa group remove-member billing billing-3`,
-		Flags:  base.ClientFlags(base.DryRunFlag(), base.OutputFlag()),
+		Flags:  base.ClientFlags(base.YesFlag(), base.DryRunFlag(), base.OutputFlag()),
 		Action: groupRemoveMember,
 	}
 }
@@ -174,6 +174,13 @@ func groupRemoveMember(c *cli.Context) error {
 			}
 			members = append(members, s.Members[i])
 		}
+		if !c.Bool("dry-run") {
+			if ok, err := base.ConfirmEffects(c, "this removes "+base.ShortList(names)+" from group "+group); !ok {
+				return err
+			}
+		}
+		ctx, cancel := base.WithTimeLimit(c, "timeout")
+		defer cancel()
 		rows, table, failures := []row{}, [][]string(nil), []error(nil)
 		for _, m := range members {
 			status := "would be removed"

@@ -153,6 +153,7 @@ Examples:
 			&cli.Int64Flag{
 				Name: "producer", Value: -1, DefaultText: "none", Usage: "producer `ID` of the hanging transaction",
 			},
+			base.YesFlag(), base.DryRunFlag(),
 			base.OutputFlag(),
 		),
 		Action: txnAbort,
@@ -166,24 +167,29 @@ func txnAbort(c *cli.Context) error {
 	if byID == inPartition || (!byID && (!c.IsSet("partition") || c.Int64("producer") < 0)) {
 		return base.Usagef("txn abort needs a TRANSACTIONAL-ID, or --partition and --producer")
 	}
+	txn, ok, err := confirmAbort(c)
+	if !ok {
+		return err
+	}
 	result := struct {
 		ID        string `json:"transactional_id,omitempty"`
 		Partition string `json:"partition,omitempty"`
 		Producer  int64  `json:"producer_id"`
 		Status    string `json:"status"`
 	}{Status: "aborted"}
-	err := base.WithAdmin(c, func(ctx context.Context, adm operations.Client) (err error) {
+	err = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) (err error) {
 		if byID {
+			if base.ShouldPrompt(c) { // The transaction may have ended during the question.
+				if txn, err = findTransaction(ctx, adm, args[0]); err != nil {
+					return err
+				}
+			}
 			result.ID = args[0]
-			result.Producer, result.Status, err = abortByID(ctx, adm, args[0])
+			result.Producer, result.Status, err = abortByID(ctx, adm, txn)
 			return err
 		}
-		topic, part, err := operations.TopicPartition(c.String("partition"))
-		if err != nil || part < 0 {
-			return base.Usagef("--partition must be TOPIC:PARTITION, not %q", c.String("partition"))
-		}
 		result.Partition, result.Producer = c.String("partition"), c.Int64("producer")
-		return abortHanging(ctx, adm, topic, part, c.Int64("producer"))
+		return abortHanging(ctx, adm, result.Partition, result.Producer)
 	})
 	if err != nil {
 		return err
@@ -198,17 +204,60 @@ func txnAbort(c *cli.Context) error {
 	})
 }
 
-// abortByID asks the coordinator for a new epoch of a transactional id. That aborts an open transaction and fences its
-// producer.
-func abortByID(ctx context.Context, adm operations.Client, id string) (producer int64, status string, err error) {
+// confirmAbort checks that the transaction exists, and then shows a preview or asks.
+func confirmAbort(c *cli.Context) (txn kadm.DescribedTransaction, ok bool, err error) {
+	id, producer := c.Args().First(), c.Int64("producer")
+	effect := "this aborts any open transaction of " + id + ", and fences its producer"
+	err = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) (err error) {
+		if id != "" {
+			txn, err = findTransaction(ctx, adm, id)
+			return err
+		}
+		effect = fmt.Sprintf("this aborts the transaction of producer %d in %s", producer, c.String("partition"))
+		_, err = findOpenProducer(ctx, adm, c.String("partition"), producer)
+		return err
+	})
+	if err == nil {
+		ok, err = base.PreviewOrConfirm(c, effect)
+	}
+	return txn, ok, err
+}
+
+func findTransaction(ctx context.Context, adm operations.Client, id string) (t kadm.DescribedTransaction, err error) {
 	described, err := adm.DescribeTransactions(ctx, id)
 	if err != nil && len(described) == 0 {
-		return 0, "", err
+		return t, err
 	}
 	t, ok := described[id]
 	if !ok || t.Err != nil {
-		return 0, "", txnError(id, t.Err)
+		return t, txnError(id, t.Err)
 	}
+	return t, nil
+}
+
+// findOpenProducer returns a producer that has an open transaction in the partition with the name TOPIC:PARTITION.
+func findOpenProducer(ctx context.Context, adm operations.Client, name string, id int64,
+) (p kadm.DescribedProducer, err error) {
+	topic, part, err := operations.TopicPartition(name)
+	if err != nil || part < 0 {
+		return p, base.Usagef("--partition must be TOPIC:PARTITION, not %q", name)
+	}
+	open, err := openTransactions(ctx, adm, kadm.TopicsSet{topic: {part: {}}})
+	if err != nil {
+		return p, err
+	}
+	i := slices.IndexFunc(open, func(d kadm.DescribedProducer) bool { return d.ProducerID == id })
+	if i < 0 {
+		return p, base.Errorf(base.ExitNotFound, "producer %d has no open transaction in %s", id, name)
+	}
+	return open[i], nil
+}
+
+// abortByID asks the coordinator for a new epoch of a transactional id. That aborts an open transaction and fences its
+// producer.
+func abortByID(ctx context.Context, adm operations.Client, t kadm.DescribedTransaction,
+) (producer int64, status string, err error) {
+	id := t.TxnID
 	switch {
 	case t.State == "PrepareCommit": // the commit is decided, and its markers are being written
 		status = "committed"
@@ -246,23 +295,19 @@ func abortByID(ctx context.Context, adm operations.Client, id string) (producer 
 
 // abortHanging writes an abort marker to one partition. The marker uses the producer epoch and coordinator epoch that
 // the partition has recorded for the producer.
-func abortHanging(ctx context.Context, adm operations.Client, topic string, part int32, producer int64) error {
-	name := fmt.Sprintf("%s:%d", topic, part)
-	p, err := openTransactions(ctx, adm, kadm.TopicsSet{topic: {part: {}}})
+func abortHanging(ctx context.Context, adm operations.Client, name string, producer int64) error {
+	p, err := findOpenProducer(ctx, adm, name, producer)
 	if err != nil {
 		return err
 	}
-	i := slices.IndexFunc(p, func(d kadm.DescribedProducer) bool { return d.ProducerID == producer })
-	if i < 0 {
-		return base.Errorf(base.ExitNotFound, "producer %d has no open transaction in %s", producer, name)
-	}
 	answers, err := adm.WriteTxnMarkers(ctx, kadm.TxnMarkers{
-		ProducerID: producer, ProducerEpoch: p[i].ProducerEpoch, CoordinatorEpoch: max(p[i].CoordinatorEpoch, 0), Topics: kadm.TopicsSet{topic: {part: {}}},
+		ProducerID: producer, ProducerEpoch: p.ProducerEpoch, CoordinatorEpoch: max(p.CoordinatorEpoch, 0),
+		Topics: kadm.TopicsSet{p.Topic: {p.Partition: {}}},
 	})
 	if err != nil {
 		return err
 	}
-	if a := answers[producer].Topics[topic].Partitions[part]; a.Err != nil {
+	if a := answers[producer].Topics[p.Topic].Partitions[p.Partition]; a.Err != nil {
 		return operations.BrokerError(name, a.Err, "")
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 const (
 	topicsPerRequest     = 500
 	partitionsPerRequest = 10_000
+	bytesPerRequest      = 256 << 10
 )
 
 // inRequests calls send with at most size topics at a time, and merges the responses. If a request fails, it

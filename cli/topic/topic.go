@@ -23,7 +23,10 @@ import (
 func Command() *cli.Command {
 	return &cli.Command{
 		Name: "topic", Usage: "create, list, describe, alter, empty and delete topics",
-		Subcommands: []*cli.Command{topicCreateCommand(), topicListCommand(), topicDescribeCommand(), topicAlterCommand(), topicEmptyCommand(), topicTrimCommand(), topicDeleteCommand()},
+		Subcommands: []*cli.Command{
+			topicCreateCommand(), topicListCommand(), topicDescribeCommand(), topicAlterCommand(),
+			topicApplyCommand(), topicExportCommand(), topicEmptyCommand(), topicTrimCommand(), topicDeleteCommand(),
+		},
 	}
 }
 
@@ -146,11 +149,22 @@ func printStatuses(c *cli.Context, all []topicStatus) error {
 func topicID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
 
 // selectTopics returns the topics that the arguments name. If the arguments include a pattern, it asks for
-// confirmation of the described changes, except in a dry run. It returns no topics if the user declines.
-func selectTopics(c *cli.Context, args []string, changes string) (topics []string, err error) {
+// confirmation of the described changes, except in a dry run. For names, it asks only if records can be deleted. It
+// returns no topics if the user declines.
+func selectTopics(c *cli.Context, args []string, changes []kadm.AlterConfig) (topics []string, err error) {
 	names, err := base.NewTopicSelector(args, c.Bool("regex"))
-	if err != nil || !names.HasPatterns() {
-		return args, err
+	if err != nil {
+		return nil, err
+	}
+	if !names.HasPatterns() {
+		var settings []operations.SettingChange
+		for _, change := range changes {
+			settings = append(settings, operations.SettingChange{Name: change.Name, Value: change.Value})
+		}
+		if ok, err := base.ConfirmSettings(c, configTargets(args...), settings); !ok {
+			return nil, err
+		}
+		return args, nil
 	}
 	err = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		topics, err = names.Resolve(ctx, adm.Kafka)
@@ -160,7 +174,7 @@ func selectTopics(c *cli.Context, args []string, changes string) (topics []strin
 		return topics, err
 	}
 	ok, err := base.RequireConsent(c,
-		"this sets "+base.OneLine(changes)+"; "+selectedTopicsText(topics, "would be altered"))
+		"this sets "+base.OneLine(requestedText(c, changes))+"; "+selectedTopicsText(topics, "would be altered"))
 	if !ok {
 		return nil, err
 	}
@@ -211,7 +225,7 @@ func topicAlter(c *cli.Context) error {
 	if len(changes) == 0 && !c.IsSet("partitions") {
 		return base.Usagef("topic alter: nothing to change; give --config, --delete-config or --partitions")
 	}
-	if topics, err = selectTopics(c, topics, requestedText(c, changes)); err != nil || len(topics) == 0 {
+	if topics, err = selectTopics(c, topics, changes); err != nil || len(topics) == 0 {
 		return err
 	}
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {

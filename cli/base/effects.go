@@ -1,0 +1,67 @@
+package base
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/operations"
+)
+
+// ConfirmEffects reports whether a command with the given destructive effects may continue. It asks at a terminal, and
+// warns in a script or a dry run. The answer can take longer than --timeout, so later requests need a new context.
+func ConfirmEffects(c *cli.Context, effects ...string) (bool, error) {
+	if ShouldPrompt(c) {
+		return ConfirmRemoval(c, effects)
+	}
+	if !c.Bool("yes") || c.Bool("dry-run") {
+		for _, effect := range effects {
+			fmt.Fprintln(c.App.ErrWriter, "balsa: warning: "+OneLine(effect))
+		}
+	}
+	return true, nil
+}
+
+// PreviewOrConfirm is ConfirmEffects for a request that brokers cannot validate without executing it. In a dry run, it
+// prints the effect and returns false.
+func PreviewOrConfirm(c *cli.Context, effect string) (bool, error) {
+	if !c.Bool("dry-run") {
+		return ConfirmEffects(c, effect)
+	}
+	return false, ShowText(c, map[string]any{"dry_run": true, "effect": effect}, func(w io.Writer) error {
+		_, err := fmt.Fprintf(w, "without --dry-run, %s\nnothing was changed\n", OneLine(effect))
+		return err
+	})
+}
+
+// ConfirmSettings is ConfirmEffects for those changes of settings that can delete records.
+func ConfirmSettings(c *cli.Context, targets []operations.ConfigTarget, changes []operations.SettingChange,
+) (bool, error) {
+	if !slices.ContainsFunc(changes, operations.AffectsRetention) {
+		return true, nil
+	}
+	var effects []string
+	err := WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		// A user may be allowed to change settings without reading them. Their values are then unknown.
+		described, err := operations.DescribeConfigs(ctx, adm, targets)
+		known := map[operations.ConfigTarget]operations.Described{}
+		for _, d := range described {
+			known[d.ConfigTarget] = d
+		}
+		onlyMissing := operations.NotFound(err) && !operations.Refused(err)
+		for _, target := range targets {
+			if d, ok := known[target]; ok || !onlyMissing {
+				d.ConfigTarget = target
+				effects = append(effects, d.RecordLosses(changes)...)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return false, err
+	}
+	return ConfirmEffects(c, effects...)
+}
