@@ -128,6 +128,7 @@ var spellings = []spelling{
 
 	{on: "topic create", theirs: "replicas", value: anyValue, ours: "--replication-factor=$0"},
 	{on: "topic create", theirs: "topic-config", value: anyValue, ours: "--config=$0"},
+	{on: "topic alter", theirs: "r replication-factor", hint: "use balsa partition reassign --replication-factor"},
 	{on: "topic alter", theirs: "set", value: anyValue, ours: "--config=$0"},
 	{
 		on: "topic describe", theirs: "under-replicated-partitions unavailable-partitions under-min-isr-partitions",

@@ -294,7 +294,7 @@ func TestLoad(t *testing.T) {
 	got, err := Load([]byte("# comment\nnum.partitions: 6\nbalsa.join: [a:9193, b:9193]\nbroker.rack:\nlog.dirs: /data\n"),
 		[]string{
 			"BALSA_NUM_PARTITIONS=7", "BALSA_BOOTSTRAP_EXPECT=3", "BALSA_SERVICE_HOST=10.0.0.1", "BALSA_PORT_9092_TCP_ADDR=10.0.0.1",
-			"BALSA_BROKERS=x", "BALSA_CLIENT_CONFIG=x", "BALSA_SECURE=x", "HOME=/root",
+			"BALSA_BROKERS=x", "BALSA_CLIENT_CONFIG=x", "BALSA_SECURE=x", "BALSA_PROFILE=x", "HOME=/root",
 		},
 		[]string{"log.dirs=/other=data"})
 	if err != nil {

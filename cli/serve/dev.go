@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"strings"
 
@@ -144,9 +145,15 @@ func printDevReady(w io.Writer, all []server.Options, dir, secured string) {
 		return
 	}
 	program := base.ProgramName()
+	// The suggested commands must not reach the cluster of a profile.
+	if os.Getenv("BALSA_PROFILE") != "" {
+		fmt.Fprint(w, "\n  unset BALSA_PROFILE")
+	}
+	usual, err := base.Target{}.Resolve()
+	elsewhere := err != nil || usual.Profile != "" || len(usual.Brokers) > 0
 	if secured != "" {
 		fmt.Fprintf(w, "\n  export BALSA_CLIENT_CONFIG=%s", filepath.Join(secured, ClientProperties))
-	} else if kafka[0] != base.DefaultBrokers {
+	} else if elsewhere || kafka[0] != base.DefaultBrokers {
 		fmt.Fprintf(w, "\n  export BALSA_BROKERS=%s", words.Shell(strings.Join(kafka, ",")))
 	}
 	fmt.Fprintf(w, "\n  %s cluster status\n", program)
