@@ -44,7 +44,11 @@ func TestProfilesSelectOneCluster(t *testing.T) {
 	c.fails("topic list --profile prod --user bob", base.ExitUsage, "the password of bob is missing")
 	prod.must("topic list --user ann -X security.protocol=SASL_PLAINTEXT -Xsasl.mechanism=PLAIN -Xsasl.password=secret")
 
+	before := base.ReachedByDefault(base.DefaultBrokers)
 	c.must("profile use prod")
+	if !before || base.ReachedByDefault(base.DefaultBrokers) {
+		t.Error("the commands that a starting broker suggests need --brokers exactly if there is a default profile")
+	}
 	c.must("profile list", "prod (default)")
 	c.must("topic list", "in-prod")
 	c.must("--profile test topic list", "in-test")

@@ -133,6 +133,15 @@ func NamesBrokers(c *cli.Context) bool {
 	return len(t.Brokers) > 0 || t.Profile != ""
 }
 
+// ReachedByDefault reports whether a command without connection flags certainly connects to an address.
+func ReachedByDefault(address string) bool {
+	if address != DefaultBrokers {
+		return false
+	}
+	t, err := Target{}.Resolve()
+	return err == nil && t.Profile == "" && t.Config == "" && len(t.Brokers) == 0
+}
+
 // announce reports a choice of cluster that the command line does not show.
 func (t Target) announce(c *cli.Context) {
 	switch {

@@ -149,11 +149,9 @@ func printDevReady(w io.Writer, all []server.Options, dir, secured string) {
 	if os.Getenv("BALSA_PROFILE") != "" {
 		fmt.Fprint(w, "\n  unset BALSA_PROFILE")
 	}
-	usual, err := base.Target{}.Resolve()
-	elsewhere := err != nil || usual.Profile != "" || len(usual.Brokers) > 0
 	if secured != "" {
 		fmt.Fprintf(w, "\n  export BALSA_CLIENT_CONFIG=%s", filepath.Join(secured, ClientProperties))
-	} else if elsewhere || kafka[0] != base.DefaultBrokers {
+	} else if !base.ReachedByDefault(kafka[0]) {
 		fmt.Fprintf(w, "\n  export BALSA_BROKERS=%s", words.Shell(strings.Join(kafka, ",")))
 	}
 	fmt.Fprintf(w, "\n  %s cluster status\n", program)

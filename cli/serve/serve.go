@@ -172,16 +172,16 @@ func clientAddress(b *config.Broker) string {
 // terminal. The argument `secured` is the directory given with --secure.
 func printReady(w io.Writer, b *config.Broker, httpAddress, secured string) {
 	first := clientAddress(b)
+	fmt.Fprintf(w, "%s is ready: broker %d at %s, data in %s%s\n", nameAndVersion(), b.NodeID(), first, b.DataDir(), consoleText(b, httpAddress))
+	if !base.IsTerminal(w) {
+		return
+	}
 	brokers := ""
-	if first != base.DefaultBrokers {
+	if !base.ReachedByDefault(first) {
 		brokers = " --brokers " + words.Shell(first)
 	}
 	if secured != "" {
 		brokers += " --client-config " + words.Shell(filepath.Join(secured, ClientProperties))
-	}
-	fmt.Fprintf(w, "%s is ready: broker %d at %s, data in %s%s\n", nameAndVersion(), b.NodeID(), first, b.DataDir(), consoleText(b, httpAddress))
-	if !base.IsTerminal(w) {
-		return
 	}
 	program := base.ProgramName()
 	fmt.Fprintf(w, "\n  %s topic create greetings%s\n", program, brokers)
