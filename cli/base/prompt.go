@@ -41,13 +41,8 @@ func PreviewFlag(consent string) cli.Flag {
 	}
 }
 
-// Confirm asks a yes-or-no question on standard output. If the input ends without an answer, as in a script, it returns
-// an error that mentions --yes.
-func Confirm(c *cli.Context, question string) (bool, error) {
-	return ConfirmOn(c, c.App.Writer, question)
-}
-
-// ConfirmOn is like Confirm but prints the question on w, for commands whose output may be redirected.
+// ConfirmOn asks a yes-or-no question on w. If the input ends without an answer, as in a script, it returns an error
+// that mentions --yes.
 func ConfirmOn(c *cli.Context, w io.Writer, question string) (bool, error) {
 	if name := ProfileName(c); name != "" {
 		question = "Profile " + name + ": " + question

@@ -145,7 +145,7 @@ Examples:
 			if n := c.Int("max-moves"); n < 1 || n > operations.MaxMoves {
 				return base.Usagef("--max-moves must be 1 to %d, not %d", operations.MaxMoves, n)
 			}
-			if base.JSONOutput(c) && !c.Bool("yes") && !c.Bool("dry-run") {
+			if base.JSONOutput(c) && !c.Bool("yes") && !c.Bool("dry-run") && !base.ShouldPrompt(c) {
 				return base.Usagef("-o json cannot ask for confirmation, so --yes is needed")
 			}
 			rate, err := throttleRate(c)
@@ -166,7 +166,11 @@ func rebalance(ctx context.Context, c *cli.Context, adm operations.Client, o *op
 		return err
 	}
 	if len(p.Moves) > 0 && !c.Bool("yes") {
-		if ok, err := base.Confirm(c, "Continue?"); !ok || err != nil {
+		screen := c.App.Writer
+		if base.JSONOutput(c) {
+			screen = c.App.ErrWriter
+		}
+		if ok, err := base.ConfirmOn(c, screen, "Continue?"); !ok || err != nil {
 			return err
 		}
 	}
