@@ -122,7 +122,7 @@ func (r *clusterReader) readMetadata() {
 	r.add([]any{img.ClusterConfig, img.BrokerConfig, img.Features, img.Restore, img.Retired}, "settings")
 	others := *img
 	others.Users, others.ACLs = nil, nil // Each of these gets its own key.
-	var definitions []string             // exchanges, quotas, policies, group settings and more, with all their properties
+	var definitions []string             // exchanges, quotas, policies, group settings and more
 	for _, command := range slices.Concat(others.Definitions(meta.NewImage(), "")...) {
 		encoded, err := json.Marshal(command)
 		testkit.Must(r.t, err)
@@ -243,7 +243,8 @@ func (r *clusterReader) readTransactions() error {
 func (r *clusterReader) readBrokers() error {
 	ctx := r.t.Context()
 	for _, b := range r.brokers {
-		target := operations.ConfigTarget{Kind: kmsg.ConfigResourceTypeBrokerLogger, Name: fmt.Sprint(b.Config.NodeID())}
+		id := fmt.Sprint(b.Config.NodeID())
+		target := operations.ConfigTarget{Kind: kmsg.ConfigResourceTypeBrokerLogger, Name: id}
 		levels, err := operations.DescribeConfigs(ctx, r.adm, []operations.ConfigTarget{target})
 		if err != nil {
 			return err

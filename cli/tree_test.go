@@ -117,7 +117,9 @@ func TestCommandTreeIsClassified(t *testing.T) {
 				t.Errorf("no script in testdata/tree runs %s successfully", name)
 			}
 			for _, flag := range command.Flags {
-				common := slices.ContainsFunc(commonFlags, func(f cli.Flag) bool { return f.Names()[0] == flag.Names()[0] })
+				common := slices.ContainsFunc(commonFlags, func(f cli.Flag) bool {
+					return f.Names()[0] == flag.Names()[0]
+				})
 				if !common && !slices.Contains(classified[command], flag) {
 					t.Errorf("no script in testdata/tree classifies %s --%s", name, flag.Names()[0])
 				}

@@ -165,8 +165,8 @@ func featureUpgrade(c *cli.Context) error {
 		if len(updates) > 0 && !c.Bool("dry-run") {
 			var effects []string
 			for _, u := range updates {
-				effects = append(effects, fmt.Sprintf("raising %s to %d prevents a downgrade to versions without that level",
-					u.Feature, u.MaxVersionLevel))
+				effects = append(effects, fmt.Sprintf(
+					"raising %s to %d prevents a downgrade to versions without that level", u.Feature, u.MaxVersionLevel))
 			}
 			if ok, err := base.ConfirmEffects(c, effects...); !ok {
 				return err

@@ -65,7 +65,8 @@ func createTopics(c *cli.Context, adm operations.Client, topics []*topicChange, 
 	req.TimeoutMillis = int32(min(c.Duration("timeout"), time.Hour).Milliseconds())
 	for _, t := range topics {
 		topic := kmsg.CreateTopicsRequestTopic{
-			Topic: t.Name, NumPartitions: int32(cmp.Or(t.Partitions, -1)), ReplicationFactor: int16(cmp.Or(t.Factor, -1)),
+			Topic: t.Name, NumPartitions: int32(cmp.Or(t.Partitions, -1)),
+			ReplicationFactor: int16(cmp.Or(t.Factor, -1)),
 		}
 		for _, s := range t.settings {
 			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: s.Name, Value: s.Value})
