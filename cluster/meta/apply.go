@@ -60,6 +60,7 @@ func (d Draft) Apply(c Command) (any, error) { return d.e.apply(d.e.img.Version+
 type edit struct {
 	img                 *Image
 	ownBrokers, ownConf bool
+	ownTopics           map[*Topic]bool // the copies that putPartition has made
 }
 
 func newEdit(img *Image) *edit {

@@ -192,15 +192,21 @@ func (c RemoveBroker) apply(e *edit) (any, error) {
 }
 
 // putPartition replaces one partition of a topic. If the partition's reassignment has ended, its replication throttle
-// is removed.
+// is removed. An edit copies a topic's partitions only once, so the call may change t.
 func (e *edit) putPartition(t *Topic, p Partition) {
-	next := *t
-	next.Partitions = slices.Clone(t.Partitions)
-	if t.Partitions[p.ID].Reassign != nil && p.Reassign == nil {
-		next.Configs = unthrottled(t.Configs, p.ID)
+	if !e.ownTopics[t] {
+		t = new(*t)
+		t.Partitions = slices.Clone(t.Partitions)
+		e.putTopic(t)
+		if e.ownTopics == nil {
+			e.ownTopics = map[*Topic]bool{}
+		}
+		e.ownTopics[t] = true
 	}
-	next.Partitions[p.ID] = p
-	e.putTopic(&next)
+	if t.Partitions[p.ID].Reassign != nil && p.Reassign == nil {
+		t.Configs = unthrottled(t.Configs, p.ID)
+	}
+	e.img.topics.replacePartition(t, p)
 }
 
 // throttledLists are the settings that list throttled replicas, as partition:broker pairs or "*".

@@ -189,6 +189,11 @@ func TestApplyProperties(t *testing.T) {
 		if !bytes.Equal(EncodeImage(batch), EncodeImage(img)) {
 			t.Fatal("a batch gives another image")
 		}
+		for id := range img.Brokers {
+			if batch.ReplicaCounts(id) != img.ReplicaCounts(id) || batch.topics.defaultFactors != img.topics.defaultFactors {
+				t.Fatalf("a batch counts the replicas of broker %d differently", id)
+			}
+		}
 	})
 }
 

@@ -8,7 +8,7 @@ import (
 )
 
 // topicTable holds the topics of an image, with the indexes and counts that spare a change from visiting all of them.
-// Only the methods put and drop write to it.
+// Only the methods put, replacePartition and drop write to it.
 type topicTable struct {
 	byName    persistent.Sorted[*Topic]
 	byID      persistent.Map[TopicID, *Topic]
@@ -57,6 +57,14 @@ func (s *topicTable) put(t *Topic) (old *Topic) {
 	}
 	s.record(TopicChange{old, t})
 	return old
+}
+
+// replacePartition changes a topic in place. The topic must have been put since the table was forked, with its own copy
+// of the partitions.
+func (s *topicTable) replacePartition(t *Topic, p Partition) {
+	s.countReplicas(t, &t.Partitions[p.ID], -1)
+	s.countReplicas(t, &p, +1)
+	t.Partitions[p.ID] = p
 }
 
 // drop removes a topic that is in the table.
