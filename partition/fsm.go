@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/balsa-broker/balsa/internal/raftconf"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/segment"
@@ -192,11 +193,12 @@ func (p *Partition) applyToLedger(e segment.Entry, command []byte) any {
 }
 
 func (p *Partition) setQuorum(conf []byte) {
-	if len(conf) == 0 {
-		return
+	c, err := raftconf.Decode(conf)
+	if err != nil {
+		return // there is none yet; a stored configuration has been checked
 	}
 	voters := 0
-	for _, s := range raft.DecodeConfiguration(conf).Servers {
+	for _, s := range c.Servers {
 		if s.Suffrage == raft.Voter {
 			voters++
 		}
