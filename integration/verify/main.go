@@ -75,6 +75,8 @@ var sections = []section{
 	check("coordinator", "Failover after kill -9 of a group's coordinator", 140, coordinator),
 	check("pipeline", "Exactly-once processing in three stages while brokers are killed", 155, pipeline),
 	check("compaction", "Compaction of 1,000 overwritten keys while brokers are killed", 260, compaction),
+	check("moves", "Reassignment, compared with Apache Kafka", 600, compareMoves),
+	check("rebuild", "Replacement of a disk with 10,000 small partitions", 150, rebuild),
 	check("move", "Throttled reassignment under load", 160, move),
 	check("tiered-upload", "Producing while segments are uploaded", 120, uploading),
 	check("tiered-read", "Reading from a bucket that takes 30 ms for each request", 60, tieredReads),
@@ -111,7 +113,7 @@ func main() {
 	flag.BoolVar(&o.short, "short", false, "a trial run with fewer rounds and less data")
 	flag.IntVar(&o.size, "size", 0,
 		"number of queues, partitions or clients for the sections sizing, shapes, create, sleeping, overload, "+
-			"subscribers, fleet, standby, backup and restore")
+			"subscribers, fleet, standby, moves, rebuild, backup and restore")
 	flag.IntVar(&o.records, "records", 0, "number of records for the sections pipeline and compaction")
 	flag.IntVar(&o.movedMiB, "move-mib", 0, "MiB to reassign in the section move")
 	flag.IntVar(&o.historyMiB, "tiered-mib", 0, "MiB to write in the sections tiered-upload, tiered-read and tiered-move")
