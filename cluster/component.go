@@ -56,7 +56,10 @@ func (n *Node) newComponents() {
 	n.Balancer = &Balancer{
 		local: l, node: n, lagging: n.lagging, wake: make(chan struct{}, 1), undrained: map[int32]time.Time{},
 	}
-	n.reassigner = &reassigner{local: l, node: n, probe: probe, woken: n.sleep.starts.inBackground}
+	n.reassigner = &reassigner{
+		local: l, node: n, probe: probe, reports: &commandBatcher{ctx: n.ctx, change: n.Change},
+		queue: n.replicas.moved, idle: n.sleep.starts.review,
+	}
 	n.planner = &planner{local: l, node: n, isController: n.ctl.IsLeader}
 	n.retention = &retention{local: l, settled: make(chan *replica, 64)}
 	n.tierer = newTierer(l, n, n.opt.Remote)
@@ -75,6 +78,9 @@ func signal(c chan<- struct{}) {
 	}
 }
 
+// parallelTasks limits the concurrency of periodic work.
+const parallelTasks = 8
+
 // workerPool runs tasks with limited concurrency. A task that takes longer than maxWait, for example because its
 // partition has no quorum, keeps running but releases its slot.
 type workerPool struct {
@@ -83,8 +89,8 @@ type workerPool struct {
 	wg      sync.WaitGroup // counts the tasks that hold a slot
 }
 
-func newWorkerPool(maxWait time.Duration) *workerPool {
-	return &workerPool{slots: make(chan struct{}, parallelMembers), maxWait: maxWait}
+func newWorkerPool(size int, maxWait time.Duration) *workerPool {
+	return &workerPool{slots: make(chan struct{}, size), maxWait: maxWait}
 }
 
 // run waits for a free slot and then calls f in a new goroutine, which it adds to the WaitGroup all.

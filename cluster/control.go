@@ -123,7 +123,12 @@ func (n *Node) replaceController(gone int32) {
 func (n *Node) controllerLoop(ctx context.Context) {
 	var featuresAgain, controllerFit time.Time
 	fences := newFencer(n)
-	for retry.Sleep(ctx, n.timing.Duties) == nil {
+	evacuate := func() {
+		n.planner.evacuate(ctx, n.Image(), func(id int32) bool {
+			return fences.deadFor(id, n.Config().ControllerVoterTimeout())
+		})
+	}
+	for n.awaitDuties(ctx, evacuate) == nil {
 		if !n.ctl.IsLeader() {
 			fences.reset()
 			// The delay lets a broker whose own fault has just ended reconnect to all others first.
@@ -141,14 +146,32 @@ func (n *Node) controllerLoop(ctx context.Context) {
 			featuresAgain = time.Now().Add(featuresEvery)
 			n.firstFeatures(ctx, img)
 		}
-		n.planner.evacuate(ctx, n.Image(), func(id int32) bool {
-			return fences.deadFor(id, n.Config().ControllerVoterTimeout())
-		})
+		evacuate()
 		n.planner.raiseFactors(ctx, img)
 		if err := n.reconcileController(ctx, img); err != nil && ctx.Err() == nil {
 			n.log.Debug("Controller members", "err", err)
 		}
 	}
+}
+
+// awaitDuties waits for the controller's next periodic pass. While a broker is leaving, it calls evacuate after changes
+// of the metadata, so that a move that has ended is followed by the next. Planning visits every partition, so it gets at
+// most a quarter of the time.
+func (n *Node) awaitDuties(ctx context.Context, evacuate func()) error {
+	wait, cancel := context.WithTimeout(ctx, n.timing.Duties)
+	defer cancel()
+	for changed := n.ctl.Changed(); wait.Err() == nil && n.ctl.IsLeader() && anyLeaving(n.Image()); {
+		select {
+		case <-wait.Done():
+		case <-changed:
+			changed = n.ctl.Changed()
+			began := time.Now()
+			evacuate()
+			_ = retry.Sleep(wait, max(3*time.Since(began), n.timing.Duties/50)) // the loop checks the context
+		}
+	}
+	<-wait.Done()
+	return ctx.Err()
 }
 
 // aliveAs reports whether a broker is alive and runs on the disk with the given incarnation.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -21,6 +22,7 @@ type planner struct {
 
 type plannerHost interface {
 	clusterClient
+	Change(ctx context.Context, cmds ...meta.Command) []error
 	Voters() []int32
 	DeleteTopics(ctx context.Context, ids []meta.TopicID) []error
 	placeable(img *meta.Image) func(int32) bool
@@ -53,12 +55,29 @@ func (pl *planner) evacuate(ctx context.Context, img *meta.Image, lost func(int3
 				begin = append(begin, c)
 			}
 		}
-		for _, c := range begin {
-			if err := pl.node.propose(ctx, 2*time.Second, c); err != nil && ctx.Err() == nil {
-				pl.log.Debug("Moving a replica from a broker that is leaving", "peer", b.ID, "err", err)
-			}
+		pl.beginMoves(ctx, b.ID, begin)
+	}
+}
+
+func (pl *planner) beginMoves(ctx context.Context, leaving int32, moves []meta.SetReplicas) {
+	commands := make([]meta.Command, len(moves))
+	for i, c := range moves {
+		commands[i] = c
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	if err := cmp.Or(pl.node.Change(ctx, commands...)...); err != nil {
+		pl.log.Debug("Moving a replica from a broker that is leaving", "peer", leaving, "err", err)
+	}
+}
+
+func anyLeaving(img *meta.Image) bool {
+	for _, b := range img.Brokers {
+		if b.Leaving {
+			return true
 		}
 	}
+	return false
 }
 
 // copying reports whether a new replica of the partition is copying the log. Only such moves count against the limit on

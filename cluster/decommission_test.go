@@ -183,7 +183,7 @@ func testDecommissionGoesOnWithoutTheLost(t *testing.T) {
 		if id == 3 {
 			expect = 0
 		}
-		n := timedNode(t, id+1, t.TempDir(), expect, timing.Settings{Members: time.Hour}, join...) // no move ends
+		n := timedNode(t, id+1, t.TempDir(), expect, timing.Settings{MemberPause: time.Hour}, join...) // no move ends
 		_, g := n.Addresses()
 		nodes, join = append(nodes, n), append(join, g)
 	}

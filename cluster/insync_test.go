@@ -71,7 +71,7 @@ func testNewLeaderKnowsWhoVotes(t *testing.T) {
 	var nodes []*Node
 	var join []string
 	for id := range int32(3) {
-		n := timedNode(t, id+1, t.TempDir(), 3, timing.Settings{Members: time.Hour, ISRAnnounce: time.Hour}, join...)
+		n := timedNode(t, id+1, t.TempDir(), 3, timing.Settings{MemberPause: time.Hour, ISRAnnounce: time.Hour}, join...)
 		_, g := n.Addresses()
 		nodes, join = append(nodes, n), append(join, g)
 	}
@@ -80,7 +80,7 @@ func testNewLeaderKnowsWhoVotes(t *testing.T) {
 	nodes[2].Kill()
 	testkit.Until(t, "fenced", func() bool { return !nodes[0].Image().Unfenced(3) })
 	produce(t, nodes[:2], topic, 0, 3) // its old replica inherits nothing
-	nodes[2] = timedNode(t, 3, t.TempDir(), 0, timing.Settings{Members: time.Hour}, join[0])
+	nodes[2] = timedNode(t, 3, t.TempDir(), 0, timing.Settings{MemberPause: time.Hour}, join[0])
 	waitReady(t, nodes...)
 	old, _ := leaderOf(t, nodes, topic, 0)
 	next := nodes[2-old.self]

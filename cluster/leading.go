@@ -39,6 +39,7 @@ func (n *Node) announceLeader(r *replica, p *partition.Partition, epoch int32) {
 	r.elected.Store(&wonElection{epoch, time.Now()})
 	n.announceUntilInSync(r, p, epoch, firstRecheck)
 	n.sleep.starts.elected(r)
+	n.reassigner.queue.add(r)
 	n.failover.Kick()
 	n.Balancer.wakeDrain(n.Image())
 }

@@ -15,7 +15,8 @@ import (
 func quietNode(t *testing.T) *Node {
 	t.Helper()
 	n := timedNode(t, 1, t.TempDir(), 1, timing.Settings{
-		Disk: time.Hour, Repair: time.Hour, Duties: time.Hour, Members: time.Hour, Even: time.Hour, Retention: time.Hour, Rebalance: time.Hour,
+		Disk: time.Hour, Repair: time.Hour, Duties: time.Hour, Members: time.Hour,
+		MemberPause: time.Hour, Even: time.Hour, Retention: time.Hour, Rebalance: time.Hour,
 	})
 	waitReady(t, n)
 	return n
@@ -46,7 +47,7 @@ func testRepeatedReassignmentTakesNoCommand(t *testing.T) {
 	create(t, n, "t", 1, 1)
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := n.Reassign(over, Reassignment{Topic: "t", Nodes: []int32{1}}, false); err != nil {
+	if err := n.Reassign(over, false, Reassignment{Topic: "t", Nodes: []int32{1}})[0]; err != nil {
 		t.Errorf("the same replicas again: %v", err)
 	}
 }

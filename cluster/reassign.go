@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -25,24 +26,32 @@ type Reassignment struct {
 	Nodes     []int32
 }
 
-// Reassign starts or cancels a reassignment (KIP-455). It returns when the target is in the metadata. The reassignment
-// then continues in the background, across crashes, until all new replicas are voters and all old ones are removed.
-// Errors are *meta.Error with Kafka's codes. Unless factorMayChange is set, the number of replicas must stay the same.
-func (n *Node) Reassign(ctx context.Context, r Reassignment, factorMayChange bool) error {
+// Reassign starts or cancels reassignments of distinct partitions (KIP-455), and returns an error for each. It returns
+// when the targets are in the metadata. A reassignment then continues in the background, across crashes, until all new
+// replicas are voters and all old ones are removed. Rejections are *meta.Error with Kafka's codes. Unless
+// factorMayChange is set, the number of replicas must stay the same.
+func (n *Node) Reassign(ctx context.Context, factorMayChange bool, moves ...Reassignment) []error {
 	img := n.Image()
-	c, err := meta.ValidateReassign(img, r.Topic, r.Partition, r.Nodes, factorMayChange, n.placeable(img))
-	if err != nil {
-		return err
-	}
-	// Skip the proposal if the partition already has this target, so that resending a large plan resumes the plan. Only
-	// the controller may skip it, because the image of another broker may be out of date.
-	if s, ok := c.(meta.SetReplicas); ok && n.ctl.IsLeader() {
-		if _, p, ok := img.Lookup(s.Topic, s.Partition); ok && slices.Equal(p.Nodes(), s.Nodes) {
-			return nil
+	placeable := n.placeable(img)
+	commands, errs := make([]meta.Command, len(moves)), make([]error, len(moves))
+	for i, r := range moves {
+		c, err := meta.ValidateReassign(img, r.Topic, r.Partition, r.Nodes, factorMayChange, placeable)
+		// Skip a partition that already has its target, so that resending a large plan resumes the plan. Only the
+		// controller may skip it, because the image of another broker may be out of date.
+		if errs[i] = err; err == nil && (!hasTarget(img, c) || !n.ctl.IsLeader()) {
+			commands[i] = c
 		}
 	}
-	_, err = n.ctl.Propose(ctx, c)
-	return err
+	for i, err := range n.Change(ctx, commands...) {
+		errs[i] = cmp.Or(errs[i], err)
+	}
+	return errs
+}
+
+func hasTarget(img *meta.Image, c meta.Command) bool {
+	s, _ := c.(meta.SetReplicas)
+	_, p, ok := img.Lookup(s.Topic, s.Partition)
+	return ok && slices.Equal(p.Nodes(), s.Nodes)
 }
 
 func refused(code *kerr.Error, format string, args ...any) *meta.Error {

@@ -37,7 +37,14 @@ func replicaNodes(n *Node, topic *meta.Topic, part int32) []int32 {
 
 func reassign(t *testing.T, n *Node, r Reassignment, factorMayChange bool) {
 	t.Helper()
-	accepted(t, func() error { return n.Reassign(ctxFor(t), r, factorMayChange) })
+	accepted(t, func() error { return n.Reassign(ctxFor(t), factorMayChange, r)[0] })
+}
+
+// takeSteps lets each group that a broker leads take one step.
+func takeSteps(t *testing.T, n *Node) {
+	pool := newWorkerPool(parallelSteps, memberTimeout)
+	n.reassigner.startSteps(t.Context(), pool, n.replicas.open())
+	pool.wg.Wait()
 }
 
 // reassigned waits until the partition is on exactly these brokers, every replica votes, and no move is in progress.
@@ -93,7 +100,7 @@ func testReassign(t *testing.T) {
 	refusedAs := func(code *kerr.Error, r Reassignment, mayChange bool) {
 		t.Helper()
 		var e *meta.Error
-		if err := nodes[3].Reassign(ctxFor(t), r, mayChange); !errors.As(err, &e) || e.Code != code.Code {
+		if err := nodes[3].Reassign(ctxFor(t), mayChange, r)[0]; !errors.As(err, &e) || e.Code != code.Code {
 			t.Errorf("%+v: %v, want %v", r, err, code)
 		}
 	}
@@ -250,7 +257,7 @@ func TestReassignStepsAfterADeath(t *testing.T) {
 			var nodes []*Node
 			var join []string
 			for id := range int32(3) {
-				n := timedNode(t, id+1, t.TempDir(), 3, timing.Settings{Members: time.Hour}, join...) // the test takes the steps
+				n := timedNode(t, id+1, t.TempDir(), 3, timing.Settings{MemberPause: time.Hour}, join...) // the test takes the steps
 				_, g := n.Addresses()
 				nodes, join = append(nodes, n), append(join, g)
 			}
@@ -286,7 +293,7 @@ func TestReassignStepsAfterADeath(t *testing.T) {
 						return true
 					}
 				}
-				one.reassigner.changeMembers(t.Context(), one.replicas.open())
+				takeSteps(t, one)
 				return false
 			})
 			nodes[2].Kill()
@@ -297,7 +304,7 @@ func TestReassignStepsAfterADeath(t *testing.T) {
 				})
 			}
 			for range 3 {
-				one.reassigner.changeMembers(t.Context(), one.replicas.open())
+				takeSteps(t, one)
 			}
 			if s := p.Status(); len(s.Voters) != c.voters { // that it serves is seen below: a lease may have ended
 				t.Fatalf("%+v", s)
@@ -313,7 +320,7 @@ func TestReassignOfOneAndALostReplica(t *testing.T) {
 }
 
 func testReassignOfOneAndALostReplica(t *testing.T) {
-	one := timedNode(t, 1, t.TempDir(), 2, timing.Settings{Members: time.Hour}) // the test takes the steps
+	one := timedNode(t, 1, t.TempDir(), 2, timing.Settings{MemberPause: time.Hour}) // the test takes the steps
 	_, g := one.Addresses()
 	dir := t.TempDir()
 	two := timedNode(t, 2, dir, 2, timing.Settings{}, g)
@@ -328,7 +335,7 @@ func testReassignOfOneAndALostReplica(t *testing.T) {
 			return true
 		}
 		if _, q := leaderOf(t, nodes, topic, 0); len(q.Status().Learners) == 0 {
-			one.reassigner.changeMembers(t.Context(), one.replicas.open())
+			takeSteps(t, one)
 		}
 		return false
 	})
@@ -341,7 +348,7 @@ func testReassignOfOneAndALostReplica(t *testing.T) {
 	}
 	nodes[1] = timedNode(t, 2, dir, 2, timing.Settings{}, g)
 	testkit.Until(t, "it has moved", func() bool {
-		one.reassigner.changeMembers(t.Context(), one.replicas.open())
+		takeSteps(t, one)
 		_, mp, _ := one.Image().Lookup(topic.ID, 0)
 		return mp.Reassign == nil
 	})

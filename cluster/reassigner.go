@@ -13,206 +13,128 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// memberStep is the next change that brings a group's Raft configuration closer to the metadata.
-type memberStep struct {
-	do             memberAction
-	replica        partition.Replica
-	learners       []partition.Replica // for memberPromote: the candidates, starting with replica
-	pair           bool                // for memberPromote: wait until a second learner has caught up
-	leaving        []partition.Replica // for memberRemove: the candidates, starting with replica
-	unwanted       bool                // for memberDrop: the recovery's source replica is being removed
-	added, removed []uint64
-	epoch          int32 // for memberReport and memberDrop: the partition epoch
-}
-
-type memberAction uint8
-
 const (
-	memberNothing memberAction = iota
-	memberAddLearner
-	memberPromote  // make a learner a voter once it has caught up
-	memberTransfer // transfer leadership, because the leader is being removed
-	memberRemove
-	memberReport // tell the controller which replicas became voters or were removed
-	memberDrop   // cancel a recovery, because the partition has a leader again
-)
-
-// nextStep returns the next membership change. It chooses the first of these steps that applies.
-//
-//  1. Cancel a recovery from another replica's log, because the partition has a leader again.
-//  2. Report replicas that have left the group to the controller. While the metadata lists such a replica, the replica
-//     could return with its old disk, although tombstone removal no longer waits for it (safety rule 20).
-//  3. Remove a lost replica, which still counts as a voter, before other replicas are added (safety rule 1).
-//  4. Add learners, and promote them when they have caught up. A group with a single voter waits until two learners are
-//     ready, because two voters are less available than one.
-//  5. Remove the old replicas that are still running.
-func nextStep(img *meta.Image, self partition.Replica, p *meta.Partition, servers []raft.Server) memberStep {
-	if r, leaving, ok := img.OtherChosen(p, self.ID); ok {
-		if own, _, member := p.Find(self.ID); !member || own.Incarnation == 0 {
-			return memberStep{} // this replica leads an obsolete group, so the recovery continues
-		}
-		return memberStep{do: memberDrop, replica: raftReplica(r), unwanted: leaving, epoch: p.Epoch}
-	}
-	in := make(map[partition.Replica]raft.ServerSuffrage, len(servers))
-	for _, s := range servers {
-		in[partition.ReplicaOf(s.ID)] = s.Suffrage
-	}
-	var gone []uint64
-	for _, r := range p.Removing {
-		if _, ok := in[raftReplica(r)]; !ok {
-			gone = append(gone, r.ID)
-		}
-	}
-	if len(gone) > 0 {
-		return memberStep{do: memberReport, removed: gone, epoch: p.Epoch}
-	}
-	wanted := make(map[partition.Replica]bool, len(p.Replicas))
-	nodes := make(map[int32]partition.Replica)
-	for _, r := range p.Replicas {
-		w := raftReplica(r)
-		wanted[w] = true
-		nodes[r.Node] = w
-	}
-	var leaving []partition.Replica
-	for _, s := range servers {
-		r := partition.ReplicaOf(s.ID)
-		if wanted[r] {
-			continue
-		}
-		leaving = append(leaving, r)
-		_, succeeded := nodes[r.Node]
-		if old, _, ok := p.Find(r.ID); r != self && (succeeded || ok && old.Incarnation == 0) {
-			return memberStep{do: memberRemove, replica: r, leaving: []partition.Replica{r}}
-		}
-	}
-	for _, r := range p.Replicas {
-		w := raftReplica(r)
-		if _, ok := in[w]; !ok {
-			return memberStep{do: memberAddLearner, replica: w}
-		}
-	}
-	var learners []partition.Replica
-	for _, r := range p.Replicas {
-		if w := raftReplica(r); in[w] != raft.Voter {
-			learners = append(learners, w)
-		}
-	}
-	if len(learners) > 0 {
-		alone := p.Reassign != nil && len(p.Reassign.Before) == 1 && len(p.Replicas) > 2
-		return memberStep{do: memberPromote, replica: learners[0], learners: learners, pair: alone && countVoters(servers) == 1}
-	}
-	if p.Reassign != nil && len(p.Reassign.Adding) > 0 { // all new replicas are voters
-		return memberStep{do: memberReport, added: p.Reassign.Adding, epoch: p.Epoch}
-	}
-	if others := slices.DeleteFunc(slices.Clone(leaving), func(r partition.Replica) bool { return r == self }); len(others) > 0 {
-		return memberStep{do: memberRemove, replica: others[0], leaving: others}
-	}
-	if len(leaving) > 0 { // only the leader itself remains to be removed
-		for _, r := range p.Replicas {
-			if w := raftReplica(r); w != self {
-				return memberStep{do: memberTransfer, replica: w}
-			}
-		}
-	}
-	return memberStep{}
-}
-
-func countVoters(servers []raft.Server) (n int) {
-	for _, s := range servers {
-		if s.Suffrage == raft.Voter {
-			n++
-		}
-	}
-	return n
-}
-
-const (
-	parallelMembers = 8
-	memberTimeout   = 10 * time.Second
+	// parallelSteps limits the concurrent steps of a broker. They share syncs and entries of the controller's log.
+	parallelSteps = 64
+	memberTimeout = 10 * time.Second
 )
 
 // reassigner changes the Raft configuration of the partitions that this broker leads until it matches the metadata.
+// A group takes its next step when its metadata changes, when it has elected a leader, when a step has succeeded, and
+// when a follower has caught up. Failed steps are repeated periodically. After a crash, the next leader continues.
 type reassigner struct {
 	local
-	node  clusterClient
-	probe prober
-	// woken lists the replicas that were woken for background work. Other sleeping groups wait for them.
-	woken func() []*replica
+	node    clusterClient
+	probe   prober
+	reports *commandBatcher
+	queue   *replicaQueue  // the groups that may be able to take a step
+	idle    func(*replica) // called for a replica that has no step to take
 }
 
-// hurry is how much more often than usual the groups that were woken for background work take a step.
-const hurry = 20
-
-// run repeats each membership change until it succeeds. After a crash at any point, the next leader continues the work.
 func (m *reassigner) run(ctx context.Context) {
-	for m.pause(ctx) == nil {
-		m.changeMembers(ctx, m.replicas.open())
-	}
-}
-
-// pause waits until the next pass over all groups. Meanwhile, the groups that were woken for a change take their steps.
-func (m *reassigner) pause(ctx context.Context) error {
-	end := time.Now().Add(m.timing.Members)
-	for woken := m.woken(); len(woken) > 0 && time.Now().Before(end); woken = m.woken() {
-		if err := retry.Sleep(ctx, m.timing.Members/hurry); err != nil {
-			return err
+	pool := newWorkerPool(parallelSteps, memberTimeout)
+	defer pool.wg.Wait()
+	tick := time.NewTicker(m.timing.Members)
+	defer tick.Stop()
+	for retry.Sleep(ctx, m.timing.MemberPause) == nil {
+		select {
+		case <-ctx.Done():
+		case <-tick.C:
+			m.startSteps(ctx, pool, m.replicas.open())
+		case <-m.queue.pending:
+			m.startSteps(ctx, pool, m.queue.take())
 		}
-		m.changeMembers(ctx, woken)
 	}
-	return retry.Sleep(ctx, time.Until(end))
 }
 
-// changeMembers starts the next step for each of the given replicas that is a leader. It requires current metadata,
-// because an image from before the start may list replicas that have been deleted.
-func (m *reassigner) changeMembers(ctx context.Context, replicas []*replica) {
-	img, err := m.node.currentImage()
-	if err != nil {
-		return
-	}
-	c := newWorkerPool(memberTimeout)
-	defer c.wg.Wait()
+// startSteps starts the next step for each of the given replicas that is a leader.
+func (m *reassigner) startSteps(ctx context.Context, pool *workerPool, replicas []*replica) {
 	for _, r := range replicas {
 		// Skip a group that has a pending membership change, which can last forever without a quorum. Check this before
 		// reading the Raft configuration, because the configuration includes a pending change even if the change later
-		// fails.
-		if r.stepping.Load() {
+		// fails. If the pending step fails, it must see that this event was skipped.
+		if r.stepSkipped.Store(true); r.stepping.Load() {
 			continue
 		}
-		p, leads := r.led()
-		if !leads {
-			continue
-		}
-		_, mp, ok := img.Lookup(r.key.Topic, r.key.Partition)
-		if !ok {
-			continue
-		}
-		if mp.Created && len(mp.Removing) == 0 && mp.Recovery == nil {
-			continue // the replica set has not changed since the partition was created
-		}
-		ra, index := p.Raft(), p.ConfigurationIndex()
-		if ra == nil {
-			continue // it sleeps, and the sleeper wakes it
-		}
-		f := ra.GetConfiguration()
-		if f.Error() != nil || ra.State() != raft.Leader {
-			continue // a follower's configuration may never be committed
-		}
-		step := nextStep(img, r.Self, mp, f.Configuration().Servers)
-		if step.do == memberNothing {
+		r.stepSkipped.Store(false)
+		if _, step, _ := m.plan(r); step.do == memberNothing {
+			m.idle(r)
 			continue
 		}
 		r.stepping.Store(true)
-		c.run(m.tasks, func() {
-			defer r.stepping.Store(false)
-			if err := m.takeStep(ctx, r, p, step, index); err != nil && ctx.Err() == nil {
+		pool.run(m.tasks, func() {
+			err := m.advance(ctx, r)
+			r.stepping.Store(false)
+			if err != nil && ctx.Err() == nil {
 				m.log.Debug("Changing a group's members", "topic", r.topic, "partition", r.key.Partition, "err", err)
+			}
+			if r.stepSkipped.Load() || err == nil {
+				m.queue.add(r)
 			}
 		})
 	}
 }
 
+// plan returns a replica's next step, and the index of the configuration on which the step is based. It requires
+// current metadata, because an image from before the start may list replicas that have been deleted.
+func (m *reassigner) plan(r *replica) (p *partition.Partition, step memberStep, index uint64) {
+	p, leads := r.led()
+	if !leads {
+		return nil, memberStep{}, 0
+	}
+	img, err := m.node.currentImage()
+	if err != nil {
+		return nil, memberStep{}, 0
+	}
+	_, mp, ok := img.Lookup(r.key.Topic, r.key.Partition)
+	if !ok || hasInitialMembers(mp) {
+		return nil, memberStep{}, 0
+	}
+	ra, index := p.Raft(), p.ConfigurationIndex()
+	if ra == nil {
+		return nil, memberStep{}, 0 // it sleeps, and the sleeper wakes it
+	}
+	f := ra.GetConfiguration()
+	if f.Error() != nil || ra.State() != raft.Leader {
+		return nil, memberStep{}, 0 // a follower's configuration may never be committed
+	}
+	return p, nextStep(img, r.Self, mp, f.Configuration().Servers), index
+}
+
+// hasInitialMembers reports whether a partition's replicas have not changed since it was created.
+func hasInitialMembers(p *meta.Partition) bool {
+	return p.Created && len(p.Removing) == 0 && p.Recovery == nil
+}
+
+// advance takes one step. It plans the step again, because the wait for a worker may have been long.
+func (m *reassigner) advance(ctx context.Context, r *replica) error {
+	p, step, index := m.plan(r)
+	switch step.do {
+	case memberNothing:
+		return nil
+	case memberPromote, memberTransfer, memberRemove:
+		m.watchLagging(r, p)
+	}
+	return m.takeStep(ctx, r, p, step, index)
+}
+
+// watchLagging queues a group again when one of its lagging followers has caught up.
+func (m *reassigner) watchLagging(r *replica, p *partition.Partition) {
+	e := r.endpoint.Load()
+	if e == nil {
+		return
+	}
+	for _, s := range p.Configuration().Servers {
+		follower := partition.ReplicaOf(s.ID)
+		if _, whole, _ := e.Progress(follower.ID); follower != r.Self && time.Since(whole) > catchUpTime {
+			e.AfterCatchUp(follower.ID, func() { m.queue.add(r) })
+		}
+	}
+}
+
 var (
 	errBehind         = errors.New("cluster: the learner has not caught up")
+	errTooSoon        = errors.New("cluster: a leadership transfer has just been attempted")
 	errNoMajorityLeft = errors.New("cluster: removing the replica would leave no in-sync majority")
 )
 
@@ -270,13 +192,7 @@ func (m *reassigner) takeStep(
 		log.Info("Replica has caught up", "replica", id)
 		return change(func(ra *raft.Raft) raft.IndexFuture { return ra.AddVoter(id, addr, index, memberTimeout) })
 	case memberTransfer:
-		target, ok := transferTarget(m.node, r, leaderTiers(m.node, *r.Order.Load())...)
-		if !ok || !keepsMajority(p.Status(), r.Self, runs) {
-			return errNoMajorityLeft
-		}
-		ctx, cancel := context.WithTimeout(ctx, memberTimeout)
-		defer cancel()
-		return p.TransferLeadership(ctx, target)
+		return m.handOver(ctx, r, p, runs)
 	case memberRemove:
 		// Choose a replica that is safe to remove. Removing a live replica before the dead replicas could lose the
 		// quorum.
@@ -315,13 +231,36 @@ func (m *reassigner) takeStep(
 			s.epoch = 0 // older brokers could not decode the epoch
 		}
 		if len(s.added) > 0 {
-			return m.node.propose(ctx, memberTimeout,
+			return m.reports.propose(
 				meta.ReplicasAdded{Topic: r.key.Topic, Partition: r.key.Partition, IDs: s.added, Epoch: s.epoch})
 		}
-		return m.node.propose(ctx, memberTimeout,
+		return m.reports.propose(
 			meta.ReplicasRemoved{Topic: r.key.Topic, Partition: r.key.Partition, IDs: s.removed, Epoch: s.epoch})
 	}
 	return nil
+}
+
+// handOver transfers the leadership of a replica that is being removed, if possible to the preferred replica. Appends
+// wait during a transfer, so attempts are spaced: they may fail, or a leader with other metadata may hand it back.
+func (m *reassigner) handOver(
+	ctx context.Context, r *replica, p *partition.Partition, runs func(partition.Replica) bool,
+) error {
+	if time.Since(r.handedOver) < m.timing.Members {
+		return errTooSoon
+	}
+	order := *r.Order.Load()
+	tiers := leaderTiers(m.node, order)
+	if r.handedOver.IsZero() && slices.Contains(tiers[0], order[0]) && caughtUp(r, p, order[0]) && runs(order[0]) {
+		tiers = slices.Insert(tiers, 0, order[:1])
+	}
+	target, ok := transferTarget(m.node, r, tiers...)
+	if !ok || !keepsMajority(p.Status(), r.Self, runs) {
+		return errNoMajorityLeft
+	}
+	defer func() { r.handedOver = time.Now() }()
+	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
+	defer cancel()
+	return p.TransferLeadership(ctx, target)
 }
 
 // keepsMajority reports whether a majority of the remaining voters would be in sync and running after a replica is

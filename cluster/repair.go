@@ -91,7 +91,7 @@ func (rp *Repairer) run(ctx context.Context) {
 	var refilled time.Time
 	for retry.Sleep(ctx, rp.timing.Repair) == nil {
 		var asks errgroup.Group
-		asks.SetLimit(parallelMembers)
+		asks.SetLimit(parallelTasks)
 		ask := func(r *replica, f func(context.Context, *replica)) {
 			asks.Go(func() error {
 				f(ctx, r)

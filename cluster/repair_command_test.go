@@ -162,7 +162,7 @@ func testRebuildAsksWhetherTheOthersRun(t *testing.T) {
 	var nodes []*Node
 	var join []string
 	for id := range int32(3) {
-		n := timedNode(t, id+1, t.TempDir(), 3, timing.Settings{Members: time.Hour, Repair: time.Hour}, join...) // no automatic repair
+		n := timedNode(t, id+1, t.TempDir(), 3, timing.Settings{MemberPause: time.Hour, Repair: time.Hour}, join...) // no automatic repair
 		_, g := n.Addresses()
 		nodes, join = append(nodes, n), append(join, g)
 	}
@@ -196,7 +196,7 @@ func testRebuildKeepsTheOldFolder(t *testing.T) {
 	var join, dirs []string
 	for id := range int32(3) {
 		dirs = append(dirs, t.TempDir())
-		n := timedNode(t, id+1, dirs[id], 3, timing.Settings{Members: time.Hour}, join...) // the test takes the steps
+		n := timedNode(t, id+1, dirs[id], 3, timing.Settings{MemberPause: time.Hour}, join...) // the test takes the steps
 		_, g := n.Addresses()
 		nodes, join = append(nodes, n), append(join, g)
 	}
@@ -230,7 +230,7 @@ func testRebuildKeepsTheOldFolder(t *testing.T) {
 	}
 	testkit.Until(t, "it goes when the successor votes", func() bool {
 		for _, n := range nodes {
-			n.reassigner.changeMembers(t.Context(), n.replicas.open())
+			takeSteps(t, n)
 		}
 		return !kept()
 	})

@@ -20,11 +20,14 @@ type replica struct {
 	hasLedger bool // the topic is a queue
 	internal  bool
 
-	endpoint  atomic.Pointer[transport.Endpoint]
-	stepping  atomic.Bool // a membership change is pending
-	retaining atomic.Bool // retention is running, or its command is not committed yet
-	overruled atomic.Bool // another replica's log was chosen for recovery; see func overruled
-	repeating atomic.Bool // see Node.repeatOutdatedElection
+	endpoint    atomic.Pointer[transport.Endpoint]
+	stepping    atomic.Bool // a membership change is pending
+	stepSkipped atomic.Bool // the reassigner saw the replica while stepping was set
+	retaining   atomic.Bool // retention is running, or its command is not committed yet
+	overruled   atomic.Bool // another replica's log was chosen for recovery; see func overruled
+	repeating   atomic.Bool // see Node.repeatOutdatedElection
+
+	handedOver time.Time // see reassigner.handOver; owned by the goroutine that holds stepping
 
 	elected atomic.Pointer[wonElection] // the last one, or nil
 
@@ -36,7 +39,6 @@ type replica struct {
 	settling   iolock.Mutex
 	timer      *time.Timer // see sleeper.schedule; guarded by settling
 	leftBehind bool        // see sleeper.setLeftBehind
-	queued     bool        // for sleeper.settle; guarded by sleeper.mu
 	wanted     uint8       // a bit for each startReason for which a start is queued; guarded by starter.mu
 
 	// The remaining fields are guarded by replicaTable.mu.

@@ -62,6 +62,7 @@ type replicaTable struct {
 	deleting chan struct{} // semaphore for deleteInBackground
 	wg       sync.WaitGroup
 
+	moved        *replicaQueue // receives the running replicas whose groups may have to change their members
 	again        chan struct{} // requests another call of reconcile
 	reconciled   atomic.Bool   // reconcile has been called
 	foundDamaged atomic.Uint64 // replicas found damaged since the broker started
@@ -103,8 +104,8 @@ func newReplicaTable(
 		quarantined: make(map[string]string),
 		configs:     make(map[meta.TopicID]*atomic.Pointer[config.Topic]), slots: make(chan struct{}, parallelOpens),
 		sleep: neverSleep{}, pending: replicaSet{}, deferred: replicaSet{}, active: replicaSet{}, due: replicaSet{},
-		chosen: replicaSet{},
-		again:  make(chan struct{}, 1), deleting: make(chan struct{}, parallelDeletes),
+		chosen: replicaSet{}, moved: newReplicaQueue(),
+		again: make(chan struct{}, 1), deleting: make(chan struct{}, parallelDeletes),
 	}
 	if err := fsys.MkdirAll(dir, 0o755); err != nil {
 		return nil, fmt.Errorf("cluster: %w", err)
@@ -340,6 +341,9 @@ func (rs *replicaTable) wantLocked(t *meta.Topic, p *meta.Partition, mr meta.Rep
 	rs.tryOpenLocked(r, now)
 	rs.trackLocked(r)
 	rs.sleep.changed(r)
+	if r.isAwake {
+		rs.moved.add(r)
+	}
 }
 
 // tryOpenLocked starts opening a replica, or lets it rest, unless it is open or must wait.

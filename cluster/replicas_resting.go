@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/partition"
@@ -158,10 +159,10 @@ func (rs *replicaTable) openResting(r *replica, accepts func(restKind) bool) {
 func (rs *replicaTable) openJoining(r *replica) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if r.rest == restJoining {
+	if r.rest == restJoining && !r.unwanted && !rs.closed {
 		r.rest = restNone
+		rs.tryOpenLocked(r, time.Now())
 		rs.trackLocked(r)
-		rs.reconcileSoon()
 	}
 }
 

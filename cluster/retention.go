@@ -22,7 +22,7 @@ type retention struct {
 func (rt *retention) run(ctx context.Context) {
 	due := time.NewTimer(rt.timing.Retention)
 	defer due.Stop()
-	atOnce := newWorkerPool(retentionMaxWait)
+	atOnce := newWorkerPool(parallelTasks, retentionMaxWait)
 	for {
 		select {
 		case <-ctx.Done():
@@ -30,7 +30,7 @@ func (rt *retention) run(ctx context.Context) {
 		case r := <-rt.settled:
 			rt.retain(ctx, atOnce, r)
 		case <-due.C:
-			all := newWorkerPool(retentionMaxWait)
+			all := newWorkerPool(parallelTasks, retentionMaxWait)
 			for _, r := range rt.replicas.maintained() {
 				rt.retain(ctx, all, r)
 			}

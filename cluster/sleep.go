@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -37,10 +36,8 @@ type sleeper struct {
 	sleeps, wakes atomic.Uint64
 	leftBehind    atomic.Int64 // the local replicas whose groups sleep without them
 
-	mu      sync.Mutex // guards queue, all, and replica.queued
-	queue   []*replica // to be settled
-	all     bool       // all replicas must be settled
-	pending chan struct{}
+	queue *replicaQueue // to be settled
+	all   atomic.Bool   // all replicas must be settled
 }
 
 const (
@@ -57,7 +54,7 @@ const (
 )
 
 func newSleeper(n *Node) *sleeper {
-	s := &sleeper{node: n, pending: make(chan struct{}, 1)}
+	s := &sleeper{node: n, queue: newReplicaQueue()}
 	s.brokers.init()
 	s.starts.init(s)
 	s.terms.init(n)
@@ -80,22 +77,12 @@ func (s *sleeper) sleepAfter() time.Duration {
 func maySleep(t *meta.Topic) bool { return !t.Internal && !t.InMemory() }
 
 // changed queues a replica for settle. It does not block.
-func (s *sleeper) changed(r *replica) {
-	s.mu.Lock()
-	if !r.queued {
-		r.queued = true
-		s.queue = append(s.queue, r)
-	}
-	s.mu.Unlock()
-	signal(s.pending)
-}
+func (s *sleeper) changed(r *replica) { s.queue.add(r) }
 
 // changedAll queues all replicas for settle. It does not block.
 func (s *sleeper) changedAll() {
-	s.mu.Lock()
-	s.all = true
-	s.mu.Unlock()
-	signal(s.pending)
+	s.all.Store(true)
+	signal(s.queue.pending)
 }
 
 // leaderChanged is called when another broker's announcement has changed the leader table.
@@ -118,7 +105,7 @@ func (s *sleeper) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.pending:
+		case <-s.queue.pending:
 			s.settleQueued(ctx)
 		}
 	}
@@ -139,10 +126,7 @@ func (s *sleeper) watch(ctx context.Context) {
 // Such a pass follows the failure of a broker, when the CPU is needed for the elections of the busy partitions. Replicas
 // that are not loaded have no timers, and a request settles them anyway. They come last, and take only part of the time.
 func (s *sleeper) settleQueued(ctx context.Context) {
-	s.mu.Lock()
-	all := s.all
-	s.all = false
-	s.mu.Unlock()
+	all := s.all.Swap(false)
 	s.settleWaiting()
 	if !all {
 		return
@@ -175,14 +159,7 @@ func (s *sleeper) settleInSteps(ctx context.Context, replicas []*replica, pause 
 
 // settleWaiting settles the replicas in the queue.
 func (s *sleeper) settleWaiting() {
-	s.mu.Lock()
-	queue := s.queue
-	s.queue = nil
-	for _, r := range queue {
-		r.queued = false
-	}
-	s.mu.Unlock()
-	for _, r := range queue {
+	for _, r := range s.queue.take() {
 		s.settle(r)
 	}
 }

@@ -57,7 +57,7 @@ type starter struct {
 	electing       map[*replica]chan struct{} // closed when the group has a leader
 	beginnings     map[*time.Time]struct{}    // of the starts that are reading or writing files
 	background     map[*replica]time.Time     // when each group was woken for background work, until it sleeps again
-	finished       int                        // the groups in background that only wait to fall asleep
+	finished       replicaSet                 // the groups in background that only wait to fall asleep
 	lastBackground time.Time
 	window         electionWindow
 	stopped        bool
@@ -72,6 +72,7 @@ func (st *starter) init(s *sleeper) {
 		st.maxAwake = int(min(uint64(st.maxAwake), o.MaxOpenFiles/filesPerAwake))
 	}
 	st.beginnings, st.background = map[*time.Time]struct{}{}, map[*replica]time.Time{}
+	st.finished = replicaSet{}
 	st.started, st.electing = map[*replica]chan struct{}{}, map[*replica]chan struct{}{}
 }
 
@@ -129,7 +130,7 @@ func (st *starter) hasRoomLocked(why startReason) bool {
 		return false
 	case st.s.sleepAfter() <= 0:
 		return true
-	case st.running[why]+len(st.background)-st.finished >= st.maxElections:
+	case st.running[why]+len(st.background)-len(st.finished) >= st.maxElections:
 		return false
 	}
 	// Above the limit, background work continues slowly, because the awake replicas may all be busy for good.
@@ -180,6 +181,7 @@ func (st *starter) start(r *replica, why startReason) {
 	}
 	if started && why == startInBackground && st.s.sleepAfter() > 0 {
 		st.background[r] = *began
+		delete(st.finished, r)
 	}
 	st.running[why]--
 	st.dispatchLocked()
@@ -231,42 +233,45 @@ func (w *electionWindow) ended(began, now time.Time) {
 	}
 }
 
-// reviewBackground is called periodically. It lets the groups that were woken for background work sleep as soon as that
-// work is done, and admits others in their place. A replaced disk would otherwise wake groups faster than they are
-// repaired.
+// reviewBackground is called periodically.
 func (st *starter) reviewBackground() {
 	st.mu.Lock()
-	woken := maps.Clone(st.background)
+	woken := slices.Collect(maps.Keys(st.background))
+	st.dispatchLocked()
 	st.mu.Unlock()
-	finished := 0
-	for r, since := range woken {
-		p, leads := r.led()
-		recent := time.Since(since) < maxBackgroundWait
-		switch {
-		case recent && leads && p.Sleeping() == nil:
-			p.SleepEarly() // repeated, because each append cancels it
-			if st.isComplete(r, p) {
-				finished++
-			}
-		case !recent || !st.leaderless(r):
-			st.mu.Lock()
-			if st.background[r].Equal(since) {
-				delete(st.background, r)
-			}
-			st.mu.Unlock()
-		}
+	for _, r := range woken {
+		st.review(r)
+	}
+}
+
+// review lets a group that was woken for background work sleep as soon as that work is done, and admits another in its
+// place. A replaced disk would otherwise wake groups faster than they are repaired.
+func (st *starter) review(r *replica) {
+	st.mu.Lock()
+	since, woken := st.background[r]
+	st.mu.Unlock()
+	if !woken {
+		return
+	}
+	p, leads := r.led()
+	recent := time.Since(since) < maxBackgroundWait
+	var finished, over bool
+	if recent && leads && p.Sleeping() == nil {
+		p.SleepEarly() // repeated, because each append cancels it
+		finished = st.isComplete(r, p)
+	} else {
+		over = !recent || !st.leaderless(r)
 	}
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	st.finished = finished
+	if !st.background[r].Equal(since) {
+		return
+	}
+	st.finished.set(r, finished)
+	if over {
+		delete(st.background, r)
+	}
 	st.dispatchLocked()
-}
-
-// inBackground lists the replicas that were woken for background work.
-func (st *starter) inBackground() []*replica {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	return slices.Collect(maps.Keys(st.background))
 }
 
 // isComplete reports whether an elected leader's group has the members that the metadata asks for, all in sync.

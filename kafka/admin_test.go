@@ -94,14 +94,17 @@ func (n *metaNode) Leadership(*meta.Topic, *meta.Partition) (cluster.Leader, []i
 func (n *metaNode) InSync(meta.TopicID, int32) []int32              { return nil }
 func (n *metaNode) ProducerIDs(context.Context) (int64, int, error) { return 0, 0, nil }
 
-func (n *metaNode) Reassign(_ context.Context, r cluster.Reassignment, factorMayChange bool) error {
+func (n *metaNode) Reassign(_ context.Context, factorMayChange bool, moves ...cluster.Reassignment) (errs []error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	c, err := meta.ValidateReassign(n.img, r.Topic, r.Partition, r.Nodes, factorMayChange, n.img.Unfenced)
-	if err == nil {
-		_, err = n.apply(c)
+	for _, r := range moves {
+		c, err := meta.ValidateReassign(n.img, r.Topic, r.Partition, r.Nodes, factorMayChange, n.img.Unfenced)
+		if err == nil {
+			_, err = n.apply(c)
+		}
+		errs = append(errs, err)
 	}
-	return err
+	return errs
 }
 
 func (n *metaNode) ElectPreferred(context.Context, *meta.Topic, int32) error { return nil }

@@ -14,28 +14,31 @@ import (
 func handleAlterPartitionReassignments(s *Server, r *requestContext, req *kmsg.AlterPartitionAssignmentsRequest, resp *kmsg.AlterPartitionAssignmentsResponse) {
 	ctx, cancel := r.adminTimeout(req.TimeoutMillis)
 	defer cancel()
-	answered := seen[topicPartition]{}
-	mayChange := req.Version < 1 || req.AllowReplicationFactorChange
+	type result = kmsg.AlterPartitionAssignmentsResponseTopicPartition
+	answer := func(rp *result, err error) {
+		rp.ErrorCode, rp.ErrorMessage = adminError(err)
+		s.m.failed(rp.ErrorCode)
+	}
+	var moves []cluster.Reassignment
+	var results []*result // of the moves
+	named := seen[topicPartition]{}
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		rt := kmsg.NewAlterPartitionAssignmentsResponseTopic()
-		rt.Topic = detach(t.Topic)
-		for _, p := range t.Partitions {
-			rp := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
+		rt.Topic, rt.Partitions = detach(t.Topic), make([]result, len(t.Partitions))
+		for k, p := range t.Partitions {
+			rp := &rt.Partitions[k]
 			rp.Partition = p.Partition
-			var err error
-			switch {
-			case answered.again(topicPartition{rt.Topic, p.Partition}):
-				err = apiError(protocol.InvalidRequest, "Duplicate partition.")
-			case ctx.Err() != nil:
-				err = ctx.Err()
-			default:
-				err = s.node.Reassign(ctx, cluster.Reassignment{Topic: rt.Topic, Partition: p.Partition, Nodes: p.Replicas}, mayChange)
+			if named.again(topicPartition{rt.Topic, p.Partition}) {
+				answer(rp, apiError(protocol.InvalidRequest, "Duplicate partition."))
+				continue
 			}
-			rp.ErrorCode, rp.ErrorMessage = adminError(err)
-			s.m.failed(rp.ErrorCode)
-			rt.Partitions = append(rt.Partitions, rp)
+			moves = append(moves, cluster.Reassignment{Topic: rt.Topic, Partition: p.Partition, Nodes: p.Replicas})
+			results = append(results, rp)
 		}
 		resp.Topics = append(resp.Topics, rt)
+	}
+	for i, err := range s.node.Reassign(ctx, req.Version < 1 || req.AllowReplicationFactorChange, moves...) {
+		answer(results[i], err)
 	}
 }

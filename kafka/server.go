@@ -62,7 +62,7 @@ type Node interface {
 	SetParameters(ctx context.Context, changes ...meta.Parameter) error
 	ChangeACLs(ctx context.Context, remove, add []meta.ACL) error
 	ProducerIDs(ctx context.Context) (first int64, count int, err error)
-	Reassign(ctx context.Context, r cluster.Reassignment, factorMayChange bool) error
+	Reassign(ctx context.Context, factorMayChange bool, moves ...cluster.Reassignment) []error
 	ElectPreferred(ctx context.Context, t *meta.Topic, p int32) error
 	Forward(ctx context.Context, node int32, req kmsg.Request) (kmsg.Response, error)
 	Quorum(ctx context.Context) cluster.Quorum

@@ -73,8 +73,9 @@ type Settings struct {
 	// Even is the interval of automatic replica rebalancing.
 	Even time.Duration
 
-	// Members is the interval between membership changes of the partitions that this broker leads.
-	Members time.Duration
+	// Members is how often a leader repeats a membership change that has failed. MemberPause is the shortest time
+	// between two rounds of such changes.
+	Members, MemberPause time.Duration
 
 	// Repair is how often failed replicas are handled.
 	Repair time.Duration
@@ -139,6 +140,7 @@ func (t Settings) WithDefaults() Settings {
 	def(&t.Isolation, 5*time.Second)
 	def(&t.Even, 5*time.Second)
 	def(&t.Members, 500*time.Millisecond)
+	def(&t.MemberPause, 100*time.Microsecond)
 	def(&t.Repair, 500*time.Millisecond)
 	def(&t.Recovery, 500*time.Millisecond)
 	def(&t.ScrubDelay, time.Minute)

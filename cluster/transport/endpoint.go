@@ -160,7 +160,8 @@ type follower struct {
 	// to markTime.
 	markIndex uint64
 	markTime  time.Time
-	credit    int // bytes granted by a Throttle and not sent yet
+	notify    func() // see Endpoint.AfterCatchUp
+	credit    int    // bytes granted by a Throttle and not sent yet
 }
 
 func (e *Endpoint) follower(replica uint64) *follower {
@@ -196,7 +197,20 @@ func (f *follower) matched(term, end uint64) {
 	f.match = max(f.match, end)
 	if !f.markTime.IsZero() && f.match >= f.markIndex {
 		f.caughtUp, f.markTime = f.markTime, time.Time{}
+		if f.notify != nil {
+			f.notify()
+			f.notify = nil
+		}
 	}
+}
+
+// AfterCatchUp calls notify once, when a follower next reaches what was the end of the leader's log. It replaces an
+// earlier function for that follower. notify must not block or use the endpoint.
+func (e *Endpoint) AfterCatchUp(target uint64, notify func()) {
+	f := e.follower(target)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.notify = notify
 }
 
 // Progress returns a follower's replication state in the current term. The result match is the highest index up to
@@ -352,9 +366,16 @@ func (e *Endpoint) AppendEntries(_ raft.ServerID, a raft.ServerAddress, q *raft.
 }
 
 const (
-	minUnknownPause = 200 * time.Millisecond
-	maxUnknownPause = 5 * time.Second
+	minUnknownPause = 2 * time.Millisecond
+	// From lazyUnknownPause on, the pauses grow slowly, and the polls of many groups are sent together.
+	lazyUnknownPause = 200 * time.Millisecond
+	maxUnknownPause  = 5 * time.Second
 )
+
+// unknownPause returns the pause before the next poll of a replica that has been missing for the given time.
+func unknownPause(missing time.Duration) time.Duration {
+	return max(minUnknownPause, min(missing/2, lazyUnknownPause), min(missing/8, maxUnknownPause))
+}
 
 // awaitReplica waits up to ConnectWait for a broker to open a replica that the broker reported as unknown. Usually the
 // replica is just being opened, and after a failed request Raft would wait up to 10 s before it retries.
@@ -369,9 +390,13 @@ func (e *Endpoint) awaitReplica(t *target, q *raft.AppendEntriesRequest) bool {
 		since = &start
 		t.follower.unknown.Store(since)
 	}
-	h := header{typ: frameHeartbeat, kind: uint8(q.ProtocolVersion), flags: flagLazy}
+	h := header{typ: frameHeartbeat, kind: uint8(q.ProtocolVersion)}
 	for time.Since(start) < e.m.o.ConnectWait {
-		if retry.Sleep(e.ctx, min(max(time.Since(*since)/8, minUnknownPause), maxUnknownPause)) != nil {
+		pause := unknownPause(time.Since(*since))
+		if pause >= lazyUnknownPause {
+			h.flags = flagLazy
+		}
+		if retry.Sleep(e.ctx, pause) != nil {
 			return false
 		}
 		if e.group.Stalled() || !e.group.Leads(q.Term) {

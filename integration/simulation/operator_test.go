@@ -197,7 +197,7 @@ func choiceFalls(t *testing.T, to []int32) {
 		n, _ := c.Brokers[0].Node()
 		chosen := c.Brokers[1]
 		if to != nil {
-			if err := n.Reassign(t.Context(), cluster.Reassignment{Topic: "orders", Nodes: to}, false); err != nil {
+			if err := n.Reassign(t.Context(), false, cluster.Reassignment{Topic: "orders", Nodes: to})[0]; err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -73,7 +73,7 @@ var ofLogs = []removal{
 		"cluster", "TestRule1OldMetadataMakesNoReplica|TestMovedReplicaStaysGone",
 	},
 	{
-		1, "the dead replica of a disk goes before its successor comes", "cluster/reassigner.go",
+		1, "the dead replica of a disk goes before its successor comes", "cluster/member_step.go",
 		"ok && old.Incarnation == 0) {", "ok && old.Incarnation == 0) && false {",
 		"cluster", "TestNextStepReplacesALostReplica",
 	},
@@ -539,7 +539,7 @@ var ofLogs = []removal{
 		"partition", "TestRule13OverruledLeaderTakesNothing",
 	},
 	{
-		13, "who leads has the choice of another log dropped", "cluster/reassigner.go",
+		13, "who leads has the choice of another log dropped", "cluster/member_step.go",
 		"	if r, leaving, ok := img.OtherChosen(p, self.ID); ok {", "	if r, leaving, ok := img.OtherChosen(p, self.ID); ok && false {",
 		"cluster", "TestRule13NextStepDropsTheChoice",
 	},
