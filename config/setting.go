@@ -242,8 +242,10 @@ func (s *Setting) canonical(v string) string {
 // SplitList splits a comma-separated list. It trims spaces and drops empty and duplicate elements.
 func SplitList(v string) []string {
 	var out []string
+	seen := map[string]bool{}
 	for e := range strings.SplitSeq(v, ",") {
-		if e = strings.TrimSpace(e); e != "" && !slices.Contains(out, e) {
+		if e = strings.TrimSpace(e); e != "" && !seen[e] {
+			seen[e] = true
 			out = append(out, e)
 		}
 	}
