@@ -48,11 +48,15 @@ func compareMoves(r *Run) error {
 			warmUp: r.rounds(3, 1), rounds: r.rounds(5, 1), pause: 3 * time.Second, target: 1,
 		},
 	}
-	c, err := r.cluster(4, "cluster", profiling)
+	c, err := r.cluster(4, "cluster")
 	if err != nil {
 		return err
 	}
-	balsa, err := r.timeMoves("Balsa", c, shapes)
+	compiled := slices.Clone(shapes)
+	for i := range compiled {
+		compiled[i].warmUp = 1 // Balsa has no JIT compiler
+	}
+	balsa, err := r.timeMoves("Balsa", c, compiled)
 	c.Close()
 	if err != nil {
 		return err
@@ -89,41 +93,46 @@ func (r *Run) timeMoves(product string, c *harness.Cluster, shapes []moveShape) 
 	defer cl.Close()
 	for i, s := range shapes {
 		// The warm-up has a topic of its own, because few partitions have been moved dozens of times.
-		cold, err := r.moveRepeatedly(cl, fmt.Sprint("warm-up-", i), s, s.warmUp, 0)
+		cold, _, err := r.moveRepeatedly(cl, fmt.Sprint("warm-up-", i), s, s.warmUp, 0)
 		if err != nil {
 			return nil, err
 		}
-		warm, err := r.moveRepeatedly(cl, fmt.Sprint("moved-", i), s, s.rounds, s.pause)
+		warm, synced, err := r.moveRepeatedly(cl, fmt.Sprint("moved-", i), s, s.rounds, s.pause)
 		if err != nil {
 			return nil, err
 		}
 		r.info(s.title+", first move: "+product, "s", cold[0], nil)
 		r.info(s.title+": "+product, "s", median(warm), warm)
+		r.info(s.title+", until it is on disk: "+product, "s", median(synced), synced)
 		medians = append(medians, median(warm))
 	}
 	return medians, nil
 }
 
-// moveRepeatedly creates a topic, moves it back and forth, and deletes it. It returns the seconds of each move.
+// moveRepeatedly creates a topic, moves it back and forth, and deletes it. It returns the seconds of each move,
+// without and with a final sync of the page cache.
 func (r *Run) moveRepeatedly(
 	cl *kgo.Client, topic string, s moveShape, rounds int, pause time.Duration,
-) (seconds []float64, err error) {
+) (seconds, synced []float64, err error) {
 	if err := r.createMoved(cl, topic, s); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	for round := range rounds {
 		time.Sleep(pause)
 		syscall.Sync()
 		took, err := r.timeMove(cl, topic, s.partitions, []int32{4, 1}[round%2])
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		seconds = append(seconds, took.Seconds())
+		ended := time.Now()
+		syscall.Sync()
+		synced = append(synced, (took + time.Since(ended)).Seconds())
 	}
 	cl.PurgeTopicsFromClient(topic)
 	_, err = kadm.NewClient(cl).DeleteTopic(r.ctx, topic)
 	time.Sleep(s.pause)
-	return seconds, err
+	return seconds, synced, err
 }
 
 // movedReplicas returns a partition's replicas while its moving replica is on the given broker. That replica leads a
@@ -193,7 +202,7 @@ func (r *Run) timeMove(cl *kgo.Client, topic string, partitions int, to int32) (
 
 // rebuild replaces the disk of one of three brokers, whose partitions hold a record each and sleep.
 func rebuild(r *Run) error {
-	c, err := r.cluster(3, "cluster", profiling, "balsa.replica.sleep.ms=5000")
+	c, err := r.cluster(3, "cluster", "balsa.replica.sleep.ms=5000")
 	if err != nil {
 		return err
 	}
