@@ -2,7 +2,10 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
@@ -10,9 +13,10 @@ import (
 // commandBatcher proposes the commands of concurrent callers together. Each entry of the controller's log costs every
 // broker a sync and a new image.
 type commandBatcher struct {
-	ctx    context.Context
-	change func(context.Context, ...meta.Command) []error
-	runs   shared
+	ctx     context.Context
+	change  func(context.Context, ...meta.Command) []error
+	runs    shared
+	current atomic.Pointer[time.Time] // when the last committed batch was proposed
 
 	mu       sync.Mutex // guards the fields below
 	commands []meta.Command
@@ -29,6 +33,13 @@ func (b *commandBatcher) propose(c meta.Command) error {
 	return <-result
 }
 
+// committedAfter reports whether a command that was proposed after a time has been applied here. This broker's image
+// then has everything that any broker had at that time.
+func (b *commandBatcher) committedAfter(t time.Time) bool {
+	began := b.current.Load()
+	return began != nil && began.After(t)
+}
+
 func (b *commandBatcher) flush() error {
 	b.mu.Lock()
 	commands, results := b.commands, b.results
@@ -36,7 +47,12 @@ func (b *commandBatcher) flush() error {
 	b.mu.Unlock()
 	ctx, cancel := context.WithTimeout(b.ctx, memberTimeout)
 	defer cancel()
-	for i, err := range b.change(ctx, commands...) {
+	began := time.Now()
+	errs := b.change(ctx, commands...)
+	if slices.Contains(errs, nil) {
+		b.current.Store(&began)
+	}
+	for i, err := range errs {
 		results[i] <- err
 	}
 	return nil

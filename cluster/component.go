@@ -58,7 +58,7 @@ func (n *Node) newComponents() {
 	}
 	n.reassigner = &reassigner{
 		local: l, node: n, probe: probe, reports: &commandBatcher{ctx: n.ctx, change: n.Change},
-		queue: n.replicas.moved, idle: n.sleep.starts.review,
+		queue: n.replicas.moved, announce: n.announceChanges, idle: n.sleep.starts.review,
 	}
 	n.planner = &planner{local: l, node: n, isController: n.ctl.IsLeader}
 	n.retention = &retention{local: l, settled: make(chan *replica, 64)}

@@ -96,20 +96,25 @@ func (n *Node) leadersLoop(ctx context.Context) {
 		case <-n.linked:
 		}
 		for _, r := range n.replicas.open() {
-			p := r.Partition()
-			if p == nil {
-				continue
-			}
-			epoch, leading := p.Leading()
-			if won := r.elected.Load(); leading && !p.Asleep() && won != nil && won.epoch == epoch {
-				n.repeatOutdatedElection(r, epoch)
-				n.announceInSync(r, p, epoch)
-			}
+			n.announceChanges(r)
 		}
 		if time.Since(last) >= n.timing.AntiEntropy {
 			last = time.Now()
 			n.announce.Compare()
 		}
+	}
+}
+
+// announceChanges brings the leader table up to date if a replica is an elected leader.
+func (n *Node) announceChanges(r *replica) {
+	p := r.Partition()
+	if p == nil {
+		return
+	}
+	epoch, leading := p.Leading()
+	if won := r.elected.Load(); leading && !p.Asleep() && won != nil && won.epoch == epoch {
+		n.repeatOutdatedElection(r, epoch)
+		n.announceInSync(r, p, epoch)
 	}
 }
 

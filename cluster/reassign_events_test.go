@@ -1,25 +1,38 @@
 package cluster
 
 import (
+	"cmp"
+	"context"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
+
+// eventDrivenNodes starts brokers that neither repeat membership changes nor announce in-sync sets periodically.
+func eventDrivenNodes(t *testing.T, count int) []*Node {
+	t.Helper()
+	var nodes []*Node
+	var join []string
+	for id := range int32(count) {
+		n := timedNode(t, id+1, t.TempDir(), count, timing.Settings{Members: time.Hour, ISRAnnounce: time.Hour}, join...)
+		_, gossip := n.Addresses()
+		nodes, join = append(nodes, n), append(join, gossip)
+	}
+	waitReady(t, nodes...)
+	return nodes
+}
 
 // A move needs no periodic pass, and the moves of one plan share entries of the controller's log.
 func TestMovesAreDrivenByEvents(t *testing.T) { awakeAndAsleep(t, testMovesAreDrivenByEvents) }
 
 func testMovesAreDrivenByEvents(t *testing.T, state sleepState) {
 	const partitions = 30
-	var nodes []*Node
-	var join []string
-	for id := range int32(4) {
-		n := timedNode(t, id+1, t.TempDir(), 4, timing.Settings{Members: 24 * time.Hour}, join...)
-		_, gossip := n.Addresses()
-		nodes, join = append(nodes, n), append(join, gossip)
-	}
-	waitReady(t, nodes...)
+	nodes := eventDrivenNodes(t, 4)
 	spec := TopicSpec{Name: "t", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{}}
 	var moves []Reassignment
 	for p := range int32(partitions) {
@@ -39,6 +52,9 @@ func testMovesAreDrivenByEvents(t *testing.T, state sleepState) {
 	}
 	for p := range int32(partitions) {
 		reassigned(t, nodes, topic, p, 4, 2, 3)
+		testkit.Until(t, "the new replica is reported as in sync", func() bool {
+			return slices.Contains(nodes[0].InSync(topic.ID, p), 4)
+		})
 	}
 	if entries := nodes[0].Image().Version - before; entries >= 2*partitions {
 		t.Errorf("%d moves took %d entries of the controller's log", partitions, entries)
@@ -47,4 +63,38 @@ func testMovesAreDrivenByEvents(t *testing.T, state sleepState) {
 		t.Errorf("the removed leader handed over to broker %d, not to the preferred one", now.Node)
 	}
 	holds(t, nodes[1:], topic, 0, want)
+}
+
+// laggingView is a broker whose metadata stays old until it waits for a command of its own.
+type laggingView struct {
+	*Node
+	old *meta.Image
+}
+
+func (v *laggingView) currentImage() (*meta.Image, error) { return cmp.Or(v.old, v.Image()), nil }
+
+func (v *laggingView) Change(ctx context.Context, cmds ...meta.Command) []error {
+	v.old = nil
+	return v.Node.Change(ctx, cmds...)
+}
+
+func TestNewLeaderDoesNotUndoAMove(t *testing.T) { testbed.Simulate(t, testNewLeaderDoesNotUndoAMove) }
+
+func testNewLeaderDoesNotUndoAMove(t *testing.T) {
+	nodes := eventDrivenNodes(t, 3)
+	topic := placed(t, nodes[0], "t", 1, 2, 3)
+	produce(t, nodes, topic, 0, 3)
+	reassign(t, nodes[0], Reassignment{Topic: "t", Nodes: []int32{1, 3, 2}}, false)
+	view := &laggingView{Node: nodes[1], old: nodes[0].Image()}
+	reassign(t, nodes[0], Reassignment{Topic: "t", Nodes: []int32{2}}, true)
+	reassigned(t, nodes, topic, 0, 2)
+
+	m := *view.reassigner
+	m.node, m.reports = view, &commandBatcher{ctx: t.Context(), change: view.Change}
+	r, p, _ := view.replicas.led(meta.PartitionKey{Topic: topic.ID})
+	before := p.ConfigurationIndex()
+	testkit.Must(t, m.advance(t.Context(), r))
+	if p.ConfigurationIndex() != before {
+		t.Errorf("the leader acted on metadata from before the move: %+v", p.Status())
+	}
 }

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -15,7 +16,7 @@ import (
 
 const (
 	// parallelSteps limits the concurrent steps of a broker. They share syncs and entries of the controller's log.
-	parallelSteps = 64
+	parallelSteps = 256
 	memberTimeout = 10 * time.Second
 )
 
@@ -24,11 +25,12 @@ const (
 // when a follower has caught up. Failed steps are repeated periodically. After a crash, the next leader continues.
 type reassigner struct {
 	local
-	node    clusterClient
-	probe   prober
-	reports *commandBatcher
-	queue   *replicaQueue  // the groups that may be able to take a step
-	idle    func(*replica) // called for a replica that has no step to take
+	node     clusterClient
+	probe    prober
+	reports  *commandBatcher
+	queue    *replicaQueue  // the groups that may be able to take a step
+	announce func(*replica) // announces a leader's in-sync set if it has changed
+	idle     func(*replica) // called for a replica that has no step to take
 }
 
 func (m *reassigner) run(ctx context.Context) {
@@ -106,13 +108,24 @@ func hasInitialMembers(p *meta.Partition) bool {
 	return p.Created && len(p.Removing) == 0 && p.Recovery == nil
 }
 
-// advance takes one step. It plans the step again, because the wait for a worker may have been long.
+// advance takes one step. It plans the step again, because the metadata may have changed during the waits.
 func (m *reassigner) advance(ctx context.Context, r *replica) error {
+	// The last leader may have acted on metadata that this broker lacks. Undoing its steps could make the quorum depend
+	// on a replica that is about to be deleted. An empty report returns when this broker has caught up.
+	won := r.elected.Load()
+	if won != nil && !m.reports.committedAfter(won.at) {
+		if err := m.reports.propose(meta.ReplicasRemoved{Topic: r.key.Topic, Partition: r.key.Partition}); err != nil {
+			return err
+		}
+	}
 	p, step, index := m.plan(r)
-	switch step.do {
-	case memberNothing:
+	if step.do == memberNothing {
 		return nil
-	case memberPromote, memberTransfer, memberRemove:
+	}
+	if epoch, _ := p.Leading(); won == nil || won.epoch != epoch {
+		return partition.ErrNotLeader // the announcement of the new election queues the group again
+	}
+	if step.do == memberPromote || step.do == memberTransfer || step.do == memberRemove {
 		m.watchLagging(r, p)
 	}
 	return m.takeStep(ctx, r, p, step, index)
@@ -171,12 +184,17 @@ func (m *reassigner) takeStep(
 	ctx context.Context, r *replica, p *partition.Partition, s memberStep, index uint64,
 ) error {
 	id, addr := s.replica.ServerID(), raft.ServerAddress(s.replica.String())
-	log := m.log.With("topic", r.topic, "partition", r.key.Partition)
+	log := func(level slog.Level, message string) {
+		m.log.Log(ctx, level, message, "topic", r.topic, "partition", r.key.Partition, "replica", id)
+	}
 	runs := func(x partition.Replica) bool { return m.probe.isRunning(ctx, x) }
-	change := func(f func(ra *raft.Raft) raft.IndexFuture) error { return p.ChangeMembers(ctx, f) }
+	change := func(f func(ra *raft.Raft) raft.IndexFuture) error {
+		defer m.announce(r) // clients must not see a finished move with its old in-sync set
+		return p.ChangeMembers(ctx, f)
+	}
 	switch s.do {
 	case memberAddLearner:
-		log.Info("Adding a replica", "replica", id)
+		log(slog.LevelInfo, "Adding a replica")
 		return change(func(ra *raft.Raft) raft.IndexFuture { return ra.AddNonvoter(id, addr, index, memberTimeout) })
 	case memberPromote:
 		ready := func(l partition.Replica) bool { return caughtUp(r, p, l) && runs(l) }
@@ -189,7 +207,7 @@ func (m *reassigner) takeStep(
 			return errBehind
 		}
 		id, addr = s.learners[i].ServerID(), raft.ServerAddress(s.learners[i].String())
-		log.Info("Replica has caught up", "replica", id)
+		log(slog.LevelDebug, "Replica has caught up")
 		return change(func(ra *raft.Raft) raft.IndexFuture { return ra.AddVoter(id, addr, index, memberTimeout) })
 	case memberTransfer:
 		return m.handOver(ctx, r, p, runs)
@@ -203,7 +221,7 @@ func (m *reassigner) takeStep(
 			return errNoMajorityLeft
 		}
 		id = s.leaving[i].ServerID()
-		log.Info("Removing a replica", "replica", id)
+		log(slog.LevelInfo, "Removing a replica")
 		return change(func(ra *raft.Raft) raft.IndexFuture { return ra.RemoveServer(id, index, memberTimeout) })
 	case memberDrop:
 		ctx, cancel := context.WithTimeout(ctx, memberTimeout)
@@ -223,7 +241,7 @@ func (m *reassigner) takeStep(
 		}
 		err := m.node.propose(ctx, memberTimeout, c)
 		if err == nil {
-			log.Warn("The partition has a leader again: its recovery is cancelled", "replica", id)
+			log(slog.LevelWarn, "The partition has a leader again: its recovery is cancelled")
 		}
 		return err
 	case memberReport:
@@ -270,15 +288,11 @@ func keepsMajority(s partition.Status, going partition.Replica, runs func(partit
 	if !slices.Contains(s.Voters, going) {
 		return true
 	}
-	voters, inSync := 0, 0
+	needed := (len(s.Voters)-1)/2 + 1
 	for _, v := range s.Voters {
-		if v == going {
-			continue
-		}
-		voters++
-		if slices.Contains(s.InSync, v) && runs(v) {
-			inSync++
+		if needed > 0 && v != going && slices.Contains(s.InSync, v) && runs(v) {
+			needed--
 		}
 	}
-	return inSync > voters/2
+	return needed == 0
 }

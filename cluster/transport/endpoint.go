@@ -374,7 +374,7 @@ const (
 
 // unknownPause returns the pause before the next poll of a replica that has been missing for the given time.
 func unknownPause(missing time.Duration) time.Duration {
-	return max(minUnknownPause, min(missing/2, lazyUnknownPause), min(missing/8, maxUnknownPause))
+	return max(minUnknownPause, min(missing, lazyUnknownPause), min(missing/8, maxUnknownPause))
 }
 
 // awaitReplica waits up to ConnectWait for a broker to open a replica that the broker reported as unknown. Usually the

@@ -73,6 +73,11 @@ var ofLogs = []removal{
 		"cluster", "TestRule1OldMetadataMakesNoReplica|TestMovedReplicaStaysGone",
 	},
 	{
+		1, "a new leader catches up with the metadata before it changes members", "cluster/reassigner.go",
+		"!m.reports.committedAfter(won.at) {", "!m.reports.committedAfter(won.at) && false {",
+		"cluster", "TestNewLeaderDoesNotUndoAMove",
+	},
+	{
 		1, "the dead replica of a disk goes before its successor comes", "cluster/member_step.go",
 		"ok && old.Incarnation == 0) {", "ok && old.Incarnation == 0) && false {",
 		"cluster", "TestNextStepReplacesALostReplica",
