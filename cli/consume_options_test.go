@@ -76,13 +76,17 @@ func TestConsumeOptions(t *testing.T) {
 		c.printsExactly("consume formats --property print.key=true", "k\ttea\n", "")
 		c.printsExactly("consume formats --key a --key k", "tea\n", "--key is given more than once")
 		c.fails("consume formats --group g --format yaml", base.ExitUsage, "expects a template")
+		c.fails("topic consume formats -f json", base.ExitNotFound, "-o json")
 		c.fails("get jobs --ack --format yaml", base.ExitUsage, "expects a template")
 	})
 	t.Run("new topics", func(t *testing.T) {
 		c := commands{t, address}
 		c.feed("produce ev-a", "a")
 		c.must("config set --group shared share.auto.offset.reset=earliest")
-		all := []func(string){c.follow("ev-* -g members"), c.follow("ev-* --share-group shared"), c.follow("ev-* -p 0")}
+		c.must("group reset-offsets members --topic ev-a --to-start --execute")
+		all := []func(string){
+			c.follow("ev-* -g members --from end"), c.follow("ev-* --share-group shared"), c.follow("ev-* -p 0"),
+		}
 		for _, await := range all {
 			await("a\n")
 		}

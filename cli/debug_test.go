@@ -80,6 +80,7 @@ func TestDebugBundle(t *testing.T) {
 	h.must("debug bundle --client-config "+config+" --output "+file+"4", "1 of 1 broker answered") // the cluster, also without --brokers
 	c.must("health", "ready")
 	h.fails("debug bundle --http "+r.HTTPAddress()+" --output "+file, base.ExitUsage, "already exists")
+	h.notes("debug bundle --http here -o json", "warning: --output names the archive")
 	h.fails("debug bundle --http here --output "+file+"2", base.ExitUsage, "not HOST:PORT")
 	h.fails("debug bundle --http "+nobody+" --output "+file+"2", base.ExitUnreachable, "no broker answers")
 	if _, err := os.Stat(file + "2"); !errors.Is(err, os.ErrNotExist) {

@@ -24,6 +24,14 @@ func (c commands) printsExactly(line, want, note string) {
 	}
 }
 
+// notes checks that a command writes a note to standard error, whether or not it succeeds.
+func (c commands) notes(line, note string) {
+	c.t.Helper()
+	if _, _, stderr := c.run(line); !strings.Contains(stderr, note) {
+		c.t.Errorf("balsa %s: got %q, want %q", line, stderr, note)
+	}
+}
+
 func TestProduceOptions(t *testing.T) {
 	t.Parallel()
 	address := testBroker(t, nil)
@@ -31,6 +39,9 @@ func TestProduceOptions(t *testing.T) {
 		c := commands{t, address}
 		const content = "\xEF\xBB\xBF\x89PNG\r\n\x00\n"
 		c.fails("produce files "+writeFile(t, content)+" missing", base.ExitUsage, "missing")
+		both := "produce files " + writeFile(t, "small") + " " + writeFile(t, strings.Repeat("x", 2<<20))
+		c.fails(both+" --max-line-bytes 10", base.ExitFailed, "--max-line-bytes")
+		c.fails(both+" --max-line-bytes 9000000", base.ExitFailed, "max.message.bytes")
 		c.feed("produce files "+writeFile(t, content)+" - "+writeFile(t, ""), "a\nb\n")
 		c.printsExactly("consume files -D%", content+"%a\nb\n%%", "")
 	})
@@ -59,6 +70,9 @@ func TestProduceOptions(t *testing.T) {
 		c.printsExactly("produce keys -X transactional.id=x", "", "committed")
 		c.printsExactly("produce keys -X partitioner.class=my.Own", "", "partitioner.class (see --partitioner)")
 		c.printsExactly("produce keys - -p 0 --partitioner sarama", "", "the partitioner had no effect")
+		app := " -F " + writeFile(t, "acks=0\nclient.id=app")
+		c.printsExactly("produce keys --transactional-id x"+app, "", "acks (see --acks), client.id (see -X)")
+		c.fails("produce keys --transactional-id x -X acks=0", base.ExitUsage, "acks")
 		c.printsExactly("produce keys -q", "", "")
 	})
 	t.Run("round-robin", func(t *testing.T) {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"strings"
@@ -55,6 +56,22 @@ func TestProfilesSelectOneCluster(t *testing.T) {
 	for _, flag := range []string{"--brokers ", "-b", "-X bootstrap.servers=", "-Xbrokers="} {
 		c.must("topic list "+flag+test.addr, "in-test")
 	}
+	ended, cancel := context.WithCancel(t.Context())
+	cancel() // Even a faulty command must not reach the default address.
+	noAddress := " --client-config " + writeFile(t, "security.protocol=PLAINTEXT")
+	for _, line := range []string{
+		"topic list" + noAddress, "get missing" + noAddress, "topic list --brokers=", "queue list --http=",
+		"cluster status --check --http " + test.addr,
+	} {
+		var out testkit.Buffer
+		code := run(ended, strings.Fields("balsa "+line), strings.NewReader(""), &out, &out)
+		if code == 0 || !strings.Contains(out.String(), "add --profile or --brokers") {
+			t.Errorf("%s: exit code %d: %s", line, code, out.String())
+		}
+	}
+	c.must("topic list --client-config "+writeFile(t, "bootstrap.servers="+test.addr), "in-test")
+	c.fails("queue rollback q 1 --dry-run --profile prd", base.ExitUsage, "only prod")
+	c.must("queue rollback q 1 --dry-run", "not validated")
 	c.must("__complete topic list --profile p", "prod")
 	c.awaits("__complete consume in", "in-prod")
 	c.awaits("__complete topic consume --context test in", "in-test")
@@ -67,6 +84,7 @@ func TestProfilesSelectOneCluster(t *testing.T) {
 
 	t.Setenv("BALSA_PROFILE", "test")
 	c.must("topic list", "in-test")
+	c.notes("health --password-file "+password, "checks the local broker, not profile test")
 	t.Setenv("BALSA_BROKERS", test.addr)
 	c.fails("topic list", base.ExitUsage, "BALSA_PROFILE is set together with")
 	t.Setenv("BALSA_PROFILE", "")
@@ -74,6 +92,7 @@ func TestProfilesSelectOneCluster(t *testing.T) {
 	c.must("topic list --profile prod", "in-prod")
 	t.Setenv("BALSA_CLIENT_CONFIG", login)
 	c.must("topic list --profile test", "in-test")
+	test.printsExactly("profile create test --replace", "test: saved\n", "BALSA_CLIENT_CONFIG is not saved")
 	t.Setenv("BALSA_CLIENT_CONFIG", "")
 	t.Setenv("BALSA_BROKERS", "")
 

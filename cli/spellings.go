@@ -67,10 +67,10 @@ var spellings = []spelling{
 	{theirs: "zookeeper", hint: "use --brokers"},
 	{
 		theirs: clientSetting, value: `\s*(?:brokers|bootstrap\.servers|metadata\.broker\.list)\s*=(.*)`,
-		ours: "--brokers=$1", shadows: true,
+		ours: "--brokers=$1", shadows: true, fallback: true,
 	},
-	{theirs: "X", value: "user=(.*)", ours: "--user=$1", shadows: true},
-	{theirs: "X", value: `tls\.ca=(.*)`, ours: "--ca-file=$1", shadows: true},
+	{theirs: "X", value: "user=(.*)", ours: "--user=$1", shadows: true, fallback: true},
+	{theirs: "X", value: `tls\.ca=(.*)`, ours: "--ca-file=$1", shadows: true, fallback: true},
 	{theirs: "X", value: "pass=.*", hint: "use --password-file for the password", shadows: true},
 	{theirs: "X", value: `tls\..*`, hint: "for TLS, use --ca-file or -X security.protocol=SSL", shadows: true},
 	{theirs: clientSetting, value: anyValue, ours: "--client-property=$0"},

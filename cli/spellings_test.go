@@ -24,6 +24,8 @@ func TestSpellingsOfOtherTools(t *testing.T) {
 		"consume --topic t --from-beginning":      "consume --from=start -- t",
 		"consume t --max-messages 2 -o-5 -J":      "consume --count=2 --from=-5 --output=json -- t",
 		"topic consume t -o 2:5 --format json":    "consume --from=2 --until=5 --output=json -- t",
+		"topic list -Xbootstrap.servers=b -b a":   "topic list -b a",
+		"topic list -Xbrokers=a -Xbrokers=b":      "topic list --brokers=b",
 		"consume t -fn1":                          "consume -f -n=1 -- t",
 		`consume t -f %k:%s\n`:                    `consume --format=%k:%s\n -- t`,
 		"consume -f %DLQ%s":                       "consume -f -- %DLQ%s",

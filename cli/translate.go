@@ -114,7 +114,8 @@ func (t *translator) apply(s spelling, pattern *regexp.Regexp, value string) {
 		case word[0] != '-':
 			t.args = append(t.args, value)
 		case s.fallback:
-			t.fallbacks = append(t.fallbacks, word)
+			t.fallbacks = slices.DeleteFunc(t.fallbacks, func(w string) bool { return t.flag(w) == t.flag(word) })
+			t.fallbacks = append(t.fallbacks, pattern.ReplaceAllString(value, word))
 		default:
 			t.words, t.given = append(t.words, pattern.ReplaceAllString(value, word)), append(t.given, t.flag(word))
 		}
@@ -127,7 +128,8 @@ func (t *translator) splitShort(word string) (separate []string) {
 	if len(word) < 3 || word[0] != '-' || word[1] == '-' {
 		return nil
 	}
-	if word == "-K=" || word == "-D=" { // The sign is the separator, since an empty one would be useless.
+	// The sign is the separator where an empty one would be useless. For input, -K=$EMPTY means that there are no keys.
+	if word == "-D=" || (word == "-K=" && t.path == "consume") {
 		return []string{word + "="}
 	}
 	if name, _, _ := cutFlag(word); t.flag(name) != nil || t.spellingsOf(name) != nil || t.misspelled(name) {

@@ -54,7 +54,8 @@ func TestWrongUsers(t *testing.T) {
 	} {
 		c.fails(line, base.ExitUsage, says)
 	}
-	c.fails("user list --local --data-dir "+t.TempDir(), base.ExitUnreachable, "no broker runs in")
+	c.notes("user list --local --data-dir "+t.TempDir(), "--brokers has no effect with --local")
+	commands{t, ""}.fails("user list --local --data-dir "+t.TempDir(), base.ExitUnreachable, "no broker runs in")
 }
 
 // --print writes credentials in the format of balsa.first.users.location, without the password.

@@ -30,7 +30,6 @@ type Config struct {
 	// Certificate and Key are the client certificate and its key. Both may be in one file.
 	Certificate, Key PEM
 	AnyHost          bool // skip hostname verification
-	ClientID         string
 
 	properties []Property // in the order in which they were applied
 

@@ -47,7 +47,7 @@ func checkSpelling(name, value string, hasProtocol bool) error {
 	if !hasProtocol && strings.Contains(plain, "security.protocol") {
 		plain = "security.protocol"
 	}
-	if settings[plain] != nil && plain != "client.id" {
+	if settings[plain] != nil {
 		return fmt.Errorf("this spelling has no effect; write the setting as %s=VALUE", plain)
 	}
 	return nil

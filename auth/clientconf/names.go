@@ -19,7 +19,6 @@ var (
 var settings = map[string]func(c *Config, name, value string) error{
 	"bootstrap.servers":    brokers,
 	"metadata.broker.list": brokers,
-	"client.id":            func(c *Config, _, v string) error { c.ClientID = v; return nil },
 	"security.protocol": func(c *Config, _, v string) error {
 		c.Protocol = strings.ToUpper(v)
 		return oneOf(c.Protocol, protocols)

@@ -24,6 +24,9 @@ func ConnectAMQP(c *cli.Context, o client.Options) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	if a.noSeeds != nil {
+		return nil, a.noSeeds
+	}
 	if err := a.setAMQPCredentials(&o); err != nil {
 		return nil, err
 	}

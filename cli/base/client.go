@@ -75,9 +75,12 @@ func Connect(c *cli.Context, opts ...kgo.Opt) (*kgo.Client, error) {
 
 // Dial is like Connect, for callers that have no cli.Context.
 func (a *Connector) Dial(ctx context.Context, timeout time.Duration, opts ...kgo.Opt) (*kgo.Client, error) {
+	if a.noSeeds != nil {
+		return nil, a.noSeeds
+	}
 	dialer := &brokerDialer{connector: a}
 	opts = append(append(a.kafkaOptions(),
-		kgo.ClientID(cmp.Or(a.conf.ClientID, "balsa")),
+		kgo.ClientID(cmp.Or(a.clientID, "balsa")),
 		kgo.SoftwareNameAndVersion("balsa", Version),
 		kgo.Dialer(dialer.dial),
 		kgo.RetryTimeout(timeout),

@@ -16,9 +16,11 @@ import (
 
 // Connector holds the addresses, TLS configuration and credentials with which a command connects to brokers.
 type Connector struct {
-	seeds []string
-	conf  *clientconf.Config
-	tls   *tls.Config // nil if connections are not encrypted
+	seeds    []string
+	noSeeds  error // why seeds is empty; only --http works then
+	clientID string
+	conf     *clientconf.Config
+	tls      *tls.Config // nil if connections are not encrypted
 
 	warnings io.Writer // may be nil
 	warned   sync.Once
@@ -125,7 +127,8 @@ type ConnectorOptions struct {
 	AskPassword                        func(user string) (password string, err error)
 	Properties                         []string // NAME=VALUE; they override the file in Config
 
-	needsAddress bool // The credentials of a profile must not go to the default address.
+	needsAddress bool   // The credentials of a profile must not go to the default address.
+	bypassed     string // the user's selected profile, if it does not apply
 }
 
 func NewConnector(o ConnectorOptions) (*Connector, error) {
@@ -138,10 +141,14 @@ func NewConnector(o ConnectorOptions) (*Connector, error) {
 	if len(brokers) == 0 && a.conf.Brokers != "" {
 		brokers = []string{a.conf.Brokers}
 	}
-	if o.needsAddress && strings.Trim(strings.Join(brokers, ""), ", ") == "" {
+	noAddress := strings.Trim(strings.Join(brokers, ""), ", ") == ""
+	if noAddress && o.needsAddress {
 		return nil, Usagef("a profile needs --brokers, or a --client-config file with bootstrap.servers")
 	}
-	if a.seeds, err = seedBrokers(brokers); err != nil {
+	if noAddress && o.bypassed != "" { // The user may mean either that cluster or the local one.
+		a.noSeeds = Usagef("the connection options turn profile %s off, but name no Kafka address; "+
+			"add --profile or --brokers", o.bypassed)
+	} else if a.seeds, err = seedBrokers(brokers); err != nil {
 		return nil, err
 	}
 	if err := a.applyFlags(o); err != nil {

@@ -11,13 +11,16 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
+// ReportsEffects reports whether ConfirmEffects would show effects. If not, the caller need not look them up.
+func ReportsEffects(c *cli.Context) bool { return !c.Bool("yes") || c.Bool("dry-run") }
+
 // ConfirmEffects reports whether a command with the given destructive effects may continue. It asks at a terminal, and
 // warns in a script or a dry run. The answer can take longer than --timeout, so later requests need a new context.
 func ConfirmEffects(c *cli.Context, effects ...string) (bool, error) {
 	if ShouldPrompt(c) {
 		return ConfirmRemoval(c, effects)
 	}
-	if !c.Bool("yes") || c.Bool("dry-run") {
+	if ReportsEffects(c) {
 		for _, effect := range effects {
 			fmt.Fprintln(c.App.ErrWriter, "balsa: warning: "+OneLine(effect))
 		}
@@ -31,8 +34,15 @@ func PreviewOrConfirm(c *cli.Context, effect string) (bool, error) {
 	if !c.Bool("dry-run") {
 		return ConfirmEffects(c, effect)
 	}
-	return false, ShowText(c, map[string]any{"dry_run": true, "effect": effect}, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "without --dry-run, %s\nnothing was changed\n", OneLine(effect))
+	if !c.Bool("local") {
+		if _, err := ConnectorOf(c); err != nil {
+			return false, err
+		}
+	}
+	result := map[string]any{"dry_run": true, "effect": effect, "validated": false}
+	return false, ShowText(c, result, func(w io.Writer) error {
+		_, err := fmt.Fprintf(w,
+			"without --dry-run, %s\nnothing was changed; the broker has not validated the request\n", OneLine(effect))
 		return err
 	})
 }
@@ -40,7 +50,7 @@ func PreviewOrConfirm(c *cli.Context, effect string) (bool, error) {
 // ConfirmSettings is ConfirmEffects for those changes of settings that can delete records.
 func ConfirmSettings(c *cli.Context, targets []operations.ConfigTarget, changes []operations.SettingChange,
 ) (bool, error) {
-	if !slices.ContainsFunc(changes, operations.AffectsRetention) {
+	if !ReportsEffects(c) || !slices.ContainsFunc(changes, operations.AffectsRetention) {
 		return true, nil
 	}
 	var effects []string

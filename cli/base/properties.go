@@ -1,6 +1,7 @@
 package base
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,12 +15,13 @@ type propertyFlag struct {
 	pattern        string // the supported values
 	flag, value    string // In value, $0 is the value of the property.
 	// explicit means that the property applies only with -X. With an application's file, the command would otherwise
-	// commit that application's offsets, or fence its producer.
+	// commit that application's offsets, fence its producer, or lose records unnoticed.
 	explicit bool
 }
 
 var propertyFlags = []propertyFlag{
-	{"produce", "acks request.required.acks", "all|-1|0|1", "acks", "$0", false},
+	{"produce", "acks request.required.acks", "all|-1", "acks", "$0", false},
+	{"produce", "acks request.required.acks", "0|1", "acks", "$0", true},
 	{"produce", "compression.type compression.codec", "none|gzip|snappy|lz4|zstd", "compression", "$0", false},
 	{"produce", "partitioner", "random|(consistent|murmur2|fnv1a)(_random)?", "partitioner", "$0", false},
 	{"produce", "partitioner.class", `org\.apache\..*\.RoundRobinPartitioner`, "partitioner", "round-robin", false},
@@ -40,7 +42,9 @@ var propertyFlags = []propertyFlag{
 func (a *Connector) ApplyProperties(c *cli.Context) {
 	var ignored []string
 	for _, p := range slices.Backward(a.conf.Unused(c.IsSet("http"))) {
-		if used, hint := applyProperty(c, p.Name, p.Value, p.Override); !used {
+		if p.Name == "client.id" && p.Override {
+			a.clientID = cmp.Or(a.clientID, p.Value)
+		} else if used, hint := applyProperty(c, p.Name, p.Value, p.Override); !used {
 			ignored = append(ignored, p.Name+hint)
 		}
 	}
@@ -51,6 +55,9 @@ func (a *Connector) ApplyProperties(c *cli.Context) {
 }
 
 func applyProperty(c *cli.Context, name, value string, explicit bool) (used bool, hint string) {
+	if name == "client.id" { // An application's ID would use up its quota.
+		return false, " (see -X)"
+	}
 	name = strings.TrimPrefix(name, "topic.") // kcat's prefix for the properties of topics
 	for _, p := range propertyFlags {
 		// The settings of a share group decide what its members receive.

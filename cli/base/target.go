@@ -44,6 +44,10 @@ func (t Target) Resolve() (Target, error) {
 		t.Brokers = []string{brokers}
 	}
 	t.Config = cmp.Or(t.Config, config)
+	t.bypassed = os.Getenv("BALSA_PROFILE")
+	if all, err := ReadProfiles(); err == nil { // A damaged file must not stop commands that use no profile.
+		t.bypassed = cmp.Or(t.bypassed, all.Default)
+	}
 	return t, nil
 }
 
@@ -145,6 +149,8 @@ func ReachedByDefault(address string) bool {
 // announce reports a choice of cluster that the command line does not show.
 func (t Target) announce(c *cli.Context) {
 	switch {
+	case t.bypassed != "" && t.OneBroker && !t.Direct && len(t.Brokers) == 0:
+		Notef(c, "%s checks the local broker, not profile %s; see --profile", CommandPath(c), t.bypassed)
 	case t.Profile == "" && os.Getenv("BALSA_PROFILE") != "":
 		Notef(c, "BALSA_PROFILE does not apply, because the command has its own address or client file; see --profile")
 	case t.Profile != "" && !c.IsSet("profile") && IsTerminal(c.App.ErrWriter):

@@ -106,7 +106,7 @@ func debugBundle(c *cli.Context) error {
 		return base.Usagef("--timeout must be between 0 and %v", maxBundleTimeout)
 	}
 	if base.JSONOutput(c) {
-		return base.Usagef("--output names the archive, not a format; for a file named json, write ./json")
+		base.Notef(c, "warning: --output names the archive, not a format")
 	}
 	sources, done, err := bundleSources(c)
 	if err != nil {

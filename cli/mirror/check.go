@@ -94,7 +94,7 @@ func printCheck(w io.Writer, r *api.MirrorCheck, problems int) error {
 
 func sizeText(r *api.MirrorCheck) string {
 	if r.Bytes == nil {
-		return fmt.Sprintf("%s", words.Plural(r.Offsets, "offset"))
+		return words.Plural(r.Offsets, "offset")
 	}
 	return words.Bytes(*r.Bytes)
 }

@@ -18,7 +18,7 @@ func Command() *cli.Command {
 	return &cli.Command{
 		Name: "profile", Usage: "save the connection flags of clusters under names",
 		Description: `A command selects its cluster by the first of these:
-  1. --profile; other connection flags override its values
+  1. --profile; other connection flags, except --client-config, override its values
   2. --brokers, --client-config or --http, without any profile
   3. BALSA_PROFILE, or BALSA_BROKERS and BALSA_CLIENT_CONFIG
   4. the default profile, which balsa profile use sets
@@ -86,6 +86,11 @@ func create(c *cli.Context) error {
 		var err error
 		if *path, err = filepath.Abs(c.String(flag)); err != nil {
 			return err
+		}
+	}
+	for _, v := range [][2]string{{"BALSA_BROKERS", "brokers"}, {"BALSA_CLIENT_CONFIG", "client-config"}} {
+		if variable, flag := v[0], v[1]; os.Getenv(variable) != "" && !c.IsSet(flag) {
+			base.Notef(c, "warning: %s is not saved in the profile; use --%s", variable, flag)
 		}
 	}
 	if err := p.Check(); err != nil {

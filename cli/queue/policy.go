@@ -123,7 +123,8 @@ func policySet(c *cli.Context) error {
 	if p.Definition, err = policyDefinition(args[1:]); err != nil {
 		return err
 	}
-	if ok, err := base.ConfirmEffects(c, policyLosses(c, p)...); !ok {
+	preview := sync.OnceValues(func() ([]string, error) { return previewPolicy(c, p) })
+	if ok, err := base.ConfirmEffects(c, policyLosses(c, p, preview)...); !ok {
 		return err
 	}
 	result := struct {
@@ -134,7 +135,7 @@ func policySet(c *cli.Context) error {
 	verb := "applies"
 	if c.Bool("dry-run") {
 		result.Status, verb = "would be set", "would apply"
-		result.Queues, err = previewPolicy(c, p)
+		result.Queues, err = preview()
 	} else {
 		result.Status, result.Queues, err = putPolicy(c, p)
 	}
@@ -154,13 +155,13 @@ func policySet(c *cli.Context) error {
 }
 
 // policyLosses describes the limits of a policy that can delete messages from existing queues.
-func policyLosses(c *cli.Context, p api.Policy) []string {
+func policyLosses(c *cli.Context, p api.Policy, preview func() ([]string, error)) []string {
 	limits := slices.DeleteFunc([]string{"expires", "max-age", "max-length", "max-length-bytes", "message-ttl"},
 		func(key string) bool { return p.Definition[key] == nil })
-	if len(limits) == 0 {
+	if len(limits) == 0 || !base.ReportsEffects(c) {
 		return nil
 	}
-	queues, err := previewPolicy(c, p)
+	queues, err := preview()
 	if err != nil && base.ShouldPrompt(c) && operations.CheckPolicy(p) == nil {
 		queues = []string{"the matching queues"}
 	}

@@ -52,6 +52,21 @@ func newFileSource(c *cli.Context, template kgo.Record, names []string) (Source,
 	}, nil
 }
 
+// CheckFileSizes refuses a file that exceeds --max-line-bytes or the topic's limit, before the earlier files are sent.
+func CheckFileSizes(c *cli.Context, names []string, topicLimit int32) error {
+	limit, setting := c.Int("max-line-bytes"), "--max-line-bytes"
+	if int(topicLimit) < limit {
+		limit, setting = int(topicLimit), "max.message.bytes"
+	}
+	for _, name := range names {
+		if info, err := os.Stat(name); name != "-" && err == nil && info.Size() > int64(limit) {
+			return fmt.Errorf("file %s is too large: it has %d bytes, and %s is %d; nothing was sent",
+				name, info.Size(), setting, limit)
+		}
+	}
+	return nil
+}
+
 func (s *fileSource) Warning() string { return "" }
 
 func (s *fileSource) Open(in io.Reader) error {

@@ -56,7 +56,11 @@ func NewSource(c *cli.Context, template kgo.Record, files []string) (Source, err
 
 // NewLineSource returns the source that makes a record of each line.
 func NewLineSource(c *cli.Context, template kgo.Record) (Source, error) {
-	separator := unescape(c.String("key-separator"))
+	separator := c.String("key-separator")
+	if !c.IsSet("delimiter") { // A line contains no line ends, so \n and \r stand for themselves.
+		separator = strings.NewReplacer(`\n`, `\x5cn`, `\r`, `\x5cr`).Replace(separator)
+	}
+	separator = unescape(separator)
 	if c.IsSet("key") && separator != "" {
 		return nil, base.Usagef("--key and --key-separator cannot be combined")
 	}
@@ -72,7 +76,7 @@ func NewLineSource(c *cli.Context, template kgo.Record) (Source, error) {
 	case strings.Contains(separator, delimiter):
 		return nil, base.Usagef("--key-separator must not contain the delimiter of the records, %q", delimiter)
 	case c.IsSet("key-separator") && separator == "":
-		base.Notef(c, "warning: --key-separator is empty, and has no effect")
+		base.Notef(c, "warning: --key-separator is empty, and has no effect; for an equals sign, write -K '='")
 	}
 	if encoding == "" && (strings.Contains(delimiter, "\x00") || !utf8.ValidString(delimiter)) {
 		encoding = text.Binary // Such a delimiter would mislead the detection of the encoding.

@@ -90,7 +90,7 @@ kcat's %s also prints the value. --format json is the same as -o json.`,
 			&cli.BoolFlag{Name: "read-committed", Usage: "skip records of aborted or open transactions"},
 			base.OutputFlag(),
 		),
-		Action: consume,
+		Action: func(c *cli.Context) error { return explainFollowJSON(c, consume(c)) },
 	}
 }
 
@@ -136,6 +136,14 @@ func consumeFlags(c *cli.Context) (r recordio.ReadRange, err error) {
 		}
 	}
 	return r, nil
+}
+
+// explainFollowJSON adds a hint for rpk's -f json, which here follows a topic named json.
+func explainFollowJSON(c *cli.Context, err error) error {
+	if base.ExitCode(err) == base.ExitNotFound && c.Bool("follow") && slices.Contains(c.Args().Slice(), "json") {
+		return fmt.Errorf("%w; -f means --follow, and -o json prints JSON", err)
+	}
+	return err
 }
 
 func consume(c *cli.Context) error {

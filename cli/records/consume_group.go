@@ -50,6 +50,9 @@ func consumeAsMember(c *cli.Context, names *base.TopicSelector, wanted recordio.
 	}
 	defer handleClosedOutput(c)()
 	own = append(own, kgo.OnOffsetsFetched(noteDeletedOffsets(c)))
+	if from.Kind == recordio.AtEnd {
+		own = append(own, readAddedTopicsFromStart(topics))
+	}
 	cl, err := base.Connect(c, append(opts, own...)...)
 	if err != nil {
 		return err

@@ -66,8 +66,9 @@ func consumeShared(c *cli.Context, names *base.TopicSelector, from recordio.Posi
 	}
 	defer closeWithTimeout(cl)
 	if c.Bool("follow") && names.HasPatterns() {
-		go followMember(c.Context, cl, names, &lives, func(added []string) error {
-			return beginShareGroup(c, group, added, from)
+		go followMember(c.Context, cl, names, &lives, func(added []string) {
+			base.Notef(c, "warning: the first records of %s may be skipped, unless the group has "+
+				"share.auto.offset.reset=earliest; --from does not apply to new topics", base.ShortList(added))
 		})
 	}
 	for last := time.Now(); ; {

@@ -133,28 +133,43 @@ func (f *topicWatcher) refresh(ctx context.Context) {
 }
 
 // followMember subscribes to new topics that match a pattern. It also subscribes again to a topic that was deleted and
-// created again, because the client would wait for the old one forever. If prepare is not nil, it is called before
-// new topics are added.
+// created again, because the client would wait for the old one forever. If onAdded is not nil, it receives the new
+// topics.
 func followMember(
-	ctx context.Context, cl *kgo.Client, names *base.TopicSelector, lives *topicTracker, prepare func([]string) error,
+	ctx context.Context, cl *kgo.Client, names *base.TopicSelector, lives *topicTracker, onAdded func([]string),
 ) {
 	for retry.Sleep(ctx, refreshInterval) == nil {
 		var added []string
-		details := lives.describe(ctx, cl, names)
-		for _, t := range details {
+		for _, t := range lives.describe(ctx, cl, names) {
 			if _, known := lives.ids[t.Topic]; !known && t.Err == nil {
 				added = append(added, t.Topic)
-			} else if lives.recreated(t) {
+			}
+			if lives.recreated(t) {
 				cl.PurgeTopicsFromConsuming(t.Topic)
 				cl.AddConsumeTopics(t.Topic)
 			}
 		}
-		if len(added) == 0 || (prepare != nil && prepare(added) != nil) {
-			continue
-		}
-		for _, topic := range added {
-			lives.recreated(details[topic])
-		}
 		cl.AddConsumeTopics(added...)
+		if len(added) > 0 && onAdded != nil {
+			onAdded(added)
+		}
 	}
+}
+
+// readAddedTopicsFromStart makes a member read all but its initial topics from their start, unless the group has
+// offsets there. It would otherwise skip the records that arrive before followMember finds a topic.
+func readAddedTopicsFromStart(topics []string) kgo.Opt {
+	type offsets = map[string]map[int32]kgo.Offset
+	initial := slices.Sorted(slices.Values(topics))
+	return kgo.AdjustFetchOffsetsFn(func(_ context.Context, assigned offsets) (offsets, error) {
+		for topic, partitions := range assigned {
+			_, isInitial := slices.BinarySearch(initial, topic)
+			for id, offset := range partitions {
+				if !isInitial && offset.EpochOffset().Offset < 0 {
+					partitions[id] = kgo.NewOffset().AtStart()
+				}
+			}
+		}
+		return assigned, nil
+	})
 }

@@ -139,6 +139,9 @@ func produce(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := recordio.CheckFileSizes(c, c.Args().Tail(), topic.maxBytes); err != nil {
+		return err
+	}
 	topic.explicitPartitions = c.String("input") == "json" && !c.IsSet("partition")
 	refusals := &retryLog{}
 	cl, err := base.Connect(c, append(opts,

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -51,5 +52,13 @@ func TestPaceKeepsTheRate(t *testing.T) {
 		if sent < 9.9*perSecond || sent > 10.1*perSecond {
 			t.Errorf("--rate %v sends %v records in 10 s", perSecond, sent)
 		}
+	}
+}
+
+func TestTimeoutNamesMinInSyncReplicas(t *testing.T) {
+	topic := producedTopic{name: "t", inSync: "3"}
+	err := topic.explain(new(ackTimeoutError), kerr.NotEnoughReplicas.Error())
+	if !strings.Contains(err.Error(), "t needs 3 in sync (min.insync.replicas)") {
+		t.Error(err)
 	}
 }

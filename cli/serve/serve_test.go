@@ -52,7 +52,8 @@ func TestDevStopsWithoutWarnings(t *testing.T) {
 	silenceWarnings([]server.Options{o})
 	o.Logger.Warn("Broker is down")
 	o.Logger.Error("a disk fails")
-	if s := out.String(); !strings.Contains(s, "before") || strings.Contains(s, "gone") || !strings.Contains(s, "a disk fails") {
+	if s := out.String(); !strings.Contains(s, "before") || strings.Contains(s, "is down") ||
+		!strings.Contains(s, "a disk fails") {
 		t.Error(s)
 	}
 }
