@@ -8,7 +8,7 @@ ARG VERSION=dev
 ARG COMMIT
 RUN cli=github.com/balsa-broker/balsa/cli && CGO_ENABLED=0 go build -trimpath -buildvcs=false \
     -ldflags "-s -w -X $cli.Version=$VERSION -X $cli.Commit=$COMMIT" -o /out/balsa .
-COPY LICENSE NOTICES /out/doc/
+COPY CHANGELOG.md LICENSE NOTICES /out/doc/
 RUN chmod 644 /out/doc/*
 # A new volume inherits the owner and mode of its directory. The later lines have the usual volumes of Kafka's images.
 RUN mkdir -p -m 770 /out/var/lib/balsa

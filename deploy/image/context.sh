@@ -11,7 +11,7 @@ dockerfile=$(tr -d '\r' <"$repository/Dockerfile")
 
 mkdir -p "$dir/out/doc"
 install -m 755 "$binary" "$dir/out/balsa"
-install -m 644 "$repository/LICENSE" "$repository/NOTICES" "$dir/out/doc"
+install -m 644 "$repository/CHANGELOG.md" "$repository/LICENSE" "$repository/NOTICES" "$dir/out/doc"
 cd "$dir"
 printf '%s\n' "$dockerfile" | sed -n 's| /out/| out/|g; s|^RUN mkdir |mkdir |p' | sh -e
 printf 'FROM scratch AS build\nCOPY out /out\n' >Dockerfile
