@@ -163,7 +163,7 @@ func (d *dumper) dump(t *tail, path string) error {
 	case d.recErr != "":
 		d.sum.Index = d.recErr
 	default:
-		d.sum.Index = fmt.Sprintf("%s", words.Plural(d.recs, "record"))
+		d.sum.Index = words.Plural(d.recs, "record")
 	}
 	if d.sum.Problem == "" && d.recErr != "" {
 		d.sum.Problem = "index: " + d.recErr
