@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"slices"
 	"time"
 
@@ -184,9 +183,7 @@ func (m *reassigner) takeStep(
 	ctx context.Context, r *replica, p *partition.Partition, s memberStep, index uint64,
 ) error {
 	id, addr := s.replica.ServerID(), raft.ServerAddress(s.replica.String())
-	log := func(level slog.Level, message string) {
-		m.log.Log(ctx, level, message, "topic", r.topic, "partition", r.key.Partition, "replica", id)
-	}
+	fields := func() []any { return []any{"topic", r.topic, "partition", r.key.Partition, "replica", id} }
 	runs := func(x partition.Replica) bool { return m.probe.isRunning(ctx, x) }
 	change := func(f func(ra *raft.Raft) raft.IndexFuture) error {
 		defer m.announce(r) // clients must not see a finished move with its old in-sync set
@@ -194,7 +191,7 @@ func (m *reassigner) takeStep(
 	}
 	switch s.do {
 	case memberAddLearner:
-		log(slog.LevelInfo, "Adding a replica")
+		m.log.Info("Adding a replica", fields()...)
 		return change(func(ra *raft.Raft) raft.IndexFuture { return ra.AddNonvoter(id, addr, index, memberTimeout) })
 	case memberPromote:
 		ready := func(l partition.Replica) bool { return caughtUp(r, p, l) && runs(l) }
@@ -207,7 +204,7 @@ func (m *reassigner) takeStep(
 			return errBehind
 		}
 		id, addr = s.learners[i].ServerID(), raft.ServerAddress(s.learners[i].String())
-		log(slog.LevelDebug, "Replica has caught up")
+		m.log.Debug("Replica has caught up", fields()...)
 		return change(func(ra *raft.Raft) raft.IndexFuture { return ra.AddVoter(id, addr, index, memberTimeout) })
 	case memberTransfer:
 		return m.handOver(ctx, r, p, runs)
@@ -221,7 +218,7 @@ func (m *reassigner) takeStep(
 			return errNoMajorityLeft
 		}
 		id = s.leaving[i].ServerID()
-		log(slog.LevelInfo, "Removing a replica")
+		m.log.Info("Removing a replica", fields()...)
 		return change(func(ra *raft.Raft) raft.IndexFuture { return ra.RemoveServer(id, index, memberTimeout) })
 	case memberDrop:
 		ctx, cancel := context.WithTimeout(ctx, memberTimeout)
@@ -241,7 +238,7 @@ func (m *reassigner) takeStep(
 		}
 		err := m.node.propose(ctx, memberTimeout, c)
 		if err == nil {
-			log(slog.LevelWarn, "The partition has a leader again: its recovery is cancelled")
+			m.log.Warn("The partition has a leader again: its recovery is cancelled", fields()...)
 		}
 		return err
 	case memberReport:
