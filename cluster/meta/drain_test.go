@@ -288,3 +288,14 @@ func TestMarksGolden(t *testing.T) {
 		t.Errorf("%+v, %v", back, err)
 	}
 }
+
+// The factor caps min.insync.replicas. It must not exceed the replicas that can be in sync, and must not weaken a
+// minimum that both the old and the new factor satisfy.
+func TestReplicationFactorDuringAMove(t *testing.T) {
+	for _, c := range []struct{ from, to, want int }{{1, 3, 1}, {3, 1, 1}, {3, 3, 3}, {3, 5, 3}, {5, 3, 3}} {
+		p := Partition{Replicas: make([]Replica, c.to), Reassign: &Reassignment{Before: make([]int32, c.from)}}
+		if got := p.ReplicationFactor(); got != c.want {
+			t.Errorf("%+v: %d", c, got)
+		}
+	}
+}

@@ -78,10 +78,11 @@ type Partition struct {
 	Reassign *Reassignment
 }
 
-// ReplicationFactor returns the number of replicas. During a reassignment, it is the higher of the old and the new one.
+// ReplicationFactor returns the number of replicas. During a reassignment, it is the lower of the old and the new one,
+// because only that many replicas vote throughout the move.
 func (p *Partition) ReplicationFactor() int {
 	if p.Reassign != nil {
-		return max(len(p.Replicas), len(p.Reassign.Before))
+		return min(len(p.Replicas), len(p.Reassign.Before))
 	}
 	return len(p.Replicas)
 }
