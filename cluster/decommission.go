@@ -69,6 +69,24 @@ func (pl *planner) beginMoves(ctx context.Context, leaving int32, moves []meta.S
 	if err := cmp.Or(pl.node.Change(ctx, commands...)...); err != nil {
 		pl.log.Debug("Moving a replica from a broker that is leaving", "peer", leaving, "err", err)
 	}
+	if b := pl.node.Image().Brokers[leaving]; b != nil && !b.Leaving {
+		pl.revertMoves(ctx, leaving, moves)
+	}
+}
+
+// revertMoves cancels moves that were planned before their decommission was cancelled, but committed after that.
+func (pl *planner) revertMoves(ctx context.Context, broker int32, moves []meta.SetReplicas) {
+	var commands []meta.Command
+	img := pl.node.Image()
+	for _, c := range moves {
+		if _, p, ok := img.Lookup(c.Topic, c.Partition); ok && p.Reassign != nil && slices.Equal(p.Nodes(), c.Nodes) {
+			c.Epoch, c.Nodes = p.Epoch, p.Reassign.Before
+			commands = append(commands, c)
+		}
+	}
+	if err := cmp.Or(pl.node.Change(ctx, commands...)...); err != nil {
+		pl.log.Warn("Moves of a cancelled decommission may continue", "peer", broker, "err", err)
+	}
 }
 
 func anyLeaving(img *meta.Image) bool {

@@ -210,3 +210,17 @@ func testDecommissionGoesOnWithoutTheLost(t *testing.T) {
 	nodes[3].Kill()
 	testkit.Until(t, "the second one moves", func() bool { return moves(topics[1]) })
 }
+
+func TestMovesPlannedBeforeACancellationAreReverted(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		held := timing.Settings{MemberPause: time.Hour}
+		n := timedNode(t, 1, t.TempDir(), 2, held)
+		_, gossip := n.Addresses()
+		waitReady(t, n, timedNode(t, 2, t.TempDir(), 2, held, gossip))
+		topic := placed(t, n, "t", 2)
+		n.planner.beginMoves(ctxFor(t), 2, []meta.SetReplicas{{Topic: topic.ID, Epoch: -1, Nodes: []int32{1}}})
+		if _, p, _ := n.Image().Lookup(topic.ID, 0); !slices.Equal(p.Nodes(), []int32{2}) {
+			t.Errorf("the partition moves to %v, although its broker stays", p.Nodes())
+		}
+	})
+}
