@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/cluster"
 )
 
 // audit logs a change that a request has made.
@@ -14,9 +15,21 @@ func (s *Server) audit(r *http.Request, what string) {
 	}
 }
 
-// auditURL logs a successful change whose URL says everything about it.
+// auditURL logs a change whose URL says everything about it, unless it was rejected.
 func (s *Server) auditURL(r *http.Request, err error) {
-	if err == nil && r.Method != http.MethodGet && r.Method != http.MethodHead {
-		s.audit(r, fmt.Sprintf("%.1000s", r.URL.RequestURI()))
+	what := fmt.Sprintf("%.1000s", r.URL.RequestURI())
+	switch {
+	case r.Method == http.MethodGet, r.Method == http.MethodHead:
+	case err == nil:
+		s.audit(r, what)
+	case cluster.OutcomeUnknown(err):
+		s.audit(r, what+" (outcome unknown)")
+	}
+}
+
+// auditFailure logs a request that has failed, but may still take effect.
+func (s *Server) auditFailure(r *http.Request, err error) {
+	if err != nil {
+		s.auditURL(r, err)
 	}
 }

@@ -58,6 +58,7 @@ func (s *Server) backupRoutes(mux *authorizingMux) {
 	mux.HandleFunc("POST /v1/restore", limited(s.restore))
 	mux.HandleFunc("DELETE /v1/restore", s.backups(func(b Backups, r *http.Request) (any, error) {
 		result, err := b.CancelRestore(r.Context())
+		s.auditFailure(r, err)
 		if err == nil {
 			s.audit(r, "cancellation of the "+describeRestore(result))
 		}
@@ -95,6 +96,7 @@ func (s *Server) restore(w http.ResponseWriter, r *http.Request) {
 	}
 	s.backups(func(b Backups, r *http.Request) (any, error) {
 		result, err := b.Restore(r.Context(), request)
+		s.auditFailure(r, err)
 		if err == nil && !request.DryRun {
 			s.audit(r, describeRestore(result))
 		}

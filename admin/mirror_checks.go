@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 
 	"github.com/balsa-broker/balsa/api"
@@ -26,15 +27,26 @@ func (s *Server) mirrorCheckRoutes(mux *authorizingMux) {
 		if err := readMirrorRequest(r, maxMirrorRequest, &req, true); err != nil {
 			return nil, err
 		}
+		// Even a check that fails has connected to the source.
+		s.audit(r, fmt.Sprintf("check of the source %.1000s for mirror %.200q",
+			req.Settings["bootstrap.servers"], req.Name))
 		return checks.Check(r, req)
 	})
 	route("POST /v1/mirror-verifications", func(r *http.Request) (any, error) {
-		return checks.StartVerification(r, r.URL.Query().Get("mirror"), r.URL.Query().Get("topics"))
+		result, err := checks.StartVerification(r, r.URL.Query().Get("mirror"), r.URL.Query().Get("topics"))
+		if err == nil {
+			s.auditURL(r, nil)
+		}
+		return result, err
 	})
 	route("GET /v1/mirror-verifications/{id}", func(r *http.Request) (any, error) {
 		return checks.PollVerification(r.Context(), r.PathValue("id"))
 	})
 	route("DELETE /v1/mirror-verifications/{id}", func(r *http.Request) (any, error) {
-		return checks.CancelVerification(r.PathValue("id"))
+		result, err := checks.CancelVerification(r.PathValue("id"))
+		if err == nil {
+			s.auditURL(r, nil)
+		}
+		return result, err
 	})
 }

@@ -128,6 +128,7 @@ func (s *Server) mirrorRoute(serve func(*http.Request, Mirrors) (any, error)) ht
 		ctx, cancel := context.WithTimeout(r.Context(), mirrorTimeout)
 		defer cancel()
 		result, err := serve(r.WithContext(ctx), mirrors)
+		s.auditFailure(r, err)
 		switch _, bad := errors.AsType[badMirrorRequest](err); {
 		case bad:
 			writeText(w, http.StatusBadRequest, err.Error()+"\n")

@@ -184,7 +184,16 @@ func TestChangesLeaveAuditLines(t *testing.T) {
 	req.TimeoutMillis, req.Topics = 120_000, []kmsg.DeleteTopicsRequestTopic{{Topic: new("by-kafka")}, {Topic: new("missing")}}
 	s.ask("alice", req)
 	s.check(s.api("alice", http.MethodPut, nil, "vhosts", "app"))
+	all := aclJSON{"configure": ".*", "write": ".*", "read": ".*"}
+	s.check(s.api("root", http.MethodPut, all, "permissions", "app", "alice"))
 	s.check(s.api("alice", http.MethodDelete, nil, "vhosts", "app"))
+	s.check(s.api("root", http.MethodPut, aclJSON{}, "queues", "/", "jobs"))
+	message := aclJSON{"routing_key": "jobs", "payload": "x"}
+	s.check(s.api("root", http.MethodPost, message, "exchanges", "/", "amq.default", "publish"))
+	for _, mode := range []string{"ack_requeue_true", "ack_requeue_false"} {
+		get := aclJSON{"count": 1, "ackmode": mode, "encoding": "auto"}
+		s.check(s.api("alice", http.MethodPost, get, "queues", "/", "jobs", "get"))
+	}
 	s.check(s.channel("alice", "/", func(ch *amqp.Channel) error {
 		for range 2 {
 			_, err := ch.QueueDeclare("by-amqp", true, false, false, false, nil)
@@ -201,6 +210,7 @@ func TestChangesLeaveAuditLines(t *testing.T) {
 	const by = "audit=change user=User:alice host=127.0.0.1 api="
 	for _, line := range []string{
 		`DeleteTopics what="deleted topic by-kafka"`, `HTTP what="PUT /api/vhosts/app"`, `HTTP what="DELETE /api/vhosts/app"`,
+		`"POST /api/queues/%2F/jobs/get" what="removed messages from queue jobs`,
 		`queue.declare what="declared queue by-amqp in`, `exchange.declare what="declared exchange x in`, `queue.bind what="bound queue by-amqp to exchange x`,
 		`queue.purge what="purged queue by-amqp in`, `queue.delete what="deleted queue by-amqp in`, `exchange.delete what="deleted exchange x in`,
 	} {

@@ -51,6 +51,11 @@ func (n *Node) operate(ctx context.Context, cmd meta.Command) (any, error) {
 	return result, err
 }
 
+// OutcomeUnknown reports whether a change that failed with err may still take effect.
+func OutcomeUnknown(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, ErrNoMajority)
+}
+
 // majorityLost returns ErrNoMajority with the voters that are down, or nil while enough of them are alive.
 func (n *Node) majorityLost() error {
 	voters := n.Voters()

@@ -68,10 +68,11 @@ func (s *Server) audit(r *requestContext, req kmsg.Request, resp kmsg.Response) 
 		if !succeeded(entry) {
 			continue
 		}
-		name := details.describe(entry)
-		names, size = append(names, name), size+len(name)
-		if len(names) == namesInLine || size >= bytesInLine {
-			flush()
+		for _, name := range details.describe(entry) {
+			names, size = append(names, name), size+len(name)
+			if len(names) == namesInLine || size >= bytesInLine {
+				flush()
+			}
 		}
 	}
 	if len(names) > 0 {

@@ -3,6 +3,7 @@ package kafka
 import (
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -11,7 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
-// detailsInLine bounds the partitions or settings that an audit line names for one resource.
+// detailsInLine bounds the partitions or settings that follow the name of a resource in an audit line.
 const detailsInLine = 100
 
 // auditDetails holds what a request asked for, which its response does not repeat.
@@ -59,7 +60,9 @@ func auditDetailsOf(req kmsg.Request) auditDetails {
 				if p.Replicas != nil {
 					target = "to " + words.Ints(p.Replicas[:min(len(p.Replicas), detailsInLine)])
 				}
-				d[auditTarget{t.Topic, p.Partition}] = []string{target}
+				if key := (auditTarget{t.Topic, p.Partition}); d[key] == nil { // A repeated entry is rejected.
+					d[key] = []string{target}
+				}
 			}
 		}
 	}
@@ -74,8 +77,9 @@ func addDetails[T any](d auditDetails, entry any, items []T, text func(T) string
 	}
 }
 
-// describe names a successful entry of the response, with its settings or the partitions that were changed.
-func (d auditDetails) describe(entry reflect.Value) string {
+// describe names a successful entry of the response, with its settings or the partitions that were changed. It
+// repeats the name for every detailsInLine of them.
+func (d auditDetails) describe(entry reflect.Value) (parts []string) {
 	name := describeEntry(entry)
 	details := d[auditTarget{name, -1}]
 	if t, ok := entry.Interface().(kmsg.CreateTopicsResponseTopic); ok && t.NumPartitions > 0 {
@@ -90,9 +94,12 @@ func (d auditDetails) describe(entry reflect.Value) string {
 		}
 	}
 	if len(details) == 0 {
-		return name
+		return []string{name}
 	}
-	return name + " (" + words.List(details, detailsInLine) + ")"
+	for some := range slices.Chunk(details, detailsInLine) {
+		parts = append(parts, name+" ("+words.List(some, detailsInLine)+")")
+	}
+	return parts
 }
 
 func (d auditDetails) describePartition(topic string, p reflect.Value) string {

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/cluster"
 )
 
 // auditBytes limits the URL and the settings in an audit line.
@@ -38,20 +39,21 @@ func auditSettings(ctx context.Context, settings map[string]any) {
 	}
 }
 
-// audit logs a change of users or ACLs, in place of the line that audited would write.
+// audit logs a change. On the routes for users and permissions, it replaces the line that audited would write.
 func (a *handlers) audit(r *http.Request, what string) {
 	updateAudit(r.Context(), func(e *auditEntry) { e.written = true })
 	a.Guard.Changed(auth.IdentityOfRequest(r), r.Method+" "+r.URL.Path, what)
 }
 
-// audited wraps f so that each request that changed something is written to the audit log. Publishing and getting
-// messages do not count as changes.
+// audited wraps f so that each request that changed something is written to the audit log. Publishing does not count
+// as a change, and getMessages writes its own line.
 func (a *handlers) audited(pattern string, f func(*http.Request) (any, error)) func(*http.Request) (any, error) {
 	if strings.HasPrefix(pattern, "GET ") || !strings.Contains(pattern, " /api/") ||
 		strings.HasSuffix(pattern, "/publish") || strings.HasSuffix(pattern, "/get") {
 		return f
 	}
 	imports := strings.Contains(pattern, "/definitions")
+	ownLines := strings.Contains(pattern, "/users/") || strings.Contains(pattern, "permissions/")
 	return func(r *http.Request) (any, error) {
 		before, entry := a.Node.Image().Version, &auditEntry{}
 		result, err := f(r.WithContext(context.WithValue(r.Context(), auditKey{}, entry)))
@@ -60,7 +62,9 @@ func (a *handlers) audited(pattern string, f func(*http.Request) (any, error)) f
 		case imports && err == nil:
 		case imports && a.Node.Image().Version != before:
 			what += " (in part)"
-		case err != nil || entry.written:
+		case cluster.OutcomeUnknown(err):
+			what += " (outcome unknown)"
+		case err != nil || (entry.written && ownLines):
 			return result, err
 		case entry.settings != nil:
 			settings, _ := json.Marshal(entry.settings) // they were decoded from JSON

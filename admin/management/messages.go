@@ -178,6 +178,10 @@ func (a *handlers) getMessages(r *http.Request) (any, error) {
 		if d == nil {
 			break
 		}
+		if len(list) == 0 && outcome != queue.Released {
+			a.audit(r, fmt.Sprintf("removed messages from queue %s (count=%d, ackmode=%s)",
+				pathValue(r, "name"), count, body.AckMode))
+		}
 		// Settle at the end, because a message that is requeued earlier would be fetched again.
 		defer func() { consumer.Settle(outcome, d.Number); consumer.Close() }()
 		p, err := describeProperties(d.Message.Properties)
