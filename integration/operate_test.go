@@ -45,7 +45,7 @@ func ledBy(t *testing.T, c *harness.Cluster, topic string, partitions int32) (id
 func TestOperateUnderLoad(t *testing.T) {
 	t.Parallel()
 	const partitions = 6
-	c := harness.StartForTest(t, harness.Options{Nodes: 3})
+	c := harness.StartForTest(t, harness.Options{Nodes: 3, Set: []string{logMoveSteps}})
 	testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), "operated", partitions, 3, nil))
 	load, err := c.StartLoad("operated", partitions, harness.LoadOptions{Readers: 1, Pace: 300 * time.Microsecond})
 	testkit.Must(t, err)
@@ -83,17 +83,19 @@ func TestOperateUnderLoad(t *testing.T) {
 	// The broker that goes is any of those with replicas; the controller, maybe that very one, dies on the way.
 	gone := c.Nodes[rand.IntN(3)]
 	ask := fourth
+	moves := holdMoves(t, c, load, "operated", moveSteps[rand.IntN(len(moveSteps))])
 	out, err = operate(deadline(t, 30*time.Second), ask, "cluster", "decommission", fmt.Sprint(gone.ID))
 	testkit.Must(t, err)
 	t.Log(out)
-	time.Sleep(time.Duration(rand.IntN(1500)) * time.Millisecond)
 	id, err := c.Controller(deadline(t, 20*time.Second))
 	testkit.Must(t, err)
 	t.Logf("controller %d is killed", id)
 	victim := c.Node(id)
-	testkit.Must(t, victim.Kill())
+	moves.strike(victim.Kill)
 	testkit.Must(t, load.WaitAcks(deadline(t, 30*time.Second)))
 	testkit.Must(t, victim.Start())
+	moves.requireMoving()
+	moves.release()
 	if id == 4 {
 		testkit.Must(t, victim.WaitReady(deadline(t, 60*time.Second)))
 	}

@@ -71,16 +71,15 @@ func says(ctx context.Context, c *harness.Cluster, text string, args ...string) 
 func TestReassignUnderLoad(t *testing.T) {
 	t.Parallel()
 	const partitions = 3
-	c := harness.StartForTest(t, harness.Options{Nodes: 4})
+	c := harness.StartForTest(t, harness.Options{Nodes: 4, Set: []string{logMoveSteps}})
 	testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), "moved", partitions, 3, nil))
 	load, err := c.StartLoad("moved", partitions, harness.LoadOptions{Readers: 1, Pace: 300 * time.Microsecond})
 	testkit.Must(t, err)
 	testkit.Must(t, load.WaitAcks(deadline(t, 20*time.Second)))
-	rnd := rand.New(rand.NewPCG(uint64(time.Now().UnixNano()), 1))
+	rnd := rand.New(rand.NewPCG(seed(t), 1))
 	for round := range rounds(3) {
-		to := rnd.Perm(4)[:3]
-		list := fmt.Sprintf("%d,%d,%d", to[0]+1, to[1]+1, to[2]+1)
-		out, err := reassign(deadline(t, 30*time.Second), c, "moved", "--to", list)
+		moves := holdMoves(t, c, load, "moved", moveSteps[round%len(moveSteps)])
+		out, err := reassign(deadline(t, 30*time.Second), c, "moved", "--to", moves.drawTarget(rnd))
 		testkit.Must(t, err)
 		t.Logf("round %d\n%s", round, out)
 		victim := c.Nodes[rnd.IntN(4)]
@@ -89,11 +88,12 @@ func TestReassignUnderLoad(t *testing.T) {
 			testkit.Must(t, err)
 			victim = c.Node(id)
 		}
-		time.Sleep(time.Duration(rnd.IntN(1500)) * time.Millisecond)
 		t.Logf("broker %d is killed", victim.ID)
-		victim.Kill()
+		moves.strike(victim.Kill)
 		time.Sleep(time.Duration(rnd.IntN(1500)) * time.Millisecond)
 		testkit.Must(t, victim.Start())
+		moves.requireMoving()
+		moves.release()
 		testkit.Must(t, c.WaitReady(deadline(t, 30*time.Second)))
 		reassigned(t, c)
 		testkit.Must(t, load.WaitAcks(deadline(t, 30*time.Second)))
@@ -131,7 +131,7 @@ func TestReassignUnderCutAndKill(t *testing.T) {
 	t.Cleanup(net.Close)
 	const partitions = 3
 	drawn := seed(t)
-	c := harness.StartForTest(t, harness.Options{Nodes: 4, Net: net})
+	c := harness.StartForTest(t, harness.Options{Nodes: 4, Net: net, Set: []string{logMoveSteps}})
 	testkit.Must(t, c.CreateTopic(deadline(t, 30*time.Second), "moved", partitions, 3, nil))
 	load, err := c.StartLoad("moved", partitions, harness.LoadOptions{Readers: 1, Pace: 2 * time.Millisecond})
 	testkit.Must(t, err)
@@ -148,8 +148,8 @@ func TestReassignUnderCutAndKill(t *testing.T) {
 	for round := range rounds(1) {
 		rng := rand.New(rand.NewPCG(drawn, uint64(round)))
 		pause := func() { time.Sleep(time.Duration(rng.IntN(2000)) * time.Millisecond) }
-		brokers := rng.Perm(4)
-		to := fmt.Sprintf("%d,%d,%d", brokers[0]+1, brokers[1]+1, brokers[2]+1)
+		moves := holdMoves(t, c, load, "moved", moveSteps[rng.IntN(len(moveSteps))])
+		to := moves.drawTarget(rng)
 		_, err := reassign(deadline(t, 30*time.Second), c, "moved", "--to", to)
 		testkit.Must(t, err)
 		who, how := rng.Perm(4), cuts[rng.IntN(len(cuts))]
@@ -163,23 +163,23 @@ func TestReassignUnderCutAndKill(t *testing.T) {
 		}
 		other := who[1+rng.IntN(3)] + 1
 		t.Logf("%s round %d: to %s; %d %s %d; %d is killed", time.Now().UTC().Format("15:04:05.000"), round, to, cut, how.name, other, victim.ID)
-		faults := []func(){
-			func() { testkit.Must(t, how.cut(cut, other)) },
-			func() { testkit.Must(t, victim.Kill()); pause(); testkit.Must(t, victim.Start()) },
+		cutOff := func() error { return how.cut(cut, other) }
+		faults := []func() error{cutOff, victim.Kill, victim.Start}
+		if rng.IntN(2) == 0 {
+			faults = []func() error{victim.Kill, victim.Start, cutOff}
 		}
-		for _, i := range rng.Perm(2) {
+		moves.strike(faults[0])
+		for _, next := range append(faults[1:], net.Heal) {
 			pause()
-			faults[i]()
+			testkit.Must(t, next())
 		}
-		pause()
-		testkit.Must(t, net.Heal())
+		moves.requireMoving()
 		if rng.IntN(4) == 0 {
 			out, err := balsa(deadline(t, 30*time.Second), c, "partition", "reassign", "--cancel")
-			if err != nil && !strings.Contains(out, "under way") { // they were faster
-				t.Fatal(err)
-			}
+			testkit.Must(t, err)
 			t.Log(out)
 		}
+		moves.release()
 		testkit.Must(t, c.WaitReady(deadline(t, time.Minute)))
 		reassigned(t, c)
 		testkit.Must(t, load.WaitAcks(deadline(t, 30*time.Second)))

@@ -98,7 +98,11 @@ func TestIdentityMatrix(t *testing.T) {
 }
 
 func losePart(t *testing.T, dir string, part lostPart, with string, seed uint64) {
-	c := startCluster(t, Options{Seed: seed, Brokers: 4, Dir: dir, Policy: "fsync"})
+	o := Options{Seed: seed, Brokers: 4, Dir: dir, Policy: "fsync"}
+	if with == "members" {
+		o.Timing.MemberPause = stepPause
+	}
+	c := startCluster(t, o)
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	end := sync.OnceFunc(func() {
@@ -143,6 +147,9 @@ func losePart(t *testing.T, dir string, part lostPart, with string, seed uint64)
 	case "members":
 		must("move", c.moveReplicas(ctx, topic.ID, victim.ID))
 		time.Sleep(c.between(0, 2*time.Second))
+		if !c.isMoving(topic.ID) {
+			t.Fatalf("seed %d: the moves ended before the fault", seed)
+		}
 		must("kill", victim.Kill(false))
 		must("lose "+part.name, part.lose(victim.disk))
 		time.Sleep(c.between(0, 2*time.Second))

@@ -252,6 +252,9 @@ func planOf(seed uint64, length time.Duration) Plan {
 	default:
 		p.Sleep = time.Duration(50+rng.IntN(150)) * time.Millisecond
 	}
+	if rng.IntN(2) == 0 { // Without a pause between their steps, moves and repairs rarely last until the next fault.
+		p.Timing.MemberPause = p.Timing.WithDefaults().Members
+	}
 	// Snapshots of the metadata are taken and sent within the hour.
 	p.Timing.Controller.SnapshotThreshold, p.Timing.Controller.TrailingLogs = 64, 32
 	return p
