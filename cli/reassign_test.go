@@ -13,6 +13,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/cli/base"
@@ -43,6 +44,11 @@ func TestMovePlans(t *testing.T) {
 		{"a spread is verified and rolled back", moveStage.files},
 		{"a throttled move is shown and cancelled", moveStage.throttled},
 		{"a late rejection is reported", moveStage.lateRejection},
+		{"a partition works while its factor rises", moveStage.rising},
+		{"a finished move does not prevent a cancellation", moveStage.lateCancellation},
+		{"a factor does not change unannounced", moveStage.outdatedFactor},
+		{"a removed rate is set again", moveStage.sharedThrottle},
+		{"a decommission keeps its throttle", moveStage.queuedEvacuation},
 		{"a decommission asks and is throttled", moveStage.decommission},
 	} {
 		passed := t.Run(step.name, func(t *testing.T) {
@@ -131,14 +137,20 @@ func (s moveStage) invalidPlan() {
 		s.fails("partition reassign "+flags, base.ExitUsage, "--")
 	}
 	s.fails("partition reassign none -r 1", base.ExitNotFound, "no such topic")
-	s.must("partition reassign t --to 2 --throttle 1MB --dry-run")
+	if _, out, _ := s.run("partition reassign -o json --file " + s.plan("2", "9")); strings.Count(out, `"error"`) != 2 {
+		s.t.Errorf("both moves need an error: %s", out)
+	}
+	if out := s.must("partition reassign t --to 2 --throttle 1MB --dry-run"); strings.Count(out, "\n") != 3 {
+		s.t.Errorf("more than the table: %s", out)
+	}
 	s.isOn("1", "1")
 	s.awaitsThrottleSettings(0)
 }
 
 func (s moveStage) factors() {
 	s.must("topic alter t -c min.insync.replicas=2")
-	s.must("partition reassign t -r 3 --wait", "1 -> 3 a,b,c", "replication factor 1 -> 3 for 2 partitions")
+	s.warns("partition reassign t -r 3 --dry-run", "replication factor 1 -> 3 for 2 partitions")
+	s.must("partition reassign t -r 3 --wait", "1 -> 3 a,b,c")
 	s.declines("partition reassign t:0 --to 2")
 	s.isOn("1,2,3", "1,4,2")
 	s.warns("partition reassign t:0 --to 1,3,4 --dry-run", "replicas of t:0 will share a rack")
@@ -166,7 +178,7 @@ func (s moveStage) throttled() {
 	s.fillForMove("t")
 	s.must("config set leader.replication.throttled.rate=77000 --broker 1")
 	s.awaitsThrottleSettings(1)
-	s.must("partition reassign t:1 --to 2 --throttle 50MB --wait")
+	s.warns("partition reassign t:1 --to 2 --throttle 50MB --wait", "earlier throttle (77000 bytes/s on broker 1)")
 	s.awaitsThrottleSettings(1)
 	s.awaits("config list", "77000")
 
@@ -180,6 +192,10 @@ func (s moveStage) throttled() {
 	s.awaits("partition reassignments", "1.0 KiB/s copying")
 	s.awaitsPage("/console/operations", `throttle">1.0 KiB/s`)
 	s.awaitsPage("/console/topics", "1 moving")
+	s.must("topic list t", "t 2 1 ")
+	exported := filepath.Join(s.t.TempDir(), "topics.json")
+	testkit.Must(s.t, os.WriteFile(exported, []byte(s.must("topic export t -o json", `factor": 1`)), 0o600))
+	s.must("topic apply --dry-run " + exported)
 	s.awaitsPage("/v1/console/topics", `"replication_factor":1,`)
 	s.awaitsPage("/console/do/reassign", "<bdi>c</bdi>")
 	s.fails("partition reassign --verify --file "+plan, base.ExitUnhealthy, "1 of 2 partitions")
@@ -218,6 +234,70 @@ func (s moveStage) lateRejection() {
 	expect(both.Start(ctx, adm), "1 accepted and not undone, 1 rejected, 0 with an unknown outcome")
 	s.must("partition reassign --verify --wait --file " + s.plan("2", "1"))
 	s.must("cluster undrain 3")
+}
+
+func (s moveStage) removeThrottle() {
+	s.must("partition reassign --remove-throttle")
+	s.awaitsThrottleSettings(0)
+}
+
+func (s moveStage) rising() {
+	s.must("topic alter t -c min.insync.replicas=2")
+	s.fillForMove("t")
+	s.must("partition reassign t:0 --to 1,2,3 --throttle 1KiB")
+	s.awaits("partition reassignments", "1.0 KiB/s copying")
+	s.fails("partition reassign t:0 --to 1,2,4 --dry-run --disallow-replication-factor-change", base.ExitFailed,
+		"would change from 1 to 3")
+	record := &kgo.Record{Topic: "t"}
+	testkit.Must(s.t, s.client(kgo.RecordRetries(3)).ProduceSync(s.t.Context(), record).FirstErr())
+	s.removeThrottle()
+}
+
+func (s moveStage) lateCancellation() {
+	ctx, adm := s.t.Context(), operations.NewClient(s.client())
+	s.fillForMove("t")
+	s.must("partition reassign t:0 --to 2 --throttle 1KiB")
+	s.warns("partition reassign t:0 t:1 --cancel --dry-run", "no move to cancel for t:1")
+	p := &operations.MovePlan{Moves: []operations.Move{{Topic: "t"}, {Topic: "t", Partition: 1}}}
+	if err := p.Start(ctx, adm); err != nil || len(p.Warnings) != 1 {
+		s.t.Errorf("%v, warnings %q", err, p.Warnings)
+	}
+	s.removeThrottle()
+}
+
+func (s moveStage) outdatedFactor() {
+	ctx, adm := s.t.Context(), operations.NewClient(s.client())
+	p, err := (&operations.MoveRequest{Partitions: []string{"t:0"}, To: []int32{2}}).Plan(ctx, adm)
+	testkit.Must(s.t, err)
+	s.must("partition reassign t:0 --to 1,2,3 --wait")
+	if err := p.Start(ctx, adm); !errors.Is(err, kerr.InvalidReplicationFactor) {
+		s.t.Errorf("a plan that showed no change of the factor: %v", err)
+	}
+}
+
+func (s moveStage) sharedThrottle() {
+	ctx, adm := s.t.Context(), operations.NewClient(s.client())
+	throttler := operations.Throttler{Rate: 1000}
+	for range 2 {
+		testkit.Must(s.t, throttler.Set(ctx, adm, operations.Throttle{Brokers: []int32{1}}))
+		s.awaitsThrottleSettings(2)
+		s.removeThrottle()
+	}
+}
+
+// The evacuation of t:0 starts only after an earlier move, whose end removes the partition from the throttle's lists.
+func (s moveStage) queuedEvacuation() {
+	s.must("partition reassign t:0 --to 4 --wait")
+	s.fillForMove("t")
+	s.must("partition reassign t:0 --to 4,2 --throttle 1KiB")
+	if out := s.must("cluster decommission 4 --throttle 1KiB"); !strings.HasPrefix(out, "broker 4: ") {
+		s.t.Errorf("the state is not the first line: %s", out)
+	}
+	s.must("partition reassign t:0 --cancel")
+	s.awaits("partition reassignments", "1.0 KiB/s copying")
+	s.warns("cluster decommission 4 --cancel", "The throttle stays set")
+	s.warns("partition reassign t:1 --to 2 --throttle 1GB --wait", "all replicas of t)")
+	s.removeThrottle()
 }
 
 func (s moveStage) decommission() {

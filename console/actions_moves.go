@@ -76,7 +76,12 @@ func cancelReassignment(v *visit, in url.Values) (*Change, error) {
 	c := &Change{
 		Says:    fmt.Sprintf("Cancel the move of %s of %s.", some, p.Moves[0].Topic),
 		Command: v.command("partition reassign", r.Partitions, "--cancel"), back: link("operations"),
-		do: func() (string, error) { return "The move of " + some + " was cancelled.", p.Start(v.ctx, v.adm) },
+		do: func() (string, error) {
+			if err := p.Start(v.ctx, v.adm); err != nil || len(p.Warnings) == 0 {
+				return "The move of " + some + " was cancelled.", err
+			}
+			return "The running moves were cancelled. " + sentence(strings.Join(p.Warnings, "; ")), nil
+		},
 	}
 	c.showPlan(p)
 	return c, nil

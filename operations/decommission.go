@@ -25,7 +25,7 @@ func PlanDecommission(ctx context.Context, adm Client, broker int32, rate int64)
 	if err != nil {
 		return nil, err
 	}
-	d := &Decommission{*s, MovePlan{Moves: []Move{}, Throttler: Throttler{Rate: rate}}}
+	d := &Decommission{*s, MovePlan{Moves: []Move{}, Throttler: Throttler{Rate: rate, removes: []int32{broker}}}}
 	v, err := viewForMoves(ctx, adm, nil)
 	if err != nil {
 		return nil, err

@@ -33,6 +33,7 @@ type Move struct {
 	ToFactor    int      `json:"to_replication_factor,omitempty"`
 	Racks       []string `json:"racks,omitempty"` // of the brokers in To; nil if none has a rack
 	state       *PartitionState
+	queued      bool // it starts only after the move in progress has ended
 
 	Error   string `json:"error,omitempty"`
 	failure error  // the error behind Error
@@ -40,6 +41,9 @@ type Move struct {
 
 // Name returns TOPIC:PARTITION.
 func (m *Move) Name() string { return fmt.Sprintf("%s:%d", m.Topic, m.Partition) }
+
+// InProgress reports whether the partition was being reassigned when it was selected.
+func (m *Move) InProgress() bool { return m.state.Moving }
 
 // changes reports whether the target differs from the one that the partition has.
 func (m *Move) changes() bool { return !slices.Equal(m.state.target(), m.To) }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/balsa-broker/balsa/cluster/plan"
 	"github.com/balsa-broker/balsa/internal/words"
@@ -36,7 +37,7 @@ func (o *PlanOptions) Review(ctx context.Context, adm Client, rate int64) (plan.
 	if err != nil {
 		return made, nil, err
 	}
-	p := &MovePlan{Moves: movesOf(made.Moves), Throttler: Throttler{Rate: rate}, keepFactor: true}
+	p := &MovePlan{Moves: movesOf(made.Moves), Throttler: Throttler{Rate: rate}}
 	return made, p, p.review(ctx, adm, v)
 }
 
@@ -102,10 +103,7 @@ func (p *MovePlan) Start(ctx context.Context, adm Client) error {
 	if err != nil {
 		return err
 	}
-	if p.keepFactor {
-		ctx = kadm.ForbidAlterRf(ctx)
-	}
-	failed := SubmitMoves(ctx, adm, p.Moves)
+	failed := p.submit(ctx, adm)
 	if failed == nil {
 		return nil
 	}
@@ -114,9 +112,35 @@ func (p *MovePlan) Start(ctx context.Context, adm Client) error {
 		return errors.Join(fmt.Errorf("%w; no partition was changed", failed), p.unthrottle(ctx, adm, th))
 	}
 	accepted := len(p.where(func(m *Move) bool { return m.failure == nil }))
+	ended := p.where(func(m *Move) bool { return errors.Is(m.failure, kerr.NoReassignmentInProgress) })
+	if accepted+len(ended) == len(p.Moves) {
+		p.warn(nothingToCancel, ended)
+		return nil
+	}
 	outcome := fmt.Errorf("the plan is incomplete: %d accepted and not undone, %d rejected, %d with an unknown "+
 		"outcome; run it again to complete it", accepted, len(rejected), len(p.Moves)-accepted-len(rejected))
 	return errors.Join(failed, th.forget(ctx, adm, rejected), outcome)
+}
+
+// submit sends the moves. The brokers must confirm each factor that the plan shows as unchanged, because the metadata
+// may have included both the old and the new replicas of a brief move. The factor before a running move is not always
+// known, so such a partition is checked only on request.
+func (p *MovePlan) submit(ctx context.Context, adm Client) error {
+	send := func(ctx context.Context, sameFactor bool) error {
+		var moves []Move
+		var positions []int
+		for i, m := range p.Moves {
+			if sameFactor == (p.keepFactor || (m.To != nil && m.FromFactor == m.ToFactor && !m.InProgress())) {
+				moves, positions = append(moves, m), append(positions, i)
+			}
+		}
+		err := SubmitMoves(ctx, adm, moves)
+		for i, position := range positions {
+			p.Moves[position] = moves[i]
+		}
+		return err
+	}
+	return errors.Join(send(kadm.ForbidAlterRf(ctx), true), send(ctx, false))
 }
 
 // throttle applies the plan's throttle. If that fails, it removes the part that was applied.
@@ -139,6 +163,7 @@ func (p *MovePlan) throttled() []Move {
 	}
 	moves := slices.Clone(p.Moves)
 	for i := range moves {
+		moves[i].queued = moves[i].InProgress() && moves[i].changes()
 		moves[i].To = p.candidates
 	}
 	return moves

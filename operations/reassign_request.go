@@ -25,7 +25,7 @@ type MoveRequest struct {
 	Rate       int64    // the throttle in bytes per second and broker, or 0
 }
 
-// Plan computes and validates the moves. It changes nothing.
+// Plan computes and validates the moves. It changes nothing. An invalid plan is returned with the error.
 func (r *MoveRequest) Plan(ctx context.Context, adm Client) (*MovePlan, error) {
 	topics, err := r.topics()
 	if err != nil {
@@ -79,18 +79,21 @@ func (r *MoveRequest) PlanCancellation(ctx context.Context, adm Client) (*MovePl
 		case m.state.Moving:
 			m.To = nil
 			p.Moves = append(p.Moves, m)
-		case named[m.Name()]:
-			return nil, BrokerError(m.Name(), kerr.NoReassignmentInProgress, "no reassignment is under way")
-		case len(r.Moves) > 0:
+		case named[m.Name()], len(r.Moves) > 0:
 			idle = append(idle, m.Name())
 		}
+	}
+	if len(p.Moves) == 0 && len(idle) > 0 && named[idle[0]] {
+		return nil, BrokerError(idle[0], kerr.NoReassignmentInProgress, "no reassignment is under way")
 	}
 	if len(p.Moves) == 0 {
 		return nil, errors.New("none of these partitions is being reassigned")
 	}
-	p.warn("there is no move to cancel for %s; only a rollback plan undoes a finished move", idle)
+	p.warn(nothingToCancel, idle)
 	return p, nil
 }
+
+const nothingToCancel = "there is no move to cancel for %s; only a rollback plan undoes a finished move"
 
 // cancellations returns a move that cancels each reassignment.
 func (r Reassignments) cancellations() (moves []Move) {

@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,10 +41,14 @@ func (p *MovePlan) check(v *View) error {
 		m := &p.Moves[i]
 		m.describe(v, states[m.Name()])
 		if err := p.checkMove(v, m); err != nil {
+			m.Error = err.Error()
 			failures = append(failures, fmt.Errorf("%s: %w", m.Name(), err))
 		}
 	}
 	if len(failures) > 0 {
+		for i := range p.Moves {
+			p.Moves[i].Error = cmp.Or(p.Moves[i].Error, "not started, because another move of the plan is invalid")
+		}
 		return fmt.Errorf("%w; nothing was changed", joinFirst(failures))
 	}
 	return nil
@@ -69,17 +74,22 @@ func (p *MovePlan) checkMove(v *View, m *Move) error {
 		if slices.Contains(m.To[:i], id) {
 			return fmt.Errorf("broker %d is named twice", id)
 		}
-		if err := v.checkReplica(m.state, id); err != nil {
+		// Apache Kafka accepts a broker that is down, and waits for it.
+		if err := v.checkReplica(m.state, id); err != nil && (v.isBalsa() || !v.isDown(id)) {
 			return err
 		}
+	}
+	original := m.FromFactor
+	if len(m.state.Adding) > 0 { // Brokers compare with the factor before the move in progress.
+		original = len(except(m.state.Replicas, m.state.Adding))
 	}
 	switch {
 	case len(m.To) > meta.HardMaxReplicas && v.isBalsa():
 		return fmt.Errorf("a partition has at most %d replicas", meta.HardMaxReplicas)
 	case v.temporary[m.Topic] && m.changes():
 		return errors.New("an exclusive or non-durable queue cannot move to another broker")
-	case p.keepFactor && m.FromFactor != m.ToFactor:
-		return fmt.Errorf("the replication factor would change from %d to %d", m.FromFactor, m.ToFactor)
+	case p.keepFactor && original != m.ToFactor:
+		return fmt.Errorf("the replication factor would change from %d to %d", original, m.ToFactor)
 	}
 	return nil
 }
@@ -162,7 +172,9 @@ func (p *MovePlan) warnOfPlacement(v *View) {
 	}
 	p.warn("the plan replaces the move in progress of %s",
 		p.where(func(m *Move) bool { return m.state.Moving && m.changes() && p.candidates == nil }))
-	p.warn("%s cannot move until there is a leader",
+	p.warn("the move of %s will wait for a broker that is down",
+		p.where(func(m *Move) bool { return slices.ContainsFunc(m.Added, v.isDown) }))
+	p.warn("%s cannot move until there is a leader; during a recovery, the move is rejected",
 		p.where(func(m *Move) bool { return m.state.Leader < 0 && len(m.Added) > 0 }))
 	p.warn("the log_dirs of %s are ignored; each broker chooses the directory",
 		p.where(func(m *Move) bool { return m.NamesLogDirs }))

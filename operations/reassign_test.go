@@ -11,7 +11,7 @@ import (
 func TestPlanIsCheckedAgainstBrokersAndDisks(t *testing.T) {
 	v := &View{
 		Nodes: []Node{
-			{ID: 1},
+			{ID: 1, NodeInfo: api.NodeInfo{Version: "1"}},
 			{ID: 2, Up: true, DiskSpace: DiskSpace{FreeBytes: new(int64(150))}},
 			{ID: 3, Up: true, NodeInfo: api.NodeInfo{Drained: true}},
 			{ID: 4},
@@ -45,6 +45,15 @@ func TestPlanIsCheckedAgainstBrokersAndDisks(t *testing.T) {
 		if !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%q, want %q", got, want)
 		}
+	}
+}
+
+func TestApacheKafkaMayMoveToABrokerThatIsDown(t *testing.T) {
+	v := &View{Nodes: []Node{{ID: 1, Up: true}, {ID: 2}}, Partitions: []PartitionState{{Replicas: []int32{1}}}}
+	p := &MovePlan{Moves: []Move{{To: []int32{2}}}}
+	err := p.check(v)
+	if p.warnOfPlacement(v); err != nil || len(p.Warnings) != 1 {
+		t.Errorf("%v, warnings %q", err, p.Warnings)
 	}
 }
 

@@ -3,6 +3,7 @@ package operations
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -20,24 +21,9 @@ func viewAssignments(ctx context.Context, adm Client, topics []string) (*View, e
 	if err != nil {
 		return nil, err
 	}
-	// The metadata does not distinguish old from new replicas. The list is read before and after it, so that a move
-	// that begins or ends in between is not mistaken for a larger replica set.
-	earlier, err := requireReassignments(ctx, adm)
+	m, moves, err := readAssignments(ctx, adm, v.Controller, topics, requireReassignments)
 	if err != nil {
 		return nil, err
-	}
-	m, err := readMetadataFrom(ctx, adm.preferring(v.Controller), topics)
-	if err != nil {
-		return nil, err
-	}
-	moves, err := requireReassignments(ctx, adm)
-	if err != nil {
-		return nil, err
-	}
-	for name, move := range earlier {
-		if _, ok := moves[name]; !ok {
-			moves[name] = move
-		}
 	}
 	for _, t := range m.Topics {
 		topic := TextOf(t.Topic)
@@ -55,6 +41,42 @@ func viewAssignments(ctx context.Context, adm Client, topics []string) (*View, e
 		}
 	}
 	return v, nil
+}
+
+// readAssignments returns the controller's metadata, which does not distinguish old from new replicas, and the moves.
+// It lists them before and after, so that a move that begins or ends in between is not mistaken for a higher factor.
+func readAssignments(
+	ctx context.Context, adm Client, controller int32, topics []string,
+	list func(context.Context, Client) (Reassignments, error),
+) (*kmsg.MetadataResponse, Reassignments, error) {
+	moves, err := list(ctx, adm)
+	if err != nil {
+		return nil, nil, err
+	}
+	m, err := readMetadataFrom(ctx, adm.preferring(controller), topics)
+	if err != nil {
+		return nil, nil, err
+	}
+	later, err := list(ctx, adm)
+	maps.Copy(moves, later)
+	return m, moves, err
+}
+
+// ReadAssignments returns current metadata and the moves in progress. There are none if the user may not list them.
+func ReadAssignments(ctx context.Context, adm Client, topics []string) (*kmsg.MetadataResponse, Reassignments, error) {
+	controller := int32(-1)
+	if v, err := ViewNodes(ctx, adm); err == nil {
+		controller = v.Controller
+	}
+	return readAssignments(ctx, adm, controller, topics, ListReassignments)
+}
+
+// TargetFactor returns the replication factor that a partition has once its move, if any, has ended.
+func (r Reassignments) TargetFactor(topic string, p kmsg.MetadataResponseTopicPartition) int {
+	if move, ok := r.of(topic, p.Partition); ok {
+		return len(except(move.Replicas, move.RemovingReplicas))
+	}
+	return len(p.Replicas)
 }
 
 type requestFunc func(context.Context, kmsg.Request) (kmsg.Response, error)
@@ -127,6 +149,12 @@ func (v *View) node(id int32) *Node {
 		}
 	}
 	return nil
+}
+
+// isDown reports whether a broker is registered, but not alive.
+func (v *View) isDown(id int32) bool {
+	n := v.node(id)
+	return n != nil && !n.Up
 }
 
 // isBalsa distinguishes Balsa from Apache Kafka, whose brokers report no version.

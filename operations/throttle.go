@@ -22,11 +22,14 @@ type Throttle struct {
 	leaders, followers map[string][]string // by topic; each entry has the form PARTITION:BROKER
 	Brokers            []int32
 	running            Reassignments
+	// whole lists the topics that need "*", because the end of a running move would remove the entries for the next.
+	whole map[string]bool
 }
 
 // ThrottleOf returns the throttle for a plan and for the reassignments in progress.
 func ThrottleOf(plan []Move, now Reassignments) Throttle {
 	t := Throttle{leaders: map[string][]string{}, followers: map[string][]string{}, running: now}
+	t.whole = map[string]bool{}
 	add := func(topic string, part int32, from, to []int32) {
 		for _, node := range from {
 			t.leaders[topic] = append(t.leaders[topic], replicaName(part, node))
@@ -42,6 +45,7 @@ func ThrottleOf(plan []Move, now Reassignments) Throttle {
 			continue
 		}
 		planned[m.Name()] = true
+		t.whole[m.Topic] = t.whole[m.Topic] || m.queued
 		coming := now[m.Name()].AddingReplicas
 		stay := except(m.From, coming)
 		come := except(m.To, stay)
@@ -108,6 +112,7 @@ func (l replicaList) has(replica string) bool { return l["*"] || l[replica] }
 type listChange struct {
 	topic    string
 	required bool // a missing topic is an error
+	keepsAll bool // a list was "*" already, and stays so
 	configs  []kmsg.IncrementalAlterConfigsRequestResourceConfig
 }
 
@@ -131,10 +136,11 @@ func (t Throttle) listChanges(ctx context.Context, adm Client) (changes, undo []
 			value := settings[topic][name].Value
 			current := parseReplicaList(value)
 			missing := slices.DeleteFunc(slices.Clone(wanted), current.has)
+			back.keepsAll = back.keepsAll || current["*"]
 			if current["*"] || len(wanted) == 0 {
 				continue
 			}
-			fits := listOf(append(missing, sortedKeys(current)...)) != "*"
+			fits := !t.whole[topic] && listOf(append(missing, sortedKeys(current)...)) != "*"
 			if fits { // Send the existing entries too, because the broker that reported them may be out of date.
 				change.add(kmsg.IncrementalAlterConfigOpAppend, name, new(listOf(wanted)))
 			} else {
@@ -147,7 +153,7 @@ func (t Throttle) listChanges(ctx context.Context, adm Client) (changes, undo []
 			}
 		}
 		changes = append(changes, change)
-		if len(back.configs) > 0 {
+		if len(back.configs) > 0 || back.keepsAll {
 			undo = append(undo, back)
 		}
 	}

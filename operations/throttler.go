@@ -25,6 +25,7 @@ type Throttler struct {
 	earlier map[int32]namedSettings // the previous rates of each throttled broker; nil if it did not respond
 	pending []int32                 // the brokers that have not confirmed the new rate
 	undo    map[string]listChange   // by topic: the change that restores its lists
+	removes []int32                 // the broker that this operation decommissions, if any
 }
 
 var rateSettings = []string{config.LeaderThrottledRate, config.FollowerThrottledRate}
@@ -44,8 +45,8 @@ func (t *Throttler) Check(ctx context.Context, adm Client, th Throttle) error {
 	return nil
 }
 
-// Set extends the topics' lists of throttled replicas, and sets the rate on the brokers that do not have it yet. It
-// sets each broker's rate only once, so that an operator can change it during a rebalance.
+// Set extends the topics' lists of throttled replicas, and sets the rate on the brokers that do not have it yet. A rate
+// that an operator has changed since an earlier call stays. One that another operation has removed is set again.
 func (t *Throttler) Set(ctx context.Context, adm Client, th Throttle) error {
 	changes, undo, err := th.listChanges(ctx, adm)
 	if err != nil {
@@ -62,15 +63,22 @@ func (t *Throttler) Set(ctx context.Context, adm Client, th Throttle) error {
 	if err := alterLists(ctx, adm, changes, false); err != nil {
 		return err
 	}
-	for id, rates := range readRates(ctx, adm, except(th.Brokers, sortedKeys(t.earlier))) {
-		t.earlier[id] = rates
-		t.pending = append(t.pending, id)
+	for id, rates := range readRates(ctx, adm, except(th.Brokers, t.unreported())) {
+		if _, known := t.earlier[id]; !known || (rates != nil && !hasOwnRate(rates)) {
+			t.earlier[id] = rates
+			t.pending = append(t.pending, id)
+		}
 	}
 	if err := alterRates(ctx, adm, t.pending, t.rateChanges(), false); err != nil {
 		return err
 	}
 	t.pending = nil
 	return nil
+}
+
+// unreported returns the throttled brokers whose earlier rates are unknown.
+func (t *Throttler) unreported() []int32 {
+	return slices.DeleteFunc(sortedKeys(t.earlier), func(id int32) bool { return t.earlier[id] != nil })
 }
 
 // limit throttles the moves that are about to start, and the reassignments in progress.
@@ -91,8 +99,8 @@ func (t *Throttler) rateChanges() []SettingChange {
 	return []SettingChange{{config.LeaderThrottledRate, &rate}, {config.FollowerThrottledRate, &rate}}
 }
 
-// End restores the earlier rates after the moves have ended. It keeps the throttle while other reassignments are in
-// progress, because it applies to them too.
+// End restores the earlier rates after the moves have ended. It keeps the throttle while other reassignments or
+// decommissions are in progress, because it applies to them too.
 func (t *Throttler) End(ctx context.Context, adm Client, notes io.Writer) error {
 	if len(t.earlier) == 0 {
 		return nil
@@ -101,16 +109,46 @@ func (t *Throttler) End(ctx context.Context, adm Client, notes io.Writer) error 
 	if err != nil {
 		return err
 	}
-	if len(running) > 0 {
+	v, err := ViewNodes(ctx, adm)
+	if err != nil {
+		return err
+	}
+	leaves := func(n Node) bool { return n.Leaving && !slices.Contains(t.removes, n.ID) }
+	if len(running) > 0 || slices.ContainsFunc(v.Nodes, leaves) {
 		fmt.Fprintln(notes, "Other reassignments are under way.")
 		return nil
 	}
-	for _, id := range sortedKeys(t.earlier) {
-		if t.earlier[id] == nil {
-			fmt.Fprintf(notes, "Broker %d did not report its earlier throttle rate, so none is restored.\n", id)
+	for _, id := range t.unreported() {
+		fmt.Fprintf(notes, "Broker %d did not report its earlier throttle rate, so none is restored.\n", id)
+	}
+	// The earlier settings may be those of an interrupted run of the same command.
+	kept := t.earlierRates(func(id int32, _ string) bool { return !slices.Contains(t.removes, id) })
+	for _, topic := range sortedKeys(t.undo) {
+		if t.undo[topic].keepsAll {
+			kept = append(kept, "all replicas of "+topic)
 		}
 	}
-	return t.restore(ctx, adm)
+	if err := t.restore(ctx, adm); err != nil {
+		return err
+	}
+	if len(kept) > 0 {
+		fmt.Fprintf(notes, "The earlier throttle (%s) applies %s\n", words.List(kept, 20), untilRemoved)
+	}
+	return nil
+}
+
+const untilRemoved = "until you run balsa partition reassign --remove-throttle."
+
+// earlierRates describes those of the brokers' earlier rates that match.
+func (t *Throttler) earlierRates(match func(broker int32, rate string) bool) (texts []string) {
+	for _, id := range sortedKeys(t.earlier) {
+		for _, c := range ownRates(t.earlier[id]) {
+			if c.Value != nil && match(id, *c.Value) {
+				texts = append(texts, fmt.Sprintf("%s bytes/s on broker %d", *c.Value, id))
+			}
+		}
+	}
+	return slices.Compact(texts)
 }
 
 func (t *Throttler) restore(ctx context.Context, adm Client) error {
@@ -130,20 +168,33 @@ func (t *Throttler) Remaining() string {
 	if len(t.earlier) == 0 {
 		return ""
 	}
-	var replaced []string
-	for _, id := range sortedKeys(t.earlier) {
-		for _, c := range ownRates(t.earlier[id]) {
-			if c.Value != nil && *c.Value != strconv.FormatInt(t.Rate, 10) {
-				replaced = append(replaced, fmt.Sprintf("%s bytes/s on broker %d", *c.Value, id))
-			}
-		}
-	}
-	text := fmt.Sprintf("The throttle stays set on brokers %s until you run balsa partition reassign "+
-		"--remove-throttle.", words.Ints(sortedKeys(t.earlier)))
+	text := throttleStays(sortedKeys(t.earlier))
+	replaced := t.earlierRates(func(_ int32, rate string) bool { return rate != strconv.FormatInt(t.Rate, 10) })
 	if len(replaced) > 0 {
-		text += " It replaced " + strings.Join(slices.Compact(replaced), ", ") + "."
+		text += " It replaced " + strings.Join(replaced, ", ") + "."
 	}
 	return text
+}
+
+func throttleStays(brokers []int32) string {
+	return "The throttle stays set on brokers " + words.Ints(brokers) + " " + untilRemoved
+}
+
+// RemainingThrottle names the brokers that report a throttle rate of their own, or returns "" if none does.
+func RemainingThrottle(ctx context.Context, adm Client) string {
+	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
+	defer cancel()
+	brokers, _ := adm.ListBrokers(ctx) // The note is optional.
+	rates := readRates(ctx, adm, brokers.NodeIDs())
+	maps.DeleteFunc(rates, func(_ int32, r namedSettings) bool { return !hasOwnRate(r) })
+	if len(rates) == 0 {
+		return ""
+	}
+	return throttleStays(sortedKeys(rates))
+}
+
+func hasOwnRate(rates namedSettings) bool {
+	return slices.ContainsFunc(ownRates(rates), func(c SettingChange) bool { return c.Value != nil })
 }
 
 // ownRates returns the changes that give a broker these rates again. Inherited rates become deletions.

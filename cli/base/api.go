@@ -35,24 +35,29 @@ func APIFlags(own ...cli.Flag) []cli.Flag { return append(WithConnectFlags(own),
 
 // WithAPI runs f with a client for the HTTP API at --http or --brokers.
 func WithAPI(c *cli.Context, f func(api.Client) error) error {
+	return WithKafkaOrHTTP(c, func(cl *kgo.Client) error { return f(Tunnel(cl)) }, f)
+}
+
+// WithKafkaOrHTTP is WithAPI for a command that can do more on a Kafka connection. If overHTTP is nil, it needs one.
+func WithKafkaOrHTTP(c *cli.Context, overKafka func(*kgo.Client) error, overHTTP func(api.Client) error) error {
 	a, err := ConnectorOf(c)
 	if err != nil {
 		return err
 	}
-	if address := c.String("http"); address != "" {
+	if address := c.String("http"); address != "" && overHTTP != nil {
 		client, err := a.HTTPClient(address)
 		if err != nil {
 			return err
 		}
-		return explainRefusal(f(client))
+		return explainRefusal(overHTTP(client))
 	}
 	cl, err := a.Dial(c.Context, api.Timeout)
 	if err == nil {
 		defer cl.Close()
-		return explainRefusal(f(Tunnel(cl)))
+		return explainRefusal(overKafka(cl))
 	}
-	if client, ok := FallbackAPI(c.Context, c); ok {
-		return explainRefusal(f(client))
+	if client, ok := FallbackAPI(c.Context, c); ok && overHTTP != nil {
+		return explainRefusal(overHTTP(client))
 	}
 	return err
 }

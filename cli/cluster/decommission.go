@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/api"
@@ -52,21 +53,27 @@ func clusterDecommission(c *cli.Context) error {
 		if err := refuseWith(c, flag, needPlan...); err != nil {
 			return err
 		}
-		return decommissionWithoutPlan(c, broker)
 	}
-	connector, err := base.ConnectorOf(c)
-	if err != nil {
-		return err
+	var overHTTP func(api.Client) error
+	if firstGiven(c, needPlan...) == "" {
+		overHTTP = func(client api.Client) error { return decommissionWithoutPlan(c, client, broker) }
 	}
-	cl, err := connector.Dial(c.Context, api.Timeout)
-	if err != nil {
-		if _, ok := base.FallbackAPI(c.Context, c); ok && firstGiven(c, needPlan...) == "" {
-			return decommissionWithoutPlan(c, broker)
+	return base.WithKafkaOrHTTP(c, func(cl *kgo.Client) error {
+		if c.Bool("cancel") {
+			return cancelDecommission(c, operations.NewClient(cl), broker)
 		}
+		return decommission(c, operations.NewClient(cl), broker, rate)
+	}, overHTTP)
+}
+
+func cancelDecommission(c *cli.Context, adm operations.Client, broker int32) error {
+	if err := decommissionWithoutPlan(c, base.Tunnel(adm.Kafka), broker); err != nil {
 		return err
 	}
-	defer cl.Close()
-	return decommission(c, operations.NewClient(cl), broker, rate)
+	if note := operations.RemainingThrottle(c.Context, adm); note != "" {
+		fmt.Fprintln(c.App.ErrWriter, note)
+	}
+	return nil
 }
 
 func decommission(c *cli.Context, adm operations.Client, broker int32, rate int64) error {
@@ -76,7 +83,11 @@ func decommission(c *cli.Context, adm operations.Client, broker int32, rate int6
 	if err != nil {
 		return err
 	}
-	if err := presentPlan(c, &d.MovePlan, listedMoves(c, &d.MovePlan)); err != nil {
+	screen := c.App.ErrWriter // Scripts read the broker's state from standard output.
+	if c.Bool("dry-run") {
+		screen = c.App.Writer
+	}
+	if err := presentPlan(c, &d.MovePlan, listedMoves(c, &d.MovePlan), screen, screen); err != nil {
 		return err
 	}
 	if c.Bool("dry-run") {
@@ -96,26 +107,29 @@ func decommission(c *cli.Context, adm operations.Client, broker int32, rate int6
 }
 
 // decommissionWithoutPlan cancels a decommission, or starts one when only the HTTP API is reachable.
-func decommissionWithoutPlan(c *cli.Context, broker int32) error {
-	if c.Bool("dry-run") {
-		return base.WithAPI(c, func(client api.Client) error {
-			s, err := client.Broker(c.Context, broker, api.Inspect)
-			if err != nil {
-				return err
-			}
-			if !c.Bool("cancel") {
-				fmt.Fprintln(c.App.ErrWriter, "balsa: warning: the moves were not validated; that needs --brokers")
-			}
-			return showUnchanged(c, s, s)
-		})
+func decommissionWithoutPlan(c *cli.Context, client api.Client, broker int32) error {
+	action := api.Decommission
+	switch {
+	case c.Bool("dry-run"):
+		action = api.Inspect
+	case c.Bool("cancel"):
+		action = api.CancelDecommission
+	default:
+		if ok, err := confirmDecommission(c, broker); !ok || err != nil {
+			return err
+		}
 	}
-	if c.Bool("cancel") {
-		return brokerAction(c, api.CancelDecommission)
-	}
-	if ok, err := confirmDecommission(c, broker); !ok || err != nil {
+	s, err := client.Broker(c.Context, broker, action)
+	if err != nil {
 		return err
 	}
-	return brokerAction(c, api.Decommission)
+	if action != api.Inspect {
+		return followBroker(c, client, action, s)
+	}
+	if !c.Bool("cancel") {
+		fmt.Fprintln(c.App.ErrWriter, "balsa: warning: the moves were not validated; that needs --brokers")
+	}
+	return showUnchanged(c, s, s)
 }
 
 // showUnchanged ends a dry run with the broker's current state.
@@ -129,11 +143,5 @@ func showUnchanged(c *cli.Context, value any, s *api.BrokerState) error {
 // confirmDecommission asks at a terminal. In a script without --yes, it only warns.
 func confirmDecommission(c *cli.Context, broker int32) (bool, error) {
 	effect := fmt.Sprintf("broker %d will be removed from the cluster, and cannot rejoin with its data", broker)
-	if base.ShouldPrompt(c) {
-		return base.ConfirmRemoval(c, []string{effect})
-	}
-	if !c.Bool("yes") {
-		fmt.Fprintln(c.App.ErrWriter, "balsa: warning: "+effect)
-	}
-	return true, nil
+	return base.ConfirmEffects(c, effect)
 }

@@ -155,11 +155,7 @@ Examples:
 				if i < 0 {
 					return fmt.Errorf("broker %d holds no replica of %s, which is on %s", to, m.Name(), words.Ints(m.From))
 				}
-				moving, err := operations.ListReassignments(ctx, adm)
-				if err != nil {
-					return err
-				}
-				if _, ok := moving[m.Name()]; ok {
+				if m.InProgress() {
 					return fmt.Errorf("%s is being reassigned; transfer its leadership after the reassignment "+
 						"completes or is cancelled", m.Name())
 				}

@@ -80,7 +80,7 @@ func readPlanOptions(c *cli.Context) (o operations.PlanOptions, err error) {
 
 // presentRebalance is presentPlan followed by each broker's load before and after the moves.
 func presentRebalance(c *cli.Context, made plan.Plan, p *operations.MovePlan, limit int) error {
-	if err := presentPlan(c, p, limit); err != nil {
+	if err := presentPlan(c, p, limit, c.App.Writer, c.App.Writer); err != nil {
 		return err
 	}
 	value := struct {

@@ -84,6 +84,9 @@ func partitionReassign(c *cli.Context) error {
 		}
 		p, err := makePlan(ctx, adm)
 		if err != nil {
+			if base.JSONOutput(c) && p != nil && len(p.Moves) > 0 && p.Moves[0].Error != "" {
+				return errors.Join(err, base.PrintJSON(c.App.Writer, p.Moves))
+			}
 			return err
 		}
 		return executePlan(c, adm, p)
@@ -139,7 +142,7 @@ func readMoveRequest(c *cli.Context) (*operations.MoveRequest, error) {
 }
 
 func executePlan(c *cli.Context, adm operations.Client, p *operations.MovePlan) error {
-	err := presentPlan(c, p, len(p.Moves))
+	err := presentPlan(c, p, len(p.Moves), c.App.Writer, c.App.ErrWriter)
 	if err != nil {
 		return err
 	}
@@ -157,7 +160,9 @@ func executePlan(c *cli.Context, adm operations.Client, p *operations.MovePlan) 
 		}
 	}
 	if !c.Bool("dry-run") {
+		shown := len(p.Warnings)
 		err = p.Start(ctx, adm)
+		printPlanWarnings(c, p.Warnings[shown:])
 	}
 	if base.JSONOutput(c) {
 		err = errors.Join(err, base.PrintJSON(c.App.Writer, p.Moves))

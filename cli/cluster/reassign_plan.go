@@ -62,19 +62,24 @@ func refuseWith(c *cli.Context, flag string, others ...string) error {
 }
 
 // presentPlan saves a plan's files, prints up to limit moves unless the output is JSON, and prints the warnings.
-func presentPlan(c *cli.Context, p *operations.MovePlan, limit int) error {
+func presentPlan(c *cli.Context, p *operations.MovePlan, limit int, table, summary io.Writer) error {
 	if err := savePlan(c, p); err != nil {
 		return err
 	}
 	if !base.JSONOutput(c) && len(p.Moves) > 0 {
-		if err := printMoves(c.App.Writer, p, limit); err != nil {
+		if err := printMoves(table, p, limit); err != nil {
 			return err
 		}
+		fmt.Fprintf(summary, "\n%s\n", p.Summary())
 	}
-	for _, warning := range p.Warnings {
+	printPlanWarnings(c, p.Warnings)
+	return nil
+}
+
+func printPlanWarnings(c *cli.Context, warnings []string) {
+	for _, warning := range warnings {
 		fmt.Fprintln(c.App.ErrWriter, "balsa: warning: "+base.OneLine(warning))
 	}
-	return nil
 }
 
 // listedMoves returns how many moves of a generated plan to print. A dry run prints all.
@@ -105,8 +110,7 @@ func printMoves(w io.Writer, p *operations.MovePlan, limit int) error {
 	if rest := len(p.Moves) - limit; rest > 0 {
 		fmt.Fprintf(w, "... and %d more; --dry-run lists all\n", rest)
 	}
-	_, err := fmt.Fprintf(w, "\n%s\n", p.Summary())
-	return err
+	return nil
 }
 
 // finishThrottle ends the throttle if --wait has seen the moves end, and otherwise says that it remains. It returns

@@ -3,7 +3,6 @@ package topic
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -52,12 +51,7 @@ func readTopics(c *cli.Context, adm operations.Client, names []string) (map[stri
 }
 
 func readPartitions(ctx context.Context, adm operations.Client, names []string) (map[string]*existingTopic, error) {
-	// Listing the moves needs a permission on the cluster, which the owner of a topic may lack.
-	moves, err := operations.ListReassignments(ctx, adm)
-	if err != nil && !operations.Refused(err) {
-		return nil, err
-	}
-	metadata, err := operations.ReadMetadata(ctx, adm, names...)
+	metadata, moves, err := operations.ReadAssignments(ctx, adm, names)
 	if err != nil {
 		return nil, err
 	}
@@ -72,10 +66,7 @@ func readPartitions(ctx context.Context, adm operations.Client, names []string) 
 		}
 		t := &existingTopic{internal: m.IsInternal, partitions: len(m.Partitions)}
 		for _, p := range m.Partitions {
-			factor := len(p.Replicas)
-			if move, ok := moves[fmt.Sprintf("%s:%d", name, p.Partition)]; ok {
-				factor = len(move.Replicas) - len(move.RemovingReplicas)
-			}
+			factor := moves.TargetFactor(name, p)
 			if !slices.Contains(t.factors, factor) {
 				t.factors = append(t.factors, factor)
 			}

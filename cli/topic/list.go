@@ -61,7 +61,15 @@ func topicList(c *cli.Context) error {
 		if err != nil {
 			return err
 		}
+		var moves operations.Reassignments
+		var listing sync.WaitGroup
+		listing.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, sizeTimeout)
+			defer cancel()
+			moves, _ = operations.ListReassignments(ctx, adm) // Topics are listed even without a controller.
+		})
 		sizes, queues := sizesAndQueues(ctx, adm, m.Topics)
+		listing.Wait()
 		rows, table, failures := []listedTopic{}, [][]string{}, []error(nil)
 		for _, t := range m.Topics {
 			name := operations.TextOf(t.Topic)
@@ -77,7 +85,7 @@ func topicList(c *cli.Context) error {
 				Queue: queues[name],
 			}
 			if len(t.Partitions) > 0 {
-				r.Factor = len(t.Partitions[0].Replicas)
+				r.Factor = moves.TargetFactor(name, t.Partitions[0])
 			}
 			if size, known := sizes[name]; known {
 				r.Bytes = &size
