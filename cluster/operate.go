@@ -127,7 +127,8 @@ func (n *Node) BrokerState(node int32) (*api.BrokerState, error) {
 			return
 		}
 		s.Leads++
-		if img.Draining(node) && !n.canHandOver(img, t, p, node) {
+		// A leaving broker does not wait for an existing replica, because its moves create new ones.
+		if b.Drained && !b.Leaving && !n.canHandOver(img, t, p, node) {
 			wait(meta.Waiting{Topic: t.Name, Partition: p.ID, Reason: "no other replica is in sync on a broker that is alive and not drained"})
 		}
 	})

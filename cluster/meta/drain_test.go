@@ -143,6 +143,36 @@ func TestEvacuateWhatIsOnItsWay(t *testing.T) {
 	}
 }
 
+func TestAReplicaCannotReturnToALeavingBroker(t *testing.T) {
+	w := drainable(t, "a", "b", "c", "a", "b")
+	w.create("t", []int32{2, 3, 4})
+	w.must(DecommissionBroker{ID: 4})
+	w.must(Evacuate(w.img, 4, w.img.Unfenced, nobody).Next[0])
+	for _, nodes := range [][]int32{nil, {2, 3, 4}, {4, 1, 2}} {
+		_, err := ValidateReassign(w.img, "t", 0, nodes, true, w.img.Unfenced)
+		if !errors.Is(err, ErrInvalidAssignment) || !strings.Contains(err.Error(), "decommission 4 --cancel") {
+			t.Errorf("to %v: %v", nodes, err)
+		}
+	}
+	if _, err := ValidateReassign(w.img, "t", 0, []int32{2, 3, 5}, true, w.img.Unfenced); err != nil {
+		t.Errorf("to another target: %v", err)
+	}
+}
+
+func TestARestartedEvacuationRespectsRacks(t *testing.T) {
+	w := drainable(t, "a", "b", "c", "a", "b")
+	w.create("t", []int32{2, 3, 4})
+	for range 2 {
+		w.must(DecommissionBroker{ID: 4})
+		move := Evacuate(w.img, 4, w.img.Unfenced, nobody).Next[0]
+		if !slices.Equal(move.Nodes, []int32{2, 3, 1}) {
+			t.Fatalf("moves to %v", move.Nodes)
+		}
+		w.must(move)
+		w.must(DecommissionBroker{ID: 4, Cancel: true})
+	}
+}
+
 func TestDecommission(t *testing.T) {
 	w := drainable(t, "a", "b", "c", "c")
 	topic := w.create("t", []int32{4, 1, 2}, []int32{1, 2, 3})

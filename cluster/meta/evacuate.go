@@ -1,6 +1,10 @@
 package meta
 
-import "slices"
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
 
 // Evacuation is what is left to do until a broker holds no replicas.
 type Evacuation struct {
@@ -79,8 +83,8 @@ func (p *Partition) replaced(t *Topic, at int, to *load) SetReplicas {
 	return SetReplicas{Topic: t.ID, Partition: p.ID, Epoch: p.Epoch, Nodes: nodes}
 }
 
-// pickTarget chooses the broker that takes over the partition's replica on node, or returns nil. It prefers brokers
-// from which no replica of the partition is being removed.
+// pickTarget chooses the broker that takes over the partition's replica on node, or returns nil. Among equally good
+// racks, it prefers brokers from which no replica of the partition is being removed.
 func (i *Image) pickTarget(loads []load, p *Partition, node int32) *load {
 	racks := map[string]int{}
 	for _, r := range p.Replicas {
@@ -89,20 +93,28 @@ func (i *Image) pickTarget(loads []load, p *Partition, node int32) *load {
 		}
 	}
 	members := p.Members()
-	for _, leaving := range []bool{false, true} {
-		var best *load
-		for k := range loads {
-			l := &loads[k]
-			if _, has := p.OnNode(l.id); has || !l.alive || slices.Contains(members, l.id) != leaving {
-				continue
-			}
-			if best == nil || racks[l.rack] < racks[best.rack] || racks[l.rack] == racks[best.rack] && l.replicas < best.replicas {
-				best = l
-			}
+	removing := func(l *load) int {
+		if slices.Contains(members, l.id) {
+			return 1
 		}
-		if best != nil {
-			return best
+		return 0
+	}
+	var best *load
+	for k := range loads {
+		l := &loads[k]
+		if _, has := p.OnNode(l.id); has || !l.alive {
+			continue
+		}
+		if best == nil ||
+			cmp.Or(racks[l.rack]-racks[best.rack], removing(l)-removing(best), l.replicas-best.replicas) < 0 {
+			best = l
 		}
 	}
-	return nil
+	return best
+}
+
+// LeavingReason explains why a move off a leaving broker cannot be cancelled or reverted.
+func LeavingReason(broker int32) string {
+	return fmt.Sprintf("broker %d is being decommissioned, so its replicas must move; "+
+		"to keep them, run balsa cluster decommission %[1]d --cancel", broker)
 }

@@ -111,9 +111,9 @@ func ValidateReassign(img *Image, topic string, part int32, nodes []int32, facto
 			return nil, refuse(kerr.NoReassignmentInProgress, "no reassignment of %s-%d is under way", t.Name, p.ID)
 		}
 		c.Nodes = p.Reassign.Before
-		return c, img.checkNodes(c.Nodes, img.replicaHolders(p)...)
+		return c, img.checkTarget(p, c.Nodes)
 	}
-	if err := img.checkNodes(nodes, img.replicaHolders(p)...); err != nil {
+	if err := img.checkTarget(p, nodes); err != nil {
 		return nil, err
 	}
 	for _, id := range nodes {
@@ -130,6 +130,17 @@ func ValidateReassign(img *Image, topic string, part int32, nodes []int32, facto
 			words.Plural(have, "replica"), len(nodes))
 	}
 	return c, nil
+}
+
+// checkTarget checks the brokers that a client requests for a partition. A replica cannot return to a leaving broker:
+// that would end the move and its throttle, and the controller would start another move at once.
+func (i *Image) checkTarget(p *Partition, nodes []int32) error {
+	for _, id := range nodes {
+		if b := i.Brokers[id]; b != nil && b.Leaving && slices.Contains(p.RemovingNodes(), id) {
+			return refuse(kerr.InvalidReplicaAssignment, "%s", LeavingReason(id))
+		}
+	}
+	return i.checkNodes(nodes, i.replicaHolders(p)...)
 }
 
 // ValidateGrow is like ValidateCreate for the new partitions of a topic. count is the new total.
