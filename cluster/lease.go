@@ -129,7 +129,10 @@ func (n *Node) leaseLoop(ctx context.Context) {
 				without += step
 			}
 		case n.lease.isolate():
-			n.log.Error("This broker is isolated: it closes its AMQP connections and is not ready", "err", ErrIsolated)
+			if !n.decommissioned() {
+				n.log.Error("This broker is isolated: it closes its AMQP connections and is not ready",
+					"err", ErrIsolated)
+			}
 		}
 		if n.registered.Load() && usesLeases(n.Image()) {
 			// Each attempt has its own goroutine, so that a dead connection does not delay the next attempt.

@@ -47,11 +47,7 @@ func (n *Node) registerLoop(ctx context.Context) {
 			default:
 				if err.Error() != last {
 					last = err.Error()
-					level := n.log.Debug
-					if errors.Is(err, meta.ErrDuplicateBroker) || errors.Is(err, meta.ErrUnsupported) || errors.Is(err, meta.ErrStaleBroker) {
-						level = n.log.Error
-					}
-					level("Registering this broker", "err", err)
+					n.logRefusal(err)
 				}
 				n.setRefused(err)
 				if pause.Wait(ctx) != nil {
@@ -86,4 +82,23 @@ func (n *Node) registeredAs(a *meta.Broker, img *meta.Image) bool {
 	}
 	return a.ID == b.ID && a.Incarnation == b.Incarnation && a.Rack == b.Rack && a.Version == b.Version &&
 		a.ClusterAddr == b.ClusterAddr && slices.Equal(a.Listeners, b.Listeners)
+}
+
+// logRefusal logs a failed registration. A refusal is the expected end of a running broker's decommission.
+func (n *Node) logRefusal(err error) {
+	stale := errors.Is(err, meta.ErrStaleBroker)
+	switch {
+	case stale && n.registered.Load() && n.decommissioned():
+		n.log.Info("This broker was decommissioned and can be stopped")
+	case stale, errors.Is(err, meta.ErrDuplicateBroker), errors.Is(err, meta.ErrUnsupported):
+		n.log.Error("Registering this broker", "err", err)
+	default:
+		n.log.Debug("Registering this broker", "err", err)
+	}
+}
+
+// decommissioned reports whether this broker has been removed from the cluster.
+func (n *Node) decommissioned() bool {
+	img := n.Image()
+	return img.Brokers[n.self] == nil && wasRetired(img, n.self)
 }

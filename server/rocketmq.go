@@ -79,6 +79,9 @@ func (s *Server) listenRocketMQ() (rocketMQPorts, error) {
 	if err != nil && explicit {
 		return ports, err
 	}
+	if e, ok := errors.AsType[*SettingError](err); ok { // The user passed no flag.
+		err = errors.New("the default " + e.Value + " cannot be used: " + e.Problem)
+	}
 	if err != nil {
 		s.o.Logger.Warn("this broker has no ports for RocketMQ clients", "err", err)
 		return ports, nil

@@ -179,7 +179,7 @@ func (p *peer) run() {
 			reported = PeerEvent{Node: p.node, Refused: processGone(l.err), Err: l.err}
 			p.m.counts.lost.Add(1)
 			log.Log(p.m.ctx, p.lossLevel(), "connection to broker lost",
-				"process_gone", reported.Refused, "error", l.err)
+				"closed_by_peer", reported.Refused, "error", l.err)
 			p.m.o.OnPeer(reported)
 			if time.Since(since) > steady {
 				backoff = 0

@@ -49,6 +49,7 @@ var perPeer = []string{
 	// A transfer of leadership or the planned stop of a peer also causes these.
 	"failed to start pipeline replication to", "peer has newer term", "new leader elected, stepping down",
 	"memberlist: Push/Pull with", "memberlist: Failed fallback",
+	"memberlist: Got ping for unexpected node", // peers still probe the name that this broker had before a restart
 }
 
 func isPerPeer(msg string) bool {

@@ -14,6 +14,7 @@ func TestLevels(t *testing.T) {
 		log  func(l hclog.Logger)
 		want string // level, or "" for nothing at the level info
 	}{
+		{func(l hclog.Logger) { l.Warn("memberlist: Got ping for unexpected node '4.2b'") }, ""},
 		{func(l hclog.Logger) { l.Info("entering follower state") }, ""},
 		{func(l hclog.Logger) { l.Warn("failed to contact", "server-id", "2/4") }, ""},
 		{func(l hclog.Logger) { l.Error("failed to heartbeat to", "peer", "2/4") }, ""},
