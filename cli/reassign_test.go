@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/plan"
 	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/operations"
@@ -48,6 +49,7 @@ func TestMovePlans(t *testing.T) {
 		{"a finished move does not prevent a cancellation", moveStage.lateCancellation},
 		{"a factor does not change unannounced", moveStage.outdatedFactor},
 		{"a removed rate is set again", moveStage.sharedThrottle},
+		{"a cancellation stops a rebalance", moveStage.cancelledRebalance},
 		{"a decommission keeps its throttle", moveStage.queuedEvacuation},
 		{"a decommission asks and is throttled", moveStage.decommission},
 	} {
@@ -285,6 +287,31 @@ func (s moveStage) sharedThrottle() {
 	}
 }
 
+func (s moveStage) cancelledRebalance() {
+	ctx, cancel := context.WithTimeout(s.t.Context(), testkit.Timeout)
+	defer cancel()
+	s.fillForMove("t")
+	r := &operations.Rebalancer{
+		Adm: operations.NewClient(s.client()), Options: &operations.PlanOptions{}, Limit: 1, Timeout: testkit.Timeout,
+		Out: io.Discard, Warnings: io.Discard, Throttler: operations.Throttler{Rate: 1024},
+	}
+	first := plan.Move{
+		Topic: "t", From: []int32{1}, To: []int32{2}, Added: []int32{2}, Reasons: []plan.Reason{plan.Replicas},
+	}
+	second := first
+	second.Partition = 1
+	r.Follow(plan.Plan{Moves: []plan.Move{first, second}})
+	result := make(chan error, 1)
+	go func() { result <- r.Run(ctx) }()
+	s.awaits("partition reassignments", "1.0 KiB/s copying")
+	s.must("partition reassign --cancel")
+	if err := <-result; !errors.Is(err, operations.ErrOffTarget) {
+		s.t.Errorf("the rebalance ended with %v", err)
+	}
+	s.isOn("1", "1")
+	s.removeThrottle()
+}
+
 // The evacuation of t:0 starts only after an earlier move, whose end removes the partition from the throttle's lists.
 func (s moveStage) queuedEvacuation() {
 	s.must("partition reassign t:0 --to 4 --wait")
@@ -312,6 +339,13 @@ func (s moveStage) decommission() {
 	s.awaitsThrottleSettings(0)
 	s.warns("cluster decommission 4 --throttle 1KiB", "cannot rejoin")
 	s.awaits("partition reassignments", "1.0 KiB/s copying")
+	for _, flags := range []string{"--cancel", "t:0 --cancel --dry-run", "t:0 --to 4 --dry-run"} {
+		s.fails("partition reassign "+flags, base.ExitFailed, "balsa cluster decommission 4 --cancel")
+	}
+	err := operations.SubmitMoves(s.t.Context(), operations.NewClient(s.client()), []operations.Move{{Topic: "t"}})
+	if !errors.Is(err, kerr.InvalidReplicaAssignment) {
+		s.t.Errorf("a cancellation by another tool: %v", err)
+	}
 	s.must("cluster decommission 4 --throttle 1GB --wait", "broker 4: decommissioned")
 	s.must("partition reassign --verify --file " + plan)
 }

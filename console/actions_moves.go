@@ -80,7 +80,7 @@ func cancelReassignment(v *visit, in url.Values) (*Change, error) {
 			if err := p.Start(v.ctx, v.adm); err != nil || len(p.Warnings) == 0 {
 				return "The move of " + some + " was cancelled.", err
 			}
-			return "The running moves were cancelled. " + sentence(strings.Join(p.Warnings, "; ")), nil
+			return "Only some moves were cancelled. " + sentence(strings.Join(p.Warnings, "; ")), nil
 		},
 	}
 	c.showPlan(p)

@@ -55,13 +55,41 @@ const ControllerWait = 5 * time.Second
 func (a Client) askController(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	short, cancel := context.WithTimeout(ctx, ControllerWait)
 	defer cancel()
-	known, err := a.Kafka.Request(short, AnyBroker{Request: kmsg.NewPtrDescribeClusterRequest()})
+	known, err := firstResponse(short, a.Kafka.Request,
+		func() kmsg.Request { return kmsg.NewPtrDescribeClusterRequest() })
 	if err == nil && known.(*kmsg.DescribeClusterResponse).ControllerID >= 0 {
 		if resp, err := a.Kafka.Request(short, req); err == nil {
 			return resp, nil
 		}
 	}
 	return a.Kafka.Request(ctx, AnyBroker{Request: req})
+}
+
+// firstResponse sends a small read request to any broker. After each second without a response it also asks the next
+// broker, so that one frozen broker does not stall the caller. The function build must return a new request each time.
+func firstResponse(ctx context.Context, send requestFunc, build func() kmsg.Request) (kmsg.Response, error) {
+	const attempts = 3
+	type result struct {
+		resp kmsg.Response
+		err  error
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	results := make(chan result, attempts)
+	for range attempts {
+		req := AnyBroker{Request: build()}
+		go func() {
+			resp, err := send(ctx, req)
+			results <- result{resp, err}
+		}()
+		select {
+		case r := <-results:
+			return r.resp, r.err
+		case <-time.After(time.Second):
+		}
+	}
+	r := <-results
+	return r.resp, r.err
 }
 
 // NewClient wraps a Kafka client. The caller remains responsible for closing it.

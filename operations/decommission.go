@@ -68,7 +68,9 @@ func (d *Decommission) predict(v *View) (stuck []string) {
 			to, ok = placer.Replace(s.forPlanner(), d.Broker)
 		}
 		if ok {
-			d.Moves = append(d.Moves, Move{Topic: s.Topic, Partition: s.Partition, From: s.Replicas, To: to})
+			m := Move{Topic: s.Topic, Partition: s.Partition, From: s.Replicas, To: to}
+			m.queued = (s.Moving && !slices.Equal(to, s.target())) || slices.ContainsFunc(to, v.isLeaving)
+			d.Moves = append(d.Moves, m)
 		} else {
 			stuck = append(stuck, s.Name())
 		}

@@ -87,7 +87,11 @@ func (s *PartitionState) waits() (why []string) {
 	if s.Leader < 0 {
 		return []string{"the partition has no leader"}
 	}
-	for _, node := range s.Adding {
+	needed := s.Adding
+	if target := s.target(); len(needed) == 0 && len(except(target, s.Offline)) <= len(target)/2 {
+		needed = target // The old replicas stay until a majority of the target is alive.
+	}
+	for _, node := range needed {
 		if slices.Contains(s.Offline, node) {
 			why = append(why, fmt.Sprintf("broker %d is down", node))
 		}

@@ -33,7 +33,7 @@ type Move struct {
 	ToFactor    int      `json:"to_replication_factor,omitempty"`
 	Racks       []string `json:"racks,omitempty"` // of the brokers in To; nil if none has a rack
 	state       *PartitionState
-	queued      bool // it starts only after the move in progress has ended
+	queued      bool // it may start only after another move of the partition has ended
 
 	Error   string `json:"error,omitempty"`
 	failure error  // the error behind Error
@@ -47,6 +47,11 @@ func (m *Move) InProgress() bool { return m.state.Moving }
 
 // changes reports whether the target differs from the one that the partition has.
 func (m *Move) changes() bool { return !slices.Equal(m.state.target(), m.To) }
+
+// reorders reports whether the move changes only the order of the replicas.
+func (m *Move) reorders() bool {
+	return m.changes() && m.FromFactor == m.ToFactor && len(except(m.To, m.state.target())) == 0
+}
 
 // ToText returns the target brokers.
 func (m *Move) ToText() string {

@@ -57,7 +57,7 @@ func (p *MovePlan) Summary() string {
 		if m.FromFactor != m.ToFactor {
 			resized[m.FactorText()]++
 		}
-		if len(m.Added) > 0 || (m.FromFactor == m.ToFactor && m.changes()) {
+		if len(m.Added) > 0 || m.reorders() {
 			costly = append(costly, plan.Move{Added: m.Added, Bytes: m.Bytes})
 		}
 	}
@@ -163,7 +163,6 @@ func (p *MovePlan) throttled() []Move {
 	}
 	moves := slices.Clone(p.Moves)
 	for i := range moves {
-		moves[i].queued = moves[i].InProgress() && moves[i].changes()
 		moves[i].To = p.candidates
 	}
 	return moves

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/plan"
 	"github.com/balsa-broker/balsa/internal/words"
 )
@@ -52,13 +54,37 @@ func (r *MoveRequest) Plan(ctx context.Context, adm Client) (*MovePlan, error) {
 }
 
 // PlanCancellation returns a plan that cancels the reassignments of the selected partitions, or of all partitions if
-// none are selected.
+// none are selected. It omits the moves of a decommission with a warning, and fails if there are no others.
 func (r *MoveRequest) PlanCancellation(ctx context.Context, adm Client) (*MovePlan, error) {
-	if len(r.Moves)+len(r.Partitions) == 0 {
-		running, err := requireReassignments(ctx, adm)
-		if err != nil {
-			return nil, err
+	running, err := requireReassignments(ctx, adm)
+	if err != nil {
+		return nil, err
+	}
+	p, err := r.selectCancellations(ctx, adm, running)
+	if err != nil {
+		return nil, err
+	}
+	v, err := ViewNodes(ctx, adm)
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range v.Nodes {
+		if !n.Leaving {
+			continue
 		}
+		evacuates := func(m Move) bool { return slices.Contains(running[m.Name()].RemovingReplicas, n.ID) }
+		p.warn("the move of %s cannot be cancelled: "+meta.LeavingReason(n.ID),
+			p.where(func(m *Move) bool { return evacuates(*m) }))
+		p.Moves = slices.DeleteFunc(p.Moves, evacuates)
+	}
+	if len(p.Moves) == 0 {
+		return nil, errors.New(strings.Join(p.Warnings, "; "))
+	}
+	return p, nil
+}
+
+func (r *MoveRequest) selectCancellations(ctx context.Context, adm Client, running Reassignments) (*MovePlan, error) {
+	if len(r.Moves)+len(r.Partitions) == 0 {
 		if len(running) == 0 {
 			return nil, errors.New("no reassignment is under way")
 		}

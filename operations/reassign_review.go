@@ -101,6 +101,8 @@ func (v *View) checkReplica(s *PartitionState, id int32) error {
 		return nil
 	case n == nil:
 		return fmt.Errorf("there is no broker %d", id)
+	case n.Leaving && slices.Contains(s.Removing, id):
+		return errors.New(meta.LeavingReason(id))
 	case (n.Drained || n.Leaving) && !slices.Contains(s.Replicas, id):
 		return fmt.Errorf("broker %d is drained or decommissioned: it gets no new replicas", id)
 	case !n.Up:
@@ -178,6 +180,27 @@ func (p *MovePlan) warnOfPlacement(v *View) {
 		p.where(func(m *Move) bool { return m.state.Leader < 0 && len(m.Added) > 0 }))
 	p.warn("the log_dirs of %s are ignored; each broker chooses the directory",
 		p.where(func(m *Move) bool { return m.NamesLogDirs }))
+	for i := range v.Nodes {
+		p.warnOfBroker(&v.Nodes[i])
+	}
+}
+
+// warnOfBroker reports a broker that is unresponsive, or that keeps replicas although it is down or leaving.
+func (p *MovePlan) warnOfBroker(n *Node) {
+	keeps := func(m *Move) bool {
+		return slices.Contains(m.To, n.ID) && !slices.Contains(m.Added, n.ID) && m.changes() && !m.reorders()
+	}
+	if n.unresponsive {
+		p.Warnings = append(p.Warnings, fmt.Sprintf("broker %d did not respond in time, and may be down", n.ID))
+	}
+	if !n.Up {
+		p.warn(fmt.Sprintf("broker %d is down, but keeps a replica of %%s; the move may wait for it", n.ID),
+			p.where(keeps))
+	}
+	if n.Leaving && (p.candidates == nil || p.Throttler.Rate == 0) {
+		p.warn(fmt.Sprintf("%%s will move again to leave broker %d; to throttle that move, "+
+			"run balsa cluster decommission %[1]d --throttle RATE after this command", n.ID), p.where(keeps))
+	}
 }
 
 // sharesRack reports whether the move changes the set of brokers, and leaves two replicas in one rack.

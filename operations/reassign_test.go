@@ -82,3 +82,47 @@ func TestPollsSlowDownForLongMovesAndLargeClusters(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanNamesKeptBrokersThatAreDownOrLeaving(t *testing.T) {
+	v := &View{
+		Nodes:      []Node{{ID: 1}, {ID: 2, Up: true, NodeInfo: api.NodeInfo{Leaving: true}}},
+		Partitions: []PartitionState{{Replicas: []int32{1, 2}}},
+	}
+	for id, want := range map[int32]string{1: "broker 1 is down", 2: "decommission 2 --throttle"} {
+		p := &MovePlan{Moves: []Move{{To: []int32{id}}}}
+		err := p.check(v)
+		p.warnOfPlacement(v)
+		if err != nil || len(p.Warnings) != 1 || !strings.Contains(p.Warnings[0], want) {
+			t.Errorf("%v, warnings %q, want %q", err, p.Warnings, want)
+		}
+	}
+}
+
+func TestRemovalWaitsForAMajorityOfTheTarget(t *testing.T) {
+	for want, replicas := range map[string][]int32{"waits: broker 5 is down": {3, 4, 5}, "removing 3": {2, 3, 4, 5}} {
+		s := PartitionState{Replicas: replicas, Removing: []int32{3}, Offline: []int32{5}}
+		if got := s.Step(); got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}
+
+func TestRevertingAMoveIsNotAChangeOfOrder(t *testing.T) {
+	m := Move{To: []int32{1}}
+	m.describe(&View{}, &PartitionState{Replicas: []int32{2, 1}, Adding: []int32{2}, Removing: []int32{1}})
+	if got := (&MovePlan{Moves: []Move{m}}).Summary(); got != "nothing to copy" {
+		t.Error(got)
+	}
+}
+
+func TestThrottleOutlastsTheFirstOfTwoEvacuations(t *testing.T) {
+	v := &View{
+		Nodes:      []Node{{ID: 1, Up: true}, {ID: 2, NodeInfo: api.NodeInfo{Leaving: true}}, {ID: 3, Up: true}},
+		Partitions: []PartitionState{{Topic: "t", Replicas: []int32{1, 2}}},
+	}
+	d := &Decommission{api.BrokerState{Broker: 1}, MovePlan{candidates: []int32{3}}}
+	d.predict(v)
+	if err := d.check(v); err != nil || !ThrottleOf(d.throttled(), nil).whole["t"] {
+		t.Errorf("the throttle ends with the first move (%v)", err)
+	}
+}

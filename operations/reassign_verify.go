@@ -28,6 +28,7 @@ type MoveStatus struct {
 	Replicas  []int32 `json:"replicas"`
 	To        []int32 `json:"to"`
 	Status    string  `json:"status"`
+	Offline   []int32 `json:"offline,omitempty"` // the replicas that are unavailable
 }
 
 // VerifyMoves compares the cluster with a plan. It changes nothing.
@@ -49,7 +50,7 @@ func (m *Move) compare(s *PartitionState) MoveStatus {
 	if s == nil {
 		return out
 	}
-	out.Replicas = s.Replicas
+	out.Replicas, out.Offline = s.Replicas, s.Offline
 	switch {
 	case m.To != nil && !slices.Equal(s.target(), m.To):
 		out.Status = MoveDiffers

@@ -124,7 +124,8 @@ func viewForMoves(ctx context.Context, adm Client, topics []string) (*View, erro
 	logs := kadm.DescribedAllLogDirs{}
 	var mu sync.Mutex // guards logs
 	var wg sync.WaitGroup
-	for _, n := range v.Nodes {
+	for i := range v.Nodes {
+		n := &v.Nodes[i]
 		if !n.Up {
 			continue
 		}
@@ -133,6 +134,8 @@ func viewForMoves(ctx context.Context, adm Client, topics []string) (*View, erro
 				mu.Lock()
 				defer mu.Unlock()
 				logs[n.ID] = dirs
+			} else {
+				n.unresponsive = short.Err() != nil
 			}
 		})
 	}
@@ -155,6 +158,12 @@ func (v *View) node(id int32) *Node {
 func (v *View) isDown(id int32) bool {
 	n := v.node(id)
 	return n != nil && !n.Up
+}
+
+// isLeaving reports whether a broker is being decommissioned.
+func (v *View) isLeaving(id int32) bool {
+	n := v.node(id)
+	return n != nil && n.Leaving
 }
 
 // isBalsa distinguishes Balsa from Apache Kafka, whose brokers report no version.

@@ -24,7 +24,7 @@ const (
 	stepPause = time.Second
 )
 
-// Rebalancer executes a plan. It remembers only the moves that have not started, and reads everything else from the
+// Rebalancer executes a plan. It remembers only the moves that have not ended, and reads everything else from the
 // cluster.
 type Rebalancer struct {
 	Adm     Client
@@ -37,6 +37,8 @@ type Rebalancer struct {
 	Timeout       time.Duration // limits one step, and also how long Run continues without progress
 
 	started        map[string]bool // the partitions whose moves were accepted
+	unconfirmed    []Move          // the accepted copies whose end has not been checked
+	revertedSince  time.Time       // since when one of them has appeared cancelled, or zero
 	partitions     int             // the number of partitions that the plan copies
 	copies, orders []plan.Move
 	refused        map[string]error // by partition: why its last move or election was rejected
@@ -136,6 +138,9 @@ func (r *Rebalancer) step(ctx context.Context) (done bool, err error) {
 		return false, err
 	}
 	r.observe(moving)
+	if ok, err := r.confirmEnded(ctx, moving); !ok {
+		return errors.Is(err, ErrOffTarget), err
+	}
 	if room := r.Limit - r.underway; room > 0 && len(r.copies) > 0 {
 		n := min(room, len(r.copies))
 		batch, err := r.unchanged(ctx, r.copies[:n])
@@ -148,6 +153,9 @@ func (r *Rebalancer) step(ctx context.Context) (done bool, err error) {
 			return false, err
 		}
 		r.observe(moving)
+		if ok, err := r.confirmEnded(ctx, moving); !ok {
+			return errors.Is(err, ErrOffTarget), err
+		}
 	}
 	r.show(moving)
 	if len(r.copies) > 0 || r.awaitsMoves() && r.Wait {
@@ -168,6 +176,45 @@ func (r *Rebalancer) step(ctx context.Context) (done bool, err error) {
 		return true, nil
 	}
 	return r.elect(ctx)
+}
+
+// confirmEnded checks the copies that are no longer in progress, and reports whether the rebalance may continue. A
+// partition on its original brokers pauses the rebalance. After metadataLag, its move counts as cancelled.
+func (r *Rebalancer) confirmEnded(ctx context.Context, moving []PartitionState) (bool, error) {
+	listed := (&View{Partitions: moving}).byName()
+	runs := func(m Move) bool {
+		s := listed[m.Name()]
+		return s != nil && !slices.Equal(s.target(), m.From)
+	}
+	if !slices.ContainsFunc(r.unconfirmed, func(m Move) bool { return !runs(m) }) {
+		r.revertedSince = time.Time{}
+		return true, nil
+	}
+	v, err := viewAssignments(ctx, r.Adm, topicsOfMoves(r.unconfirmed))
+	if err != nil {
+		return false, err
+	}
+	states := v.byName()
+	var reverted []string
+	r.unconfirmed = slices.DeleteFunc(r.unconfirmed, func(m Move) bool {
+		s := states[m.Name()]
+		if s != nil && slices.Equal(s.target(), m.From) {
+			reverted = append(reverted, m.Name())
+			return false
+		}
+		return s == nil || !s.Moving
+	})
+	switch {
+	case len(reverted) == 0:
+		r.revertedSince = time.Time{}
+		return true, nil
+	case r.revertedSince.IsZero():
+		r.revertedSince = time.Now()
+	case time.Since(r.revertedSince) > metadataLag:
+		return false, kind(ErrOffTarget, fmt.Errorf("the rebalance stopped, because the move of %s was cancelled; "+
+			"run it again to continue", words.List(reverted, 3)))
+	}
+	return false, nil
 }
 
 // unchanged returns the moves whose partitions still have the replicas that they had when the plan was made. Skipping
@@ -206,6 +253,9 @@ func (r *Rebalancer) begin(ctx context.Context, moves []plan.Move) (again []plan
 		}
 		if why == nil {
 			r.progress, r.started[m.Name()] = time.Now(), true
+			if len(moves[i].Added) > 0 {
+				r.unconfirmed = append(r.unconfirmed, *m)
+			}
 			continue
 		}
 		r.refused[m.Name()] = why

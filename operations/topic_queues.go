@@ -79,7 +79,7 @@ func QueuesOfTopics(ctx context.Context, adm Client, topics ...string) (map[stri
 				ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: []string{meta.QueueConfig, meta.StreamConfig},
 			})
 		}
-		resp, err := adm.Kafka.Request(ctx, AnyBroker{Request: req})
+		resp, err := firstResponse(ctx, adm.Kafka.Request, func() kmsg.Request { return new(*req) })
 		if err != nil {
 			return queues, err
 		}

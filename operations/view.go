@@ -35,6 +35,8 @@ type Node struct {
 	// Bytes is the size of the broker's replicas, or nil if it did not respond.
 	Bytes *int64 `json:"bytes"`
 	DiskSpace
+
+	unresponsive bool // the request for its sizes timed out
 }
 
 // DiskSpace describes the disk with a broker's data.

@@ -120,7 +120,7 @@ func clusterRebalanceCommand() *cli.Command {
 		Name: "rebalance", Usage: "move replicas and leaders to balance the cluster",
 		Description: `Shows the plan (see balsa cluster plan), asks for confirmation, and executes it as
 reassignments, a few partitions at a time. Clients keep working throughout. You can interrupt the command at any time.
-Moves in progress continue, and the next run computes a new plan.
+Moves in progress continue, and the next run computes a new plan. Cancelling one of its moves stops the rebalance.
 
 The command returns when the last move has started. With --wait, it returns when all moves are complete and the
 preferred replicas lead. It plans again if the cluster has changed by then; --out and --save-rollback cover only the

@@ -27,6 +27,9 @@ racks. --replication-factor only adds or removes replicas, unless it is combined
 Without a plan, it changes the limit of the running reassignments. A partition's throttle ends with its move. The
 brokers' rate settings remain until --wait restores their earlier values, or --remove-throttle removes them.
 
+For a partition that is already moving, --save-rollback saves the target of that move, whereas --cancel returns to the
+replicas before it. Only balsa cluster decommission --cancel reverts the moves of a decommission.
+
 Files have the format of kafka-reassign-partitions.sh:
 
   {"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,2,3]}]}

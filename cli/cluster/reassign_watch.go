@@ -138,6 +138,7 @@ func verifyPlan(c *cli.Context, adm operations.Client, moves []operations.Move) 
 		return err
 	}
 	var rows [][]string
+	var offline []string
 	incomplete := 0
 	for _, s := range all {
 		rows = append(rows,
@@ -145,6 +146,12 @@ func verifyPlan(c *cli.Context, adm operations.Client, moves []operations.Move) 
 		if s.Status != operations.MoveComplete {
 			incomplete++
 		}
+		if len(s.Offline) > 0 {
+			offline = append(offline, fmt.Sprintf("%s:%d", s.Topic, s.Partition))
+		}
+	}
+	if len(offline) > 0 {
+		printPlanWarnings(c, []string{"replicas of " + words.List(offline, 3) + " are offline"})
 	}
 	err = base.Show(c, all, []string{"TOPIC", "PARTITION", "REPLICAS", "TARGET", "STATUS"}, rows)
 	if err != nil || incomplete == 0 {
