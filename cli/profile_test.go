@@ -41,6 +41,10 @@ func TestProfilesSelectOneCluster(t *testing.T) {
 	test.fails("profile create prod", base.ExitExists, "--replace")
 	c.fails("topic list --profile prd", base.ExitUsage, "only prod")
 	c.fails("topic list --profile=", base.ExitUsage, "--profile is empty")
+	_, _, warnings := c.run("topic list --brokers= --client-config " + login + ".missing")
+	if !strings.Contains(warnings, "warning: --brokers is empty") {
+		t.Errorf("no warning: %s", warnings)
+	}
 	c.fails("topic list --profile test --client-config "+login, base.ExitUsage, "cannot be combined")
 	c.fails("topic list --profile prod --user bob", base.ExitUsage, "the password of bob is missing")
 	prod.must("topic list --user ann -X security.protocol=SASL_PLAINTEXT -Xsasl.mechanism=PLAIN -Xsasl.password=secret")

@@ -148,6 +148,10 @@ func ReachedByDefault(address string) bool {
 
 // announce reports a choice of cluster that the command line does not show.
 func (t Target) announce(c *cli.Context) {
+	if given := c.StringSlice("brokers"); c.IsSet("brokers") &&
+		((t.OneBroker && c.String("brokers") == "") || (!t.OneBroker && strings.Join(given, "") == "")) {
+		Notef(c, "warning: --brokers is empty, so a default address applies; check whether a shell variable is unset")
+	}
 	switch {
 	case t.bypassed != "" && t.OneBroker && !t.Direct && len(t.Brokers) == 0:
 		Notef(c, "%s checks the local broker, not profile %s; see --profile", CommandPath(c), t.bypassed)

@@ -52,8 +52,9 @@ kcat's %s also prints the value. --format json is the same as -o json.`,
 					"15m for 15 minutes ago)",
 			},
 			&cli.IntFlag{
-				Name:  "last",
-				Usage: "only the `N` newest records of all partitions together that pass the filters, by timestamp",
+				Name: "last",
+				Usage: "only the last `N` matching records of all partitions together; offsets decide within a " +
+					"partition, and timestamps between partitions",
 			},
 			&cli.StringFlag{
 				Name: "until", Value: "end",

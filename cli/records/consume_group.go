@@ -371,8 +371,8 @@ func closeWithTimeout(cl *kgo.Client) {
 	}
 }
 
-// handleClosedOutput keeps SIGPIPE and SIGHUP from killing the process, so that the command can leave its group when
-// its pipe or terminal closes. The returned function restores the signals.
+// handleClosedOutput keeps SIGPIPE and SIGHUP from killing the process, so that the command can leave its group or
+// abort its transaction when its pipe or terminal closes. The returned function restores the signals.
 func handleClosedOutput(c *cli.Context) func() {
 	stop := func() {}
 	if !signal.Ignored(syscall.SIGHUP) { // SIGHUP is ignored under nohup.

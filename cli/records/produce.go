@@ -123,6 +123,9 @@ func produce(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	if txn != nil {
+		defer handleClosedOutput(c)()
+	}
 	opts, err := producerOptions(c, txn)
 	if err != nil {
 		return err
