@@ -49,7 +49,11 @@ func TestChangeIsAuditedOnceWithItsDetails(t *testing.T) {
 	}
 	_, err := kadm.NewClient(b.kafka).AlterPartitionAssignments(t.Context(), moves)
 	testkit.Must(t, err)
-	expectLine(" to 1 and 50 more)")
+	var log strings.Builder
+	_, _ = b.log.WriteTo(&log)
+	if named := strings.Count(log.String()[read:], " to 1"); named != 150 {
+		t.Errorf("the audit log names %d of 150 targets:\n%s", named, log.String()[read:])
+	}
 	b.expect("a misspelled setting", b.try("create-topic?preview=true", "topic", "u", "settings", "retention=1"),
 		http.StatusConflict, "retention")
 }

@@ -82,7 +82,7 @@ func addDetails[T any](d auditDetails, entry any, items []T, text func(T) string
 func (d auditDetails) describe(entry reflect.Value) (parts []string) {
 	name := describeEntry(entry)
 	details := d[auditTarget{name, -1}]
-	if t, ok := entry.Interface().(kmsg.CreateTopicsResponseTopic); ok && t.NumPartitions > 0 {
+	if t, ok := reflect.TypeAssert[kmsg.CreateTopicsResponseTopic](entry); ok && t.NumPartitions > 0 {
 		size := fmt.Sprintf("partitions=%d, replicas=%d", t.NumPartitions, t.ReplicationFactor)
 		details = append([]string{size}, details...)
 	}
@@ -104,7 +104,7 @@ func (d auditDetails) describe(entry reflect.Value) (parts []string) {
 
 func (d auditDetails) describePartition(topic string, p reflect.Value) string {
 	id := int32(p.FieldByName("Partition").Int())
-	if deleted, ok := p.Interface().(kmsg.DeleteRecordsResponseTopicPartition); ok {
+	if deleted, ok := reflect.TypeAssert[kmsg.DeleteRecordsResponseTopicPartition](p); ok {
 		return fmt.Sprintf("partition %d before offset %d", id, deleted.LowWatermark)
 	}
 	return strings.TrimSpace(fmt.Sprintf("partition %d %s", id, strings.Join(d[auditTarget{topic, id}], " ")))

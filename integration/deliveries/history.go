@@ -171,6 +171,9 @@ func (c *Consumer) Closed() {
 	c.clean = true
 }
 
+// SilenceWarning is the end of the log message for the event that History.Silent records.
+const SilenceWarning = "the messages of its consumers return to the queue"
+
 // Silent records that the queue's leader lost contact with a running broker for so long that it redelivered the
 // messages held by that broker's consumers. The acknowledgements of these consumers then have no effect, and the
 // consumers are not notified.

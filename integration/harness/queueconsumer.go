@@ -216,7 +216,7 @@ func (l *QueueLoad) Names() (names []string) {
 	return names
 }
 
-var silentBroker = regexp.MustCompile(`\bsilent=(\d+)`)
+var silentBroker = regexp.MustCompile(deliveries.SilenceWarning + `.* (?:peer|silent)=(\d+)`) // older builds: silent
 
 // silentBrokers searches the brokers' logs for cases in which the queue's leader lost contact with a running broker and
 // redelivered the messages of that broker's consumers. It calls f with the ID of each such broker.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -353,7 +354,7 @@ func (h *silenceWatcher) WithAttrs(attrs []slog.Attr) slog.Handler {
 
 func (h *silenceWatcher) Handle(ctx context.Context, r slog.Record) error {
 	r.Attrs(func(a slog.Attr) bool {
-		if a.Key == "silent" {
+		if a.Key == "peer" && strings.HasSuffix(r.Message, deliveries.SilenceWarning) {
 			for _, l := range h.c.queueLoads() {
 				l.History.Silent(int(a.Value.Any().(int64)))
 			}

@@ -168,6 +168,7 @@ func (l *Leadership) detachSilent(now time.Time, urgent bool) (again bool) {
 func (l *Leadership) logDetach(commands []ledger.Command) {
 	for i := range commands {
 		if c := &commands[i]; c.Outcome == ledger.Released {
+			// The fault tests read this line: see deliveries.SilenceWarning.
 			l.s.Log.Warn("A broker does not respond: the messages of its consumers return to the queue",
 				"queue", l.queue, "peer", c.Session.Broker)
 		}
