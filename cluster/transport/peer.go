@@ -178,7 +178,7 @@ func (p *peer) run() {
 			}
 			reported = PeerEvent{Node: p.node, Refused: processGone(l.err), Err: l.err}
 			p.m.counts.lost.Add(1)
-			log.Log(p.m.ctx, p.lossLevel(), "connection to broker lost",
+			log.Log(p.m.ctx, p.lossLevel(l.err), "connection to broker lost",
 				"closed_by_peer", reported.Refused, "error", l.err)
 			p.m.o.OnPeer(reported)
 			if time.Since(since) > steady {
@@ -197,7 +197,7 @@ func (p *peer) run() {
 				p.m.insecure.to.Add(fmt.Sprintf("broker %d", p.node), e.why)
 			}
 			if p.failed(err) {
-				level := p.lossLevel()
+				level := p.lossLevel(err)
 				if errors.Is(err, errNoAddress) {
 					level = min(level, slog.LevelInfo) // gossip has not found it yet, or has forgotten it
 				}
@@ -214,9 +214,10 @@ func (p *peer) run() {
 	}
 }
 
-// lossLevel returns the level at which a failed connection to the peer is logged.
-func (p *peer) lossLevel() slog.Level {
-	if p.m.o.Stopping(p.node) {
+// lossLevel returns the level at which a failed connection to the peer is logged. A planned stop does not explain a
+// refused handshake, which comes from the next process.
+func (p *peer) lossLevel(err error) slog.Level {
+	if p.m.o.Stopping(p.node) && !errors.Is(err, ErrRefused) && !errors.Is(err, errMalformed) {
 		return slog.LevelDebug
 	}
 	return slog.LevelWarn
