@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -85,12 +84,21 @@ func (v *tour) act(fields ...string) string {
 	if !v.used[action] {
 		v.inspect(strings.ReplaceAll(action, "/", "-"))
 	}
+	audited := v.auditedChanges()
 	v.click(v.text("[name=confirm]"))
 	v.used[action] = true
-	if v.text(".note.good[role=status]") == "" || !v.c.Node(1).Printed(`api="console `+path.Base(action)+`"`) {
+	if v.text(".note.good[role=status]") == "" || v.auditedChanges() == audited {
 		v.t.Errorf("%s has no outcome on the page, or no line in the log", action)
 	}
 	return command
+}
+
+// auditedChanges counts the changes in the logs of all brokers.
+func (v *tour) auditedChanges() (count int) {
+	for _, n := range v.c.Nodes {
+		count += strings.Count(n.Tail(1<<26), "audit=change")
+	}
+	return count
 }
 
 // checkComplete compares what was used with the description that the broker serves. The pages and actions of mirrors
