@@ -226,6 +226,9 @@ func checkMarks(t *rapid.T, old, next *Image, c Command) {
 					continue
 				}
 				_, was, ok := old.Lookup(topic.ID, int32(i))
+				if !ok && old.PlacesOnDrained() {
+					continue // for a new partition, the placement decides whether a drained broker is needed
+				}
 				if !ok || !slices.Contains(was.Members(), r.Node) {
 					t.Fatalf("%T gave broker %d, which is drained, replica %s", c, r.Node, r)
 				}
