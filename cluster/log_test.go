@@ -66,8 +66,10 @@ func TestLogTellsPlannedStopsFromIncidents(t *testing.T) {
 			log := c.expect("Broker has shut down", "Broker fenced", "Partitions are under-replicated")
 			c.start(i)
 			waitReady(t, c.nodes...)
-			<-time.After(5 * time.Second) // A warning may come late.
 			log += c.expect("last_stop=clean", "No partition is under-replicated", "has a controller")
+			// A warning may come late. The other brokers must also see the recovery, or they log two stops as one.
+			<-time.After(5 * time.Second)
+			log += c.expect()
 			if strings.Contains(log, "level=WARN") || strings.Contains(log, "level=ERROR") {
 				t.Fatalf("the restart of broker %d:\n%s", i+1, log)
 			}
