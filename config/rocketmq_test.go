@@ -48,3 +48,14 @@ func TestRocketMQListeners(t *testing.T) {
 		}
 	}
 }
+
+func TestDelayLevels(t *testing.T) {
+	for text, want := range map[string]string{
+		" 1s  2m,3h 365d": "[1s 2m0s 3h0m0s 8760h0m0s]", "": "1 to 1000", "5": "whole number", "1ms": "whole number",
+		"-1s": "whole number", "4000000000d": "at most 365d", strings.Repeat("1s ", 1001): "1 to 1000",
+	} {
+		if got := fmt.Sprint(parseDelayLevels(text)); !strings.Contains(got, want) {
+			t.Errorf("%.20q: got %s, want %s", text, got, want)
+		}
+	}
+}

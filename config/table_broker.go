@@ -84,6 +84,16 @@ var brokerSettings = []*Setting{
 		"The address of the gateway port that RocketMQ clients are given, one for each listener in "+
 			"balsa.rocketmq.listen. Defaults to the listener's host, or to the advertised Kafka host if the listener "+
 			"has a wildcard address.").with(advertisedHosts()),
+	brokerRow(RocketMQDelayLevels, String, ReadOnly, "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h",
+		"The delays of the levels that RocketMQ clients use for delayed messages and retries, like RocketMQ's "+
+			"messageDelayLevel. Use the same value on all brokers.").with(delayLevels()),
+	brokerRow(rocketMQPullMessages, Int, ReadOnly, "32",
+		"The most messages that a RocketMQ client receives with one pull, like RocketMQ's "+
+			"maxTransferCountOnMessageInMemory.").with(atLeast(1)),
+	brokerRow(RocketMQUnsignedRoutes, Boolean, ReadOnly, "false",
+		"Whether RocketMQ clients may ask for routes and for the list of topics without a signature, as on "+
+			"RocketMQ's name server. Anyone who can connect then sees the names of topics, their numbers of "+
+			"queues and the brokers' addresses. The pull consumer and the admin of the Go client 2.1.2 need it.").any(),
 	brokerRow("balsa.http.listen", String, ReadOnly, "127.0.0.1:9644", "The listen address for the console, the HTTP APIs, metrics and health checks. Empty disables HTTP.").any(),
 	brokerRow("balsa.http.pprof.enable", Boolean, ReadOnly, "false", "Whether to serve Go profiles at /debug/pprof/ on the HTTP port.").any(),
 	brokerRow("balsa.console.anonymous.access", String, ReadOnly, "loopback",

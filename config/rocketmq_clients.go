@@ -1,0 +1,70 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const (
+	// RocketMQDelayLevels is the counterpart of RocketMQ's messageDelayLevel.
+	RocketMQDelayLevels = "balsa.rocketmq.delay.levels"
+	// RocketMQUnsignedRoutes lets clients ask for routes without a signature.
+	RocketMQUnsignedRoutes = "balsa.rocketmq.unsigned.routes.enable"
+
+	rocketMQPullMessages = "balsa.rocketmq.max.pull.messages"
+)
+
+const (
+	maxDelayLevels = 1000
+	maxLevelDelay  = 365 * 24 * time.Hour
+)
+
+// RocketMQClients holds the settings that determine how RocketMQ clients are served. They change only with a restart.
+type RocketMQClients struct {
+	DelayLevels     []time.Duration // at least one
+	DelayLevelsText string          // in RocketMQ's syntax
+	UnsignedRoutes  bool
+	MaxPullMessages int64
+}
+
+// RocketMQClients parses those settings.
+func (b *Broker) RocketMQClients() RocketMQClients {
+	levels, _ := parseDelayLevels(b.v[RocketMQDelayLevels]) // the value has been validated
+	return RocketMQClients{
+		DelayLevels: levels, DelayLevelsText: strings.Join(splitDelayLevels(b.v[RocketMQDelayLevels]), " "),
+		UnsignedRoutes: b.v.bool(RocketMQUnsignedRoutes), MaxPullMessages: b.v.long(rocketMQPullMessages),
+	}
+}
+
+func splitDelayLevels(text string) []string {
+	return strings.Fields(strings.ReplaceAll(text, ",", " "))
+}
+
+func parseDelayLevels(text string) (levels []time.Duration, err error) {
+	units := map[byte]time.Duration{'s': time.Second, 'm': time.Minute, 'h': time.Hour, 'd': 24 * time.Hour}
+	for _, word := range splitDelayLevels(text) {
+		unit := units[word[len(word)-1]]
+		n, err := strconv.ParseUint(word[:len(word)-1], 10, 32)
+		if err != nil || unit == 0 {
+			return nil, fmt.Errorf("%.40q is not a whole number with one of the units s, m, h and d", word)
+		}
+		if time.Duration(n) > maxLevelDelay/unit {
+			return nil, errors.New("a delay can be at most 365d")
+		}
+		levels = append(levels, time.Duration(n)*unit)
+	}
+	if len(levels) == 0 || len(levels) > maxDelayLevels {
+		return nil, fmt.Errorf("must list 1 to %d delays", maxDelayLevels)
+	}
+	return levels, nil
+}
+
+func delayLevels() (func(string) error, string) {
+	return func(v string) error {
+		_, err := parseDelayLevels(v)
+		return err
+	}, "delays in s, m, h or d, separated by spaces or commas"
+}
