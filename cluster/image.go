@@ -33,7 +33,7 @@ func (n *Node) imageLoop(ctx context.Context) {
 			n.followSettings()
 			// Policies set the retention of streams, and the feature level decides whether they apply.
 			policies := old.Policies != img.Policies || old.Features.Epoch != img.Features.Epoch
-			n.replicas.configsChanged(old, img, policies || n.settingsDiffer(old, img))
+			n.replicas.configsChanged(old, img, policies || n.settingsDiffer(old, img) || exclusionsDiffer(old, img))
 			n.Balancer.noteUndrained(old, img)
 			if lacksTopics(old, img) {
 				deleted.add(time.Now())
@@ -134,5 +134,8 @@ func (n *Node) topicConfig(t *meta.Topic) config.Topic {
 		n.log.Warn("Some settings of a topic are not usable", "topic", t.Name, "err", err)
 	}
 	c.Mirror = MirrorLink(t)
+	if FollowsSourceRetention(n.Image(), t) {
+		c.RetentionTime, c.RetentionBytes = -1, -1
+	}
 	return c
 }

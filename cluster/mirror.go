@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -26,6 +27,32 @@ func MirrorLink(t *meta.Topic) config.MirrorLink {
 		link.Phase = config.MirrorClosing
 	}
 	return link
+}
+
+// HasOwnRetention reports whether a mirror excludes a setting of retention. This cluster then decides when the records
+// of its copies expire, and does not follow the source's log start.
+func HasOwnRetention(m *meta.Mirror) bool {
+	excluded, _ := config.CompilePatterns(m.Settings[config.MirrorPropertiesExclude]) // checked when it was set
+	return slices.ContainsFunc([]string{"cleanup.policy", "retention.bytes", "retention.ms"}, excluded.Match)
+}
+
+// FollowsSourceRetention reports whether only the source's log start deletes the records of a topic (rule M12). The
+// segments of a copy end at other offsets, so the same settings would delete records that the source still serves.
+func FollowsSourceRetention(img *meta.Image, t *meta.Topic) bool {
+	if !t.Mirrored() {
+		return false
+	}
+	m := img.Mirror(t.Mirror.Name)
+	return m == nil || !HasOwnRetention(m)
+}
+
+// exclusionsDiffer reports whether a mirror excludes other topic settings than before.
+func exclusionsDiffer(old, next *meta.Image) bool {
+	const key = config.MirrorPropertiesExclude
+	return slices.ContainsFunc(next.MirrorNames(), func(name string) bool {
+		was := old.Mirror(name)
+		return was != nil && was.Settings[key] != next.Mirror(name).Settings[key]
+	})
 }
 
 // checkNotMirrored refuses to add partitions to a mirrored topic, because the source would not have them.

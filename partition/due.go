@@ -66,7 +66,7 @@ func (p *Partition) retentionDue(c config.Topic, now time.Time, leads bool) time
 		oldest := leads && !s.Active && s.BaseOffset <= start && start < s.NextOffset
 		switch {
 		case s.NextOffset == s.BaseOffset || s.NextOffset > needed || !(oldest || s.Active):
-		case p.deletesSettled() || c.RetentionBytes == 0,
+		case p.deletesSettled() || c.RetentionBytes == 0, p.emptiedBySource(&c),
 			oldest && c.RetentionBytes > 0 && size-s.Size >= c.RetentionBytes:
 			return now
 		case c.RetentionTime >= 0:

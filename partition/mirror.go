@@ -204,6 +204,16 @@ func (p *Partition) Mirrored() bool {
 	return p.mirroredLocked(link)
 }
 
+// emptiedBySource reports whether a mirror has moved the log start past all records. A copy has no retention that would
+// close its active segment, so the deleted records would otherwise stay on the disk.
+func (p *Partition) emptiedBySource(c *config.Topic) bool {
+	if !c.Mirror.ReadOnly() {
+		return false
+	}
+	start := p.LogStart()
+	return start > 0 && start >= p.HighWatermark()
+}
+
 // Adopt closes the partition for clients and keeps its records, so that a mirror can continue at its end. It fails with
 // ErrWritesPending until all transactions have ended. It does nothing if the log has that generation or a later one.
 func (p *Partition) Adopt(ctx context.Context, generation uint64) error {

@@ -89,10 +89,11 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 		byTime, oldest = true, math.MaxInt64
 	}
 	closeBefore := oldest
-	if c.RetentionBytes == 0 {
+	keepsNothing := c.RetentionBytes == 0 || p.emptiedBySource(&c)
+	if keepsNothing {
 		closeBefore = math.MaxInt64 // nothing is kept, however new it is
 	}
-	if byTime || c.RetentionBytes == 0 {
+	if byTime || keepsNothing {
 		if err := p.closeExpired(closeBefore); errors.Is(err, segment.ErrClosed) {
 			return false, nil
 		} else if err != nil {
