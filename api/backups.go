@@ -13,6 +13,9 @@ const BackupHeader = "X-Balsa-Backup"
 // LatestBackup stands for the newest complete backup, in place of a backup's ID.
 const LatestBackup = "latest"
 
+// NoController is the reason with which a request about backups fails while the broker knows no working controller.
+const NoController = "the cluster has no controller at the moment: try again"
+
 // Backups lists the backups of a cluster in the object store, newest first. An empty cluster ID means all clusters.
 func (c Client) Backups(ctx context.Context, cluster string) (*BackupList, error) {
 	path := "/v1/backups"
@@ -70,16 +73,31 @@ type Backup struct {
 	TookMillis  int64 `json:"took_ms"`
 	PauseMillis int64 `json:"pause_ms"` // how long transactions were paused
 
-	// A partial backup lacks MissingCount partitions. Missing names the first few.
+	// A partial backup lacks MissingCount partitions, or some of their records. Missing names the first few.
 	MissingCount int                `json:"missing_count"`
 	Missing      []MissingPartition `json:"missing,omitempty"`
+
+	// The setting balsa.backup.topics.exclude has left out ExcludedCount topics and queues. Excluded names the first few.
+	ExcludedCount int      `json:"excluded_count,omitempty"`
+	Excluded      []string `json:"excluded,omitempty"`
+
+	// Damage is set while this cluster knows that the backup has lost objects since it was made.
+	Damage *BackupDamage `json:"damage,omitempty"`
 
 	// Error is set if the manifest is damaged or has an unknown format. Only ID, Cluster and Time are then valid.
 	Error string `json:"error,omitempty"`
 }
 
-// Complete reports whether the backup is readable and contains every partition.
-func (b *Backup) Complete() bool { return b.Error == "" && b.MissingCount == 0 }
+// Complete reports whether the backup is readable, contains every partition, and has no known damage.
+func (b *Backup) Complete() bool { return b.Error == "" && b.MissingCount == 0 && b.Damage == nil }
+
+// BackupDamage describes the missing and damaged objects of a backup.
+type BackupDamage struct {
+	Backup  string        `json:"backup"`
+	Cluster string        `json:"cluster"`
+	Objects int           `json:"objects"`
+	Example BackupProblem `json:"example"`
+}
 
 // MissingPartition is a partition that a partial backup lacks.
 type MissingPartition struct {
@@ -99,6 +117,17 @@ type BackupStatus struct {
 	Last         *Backup `json:"last,omitempty"`          // the newest backup, which may be partial
 	LastComplete *Backup `json:"last_complete,omitempty"` // the newest complete backup
 	Error        string  `json:"error,omitempty"`         // why the last attempt failed; empty after a success
+
+	// DamagedCount backups are known to have lost objects. Damaged describes the first few, newest first.
+	DamagedCount int            `json:"damaged_count,omitempty"`
+	Damaged      []BackupDamage `json:"damaged,omitempty"`
+
+	// Exclude is the value of balsa.backup.topics.exclude. ExcludeIgnored says why it has no effect yet.
+	Exclude        string `json:"exclude,omitempty"`
+	ExcludeIgnored string `json:"exclude_ignored,omitempty"`
+	// The limits of each broker, or 0 if there is none.
+	UploadRate   int64 `json:"upload_bytes_per_second,omitempty"`
+	DownloadRate int64 `json:"download_bytes_per_second,omitempty"`
 
 	// Jobs lists the queued, running and recently finished backups and verifications, oldest first. The controller
 	// keeps this list in memory. If a job disappears from it, the controller has changed, and the job must be started

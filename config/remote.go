@@ -55,6 +55,15 @@ var remoteSettings = []*Setting{
 		with(disabledOrAtLeast(1000)),
 	brokerRow("balsa.backup.retention.ms", Long, ClusterWide, "604800000",
 		"How long backups are kept. The newest complete backup is always kept. -1 keeps all backups.").with(atLeast(-1)),
+	brokerRow("balsa.backup.topics.exclude", String, ClusterWide, "",
+		"The topics and queues that backups leave out. A restore does not create them. Internal topics are never "+
+			"excluded.").with(checkPatterns, patternsText),
+	brokerRow("balsa.backup.upload.max.bytes.per.second", Long, ClusterWide, "-1",
+		"The average rate at which each broker uploads records for a backup. -1 means no limit.").
+		with(disabledOrAtLeast(1024)),
+	brokerRow("balsa.backup.download.max.bytes.per.second", Long, ClusterWide, "-1",
+		"The average rate at which each broker downloads records to restore or verify a backup. -1 means no limit.").
+		with(disabledOrAtLeast(1024)),
 }
 
 // unquoted keeps an invalid value out of error messages, because users may have put a secret into it by mistake.
@@ -93,6 +102,19 @@ func (b *Broker) BackupInterval() time.Duration { return b.ms("balsa.backup.inte
 
 // BackupRetention is negative if all backups are kept.
 func (b *Broker) BackupRetention() time.Duration { return b.ms("balsa.backup.retention.ms") }
+
+// BackupExclude is the argument of CompilePatterns for the topics and queues that backups leave out.
+func (b *Broker) BackupExclude() string { return b.v["balsa.backup.topics.exclude"] }
+
+// BackupUploadRate is in bytes per second, and negative if there is no limit.
+func (b *Broker) BackupUploadRate() int64 {
+	return b.v.long("balsa.backup.upload.max.bytes.per.second")
+}
+
+// BackupDownloadRate is in bytes per second, and negative if there is no limit.
+func (b *Broker) BackupDownloadRate() int64 {
+	return b.v.long("balsa.backup.download.max.bytes.per.second")
+}
 
 // RemoteLocation is a parsed value of balsa.remote.url. Either Directory or Bucket is set.
 type RemoteLocation struct {

@@ -49,6 +49,10 @@ const MirrorLevel = 11
 // segment of a tiered partition for the start of its log.
 const RemoteLevel = 11
 
+// BackupExcludeLevel is the balsa.version from which backups can exclude topics. Older brokers would restore such a
+// backup without saying what it lacks.
+const BackupExcludeLevel = 12
+
 // LightLevel is the balsa.version that adds sleeping replicas, and temporary queues without a Raft group. Older brokers
 // would mistake a sleeping leader for a failed one.
 const LightLevel = 10
