@@ -129,12 +129,21 @@ type RemoteLocation struct {
 	Region    string
 	// Addressing is "path", "virtual", or empty to choose by the endpoint.
 	Addressing string
+	// Encryption is the server-side encryption that uploads request, or empty. KMSKey selects the key for EncryptionKMS.
+	Encryption, KMSKey string
 }
+
+// The values of RemoteLocation.Encryption, as in S3's header.
+const (
+	EncryptionS3  = "AES256"
+	EncryptionKMS = "aws:kms"
+)
 
 var (
 	bucketName = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{1,61}[a-z0-9]$`)
 	keyPrefix  = regexp.MustCompile(`^([A-Za-z0-9_=-][A-Za-z0-9_=.-]*/)*$`)
 	regionName = regexp.MustCompile(`^[A-Za-z0-9_-]{0,64}$`)
+	kmsKey     = regexp.MustCompile(`^[A-Za-z0-9:/_-]{1,1000}$`)
 )
 
 // ParseRemoteLocation parses the URL of an object store. Its errors do not quote the URL.
@@ -174,7 +183,8 @@ func ParseRemoteLocation(value string) (RemoteLocation, error) {
 }
 
 func (l *RemoteLocation) parseParameters(query string) error {
-	errParameters := errors.New("the parameters are endpoint, region and addressing (path or virtual), each at most once")
+	errParameters := errors.New("the parameters are endpoint, region, addressing (path or virtual), " +
+		"encryption (AES256 or aws:kms) and kms-key, each at most once")
 	parameters, err := url.ParseQuery(query)
 	if err != nil {
 		return errParameters
@@ -187,6 +197,10 @@ func (l *RemoteLocation) parseParameters(query string) error {
 			l.Region = v
 		case name == "addressing" && (v == "path" || v == "virtual"):
 			l.Addressing = v
+		case name == "encryption" && (v == EncryptionKMS || (v == EncryptionS3 && !parameters.Has("kms-key"))):
+			l.Encryption = v
+		case name == "kms-key" && kmsKey.MatchString(v):
+			l.Encryption, l.KMSKey = EncryptionKMS, v
 		case name == "endpoint":
 			e, err := url.Parse(v)
 			if err != nil || e.Hostname() == "" || (e.Scheme != "http" && e.Scheme != "https") ||

@@ -8,6 +8,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"github.com/balsa-broker/balsa/internal/awskeys"
 	"github.com/balsa-broker/balsa/remote"
 )
 
@@ -44,8 +45,11 @@ var byStatus = map[int]error{
 // classify converts an error of the library to one of package remote. It keeps only the text of the original error,
 // without the credentials, which a server may quote.
 func (s *Store) classify(err error) error {
-	if err == nil || errors.Is(err, errCredentials) {
-		return err
+	if err == nil {
+		return nil
+	}
+	if errors.Is(err, awskeys.ErrMissing) {
+		return fmt.Errorf("%w: %w", remote.ErrRefused, err)
 	}
 	kind, text := remote.ErrDown, err.Error()
 	if response, ok := errors.AsType[minio.ErrorResponse](err); ok {
@@ -56,7 +60,7 @@ func (s *Store) classify(err error) error {
 			kind = known
 		}
 	}
-	text = strings.Join(strings.Fields(s.keys.redact(text)), " ")
+	text = strings.Join(strings.Fields(s.keys.Redact(text)), " ")
 	if len(text) > maxMessageBytes {
 		text = strings.ToValidUTF8(text[:maxMessageBytes], "") + "..."
 	}

@@ -15,8 +15,10 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/awskeys"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/remote"
 )
@@ -34,7 +36,8 @@ const (
 // Store is a prefix in a bucket.
 type Store struct {
 	bucket, prefix string
-	keys           *keys
+	keys           *awskeys.Keys
+	encryption     encrypt.ServerSide // nil leaves it to the bucket
 	transport      *http.Transport
 	// The library repeats the failed requests of requests, but not those of uploads: it would rewind a body that the
 	// failed request may still be reading.
@@ -51,8 +54,11 @@ func Open(l config.RemoteLocation, credentials string) (*Store, error) {
 	transport.MaxIdleConnsPerHost = idleConnections
 	transport.ResponseHeaderTimeout = 0 // remote.Client sets the deadlines
 	s := &Store{bucket: l.Bucket, prefix: l.Prefix, keys: newKeys(credentials), transport: transport}
+	if s.encryption, err = encryptionOf(l); err != nil {
+		return nil, err
+	}
 	o := minio.Options{
-		Creds: s.keys.cache, Secure: !l.Plaintext, Transport: transport, Region: l.Region, MaxRetries: attempts,
+		Creds: s.keys.Cache, Secure: !l.Plaintext, Transport: transport, Region: l.Region, MaxRetries: attempts,
 	}
 	switch l.Addressing {
 	case "path":
@@ -68,6 +74,8 @@ func Open(l config.RemoteLocation, credentials string) (*Store, error) {
 	if s.uploads, err = minio.NewCore(endpoint, &o); err != nil {
 		return nil, err
 	}
+	keepHost(s.requests.Client, l)
+	keepHost(s.uploads.Client, l)
 	return s, nil
 }
 
@@ -82,7 +90,7 @@ func (s *Store) Put(ctx context.Context, name string, body remote.Body) error {
 		return err
 	}
 	digest := base64.StdEncoding.EncodeToString(sum.Sum(nil))
-	options := minio.PutObjectOptions{DisableContentSha256: true}
+	options := minio.PutObjectOptions{DisableContentSha256: true, ServerSideEncryption: s.encryption}
 	for attempt := 1; ; attempt++ {
 		_, err := s.uploads.PutObject(ctx, s.bucket, s.prefix+name, body.Open(), body.Size, digest, "", options)
 		err = s.classify(err)

@@ -3,6 +3,7 @@ package s3
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -16,8 +17,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -63,42 +62,6 @@ func TestHTTPSWithAPrivateAuthority(t *testing.T) {
 	testkit.Must(t, os.WriteFile(path, authority, 0o600))
 	t.Setenv("SSL_CERT_FILE", path)
 	remotetest.Suite(t, openAt(t, server, config.CredentialsFromEnvironment), 10)
-}
-
-// The test's own server stands for the credentials endpoint of a container. The store cannot connect to any other.
-func TestRoleCredentialsAreRenewed(t *testing.T) {
-	var issued atomic.Int32
-	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		n, expiry := issued.Add(1), time.Now().Add(time.Hour)
-		if n == 1 {
-			expiry = time.Now().Add(-time.Hour)
-		}
-		fmt.Fprintf(w, `{"AccessKeyId": "role-%d", "SecretAccessKey": "s", "Token": "t", "Expiration": %q}`,
-			n, expiry.Format(time.RFC3339))
-	}))
-	defer endpoint.Close()
-	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", endpoint.URL)
-	t.Setenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "")
-	t.Setenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "")
-	t.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", "")
-
-	var signature atomic.Value
-	bucket := s3test.Handler("bucket")
-	s := openAt(t, httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		signature.Store(r.Header.Get("Authorization"))
-		bucket.ServeHTTP(w, r)
-	})), config.CredentialsFromRole)
-	s.keys.role.Client.Transport = &http.Transport{
-		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, network, endpoint.Listener.Addr().String())
-		},
-	}
-	for range 3 {
-		testkit.Must(t, s.Put(t.Context(), "a/x", remote.Bytes(nil)))
-	}
-	if got := fmt.Sprint(signature.Load()); !strings.Contains(got, "Credential=role-2/") || issued.Load() != 2 {
-		t.Errorf("after %d keys, the signature is %s", issued.Load(), got)
-	}
 }
 
 func TestErrorsNameTheCauseButNoSecret(t *testing.T) {
@@ -174,29 +137,37 @@ func TestMissingCredentialsSendNoRequest(t *testing.T) {
 	s := open(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("got %s", r.URL) }))
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "")
 	err := s.Put(t.Context(), "a/x", remote.Bytes(nil))
-	if !errors.Is(err, remote.ErrRefused) || !strings.Contains(err.Error(), "AWS_SECRET_ACCESS_KEY") || s.keys.role != nil {
+	if !errors.Is(err, remote.ErrRefused) || !strings.Contains(err.Error(), "AWS_SECRET_ACCESS_KEY") {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestCredentialsFile(t *testing.T) {
-	t.Setenv("AWS_PROFILE", "")
-	path := filepath.Join(t.TempDir(), "credentials")
-	synctest.Test(t, func(t *testing.T) {
-		k := newKeys(path)
-		for _, c := range []struct{ file, want string }{
-			{"[other]\naws_secret_access_key=no\n[default]\naws_access_key_id = id\r\naws_secret_access_key = a=b\n", "a=b"},
-			{"AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=rotated\n#AWS_SECRET_ACCESS_KEY=old", "rotated"},
-			{"[other]\naws_access_key_id=id\naws_secret_access_key=" + testSecret, ""},
-			{testSecret, ""},
-		} {
-			testkit.Must(t, os.WriteFile(path, []byte(c.file), 0o600))
-			time.Sleep(rereadInterval)
-			v, err := k.cache.GetWithContext(nil)
-			if v.SecretAccessKey != c.want || (c.want == "") != errors.Is(err, remote.ErrRefused) ||
-				strings.Contains(fmt.Sprint(err), testSecret) {
-				t.Errorf("%q: got %q, %v", c.file, v.SecretAccessKey, err)
-			}
+func TestHostAndEncryption(t *testing.T) {
+	var seen atomic.Value
+	server := httptest.NewTLSServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		const header = "X-Amz-Server-Side-Encryption"
+		seen.Store(strings.TrimSpace(r.Host + " " + r.Header.Get(header) + " " + r.Header.Get(header+"-Aws-Kms-Key-Id")))
+	}))
+	openAt(t, server, config.CredentialsFromEnvironment)
+	dialer := tls.Dialer{Config: server.Client().Transport.(*http.Transport).TLSClientConfig}
+	for url, want := range map[string]string{
+		"bucket?endpoint=https://s3.eu-west-1.amazonaws.com": "bucket.s3.eu-west-1.amazonaws.com",
+		"a.b.c?endpoint=https://s3.eu-west-1.amazonaws.com":  "s3.eu-west-1.amazonaws.com",
+		"bucket?endpoint=https://s3.xx-new-9.amazonaws.com":  "bucket.s3.xx-new-9.amazonaws.com",
+		"bucket?region=xx-new-9&encryption=AES256":           "bucket.s3.dualstack.xx-new-9.amazonaws.com AES256",
+		"bucket?region=eu-west-1&kms-key=alias/k":            "bucket.s3.dualstack.eu-west-1.amazonaws.com aws:kms alias/k",
+	} {
+		location, err := config.ParseRemoteLocation("s3://" + url)
+		testkit.Must(t, err)
+		s, err := Open(location, config.CredentialsFromEnvironment)
+		testkit.Must(t, err)
+		s.transport.Proxy = nil // every connection goes to the test's server
+		s.transport.DialTLSContext = func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return dialer.DialContext(ctx, network, server.Listener.Addr().String())
 		}
-	})
+		testkit.Must(t, s.Put(t.Context(), "a/x", remote.Bytes(nil)))
+		if s.Close(); seen.Load() != want {
+			t.Errorf("%s: the request has %q, want %q", url, seen.Load(), want)
+		}
+	}
 }
