@@ -76,7 +76,12 @@ func readConnection(dir, name string, settings map[string]string) (*connection, 
 	if len(c.addresses) == 0 {
 		c.addresses = allowed
 	}
-	if c.client.LogsIn() && c.client.Mechanism != "OAUTHBEARER" && (c.client.User == "" || c.client.Password == "") {
+	if c.client.LogsIn() && c.client.Mechanism == "OAUTHBEARER" {
+		if err := c.client.CheckToken(); err != nil {
+			return nil, fmt.Errorf("%s: %w", c.file, err)
+		}
+	}
+	if c.client.LogsIn() && c.client.UsesPassword() && (c.client.User == "" || c.client.Password == "") {
 		return nil, fmt.Errorf("%s has no user name or no password; set sasl.jaas.config on one line, or "+
 			"sasl.username and sasl.password", c.file)
 	}

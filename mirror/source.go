@@ -247,13 +247,15 @@ func (s *source) api() api.Client { return api.Tunnel(s.askAny).Client() }
 func (s *source) explain(err error) error {
 	advice := ""
 	_, network := errors.AsType[*net.OpError](err)
-	_, certificate := errors.AsType[*neterr.TLSError](neterr.Cause(err))
+	handshake, certificate := errors.AsType[*neterr.TLSError](neterr.Cause(err))
 	_, closedAtOnce := errors.AsType[*kgo.ErrFirstReadEOF](err)
 	switch {
 	case errors.Is(err, errWrongCluster):
 		advice = "Correct the address, or take over with `balsa mirror failover` if the source was destroyed"
 	case errors.Is(err, kerr.SaslAuthenticationFailed), errors.Is(err, kerr.UnsupportedSaslMechanism):
 		advice = "Check the user, the password and sasl.mechanism in " + s.fileTip
+	case certificate && (handshake.Fault == neterr.CertificateWanted || handshake.Fault == neterr.CertificateRefused):
+		advice = "Set a client certificate that the source trusts with ssl.keystore.location in " + s.fileTip
 	case certificate:
 		advice = "Check the source's CA in ssl.truststore.location and security.protocol in " + s.fileTip
 	case closedAtOnce, errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF),

@@ -25,13 +25,14 @@ type Config struct {
 	Mechanism string // SASL mechanism in upper case; empty means SCRAM
 	User      string
 	Password  string
-	TokenFile string // for OAUTHBEARER
-	CA        PEM    // the zero value means the system's CAs
+	CA        PEM // the zero value means the system's CAs
 	// Certificate and Key are the client certificate and its key. Both may be in one file.
 	Certificate, Key PEM
 	AnyHost          bool // skip hostname verification
 
 	properties []Property // in the order in which they were applied
+	oauth      tokenSource
+	awsProfile string
 
 	folder                                            string // the file's directory, a fallback for relative paths
 	module                                            string // login module in sasl.jaas.config
@@ -43,6 +44,7 @@ type PEM struct {
 	Setting string // name of the setting that supplied the value
 	Path    string
 	Text    string
+	located bool // Path includes the configuration file's directory
 }
 
 // Given reports whether the setting is present.
@@ -173,6 +175,13 @@ func literalBackslashes(file string) string {
 
 // check rejects contradictory settings, and derives the default SASL mechanism from the login module.
 func (c *Config) check() error {
+	if c.Mechanism == "GSSAPI" {
+		if c.LogsIn() || c.Protocol == "" {
+			return errors.New("sasl.mechanism: Balsa does not support Kerberos (GSSAPI); use one of " +
+				strings.Join(mechanisms, ", "))
+		}
+		c.Mechanism = "" // It is the default of other clients, so it appears in files that do not log in.
+	}
 	if c.Protocol == "" && (c.Mechanism != "" || c.User != "" || c.module != "" || c.CA.Given() || c.Certificate.Given()) {
 		return errors.New("security.protocol is missing, so clients would neither encrypt nor log in; add security.protocol=SASL_SSL, or SSL for a port without login")
 	}
@@ -181,12 +190,19 @@ func (c *Config) check() error {
 		c.Mechanism = cmp.Or(c.Mechanism, "PLAIN")
 	case "OAuthBearerLoginModule":
 		c.Mechanism = cmp.Or(c.Mechanism, "OAUTHBEARER")
+	case "IAMLoginModule":
+		c.Mechanism = cmp.Or(c.Mechanism, "AWS_MSK_IAM")
 	}
 	return nil
 }
 
 // Encrypted reports whether connections use TLS.
 func (c *Config) Encrypted() bool { return strings.HasSuffix(c.Protocol, "SSL") }
+
+// UsesPassword reports whether the mechanism authenticates with a user name and a password.
+func (c *Config) UsesPassword() bool {
+	return c.Mechanism != "OAUTHBEARER" && c.Mechanism != "AWS_MSK_IAM"
+}
 
 // LogsIn reports whether the client authenticates with SASL.
 func (c *Config) LogsIn() bool { return strings.HasPrefix(c.Protocol, "SASL") }

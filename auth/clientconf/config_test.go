@@ -29,6 +29,7 @@ acks=all
 		{"UTF-16", utf16("security.protocol=SSL\nssl.ca.location=ca.pem\n"), " SSL    ca.pem  false"},
 		{"Kafka Connect", "security.protocol=SSL\nproducer.security.protocol=SSL\n", " SSL      false"},
 		{"nothing about security", "bootstrap.servers=a:1\ngroup.id=g\n", "a:1       false"},
+		{"unused", "security.protocol=SSL\nsasl.mechanism=GSSAPI\nssl.client.auth=none\nssl.ca.location=probe", " SSL      false"},
 		{"empty", "", "       false"},
 	} {
 		conf, err := parse([]byte(c.file))
@@ -70,9 +71,10 @@ func TestParseRefuses(t *testing.T) {
 		"sasl.mechanism=GSSAPI":                                      "does not support Kerberos",
 		"sasl.mechanism=SCRAM":                                       "must be one of SCRAM-SHA-256",
 		"sasl.username=a\nsasl.password=b":                           "security.protocol is missing",
-		"sasl.oauthbearer.token.endpoint.url=https://idp/token":      "file:///path",
-		"sasl.oauthbearer.client.credentials.client.id=x":            "does not fetch tokens",
-		"sasl.oauthbearer.method=oidc":                               "does not fetch tokens",
+		"sasl.oauthbearer.token.endpoint.url=idp/token":              "file:///path",
+		"sasl.oauthbearer.assertion.file=x":                          "only with a client ID and a secret",
+		"sasl.password=${file:/etc/secrets:password}":                "config providers",
+		scram + `x.IAMLoginModule required awsRoleArn="arn";`:        "awsRoleArn is not supported",
 		"enable.ssl.certificate.verification=false":                  "set ssl.ca.location to the CA",
 		"ssl.endpoint.identification.algorithm=ldaps":                "must be https, or empty",
 		scram + "org.x.ScramLoginModule required username=“a”;":      "a word processor has changed the quotes",

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// jaas takes user and password from sasl.jaas.config:
+// jaas takes the credentials from sasl.jaas.config:
 //
 //	org.apache.kafka.common.security.scram.ScramLoginModule required username="alice" password="secret";
 func (c *Config) jaas(v string) error {
@@ -19,20 +19,26 @@ func (c *Config) jaas(v string) error {
 	}
 	c.module = words[0][strings.LastIndexByte(words[0], '.')+1:]
 	switch c.module {
-	case "ScramLoginModule", "PlainLoginModule", "OAuthBearerLoginModule":
+	case "ScramLoginModule", "PlainLoginModule", "OAuthBearerLoginModule", "IAMLoginModule":
 	default:
-		return fmt.Errorf("%s is not supported; use ScramLoginModule, PlainLoginModule or OAuthBearerLoginModule",
-			words[0])
+		return fmt.Errorf("%s is not supported; use ScramLoginModule, PlainLoginModule, OAuthBearerLoginModule or "+
+			"IAMLoginModule", words[0])
 	}
 	for rest := words[2:]; len(rest) > 0; rest = rest[3:] {
 		if len(rest) < 3 || rest[1] != "=" {
 			return fmt.Errorf("after %s there must be NAME=\"VALUE\"", words[1])
 		}
-		switch rest[0] {
-		case "username":
-			c.User = rest[2]
-		case "password":
-			c.Password = rest[2]
+		switch name, value := rest[0], rest[2]; {
+		case name == "username":
+			c.User = value
+		case name == "password":
+			c.Password = value
+		case c.module == "OAuthBearerLoginModule":
+			c.oauth.option(name, value)
+		case c.module == "IAMLoginModule":
+			if err := c.iamOption(name, value); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

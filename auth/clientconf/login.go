@@ -23,10 +23,12 @@ func (c *Config) SASL() []sasl.Mechanism {
 	case "PLAIN":
 		return []sasl.Mechanism{plain.Auth{User: c.User, Pass: c.Password}.AsMechanism()}
 	case "OAUTHBEARER":
-		return []sasl.Mechanism{oauth.Oauth(func(context.Context) (oauth.Auth, error) {
-			token, err := c.Token()
-			return oauth.Auth{Token: token}, err
+		return []sasl.Mechanism{oauth.Oauth(func(ctx context.Context) (oauth.Auth, error) {
+			token, err := c.Token(ctx)
+			return oauth.Auth{Token: token, Extensions: c.oauth.extensions}, err
 		})}
+	case "AWS_MSK_IAM":
+		return []sasl.Mechanism{c.iamMechanism()}
 	case "SCRAM-SHA-256":
 		return []sasl.Mechanism{keys.AsSha256Mechanism()}
 	case "SCRAM-SHA-512":
@@ -34,9 +36,6 @@ func (c *Config) SASL() []sasl.Mechanism {
 	}
 	return []sasl.Mechanism{keys.AsSha256Mechanism(), keys.AsSha512Mechanism()}
 }
-
-// Token reads the token of OAUTHBEARER. It is read for each connection, because tokens are renewed.
-func (c *Config) Token() (string, error) { return Secret(c.TokenFile) }
 
 // Secret reads a password or token from a file, and strips a byte-order mark and surrounding white space.
 func Secret(path string) (string, error) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -12,7 +13,7 @@ import (
 
 var (
 	protocols  = []string{"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}
-	mechanisms = []string{"SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER"}
+	mechanisms = []string{"SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER", "AWS_MSK_IAM"}
 )
 
 // settings maps each supported setting of the Java client and librdkafka to its parser.
@@ -29,17 +30,24 @@ var settings = map[string]func(c *Config, name, value string) error{
 	"sasl.username":    func(c *Config, _, v string) error { c.User = v; return nil },
 	"sasl.password":    func(c *Config, _, v string) error { c.Password = v; return nil },
 
-	"sasl.oauthbearer.token.endpoint.url": func(c *Config, _, v string) error {
-		path, ok := strings.CutPrefix(v, "file://")
-		if !ok {
-			return errors.New("balsa reads a token from a file: file:///path/of/the/token")
-		}
-		c.TokenFile = path
-		return nil
+	"sasl.oauthbearer.token.endpoint.url":               tokenEndpoint,
+	"sasl.oauthbearer.client.id":                        clientID,
+	"sasl.oauthbearer.client.credentials.client.id":     clientID,
+	"sasl.oauthbearer.client.secret":                    clientSecret,
+	"sasl.oauthbearer.client.credentials.client.secret": clientSecret,
+	"sasl.oauthbearer.extensions":                       tokenExtensions,
+
+	"sasl.oauthbearer.scope": func(c *Config, _, v string) error { c.oauth.grant.Scopes = strings.Fields(v); return nil },
+	"sasl.oauthbearer.method": func(_ *Config, _, v string) error {
+		return oneOf(strings.ToLower(v), []string{"default", "oidc"})
 	},
+	"sasl.oauthbearer.grant.type": func(_ *Config, _, v string) error { return oneOf(v, []string{"client_credentials"}) },
+
+	"https.ca.location": func(c *Config, n, v string) error { c.oauth.ca = locatedCA(n, v); return nil },
+	"https.ca.pem":      func(c *Config, n, v string) error { c.oauth.ca = PEM{Setting: n, Text: v}; return nil },
 
 	"ssl.truststore.location":     func(c *Config, n, v string) error { c.CA = PEM{Setting: n, Path: v}; return nil },
-	"ssl.ca.location":             func(c *Config, n, v string) error { c.CA = PEM{Setting: n, Path: v}; return nil },
+	"ssl.ca.location":             func(c *Config, n, v string) error { c.CA = locatedCA(n, v); return nil },
 	"ssl.truststore.certificates": func(c *Config, n, v string) error { c.CA = PEM{Setting: n, Text: v}; return nil },
 	"ssl.ca.pem":                  func(c *Config, n, v string) error { c.CA = PEM{Setting: n, Text: v}; return nil },
 	"ssl.keystore.location": func(c *Config, n, v string) error {
@@ -73,12 +81,13 @@ var settings = map[string]func(c *Config, name, value string) error{
 // rdkafkaTexts lists the librdkafka settings whose values may contain literal backslashes.
 var rdkafkaTexts = map[string]bool{
 	"sasl.username": true, "sasl.password": true, "ssl.ca.location": true, "ssl.certificate.location": true, "ssl.key.location": true,
+	"sasl.oauthbearer.client.secret": true, "https.ca.location": true,
 }
 
 // withoutEffect lists known client settings that are accepted but not used. Names outside ssl.*, sasl.* and security.*
 // are accepted without a check.
 var withoutEffect = strings.Fields(`
-	security.providers
+	security.providers ssl.client.auth
 	ssl.ca.certificate.stores ssl.cipher.suites ssl.crl.location ssl.curves.list ssl.enabled.protocols ssl.engine.factory.class ssl.engine.id ssl.engine.location
 	ssl.keymanager.algorithm ssl.keystore.type ssl.protocol ssl.provider ssl.providers ssl.secure.random.implementation ssl.sigalgs.list
 	ssl.trustmanager.algorithm ssl.truststore.type
@@ -92,26 +101,33 @@ var withoutEffect = strings.Fields(`
 	sasl.oauthbearer.jwks.endpoint.url sasl.oauthbearer.jwt.retriever.class sasl.oauthbearer.jwt.validator.class
 	sasl.oauthbearer.scope.claim.name sasl.oauthbearer.sub.claim.name`)
 
-// fetching lists the settings and prefixes that configure how a client fetches OAuth tokens. These settings are
-// rejected with the error message in fetchesTokens.
-const (
-	fetchesTokens = "balsa does not fetch tokens; put one in a file and set " +
-		"sasl.oauthbearer.token.endpoint.url=file:///path"
-	fetching = "sasl.oauthbearer.assertion. sasl.oauthbearer.client. sasl.oauthbearer.config sasl.oauthbearer.extensions sasl.oauthbearer.grant.type " +
-		"sasl.oauthbearer.metadata. sasl.oauthbearer.method sasl.oauthbearer.scope"
-)
+// otherGrants matches the settings of the ways to obtain an OAuth token that are not supported.
+var otherGrants = regexp.MustCompile(`^sasl\.oauthbearer\.(assertion\.|metadata\.|config$)`)
+
+// placeholder matches a reference to one of Kafka's config providers. It must not be sent as a password.
+var placeholder = regexp.MustCompile(`(?i)\$\{(\w*(file|dir|env|secret|vault|securepass|ssm)\w*):[^}]+\}`)
+
+// locatedCA returns the CA at one of librdkafka's locations, where "probe" stands for the system's CAs.
+func locatedCA(setting, path string) PEM {
+	if path == "probe" {
+		return PEM{}
+	}
+	return PEM{Setting: setting, Path: path}
+}
 
 func (c *Config) set(name, value string) error {
 	if take := settings[name]; take != nil {
+		if m := placeholder.FindStringSubmatch(value); m != nil {
+			return fmt.Errorf("config providers such as ${%s:...} are not supported; write the value itself", m[1])
+		}
 		return take(c, name, value)
 	}
 	if !strings.HasPrefix(name, "ssl.") && !strings.HasPrefix(name, "sasl.") && !strings.HasPrefix(name, "security.") || slices.Contains(withoutEffect, name) {
 		return nil
 	}
-	for f := range strings.FieldsSeq(fetching) {
-		if name == f || strings.HasSuffix(f, ".") && strings.HasPrefix(name, f) {
-			return errors.New(fetchesTokens)
-		}
+	if otherGrants.MatchString(name) {
+		return errors.New("balsa fetches tokens only with a client ID and a secret; otherwise keep a token in a file, " +
+			"and set sasl.oauthbearer.token.endpoint.url=file:///path")
 	}
 	if near := nearest(name); near != "" {
 		return fmt.Errorf("there is no such setting; did you mean %s?", near)
@@ -127,7 +143,7 @@ func brokers(c *Config, _, v string) error {
 func mechanism(c *Config, _, v string) error {
 	c.Mechanism = strings.ToUpper(v)
 	if c.Mechanism == "GSSAPI" {
-		return errors.New("Balsa does not support Kerberos (GSSAPI); use one of " + strings.Join(mechanisms, ", "))
+		return nil // Config.check knows whether it is used.
 	}
 	return oneOf(c.Mechanism, mechanisms)
 }

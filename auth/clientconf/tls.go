@@ -19,7 +19,7 @@ func (c *Config) TLS() (*tls.Config, error) {
 	t := &tls.Config{MinVersion: tls.VersionTLS12}
 	if c.CA.Given() {
 		var err error
-		if t.RootCAs, err = c.authorities(); err != nil {
+		if t.RootCAs, err = c.authorities(&c.CA, c.truststorePassword); err != nil {
 			return nil, err
 		}
 	}
@@ -44,9 +44,13 @@ func (c *Config) TLS() (*tls.Config, error) {
 	return t, nil
 }
 
-// authorities returns the CA certificates that the client trusts.
-func (c *Config) authorities() (*x509.CertPool, error) {
-	file, err := c.read(&c.CA, "ssl.truststore.password", c.truststorePassword)
+// authorities returns the CA certificates in a setting, a file or a directory.
+func (c *Config) authorities(ca *PEM, password string) (*x509.CertPool, error) {
+	c.locate(ca)
+	if info, err := os.Stat(ca.Path); err == nil && info.IsDir() {
+		return authoritiesIn(ca)
+	}
+	file, err := c.read(ca, "ssl.truststore.password", password)
 	if err != nil {
 		return nil, err
 	}
@@ -56,12 +60,45 @@ func (c *Config) authorities() (*x509.CertPool, error) {
 	}
 	list, err := file.Certificates()
 	if err != nil {
-		return nil, c.CA.blame(err)
+		return nil, ca.blame(err)
 	}
 	for _, one := range list {
 		pool.AddCert(one)
 	}
 	return pool, nil
+}
+
+// authoritiesIn returns the certificates of the PEM files in a directory, such as /etc/ssl/certs.
+func authoritiesIn(ca *PEM) (*x509.CertPool, error) {
+	entries, err := os.ReadDir(ca.Path)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", ca.Setting, err)
+	}
+	pool, found := x509.NewCertPool(), false
+	for _, e := range entries {
+		path := filepath.Join(ca.Path, e.Name())
+		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+			continue
+		}
+		if content, err := readFile(path); err == nil && pool.AppendCertsFromPEM(content) {
+			found = true
+		}
+	}
+	if !found {
+		return nil, fmt.Errorf("%s: the directory has no readable PEM certificate", ca.Where())
+	}
+	return pool, nil
+}
+
+// locate resolves a relative path. Java uses the working directory. Users often expect the configuration file's
+// directory, so that is the fallback.
+func (c *Config) locate(p *PEM) {
+	if p.Path == "" || filepath.IsAbs(p.Path) || c.folder == "" || p.located {
+		return
+	}
+	if _, err := os.Stat(p.Path); errors.Is(err, os.ErrNotExist) {
+		p.Path, p.located = filepath.Join(c.folder, p.Path), true
+	}
 }
 
 // pair returns the client certificate with its key.
@@ -91,13 +128,7 @@ func (c *Config) read(p *PEM, passwordSetting string, passwords ...string) (*aut
 	if p.Path == "" {
 		return file, nil
 	}
-	if !filepath.IsAbs(p.Path) && c.folder != "" {
-		// Java resolves a relative path against the working directory. Users often expect the configuration file's
-		// directory, so that is the fallback.
-		if _, err := os.Stat(p.Path); errors.Is(err, os.ErrNotExist) {
-			p.Path = filepath.Join(c.folder, p.Path)
-		}
-	}
+	c.locate(p)
 	var err error
 	file.Name = p.Path
 	if file.Content, err = readFile(p.Path); err != nil {

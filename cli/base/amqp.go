@@ -60,8 +60,8 @@ func ConnectAMQP(c *cli.Context, o client.Options) (*client.Client, error) {
 func (a *Connector) setAMQPCredentials(o *client.Options) error {
 	switch {
 	case !a.conf.LogsIn():
-	case a.conf.Mechanism == "OAUTHBEARER":
-		return Usagef("this command uses AMQP, which does not support OAUTHBEARER; use --user with a password")
+	case !a.conf.UsesPassword():
+		return Usagef("this command uses AMQP, which does not support %s; use --user with a password", a.conf.Mechanism)
 	case a.tls == nil && a.conf.Mechanism != "PLAIN":
 		return Usagef("this command uses AMQP, which would send the password over an unencrypted connection; use a " +
 			"SASL_SSL port, or set sasl.mechanism=PLAIN")

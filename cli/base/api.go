@@ -197,7 +197,7 @@ func (t apiTransport) send(r *http.Request) (*http.Response, error) {
 	conf := t.connector.conf
 	r = r.Clone(r.Context())
 	if conf.Mechanism == "OAUTHBEARER" {
-		token, err := conf.Token()
+		token, err := conf.Token(r.Context())
 		if err != nil {
 			return nil, err
 		}

@@ -189,7 +189,7 @@ func (a *Connector) applyFlags(o ConnectorOptions) error {
 		if o.hasProperty("sasl.password") && !o.hasProperty("sasl.username") {
 			conf.Password = password
 		}
-		if conf.Mechanism == "OAUTHBEARER" {
+		if !conf.UsesPassword() {
 			conf.Mechanism = ""
 		}
 	}
@@ -209,11 +209,12 @@ func (a *Connector) applyFlags(o ConnectorOptions) error {
 		return nil
 	}
 	if conf.Mechanism == "OAUTHBEARER" {
-		if conf.TokenFile == "" {
-			return Usagef("OAUTHBEARER needs a token file; set sasl.oauthbearer.token.endpoint.url=file:///path")
+		if err := conf.CheckToken(); err != nil {
+			return Usagef("%v", err)
 		}
-		_, err := conf.Token()
-		return AsUsage("sasl.oauthbearer.token.endpoint.url", err)
+	}
+	if !conf.UsesPassword() {
+		return nil
 	}
 	return a.loadPassword(o)
 }

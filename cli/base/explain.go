@@ -99,8 +99,11 @@ func (a *Connector) encryptedPort() string {
 }
 
 func (a *Connector) identity() string {
-	if a.conf.Mechanism == "OAUTHBEARER" {
-		return "the token in " + a.conf.TokenFile
+	switch a.conf.Mechanism {
+	case "OAUTHBEARER":
+		return a.conf.TokenOrigin()
+	case "AWS_MSK_IAM":
+		return "the AWS access key"
 	}
 	return a.conf.User
 }
