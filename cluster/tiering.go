@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -39,6 +40,11 @@ type tierer struct {
 
 	searchedAt time.Time // when the sleeping replicas were last searched for disk space; owned by run
 
+	evicting   atomic.Bool
+	evictPause retry.Backoff     // owned by the running evictions
+	repairing  chan struct{}     // a lock that repair holds
+	damaged    map[*replica]bool // those with damage after the last repair; guarded by repairing
+
 	mu       sync.Mutex // guards the fields below
 	uploads  map[*replica]*uploadState
 	running  int
@@ -57,7 +63,8 @@ type uploadState struct {
 func newTierer(l local, node clusterView, store *remote.Client) *tierer {
 	t := &tierer{
 		local: l, node: node, store: store, again: make(chan struct{}, 1), uploads: map[*replica]*uploadState{},
-		pause: retry.Backoff{Min: minUploadPause, Max: maxUploadPause},
+		pause:      retry.Backoff{Min: minUploadPause, Max: maxUploadPause},
+		evictPause: retry.Backoff{Min: minUploadPause, Max: maxUploadPause}, repairing: make(chan struct{}, 1),
 	}
 	t.uploadRate.rate = func() int64 { return node.Config().RemoteUploadRate() }
 	t.downloadRate.rate = func() int64 { return node.Config().RemoteDownloadRate() }
@@ -90,9 +97,12 @@ func validateTiering(img *meta.Image, configs map[string]string, store *remote.C
 
 func (t *tierer) run(ctx context.Context) {
 	if t.store == nil {
+		t.warnOfMissingStore(ctx)
 		return
 	}
 	defer t.cache.Close()
+	t.tasks.Go(func() { t.auditLoop(ctx) })
+	t.tasks.Go(func() { t.repairLoop(ctx) })
 	timer := time.NewTimer(t.timing.Disk)
 	defer timer.Stop()
 	for {
@@ -111,6 +121,18 @@ func (t *tierer) run(ctx context.Context) {
 	}
 }
 
+// warnOfMissingStore logs an error if a broker without an object store has started in a cluster with tiered topics.
+func (t *tierer) warnOfMissingStore(ctx context.Context) {
+	for !t.replicas.current.Load() {
+		if retry.Sleep(ctx, time.Second) != nil {
+			return
+		}
+	}
+	if t.lacksStore() {
+		t.log.Error("Tiered records can be neither read nor uploaded", "err", remote.ErrNotConfigured)
+	}
+}
+
 // pass starts the uploads that are due, and evicts segments. It reports whether it has visited a tiered replica.
 func (t *tierer) pass(ctx context.Context) (found bool) {
 	short, anyFull := t.disk.shortage(), t.disk.full.Load() || t.disk.othersFull.Load() > 0
@@ -126,7 +148,6 @@ func (t *tierer) pass(ctx context.Context) (found bool) {
 		}
 		if p.Config().Tier.Enabled {
 			local = append(local, r)
-			short -= min(short, t.evict(r, 0))
 			if anyFull {
 				t.closeForSpace(r)
 			}
@@ -136,9 +157,7 @@ func (t *tierer) pass(ctx context.Context) (found bool) {
 		}
 	}
 	t.startUploads(ctx, due)
-	if short > 0 {
-		t.makeRoom(local, short)
-	}
+	t.startEvictions(ctx, local, short)
 	return len(local) > 0
 }
 
@@ -163,39 +182,6 @@ func (t *tierer) closeForSpace(r *replica) {
 	}
 	if closed {
 		t.replicas.maintenanceDone(r, p)
-	}
-}
-
-// evict applies local retention to a replica, and returns the bytes that it frees. See Partition.Evict.
-func (t *tierer) evict(r *replica, atLeast int64) int64 {
-	p := r.Partition()
-	if p == nil {
-		return 0
-	}
-	freed, err := p.Evict(atLeast)
-	if err != nil {
-		t.log.Warn("Cannot delete uploaded segments", "topic", r.topic, "partition", r.key.Partition, "err", err)
-	}
-	if freed > 0 {
-		t.replicas.maintenanceDone(r, p)
-	}
-	return freed
-}
-
-// makeRoom frees disk space before local retention would, beginning with the replicas that have most to give.
-func (t *tierer) makeRoom(replicas []*replica, bytes int64) {
-	evictable := map[*replica]int64{}
-	replicas = slices.DeleteFunc(replicas, func(r *replica) bool {
-		if p := r.Partition(); p != nil {
-			evictable[r] = p.EvictableBytes()
-		}
-		return evictable[r] == 0
-	})
-	slices.SortFunc(replicas, func(a, b *replica) int {
-		return cmp.Or(cmp.Compare(evictable[b], evictable[a]), byReplicaID(a, b))
-	})
-	for i := 0; i < len(replicas) && bytes > 0; i++ {
-		bytes -= t.evict(replicas[i], bytes)
 	}
 }
 

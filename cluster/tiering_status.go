@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/remote"
 )
@@ -21,7 +20,7 @@ type TieringStatus struct {
 	PendingBytes int64
 	PendingSince time.Time
 	UploadError  string          // why uploads fail, or ""
-	Damaged      []DamagedObject // what reads on this broker have found, at most maxDamagedObjects
+	Damaged      []DamagedObject // what this broker has found, at most maxDamagedObjects
 	CacheBytes   int64
 }
 
@@ -43,15 +42,8 @@ func (n *Node) Tiering() TieringStatus {
 	if t.cache != nil {
 		s.CacheBytes = t.cache.Bytes()
 	}
-	for topic := range n.Image().Topics() {
-		if !config.Tiered(topic.Configs) {
-			continue
-		}
-		for i := range topic.Partitions {
-			if r, ok := n.replicas.find(meta.PartitionKey{Topic: topic.ID, Partition: int32(i)}); ok {
-				s.add(r)
-			}
-		}
+	for r := range t.tieredReplicas() {
+		s.add(r)
 	}
 	if t.store == nil && s.Partitions > 0 {
 		s.UploadError = remote.ErrNotConfigured.Error()
@@ -61,6 +53,21 @@ func (n *Node) Tiering() TieringStatus {
 	})
 	s.Damaged = s.Damaged[:min(len(s.Damaged), maxDamagedObjects)]
 	return s
+}
+
+// LacksStore reports whether the cluster has tiered topics, and this broker has no object store.
+func (n *Node) LacksStore() bool { return n.tierer.lacksStore() }
+
+func (t *tierer) lacksStore() bool {
+	if t.store != nil {
+		return false
+	}
+	for topic := range t.node.Image().Topics() {
+		if config.Tiered(topic.Configs) {
+			return true
+		}
+	}
+	return false
 }
 
 // add counts a replica of a tiered topic.

@@ -17,6 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/remote"
 	"github.com/balsa-broker/balsa/remote/remotetest"
+	"github.com/balsa-broker/balsa/tiered"
 )
 
 // tieredCluster is a cluster whose brokers share an object store, and whose disks report the free space that a test
@@ -200,4 +201,55 @@ func testTieringNeedsAnObjectStore(t *testing.T) {
 	if _, ok := errors.AsType[*meta.Error](errs[0]); !ok || !strings.Contains(errs[0].Error(), "balsa.remote.url") {
 		t.Errorf("the result is %v", errs[0])
 	}
+}
+
+func TestReplacedStoreIsFilledAgain(t *testing.T) {
+	testbed.Simulate(t, testReplacedStoreIsFilledAgain)
+}
+
+func testReplacedStoreIsFilledAgain(t *testing.T) {
+	c := newTieredCluster(t, 1, nil)
+	n := c.nodes[0]
+	topic := createTopic(t, n, tieredSpec(1))
+	c.write(topic, 4)
+	c.untilReplicas(topic, "the segments are uploaded", func(s partition.Status) bool { return s.TieredEnd == 3 })
+	objects := c.untilLedBy(topic, 1).TieredObjects()
+	replace := func() {
+		testkit.Must(t, c.store.Delete(t.Context(), remote.MarkerName(n.ClusterID())))
+		for _, o := range objects {
+			testkit.Must(t, c.store.Delete(t.Context(), o.Key()))
+		}
+		if err := n.Remote().Get(t.Context(), objects[0].Key(), 0, []byte{0}); !errors.Is(err, remote.ErrNoMarker) {
+			t.Fatalf("without the marker, a download gives %v", err)
+		}
+		time.Sleep(2 * time.Second)
+		testkit.Must(t, n.Remote().CreateMarker(t.Context()))
+		testkit.Must(t, n.Remote().Probe(t.Context(), 1))
+	}
+	replace()
+	testkit.Until(t, "the objects are back", func() bool {
+		return !slices.ContainsFunc(objects, func(o tiered.Object) bool {
+			return tiered.Verify(t.Context(), c.store, &o) != nil
+		})
+	})
+	testkit.Must(t, c.store.Delete(t.Context(), objects[1].Key()))
+	setConfigs(t, n, "t", "local.retention.bytes", "0")
+	c.untilReplicas(topic, "the segments are evicted", func(s partition.Status) bool { return s.LocalStart == 3 })
+	holds(t, c.nodes, topic, 0, c.want)
+
+	c.store.SetHook(func(_ remote.Op, name string) (f remotetest.Fault) {
+		if name == objects[0].Key() {
+			f.Err = remote.ErrRefused
+		}
+		return f
+	})
+	testkit.Must(t, n.RepairTiered(t.Context(), map[string]bool{objects[0].Key(): true}))
+	if d := n.Tiering().Damaged; len(d) != 1 || n.Remote().Health().Cause != "" {
+		t.Errorf("with an archived object, the damage is %+v, and the store is %+v", d, n.Remote().Health())
+	}
+	c.store.SetHook(nil)
+	testkit.Until(t, "the damage is forgotten", func() bool { return len(n.Tiering().Damaged) == 0 })
+
+	replace()
+	testkit.Until(t, "the loss is reported without a reader", func() bool { return len(n.Tiering().Damaged) == 3 })
 }

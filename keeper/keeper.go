@@ -123,6 +123,9 @@ func (k *Keeper) probeLoop(ctx context.Context) {
 
 // health returns the state of the store. It is normal for the marker to be missing until the cluster has created it.
 func (k *Keeper) health() remote.Health {
+	if k.node.LacksStore() {
+		return remote.Health{Cause: remote.Down, Err: remote.ErrNotConfigured}
+	}
 	if k.store == nil {
 		return remote.Health{}
 	}

@@ -22,6 +22,9 @@ type statusResponse struct {
 // Status collects the view of every live broker. It does not access the store.
 func (k *Keeper) Status(ctx context.Context) *api.RemoteStatus {
 	s := &api.RemoteStatus{Brokers: []api.RemoteBroker{}}
+	if k.node.LacksStore() {
+		s.Brokers = append(s.Brokers, api.RemoteBroker{Broker: k.node.Self(), Tiered: k.tierStatus()})
+	}
 	if k.store == nil {
 		return s
 	}

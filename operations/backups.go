@@ -11,11 +11,11 @@ import (
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
-// addRemote adds the state of the object store and of the backups, if the cluster has a store.
+// addRemote adds the state of the object store and of the backups, if the cluster has a store or needs one.
 func (r *Status) addRemote(ctx context.Context, adm Client) {
 	ctx, cancel := context.WithTimeout(ctx, adm.optionalTimeout())
 	defer cancel()
-	if store, err := adm.API().Remote(ctx); err == nil && store.Location != "" {
+	if store, err := adm.API().Remote(ctx); err == nil && (store.Location != "" || len(store.Brokers) > 0) {
 		r.Remote = store
 		r.Backups, _ = adm.API().BackupStatus(ctx)
 	}

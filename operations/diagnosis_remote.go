@@ -77,7 +77,8 @@ func (d *diagnosis) storeFailures(store *api.RemoteStatus) (failing bool) {
 		}
 	}
 	if len(without) > 0 {
-		d.warnRemote(fmt.Sprintf("The setting balsa.remote.url is missing on %s.", brokersText(without)),
+		d.warnRemote(fmt.Sprintf("The setting balsa.remote.url is missing on %s. Backups fail there, and tiered "+
+			"records cannot be read.", brokersText(without)),
 			"set it on every broker, and restart "+brokersText(without))
 	}
 	for _, cause := range sortedKeys(affected) {

@@ -211,7 +211,7 @@ func (w *restorer) rewind(command []byte) []byte {
 			}
 		}
 		return nil
-	case cmdShares, cmdLogStart, cmdHorizon, cmdPurge, cmdUploaded, cmdUntiered:
+	case cmdShares, cmdLogStart, cmdHorizon, cmdPurge, cmdUploaded, cmdUntiered, cmdReplaced:
 		return nil
 	}
 	return command

@@ -16,9 +16,11 @@ import (
 //
 //	uploaded: 10, objects as in tiered.AppendList. They are added if they continue the list
 //	untiered: 11, an offset (8). The log start moves to at least this offset, and the list becomes empty
+//	replaced: 12, objects as for uploaded. Each takes the place of the entry that has the same offsets
 const (
 	cmdUploaded = 10
 	cmdUntiered = 11
+	cmdReplaced = 12
 )
 
 // maxTieredObjects limits the list, which is kept in memory and in each checkpoint. It must be the same on all
@@ -41,6 +43,10 @@ type tierState struct {
 	// evictBelow is the offset below which local retention wants the segments deleted.
 	evictBelow atomic.Int64
 	reader     atomic.Pointer[tiered.Reader] // created by the first read from the store
+
+	// These belong to RepairTier.
+	repairs int             // counts its calls
+	differs map[uint64]bool // the objects whose bytes this replica cannot reproduce, by Object.Random
 }
 
 // reset replaces the state along with the log. Partition.mu must be held.
@@ -98,14 +104,14 @@ func encodeUploaded(o tiered.Object) []byte {
 }
 
 func isTierCommand(command []byte) bool {
-	return len(command) > 0 && (command[0] == cmdUploaded || command[0] == cmdUntiered)
+	return len(command) > 0 && (command[0] == cmdUploaded || command[0] == cmdUntiered || command[0] == cmdReplaced)
 }
 
 // applyTierCommand applies a command for which isTierCommand is true.
 func (p *Partition) applyTierCommand(e segment.Entry) error {
 	var objects []tiered.Object
 	var err error
-	if e.Payload[0] == cmdUploaded {
+	if e.Payload[0] != cmdUntiered {
 		objects, err = tiered.ParseList(e.Payload[1:])
 	} else if len(e.Payload) != 9 {
 		err = fmt.Errorf("%d bytes", len(e.Payload))
@@ -130,13 +136,27 @@ func (p *Partition) applyTierCommand(e segment.Entry) error {
 		next.objects, next.bytes = nil, 0
 	}
 	for _, o := range objects {
-		if p.continuesList(&next, &o) {
+		if e.Payload[0] == cmdReplaced {
+			next.replace(&o, p.logStart.Load())
+		} else if p.continuesList(&next, &o) {
 			// Earlier versions of the list share the array, but do not see the new element.
 			next.objects, next.bytes = append(next.objects, o), next.bytes+o.Size
 		}
 	}
 	p.tier.list.Store(&next)
 	return nil
+}
+
+// replace puts an object in the place of the entry with the same offsets, not counting those below the log start. It
+// does nothing if there is no such entry (rule T2). The list must not be in use yet.
+func (l *tierList) replace(o *tiered.Object, start int64) {
+	i := tiered.Search(l.objects, o.From)
+	if i == len(l.objects) || l.objects[i].To != o.To || max(l.objects[i].From, start) != max(o.From, start) {
+		return
+	}
+	l.bytes += o.Size - l.objects[i].Size
+	l.objects = slices.Clone(l.objects)
+	l.objects[i] = *o
 }
 
 // continuesList reports whether an object may be added to a list (rule T2). Another leader may have uploaded the same

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/balsa-broker/balsa/config"
@@ -103,77 +104,112 @@ func (p *Partition) CloseForSpace() (closed bool, err error) {
 	return true, nil
 }
 
+// clockTolerance is how far a timestamp may lie in the future and still count for local retention.
+const clockTolerance = time.Minute
+
+// localTime returns the time in Unix ms from which the local retention and the copy lag of the first of the segments
+// count. A timestamp in the future would keep it and all later segments on disk, so the time at which the segment was
+// closed counts instead, or for the active segment that of its creation.
+func (p *Partition) localTime(segments []segment.Segment) int64 {
+	if newest := newestIn(&segments[0]); newest <= p.o.Now().Add(clockTolerance).UnixMilli() {
+		return newest
+	}
+	return segments[min(1, len(segments)-1)].Created.UnixMilli()
+}
+
+// closingDue returns when the records of the active segment outlive local retention, or zero if it has none.
+func (p *Partition) closingDue(c *config.Topic, segments []segment.Segment) time.Time {
+	last := len(segments) - 1
+	if last < 0 || segments[last].NextOffset == segments[last].BaseOffset {
+		return time.Time{}
+	}
+	return time.UnixMilli(p.localTime(segments[last:])).Add(c.Tier.LocalTime)
+}
+
 // closeLocallyExpired closes the active segment if closesEarly asks for that.
 func (p *Partition) closeLocallyExpired(c *config.Topic) error {
 	if !p.closesEarly(c) {
 		return nil
 	}
-	err := p.closeExpired(p.o.Now().Add(-c.Tier.LocalTime).UnixMilli())
+	if due := p.closingDue(c, p.log.Segments()); due.IsZero() || !due.Before(p.o.Now()) {
+		return nil
+	}
+	err := p.roll()
 	if errors.Is(err, segment.ErrClosed) {
 		return nil
 	}
 	return err
 }
 
-// evictable returns the closed segments at the start of the log that the list covers, and the size of all segments. It
-// omits those whose deletion has already been requested.
-func (p *Partition) evictable(c *config.Topic) (uploaded []segment.Segment, size int64) {
-	l := p.tier.list.Load()
+// evictable returns the segments whose deletion has not been requested yet, and their size. The first n of them are
+// closed, and are covered by objects that have no known damage.
+func (p *Partition) evictable(c *config.Topic, l *tierList) (segments []segment.Segment, n int, size int64) {
 	if !c.Tier.Enabled || l.empty() {
-		return nil, 0
+		return nil, 0, 0
 	}
-	requested := p.tier.evictBelow.Load()
-	for _, s := range p.log.Segments() {
-		if !s.Active && s.NextOffset <= requested {
-			continue
-		}
+	requested, end := p.tier.evictBelow.Load(), p.intactEnd(l)
+	segments = slices.DeleteFunc(p.log.Segments(), func(s segment.Segment) bool {
+		return !s.Active && s.NextOffset <= requested
+	})
+	for _, s := range segments {
 		size += s.Size
-		if !s.Active && s.NextOffset <= l.end() {
-			uploaded = append(uploaded, s)
+		if !s.Active && s.NextOffset <= end {
+			n++
 		}
 	}
-	return uploaded, size
+	return segments, n, size
 }
 
-// EvictableBytes returns how much disk space Evict could free. It does no I/O.
-func (p *Partition) EvictableBytes() (bytes int64) {
-	if p.tier.list.Load().empty() {
-		return 0
-	}
-	c := p.o.Config()
-	uploaded, _ := p.evictable(&c)
-	for _, s := range uploaded {
-		bytes += s.Size
-	}
-	return bytes
-}
-
-// Evict deletes the local segments that are uploaded and have outlived local retention. It deletes further uploaded
-// segments, oldest first, until it has freed atLeast bytes. It returns the size of the chosen segments, whose files are
-// deleted in the background. It may be called on any replica, and calls must not overlap.
-func (p *Partition) Evict(atLeast int64) (freed int64, err error) {
-	if p.tier.list.Load().empty() || p.failed() != nil || p.isClosing() {
-		return 0, nil //nolint:nilerr // the failure of a replica is reported elsewhere
+// chooseEviction returns the offset below which Evict deletes the segments, and their size.
+func (p *Partition) chooseEviction(l *tierList, atLeast int64) (below, bytes int64) {
+	if l.empty() || p.failed() != nil || p.isClosing() {
+		return 0, 0
 	}
 	c := p.o.Config()
 	oldest := int64(math.MinInt64)
 	if c.Tier.LocalTime >= 0 {
 		oldest = p.o.Now().Add(-c.Tier.LocalTime).UnixMilli()
 	}
-	uploaded, size := p.evictable(&c)
-	below := int64(0)
-	for _, s := range uploaded {
-		tooMuch := c.Tier.LocalBytes >= 0 && size-freed-s.Size >= c.Tier.LocalBytes
-		if !tooMuch && newestIn(&s) >= oldest && freed >= atLeast {
+	segments, n, size := p.evictable(&c, l)
+	for i, s := range segments[:n] {
+		tooMuch := c.Tier.LocalBytes >= 0 && size-bytes-s.Size >= c.Tier.LocalBytes
+		if !tooMuch && p.localTime(segments[i:]) >= oldest && bytes >= atLeast {
 			break
 		}
-		below, freed = s.NextOffset, freed+s.Size
+		below, bytes = s.NextOffset, bytes+s.Size
 	}
+	return below, bytes
+}
+
+// EvictableBytes returns how much disk space Evict would free with the same argument. It does no I/O.
+func (p *Partition) EvictableBytes(atLeast int64) int64 {
+	_, bytes := p.chooseEviction(p.tier.list.Load(), atLeast)
+	return bytes
+}
+
+// EvictionDue reports whether Evict has work to do. It does no I/O.
+func (p *Partition) EvictionDue(atLeast int64) bool {
+	return p.evictionPending() || p.EvictableBytes(atLeast) > 0
+}
+
+// Evict deletes the local segments that are uploaded and have outlived local retention. It deletes further uploaded
+// segments, oldest first, until it has freed atLeast bytes. It first waits for the store to confirm their objects (rule
+// T3). It returns the size of the chosen segments, whose files are deleted in the background. It may be called on any
+// replica, and calls must not overlap.
+func (p *Partition) Evict(ctx context.Context, atLeast int64) (freed int64, err error) {
+	l := p.tier.list.Load()
+	below, freed := p.chooseEviction(l, atLeast)
 	if freed == 0 {
-		if p.evictionPending() {
+		if p.evictionPending() && p.failed() == nil && !p.isClosing() {
 			p.tidy()
 		}
 		return 0, nil
+	}
+	if err := p.confirmStored(ctx, l, below); err != nil {
+		return 0, err
+	}
+	if still, _ := p.chooseEviction(p.tier.list.Load(), atLeast); still < below {
+		return 0, nil // the settings have changed meanwhile, or damage was found
 	}
 	// A restart rebuilds the list from the first checkpoint and the commands after it, so these must be durable before
 	// the records exist only in the store (rule T3).
@@ -208,15 +244,15 @@ func (p *Partition) tierDue(c *config.Topic, now time.Time, leads bool) time.Tim
 	if u, ok := p.nextUpload(c, segments); ok && leads {
 		due.add(u.due)
 	}
-	if n := len(segments); n > 0 && segments[n-1].NextOffset > segments[n-1].BaseOffset && p.closesEarly(c) {
-		due.add(time.UnixMilli(newestIn(&segments[n-1])).Add(c.Tier.LocalTime))
+	if p.closesEarly(c) {
+		due.add(p.closingDue(c, segments))
 	}
-	switch uploaded, size := p.evictable(c); {
-	case len(uploaded) == 0:
-	case c.Tier.LocalBytes >= 0 && size-uploaded[0].Size >= c.Tier.LocalBytes:
+	switch kept, n, size := p.evictable(c, p.tier.list.Load()); {
+	case n == 0:
+	case c.Tier.LocalBytes >= 0 && size-kept[0].Size >= c.Tier.LocalBytes:
 		return now
 	case c.Tier.LocalTime >= 0:
-		due.add(time.UnixMilli(newestIn(&uploaded[0])).Add(c.Tier.LocalTime))
+		due.add(time.UnixMilli(p.localTime(kept)).Add(c.Tier.LocalTime))
 	}
 	return due.Time
 }

@@ -2,7 +2,9 @@ package partition
 
 import (
 	"bytes"
+	"context"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -15,7 +17,7 @@ import (
 func (p *Partition) baseCheckpoint(short bool) (*checkpoint, []byte, error) {
 	first := p.log.FirstIndex()
 	list := p.tier.list.Load() // read second, so that it reaches the first segment
-	if index := p.shortIndex(list); short && index >= first {
+	if index, offset := p.shortIndex(list); short && index >= first && p.maySkip(list, offset) {
 		c, body, err := p.checkpointWith(index, list)
 		if err == nil {
 			return c, body, nil
@@ -32,20 +34,32 @@ func (p *Partition) baseCheckpoint(short bool) (*checkpoint, []byte, error) {
 	return c, body, err
 }
 
-// shortIndex returns the index of the newest durable checkpoint before a segment that the list reaches, or 0.
-func (p *Partition) shortIndex(list *tierList) uint64 {
+// shortIndex returns the index of the newest durable checkpoint before a segment that intact objects reach, or 0. It
+// also returns that segment's base offset.
+func (p *Partition) shortIndex(list *tierList) (index uint64, offset int64) {
 	if list.empty() || !p.o.Config().Tier.Enabled {
-		return 0
+		return 0, 0
 	}
-	segments := p.log.Segments()
+	segments, end := p.log.Segments(), p.intactEnd(list)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, s := range slices.Backward(segments) {
-		if s.BaseOffset <= list.end() && s.FirstIndex > 1 && p.checkpoints.durable[s.FirstIndex-1] {
-			return s.FirstIndex - 1
+		if s.BaseOffset <= end && s.FirstIndex > 1 && p.checkpoints.durable[s.FirstIndex-1] {
+			return s.FirstIndex - 1, s.BaseOffset
 		}
 	}
-	return 0
+	return 0, 0
+}
+
+// skipTimeout is how long a new replica waits for the store before it copies the local segments instead.
+const skipTimeout = 5 * time.Second
+
+// maySkip reports whether another replica may do without the local records below an offset. A move ends by deleting the
+// old replicas, so it needs the same evidence as an eviction (rule T3).
+func (p *Partition) maySkip(list *tierList, offset int64) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), skipTimeout)
+	defer cancel()
+	return p.confirmStored(ctx, list, offset) == nil
 }
 
 // checkpointWith reads a checkpoint, and replaces its list of objects if the given list is newer.
@@ -71,8 +85,8 @@ func (g *guardedTransport) sendShortSnapshot(id raft.ServerID, to raft.ServerAdd
 	if list.empty() || resp.Term != q.Term || !(empty || cannotStore(q, resp)) || !p.o.ShortMoves() {
 		return nil
 	}
-	index := p.shortIndex(list)
-	if index <= resp.LastLog {
+	index, offset := p.shortIndex(list)
+	if index <= resp.LastLog || !p.maySkip(list, offset) {
 		return nil
 	}
 	c, body, err := p.checkpointWith(index, list)

@@ -77,7 +77,7 @@ func (s *tierStore) upload(m *member) {
 func (s *tierStore) evict(members ...*member) {
 	s.c.t.Helper()
 	for _, m := range members {
-		_, err := m.p.Evict(1 << 40)
+		_, err := m.p.Evict(context.Background(), 1<<40)
 		testkit.Must(s.c.t, err)
 	}
 	synctest.Wait()
@@ -334,16 +334,16 @@ func TestRuleT3OnlyUploadedSegmentsAreEvicted(t *testing.T) {
 			testkit.Must(t, err)
 		}
 		objects := l.p.TieredObjects()
-		if freed, err := l.p.Evict(0); freed != 0 || err != nil {
+		if freed, err := l.p.Evict(t.Context(), 0); freed != 0 || err != nil {
 			t.Fatalf("without local retention, %d bytes are evicted: %v", freed, err)
 		}
-		_, err := l.p.Evict(1)
+		_, err := l.p.Evict(t.Context(), 1)
 		testkit.Must(t, err)
 		if synctest.Wait(); l.p.LocalStart() != objects[0].To {
 			t.Errorf("for one byte, the files now begin at offset %d", l.p.LocalStart())
 		}
 		s.configure(func(c *config.Topic) { c.Tier.LocalBytes = 0 })
-		freed, err := l.p.Evict(0)
+		freed, err := l.p.Evict(t.Context(), 0)
 		testkit.Must(t, err)
 		if synctest.Wait(); l.p.LocalStart() != objects[2].To || l.p.LogStart() != 0 || freed > 2*1000 {
 			t.Errorf("the list ends at offset %d: %+v", objects[2].To, l.p.Status())
@@ -712,7 +712,7 @@ func TestRuleL5TieringOfASleepingPartition(t *testing.T) {
 					if due := m.p.Due(); !due.IsZero() && !due.After(time.Now()) {
 						_, retainErr := m.p.Retain(t.Context())
 						s.upload(m)
-						_, evictErr := m.p.Evict(0)
+						_, evictErr := m.p.Evict(t.Context(), 0)
 						testkit.Must(t, errors.Join(retainErr, evictErr))
 					}
 				}
@@ -772,13 +772,14 @@ func TestTieredSegmentWithSeveralBlocks(t *testing.T) {
 		}
 		log, committed := wholeLog(t, l.p), fmt.Sprint(committedOffsets(t, l.p, 0))
 		s.archive(l)
+		confirmations := s.faulty.Calls(remote.OpGet)
 		l.p.mu.Lock()
 		l.p.state.txns.floor = l.p.LocalStart() // so that only the blocks know the aborted transactions
 		l.p.mu.Unlock()
 		if got := fmt.Sprint(committedOffsets(t, l.p, 0)); got != committed || !bytes.Equal(wholeLog(t, l.p), log) {
 			t.Errorf("the committed offsets are %s, want %s", got, committed)
 		}
-		if calls := s.faulty.Calls(remote.OpGet); calls < 5 || calls > 6 {
+		if calls := s.faulty.Calls(remote.OpGet) - confirmations; calls < 5 || calls > 6 {
 			t.Errorf("%d downloads for a footer and 4 MiB", calls)
 		}
 	})

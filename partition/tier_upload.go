@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/balsa-broker/balsa/config"
@@ -52,7 +53,7 @@ func (p *Partition) nextUpload(c *config.Topic, segments []segment.Segment) (u p
 			u.due = now // the clock has been set back
 		}
 	case t.CopyLagTime > 0:
-		u.due = time.UnixMilli(newestIn(&u.segment)).Add(t.CopyLagTime)
+		u.due = time.UnixMilli(p.localTime(segments)).Add(t.CopyLagTime)
 	}
 	return u, true
 }
@@ -109,7 +110,7 @@ func (p *Partition) Upload(ctx context.Context, store remote.Store, cluster stri
 		return 0, errListFull
 	}
 	origin := tiered.Origin{Cluster: cluster, Topic: p.o.TopicID, Partition: p.o.ID}
-	up, err := tiered.Prepare(ctx, uploadSource{p}, origin, u.from, u.segment.NextOffset, u.segment.Created.UnixMilli())
+	up, err := tiered.Prepare(ctx, p.uploadSource(), origin, u.from, u.segment.NextOffset, u.segment.Created.UnixMilli())
 	if err == nil {
 		err = store.Put(ctx, up.Object.Key(), up.Body())
 	}
@@ -140,11 +141,20 @@ func (p *Partition) proposeTier(ctx context.Context, command []byte) error {
 }
 
 // uploadSource adapts the Partition to tiered.Source.
-type uploadSource struct{ p *Partition }
+type uploadSource struct {
+	p        *Partition
+	segments []segment.Segment
+}
+
+func (p *Partition) uploadSource() uploadSource { return uploadSource{p, p.log.Segments()} }
 
 func (s uploadSource) ReadBatches(buf []byte, offset, end int64, maxBytes int) ([]byte, int64, error) {
 	if s.p.isClosing() {
 		return buf, offset, ErrClosed
+	}
+	// An object that another replica has uploaded may span several of this replica's segments.
+	if i := slices.IndexFunc(s.segments, func(g segment.Segment) bool { return g.NextOffset > offset }); i >= 0 {
+		end = min(end, s.segments[i].NextOffset)
 	}
 	buf, next, err := s.p.log.ReadBatches(buf, offset, end, maxBytes)
 	if errors.Is(err, segment.ErrClosed) {
@@ -171,7 +181,7 @@ type TierStatus struct {
 	// first of them became due. That time is zero if none is due.
 	PendingBytes int64
 	PendingSince time.Time
-	Damaged      []TierDamage // what reads on this replica have found
+	Damaged      []TierDamage // what this replica has found
 }
 
 // TierDamage describes offsets that cannot be read from the object store.
@@ -184,9 +194,7 @@ func (p *Partition) TierStatus() (s TierStatus) {
 	}
 	if l := p.tier.list.Load(); !l.empty() {
 		s.Objects, s.Bytes, s.End = len(l.objects), l.bytes, l.end()
-		if r := p.tier.reader.Load(); r != nil {
-			s.Damaged = r.Damaged(p.LogStart())
-		}
+		s.Damaged = p.TierDamage()
 	}
 	c := p.o.Config()
 	if !c.Tier.Enabled || c.Tier.CopyDisabled {

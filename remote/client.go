@@ -85,7 +85,29 @@ func (c *Client) Get(ctx context.Context, name string, offset int64, p []byte) e
 	}
 	size := int64(len(p))
 	call := c.begin(ctx, OpGet, name, size, time.Duration(size/downloadBytesPerSecond)*time.Second)
-	return call.end(c.store.Get(call.ctx, name, offset, p))
+	return call.end(c.attribute(call.ctx, name, c.store.Get(call.ctx, name, offset, p)))
+}
+
+// attribute decides whether the failure of a download concerns the object or the whole store, by reading a marker. An
+// unmounted directory lacks every object, and a wrong key is refused every object.
+func (c *Client) attribute(ctx context.Context, name string, err error) error {
+	missing, id := errors.Is(err, ErrNotFound), c.ClusterID()
+	if id == "" || name == MarkerName(id) || !(missing || errors.Is(err, ErrRefused)) {
+		return err
+	}
+	markerErr := c.store.Get(ctx, MarkerName(id), 0, make([]byte, 1))
+	if owner := ClusterOf(name); owner != id && errors.Is(markerErr, ErrNotFound) { // this cluster may be new
+		markerErr = c.store.Get(ctx, MarkerName(owner), 0, make([]byte, 1))
+	}
+	switch {
+	case errors.Is(markerErr, ErrNotFound):
+		return ErrNoMarker
+	case markerErr != nil:
+		return markerErr
+	case missing:
+		return err
+	}
+	return fmt.Errorf("%w: %s", ErrUnreadable, err.Error())
 }
 
 // List implements Store. The time that visit takes does not count towards the deadline.
@@ -184,7 +206,7 @@ func (k *call) end(err error) error {
 	switch {
 	case callerErr != nil:
 		return callerErr
-	case err == nil, aboutObject(err):
+	case err == nil, AboutObject(err):
 	case k.caller.Err() != nil:
 		return context.Cause(k.caller)
 	case timedOut != nil:

@@ -9,7 +9,9 @@ import (
 var (
 	ErrNotFound  = errors.New("the object does not exist")
 	ErrTruncated = errors.New("the object is shorter than expected")
-	ErrName      = errors.New("invalid object name")
+	// ErrUnreadable means that the store refuses to serve this object, for example because it is archived.
+	ErrUnreadable = errors.New("the object cannot be downloaded")
+	ErrName       = errors.New("invalid object name")
 	// ErrForeign refuses a change to an object of another cluster (safety rule T5).
 	ErrForeign = errors.New("the object belongs to another cluster")
 )
@@ -61,8 +63,10 @@ func CauseOf(err error) Cause {
 	return ""
 }
 
-// aboutObject reports whether err is a valid response of a working store.
-func aboutObject(err error) bool { return errors.Is(err, ErrNotFound) || errors.Is(err, ErrTruncated) }
+// AboutObject reports whether err is a valid response of a working store.
+func AboutObject(err error) bool {
+	return errors.Is(err, ErrNotFound) || errors.Is(err, ErrTruncated) || errors.Is(err, ErrUnreadable)
+}
 
 // ended returns the reason why ctx has ended, or nil.
 func ended(ctx context.Context) error {

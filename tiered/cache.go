@@ -43,6 +43,7 @@ type Cache struct {
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
+	found  chan struct{} // see DamageFound
 
 	mu      sync.Mutex // guards the fields below, all entries, and Reader.damaged
 	entries map[entryKey]*entry
@@ -94,6 +95,7 @@ type entry struct {
 // NewCache returns an empty cache. The limits may change at any time.
 func NewCache(store remote.Store, limits func() Limits) *Cache {
 	c := &Cache{store: store, limits: limits, entries: map[entryKey]*entry{}, starved: map[*Reader]struct{}{}}
+	c.found = make(chan struct{}, 1)
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
 }

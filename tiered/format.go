@@ -3,7 +3,6 @@ package tiered
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"math"
 	"sort"
@@ -202,7 +201,7 @@ func downloadBlock(ctx context.Context, store remote.Store, o *Object, info *blo
 func download(ctx context.Context, store remote.Store, o *Object, pos, size int64) ([]byte, error) {
 	b := make([]byte, size)
 	err := store.Get(ctx, o.Key(), pos, b)
-	if errors.Is(err, remote.ErrNotFound) || errors.Is(err, remote.ErrTruncated) {
+	if remote.AboutObject(err) {
 		err = fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	return b, err

@@ -15,7 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/remote"
 )
 
-// ErrDamaged means that an object is missing, is too short, or fails verification.
+// ErrDamaged means that an object is missing, is too short, is archived, or fails verification.
 var ErrDamaged = errors.New("the object is damaged or missing")
 
 var errBadList = errors.New("invalid list of objects")

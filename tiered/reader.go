@@ -1,35 +1,21 @@
 package tiered
 
-import (
-	"cmp"
-	"errors"
-	"log/slog"
-	"maps"
-	"slices"
-)
+import "log/slog"
 
 const (
 	// maxReadBlocks limits the blocks of one read, so that a slow client pins only a small part of the cache.
 	maxReadBlocks = 4
 	// maxWindow limits the blocks that are read ahead for one reader.
 	maxWindow = 16
-	// maxDamaged limits the damaged parts that a Reader remembers.
-	maxDamaged = 64
 )
 
-// Reader reads the objects of one partition. It is safe for concurrent use, and its methods never wait for the store.
+// Reader reads the objects of one partition. It is safe for concurrent use, and only the methods that take a
+// context wait for the store.
 type Reader struct {
 	cache   *Cache
 	wake    func()
 	logger  *slog.Logger
 	damaged map[entryKey]Damage // guarded by cache.mu
-}
-
-// Damage describes offsets that cannot be read because their object is damaged or missing.
-type Damage struct {
-	Key      string
-	From, To int64 // To is the offset after the last
-	Err      error
 }
 
 // NewReader returns a Reader. It calls wake when a call that has failed may succeed. That function must not block, and
@@ -115,6 +101,8 @@ func (r *Reader) readObject(list []Object, f *entry, q *Query, res *Result) (don
 		}
 		switch {
 		case end < len(e.block.batches):
+			// A sequential reader returns for the rest, and would otherwise download the block again for each fetch.
+			e.reserved = e.block.batches[end].offset <= min(limit, q.AheadUntil)
 			return e.block.batches[end].offset <= o.To, nil
 		case open || len(res.Parts) == maxReadBlocks:
 			// The next block would list an open transaction again, and some clients would then skip two transactions.
@@ -232,33 +220,4 @@ func (r *Reader) footer(o *Object) (footer, error) {
 		return nil, err
 	}
 	return e.footer, nil
-}
-
-// noteResult remembers and logs damage that a download has found, and forgets damage that was repaired. mu must be
-// held.
-func (r *Reader) noteResult(e *entry) {
-	if e.err == nil {
-		delete(r.damaged, e.key)
-		return
-	}
-	if _, known := r.damaged[e.key]; known || len(r.damaged) >= maxDamaged || !errors.Is(e.err, ErrDamaged) {
-		return
-	}
-	d := Damage{Key: e.object.Key(), From: e.info.from, To: e.info.to, Err: e.err}
-	if e.key.pos == footerPos {
-		d.From, d.To = e.object.From, e.object.To
-	}
-	if r.damaged == nil {
-		r.damaged = map[entryKey]Damage{}
-	}
-	r.damaged[e.key] = d
-	r.logger.Error("Tiered records cannot be read", "object", d.Key, "from", d.From, "to", d.To-1, "err", d.Err)
-}
-
-// Damaged returns the damage that reads have found, in the order of offsets. It forgets damage below the log start.
-func (r *Reader) Damaged(logStart int64) []Damage {
-	r.cache.mu.Lock()
-	defer r.cache.mu.Unlock()
-	maps.DeleteFunc(r.damaged, func(_ entryKey, d Damage) bool { return d.To <= logStart })
-	return slices.SortedFunc(maps.Values(r.damaged), func(a, b Damage) int { return cmp.Compare(a.From, b.From) })
 }

@@ -300,7 +300,7 @@ func TestRuleT7DamageIsReportedAndNeverSkipped(t *testing.T) {
 			}
 		}
 		describe := func(start int64) (out []string) {
-			for _, d := range r.Damaged(start) {
+			for _, d := range r.Damaged(s.list, start) {
 				out = append(out, fmt.Sprint(d.From, d.To, d.Key == s.list[Search(s.list, d.From)].Key()))
 			}
 			return out
@@ -332,8 +332,8 @@ func TestFailedDownloadIsRepeatedOncePerSecond(t *testing.T) {
 			}
 			time.Sleep(50 * time.Millisecond)
 		}
-		if calls := s.faulty.Calls(remote.OpGet); calls != 5 || len(r.Damaged(0)) > 0 {
-			t.Errorf("%d downloads in five seconds, and the damage %v", calls, r.Damaged(0))
+		if calls := s.faulty.Calls(remote.OpGet); calls != 5 || len(r.Damaged(s.list, 0)) > 0 {
+			t.Errorf("%d downloads in five seconds, and the damage %v", calls, r.Damaged(s.list, 0))
 		}
 		s.faulty.Set(remotetest.Fault{})
 		time.Sleep(reserveFor)
@@ -412,6 +412,35 @@ func TestCacheStaysWithinItsLimit(t *testing.T) {
 		time.Sleep(keepFor + 2*expireEvery)
 		if used := s.cache.Bytes(); used != 0 {
 			t.Errorf("an idle cache keeps %d bytes", used)
+		}
+	})
+}
+
+// One consumer reads more partitions than the cache has blocks, in fetches that are smaller than a block.
+func TestHalfReadBlocksAreNotDownloadedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const readers, batches = 24, 8
+		s, l := newTestStore(t, 256<<10), &memoryLog{}
+		queries := make([]Query, readers)
+		for i := range queries {
+			for range batches {
+				l.addValue(4 << 10)
+			}
+			o := s.upload(l)
+			queries[i] = Query{Offset: o.From, Limit: o.To, AheadUntil: o.To, MinOne: true}
+		}
+		for r := s.reader(); len(queries) > 0; time.Sleep(time.Millisecond) {
+			for i := range queries {
+				res, _ := r.Read(s.list, queries[i])
+				for _, p := range res.Parts {
+					p.Release()
+				}
+				queries[i].Offset = res.Next
+			}
+			queries = slices.DeleteFunc(queries, func(q Query) bool { return q.Offset == q.Limit })
+		}
+		if calls := s.faulty.Calls(remote.OpGet); calls != 2*readers {
+			t.Errorf("%d downloads for %d blocks and their footers", calls, readers)
 		}
 	})
 }

@@ -38,13 +38,31 @@ type Upload struct {
 // Prepare reads the offsets [from, to) of a source, and computes the layout and the checksums of their object. If they
 // are too many for one object, Object.To is less than the argument to. The argument created becomes Object.Created.
 func Prepare(ctx context.Context, source Source, origin Origin, from, to, created int64) (*Upload, error) {
+	return prepare(ctx, source, origin, from, to, created, maxObjectBytes)
+}
+
+// Rebuild prepares a replacement for a lost object, with its offsets from the given one on. The result equals the lost
+// object, and so has its name, if it has the same origin and content. That depends on where the source's segments end.
+func Rebuild(ctx context.Context, source Source, origin Origin, lost *Object, from int64) (*Upload, error) {
+	u, err := prepare(ctx, source, origin, from, lost.To, lost.Created, math.MaxInt64)
+	if err != nil {
+		return nil, err
+	}
+	renamed := u.Object
+	if renamed.Random = lost.Random; renamed == *lost {
+		u.Object = renamed
+	}
+	return u, nil
+}
+
+func prepare(ctx context.Context, source Source, origin Origin, from, to, created, maxBytes int64) (*Upload, error) {
 	u := &Upload{source: source, Object: Object{
 		Origin: origin, Random: remote.Random(), From: from, To: from, MaxTime: -1, Created: created,
 		FirstEpoch: -1, LastEpoch: -1,
 	}}
 	o := &u.Object
 	var buf []byte
-	for o.To < to && o.Size < maxObjectBytes {
+	for o.To < to && o.Size < maxBytes {
 		err := ctx.Err()
 		if err == nil {
 			buf, err = u.addBlock(buf[:0], to)

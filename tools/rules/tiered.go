@@ -45,8 +45,18 @@ var ofTiering = []removal{
 	},
 	{
 		ti + 3, "only listed segments are evicted", "partition/tier_retain.go",
-		"		if !s.Active && s.NextOffset <= l.end() {", "		if !s.Active {",
+		"		if !s.Active && s.NextOffset <= end {", "		if !s.Active {",
 		"partition", "TestRuleT3OnlyUploadedSegmentsAreEvicted",
+	},
+	{
+		ti + 3, "the store confirms objects before an eviction", "partition/tier_retain.go",
+		"p.confirmStored(ctx, l, below)", "ctx.Err()",
+		"partition", "TestRuleT3LostObjectKeepsItsSegments",
+	},
+	{
+		ti + 3, "the store confirms objects before a short move", "partition/tier_snapshot.go",
+		"p.confirmStored(ctx, list, offset)", "ctx.Err()",
+		"partition", "TestRuleT3NewReplicaCopiesWhatTheStoreLacks",
 	},
 	{
 		ti + 3, "the list is synced before segments are evicted", "partition/tier_retain.go",

@@ -1,0 +1,163 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/remote"
+	"github.com/balsa-broker/balsa/tiered"
+)
+
+const (
+	// A broker compares its lists with the store auditDelay after its start, when its marker has returned, and then
+	// every auditInterval. A comparison that could not cover every replica is repeated with growing pauses.
+	auditDelay    = 10 * time.Second
+	auditInterval = 24 * time.Hour
+	// Known damage is examined again after pauses between these limits.
+	minRepairPause, maxRepairPause = time.Second, time.Minute
+	// replacedObjectLevel is the balsa.version that adds the command which replaces an entry of a list of objects.
+	replacedObjectLevel = 12
+)
+
+var errNotLoaded = errors.New("a replica is not loaded yet")
+
+// tieredReplicas yields the local replicas of tiered topics, one topic at a time.
+func (t *tierer) tieredReplicas() iter.Seq[*replica] {
+	return func(yield func(*replica) bool) {
+		for topic := range t.node.Image().Topics() {
+			if !config.Tiered(topic.Configs) {
+				continue
+			}
+			for i := range topic.Partitions {
+				if r, ok := t.replicas.find(meta.PartitionKey{Topic: topic.ID, Partition: int32(i)}); ok && !yield(r) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// auditLoop finds the objects that the store has lost, before a reader or an eviction meets them. Damage is not stored
+// on disk, so this also brings it back into the status after a restart.
+func (t *tierer) auditLoop(ctx context.Context) {
+	due, pause := time.Now().Add(auditDelay), retry.Backoff{Min: auditDelay, Max: auditInterval}
+	for retry.Sleep(ctx, time.Second) == nil {
+		switch cause := t.store.Health().Cause; {
+		case cause == remote.NoMarker:
+			due = time.Now()
+		case cause != "" || time.Now().Before(due) || !t.replicas.current.Load():
+		case t.audit(ctx) != nil:
+			due = time.Now().Add(pause.Next())
+		default:
+			due = time.Now().Add(auditInterval)
+			pause.Reset()
+		}
+	}
+}
+
+func (t *tierer) audit(ctx context.Context) (err error) {
+	if len(t.replicas.stored()) > 0 {
+		err = errNotLoaded
+	}
+	var topic string
+	var inventory *tiered.Inventory
+	missing := func(o *tiered.Object) (bool, error) {
+		has, err := inventory.Has(ctx, o)
+		return !has, err
+	}
+	for r := range t.tieredReplicas() {
+		if r.topic != topic {
+			topic, inventory = r.topic, tiered.NewInventory(t.store)
+		}
+		if p := r.Partition(); p != nil {
+			if err := p.CheckTier(ctx, missing); err != nil {
+				return err
+			}
+		}
+	}
+	return err
+}
+
+// repairLoop calls repair for as long as any damage is known.
+func (t *tierer) repairLoop(ctx context.Context) {
+	pause := retry.Backoff{Min: minRepairPause, Max: maxRepairPause}
+	var again <-chan time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.cache.DamageFound():
+			pause.Reset()
+		case <-again:
+		}
+		again = nil
+		if t.repair(ctx) {
+			again = time.After(pause.Next())
+			_ = retry.Sleep(ctx, minRepairPause) // new damage must not repeat the work without a pause
+		}
+	}
+}
+
+// repair uploads again what the store has lost and this broker still has. It reports whether damage remains.
+func (t *tierer) repair(ctx context.Context) bool {
+	select {
+	case t.repairing <- struct{}{}:
+		defer func() { <-t.repairing }()
+	case <-ctx.Done():
+		return true
+	}
+	mayReplace := t.node.Image().Feature(meta.FeatureBalsa) >= replacedObjectLevel
+	visited := map[*replica]*partition.Partition{}
+	var group errgroup.Group
+	group.SetLimit(t.node.Config().RemoteUploads())
+	for r := range t.tieredReplicas() {
+		p := r.Partition()
+		if p == nil || (len(p.TierDamage()) == 0 && !t.damaged[r]) {
+			continue
+		}
+		visited[r] = p
+		group.Go(func() error {
+			err := p.RepairTier(ctx, pacedStore{t.store, t}, t.store.ClusterID(), mayReplace)
+			if err != nil && ctx.Err() == nil && remote.CauseOf(err) == "" {
+				t.log.Warn("Cannot upload lost records again", "topic", r.topic, "partition", r.key.Partition, "err", err)
+			}
+			return nil
+		})
+	}
+	_ = group.Wait()
+	t.damaged = map[*replica]bool{}
+	for r, p := range visited {
+		if len(p.TierDamage()) > 0 {
+			t.damaged[r] = true
+		}
+		t.replicas.maintenanceDone(r, p) // an eviction may have waited for the repair
+	}
+	return len(t.damaged) > 0
+}
+
+// RepairTiered examines the named objects of this broker's replicas, and uploads the damaged ones again if it has their
+// records. Damage that remains appears in Tiering. The repair continues in the background if ctx ends.
+func (n *Node) RepairTiered(ctx context.Context, names map[string]bool) error {
+	t := n.tierer
+	if t.store == nil {
+		return remote.ErrNotConfigured
+	}
+	named := func(o *tiered.Object) (bool, error) { return names[o.Key()], nil }
+	for r := range t.tieredReplicas() {
+		if p := r.Partition(); p != nil {
+			if err := p.CheckTier(ctx, named); err != nil {
+				return err
+			}
+		}
+	}
+	t.repair(ctx)
+	return ctx.Err()
+}

@@ -1,0 +1,158 @@
+package partition
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/balsa-broker/balsa/remote"
+	"github.com/balsa-broker/balsa/tiered"
+)
+
+// The list proves that an object was stored once, but not that the present store has it. This file checks objects
+// before their local copies are given up, and uploads lost ones again (rule T3). Only a new name wakes the partition.
+
+// confirmations limits the concurrent requests of one call of confirmStored.
+const confirmations = 16
+
+// TierDamage returns the damage that this replica knows of, in the order of offsets. It does no I/O.
+func (p *Partition) TierDamage() []TierDamage {
+	if r := p.tier.reader.Load(); r != nil {
+		return r.Damaged(p.TieredObjects(), p.LogStart())
+	}
+	return nil
+}
+
+// intactEnd returns the offset up to which the list covers the local records with objects that have no known damage.
+func (p *Partition) intactEnd(l *tierList) int64 {
+	for _, d := range p.TierDamage() {
+		if o := d.Object(); o.To > p.LocalStart() {
+			return min(o.From, l.end()) // a repair needs all records of the object
+		}
+	}
+	return l.end()
+}
+
+// confirmStored returns nil if the store now has the objects of the local records below an offset.
+func (p *Partition) confirmStored(ctx context.Context, l *tierList, below int64) error {
+	reader, err := p.tierReader()
+	if err != nil || l.empty() {
+		return err
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(confirmations)
+	from := p.LocalStart()
+	for i := tiered.Search(l.objects, from); i < len(l.objects) && max(l.objects[i].From, from) < below; i++ {
+		group.Go(func() error { return reader.Confirm(ctx, &l.objects[i]) })
+	}
+	return group.Wait()
+}
+
+// CheckTier downloads the objects that suspect selects, and records their damage. It examines all of them that have
+// local records, and a limited number of the others.
+func (p *Partition) CheckTier(ctx context.Context, suspect func(*tiered.Object) (bool, error)) error {
+	objects := p.TieredObjects()
+	if len(objects) == 0 {
+		return nil
+	}
+	reader, err := p.tierReader()
+	if err != nil {
+		return err
+	}
+	for i, left := len(objects)-1, tiered.MaxDamaged; i >= 0 && left > 0; i-- {
+		o := &objects[i]
+		selected, err := suspect(o)
+		if selected && err == nil {
+			err = reader.Verify(ctx, o)
+		}
+		switch {
+		case err == nil:
+		case !errors.Is(err, tiered.ErrDamaged):
+			return err
+		case o.To <= p.LocalStart():
+			left--
+		}
+	}
+	return nil
+}
+
+// RepairTier uploads the damaged objects again whose records are local, and forgets damage that others have repaired.
+// An object keeps its name if this replica can reproduce its bytes, which also repairs the backups that refer to it.
+// Otherwise the leader replaces it, if mayReplace is set. Calls must not overlap.
+func (p *Partition) RepairTier(ctx context.Context, store remote.Store, cluster string, mayReplace bool) error {
+	reader, err := p.tierReader()
+	if err != nil {
+		return err
+	}
+	var local, evicted []TierDamage
+	for _, d := range p.TierDamage() {
+		if max(d.Object().From, p.LogStart()) >= p.LocalStart() {
+			local = append(local, d)
+		} else {
+			evicted = append(evicted, d)
+		}
+	}
+	for i := range local {
+		d := &local[i]
+		if err = reader.Recheck(ctx, d); errors.Is(err, tiered.ErrDamaged) {
+			if err = p.uploadAgain(ctx, store, cluster, d.Object(), mayReplace); err == nil {
+				err = reader.Recheck(ctx, d)
+			}
+		}
+		if err != nil && !errors.Is(err, tiered.ErrDamaged) {
+			return err
+		}
+	}
+	// A loss that lasts costs one request for each call. The calls take turns through the objects.
+	p.tier.repairs++
+	for i := range evicted {
+		if err := reader.Recheck(ctx, &evicted[(p.tier.repairs+i)%len(evicted)]); errors.Is(err, tiered.ErrDamaged) {
+			break
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// uploadAgain stores the local records of a lost object, unless only another replica can do so.
+func (p *Partition) uploadAgain(ctx context.Context, store remote.Store, cluster string, lost *tiered.Object,
+	mayReplace bool,
+) error {
+	ctx, cancel := context.WithTimeout(ctx, remote.Grace/2) // as in Upload
+	defer cancel()
+	_, leads := p.Leading()
+	mayReplace = mayReplace && leads
+	if lost.To > p.LastStableOffset() || !slices.Contains(p.TieredObjects(), *lost) ||
+		(p.tier.differs[lost.Random] && !mayReplace) {
+		return nil
+	}
+	origin := tiered.Origin{Cluster: cluster, Topic: p.o.TopicID, Partition: p.o.ID}
+	up, err := tiered.Rebuild(ctx, p.uploadSource(), origin, lost, max(lost.From, p.LogStart()))
+	if err != nil {
+		return err
+	}
+	same := up.Object == *lost
+	if !same && !mayReplace {
+		if p.tier.differs == nil {
+			p.tier.differs = map[uint64]bool{}
+		}
+		p.tier.differs[lost.Random] = true
+		return nil
+	}
+	err = store.Put(ctx, up.Object.Key(), up.Body())
+	if same && mayReplace && errors.Is(err, remote.ErrRefused) { // the bucket may forbid overwriting
+		up.Object.Random, same = remote.Random(), false
+		err = store.Put(ctx, up.Object.Key(), up.Body())
+	}
+	if err == nil && !same {
+		err = p.proposeTier(ctx, tiered.AppendList([]byte{cmdReplaced}, []tiered.Object{up.Object}))
+	}
+	if err == nil {
+		p.logger.Warn("Uploaded lost tiered records again", "object", up.Object.Key(), "from", up.Object.From,
+			"to", up.Object.To-1)
+	}
+	return err
+}
