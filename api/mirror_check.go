@@ -72,6 +72,10 @@ type Verification struct {
 	// Errors says why partitions could not be compared. It lists the first of ErrorCount errors.
 	Errors     []string `json:"errors"`
 	ErrorCount int      `json:"error_count"`
+
+	// LeftOut and LeftOutKnown are as in Mirror. A comparison of some topics lists only the entries of such topics.
+	LeftOut      []MirrorNotice `json:"left_out,omitempty"`
+	LeftOutKnown bool           `json:"left_out_known"`
 }
 
 // Difference is an offset at which a mirrored partition differs from its source.

@@ -19,6 +19,8 @@ func (c Client) MirrorDefinitions(ctx context.Context, since uint64) (*MirrorDef
 type MirrorDefinitions struct {
 	Version     uint64             `json:"version"`
 	Definitions []MirrorDefinition `json:"definitions"`
+	// SigningUsers lists the users that have a secret for RocketMQ clients. The secrets never leave the cluster.
+	SigningUsers []string `json:"signing_users,omitempty"`
 }
 
 // MirrorDefinition is a command of the metadata log that creates one definition.

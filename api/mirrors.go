@@ -109,6 +109,8 @@ type MirrorResult struct {
 	// Incomplete lists the topics of a failover for which Mirror.CompleteUpTo does not hold, because they were stopped or
 	// in their first copy.
 	Incomplete []string `json:"incomplete,omitempty"`
+	// LeftOut lists what the mirror lacked when a failover began.
+	LeftOut []MirrorNotice `json:"left_out,omitempty"`
 }
 
 // MirrorTransaction is a transaction of the source that is open in a partition's copy.
@@ -138,7 +140,7 @@ type Mirror struct {
 	Settings        map[string]string `json:"settings"` // those that were set
 	Created         time.Time         `json:"created"`
 	// CompleteUpTo is the time up to which all records and group offsets of the source are here, except in partitions
-	// that are stopped or in their first copy. It is zero before the first round has finished.
+	// that are stopped or in their first copy, and except for LeftOut. It is zero before the first round has finished.
 	CompleteUpTo time.Time `json:"complete_up_to,omitzero"`
 	// Observed is when the source last reported its offsets. It is zero if it has not done so to this controller. The
 	// source's offsets and the lag are then unknown.
@@ -153,16 +155,22 @@ type Mirror struct {
 	// Waiting says in sentences what a promotion, a reversal or a delayed round is waiting for.
 	Waiting   []string `json:"waiting,omitempty"`
 	Reversing bool     `json:"reversing,omitempty"`
-	// WatchedUntil is when the mirror stops watching the source of its promoted topics.
+	// WatchedUntil is when the mirror stops watching the source of its promoted topics, unless it still copies.
 	WatchedUntil time.Time `json:"watched_until,omitzero"`
 	TopicCount   int       `json:"topic_count"`
 	GroupCount   int       `json:"group_count"`
 	// Definitions counts the ACLs, users and other definitions that the mirror has created.
 	Definitions int `json:"definitions"`
 
-	Topics  []MirrorTopic  `json:"topics,omitempty"`
-	Groups  []MirrorGroup  `json:"groups,omitempty"`
+	Topics []MirrorTopic `json:"topics,omitempty"`
+	Groups []MirrorGroup `json:"groups,omitempty"`
+
+	// LeftOut lists what this cluster lacks, the most severe first. A list of mirrors has only the first few entries.
 	LeftOut []MirrorNotice `json:"left_out,omitempty"`
+	// LeftOutKnown is false if no complete reading of the source is on record, so anything else may be missing too.
+	LeftOutKnown bool `json:"left_out_known"`
+	// Missing counts the entries with SeverityMissing.
+	Missing int `json:"missing"`
 }
 
 // MirrorCounts sums up the partitions of a mirror or a topic.
@@ -232,18 +240,8 @@ const (
 type MirrorGroup struct {
 	Name   string `json:"name"`
 	State  string `json:"state"`
-	Reason string `json:"reason,omitempty"` // what it is waiting for
+	Reason string `json:"reason,omitempty"` // what it is waiting for, or why a moved group must not start here
 	// ActiveAtSource is set if the group has members at the source. For a moved group, it runs in both clusters.
 	ActiveAtSource bool `json:"active_at_source,omitempty"`
 	Offsets        int  `json:"offsets"` // the number of mirrored partitions for which the source has an offset
 }
-
-// MirrorNotice names something of the source that is not copied.
-type MirrorNotice struct {
-	Kind   string `json:"kind"` // topic, setting, group, acl or definition
-	Name   string `json:"name"`
-	Reason string `json:"reason"`
-}
-
-// IsTopic reports whether the notice is about a whole topic. The copy cannot become complete without it.
-func (n MirrorNotice) IsTopic() bool { return n.Kind == "topic" }

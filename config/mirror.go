@@ -27,6 +27,7 @@ const (
 	MirrorRefresh           = "mirror.metadata.refresh.interval.ms"
 	MirrorThrottledRate     = "mirror.replication.throttled.rate"
 	MirrorFactor            = "mirror.replication.factor"
+	MirrorAccepted          = "mirror.accepted"
 )
 
 // MirrorName is the read-only topic setting that names the mirror of a topic until the topic is promoted.
@@ -83,6 +84,9 @@ var mirrorSettings = []*Setting{
 		with(atLeast(1)),
 	mirrorRow(MirrorFactor, Short, "-1", "The replication factor of new copies. -1 selects this cluster's default.").
 		with(replicationFactor()),
+	mirrorRow(MirrorAccepted, String, "",
+		"What the mirror may lack without failing a check or a promotion, such as `group:billing`.").
+		with(checkPatterns, patternsText),
 }
 
 const patternsText = "regular expressions for whole names, separated by commas"
@@ -145,8 +149,11 @@ type Mirror struct {
 	ReplicationFactor int16 // -1 for the default
 	Definitions       bool
 
-	topics, notTopics, groups, notGroups, acls, notProperties Patterns
+	topics, notTopics, groups, notGroups, acls, notProperties, accepted Patterns
 }
+
+// Accepts reports whether the operator has accepted that the mirror lacks something; see api.MirrorNotice.ID.
+func (m *Mirror) Accepts(id string) bool { return m.accepted.Match(id) }
 
 // CopiesTopic reports whether the patterns select a topic.
 func (m *Mirror) CopiesTopic(name string) bool {
@@ -218,6 +225,7 @@ func ResolveMirror(settings map[string]string) *Mirror {
 		topics:      compile(MirrorTopicsInclude), notTopics: compile(MirrorTopicsExclude),
 		groups: compile(MirrorGroupsInclude), notGroups: compile(MirrorGroupsExclude),
 		acls: compile(MirrorACLInclude), notProperties: compile(MirrorPropertiesExclude),
+		accepted: compile(MirrorAccepted),
 	}
 	if rate := v.long(MirrorThrottledRate); rate != math.MaxInt64 {
 		m.ThrottledRate = rate

@@ -15,6 +15,7 @@ var sections = []section{
 	{1, writeMirrors, readMirrors},
 	{3, writeRestore, readRestore},
 	{4, writeEpochs, readEpochs},
+	{8, writeMirrorGaps, readMirrorGaps},
 }
 
 // sections writes the sections that are not empty, in the order of their tags:

@@ -24,6 +24,7 @@ type Mirror struct {
 	// Owned holds the keys of the ACLs and other definitions that the mirror has created. The mirror changes and
 	// removes no others (rule M13).
 	Owned map[string]struct{}
+	Gaps  MirrorGaps
 }
 
 // MirrorState is the part of a Mirror that UpdateMirror replaces.

@@ -140,6 +140,9 @@ func (c UpdateMirror) apply(e *edit) (any, error) {
 	next := *m
 	next.MirrorState = c.State
 	next.Settings = cloneMap(c.State.Settings)
+	if !m.Phase.Copies() && next.Phase.Copies() { // a reversal uses the mirror again
+		next.Gaps = MirrorGaps{}
+	}
 	if len(c.Own)+len(c.Disown) > 0 {
 		next.Owned = cloneMap(m.Owned)
 		for _, key := range c.Disown {

@@ -129,3 +129,47 @@ func awaitsMirror(img *meta.Image, p Partition) bool {
 	t := img.Topic(p.Topic)
 	return hasPartition(t, p.ID) && t.InFirstCopy(p.ID)
 }
+
+// LocalOffsets returns the offset that a group has in this cluster for each of the given partitions, or -1.
+func (c *Coordinator) LocalOffsets(id string, partitions []MirroredOffset) ([]int64, error) {
+	s, err := c.lead(id)
+	if err != nil {
+		return nil, err
+	}
+	img, local := c.image(), slices.Repeat([]int64{-1}, len(partitions))
+	s.lead.View(func(st *State) {
+		g := st.Group(id)
+		for i, p := range partitions {
+			if t := img.TopicByID(p.Topic); t != nil && g != nil {
+				local[i] = g.answer(img, Partition{Topic: t.Name, ID: p.Partition}, false).Offset
+			}
+		}
+	})
+	return local, nil
+}
+
+// MirroredTopics returns, for the groups that this broker coordinates, the topics of a mirror for which they have
+// copied offsets.
+func (c *Coordinator) MirroredTopics(mirror string) (map[string][]string, error) {
+	shards, complete := c.leads()
+	if !complete {
+		return nil, kerr.CoordinatorLoadInProgress
+	}
+	img, topics := c.image(), map[string][]string{}
+	for _, s := range shards {
+		s.lead.View(func(st *State) {
+			st.Groups(func(g *Group) {
+				for _, o := range g.Offsets {
+					if t := img.TopicByID(o.TopicID); o.Mirrored && t != nil && t.Mirror != nil && t.Mirror.Name == mirror {
+						topics[g.ID] = append(topics[g.ID], t.Name)
+					}
+				}
+			})
+		})
+	}
+	for id, names := range topics {
+		slices.Sort(names)
+		topics[id] = slices.Compact(names)
+	}
+	return topics, nil
+}

@@ -1,0 +1,65 @@
+package api
+
+// MirrorNotice is an entry in the list of what a mirror lacks.
+type MirrorNotice struct {
+	Kind     string `json:"kind"`
+	Name     string `json:"name"` // NoticeAll if it concerns everything of its kind
+	Reason   string `json:"reason"`
+	Severity string `json:"severity,omitempty"` // empty if the controller is older than this field
+}
+
+// NoticeAll is the name of a notice that cannot name what is missing.
+const NoticeAll = "*"
+
+// The kinds of notices. They are stored, and later versions may add others.
+const (
+	NoticeTopic        = "topic"         // a topic cannot be created or read
+	NoticeNewTopic     = "new-topic"     // a topic has appeared in the source since the promotion
+	NoticeRecords      = "records"       // a topic has stopped, or has skipped records
+	NoticeMessages     = "messages"      // a queue of the source is not empty
+	NoticeGroup        = "group"         // a group's offsets cannot be read or committed
+	NoticeOffsets      = "offsets"       // a group's offsets wait for a topic
+	NoticeMovedGroup   = "moved-group"   // a group has committed in both clusters
+	NoticeDeletedGroup = "deleted-group" // only this cluster still has a group's copied offsets
+	NoticeShareGroup   = "share-group"
+	NoticeCoordinators = "coordinators" // the source does not show whether it lists all groups
+	NoticeSecret       = "secret"       // a user's secret for RocketMQ clients
+	NoticeSetting      = "setting"
+	NoticeACL          = "acl"
+)
+
+// The severities of notices.
+const (
+	// SeverityMissing means that the copy is incomplete. Checks fail, and a promotion needs force.
+	SeverityMissing = "missing"
+	// SeverityBlocking means that the mirror works, but a promotion would leave something behind, and needs force.
+	SeverityBlocking = "blocking"
+	// SeverityNote means that the entry is only reported.
+	SeverityNote = "note"
+	// SeverityAccepted means that the operator has accepted or excluded the entry.
+	SeverityAccepted = "accepted"
+)
+
+// ID returns the text by which the setting mirror.accepted selects the notice.
+func (n MirrorNotice) ID() string {
+	if n.Name == NoticeAll {
+		return n.Kind
+	}
+	return n.Kind + ":" + n.Name
+}
+
+// IsTopic reports whether the notice is about a whole topic.
+func (n MirrorNotice) IsTopic() bool { return n.Kind == NoticeTopic || n.Kind == NoticeNewTopic }
+
+// IsGroup reports whether the notice is about the offsets of a group that cannot move safely.
+func (n MirrorNotice) IsGroup() bool {
+	return n.Kind == NoticeGroup || n.Kind == NoticeMovedGroup || n.Kind == NoticeShareGroup
+}
+
+// IsMissing reports whether the notice makes the copy incomplete.
+func (n MirrorNotice) IsMissing() bool {
+	return n.Severity == SeverityMissing || (n.Severity == "" && n.IsTopic())
+}
+
+// Blocks reports whether the notice prevents a promotion without force.
+func (n MirrorNotice) Blocks() bool { return n.IsMissing() || n.Severity == SeverityBlocking }
