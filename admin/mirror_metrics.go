@@ -33,13 +33,16 @@ var (
 		"Partitions that have not caught up with the source yet.")
 	descMirrorSkipped = mirrorDesc("incomplete_partitions",
 		"Partitions in which the source deleted records or tombstones before they were copied.")
-	descMirrorStray = mirrorDesc("stray_partitions", "Promoted partitions for which the source has uncopied records.")
+	descMirrorStray   = mirrorDesc("stray_partitions", "Promoted partitions for which the source has uncopied records.")
+	descMirrorLeftOut = mirrorDesc("left_out",
+		"Topics, groups and other things that are not copied, by severity (missing, blocking, note, accepted).", "severity")
+	descMirrorKnown = mirrorDesc("left_out_known", "1 if it is known what the mirror does not copy.")
 )
 
 func (mirrorCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		descMirrorAge, descMirrorLag, descMirrorFailing, descMirrorPaused, descMirrorPartitions, descMirrorFirstCopy,
-		descMirrorSkipped, descMirrorStray,
+		descMirrorSkipped, descMirrorStray, descMirrorLeftOut, descMirrorKnown,
 	} {
 		ch <- d
 	}
@@ -61,6 +64,14 @@ func (c mirrorCollector) Collect(ch chan<- prometheus.Metric) {
 		gauge(descMirrorFirstCopy, int64(m.FirstCopy))
 		gauge(descMirrorSkipped, int64(incompletePartitions(&m)))
 		gauge(descMirrorStray, int64(m.Stray))
+		gauge(descMirrorKnown, int64(boolToInt(m.LeftOutKnown)))
+		counts := map[string]int64{}
+		for _, n := range m.LeftOut {
+			counts[n.Severity]++
+		}
+		for _, s := range []string{api.SeverityMissing, api.SeverityBlocking, api.SeverityNote, api.SeverityAccepted} {
+			gauge(descMirrorLeftOut, counts[s], s)
+		}
 	}
 }
 

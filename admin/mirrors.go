@@ -58,6 +58,7 @@ func (s *Server) createMirror(r *http.Request, m Mirrors) (any, error) {
 	if err := readMirrorRequest(r, maxMirrorRequest, &req, true); err != nil {
 		return nil, err
 	}
+	req.At, _ = strconv.ParseInt(r.URL.Query().Get("at"), 10, 64) // without it, a repeated request is a conflict
 	created, err := m.Create(r.Context(), req)
 	if err == nil {
 		s.audit(r, fmt.Sprintf("created mirror %s of cluster %s at %s",

@@ -1,9 +1,11 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"net/url"
+	"strconv"
 	"time"
 )
 
@@ -30,7 +32,8 @@ func (c Client) Mirror(ctx context.Context, name string, partitions bool) (*Mirr
 
 // CreateMirror connects to the source and creates a mirror. The topics appear with the first round.
 func (c Client) CreateMirror(ctx context.Context, m NewMirror) (*Mirror, error) {
-	return exchange[Mirror](ctx, c, http.MethodPost, "/v1/mirrors", MirrorHeader, m)
+	path := "/v1/mirrors?at=" + strconv.FormatInt(cmp.Or(m.At, time.Now().UnixMilli()), 10)
+	return exchange[Mirror](ctx, c, http.MethodPost, path, MirrorHeader, m)
 }
 
 // ChangeMirror applies an action to a mirror.
@@ -45,6 +48,9 @@ func (c Client) ChangeMirror(
 type NewMirror struct {
 	Name     string            `json:"name"`
 	Settings map[string]string `json:"settings"`
+	// At is the time of the first attempt in Unix milliseconds, by which a broker recognizes a repeated request. It is
+	// sent in the query, because older brokers reject unknown fields.
+	At int64 `json:"-"`
 }
 
 // MirrorAction is an operation on an existing mirror.

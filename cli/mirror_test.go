@@ -109,7 +109,31 @@ func TestMirrorWaitFailsIfATopicIsLeftOut(t *testing.T) {
 	if code != base.ExitUnhealthy || !strings.Contains(said, "without the topic orders: this cluster already has") {
 		t.Errorf("exit code %d: %s", code, said)
 	}
-	c.must("mirror alter old --exclude-topics orders")
+	c.awaits("cluster status", "Mirror old does not copy topic orders")
+	for _, line := range []string{"mirror verify old", "mirror status old --check"} {
+		if code, out, _ := c.run(line); code != base.ExitUnhealthy || !strings.Contains(out, "topic orders") {
+			t.Errorf("balsa %s: exit code %d: %s", line, code, out)
+		}
+	}
+	c.must("mirror failover old --dry-run", "Not copied: topic orders")
+	c.must("mirror alter old --accept topic:orders")
+	c.must("mirror status old --wait --check", "topic orders accepted")
+	c.must("mirror promote old --dry-run", "Not copied: topic orders")
+
+	source.produce("payments", 0, 2)
+	source.must("config set --group workers share.auto.offset.reset=earliest")
+	source.must("consume payments --share-group workers --count 1")
+	source.must("user create shop --generate")
+	source.must("user secret shop --generate")
+	source.must("quota set --user shop producer_byte_rate=1000")
+	check := "mirror check old --accept topic:orders --from " + source.addr
+	c.must(check, "share-group workers", "secret shop")
+	c.must(check+" -c mirror.definitions.enable=false", "Client quotas are not copied")
+	c.awaits("mirror status old", "share-group workers blocking")
+	c.awaits("mirror status old", "secret shop note")
+	c.fails("mirror promote old", base.ExitFailed, "share-group workers")
+
+	c.must("mirror alter old --exclude-topics orders --unset mirror.accepted")
 	c.must("mirror status old --wait", "payments copying")
 }
 
@@ -159,6 +183,12 @@ func TestMirrorPromotionWaitsForOpenTransaction(t *testing.T) {
 	c.must("mirror promote old --wait", "promoted 1 topic (orders)")
 	c.produce("orders", 0, 1)
 	c.must("consume orders --format %o=%v,", "0=t,2=v0,")
+
+	for _, offset := range []string{"1", "2"} { // A group can still move.
+		source.must("group reset-offsets late --topic orders --execute --to-offset " + offset)
+		c.must("mirror status old --wait --group late")
+		c.must("group export-offsets late", "orders,0,"+offset)
+	}
 }
 
 func TestMirrorCheckNamesWhatWouldFail(t *testing.T) {

@@ -151,7 +151,17 @@ func mirrorActions() []*action {
 
 func describePromotion(name string, r *api.MirrorResult) string {
 	return fmt.Sprintf("Promote %s of the mirror %s. Stop the producers at the source first. The topics become "+
-		"writable when everything has been copied.", pluralText(len(r.Topics), "topic"), name)
+		"writable when everything has been copied.", pluralText(len(r.Topics), "topic"), name) + describeGaps(r)
+}
+
+// describeGaps returns the first sentences about what a mirror lacks, each after a space.
+func describeGaps(r *api.MirrorResult) string {
+	const most = 5
+	gaps := operations.MirrorGaps(r)
+	if more := len(gaps) - most; more > 0 {
+		gaps = append(gaps[:most], fmt.Sprintf("The mirror's page lists %d more.", more))
+	}
+	return strings.TrimRight(" "+strings.Join(gaps, " "), " ")
 }
 
 func describeFailover(name string, r *api.MirrorResult) string {
@@ -163,7 +173,7 @@ func describeFailover(name string, r *api.MirrorResult) string {
 	if n := len(r.Aborted); n > 0 {
 		says += " This aborts " + pluralText(n, "open transaction") + "."
 	}
-	return says
+	return says + describeGaps(r)
 }
 
 // changeMirror returns the function that prepares an action on a mirror. The broker's dry run provides the preview.

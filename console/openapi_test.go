@@ -122,7 +122,7 @@ func mirrorOperations() []operation {
 		},
 		{
 			pattern: "POST /v1/mirrors", about: "Create a mirror.", answers: answer[api.Mirror](),
-			consent: api.MirrorHeader, request: reflect.TypeFor[api.NewMirror](),
+			consent: api.MirrorHeader, request: reflect.TypeFor[api.NewMirror](), query: query("at"),
 		},
 	}
 	about := map[api.MirrorAction]string{

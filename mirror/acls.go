@@ -74,6 +74,10 @@ var errNoACLs = errors.New("the source's ACLs cannot be read")
 // acls returns the ACLs that the mirror selects, and notices for those that Balsa cannot enforce. The list is nil if
 // the source has no authorizer.
 func (s *source) acls(ctx context.Context, m *config.Mirror) (acls []meta.ACL, leftOut []api.MirrorNotice, err error) {
+	if !s.listsACLs {
+		return nil, nil, fmt.Errorf("%w, because it does not support DescribeAcls. Create the ACLs in this cluster, and "+
+			"set %s to an empty value", errNoACLs, config.MirrorACLInclude)
+	}
 	req := kmsg.NewPtrDescribeACLsRequest()
 	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
 	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny

@@ -16,18 +16,20 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// The operations of the API. Any broker accepts them, and the controller's leader runs them.
+// The operations of the API. Any broker accepts them, and the controller's leader runs them. Only older
+// brokers call methodCreate.
 var (
 	methodCreate = method[api.NewMirror, *api.Mirror]("create")
 	methodChange = method[changeRequest, *api.MirrorResult]("change")
 )
 
-// Create checks that the source can be reached, and creates a mirror.
+// Create checks that the source can be reached, and creates a mirror. It runs on this broker, which repeats the
+// command if the controller fails.
 func (s *Service) Create(ctx context.Context, m api.NewMirror) (*api.Mirror, error) {
 	if err := s.node.Image().NeedsMirrorLevel(); err != nil {
 		return nil, err
 	}
-	return methodCreate.CallController(ctx, peers{s.node}, electionWait, m, nil)
+	return s.create(ctx, m)
 }
 
 // Change applies an action to a mirror.
@@ -46,11 +48,14 @@ func (s *Service) create(ctx context.Context, m api.NewMirror) (*api.Mirror, err
 	if err != nil {
 		return nil, err
 	}
-	status, err := s.status(ctx, statusRequest{Name: m.Name})
-	if err == nil {
-		status.Source = strings.Join(addresses, ",")
+	img := s.node.Image()
+	created, err := img.FindMirror(m.Name)
+	if err != nil {
+		return nil, err
 	}
-	return status, err
+	status := new(view).describe(img, created, false)
+	status.Source = strings.Join(addresses, ",")
+	return status, nil
 }
 
 // createMirror returns the bootstrap addresses of the new mirror. If clusterID is empty, any source is accepted.
@@ -59,6 +64,15 @@ func (s *Service) createMirror(ctx context.Context, m api.NewMirror, clusterID s
 		Name: m.Name, SourceClusterID: "unknown", Settings: m.Settings, At: time.Now().UnixMilli(),
 		// A cluster has allocated far fewer producer IDs than this, unless it has skipped a random number too (rule M11).
 		SkipProducerBlocks: 1<<30 + rand.Int64N(1<<33),
+	}
+	switch old := s.node.Image().Mirror(m.Name); {
+	case old == nil && time.Since(time.UnixMilli(m.At)).Abs() < time.Minute: // unless the client's clock is wrong
+		c.At = m.At
+	case old != nil && old.CreatedAt == m.At && maps.Equal(old.Settings, m.Settings): // the response was lost
+		c.At, c.SourceClusterID = m.At, old.SourceClusterID
+	}
+	if err := checkAcceptedLevel(s.node.Image(), m.Settings); err != nil {
+		return nil, err
 	}
 	if _, err := meta.NewDraft(s.node.Image()).Apply(c); err != nil {
 		return nil, err
@@ -175,8 +189,11 @@ func (s *Service) change(ctx context.Context, req changeRequest) (*api.MirrorRes
 
 // alter changes settings. It tries the connection only if that has changed, so it also works while the source is down.
 func (s *Service) alter(ctx context.Context, a *action) error {
-	return s.apply(ctx, a, func(_ *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) error {
+	return s.apply(ctx, a, func(img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) error {
 		c.State.Settings = meta.Altered(m.Settings, a.Settings, false)
+		if err := checkAcceptedLevel(img, c.State.Settings); err != nil {
+			return err
+		}
 		if maps.Equal(connectionSettings(m.Settings), connectionSettings(c.State.Settings)) {
 			return config.ValidateMirror(c.State.Settings)
 		}

@@ -26,6 +26,7 @@ func (s *Service) serveCalls() {
 	calls.Serve(s.node,
 		methodProgress.Handler(s.localProgress),
 		methodCommit.Handler(s.commitLocal),
+		methodCopied.Handler(s.localCopied),
 		methodFile.Handler(s.checkLocalFile),
 		methodList.Handler(s.list),
 		methodStatus.Handler(s.status),

@@ -28,6 +28,8 @@ type checker struct {
 	name    string
 	source  *source
 	topics  []*sourceTopic // the selected topics, by name
+	all     map[string]*sourceTopic
+	queues  []string // the selected topics that are queues, sorted
 	report  api.MirrorCheck
 }
 
@@ -109,6 +111,7 @@ func (c *checker) selectTopics(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	c.all = all
 	for _, name := range sortedKeys(all) {
 		if t := all[name]; !t.internal && c.config.CopiesTopic(name) {
 			c.topics = append(c.topics, t)
@@ -194,7 +197,8 @@ func (c *checker) checkSettings(ctx context.Context) error {
 		return err
 	}
 	if unknown := sortedKeys(refused); len(unknown) > 0 {
-		c.problem("", "The settings of %s cannot be read: %v.", firstNames(unknown), refused[unknown[0]])
+		c.lacks(api.NoticeTopic, unknown, "", "The settings of %s cannot be read: %v.",
+			firstNames(unknown), refused[unknown[0]])
 	}
 	var oldFormat, tiered, queues []string
 	leftOut := map[string][]string{} // topics, by setting and reason
@@ -228,6 +232,7 @@ func (c *checker) checkSettings(ctx context.Context) error {
 		c.warn("Make sure that this cluster has room for their whole retention.",
 			"The sizes leave out the records in tiered storage, which are copied too: %s.", firstNames(tiered))
 	}
+	c.queues = queues
 	if len(queues) > 0 {
 		c.warn("", "These queues would be declared, but their messages are not copied: %s.", firstNames(queues))
 	}
@@ -243,33 +248,31 @@ func (c *checker) checkGroups(ctx context.Context) error {
 	if !c.config.CopiesGroups() {
 		return nil
 	}
-	groups, err := c.source.groups(ctx, c.config.CopiesGroup)
+	r := newRound(c.config, nil)
+	r.source = c.all
+	groups, err := r.surveyGroups(ctx, c.source)
 	if err != nil {
-		return err
+		c.problem("", "Some group offsets cannot be copied now: %v.", c.source.explain(err))
 	}
-	var unreadable []string
-	for _, name := range sortedKeys(groups) {
-		g := groups[name]
-		switch {
-		case g.err != nil && !kerr.IsRetriable(g.err):
-			unreadable = append(unreadable, name)
-		case slices.ContainsFunc(g.offsets, func(o sourceOffset) bool { return c.config.CopiesTopic(o.topic) }):
+	for _, g := range groups {
+		if g.err == nil && !g.share && slices.ContainsFunc(g.topics, c.config.CopiesTopic) {
 			c.report.Groups++
 		}
 	}
-	if len(unreadable) > 0 {
-		c.problem("Allow the source's user DESCRIBE on these groups, or leave them out with --exclude-groups.",
-			"The offsets of %s cannot be read: %v.", firstNames(unreadable), groups[unreadable[0]].err)
-	}
-	return nil
+	c.reportGaps(r.leftOut)
+	return ctx.Err()
 }
 
 // checkAccess counts the ACLs, and finds the users that must be created.
 func (c *checker) checkAccess(ctx context.Context) error {
 	acls, leftOut, err := c.source.acls(ctx, c.config)
 	switch {
+	case !c.source.listsACLs:
+		if c.config.CopiesACLs() {
+			c.lacks(api.NoticeACL, []string{api.NoticeAll}, "", "%s", sentence(err))
+		}
 	case errors.Is(err, errNoACLs) && (c.config.CopiesACLs() || c.config.CopiesGroups()):
-		c.problem("Allow it DESCRIBE on the cluster.",
+		c.lacks(api.NoticeACL, []string{api.NoticeAll}, "Allow it DESCRIBE on the cluster.",
 			"The source's user may not describe the cluster, so it sees no ACLs, and may not see all groups.")
 	case err != nil && !errors.Is(err, errNoACLs):
 		return err
@@ -283,13 +286,15 @@ func (c *checker) checkAccess(ctx context.Context) error {
 		c.warn("Set authorizer.class.name before clients move.", "This cluster does not enforce ACLs.")
 	}
 	if c.source.balsa && c.config.Definitions {
-		_, err := c.source.api().MirrorDefinitions(ctx, 0)
+		definitions, err := c.source.api().MirrorDefinitions(ctx, 0)
 		if err == nil {
+			c.reportGaps(secretGaps(c.img, definitions))
 			return nil // The mirror copies the users with their credentials.
 		}
 		c.warn("Allow the source's user ALTER on the cluster, or set mirror.definitions.enable=false.",
 			"Users, quotas and exchanges would not be copied: %v.", err)
 	}
+	c.checkQuotas(ctx)
 	return c.findUsers(ctx, acls)
 }
 
@@ -327,12 +332,13 @@ func (c *checker) checkNames() {
 	var taken []string
 	for _, t := range c.topics {
 		local := c.img.Topic(t.name)
-		if local != nil && !local.HasLedger() && (local.Mirror == nil || local.Mirror.Name != c.name) {
+		_, isQueue := slices.BinarySearch(c.queues, t.name)
+		if local != nil && !(isQueue && local.HasLedger()) && (local.Mirror == nil || local.Mirror.Name != c.name) {
 			taken = append(taken, t.name)
 		}
 	}
 	if len(taken) > 0 {
-		c.problem("Delete them in this cluster, or leave them out with --exclude-topics.",
+		c.lacks(api.NoticeTopic, taken, "Delete them in this cluster, or leave them out with --exclude-topics.",
 			"These topics exist in this cluster, so they would not be copied: %s.", firstNames(taken))
 	}
 }

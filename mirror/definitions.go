@@ -154,6 +154,7 @@ func (s *Service) Definitions(since uint64) *api.MirrorDefinitions {
 	if img.Version <= since {
 		return out
 	}
+	out.SigningUsers = signingUsers(img)
 	all := definitionsOf(img)
 	for _, key := range sortedKeys(all) {
 		out.Definitions = append(out.Definitions,
@@ -194,7 +195,7 @@ func (w *worker) copyDefinitions(ctx context.Context, r *round) error {
 		}
 		state.applied = img.Version
 	}
-	r.leftOut = append(r.leftOut, state.leftOut...)
+	r.leftOut = slices.Concat(r.leftOut, state.leftOut, secretGaps(w.node.Image(), &state.source))
 	return nil
 }
 

@@ -28,27 +28,29 @@ type groupOutcome struct {
 	offsets []sourceOffset // those that the round had read
 	Moved   bool           `json:"moved,omitempty"`   // the coordinator refused them (rule M9)
 	Problem string         `json:"problem,omitempty"` // why some offsets were not committed
+	Local   []int64        `json:"local,omitempty"`   // for a moved group: its own offset for each one of the commit
+
+	refused bool // the coordinator has reported the problem, so waiting does not help
+	behind  bool // it has moved, but the source has a higher offset
+	resumed bool // it has moved, but has committed other offsets in the source since
 }
 
 // readGroups reads the groups' offsets for the topics that the mirror copies.
 func (w *worker) readGroups(ctx context.Context, r *round) (err error) {
 	if !r.config.CopiesGroups() {
+		r.comparedGroups = true
 		return nil
 	}
-	groups, err := w.source.groups(ctx, r.config.CopiesGroup)
+	groups, err := r.surveyGroups(ctx, w.source)
+	if err == nil && !r.lacksGroups {
+		w.findDeletedGroups(ctx, r, groups)
+	}
 	img, previous := w.node.Image(), w.snapshot().latest
 	m := w.mirror(img)
 	r.groups = map[string]*sourceGroup{}
 	for _, name := range sortedKeys(groups) {
 		g := groups[name]
-		switch {
-		case errors.Is(g.err, kerr.GroupAuthorizationFailed):
-			r.leaveOut("group", name, "the source's user needs DESCRIBE on the group")
-			continue
-		case errors.Is(g.err, kerr.GroupIDNotFound):
-			continue
-		case g.err != nil:
-			err = cmp.Or(err, fmt.Errorf("reading the offsets of group %.100q: %w", name, g.err))
+		if g.err != nil {
 			continue
 		}
 		g.offsets = slices.DeleteFunc(g.offsets, func(o sourceOffset) bool {
@@ -138,10 +140,13 @@ func (w *worker) commitGroups(
 	if err != nil {
 		return nil, fmt.Errorf("committing group offsets: %w", err)
 	}
+	before := w.snapshot().groups
 	for i, node := range nodes {
 		for k, commit := range byCoordinator[node] {
 			outcome, result := outcomes[string(commit.Group)], results[i][k]
 			outcome.Moved, outcome.Problem = result.Moved, cmp.Or(result.Problem, outcome.Problem)
+			outcome.refused = result.Problem != ""
+			outcome.compareMoved(img, commit.Offsets, result.Local, before[string(commit.Group)])
 			outcomes[string(commit.Group)] = outcome
 		}
 	}
@@ -228,6 +233,8 @@ func (s *Service) commitLocal(ctx context.Context, req commitRequest) ([]groupOu
 			switch err := s.o.Groups.CommitMirrored(ctx, string(g.Group), offsets, req.ReadAt); {
 			case errors.Is(err, group.ErrMoved):
 				outcomes[i].Moved = true
+				outcomes[i].Local, err = s.o.Groups.LocalOffsets(string(g.Group), offsets)
+				return err
 			case errors.Is(err, kerr.OffsetMetadataTooLarge):
 				outcomes[i].Problem = "the metadata of an offset is longer than offset.metadata.max.bytes in this cluster"
 			case errors.Is(err, kerr.InvalidGroupID), errors.Is(err, kerr.PolicyViolation):
@@ -259,6 +266,10 @@ func (v *view) groupStatus(m *meta.Mirror) []api.MirrorGroup {
 		g, outcome := v.latest.groups[name], v.groups[name]
 		status := api.MirrorGroup{Name: name, ActiveAtSource: g.active || g.committing, Offsets: len(g.offsets)}
 		switch {
+		case outcome.conflicts() && !v.latest.config.Accepts(api.NoticeMovedGroup+":"+name):
+			status.State, status.Reason = api.GroupMoved, movedConflict
+		case outcome.Moved && !g.active && !slices.Equal(outcome.offsets, g.offsets):
+			status.State, status.Reason = api.GroupMoved, "its offsets in the source have just changed"
 		case outcome.Moved:
 			status.State = api.GroupMoved
 		case status.ActiveAtSource:
@@ -266,7 +277,7 @@ func (v *view) groupStatus(m *meta.Mirror) []api.MirrorGroup {
 		case outcome.Problem != "" || !slices.Equal(outcome.offsets, g.offsets):
 			status.State = api.GroupWaiting
 			status.Reason = cmp.Or(outcome.Problem, "its last offsets wait for the records before them")
-		case m.Paused || v.err != nil:
+		case m.Paused || v.err != nil || !v.latest.whole:
 			status.State, status.Reason = api.GroupWaiting, "the mirror is paused or failing, so it may have newer offsets"
 		default:
 			status.State = api.GroupReady

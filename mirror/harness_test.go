@@ -168,6 +168,7 @@ type broker struct {
 	api      api.Client
 	settings map[string]string
 	stop     func()
+	rocketMQ string // the address of its name server, if it has one
 }
 
 func startBroker(t *testing.T, set ...string) *broker {
@@ -191,7 +192,7 @@ func (b *broker) start() {
 	t.Helper()
 	s := servertest.Start(t, b.settings)
 	b.stop, b.api = s.Stop, api.Client{Root: "http://" + s.HTTPAddress()}
-	b.side = newSide(t, s.KafkaAddress())
+	b.side, b.rocketMQ = newSide(t, s.KafkaAddress()), s.RocketMQAddress()
 }
 
 func (b *broker) writeFile(name, content string) {

@@ -15,6 +15,7 @@ func TestMethodsKeepTheirRoutes(t *testing.T) {
 		{calls.Route(methodCommit), {Kind: 110, Name: "commit", Envelope: calls.Standard}},
 		{calls.Route(methodProgress), {Kind: 110, Name: "progress", Envelope: calls.Standard}},
 		{calls.Route(methodReverse), {Kind: 110, Name: "reverse", Envelope: calls.Standard}},
+		{calls.Route(methodCopied), {Kind: 110, Name: "copied", Envelope: calls.Standard}},
 		{calls.Route(methodList), {Kind: 110, Name: "list", Envelope: calls.Standard}},
 		{calls.Route(methodStatus), {Kind: 110, Name: "status", Envelope: calls.Standard}},
 	} {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -49,7 +50,11 @@ func (w *worker) decidePromotion(ctx context.Context, r *round, progress progres
 	if m == nil || m.Paused || (len(topics) == 0 && m.Phase != meta.MirrorPromoting) {
 		return r.closing, nil
 	}
-	if obstacles := r.obstacles(m, topics, progress, w.s.o.Quiet); len(obstacles) > 0 {
+	obstacles := r.obstacles(m, topics, progress, w.s.o.Quiet)
+	if err := w.checkGaps(m, topics); err != nil {
+		obstacles = append(obstacles, sentence(err))
+	}
+	if len(obstacles) > 0 {
 		return obstacles, nil
 	}
 	lastRound := []string{"The last round has not finished."}
@@ -97,10 +102,6 @@ func (r *round) obstacles(m *meta.Mirror, topics []*meta.Topic, progress progres
 		obstacles = append(obstacles, "The source has not confirmed that its topics are closed.")
 	}
 	if err := unpromotable(m.Name, topics, progress, false); err != nil {
-		obstacles = append(obstacles, sentence(err))
-	}
-	forced := slices.ContainsFunc(topics, func(t *meta.Topic) bool { return t.Mirror.Forced })
-	if err := r.checkNoneLeftOut(m.Name); err != nil && m.Phase == meta.MirrorPromoting && !forced {
 		obstacles = append(obstacles, sentence(err))
 	}
 	var unread, written, behind, open []string
@@ -158,22 +159,38 @@ func unpromotable(mirror string, topics []*meta.Topic, progress progressMap, for
 	return nil
 }
 
-// checkNoneLeftOut returns an error if the mirror selects topics that it cannot copy. The round may be nil.
-func (r *round) checkNoneLeftOut(mirror string) error {
-	if r == nil {
-		return nil
-	}
-	var names []string
-	for _, notice := range r.leftOut {
-		if notice.IsTopic() {
-			names = append(names, notice.Name)
+// checkGaps returns an error if the mirror lacks something that a waiting promotion needs.
+func (w *worker) checkGaps(m *meta.Mirror, topics []*meta.Topic) error {
+	v, unforced := w.snapshot(), map[string]bool{}
+	for _, t := range topics {
+		if !t.Mirror.Forced {
+			unforced[t.Name] = true
 		}
 	}
-	if len(names) == 0 {
-		return nil
+	switch whole := m.Phase == meta.MirrorPromoting; {
+	case whole && len(unforced) == len(topics) && !v.forced:
+		return v.checkNothingLacks(m, nil)
+	case !whole && len(unforced) > 0:
+		return v.checkNothingLacks(m, func(topic string) bool { return unforced[topic] })
 	}
-	return fmt.Errorf("the mirror does not copy %s, and `balsa mirror status %s` says why. To promote the other "+
-		"topics, add --force", someNames("topic", names), mirror)
+	return nil
+}
+
+// checkGaps returns an error if the mirror lacks something that a requested promotion needs.
+func (s *Service) checkGaps(a *action, m *meta.Mirror) error {
+	w := s.worker(m.Name)
+	if w != nil && !a.DryRun && a.whole() {
+		w.publish(func(v *view) { v.forced = a.Force })
+	}
+	v := w.snapshot()
+	switch {
+	case a.Force, !m.Phase.Copies():
+		return nil
+	case a.whole():
+		return v.checkNothingLacks(m, nil)
+	}
+	patterns, _ := config.CompilePatterns(a.Topics) // selectTopics has checked them
+	return v.checkNothingLacks(m, patterns.Match)
 }
 
 // recordPromotions completes the promotions that the metadata has decided. It does not need the source.
@@ -243,6 +260,7 @@ func (m progressMap) promotedEnds(t *meta.Topic) []int64 {
 
 // promote starts a promotion. The worker completes it.
 func (s *Service) promote(ctx context.Context, a *action) error {
+	s.refresh(ctx, a.Name)
 	progress := s.gather(ctx, a.Name)
 	return s.apply(ctx, a, func(img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) error {
 		return s.beginPromotion(a, img, m, c, progress)
@@ -266,10 +284,10 @@ func (s *Service) beginPromotion(
 	if err := unpromotable(m.Name, topics, progress, a.Force); err != nil {
 		return err
 	}
+	if err := s.checkGaps(a, m); err != nil {
+		return err
+	}
 	if a.whole() && m.Phase.Copies() {
-		if err := s.worker(m.Name).snapshot().latest.checkNoneLeftOut(m.Name); err != nil && !a.Force {
-			return err
-		}
 		c.State.Phase = meta.MirrorPromoting
 	}
 	for _, t := range topics {
@@ -297,6 +315,7 @@ func (s *Service) failover(ctx context.Context, a *action) error {
 				}
 			})
 		}
+		a.result.LeftOut = last.gaps(m)
 		if a.whole() {
 			c.State.Phase = meta.MirrorPromoted
 		}

@@ -51,6 +51,7 @@ func reversalOf(img *meta.Image, m *meta.Mirror) api.MirrorReversal {
 
 // reverse does the first step of a reversal, and starts the second. The worker does the rest.
 func (s *Service) reverse(ctx context.Context, a *action) error {
+	s.refresh(ctx, a.Name)
 	img, progress := s.node.Image(), s.gather(ctx, a.Name)
 	m, err := img.FindMirror(a.Name)
 	if err != nil {

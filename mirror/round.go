@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -32,7 +33,28 @@ type round struct {
 	groups      map[string]*sourceGroup
 	closing     []string // for a reversal: why the source's partitions are not closed yet
 	closed      bool     // for a reversal: the source has confirmed that they are closed
-	leftOut     []api.MirrorNotice
+	watches     bool     // the mirror was promoted when the round began
+
+	leftOut        []api.MirrorNotice
+	groupTopics    map[string][]string // the sorted topics of each group, as far as they are known
+	lacksGroups    bool                // the source has not listed all groups
+	comparedGroups bool                // all local groups were compared with the source's
+	postponed      map[string]bool     // the topics in their first copy that cannot be read at the moment
+	// outages says since when the source cannot serve something, by api.MirrorNotice.ID. earlierOutages is that map of
+	// the previous round.
+	outages, earlierOutages map[string]time.Time
+}
+
+// newRound begins a round. The argument previous may be nil.
+func newRound(settings *config.Mirror, previous *round) *round {
+	r := &round{
+		began: time.Now(), config: settings, copies: map[meta.TopicID]*copyRead{}, groupTopics: map[string][]string{},
+		postponed: map[string]bool{}, outages: map[string]time.Time{},
+	}
+	if previous != nil {
+		r.earlierOutages = previous.outages
+	}
+	return r
 }
 
 // copyRead is what a round has read about the source of one linked topic.
@@ -43,6 +65,8 @@ type copyRead struct {
 	still        time.Time // since when the ends have not changed
 }
 
+// leaveOut adds an entry to the list of what the mirror lacks; severityOf says what follows from it. The list is stored
+// whenever it changes, so the reason should be the same in every round.
 func (r *round) leaveOut(kind, name, reason string) {
 	r.leftOut = append(r.leftOut, api.MirrorNotice{Kind: kind, Name: name, Reason: reason})
 }
@@ -50,10 +74,8 @@ func (r *round) leaveOut(kind, name, reason string) {
 // read does the part of a round that needs the source. It returns nil if the source cannot be reached. If only a part
 // fails, it returns both the round, which serves the status, and an error.
 func (w *worker) read(ctx context.Context, m *meta.Mirror, settings *config.Mirror) (*round, error) {
-	r := &round{
-		began: time.Now(), config: settings, promotesAll: m.Phase == meta.MirrorPromoting,
-		copies: map[meta.TopicID]*copyRead{},
-	}
+	r := newRound(settings, w.snapshot().latest)
+	r.promotesAll, r.watches = m.Phase == meta.MirrorPromoting, !m.Phase.Copies()
 	err := w.connect(ctx, m)
 	if err != nil {
 		return nil, err
@@ -73,12 +95,19 @@ func (w *worker) read(ctx context.Context, m *meta.Mirror, settings *config.Mirr
 	}
 	// The order is rule M7: whatever a group had consumed or produced when it committed lies below the ends.
 	errs = append(errs, w.readGroups(ctx, r))
-	errs = append(errs, w.readEnds(ctx, r))
+	errs = append(errs, w.readEnds(ctx, r), w.findMessages(ctx, r))
+	if r.watches && m.Reverse == "" {
+		errs = append(errs, w.findNewTopics(ctx, r, m))
+	}
 	err = cmp.Or(errs...)
 	r.whole = err == nil
 	w.publish(func(v *view) { v.latest = r })
+	unrecorded := w.recordGaps(ctx, nil)
 	if err != nil {
 		return r, w.source.explain(err)
+	}
+	if unrecorded != nil { // nothing may be decided on an outdated list
+		return nil, unrecorded
 	}
 	return r, nil
 }
@@ -104,8 +133,12 @@ func (w *worker) readEnds(ctx context.Context, r *round) error {
 	for id, c := range r.copies {
 		t, memory := img.TopicByID(id), w.topics[id]
 		c.starts, c.ends, c.before = starts[t.Name], ends[t.Name], memory.ends
-		if slices.Contains(c.ends, -1) {
-			c.still, needed = now, needed || t.Mirrored()
+		if p := slices.Index(c.ends, -1); p >= 0 {
+			c.still = now
+			cause := fmt.Errorf("the source does not report the end of partition %d", p)
+			if t.Mirrored() && (errors.Is(err, errWrongCluster) || r.skipTopic(t, w.name, cause) != nil) {
+				needed = true
+			}
 			continue
 		}
 		if !slices.Equal(c.ends, memory.ends) {
@@ -155,6 +188,16 @@ func (r *round) isAhead(later *round) bool {
 			if now.ends[p] >= 0 && now.ends[p] < c.ends[p] {
 				return true
 			}
+		}
+	}
+	return false
+}
+
+// awaitsSkipped reports whether r has a topic that a later round has left out, and whose records may never arrive.
+func (r *round) awaitsSkipped(later *round) bool {
+	for id := range r.copies {
+		if later.copies[id] == nil {
+			return true
 		}
 	}
 	return false
@@ -225,6 +268,10 @@ func (w *worker) finish(ctx context.Context, r *round, included map[meta.TopicID
 	if err != nil {
 		return err
 	}
+	w.publish(func(v *view) { v.groups, v.progress = outcomes, progress })
+	if err := w.recordGaps(ctx, included); err != nil { // before the time of completeness, which the list qualifies
+		return err
+	}
 	// While all topics are in their first copy, nothing is complete. After the promotion, the time no longer advances.
 	complete := false
 	for _, n := range included {
@@ -238,6 +285,7 @@ func (w *worker) finish(ctx context.Context, r *round, included map[meta.TopicID
 	}
 	err = w.update(ctx, func(img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) error {
 		complete = complete || (len(skipped) == 0 && m.Phase.Copies()) // there is nothing to copy
+		complete = complete && (!r.lacksGroups || r.config.Accepts(api.NoticeGroup))
 		for id, n := range included {
 			if t := img.TopicByID(id); t != nil && t.Mirrored() && n > t.Mirror.Synced {
 				relink(c, t, func(link *meta.TopicMirror) { link.Synced = n })
@@ -247,14 +295,16 @@ func (w *worker) finish(ctx context.Context, r *round, included map[meta.TopicID
 		if len(c.Links) == 0 && !due {
 			return errUnchanged
 		}
-		c.State.CompleteAt = r.began.UnixMilli()
+		if complete {
+			c.State.CompleteAt = r.began.UnixMilli()
+		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
 	w.publish(func(v *view) {
-		v.groups, v.skipped = outcomes, skipped
+		v.skipped = skipped
 		if complete {
 			v.completeAt = r.began
 		}

@@ -39,6 +39,9 @@ type source struct {
 	batches bool   // one OffsetFetch request can name several groups
 	fileTip string // where the file of client properties belongs
 
+	listsACLs         bool // it supports DescribeAcls
+	hidesCoordinators bool // its user may not describe __consumer_offsets
+
 	brokers []int32 // from the last metadata
 	any     int32   // the broker that answers requests for which any broker will do
 
@@ -128,6 +131,7 @@ func (s *source) learnVersions(resp *kmsg.ApiVersionsResponse) error {
 	if newest[kmsg.Fetch] < 9 || newest[kmsg.OffsetForLeaderEpoch] < 2 {
 		return errors.New("the source is older than Kafka 2.1, so a truncation of its logs could not be detected")
 	}
+	_, s.listsACLs = newest[kmsg.DescribeACLs]
 	s.batches = newest[kmsg.OffsetFetch] >= 8
 	for _, f := range resp.SupportedFeatures {
 		s.balsa = s.balsa || f.Name == meta.FeatureBalsa

@@ -21,6 +21,8 @@ type sourceGroup struct {
 	active     bool           // it has members, or a transaction is about to commit offsets
 	committing bool           // its offsets changed while it had no members
 	offsets    []sourceOffset // sorted by topic and partition
+	topics     []string       // those for which it has offsets, sorted
+	share      bool           // it is a share group, so its offsets are not read
 	err        error          // why its offsets cannot be read
 }
 
@@ -35,25 +37,32 @@ type sourceOffset struct {
 // groups returns the selected groups. It reads whether a group has members before it reads the offsets, so the offsets
 // of a group that is not active are its last ones.
 func (s *source) groups(ctx context.Context, selected func(string) bool) (map[string]*sourceGroup, error) {
+	rocketMQ, err := s.rocketMQMembers(ctx)
+	if err != nil {
+		return nil, err
+	}
 	var mu sync.Mutex
 	all := map[string]*sourceGroup{}
-	err := eachBroker(s.brokers, func(broker int32) error {
+	err = eachBroker(s.brokers, func(broker int32) error {
 		groups, err := s.listGroups(ctx, broker, selected)
 		if err != nil {
 			return err
 		}
+		shared := slices.DeleteFunc(slices.Clone(groups), func(g *sourceGroup) bool { return !g.share })
+		s.findShareTopics(ctx, broker, shared)
 		// Offsets that a transaction has not committed yet matter only in a group that seems to have stopped.
-		idle := slices.DeleteFunc(slices.Clone(groups), func(g *sourceGroup) bool { return g.active })
+		idle := slices.DeleteFunc(slices.Clone(groups), func(g *sourceGroup) bool { return g.share || g.active })
 		if err := s.fetchOffsets(ctx, broker, idle, true); err != nil {
 			return err
 		}
-		active := slices.DeleteFunc(slices.Clone(groups), func(g *sourceGroup) bool { return !g.active })
+		active := slices.DeleteFunc(slices.Clone(groups), func(g *sourceGroup) bool { return g.share || !g.active })
 		if err := s.fetchOffsets(ctx, broker, active, false); err != nil {
 			return err
 		}
 		mu.Lock()
 		defer mu.Unlock()
 		for _, g := range groups {
+			g.active = g.active || rocketMQ[g.name]
 			if all[g.name] == nil || g.err == nil { // two brokers list a group whose coordinator is moving
 				all[g.name] = g
 			}
@@ -75,8 +84,9 @@ func (s *source) listGroups(ctx context.Context, broker int32, selected func(str
 	}
 	var groups []*sourceGroup
 	for _, g := range resp.Groups {
-		if selected(g.Group) && !strings.EqualFold(g.GroupType, "share") && g.ProtocolType != "share" {
-			groups = append(groups, &sourceGroup{name: g.Group, active: hasMembers(g.GroupState)})
+		if selected(g.Group) {
+			share := strings.EqualFold(g.GroupType, "share") || g.ProtocolType == "share"
+			groups = append(groups, &sourceGroup{name: g.Group, active: hasMembers(g.GroupState), share: share})
 		}
 	}
 	if resp.Version >= 4 {
@@ -172,4 +182,10 @@ func (g *sourceGroup) read(resp *kmsg.OffsetFetchResponseGroup) {
 	slices.SortFunc(g.offsets, func(a, b sourceOffset) int {
 		return cmp.Or(strings.Compare(a.topic, b.topic), cmp.Compare(a.partition, b.partition))
 	})
+	g.topics = nil
+	for i, o := range g.offsets {
+		if i == 0 || o.topic != g.offsets[i-1].topic {
+			g.topics = append(g.topics, o.topic)
+		}
+	}
 }

@@ -15,13 +15,14 @@ import (
 const (
 	// rateWindow is the period over which the rate of a copy is averaged.
 	rateWindow = 30 * time.Second
-	// maxNotices limits the notices in a status.
-	maxNotices = 1000
+	// summaryNotices limits the notices of each mirror in a list.
+	summaryNotices = 5
 )
 
 type statusRequest struct {
 	Name       string `json:"mirror"`
 	Partitions bool   `json:"partitions"`
+	Fresh      bool   `json:"fresh,omitempty"` // wait for a new round
 }
 
 var (
@@ -47,7 +48,8 @@ func (s *Service) Status(ctx context.Context, name string, partitions bool) (*ap
 		_, err := img.FindMirror(name)
 		return nil, err
 	}
-	return methodStatus.CallController(ctx, peers{s.node}, electionWait, statusRequest{name, partitions}, nil)
+	req := statusRequest{Name: name, Partitions: partitions}
+	return methodStatus.CallController(ctx, peers{s.node}, electionWait, req, nil)
 }
 
 // Local returns the mirrors with their topics as of their last rounds, if this broker is the controller's leader.
@@ -68,7 +70,7 @@ func (s *Service) list(context.Context, struct{}) ([]api.Mirror, error) {
 	for _, name := range img.MirrorNames() {
 		v := s.viewOf(img, name)
 		status := v.describe(img, img.Mirror(name), false)
-		status.Topics = nil
+		status.Topics, status.LeftOut = nil, status.LeftOut[:min(len(status.LeftOut), summaryNotices)]
 		list = append(list, *status)
 	}
 	return list, nil
@@ -82,33 +84,34 @@ func (s *Service) viewOf(img *meta.Image, name string) view {
 }
 
 func (s *Service) status(ctx context.Context, req statusRequest) (*api.Mirror, error) {
+	if req.Fresh {
+		s.refresh(ctx, req.Name)
+	}
+	// The view is taken first, so that the stored list is not older than the time of completeness.
+	v := s.viewOf(s.node.Image(), req.Name)
 	img := s.node.Image()
 	m, err := img.FindMirror(req.Name)
 	if err != nil {
 		return nil, err
 	}
-	v := s.viewOf(img, m.Name)
 	v.progress = s.gather(ctx, m.Name)
 	status := v.describe(img, m, req.Partitions)
 	status.Groups = v.groupStatus(m)
-	if v.latest != nil {
-		status.LeftOut = slices.SortedFunc(slices.Values(v.latest.leftOut), func(a, b api.MirrorNotice) int {
-			// Topics come first, because they matter most and the list is cut.
-			return cmp.Or(strings.Compare(b.Kind, a.Kind), strings.Compare(a.Name, b.Name),
-				strings.Compare(a.Reason, b.Reason))
-		})
-		status.LeftOut = status.LeftOut[:min(len(status.LeftOut), maxNotices)]
-	}
 	return status, nil
 }
 
-// describe returns the status of a mirror without its groups and notices.
+// describe returns the status of a mirror without its groups.
 func (v *view) describe(img *meta.Image, m *meta.Mirror, allPartitions bool) *api.Mirror {
 	out := &api.Mirror{
 		Name: m.Name, State: api.MirrorCopying, SourceClusterID: m.SourceClusterID, Settings: m.Settings,
 		Source:  cmp.Or(m.Settings[config.MirrorBootstrap], strings.Join(v.addresses, ",")),
 		Created: timeOf(m.CreatedAt), CompleteUpTo: timeOf(m.CompleteAt), Reversing: m.Reverse != "",
-		Definitions: len(m.Owned), LeftMillis: -1,
+		Definitions: len(m.Owned), LeftMillis: -1, LeftOut: v.gaps(m), LeftOutKnown: v.recorded(m).Known,
+	}
+	for _, n := range out.LeftOut {
+		if n.IsMissing() {
+			out.Missing++
+		}
 	}
 	if v.completeAt.After(out.CompleteUpTo) && m.CompleteAt != 0 && m.Phase.Copies() {
 		out.CompleteUpTo = timeOf(v.completeAt.UnixMilli())

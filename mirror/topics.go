@@ -142,7 +142,7 @@ func (w *worker) followTopics(ctx context.Context, r *round) error {
 		same := from != nil && (link.SourceID == meta.TopicID{} || link.SourceID == from.id)
 		switch {
 		case !t.Mirrored():
-			if same && watched(t) {
+			if same && (watched(t) || !link.FailedOver) { // its groups may move as long as there are rounds
 				r.copies[t.ID] = &copyRead{}
 			}
 		case link.Stopped != "":
@@ -160,13 +160,15 @@ func (w *worker) followTopics(ctx context.Context, r *round) error {
 			copying = append(copying, t)
 		}
 	}
-	absent := w.checkMissing(ctx, missing, stops)
+	absent := w.checkMissing(ctx, r, missing, stops)
 	return cmp.Or(w.setStops(ctx, stops), w.growTopics(ctx, r, copying), w.followSettings(ctx, r, copying), absent)
 }
 
 // checkMissing asks the source about topics that its list lacks, because the list also omits the topics that the user
-// may not see. It adds the deleted topics to stops, and returns an error if others remain.
-func (w *worker) checkMissing(ctx context.Context, missing []*meta.Topic, stops map[meta.TopicID]string) error {
+// may not see. It adds the deleted topics to stops, and returns an error if the round must wait for others.
+func (w *worker) checkMissing(
+	ctx context.Context, r *round, missing []*meta.Topic, stops map[meta.TopicID]string,
+) error {
 	if len(missing) == 0 {
 		return nil
 	}
@@ -180,14 +182,14 @@ func (w *worker) checkMissing(ctx context.Context, missing []*meta.Topic, stops 
 	}
 	for _, t := range missing {
 		from, memory := described[t.Name], w.topics[t.ID]
-		reason := ""
+		reason, cause := "", fmt.Errorf("topic %s is missing from the source's metadata", t.Name)
 		switch {
 		case from == nil || errors.Is(from.err, kerr.UnknownTopicOrPartition):
 			reason = sourceChanged + "was deleted"
 		case from.err == nil && len(from.leaders) < len(t.Partitions):
 			reason = sourceChanged + "has fewer partitions than the copy"
 		case errors.Is(from.err, kerr.TopicAuthorizationFailed):
-			err = cmp.Or(err, fmt.Errorf("its user needs DESCRIBE and READ on topic %s", t.Name))
+			cause = errTopicDenied
 		}
 		if reason != "" {
 			memory.absent++
@@ -195,7 +197,7 @@ func (w *worker) checkMissing(ctx context.Context, missing []*meta.Topic, stops 
 		if reason != "" && memory.absent >= absentRounds {
 			stops[t.ID] = reason
 		} else {
-			err = cmp.Or(err, fmt.Errorf("topic %s is missing from its metadata", t.Name))
+			err = cmp.Or(err, r.skipTopic(t, w.name, cause))
 		}
 	}
 	return err

@@ -3,10 +3,12 @@ package mirror
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/mirror/verify"
@@ -52,9 +54,19 @@ func (s *Service) Verification(
 				name),
 		}
 	}
+	fresh := statusRequest{Name: name, Fresh: true}
+	status, err := methodStatus.CallController(ctx, peers{s.node}, electionWait, fresh, nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	leftOut := slices.DeleteFunc(status.LeftOut, func(n api.MirrorNotice) bool {
+		return topics != "" && !((n.IsTopic() || n.Kind == api.NoticeRecords) && patterns.Match(n.Name))
+	})
 	src, err := s.connect(ctx, name, m.Settings, m.SourceClusterID)
 	if err != nil {
 		return nil, nil, err
 	}
-	return verify.New(src.Client, local, partitions), src.Close, nil
+	v = verify.New(src.Client, local, partitions)
+	v.SetLeftOut(leftOut, status.LeftOutKnown)
+	return v, src.Close, nil
 }

@@ -21,6 +21,8 @@ const (
 	shortPause = 250 * time.Millisecond
 	// changeTimeout bounds a round's changes to this cluster, such as the creation of topics.
 	changeTimeout = time.Minute
+	// refreshWait is how long an operation waits for a new round.
+	refreshWait = 8 * time.Second
 )
 
 // errReplaced means that the mirror of a worker was deleted.
@@ -60,6 +62,9 @@ type view struct {
 	skipped    map[meta.TopicID]bool // the topics that the last finished round left out, at least in part
 	waiting    []string
 	samples    []sample
+	unstored   meta.MirrorGaps // what the mirror lacks, below meta.MirrorGapsLevel
+	attempted  time.Time       // when the last round began that has published its findings or has failed
+	forced     bool            // the last promotion was forced; a mirror without topics has no link that records this
 }
 
 func (s *Service) startWorker(ctx context.Context, m *meta.Mirror) *worker {
@@ -120,6 +125,23 @@ func (w *worker) kick() {
 	}
 }
 
+// refresh waits up to refreshWait for a new round, so that an operation sees what the mirror lacks now.
+func (s *Service) refresh(ctx context.Context, name string) {
+	img, since := s.node.Image(), time.Now()
+	if m := img.Mirror(name); m == nil || !needsSource(img, m) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, refreshWait)
+	defer cancel()
+	s.worker(name).kick()
+	pause := retry.Backoff{Min: 5 * time.Millisecond, Max: 100 * time.Millisecond}
+	for s.worker(name).snapshot().attempted.Before(since) {
+		if pause.Wait(ctx) != nil {
+			return
+		}
+	}
+}
+
 func (w *worker) runRounds(ctx context.Context) {
 	defer w.disconnect()
 	for {
@@ -174,7 +196,10 @@ func (w *worker) rest(ctx context.Context, m *meta.Mirror) {
 	progress := w.s.gather(ctx, w.name)
 	w.publish(func(v *view) {
 		if !m.Paused {
-			*v = view{addresses: v.addresses}
+			*v = view{addresses: v.addresses, unstored: v.unstored}
+		}
+		if !m.Paused && m.Phase.Copies() { // a reversal has closed the topics, so the list is that of an earlier copy
+			v.unstored = meta.MirrorGaps{}
 		}
 		v.progress, v.waiting, v.samples = progress, nil, nil
 	})
@@ -184,18 +209,19 @@ func (w *worker) rest(ctx context.Context, m *meta.Mirror) {
 func (w *worker) runRound(
 	ctx context.Context, img *meta.Image, m *meta.Mirror, settings *config.Mirror,
 ) (pause time.Duration, err error) {
+	began := time.Now()
 	r, err := w.read(ctx, m, settings)
 	if err != nil {
 		defer w.disconnect() // the next round reads the credentials again
 	}
-	if err == nil && (w.pending == nil || w.pending.isAhead(r)) {
+	if err == nil && (w.pending == nil || w.pending.isAhead(r) || w.pending.awaitsSkipped(r)) {
 		w.pending = r
 	}
 	next := time.Now().Add(w.pause(img, m, settings))
 	for backoff := (retry.Backoff{Min: 20 * time.Millisecond, Max: time.Second}); ; {
 		progress := w.s.gather(ctx, w.name)
 		waiting, failed := w.settle(ctx, r, progress)
-		w.publish(func(v *view) { v.progress, v.waiting = progress, waiting })
+		w.publish(func(v *view) { v.progress, v.waiting, v.attempted = progress, waiting, began })
 		if w.pending == nil || len(w.wake) > 0 || !time.Now().Before(next) ||
 			retry.Sleep(ctx, min(backoff.Next(), time.Until(next))) != nil {
 			w.sample()

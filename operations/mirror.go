@@ -3,11 +3,13 @@ package operations
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/words"
 )
 
@@ -73,9 +75,14 @@ func DiagnoseMirror(m *api.Mirror, now time.Time, command func(string) string) (
 			"delete the copy of a topic and start again: "+suggest("reset", "--topics", "TOPIC"),
 			"or keep the copy and make it writable: "+suggest("failover", "--topics", "TOPIC"))
 	}
-	if copying && slices.ContainsFunc(m.LeftOut, api.MirrorNotice.IsTopic) {
-		warn(name+" cannot copy some of the source's topics.",
-			"remove the cause, or leave them out: "+suggest("alter", "--exclude-topics", "PATTERN"))
+	if i := slices.IndexFunc(m.LeftOut, api.MirrorNotice.IsMissing); i >= 0 {
+		first, more := m.LeftOut[i], ""
+		if m.Missing > 1 {
+			more = fmt.Sprintf(" It also lacks %d more.", m.Missing-1)
+		}
+		accepted := strings.TrimPrefix(m.Settings[config.MirrorAccepted]+","+patternOf(first), ",")
+		warn(fmt.Sprintf("%s does not copy %s%s", name, gapText(first), more),
+			"remove the cause, or accept it: "+suggest("alter", "--accept", accepted))
 	}
 	if m.Stray > 0 {
 		warn(fmt.Sprintf("The source of mirror %s has records in %s that were not copied before the promotion.",
@@ -163,4 +170,33 @@ func FailoverLoss(m *api.Mirror, now time.Time) string {
 	}
 	return fmt.Sprintf("Records and offsets that the source received after %s (%s ago) may be missing.",
 		m.CompleteUpTo.UTC().Format(time.RFC3339), max(0, now.Sub(m.CompleteUpTo)).Truncate(time.Second))
+}
+
+// GapsUnknown is the sentence for a mirror without api.Mirror.LeftOutKnown.
+const GapsUnknown = "It is unknown whether whole topics or groups are missing, because no complete reading of the " +
+	"source is on record."
+
+// MirrorGaps names in sentences what a mirror lacks at a promotion, reversal or failover.
+func MirrorGaps(r *api.MirrorResult) (sentences []string) {
+	if !r.Mirror.LeftOutKnown {
+		sentences = append(sentences, GapsUnknown)
+	}
+	notices := r.LeftOut
+	if notices == nil {
+		notices = r.Mirror.LeftOut
+	}
+	for _, n := range notices {
+		sentences = append(sentences, "Not copied: "+gapText(n))
+	}
+	return sentences
+}
+
+func gapText(n api.MirrorNotice) string {
+	return fmt.Sprintf("%s %s: %s.", n.Kind, words.Name(n.Name), strings.TrimSuffix(n.Reason, "."))
+}
+
+// patternOf returns the pattern that matches only this notice. Commas and brackets structure a list of patterns.
+func patternOf(n api.MirrorNotice) string {
+	escape := strings.NewReplacer(",", `\x2c`, `\[`, `\x5b`, `\]`, `\x5d`, `\{`, `\x7b`, `\}`, `\x7d`)
+	return escape.Replace(regexp.QuoteMeta(n.ID()))
 }

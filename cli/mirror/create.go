@@ -24,7 +24,7 @@ Examples:
   balsa mirror create old --from old-1:9092 --wait
   balsa mirror create old --from old-1:9092 --topics 'orders.*' --throttle 50MB
   balsa mirror create old  # with old.properties on the brokers`,
-		Flags:  settingFlags(waitFlags("the first copy is complete")...),
+		Flags:  settingFlags(append(waitFlags("the first copy is complete"), acceptFlag())...),
 		Action: create,
 	}
 }
@@ -61,11 +61,14 @@ func alterCommand() *cli.Command {
 		Name: "alter", Usage: "change the settings of a mirror", ArgsUsage: "MIRROR",
 		Description: `Changed patterns select new topics and groups. Topics that the mirror already copies stay in it.
 
+--accept selects entries that the status lists as not copied. For an entry with the name *, give only its kind.
+
 Examples:
   balsa mirror alter old --throttle 100MB
   balsa mirror alter old --topics 'orders.*,payments'
+  balsa mirror alter old --accept 'group:test-.*,acl'
   balsa mirror alter old --unset mirror.replication.throttled.rate`,
-		Flags: settingFlags(&cli.StringSliceFlag{Name: "unset", Usage: "restore the default of `KEY`"}),
+		Flags: settingFlags(acceptFlag(), &cli.StringSliceFlag{Name: "unset", Usage: "restore the default of `KEY`"}),
 		Action: func(c *cli.Context) error {
 			settings, err := settingsOf(c)
 			if err != nil {

@@ -82,6 +82,9 @@ func settingsOf(c *cli.Context) (map[string]string, error) {
 	if c.IsSet("exclude-topics") { // The flag adds to the default, so that it never makes the mirror copy more.
 		settings[config.MirrorTopicsExclude] += "," + defaultOf(config.MirrorTopicsExclude)
 	}
+	if c.IsSet("accept") {
+		settings[config.MirrorAccepted] = strings.Join(c.StringSlice("accept"), ",")
+	}
 	if c.IsSet("replication-factor") {
 		settings[config.MirrorFactor] = strconv.Itoa(c.Int("replication-factor"))
 	}

@@ -17,7 +17,7 @@ import (
 func forceFlag() cli.Flag {
 	return &cli.BoolFlag{
 		Name:  "force",
-		Usage: "continue even if tombstones may have been missed, or some topics are not copied",
+		Usage: "continue even if tombstones may have been missed, or the status lists something as missing or blocking",
 	}
 }
 
@@ -26,7 +26,8 @@ func promoteCommand() *cli.Command {
 		Name: "promote", Usage: "finish the copy, and make the topics writable", ArgsUsage: "MIRROR",
 		Description: `Stop the producers at the source first. The promotion waits until the source has had no writes
 for a few seconds, no transaction is open, and all records and group offsets are here. Producers that already use this
-cluster retry meanwhile. A promotion loses nothing, and cannot be undone once it has finished.
+cluster retry meanwhile. A promotion cannot be undone once it has finished. It names what is not copied, and is refused
+if the status lists something as missing or blocking.
 
 Examples:
   balsa mirror promote old --wait
@@ -52,16 +53,16 @@ func promote(c *cli.Context) error {
 		named := topicsText(result.Topics)
 		switch {
 		case with.DryRun:
-			return showResult(c, result, named+" would be promoted")
+			return showResult(c, result, named+" would be promoted", gapLines(result)...)
 		case !c.Bool("wait"):
-			return showResult(c, result, "promoting "+named, "  next: "+suggest(c, "status"))
+			return showResult(c, result, "promoting "+named, gapLines(result, "  next: "+suggest(c, "status"))...)
 		}
 		last, err := await(c, client, promoted(topics))
 		if err != nil {
 			return err
 		}
 		result.Mirror = *last
-		return showResult(c, result, "promoted "+named)
+		return showResult(c, result, "promoted "+named, gapLines(result)...)
 	})
 }
 
@@ -70,7 +71,7 @@ func promote(c *cli.Context) error {
 func promoted(list string) func(*api.Mirror) (bool, error) {
 	patterns, _ := config.CompilePatterns(list) // topicsOf has checked them
 	return func(m *api.Mirror) (bool, error) {
-		done := true
+		done := list != "" || m.State != api.MirrorPromoting
 		for _, t := range m.Topics {
 			switch {
 			case list != "" && !patterns.Match(t.Name):
@@ -138,6 +139,7 @@ func describeFailover(r *api.MirrorResult, preview bool) (outcome string, lines 
 		lines = append(lines,
 			"Older records may also be missing in "+topicsText(r.Incomplete)+", whose copy is incomplete.")
 	}
+	lines = append(lines, gapLines(r)...)
 	for _, t := range r.Aborted[:min(len(r.Aborted), maxListed)] {
 		lines = append(lines, fmt.Sprintf("%s the transaction of producer %d in %s:%d, from offset %d.",
 			aborted, t.ProducerID, t.Topic, t.Partition, t.FirstOffset))
@@ -161,8 +163,8 @@ func reverseCommand() *cli.Command {
 	return &cli.Command{
 		Name: "reverse", Usage: "swap the roles of this cluster and its Balsa source", ArgsUsage: "MIRROR",
 		Description: `The source closes its topics for producers, this cluster finishes the copy and makes the topics
-writable, and the source then mirrors this cluster. Nothing is lost or copied again. Move the clients to this cluster
-afterwards.
+writable, and the source then mirrors this cluster. No record is lost or copied again. Move the clients to this cluster
+afterwards. Like promote, the command is refused if something would stay behind, such as the messages of a queue.
 
 The flags describe the new mirror at the source, so --from names brokers of this cluster. If this cluster requires
 authentication, the source's brokers need a properties file for that mirror. The user of this mirror needs ALTER on the
@@ -197,9 +199,9 @@ func reverse(c *cli.Context) error {
 		named := topicsText(result.Topics)
 		switch {
 		case c.Bool("dry-run"):
-			return showResult(c, result, named+" would be closed at the source and promoted here")
+			return showResult(c, result, named+" would be closed at the source and promoted here", gapLines(result)...)
 		case !c.Bool("wait"):
-			return showResult(c, result, "reversing "+named, "  next: "+suggest(c, "status"))
+			return showResult(c, result, "reversing "+named, gapLines(result, "  next: "+suggest(c, "status"))...)
 		}
 		writable := promoted("")
 		last, err := await(c, client, func(m *api.Mirror) (bool, error) {
@@ -212,7 +214,8 @@ func reverse(c *cli.Context) error {
 			return err
 		}
 		result.Mirror = *last
+		const next = "  next: run balsa mirror list against the former source, and check that no partition has stopped"
 		return showResult(c, result, "reversed; this cluster is writable, and its former source copies from it",
-			"  next: run balsa mirror list against the former source, and check that no partition has stopped")
+			gapLines(result, next)...)
 	})
 }

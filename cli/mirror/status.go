@@ -49,7 +49,8 @@ func statusCommand() *cli.Command {
 		Name: "status", Aliases: []string{"describe"}, ArgsUsage: "MIRROR",
 		Usage: "show a mirror's progress, and the groups that may move",
 		Description: `The lag is the number of offsets that remain to be copied. "Complete up to" is the time up to
-which all records and group offsets of the source are here. A group may move to this cluster when its state is ready.
+which all records and group offsets of the source are here, except for what is listed as not copied. A group may move
+to this cluster when its state is ready.
 
 Examples:
   balsa mirror status old
@@ -95,7 +96,7 @@ func caughtUp(c *cli.Context) func(*api.Mirror) (bool, error) {
 			if i < 0 {
 				return false, base.Errorf(base.ExitNotFound, "the mirror copies no offsets of a group %s", name)
 			}
-			if g := m.Groups[i]; g.State != api.GroupReady && g.State != api.GroupMoved {
+			if g := m.Groups[i]; g.State != api.GroupReady && (g.State != api.GroupMoved || g.Reason != "") {
 				m.Waiting = append(m.Waiting,
 					fmt.Sprintf("Group %s may not move yet: %s.", name, operations.MirrorGroupText(g)))
 				return false, nil
@@ -127,7 +128,13 @@ func showStatus(c *cli.Context, m *api.Mirror) error {
 			fmt.Fprintf(w, "%s\nlag %s  complete up to %s\n", progressText(m), lagText(m, m.Lag),
 				timeText(m.CompleteUpTo))
 		}
-		if !m.WatchedUntil.IsZero() {
+		switch {
+		case !m.LeftOutKnown:
+			fmt.Fprintln(w, base.WrapText(operations.GapsUnknown, base.PageWidth, ""))
+		case m.State != api.MirrorPromoted && len(m.LeftOut) > 0:
+			fmt.Fprintln(w, "except for what is listed below as not copied")
+		}
+		if !m.WatchedUntil.IsZero() && m.State == api.MirrorPromoted {
 			fmt.Fprintf(w, "the source is watched for late writes until %s\n",
 				m.WatchedUntil.UTC().Format(time.RFC3339))
 		}
@@ -136,8 +143,8 @@ func showStatus(c *cli.Context, m *api.Mirror) error {
 			fmt.Fprintln(w, "waiting: "+base.OneLine(reason))
 		}
 		return errors.Join(
-			printTopics(w, m, c.Bool("partitions")), printPartitionNotes(w, m), printGroups(w, m), printLeftOut(w, m),
-			printSettings(w, m),
+			printTopics(w, m, c.Bool("partitions")), printPartitionNotes(w, m), printGroups(w, m),
+			printLeftOut(w, m.LeftOut), printSettings(w, m),
 		)
 	})
 }
@@ -209,14 +216,6 @@ func printGroups(w io.Writer, m *api.Mirror) error {
 		rows = append(rows, []string{g.Name, g.State, operations.MirrorGroupText(g)})
 	}
 	return printRows(w, []string{"GROUP", "STATE", ""}, rows)
-}
-
-func printLeftOut(w io.Writer, m *api.Mirror) error {
-	var rows [][]string
-	for _, n := range m.LeftOut {
-		rows = append(rows, []string{n.Kind + " " + n.Name, n.Reason})
-	}
-	return printRows(w, []string{"NOT COPIED", "REASON"}, rows)
 }
 
 func printSettings(w io.Writer, m *api.Mirror) error {

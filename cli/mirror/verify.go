@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -25,8 +26,8 @@ each record, and the outcome of each transaction. Clients can keep running. Reco
 removed on one side are not differences, but each key of a compacted topic must have the same last value. Promoted
 topics are compared up to their promotion.
 
-The command needs READ on the topics in this cluster. It exits with 6 if there is a difference, and with 1 if a
-partition could not be compared.
+The command needs READ on the topics in this cluster. It exits with 6 if there is a difference or the status lists
+something as missing, and with 1 if a partition could not be compared.
 
 Examples:
   balsa mirror verify old
@@ -54,10 +55,14 @@ func verify(c *cli.Context) error {
 	if err := base.ShowText(c, v, func(w io.Writer) error { return printVerification(w, v) }); err != nil {
 		return err
 	}
+	missing := slices.IndexFunc(v.LeftOut, api.MirrorNotice.IsMissing)
 	switch {
 	case v.DifferenceCount > 0:
 		return base.Errorf(base.ExitUnhealthy, "the copy differs from the source; to copy a topic again, run %s",
 			suggest(c, "reset", "--topics", v.Differences[0].Topic))
+	case missing >= 0:
+		return base.Errorf(base.ExitUnhealthy, "the mirror does not copy %s %s; see %s",
+			v.LeftOut[missing].Kind, words.Name(v.LeftOut[missing].Name), suggest(c, "status"))
 	case v.ErrorCount > 0:
 		return fmt.Errorf("%s could not be compared", words.Plural(v.ErrorCount, "partition"))
 	}
@@ -118,6 +123,12 @@ func printVerification(w io.Writer, v *api.Verification) error {
 	}
 	if len(skipped) > 0 {
 		fmt.Fprintln(w, "offsets that were not compared: "+strings.Join(skipped, ", "))
+	}
+	if !v.LeftOutKnown {
+		fmt.Fprintln(w, base.WrapText(operations.GapsUnknown, base.PageWidth, ""))
+	}
+	if err := printLeftOut(w, v.LeftOut); err != nil {
+		return err
 	}
 	var rows, failures [][]string
 	for _, d := range v.Differences {

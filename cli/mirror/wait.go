@@ -127,15 +127,21 @@ func progressText(m *api.Mirror) string {
 	return bar + " " + operations.MirrorProgress(m)
 }
 
-// leftOutRounds is the number of rounds that may leave out a topic before a wait fails. The source does not describe a
+// leftOutRounds is the number of rounds that may lack something before a wait fails. The source does not describe a
 // topic at once after its creation.
 const leftOutRounds = 3
 
 // firstCopyDone returns a function for await that is satisfied when the mirror has finished its first copy.
 func firstCopyDone(c *cli.Context) func(*api.Mirror) (bool, error) {
-	incomplete := map[int64]bool{} // the beginnings of the rounds that left out a topic
+	incomplete := map[int64]bool{} // the beginnings of the rounds that lacked something
+	groups := c.StringSlice("group")
 	return func(m *api.Mirror) (bool, error) {
-		leftOut := slices.IndexFunc(m.LeftOut, api.MirrorNotice.IsTopic)
+		leftOut := slices.IndexFunc(m.LeftOut, func(n api.MirrorNotice) bool {
+			if len(groups) > 0 && n.IsGroup() { // other groups do not keep these from moving
+				return n.IsMissing() && slices.Contains(groups, n.Name)
+			}
+			return n.IsMissing() && m.State != api.MirrorPromoted
+		})
 		switch {
 		case m.State == api.MirrorPaused:
 			return false, base.Errorf(base.ExitUnhealthy, "the mirror is paused; continue with %s",
@@ -143,12 +149,12 @@ func firstCopyDone(c *cli.Context) func(*api.Mirror) (bool, error) {
 		case m.Stopped > 0:
 			return false, base.Errorf(base.ExitUnhealthy,
 				"the copy cannot become complete, because partitions have stopped")
-		case leftOut >= 0 && !m.AllPromoted():
+		case leftOut >= 0:
 			if incomplete[m.Observed.UnixNano()] = true; len(incomplete) < leftOutRounds {
 				return false, nil
 			}
-			return false, base.Errorf(base.ExitUnhealthy, "the copy cannot become complete without the topic %s: %s",
-				words.Name(m.LeftOut[leftOut].Name), m.LeftOut[leftOut].Reason)
+			return false, base.Errorf(base.ExitUnhealthy, "the copy cannot become complete without the %s %s: %s",
+				m.LeftOut[leftOut].Kind, words.Name(m.LeftOut[leftOut].Name), m.LeftOut[leftOut].Reason)
 		}
 		return m.AllPromoted() || (!m.CompleteUpTo.IsZero() && m.FirstCopy == 0), nil
 	}
@@ -165,6 +171,13 @@ func upToDate(c *cli.Context) func(*api.Mirror) (bool, error) {
 			rounds = append(rounds, m.Observed)
 		}
 		done, err := copied(m)
-		return done && (m.AllPromoted() || (len(rounds) == 2 && m.CompleteUpTo.After(rounds[1]))), err
+		reached := m.CompleteUpTo
+		if m.AllPromoted() {
+			if !c.IsSet("group") || (m.State == api.MirrorPromoted && time.Now().After(m.WatchedUntil)) {
+				return done, err
+			}
+			reached = m.Observed // Only offsets are still copied, and the state of a group refers to this round.
+		}
+		return done && len(rounds) == 2 && reached.After(rounds[1]), err
 	}
 }

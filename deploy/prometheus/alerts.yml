@@ -260,6 +260,15 @@ groups:
           summary: "The last complete copy of mirror {{ $labels.mirror }} is {{ $value }} s old"
           description: "A failover could lose everything that the source has received since then."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsamirrorbehind{{ end }}'
+      - alert: BalsaMirrorIncomplete
+        expr: max by (mirror) (balsa_mirror_left_out{severity="missing"}) > 0
+        for: 4m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} does not copy {{ $value }} topics, groups or lists of ACLs"
+          description: "They exist only in the source, and a failover would lose them."
+          runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsamirrorincomplete{{ end }}'
       - alert: BalsaMirrorStopped
         expr: max by (mirror) (balsa_mirror_partitions{state="stopped"}) > 0
         for: 1m

@@ -490,6 +490,22 @@ tests:
               summary: 'The last complete copy of mirror old is 600 s old'
               description: 'A failover could lose everything that the source has received since then.'
               runbook_url: 'http://up:9644/docs/alerts#balsamirrorbehind'
+  - name: BalsaMirrorIncomplete fires
+    interval: 1m
+    input_series:
+      - {series: 'up{job="balsa",instance="up:9644"}', values: '1x1000'}
+      - {series: 'balsa_mirror_left_out{instance="a:9644",mirror="old",severity="missing"}', values: '0x9 2x20'}
+      - {series: 'balsa_mirror_left_out{instance="a:9644",mirror="old",severity="accepted"}', values: '5x30'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: BalsaMirrorIncomplete, exp_alerts: []}
+      - eval_time: 15m
+        alertname: BalsaMirrorIncomplete
+        exp_alerts:
+          - exp_labels: {severity: 'warning', mirror: 'old'}
+            exp_annotations:
+              summary: 'Mirror old does not copy 2 topics, groups or lists of ACLs'
+              description: 'They exist only in the source, and a failover would lose them.'
+              runbook_url: 'http://up:9644/docs/alerts#balsamirrorincomplete'
   - name: BalsaMirrorStopped fires
     interval: 1m
     input_series:

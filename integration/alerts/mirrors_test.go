@@ -42,6 +42,9 @@ func TestMirrors(t *testing.T) {
 	w.expect(nil, "BalsaMirrorMissedRecords")
 	w.step = 30 * time.Second
 
+	balsa(c, "topic", "create", "taken")
+	balsa(source, "topic", "create", "taken")
+	w.expect(nil, "BalsaMirrorIncomplete")
 	balsa(source, "topic", "delete", "deleted")
 	w.expect(nil, "BalsaMirrorStopped")
 	balsa(c, "mirror", "failover", "old", "--topics", "promoted", "--yes")

@@ -103,7 +103,7 @@ func (p *Pair) AwaitStatus(what string, condition func(*api.Mirror) bool) error 
 func (p *Pair) AwaitComplete() error {
 	now := time.Now()
 	return p.AwaitStatus("the mirror is not complete", func(m *api.Mirror) bool {
-		return m.CompleteUpTo.After(now) && m.FirstCopy == 0 && m.Stopped == 0
+		return m.CompleteUpTo.After(now) && m.FirstCopy == 0 && m.Stopped == 0 && m.Missing == 0
 	})
 }
 

@@ -60,9 +60,22 @@ func TestMirrorCommandWaitsForTheNextController(t *testing.T) {
 		})
 		testkit.Must(t, err)
 		defer func() { testkit.Must(t, p.Close()) }()
-		_, err = p.CreateMirror()
-		testkit.Must(t, err)
 		controller := p.Target.any().Controller()
+		p.link(p.Source.Brokers, func(from, to string) { p.Source.net.Delay(from, to, 100*time.Millisecond) })
+		other, created := p.Target.Brokers[controller%3].Process().Mirrors, make(chan error, 1)
+		go func() {
+			settings := map[string]string{"bootstrap.servers": p.Source.kafkaAddresses()[0]}
+			_, err := other.Create(t.Context(), api.NewMirror{Name: mirrorName, Settings: settings})
+			created <- err
+		}()
+		time.Sleep(100 * time.Millisecond) // the creation is waiting for the source
+		testkit.Must(t, p.Target.Brokers[controller-1].Kill(false))
+		testkit.Must(t, <-created)
+		testkit.Must(t, p.Target.Heal())
+		testkit.Must(t, p.Target.WaitReady(recoveryLimit))
+		testkit.Must(t, p.AwaitComplete())
+
+		controller = p.Target.any().Controller()
 		testkit.Must(t, p.Target.Brokers[controller-1].Kill(false))
 		time.Sleep(10 * time.Millisecond) // the connections break
 		service := p.Target.up()[0].Process().Mirrors

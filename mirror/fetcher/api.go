@@ -46,6 +46,7 @@ type Topic struct {
 	Name       string   // the same in both clusters
 	SourceID   [16]byte // zero if the source has no topic IDs
 	Partitions int32
+	Synced     int32 // see meta.TopicMirror.Synced
 	Link       config.MirrorLink
 	Stopped    string // if it is not empty, nothing is fetched, and it is reported as the reason
 }

@@ -235,7 +235,7 @@ func (f *Fetcher) inProgress(t *Topic, key meta.PartitionKey, src *source) bool 
 	if pt.stream == nil && !pt.writing && !waits {
 		return false
 	}
-	pt.seen = f.scans
+	pt.seen, pt.topic.Synced = f.scans, t.Synced
 	return true
 }
 

@@ -215,7 +215,8 @@ func (st *stream) continuation(a *answer) (c chunk, overlap record.Batch) {
 		if len(batches) > 0 {
 			c.skipTo = min(c.skipTo, batches[0].BaseOffset())
 		}
-		c.lost = st.end > 0 && c.skipTo > st.end
+		// A first copy begins at the source's log start, and loses nothing by that.
+		c.lost = (st.end > 0 || st.partition < st.part.topic.Synced) && c.skipTo > st.end
 		if c.lost {
 			st.epoch, st.last, hadRecords = -1, batchID{}, false
 		}

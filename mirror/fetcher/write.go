@@ -9,7 +9,7 @@ import (
 // chunk is what one response adds to one partition.
 type chunk struct {
 	skipTo     int64     // the source has deleted the offsets below it; 0: none
-	lost       bool      // these offsets follow records that were copied (rule M5)
+	lost       bool      // these offsets should have been copied (rule M5)
 	complete   time.Time // a time of completeness for the log, or zero
 	incomplete bool      // a tombstone may have been missed (rule M6)
 	batches    []record.Batch

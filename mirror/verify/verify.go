@@ -64,6 +64,11 @@ func (v *Verification) State() api.Verification {
 	return s
 }
 
+// SetLeftOut adds the list of what the mirror lacks to the result.
+func (v *Verification) SetLeftOut(notices []api.MirrorNotice, known bool) {
+	v.update(func(s *api.Verification) { s.LeftOut, s.LeftOutKnown = notices, known })
+}
+
 func (v *Verification) update(change func(*api.Verification)) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

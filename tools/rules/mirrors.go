@@ -161,4 +161,19 @@ var ofMirrors = []removal{
 		"\"POST /v1/mirrors\": kmsg.ACLOperationAlter", "\"POST /v1/mirrors\": kmsg.ACLOperationDescribe",
 		"admin", "TestRuleM14MirrorsNeedAlterOnCluster",
 	},
+	{
+		mi + 16, "what a mirror lacks is stored", "mirror/gaps.go",
+		"img.Feature(meta.FeatureBalsa) < meta.MirrorGapsLevel", "true",
+		"mirror", "TestRuleM16FailoverNamesGapsAfterRestart",
+	},
+	{
+		mi + 16, "a promotion without something needs consent", "mirror/gaps.go",
+		"if n.Blocks() && ", "if false && ",
+		"mirror", "TestRuleM16PromotionNeedsGroupsAndACLs",
+	},
+	{
+		mi + 16, "the list of groups counts only if all coordinators are online", "mirror/gaps_groups.go",
+		"case problem == nil:", "case true:",
+		"mirror", "TestRuleM16OfflineCoordinatorIsNoticed",
+	},
 }
