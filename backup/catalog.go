@@ -134,6 +134,11 @@ func (s *Service) open(ctx context.Context, cluster, id string) (*manifest, erro
 
 // newest returns this cluster's newest backup and its newest complete backup. Each may be nil.
 func (s *Service) newest(ctx context.Context) (last, complete *manifest, err error) {
+	return s.newestWhere(ctx, (*manifest).complete)
+}
+
+// newestWhere returns this cluster's newest backup, and the newest for which accept returns true.
+func (s *Service) newestWhere(ctx context.Context, accept func(*manifest) bool) (last, accepted *manifest, err error) {
 	objects, err := s.listManifests(ctx, s.node.ClusterID())
 	if err != nil {
 		return nil, nil, err
@@ -143,7 +148,7 @@ func (s *Service) newest(ctx context.Context) (last, complete *manifest, err err
 			return nil, nil, err
 		}
 		last = cmp.Or(last, m)
-		if m.complete() {
+		if accept(m) {
 			return last, m, nil
 		}
 	}
@@ -164,7 +169,7 @@ func (s *Service) List(ctx context.Context, cluster string) (*api.BackupList, er
 		if err != nil {
 			return nil, err
 		}
-		list.Backups = append(list.Backups, *m.describe())
+		list.Backups = append(list.Backups, *s.knownDamage().describe(m))
 	}
 	return list, nil
 }
@@ -200,7 +205,11 @@ func (s *Service) Referenced(ctx context.Context, clusters []string, keep func(n
 	if err != nil {
 		return err
 	}
-	tables := map[string]bool{}
+	if err := s.keepDraft(ctx, keep); err != nil {
+		return err
+	}
+	tables := s.newTableWalk()
+	defer tables.end()
 	var haveComplete bool // this cluster has a complete backup that is not empty
 	for i, cluster := range clusters {
 		objects, err := s.listManifests(ctx, cluster)
@@ -256,21 +265,14 @@ func (s *Service) expiry(ctx context.Context) (func(remote.Object) bool, error) 
 	}, nil
 }
 
-// keepBackup calls keep with the objects of a backup. It skips a table that is in seen, and adds it otherwise.
-func (s *Service) keepBackup(ctx context.Context, m *manifest, seen map[string]bool, keep func(string)) error {
+// keepBackup calls keep with the objects of a backup. It may skip those of the walk's earlier backups.
+func (s *Service) keepBackup(ctx context.Context, m *manifest, tables *tableWalk, keep func(string)) error {
 	keep(m.name())
 	keep(m.Image.Object)
 	keep(m.Table.Object)
-	if seen[m.Table.Object] {
-		return nil
-	}
-	seen[m.Table.Object] = true
-	t, err := m.readTable(ctx, s.store)
-	if err != nil {
-		return err
-	}
-	for name := range t.objects(true) {
+	names, err := tables.next(ctx, m)
+	for _, name := range names {
 		keep(name)
 	}
-	return nil
+	return err
 }

@@ -112,7 +112,7 @@ func (c *testCluster) boot(b *testBroker) {
 	b.queues.Start(node)
 	b.shares.Start(node, grantAll(b.id))
 	b.Service = Start(node, Options{
-		Transactions: b.txn, Version: "test", Logger: log, patience: 30,
+		Transactions: b.txn, Version: "test", Logger: log, patience: 30, pageWeight: 2,
 		beforeStep: func(step string) {
 			if f := c.beforeStep.Load(); f != nil {
 				(*f)(step)

@@ -3,7 +3,6 @@ package backup
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -36,12 +35,17 @@ type creation struct {
 	s      *Service
 	report func(api.BackupProgress)
 
-	before *manifest // the newest backup; empty if there is none
+	after  string    // the ID of the newest backup, if there is one
+	before *manifest // the newest readable backup; empty if there is none
+	sizes  inventory // of the objects of the earlier backups
+
+	mu sync.Mutex // guards the fields below and attempt.entries while the brokers upload
 	// reusable has an entry for each partition from which an upload can continue: from the earlier backups, and then
 	// from the earlier attempts.
-	reusable table
-	sizes    inventory // of the objects of the earlier backups
-	uploaded int64
+	reusable     table
+	drafted      table // the logs that were uploaded since the newest backup
+	draftChanged bool
+	uploaded     int64
 }
 
 // attempt is one consistent set of marks, with the uploads for them.
@@ -51,6 +55,10 @@ type attempt struct {
 	brokers []int32         // those that have taken every step so far
 	failed  map[int32]error // the others
 
+	takesPages map[int32]bool  // see stepResult.TakesPages
+	unreadable map[string]bool // see stepResult.Unreadable
+	excluded   exclusion
+
 	time       time.Time
 	pause      time.Duration
 	image      *meta.Image
@@ -58,20 +66,28 @@ type attempt struct {
 	entries    table // has every included partition of image, and the unconfirmed ones of the transaction log
 }
 
-// create makes a backup. The objects in damaged are not used again.
-func (s *Service) create(
-	ctx context.Context, damaged map[string]bool, report func(api.BackupProgress),
-) (*manifest, error) {
+// create makes a backup. If it fails, the next backup continues its uploads.
+func (s *Service) create(ctx context.Context, report func(api.BackupProgress)) (*manifest, error) {
 	if err := s.users.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
 	defer s.users.Release(1)
 	began := time.Now()
-	c := &creation{s: s, report: report, before: &manifest{}, reusable: table{}}
+	c := &creation{s: s, report: report, before: &manifest{}, reusable: table{}, drafted: table{}}
 	report(api.BackupProgress{Step: "reading the previous backup", LeftMillis: -1})
-	if err := c.loadEarlier(ctx, damaged); err != nil {
+	if err := c.loadEarlier(ctx); err != nil {
 		return nil, err
 	}
+	m, err := c.runAttempts(ctx, began)
+	if err != nil {
+		c.saveDraft(ctx)
+		return nil, err
+	}
+	s.dropDraft(ctx)
+	return m, nil
+}
+
+func (c *creation) runAttempts(ctx context.Context, began time.Time) (*manifest, error) {
 	backoff := retry.Backoff{Min: time.Second, Max: 8 * time.Second}
 	for n := 1; ; n++ {
 		a := &attempt{creation: c, session: remote.Random(), failed: map[int32]error{}}
@@ -82,63 +98,17 @@ func (s *Service) create(
 		missing := a.missing()
 		switch {
 		case err == nil && (len(missing) == 0 || n == maxAttempts):
-			return a.finish(ctx, began, missing)
+			return a.finish(ctx, began)
 		case n == maxAttempts:
 			return nil, err
 		case err == nil:
 			err = fmt.Errorf("%s-%d: %s", missing[0].Topic, missing[0].Partition, missing[0].Reason)
 		}
-		s.log.Info("A backup takes its marks again", "attempt", n, "missing_partitions", len(missing), "err", err)
+		c.s.log.Info("A backup takes its marks again", "attempt", n, "missing_partitions", len(missing), "err", err)
 		if backoff.Wait(ctx) != nil {
 			return nil, context.Cause(ctx)
 		}
 	}
-}
-
-// loadEarlier fills c.reusable from the newest backups. It leaves out every entry with a missing or damaged object, so
-// that such a loss does not spread to later backups.
-func (c *creation) loadEarlier(ctx context.Context, damaged map[string]bool) error {
-	s := c.s
-	last, complete, err := s.newest(ctx)
-	if err != nil {
-		return err
-	}
-	for _, m := range slices.Compact([]*manifest{complete, last}) {
-		if m == nil || m.err != nil {
-			continue
-		}
-		t, err := m.readTable(ctx, s.store)
-		if isLoss(err) {
-			s.log.Error("An earlier backup is damaged, and is not continued", "backup", m.ID, "err", err)
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		maps.DeleteFunc(t, func(_ meta.PartitionKey, e *entry) bool { return e.Missing != "" })
-		maps.Copy(c.reusable, t)
-		c.before = m
-	}
-	if c.sizes, err = takeInventory(ctx, s.store, c.reusable.objects(false)); err != nil {
-		return err
-	}
-	var firstLoss error
-	losses := 0
-	maps.DeleteFunc(c.reusable, func(_ meta.PartitionKey, e *entry) bool {
-		for x := range e.extents() {
-			if err := c.sizes.check(*x); err != nil || damaged[x.Object] {
-				firstLoss = cmp.Or(firstLoss, err, fmt.Errorf("%s: %w", x.Object, errDamaged))
-				losses++
-				return true
-			}
-		}
-		return false
-	})
-	if losses > 0 {
-		s.log.Error("Earlier backups have lost objects, so their partitions are uploaded again",
-			"partitions", losses, "err", firstLoss)
-	}
-	return nil
 }
 
 // run takes the marks and uploads the logs. It returns nil even if partitions are missing.
@@ -148,11 +118,17 @@ func (a *attempt) run(ctx context.Context) error {
 	if err := a.takeMarks(ctx); err != nil {
 		return err
 	}
+	if err := a.omitExcluded(); err != nil {
+		return err
+	}
 	tasks, err := a.confirm(ctx)
 	if err != nil {
 		return err
 	}
-	return a.uploadAll(ctx, tasks)
+	if err := a.uploadAll(ctx, tasks); err != nil {
+		return err
+	}
+	return a.confirmUploads(ctx)
 }
 
 // end ends the brokers' sessions. A broker that does not receive the request ends its session after sessionTimeout.
@@ -229,6 +205,7 @@ func (a *attempt) takeMarks(ctx context.Context) error {
 // reusable entries.
 func (a *attempt) confirm(ctx context.Context) (map[int32]table, error) {
 	a.entries = make(table, a.image.PartitionCount)
+	a.takesPages, a.unreadable = map[int32]bool{}, map[string]bool{}
 	tasks, unchanged := map[int32]table{}, map[int32]bool{}
 	for i, result := range a.step(ctx, callTimeout, stepRequest{Step: stepConfirm}) {
 		broker := a.brokers[i]
@@ -236,8 +213,12 @@ func (a *attempt) confirm(ctx context.Context) (map[int32]table, error) {
 		if err != nil {
 			return nil, fmt.Errorf("broker %d: %w", broker, err)
 		}
-		tasks[broker] = table{}
-		for key, now := range confirmed {
+		tasks[broker], a.takesPages[broker] = table{}, result.TakesPages
+		for _, name := range result.Unreadable {
+			a.unreadable[name] = true
+		}
+		for n, key := range confirmed.keys() {
+			now := confirmed[key]
 			// Two brokers may stand in for a sleeping partition at once. They have the same log.
 			if _, _, exists := a.image.Lookup(key.Topic, key.Partition); !exists || a.entries[key] != nil {
 				continue
@@ -245,10 +226,10 @@ func (a *attempt) confirm(ctx context.Context) (map[int32]table, error) {
 			switch earlier := cmp.Or(a.reusable[key], &entry{}); {
 			case now.Last == 0:
 				a.entries[key] = now
-			case earlier.sameAs(now):
+			case earlier.sameAs(now) && result.vouchesFor(n, earlier): // rule T14
 				a.entries[key] = earlier
 			default:
-				a.entries[key], tasks[broker][key] = &entry{Missing: "its upload was interrupted"}, earlier
+				a.entries[key], tasks[broker][key] = &entry{Missing: "its upload was interrupted"}, earlier.logOnly()
 			}
 		}
 		a.committing = append(a.committing, result.Committing...)
@@ -293,82 +274,6 @@ func (a *attempt) whyUnconfirmed(key meta.PartitionKey) string {
 	return "its leader has changed, or has lost its majority"
 }
 
-// uploadAll lets the brokers upload their partitions. It returns an error if the store has failed.
-func (a *attempt) uploadAll(ctx context.Context, tasks map[int32]table) error {
-	var mu sync.Mutex // guards the variables below, a.entries and a.reusable
-	var storeErr error
-	progress := map[int32]uploadProgress{}
-	total := api.BackupProgress{Step: "uploading", Partitions: len(a.entries), PartitionsDone: len(a.entries)}
-	for _, t := range tasks {
-		total.PartitionsDone -= len(t)
-	}
-	estimate := newEstimate(total)
-	receive := func(broker int32, finished table, p uploadProgress) {
-		mu.Lock()
-		defer mu.Unlock()
-		for key, e := range finished {
-			if e.Missing == "" && !e.whole() {
-				e = &entry{Missing: "its upload is incomplete"}
-			}
-			a.entries[key] = e
-			if e.Missing == "" {
-				a.reusable[key] = e
-			}
-		}
-		if p.Error != "" {
-			storeErr = fmt.Errorf("broker %d: %s", broker, p.Error)
-		}
-		before := progress[broker]
-		progress[broker] = p
-		a.uploaded += p.Uploaded - before.Uploaded
-		total.Bytes, total.BytesDone = total.Bytes+p.Bytes-before.Bytes, total.BytesDone+p.BytesDone-before.BytesDone
-		total.PartitionsDone += len(finished)
-		a.report(estimate.of(total))
-	}
-	var uploads sync.WaitGroup
-	for broker, t := range tasks {
-		encoded := t.encode()
-		uploads.Go(func() {
-			if err := a.uploadOn(ctx, broker, encoded, receive); err != nil && ctx.Err() == nil {
-				a.s.log.Warn("A broker has not finished its part of a backup", "peer", broker, "err", err)
-			}
-		})
-	}
-	uploads.Wait()
-	return cmp.Or(context.Cause(ctx), storeErr)
-}
-
-// uploadOn starts one broker's upload, and polls until it has ended.
-func (a *attempt) uploadOn(
-	ctx context.Context, broker int32, tasks []byte, receive func(int32, table, uploadProgress),
-) error {
-	q := stepRequest{Session: a.session, Step: stepUpload, Table: tasks}
-	for heard := time.Now(); ; {
-		o := a.send(ctx, []int32{broker}, callTimeout, q)[0]
-		if err := o.Err; err != nil {
-			_, refused := errors.AsType[calls.Refusal](err)
-			if refused || !a.s.node.Alive(broker) || time.Since(heard) > silenceLimit || retry.Sleep(ctx, tick) != nil {
-				return err
-			}
-			continue
-		}
-		heard = time.Now()
-		if q.Step == stepUpload {
-			q.Step, q.Table = stepPoll, nil
-			continue
-		}
-		finished, err := decodeTable(o.Result.Table)
-		if err != nil {
-			return err
-		}
-		q.Received += len(finished)
-		receive(broker, finished, o.Result.Upload)
-		if o.Result.Upload.Done {
-			return nil
-		}
-	}
-}
-
 // missing lists the partitions that the attempt lacks, in the order of their names.
 func (a *attempt) missing() (list []api.MissingPartition) {
 	for key, e := range a.entries {
@@ -377,9 +282,7 @@ func (a *attempt) missing() (list []api.MissingPartition) {
 			list = append(list, api.MissingPartition{Topic: name, Partition: key.Partition, Reason: e.Missing})
 		}
 	}
-	slices.SortFunc(list, func(a, b api.MissingPartition) int {
-		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
-	})
+	slices.SortFunc(list, compareMissing)
 	return list
 }
 

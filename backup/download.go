@@ -321,7 +321,7 @@ func (w *downloader) readPieces(
 // read retries a few times while the store fails, because an error restarts the download of the whole log.
 func (w *downloader) read(ctx context.Context, x extent) ([]byte, error) {
 	for attempt := 1; ; attempt++ {
-		content, err := x.read(ctx, w.s.store)
+		content, err := x.read(ctx, w.s.throttled)
 		if err == nil || isLoss(err) || attempt == storeAttempts || retry.Sleep(ctx, tick<<attempt) != nil {
 			return content, err
 		}

@@ -15,7 +15,7 @@ import (
 const minRepackBytes = 64 << 10
 
 // finish writes the image, the table and, last, the manifest.
-func (a *attempt) finish(ctx context.Context, began time.Time, missing []api.MissingPartition) (*manifest, error) {
+func (a *attempt) finish(ctx context.Context, began time.Time) (*manifest, error) {
 	s := a.s
 	partitions := len(a.entries)
 	a.report(api.BackupProgress{Step: "writing the manifest", Partitions: partitions, PartitionsDone: partitions})
@@ -23,7 +23,10 @@ func (a *attempt) finish(ctx context.Context, began time.Time, missing []api.Mis
 	m := &manifest{
 		ID: newID(a.time), Cluster: a.image.ClusterID, Time: a.time, Version: s.o.Version,
 		Committing: slices.Compact(a.committing), PauseMillis: a.pause.Milliseconds(),
-		MissingCount: len(missing), Missing: missing[:min(len(missing), maxListed)],
+		Excluded: a.excluded,
+	}
+	if err := a.noteMissing(ctx, m); err != nil {
+		return nil, err
 	}
 	img := m.countTopics(a.image)
 	maps.DeleteFunc(a.entries, func(_ meta.PartitionKey, e *entry) bool { return e.Last == 0 && e.Missing == "" })
@@ -95,9 +98,9 @@ func (a *attempt) repack(ctx context.Context, k *packer) error {
 		if 4*used >= a.sizes[name] {
 			continue
 		}
-		object, err := a.s.readExtents(ctx, name, extents)
-		if isLoss(err) {
-			a.s.jobs.noteDamaged(name)
+		object, err := a.s.readExtents(ctx, a.image.ClusterID, name, extents)
+		if err == nil {
+			err = a.s.uploads.wait(ctx, int(used))
 		}
 		if err != nil {
 			return err

@@ -2,8 +2,9 @@ package backup
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -31,8 +32,8 @@ type jobList struct {
 	last, complete *manifest
 	loaded         bool  // last and complete are known
 	err            error // of the last attempt
+	loadErr        error // of the last search for last and complete
 	next           time.Time
-	damaged        map[string]bool // objects that later backups must not use
 }
 
 func (l *jobList) begin() {
@@ -44,7 +45,9 @@ func (l *jobList) begin() {
 func (l *jobList) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.leading, l.jobs, l.last, l.complete, l.loaded, l.err, l.next = false, nil, nil, nil, false, nil, time.Time{}
+	l.leading, l.jobs, l.next = false, nil, time.Time{}
+	l.last, l.complete, l.loaded = nil, nil, false
+	l.err, l.loadErr = nil, nil
 }
 
 func (l *jobList) isLeading() bool {
@@ -98,6 +101,14 @@ func (l *jobList) update(j *job, change func(*api.BackupJob)) {
 	change(&j.BackupJob)
 }
 
+// interruption replaces the error of a job that has ended because this broker stops or is no longer the controller.
+func interruption(ctx context.Context, err error) error {
+	if err != nil && ctx.Err() != nil {
+		return errNotController
+	}
+	return err
+}
+
 // finish ends a job, and forgets the oldest ended job if there are too many.
 func (l *jobList) finish(j *job, now time.Time, err error) {
 	l.mu.Lock()
@@ -106,6 +117,9 @@ func (l *jobList) finish(j *job, now time.Time, err error) {
 	if err != nil {
 		j.State, j.Error = api.JobFailed, err.Error()
 	}
+	if errors.Is(err, errNotController) {
+		j.State = api.JobCancelled // a waiting command starts it again
+	}
 	ended := slices.DeleteFunc(slices.Clone(l.jobs), func(j *job) bool { return !j.Ended() })
 	if len(ended) > maxEndedJobs {
 		oldest := slices.MinFunc(ended, func(a, b *job) int { return a.Finished.Compare(b.Finished) })
@@ -113,12 +127,28 @@ func (l *jobList) finish(j *job, now time.Time, err error) {
 	}
 }
 
-// setNewest records the outcome of a backup, or of a search for backups. A nil manifest leaves the known one in place.
+// setNewest records the result of a search for the newest backups.
 func (l *jobList) setNewest(last, complete *manifest, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.last, l.complete, l.err = cmp.Or(last, l.last), cmp.Or(complete, l.complete), err
-	l.loaded = l.loaded || err == nil
+	l.loadErr = err
+	if err == nil {
+		l.last, l.complete, l.loaded = last, complete, true
+	}
+}
+
+// setOutcome records the result of a backup.
+func (l *jobList) setOutcome(m *manifest, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.err = err
+	if err != nil {
+		return
+	}
+	l.last, l.loaded, l.loadErr = m, true, nil
+	if m.complete() {
+		l.complete = m
+	}
 }
 
 func (l *jobList) setNext(next time.Time) {
@@ -127,36 +157,19 @@ func (l *jobList) setNext(next time.Time) {
 	l.next = next
 }
 
-func (l *jobList) noteDamaged(object string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.damaged == nil {
-		l.damaged = map[string]bool{}
-	}
-	l.damaged[object] = true
-}
-
-func (l *jobList) damagedObjects() map[string]bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return maps.Clone(l.damaged)
-}
-
-// forgetDamaged is called when a complete backup has done without these objects.
-func (l *jobList) forgetDamaged(objects map[string]bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	maps.DeleteFunc(l.damaged, func(name string, _ bool) bool { return objects[name] })
-}
-
 // describe fills in the fields of the status that concern backups and verifications. It reports whether the newest
 // backups are known.
-func (l *jobList) describe(status *api.BackupStatus, now time.Time) (loaded bool) {
+func (l *jobList) describe(status *api.BackupStatus, known *damageRecord, now time.Time) (loaded bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	status.Last, status.LastComplete = l.last.describe(), l.complete.describe()
-	if l.err != nil {
-		status.Error = l.err.Error()
+	status.Last, status.DamagedCount, status.Damaged = known.describe(l.last), len(known.backups), known.list()
+	for _, b := range []*api.Backup{known.describe(l.complete), status.Last} {
+		if b != nil && b.Complete() {
+			status.LastComplete = b
+		}
+	}
+	if err := cmp.Or(l.err, l.loadErr); err != nil {
+		status.Error = err.Error()
 	}
 	if !l.next.IsZero() {
 		status.Next = now.Add(max(time.Until(l.next), 0)).Round(time.Second)

@@ -45,6 +45,8 @@ type manifest struct {
 	PauseMillis  int64                  `json:"pause_ms"`
 	MissingCount int                    `json:"missing_count"`
 	Missing      []api.MissingPartition `json:"missing,omitempty"`
+	LostObjects  int                    `json:"lost_objects,omitempty"` // the tiered objects that make it partial
+	Excluded     exclusion              `json:"excluded,omitzero"`
 
 	// err says why the manifest cannot be read. Only ID, Cluster and Time are then set, from the object's name.
 	err error
@@ -65,6 +67,8 @@ var errTooNew = errors.New("the backup has a newer format, and needs a newer ver
 func (m *manifest) name() string { return remote.BackupsPrefix(m.Cluster) + m.ID }
 
 func (m *manifest) complete() bool { return m.err == nil && m.MissingCount == 0 }
+
+func (m *manifest) empty() bool { return m.Topics+m.Queues == 0 }
 
 func (m *manifest) encode() ([]byte, error) {
 	content, err := json.MarshalIndent(m, "", "  ")
@@ -108,6 +112,7 @@ func (m *manifest) describe() *api.Backup {
 		ID: m.ID, Cluster: m.Cluster, Time: m.Time, Version: m.Version, Topics: m.Topics, Queues: m.Queues,
 		Partitions: m.Partitions, Bytes: m.Bytes, Uploaded: m.Uploaded, TookMillis: m.TookMillis,
 		PauseMillis: m.PauseMillis, MissingCount: m.MissingCount, Missing: m.Missing,
+		ExcludedCount: m.Excluded.Count, Excluded: m.Excluded.Names,
 	}
 	if m.err != nil {
 		b.Error = m.err.Error()
@@ -169,8 +174,12 @@ func digest(content []byte) string {
 func (k *packer) addDocument(content []byte, before document) (document, error) {
 	sum := digest(content)
 	if before.SHA256 == sum {
-		if _, err := before.read(k.ctx, k.s.store); err == nil {
+		_, err := k.s.readExtents(k.ctx, k.s.node.ClusterID(), before.Object, []*extent{&before.extent})
+		if err == nil {
 			return before, nil
+		}
+		if isLoss(err) {
+			k.s.surveyDue.Store(true)
 		}
 	}
 	w, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest),

@@ -15,6 +15,8 @@ var (
 		"The time of the newest complete backup, or 0 if there is none. Only the controller reports it.")
 	missingDesc = newDesc("last_missing_partitions",
 		"Partitions that the newest backup lacks. Only the controller reports it.")
+	damagedDesc = newDesc("damaged_backups",
+		"Backups that are known to have missing or damaged objects. Only the controller reports it.")
 	intervalDesc = newDesc("interval_seconds",
 		"The time between scheduled backups. Only the controller reports it, and only if backups are scheduled.")
 	pendingDesc = newDesc("restore_pending_partitions",
@@ -29,7 +31,9 @@ func (s *Service) Collector() prometheus.Collector { return collector{s} }
 type collector struct{ s *Service }
 
 func (collector) Describe(descs chan<- *prometheus.Desc) {
-	all := []*prometheus.Desc{completeDesc, missingDesc, intervalDesc, pendingDesc, failuresDesc, uploadedDesc}
+	all := []*prometheus.Desc{
+		completeDesc, missingDesc, damagedDesc, intervalDesc, pendingDesc, failuresDesc, uploadedDesc,
+	}
 	for _, d := range all {
 		descs <- d
 	}
@@ -54,8 +58,10 @@ func (c collector) Collect(metrics chan<- prometheus.Metric) {
 	}
 	gauge(pendingDesc, float64(pending))
 
+	known := s.knownDamage()
+	gauge(damagedDesc, float64(len(known.backups)))
 	var status api.BackupStatus
-	if !s.jobs.describe(&status, s.now()) {
+	if !s.jobs.describe(&status, known, s.now()) {
 		return
 	}
 	var complete, missing float64

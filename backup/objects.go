@@ -8,11 +8,9 @@ import (
 	"path"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/remote"
 	"github.com/balsa-broker/balsa/tiered"
 )
@@ -164,19 +162,13 @@ func (k *packer) flush() error {
 	return k.err()
 }
 
-// put stores an object, with a few retries. A retry has the same content, so it may use the same name.
+// put stores an object, with retries. A retry has the same content, so it may use the same name.
 func (s *Service) put(ctx context.Context, name string, object []byte) error {
-	backoff := retry.Backoff{Min: 250 * time.Millisecond, Max: 2 * time.Second}
-	for attempt := 1; ; attempt++ {
-		err := s.store.Put(ctx, name, remote.Bytes(object))
-		if err == nil {
-			s.uploadedBytes.Add(int64(len(object)))
-			return nil
-		}
-		if attempt == storeAttempts || backoff.Wait(ctx) != nil {
-			return err
-		}
+	err := withRetries(ctx, func() error { return s.store.Put(ctx, name, remote.Bytes(object)) })
+	if err == nil {
+		s.uploadedBytes.Add(int64(len(object)))
 	}
+	return err
 }
 
 // inventory has the size of each object that exists in some directories of the store.

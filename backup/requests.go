@@ -9,6 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/calls"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // This file passes an operator's requests to the controller. The methods of api.Client describe them.
@@ -42,7 +43,9 @@ type answer struct {
 
 // Status returns the state of the cluster's backups, verifications and restores.
 func (s *Service) Status(ctx context.Context) (*api.BackupStatus, error) {
-	if err := s.unavailable(); err != nil {
+	if err := s.awaitAvailable(ctx); errors.Is(err, errNoController) {
+		return nil, err
+	} else if err != nil {
 		status := s.newStatus()
 		status.Unavailable = err.Error()
 		return status, nil //nolint:nilerr // the status reports it
@@ -75,18 +78,41 @@ func (s *Service) CancelRestore(ctx context.Context) (*api.Restore, error) {
 	return a.Restore, err
 }
 
-var errNoController = errors.New("the cluster has no controller at the moment: try again")
+var errNoController = errors.New(api.NoController)
+
+// awaitAvailable is unavailable, but gives a broker that has just started time to learn the feature levels.
+func (s *Service) awaitAvailable(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, s.timeout(controllerWait))
+	defer cancel()
+	for {
+		unknown := s.store != nil && s.node.Image().Features.Epoch == 0
+		err := s.unavailable()
+		if (!unknown && !errors.Is(err, errNoController)) || retry.Sleep(ctx, tick) != nil {
+			return err
+		}
+	}
+}
 
 func (s *Service) askController(ctx context.Context, q request) (answer, error) {
-	if err := s.unavailable(); err != nil {
+	if err := s.awaitAvailable(ctx); err != nil {
 		return answer{}, err
 	}
 	declined := func(a answer) bool { return a.NotController }
-	a, err := methodRequest.CallController(ctx, s.node, s.timeout(controllerWait), q, declined)
-	if errors.Is(err, calls.ErrNoController) || errors.Is(err, cluster.ErrNotSent) {
-		return answer{}, errNoController
+	repeatable := q.Action == actionStatus || q.Action == actionCreate || q.Action == actionVerify
+	for attempt := 1; ; attempt++ {
+		asked := s.node.Controller()
+		a, err := methodRequest.CallController(ctx, s.node, s.timeout(controllerWait), q, declined)
+		_, refused := errors.AsType[calls.Refusal](err)
+		timedOut := ctx.Err() != nil && s.node.Controller() == asked
+		switch {
+		case errors.Is(err, calls.ErrNoController) || errors.Is(err, cluster.ErrNotSent):
+			return answer{}, errNoController
+		case err == nil || refused || !repeatable || timedOut:
+			return a, err
+		case attempt == maxAttempts || retry.Sleep(ctx, tick) != nil: // the controller has failed during the call
+			return answer{}, fmt.Errorf("%w (%w)", errNoController, err)
+		}
 	}
-	return a, err
 }
 
 func (s *Service) serveRequest(ctx context.Context, q request) (a answer, err error) {
@@ -99,13 +125,16 @@ func (s *Service) serveRequest(ctx context.Context, q request) (a answer, err er
 	switch q.Action {
 	case actionStatus:
 		a.Status = s.newStatus()
-		s.jobs.describe(a.Status, s.now())
+		s.jobs.describe(a.Status, s.knownDamage(), s.now())
 		a.Status.Restore = s.watch.describe(s.node.Image().Restore)
 	case actionCreate:
 		a.Job = s.jobs.queue(api.JobBackup, nil)
 		a.NotController = a.Job == nil
 	case actionVerify:
 		a.Job, err = s.queueVerification(ctx, q.Backup)
+		if err != nil && s.ctx.Err() != nil {
+			return answer{NotController: true}, nil //nolint:nilerr // the next controller serves the request
+		}
 	case actionRestore:
 		a.Restore, err = s.beginRestore(ctx, q.Restore)
 	case actionCancel:
@@ -124,8 +153,13 @@ func (s *Service) newStatus() *api.BackupStatus {
 		return d.Milliseconds()
 	}
 	c := s.node.Config()
-	return &api.BackupStatus{
+	status := &api.BackupStatus{
 		IntervalMillis: millis(c.BackupInterval()), RetentionMillis: millis(c.BackupRetention()),
-		Jobs: []api.BackupJob{},
+		Jobs: []api.BackupJob{}, Exclude: c.BackupExclude(),
+		UploadRate: max(c.BackupUploadRate(), 0), DownloadRate: max(c.BackupDownloadRate(), 0),
 	}
+	if err := mayExclude(s.node.Image()); err != nil && status.Exclude != "" {
+		status.ExcludeIgnored = err.Error()
+	}
+	return status
 }

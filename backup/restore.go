@@ -102,6 +102,7 @@ func (s *Service) planRestore(ctx context.Context, r api.RestoreRequest) (*resto
 		build = s.planTopic
 	}
 	plan, err := build(ctx, r)
+	err = s.explainExclusion(ctx, r, plan, err)
 	if err != nil {
 		return nil, err
 	}

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -24,6 +23,8 @@ type schedule struct {
 	leading  time.Time // when this broker became the controller
 	complete time.Time // when the newest complete backup was made; zero if there is none
 	failed   time.Time // when a later backup failed or turned out partial; zero if none has
+	// lossy counts the consecutive backups that lack tiered objects. Such a loss may be permanent, so the pause doubles.
+	lossy int
 }
 
 // next returns the time of the next scheduled backup, or zero if there is none.
@@ -34,7 +35,7 @@ func (c *schedule) next(interval time.Duration) time.Time {
 	due := c.leading.Add(min(interval, settleTime))
 	switch {
 	case !c.failed.IsZero():
-		return c.failed.Add(min(interval, retryTime))
+		return c.failed.Add(min(interval, retryTime<<min(max(c.lossy-1, 0), 10)))
 	case !c.complete.IsZero() && c.complete.Add(interval).After(due):
 		return c.complete.Add(interval)
 	}
@@ -46,6 +47,9 @@ func (s *Service) runBackups(ctx context.Context) {
 	plan := schedule{leading: time.Now()}
 	loaded, reload := false, time.Time{}
 	for ; ctx.Err() == nil; _ = retry.Sleep(ctx, tick) {
+		if s.newestStale.Swap(false) {
+			loaded, reload = false, time.Time{}
+		}
 		if !loaded && !time.Now().Before(reload) {
 			loaded = s.loadNewest(ctx, &plan)
 			reload = time.Now().Add(reloadTime)
@@ -64,39 +68,47 @@ func (s *Service) runBackups(ctx context.Context) {
 	}
 }
 
-// loadNewest finds the backups of earlier controllers, and reports whether it succeeded.
+// loadNewest finds the newest backup, and the newest that is complete and undamaged. It reports whether it succeeded.
 func (s *Service) loadNewest(ctx context.Context, plan *schedule) bool {
-	last, complete, err := s.newest(ctx)
+	known := s.knownDamage()
+	last, complete, err := s.newestWhere(ctx, func(m *manifest) bool { return m.complete() && known.of(m) == nil })
 	s.jobs.setNewest(last, complete, err)
+	if err != nil {
+		return false
+	}
+	plan.complete = time.Time{}
 	if complete != nil {
 		plan.complete = time.Now().Add(-max(s.now().Sub(complete.Time), 0))
 	}
-	return err == nil
+	return true
 }
 
 func (s *Service) runBackup(ctx context.Context, j *job, plan *schedule) {
-	began, damaged := time.Now(), s.jobs.damagedObjects()
-	m, err := s.create(ctx, damaged, func(p api.BackupProgress) {
+	began := time.Now()
+	m, err := s.create(ctx, func(p api.BackupProgress) {
 		s.jobs.update(j, func(j *api.BackupJob) { j.Progress = p })
 	})
+	err = interruption(ctx, err)
+	s.jobs.setOutcome(m, err)
+	s.surveyIfDue(ctx, s.node.ClusterID())
 	plan.failed = time.Now()
+	plan.lossy++
+	if err != nil || m.LostObjects == 0 {
+		plan.lossy = 0
+	}
 	switch {
 	case err != nil:
-		err = cmp.Or(context.Cause(ctx), err)
 		s.failures.Add(1)
 		s.log.Error("Backup failed", "err", err)
-		s.jobs.setNewest(nil, nil, err)
 	case !m.complete():
 		first := m.Missing[0]
 		s.log.Error("Backup is partial", "backup", m.ID, "missing_partitions", m.MissingCount,
 			"topic", first.Topic, "partition", first.Partition, "because", first.Reason)
-		s.jobs.setNewest(m, nil, nil)
+		s.newestStale.Store(true) // a store that was replaced lacks the last complete backup too
 	default:
 		s.log.Info("Backup complete", "backup", m.ID, "partitions", m.Partitions, "bytes", m.Bytes,
 			"uploaded_bytes", m.Uploaded, "took_ms", m.TookMillis, "pause_ms", m.PauseMillis)
 		plan.complete, plan.failed = began, time.Time{}
-		s.jobs.setNewest(m, m, nil)
-		s.jobs.forgetDamaged(damaged)
 	}
 	if err == nil {
 		s.jobs.update(j, func(j *api.BackupJob) {

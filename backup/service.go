@@ -5,16 +5,19 @@
 //
 //	            on the controller        on every broker
 //	backup      schedule.go, create.go   session.go, upload.go
+//	            resume.go, collect.go    history.go
+//	            evidence.go, finish.go
 //	restore     restore.go, import.go    download.go
-//	verify      verify.go
+//	verify      verify.go, survey.go
 //
-// manifest.go, table.go and objects.go define the stored formats.
+// manifest.go, table.go, objects.go and damage.go define the stored formats.
 package backup
 
 import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math"
 	"sync"
@@ -28,6 +31,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/coordinator/txn"
+	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/remote"
 )
@@ -43,6 +47,7 @@ type Options struct {
 	// Tests stop a backup before a step, and multiply its timeouts so that it waits for them.
 	beforeStep func(step string)
 	patience   int
+	pageWeight int // default: defaultPageWeight
 }
 
 // Service is one broker's part in backups and restores. Its methods may be called concurrently, on any broker.
@@ -59,6 +64,17 @@ type Service struct {
 	watch     restoreWatch // used on the controller
 	sessions  sessionSlot
 	downloads downloadState
+
+	uploads      throttle
+	throttled    remote.Store // store with the rate limit for downloads
+	fingerprints fingerprints
+	differences  atomic.Pointer[tableDifferences] // of the last sweep
+	unsavedDraft atomic.Pointer[draft]
+
+	damage      atomic.Pointer[damageRecord] // the cache of knownDamage
+	surveying   iolock.Mutex                 // serializes the surveys
+	surveyDue   atomic.Bool                  // an object was lost or repaired since the last survey
+	newestStale atomic.Bool                  // the newest backups in jobs must be looked up again
 
 	uploadedBytes, failures atomic.Int64
 
@@ -90,6 +106,10 @@ func Start(node *cluster.Node, o Options) *Service {
 		o: o, node: node, store: node.Remote(), log: cmp.Or(o.Logger, slog.New(slog.DiscardHandler)),
 		users: semaphore.NewWeighted(allUsers),
 	}
+	s.o.pageWeight = cmp.Or(o.pageWeight, defaultPageWeight)
+	s.fingerprints.known = map[meta.PartitionKey]uint64{}
+	s.uploads = newThrottle(func() int64 { return node.Config().BackupUploadRate() })
+	s.throttled = throttledStore{s.store, newThrottle(func() int64 { return node.Config().BackupDownloadRate() })}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	calls.Serve(node,
 		methodStep.Handler(s.takeStep), methodRequest.Handler(s.serveRequest), methodDownload.Handler(s.downloadStatus))
@@ -134,6 +154,7 @@ func (s *Service) leadWhileController() {
 		for _, loop := range []func(context.Context){s.runBackups, s.runVerifications, s.directRestores} {
 			work.Go(func() { loop(ctx) })
 		}
+		work.Go(func() { s.watchDamage(ctx) })
 		for s.node.IsController() {
 			if retry.Sleep(ctx, tick) != nil {
 				break
@@ -142,6 +163,7 @@ func (s *Service) leadWhileController() {
 		cancel(errNotController)
 		work.Wait()
 		s.jobs.end()
+		s.unsavedDraft.Store(nil) // the next controller may save a newer one
 	}
 }
 
@@ -150,7 +172,13 @@ func (s *Service) unavailable() error {
 	if s.store == nil {
 		return remote.ErrNotConfigured
 	}
-	return s.node.Image().NeedsLevel(meta.RemoteLevel, "Backups")
+	// The metadata is current only once the broker has joined, so that is checked first.
+	notJoined := s.node.Joined()
+	err := s.node.Image().NeedsLevel(meta.RemoteLevel, "Backups")
+	if err != nil && notJoined != nil {
+		return fmt.Errorf("%w (%w)", errNoController, notJoined)
+	}
+	return err
 }
 
 // timeout returns a timeout of a backup's steps.

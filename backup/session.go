@@ -45,6 +45,8 @@ type stepRequest struct {
 	Version uint64 `json:"version,omitempty"`
 	// Table has the partitions for stepUpload, each with its entry in an earlier backup, which may be empty.
 	Table []byte `json:"table,omitempty"`
+	// More means that another stepUpload follows with more partitions.
+	More bool `json:"more,omitempty"`
 	// Received is the number of finished partitions that the controller has, for stepPoll.
 	Received int `json:"received,omitempty"`
 }
@@ -57,6 +59,22 @@ type stepResult struct {
 	Unchanged  []int32        `json:"unchanged,omitempty"`
 	Committing []int64        `json:"committing,omitempty"`
 	Upload     uploadProgress `json:"upload"`
+
+	// Older brokers do not send the remaining fields.
+
+	// TakesPages means that the broker understands stepRequest.More.
+	TakesPages bool `json:"takes_pages,omitempty"`
+	// Fingerprints has an element for each confirmed partition, in the order of their keys. See fingerprints.
+	Fingerprints []uint64 `json:"fingerprints,omitempty"`
+	// Unreadable lists the tiered objects that the broker has failed to read for a consumer.
+	Unreadable []string `json:"unreadable,omitempty"`
+	// Begun is a table with the stored part of a log whose upload continues.
+	Begun []byte `json:"begun,omitempty"`
+}
+
+// vouchesFor reports whether the broker need not compare its nth confirmed partition with an earlier entry.
+func (r *stepResult) vouchesFor(n int, earlier *entry) bool {
+	return n >= len(r.Fingerprints) || r.Fingerprints[n] == earlier.fingerprint()
 }
 
 // included reports whether backups contain a topic. Transactions and locks belong to the clients of the running
@@ -77,6 +95,7 @@ type session struct {
 	image  *meta.Image  // the image from which logs was built
 	logs   []*ledLog
 	paused *txn.Paused
+	tasks  table // the pages of stepUpload so far
 	upload *upload
 }
 
@@ -125,10 +144,14 @@ func (s *Service) takeStep(ctx context.Context, q stepRequest) (stepResult, erro
 		s.o.beforeStep(q.Step)
 	}
 	if q.Step == stepHold {
+		// A broker that has just started may not know the feature levels yet.
+		if err := s.node.AwaitVersion(ctx, q.Version); err != nil {
+			return stepResult{}, err
+		}
 		if err := s.unavailable(); err != nil {
 			return stepResult{}, err
 		}
-		x := &session{s: s, id: q.Session, expiry: time.NewTimer(s.timeout(sessionTimeout))}
+		x := &session{s: s, id: q.Session, tasks: table{}, expiry: time.NewTimer(s.timeout(sessionTimeout))}
 		x.ctx, x.cancel = context.WithCancel(s.ctx)
 		s.sessions.replace(x)
 		s.spawn(x.endWhenAbandoned)
@@ -174,6 +197,7 @@ func (x *session) end() {
 		l.release()
 	}
 	x.image, x.logs, x.paused, x.upload = nil, nil, nil, nil
+	clear(x.tasks)
 }
 
 func (l *ledLog) release() {
@@ -204,7 +228,7 @@ func (x *session) take(ctx context.Context, q stepRequest) (result stepResult, e
 	case stepConfirm:
 		result = x.confirm(ctx)
 	case stepUpload:
-		err = x.startUpload(q.Table)
+		err = x.startUpload(q)
 	case stepPoll:
 		if x.upload == nil {
 			return result, errNoSession
@@ -335,7 +359,10 @@ func (x *session) confirm(ctx context.Context) (result stepResult) {
 			confirmed[l.key] = e
 		}
 	}
-	result.Table = confirmed.encode()
+	result.Table, result.Fingerprints, result.TakesPages = confirmed.encode(), x.s.fingerprints.retain(confirmed), true
+	for _, d := range x.s.node.Tiering().Damaged {
+		result.Unreadable = append(result.Unreadable, d.Key)
+	}
 	return result
 }
 

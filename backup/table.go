@@ -95,6 +95,8 @@ func (t table) objects(withTiered bool) map[string]bool {
 	return names
 }
 
+func (t table) keys() []meta.PartitionKey { return slices.SortedFunc(maps.Keys(t), compareKeys) }
+
 func compareKeys(a, b meta.PartitionKey) int {
 	return cmp.Or(bytes.Compare(a.Topic[:], b.Topic[:]), cmp.Compare(a.Partition, b.Partition))
 }
@@ -122,7 +124,7 @@ func (t table) encode() []byte {
 		w.text(name)
 	}
 	w.numbers(uint64(len(t)))
-	for _, key := range slices.SortedFunc(maps.Keys(t), compareKeys) {
+	for _, key := range t.keys() {
 		e := t[key]
 		w.b = append(w.b, key.Topic[:]...)
 		w.numbers(uint64(key.Partition))

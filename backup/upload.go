@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -12,9 +13,10 @@ import (
 )
 
 const (
-	// The uploads of this many bytes or partitions are completed together, and then reported to the controller.
+	// The uploads of this many bytes, partitions or seconds are completed together, and then reported to the controller.
 	flushBytes      = 256 << 20
 	flushPartitions = 10_000
+	flushInterval   = 10 * time.Second
 	// pollWait is how long a poll waits for the end of the upload.
 	pollWait = 500 * time.Millisecond
 	// maxSmallPieces is the number of small pieces at the end of a log at which they are uploaded again as one.
@@ -34,12 +36,19 @@ type uploadProgress struct {
 
 // upload copies the logs of one session to the store.
 type upload struct {
+	s      *Service
 	packer *packer
 	ended  chan struct{}
+
+	// Only run uses these fields. They describe the work since the last flush.
+	pending      []*task
+	pendingBytes int
+	flushed      time.Time
 
 	mu       sync.Mutex // guards the fields below
 	progress uploadProgress
 	finished []*task // their extents are durable, or their entry says why they are missing
+	begun    table   // see stepResult.Begun
 }
 
 // task is the upload of one partition.
@@ -49,21 +58,26 @@ type task struct {
 	bytes int64  // the estimated size of the entries that must still be read
 }
 
-// startUpload starts to upload the partitions in a table, and releases the others. x.mu must be held.
-func (x *session) startUpload(encoded []byte) error {
-	earlier, err := decodeTable(encoded)
+// startUpload receives a page of partitions. After the last page it starts to upload them, and releases the others.
+// x.mu must be held.
+func (x *session) startUpload(q stepRequest) error {
+	page, err := decodeTable(q.Table)
 	if err != nil || x.upload != nil {
 		return err
 	}
+	maps.Copy(x.tasks, page)
+	if q.More {
+		return nil
+	}
 	var tasks []*task
 	for _, l := range x.logs {
-		if e := earlier[l.key]; e != nil && l.hold != nil {
+		if e := x.tasks[l.key]; e != nil && l.hold != nil {
 			tasks = append(tasks, &task{log: l, entry: e})
 		} else {
 			l.release()
 		}
 	}
-	u := &upload{packer: x.s.newPacker(x.ctx), ended: make(chan struct{})}
+	u := &upload{s: x.s, packer: x.s.newPacker(x.ctx), ended: make(chan struct{})}
 	if !x.s.spawn(func() { u.run(x.ctx, tasks) }) {
 		return errNoSession
 	}
@@ -84,13 +98,20 @@ func (u *upload) poll(ctx context.Context, received int) stepResult {
 	}
 	u.mu.Lock()
 	progress, news := u.progress, u.finished[min(max(received, 0), len(u.finished)):]
+	begun := u.begun
+	u.begun = nil // if the response is lost, the next flush makes up for it
 	u.mu.Unlock()
-	progress.Uploaded, progress.Done = u.packer.uploaded.Load(), ended && len(news) <= flushPartitions
 	finished := table{}
-	for _, t := range news[:min(len(news), flushPartitions)] {
-		finished[t.log.key] = t.entry
+	for weight := 0; len(news) > 0 && weight < u.s.o.pageWeight; news = news[1:] {
+		finished[news[0].log.key] = news[0].entry
+		weight += news[0].entry.weight()
 	}
-	return stepResult{Table: finished.encode(), Upload: progress}
+	progress.Uploaded, progress.Done = u.packer.uploaded.Load(), ended && len(news) == 0
+	result := stepResult{Table: finished.encode(), Upload: progress}
+	if begun != nil {
+		result.Begun = begun.encode()
+	}
+	return result
 }
 
 func (u *upload) update(change func(*uploadProgress)) {
@@ -102,7 +123,11 @@ func (u *upload) update(change func(*uploadProgress)) {
 func (u *upload) run(ctx context.Context, tasks []*task) {
 	defer close(u.ended)
 	for _, t := range tasks {
-		t.plan()
+		if err := ctx.Err(); err != nil {
+			u.update(func(p *uploadProgress) { p.Error = err.Error() })
+			return
+		}
+		t.plan(u.s.fingerprints.get(t.log.key))
 		u.update(func(p *uploadProgress) { p.Bytes += t.bytes })
 	}
 	// A busy queue deletes its segments within seconds, so its Hold costs the most disk space.
@@ -114,30 +139,60 @@ func (u *upload) run(ctx context.Context, tasks []*task) {
 	}
 	slices.SortStableFunc(tasks, func(a, b *task) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.bytes, b.bytes)) })
 
-	for len(tasks) > 0 {
-		n, bytes := 0, int64(0)
-		for ; n < min(len(tasks), flushPartitions) && bytes < flushBytes; n++ {
-			t := tasks[n]
-			bytes += t.bytes
-			if err := u.copyLog(ctx, t); err != nil {
-				t.entry = &entry{Missing: err.Error()}
-			}
-			t.log.release()
+	u.flushed = time.Now()
+	for i, t := range tasks {
+		if err := u.copyLog(ctx, t); err != nil {
+			t.entry = &entry{Missing: err.Error()}
 		}
-		// After the session has ended, the logs were no longer held.
-		if err := cmp.Or(u.packer.flush(), ctx.Err()); err != nil {
+		t.log.release()
+		u.pending = append(u.pending, t)
+		if i < len(tasks)-1 && !u.flushDue() {
+			continue
+		}
+		if err := u.flush(ctx, nil); err != nil {
 			u.update(func(p *uploadProgress) { p.Error = err.Error() })
 			return
 		}
-		u.mu.Lock()
-		u.finished = append(u.finished, tasks[:n]...)
-		u.mu.Unlock()
-		tasks = tasks[n:]
 	}
 }
 
-// plan replaces t.entry with the new entry, which has as much of the earlier backup as can be used again.
-func (t *task) plan() {
+func (u *upload) flushDue() bool {
+	return len(u.pending) >= flushPartitions || u.pendingBytes >= flushBytes ||
+		(u.pendingBytes >= smallBytes && time.Since(u.flushed) >= flushInterval)
+}
+
+// flush makes everything durable that was added, and offers it to the controller. The argument begun may be nil.
+func (u *upload) flush(ctx context.Context, begun table) error {
+	// After the session has ended, the logs were no longer held.
+	if err := cmp.Or(u.packer.flush(), ctx.Err()); err != nil {
+		return err
+	}
+	for _, t := range u.pending {
+		if t.entry.Missing == "" {
+			u.s.fingerprints.set(t.log.key, t.entry)
+		}
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.finished, u.begun = append(u.finished, u.pending...), begun
+	u.pending, u.pendingBytes, u.flushed = nil, 0, time.Now()
+	return nil
+}
+
+// storedPart returns a table with the part of the log that has pieces so far, or nil if the log has lost its end.
+func (t *task) storedPart() table {
+	part := t.entry.logOnly()
+	term, ok := t.log.hold.Term(part.stored())
+	if !ok {
+		return nil
+	}
+	part.Last, part.Term = part.stored(), term
+	return table{t.log.key: part}
+}
+
+// plan replaces t.entry with the new entry, which has as much of the earlier backup as can be used again. The
+// argument known is the fingerprint of an entry that is known to match the log.
+func (t *task) plan(known uint64) {
 	hold, earlier := t.log.hold, t.entry
 	e, ok := t.log.describe()
 	if !ok {
@@ -147,10 +202,10 @@ func (t *task) plan() {
 	local := e.Base
 	e.Tiered = t.log.mark.Tiered
 	e.Compacted, _ = hold.Compacted()
-	if continues(hold, earlier, e) {
+	if continues(hold, earlier, e) && (earlier.fingerprint() == known || endsAlike(hold, earlier)) { // rule T14
 		pieces := slices.DeleteFunc(earlier.Pieces, func(p piece) bool { return p.Last <= local })
 		if kept := (&entry{Pieces: pieces}).size(); !wasteful(kept, hold.SizeBetween(local, earlier.Last)) {
-			e.Pieces, e.Compacted = withoutSmallTail(pieces, local), earlier.Compacted
+			e.Pieces, e.Compacted = withoutSmallTail(pieces, local), min(earlier.Compacted, e.Compacted)
 			if earlier.Base >= local {
 				e.Base, e.Checkpoint = earlier.Base, earlier.Checkpoint
 			}
@@ -215,7 +270,9 @@ func (u *upload) copyLog(ctx context.Context, t *task) error {
 		if err != nil {
 			return err
 		}
-		e.Checkpoint = u.packer.add(checkpoint)
+		if e.Checkpoint, err = u.add(ctx, checkpoint); err != nil {
+			return err
+		}
 	}
 	for e.stored() < e.Last {
 		if err := cmp.Or(u.packer.err(), ctx.Err()); err != nil {
@@ -226,8 +283,26 @@ func (u *upload) copyLog(ctx context.Context, t *task) error {
 		if err != nil {
 			return err
 		}
-		e.Pieces = append(e.Pieces, piece{u.packer.add(frames), first, last})
+		x, err := u.add(ctx, frames)
+		if err != nil {
+			return err
+		}
+		e.Pieces = append(e.Pieces, piece{x, first, last})
 		count(min(int64(len(frames)), left))
+		if last < e.Last && u.flushDue() {
+			if err := u.flush(ctx, t.storedPart()); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
+}
+
+// add stores content as soon as the rate limit allows it.
+func (u *upload) add(ctx context.Context, content []byte) (extent, error) {
+	if err := u.s.uploads.wait(ctx, len(content)); err != nil {
+		return extent{}, err
+	}
+	u.pendingBytes += len(content)
+	return u.packer.add(content), nil
 }

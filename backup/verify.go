@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -31,8 +30,8 @@ func (s *Service) queueVerification(ctx context.Context, id string) (*api.Backup
 	return j, nil
 }
 
-// findToVerify finds a backup of any cluster by its ID. The latest backup is this cluster's, or else the one that a
-// restore would use.
+// findToVerify finds a backup of any cluster by its ID. The latest backup is this cluster's, unless that is empty: a
+// cluster that was started for a restore verifies the backup that the restore would use.
 func (s *Service) findToVerify(ctx context.Context, id string) (*manifest, error) {
 	if id != api.LatestBackup {
 		return s.open(ctx, "", id)
@@ -41,35 +40,83 @@ func (s *Service) findToVerify(ctx context.Context, id string) (*manifest, error
 	switch {
 	case err != nil:
 		return nil, err
+	case last != nil && last.err != nil:
+		return nil, last.err
+	case complete != nil && !complete.empty():
+		return complete, nil
+	case last != nil && !last.empty():
+		return last, nil
+	}
+	others, err := s.newestOfOthers(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(others) == 1:
+		return others[0], nil
+	case len(others) > 1:
+		var ids []string
+		for _, m := range others {
+			ids = append(ids, fmt.Sprintf("%s (cluster %s)", m.ID, m.Cluster))
+		}
+		return nil, fmt.Errorf("this cluster has no backup with a topic or a queue, but several others have. "+
+			"Name the backup to verify: %s", some(ids))
 	case last == nil:
 		return s.chooseForCluster(ctx, api.RestoreRequest{})
-	case last.err != nil:
-		return nil, last.err
 	}
 	return cmp.Or(complete, last), nil
+}
+
+// newestOfOthers returns for each other cluster the backup that a restore would use, unless it is empty.
+func (s *Service) newestOfOthers(ctx context.Context) (found []*manifest, err error) {
+	clusters, err := s.store.Clusters(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range slices.DeleteFunc(clusters, func(id string) bool { return id == s.node.ClusterID() }) {
+		objects, err := s.listManifests(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		m, err := s.newestUsable(ctx, objects, api.RestoreRequest{})
+		if err != nil {
+			return nil, err
+		}
+		if m != nil && !m.empty() {
+			found = append(found, m)
+		}
+	}
+	return found, nil
 }
 
 // runVerifications runs the queued verifications, one at a time, while this broker is the controller.
 func (s *Service) runVerifications(ctx context.Context) {
 	for retry.Sleep(ctx, tick) == nil {
-		j := s.jobs.start(api.JobVerify, s.now())
-		if j == nil {
-			continue
+		if j := s.jobs.start(api.JobVerify, s.now()); j != nil {
+			err := s.runVerification(ctx, j)
+			s.jobs.finish(j, s.now(), interruption(ctx, err))
 		}
-		v := &verification{s: s, job: j}
-		err := v.run(ctx)
-		if err == nil && v.lost > 0 {
-			err = fmt.Errorf("%d of the backup's objects are missing or damaged", v.lost)
-		}
-		if err != nil {
-			s.log.Error("A backup failed its verification", "backup", j.manifest.ID, "err", err)
-		}
-		// Later backups may share the damaged objects. The next one uploads their partitions again.
-		if v.lost > 0 && j.manifest.Cluster == s.node.ClusterID() {
-			s.jobs.queue(api.JobBackup, nil)
-		}
-		s.jobs.finish(j, s.now(), err)
 	}
+}
+
+func (s *Service) runVerification(ctx context.Context, j *job) error {
+	v, m := &verification{s: s, job: j}, j.manifest
+	err := v.run(ctx)
+	if err == nil && v.lost > 0 {
+		err = fmt.Errorf("%d of the backup's objects are missing or damaged", v.lost)
+	}
+	if err != nil {
+		s.log.Error("A backup failed its verification", "backup", m.ID, "err", err)
+	}
+	if v.lost > 0 || len(s.knownDamage().backups) > 0 {
+		s.surveyDue.Store(true)
+	}
+	s.surveyIfDue(ctx, m.Cluster)
+	s.jobs.update(j, func(j *api.BackupJob) { j.Backup = s.knownDamage().describe(m) })
+	// The next backup uploads the affected partitions again.
+	if v.lost > 0 && m.Cluster == s.node.ClusterID() {
+		s.jobs.queue(api.JobBackup, nil)
+	}
+	return err
 }
 
 // verification downloads every object of one backup, and compares it with its checksums.
@@ -105,7 +152,7 @@ func (t table) uses() map[string]*objectUse {
 			use.partitions = append(use.partitions, key)
 		}
 	}
-	for _, key := range slices.SortedFunc(maps.Keys(t), compareKeys) {
+	for _, key := range t.keys() {
 		for x := range t[key].extents() {
 			add(key, x, nil)
 		}
@@ -132,9 +179,9 @@ func (v *verification) run(ctx context.Context) error {
 	}
 	defer s.users.Release(1)
 	for _, d := range []*document{&m.Image, &m.Table} {
-		_, err := s.readExtents(ctx, d.Object, []*extent{&d.extent})
+		err := v.check(ctx, d.Object, &objectUse{extents: []*extent{&d.extent}})
 		if isLoss(err) {
-			v.noteLoss(d.Object, []api.BackupProblem{{Partition: -1, Problem: err.Error()}})
+			v.noteLoss([]api.BackupProblem{{Partition: -1, Problem: err.Error()}})
 		} else if err != nil {
 			return err
 		}
@@ -159,10 +206,7 @@ func (v *verification) run(ctx context.Context) error {
 			use := uses[name]
 			err := v.check(ctx, name, use)
 			if isLoss(err) {
-				if !strings.Contains(err.Error(), name) {
-					err = fmt.Errorf("%s: %w", name, err)
-				}
-				v.noteLoss(name, problemsOf(img, use.partitions, err))
+				v.noteLoss(problemsOf(img, use.partitions, err))
 			} else if err != nil {
 				return err
 			}
@@ -173,39 +217,14 @@ func (v *verification) run(ctx context.Context) error {
 	return checks.Wait()
 }
 
-// check verifies one object. It retries while the store fails, so that one error does not end hours of work.
-func (v *verification) check(ctx context.Context, name string, use *objectUse) (err error) {
-	for attempt := 1; ; attempt++ {
-		if use.tiered != nil {
-			err = tiered.Verify(ctx, v.s.store, use.tiered)
-		} else {
-			_, err = v.s.readExtents(ctx, name, use.extents)
-		}
-		if err == nil || isLoss(err) || attempt == storeAttempts || retry.Sleep(ctx, tick<<attempt) != nil {
-			return err
-		}
+// check verifies one object. It reports a loss only while the backup's manifest is in the store.
+func (v *verification) check(ctx context.Context, name string, use *objectUse) error {
+	m := v.job.manifest
+	err := v.s.verifyObject(ctx, m.Cluster, name, use)
+	if isLoss(err) {
+		return cmp.Or(v.s.checkPresent(ctx, m.name()), err)
 	}
-}
-
-// readExtents downloads an object up to the end of the last of some extents, and verifies its header and those extents.
-func (s *Service) readExtents(ctx context.Context, name string, extents []*extent) ([]byte, error) {
-	size := int64(len(objectHeader))
-	for _, x := range extents {
-		size = max(size, x.end())
-	}
-	object := make([]byte, size)
-	if err := s.store.Get(ctx, name, 0, object); err != nil {
-		return nil, err
-	}
-	if string(object[:len(objectHeader)]) != objectHeader {
-		return nil, fmt.Errorf("%s: %w: wrong header", name, errDamaged)
-	}
-	for _, x := range extents {
-		if err := x.check(object[x.Offset:x.end()]); err != nil {
-			return nil, err
-		}
-	}
-	return object, nil
+	return err
 }
 
 // problemsOf describes a problem for each of the first few partitions that it affects.
@@ -247,10 +266,9 @@ func (v *verification) noteChecked(use *objectUse) {
 	v.s.jobs.update(v.job, func(j *api.BackupJob) { j.Progress = v.estimate.of(v.progress) })
 }
 
-func (v *verification) noteLoss(object string, problems []api.BackupProblem) {
+func (v *verification) noteLoss(problems []api.BackupProblem) {
 	v.s.log.Error("An object of a backup is missing or damaged", "backup", v.job.manifest.ID,
 		"err", problems[0].Problem)
-	v.s.jobs.noteDamaged(object)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.lost++

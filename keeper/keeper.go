@@ -96,7 +96,11 @@ func (k *Keeper) available() error {
 	if k.store.ClusterID() == "" {
 		return errors.New("the broker has not joined a cluster yet")
 	}
-	return k.node.Image().NeedsLevel(meta.RemoteLevel, "Backups and tiered topics")
+	notJoined := k.node.Joined() // until the broker has joined, its feature levels may be outdated
+	if err := k.node.Image().NeedsLevel(meta.RemoteLevel, "Backups and tiered topics"); err != nil {
+		return cmp.Or(notJoined, err)
+	}
+	return nil
 }
 
 func (k *Keeper) isController() bool { return k.node.Controller() == k.node.Self() }

@@ -95,4 +95,24 @@ var ofBackups = []removal{
 		"	case s.node.awaitsRestore(s.node.replicas.seen, r):", "	case false:",
 		"backup", "TestRuleT10RestoreWaitsForItsLogs",
 	},
+	{
+		ti + 13, "a backup confirms its uploads", "backup/create.go",
+		"	return a.confirmUploads(ctx)", "	return nil",
+		"backup", "TestRuleT13UploadsMustBeInTheControllersStore",
+	},
+	{
+		ti + 13, "a backup confirms its tiered objects", "backup/evidence.go",
+		"	return lost, context.Cause(ctx)", "	return nil, context.Cause(ctx)",
+		"backup", "TestRuleT13LostTieredObjectsAreReportedUntilRepaired",
+	},
+	{
+		ti + 14, "a longer log is compared with the earlier backup", "backup/upload.go",
+		"|| endsAlike(hold, earlier))", "|| true)",
+		"backup", "TestRuleT14BackupHasOneHistory",
+	},
+	{
+		ti + 14, "a log with the same indexes is compared too", "backup/session.go",
+		"|| r.Fingerprints[n] == earlier.fingerprint()", "|| true",
+		"backup", "TestRuleT14BackupHasOneHistory",
+	},
 }

@@ -1,0 +1,152 @@
+package backup
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/testbed"
+	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/remote"
+	"github.com/balsa-broker/balsa/remote/remotetest"
+)
+
+// reboot kills the first broker, calls the functions, and starts the broker again.
+func (c *testCluster) reboot(meanwhile ...func()) {
+	c.t.Helper()
+	c.first().kill()
+	for _, f := range meanwhile {
+		f()
+	}
+	c.boot(c.first())
+	c.awaitBrokers()
+}
+
+// wantDamaged checks that the status and the list report exactly these backups as damaged. The newest comes first.
+func (c *testCluster) wantDamaged(want ...*api.Backup) {
+	c.t.Helper()
+	var wanted, listed, reported string
+	for _, b := range want {
+		wanted += b.ID + " "
+	}
+	list, err := c.first().List(c.t.Context(), "")
+	testkit.Must(c.t, err)
+	for _, b := range list.Backups {
+		if b.Damage != nil {
+			listed += b.ID + " "
+		}
+	}
+	for _, d := range c.status().Damaged {
+		reported += d.Backup + " "
+	}
+	if listed != wanted || reported != wanted {
+		c.t.Fatalf("the list has %q and the status %q as damaged, want %q", listed, reported, wanted)
+	}
+}
+
+func TestRuleT13LostTieredObjectsAreReportedUntilRepaired(t *testing.T) {
+	testbed.Simulate(t, testRuleT13LostTieredObjectsAreReportedUntilRepaired)
+}
+
+func testRuleT13LostTieredObjectsAreReportedUntilRepaired(t *testing.T) {
+	store := &remotetest.Memory{}
+	c := startCluster(t, store, 1, "log.retention.check.interval.ms", "1000")
+	c.createTopic("history", 1,
+		"remote.storage.enable", "true", "segment.bytes", "524288", "local.retention.bytes", "1")
+	c.backUp() // it does not need the object
+	c.produce("history", 0, large(0), large(1))
+	testkit.Until(t, "the segment is evicted", func() bool { return c.replica("history", 0).Checkpoints()[0] > 0 })
+	first, second := c.backUp(), c.backUp()
+	object := c.table(first)["history-0"].Tiered[0].Key()
+	wantPartial := func() *api.Backup {
+		t.Helper()
+		b := c.await(c.first().Create(t.Context())).Backup
+		if b.MissingCount != 1 || !strings.Contains(b.Missing[0].Reason, object) ||
+			!strings.Contains(b.Missing[0].Reason, "offsets 0 to ") {
+			t.Fatalf("the backup is %+v", b)
+		}
+		return b
+	}
+
+	content, err := remotetest.ReadAll(t.Context(), store, object, 1<<20)
+	testkit.Must(t, err)
+	testkit.Must(t, store.Delete(t.Context(), object))
+	if e := c.table(wantPartial())["history-0"]; e.Last == 0 || len(e.Tiered) == 0 {
+		t.Errorf("the backup lacks the rest of the partition: %+v", e)
+	}
+	c.wantDamaged(second, first)
+	testkit.Until(t, "the last complete backup is the undamaged one", func() bool {
+		b := c.status().LastComplete
+		return b != nil && b.ID < first.ID
+	})
+	testkit.Must(t, store.Put(t.Context(), object, remote.Bytes(content)))
+	testkit.Until(t, "the repair is noticed", func() bool { return c.status().DamagedCount == 0 })
+
+	// No listing shows corruption, so the cluster must remember it.
+	store.Flip(object, 1000)
+	c.verify(first.ID)
+	c.reboot()
+	c.wantDamaged(second, first)
+	wantPartial()
+	store.Flip(object, 1000)
+	c.backUp()
+	c.wantDamaged()
+}
+
+func TestRuleT13UploadsMustBeInTheControllersStore(t *testing.T) {
+	testbed.Simulate(t, testRuleT13UploadsMustBeInTheControllersStore)
+}
+
+func testRuleT13UploadsMustBeInTheControllersStore(t *testing.T) {
+	c := startCluster(t, &remotetest.Memory{}, 1)
+	c.store = &remotetest.Memory{}
+	moved := &testBroker{id: 2, dir: t.TempDir()}
+	c.brokers = append(c.brokers, moved)
+	c.boot(moved)
+	c.awaitBrokers()
+	testkit.Must(t, moved.store.CreateMarker(t.Context()))
+	_, errs := c.first().node.CreateTopics(t.Context(), []cluster.TopicSpec{{
+		Name: "orders", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1}, 1: {2}},
+	}}, false)
+	testkit.Must(t, errs[0])
+	c.produce("orders", 0, "a")
+	c.produce("orders", 1, "b")
+	b := c.await(c.first().Create(t.Context())).Backup
+	if b.MissingCount != 1 || b.Missing[0].Partition != 1 || !strings.Contains(b.Missing[0].Reason, "same store") {
+		t.Fatalf("the backup is %+v", b)
+	}
+}
+
+func TestEmptyClusterVerifiesTheBackupToRestore(t *testing.T) {
+	testbed.Simulate(t, testEmptyClusterVerifiesTheBackupToRestore)
+}
+
+func testEmptyClusterVerifiesTheBackupToRestore(t *testing.T) {
+	store := &remotetest.Memory{}
+	c := startCluster(t, store, 1)
+	c.createTopic("orders", 1)
+	c.produce("orders", 0, "a")
+	b := c.backUp()
+	p := c.table(b)["orders-0"].Pieces[0]
+	c.kill()
+
+	empty := startCluster(t, store, 1)
+	empty.backUp()
+	store.Flip(p.Object, p.Offset)
+	if job := empty.verify(api.LatestBackup); job.Backup.ID != b.ID || job.ProblemCount != 1 {
+		t.Fatalf("the verification is %+v", job)
+	}
+	empty.wantDamaged(b)
+	store.Flip(p.Object, p.Offset)
+	empty.verify(api.LatestBackup)
+	empty.wantDamaged()
+
+	store.Flip(p.Object, p.Offset)
+	empty.verify(b.ID)
+	testkit.Must(t, store.Delete(t.Context(), remote.BackupsPrefix(b.Cluster)+b.ID))
+	testkit.Until(t, "the damage is forgotten with its backup", func() bool {
+		known := empty.first().knownDamage()
+		return len(known.backups)+len(known.corrupt) == 0
+	})
+}
