@@ -75,6 +75,12 @@ func TestBackupCommands(t *testing.T) {
 	if code, stdout, _ := c.run("backup verify"); code != base.ExitUnhealthy || !strings.Contains(stdout, "does not exist") {
 		t.Errorf("exit code %d: %s", code, stdout)
 	}
+	for _, command := range []string{"backup list", "backup status", "cluster status"} {
+		c.must(command, backups[0].ID, "damaged")
+	}
+	c.must("config set balsa.backup.topics.exclude=old balsa.backup.upload.max.bytes.per.second=1048576")
+	c.awaits("backup status", "upload limit 1.0 MiB/s")
+	c.must("backup create --wait", "is complete: 1 topic", "excluded: old")
 }
 
 func TestRemoteCommands(t *testing.T) {
@@ -125,6 +131,8 @@ func TestBackupWaitShowsProgressAndOutlivesTheController(t *testing.T) {
 	}}
 	var mu sync.Mutex
 	responses := []any{
+		nil, // the controller fails during the request
+		api.BackupStatus{},
 		api.BackupJob{ID: "1", State: api.JobQueued},
 		nil,                // no controller
 		api.BackupStatus{}, // a new controller, which does not know the job

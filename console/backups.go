@@ -52,12 +52,15 @@ func readBackups(v *visit) (*Backups, error) {
 	return out, err
 }
 
-// listBackups lists the store again only after a new backup or after a minute, because an open page is updated every
-// few seconds, and stores charge for requests.
+// listBackups lists the store again only after a new backup, new damage or a minute, because an open page is updated
+// every few seconds, and stores charge for requests.
 func (v *visit) listBackups(s *api.BackupStatus) ([]api.Backup, error) {
 	version := time.Now().Truncate(time.Minute).String()
 	if s != nil && s.Last != nil {
 		version += s.Last.ID
+	}
+	if s != nil {
+		version += fmt.Sprint(" ", s.DamagedCount)
 	}
 	if v.seen == version {
 		return v.backups, nil

@@ -56,15 +56,31 @@ func BackupProgressText(p api.BackupProgress) string {
 	return step + ": " + strings.Join(parts, ", ")
 }
 
-// BackupState returns "complete", "partial" or "unreadable".
+// BackupState returns "complete", "partial", "damaged" or "unreadable".
 func BackupState(b *api.Backup) string {
 	switch {
 	case b.Error != "":
 		return "unreadable"
+	case b.Damage != nil:
+		return "damaged"
 	case b.MissingCount > 0:
 		return "partial"
 	}
 	return "complete"
+}
+
+// BackupDamageText describes the known damage in one sentence. s.Damaged must not be empty.
+func BackupDamageText(s *api.BackupStatus) string {
+	d := s.Damaged[0]
+	example := d.Example.Problem
+	if d.Example.Topic != "" {
+		example = fmt.Sprintf("%s:%d: %s", d.Example.Topic, d.Example.Partition, example)
+	}
+	subject := "Backup " + d.Backup + " is damaged, and"
+	if s.DamagedCount > 1 {
+		subject = fmt.Sprintf("%d backups are damaged, of which the newest, %s,", s.DamagedCount, d.Backup)
+	}
+	return fmt.Sprintf("%s has lost %s (%s).", subject, words.Plural(d.Objects, "object"), example)
 }
 
 // RestoreSubject names what a restore brings back.

@@ -48,6 +48,7 @@ func (d *diagnosis) objectStore() {
 		d.note("The object store is not in use yet: "+store.Unavailable, d.command("feature list"))
 		return
 	}
+	d.storeLocations(store)
 	failing := d.storeFailures(store)
 	d.tieredTopics(store, failing)
 	if s := store.Sweep; s != nil && s.Error != "" && !failing && d.now.Sub(s.FailingSince) >= sweepPatience {
@@ -122,12 +123,16 @@ func (d *diagnosis) tieredTopics(store *api.RemoteStatus, storeFails bool) {
 
 func (d *diagnosis) backups(s *api.BackupStatus) {
 	create := d.command("backup create --wait")
+	d.damagedBackups(s)
+	if s.ExcludeIgnored != "" {
+		d.warnRemote("The setting balsa.backup.topics.exclude has no effect yet. " + s.ExcludeIgnored)
+	}
 	if s.Error != "" {
 		d.warnRemote("The last attempt to make a backup failed: "+s.Error+".", create)
 	}
 	if b := s.Last; b != nil && len(b.Missing) > 0 {
 		first := b.Missing[0]
-		d.warnRemote(fmt.Sprintf("The last backup is partial. It lacks %s, such as %s:%d (%s).",
+		d.warnRemote(fmt.Sprintf("The last backup is partial. It lacks records of %s, such as %s:%d (%s).",
 			words.Plural(b.MissingCount, "partition"), first.Topic, first.Partition, first.Reason), create)
 	}
 	overdue := 2*time.Duration(s.IntervalMillis)*time.Millisecond + backupPatience

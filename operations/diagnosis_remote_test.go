@@ -45,7 +45,15 @@ func TestDiagnosisOfTheObjectStore(t *testing.T) {
 		{api.RemoteStatus{Sweep: &api.RemoteSweep{Error: "why", FailingSince: ago(time.Hour)}}, nil, "not been deleted"},
 		{on(), hourly(3 * time.Hour), "The last complete backup is 3h0m0s old."},
 		{on(), &api.BackupStatus{Error: "why"}, "backup failed: why"},
-		{on(), &api.BackupStatus{Last: &api.Backup{MissingCount: 2, Missing: []api.MissingPartition{{Topic: "t"}}}}, "lacks 2 partitions"},
+		{on(), &api.BackupStatus{Last: &api.Backup{MissingCount: 2, Missing: []api.MissingPartition{{Topic: "t"}}}}, "lacks records of 2 partitions"},
+		{on(), &api.BackupStatus{Damaged: []api.BackupDamage{{Backup: "b", Objects: 2}}}, "b is damaged, and has lost 2"},
+		{on(), &api.BackupStatus{Damaged: []api.BackupDamage{{Backup: "a"}}, LastComplete: &api.Backup{ID: "b"}}, ""},
+		{on(), &api.BackupStatus{Last: &api.Backup{Error: "why"}}, "cannot be read: why"},
+		{on(), &api.BackupStatus{ExcludeIgnored: "why"}, "has no effect yet"},
+		{
+			api.RemoteStatus{Brokers: []api.RemoteBroker{{Broker: 1, Location: "a"}, {Broker: 2, Location: "b"}}},
+			nil, "different values of balsa.remote.url: a on broker 1; b on broker 2",
+		},
 		{
 			on(), &api.BackupStatus{Restore: &api.Restore{State: api.JobRunning, Topic: "t", Progress: api.BackupProgress{
 				Step: "downloading", Partitions: 4, PartitionsDone: 1, Bytes: 4096, BytesDone: 1024, LeftMillis: 61_500,

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -31,7 +32,8 @@ func createCommand() *cli.Command {
 		Name: "create", Usage: "back up the cluster now",
 		Description: `The backup has all topics, queues, group offsets, users and settings, with everything that was
 acknowledged before the command. It uploads only what the previous backup lacks. The brokers need balsa.remote.url.
-With --wait, the command exits with 6 if the backup is partial because a partition had no leader.
+With --wait, the command exits with 6 if the backup is partial: a partition had no leader, or the store lacks an
+object. The setting balsa.backup.topics.exclude leaves topics and queues out.
 
 Examples:
    balsa backup create --wait`,
@@ -64,6 +66,9 @@ func showCreated(c *cli.Context, job *api.BackupJob) error {
 		fmt.Fprintf(w, "backup %s is %s: %s, %s, %s (%s uploaded)\n", b.ID, operations.BackupState(b),
 			words.Plural(b.Topics, "topic"), words.Plural(b.Queues, "queue"),
 			words.Bytes(b.Bytes), words.Bytes(b.Uploaded))
+		if b.ExcludedCount > 0 {
+			fmt.Fprintln(w, "excluded:", base.OneLine(excludedText(b)))
+		}
 		var missing []api.BackupProblem
 		for _, m := range b.Missing {
 			missing = append(missing, api.BackupProblem{Topic: m.Topic, Partition: m.Partition, Problem: m.Reason})
@@ -72,16 +77,27 @@ func showCreated(c *cli.Context, job *api.BackupJob) error {
 	})
 	if b.MissingCount > 0 {
 		missing := words.Plural(b.MissingCount, "partition")
-		return errors.Join(err, base.Errorf(base.ExitUnhealthy, "the backup lacks %s", missing))
+		return errors.Join(err, base.Errorf(base.ExitUnhealthy, "the backup lacks records of %s", missing))
 	}
 	return err
+}
+
+// excludedText names the first few topics and queues that a backup has left out.
+func excludedText(b *api.Backup) string {
+	shown := b.Excluded[:min(len(b.Excluded), 10)]
+	text := strings.Join(shown, ", ")
+	if more := b.ExcludedCount - len(shown); more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
 }
 
 func listCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Usage: "list the backups in the object store, newest first",
 		Description: `The list includes the backups of other clusters that use the same balsa.remote.url. SIZE is what a
-restore downloads, which excludes tiered records. UPLOADED is what the backup added to the store.
+restore downloads, which excludes tiered records. UPLOADED is what the backup added to the store. STATE is complete,
+partial (it never had everything), damaged (this cluster has found that it lost objects later) or unreadable.
 
 Examples:
    balsa backup list
@@ -170,10 +186,17 @@ func printStatus(w io.Writer, s *api.BackupStatus) error {
 	rows := [][]string{{"schedule", schedule}, {"retention", retention}, {"last backup", describe(s.Last)}}
 	if s.Last != nil && !s.Last.Complete() {
 		rows = append(rows, []string{"last complete backup", describe(s.LastComplete)})
+		for _, m := range s.Last.Missing[:min(len(s.Last.Missing), 3)] {
+			rows = append(rows, []string{"missing", fmt.Sprintf("%s:%d: %s", m.Topic, m.Partition, m.Reason)})
+		}
 	}
 	if s.Error != "" {
 		rows = append(rows, []string{"last error", s.Error})
 	}
+	if len(s.Damaged) > 0 {
+		rows = append(rows, []string{"damage", operations.BackupDamageText(s)})
+	}
+	rows = append(rows, settingRows(s)...)
 	for _, job := range s.Jobs {
 		if !job.Ended() {
 			rows = append(rows, []string{job.Kind, jobText(&job)})
@@ -191,12 +214,29 @@ func printStatus(w io.Writer, s *api.BackupStatus) error {
 	return errors.Join(base.PrintTable(w, nil, rows), printProblems(w, problems, len(problems)))
 }
 
+// settingRows describes the exclusion and the rate limits, if there are any.
+func settingRows(s *api.BackupStatus) (rows [][]string) {
+	if s.ExcludeIgnored != "" {
+		rows = append(rows, []string{"excluded", "nothing yet. " + s.ExcludeIgnored})
+	} else if s.Exclude != "" {
+		rows = append(rows, []string{"excluded", s.Exclude})
+	}
+	if s.UploadRate > 0 {
+		rows = append(rows, []string{"upload limit", words.Bytes(s.UploadRate) + "/s for each broker"})
+	}
+	if s.DownloadRate > 0 {
+		rows = append(rows, []string{"download limit", words.Bytes(s.DownloadRate) + "/s for each broker"})
+	}
+	return rows
+}
+
 func verifyCommand() *cli.Command {
 	return &cli.Command{
 		Name: "verify", Usage: "check that a backup can be restored", ArgsUsage: "[BACKUP]",
 		Description: `The brokers download what the backup needs and compare its checksums. BACKUP is an ID, or latest
-for the newest complete backup, which is the default. The command waits for the result, and exits with 6 if an object
-is missing or damaged.
+for the newest complete backup, which is the default. If this cluster has no backup with a topic or a queue, latest
+is the backup of another cluster that a restore would use. The command waits for the result, and exits with 6 if an
+object is missing or damaged. The backup is then listed as damaged until it is repaired.
 
 Examples:
    balsa backup verify
@@ -225,7 +265,7 @@ func showVerified(c *cli.Context, job *api.BackupJob) error {
 	case job.State != api.JobDone || b == nil:
 		return showFailure(c, job, fmt.Errorf("the verification failed: %s", cmp.Or(job.Error, job.State)))
 	default:
-		return showLine(c, job, "backup %s is valid and %s: %s, %s", b.ID, operations.BackupState(b),
-			words.Plural(b.Partitions, "partition"), words.Bytes(b.Bytes))
+		return showLine(c, job, "backup %s is valid and %s: %s, %s, of cluster %s", b.ID, operations.BackupState(b),
+			words.Plural(b.Partitions, "partition"), words.Bytes(b.Bytes), b.Cluster)
 	}
 }

@@ -2,7 +2,10 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net/http"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -76,25 +79,37 @@ func runJob(
 	c *cli.Context, client api.Client, start func(context.Context) (*api.BackupJob, error),
 ) (*api.BackupJob, error) {
 	job, err := start(c.Context)
-	if err != nil {
+	if err != nil && !interrupted(c, err) {
 		return nil, err
 	}
 	starts := 1
 	_, err = follow(c, client, func(s *api.BackupStatus) (string, error) {
-		if known := s.Job(job.ID); known != nil && known.State != api.JobCancelled {
-			job = known
+		if job != nil {
+			job = s.Job(job.ID)
+		}
+		if job != nil && job.State != api.JobCancelled {
 			return jobText(job), nil
 		}
 		if starts == maxStarts {
 			return "", fmt.Errorf("the controller changed %d times before the work was complete", starts)
 		}
 		starts++
-		if again, err := start(c.Context); err == nil {
-			job = again
+		var err error
+		if job, err = start(c.Context); err != nil && !interrupted(c, err) {
+			return "", err
 		}
 		return "the controller has changed; starting again", nil
 	})
 	return job, err
+}
+
+// interrupted reports whether a request has failed because a broker has, so that another broker may serve it. With
+// --http, the command has no other broker to connect to.
+func interrupted(c *cli.Context, err error) bool {
+	if e, ok := errors.AsType[*api.Error](err); ok {
+		return e.Status == http.StatusServiceUnavailable || strings.HasPrefix(e.Reason, api.NoController)
+	}
+	return base.ExitCode(err) == base.ExitUnreachable && c.String("http") == ""
 }
 
 // jobText describes the progress of a job. It is empty if the job has ended.

@@ -337,8 +337,17 @@ groups:
           severity: warning
         annotations:
           summary: "The last backup lacks {{ $value }} partitions"
-          description: "They had no leader, or their upload failed. The last complete backup is kept."
+          description: "They had no leader, their upload failed, or a tiered object is lost. The last complete backup is kept."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsabackuppartial{{ end }}'
+      - alert: BalsaBackupDamaged
+        expr: max(balsa_backup_damaged_backups) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} backups cannot be restored completely"
+          description: "Objects that they need are missing from the object store, or are damaged."
+          runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsabackupdamaged{{ end }}'
       - alert: BalsaUploadsWait
         expr: time() - (balsa_tiered_pending_since_timestamp_seconds > 0) > 900
         for: 5m

@@ -636,8 +636,23 @@ tests:
           - exp_labels: {severity: 'warning'}
             exp_annotations:
               summary: 'The last backup lacks 2 partitions'
-              description: 'They had no leader, or their upload failed. The last complete backup is kept.'
+              description: 'They had no leader, their upload failed, or a tiered object is lost. The last complete backup is kept.'
               runbook_url: 'http://up:9644/docs/alerts#balsabackuppartial'
+  - name: BalsaBackupDamaged fires
+    interval: 1m
+    input_series:
+      - {series: 'up{job="balsa",instance="up:9644"}', values: '1x1000'}
+      - {series: 'balsa_backup_damaged_backups{instance="a:9644"}', values: '0x4 2x20'}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: BalsaBackupDamaged, exp_alerts: []}
+      - eval_time: 12m
+        alertname: BalsaBackupDamaged
+        exp_alerts:
+          - exp_labels: {severity: 'warning'}
+            exp_annotations:
+              summary: '2 backups cannot be restored completely'
+              description: 'Objects that they need are missing from the object store, or are damaged.'
+              runbook_url: 'http://up:9644/docs/alerts#balsabackupdamaged'
   - name: BalsaUploadsWait fires
     interval: 1m
     input_series:

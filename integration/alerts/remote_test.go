@@ -49,6 +49,7 @@ func TestObjectStoreInTrouble(t *testing.T) {
 		status, _ := get("http://" + leader(t, c, cl, "tiered", 0).HTTPAddr + "/v1/cluster?topic=tiered")
 		return regexp.MustCompile(`"local_start": [1-9]`).Match(status)
 	})
+	testkit.UntilOK(t, "a backup with the object", func() error { return balsa("backup create --wait") })
 	for _, object := range objects {
 		testkit.Must(t, os.Remove(object))
 	}
@@ -63,5 +64,5 @@ func TestObjectStoreInTrouble(t *testing.T) {
 		}
 		return nil
 	})
-	w.expect(nil, "BalsaBackupPartial")
+	w.expect(nil, "BalsaBackupPartial", "BalsaBackupDamaged")
 }

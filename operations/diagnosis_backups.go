@@ -1,0 +1,48 @@
+package operations
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/balsa-broker/balsa/api"
+)
+
+// storeLocations warns of brokers with different stores. A copied store has the marker too, so no request fails.
+func (d *diagnosis) storeLocations(store *api.RemoteStatus) {
+	users := map[string][]int32{}
+	for _, b := range store.Brokers {
+		if b.Location != "" {
+			users[b.Location] = append(users[b.Location], b.Broker)
+		}
+	}
+	if len(users) < 2 {
+		return
+	}
+	var parts []string
+	for _, location := range sortedKeys(users) {
+		parts = append(parts, location+" on "+brokersText(users[location]))
+	}
+	d.warnRemote(fmt.Sprintf("The brokers have different values of balsa.remote.url: %s. Unless these name the same "+
+		"store, backups are partial and tiered records are spread over several stores.", strings.Join(parts, "; ")),
+		d.command("remote check"))
+}
+
+// damagedBackups warns of damage. It is only a note once the same cluster has a newer backup that is complete.
+func (d *diagnosis) damagedBackups(s *api.BackupStatus) {
+	if b := s.Last; b != nil && b.Error != "" {
+		d.warnRemote("The last backup cannot be read: "+b.Error+".", d.command("backup create --wait"))
+	}
+	if len(s.Damaged) == 0 {
+		return
+	}
+	current := func(b api.BackupDamage) bool {
+		return s.LastComplete == nil || b.Cluster != s.LastComplete.Cluster || b.Backup > s.LastComplete.ID
+	}
+	repair := "put the objects back into the store, and run " + d.command("backup verify "+s.Damaged[0].Backup)
+	if slices.ContainsFunc(s.Damaged, current) {
+		d.warnRemote(BackupDamageText(s), repair, d.command("backup create --wait"))
+	} else {
+		d.note(BackupDamageText(s)+" A newer backup is complete.", repair)
+	}
+}
