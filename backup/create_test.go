@@ -63,7 +63,8 @@ func testUploadsOutliveFailuresOfTheStore(t *testing.T) {
 	failFromManifest := func(err error, puts int32) {
 		var failed atomic.Int32
 		store.SetHook(func(op remote.Op, name string) (f remotetest.Fault) {
-			if op == remote.OpPut && (failed.Load() > 0 || strings.Contains(name, "/backups/")) && failed.Add(1) <= puts {
+			reached := failed.Load() > 0 || strings.Contains(name, "/backups/")
+			if op == remote.OpPut && reached && failed.Add(1) <= puts {
 				f.Err = err
 			}
 			return f
@@ -186,7 +187,8 @@ func testExcludedTopicsAreRecorded(t *testing.T) {
 	queuetest.DeclareQueues(t, c.first().queues, "scratch:1")
 	c.produce("logs-new", 0, large(0))
 	const names = "logs-new, logs-old, scratch:1"
-	if b := c.backUp(); b.Topics != 1 || b.Queues != 0 || b.Uploaded > 100<<10 || strings.Join(b.Excluded, ", ") != names {
+	b := c.backUp()
+	if b.Topics != 1 || b.Queues != 0 || b.Uploaded > 100<<10 || strings.Join(b.Excluded, ", ") != names {
 		t.Fatalf("the backup is %+v", b)
 	}
 

@@ -132,7 +132,7 @@ func testEmptyClusterVerifiesTheBackupToRestore(t *testing.T) {
 	c.kill()
 
 	empty := startCluster(t, store, 1)
-	empty.backUp()
+	own := empty.backUp()
 	store.Flip(p.Object, p.Offset)
 	if job := empty.verify(api.LatestBackup); job.Backup.ID != b.ID || job.ProblemCount != 1 {
 		t.Fatalf("the verification is %+v", job)
@@ -149,4 +149,8 @@ func testEmptyClusterVerifiesTheBackupToRestore(t *testing.T) {
 		known := empty.first().knownDamage()
 		return len(known.backups)+len(known.corrupt) == 0
 	})
+
+	testkit.Until(t, "the newest backups are looked up", func() bool { return !empty.first().newestStale.Load() })
+	testkit.Must(t, store.Delete(t.Context(), remote.BackupsPrefix(own.Cluster)+own.ID))
+	testkit.Until(t, "a deleted backup leaves the status", func() bool { return empty.status().LastComplete == nil })
 }

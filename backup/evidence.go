@@ -25,7 +25,7 @@ func (s *Service) inventoryOf(ctx context.Context, names map[string]bool) (found
 	return found, err
 }
 
-// checkExtents returns an error if the checkpoint or a piece is missing, or is in an object that is known to be corrupt.
+// checkExtents returns an error if the checkpoint or a piece is missing, or is in an object known to be corrupt.
 func (e *entry) checkExtents(found inventory, known *damageRecord) error {
 	for x := range e.extents() {
 		if err := found.check(*x); err != nil {

@@ -90,7 +90,7 @@ func (s *Service) runBackup(ctx context.Context, j *job, plan *schedule) {
 	})
 	err = interruption(ctx, err)
 	s.jobs.setOutcome(m, err)
-	s.surveyIfDue(ctx, s.node.ClusterID())
+	s.surveyIfDue(ctx)
 	plan.failed = time.Now()
 	plan.lossy++
 	if err != nil || m.LostObjects == 0 {

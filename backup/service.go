@@ -72,7 +72,8 @@ type Service struct {
 	unsavedDraft atomic.Pointer[draft]
 
 	damage      atomic.Pointer[damageRecord] // the cache of knownDamage
-	surveying   iolock.Mutex                 // serializes the surveys
+	surveying   iolock.Mutex                 // serializes the surveys, and guards suspected
+	suspected   []string                     // the clusters that the next survey must include
 	surveyDue   atomic.Bool                  // an object was lost or repaired since the last survey
 	newestStale atomic.Bool                  // the newest backups in jobs must be looked up again
 

@@ -38,8 +38,22 @@ func (s *Service) watchDamage(ctx context.Context) {
 		if (first && len(s.knownDamage().corrupt) > 0) || s.mayBeRepaired(ctx) {
 			s.surveyDue.Store(true)
 		}
-		s.surveyIfDue(ctx, s.node.ClusterID())
+		s.surveyIfDue(ctx)
+		if s.lastBackupVanished(ctx) {
+			s.newestStale.Store(true)
+		}
 	}
+}
+
+// lastBackupVanished reports whether the store lacks the backup that the status shows, as after it was replaced.
+func (s *Service) lastBackupVanished(ctx context.Context) bool {
+	var status api.BackupStatus
+	s.jobs.describe(&status, s.knownDamage(), s.now())
+	if status.Last == nil {
+		return false
+	}
+	err := s.store.Get(ctx, remote.BackupsPrefix(status.Last.Cluster)+status.Last.ID, 0, make([]byte, 1))
+	return errors.Is(err, remote.ErrNotFound) && s.store.CheckMarker(ctx) == nil
 }
 
 // mayBeRepaired reports whether a missing object has returned, or a damaged backup was deleted.
@@ -65,29 +79,35 @@ func (s *Service) mayBeRepaired(ctx context.Context) bool {
 	return len(unseen) > 0
 }
 
-// surveyIfDue surveys the backups of this cluster, of the given one, and of those with known damage. A survey that
-// fails stays due.
-func (s *Service) surveyIfDue(ctx context.Context, cluster string) {
+// surveyIfDue surveys the backups of this cluster, of those with known damage, and of the suspected ones. A suspected
+// cluster makes a survey due, and a survey that fails stays due.
+func (s *Service) surveyIfDue(ctx context.Context, suspected ...string) {
 	s.surveying.Lock()
 	defer s.surveying.Unlock()
-	if !s.surveyDue.Swap(false) {
+	s.suspected = append(s.suspected, suspected...)
+	if !s.surveyDue.Swap(false) && len(s.suspected) == 0 {
 		return
 	}
 	v := &survey{
 		s: s, known: s.knownDamage(), listed: map[string]bool{}, found: inventory{},
 		results: map[[2]string]damagedBackup{}, records: map[meta.ParameterKey]any{},
 	}
-	if err := v.run(ctx, cluster); err != nil {
+	if err := v.run(ctx); err != nil {
 		s.surveyDue.Store(true)
 		if ctx.Err() == nil {
 			s.log.Warn("The backups could not be checked for lost objects", "err", err)
 		}
+		return
 	}
+	s.suspected = nil
 }
 
-func (v *survey) run(ctx context.Context, cluster string) error {
+func (v *survey) run(ctx context.Context) error {
 	s := v.s
-	clusters := map[string]bool{s.node.ClusterID(): true, cluster: true}
+	clusters := map[string]bool{s.node.ClusterID(): true}
+	for _, cluster := range s.suspected {
+		clusters[cluster] = true
+	}
 	// A record is deleted unless the survey confirms it.
 	for name, d := range v.known.backups {
 		clusters[d.Cluster], v.records[recordKey(damagedPrefix, name)] = true, nil

@@ -108,9 +108,8 @@ func (s *Service) runVerification(ctx context.Context, j *job) error {
 		s.log.Error("A backup failed its verification", "backup", m.ID, "err", err)
 	}
 	if v.lost > 0 || len(s.knownDamage().backups) > 0 {
-		s.surveyDue.Store(true)
+		s.surveyIfDue(ctx, m.Cluster)
 	}
-	s.surveyIfDue(ctx, m.Cluster)
 	s.jobs.update(j, func(j *api.BackupJob) { j.Backup = s.knownDamage().describe(m) })
 	// The next backup uploads the affected partitions again.
 	if v.lost > 0 && m.Cluster == s.node.ClusterID() {

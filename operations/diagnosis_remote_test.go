@@ -45,8 +45,11 @@ func TestDiagnosisOfTheObjectStore(t *testing.T) {
 		{api.RemoteStatus{Sweep: &api.RemoteSweep{Error: "why", FailingSince: ago(time.Hour)}}, nil, "not been deleted"},
 		{on(), hourly(3 * time.Hour), "The last complete backup is 3h0m0s old."},
 		{on(), &api.BackupStatus{Error: "why"}, "backup failed: why"},
-		{on(), &api.BackupStatus{Last: &api.Backup{MissingCount: 2, Missing: []api.MissingPartition{{Topic: "t"}}}}, "lacks records of 2 partitions"},
-		{on(), &api.BackupStatus{Damaged: []api.BackupDamage{{Backup: "b", Objects: 2}}}, "b is damaged, and has lost 2"},
+		{
+			on(), &api.BackupStatus{Last: &api.Backup{MissingCount: 2, Missing: []api.MissingPartition{{Topic: "t"}}}},
+			"lacks records of 2 partitions",
+		},
+		{on(), &api.BackupStatus{Damaged: []api.BackupDamage{{Backup: "b", Objects: 2}}}, "has lost 2 objects"},
 		{on(), &api.BackupStatus{Damaged: []api.BackupDamage{{Backup: "a"}}, LastComplete: &api.Backup{ID: "b"}}, ""},
 		{on(), &api.BackupStatus{Last: &api.Backup{Error: "why"}}, "cannot be read: why"},
 		{on(), &api.BackupStatus{ExcludeIgnored: "why"}, "has no effect yet"},
