@@ -53,6 +53,11 @@ func (c Client) CancelRestore(ctx context.Context) (*Restore, error) {
 	return fetch[Restore](ctx, c, http.MethodDelete, "/v1/restore", BackupHeader)
 }
 
+// ResumeRestored ends the hold of restored topics and queues.
+func (c Client) ResumeRestored(ctx context.Context, r ResumeRequest) (*Resumed, error) {
+	return exchange[Resumed](ctx, c, http.MethodPost, "/v1/restore/resume", BackupHeader, r)
+}
+
 // BackupList is the response of GET /v1/backups.
 type BackupList struct {
 	Backups []Backup `json:"backups"` // newest first
@@ -135,6 +140,8 @@ type BackupStatus struct {
 	Jobs []BackupJob `json:"jobs"`
 
 	Restore *Restore `json:"restore,omitempty"` // the running restore, or else the last one
+	// Held counts the restored topics and queues in which nothing expires until they are resumed.
+	Held int `json:"held,omitempty"`
 }
 
 // Job returns the job with an ID, or nil.
@@ -216,8 +223,13 @@ type RestoreRequest struct {
 	VHost string `json:"vhost,omitempty"` // of Queue; the default is "/"
 	As    string `json:"as,omitempty"`    // another name for the restored topic or queue
 
-	// AllowPartial accepts a partial backup. The partitions that it lacks are created empty.
+	// AllowPartial accepts a partial backup. The partitions that it lacks are created empty. It also gives up the
+	// records of missing or damaged objects, for which the restore first reads the whole backup.
 	AllowPartial bool `json:"allow_partial,omitempty"`
+	// AllowWiderAccess accepts that users may read the restored records who could not read the original ones.
+	AllowWiderAccess bool `json:"allow_wider_access,omitempty"`
+	// NoHold lets retention, TTLs and forwarding apply at once, instead of after ResumeRestored.
+	NoHold bool `json:"no_hold,omitempty"`
 	// DryRun makes all checks and returns the plan, but changes nothing.
 	DryRun bool `json:"dry_run,omitempty"`
 }
@@ -242,4 +254,25 @@ type Restore struct {
 	// to the request that starts or plans the restore has them.
 	Notes    []string        `json:"notes,omitempty"`
 	Problems []BackupProblem `json:"problems,omitempty"`
+
+	// LostCount counts the parts of the backup that were given up. Lost describes the first few.
+	LostCount int             `json:"lost_count,omitempty"`
+	Lost      []BackupProblem `json:"lost,omitempty"`
+}
+
+// ResumeRequest selects the topic or queue whose hold ends. Without Topic and Queue, it selects all, except the queues
+// that were restored alone and would send their messages to other queues again.
+type ResumeRequest struct {
+	Topic  string `json:"topic,omitempty"`
+	Queue  string `json:"queue,omitempty"`
+	VHost  string `json:"vhost,omitempty"` // of Queue; the default is "/"
+	DryRun bool   `json:"dry_run,omitempty"`
+}
+
+// Resumed is the response of POST /v1/restore/resume. It names queues by their topics.
+type Resumed struct {
+	Topics []string `json:"topics"`
+	// Skipped lists the queues that stay on hold until a request names them.
+	Skipped []string `json:"skipped,omitempty"`
+	DryRun  bool     `json:"dry_run,omitempty"`
 }

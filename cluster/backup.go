@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -187,11 +187,19 @@ func (n *Node) writeRestored(
 
 // mayRestore returns an error if a replica's download should end early.
 func (n *Node) mayRestore(r *replica) error {
-	switch {
-	case n.replicas.stateOf(r).unwanted:
+	if n.replicas.stateOf(r).unwanted {
 		return ErrNotPlaced
-	case n.disk.isFull():
-		return fmt.Errorf("broker %d: %w", n.self, partition.ErrDiskFull)
 	}
 	return nil
+}
+
+// RoomForRestore returns how many bytes a restore may write before the disk nears the threshold at which it rejects
+// produce requests. It returns math.MaxInt64 if the free space is unknown.
+func (n *Node) RoomForRestore() int64 {
+	_, free, err := n.disk.check()
+	if err != nil {
+		return math.MaxInt64 // diskLoop reports the error
+	}
+	mark := max(n.disk.mark.Load(), 0)
+	return max(int64(min(free, math.MaxInt64))-mark-mark/4, 0)
 }

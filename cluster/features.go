@@ -121,6 +121,11 @@ func validateTopic(img *meta.Image, configs map[string]string, b *config.Broker)
 			return &config.Error{Name: config.KeyIndex, Scope: config.ScopeTopic, Msg: err.Error()}
 		}
 	}
+	if _, set := configs[config.RestoreHold]; set {
+		if err := img.NeedsLevel(meta.RestoreHoldLevel, "holds"); err != nil {
+			return &config.Error{Name: config.RestoreHold, Scope: config.ScopeTopic, Msg: err.Error()}
+		}
+	}
 	if err := config.ValidateTopic(configs, b); err != nil || img.Feature(meta.FeatureBalsa) >= 4 {
 		return err
 	}

@@ -56,6 +56,11 @@ var topicSettings = []*Setting{
 		"Whether each replica indexes the keys and message IDs of its records, so that searches for them do not scan "+
 			"the log. If it is not set, the first message with keys from a RocketMQ client sets it to true.").any(),
 	declared("balsa.queue", "Marks the topic as an AMQP queue and holds its declaration as JSON: `{\"durable\":true}`. It is set when the topic is created and never changes."),
+	topicRow(RestoreHold, String, HoldNone,
+		"Set by a restore, and removed by `balsa backup resume`. With `expiry`, retention, compaction, message TTLs, "+
+			"checks of half messages, the deletion of an unused queue and the expiry of group offsets are suspended. "+
+			"With `all`, a queue also drops, dead-letters and forwards no messages.").
+		with(oneOf(HoldNone, HoldExpiry, HoldAll)),
 	declared("balsa.stream", "Like balsa.queue, for a topic that an AMQP client declared with `x-queue-type=stream`."),
 	topicRow("cleanup.policy", List, "delete",
 		"`delete` removes old segments by age and size. `compact` keeps the latest record for each key. The two can be combined. If the list is empty, all records are kept.",

@@ -63,31 +63,34 @@ func (s *Shard[S]) Apply(e segment.Entry, data []byte) any {
 	if e.Type != segment.Batch {
 		return nil
 	}
-	b := record.Batch(data)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := ReplayBatch(s.state, data); err != nil {
+		// The batch was validated before it was appended. Every replica has the same bytes and skips it too.
+		s.runtime.o.Logger.Error("A batch of an internal topic cannot be read", "topic", s.runtime.o.Topic, "partition", s.number, "offset", e.BaseOffset, "err", err)
+	}
+	return nil
+}
+
+// ReplayBatch applies the records or the transaction marker of a batch to a state.
+func ReplayBatch(state State, b record.Batch) error {
 	at := Position{ProducerID: -1, ProducerEpoch: -1}
 	if b.Transactional() {
 		at.ProducerID, at.ProducerEpoch = b.ProducerID(), b.ProducerEpoch()
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	err := record.ForEach(b, record.Limits{}, func(r *record.Record) bool {
+	return record.ForEach(b, record.Limits{}, func(r *record.Record) bool {
 		if b.Control() {
 			if len(r.Key) >= 4 {
 				if kind := binary.BigEndian.Uint16(r.Key[2:]); kind <= 1 { // 0: abort, 1: commit
-					s.state.EndTxn(b.ProducerID(), b.ProducerEpoch(), kind == 1)
+					state.EndTxn(b.ProducerID(), b.ProducerEpoch(), kind == 1)
 				}
 			}
 			return true
 		}
 		at.Offset, at.Timestamp = r.Offset, r.Timestamp
-		s.state.Replay(Record{r.Key, r.Value}, at)
+		state.Replay(Record{r.Key, r.Value}, at)
 		return true
 	})
-	if err != nil {
-		// The batch was validated before it was appended. Every replica has the same bytes and skips it too.
-		s.runtime.o.Logger.Error("A batch of an internal topic cannot be read", "topic", s.runtime.o.Topic, "partition", s.number, "offset", e.BaseOffset, "err", err)
-	}
-	return nil
 }
 
 // Snapshot and Restore call the State's methods with the lock held.

@@ -42,6 +42,7 @@ type Source struct {
 	Commits func(producerID int64) bool
 	Voters  []Replica
 	Time    time.Time // of the transaction markers
+	Loss    *Loss     // nil if the log is complete
 }
 
 // Rewinder may be implemented by a Ledger whose commands also say how to treat the batches that follow them.
@@ -90,6 +91,7 @@ type restorer struct {
 	next         uint64 // the index of the next entry
 	pending      []segment.NewEntry
 	pendingBytes int
+	bridged      bool // lost entries precede the next entry
 }
 
 func (w *restorer) run() (*SleepPoint, error) {
@@ -102,7 +104,7 @@ func (w *restorer) run() (*SleepPoint, error) {
 		return nil, err
 	}
 	p.log.OnRoll(p.rolled)
-	if err := w.installCheckpoint(); err != nil {
+	if err := w.installCheckpoint(s.Checkpoint); err != nil {
 		return nil, err
 	}
 	err := s.Frames(func(first uint64, frames []byte) error {
@@ -111,24 +113,31 @@ func (w *restorer) run() (*SleepPoint, error) {
 	if err != nil {
 		return nil, err
 	}
-	if term, _ := p.log.Term(s.Last); w.next != s.Last+1 || term != s.Term {
-		return nil, fmt.Errorf("the log ends at entry %d, but should end at entry %d of term %d",
-			w.next-1, s.Last, s.Term)
+	if err := w.checkEnd(); err != nil {
+		return nil, err
 	}
-	if err := p.replay(s.Last); err != nil {
+	if err := w.replayAll(); err != nil {
 		return nil, err
 	}
 	at.Term = s.Term + restoredTermGap
 	w.addEnding(at)
-	if err := w.flush(); err != nil {
-		return nil, err
-	}
-	at.Index = p.log.LastIndex()
-	return at, p.replay(at.Index)
+	at.Index = w.next - 1
+	return at, w.replayAll()
 }
 
-func (w *restorer) installCheckpoint() error {
-	p, body := w.p, w.source.Checkpoint
+func (w *restorer) checkEnd() error {
+	s := &w.source
+	if s.Loss != nil && w.next <= s.Last {
+		return w.endEarly()
+	}
+	if term, _ := w.p.log.Term(s.Last); w.next != s.Last+1 || term != s.Term {
+		return fmt.Errorf("the log ends at entry %d, but should end at entry %d of term %d", w.next-1, s.Last, s.Term)
+	}
+	return nil
+}
+
+func (w *restorer) installCheckpoint(body []byte) error {
+	p := w.p
 	w.next = 1
 	if body == nil {
 		return nil
@@ -155,6 +164,11 @@ func (w *restorer) copyEntry(e segment.Entry, frame []byte) error {
 	if e.Last() < w.next {
 		return nil
 	}
+	if e.Index > w.next && w.source.Loss != nil {
+		if err := w.bridge(e); err != nil {
+			return err
+		}
+	}
 	entry := segment.NewEntry{Index: e.Index, Term: e.Term, Type: e.Type, Data: e.Payload}
 	switch {
 	case e.Type == segment.Batch:
@@ -165,7 +179,7 @@ func (w *restorer) copyEntry(e segment.Entry, frame []byte) error {
 			return err
 		}
 		entry = rest
-	case e.Type == segment.Command && e.Index > w.source.Mark: // rule T8
+	case e.Type == segment.Command && (e.Index > w.source.Mark || w.dependsOnLost(e.Payload)): // rule T8
 		if entry.Data = w.rewind(e.Payload); entry.Data == nil {
 			entry.Type = segment.Void
 		}
@@ -221,10 +235,7 @@ func (w *restorer) rewind(command []byte) []byte {
 // for each open transaction, and the commands that forget the original's producers and consumers.
 func (w *restorer) addEnding(at *SleepPoint) {
 	p := w.p
-	add := func(t segment.Type, data []byte) {
-		w.pending = append(w.pending, segment.NewEntry{Index: w.next, Term: at.Term, Type: t, Data: data})
-		w.next++
-	}
+	add := func(t segment.Type, data []byte) { w.add(at.Term, t, data) }
 	add(segment.Configuration, raft.EncodeConfiguration(at.configuration()))
 	if p.ledger != nil {
 		add(segment.Command, append([]byte{cmdMachine}, p.ledger.Recovered()...))
@@ -232,11 +243,31 @@ func (w *restorer) addEnding(at *SleepPoint) {
 	for _, t := range p.state.txns.open {
 		// The producers of a mirrored partition belong to the mirror's source.
 		commit := p.state.mirror.phase == mirrorOpen && w.source.Commits(t.producerID)
-		producer := p.state.producers[t.producerID]
-		add(segment.Batch, record.BuildControl(
-			t.producerID, producer.epoch, w.source.Time.UnixMilli(), commit, max(producer.coordinator, 0)))
+		add(segment.Batch, w.marker(t.producerID, commit))
+	}
+	if loss := w.source.Loss; loss != nil && len(loss.Tiered) > 0 {
+		w.addTieredList(at.Term, loss.Tiered)
 	}
 	add(segment.Command, []byte{cmdRestored})
+}
+
+func (w *restorer) add(term uint64, t segment.Type, data []byte) {
+	w.pending = append(w.pending, segment.NewEntry{Index: w.next, Term: term, Type: t, Data: data})
+	w.next++
+}
+
+// marker returns the batch that ends a producer's open transaction.
+func (w *restorer) marker(producerID int64, commit bool) record.Batch {
+	st := w.p.state.producers[producerID]
+	return record.BuildControl(producerID, st.epoch, w.source.Time.UnixMilli(), commit, max(st.coordinator, 0))
+}
+
+// replayAll applies all entries that were added.
+func (w *restorer) replayAll() error {
+	if err := w.flush(); err != nil || w.next-1 == w.p.applied.Load() {
+		return err
+	}
+	return w.p.replay(w.next - 1)
 }
 
 func (w *restorer) flush() error {

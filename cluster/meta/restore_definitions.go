@@ -39,7 +39,7 @@ func (i *Image) Definitions(target *Image, except string) (steps [][]Command) {
 		second = append(second, SetPolicy{Name: name, Policy: *i.Policies.Get(name)})
 	}
 	parameters := i.Parameters.list(func(key ParameterKey) bool {
-		return key.Component != except && target.Parameters.Get(key) == ""
+		return key.Component != except && key.Component != RestoreParameter && target.Parameters.Get(key) == ""
 	})
 	for some := range chunksBySize(parameters, Parameter.size) {
 		second = append(second, SetParameters{Changes: some})

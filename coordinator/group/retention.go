@@ -199,6 +199,9 @@ func (s *shard) expireGroup(g *group, now time.Time) {
 // never had members, it starts at the commit. It also starts at the commit in a stable consumer group or a KIP-848
 // group that does not subscribe to the topic. In other groups with members, offsets do not expire.
 func (s *shard) offsetExpired(g *group, r *Group, topic string, o Offset, now time.Time) bool {
+	if s.c.image().Topic(topic).OnHold() {
+		return false
+	}
 	k := g.classic
 	if s.subscribed(g, r, topic) {
 		return false

@@ -31,7 +31,7 @@ func (l *Leadership) markUsed() { l.maintenance.used.Store(time.Now().UnixNano()
 
 // autoDeleting reports whether an auto-delete queue has lost its last consumer. Clients must then treat it as deleted.
 func (l *Leadership) autoDeleting() (autoDeleting bool) {
-	if !l.autoDelete {
+	if !l.autoDelete || l.s.Node.Image().TopicByID(l.key.Topic).OnHold() {
 		return false
 	}
 	l.View(func(state *ledger.Ledger) { autoDeleting = state.HadConsumer() && state.Consumers() == 0 })
@@ -41,7 +41,7 @@ func (l *Leadership) autoDeleting() (autoDeleting bool) {
 // deleteIfUnused deletes an auto-delete queue that has lost its last consumer, and a queue that was unused for
 // x-expires. Only the leader of partition 0 does this.
 func (l *Leadership) deleteIfUnused(limits *options.Queue) {
-	if l.key.Partition != 0 || !l.autoDelete && limits.Expires < 0 {
+	if l.key.Partition != 0 || limits.NoExpiry || (!l.autoDelete && limits.Expires < 0) {
 		return
 	}
 	consumers, had, closed := 0, false, false

@@ -22,7 +22,7 @@ func (m *stored) deadline(l *options.Queue) int64 {
 	if !ok || l.TTL >= 0 && l.TTL < ttl {
 		ttl = l.TTL
 	}
-	if ttl < 0 {
+	if ttl < 0 || l.NoExpiry {
 		return math.MaxInt64
 	}
 	from := max(m.time, m.due(l)) // the TTL of a delayed message starts when it is due

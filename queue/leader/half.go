@@ -79,6 +79,8 @@ func (l *Leadership) maintainHalves(c *options.HalfCheck) {
 		l.schedule(0)
 	// An open transaction is holding records back. Their admission triggers the next run.
 	case l.unexamined(t.halves):
+	case t.limits.Load().NoExpiry: // the producers may be away, and unanswered checks dead-letter a message
+		t.halves.asOf = time.Time{}
 	default: // all decisions stored before halves.asOf are applied (rule Q20)
 		err = l.sendChecks(t.halves, c, t.halves.asOf)
 		t.halves.asOf = time.Time{}

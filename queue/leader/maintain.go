@@ -27,7 +27,7 @@ type maintenance struct {
 	headChecked atomic.Bool
 	limits      atomic.Pointer[options.Queue]
 
-	// The options of a queue change only with the policies. These fields hold results of policiesOf, or nil.
+	// The options of a queue change only with the policies and its hold. These are results of policiesOf, or nil.
 	parsed     atomic.Pointer[meta.Policies] // the policies from which t.limits was parsed
 	logged     atomic.Pointer[meta.Policies] // the policies that the ledger's settings reflect
 	maintained atomic.Pointer[meta.Policies] // the policies that maintainOnce saw; nil if it must run again

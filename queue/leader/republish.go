@@ -43,6 +43,9 @@ type republisher struct {
 
 // publishDeadLetters starts to republish the messages that are to be dead-lettered or forwarded.
 func (l *Leadership) publishDeadLetters(limits *options.Queue) {
+	if limits.NoRepublish {
+		return
+	}
 	b := &l.republisher
 	var list []ledger.Delivery
 	var end int64

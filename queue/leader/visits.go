@@ -32,6 +32,7 @@ type visits struct {
 
 	// Only Maintain uses the fields below.
 	policies *meta.Policies
+	image    *meta.Image // that followHolds saw last
 	gateways map[int32]gatewayState
 }
 
@@ -83,6 +84,7 @@ func (s *Leaders) Maintain() {
 			l.touch()
 		}
 	}
+	s.followHolds(img)
 	for _, l := range s.visits.list() {
 		if l.Active() {
 			l.visit(&r)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/filter"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/router"
@@ -16,6 +17,10 @@ type Queue struct {
 	Ledger  [ledger.SettingsEnd]int64 // the wanted ledger settings; only those in ledgerSettings are used
 	TTL     int64                     // x-message-ttl in ms, or -1
 	Expires int64                     // x-expires in ms, or -1
+
+	// A restore sets these; see config.RestoreHold.
+	NoExpiry    bool // neither messages nor the queue expire
+	NoRepublish bool // messages wait to be dead-lettered or forwarded
 
 	Quorum bool // the queue was declared as a quorum queue
 
@@ -232,7 +237,12 @@ func ForQueue(img *meta.Image, id meta.TopicID) *Queue {
 	if t == nil {
 		return nil
 	}
-	return argumentsOf(img, t).parse()
+	l := argumentsOf(img, t).parse()
+	l.NoExpiry, l.NoRepublish = t.OnHold(), t.Hold() == config.HoldAll
+	if l.NoRepublish && !l.RejectPublish {
+		l.MaxLength, l.MaxBytes, l.Ledger[ledger.MaxLength] = -1, -1, -1
+	}
+	return l
 }
 
 // MessageTTL returns the field TTL of ForQueue, without the cost of parsing the other options.

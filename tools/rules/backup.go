@@ -26,7 +26,7 @@ var ofBackups = []removal{
 	},
 	{
 		ti + 8, "commands after the mark are dropped", "partition/restore.go",
-		"	case e.Type == segment.Command && e.Index > w.source.Mark:", "	case false:",
+		"e.Index > w.source.Mark || ", "",
 		"backup", "TestRuleT8ConsumptionEndsBeforeTheRecords",
 	},
 	{

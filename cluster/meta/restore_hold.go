@@ -1,0 +1,35 @@
+package meta
+
+import (
+	"github.com/balsa-broker/balsa/config"
+)
+
+// RestoreHoldLevel is the balsa.version that adds the topic setting balsa.restore.hold, and restores that skip lost
+// objects or bring back the offsets of one topic. Older brokers would ignore the setting, and write different logs.
+const RestoreHoldLevel = 12
+
+// RestoreParameter is the component of the runtime parameters that describe the last restore. Their names begin with
+// its ID.
+const RestoreParameter = "restore"
+
+// PendingOffsetsKey names the parameter that exists until the restore of one topic has committed its groups' offsets.
+func PendingOffsetsKey(restore string) ParameterKey {
+	return ParameterKey{Component: RestoreParameter, Name: restore + "/offsets"}
+}
+
+// AwaitsOffsets reports whether the running restore may still commit offsets for a topic.
+func (i *Image) AwaitsOffsets(topic string) bool {
+	r := i.Restore
+	return r.Running() && r.Topic == topic && i.Parameters.Get(PendingOffsetsKey(r.ID)) != ""
+}
+
+// Hold returns the topic's value of config.RestoreHold. t may be nil.
+func (t *Topic) Hold() string {
+	if t == nil {
+		return config.HoldNone
+	}
+	return config.HoldOf(t.Configs)
+}
+
+// OnHold reports whether nothing in the topic may expire. t may be nil.
+func (t *Topic) OnHold() bool { return t.Hold() != config.HoldNone }
