@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/internal/words"
 )
 
 const (
@@ -23,6 +24,7 @@ type Backups interface {
 	Verify(ctx context.Context, backup string) (*api.BackupJob, error)
 	Restore(ctx context.Context, r api.RestoreRequest) (*api.Restore, error)
 	CancelRestore(ctx context.Context) (*api.Restore, error)
+	ResumeRestored(ctx context.Context, r api.ResumeRequest) (*api.Resumed, error)
 }
 
 // backupRoutes adds the routes. Those that may read the object store share a limit on concurrent requests.
@@ -56,6 +58,7 @@ func (s *Server) backupRoutes(mux *authorizingMux) {
 		return job, err
 	})))
 	mux.HandleFunc("POST /v1/restore", limited(s.restore))
+	mux.HandleFunc("POST /v1/restore/resume", limited(s.resumeRestored))
 	mux.HandleFunc("DELETE /v1/restore", s.backups(func(b Backups, r *http.Request) (any, error) {
 		result, err := b.CancelRestore(r.Context())
 		s.auditFailure(r, err)
@@ -85,13 +88,35 @@ func (s *Server) backups(operation func(Backups, *http.Request) (any, error)) ht
 	}
 }
 
-// restore rejects unknown fields, because a misspelled "topic" or "dry_run" would change what is restored.
-func (s *Server) restore(w http.ResponseWriter, r *http.Request) {
-	var request api.RestoreRequest
+// readSelection rejects unknown fields, because a misspelled "topic" or "dry_run" would change what is affected.
+func readSelection(w http.ResponseWriter, r *http.Request, request any) (ok bool) {
 	body := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRestoreRequest))
 	body.DisallowUnknownFields()
-	if err := body.Decode(&request); err != nil && r.Header.Get(api.BackupHeader) == "yes" {
-		writeText(w, http.StatusBadRequest, "the body must describe the restore in JSON: "+err.Error()+"\n")
+	if err := body.Decode(request); err != nil && r.Header.Get(api.BackupHeader) == "yes" {
+		writeText(w, http.StatusBadRequest, "the body must describe the request in JSON: "+err.Error()+"\n")
+		return false
+	}
+	return true
+}
+
+func (s *Server) resumeRestored(w http.ResponseWriter, r *http.Request) {
+	var request api.ResumeRequest
+	if !readSelection(w, r, &request) {
+		return
+	}
+	s.backups(func(b Backups, r *http.Request) (any, error) {
+		result, err := b.ResumeRestored(r.Context(), request)
+		s.auditFailure(r, err)
+		if err == nil && !request.DryRun && len(result.Topics) > 0 {
+			s.audit(r, "end of the hold on "+words.List(result.Topics, 10))
+		}
+		return result, err
+	})(w, r)
+}
+
+func (s *Server) restore(w http.ResponseWriter, r *http.Request) {
+	var request api.RestoreRequest
+	if !readSelection(w, r, &request) {
 		return
 	}
 	s.backups(func(b Backups, r *http.Request) (any, error) {

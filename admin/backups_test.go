@@ -78,6 +78,8 @@ func TestBackupRoutesRefuseUnclearRequests(t *testing.T) {
 		{"POST", "/v1/restore", "", `{"topic": "orders"}`, 403, ""},
 		{"POST", "/v1/restore", "yes", `{"topics": "orders"}`, 400, ""},
 		{"POST", "/v1/restore", "yes", "", 400, ""},
+		{"POST", "/v1/restore/resume", "", `{}`, 403, ""},
+		{"POST", "/v1/restore/resume", "yes", `{"topics": "orders"}`, 400, ""},
 	} {
 		backups.asked = ""
 		r, w := httptest.NewRequest(c.method, c.path, strings.NewReader(c.body)), httptest.NewRecorder()

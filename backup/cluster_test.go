@@ -34,6 +34,7 @@ type testCluster struct {
 	brokers  []*testBroker
 	// beforeStep is called on every broker before it takes a step of a backup.
 	beforeStep atomic.Pointer[func(step string)]
+	diskFull   atomic.Bool // leaves no room for restores
 }
 
 type testBroker struct {
@@ -113,6 +114,13 @@ func (c *testCluster) boot(b *testBroker) {
 	b.shares.Start(node, grantAll(b.id))
 	b.Service = Start(node, Options{
 		Transactions: b.txn, Version: "test", Logger: log, patience: 30, pageWeight: 2,
+		Groups: b.groups,
+		room: func() int64 {
+			if c.diskFull.Load() {
+				return 0
+			}
+			return node.RoomForRestore()
+		},
 		beforeStep: func(step string) {
 			if f := c.beforeStep.Load(); f != nil {
 				(*f)(step)

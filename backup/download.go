@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -38,6 +39,8 @@ type downloadReport struct {
 	Bytes          int64               `json:"bytes"`
 	BytesDone      int64               `json:"bytes_done"`
 	Problems       []api.BackupProblem `json:"problems,omitempty"`
+	// RoomBytes is the only field of the response to an empty restore ID. Older brokers omit it.
+	RoomBytes *int64 `json:"room_bytes,omitempty"`
 }
 
 // downloadState is the progress of the restore with the ID id.
@@ -71,6 +74,9 @@ func (s *Service) downloadStatus(_ context.Context, restore string) (downloadRep
 	if err := s.unavailable(); err != nil {
 		return downloadReport{}, err
 	}
+	if restore == "" {
+		return downloadReport{RoomBytes: new(s.o.room())}, nil
+	}
 	d := &s.downloads
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -93,8 +99,9 @@ func (s *Service) followRestores() {
 	for {
 		changed := s.node.Changed()
 		wanted := ""
-		r := s.node.Image().Restore
-		if r.Running() && r.State == meta.RestoreLoading {
+		img := s.node.Image()
+		r := img.Restore
+		if r.Running() && r.State == meta.RestoreLoading && !recordOf(img, r.ID).FindingHoles {
 			wanted = r.ID
 		}
 		if wanted != current {
@@ -132,6 +139,7 @@ type downloader struct {
 	restore    *meta.Restore
 	committing []int64
 	memory     *semaphore.Weighted
+	writing    atomic.Int64 // the bytes for which room on the disk is reserved
 }
 
 // download is the restore of one replica.
@@ -142,6 +150,9 @@ type download struct {
 	entry   *entry
 	counted bool // this replica counts as its partition in the progress
 	done    bool
+	loss    *partition.Loss
+	// stopped is the extent at which the last attempt has failed, or nil.
+	stopped *extent
 }
 
 // run retries until all replicas are restored or ctx ends. A replica that fails does not delay the others.
@@ -162,7 +173,7 @@ func (w *downloader) run(ctx context.Context) {
 			workers.Go(func() error {
 				err := w.restoreReplica(ctx, d)
 				d.done = err == nil
-				w.noteOutcome(ctx, d.replica, api.BackupProblem{Topic: d.topic.Name, Partition: d.key.Partition}, err)
+				w.noteReplica(ctx, d, err)
 				return nil
 			})
 		}
@@ -175,6 +186,13 @@ func (w *downloader) run(ctx context.Context) {
 			return
 		}
 	}
+}
+
+func (w *downloader) noteReplica(ctx context.Context, d *download, err error) {
+	if isLoss(err) && !d.topic.Internal {
+		err = fmt.Errorf("%w; %s", err, lossAdvice)
+	}
+	w.noteOutcome(ctx, d.replica, api.BackupProblem{Topic: d.topic.Name, Partition: d.key.Partition}, err)
 }
 
 func (w *downloader) noteOutcome(ctx context.Context, replica uint64, problem api.BackupProblem, err error) {
@@ -204,13 +222,20 @@ func (w *downloader) plan(ctx context.Context) (downloads []*download, err error
 	if img.Restore == nil || img.Restore.ID != w.restore.ID {
 		return nil, cluster.ErrNotPlaced
 	}
+	losses, err := skipHoles(img, t)
+	if err != nil {
+		return nil, err
+	}
 	report := downloadReport{Started: true}
 	for p := range restoredPartitions(img) {
 		i := slices.IndexFunc(p.present, func(v meta.Replica) bool { return v.Node == s.node.Self() })
 		if i < 0 {
 			continue
 		}
-		d := &download{p, img.TopicByID(p.key.Topic), p.present[i].ID, t[p.from], i == 0, false}
+		d := &download{
+			restoredPartition: p, topic: img.TopicByID(p.key.Topic), replica: p.present[i].ID, entry: t[p.from],
+			counted: i == 0, loss: losses[p.from],
+		}
 		if d.entry == nil || d.entry.Last == 0 {
 			return nil, fmt.Errorf("%s: %w: it lacks %s-%d", m.Table.Object, errDamaged, d.topic.Name, p.key.Partition)
 		}
@@ -231,99 +256,4 @@ func (w *downloader) plan(ctx context.Context) (downloads []*download, err error
 	})
 	s.downloads.update(func(r *downloadReport) { *r = report })
 	return downloads, nil
-}
-
-// restoreReplica returns nil if the replica has its log, or is no longer wanted.
-func (w *downloader) restoreReplica(ctx context.Context, d *download) error {
-	largest := int64(0)
-	for x := range d.entry.extents() {
-		largest = max(largest, x.Size)
-	}
-	memory := min(2*largest, downloadMemory) // the next piece is downloaded while one is written
-	if err := w.memory.Acquire(ctx, memory); err != nil {
-		return err
-	}
-	defer w.memory.Release(memory)
-
-	var counted int64
-	count := func(n int64) {
-		counted += n
-		w.s.downloads.update(func(r *downloadReport) { r.BytesDone += n })
-	}
-	err := w.s.node.RestoreReplica(d.key, d.replica, d.entry.size(), func() (partition.Source, error) {
-		return w.source(ctx, d, count)
-	})
-	if err != nil {
-		count(-counted)
-		return err
-	}
-	count(d.entry.size() - counted)
-	if d.counted {
-		w.s.downloads.update(func(r *downloadReport) { r.PartitionsDone++ })
-	}
-	return nil
-}
-
-// source returns the log of a partition. It calls count with the size of each piece that has been written.
-func (w *downloader) source(ctx context.Context, d *download, count func(int64)) (s partition.Source, err error) {
-	e := d.entry
-	s = partition.Source{
-		Mark: e.Mark, Last: e.Last, Term: e.Term, Time: time.UnixMilli(w.restore.BackupTime),
-		Commits: func(producer int64) bool {
-			_, commits := slices.BinarySearch(w.committing, producer)
-			return commits
-		},
-		Frames: func(write func(uint64, []byte) error) error { return w.readPieces(ctx, e.Pieces, write, count) },
-	}
-	for _, v := range d.voters {
-		s.Voters = append(s.Voters, partition.Replica{Node: v.Node, ID: v.ID})
-	}
-	if e.Base > 0 {
-		s.Checkpoint, err = w.read(ctx, e.Checkpoint)
-	}
-	return s, err
-}
-
-func (w *downloader) readPieces(
-	ctx context.Context, pieces []piece, write func(first uint64, frames []byte) error, count func(int64),
-) error {
-	stages, ctx := errgroup.WithContext(ctx)
-	contents := make(chan []byte)
-	stages.Go(func() error {
-		defer close(contents)
-		for _, p := range pieces {
-			content, err := w.read(ctx, p.extent)
-			if err != nil {
-				return err
-			}
-			select {
-			case contents <- content:
-			case <-ctx.Done():
-				return ctx.Err()
-			}
-		}
-		return nil
-	})
-	stages.Go(func() error {
-		i := 0
-		for content := range contents {
-			if err := write(pieces[i].First, content); err != nil {
-				return err
-			}
-			count(pieces[i].Size)
-			i++
-		}
-		return nil
-	})
-	return stages.Wait()
-}
-
-// read retries a few times while the store fails, because an error restarts the download of the whole log.
-func (w *downloader) read(ctx context.Context, x extent) ([]byte, error) {
-	for attempt := 1; ; attempt++ {
-		content, err := x.read(ctx, w.s.throttled)
-		if err == nil || isLoss(err) || attempt == storeAttempts || retry.Sleep(ctx, tick<<attempt) != nil {
-			return content, err
-		}
-	}
 }

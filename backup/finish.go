@@ -28,6 +28,7 @@ func (a *attempt) finish(ctx context.Context, began time.Time) (*manifest, error
 	if err := a.noteMissing(ctx, m); err != nil {
 		return nil, err
 	}
+	m.Settings = settingsOf(s.node.Config())
 	img := m.countTopics(a.image)
 	maps.DeleteFunc(a.entries, func(_ meta.PartitionKey, e *entry) bool { return e.Last == 0 && e.Missing == "" })
 	for _, e := range a.entries {

@@ -22,35 +22,43 @@ const (
 
 // metadataImport turns the image of a backup into commands for this cluster.
 type metadataImport struct {
+	importOptions
 	s       *Service
 	backup  *meta.Image
 	table   table
 	target  *meta.Image
-	brokers int // those that can get replicas; by default also those that are down
+	brokers int // those that can get replicas; for a whole cluster also those that are down
+
+	settings map[string]*string // the dynamic settings to restore
+	config   *config.Broker     // this broker's settings after that
+	defaults map[string]string  // see originalDefaults
 
 	// These lists say how the result differs from the backup.
 	fewerReplicas, lowerMinimum, mirrored, keptSettings []string
+	keptDefaults                                        map[string]bool
 }
 
-func (s *Service) newImport(backup *meta.Image, t table) *metadataImport {
-	im := &metadataImport{s: s, backup: backup, table: t, target: s.node.Image()}
+type importOptions struct {
+	alone bool // one topic is restored, and not a whole cluster
+	holds bool
+}
+
+func (s *Service) newImport(b backupContents, o importOptions) *metadataImport {
+	im := &metadataImport{
+		importOptions: o, s: s, backup: b.image, table: b.table, target: s.node.Image(), config: s.node.Config(),
+		keptDefaults: map[string]bool{},
+	}
 	for id := range im.target.Brokers {
-		if !im.target.Draining(id) {
+		// One topic can be restored during an outage. It is placed only once, so the notes report a lower factor.
+		if !im.target.Draining(id) && (!o.alone || im.usable(id)) {
 			im.brokers++
 		}
 	}
+	if !o.alone {
+		im.importSettings()
+	}
+	im.defaults = originalDefaults(b.manifest, b.image, im.config)
 	return im
-}
-
-// countOnlyLiveBrokers lets the restore of one topic finish during an outage. The topic is placed only
-// once, so the notes in the response report any lower replication factor.
-func (im *metadataImport) countOnlyLiveBrokers() {
-	im.brokers = 0
-	for id := range im.target.Brokers {
-		if im.usable(id) && !im.target.Draining(id) {
-			im.brokers++
-		}
-	}
 }
 
 func (im *metadataImport) usable(broker int32) bool {
@@ -59,26 +67,24 @@ func (im *metadataImport) usable(broker int32) bool {
 
 // importMetadata creates everything that the backup of a whole cluster defines. It can be repeated after a failure.
 // Users and ACLs come first, so that no topic is ever unprotected.
-func (s *Service) importMetadata(ctx context.Context, r *meta.Restore) error {
-	m, err := s.open(ctx, r.Cluster, r.Backup)
+func (s *Service) importMetadata(ctx context.Context, target *meta.Image) error {
+	r := target.Restore
+	b, err := s.openContents(ctx, r)
 	if err != nil {
 		return err
 	}
-	img, err := m.readImage(ctx, s.store)
+	img, im := b.image, s.newImport(b, importOptions{holds: recordOf(target, r.ID).Hold})
+	placed, err := im.topicCommands(r.ID)
 	if err != nil {
 		return err
 	}
-	t, err := m.readTable(ctx, s.store)
-	if err != nil {
-		return err
-	}
-	im := s.newImport(img, t)
-	topics, err := im.topicCommands(r.ID)
-	if err != nil {
-		return err
+	topics := make([]meta.Command, len(placed))
+	for i := range placed {
+		topics[i] = placed[i]
 	}
 	definitions := img.Definitions(im.target, storeComponent)
-	for _, step := range append(definitions, []meta.Command{im.settingsCommand()}, topics) {
+	settings := []meta.Command{meta.SetBrokerConfigs{Node: -1, Set: im.settings}}
+	for _, step := range append(definitions, settings, topics) {
 		if err := cmp.Or(s.node.Change(ctx, step...)...); err != nil {
 			return err
 		}
@@ -100,7 +106,7 @@ func (s *Service) importMetadata(ctx context.Context, r *meta.Restore) error {
 
 // topicCommands places the topics that the restore with the given ID has not created yet. They keep their IDs, to which
 // group offsets and bindings refer.
-func (im *metadataImport) topicCommands(restore string) (commands []meta.Command, err error) {
+func (im *metadataImport) topicCommands(restore string) (commands []meta.RestoreTopic, err error) {
 	// The draft only counts the replicas on each broker, so it needs neither virtual hosts nor real names.
 	placed := im.target
 	if placed.Restore != nil {
@@ -141,7 +147,12 @@ func (im *metadataImport) restoreTopic(restore string, old *meta.Topic, create m
 func (im *metadataImport) adapt(t *meta.Topic) (factor int16, configs map[string]string) {
 	had := len(t.Partitions[0].Replicas)
 	replicas := min(had, max(im.brokers, 1))
-	configs = maps.Clone(t.Configs)
+	configs = map[string]string{}
+	maps.Copy(configs, t.Configs)
+	if !t.Internal {
+		im.keepDefaults(configs)
+		im.hold(t, configs)
+	}
 	maps.DeleteFunc(configs, func(name, _ string) bool { return strings.Contains(name, ".replication.throttled.") })
 	if t.Mirror != nil {
 		im.mirrored = append(im.mirrored, t.Name)
@@ -150,36 +161,15 @@ func (im *metadataImport) adapt(t *meta.Topic) (factor int16, configs map[string
 		return int16(replicas), configs
 	}
 	im.fewerReplicas = append(im.fewerReplicas, t.Name)
-	minimum, err := strconv.Atoi(cmp.Or(configs[minInsync], im.backup.ClusterConfig[minInsync]))
+	minimum, err := strconv.Atoi(configs[minInsync])
 	if err != nil {
-		minimum = im.s.node.Config().MinInsyncReplicas()
+		minimum = im.config.MinInsyncReplicas()
 	}
 	if minimum > replicas {
 		configs[minInsync] = strconv.Itoa(replicas)
 		im.lowerMinimum = append(im.lowerMinimum, t.Name)
 	}
 	return int16(replicas), configs
-}
-
-// settingsCommand restores the dynamic cluster-wide settings, except those that this cluster sets itself. They could
-// otherwise lock out the operator, or redirect the cluster's own backups.
-func (im *metadataImport) settingsCommand() meta.Command {
-	own := map[string]bool{}
-	for _, e := range config.DescribeBroker(im.s.node.Config()) {
-		own[e.Name] = e.Source != config.SourceDefault
-	}
-	set := map[string]*string{}
-	for _, name := range slices.Sorted(maps.Keys(im.backup.ClusterConfig)) {
-		value := im.backup.ClusterConfig[name]
-		switch {
-		case strings.Contains(name, ".replication.throttled."), im.target.ClusterConfig[name] == value:
-		case own[name] || strings.HasPrefix(name, "balsa.remote."):
-			im.keptSettings = append(im.keptSettings, name)
-		default:
-			set[name] = &value
-		}
-	}
-	return meta.SetBrokerConfigs{Node: -1, Set: set}
 }
 
 // notes describes how the commands that were built so far differ from the backup.
@@ -191,11 +181,17 @@ func (im *metadataImport) notes() (notes []string) {
 		{im.fewerReplicas, "These topics get fewer replicas than they had, because too few brokers are available: %s."},
 		{im.lowerMinimum, "These topics get a lower min.insync.replicas, so that they accept writes: %s."},
 		{im.mirrored, "Mirrors are not restored. These topics become ordinary, writable topics: %s."},
-		{im.keptSettings, "This cluster keeps its own value of these settings: %s."},
 	} {
 		if len(n.names) > 0 {
 			notes = append(notes, fmt.Sprintf(n.format, some(n.names)))
 		}
+	}
+	if len(im.keptSettings) > 0 {
+		notes = append(notes, "This cluster keeps these settings: "+strings.Join(im.keptSettings, ", ")+".")
+	}
+	if len(im.keptDefaults) > 0 {
+		notes = append(notes, "This cluster has other defaults, so the topics that inherited these values now set "+
+			"them: "+strings.Join(slices.Sorted(maps.Keys(im.keptDefaults)), ", ")+".")
 	}
 	return notes
 }

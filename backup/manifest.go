@@ -34,6 +34,8 @@ type manifest struct {
 	Table document `json:"table"` // from table.encode
 	// Committing lists the producers whose transactions were committed, but may lack markers in the backup.
 	Committing []int64 `json:"committing,omitempty"`
+	// Settings is nil in the backups of older versions.
+	Settings *brokerSettings `json:"settings,omitempty"`
 
 	// The remaining fields only describe the backup. See api.Backup.
 	Topics       int                    `json:"topics"`

@@ -21,6 +21,8 @@ var (
 		"The time between scheduled backups. Only the controller reports it, and only if backups are scheduled.")
 	pendingDesc = newDesc("restore_pending_partitions",
 		"Partitions that the running restore has not downloaded yet. Only the controller reports it.")
+	heldDesc = newDesc("restore_held_topics",
+		"Restored topics and queues in which nothing expires until they are resumed. Only the controller reports it.")
 	failuresDesc = newDesc("failures_total", "Backups that failed while this broker was the controller.")
 	uploadedDesc = newDesc("uploaded_bytes_total", "Bytes that this broker has stored for backups.")
 )
@@ -37,6 +39,7 @@ func (collector) Describe(descs chan<- *prometheus.Desc) {
 	for _, d := range all {
 		descs <- d
 	}
+	descs <- heldDesc
 }
 
 func (c collector) Collect(metrics chan<- prometheus.Metric) {
@@ -57,6 +60,7 @@ func (c collector) Collect(metrics chan<- prometheus.Metric) {
 		pending = r.Progress.Partitions - r.Progress.PartitionsDone
 	}
 	gauge(pendingDesc, float64(pending))
+	gauge(heldDesc, float64(len(heldTopics(s.node.Image()))))
 
 	known := s.knownDamage()
 	gauge(damagedDesc, float64(len(known.backups)))

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"path"
 	"sync"
 	"sync/atomic"
 
@@ -176,15 +175,11 @@ type inventory map[string]int64
 
 // takeInventory lists the directories of the named objects.
 func takeInventory(ctx context.Context, store remote.Store, names map[string]bool) (inventory, error) {
-	directories := map[string]bool{}
-	for name := range names {
-		directories[path.Dir(name)+"/"] = true
-	}
 	found := inventory{}
 	var mu sync.Mutex
 	lists, ctx := errgroup.WithContext(ctx)
 	lists.SetLimit(parallelLists)
-	for directory := range directories {
+	for _, directory := range prefixesToList(names) {
 		lists.Go(func() error {
 			return store.List(ctx, directory, func(o remote.Object) error {
 				if names[o.Name] {

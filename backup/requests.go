@@ -23,12 +23,15 @@ const (
 	actionVerify  = "verify"
 	actionRestore = "restore"
 	actionCancel  = "cancel"
+	// actionCommit goes from the controller to the coordinator of a group. It needs meta.RestoreHoldLevel.
+	actionCommit = "commit"
 )
 
 type request struct {
 	Action  string             `json:"action"`
 	Backup  string             `json:"backup,omitempty"`
 	Restore api.RestoreRequest `json:"restore,omitzero"`
+	Commit  offsetCommit       `json:"commit,omitzero"`
 }
 
 // answer has the field that belongs to the request's action.
@@ -116,6 +119,9 @@ func (s *Service) askController(ctx context.Context, q request) (answer, error) 
 }
 
 func (s *Service) serveRequest(ctx context.Context, q request) (a answer, err error) {
+	if q.Action == actionCommit {
+		return a, s.serveCommit(ctx, q.Commit)
+	}
 	if s.store == nil {
 		return a, fmt.Errorf("broker %d, the controller: %w", s.node.Self(), s.unavailable())
 	}
@@ -126,7 +132,7 @@ func (s *Service) serveRequest(ctx context.Context, q request) (a answer, err er
 	case actionStatus:
 		a.Status = s.newStatus()
 		s.jobs.describe(a.Status, s.knownDamage(), s.now())
-		a.Status.Restore = s.watch.describe(s.node.Image().Restore)
+		s.describeRestores(a.Status)
 	case actionCreate:
 		a.Job = s.jobs.queue(api.JobBackup, nil)
 		a.NotController = a.Job == nil

@@ -328,6 +328,11 @@ func testTieredRecordsAreNotCopied(t *testing.T) {
 	if job := c.verify(backup.ID); job.ProblemCount != 1 || job.Problems[0].Topic != "history" {
 		t.Errorf("%+v", job)
 	}
+	request := api.RestoreRequest{Backup: backup.ID, Topic: "history", As: "rest"}
+	c.wantRefusal(request, object)
+	request.AllowPartial = true
+	c.restore(request)
+	c.wantValues("rest", 0, values[3:]...)
 	testkit.Must(t, store.Delete(t.Context(), object))
 	c.wantRefusal(api.RestoreRequest{Backup: backup.ID, Topic: "history", As: "copy"}, remote.ErrNotFound.Error())
 }
@@ -344,7 +349,7 @@ func testBrokerThatIsDownCostsNoReplicas(t *testing.T) {
 	c.brokers[1].kill()
 	testkit.Until(t, "the broker is down", func() bool { return !c.first().node.Alive(2) })
 
-	im := c.first().newImport(backup, table{})
+	im := c.first().newImport(backupContents{manifest: &manifest{}, image: backup}, importOptions{})
 	if factor, configs := im.adapt(backup.Topic("orders")); factor != 2 || configs[minInsync] != "2" {
 		t.Errorf("the topic gets %d replicas and the settings %v", factor, configs)
 	}

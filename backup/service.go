@@ -7,7 +7,7 @@
 //	backup      schedule.go, create.go   session.go, upload.go
 //	            resume.go, collect.go    history.go
 //	            evidence.go, finish.go
-//	restore     restore.go, import.go    download.go
+//	restore     restore*.go, watch.go    download.go
 //	verify      verify.go, survey.go
 //
 // manifest.go, table.go, objects.go and damage.go define the stored formats.
@@ -30,24 +30,27 @@ import (
 	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/coordinator/group"
 	"github.com/balsa-broker/balsa/coordinator/txn"
 	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/remote"
 )
 
-// Options of a Service. The zero value works for a cluster without transactions.
+// Options of a Service. The zero value works for a cluster without transactions and groups.
 type Options struct {
 	// Transactions is this broker's transaction coordinator, which a backup pauses.
 	Transactions *txn.Coordinator
-	Version      string           // of Balsa, for the manifests
-	Now          func() time.Time // default: time.Now
-	Logger       *slog.Logger     // default: none
+	Groups       *group.Coordinator // commits the offsets for a restored topic
+	Version      string             // of Balsa, for the manifests
+	Now          func() time.Time   // default: time.Now
+	Logger       *slog.Logger       // default: none
 
 	// Tests stop a backup before a step, and multiply its timeouts so that it waits for them.
 	beforeStep func(step string)
 	patience   int
-	pageWeight int // default: defaultPageWeight
+	pageWeight int          // default: defaultPageWeight
+	room       func() int64 // replaces cluster.Node.RoomForRestore
 }
 
 // Service is one broker's part in backups and restores. Its methods may be called concurrently, on any broker.
@@ -62,6 +65,7 @@ type Service struct {
 
 	jobs      jobList      // used on the controller
 	watch     restoreWatch // used on the controller
+	starting  atomic.Bool  // a restore is being recorded in the metadata
 	sessions  sessionSlot
 	downloads downloadState
 
@@ -102,6 +106,9 @@ var (
 func Start(node *cluster.Node, o Options) *Service {
 	if o.Now == nil {
 		o.Now = time.Now
+	}
+	if o.room == nil {
+		o.room = node.RoomForRestore
 	}
 	s := &Service{
 		o: o, node: node, store: node.Remote(), log: cmp.Or(o.Logger, slog.New(slog.DiscardHandler)),

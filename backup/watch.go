@@ -60,6 +60,21 @@ func (w *restoreWatch) describe(r *meta.Restore) *api.Restore {
 	return out
 }
 
+// describeRestores adds the last restore and its holds to a status.
+func (s *Service) describeRestores(status *api.BackupStatus) {
+	img := s.node.Image()
+	status.Restore, status.Held = s.watch.describe(img.Restore), len(heldTopics(img))
+	if r := status.Restore; r != nil {
+		state := recordOf(img, r.ID)
+		r.Lost, r.LostCount = state.Lost, state.LostCount
+	}
+}
+
+// setProblem records why a step of the controller is held up.
+func (w *restoreWatch) setProblem(r *meta.Restore, err error) {
+	w.set(r.ID, w.describe(r).Progress, false, []api.BackupProblem{{Partition: -1, Problem: err.Error()}})
+}
+
 // set records the progress. The argument whole says whether it covers all brokers.
 func (w *restoreWatch) set(id string, p api.BackupProgress, whole bool, problems []api.BackupProblem) {
 	w.mu.Lock()
@@ -86,25 +101,66 @@ func (s *Service) directRestores(ctx context.Context) {
 		if !r.Running() {
 			continue
 		}
-		var err error
-		progress := api.BackupProgress{Step: "restoring the metadata"}
-		if r.State == meta.RestoreImporting {
-			if len(s.watch.describe(r).Problems) == 0 {
-				s.watch.set(r.ID, progress, false, nil)
-			}
-			if err = s.importMetadata(ctx, r); err != nil {
-				s.watch.set(r.ID, progress, false, []api.BackupProblem{{Partition: -1, Problem: err.Error()}})
-			}
-		} else {
-			err = s.checkDownloads(ctx, img)
-		}
-		if err == nil {
+		if err := s.continueRestore(ctx, img); err == nil || !s.isRunning(r) {
 			backoff.Reset()
 		} else if ctx.Err() == nil {
 			s.log.Error("A step of a restore failed, and is retried", "backup", r.Backup, "err", err)
 			_ = backoff.Wait(ctx) // the loop ends with ctx
 		}
 	}
+}
+
+const stepChecking = "checking the objects"
+
+func (s *Service) isRunning(r *meta.Restore) bool {
+	now := s.node.Image().Restore
+	return now.Running() && now.ID == r.ID
+}
+
+// continueRestore takes the next step of the running restore.
+func (s *Service) continueRestore(ctx context.Context, img *meta.Image) error {
+	r := img.Restore
+	for id := range r.Topics() {
+		if r.Topic != "" && img.TopicByID(id) == nil {
+			return s.advance(ctx, r, meta.RestoreCancelled) // a user has deleted the topic
+		}
+		break
+	}
+	switch state := recordOf(img, r.ID); {
+	case r.State == meta.RestoreImporting:
+		return s.runStep(ctx, img, "restoring the metadata", s.importMetadata)
+	case state.FindingHoles:
+		return s.runStep(ctx, img, stepChecking, s.findHoles)
+	case img.AwaitsOffsets(r.Topic):
+		return s.runStep(ctx, img, "restoring the offsets of groups", s.restoreOffsets)
+	case state.Unchecked:
+		return s.runStep(ctx, img, stepChecking, s.checkObjectsLate)
+	}
+	return s.checkDownloads(ctx, img)
+}
+
+// runStep shows a step and its failure in the progress, and ends the step if the restore is cancelled.
+func (s *Service) runStep(
+	ctx context.Context, img *meta.Image, name string, step func(context.Context, *meta.Image) error,
+) error {
+	r := img.Restore
+	if s.watch.describe(r).Progress.Step != name {
+		s.watch.set(r.ID, api.BackupProgress{Step: name}, false, nil)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	s.spawn(func() {
+		for retry.Sleep(ctx, tick) == nil {
+			if !s.isRunning(r) {
+				cancel()
+			}
+		}
+	})
+	err := step(ctx, img)
+	if err != nil {
+		s.watch.setProblem(r, err)
+	}
+	return err
 }
 
 // restoredPartition is a partition that gets its log from the running restore.
@@ -147,12 +203,6 @@ func restoredPartitions(img *meta.Image) iter.Seq[restoredPartition] {
 // partition has a leader. A replica that fell asleep with its group counts as in sync, so none may be left out.
 func (s *Service) checkDownloads(ctx context.Context, img *meta.Image) error {
 	r := img.Restore
-	for id := range r.Topics() {
-		if r.Topic != "" && img.TopicByID(id) == nil {
-			return s.advance(ctx, r, meta.RestoreCancelled) // a user has deleted the topic
-		}
-		break
-	}
 	involved := map[int32]bool{}
 	for p := range restoredPartitions(img) {
 		for _, v := range p.present {

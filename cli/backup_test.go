@@ -62,6 +62,10 @@ func TestBackupCommands(t *testing.T) {
 	if got, want := c.must("consume old"), c.must("consume orders"); got != want || want == "" {
 		t.Errorf("restored %q, want %q", got, want)
 	}
+	c.must("cluster status", "on hold: 1", "backup resume")
+	c.fails("backup resume --topic unknown", base.ExitFailed, "does not exist")
+	c.must("backup resume --topic old --yes", "resumed old")
+	c.must("backup resume", "nothing to resume")
 
 	// The sweep deletes an orphan, and keeps what the backup needs.
 	pieces := filepath.Join(dir, backups[0].Cluster, "pieces")

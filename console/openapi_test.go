@@ -96,6 +96,10 @@ func brokerOperations() []operation {
 			pattern: "POST /v1/restore", about: "Start or plan a restore of the cluster, a topic or a queue.", answers: answer[api.Restore](),
 			consent: api.BackupHeader, request: reflect.TypeFor[api.RestoreRequest](),
 		},
+		operation{
+			pattern: "POST /v1/restore/resume", about: "End the hold of restored topics and queues.",
+			answers: answer[api.Resumed](), consent: api.BackupHeader, request: reflect.TypeFor[api.ResumeRequest](),
+		},
 		operation{pattern: "DELETE /v1/restore", about: "Cancel the restore of a topic or queue.", answers: answer[api.Restore](), consent: api.BackupHeader},
 		operation{pattern: "GET /v1/remote", about: "The health of the object store on each broker, and pending uploads.", answers: answer[api.RemoteStatus]()},
 		operation{pattern: "POST /v1/remote/check", about: "Test the object store from every broker.", answers: answer[api.RemoteCheck](), consent: api.RemoteHeader},

@@ -58,6 +58,7 @@ func (d *diagnosis) objectStore() {
 	if d.r.Backups != nil {
 		d.backups(d.r.Backups)
 		d.restore(d.r.Backups.Restore)
+		d.holds(d.r.Backups)
 	}
 }
 
@@ -151,4 +152,12 @@ func (d *diagnosis) restore(r *api.Restore) {
 		says += fmt.Sprintf(" It keeps retrying %s:%d: %s.", p.Topic, p.Partition, p.Problem)
 	}
 	d.warnRemote(says, d.command("backup status --wait"))
+}
+
+// holds reminds the operator of the last step of a restore.
+func (d *diagnosis) holds(s *api.BackupStatus) {
+	if s.Held > 0 && (s.Restore == nil || s.Restore.State != api.JobRunning) {
+		d.warnRemote(fmt.Sprintf("Restored topics and queues on hold: %d. Nothing in them expires until they are "+
+			"resumed.", s.Held), d.command("backup resume --dry-run"))
+	}
 }

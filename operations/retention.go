@@ -12,8 +12,8 @@ import (
 
 // AffectsRetention reports whether a change concerns a topic or broker setting that decides which records are kept.
 func AffectsRetention(change SettingChange) bool {
-	return slices.Contains([]string{"retention.ms", "retention.bytes", "cleanup.policy", "remote.storage.enable"},
-		strings.TrimPrefix(change.Name, "log."))
+	names := []string{"retention.ms", "retention.bytes", "cleanup.policy", "remote.storage.enable", config.RestoreHold}
+	return slices.Contains(names, strings.TrimPrefix(change.Name, "log."))
 }
 
 // RecordLosses describes those changes of the target's settings that can delete stored records. Where a value is
@@ -31,6 +31,8 @@ func (d Described) RecordLosses(changes []SettingChange) (losses []string) {
 			loses = after == nil || slices.ContainsFunc(config.SplitList(*after), func(p string) bool {
 				return (p == "delete" || p == "compact") && !strings.Contains(TextOf(before), p)
 			})
+		case config.RestoreHold:
+			loses = TextOf(before) != config.HoldNone && cmp.Or(TextOf(after), config.HoldNone) == config.HoldNone
 		case "remote.storage.enable":
 			loses = !strings.EqualFold(TextOf(before), "false") && !strings.EqualFold(TextOf(after), "true")
 		}

@@ -23,7 +23,9 @@ import (
 func Command() *cli.Command {
 	return &cli.Command{
 		Name: "backup", Usage: "back up the cluster to an object store, and restore it",
-		Subcommands: []*cli.Command{createCommand(), listCommand(), statusCommand(), verifyCommand(), restoreCommand()},
+		Subcommands: []*cli.Command{
+			createCommand(), listCommand(), statusCommand(), verifyCommand(), restoreCommand(), resumeCommand(),
+		},
 	}
 }
 
@@ -210,6 +212,13 @@ func printStatus(w io.Writer, s *api.BackupStatus) error {
 		}
 		text := fmt.Sprintf("%s from %s: %s", operations.RestoreSubject(r), r.Backup, state)
 		rows = append(rows, []string{"restore", text})
+		if r.LostCount > 0 {
+			rows = append(rows, []string{"given up", lostText(r)})
+			problems = append(problems, r.Lost...)
+		}
+	}
+	if s.Held > 0 {
+		rows = append(rows, []string{"topics and queues on hold", fmt.Sprintf("%d; see balsa backup resume", s.Held)})
 	}
 	return errors.Join(base.PrintTable(w, nil, rows), printProblems(w, problems, len(problems)))
 }

@@ -25,6 +25,12 @@ running cluster. A restore never overwrites anything: use --as if the name is ta
 BACKUP is an ID from balsa backup list. The default is the newest suitable backup, or with --at the newest one that is
 not newer than that time. A restore continues after restarts of the brokers.
 
+Restored topics and queues are on hold: nothing in them expires until you run balsa backup resume.
+
+With --allow-partial, the partitions that a partial backup lacks are empty, and the records in missing or damaged
+objects are given up. The restore then reads the backup once more, and names the lost offsets. Transactions that overlap
+them may be incomplete, and a queue may deliver acknowledged messages again.
+
 Examples:
    balsa backup restore --dry-run
    balsa backup restore --at 2h --wait
@@ -38,7 +44,9 @@ Examples:
 			&cli.StringFlag{Name: "queue", Usage: "restore only the queue with this `NAME`"},
 			&cli.StringFlag{Name: "vhost", Usage: "`VHOST` of the queue; the default is /"},
 			&cli.StringFlag{Name: "as", Usage: "give the topic or queue another `NAME`"},
-			&cli.BoolFlag{Name: "allow-partial", Usage: "accept a partial backup; the partitions that it lacks are empty"},
+			&cli.BoolFlag{Name: "allow-partial", Usage: "restore what is left of a partial or damaged backup"},
+			&cli.BoolFlag{Name: "allow-wider-access", Usage: "accept that more users can read the records than before"},
+			&cli.BoolFlag{Name: "no-hold", Usage: "let retention, TTLs and forwarding apply at once"},
 			&cli.BoolFlag{Name: "cancel", Usage: "end the running restore of a topic or queue, and delete what it has created"},
 			base.YesFlag(), base.DryRunFlag(), waitFlag(), timeoutFlag(), base.OutputFlag(),
 		),
@@ -69,6 +77,7 @@ func restoreRequest(c *cli.Context) (r api.RestoreRequest, err error) {
 		Backup: c.Args().First(), Cluster: c.String("cluster"),
 		Topic: c.String("topic"), Queue: c.String("queue"), VHost: c.String("vhost"), As: c.String("as"),
 		AllowPartial: c.Bool("allow-partial"), DryRun: c.Bool("dry-run"),
+		AllowWiderAccess: c.Bool("allow-wider-access"), NoHold: c.Bool("no-hold"),
 	}
 	switch {
 	case strings.Contains(r.Backup, "://"):
@@ -119,7 +128,17 @@ func restore(c *cli.Context, client api.Client, request api.RestoreRequest) erro
 	if s.Restore.State != api.JobDone {
 		return showFailure(c, s.Restore, fmt.Errorf("the restore was %s", s.Restore.State))
 	}
-	return showLine(c, s.Restore, "restored %s", operations.RestoreSubject(r))
+	if s.Restore.LostCount == 0 {
+		return showLine(c, s.Restore, "restored %s", operations.RestoreSubject(r))
+	}
+	return base.ShowText(c, s.Restore, func(w io.Writer) error {
+		fmt.Fprintf(w, "restored %s, except for %s:\n", base.OneLine(operations.RestoreSubject(r)), lostText(s.Restore))
+		return printProblems(w, s.Restore.Lost, s.Restore.LostCount)
+	})
+}
+
+func lostText(r *api.Restore) string {
+	return words.Plural(r.LostCount, "lost part") + " of the backup"
 }
 
 func printRestorePlan(w io.Writer, r *api.Restore) {
@@ -141,6 +160,9 @@ func restoreText(r *api.Restore) string {
 	text := operations.BackupProgressText(r.Progress)
 	if len(r.Problems) > 0 {
 		p := r.Problems[0]
+		if p.Topic == "" {
+			return text + "; retrying: " + p.Problem
+		}
 		text += fmt.Sprintf("; retrying %s:%d: %s", p.Topic, p.Partition, p.Problem)
 	}
 	return text

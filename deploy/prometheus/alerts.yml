@@ -348,6 +348,15 @@ groups:
           summary: "{{ $value }} backups cannot be restored completely"
           description: "Objects that they need are missing from the object store, or are damaged."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsabackupdamaged{{ end }}'
+      - alert: BalsaRestoreOnHold
+        expr: max(balsa_backup_restore_held_topics) > 0 unless max(balsa_backup_restore_pending_partitions) > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} restored topics and queues are on hold"
+          description: "Retention and TTLs do not apply to them until they are resumed."
+          runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsarestoreonhold{{ end }}'
       - alert: BalsaUploadsWait
         expr: time() - (balsa_tiered_pending_since_timestamp_seconds > 0) > 900
         for: 5m

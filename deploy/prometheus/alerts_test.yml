@@ -653,6 +653,22 @@ tests:
               summary: '2 backups cannot be restored completely'
               description: 'Objects that they need are missing from the object store, or are damaged.'
               runbook_url: 'http://up:9644/docs/alerts#balsabackupdamaged'
+  - name: BalsaRestoreOnHold fires
+    interval: 1m
+    input_series:
+      - {series: 'up{job="balsa",instance="up:9644"}', values: '1x1000'}
+      - {series: 'balsa_backup_restore_held_topics{instance="a:9644"}', values: '2x60'}
+      - {series: 'balsa_backup_restore_pending_partitions{instance="a:9644"}', values: '1x9 0x50'}
+    alert_rule_test:
+      - {eval_time: 35m, alertname: BalsaRestoreOnHold, exp_alerts: []}
+      - eval_time: 45m
+        alertname: BalsaRestoreOnHold
+        exp_alerts:
+          - exp_labels: {severity: 'warning'}
+            exp_annotations:
+              summary: '2 restored topics and queues are on hold'
+              description: 'Retention and TTLs do not apply to them until they are resumed.'
+              runbook_url: 'http://up:9644/docs/alerts#balsarestoreonhold'
   - name: BalsaUploadsWait fires
     interval: 1m
     input_series:

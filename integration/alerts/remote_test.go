@@ -35,6 +35,11 @@ func TestObjectStoreInTrouble(t *testing.T) {
 	testkit.UntilOK(t, "a backup", func() error { return balsa("backup create --wait") })
 	w := watch(t, c)
 
+	testkit.Must(t, balsa("backup restore --topic single --as copy --wait"))
+	w.expect(nil, "BalsaRestoreOnHold")
+	testkit.Must(t, balsa("backup resume"))
+	w.calm("BalsaRestoreOnHold")
+
 	testkit.Must(t, os.Rename(store, store+".away"))
 	w.expect(fill, "BalsaObjectStoreFails", "BalsaUploadsWait", "BalsaBackupTooOld")
 	testkit.Must(t, os.Rename(store+".away", store))

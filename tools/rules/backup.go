@@ -76,17 +76,17 @@ var ofBackups = []removal{
 		"backup", "TestRuleT9TransactionsAreRestoredWholeOrNotAtAll",
 	},
 	{
-		ti + 10, "a restore checks its objects first", "backup/restore.go",
-		"	if len(lost) > 0 {", "	if false {",
+		ti + 10, "a restore checks its objects first", "backup/restore_check.go",
+		"	case err != nil || len(lost) == 0:", "	case true:",
 		"backup", "TestRuleT10RestoreChecksItsObjectsFirst",
 	},
 	{
-		ti + 10, "replica IDs skip ahead", "backup/restore.go",
+		ti + 10, "replica IDs skip ahead", "backup/restore_plan.go",
 		"plan.image.NextReplicaID + skipReplicaIDs", "0",
 		"backup", "TestRuleT10RestoredClusterUsesNewIDs",
 	},
 	{
-		ti + 10, "producer IDs skip ahead", "backup/restore.go",
+		ti + 10, "producer IDs skip ahead", "backup/restore_plan.go",
 		"p.image.NextProducerID + skipProducerIDs", "p.image.NextProducerID",
 		"backup", "TestRuleT9TransactionsAreRestoredWholeOrNotAtAll",
 	},
@@ -114,5 +114,35 @@ var ofBackups = []removal{
 		ti + 14, "a log with the same indexes is compared too", "backup/session.go",
 		"|| r.Fingerprints[n] == earlier.fingerprint()", "|| true",
 		"backup", "TestRuleT14BackupHasOneHistory",
+	},
+	{
+		ti + 15, "a hold suspends retention", "config/topic.go",
+		"		t.suspendCleanup()", "",
+		"backup", "TestNothingExpiresInARestoredClusterUntilItIsResumed",
+	},
+	{
+		ti + 15, "a hold suspends TTLs", "queue/leader/expire.go",
+		" || l.NoExpiry", "",
+		"backup", "TestNothingExpiresInARestoredClusterUntilItIsResumed",
+	},
+	{
+		ti + 15, "a copy of a queue sends nothing", "queue/leader/republish.go",
+		"	if limits.NoRepublish {", "	if false {",
+		"backup", "TestCopyOfAQueueSendsNothing",
+	},
+	{
+		ti + 15, "topics keep the values that they inherited", "backup/import.go",
+		"		im.keepDefaults(configs)", "",
+		"backup", "TestRestoreKeepsTheEffectiveSettings",
+	},
+	{
+		ti + 15, "a copy gets the original's ACLs", "backup/restore_access.go",
+		"		if !present[rule] {", "		if false {",
+		"backup", "TestRestoreWidensNoAccess",
+	},
+	{
+		ti + 15, "consumers wait for restored offsets", "coordinator/group/offsets.go",
+		" || img.AwaitsOffsets(name)", "",
+		"backup", "TestDeletedTopicComesBackWithItsOffsets",
 	},
 }

@@ -1,0 +1,140 @@
+package backup
+
+import (
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/queue/topology"
+)
+
+// This file keeps a restore from giving users access to records that they could not read before.
+
+// widensAccess refuses a restore for the given reason, or only notes it if the request allows that.
+func (p *restorePlan) widensAccess(reason, remedy string) error {
+	if !p.request.AllowWiderAccess {
+		return fmt.Errorf("more users could read the restored records, because %s: %s, or pass --allow-wider-access",
+			reason, remedy)
+	}
+	p.note("More users can read the restored records, because %s.", reason)
+	return nil
+}
+
+// checkAuthorizer compares how this cluster and the one that made the backup enforce ACLs.
+func (p *restorePlan) checkAuthorizer(target *config.Broker) error {
+	const open = "allow.everyone.if.no.acl.found"
+	was, now := p.manifest.Settings, settingsOf(target)
+	if was == nil { // assume the strictest settings that fit the metadata
+		dynamic, _ := config.Default().With(p.image.ClusterConfig, nil) // the result is usable even with an error
+		was = &brokerSettings{EnforcesACLs: p.image.ACLs != nil, OpenWithoutACL: dynamic.AllowWithoutACL()}
+	}
+	switch {
+	case was.EnforcesACLs && !now.EnforcesACLs:
+		return p.widensAccess("this cluster does not enforce the ACLs of the backup",
+			"set authorizer.class.name without balsa.authorizer.dry.run")
+	case was.EnforcesACLs && !was.OpenWithoutACL && now.OpenWithoutACL:
+		return p.widensAccess("this cluster has "+open+"=true, which the backup does not record", "set it to false")
+	case p.image.ACLs != nil && !now.EnforcesACLs:
+		p.note("The ACLs of the backup have no effect, because this cluster has no authorizer that enforces them.")
+	}
+	return nil
+}
+
+// ruleSet has the rules that apply to one topic or queue.
+type ruleSet map[meta.ACLRule]bool
+
+// rulesOn returns the rules that apply to a topic, which need not exist in img. As in package auth, a derived queue
+// inherits the deny rules of its origin, and in an open cluster all its rules if it has none of its own.
+func rulesOn(img *meta.Image, t *meta.Topic, open bool) ruleSet {
+	rules := ruleSet{}
+	add := func(name string, allows bool) {
+		for resource := range img.ACLs.About(kmsg.ACLResourceTypeTopic, name) {
+			for _, rule := range img.ACLs.ByResource[resource] {
+				if allows || !rule.Allow {
+					rules[rule] = true
+				}
+			}
+		}
+	}
+	add(t.Name, true)
+	if t.Queue == nil {
+		return rules
+	}
+	name := t.Queue.Key()
+	for allows, derived := true, true; derived; allows = open && len(rules) == 0 {
+		add(name.Resource(), allows)
+		if existing := img.Queue(name.VHost, name.Name); existing != nil {
+			add(existing.Name, allows)
+		}
+		name.Name, derived = topology.Origin(img, name.VHost, name.Name)
+	}
+	return rules
+}
+
+// decidesRead reports whether the set has a rule about reading for all clients to which another rule applies.
+func (s ruleSet) decidesRead(other meta.ACLRule) bool {
+	for _, principal := range []string{other.Principal, "User:*"} {
+		for _, host := range []string{other.Host, "*"} {
+			for _, op := range []kmsg.ACLOperation{kmsg.ACLOperationRead, kmsg.ACLOperationAll} {
+				rule := meta.ACLRule{Principal: principal, Host: host, Operation: op}
+				denied := s[rule]
+				rule.Allow = true
+				if denied || s[rule] {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
+// planACLs gives a restored topic the rules of the topic old in the backup. This cluster's present rules for that name
+// come first, so that a revoked permission does not return.
+func (p *restorePlan) planACLs(img *meta.Image, now *brokerSettings, old, restored *meta.Topic) error {
+	open := now.OpenWithoutACL
+	wanted := rulesOn(img, old, open)
+	if img.TopicByID(old.ID) == nil { // its rules may have been deleted with it, or be in another cluster
+		p.addBackupRules(wanted, rulesOn(p.image, old, open), open || p.manifest.Cluster != img.ClusterID)
+	}
+	present := rulesOn(img, restored, open)
+	var readers []string
+	for rule := range present {
+		reads := rule.Operation == kmsg.ACLOperationRead || rule.Operation == kmsg.ACLOperationAll
+		if rule.Allow && reads && !wanted.decidesRead(rule) {
+			readers = append(readers, rule.Principal)
+		}
+	}
+	for rule := range wanted {
+		if !present[rule] {
+			resource := meta.ACLResource{Type: kmsg.ACLResourceTypeTopic, Name: restored.Name}
+			p.acls = append(p.acls, meta.ACL{ACLResource: resource, ACLRule: rule})
+		}
+	}
+	if len(p.acls) > 0 {
+		p.note("Topic %s gets %s of the original.", restored.Name, words.Plural(len(p.acls), "ACL"))
+	}
+	if len(readers) == 0 || !now.EnforcesACLs || (open && len(wanted) == 0) {
+		return nil
+	}
+	return p.widensAccess("the ACLs for the new name allow "+someDistinct(readers), "choose another name")
+}
+
+// addBackupRules adds the deny rules from a backup, and the allow rules if mayAllow is set and wanted is empty.
+func (p *restorePlan) addBackupRules(wanted, backup ruleSet, mayAllow bool) {
+	mayAllow = mayAllow && len(wanted) == 0
+	var omitted []string
+	for rule := range backup {
+		if mayAllow || !rule.Allow {
+			wanted[rule] = true
+		} else if !wanted[rule] {
+			omitted = append(omitted, rule.Principal)
+		}
+	}
+	if len(omitted) > 0 {
+		p.note("The backup has ACLs that allow more for %s. They are not restored, because they may have been revoked.",
+			someDistinct(omitted))
+	}
+}

@@ -1,0 +1,182 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
+	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/queue/queuetest"
+	"github.com/balsa-broker/balsa/remote"
+	"github.com/balsa-broker/balsa/remote/remotetest"
+)
+
+func TestRestoreKeepsTheEffectiveSettings(t *testing.T) {
+	testbed.Simulate(t, testRestoreKeepsTheEffectiveSettings)
+}
+
+func testRestoreKeepsTheEffectiveSettings(t *testing.T) {
+	c := startCluster(t, &remotetest.Memory{}, 1, "log.retention.ms", "86400000", "log.cleanup.policy", "compact")
+	c.change(meta.SetBrokerConfigs{Node: -1, Set: map[string]*string{
+		"log.retention.ms": new("-1"), "super.users": new("User:old"),
+	}})
+	c.createTopic("ledger", 1)
+	c.backUp()
+	r := startCluster(t, c.store, 1,
+		"log.retention.ms", "86400000", "log.retention.bytes", "1", "super.users", "User:new")
+	wantNote(t, r.restore(api.RestoreRequest{NoHold: true}), "super.users=User:new (the backup has User:old)")
+	img, want := r.image(), map[string]string{"cleanup.policy": "compact", "retention.bytes": "-1"}
+	if !maps.Equal(img.ClusterConfig, map[string]string{"log.retention.ms": "-1"}) ||
+		!maps.Equal(img.Topic("ledger").Configs, want) {
+		t.Errorf("the cluster has %v, and the topic %v", img.ClusterConfig, img.Topic("ledger").Configs)
+	}
+	got := originalDefaults(&manifest{}, c.image(), r.settings)
+	if !maps.Equal(got, map[string]string{"retention.ms": "-1"}) {
+		t.Errorf("a backup of an older version has the defaults %v", got)
+	}
+}
+
+func readRule(topic, user string, allow bool) meta.ACL {
+	return meta.ACL{
+		ACLResource: meta.ACLResource{Type: kmsg.ACLResourceTypeTopic, Name: topic},
+		ACLRule:     meta.ACLRule{Principal: "User:" + user, Host: "*", Operation: kmsg.ACLOperationRead, Allow: allow},
+	}
+}
+
+func TestRestoreWidensNoAccess(t *testing.T) { testbed.Simulate(t, testRestoreWidensNoAccess) }
+
+func testRestoreWidensNoAccess(t *testing.T) {
+	c := startCluster(t, &remotetest.Memory{}, 1,
+		"authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+	c.createTopic("pay", 1)
+	queuetest.DeclareQueues(t, c.first().queues, "%DLQ%pay")
+	allowed, denied, revoked := readRule("pay", "a", true), readRule("pay", "b", false), readRule("pay", "c", true)
+	c.change(meta.SetACLs{Add: []meta.ACL{
+		allowed, denied, revoked, readRule("*", "b", true), readRule("public", "*", true),
+	}})
+	backup := c.backUp()
+	wantRules := func(topic string, want ...meta.ACLRule) {
+		t.Helper()
+		if got := c.image().ACLs.ByResource[readRule(topic, "", true).ACLResource]; !slices.Equal(got, want) {
+			t.Errorf("%s has the rules %v, want %v", topic, got, want)
+		}
+	}
+	c.change(meta.SetACLs{Remove: []meta.ACL{revoked}})
+	c.restore(api.RestoreRequest{Topic: "pay", As: "copy"})
+	wantRules("copy", allowed.ACLRule, denied.ACLRule)
+	c.restore(api.RestoreRequest{Queue: "%DLQ%pay", As: "failed"})
+	wantRules("failed", denied.ACLRule)
+	c.wantRefusal(api.RestoreRequest{Topic: "pay", As: "public"}, "allow User:*")
+	c.deleteTopic("pay")
+	c.change(meta.SetACLs{Remove: []meta.ACL{denied}})
+	wantNote(t, c.restore(api.RestoreRequest{Topic: "pay"}), "User:c")
+	wantRules("pay", allowed.ACLRule, denied.ACLRule)
+
+	r := startCluster(t, c.store, 1)
+	r.wantRefusal(api.RestoreRequest{}, "authorizer.class.name")
+	r.wantRefusal(api.RestoreRequest{Topic: "pay", Cluster: backup.Cluster}, "authorizer.class.name")
+	wantNote(t, r.restore(api.RestoreRequest{AllowWiderAccess: true}), "does not enforce")
+
+	older := newPlan(api.RestoreRequest{}, backupContents{manifest: &manifest{}, image: c.image()})
+	open, err := c.settings.With(map[string]string{"allow.everyone.if.no.acl.found": "true"}, nil)
+	testkit.Must(t, errors.Join(err, older.checkAuthorizer(c.settings)))
+	if older.checkAuthorizer(r.settings) == nil || older.checkAuthorizer(open) == nil {
+		t.Error("a backup of an older version is restored without its protection")
+	}
+}
+
+func TestDeletedTopicComesBackWithItsOffsets(t *testing.T) {
+	testbed.Simulate(t, testDeletedTopicComesBackWithItsOffsets)
+}
+
+func testDeletedTopicComesBackWithItsOffsets(t *testing.T) {
+	store := remotetest.NewFaulty(&remotetest.Memory{})
+	c := startCluster(t, store, 2)
+	c.createTopic("orders", 1)
+	c.produce("orders", 0, "a", "b", "c")
+	groups := []string{"a", "b", "c"}
+	for _, name := range groups {
+		c.commitOffset(name, "orders", 2)
+	}
+	good := c.backUp()
+	c.deleteTopic("orders")
+	c.backUp()
+	c.createTopic("orders", 1)
+	c.backUp()
+	c.backUp()
+	wantNote(t, c.restore(api.RestoreRequest{Topic: "orders", As: "copy"}), good.ID)
+	c.deleteTopic("orders")
+
+	store.Set(remotetest.Fault{Delay: time.Second})
+	_, err := c.first().Restore(t.Context(), api.RestoreRequest{Topic: "orders", Backup: good.ID})
+	testkit.Must(t, errors.Join(err, c.first().node.Everywhere(t.Context())))
+	c.commitOffset("c", "orders", 1)
+	c.wantOffset("a", "orders", 2) // a consumer waits for its offset
+	c.awaitRestore()
+	c.wantOffset("b", "orders", 2)
+	c.wantOffset("c", "orders", 1)
+}
+
+func TestDownloadWaitsForTheStoreAndForRoom(t *testing.T) {
+	testbed.Simulate(t, testDownloadWaitsForTheStoreAndForRoom)
+}
+
+func testDownloadWaitsForTheStoreAndForRoom(t *testing.T) {
+	store := remotetest.NewFaulty(&remotetest.Memory{})
+	c := startCluster(t, store, 1)
+	c.createTopic("orders", 1)
+	c.produce("orders", 0, "a")
+	c.backUp()
+	c.produce("orders", 0, "b")
+	pieces := c.table(c.backUp())["orders-0"].Pieces
+	request := api.RestoreRequest{Topic: "orders", As: "copy"}
+	c.diskFull.Store(true)
+	c.wantRefusal(request, "to spare")
+	c.diskFull.Store(false)
+
+	var firstReads atomic.Int32
+	store.SetHook(func(_ remote.Op, name string) (f remotetest.Fault) {
+		if name == pieces[0].Object {
+			firstReads.Add(1)
+		} else if name == pieces[1].Object && firstReads.Load() > 0 && !c.diskFull.Load() {
+			f.Err = errors.New("slow down")
+		}
+		return f
+	})
+	_, err := c.first().Restore(t.Context(), request)
+	testkit.Must(t, err)
+	c.awaitProblem("slow down")
+	time.Sleep(30 * time.Second) // simulated
+	c.diskFull.Store(true)
+	c.awaitProblem("disk space")
+	c.diskFull.Store(false)
+	c.awaitRestore()
+	c.wantValues("copy", 0, "a", "b")
+	if n := firstReads.Load(); n != 1 {
+		t.Errorf("the first piece was downloaded %d times", n)
+	}
+}
+
+func TestManyPartitionsAreListedTogether(t *testing.T) {
+	for _, c := range []struct{ topics, partitions, objects, want int }{
+		{1, 3, 1, 3}, {2, 200, 1, 2}, {200, 1, 1, 1}, {1, 64, 100, 64},
+	} {
+		names := map[string]bool{}
+		for i := range c.topics * c.partitions * c.objects {
+			names[fmt.Sprintf("c/topics/%d/%d/%d", i%c.topics, i/c.topics%c.partitions, i)] = true
+		}
+		if got := prefixesToList(names); len(got) != c.want || !strings.HasPrefix(got[0], "c/topics/") {
+			t.Errorf("%+v: %q", c, got)
+		}
+	}
+}
