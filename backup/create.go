@@ -39,6 +39,8 @@ type creation struct {
 	before *manifest // the newest readable backup; empty if there is none
 	sizes  inventory // of the objects of the earlier backups
 
+	repairRequested bool
+
 	mu sync.Mutex // guards the fields below and attempt.entries while the brokers upload
 	// reusable has an entry for each partition from which an upload can continue: from the earlier backups, and then
 	// from the earlier attempts.
@@ -64,6 +66,7 @@ type attempt struct {
 	image      *meta.Image
 	committing []int64
 	entries    table // has every included partition of image, and the unconfirmed ones of the transaction log
+	lost       map[meta.PartitionKey][]lostTieredObject
 }
 
 // create makes a backup. If it fails, the next backup continues its uploads.
@@ -96,8 +99,16 @@ func (c *creation) runAttempts(ctx context.Context, began time.Time) (*manifest,
 			a.omitDeletedTopics()
 		}
 		missing := a.missing()
+		final := err == nil && (len(missing) == 0 || n == maxAttempts)
+		if final {
+			if a.lost, err = a.findLostTiered(ctx); err != nil {
+				return nil, err
+			}
+		}
 		switch {
-		case err == nil && (len(missing) == 0 || n == maxAttempts):
+		case final && a.requestRepair(ctx) && n < maxAttempts:
+			continue // a repair may have changed the lists of objects
+		case final:
 			return a.finish(ctx, began)
 		case n == maxAttempts:
 			return nil, err

@@ -10,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/remote"
 	"github.com/balsa-broker/balsa/remote/remotetest"
+	"github.com/balsa-broker/balsa/tiered"
 )
 
 // reboot kills the first broker, calls the functions, and starts the broker again.
@@ -91,6 +92,29 @@ func testRuleT13LostTieredObjectsAreReportedUntilRepaired(t *testing.T) {
 	wantPartial()
 	store.Flip(object, 1000)
 	c.backUp()
+	c.wantDamaged()
+}
+
+func TestBackupRepairsTieredObjects(t *testing.T) {
+	testbed.Simulate(t, testBackupRepairsTieredObjects)
+}
+
+func testBackupRepairsTieredObjects(t *testing.T) {
+	store := &remotetest.Memory{}
+	c := startCluster(t, store, 1)
+	c.createTopic("history", 1, "remote.storage.enable", "true", "segment.bytes", "524288")
+	c.produce("history", 0, large(0), large(1))
+	testkit.Until(t, "the segment is uploaded", func() bool { return len(c.replica("history", 0).TieredObjects()) > 0 })
+	first := c.backUp()
+	object := c.table(first)["history-0"].Tiered[0]
+	testkit.Must(t, store.Delete(t.Context(), object.Key()))
+	c.backUp()
+	testkit.Must(t, tiered.Verify(t.Context(), store, &object))
+
+	store.Flip(object.Key(), 1000)
+	c.verify(first.ID)
+	c.backUp()
+	testkit.Must(t, tiered.Verify(t.Context(), store, &object))
 	c.wantDamaged()
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -94,15 +95,35 @@ func (a *attempt) findLostTiered(ctx context.Context) (map[meta.PartitionKey][]l
 	return lost, context.Cause(ctx)
 }
 
+// A backup waits for repairTimeout while the brokers upload lost objects again, and names at most maxRepairs to them.
+const (
+	repairTimeout = 30 * time.Second
+	maxRepairs    = 100_000
+)
+
+// requestRepair asks the brokers to upload the lost tiered objects whose records they still have. It does so once for
+// each backup, and reports whether it did.
+func (a *attempt) requestRepair(ctx context.Context) bool {
+	if len(a.lost) == 0 || a.repairRequested {
+		return false
+	}
+	a.repairRequested = true
+	a.report(api.BackupProgress{Step: "uploading lost objects again", LeftMillis: -1})
+	names, share := map[string]bool{}, max(maxRepairs/len(a.lost), 1)
+	for _, objects := range a.lost {
+		for _, o := range objects[max(len(objects)-share, 0):] { // the newest records are local
+			names[o.Key()] = true
+		}
+	}
+	a.send(ctx, a.brokers, repairTimeout, stepRequest{Step: stepRepair, Lost: names}) // the next listing shows the result
+	return true
+}
+
 // noteMissing records in the manifest what the backup lacks. A partition with lost tiered objects keeps its entry, so
 // that its other records can be restored.
-func (a *attempt) noteMissing(ctx context.Context, m *manifest) error {
-	lost, err := a.findLostTiered(ctx)
-	if err != nil {
-		return err
-	}
+func (a *attempt) noteMissing(m *manifest) {
 	missing, names := a.missing(), map[string]bool{}
-	for key, objects := range lost {
+	for key, objects := range a.lost {
 		first := objects[0]
 		reason := fmt.Sprintf("the tiered offsets %d to %d are missing: %v", first.From, first.To-1, first.err)
 		if more := len(objects) - 1; more > 0 {
@@ -116,10 +137,9 @@ func (a *attempt) noteMissing(ctx context.Context, m *manifest) error {
 	}
 	slices.SortFunc(missing, compareMissing)
 	m.MissingCount, m.Missing, m.LostObjects = len(missing), missing[:min(len(missing), maxListed)], len(names)
-	if m.LostObjects != a.before.LostObjects {
+	if m.LostObjects != a.before.LostObjects || (a.repairRequested && m.LostObjects == 0) {
 		a.s.surveyDue.Store(true) // earlier backups share these objects
 	}
-	return nil
 }
 
 func compareMissing(a, b api.MissingPartition) int {

@@ -25,9 +25,7 @@ func (a *attempt) finish(ctx context.Context, began time.Time) (*manifest, error
 		Committing: slices.Compact(a.committing), PauseMillis: a.pause.Milliseconds(),
 		Excluded: a.excluded,
 	}
-	if err := a.noteMissing(ctx, m); err != nil {
-		return nil, err
-	}
+	a.noteMissing(m)
 	m.Settings = settingsOf(s.node.Config())
 	img := m.countTopics(a.image)
 	maps.DeleteFunc(a.entries, func(_ meta.PartitionKey, e *entry) bool { return e.Last == 0 && e.Missing == "" })

@@ -26,6 +26,7 @@ const (
 	stepUpload       = "upload"        // start to upload some partitions, and release the others
 	stepPoll         = "poll"          // report the uploads that are complete
 	stepEnd          = "end"
+	stepRepair       = "repair" // upload lost tiered objects again; it needs no session
 )
 
 const (
@@ -49,6 +50,8 @@ type stepRequest struct {
 	More bool `json:"more,omitempty"`
 	// Received is the number of finished partitions that the controller has, for stepPoll.
 	Received int `json:"received,omitempty"`
+	// Lost has the names of the objects for stepRepair.
+	Lost map[string]bool `json:"lost,omitempty"`
 }
 
 // stepResult is the response to stepConfirm and stepPoll.
@@ -142,6 +145,9 @@ var errNoSession = errors.New("the broker has restarted, or has given up waiting
 func (s *Service) takeStep(ctx context.Context, q stepRequest) (stepResult, error) {
 	if s.o.beforeStep != nil {
 		s.o.beforeStep(q.Step)
+	}
+	if q.Step == stepRepair {
+		return stepResult{}, s.node.RepairTiered(ctx, q.Lost)
 	}
 	if q.Step == stepHold {
 		// A broker that has just started may not know the feature levels yet.
