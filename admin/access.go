@@ -26,6 +26,9 @@ var routePermissions = map[string]kmsg.ACLOperation{
 
 	"GET /v1/remote": kmsg.ACLOperationDescribe, "POST /v1/remote/check": kmsg.ACLOperationAlter,
 	"POST /v1/remote/marker": kmsg.ACLOperationAlter, "POST /v1/remote/take-over/{cluster}": kmsg.ACLOperationAlter,
+	"GET /v1/remote/claims": kmsg.ACLOperationDescribe, "DELETE /v1/remote/claims/{cluster}": kmsg.ACLOperationAlter,
+	"GET /v1/remote/take-over/{cluster}":    kmsg.ACLOperationDescribe,
+	"DELETE /v1/remote/take-over/{cluster}": kmsg.ACLOperationAlter,
 
 	"GET /v1/config": kmsg.ACLOperationDescribeConfigs, "GET /v1/log": kmsg.ACLOperationDescribeConfigs, "GET /v1/goroutines": kmsg.ACLOperationDescribeConfigs,
 	"GET /debug/pprof/": kmsg.ACLOperationDescribeConfigs, "GET /debug/pprof/cmdline": kmsg.ACLOperationDescribeConfigs,

@@ -3,11 +3,11 @@ package api
 import (
 	"context"
 	"net/http"
-	"net/url"
+	"slices"
 	"time"
 )
 
-// RemoteHeader must be "yes" in a POST to /v1/remote.
+// RemoteHeader must be "yes" in a POST or DELETE to /v1/remote.
 const RemoteHeader = "X-Balsa-Remote"
 
 // Remote returns the state of the object store as each broker last saw it. It does not wait for the store.
@@ -25,11 +25,6 @@ func (c Client) CreateRemoteMarker(ctx context.Context) (*RemoteOwner, error) {
 	return fetch[RemoteOwner](ctx, c, http.MethodPost, "/v1/remote/marker", RemoteHeader)
 }
 
-// TakeOver makes this cluster the owner of the objects of a cluster that has stopped.
-func (c Client) TakeOver(ctx context.Context, cluster string) (*RemoteOwner, error) {
-	return fetch[RemoteOwner](ctx, c, http.MethodPost, "/v1/remote/take-over/"+url.PathEscape(cluster), RemoteHeader)
-}
-
 // RemoteStatus is the response of GET /v1/remote.
 type RemoteStatus struct {
 	// Location is balsa.remote.url of the responding broker. If it is empty, so are the other fields.
@@ -39,6 +34,11 @@ type RemoteStatus struct {
 	Brokers     []RemoteBroker `json:"brokers"` // the live brokers that responded
 	// Sweep is the last garbage collection of the present controller, if there was one.
 	Sweep *RemoteSweep `json:"sweep,omitempty"`
+}
+
+// Works reports whether the cluster uses the store, and no broker reports a failure of it.
+func (s *RemoteStatus) Works() bool {
+	return s.Unavailable == "" && !slices.ContainsFunc(s.Brokers, func(b RemoteBroker) bool { return b.Cause != "" })
 }
 
 // PendingBytes returns the size of the records that wait for upload on all brokers.
@@ -66,6 +66,8 @@ type RemoteBroker struct {
 	Error  string     `json:"error,omitempty"`
 	Since  time.Time  `json:"since,omitzero"` // when the failure began
 	Tiered TierStatus `json:"tiered"`
+	// Warning is set if the store is a directory on one of the broker's own file systems.
+	Warning string `json:"warning,omitempty"`
 }
 
 // TierStatus describes the tiered partitions that one broker leads.
@@ -100,6 +102,8 @@ type RemoteSweep struct {
 	KeptBytes      int64     `json:"kept_bytes"`
 	DeletedObjects int64     `json:"deleted_objects"`
 	DeletedBytes   int64     `json:"deleted_bytes"`
+	// ClaimedBytes is the part of KeptBytes that only other clusters need.
+	ClaimedBytes int64 `json:"claimed_bytes"`
 	// If Error is set, the sweep did not finish, and no sweep has finished since FailingSince.
 	Error        string    `json:"error,omitempty"`
 	FailingSince time.Time `json:"failing_since,omitzero"`
@@ -118,6 +122,8 @@ type RemoteBrokerCheck struct {
 	WriteMillis  int64 `json:"write_ms"`
 	ReadMillis   int64 `json:"read_ms"`
 	DeleteMillis int64 `json:"delete_ms"`
+	// Warning is as in RemoteBroker.
+	Warning string `json:"warning,omitempty"`
 	// Step is the first step that failed: write, read or delete. Cause is as in RemoteBroker, or empty if the store is
 	// not the reason.
 	Step  string `json:"failed_step,omitempty"`

@@ -3,7 +3,6 @@ package backup
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"path"
@@ -14,7 +13,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/balsa-broker/balsa/api"
-	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/remote"
 )
 
@@ -59,6 +57,26 @@ func (s *Service) listManifests(ctx context.Context, cluster string) (found []re
 		}
 	}
 	slices.SortFunc(found, func(a, b remote.Object) int { return cmp.Compare(path.Base(b.Name), path.Base(a.Name)) })
+	return found, nil
+}
+
+// listWithFormer is listManifests, but this cluster's manifests are followed by those from before its recoveries.
+func (s *Service) listWithFormer(ctx context.Context, cluster string) ([]remote.Object, error) {
+	found, err := s.listManifests(ctx, cluster)
+	if err != nil || cluster != s.node.ClusterID() {
+		return found, err
+	}
+	former, err := s.node.FormerIDs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range former {
+		more, err := s.listManifests(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		found = append(found, more...)
+	}
 	return found, nil
 }
 
@@ -123,6 +141,9 @@ func (s *Service) open(ctx context.Context, cluster, id string) (*manifest, erro
 	}
 	i := slices.IndexFunc(objects, func(o remote.Object) bool { return path.Base(o.Name) == id })
 	if i < 0 {
+		if r := s.node.Image().Restore; r.Running() && r.Cluster == cluster && r.Backup == id {
+			return s.openClaimed(ctx, r)
+		}
 		return nil, fmt.Errorf("there is no backup %.100q: `balsa backup list` shows the backups", id)
 	}
 	m, err := s.readManifest(ctx, objects[i])
@@ -172,25 +193,6 @@ func (s *Service) List(ctx context.Context, cluster string) (*api.BackupList, er
 		list.Backups = append(list.Backups, *s.knownDamage().describe(m))
 	}
 	return list, nil
-}
-
-// Exclusive runs f, a sweep on the controller, while no backup, verification or restore runs (safety rule T4). It waits
-// for backups and verifications without delaying further ones, and fails during a restore.
-func (s *Service) Exclusive(ctx context.Context, f func(context.Context) error) error {
-	for !s.users.TryAcquire(allUsers) {
-		if err := retry.Sleep(ctx, time.Second); err != nil {
-			return err
-		}
-	}
-	defer s.users.Release(allUsers)
-	img, err := s.node.LatestImage(ctx)
-	if err != nil {
-		return err
-	}
-	if img.Restore.Running() {
-		return errors.New("a restore is running")
-	}
-	return f(ctx)
 }
 
 // Referenced calls keep with the name of every object of the backups that are kept, possibly more than once. It fails
@@ -247,10 +249,32 @@ func (s *Service) Referenced(ctx context.Context, clusters []string, keep func(n
 	return nil
 }
 
+// Spared calls keep with the objects of a backup that has expired but is still listed, unless it is damaged anyway.
+func (s *Service) Spared(ctx context.Context, o remote.Object, keep func(name string)) error {
+	m, err := s.readManifest(ctx, o)
+	if err != nil {
+		return err
+	}
+	var t table
+	err = m.err
+	if err == nil {
+		keep(m.Image.Object)
+		keep(m.Table.Object)
+		t, err = m.readTable(ctx, s.store)
+	}
+	for name := range t.objects(true) {
+		keep(name)
+	}
+	if isLoss(err) {
+		return nil
+	}
+	return err
+}
+
 // expiry returns a function that reports whether a manifest is old enough to be deleted.
 func (s *Service) expiry(ctx context.Context) (func(remote.Object) bool, error) {
 	// The sweep has just renewed the marker, and measures ages from that time.
-	marker, err := remote.Stat(ctx, s.store, remote.MarkerName(s.node.ClusterID()))
+	renewed, err := s.store.LastSeen(ctx, s.node.ClusterID())
 	if err != nil {
 		return nil, err
 	}
@@ -261,7 +285,7 @@ func (s *Service) expiry(ctx context.Context) (func(remote.Object) bool, error) 
 	return func(o remote.Object) bool {
 		made, _ := timeOf(path.Base(o.Name))
 		return retention >= 0 && distrust == nil && now.Sub(made) >= retention &&
-			!o.Modified.IsZero() && marker.Modified.Sub(o.Modified) >= max(retention, remote.Grace)
+			!o.Modified.IsZero() && renewed.Sub(o.Modified) >= max(retention, remote.Grace)
 	}, nil
 }
 

@@ -18,8 +18,8 @@ func (s *Service) beginRestore(ctx context.Context, r api.RestoreRequest) (*api.
 	if err := checkRequest(r); err != nil {
 		return nil, err
 	}
-	if err := s.users.Acquire(ctx, 1); err != nil {
-		return nil, fmt.Errorf("obsolete objects are being deleted from the object store: try again later: %w", err)
+	if err := s.interruptSweep(ctx); err != nil {
+		return nil, err
 	}
 	defer s.users.Release(1)
 	plan, err := s.planRestore(ctx, r)

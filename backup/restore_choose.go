@@ -24,7 +24,7 @@ const historyTimeout = 5 * time.Second
 
 // candidates returns the manifests that a request allows, newest first. An empty cluster ID means all clusters.
 func (s *Service) candidates(ctx context.Context, cluster string, r api.RestoreRequest) ([]remote.Object, error) {
-	objects, err := s.listManifests(ctx, cluster)
+	objects, err := s.listWithFormer(ctx, cluster)
 	return slices.DeleteFunc(objects, func(o remote.Object) bool {
 		id := path.Base(o.Name)
 		made, _ := timeOf(id)

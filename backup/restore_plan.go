@@ -89,7 +89,7 @@ func (s *Service) planRestore(ctx context.Context, r api.RestoreRequest) (*resto
 	if err := s.checkRoom(ctx, plan); err != nil {
 		return nil, err
 	}
-	return plan, s.checkObjects(ctx, plan)
+	return plan, s.claimAndCheck(ctx, plan)
 }
 
 func (s *Service) planCluster(ctx context.Context, r api.RestoreRequest) (*restorePlan, error) {

@@ -62,6 +62,8 @@ type Service struct {
 
 	// users has one unit taken for each backup, verification and start of a restore. A sweep takes all units.
 	users *semaphore.Weighted
+	// endSweep interrupts the latest sweep.
+	endSweep atomic.Pointer[context.CancelCauseFunc]
 
 	jobs      jobList      // used on the controller
 	watch     restoreWatch // used on the controller

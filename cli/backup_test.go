@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -102,10 +103,30 @@ func TestRemoteCommands(t *testing.T) {
 
 	testkit.Must(t, os.WriteFile(filepath.Join(old, "marker"), nil, 0o600))
 	c.fails("remote take-over old", base.ExitUsage, "--yes")
-	c.must("remote take-over old --dry-run", "nothing was changed", "expired backups of cluster old")
-	c.fails("remote take-over old --yes", base.ExitFailed, "may still be running")
+	c.fails("remote take-over old --force --dry-run", base.ExitFailed, "may still be running")
+	c.fails("remote take-over old --force --yes", base.ExitFailed, "may still be running")
 	makeOld(t, old)
-	c.must("remote take-over old --yes", "now manages the objects of cluster old")
+	c.fails("remote take-over old --dry-run", base.ExitFailed, "no record of a restore")
+	c.fails("remote take-over old --yes", base.ExitFailed, "no record of a restore")
+	c.must("remote take-over old --force --dry-run", "nothing was changed", "expired backups of cluster old", "0 backups")
+	c.must("remote take-over old --force --yes", "now manages the objects of cluster old")
+
+	testkit.Must(t, os.Mkdir(filepath.Join(old, "claims"), 0o755))
+	testkit.Must(t, os.WriteFile(filepath.Join(old, "claims", "trial.0.3.0"), nil, 0o600))
+	c.must("remote status", "also manages the objects of old", "cluster trial claims 3 objects of cluster old")
+	c.must("remote status -o json", `"claimant": "trial"`, `"brokers"`)
+	c.must("remote release trial --dry-run", "3 objects that cluster trial")
+	c.must("remote release trial --yes", "released the claims")
+	c.fails("remote release trial --yes", base.ExitFailed, "has no claim")
+	c.must("remote take-over old --undo --yes", "is undone")
+
+	if runtime.GOOS != "windows" {
+		const local = "on the file system of the data directory"
+		if code, _, stderr := c.run("remote check"); code != 0 || !strings.Contains(stderr, local) {
+			t.Errorf("exit code %d: %s", code, stderr)
+		}
+		c.must("remote status", local)
+	}
 	c.must("remote init --yes", "created the marker")
 }
 

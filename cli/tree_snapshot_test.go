@@ -61,8 +61,9 @@ func (s snapshot) addFile(path string, entry fs.DirEntry, err error) error {
 	if err != nil || !entry.Type().IsRegular() {
 		return err
 	}
-	if filepath.Base(filepath.Dir(path)) == "checks" {
-		return nil // Brokers probe their object store in the background.
+	dir := filepath.Base(filepath.Dir(path))
+	if dir == "checks" || dir == "uploads" || (dir == "claims" && !strings.HasPrefix(entry.Name(), "trial.")) {
+		return nil // Brokers probe their object store and update their claims in the background.
 	}
 	if entry.Name() == "raft.db" {
 		return s.addDatabase(path)

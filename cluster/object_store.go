@@ -3,7 +3,9 @@ package cluster
 import (
 	"context"
 	"errors"
+	"slices"
 
+	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/remote"
 )
@@ -27,4 +29,24 @@ func (n *Node) ConfirmController(ctx context.Context) (term uint64, err error) {
 		return 0, errNotTheController
 	}
 	return term, nil
+}
+
+// FormerIDs returns the IDs under which the cluster used its object store before it was recovered, newest first. The
+// broker must have an object store.
+func (n *Node) FormerIDs(ctx context.Context) (former []string, err error) {
+	stored, err := n.opt.Remote.Clusters(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for id := n.ClusterID(); ; {
+		i := slices.IndexFunc(stored, func(old string) bool {
+			_, _, ok := controller.RecoveredFrom(id, old)
+			return ok
+		})
+		if i < 0 {
+			return former, nil
+		}
+		id = stored[i]
+		former, stored = append(former, id), slices.Delete(stored, i, i+1)
+	}
 }

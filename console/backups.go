@@ -24,6 +24,7 @@ type Backups struct {
 	Remote    api.RemoteStatus     `json:"remote"`
 	Status    *api.BackupStatus    `json:"status"` // nil if there is no object store or no controller
 	Backups   []api.Backup         `json:"backups"`
+	Claims    []api.RemoteClaim    `json:"claims"`
 }
 
 func backupsView() *view {
@@ -44,8 +45,9 @@ func readBackups(v *visit) (*Backups, error) {
 		out.Status, err = v.adm.API().BackupStatus(v.ctx)
 		out.note(err)
 		out.Diagnosis = operations.DiagnoseRemote(&out.Remote, out.Status, time.Now(), v.complete)
-		all, err = v.listBackups(out.Status)
+		all, err = v.listBackups(out.Status, out.Remote.Works())
 		out.note(err)
+		out.Claims = v.claims
 	}
 	var err error
 	out.Backups, out.Paging, err = pageOf(v, all, rowsPerPage)
@@ -54,7 +56,7 @@ func readBackups(v *visit) (*Backups, error) {
 
 // listBackups lists the store again only after a new backup, new damage or a minute, because an open page is updated
 // every few seconds, and stores charge for requests.
-func (v *visit) listBackups(s *api.BackupStatus) ([]api.Backup, error) {
+func (v *visit) listBackups(s *api.BackupStatus, withClaims bool) ([]api.Backup, error) {
 	version := time.Now().Truncate(time.Minute).String()
 	if s != nil && s.Last != nil {
 		version += s.Last.ID
@@ -71,7 +73,13 @@ func (v *visit) listBackups(s *api.BackupStatus) ([]api.Backup, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the backups cannot be listed: %w", err)
 	}
-	v.seen, v.backups = version, list.Backups
+	claims := &api.RemoteClaims{}
+	if withClaims {
+		if claims, err = v.adm.API().RemoteClaims(ctx); err != nil {
+			return list.Backups, fmt.Errorf("the claims cannot be listed: %w", err)
+		}
+	}
+	v.seen, v.backups, v.claims = version, list.Backups, claims.Claims
 	return list.Backups, nil
 }
 

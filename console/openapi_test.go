@@ -104,7 +104,26 @@ func brokerOperations() []operation {
 		operation{pattern: "GET /v1/remote", about: "The health of the object store on each broker, and pending uploads.", answers: answer[api.RemoteStatus]()},
 		operation{pattern: "POST /v1/remote/check", about: "Test the object store from every broker.", answers: answer[api.RemoteCheck](), consent: api.RemoteHeader},
 		operation{pattern: "POST /v1/remote/marker", about: "Create the cluster's marker in the object store.", answers: answer[api.RemoteOwner](), consent: api.RemoteHeader},
-		operation{pattern: "POST /v1/remote/take-over/{cluster}", about: "Take over the objects of a stopped cluster.", answers: answer[api.RemoteOwner](), consent: api.RemoteHeader},
+		operation{
+			pattern: "GET /v1/remote/take-over/{cluster}", about: "Check a take-over, and show what it could delete.",
+			answers: answer[api.TakeOverPlan](), query: query("force"),
+		},
+		operation{
+			pattern: "POST /v1/remote/take-over/{cluster}", about: "Take over the objects of a stopped cluster.",
+			answers: answer[api.RemoteOwner](), query: query("force"), consent: api.RemoteHeader,
+		},
+		operation{
+			pattern: "DELETE /v1/remote/take-over/{cluster}", about: "Undo a take-over.",
+			answers: answer[api.RemoteOwner](), query: query("dry_run"), consent: api.RemoteHeader,
+		},
+		operation{
+			pattern: "GET /v1/remote/claims", about: "Which clusters need objects of this one, and the reverse.",
+			answers: answer[api.RemoteClaims](),
+		},
+		operation{
+			pattern: "DELETE /v1/remote/claims/{cluster}", about: "Release the claims of a stopped cluster.",
+			answers: answer[api.RemoteClaims](), query: query("dry_run"), consent: api.RemoteHeader,
+		},
 	)
 	pair := func(path, look, do, consent string, answers []reflect.Type, q ...string) {
 		all = append(all, operation{pattern: "GET " + path, about: look, answers: answers, query: query(q...)},
@@ -371,7 +390,8 @@ func TestAnswersFitOpenAPI(t *testing.T) {
 		}
 	}
 	for _, o := range brokerOperations() {
-		if path, isGet := strings.CutPrefix(o.pattern, "GET "); isGet && o.answers != nil && !strings.Contains(path, "{partition}") {
+		needsFault := strings.Contains(o.pattern, "{partition}") || strings.Contains(o.pattern, "{cluster}")
+		if path, isGet := strings.CutPrefix(o.pattern, "GET "); isGet && o.answers != nil && !needsFault {
 			check("get", path, b.send("GET", strings.NewReplacer("{node}", "1", "{topic}", "orders", "{name}", "old", "{id}", verification).Replace(path)+"?curves=true&queue=jobs&topics=true&group=billing", ""), "200")
 		}
 	}

@@ -36,8 +36,9 @@ type visit struct {
 
 	// seen is state that a live view keeps between updates: a summary of what it showed last.
 	seen string
-	// backups is the list that the view of the backups showed last.
+	// backups and claims are the lists that the view of the backups showed last.
 	backups []api.Backup
+	claims  []api.RemoteClaim
 }
 
 // statusError is an error with its HTTP status.

@@ -37,18 +37,18 @@ type checkRequest struct {
 }
 
 type checkResponse struct {
-	Millis int64  `json:"ms"`
-	Cause  string `json:"cause,omitempty"`
-	Error  string `json:"error,omitempty"`
+	Millis  int64  `json:"ms"`
+	Cause   string `json:"cause,omitempty"`
+	Error   string `json:"error,omitempty"`
+	Warning string `json:"warning,omitempty"`
 }
 
 // Check makes every live broker write an object, read the objects of all brokers, and delete its own. It fails unless
 // all of them use the same store.
 func (k *Keeper) Check(ctx context.Context) (*api.RemoteCheck, error) {
-	if err := k.available(); err != nil {
+	if err := k.ready(ctx); err != nil {
 		return nil, err
 	}
-	k.awaitClaim(ctx)
 	result := &api.RemoteCheck{Location: k.store.Location(), OK: true}
 	request := checkRequest{Random: remote.Random()}
 	for _, id := range k.node.LiveBrokers() {
@@ -88,7 +88,7 @@ func (k *Keeper) checkStep(ctx context.Context, request checkRequest, brokers []
 func recordStep(b *api.RemoteBrokerCheck, step string, response checkResponse) {
 	switch step {
 	case stepWrite:
-		b.WriteMillis = response.Millis
+		b.WriteMillis, b.Warning = response.Millis, response.Warning
 	case stepRead:
 		b.ReadMillis = response.Millis
 	case stepDelete:
@@ -108,6 +108,8 @@ func (k *Keeper) serveCheck(ctx context.Context, request checkRequest) (checkRes
 	response := checkResponse{Millis: time.Since(began).Milliseconds()}
 	if err != nil {
 		response.Cause, response.Error = string(remote.CauseOf(err)), err.Error()
+	} else if request.Step == stepWrite {
+		response.Warning = k.checkPlacement(ctx)
 	}
 	return response, nil
 }
@@ -132,7 +134,10 @@ func (k *Keeper) runStep(ctx context.Context, request checkRequest) error {
 		}
 		return nil
 	case stepDelete:
-		return k.store.Delete(ctx, name(self))
+		if err := k.store.Delete(ctx, name(self)); !errors.Is(err, remote.ErrLocked) {
+			return err
+		}
+		return nil // the sweep deletes it when its lock has ended
 	}
 	return wire.ErrMalformed
 }

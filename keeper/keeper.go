@@ -37,6 +37,10 @@ type Backups interface {
 	Exclusive(ctx context.Context, f func(context.Context) error) error
 	// Referenced calls keep for each backup that must be kept, with its manifest and every object that it needs.
 	Referenced(ctx context.Context, clusters []string, keep func(name string)) error
+	// Spared calls keep with the objects of a backup that has expired, but whose manifest still exists.
+	Spared(ctx context.Context, manifest remote.Object, keep func(name string)) error
+	// RestoredFrom reports whether anything was restored from a backup of another cluster.
+	RestoredFrom(cluster string) bool
 }
 
 // Options configure a Keeper.
@@ -60,6 +64,7 @@ type Keeper struct {
 	sweep        *api.RemoteSweep
 	sweptBytes   int64
 	sweepsFailed int64
+	placement    string // see checkPlacement
 }
 
 // Start starts the keeper of a running node. It does not wait for the store.
@@ -78,6 +83,7 @@ func Start(node *cluster.Node, o Options) *Keeper {
 	}
 	if k.store != nil && o.Backups != nil {
 		k.loops.Go(func() { k.sweepLoop(ctx) })
+		k.loops.Go(func() { k.claimLoop(ctx) })
 	}
 	return k
 }
@@ -109,13 +115,14 @@ func (k *Keeper) isController() bool { return k.node.Controller() == k.node.Self
 func (k *Keeper) probeLoop(ctx context.Context) {
 	var last time.Time
 	for retry.Sleep(ctx, tick) == nil {
-		if !k.claimed() {
+		if !k.marked() {
 			continue
 		}
 		health := k.store.Health()
 		switch {
 		case health.Cause == "" && time.Since(last) >= idleProbe:
 			_ = k.store.CheckMarker(ctx) // the client records the outcome
+			k.checkPlacement(ctx)
 		case health.Cause != "" && time.Since(last) >= min(max(time.Since(health.Since)/10, minProbe), maxProbe):
 			_ = k.store.Probe(ctx, k.node.Self())
 		default:
@@ -134,7 +141,7 @@ func (k *Keeper) health() remote.Health {
 		return remote.Health{}
 	}
 	h := k.store.Health()
-	if h.Cause == remote.NoMarker && !k.claimed() {
+	if h.Cause == remote.NoMarker && k.markedID() == "" {
 		return remote.Health{}
 	}
 	return h

@@ -33,7 +33,9 @@ func (b *noBackups) Exclusive(ctx context.Context, f func(context.Context) error
 	return f(ctx)
 }
 
-func (*noBackups) Referenced(context.Context, []string, func(string)) error { return nil }
+func (*noBackups) Referenced(context.Context, []string, func(string)) error  { return nil }
+func (*noBackups) Spared(context.Context, remote.Object, func(string)) error { return nil }
+func (*noBackups) RestoredFrom(string) bool                                  { return false }
 
 type broker struct {
 	*Keeper
@@ -96,7 +98,7 @@ func start(t *testing.T, stores ...remote.Store) (brokers []*broker) {
 	}
 	for _, b := range brokers {
 		testkit.Until(t, "the cluster has its marker and all brokers", func() bool {
-			return b.claimed() && len(b.node.LiveBrokers()) == len(brokers)
+			return b.marked() && len(b.node.LiveBrokers()) == len(brokers)
 		})
 	}
 	return brokers
@@ -132,7 +134,7 @@ func testRuleT5MarkerIsCreatedOnlyOnce(t *testing.T) {
 	marker := remote.MarkerName(b.store.ClusterID())
 	testkit.Must(t, store.Delete(t.Context(), marker))
 
-	testkit.Must(t, b.claim(t.Context()))
+	testkit.Must(t, b.markOnce(t.Context()))
 	if _, err := b.store.RenewMarker(t.Context()); !errors.Is(err, remote.ErrNoMarker) || len(store.Objects(marker)) > 0 {
 		t.Fatalf("the marker was created again: %v", err)
 	}

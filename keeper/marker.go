@@ -2,6 +2,8 @@ package keeper
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"time"
 
 	"github.com/balsa-broker/balsa/api"
@@ -18,10 +20,15 @@ func markerParameter(img *meta.Image) meta.Parameter {
 	return meta.Parameter{ParameterKey: markerCreated, Value: `"` + img.ClusterID + `"`}
 }
 
-// claimed reports whether the cluster has ever created its marker.
-func (k *Keeper) claimed() bool {
+// marked reports whether the cluster has ever created its marker.
+func (k *Keeper) marked() bool {
 	img := k.node.Image()
 	return img.Parameters.Get(markerCreated) == markerParameter(img).Value
+}
+
+// markedID returns the ID under which the cluster last created a marker, or "". A recovery changes the cluster's ID.
+func (k *Keeper) markedID() string {
+	return strings.Trim(k.node.Image().Parameters.Get(markerCreated), `"`)
 }
 
 // markerLoop creates the marker once in the life of the cluster, and then renews it. Both are the controller's work.
@@ -37,11 +44,11 @@ func (k *Keeper) markerLoop(ctx context.Context) {
 		}
 		var err error
 		pause := maxProbe
-		if k.claimed() {
+		if k.marked() {
 			_, err = k.store.RenewMarker(ctx)
 		} else {
 			pause = minProbe
-			err = k.claim(ctx)
+			err = k.markOnce(ctx)
 		}
 		if err == nil {
 			pause = remote.RenewInterval
@@ -52,12 +59,21 @@ func (k *Keeper) markerLoop(ctx context.Context) {
 	}
 }
 
-// claim creates the marker, unless the cluster has done so before. A marker that has disappeared since means that the
-// broker sees the wrong store, for example an unmounted directory (safety rule T5).
-func (k *Keeper) claim(ctx context.Context) error {
+// markOnce creates the marker, unless the cluster has done so before. A marker that has disappeared since means that
+// the broker sees the wrong store, for example an unmounted directory (safety rule T5).
+func (k *Keeper) markOnce(ctx context.Context) error {
 	// A controller that has just restarted may not have applied the parameter yet.
-	if _, err := k.confirmController(ctx); err != nil || k.claimed() {
+	if _, err := k.confirmController(ctx); err != nil || k.marked() {
 		return err
+	}
+	if former := k.markedID(); former != "" {
+		_, err := remote.Stat(ctx, k.store, remote.MarkerName(former))
+		if errors.Is(err, remote.ErrNotFound) {
+			err = k.store.CheckMarker(ctx) // this is not the store that the cluster used before its recovery
+		}
+		if err != nil {
+			return err
+		}
 	}
 	return k.createMarker(ctx)
 }
@@ -89,32 +105,11 @@ func (k *Keeper) CreateMarker(ctx context.Context) (*api.RemoteOwner, error) {
 	return k.owner(ctx)
 }
 
-// TakeOver makes this cluster the owner of the objects of a cluster that has stopped.
-func (k *Keeper) TakeOver(ctx context.Context, cluster string) (*api.RemoteOwner, error) {
-	if err := k.available(); err != nil {
-		return nil, err
-	}
-	k.awaitClaim(ctx)
-	if err := k.store.TakeOver(ctx, cluster); err != nil {
-		return nil, err
-	}
-	k.o.Logger.Warn("took over the objects of another cluster", "cluster", cluster)
-	return k.owner(ctx)
-}
-
-func (k *Keeper) owner(ctx context.Context) (*api.RemoteOwner, error) {
-	owned, err := k.store.Owned(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return &api.RemoteOwner{Location: k.store.Location(), Cluster: owned[0], TakenOver: owned[1:]}, nil
-}
-
-// awaitClaim gives the controller of a new cluster time to create the marker. It returns early if the store fails.
-func (k *Keeper) awaitClaim(ctx context.Context) {
+// awaitMarker gives the controller of a new cluster time to create the marker. It returns early if the store fails.
+func (k *Keeper) awaitMarker(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	for !k.claimed() {
+	for !k.marked() {
 		cause := remote.CauseOf(k.store.CheckMarker(ctx))
 		if cause != remote.NoMarker || retry.Sleep(ctx, tick) != nil {
 			return

@@ -22,6 +22,8 @@ var (
 	readDesc    = describe("balsa_remote_read_bytes_total", "Bytes read from the object store.")
 	deletedDesc = describe("balsa_remote_deleted_bytes_total",
 		"Bytes of expired backups and unreferenced objects that this broker has deleted as the controller.")
+	claimedDesc = describe("balsa_remote_claimed_bytes",
+		"Bytes that the controller's last sweep kept only because other clusters claim them.")
 	sweepFailuresDesc = describe("balsa_remote_sweep_failures_total", "Sweeps of the object store that did not finish.")
 
 	tieredBytesDesc = describe("balsa_tiered_bytes",
@@ -40,7 +42,7 @@ type collector struct{ k *Keeper }
 
 func (c collector) Describe(descriptions chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		failingDesc, requestsDesc, failuresDesc, writtenDesc, readDesc, deletedDesc, sweepFailuresDesc,
+		failingDesc, requestsDesc, failuresDesc, writtenDesc, readDesc, deletedDesc, claimedDesc, sweepFailuresDesc,
 		tieredBytesDesc, pendingDesc, pendingSinceDesc, unreadableDesc, cacheDesc,
 	} {
 		descriptions <- d
@@ -72,7 +74,12 @@ func (c collector) Collect(metrics chan<- prometheus.Metric) {
 	counter(readDesc, float64(totals[remote.OpGet].Bytes))
 	k.mu.Lock()
 	deleted, failed := k.sweptBytes, k.sweepsFailed
+	var claimed int64
+	if k.sweep != nil {
+		claimed = k.sweep.ClaimedBytes
+	}
 	k.mu.Unlock()
+	gauge(claimedDesc, float64(claimed))
 	counter(deletedDesc, float64(deleted))
 	counter(sweepFailuresDesc, float64(failed))
 

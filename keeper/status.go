@@ -58,6 +58,7 @@ func (k *Keeper) serveStatus(context.Context, struct{}) (statusResponse, error) 
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	b.Warning = k.placement
 	return statusResponse{Broker: b, Sweep: k.sweep}, nil
 }
 

@@ -19,7 +19,7 @@ func (k *Keeper) sweepLoop(ctx context.Context) {
 	last, early := time.Now(), true
 	for retry.Sleep(ctx, tick) == nil {
 		interval := k.node.Config().RemoteSweepInterval()
-		if interval < 0 || !k.isController() || !k.claimed() {
+		if interval < 0 || !k.isController() || !k.marked() {
 			last, early = time.Now(), true
 			k.mu.Lock()
 			k.sweep = nil
@@ -32,8 +32,11 @@ func (k *Keeper) sweepLoop(ctx context.Context) {
 		if time.Since(last) < interval {
 			continue
 		}
+		restoring := k.node.Image().Restore.Running()
 		swept, err := k.Sweep(ctx)
-		if ctx.Err() == nil {
+		// A restore that never ends must show in the status, but one that has only interrupted the sweep is no failure.
+		interrupted := errors.Is(err, remote.ErrYielded) && !restoring
+		if ctx.Err() == nil && !interrupted {
 			k.recordSweep(swept, err)
 		}
 		last, early = time.Now(), err != nil
@@ -42,7 +45,9 @@ func (k *Keeper) sweepLoop(ctx context.Context) {
 
 // Sweep deletes expired backups and unreferenced objects now. It fails on any broker but the controller (safety rule
 // T4).
-func (k *Keeper) Sweep(ctx context.Context) (swept remote.Swept, err error) {
+func (k *Keeper) Sweep(ctx context.Context) (remote.Swept, error) { return k.runSweep(ctx, false) }
+
+func (k *Keeper) runSweep(ctx context.Context, onlyClaims bool) (swept remote.Swept, err error) {
 	if err := k.available(); err != nil {
 		return swept, err
 	}
@@ -55,7 +60,7 @@ func (k *Keeper) Sweep(ctx context.Context) (swept remote.Swept, err error) {
 		return swept, err
 	}
 	// Backups expire by this broker's clock.
-	if _, distrust := k.node.Clock(); distrust != nil {
+	if _, distrust := k.node.Clock(); distrust != nil && !onlyClaims {
 		return swept, distrust
 	}
 	confirm := func(ctx context.Context) error {
@@ -65,24 +70,47 @@ func (k *Keeper) Sweep(ctx context.Context) (swept remote.Swept, err error) {
 		}
 		return err
 	}
+	recovered, err := k.inherit(ctx)
+	original := func() bool { return !recovered && k.node.Image().Restore == nil }
+	if err != nil || (onlyClaims && original()) {
+		return swept, err
+	}
 	err = k.o.Backups.Exclusive(ctx, func(ctx context.Context) (err error) {
-		swept, err = k.store.Sweep(ctx, remote.Sweep{Referenced: k.referenced, Confirm: confirm})
+		r := &references{Keeper: k, original: original()}
+		swept, err = k.store.Sweep(ctx, remote.Sweep{
+			Referenced: r.collect, Spared: k.o.Backups.Spared, Confirm: confirm,
+			Original: r.original, OnlyClaims: onlyClaims,
+		})
+		if onlyClaims {
+			return cmp.Or(err, r.unasked)
+		}
 		return err
 	})
 	return swept, err
 }
 
-// referenced implements remote.Sweep.Referenced.
-func (k *Keeper) referenced(ctx context.Context, clusters []string, keep func(name string)) (bool, error) {
-	if err := k.o.Backups.Referenced(ctx, clusters, keep); err != nil {
+// references collects the objects that the cluster needs, for one sweep.
+type references struct {
+	*Keeper
+	original bool  // see remote.Sweep.Original
+	unasked  error // why the partitions could not be read, if the sweep continues without them
+}
+
+// collect implements remote.Sweep.Referenced.
+func (r *references) collect(ctx context.Context, clusters []string, keep func(name string)) (bool, error) {
+	if err := r.o.Backups.Referenced(ctx, clusters, keep); err != nil {
 		return false, fmt.Errorf("reading the backups: %w", err)
 	}
-	// A cluster without tiered topics can expire its backups while some of its partitions are offline.
-	tiered, err := k.hasTieredObjects(ctx, clusters)
-	if err != nil || !tiered {
+	tiered, err := r.hasTieredObjects(ctx, clusters)
+	switch {
+	case err != nil, !tiered && r.original:
 		return false, err
+	case tiered:
+		return true, r.collectObjects(ctx, keep)
 	}
-	return true, k.collectObjects(ctx, keep)
+	// A cluster that owns no tiered objects can expire its backups while some of its partitions are offline.
+	r.unasked = r.collectObjects(ctx, keep)
+	return r.unasked == nil, nil
 }
 
 func (k *Keeper) hasTieredObjects(ctx context.Context, clusters []string) (bool, error) {
@@ -102,7 +130,7 @@ func (k *Keeper) hasTieredObjects(ctx context.Context, clusters []string) (bool,
 func (k *Keeper) recordSweep(swept remote.Swept, err error) {
 	result := &api.RemoteSweep{
 		Time: time.Now(), KeptObjects: swept.KeptObjects, KeptBytes: swept.KeptBytes,
-		DeletedObjects: swept.DeletedObjects, DeletedBytes: swept.DeletedBytes,
+		DeletedObjects: swept.DeletedObjects, DeletedBytes: swept.DeletedBytes, ClaimedBytes: swept.ClaimedBytes,
 	}
 	if err != nil {
 		k.o.Logger.Warn("the sweep of the object store did not finish", "err", err)

@@ -35,7 +35,27 @@ func DiagnoseRemote(
 ) []Finding {
 	d := &diagnosis{r: &Status{Remote: store, Backups: backups}, now: now, command: command}
 	d.objectStore()
+	if store != nil {
+		d.storeAdvice(store)
+	}
 	return d.found
+}
+
+// storeAdvice reports what may be intended, and is therefore not part of the cluster's status.
+func (d *diagnosis) storeAdvice(store *api.RemoteStatus) {
+	warned := map[string][]int32{}
+	for _, b := range store.Brokers {
+		if b.Warning != "" {
+			warned[b.Warning] = append(warned[b.Warning], b.Broker)
+		}
+	}
+	for _, warning := range sortedKeys(warned) {
+		d.note(fmt.Sprintf("On %s, %s.", brokersText(warned[warning]), warning))
+	}
+	if s := store.Sweep; s != nil && s.ClaimedBytes > 0 {
+		d.note(fmt.Sprintf("The last sweep kept %s only for clusters that were restored from this one.",
+			words.Bytes(s.ClaimedBytes)), "if such a cluster no longer exists: "+d.command("remote release CLUSTER-ID"))
+	}
 }
 
 // objectStore reports only warnings. No write waits for the store, so its failure does not make a restart unsafe.
@@ -91,6 +111,9 @@ func (d *diagnosis) storeFailures(store *api.RemoteStatus) (failing bool) {
 		next := []string{failure.next, d.command("remote check")}
 		if cause == "no_marker" {
 			next = append(next, "only if the store was emptied or replaced on purpose: "+d.command("remote init"))
+		}
+		if cause == "taken_over" {
+			next = append(next, "if the take-over was a mistake: "+d.command("remote take-over --undo CLUSTER-ID"))
 		}
 		d.warnRemote(fmt.Sprintf("%s, for %s on %s. Writes and local reads continue. The last error was: %s.",
 			failure.says, ageText(d.now, example[cause].Since), brokersText(affected[cause]), example[cause].Error), next...)

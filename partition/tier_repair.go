@@ -143,7 +143,7 @@ func (p *Partition) uploadAgain(ctx context.Context, store remote.Store, cluster
 		return nil
 	}
 	err = store.Put(ctx, up.Object.Key(), up.Body())
-	if same && mayReplace && errors.Is(err, remote.ErrRefused) { // the bucket may forbid overwriting
+	if same && mayReplace && (errors.Is(err, remote.ErrLocked) || errors.Is(err, remote.ErrRefused)) { // no overwriting
 		up.Object.Random, same = remote.Random(), false
 		err = store.Put(ctx, up.Object.Key(), up.Body())
 	}

@@ -17,6 +17,7 @@ const (
 	// the extra time only until the store has synced it. A download shows no progress before it is complete.
 	syncBytesPerSecond     = 4 << 20
 	downloadBytesPerSecond = 256 << 10
+	deletesPerSecond       = 30
 )
 
 // Options of a Client.
@@ -149,6 +150,34 @@ func (c *Client) put(ctx context.Context, name string, body Body) error {
 func (c *Client) delete(ctx context.Context, name string) error {
 	call := c.begin(ctx, OpDelete, name, 0, 0)
 	return call.end(c.store.Delete(call.ctx, name))
+}
+
+// putOnce stores an object whose name determines its content, so a locked object of that name is as good.
+func (c *Client) putOnce(ctx context.Context, name string, content []byte) error {
+	if err := c.put(ctx, name, Bytes(content)); !errors.Is(err, ErrLocked) {
+		return err
+	}
+	return nil
+}
+
+// batchSize returns how many names deleteBatch accepts.
+func (c *Client) batchSize() int {
+	if _, ok := c.store.(BatchDeleter); ok {
+		return MaxBatch
+	}
+	return 1
+}
+
+func (c *Client) deleteBatch(ctx context.Context, names []string) (locked []bool, err error) {
+	if deleter, ok := c.store.(BatchDeleter); ok {
+		call := c.begin(ctx, OpDelete, names[0], 0, time.Duration(len(names)/deletesPerSecond)*time.Second)
+		locked, err = deleter.DeleteBatch(call.ctx, names)
+		return locked, call.end(err)
+	}
+	if err := c.delete(ctx, names[0]); !errors.Is(err, ErrLocked) {
+		return []bool{false}, err
+	}
+	return []bool{true}, nil
 }
 
 // call is one call of a store. Its context ends when the store has made no progress for the timeout.

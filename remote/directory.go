@@ -283,3 +283,21 @@ func (d *Directory) Delete(ctx context.Context, name string) error {
 		return nil //nolint:nilerr // a directory that is not empty stays
 	})
 }
+
+// OnFileSystemOf reports whether the store is known to be a directory on the same file system as a local path.
+func (c *Client) OnFileSystemOf(ctx context.Context, local string) bool {
+	d, ok := c.store.(*Directory)
+	if !ok {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.o.Timeout())
+	defer cancel()
+	var root, other fs.FileInfo
+	err := d.run(ctx, func() (err error) {
+		if root, err = d.fs.Stat(d.root); err == nil {
+			other, err = d.fs.Stat(local)
+		}
+		return err
+	})
+	return err == nil && sameDevice(root, other)
+}

@@ -14,6 +14,8 @@ var (
 	ErrName       = errors.New("invalid object name")
 	// ErrForeign refuses a change to an object of another cluster (safety rule T5).
 	ErrForeign = errors.New("the object belongs to another cluster")
+	// ErrLocked means that the object exists, and that the bucket does not allow replacing or deleting it yet.
+	ErrLocked = errors.New("the object is locked by the bucket's retention policy")
 )
 
 // Errors about the whole store. A Client reports an error that wraps none of the others as ErrDown.
@@ -65,7 +67,8 @@ func CauseOf(err error) Cause {
 
 // AboutObject reports whether err is a valid response of a working store.
 func AboutObject(err error) bool {
-	return errors.Is(err, ErrNotFound) || errors.Is(err, ErrTruncated) || errors.Is(err, ErrUnreadable)
+	return errors.Is(err, ErrNotFound) || errors.Is(err, ErrTruncated) || errors.Is(err, ErrUnreadable) ||
+		errors.Is(err, ErrLocked)
 }
 
 // ended returns the reason why ctx has ended, or nil.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -15,12 +14,7 @@ const (
 	markerValidity = time.Minute
 	// RenewInterval is how often a running cluster rewrites its marker.
 	RenewInterval = 5 * time.Minute
-	// TakeOverAfter is how long a marker must not have been renewed before another cluster may take over its objects.
-	TakeOverAfter = time.Hour
 )
-
-// ErrInUse refuses to take over the objects of a cluster that may still be running.
-var ErrInUse = errors.New("the cluster may still be running")
 
 var errNoClusterID = errors.New("the cluster has no ID yet")
 
@@ -100,14 +94,14 @@ func (c *Client) mayChange(ctx context.Context, name string) error {
 	return c.CheckMarker(ctx)
 }
 
-// CreateMarker claims the store for this cluster. A cluster does this once. Afterwards a missing marker means that the
-// broker sees the wrong store, and only an operator may create the marker again.
+// CreateMarker lets this cluster write to the store. A cluster does this once. Afterwards a missing marker means that
+// the broker sees the wrong store, and only an operator may create the marker again.
 func (c *Client) CreateMarker(ctx context.Context) error {
 	id := c.ClusterID()
 	if id == "" {
 		return errNoClusterID
 	}
-	if err := c.put(ctx, MarkerName(id), Bytes(markerContent)); err != nil {
+	if err := c.putOnce(ctx, MarkerName(id), markerContent); err != nil {
 		return err
 	}
 	return c.CheckMarker(ctx)
@@ -119,99 +113,43 @@ func (c *Client) RenewMarker(ctx context.Context) (time.Time, error) {
 	if err := c.CheckMarker(ctx); err != nil {
 		return time.Time{}, err
 	}
-	if err := c.put(ctx, MarkerName(c.ClusterID()), Bytes(markerContent)); err != nil {
+	err := c.put(ctx, MarkerName(c.ClusterID()), Bytes(markerContent))
+	if errors.Is(err, ErrLocked) {
+		return c.stamp(ctx, fmt.Sprintf("%s%016x", renewalsPrefix(c.ClusterID()), Random()))
+	}
+	if err != nil {
 		return time.Time{}, err
 	}
 	m, err := c.ownMarker(ctx)
 	return m.renewed, err
 }
 
-// TakeOver makes this cluster the owner of another cluster's objects, so that Sweep deletes those that are no longer
-// needed. The other cluster can neither write nor delete afterwards. TakeOver can be repeated after a failure.
-func (c *Client) TakeOver(ctx context.Context, other string) error {
-	id := c.ClusterID()
-	if !validElement(other) || len(other) > maxNameBytes/4 {
-		return fmt.Errorf("%w: %.128q is not a cluster ID", ErrName, other)
+// stamp writes a new object, and returns its time by the store's clock.
+func (c *Client) stamp(ctx context.Context, name string) (time.Time, error) {
+	if err := c.putOnce(ctx, name, markerContent); err != nil {
+		return time.Time{}, err
 	}
-	if other == id {
-		return fmt.Errorf("%w: %s is this cluster's own ID", ErrName, other)
-	}
-	now, err := c.RenewMarker(ctx)
-	if err != nil {
-		return err
-	}
-	m, err := c.readMarker(ctx, other)
-	if err != nil {
-		return err
-	}
-	if !m.found {
-		return fmt.Errorf("the marker of cluster %s: %w", other, ErrNotFound)
-	}
-	// A cluster that has taken over before must have stopped too.
-	for _, owner := range append([]string{other}, m.takenBy...) {
-		if owner == id {
-			continue
-		}
-		o, err := c.readMarker(ctx, owner)
-		if err != nil {
-			return err
-		}
-		if age := now.Sub(o.renewed); o.found && age < TakeOverAfter {
-			return fmt.Errorf("%w: %s renewed its marker %v ago; stop it, and try again in %v",
-				ErrInUse, owner, age.Round(time.Second), (TakeOverAfter - age).Round(time.Second))
-		}
-	}
-	if err := c.put(ctx, takenByPrefix(other)+id, Bytes(markerContent)); err != nil {
-		return err
-	}
-	return c.put(ctx, adoptedPrefix(id)+other, Bytes(markerContent))
+	o, err := Stat(ctx, c, name)
+	return o.Modified, err
 }
 
-// Owned returns the IDs of the clusters whose objects this cluster may delete: its own ID, followed by those that it
-// has taken over. It leaves out a cluster that another running cluster has taken over at the same time.
-func (c *Client) Owned(ctx context.Context) ([]string, error) {
-	own, err := c.ownMarker(ctx)
+// readRenewedMarker is like readMarker, but also finds the renewals of a locked marker.
+func (c *Client) readRenewedMarker(ctx context.Context, cluster string) (marker, error) {
+	m, err := c.readMarker(ctx, cluster)
 	if err != nil {
-		return nil, err
+		return m, err
 	}
-	id := c.ClusterID()
-	var adopted []string
-	err = c.List(ctx, adoptedPrefix(id), func(o Object) error {
-		adopted = append(adopted, strings.TrimPrefix(o.Name, adoptedPrefix(id)))
+	err = c.List(ctx, renewalsPrefix(cluster), func(o Object) error {
+		if o.Modified.After(m.renewed) {
+			m.renewed = o.Modified
+		}
 		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	slices.Sort(adopted)
-	owned := []string{id}
-	for _, other := range adopted {
-		sole, err := c.soleOwner(ctx, other, own.renewed)
-		if err != nil {
-			return nil, err
-		}
-		if sole {
-			owned = append(owned, other)
-		}
-	}
-	return owned, nil
+	return m, err
 }
 
-// soleOwner reports whether this cluster has taken over from other, and every other cluster that has done so had
-// stopped for TakeOverAfter at the store's time now.
-func (c *Client) soleOwner(ctx context.Context, other string, now time.Time) (bool, error) {
-	m, err := c.readMarker(ctx, other)
-	if err != nil || !slices.Contains(m.takenBy, c.ClusterID()) {
-		return false, err
-	}
-	for _, rival := range m.takenBy {
-		if rival == c.ClusterID() {
-			continue
-		}
-		r, err := c.readMarker(ctx, rival)
-		if err != nil || (r.found && now.Sub(r.renewed) < TakeOverAfter) {
-			return false, err
-		}
-	}
-	return true, nil
+// LastSeen returns the store's time at which a cluster last renewed its marker, or zero if it never has.
+func (c *Client) LastSeen(ctx context.Context, cluster string) (time.Time, error) {
+	seen, err := c.readRenewedMarker(ctx, cluster)
+	return seen.renewed, err
 }

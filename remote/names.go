@@ -12,7 +12,10 @@ import (
 //
 //	CLUSTER/marker                                  renewed while the cluster runs
 //	CLUSTER/marker-taken-by-OTHER                   exists if the cluster OTHER has taken over
-//	CLUSTER/adopted/OTHER                           exists if this cluster has taken over from OTHER
+//	CLUSTER/renewals/RANDOM                         renews a marker that the bucket does not allow to be replaced
+//	CLUSTER/adopted/OTHER                           exists if this cluster has ever taken over from OTHER
+//	CLUSTER/recovered-from/OTHER                    exists if this cluster had the ID OTHER before a recovery
+//	CLUSTER/claims/OTHER.SEQUENCE.COUNT.RANDOM      lists objects of this cluster that OTHER needs
 //	CLUSTER/topics/TOPIC/PARTITION/FROM-TO-RANDOM   records of a tiered topic
 //	CLUSTER/pieces/DATE/RANDOM                      a part of a backup
 //	CLUSTER/backups/TIME-RANDOM                     the manifest of a backup
@@ -35,8 +38,12 @@ func TopicsPrefix(cluster string) string  { return cluster + "/topics/" }
 func PiecesPrefix(cluster string) string  { return cluster + "/pieces/" }
 func BackupsPrefix(cluster string) string { return cluster + "/backups/" }
 
-func checksPrefix(cluster string) string  { return cluster + "/checks/" }
-func adoptedPrefix(cluster string) string { return cluster + "/adopted/" }
+func checksPrefix(cluster string) string   { return cluster + "/checks/" }
+func adoptedPrefix(cluster string) string  { return cluster + "/adopted/" }
+func claimsPrefix(cluster string) string   { return cluster + "/claims/" }
+func renewalsPrefix(cluster string) string { return cluster + "/renewals/" }
+
+func recoveredName(cluster, former string) string { return cluster + "/recovered-from/" + former }
 
 // MarkerName returns the name of a cluster's marker.
 func MarkerName(cluster string) string { return cluster + "/marker" }

@@ -33,6 +33,15 @@ type ClusterLister interface {
 	Clusters(ctx context.Context) ([]string, error)
 }
 
+// MaxBatch is the most objects that one call of DeleteBatch deletes.
+const MaxBatch = 1000
+
+// BatchDeleter is a Store that can delete many objects with one request.
+type BatchDeleter interface {
+	// DeleteBatch is Delete for each name. Instead of returning ErrLocked, it says for each name whether it is locked.
+	DeleteBatch(ctx context.Context, names []string) (locked []bool, err error)
+}
+
 // Object describes a stored object.
 type Object struct {
 	Name string

@@ -21,14 +21,17 @@ import (
 func RemoteCommand() *cli.Command {
 	return &cli.Command{
 		Name: "remote", Usage: "check and manage the object store for backups and tiered topics",
-		Subcommands: []*cli.Command{remoteStatusCommand(), checkCommand(), initCommand(), takeOverCommand()},
+		Subcommands: []*cli.Command{
+			remoteStatusCommand(), checkCommand(), initCommand(), takeOverCommand(), releaseCommand(),
+		},
 	}
 }
 
 func remoteStatusCommand() *cli.Command {
 	return &cli.Command{
 		Name: "status", Usage: "show the health of the object store, and pending uploads",
-		Description: `Shows what each broker saw in its last requests. It does not access the store.
+		Description: `Shows what each broker saw in its last requests. If the store works, it also shows which
+clusters claim objects of this one, and the reverse.
 
 Examples:
    balsa remote status`,
@@ -41,13 +44,14 @@ Examples:
 			if s.Location == "" {
 				return remote.ErrNotConfigured
 			}
-			return base.ShowText(c, s, func(w io.Writer) error { return printRemoteStatus(c, w, s) })
+			status := withClaims(c, s)
+			return base.ShowText(c, status, func(w io.Writer) error { return printRemoteStatus(c, w, status) })
 		},
 	}
 }
 
-func printRemoteStatus(c *cli.Context, w io.Writer, s *api.RemoteStatus) error {
-	for _, f := range operations.DiagnoseRemote(s, nil, time.Now(), base.CommandFormatter(c)) {
+func printRemoteStatus(c *cli.Context, w io.Writer, s storeStatus) error {
+	for _, f := range operations.DiagnoseRemote(s.RemoteStatus, nil, time.Now(), base.CommandFormatter(c)) {
 		fmt.Fprintln(w, base.WrapText(f.Says, base.PageWidth, ""))
 		for _, step := range f.Next {
 			fmt.Fprintln(w, "  next: "+base.OneLine(step))
@@ -61,6 +65,7 @@ func printRemoteStatus(c *cli.Context, w io.Writer, s *api.RemoteStatus) error {
 	} else if sweep != nil {
 		fmt.Fprintf(w, "last sweep %s: %s\n", timeText(sweep.Time), base.OneLine(sweep.Error))
 	}
+	s.printClaims(w)
 	fmt.Fprintln(w)
 	var rows [][]string
 	for _, b := range s.Brokers {
@@ -95,6 +100,9 @@ Examples:
 			var rows [][]string
 			var failed error
 			for _, b := range check.Brokers {
+				if b.Warning != "" {
+					fmt.Fprintf(c.App.ErrWriter, "balsa: warning: on broker %d, %s\n", b.Broker, base.OneLine(b.Warning))
+				}
 				result := "ok"
 				if b.Error != "" {
 					result = "cannot " + b.Step + ": " + b.Error
@@ -132,37 +140,6 @@ Examples:
 				return err
 			}
 			return showLine(c, owner, "created the marker of cluster %s in %s", owner.Cluster, owner.Location)
-		},
-	}
-}
-
-func takeOverCommand() *cli.Command {
-	return &cli.Command{
-		Name: "take-over", Usage: "manage the objects of a cluster that this one has replaced", ArgsUsage: "CLUSTER-ID",
-		Description: `A restored cluster reads the objects of the original cluster, but never deletes them. After
-this command, it deletes that cluster's backups when they expire, and its other objects when neither a topic nor a
-backup of this cluster needs them. The original cluster can no longer write to the store.
-
-The original cluster must have been stopped for an hour. Do not take it over from a trial restore. balsa backup list
-shows the cluster IDs. Put -- before an ID that starts with a dash.
-
-Examples:
-   balsa remote take-over q1Sh-9_ISia_zwGINzRvyQ`,
-		Flags: base.APIFlags(base.RemovalFlags()...),
-		Action: func(c *cli.Context) error {
-			other := c.Args().First()
-			question := fmt.Sprintf("this lets the cluster delete the expired backups of cluster %s, and the tiered "+
-				"records that were not restored", words.Name(other))
-			if agreed, err := consent(c, question); !agreed {
-				return err
-			}
-			owner, err := base.CallAPI(c, func(client api.Client) (*api.RemoteOwner, error) {
-				return client.TakeOver(c.Context, other)
-			})
-			if err != nil {
-				return err
-			}
-			return showLine(c, owner, "cluster %s now manages the objects of cluster %s", owner.Cluster, other)
 		},
 	}
 }

@@ -24,6 +24,10 @@ var byCode = map[string]error{
 	"SlowDownWrite":  remote.ErrSlow,
 	"RequestTimeout": remote.ErrSlow,
 
+	"RetentionPolicyNotMet":      remote.ErrLocked, // Google Cloud Storage
+	"ObjectUnderActiveHold":      remote.ErrLocked,
+	"ObjectLockedByBucketPolicy": remote.ErrLocked, // Cloudflare R2
+
 	"QuotaExceeded":                  remote.ErrFull,
 	"InsufficientCapacity":           remote.ErrFull,
 	"XMinioAdminBucketQuotaExceeded": remote.ErrFull,

@@ -1,5 +1,5 @@
 // Package s3 implements remote.Store for Amazon S3 and compatible servers. It uses only PutObject, GetObject,
-// ListObjectsV2 and DeleteObject, and GetBucketLocation if no region is configured.
+// ListObjectsV2, DeleteObject and DeleteObjects, and GetBucketLocation if no region is configured.
 package s3
 
 import (

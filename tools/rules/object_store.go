@@ -4,12 +4,12 @@ package main
 var ofObjectStore = []removal{
 	{
 		ti + 4, "the sweep keeps referenced objects", "remote/sweep.go",
-		"if referenced[o.Name] || ", "if ",
+		"return s.referenced[o.Name] || ", "return ",
 		"remote", "TestRuleT4SweepKeepsReferencedAndYoungObjects",
 	},
 	{
 		ti + 4, "the sweep keeps young objects", "remote/sweep.go",
-		"now.Sub(o.Modified) < Grace {", "now.Sub(o.Modified) < 0 {",
+		"now.Sub(o.Modified) < Grace", "now.Sub(o.Modified) < 0",
 		"remote", "TestRuleT4SweepKeepsReferencedAndYoungObjects",
 	},
 	{
@@ -19,7 +19,7 @@ var ofObjectStore = []removal{
 	},
 	{
 		ti + 4, "incomplete references delete nothing", "remote/sweep.go",
-		"referenced[name] = true }); err != nil {", "referenced[name] = true }); false {",
+		"s.clusters, s.keep); err != nil {", "s.clusters, s.keep); false {",
 		"remote", "TestRuleT4NothingIsDeletedInDoubt",
 	},
 	{
@@ -58,6 +58,11 @@ var ofObjectStore = []removal{
 		"keeper", "TestRuleT4OnlyAConfirmedLeaderListsObjects",
 	},
 	{
+		ti + 4, "a locked manifest keeps its objects", "remote/sweep.go",
+		"s.Spared != nil {", "false {",
+		"remote", "TestLockedBucketIsSwept",
+	},
+	{
 		ti + 5, "a write needs the marker", "remote/marker.go",
 		"	if valid {", "	if valid || true {",
 		"remote", "TestRuleT5WritesNeedTheMarker",
@@ -69,7 +74,7 @@ var ofObjectStore = []removal{
 	},
 	{
 		ti + 5, "the marker is created only once", "keeper/marker.go",
-		"err != nil || k.claimed() {", "err != nil {",
+		"err != nil || k.marked() {", "err != nil {",
 		"keeper", "TestRuleT5MarkerIsCreatedOnlyOnce",
 	},
 	{
@@ -78,8 +83,8 @@ var ofObjectStore = []removal{
 		"remote", "TestRuleT5OtherClustersAreOnlyRead",
 	},
 	{
-		ti + 5, "a running cluster is not taken over", "remote/marker.go",
-		"o.found && age < TakeOverAfter {", "false {",
+		ti + 5, "a running cluster is not taken over", "remote/owner.go",
+		"m.found && age < TakeOverAfter {", "false {",
 		"remote", "TestRuleT5TakeOverWaitsForAnHourOfSilence",
 	},
 	{
@@ -88,13 +93,53 @@ var ofObjectStore = []removal{
 		"remote", "TestRuleT5TakeOverWaitsForAnHourOfSilence",
 	},
 	{
-		ti + 5, "objects with two running owners are not deleted", "remote/marker.go",
-		"		if sole {", "		if sole || true {",
+		ti + 5, "objects with two running owners are not deleted", "remote/owner.go",
+		"if sole && ", "if (sole || true) && ",
 		"remote", "TestRuleT5OnlyOneRunningClusterOwnsTheObjects",
+	},
+	{
+		ti + 5, "an unrelated cluster is not taken over", "keeper/owner.go",
+		" && k.o.Backups.RestoredFrom(cluster) {", " {",
+		"keeper", "TestRuleT5ClusterOwnsOnlyWhatItHasReplaced",
+	},
+	{
+		ti + 5, "a former ID that is still in use is not inherited", "remote/owner.go",
+		"m.renewed.After(recovery.Modified)", "recovery.Size < 0",
+		"remote", "TestRuleT5FormerIDIsInheritedOnlyIfItStaysUnused",
 	},
 	{
 		ti + 6, "every call has a deadline", "remote/client.go",
 		"	k.timeout = c.o.Timeout() + extra", "	k.timeout = 1000 * time.Hour",
 		"remote", "TestRuleT6EveryCallHasADeadline|TestRuleT6HungFileSystemEndsCalls",
+	},
+	{
+		ti + 12, "the sweep keeps claimed objects", "remote/sweep.go",
+		"s.claimed[o.Name] || ", "",
+		"remote", "TestRuleT12ClaimsLastUntilTheyShrinkOrAreReleased",
+	},
+	{
+		ti + 12, "a claim shrinks only if the partitions were asked", "remote/claimant.go",
+		" || !s.knowsForeign {", " {",
+		"remote", "TestRuleT12ClaimsLastUntilTheyShrinkOrAreReleased",
+	},
+	{
+		ti + 12, "a deposed controller deletes no claim", "remote/claimant.go",
+		"s.confirmOwner(ctx); err != nil {", "s.confirmOwner(ctx); false {",
+		"remote", "TestRuleT12ClaimsLastUntilTheyShrinkOrAreReleased",
+	},
+	{
+		ti + 12, "an unreadable claim stops the sweep", "remote/claim_format.go",
+		"decodeClaim(b); err != nil {", "decodeClaim(b); false {",
+		"remote", "TestRuleT12UnreadableClaimStopsTheSweep",
+	},
+	{
+		ti + 12, "a restore looks for its manifest after it has claimed", "remote/claimant.go",
+		"\t_, err = Stat(ctx, c, backup)\n", "",
+		"remote", "TestRuleT12RestoreDuringASweep",
+	},
+	{
+		ti + 12, "a restore claims its objects", "backup/claims.go",
+		"\tif p.request.DryRun {", "\tif true {",
+		"backup", "TestRuleT12RestoredClusterKeepsItsRecords",
 	},
 }
