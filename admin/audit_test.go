@@ -27,6 +27,13 @@ func (auditedChecks) StartVerification(_ *http.Request, mirror, _ string) (*api.
 	return &api.Verification{}, map[string]error{"slow": context.DeadlineExceeded, "none": meta.ErrNotFound}[mirror]
 }
 
+// auditedMirrors applies every action to one topic.
+type auditedMirrors struct{ Mirrors }
+
+func (auditedMirrors) Change(context.Context, string, api.MirrorAction, api.MirrorChange) (*api.MirrorResult, error) {
+	return &api.MirrorResult{Topics: []string{"orders"}}, nil
+}
+
 func TestChecksAndTimeoutsAreAudited(t *testing.T) {
 	settings, err := config.NewBroker(nil)
 	testkit.Must(t, err)
@@ -35,9 +42,10 @@ func TestChecksAndTimeoutsAreAudited(t *testing.T) {
 		Config: func() *config.Broker { return settings }, Image: meta.NewImage,
 		Logger: slog.New(slog.NewTextHandler(&log, nil)),
 	})
-	mirrors := func() Mirrors { return struct{ Mirrors }{} }
+	mirrors := func() Mirrors { return auditedMirrors{} }
 	s := New(Options{Guard: guard, Mirrors: mirrors, MirrorChecks: auditedChecks{}})
 	for path, want := range map[string]string{
+		"/v1/mirrors/m/reset":                  "1 topic: orders",
 		"/v1/mirror-check":                     "check of the source old:9092",
 		"/v1/mirror-verifications?mirror=m":    "mirror=m",
 		"/v1/mirror-verifications?mirror=slow": "mirror=slow (outcome unknown)",

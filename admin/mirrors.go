@@ -20,6 +20,8 @@ const (
 	// maxMirrorRequest limits the body of a request about a mirror. A reversal lists every partition, and may be larger.
 	maxMirrorRequest   = 1 << 20
 	maxReversalRequest = 32 << 20
+	// maxAuditedTopics limits the topics that the audit line of an action names.
+	maxAuditedTopics = 100
 )
 
 // Mirrors runs the operations on mirrors. *mirror.Service implements it.
@@ -29,7 +31,7 @@ type Mirrors interface {
 	Create(ctx context.Context, m api.NewMirror) (*api.Mirror, error)
 	Change(ctx context.Context, name string, do api.MirrorAction, change api.MirrorChange) (*api.MirrorResult, error)
 	Reverse(ctx context.Context, r api.MirrorReversal) (*api.MirrorReversalResult, error)
-	Definitions(since uint64) *api.MirrorDefinitions
+	Definitions(since uint64, asker string) *api.MirrorDefinitions
 }
 
 func (s *Server) mirrorRoutes(mux *authorizingMux) {
@@ -49,7 +51,7 @@ func (s *Server) mirrorRoutes(mux *authorizingMux) {
 	mux.Handle("POST /v1/mirror-reversal", s.mirrorRoute(s.reverseMirror))
 	mux.Handle("GET /v1/mirror-definitions", s.mirrorRoute(func(r *http.Request, m Mirrors) (any, error) {
 		since, _ := strconv.ParseUint(r.URL.Query().Get("since"), 10, 64) // without a version, all are returned
-		return m.Definitions(since), nil
+		return m.Definitions(since, r.URL.Query().Get("copied_from")), nil
 	}))
 }
 
@@ -74,8 +76,11 @@ func (s *Server) changeMirror(r *http.Request, m Mirrors, do api.MirrorAction) (
 	}
 	result, err := m.Change(r.Context(), r.PathValue("name"), do, req)
 	if err == nil && !req.DryRun {
-		s.audit(r, fmt.Sprintf("%s of mirror %s, which affects %s",
-			do, result.Mirror.Name, words.Plural(len(result.Topics), "topic")))
+		affected := words.Plural(len(result.Topics), "topic")
+		if len(result.Topics) > 0 {
+			affected += ": " + words.List(result.Topics, maxAuditedTopics)
+		}
+		s.audit(r, fmt.Sprintf("%s of mirror %s, which affects %s", do, result.Mirror.Name, affected))
 	}
 	return result, err
 }

@@ -26,6 +26,10 @@ const (
 	NoticeSecret       = "secret"       // a user's secret for RocketMQ clients
 	NoticeSetting      = "setting"
 	NoticeACL          = "acl"
+	NoticeACLConflict  = "acl-conflict"  // a changed ACL covers both a copy and a promoted topic
+	NoticeRevoked      = "revoked"       // a user or an ACL of a former source may have been revoked since the reversal
+	NoticeQueue        = "queue"         // a queue has other arguments in the source
+	NoticeDeletedQueue = "deleted-queue" // only this cluster still has a copied queue
 )
 
 // The severities of notices.

@@ -2,7 +2,9 @@ package api
 
 import (
 	"context"
+	"math"
 	"net/http"
+	"net/url"
 	"strconv"
 )
 
@@ -15,12 +17,30 @@ func (c Client) MirrorDefinitions(ctx context.Context, since uint64) (*MirrorDef
 	return fetch[MirrorDefinitions](ctx, c, http.MethodGet, path, "")
 }
 
+// MirrorCopied returns what the cluster has copied from another one. The result is nil if it has no promoted mirror of
+// that cluster, or if its version does not know the request.
+func (c Client) MirrorCopied(ctx context.Context, clusterID string) (*MirrorCopied, error) {
+	query := url.Values{"since": {strconv.FormatUint(math.MaxUint64, 10)}, "copied_from": {clusterID}}
+	result, err := fetch[MirrorDefinitions](ctx, c, http.MethodGet, "/v1/mirror-definitions?"+query.Encode(), "")
+	if err != nil {
+		return nil, err
+	}
+	return result.Copied, nil
+}
+
+// MirrorCopied identifies the ACLs and definitions that a cluster has copied, even if it has deleted them since.
+type MirrorCopied struct {
+	Keys [][]byte `json:"keys"`
+}
+
 // MirrorDefinitions are the users, quotas, virtual hosts, exchanges, bindings, policies and parameters of a cluster.
 type MirrorDefinitions struct {
 	Version     uint64             `json:"version"`
 	Definitions []MirrorDefinition `json:"definitions"`
 	// SigningUsers lists the users that have a secret for RocketMQ clients. The secrets never leave the cluster.
 	SigningUsers []string `json:"signing_users,omitempty"`
+	// Copied is set only for the request of Client.MirrorCopied.
+	Copied *MirrorCopied `json:"copied,omitempty"`
 }
 
 // MirrorDefinition is a command of the metadata log that creates one definition.
@@ -48,6 +68,8 @@ type MirrorReversal struct {
 	Step     ReversalStep       `json:"step"`
 	DryRun   bool               `json:"dry_run,omitempty"`
 	Topics   []ReversedTopic    `json:"topics"`
+	// TakesOver is set by the versions whose mirrors own the ACLs and definitions after a reversal.
+	TakesOver bool `json:"takes_over,omitempty"`
 }
 
 // ReversalStep says what a MirrorReversal asks for.

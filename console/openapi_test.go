@@ -180,7 +180,8 @@ func mirrorOperations() []operation {
 		pattern: "DELETE /v1/mirror-verifications/{id}", about: "Stop a comparison.", answers: verification,
 		consent: api.MirrorHeader,
 	}, operation{
-		pattern: "GET /v1/mirror-definitions", answers: answer[api.MirrorDefinitions](), query: query("since"),
+		pattern: "GET /v1/mirror-definitions", answers: answer[api.MirrorDefinitions](),
+		query: query("since", "copied_from"),
 		about: "For a mirror in another cluster: the users, quotas, exchanges and policies of this one.",
 	}, operation{
 		pattern: "POST /v1/mirror-reversal", answers: answer[api.MirrorReversalResult](),

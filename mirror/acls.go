@@ -2,11 +2,8 @@ package mirror
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -16,56 +13,24 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// The first byte of a key in meta.Mirror.Owned.
-const (
-	ownedACL        = "a"
-	ownedDefinition = "d"
-)
-
-// keysPerCommand limits the keys that one command adds to or removes from meta.Mirror.Owned.
-const keysPerCommand = 50_000
-
-// ownedKey returns the key under which a mirror remembers something that it has created. Keys are stored, so the parts
-// that identify a thing must not change between versions.
-func ownedKey(class string, parts ...string) string {
-	h := sha256.New()
-	for _, part := range parts {
-		fmt.Fprintf(h, "%d:%s", len(part), part)
-	}
-	return class + string(h.Sum(nil)[:15])
-}
-
 func aclKey(a meta.ACL) string {
 	numbers := fmt.Sprintf("%d %d %t %t", a.Type, a.Operation, a.Prefixed, a.Allow)
 	return ownedKey(ownedACL, a.Name, a.Principal, a.Host, numbers)
 }
 
-// setOwned adds keys to the mirror's set, or removes them.
-func (w *worker) setOwned(ctx context.Context, keys []string, owned bool) error {
-	for some := range slices.Chunk(keys, keysPerCommand) {
-		err := w.update(ctx, func(_ *meta.Image, _ *meta.Mirror, c *meta.UpdateMirror) error {
-			if owned {
-				c.Own = some
-			} else {
-				c.Disown = some
-			}
-			return nil
-		})
-		if err != nil {
-			return err
+// aclsOf returns the ACLs of a cluster by their keys.
+func aclsOf(img *meta.Image) map[string]meta.ACL {
+	if img.ACLs == nil {
+		return nil
+	}
+	all := make(map[string]meta.ACL, img.ACLs.Count)
+	for resource, rules := range img.ACLs.ByResource {
+		for _, rule := range rules {
+			a := meta.ACL{ACLResource: resource, ACLRule: rule}
+			all[aclKey(a)] = a
 		}
 	}
-	return nil
-}
-
-// unwanted returns the keys of a class that the mirror owns and the source no longer has.
-func unwanted[V any](m *meta.Mirror, class string, wanted map[string]V) (keys []string) {
-	for key := range m.Owned {
-		if _, ok := wanted[key]; !ok && strings.HasPrefix(key, class) {
-			keys = append(keys, key)
-		}
-	}
-	return keys
+	return all
 }
 
 // errNoACLs is wrapped by the error for a source that does not show its ACLs.
@@ -116,7 +81,7 @@ func (s *source) acls(ctx context.Context, m *config.Mirror) (acls []meta.ACL, l
 	return acls, leftOut, nil
 }
 
-// copyACLs adds the source's ACLs, and removes those that the mirror has added and the source no longer has (rule M13).
+// copyACLs adds the source's ACLs, and removes those that the mirror owns and the source no longer has (rule M13).
 // The mirror records an ACL as its own before it adds the ACL, so that an interruption leaves no ACL behind for ever.
 func (w *worker) copyACLs(ctx context.Context, r *round) error {
 	if !r.config.CopiesACLs() {
@@ -136,39 +101,16 @@ func (w *worker) copyACLs(ctx context.Context, r *round) error {
 	if m == nil || m.Paused || !m.Phase.Copies() {
 		return nil
 	}
-	wanted := map[string]meta.ACL{}
-	for _, a := range acls {
-		wanted[aclKey(a)] = a
-	}
-	gone := unwanted(m, ownedACL, wanted)
-	var remove []meta.ACL
-	if img.ACLs != nil {
-		for resource, rules := range img.ACLs.ByResource {
-			for _, rule := range rules {
-				a := meta.ACL{ACLResource: resource, ACLRule: rule}
-				key := aclKey(a)
-				_, stays := wanted[key]
-				if _, owned := m.Owned[key]; owned && !stays {
-					remove = append(remove, a)
-				}
-				delete(wanted, key)
-			}
-		}
-	}
-	keys := sortedKeys(wanted)
-	add := make([]meta.ACL, len(keys))
-	for i, key := range keys {
-		add[i] = wanted[key]
-	}
-	if err := w.setOwned(ctx, keys, true); err != nil {
+	p := planACLs(img, m, r, acls)
+	if err := w.setOwned(ctx, p.own, true); err != nil {
 		return err
 	}
-	if len(add)+len(remove) > 0 {
-		if err := w.node.ChangeACLs(ctx, remove, add); err != nil {
+	if len(p.add)+len(p.remove) > 0 {
+		if err := w.node.ChangeACLs(ctx, p.remove, p.add); err != nil {
 			return fmt.Errorf("copying ACLs: %w", err)
 		}
 		w.log.Info("security", "audit", "change", "api", "mirror", "what",
-			fmt.Sprintf("added %d and removed %d ACLs", len(add), len(remove)))
+			fmt.Sprintf("added %d and removed %d ACLs", len(p.add), len(p.remove)))
 	}
-	return w.setOwned(ctx, gone, false)
+	return w.setOwned(ctx, p.gone, false)
 }

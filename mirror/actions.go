@@ -310,10 +310,18 @@ func (s *Service) reset(ctx context.Context, a *action) error {
 	if len(ids) == 0 {
 		return a.noMatch()
 	}
-	if a.DryRun {
-		return nil
+	if err := s.checkDeletion(a.result.Topics); err != nil || a.DryRun {
+		return err
 	}
 	return cmp.Or(s.node.DeleteTopics(ctx, ids)...)
+}
+
+// checkDeletion enforces delete.topic.enable. It covers copies too, which may have records that the source has lost.
+func (s *Service) checkDeletion(topics []string) error {
+	if len(topics) == 0 || s.node.Config().DeleteTopics() {
+		return nil
+	}
+	return fmt.Errorf("%s cannot be deleted, because delete.topic.enable is false", someNames("topic", topics))
 }
 
 // delete deletes a mirror. Its ACLs and definitions stay.
@@ -329,6 +337,9 @@ func (s *Service) delete(ctx context.Context, a *action) error {
 			return fmt.Errorf("mirror %s is being reversed; wait for that, or run `balsa mirror cancel %[1]s`", m.Name)
 		}
 		topics, _ := a.selectTopics(img, func(t *meta.Topic) bool { return a.DeleteTopics && t.Mirrored() })
+		if err := s.checkDeletion(a.result.Topics); err != nil {
+			return err
+		}
 		draft := meta.NewDraft(img)
 		copies = nil
 		for _, t := range topics {

@@ -95,6 +95,7 @@ func (c *checker) run(ctx context.Context, local *kgo.Client) {
 	}
 	c.checkNames()
 	c.checkCapacity(ctx, local)
+	c.checkFormats(ctx)
 }
 
 // firstNames names the first few elements of a list, and counts the others.
@@ -278,6 +279,7 @@ func (c *checker) checkAccess(ctx context.Context) error {
 		return err
 	}
 	c.report.ACLs = len(acls)
+	c.checkReach(acls)
 	if len(leftOut) > 0 {
 		c.warn("", "%s would not be copied. The first is %s: %s.",
 			words.Plural(len(leftOut), "ACL"), leftOut[0].Name, leftOut[0].Reason)

@@ -124,7 +124,7 @@ func (s *Service) clientOptions(name string, c *connection) ([]kgo.Opt, error) {
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()
-		conn, err := s.o.Dial(ctx, network, address)
+		conn, err := s.dial(ctx, network, address)
 		if err != nil || encryption == nil {
 			return conn, err
 		}

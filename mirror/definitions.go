@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -148,9 +149,11 @@ func definitionsOf(img *meta.Image) map[string]definition {
 }
 
 // Definitions returns this cluster's definitions for a mirror in another cluster. They include the users' SCRAM keys.
-func (s *Service) Definitions(since uint64) *api.MirrorDefinitions {
+// If asker is the ID of that cluster, the result also says what was copied from it.
+func (s *Service) Definitions(since uint64, asker string) *api.MirrorDefinitions {
 	img := s.node.Image()
 	out := &api.MirrorDefinitions{Version: img.Version, Definitions: []api.MirrorDefinition{}}
+	out.Copied = copiedFrom(img, asker)
 	if img.Version <= since {
 		return out
 	}
@@ -170,38 +173,57 @@ type definitionCopy struct {
 	leftOut []api.MirrorNotice
 }
 
-// copyDefinitions copies the definitions of a Balsa source. It changes and removes only those that it has created.
-func (w *worker) copyDefinitions(ctx context.Context, r *round) error {
+// copyMetadata copies the definitions and ACLs, and creates new topics and queues. A failed step stops no other.
+func (w *worker) copyMetadata(ctx context.Context, r *round, m *meta.Mirror) (err error) {
+	r.handover, err = w.takeOver(ctx, r, m)
+	ok, unread := w.readDefinitions(ctx, r)
+	if !ok {
+		return cmp.Or(err, unread, w.copyACLs(ctx, r), w.createTopics(ctx, r))
+	}
+	// A queue needs its virtual host, and a binding needs its queue. This round may be the last before a promotion.
+	err = cmp.Or(err, w.copyDefinitions(ctx, r), w.copyACLs(ctx, r), w.createTopics(ctx, r), w.copyDefinitions(ctx, r))
+	r.leftOut = slices.Concat(r.leftOut, w.definitions.leftOut, secretGaps(w.node.Image(), &w.definitions.source))
+	return err
+}
+
+// readDefinitions reads the definitions of a Balsa source, and reports whether they can be copied.
+func (w *worker) readDefinitions(ctx context.Context, r *round) (bool, error) {
 	if !w.source.balsa || !r.config.Definitions {
-		return nil
+		return false, nil
 	}
 	state := &w.definitions
 	read, err := w.source.api().MirrorDefinitions(ctx, state.source.Version)
 	switch {
 	case api.HasStatus(err, http.StatusForbidden):
 		r.leaveOut("definition", "*", "the source's user needs ALTER on the cluster to read users, quotas and exchanges")
-		return nil
+		return false, nil
 	case api.HasStatus(err, http.StatusNotFound), errors.Is(err, api.ErrUnsupported):
 		r.leaveOut("definition", "*", "the source must be upgraded before its users, quotas and exchanges are copied")
-		return nil
+		return false, nil
 	case err != nil:
-		return fmt.Errorf("reading the source's definitions: %w", err)
+		return false, fmt.Errorf("reading the source's definitions: %w", err)
 	case read.Version > state.source.Version:
 		*state = definitionCopy{source: *read}
 	}
+	return true, nil
+}
+
+// copyDefinitions applies the definitions that were read. It changes and removes only those that the mirror owns.
+func (w *worker) copyDefinitions(ctx context.Context, r *round) (err error) {
+	state := &w.definitions
 	if img := w.node.Image(); img.Version != state.applied {
-		if state.leftOut, err = w.applyDefinitions(ctx, img, state.source.Definitions); err != nil {
+		if state.leftOut, err = w.applyDefinitions(ctx, img, r.handover, state.source.Definitions); err != nil {
 			return fmt.Errorf("copying definitions: %w", err)
 		}
 		state.applied = img.Version
 	}
-	r.leftOut = slices.Concat(r.leftOut, state.leftOut, secretGaps(w.node.Image(), &state.source))
 	return nil
 }
 
 // definitionPlan holds the changes that bring the local definitions up to date.
 type definitionPlan struct {
 	remove, create []definition
+	claimed        []string // the keys to record for definitions that both clusters have
 	gone           []string // the keys to disown afterwards
 	leftOut        []api.MirrorNotice
 }
@@ -210,8 +232,9 @@ func (p *definitionPlan) leaveOut(name, reason string) {
 	p.leftOut = append(p.leftOut, api.MirrorNotice{Kind: "definition", Name: name, Reason: reason})
 }
 
-func planDefinitions(img *meta.Image, m *meta.Mirror, source []api.MirrorDefinition) (p definitionPlan) {
-	wanted, unknown := map[string]definition{}, false
+// decodeDefinitions returns the source's definitions by their keys, and reports whether any has an unknown form.
+func decodeDefinitions(img *meta.Image, source []api.MirrorDefinition) (wanted map[string]definition, unknown bool) {
+	wanted = map[string]definition{}
 	for _, from := range source {
 		c, err := meta.DecodeCommand(from.Command)
 		if bind, ok := c.(meta.Bind); ok && from.Topic != "" {
@@ -229,20 +252,35 @@ func planDefinitions(img *meta.Image, m *meta.Mirror, source []api.MirrorDefinit
 		}
 		wanted[d.key] = d
 	}
+	return wanted, unknown
+}
+
+// equal reports whether both definitions exist, and have the same content.
+func (d definition) equal(other definition) bool {
+	return d.create != nil && other.create != nil &&
+		bytes.Equal(meta.EncodeCommand(d.create), meta.EncodeCommand(other.create))
+}
+
+func userKey(name string) string { return ownedKey(ownedDefinition, "user", name) }
+
+func planDefinitions(img *meta.Image, m *meta.Mirror, h handover, source []api.MirrorDefinition) (p definitionPlan) {
+	wanted, unknown := decodeDefinitions(img, source)
 	have := definitionsOf(img)
 	foreign := func(key string) bool {
 		_, exists := have[key]
-		_, owned := m.Owned[key]
-		return exists && !owned
+		return exists && !owns(m, key)
 	}
 	for _, key := range sortedKeys(wanted) {
 		d := wanted[key]
 		old, exists := have[key]
 		switch {
-		case exists && bytes.Equal(meta.EncodeCommand(old.create), meta.EncodeCommand(d.create)):
+		case d.equal(old):
+			if user := userKey(d.user); !foreign(user) || have[user].equal(wanted[user]) {
+				p.claimed = h.claim(p.claimed, m, key)
+			}
 		case foreign(key):
 			p.leaveOut(d.name, "this cluster has a different one that the mirror did not create")
-		case d.user != "" && foreign(ownedKey(ownedDefinition, "user", d.user)):
+		case d.user != "" && foreign(userKey(d.user)):
 			p.leaveOut(d.name, "it belongs to a user that the mirror did not create")
 		case exists && d.recreate:
 			p.remove, p.create = append(p.remove, old), append(p.create, d)
@@ -254,6 +292,14 @@ func planDefinitions(img *meta.Image, m *meta.Mirror, source []api.MirrorDefinit
 		p.leaveOut("*", "the source has definitions that this version does not know; upgrade this cluster")
 		return p
 	}
+	if h == handoverMissing && img.Users != nil {
+		for _, name := range sortedKeys(img.Users.ByName) {
+			if key := userKey(name); foreign(key) && wanted[key].create == nil {
+				notice := api.MirrorNotice{Kind: api.NoticeRevoked, Name: "User:" + name, Reason: maybeRevoked}
+				p.leftOut = append(p.leftOut, notice)
+			}
+		}
+	}
 	p.gone = unwanted(m, ownedDefinition, wanted)
 	for _, key := range p.gone {
 		if old := have[key]; old.remove != nil {
@@ -264,13 +310,16 @@ func planDefinitions(img *meta.Image, m *meta.Mirror, source []api.MirrorDefinit
 }
 
 func (w *worker) applyDefinitions(
-	ctx context.Context, img *meta.Image, source []api.MirrorDefinition,
+	ctx context.Context, img *meta.Image, h handover, source []api.MirrorDefinition,
 ) ([]api.MirrorNotice, error) {
 	m := w.mirror(img)
 	if m == nil || m.Paused || !m.Phase.Copies() {
 		return nil, nil
 	}
-	p := planDefinitions(img, m, source)
+	p := planDefinitions(img, m, h, source)
+	if err := w.setOwned(ctx, p.claimed, true); err != nil {
+		return nil, err
+	}
 	var removals []meta.Command
 	for _, d := range p.remove {
 		removals = append(removals, d.remove)

@@ -36,9 +36,11 @@ func severityOf(n api.MirrorNotice, settings *config.Mirror, promoted bool) stri
 		return api.SeverityMissing
 	case promoted:
 		return api.SeverityNote
-	case n.Kind == api.NoticeTopic, n.Kind == api.NoticeGroup, n.Kind == api.NoticeACL && all:
+	case n.Kind == api.NoticeTopic, n.Kind == api.NoticeGroup, n.Kind == api.NoticeACL && all,
+		n.Kind == api.NoticeACLConflict, n.Kind == api.NoticeQueue:
 		return api.SeverityMissing
-	case n.Kind == api.NoticeShareGroup, n.Kind == api.NoticeMessages, n.Kind == api.NoticeSetting && all:
+	case n.Kind == api.NoticeShareGroup, n.Kind == api.NoticeMessages, n.Kind == api.NoticeSetting && all,
+		n.Kind == api.NoticeRevoked:
 		return api.SeverityBlocking
 	}
 	return api.SeverityNote
@@ -208,7 +210,7 @@ func (v *view) checkNothingLacks(m *meta.Mirror, promoted func(topic string) boo
 // concerns reports whether an entry may matter to the applications of the selected topics.
 func (v *view) concerns(n api.MirrorNotice, selected func(topic string) bool) bool {
 	switch {
-	case n.IsTopic(), n.Kind == api.NoticeMessages:
+	case n.IsTopic(), n.Kind == api.NoticeMessages, n.Kind == api.NoticeQueue:
 		return selected(n.Name)
 	case n.IsGroup() && v.latest != nil && len(v.latest.groupTopics[n.Name]) > 0:
 		return slices.ContainsFunc(v.latest.groupTopics[n.Name], selected)

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -169,6 +170,7 @@ type broker struct {
 	settings map[string]string
 	stop     func()
 	rocketMQ string // the address of its name server, if it has one
+	node     *cluster.Node
 }
 
 func startBroker(t *testing.T, set ...string) *broker {
@@ -193,6 +195,7 @@ func (b *broker) start() {
 	s := servertest.Start(t, b.settings)
 	b.stop, b.api = s.Stop, api.Client{Root: "http://" + s.HTTPAddress()}
 	b.side, b.rocketMQ = newSide(t, s.KafkaAddress()), s.RocketMQAddress()
+	b.node = s.Services().Node
 }
 
 func (b *broker) writeFile(name, content string) {

@@ -30,6 +30,7 @@ func (s *Service) fetcherMirrors(img *meta.Image, linked map[meta.TopicID]*meta.
 		if m := img.Mirror(name); m != nil {
 			out.ClusterID, out.Paused = m.SourceClusterID, m.Paused
 			out.RateBytes = config.ResolveMirror(m.Settings).ThrottledRate
+			out.OwnRetention = cluster.HasOwnRetention(m)
 			version := fnv.New64a()
 			fmt.Fprint(version, m.CreatedAt, connectionSettings(m.Settings)) // maps are printed in order
 			out.Version = version.Sum64()

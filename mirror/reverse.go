@@ -34,6 +34,7 @@ var inheritedSettings = []string{
 // reversalOf returns the request for the topics of a mirror that have not been reversed.
 func reversalOf(img *meta.Image, m *meta.Mirror) api.MirrorReversal {
 	r := api.MirrorReversal{ClusterID: m.SourceClusterID, SourceClusterID: img.ClusterID, Name: m.Reverse}
+	r.TakesOver = true
 	promoted := m.Phase == meta.MirrorPromoted
 	for t := range img.MirrorTopics(m.Name) {
 		if t.Mirror.Reversed {
@@ -167,6 +168,9 @@ func (s *Service) reverseHere(ctx context.Context, req api.MirrorReversal) (*api
 	switch req.Step {
 	case api.ReversalBegin:
 		name, err = s.mirrorForReversal(ctx, req)
+		if err == nil && !req.TakesOver {
+			err = s.checkNoneReturns(ctx, name, req)
+		}
 	case api.ReversalClose, api.ReversalFollow, api.ReversalCancel:
 		if m := s.node.Image().Mirror(name); m == nil || m.SourceClusterID != req.SourceClusterID {
 			err = fmt.Errorf("the mirror %.100q of the reversal was deleted; run `balsa mirror reverse` again", name)

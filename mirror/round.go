@@ -28,6 +28,7 @@ type round struct {
 	whole  bool // everything was read, so the round can be finished
 	// promotesAll is set if the whole mirror was being promoted when the round began.
 	promotesAll bool
+	handover    handover
 	source      map[string]*sourceTopic
 	copies      map[meta.TopicID]*copyRead // the linked topics whose source topic was found
 	groups      map[string]*sourceGroup
@@ -87,7 +88,7 @@ func (w *worker) read(ctx context.Context, m *meta.Mirror, settings *config.Mirr
 	defer cancel()
 	var errs []error
 	if m.Phase.Copies() {
-		errs = append(errs, w.copyDefinitions(changes, r), w.copyACLs(changes, r), w.createTopics(changes, r))
+		errs = append(errs, w.copyMetadata(changes, r, m), w.compareQueues(changes, r))
 	}
 	errs = append(errs, w.followTopics(changes, r))
 	if m.Reverse != "" {

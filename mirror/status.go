@@ -106,7 +106,7 @@ func (v *view) describe(img *meta.Image, m *meta.Mirror, allPartitions bool) *ap
 		Name: m.Name, State: api.MirrorCopying, SourceClusterID: m.SourceClusterID, Settings: m.Settings,
 		Source:  cmp.Or(m.Settings[config.MirrorBootstrap], strings.Join(v.addresses, ",")),
 		Created: timeOf(m.CreatedAt), CompleteUpTo: timeOf(m.CompleteAt), Reversing: m.Reverse != "",
-		Definitions: len(m.Owned), LeftMillis: -1, LeftOut: v.gaps(m), LeftOutKnown: v.recorded(m).Known,
+		Definitions: countOwned(m), LeftMillis: -1, LeftOut: v.gaps(m), LeftOutKnown: v.recorded(m).Known,
 	}
 	for _, n := range out.LeftOut {
 		if n.IsMissing() {

@@ -280,7 +280,7 @@ func (w *worker) applySettings(
 	ctx context.Context, m *config.Mirror, t *meta.Topic, source []sourceSetting,
 ) ([]api.MirrorNotice, error) {
 	overrides, leftOut := copySettings(source, m, w.node.Config())
-	changes := settingChanges(t.Configs, overrides, m)
+	changes := settingChanges(t.Configs, overrides, hiddenSettings(source, m), m)
 	if now := w.node.Image().TopicByID(t.ID); len(changes) == 0 || now == nil || !now.Mirrored() {
 		return leftOut, nil
 	}

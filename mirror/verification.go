@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/mirror/verify"
@@ -29,6 +30,7 @@ func (s *Service) Verification(
 		return nil, nil, err
 	}
 	var partitions []verify.Partition
+	progress := s.gather(ctx, name)
 	for t := range img.MirrorTopics(name) {
 		if topics != "" && !patterns.Match(t.Name) {
 			continue
@@ -42,8 +44,12 @@ func (s *Service) Verification(
 				partitions = append(partitions, verify.Partition{Topic: t.Name, Partition: int32(p), PromotedAt: &end})
 			}
 		default:
+			follows := cluster.FollowsSourceRetention(img, t)
 			for p := range t.Partitions {
-				partitions = append(partitions, verify.Partition{Topic: t.Name, Partition: int32(p)})
+				at := progress.of(t, int32(p))
+				partitions = append(partitions, verify.Partition{
+					Topic: t.Name, Partition: int32(p), FollowsStart: follows, Stopped: at != nil && at.Stopped != "",
+				})
 			}
 		}
 	}

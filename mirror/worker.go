@@ -39,13 +39,14 @@ type worker struct {
 	wake    chan struct{} // starts the next round now
 
 	// These fields belong to the goroutine of the rounds.
-	source      *source           // nil while disconnected
-	connectedAs map[string]string // the settings with which source was opened
-	pending     *round            // the oldest round whose records have not all arrived, or nil
-	topics      map[meta.TopicID]*topicMemory
-	temporary   map[meta.TopicID]bool // the source's temporary queues, which need not be described again
-	definitions definitionCopy
-	hurried     time.Time // when the worker started or last created a topic or partition
+	source       *source           // nil while disconnected
+	connectedAs  map[string]string // the settings with which source was opened
+	pending      *round            // the oldest round whose records have not all arrived, or nil
+	topics       map[meta.TopicID]*topicMemory
+	temporary    map[meta.TopicID]bool // the source's temporary queues, which need not be described again
+	definitions  definitionCopy
+	declarations map[meta.TopicID]string // of the source's topics that are queues here; "" for an ordinary topic
+	hurried      time.Time               // when the worker started or last created a topic or partition
 
 	mu   sync.Mutex // guards view
 	view view

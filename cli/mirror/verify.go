@@ -22,9 +22,9 @@ func verifyCommand() *cli.Command {
 	return &cli.Command{
 		Name: "verify", Usage: "compare every record with the source", ArgsUsage: "MIRROR",
 		Description: `One broker reads both clusters, and compares the offset, key, value, headers and timestamp of
-each record, and the outcome of each transaction. Clients can keep running. Records that retention or compaction has
-removed on one side are not differences, but each key of a compacted topic must have the same last value. Promoted
-topics are compared up to their promotion.
+each record, and the outcome of each transaction. Clients can keep running. Records that the source has deleted, or
+that compaction has removed on one side, are not differences, but each key of a compacted topic must have the same
+last value. Promoted topics are compared up to their promotion.
 
 The command needs READ on the topics in this cluster. It exits with 6 if there is a difference or the status lists
 something as missing, and with 1 if a partition could not be compared.

@@ -33,6 +33,8 @@ type Mirror struct {
 	ClusterID string // the source's; nothing is accepted from a broker of another cluster (rule M3)
 	Paused    bool   // nothing is fetched, but partitions are still closed and promoted
 	RateBytes int64  // limits the bytes a second that this broker fetches; 0 or less: no limit
+	// OwnRetention means that the copies keep the records that the source deletes.
+	OwnRetention bool
 	// Connect returns the options of a client of the source: seed brokers, dialer, TLS and SASL. It may read files. It
 	// is called again after a failure, and when Version changes. If it is nil, nothing is fetched.
 	Connect func() ([]kgo.Opt, error)

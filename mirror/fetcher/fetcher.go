@@ -157,7 +157,7 @@ func (f *Fetcher) updateSources(mirrors []Mirror) {
 			continue
 		}
 		s := old[m.Name]
-		if s != nil && s.version == m.Version && s.clusterID == m.ClusterID {
+		if s != nil && s.version == m.Version && s.clusterID == m.ClusterID && s.retains == m.OwnRetention {
 			delete(old, m.Name)
 		} else {
 			s = f.newSource(m)

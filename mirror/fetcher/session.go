@@ -54,6 +54,7 @@ type answer struct {
 	start, end int64
 	batches    []record.Batch // their checksums are valid
 	invalid    error          // why the data after these batches is not a valid batch, or nil
+	hadRoom    bool           // neither a quota nor other partitions can have displaced its records
 }
 
 // reset makes the next request a full one. That request also closes the old session.
@@ -161,6 +162,9 @@ func (s *session) read(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) (answer
 			answers = append(answers, answer{stream: m.stream, position: m.position, start: m.start, end: m.end})
 		}
 	}
+	for i := range answers {
+		answers[i].hadRoom = bytes == 0 && resp.ThrottleMillis == 0
+	}
 	s.advance(resp, incremental)
 	return answers, bytes, nil
 }
@@ -193,13 +197,18 @@ func (s *session) advance(resp *kmsg.FetchResponse, incremental bool) {
 	}
 }
 
+// HasOldFormat reports whether fetched data begins with a record in a format from before Kafka 0.11.
+func HasOldFormat(data []byte) bool {
+	const magicAt = 16 // the same in all formats
+	return len(data) > magicAt && data[magicAt] != 2
+}
+
 // splitBatches returns the valid batches at the start of data. A source may cut off the last batch, which is no error.
 func splitBatches(data []byte) (batches []record.Batch, invalid error) {
-	const magicAt = 16 // the same in all formats
 	for len(data) > 0 {
 		b, err := record.Check(data)
 		switch {
-		case len(data) > magicAt && data[magicAt] != 2:
+		case HasOldFormat(data):
 			return batches, record.ErrMagic
 		case errors.Is(err, record.ErrShort):
 			return batches, nil

@@ -36,6 +36,7 @@ type source struct {
 	cancel    context.CancelFunc
 	clusterID string
 	version   uint64
+	retains   bool // see Mirror.OwnRetention
 	connect   func() ([]kgo.Opt, error)
 	throttle  throttle
 	changed   signal
@@ -60,6 +61,7 @@ func (f *Fetcher) newSource(m *Mirror) *source {
 	s := &source{
 		f: f, log: f.log.With("mirror", m.Name), clusterID: m.ClusterID, version: m.Version, connect: m.Connect,
 		changed: newSignal(), unplaced: map[*stream]struct{}{}, brokers: map[endpoint]*broker{},
+		retains: m.OwnRetention,
 	}
 	s.ctx, s.cancel = context.WithCancel(f.ctx)
 	f.wg.Go(s.run)

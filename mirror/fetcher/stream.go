@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
@@ -18,6 +19,8 @@ const (
 	maxQueuedChunks = 64
 	// minNotePause limits how often the log of a compacted partition records that it is complete.
 	minNotePause = 10 * time.Second
+	// starvedAfter is how long the source may return nothing below its high watermark before that is reported.
+	starvedAfter = 15 * time.Second
 )
 
 // stream copies one partition, until this broker's leadership ends or a write fails. Unless it has ended, it is either
@@ -42,6 +45,8 @@ type stream struct {
 	failures    int
 	retryAt     time.Time
 	lastRecords time.Time
+	emptySince  time.Time // since when the source has returned nothing below its high watermark, or zero
+	starved     bool      // that has lasted for starvedAfter
 
 	// The log as it will be when the queue has been stored.
 	start, end int64
@@ -158,7 +163,14 @@ func (st *stream) accept(a *answer, buf *buffer, sent time.Time) {
 	if st.offset < st.end && !st.compare(a) {
 		return
 	}
+	if st.wouldDiscardRetained(a) {
+		st.retry(fmt.Sprintf("the source has deleted offsets %d to %d before they were copied, and skipping them "+
+			"would delete the older records that this cluster retains. To skip them, remove the settings of "+
+			"retention from %s", st.end, st.offset-1, config.MirrorPropertiesExclude), true)
+		return
+	}
 	c, overlap := st.continuation(a)
+	st.noteStarvation(a, len(c.batches) > 0, sent)
 	pt, atEnd := st.part, st.end >= a.end
 	pt.sourceEnd = a.end
 	if len(c.batches) > 0 {
@@ -179,12 +191,41 @@ func (st *stream) accept(a *answer, buf *buffer, sent time.Time) {
 		st.diverged(fmt.Sprintf("the source's batch with offsets %d to %d begins inside the copy, which ends before %d",
 			overlap.BaseOffset(), overlap.LastOffset(), st.end))
 	case errors.Is(a.invalid, record.ErrMagic):
-		st.retry(fmt.Sprintf("the source's records at offset %d have a format from before Kafka 0.11", st.offset), true)
+		st.retry(fmt.Sprintf("the source's records at offset %d have a format from before Kafka 0.11, so a reset "+
+			"does not help: delete them in the source, or copy the topic with MirrorMaker 2", st.offset), true)
 	case a.invalid != nil:
 		st.retry(fmt.Sprintf("the source's batch at offset %d is damaged: %v", st.offset, a.invalid), true)
+	case st.starved && !a.hadRoom: // the answer proves nothing, so the report stays
+		st.chooseLane(false, false)
+	case st.starved && pt.local.Config().CleanupCompact:
+		st.retry(fmt.Sprintf("the source returns no records for offsets %d to %d. If compaction has removed them, "+
+			"the copy continues as soon as a record is written to this partition", st.offset, a.end-1), true)
 	default:
 		pt.problem, pt.stopped, pt.current, st.failures = "", false, true, 0
+		if st.starved {
+			pt.problem = fmt.Sprintf("the source returns no records for offsets %d to %d", st.offset, a.end-1)
+		}
 		st.chooseLane(atEnd, len(c.batches) > 0)
+	}
+}
+
+// wouldDiscardRetained reports whether rule M5 would delete records that the copy keeps by its own retention.
+func (st *stream) wouldDiscardRetained(a *answer) bool {
+	lost := st.offset > st.end && (len(a.batches) == 0 || a.batches[0].BaseOffset() > st.end)
+	return st.source.retains && lost && st.end > max(st.start, st.part.local.LogStart())
+}
+
+// noteStarvation tracks a source that returns nothing below its high watermark. The offsets are not skipped, because
+// a source that cannot read its tiered storage gives the same answer as one that has compacted the end of its log.
+func (st *stream) noteStarvation(a *answer, advanced bool, sent time.Time) {
+	switch {
+	case advanced || st.offset >= a.end:
+		st.emptySince, st.starved = time.Time{}, false
+	case !a.hadRoom:
+	case st.emptySince.IsZero():
+		st.emptySince = sent
+	default:
+		st.starved = sent.Sub(st.emptySince) >= starvedAfter
 	}
 }
 
@@ -237,7 +278,7 @@ func (st *stream) continuation(a *answer) (c chunk, overlap record.Batch) {
 		st.checkTombstones(&c, compacted, hadRecords)
 	}
 	st.offset = max(st.offset, st.end)
-	if start := min(a.start, st.end); start > st.start {
+	if start := min(a.start, st.end); start > st.start && !(st.source.retains && hadRecords) {
 		c.start, st.start = start, start
 	}
 	return c, overlap

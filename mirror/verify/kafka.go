@@ -15,9 +15,12 @@ import (
 )
 
 const (
-	pageBytes = 4 << 20
+	// Pages shrink under a quota, because Kafka withholds every response that would exceed it.
+	maxPageBytes, minPageBytes = 4 << 20, 16 << 10
 	// patience is how long a request is retried, which is enough for an election on either side.
 	patience = 30 * time.Second
+	// quotaPatience is how long a quota may withhold one page. That time does not count toward patience.
+	quotaPatience = 10 * time.Minute
 )
 
 // cluster is one side of a verification. It is read-only after describe.
@@ -45,7 +48,7 @@ func (c *cluster) describe(ctx context.Context, topics []string) {
 }
 
 func (c *cluster) open(topic string, partition int32) *kafkaLog {
-	l := &kafkaLog{cluster: c, topic: topic, partition: partition, leader: -1}
+	l := &kafkaLog{cluster: c, topic: topic, partition: partition, leader: -1, pageBytes: maxPageBytes}
 	if p, ok := c.topics[topic].Partitions[partition]; ok && p.Err == nil {
 		l.id, l.leader = c.topics[topic].ID, p.Leader
 	}
@@ -59,6 +62,7 @@ type kafkaLog struct {
 	partition int32
 	id        [16]byte
 	leader    int32 // -1 if it must be looked up
+	pageBytes int32
 }
 
 func (l *kafkaLog) bounds(ctx context.Context) (b bounds, err error) {
@@ -90,6 +94,7 @@ const (
 var (
 	errNoPartition = errors.New("the response does not contain the partition")
 	errNoRecords   = errors.New("the leader returns no records, although its log continues")
+	errThrottled   = errors.New("a quota withholds the records; raise consumer_byte_rate")
 )
 
 func (l *kafkaLog) listOffset(ctx context.Context, leader *kgo.Broker, timestamp int64, isolation int8) (int64, error) {
@@ -134,9 +139,9 @@ func (l *kafkaLog) read(ctx context.Context, offset int64) (p page, err error) {
 
 func (l *kafkaLog) fetch(ctx context.Context, leader *kgo.Broker, offset int64) (page, error) {
 	p := kmsg.NewFetchRequestTopicPartition()
-	p.Partition, p.FetchOffset, p.PartitionMaxBytes = l.partition, offset, pageBytes
+	p.Partition, p.FetchOffset, p.PartitionMaxBytes = l.partition, offset, l.pageBytes
 	req := kmsg.NewPtrFetchRequest()
-	req.IsolationLevel, req.MaxBytes = readCommitted, pageBytes
+	req.IsolationLevel, req.MaxBytes = readCommitted, l.pageBytes
 	req.MinBytes, req.MaxWaitMillis = 1, 500 // A read from tiered storage needs the time.
 	req.Topics = []kmsg.FetchRequestTopic{
 		{Topic: l.topic, TopicID: l.id, Partitions: []kmsg.FetchRequestTopicPartition{p}},
@@ -148,8 +153,8 @@ func (l *kafkaLog) fetch(ctx context.Context, leader *kgo.Broker, offset int64) 
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return page{}, err
 	}
-	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 { // Kafka omits it while it throttles a client.
-		return page{}, errNoPartition
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		return page{}, unlessThrottled(resp, errNoPartition)
 	}
 	got := resp.Topics[0].Partitions[0]
 	if err := kerr.ErrorForCode(got.ErrorCode); err != nil {
@@ -157,7 +162,7 @@ func (l *kafkaLog) fetch(ctx context.Context, leader *kgo.Broker, offset int64) 
 	}
 	out := page{start: got.LogStartOffset, stable: got.LastStableOffset, batches: got.RecordBatches}
 	if len(out.batches) == 0 && offset >= out.start && offset < out.stable {
-		return page{}, errNoRecords
+		return page{}, unlessThrottled(resp, errNoRecords)
 	}
 	for _, t := range got.AbortedTransactions {
 		out.aborted = append(out.aborted, abortedTxn{t.ProducerID, t.FirstOffset})
@@ -165,10 +170,19 @@ func (l *kafkaLog) fetch(ctx context.Context, leader *kgo.Broker, offset int64) 
 	return out, nil
 }
 
+// unlessThrottled returns the error for a response without records.
+func unlessThrottled(resp *kmsg.FetchResponse, err error) error {
+	if resp.ThrottleMillis > 0 {
+		return errThrottled
+	}
+	return err
+}
+
 // withLeader calls request with the partition's leader. It retries until an error is final, or patience has passed.
+// Only the client limits the time of one attempt, because it may have to wait for a quota or a slow link.
 func (l *kafkaLog) withLeader(ctx context.Context, request func(context.Context, *kgo.Broker) error) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
+	began := time.Now()
+	deadline := began.Add(patience)
 	for pause := (retry.Backoff{Min: 20 * time.Millisecond, Max: time.Second}); ; {
 		err := l.findLeader(ctx)
 		if err == nil {
@@ -177,9 +191,14 @@ func (l *kafkaLog) withLeader(ctx context.Context, request func(context.Context,
 		if err == nil {
 			return nil
 		}
-		l.leader = -1
+		if errors.Is(err, errThrottled) && time.Since(began) < quotaPatience {
+			l.pageBytes, deadline = max(l.pageBytes/4, minPageBytes), time.Now().Add(patience)
+		} else {
+			l.leader = -1
+		}
 		refusal, refused := errors.AsType[*kerr.Error](err)
-		if (refused && !refusal.Retriable) || errors.Is(err, errNoTopic) || pause.Wait(ctx) != nil {
+		final := (refused && !refusal.Retriable) || errors.Is(err, errNoTopic)
+		if final || !time.Now().Before(deadline) || pause.Wait(ctx) != nil {
 			return fmt.Errorf("%s: %w", l.name, err)
 		}
 	}
@@ -191,6 +210,8 @@ func (l *kafkaLog) findLeader(ctx context.Context) error {
 	if l.leader >= 0 {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &l.topic}}
 	resp, err := req.RequestWith(ctx, l.client)

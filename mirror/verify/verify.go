@@ -30,6 +30,10 @@ type Partition struct {
 	Partition int32
 	// PromotedAt is the offset from which the two sides are independent. It is nil unless the partition is promoted.
 	PromotedAt *int64
+	// FollowsStart means that the mirror may delete only the records that the source has deleted.
+	FollowsStart bool
+	// Stopped means that the records beyond the end of the copy will not arrive.
+	Stopped bool
 }
 
 // Verification is one comparison of two clusters. Its methods may be called concurrently.
@@ -172,6 +176,12 @@ func (v *Verification) plan(ctx context.Context, p Partition) (*comparison, erro
 		compacted: v.compacted[p.Topic], maxSuspects: defaultMaxSuspects, report: v.add, differs: v.differencesOf(p),
 	}
 	c.until = max(c.until, c.from)
+	if p.FollowsStart && c.from > s.start {
+		c.differs(s.start, api.RecordMissing)
+	}
+	if p.Stopped && s.end > m.end {
+		c.differs(m.end, api.RecordMissing)
+	}
 	if m.end > s.end {
 		c.differs(s.end, api.RecordExtra)
 	}

@@ -137,8 +137,13 @@ var ofMirrors = []removal{
 		"mirror", "TestRuleM12TopicWithoutSettingsIsNotCopied",
 	},
 	{
-		mi + 13, "a mirror removes only its own ACLs", "mirror/acls.go",
-		"owned && !stays {", "(owned || true) && !stays {",
+		mi + 12, "a copy has no retention until its promotion", "cluster/image.go",
+		"if FollowsSourceRetention(n.Image(), t) {", "if false {",
+		"mirror", "TestRuleM12CopyExpiresOnlyWithItsSource",
+	},
+	{
+		mi + 13, "a mirror removes only its own ACLs", "mirror/acl_plan.go",
+		"case !owns(m, key):", "case false:",
 		"mirror", "TestRuleM13OnlyCopiedACLsAreRemoved",
 	},
 	{
@@ -160,6 +165,16 @@ var ofMirrors = []removal{
 		mi + 14, "creating a mirror needs ALTER on the cluster", "admin/access.go",
 		"\"POST /v1/mirrors\": kmsg.ACLOperationAlter", "\"POST /v1/mirrors\": kmsg.ACLOperationDescribe",
 		"admin", "TestRuleM14MirrorsNeedAlterOnCluster",
+	},
+	{
+		mi + 15, "a reversal hands over the ACLs and definitions", "mirror/ownership.go",
+		"case due <= done:", "case true:",
+		"mirror", "TestRuleM15RevokedUserStaysRevoked",
+	},
+	{
+		mi + 15, "the source does not control the ACLs of a promoted topic", "mirror/acl_plan.go",
+		"s.moved = append(s.moved, t.Name)", "",
+		"mirror", "TestRuleM15ACLsMoveWithTheirTopic",
 	},
 	{
 		mi + 16, "what a mirror lacks is stored", "mirror/gaps.go",
