@@ -83,6 +83,16 @@ func (g *Guard) Permits(id Identity, r Right) bool {
 	return g.Everything(id) || g.evaluatorFor(id).decide(r).allows()
 }
 
+// Denies reports whether a deny rule refuses a permission, even in dry-run mode. It logs nothing.
+func (g *Guard) Denies(id Identity, r Right) bool {
+	return g.Checks(id) && g.evaluatorFor(id).decide(r).denies()
+}
+
+// HasWriteDenials reports whether Denies can be true for a client and Write on some topic.
+func (g *Guard) HasWriteDenials(id Identity) bool {
+	return g.Checks(id) && g.evaluatorFor(id).hasWriteDenials()
+}
+
 // Allows is like Permits, but takes the resource type and name that Kafka's protocol uses.
 func (g *Guard) Allows(id Identity, op kmsg.ACLOperation, t kmsg.ACLResourceType, name string) bool {
 	return g.Permits(id, Right{Operation: op, Type: t, Name: name})
@@ -145,7 +155,7 @@ type granted struct {
 type grants struct {
 	acls         *meta.ACLs
 	byPrincipal  map[string][]meta.ACLResource // the resources that have allow rules
-	writeDenials map[string][]meta.ACL         // the rules that deny Write on topics
+	writeDenials map[string][]meta.ACL         // the rules that can deny Write on topics
 }
 
 var noGrants grants
@@ -175,7 +185,7 @@ func newGrants(acls *meta.ACLs) *grants {
 				last = r.Principal
 				g.byPrincipal[last] = append(g.byPrincipal[last], s)
 			}
-			if !r.Allow && s.Type == kmsg.ACLResourceTypeTopic && implied(r.Operation).Has(kmsg.ACLOperationWrite) {
+			if deniesWrites(s, r) {
 				g.writeDenials[r.Principal] = append(g.writeDenials[r.Principal], meta.ACL{ACLResource: s, ACLRule: r})
 			}
 		}

@@ -125,10 +125,13 @@ const maxOrigins = 64
 
 // onResource applies a resource's ACLs. A derived queue, such as %DLQ%orders, also inherits the deny rules of its
 // origin, the queue orders. If the derived queue has no ACLs and allow.everyone.if.no.acl.found is set, the origin's
-// verdict applies.
+// verdict applies. The deny rules of a group that owns the queue, or one of its origins, apply too.
 func (q evaluator) onResource(op kmsg.ACLOperation, res resource) verdict {
 	v := q.onNames(op, res)
 	for range maxOrigins {
+		if owner := q.onOwner(op, res.queue); owner.denies() {
+			return owner
+		}
 		name, derived := topology.Origin(q.img, res.queue.VHost, res.queue.Name)
 		if !derived || v.denies() {
 			break

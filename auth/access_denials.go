@@ -111,6 +111,11 @@ func hasLongName(t *meta.Topic) bool {
 // evaluator.onResource.
 func (d *denials) match(img *meta.Image, t *meta.Topic, found func(vhosts map[string]bool, vhost string)) {
 	try := func(vhost string, res resource) {
+		eachOwnerACL(img.ACLs, res.queue, func(s meta.ACLResource) {
+			if vhosts := d.vhosts[s]; vhosts != nil {
+				found(vhosts, vhost)
+			}
+		})
 		for _, name := range [...]string{res.name, res.alias} {
 			if name == "" {
 				continue

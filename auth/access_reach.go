@@ -155,6 +155,7 @@ func (w *walk) arriveAtTargets(next step) {
 
 // anyQueue checks a route that can lead to every queue of the virtual host, including future queues. A rule whose name
 // belongs to another virtual host applies only if it also matches an existing queue or topic in this virtual host.
+// So does a rule for the owner of a queue.
 func (w *walk) anyQueue() {
 	prefix := meta.QueueName{VHost: w.vhost}.Resource()
 	index := w.q.g.granted.of(w.q.img.ACLs)
@@ -162,7 +163,8 @@ func (w *walk) anyQueue() {
 	for _, principal := range [...]string{w.q.principal, everybody} {
 		for _, rule := range index.writeDenials[principal] {
 			coversVHost := rule.Name == "*" || (rule.Prefixed && strings.HasPrefix(prefix, rule.Name))
-			inVHost := coversVHost || w.q.img.OwnerOf(rule.Name).VHost == w.vhost || existing.vhosts[rule.ACLResource][w.vhost]
+			named := coversVHost || w.q.img.OwnerOf(rule.Name).VHost == w.vhost
+			inVHost := (named && rule.Type == kmsg.ACLResourceTypeTopic) || existing.vhosts[rule.ACLResource][w.vhost]
 			if inVHost && hostMatches(rule.Host, w.q.host) && !w.found.denies() {
 				w.found = verdict{ground: deniedByRule, rule: rule, target: rule.Name}
 			}

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
@@ -24,6 +25,16 @@ func DerivedName(prefix, name string) string {
 	sum := sha256.Sum256([]byte(name))
 	hash := "-" + hex.EncodeToString(sum[:6])
 	return strings.ToValidUTF8(whole[:meta.MaxQueueName-len(hash)], "") + hash
+}
+
+// Truncated reports whether DerivedName may have truncated a name, and returns the part before the hash.
+func Truncated(name string) (kept string, ok bool) {
+	const hashLength = 13
+	if len(name) <= meta.MaxQueueName-utf8.UTFMax || len(name) > meta.MaxQueueName {
+		return "", false
+	}
+	end := len(name) - hashLength
+	return name[:end], name[end] == '-'
 }
 
 // Route is a destination to which the broker republishes the messages of a queue.

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"reflect"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -99,11 +98,11 @@ func Origin(img *meta.Image, vhost, name string) (origin string, ok bool) {
 	if !ok || origin == "" {
 		return "", false
 	}
-	const hashLength = 13 // the length of the suffix that DerivedName appends to a truncated name
-	if len(name) <= meta.MaxQueueName-utf8.UTFMax || len(name) > meta.MaxQueueName || name[len(name)-hashLength] != '-' {
+	kept, truncated := options.Truncated(name)
+	if !truncated {
 		return origin, true
 	}
-	kept := origin[:len(origin)-hashLength]
+	kept = kept[len(prefix):]
 	for t := range img.Topics() {
 		if whole := NameIn(vhost, t); strings.HasPrefix(whole, kept) && options.DerivedName(prefix, whole) == name {
 			return whole, true
