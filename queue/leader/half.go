@@ -147,12 +147,18 @@ func (l *Leadership) examine(x *halves, c *options.HalfCheck) error {
 			x.add(h, id, l.firstCheck(h, &m, c))
 			continue
 		}
-		if decision == message.Commit {
-			committed += int64(len(x.byID[id]))
+		var decided []*half
+		if offset, ok := m.message.HalfOffset(); ok && l.brokerOnly { // rule R12
+			decided = x.takeOne(id, offset)
 		} else {
-			rolledBack += int64(len(x.byID[id]))
+			decided = x.takeAll(id)
 		}
-		commands = append(commands, x.decide(h, id, decision)...)
+		if decision == message.Commit {
+			committed += int64(len(decided))
+		} else {
+			rolledBack += int64(len(decided))
+		}
+		commands = append(commands, x.decide(h, decided, decision)...)
 	}
 	clear(x.unread[:n])
 	x.unread = x.unread[n:]
@@ -167,9 +173,27 @@ func (l *Leadership) examine(x *halves, c *options.HalfCheck) error {
 	return nil
 }
 
-// decide returns the commands that apply the decision in record h.
-func (x *halves) decide(h *half, id, decision string) (commands []ledger.Command) {
-	for _, waiting := range x.byID[id] {
+// takeAll removes the half messages of a transaction from x.byID, and returns them.
+func (x *halves) takeAll(id string) []*half {
+	all := x.byID[id]
+	delete(x.byID, id)
+	return all
+}
+
+// takeOne is like takeAll, but only for the half message at an offset.
+func (x *halves) takeOne(id string, offset int64) []*half {
+	for _, h := range x.byID[id] {
+		if h.offset == offset {
+			x.forget(h)
+			return []*half{h}
+		}
+	}
+	return nil
+}
+
+// decide returns the commands that apply the decision in record h to some half messages.
+func (x *halves) decide(h *half, decided []*half, decision string) (commands []ledger.Command) {
+	for _, waiting := range decided {
 		hasten := waiting.command(ledger.EndDelay)
 		hasten.Discard = decision == message.Rollback
 		commands = append(commands, hasten)
@@ -178,7 +202,6 @@ func (x *halves) decide(h *half, id, decision string) (commands []ledger.Command
 			heap.Remove(&x.schedule, waiting.heapIndex)
 		}
 	}
-	delete(x.byID, id)
 	done := h.command(ledger.EndDelay)
 	done.Discard = true
 	return append(commands, done)
@@ -205,8 +228,8 @@ func (x *halves) add(h *half, id string, at time.Time) {
 	heap.Push(&x.schedule, h)
 }
 
-// forget drops a half message that has left the ledger without a decision. The search is short, because the oldest
-// message of a transaction leaves first.
+// forget removes one half message from x.byID. The search is short, because the oldest message of a transaction usually
+// leaves first.
 func (x *halves) forget(h *half) {
 	list := x.byID[h.id]
 	if i := slices.Index(list, h); i >= 0 {
@@ -317,6 +340,9 @@ func (l *Leadership) sendCheck(a *checksInFlight, c *options.HalfCheck, h *half,
 		return err
 	}
 	m := from.message.With(message.HeaderHalfQuestion, h.checks+1)
+	if l.brokerOnly {
+		m = m.With(message.HeaderHalfOffset, h.offset)
+	}
 	if message.MayDelay(m.Properties) {
 		m = m.With(message.HeaderDeliverAt, 0) // the delay applies to the target, not to the check
 	}

@@ -18,7 +18,7 @@ func TestDecidedHalvesAreForgotten(t *testing.T) {
 		x.add(&half{offset: i}, strconv.FormatInt(i, 10), time.Unix(i*37%100, 0))
 	}
 	for i := 1; i < 100; i++ {
-		x.decide(&half{offset: 100}, strconv.Itoa(i), message.Commit)
+		x.decide(&half{offset: 100}, x.takeAll(strconv.Itoa(i)), message.Commit)
 	}
 	if len(x.schedule) != 1 || x.schedule[0].offset != 0 {
 		t.Errorf("%d half messages are kept", len(x.schedule))
@@ -31,7 +31,7 @@ func TestRuleQ19DecisionLeavesLast(t *testing.T) {
 	x.add(&half{offset: 1}, "a", time.Time{})
 	x.add(&half{offset: 2, checks: 3}, "a", time.Time{})
 	var got []string
-	for _, c := range x.decide(&half{offset: 5}, "a", message.Commit) {
+	for _, c := range x.decide(&half{offset: 5}, x.takeAll("a"), message.Commit) {
 		got = append(got, fmt.Sprint(c.First, c.Until-Undecided, c.Discard))
 	}
 	if want := []string{"1 0 false", "2 3 false", "5 0 true"}; !slices.Equal(got, want) {

@@ -18,6 +18,9 @@ const (
 	HeaderTopicID = "balsa-topic-id"
 	// HeaderFirstCheck is the time in ms from storing a half message to its first status check.
 	HeaderFirstCheck = "balsa-half-check-after"
+	// HeaderHalfOffset restricts a decision to the half message at this offset. A check has the offset of its half
+	// message in this header. Both apply only to queues to which only brokers write.
+	HeaderHalfOffset = "balsa-half-offset"
 )
 
 // HeaderID is the header that holds the message ID of a record without AMQP properties.
@@ -50,6 +53,13 @@ func (m *Message) TargetTopic() (id [16]byte, ok bool) {
 		return id, false
 	}
 	return [16]byte(b), true
+}
+
+// HalfOffset returns the value of HeaderHalfOffset, if the message has that header.
+func (m *Message) HalfOffset() (offset int64, ok bool) {
+	text, _ := lastHeader(m.Properties, HeaderHalfOffset)
+	offset, err := strconv.ParseInt(text, 10, 64)
+	return offset, err == nil
 }
 
 // FirstCheck returns the value of HeaderFirstCheck, up to MaxDelay. If the header is missing or invalid, it returns the
