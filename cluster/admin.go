@@ -11,8 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/config"
@@ -101,6 +99,7 @@ type newTopicsDraft struct {
 	meta.Draft
 	n        *Node
 	made     []meta.Command
+	ids      topicIDs
 	deadline time.Time // when registrationGrace ends
 }
 
@@ -129,7 +128,7 @@ func (d *newTopicsDraft) add(ctx context.Context, s TopicSpec) (meta.Command, *m
 		return nil, nil, err
 	}
 	create := meta.CreateTopic{
-		ID: meta.TopicID(uuid.New()), Name: s.Name, Internal: s.Internal, Partitions: nodes, Configs: s.Configs,
+		ID: d.ids.next(img), Name: s.Name, Internal: s.Internal, Partitions: nodes, Configs: s.Configs,
 		DefaultFactor: s.ReplicationFactor == -1 && len(s.Assignment) == 0 && img.Feature(meta.FeatureBalsa) > 0,
 	}
 	var cmd meta.Command = create

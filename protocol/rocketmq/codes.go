@@ -50,6 +50,21 @@ const (
 	RecallMessage           Code = 370
 )
 
+// Requests of monitoring tools.
+const (
+	GetAllTopicConfigs     Code = 21
+	GetBrokerConfig        Code = 26
+	GetTopicsOfCluster     Code = 224
+	GetSystemTopics        Code = 304
+	GetBrokerSystemTopics  Code = 305
+	ConsumeMessageDirectly Code = 309 // also sent by the broker
+	ViewBrokerStats        Code = 315
+	GetBrokerConsumeStats  Code = 317
+	GetNameServerConfig    Code = 319
+	GetAllProducers        Code = 328
+	GetSubscriptionGroup   Code = 352
+)
+
 // Requests of the broker.
 const (
 	CheckTransactionState  Code = 39
@@ -90,6 +105,7 @@ const (
 	Cluster      = "DefaultCluster"
 	DefaultTopic = "TBW102" // producers use its route for topics that do not exist yet
 	ReplyTopic   = Cluster + "_REPLY_TOPIC"
+	TraceTopic   = "RMQ_SYS_TRACE_TOPIC"
 	Region       = "DefaultRegion"
 	RetryPrefix  = "%RETRY%"
 	DLQPrefix    = "%DLQ%"

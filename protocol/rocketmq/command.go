@@ -154,6 +154,7 @@ var languages = [...]string{
 
 const (
 	LanguageJava  Language = 0
+	LanguageCPP   Language = 1 // also the Python packages that wrap the C++ client
 	LanguageOther Language = 7
 	LanguageGo    Language = 9
 )

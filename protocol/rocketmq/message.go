@@ -43,7 +43,7 @@ type Message struct {
 	BornTime   int64
 	BornHost   netip.AddrPort // the producer
 	StoreTime  int64
-	StoreHost  netip.AddrPort // the gateway that received the message
+	StoreHost  netip.AddrPort // a gateway to which the client can send requests about the message
 	Retries    int32
 	Body       []byte
 	Properties Properties

@@ -22,6 +22,9 @@ const (
 	// MaxQueues is the number of partitions that a position can tell apart.
 	MaxQueues = 1 << partitionBits
 
+	// TopicParts is the number of topics that a position can tell apart.
+	TopicParts = 1 << topicBits
+
 	offsetMask = 1<<offsetBits - 1
 	topicShift = offsetBits + partitionBits
 	retryBit   = 1 << (topicShift + topicBits)
@@ -35,6 +38,9 @@ func NewPosition(retry bool, topicID [16]byte, partition int32, offset int64) Po
 	}
 	return p
 }
+
+// TopicPart returns the part of a topic's ID that its positions hold. It is below TopicParts.
+func TopicPart(id [16]byte) int { return int(topicPart(id)) }
 
 func topicPart(id [16]byte) Position {
 	return Position(binary.BigEndian.Uint16(id[:]) >> (16 - topicBits))
@@ -59,6 +65,12 @@ func (p Position) Offset(end int64) int64 {
 	}
 	return offset
 }
+
+// Near returns the offset that fits the position and is closest to the given one.
+func (p Position) Near(offset int64) int64 { return p.Offset(offset + 1<<(offsetBits-1)) }
+
+// Queue returns the position of offset 0 in the same partition.
+func (p Position) Queue() Position { return p &^ offsetMask }
 
 // Add returns the position of the record that comes n offsets later.
 func (p Position) Add(n int) Position { return p&^offsetMask | (p+Position(n))&offsetMask }
