@@ -41,7 +41,7 @@ var floors = [][]string{
 	{"coordinator", "auth"},
 	{"mirror", "backup", "keeper"},
 	{"listener"}, // shared by the protocol servers: sockets, limits, quotas
-	{"rocketmq/records", "rocketmq/members", "rocketmq/offsets", "rocketmq/rocketmqtest"},
+	{"rocketmq/records", "rocketmq/members", "rocketmq/offsets", "rocketmq/traffic", "rocketmq/rocketmqtest"},
 	{"rocketmq/reader", "rocketmq/search"},
 	{"kafka", "amqp", "admin", "rocketmq"},
 	{"operations"}, // a client of the protocol servers

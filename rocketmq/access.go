@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/config"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 )
 
@@ -48,11 +49,20 @@ func (r *request) authenticate() error {
 		return nil
 	}
 	user := r.Text(wire.FieldAccessKey)
+	if user == "" && asksNameServer(r.Code) && c.s.settings.UnsignedRoutes {
+		r.public, c.askedUnsigned = true, true // the limits on connections without a login still apply
+		return nil
+	}
 	err := r.checkSignature(user)
 	if err != nil && (user != "" || c.awaitsLogin()) {
 		c.stop() // the refusal is still written
 	}
 	return err
+}
+
+// asksNameServer reports whether a request only reads what RocketMQ's name server tells everyone.
+func asksNameServer(code wire.Code) bool {
+	return code == wire.GetRoute || code == wire.GetAllTopics || code == wire.GetClusterInfo
 }
 
 // awaitsLogin reports whether the client must authenticate and has not done so. Only the reader goroutine may call it.
@@ -62,6 +72,9 @@ func (r *request) checkSignature(user string) error {
 	c := r.conn
 	id, err := c.s.guard.Signature(c.ctx, c.identity, user, r.SignedWith)
 	switch {
+	case err != nil && user == "" && asksNameServer(r.Code):
+		return refuse(wire.NoPermission, "this listener requires an AccessKey and a signature; "+
+			"for clients that do not sign their requests to the name server, set %s", config.RocketMQUnsignedRoutes)
 	case err != nil && user == "":
 		return refuse(wire.NoPermission, "this listener requires an AccessKey and a signature")
 	case err != nil:
@@ -84,6 +97,9 @@ func (r *request) checkSignature(user string) error {
 
 // authorize refuses a request unless its client has all the permissions.
 func (r *request) authorize(rights ...auth.Right) error {
+	if r.public {
+		return nil
+	}
 	missing, ok := r.conn.s.guard.Authorize(r.identity, r.handler.name, rights...)
 	if ok {
 		return nil

@@ -16,11 +16,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/certs"
 	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/queue/options"
 	"github.com/balsa-broker/balsa/rocketmq"
 	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
 )
@@ -152,7 +154,8 @@ func TestStranger(t *testing.T) {
 		"group": "billing", "groupName": "billing", "producerGroup": "producers", "originTopic": "orders",
 		"clientId": "private-client",
 		"offset":   int64(position), "commitLogOffset": int64(position), "commitOffset": 0, "timestamp": 0,
-		"key":            "key",
+		"key":     "key",
+		"cluster": wire.Cluster, "statsName": "GROUP_GET_NUMS", "statsKey": "orders@billing",
 		"maxNum":         10,
 		"beginTimestamp": 0, "endTimestamp": time.Now().Add(time.Hour).UnixMilli(), "delayLevel": 1, "msgId": "ID",
 		"commitOrRollback": 8,
@@ -166,6 +169,8 @@ func TestStranger(t *testing.T) {
 	// These requests concern only the client's own connection or the brokers' addresses, or list only what it may see.
 	harmless := map[wire.Code]bool{
 		wire.UnregisterClient: true, wire.GetClusterInfo: true, wire.GetAllTopics: true, wire.GetSubscriptionGroups: true,
+		wire.GetAllTopicConfigs: true, wire.GetTopicsOfCluster: true, wire.GetBrokerConsumeStats: true,
+		wire.GetSystemTopics: true, wire.GetBrokerSystemTopics: true,
 	}
 	for code, name := range rocketmq.Requests() {
 		content := body
@@ -226,4 +231,62 @@ func TestPermissions(t *testing.T) {
 	expectCode(t, send(), wire.Success, "")
 	expectCode(t, alice.Await(waiting), wire.NoPermission, "orders")
 	expectCode(t, alice.Await(pull("g", "%RETRY%g")), wire.NoPermission, "")
+}
+
+func TestRuleR13DenyRulesCoverTheQueuesOfAGroup(t *testing.T) {
+	t.Parallel()
+	b := startSecured(t)
+	root, eve := b.login("root"), b.login("eve")
+	long := strings.Repeat("g", 255)
+	b.addACLs(kadm.NewACLs().Allow("User:eve").Topics("*").Groups("own").Operations(kadm.OpAll))
+	b.addACLs(kadm.NewACLs().Deny("User:eve").Groups("g", long).Operations(kadm.OpRead))
+	b.addACLs(kadm.NewACLs().Deny("User:eve").TransactionalIDs("producers").Operations(kadm.OpWrite))
+	root.Send("%RETRY%g", 0, "private", "DELAY", "18")
+	guard, id := b.Services().Guard, auth.Identity{Principal: "User:eve"}
+	for _, name := range []string{
+		"%RETRY%g", "%DLQ%g", "%DELAY%%RETRY%g", "%DLQ%%DELAY%%RETRY%g", "%HALF%producers", "%CHECK%producers",
+		"%DLQ%%HALF%producers", options.DerivedName(wire.DLQPrefix, long),
+	} {
+		expectCode(t, eve.Do(wire.PullMessage, nil, rocketmqtest.PullFields("own", name, 0, 0, noWait)...),
+			wire.NoPermission, "")
+		for _, op := range []kmsg.ACLOperation{kadm.OpRead, kadm.OpWrite, kadm.OpCreate} {
+			topic := guard.Metadata().Queue("/", name)
+			if guard.Permits(id, auth.OnQueue(op, "/", name)) ||
+				(topic != nil && guard.Permits(id, auth.OnRecords(op, topic.Name))) {
+				t.Errorf("other protocols allow %v on %s", op, name)
+			}
+		}
+	}
+	send := func(topic string, properties ...string) *wire.Command {
+		return eve.Do(wire.SendMessageV2, nil, rocketmqtest.SendFields(topic, 0, properties...)...)
+	}
+	b.createTopic("detour", 1, queueSettings(`{"durable":true,`+
+		`"arguments":{"x-dead-letter-exchange":"","x-dead-letter-routing-key":"%RETRY%g"}}`)...)
+	expectCode(t, send("detour"), wire.NoPermission, "")
+	expectCode(t, send("%DELAY%%RETRY%g"), wire.NoPermission, "")
+	expectCode(t, send("%DELAY%%RETRY%other"), wire.NoPermission, `group "other"`)
+	expectCode(t, send("%RETRY%own", "RETRY_TOPIC", "payments"), wire.Success, "")
+	b.addACLs(kadm.NewACLs().Deny("User:eve").Topics("payments").Operations(kadm.OpAll))
+	expectCode(t, send("%RETRY%own", "RETRY_TOPIC", "payments"), wire.NoPermission, "payments")
+}
+
+func TestUnsignedRoutesOpenNothingElse(t *testing.T) {
+	t.Parallel()
+	b := startSecured(t, "balsa.rocketmq.unsigned.routes.enable=true")
+	b.createTopic("orders", 1)
+	for code, name := range rocketmq.Requests() {
+		if code == wire.QueryConsumerOffset { // its refusal is not sent
+			continue
+		}
+		c := b.dial()
+		expectBody(t, c.Do(wire.GetAllTopics, nil), "orders")
+		want := wire.NoPermission
+		if code == wire.GetRoute || code == wire.GetAllTopics || code == wire.GetClusterInfo {
+			want = wire.Success
+		}
+		if got := c.Do(code, nil, wire.Text("topic", "orders")).Code; got != want {
+			t.Errorf("%s is answered with %d, want %d", name, got, want)
+		}
+		c.Close()
+	}
 }

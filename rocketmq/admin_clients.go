@@ -106,20 +106,55 @@ func (s *Server) producerConns(r *request) (reply, error) {
 	return reply{body: wire.JSON(map[string]any{"connectionSet": all})}, nil
 }
 
+// allProducers serves GetAllProducers, with the producers that send heartbeats to this broker.
+func (s *Server) allProducers(r *request) (reply, error) {
+	if err := r.authorize(auth.OnCluster(opDescribe)); err != nil {
+		return reply{}, err
+	}
+	groups := map[string][]map[string]any{}
+	for _, p := range s.members.AllProducers() {
+		_, client := p.Conn.who()
+		groups[p.Group] = append(groups[p.Group], map[string]any{
+			"clientId": p.ClientID, "remoteIP": p.Conn.remote.String(), "language": client.language.String(),
+			"version": client.version, "lastUpdateTimestamp": p.Heard.UnixMilli(),
+		})
+	}
+	return reply{body: wire.JSON(map[string]any{"data": groups})}, nil
+}
+
 // runningInfo serves GetConsumerRunningInfo by passing the request on to a member of the group. The response has the
 // consumer's settings and stack traces, so it needs more than the permission Describe.
 func (s *Server) runningInfo(r *request) (reply, error) {
-	group, id := r.Text("consumerGroup"), r.Text("clientId")
+	group := r.Text("consumerGroup")
 	if err := cmp.Or(checkGroup(group), r.authorize(onGroup(opRead, group))); err != nil {
 		return reply{}, err
 	}
+	return s.askMember(r, nil, wire.Text("jstackEnable", cmp.Or(r.Text("jstackEnable"), "false")))
+}
+
+// consumeDirectly serves ConsumeMessageDirectly: it has one member of a group process a stored message. That needs the
+// permissions of a send-back.
+func (s *Server) consumeDirectly(r *request) (reply, error) {
+	group, id := r.Text("consumerGroup"), r.Text("msgId")
+	_, position, invalid := wire.ParseMessageID(id)
+	err := cmp.Or(checkGroup(group), r.authorize(auth.OnRocketMQTopic(opWrite, wire.RetryPrefix+group)), invalid)
+	if err != nil {
+		return reply{}, err
+	}
+	body, err := s.viewAt(r, position)
+	if err != nil {
+		return reply{}, err
+	}
+	return s.askMember(r, body, wire.Text("msgId", id), wire.Text("brokerName", brokerName))
+}
+
+// askMember passes a request on to the member of a group that it names. The request's other fields are left out,
+// because they include its signature.
+func (s *Server) askMember(r *request, body []byte, fields ...wire.Field) (reply, error) {
+	group, id := r.Text("consumerGroup"), r.Text("clientId")
 	answer, err := s.askClient(r.ctx, clientRequest{
-		ClientID: id, Group: group, Code: wire.GetConsumerRunningInfo,
-		// The request's other fields are left out, because they include its signature.
-		Fields: []wire.Field{
-			wire.Text("consumerGroup", group), wire.Text("clientId", id),
-			wire.Text("jstackEnable", cmp.Or(r.Text("jstackEnable"), "false")),
-		},
+		ClientID: id, Group: group, Code: r.Code, Body: body,
+		Fields: append(fields, wire.Text("consumerGroup", group), wire.Text("clientId", id)),
 	})
 	if err == nil && answer.Code != wire.Success {
 		err = refuse(wire.SystemError, "the client %.200q has answered: %s", id, answer.Remark)

@@ -2,23 +2,19 @@ package rocketmq
 
 import (
 	"fmt"
-	"strconv"
-	"time"
+	"maps"
+	"slices"
 
-	"github.com/prometheus/client_golang/prometheus"
-	dto "github.com/prometheus/client_model/go"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/auth"
-	"github.com/balsa-broker/balsa/internal/retry"
-	"github.com/balsa-broker/balsa/internal/vfs"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/queue/message"
 )
 
 // The files admin_*.go serve mqadmin and the administrative clients. These send most requests to every broker and join
 // the responses. Each request is therefore repeatable, covers the whole cluster, and names all queues by brokerName.
-
-// rateTime is how long runtimeInfo measures the rates of messages.
-const rateTime = 200 * time.Millisecond
 
 // clusterInfo serves GetClusterInfo. Like the route of the cluster's name, it needs no permission.
 func (s *Server) clusterInfo(r *request) (reply, error) {
@@ -33,42 +29,43 @@ func (s *Server) clusterInfo(r *request) (reply, error) {
 	})}, nil
 }
 
-func valueOf(c prometheus.Counter) float64 {
-	var m dto.Metric
-	_ = c.Write(&m) // cannot fail for a counter
-	return m.GetCounter().GetValue()
+// brokerConfig serves GetBrokerConfig and GetNameServerConfig. It lists, under RocketMQ's names, the settings that have
+// a counterpart in Balsa.
+func (s *Server) brokerConfig(r *request) (reply, error) {
+	if err := r.authorize(auth.OnCluster(kmsg.ACLOperationDescribeConfigs)); err != nil {
+		return reply{}, err
+	}
+	settings := map[string]any{"listenPort": addressOf(r.conn.nc.LocalAddr()).Port(), "orderMessageEnable": false}
+	if r.Code == wire.GetBrokerConfig {
+		broker := s.node.Config()
+		settings = map[string]any{
+			"brokerClusterName": wire.Cluster, "brokerName": s.ownName(r), "brokerId": 0,
+			"brokerIP1": r.conn.gateway.Addr(), "listenPort": r.conn.gateway.Port(),
+			"brokerPermission": wire.PermRead | wire.PermWrite, "aclEnable": r.conn.signed,
+			"autoCreateTopicEnable": broker.AutoCreateTopics(), "autoCreateSubscriptionGroup": true,
+			"defaultTopicQueueNums": defaultQueues, "enablePropertyFilter": true,
+			"maxMessageSize":    resolveSettings(&meta.Topic{}, broker).maxBytes,
+			"messageDelayLevel": s.settings.DelayLevelsText, "timerMaxDelaySec": int(message.MaxDelay.Seconds()),
+			"maxTransferCountOnMessageInMemory": s.settings.MaxPullMessages,
+			"maxTransferBytesOnMessageInMemory": maxPullBytes, "msgTraceTopicName": wire.TraceTopic,
+		}
+	}
+	var body []byte
+	for _, name := range slices.Sorted(maps.Keys(settings)) {
+		body = fmt.Appendf(body, "%s=%v\n", name, settings[name])
+	}
+	return reply{body: body}, nil
 }
 
-// runtimeInfo serves GetBrokerRuntimeInfo, with the values that mqadmin clusterList shows.
-func (s *Server) runtimeInfo(r *request) (reply, error) {
-	if err := r.authorize(auth.OnCluster(opDescribe)); err != nil {
-		return reply{}, err
+// ownName returns the name that this broker has in the client's routes.
+func (s *Server) ownName(r *request) string {
+	route := s.brokersFor(r.ctx, r.conn)
+	for _, g := range s.o.Gateways {
+		if len(route) > 0 && route[0].Address == r.conn.nc.View.Address(g.Address) {
+			return brokerName
+		}
 	}
-	began, sent, pulled := time.Now(), valueOf(s.m.sent), valueOf(s.m.pulled)
-	if err := retry.Sleep(r.ctx, rateTime); err != nil {
-		return reply{}, err
-	}
-	rate := func(c prometheus.Counter, before float64) string {
-		return fmt.Sprintf("%.2f", (valueOf(c)-before)/time.Since(began).Seconds())
-	}
-	table := map[string]string{
-		"brokerActive": "true", "brokerVersion": strconv.Itoa(wire.BrokerVersion), "brokerVersionDesc": "V5_3_3",
-		"putTps": rate(s.m.sent, sent), "getTransferredTps": rate(s.m.pulled, pulled),
-	}
-	table["getTransferedTps"] = table["getTransferredTps"] // version 4 misspells the name
-	if free, total, err := vfs.OS().Free(s.node.Config().DataDir()); err == nil && total > 0 {
-		table["commitLogDiskRatio"] = fmt.Sprintf("%.4f", 1-float64(free)/float64(total))
-	}
-	// These values describe thread pools and a timer wheel, which Balsa does not have. mqadmin fails without them.
-	for _, name := range []string{
-		"sendThreadPoolQueueSize", "pullThreadPoolQueueSize", "ackThreadPoolQueueSize", "pageCacheLockTimeMills",
-		"sendThreadPoolQueueHeadWaitTimeMills", "pullThreadPoolQueueHeadWaitTimeMills",
-		"ackThreadPoolQueueHeadWaitTimeMills",
-		"timerReadBehind", "timerOffsetBehind", "timerCongestNum", "timerEnqueueTps", "timerDequeueTps",
-	} {
-		table[name] = "0"
-	}
-	return reply{body: wire.JSON(map[string]any{"table": table})}, nil
+	return fmt.Sprint(brokerName, "-", s.node.Self())
 }
 
 // nameServerSetting serves PutKVConfig, GetKVConfig and DeleteKVConfig. mqadmin uses them to keep the broker names of

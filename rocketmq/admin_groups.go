@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -13,11 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/auth"
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/queue/topology"
-	"github.com/balsa-broker/balsa/rocketmq/reader"
 )
 
 // ownGroups returns the consumer groups that are connected to this broker, and those that it coordinates and that have
@@ -50,6 +47,13 @@ func (s *Server) groupNames(r *request, topic string) []string {
 	for _, some := range callAll(r.ctx, s, methodGroups, topic) {
 		groups = append(groups, some...)
 	}
+	if topic == "" { // a group that an administrator has created has only its retry topic
+		for t := range s.node.Image().Topics() {
+			if name := topology.Name(t); isRetryTopic(t) && s.topic(name) == t {
+				groups = append(groups, strings.TrimPrefix(name, wire.RetryPrefix))
+			}
+		}
+	}
 	slices.Sort(groups)
 	return slices.DeleteFunc(slices.Compact(groups), func(group string) bool {
 		return !s.guard.Permits(r.identity, onGroup(opDescribe, group))
@@ -62,9 +66,17 @@ func (s *Server) groupList(r *request) (reply, error) {
 	for _, group := range s.groupNames(r, "") {
 		table[group] = wire.DefaultGroupConfig(group)
 	}
-	return reply{body: wire.JSON(map[string]any{
-		"subscriptionGroupTable": table, "dataVersion": map[string]int{"counter": 0, "timestamp": 0},
-	})}, nil
+	return reply{body: wire.JSON(map[string]any{"subscriptionGroupTable": table, "dataVersion": noDataVersion})}, nil
+}
+
+// noDataVersion is the version of the lists of topics and groups, which only RocketMQ's own brokers compare.
+var noDataVersion = map[string]int{"counter": 0, "timestamp": 0}
+
+// groupConfig serves GetSubscriptionGroup. Groups need no creation, so every name has the default settings.
+func (s *Server) groupConfig(r *request) (reply, error) {
+	group := r.Text("group")
+	err := cmp.Or(checkGroup(group), r.authorize(onGroup(opDescribe, group)))
+	return reply{body: wire.JSON(wire.DefaultGroupConfig(group))}, err
 }
 
 // topicGroups serves QueryTopicConsumers.
@@ -76,8 +88,8 @@ func (s *Server) topicGroups(r *request) (reply, error) {
 	return reply{body: wire.JSON(map[string]any{"groupList": s.groupNames(r, name)})}, nil
 }
 
-// updateGroup serves UpdateSubscriptionGroup. Groups need no creation and have no settings, so it only refuses settings
-// that would have an effect in RocketMQ.
+// updateGroup serves UpdateSubscriptionGroup. Groups have no settings, so it refuses those that would have an effect in
+// RocketMQ. It creates the retry topic, by which lists and resets know a group that has never had a consumer.
 func (s *Server) updateGroup(r *request) (reply, error) {
 	want := wire.DefaultGroupConfig("")
 	c := want
@@ -92,7 +104,13 @@ func (s *Server) updateGroup(r *request) (reply, error) {
 			"notifyConsumerIdsChangedEnable, retryQueueNums and retryMaxTimes; "+
 			"consumers set their own maxReconsumeTimes")
 	}
-	return reply{}, nil
+	retries := auth.OnRocketMQTopic(opWrite, wire.RetryPrefix+c.Name)
+	valid := checkOwner(c.Name) == nil && len(retries.Name) <= wire.MaxTopic
+	if !valid || !s.guard.Permits(r.identity, retries) {
+		return reply{}, nil // the group can still consume
+	}
+	_, err := s.retryTopic(r.ctx, r, c.Name)
+	return reply{}, err
 }
 
 // askGroup sends a request to the coordinator of a group until the function code finds no retriable error in the
@@ -166,61 +184,4 @@ func (s *Server) committedOffsets(ctx context.Context, group string) (map[string
 		all[topology.Name(t)] = offsets
 	}
 	return all, nil
-}
-
-// groupProgress serves GetConsumeStats. Without a topic in the request, it covers the topics for which the group has
-// offsets or subscriptions.
-func (s *Server) groupProgress(r *request) (reply, error) {
-	group := r.Text("consumerGroup")
-	if err := cmp.Or(checkGroup(group), r.authorize(onGroup(opDescribe, group))); err != nil {
-		return reply{}, err
-	}
-	committed, err := s.committedOffsets(r.ctx, group)
-	if err != nil {
-		return reply{}, err
-	}
-	names := strings.FieldsFunc(r.Text("topic")+";"+r.Text("topicList"), func(c rune) bool { return c == ';' })
-	if len(names) == 0 {
-		names = slices.Collect(maps.Keys(committed))
-		for _, member := range s.consumersOf(r.ctx, group) {
-			for _, sub := range member.Subscriptions {
-				if !member.Broadcasts() { // such consumers keep their own offsets
-					names = append(names, sub.Topic)
-				}
-			}
-		}
-	}
-	slices.Sort(names)
-	table := wire.Object{}
-	for _, name := range slices.Compact(names) {
-		t := s.topic(name)
-		if t == nil || !s.guard.Permits(r.identity, auth.OnRocketMQTopic(opDescribe, name)) {
-			continue
-		}
-		rows, err := queueTable(r.ctx, name, len(t.Partitions),
-			func(ctx context.Context, partition int32) (any, error) {
-				return s.queueProgress(ctx, r.conn, t, partition, committed[name][partition])
-			})
-		if err != nil {
-			return reply{}, err
-		}
-		table = append(table, rows...)
-	}
-	return reply{body: offsetTable(table)}, nil
-}
-
-// queueProgress describes a group's offset in one queue, with the store time of the last message that it has consumed.
-func (s *Server) queueProgress(
-	ctx context.Context, c *conn, t *meta.Topic, partition int32, offset int64,
-) (any, error) {
-	log, err := s.reader.Range(ctx, meta.PartitionKey{Topic: t.ID, Partition: partition})
-	var last wire.Message
-	if err == nil && log.Start < offset && offset <= log.End {
-		if last, err = s.reader.Message(ctx, t, partition, offset-1, c.gateway); errors.Is(err, reader.ErrNoMessage) {
-			err = nil
-		}
-	}
-	return map[string]int64{
-		"brokerOffset": log.End, "consumerOffset": offset, "pullOffset": offset, "lastTimestamp": last.StoreTime,
-	}, err
 }

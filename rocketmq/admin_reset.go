@@ -41,6 +41,10 @@ func (s *Server) resetOffsets(r *request) (reply, error) {
 	if err != nil {
 		return reply{}, err
 	}
+	if len(committed) == 0 && s.topic(wire.RetryPrefix+group) == nil && len(s.consumersOf(r.ctx, group)) == 0 {
+		return reply{}, refuse(wire.SubscriptionGroupNotExist,
+			"the group %q does not exist; check its name, or create it with updateSubGroup", group)
+	}
 	table, err := queueTable(r.ctx, name, len(t.Partitions), func(ctx context.Context, partition int32) (any, error) {
 		key := meta.PartitionKey{Topic: t.ID, Partition: partition}
 		switch {
@@ -61,8 +65,11 @@ func (s *Server) resetOffsets(r *request) (reply, error) {
 	table = slices.DeleteFunc(table, func(m wire.Member) bool { return m.Value == nil })
 
 	rounds := make([]*offsets.Round, len(table))
+	list := make([]queueOffset, len(table))
 	for i, m := range table {
-		rounds[i] = s.offsets.Commit(group, t, m.Key.(wire.MessageQueue).QueueID, m.Value.(int64))
+		list[i] = queueOffset{m.Key.(wire.MessageQueue), m.Value.(int64)}
+		s.owed.cancel(owedIn(group, t, list[i].QueueID))
+		rounds[i] = s.offsets.Commit(group, t, list[i].QueueID, list[i].Offset)
 	}
 	for _, round := range rounds {
 		if err := round.Wait(r.ctx); err != nil {
@@ -73,7 +80,13 @@ func (s *Server) resetOffsets(r *request) (reply, error) {
 
 	body := offsetTable(table)
 	return reply{body: body}, s.announceReset(r.ctx,
-		resetCall{Group: group, Topic: name, Millis: millis, Force: force, Body: body})
+		resetCall{Group: group, Topic: name, Millis: millis, Force: force, Body: body, Offsets: list})
+}
+
+// queueOffset is a new offset in the form that the C++ client reads.
+type queueOffset struct {
+	wire.MessageQueue
+	Offset int64 `json:"offset"`
 }
 
 // offsetAtTime returns the offset of the first message at or after a time. A negative time means the end.
@@ -101,6 +114,8 @@ type resetCall struct {
 	Force     bool     `json:"force"`
 	Body      []byte   `json:"body"`
 	ClientIDs []string `json:"client_ids"`
+	// Offsets repeats the contents of Body. Older brokers do not send it.
+	Offsets []queueOffset `json:"offsets,omitempty"`
 }
 
 // announceReset sends new offsets to each member of a group that reads the topic. All brokers choose the same broker to
@@ -124,8 +139,12 @@ func (s *Server) announceReset(ctx context.Context, q resetCall) error {
 
 func (s *Server) notifyReset(_ context.Context, q resetCall) (struct{}, error) {
 	for _, m := range s.members.Consumers(q.Group) {
-		if slices.Contains(q.ClientIDs, m.ClientID) && s.features.resets.add(q.Group, m.ClientID, q.Body) {
-			m.Conn.notify(wire.ResetConsumerOffset, q.Body, wire.Text("group", q.Group), wire.Text("topic", q.Topic),
+		body := q.Body
+		if _, client := m.Conn.who(); client.language == wire.LanguageCPP && q.Offsets != nil {
+			body = wire.JSON(map[string]any{"offsetTable": q.Offsets})
+		}
+		if slices.Contains(q.ClientIDs, m.ClientID) && s.features.resets.add(q.Group, m.ClientID, body) {
+			m.Conn.notify(wire.ResetConsumerOffset, body, wire.Text("group", q.Group), wire.Text("topic", q.Topic),
 				wire.Int("timestamp", q.Millis), wire.Text("isForce", strconv.FormatBool(q.Force)))
 		}
 	}

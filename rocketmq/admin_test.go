@@ -40,7 +40,7 @@ func TestAdministration(t *testing.T) {
 	expectBody(t, c.Do(wire.GetTopicConfig, nil, topic), `"readQueueNums":2`)
 	for remark, fields := range map[string][]wire.Field{
 		"cannot be reduced": queues(1),
-		"the same number":   queues(2, wire.Int("readQueueNums", 3)),
+		"must be from 1":    queues(2, wire.Int("readQueueNums", 0)),
 		"use ACLs":          queues(2, wire.Int("perm", 4)),
 		"is not supported":  queues(2, wire.Text("attributes", "+cleanup.policy=COMPACTION")),
 	} {
@@ -96,7 +96,7 @@ func TestAdministration(t *testing.T) {
 
 	member.Must(wire.UnregisterClient, nil, group)
 	everywhere(wire.DeleteSubscriptionGroup, wire.Text("groupName", "g"), wire.Text("cleanOffset", "true"))
-	expectText(t, string(c.Must(wire.GetConsumeStats, nil, group).Body), `{"offsetTable":{}}`)
+	expectText(t, string(c.Must(wire.GetConsumeStats, nil, group).Body), `{"consumeTps":0,"offsetTable":{}}`)
 	everywhere(wire.DeleteTopicInBroker, topic)
 	for _, name := range []string{"orders", "%DELAY%orders"} {
 		expectCode(t, c.Do(wire.GetRoute, nil, wire.Text("topic", name)), wire.TopicNotExist, "")

@@ -28,9 +28,8 @@ const (
 // checkTopicSettings refuses the settings of UpdateAndCreateTopic that Balsa cannot apply.
 func checkTopicSettings(read, write, perm int64, attributes string) error {
 	switch {
-	case read != write || read < 1 || read > wire.MaxQueues:
-		return refuse(wire.SystemError, "readQueueNums and writeQueueNums must be the same number from 1 to %d",
-			wire.MaxQueues)
+	case min(read, write) < 1 || max(read, write) > wire.MaxQueues:
+		return refuse(wire.SystemError, "readQueueNums and writeQueueNums must be from 1 to %d", wire.MaxQueues)
 	case perm&^wire.PermInherit != wire.PermRead|wire.PermWrite:
 		return refuse(wire.SystemError, "perm must be 6; use ACLs to restrict reading or writing")
 	}
@@ -44,7 +43,8 @@ func checkTopicSettings(read, write, perm int64, attributes string) error {
 	return nil
 }
 
-// updateTopic serves UpdateAndCreateTopic. It creates a topic or adds partitions to it.
+// updateTopic serves UpdateAndCreateTopic. It creates a topic or adds partitions to it. Only the queues for writing
+// can receive messages, so their number applies, and all of them are readable.
 func (s *Server) updateTopic(r *request) (reply, error) {
 	name, queues := r.Text("topic"), r.Int("writeQueueNums")
 	invalid := checkTopicSettings(r.Int("readQueueNums"), queues, r.IntOr("perm", 6), r.Text("attributes"))
@@ -55,11 +55,17 @@ func (s *Server) updateTopic(r *request) (reply, error) {
 	}
 	// Operators run this request to make a dead-letter queue readable, which it always is. It keeps its one partition.
 	derived := strings.HasPrefix(name, wire.RetryPrefix) || strings.HasPrefix(name, wire.DLQPrefix)
-	if derived {
+	if t == nil && strings.HasPrefix(name, wire.DLQPrefix) {
+		queues = 1
+	} else if derived {
 		right = auth.OnRocketMQTopic(opDescribe, name)
 	}
 	if err := cmp.Or(r.Err(), r.authorize(right), invalid); err != nil {
 		return reply{}, err
+	}
+	if read := r.Int("readQueueNums"); read != queues && !derived {
+		s.log.Warn("a topic has one number of queues, so writeQueueNums applies instead of readQueueNums",
+			"topic", name, "read_queues", read, "write_queues", queues)
 	}
 	switch {
 	case derived && (t != nil || strings.HasPrefix(name, wire.RetryPrefix)), t != nil &&
@@ -141,15 +147,47 @@ func (s *Server) describedTopic(r *request, name string) (t *meta.Topic, queues 
 func (s *Server) topicConfig(r *request) (reply, error) {
 	name := r.Text("topic")
 	_, queues, err := s.describedTopic(r, name)
-	return reply{body: wire.JSON(map[string]any{
-		"topicName": name, "readQueueNums": queues, "writeQueueNums": queues, "perm": wire.PermRead | wire.PermWrite,
-		"topicFilterType": "SINGLE_TAG", "topicSysFlag": 0, "order": false, "attributes": map[string]string{},
-	})}, err
+	return reply{body: wire.JSON(describeTopic(name, queues))}, err
 }
 
-// topicList serves GetAllTopics. mqadmin finds the consumer groups by their retry topics, so the list includes those
-// that do not exist yet.
+func describeTopic(name string, queues int) map[string]any {
+	return map[string]any{
+		"topicName": name, "readQueueNums": queues, "writeQueueNums": queues, "perm": wire.PermRead | wire.PermWrite,
+		"topicFilterType": "SINGLE_TAG", "topicSysFlag": 0, "order": false, "attributes": map[string]string{},
+	}
+}
+
+// topicConfigs serves GetAllTopicConfigs.
+func (s *Server) topicConfigs(r *request) (reply, error) {
+	table := map[string]any{}
+	for _, name := range s.topicNames(r) {
+		queues := 1
+		if t := s.topic(name); t != nil {
+			queues = len(t.Partitions)
+		}
+		table[name] = describeTopic(name, queues)
+	}
+	return reply{body: wire.JSON(map[string]any{"topicConfigTable": table, "dataVersion": noDataVersion})}, nil
+}
+
+// systemTopics serves GetSystemTopics and GetBrokerSystemTopics. Tools use these names only to filter other lists.
+func (s *Server) systemTopics(*request) (reply, error) {
+	names := []string{wire.Cluster, wire.DefaultTopic, wire.ReplyTopic, wire.TraceTopic}
+	return reply{body: wire.JSON(map[string]any{"topicList": names})}, nil
+}
+
+// topicList serves GetAllTopics and GetTopicsOfCluster.
 func (s *Server) topicList(r *request) (reply, error) {
+	names := []string{}
+	if r.Code == wire.GetAllTopics || r.Text("cluster") == wire.Cluster {
+		names = s.topicNames(r)
+	}
+	return reply{body: wire.JSON(map[string]any{"topicList": names})}, nil
+}
+
+// topicNames returns the topics that the client may see. mqadmin finds the consumer groups by their retry topics, so
+// the list includes those that do not exist yet.
+func (s *Server) topicNames(r *request) []string {
 	names := []string{}
 	for t := range s.node.Image().Topics() {
 		name := topology.Name(t)
@@ -158,14 +196,16 @@ func (s *Server) topicList(r *request) (reply, error) {
 			names = append(names, name)
 		}
 	}
-	for _, group := range s.groupNames(r, "") {
-		names = append(names, wire.RetryPrefix+group)
+	if !r.public {
+		for _, group := range s.groupNames(r, "") {
+			names = append(names, wire.RetryPrefix+group)
+		}
 	}
 	names = slices.DeleteFunc(names, func(name string) bool {
-		return !s.guard.Permits(r.identity, auth.OnRocketMQTopic(opDescribe, name))
+		return !r.public && !s.guard.Permits(r.identity, auth.OnRocketMQTopic(opDescribe, name))
 	})
 	slices.Sort(names)
-	return reply{body: wire.JSON(map[string]any{"topicList": slices.Compact(names)})}, nil
+	return slices.Compact(names)
 }
 
 // queueTable returns an object with one member for each queue of a topic, whose value the function describe returns.

@@ -170,6 +170,13 @@ func (s *Server) passCheck(ctx context.Context, group string, from *meta.Topic, 
 	if target == nil || !ok {
 		return nil // the topic was deleted, so the half message can only become a dead letter
 	}
+	producers = slices.DeleteFunc(producers, func(c *conn) bool {
+		id, _ := c.who()
+		return !s.guard.Everything(id) && s.guard.Denies(id, onTarget(target))
+	})
+	if len(producers) == 0 {
+		return nil // keeping this check would hold up those for other topics
+	}
 	// The delivery has the message in AMQP's form. The record still has all that the producer sent.
 	m, err := s.reader.Message(ctx, from, 0, offset, producers[0].gateway)
 	if errors.Is(err, reader.ErrNoMessage) {
@@ -177,6 +184,13 @@ func (s *Server) passCheck(ctx context.Context, group string, from *meta.Topic, 
 	}
 	if err != nil {
 		return err
+	}
+	if at, ok := check.HalfOffset(); ok { // the producer repeats this place in its decision
+		halves := s.topic(halfQueueName(group))
+		if halves == nil {
+			return nil
+		}
+		m.Offset, m.Position = at, positionIn(halves, 0, at)
 	}
 	name := topology.Name(target)
 	m.Topic = name[:min(len(name), wire.MaxTopic)]

@@ -49,10 +49,11 @@ type conn struct {
 	cancel context.CancelFunc
 
 	// Only the reader goroutine uses these fields.
-	in          *bufio.Reader
-	fields      []wire.Field // reused by each request
-	unwatchUser func()       // set once the client has authenticated
-	sender      sender
+	in            *bufio.Reader
+	fields        []wire.Field // reused by each request
+	unwatchUser   func()       // set once the client has authenticated
+	askedUnsigned bool         // the client has used the name server without a signature, so no login is expected
+	sender        sender
 
 	received, sent atomic.Int64 // bytes
 	pullSlots      chan struct{}
@@ -104,7 +105,7 @@ func (c *conn) serve() {
 	if c.unwatchUser != nil {
 		c.unwatchUser()
 	}
-	if reason := c.nc.EndLogin(); reason != nil {
+	if reason := c.nc.EndLogin(); reason != nil && !c.askedUnsigned {
 		err = reason
 	}
 	if worthLogging(err) {

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -44,7 +45,7 @@ func (d *delayProperties) given() bool {
 
 // due returns the delivery time of a message that is sent at the given time, both in Unix milliseconds. It returns 0
 // for immediate delivery. As in RocketMQ, the first property that applies wins, and only a timer can be recalled.
-func (d *delayProperties) due(now int64) (due int64, timer bool, err error) {
+func (d *delayProperties) due(now int64, levels []time.Duration) (due int64, timer bool, err error) {
 	longest := message.MaxDelay.Milliseconds()
 	number := func(name string, value []byte) int64 {
 		n, invalid := strconv.ParseInt(string(value), 10, 64)
@@ -56,7 +57,7 @@ func (d *delayProperties) due(now int64) (due int64, timer bool, err error) {
 	var delay int64
 	switch level := number(wire.PropertyDelayLevel, d.level); {
 	case level > 0:
-		return now + message.LevelDelay(level).Milliseconds(), false, err
+		return now + levels[min(level, int64(len(levels)))-1].Milliseconds(), false, err
 	case len(d.seconds) > 0:
 		delay = min(number(wire.PropertyDelaySeconds, d.seconds), longest) * 1000
 	case len(d.millis) > 0:
@@ -83,11 +84,12 @@ func (s *Server) dueTime(ctx context.Context, d *delayProperties) (due int64, ti
 	if err != nil {
 		return 0, false, err
 	}
-	if due, timer, err = d.due(latest.UnixMilli() + 1); due != 0 || err != nil || len(d.seconds)+len(d.millis) > 0 {
+	due, timer, err = d.due(latest.UnixMilli()+1, s.settings.DelayLevels)
+	if due != 0 || err != nil || len(d.seconds)+len(d.millis) > 0 {
 		return due, timer, err
 	}
 	earliest, _ := s.queues.Clock() // a delivery time has passed only if it is below the lower bound too
-	return d.due(earliest)
+	return d.due(earliest, s.settings.DelayLevels)
 }
 
 func numberHeader(name string, n int64) record.Header {

@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/rocketmq/traffic"
 )
 
 const (
@@ -58,6 +59,8 @@ type request struct {
 	conn     *conn
 	identity auth.Identity
 	handler  *countedHandler
+	public   bool         // the request needs neither a signature nor permissions; see request.authenticate
+	send     traffic.Send // set if the request stores messages
 	// ctx does not end with the connection, because clients disconnect right after one-way requests. It has the timeout
 	// requestTime in handler.serve and request.later.
 	ctx context.Context
@@ -190,12 +193,18 @@ func (r *request) spawn(task func()) {
 	}
 }
 
+// silent reports whether the client would mistake an error for a result. The Go client 2.1.2 takes any response to a
+// send-back for success, but keeps the message after a timeout (rule R14). Later versions send the same version number.
+func (r *request) silent() bool {
+	return r.handler.silent || (r.Code == wire.ConsumerSendBack && r.Language == wire.LanguageGo)
+}
+
 // answer responds with the error, or else with the reply. It never blocks, and may be called from any goroutine. Only
 // the first answer to a request counts.
 func (r *request) answer(re reply, err error) {
 	if err != nil {
 		re = r.refused(err)
-		if r.handler.silent {
+		if r.silent() {
 			r.respond(nil)
 			return
 		}

@@ -39,7 +39,7 @@ func (r *request) refused(err error) reply {
 	}
 	re := reply{code: codeOf(err, carriesMessages(r.Code)), remark: text[:min(len(text), maxRemark)]}
 	s.m.errors.WithLabelValues(strconv.Itoa(int(re.code))).Inc()
-	if (r.IsOneWay() || r.handler.silent) && s.unheard.Add(r.conn.remote.Addr().String()+" "+r.handler.name, "") {
+	if (r.IsOneWay() || r.silent()) && s.unheard.Add(r.conn.remote.Addr().String()+" "+r.handler.name, "") {
 		s.log.Warn("a RocketMQ request failed, and its client receives no error",
 			"remote", r.conn.remote, "request", r.handler.name, "err", re.remark)
 	}

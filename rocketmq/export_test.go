@@ -10,6 +10,7 @@ import (
 func Requests() map[wire.Code]string {
 	all := maps.Clone(coreHandlers)
 	maps.Copy(all, featureHandlers)
+	maps.Copy(all, monitoringHandlers)
 	names := map[wire.Code]string{}
 	for code, h := range all {
 		names[code] = h.name

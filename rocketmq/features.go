@@ -27,6 +27,7 @@ type features struct {
 	// scanSlots limits the logs that queries read at the same time.
 	scanSlots chan struct{}
 	resets    recentResets
+	oldest    oldestMessage
 }
 
 // How many requests of one connection may be in progress, for requests that read messages or ask many brokers.
@@ -69,6 +70,22 @@ var featureHandlers = map[wire.Code]handler{
 	wire.GetConsumerConnections: {name: "GetConsumerConnections", start: limited(queriesAtOnce, (*Server).consumerConns)},
 	wire.GetProducerConnections: {name: "GetProducerConnections", start: limited(queriesAtOnce, (*Server).producerConns)},
 	wire.GetConsumerRunningInfo: {name: "GetConsumerRunningInfo", start: limited(queriesAtOnce, (*Server).runningInfo)},
+}
+
+var monitoringHandlers = map[wire.Code]handler{
+	wire.GetBrokerConfig:       {name: "GetBrokerConfig", serve: (*Server).brokerConfig},
+	wire.GetNameServerConfig:   {name: "GetNameServerConfig", serve: (*Server).brokerConfig},
+	wire.GetSystemTopics:       {name: "GetSystemTopics", serve: (*Server).systemTopics},
+	wire.GetBrokerSystemTopics: {name: "GetBrokerSystemTopics", serve: (*Server).systemTopics},
+	wire.GetSubscriptionGroup:  {name: "GetSubscriptionGroup", serve: (*Server).groupConfig},
+	wire.ViewBrokerStats:       {name: "ViewBrokerStats", serve: (*Server).brokerStats},
+	wire.GetAllTopicConfigs:    {name: "GetAllTopicConfigs", start: limited(queriesAtOnce, (*Server).topicConfigs)},
+	wire.GetTopicsOfCluster:    {name: "GetTopicsOfCluster", start: limited(queriesAtOnce, (*Server).topicList)},
+	wire.GetAllProducers:       {name: "GetAllProducers", start: limited(queriesAtOnce, (*Server).allProducers)},
+	wire.GetBrokerConsumeStats: {name: "GetBrokerConsumeStats", start: limited(queriesAtOnce, (*Server).allProgress)},
+	wire.ConsumeMessageDirectly: {
+		name: "ConsumeMessageDirectly", start: limited(queriesAtOnce, (*Server).consumeDirectly),
+	},
 }
 
 // limited runs a handler on its own goroutine, like handler.serve. Such a request needs far more memory than its size

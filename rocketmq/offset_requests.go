@@ -65,6 +65,7 @@ func (s *Server) startCommit(r *request) error {
 	commit := s.offsets.Commit // for an administrator, who may be undoing what another gateway has committed
 	if r.IsOneWay() || s.members.Consumes(r.conn, group) {
 		commit = s.offsets.Update
+		offset = s.owed.limit(owedIn(group, t, key.Partition), offset)
 	}
 	round := commit(group, t, key.Partition, offset)
 	if round == nil || r.IsOneWay() {

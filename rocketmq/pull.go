@@ -16,9 +16,8 @@ import (
 )
 
 const (
-	// The limits of a response. It has at least one message if there is one.
-	maxPullMessages = 10_000
-	maxPullBytes    = 1 << 20
+	// maxPullBytes limits a response. It has at least one message if there is one.
+	maxPullBytes = 1 << 20
 	// maxPullWait limits how long a pull waits for messages. Clients ask for 15 or 20 s.
 	maxPullWait = time.Minute
 	// leaderTime is how long a pull follows leaders beyond its wait. Clients allow 10 s more than they ask for.
@@ -39,6 +38,9 @@ type pull struct {
 	// The subscription is in the request if inline is set. Otherwise the request has only its type and version.
 	subscription wire.Subscription
 	inline       bool
+
+	readTime time.Duration // of the last read
+	repaid   func()        // if it is set, it must be called when the messages of the last read are sent
 }
 
 // startPull serves PullMessage and LitePullMessage. The offset that a pull carries is committed in the order of the
@@ -49,7 +51,7 @@ func (s *Server) startPull(r *request) error {
 		request: r, s: s, group: r.Text("consumerGroup"), partition: r.Int("queueId"), until: time.Now(),
 		read: reader.Request{
 			Topic: r.Text("topic"), Host: r.conn.gateway, Offset: r.Int("queueOffset"),
-			MaxMessages: int(min(max(r.Int("maxMsgNums"), 1), maxPullMessages)),
+			MaxMessages: int(min(max(r.Int("maxMsgNums"), 1), s.settings.MaxPullMessages)),
 			MaxBytes:    int(min(r.IntOr("maxMsgBytes", maxPullBytes), maxPullBytes)),
 		},
 		subscription: wire.Subscription{Type: r.Text("expressionType"), Version: wire.Number(r.IntOr("subVersion", 0))},
@@ -74,7 +76,7 @@ func (s *Server) startPull(r *request) error {
 	}
 	if flags&wire.PullCommits != 0 && committed >= 0 {
 		if t, key, err := s.partition(p.read.Topic, p.partition); err == nil {
-			s.offsets.Note(p.group, t, key.Partition, committed)
+			s.offsets.Note(p.group, t, key.Partition, s.owed.limit(owedIn(p.group, t, key.Partition), committed))
 		}
 	}
 	r.Fields, r.Body = nil, nil
@@ -163,7 +165,9 @@ func (p *pull) attempt(ctx context.Context) (res reader.Result, sent bool, err e
 	buf := pullBuffers.Get().(*[]byte)
 	defer pullBuffers.Put(buf)
 	p.read.Wait = max(time.Until(p.until), 0)
+	began := time.Now()
 	res, err = p.readOnce(ctx, *buf)
+	p.readTime = time.Since(began)
 	switch {
 	case err != nil:
 		return res, false, err
@@ -171,11 +175,17 @@ func (p *pull) attempt(ctx context.Context) (res reader.Result, sent bool, err e
 		return res, false, refuse(wire.SystemError,
 			"the message at offset %d has more than %d bytes, which RocketMQ clients cannot receive", res.Next,
 			wire.MaxBody)
+	case res.Status == reader.NotDue:
+		return res, false, refuse(wire.SystemError, "the message at offset %d is delayed, and RocketMQ clients read "+
+			"the queue %q in order; use a topic, where later messages do not wait", res.Next, p.read.Topic)
 	case res.Status == reader.NoNews && p.read.Wait > 0:
 		res.Body = nil
 		return res, false, nil
 	case res.Count > 0 && !p.meter(len(res.Body)):
 		return reader.Result{}, false, errOverQuota
+	}
+	if p.repaid != nil {
+		p.repaid()
 	}
 	p.send(&res)
 	if size := cap(res.Body); size > cap(*buf) && size <= 2*maxPullBytes {
@@ -186,6 +196,7 @@ func (p *pull) attempt(ctx context.Context) (res reader.Result, sent bool, err e
 
 func (p *pull) readOnce(ctx context.Context, buf []byte) (res reader.Result, err error) {
 	s, q := p.s, &p.read
+	p.repaid = nil
 	if s.topic(q.Topic) == nil {
 		changed := s.node.Changed()
 		if s.awaitsFirstRetry(q.Topic, p.partition) {
@@ -195,14 +206,19 @@ func (p *pull) readOnce(ctx context.Context, buf []byte) (res reader.Result, err
 			return reader.Result{Status: reader.NoNews, Changed: changed}, nil
 		}
 	}
-	if _, q.Key, err = s.partition(q.Topic, p.partition); err != nil {
+	t, key, err := s.partition(q.Topic, p.partition)
+	if err != nil {
 		return res, err
 	}
-	if len(q.Topic) > wire.MaxTopic { // rule R5
+	q.Key, q.OnlyDue = key, t.HasLedger() && !t.Queue.Forwards() // a forwarding queue is read to see what waits
+	if len(q.Topic) > wire.MaxTopic {                            // rule R5
 		return res, refuse(wire.SystemError, "RocketMQ clients can read topics whose names have at most %d bytes",
 			wire.MaxTopic)
 	}
 	if q.Filter, err = p.filter(); err != nil {
+		return res, err
+	}
+	if res, err = p.readOwed(ctx, t, buf); err != nil || res.Count > 0 {
 		return res, err
 	}
 	return s.reader.TryRead(ctx, q, buf)
@@ -244,6 +260,7 @@ var pullCodes = [...]wire.Code{
 // send writes the response. It writes to the socket itself, so that the messages are not copied again, and so that they
 // count against pullsAtOnce until the client has read them.
 func (p *pull) send(res *reader.Result) {
+	p.s.traffic.Pulled(p.read.Topic, p.group, res.Count, len(res.Body), p.readTime)
 	if res.Count > 0 {
 		p.s.m.pulled.Add(float64(res.Count))
 		p.s.queues.CountDelivered(p.read.Key.Topic, len(res.Body))

@@ -19,7 +19,6 @@ import (
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/queue/topology"
 	"github.com/balsa-broker/balsa/rocketmq/reader"
 	"github.com/balsa-broker/balsa/rocketmq/search"
 )
@@ -200,51 +199,34 @@ func (s *Server) query(r *request) (reply, error) {
 	return re, nil
 }
 
-// view serves ViewMessageByID. The request has only a position, or from version 5 on also a topic. A position holds
-// just 12 bits of its topic's ID, so view fails if several topics have a message there.
+// view serves ViewMessageByID. The request has only a position, or from version 5 on also a topic.
 func (s *Server) view(r *request) (reply, error) {
-	position, name := wire.Position(r.Int("offset")), r.Text("topic")
+	position := wire.Position(r.Int("offset"))
 	if err := r.Err(); err != nil {
 		return reply{}, err
 	}
-	if err := s.awaitRate(r, meta.QuotaConsumerRate, ""); err != nil {
-		return reply{}, err
-	}
-	var candidates []*meta.Topic
-	if t := s.topic(name); t != nil && canHold(t, position) {
-		candidates = append(candidates, t)
-	} else { // the ID that a delayed message gets when it is sent belongs to another topic
-		for t := range s.node.Image().Topics() {
-			if canHold(t, position) && s.topic(topology.Name(t)) == t {
-				candidates = append(candidates, t)
-			}
-		}
-	}
+	body, err := s.viewAt(r, position)
+	return reply{body: body}, err
+}
 
-	var found []wire.Message
-	var denied error
-	for _, t := range candidates {
-		if err := r.authorize(auth.OnRocketMQTopic(opRead, topology.Name(t))); err != nil {
-			denied = refuse(wire.NoPermission, "the user may not read the topic of this message")
-			continue
-		}
-		m, err := s.messageAt(r, t, position)
-		if errors.Is(err, reader.ErrNoMessage) {
-			continue
-		}
-		if err != nil {
-			return reply{}, err
-		}
-		if found = append(found, m); len(found) > 1 {
-			return reply{}, refuse(wire.SystemError, "the ID fits messages in the topics %q and %q: "+
-				"look the message up by its topic and its unique key", found[0].Topic, m.Topic)
-		}
+// viewAt returns the encoded message at a position.
+func (s *Server) viewAt(r *request, position wire.Position) ([]byte, error) {
+	if err := s.awaitRate(r, meta.QuotaConsumerRate, ""); err != nil {
+		return nil, err
 	}
-	if len(found) == 0 {
-		return reply{}, cmp.Or(denied, refuse(wire.SystemError, "there is no message at the position %d", position))
+	topics := []*meta.Topic{s.topic(r.Text("topic"))}
+	if topics[0] == nil || !canHold(topics[0], position) { // the ID from a delayed send belongs to another topic
+		topics = s.topicsAt(position)
 	}
-	found[0].StoreHost = readingHost(r.conn, s.brokersFor(r.ctx, r.conn))
-	body := found[0].Append(nil)
+	m, err := s.messageIn(r, topics, position, "")
+	if errors.Is(err, reader.ErrNoMessage) {
+		return nil, refuse(wire.SystemError, "there is no message at the position %d", position)
+	}
+	if err != nil {
+		return nil, err
+	}
+	m.StoreHost = readingHost(r.conn, s.brokersFor(r.ctx, r.conn))
+	body := m.Append(nil)
 	s.countBytes(r, meta.QuotaConsumerRate, "", len(body))
-	return reply{body: body}, nil
+	return body, nil
 }

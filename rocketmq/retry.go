@@ -1,9 +1,7 @@
 package rocketmq
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"strconv"
 	"strings"
 	"unicode"
@@ -13,7 +11,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/queue/options"
-	"github.com/balsa-broker/balsa/rocketmq/reader"
 )
 
 const (
@@ -142,6 +139,13 @@ func (s *Server) sendToRetryTopic(r *request, m *send) error {
 		limit = defaultRetries
 	}
 	first := m.messages[0]
+	// Consumers present the message as one of this topic.
+	origin := auth.OnRocketMQTopic(opRead, first.Properties.Text(wire.PropertyRetryTopic))
+	if s.guard.Denies(r.identity, origin) {
+		if err := r.authorize(origin); err != nil {
+			return err
+		}
+	}
 	// Most consumers have already counted the retry that they ask for, so their last one has the count of the limit. An
 	// orderly consumer of version 4 gives up with that count. It differs by its delay level, which is one higher.
 	lastRetry := first.Properties.Text(wire.PropertyDelayLevel) == strconv.Itoa(firstRetryLevel+int(limit)-1)
@@ -153,81 +157,4 @@ func (s *Server) sendToRetryTopic(r *request, m *send) error {
 		}
 		r.answerSent(at, 0, offset, 1)
 	})
-}
-
-// sendBack serves ConsumerSendBack: it copies a message that a consumer could not process to the group's retry topic or
-// dead-letter queue. The response follows the commit of the copy (rule R1).
-func (s *Server) sendBack(r *request) (reply, error) {
-	group, position := r.Text("group"), wire.Position(r.Int("offset"))
-	level, limit := r.IntOr("delayLevel", 0), r.IntOr("maxReconsumeTimes", defaultRetries)
-	// The request names the message's first topic, even if the consumer received it from the retry topic.
-	source := r.Text("originTopic")
-	if position.Retry() {
-		source = wire.RetryPrefix + group
-	}
-	if err := cmp.Or(r.Err(), checkOwner(group), r.authorize(onGroup(opRead, group))); err != nil {
-		return reply{}, err
-	}
-	if err := r.authorize(auth.OnRocketMQTopic(opRead, source)); err != nil { // rule R11
-		return reply{}, err
-	}
-	if err := s.awaitRate(r, meta.QuotaProducerRate, group); err != nil {
-		return reply{}, err
-	}
-	m, err := s.messageAt(r, s.topic(source), position)
-	if errors.Is(err, reader.ErrNoMessage) {
-		return reply{}, refuse(wire.SystemError, "the topic %.200q has no message at the position %d", source, position)
-	}
-	if err != nil {
-		return reply{}, err
-	}
-
-	dead := level < 0 || int64(m.Retries) >= limit
-	if level == 0 {
-		level = firstRetryLevel + int64(max(m.Retries, 0))
-	}
-	m.Properties = withoutDelay(m.Properties).With(wire.PropertyDelayLevel, strconv.FormatInt(level, 10))
-	if m.Properties.Get(wire.PropertyRetryTopic) == nil || !position.Retry() {
-		m.Properties = m.Properties.With(wire.PropertyRetryTopic, m.Topic)
-	}
-	if m.Properties.Get(wire.PropertyOriginID) == nil {
-		m.Properties = m.Properties.With(wire.PropertyOriginID, wire.MessageID(m.StoreHost, m.Position))
-	}
-	m.Retries++
-	m.StoreHost = r.conn.gateway
-	s.countBytes(r, meta.QuotaProducerRate, group, len(m.Body)+len(m.Properties))
-
-	stored := make(chan error, 1)
-	if err := s.storeRetry(r.ctx, r, group, m, dead,
-		func(_ wire.Position, _ int64, err error) { stored <- err }); err != nil {
-		return reply{}, err
-	}
-	select {
-	case err := <-stored:
-		return reply{}, err
-	case <-r.ctx.Done():
-		return reply{}, r.ctx.Err()
-	}
-}
-
-// messageAt returns the message at a position in a topic, which may be nil. The error is reader.ErrNoMessage unless the
-// position belongs to that topic (rule R11).
-func (s *Server) messageAt(r *request, t *meta.Topic, p wire.Position) (wire.Message, error) {
-	if t == nil || !canHold(t, p) {
-		return wire.Message{}, reader.ErrNoMessage
-	}
-	log, err := s.reader.Range(r.ctx, meta.PartitionKey{Topic: t.ID, Partition: p.Partition()})
-	if err != nil {
-		return wire.Message{}, err
-	}
-	offset := p.Offset(log.End)
-	if offset < log.Start {
-		return wire.Message{}, reader.ErrNoMessage
-	}
-	return s.reader.Message(r.ctx, t, p.Partition(), offset, r.conn.gateway)
-}
-
-// canHold reports whether a position can refer to a record of a topic.
-func canHold(t *meta.Topic, p wire.Position) bool {
-	return p.Fits(t.ID) && p.Retry() == isRetryTopic(t) && int(p.Partition()) < len(t.Partitions)
 }

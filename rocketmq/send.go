@@ -1,18 +1,23 @@
 package rocketmq
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync"
+	"time"
 
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/listener/quota"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/queue/options"
 	"github.com/balsa-broker/balsa/queue/refusal"
 	"github.com/balsa-broker/balsa/queue/topology"
 	"github.com/balsa-broker/balsa/rocketmq/records"
+	"github.com/balsa-broker/balsa/rocketmq/traffic"
 )
 
 // send is a decoded request to send messages. It is valid only while the request starts.
@@ -156,10 +161,20 @@ func (s *Server) startSend(r *request) error {
 	if err := r.authorize(auth.OnRocketMQTopic(opWrite, m.topic)); err != nil {
 		return err
 	}
+	if strings.HasPrefix(m.topic, options.DelayPrefix+wire.RetryPrefix) { // the message would reach the group
+		if err := r.authorize(auth.OnRocketMQTopic(opWrite, m.topic[len(options.DelayPrefix):])); err != nil {
+			return err
+		}
+	}
 	t := s.topic(m.topic)
 	if err := s.checkSend(r, m, t); err != nil {
 		return err
 	}
+	// A dead-letter queue gets one partition, but a producer assumes several until it has the route.
+	if strings.HasPrefix(m.topic, wire.DLQPrefix) && (t == nil || len(t.Partitions) == 1) {
+		m.partition, m.newPartitions = 0, 1
+	}
+	r.send = traffic.Send{Topic: m.topic, Messages: len(m.messages), Bytes: m.size(), Began: time.Now()}
 	defer s.throttleSender(r, m)
 	r.conn.expectReply(&m.messages[0])
 	if handled, err := s.divert(r, m); handled || err != nil {
@@ -204,6 +219,10 @@ func (s *Server) checkSend(r *request, m *send, t *meta.Topic) error {
 		}
 		first := &m.messages[0]
 		body, err := wire.Inflate(first.Body, m.sysFlag, min(settings.maxBytes, wire.MaxBody))
+		if errors.Is(err, wire.ErrTooLarge) && settings.maxBytes < wire.MaxBody {
+			return fmt.Errorf("%w (the body decompresses to more than %d bytes)", tooLargeFor(m.topic),
+				settings.maxBytes)
+		}
 		if err != nil {
 			return err
 		}
@@ -249,8 +268,8 @@ func (s *Server) checkRoutes(r *request, t *meta.Topic, m wire.Message) error {
 }
 
 func tooLargeFor(topic string) error {
-	return refuse(wire.MessageIllegal, "the message or batch is larger than max.message.bytes of the topic %.200q",
-		topic)
+	return refuse(wire.MessageIllegal, "the message or batch is larger than max.message.bytes of the topic %.200q; "+
+		"raise it with `balsa topic alter`", topic)
 }
 
 // createForSend creates the topic of a send. The connection's later requests wait, so that its sends keep their order.
@@ -289,11 +308,14 @@ func (s *Server) throttleSender(r *request, m *send) {
 	if s.o.Listener.Quotas().None() {
 		return
 	}
-	size := 0
+	s.throttleReader(r, m.group, m.size())
+}
+
+func (m *send) size() (bytes int) {
 	for i := range m.messages {
-		size += len(m.messages[i].Body) + len(m.messages[i].Properties)
+		bytes += len(m.messages[i].Body) + len(m.messages[i].Properties)
 	}
-	s.throttleReader(r, m.group, size)
+	return bytes
 }
 
 // messageIDs pools the buffers in which the IDs of a batch are joined.
@@ -301,6 +323,7 @@ var messageIDs = sync.Pool{New: func() any { return new([]byte) }}
 
 // answerSent responds to a send whose messages are stored from the given position and offset on.
 func (r *request) answerSent(first wire.Position, partition int32, offset int64, count int, extra ...wire.Field) {
+	r.conn.s.traffic.Stored(r.send)
 	buf := messageIDs.Get().(*[]byte)
 	ids := (*buf)[:0]
 	for i := range count {

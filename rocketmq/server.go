@@ -21,6 +21,7 @@ import (
 
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/refusals"
 	"github.com/balsa-broker/balsa/listener"
@@ -29,6 +30,7 @@ import (
 	"github.com/balsa-broker/balsa/rocketmq/members"
 	"github.com/balsa-broker/balsa/rocketmq/offsets"
 	"github.com/balsa-broker/balsa/rocketmq/reader"
+	"github.com/balsa-broker/balsa/rocketmq/traffic"
 )
 
 // Options configure a Server. Only Gateways, Logger and Registry are optional.
@@ -57,12 +59,15 @@ type Server struct {
 	log      *slog.Logger
 	m        *metrics
 	handlers map[wire.Code]*countedHandler
+	settings config.RocketMQClients
+	traffic  *traffic.Meter
 
 	reader    *reader.Reader
 	offsets   *offsets.Store
 	members   *members.Registry[*conn]
 	directory directory
 	backlog   backlog
+	owed      owedMessages
 	creating  singleflight.Group // by the name of the topic
 	unheard   refusals.List      // limits the logging of refusals that no client receives
 	features  features
@@ -89,6 +94,7 @@ func New(o Options) (*Server, error) {
 	s := &Server{
 		o: o, node: o.Node, queues: o.Queues, guard: o.Guard, log: loglevel.For(o.Logger, loglevel.RocketMQ),
 		m: newMetrics(), conns: map[*conn]struct{}{}, directory: directory{lock: make(chan struct{}, 1)},
+		settings: o.Node.Config().RocketMQClients(), traffic: traffic.New(),
 	}
 	if o.Registry != nil {
 		if err := s.m.register(o.Registry, s); err != nil {
@@ -96,7 +102,7 @@ func New(o Options) (*Server, error) {
 		}
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.handlers = s.m.count(coreHandlers, featureHandlers)
+	s.handlers = s.m.count(coreHandlers, featureHandlers, monitoringHandlers)
 	s.reader = reader.New(s.node)
 	s.offsets = offsets.New(s.askCoordinator, s.log)
 	s.members = members.New[*conn](s.membersChanged)

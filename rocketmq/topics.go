@@ -2,15 +2,12 @@ package rocketmq
 
 import (
 	"context"
-	"errors"
-	"strconv"
 	"strings"
 
-	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/queue/options"
-	"github.com/balsa-broker/balsa/queue/rpc"
+	"github.com/balsa-broker/balsa/queue/topology"
 )
 
 // topic returns the topic, stream or queue that clients know by a name, or nil. The names are those of the default
@@ -37,7 +34,7 @@ func (s *Server) awaitsFirstRetry(name string, number int64) bool {
 
 // reservedPrefixes start the names of the queues and topics that only brokers create.
 var reservedPrefixes = []string{
-	wire.RetryPrefix, wire.DLQPrefix, wire.HalfPrefix, wire.CheckPrefix, options.DelayPrefix, "__", "amq.",
+	wire.RetryPrefix, wire.HalfPrefix, wire.CheckPrefix, options.DelayPrefix, "__", "amq.",
 }
 
 // checkNewTopic refuses a name that a client may not give to a new topic.
@@ -50,7 +47,7 @@ func checkNewTopic(name string) error {
 		return refuse(wire.MessageIllegal, "the name of a topic has 1 to %d letters, digits and characters of %%|_-.",
 			wire.MaxTopic)
 	}
-	reserved := name == wire.DefaultTopic || name == wire.Cluster || name == wire.ReplyTopic
+	reserved := name == wire.DefaultTopic || name == wire.Cluster || name == wire.ReplyTopic || name == wire.DLQPrefix
 	for _, prefix := range reservedPrefixes {
 		reserved = reserved || strings.HasPrefix(name, prefix)
 	}
@@ -67,9 +64,12 @@ func (s *Server) createTopic(ctx context.Context, name string, partitions int32)
 		return t, nil
 	}
 	created := s.creating.DoChan(name, func() (any, error) {
+		if strings.HasPrefix(name, wire.DLQPrefix) { // as for its first dead letter
+			return s.queues.Ensure(meta.DefaultVHost, name, nil)
+		}
 		ctx, cancel := context.WithTimeout(s.ctx, requestTime)
 		defer cancel()
-		return nil, s.create(ctx, name, partitions)
+		return nil, topology.EnsureTopic(ctx, s.node, name, partitions)
 	})
 	select {
 	case <-ctx.Done():
@@ -83,43 +83,4 @@ func (s *Server) createTopic(ctx context.Context, name string, partitions int32)
 		}
 		return nil, result.Err
 	}
-}
-
-func (s *Server) create(ctx context.Context, name string, partitions int32) error {
-	for {
-		changed := s.node.Changed()
-		if s.topic(name) != nil {
-			return nil
-		}
-		_, errs := s.node.CreateTopics(ctx, []cluster.TopicSpec{topicSpec(s.node.Image(), name, partitions)}, false)
-		if !errors.Is(errs[0], meta.ErrTopicExists) {
-			return errs[0]
-		}
-		select { // another broker has just created the topic, and this broker's metadata may not show it yet
-		case <-changed:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-}
-
-// topicSpec describes a plain topic if Kafka's rules allow the name, and otherwise a declared stream. Both have the
-// broker's retention.
-func topicSpec(img *meta.Image, name string, partitions int32) cluster.TopicSpec {
-	stream := meta.Queue{
-		Name: name, VHost: meta.DefaultVHost, Durable: true, Stream: true,
-		Arguments: map[string]any{"x-queue-type": "stream"},
-	}
-	spec := cluster.TopicSpec{
-		Name: img.NewTopicName(stream.Key()), Partitions: partitions, ReplicationFactor: -1,
-		Configs: map[string]string{"max.message.bytes": strconv.Itoa(rpc.MaxMessage)},
-	}
-	if spec.Name != name {
-		if partitions > 1 {
-			stream.Arguments["x-partitions"] = int64(partitions)
-		}
-		setting, declaration := stream.Config()
-		spec.Configs[setting] = declaration
-	}
-	return spec
 }

@@ -6,11 +6,14 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol/record"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/message"
 	"github.com/balsa-broker/balsa/queue/options"
+	"github.com/balsa-broker/balsa/queue/topology"
 	"github.com/balsa-broker/balsa/rocketmq/records"
 )
 
@@ -92,7 +95,7 @@ func (s *Server) sendHalf(r *request, m *send, t *meta.Topic, delay *delayProper
 			return err
 		}
 	}
-	queue, err := s.halfQueue(r, m.group)
+	halves, err := s.halfQueue(r, m.group)
 	if err != nil {
 		return err
 	}
@@ -100,12 +103,12 @@ func (s *Server) sendHalf(r *request, m *send, t *meta.Topic, delay *delayProper
 
 	key, queued := records.Queued(&half, headers...)
 	queued.Delayed = true
-	s.storeAsBroker(r, queue, key, queued, func(offset int64, err error) {
+	s.storeAsBroker(r, halves, key, queued, func(offset int64, err error) {
 		if err != nil {
 			r.answer(reply{}, err)
 			return
 		}
-		r.answerSent(positionIn(queue, 0, offset), partition, offset, 1, wire.Text("transactionId", id))
+		r.answerSent(positionIn(halves, 0, offset), partition, offset, 1, wire.Text("transactionId", id))
 	})
 	return nil
 }
@@ -128,25 +131,81 @@ func (s *Server) endTransaction(r *request) error {
 	default:
 		return refuse(wire.SystemError, "commitOrRollback must be 0, %d or %d", wire.SysCommit, wire.SysRollback)
 	}
-	queue := s.topic(halfQueueName(group))
-	if queue == nil || !queue.Queue.RefusesClients() {
+	halves := s.topic(halfQueueName(group))
+	if halves == nil || !halves.Queue.RefusesClients() {
 		return refuse(wire.SystemError, "the producer group %q has no half messages", group)
 	}
 	m := &message.Message{Kafka: &message.Kafka{Headers: []record.Header{
 		textHeader(message.HeaderHalfID, id), textHeader(message.HeaderHalfDecision, decision),
 	}}}
-	s.storeAsBroker(r, queue, nil, m, func(_ int64, err error) { r.answer(reply{}, err) })
-	s.throttleReader(r, group, r.Size())
+	offset := decidedOffset(r, halves, s.topic(checkQueueName(group)))
+	if err := r.Err(); err != nil {
+		return err
+	}
+	if offset != nil {
+		m.Kafka.Headers = append(m.Kafka.Headers, numberHeader(message.HeaderHalfOffset, *offset))
+	}
+	defer s.throttleReader(r, group, r.Size())
+	store := func() { s.storeAsBroker(r, halves, nil, m, func(_ int64, err error) { r.answer(reply{}, err) }) }
+	if !s.guard.HasWriteDenials(r.identity) {
+		store()
+		return nil
+	}
+	r.Fields, r.Body = nil, nil
+	r.charge(maxPendingBytes / sendBacksAtOnce)
+	r.spawn(func() {
+		if err := s.checkDecision(r, group, id, offset); err != nil {
+			r.answer(reply{}, err)
+			return
+		}
+		store()
+	})
 	return nil
 }
 
+// decidedOffset returns the offset of the half message that a decision names (rule R12). It returns nil for the answer
+// to a check that an older broker has handled, because such a check names its own place in the check queue.
+func decidedOffset(r *request, halves, checks *meta.Topic) *int64 {
+	offset, position := r.IntOr("tranStateTableOffset", -1), wire.Position(r.IntOr("commitLogOffset", -1))
+	if offset < 0 || (checks != nil && position.Fits(checks.ID) && !position.Fits(halves.ID)) {
+		return nil
+	}
+	return &offset
+}
+
+// checkDecision refuses a decision about a half message for a topic on which the client is denied Write.
+func (s *Server) checkDecision(r *request, group, id string, offset *int64) error {
+	halves, err := s.queues.Find(r.ctx, queue.Search{
+		VHost: meta.DefaultVHost, Queue: halfQueueName(group), Offset: offset, Limit: maxQueried,
+		Selection: queue.Selection{MessageIDs: []string{id}},
+	})
+	if err != nil {
+		return err
+	}
+	if len(halves.Found) == 0 || halves.Cursor != "" {
+		return refuse(wire.SystemError, "the half message %q was not found", id)
+	}
+	for _, half := range halves.Found {
+		topicID, _ := (&message.Message{Properties: half.Properties}).TargetTopic()
+		if t := s.node.Image().TopicByID(topicID); t != nil && s.guard.Denies(r.identity, onTarget(t)) {
+			if err := r.authorize(onTarget(t)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// onTarget is the permission to write to the topic of a half message.
+func onTarget(t *meta.Topic) auth.Right { return auth.OnRocketMQTopic(opWrite, topology.Name(t)) }
+
 // storeAsBroker is like Server.store, for one message and a queue to which only brokers may write.
 func (s *Server) storeAsBroker(
-	r *request, queue *meta.Topic, key []byte, m *message.Message, done func(offset int64, err error),
+	r *request, halves *meta.Topic, key []byte, m *message.Message, done func(offset int64, err error),
 ) {
 	const overhead = 512 // a decision consists only of headers, which Size does not count
 	m.FromBroker = true
-	if p := s.beginStore(r, queue, 0, m.Size()+overhead, 1, done); p != nil {
+	if p := s.beginStore(r, halves, 0, m.Size()+overhead, 1, done); p != nil {
 		s.queues.Enqueue(p.key, key, m, p, 0)
 	}
 }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/backup"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/coordinator/group"
@@ -12,6 +13,7 @@ import (
 // Services are the parts of a broker that tests call directly. They are not public API.
 type Services struct {
 	Node    *cluster.Node
+	Guard   *auth.Guard
 	Groups  *group.Coordinator
 	Queues  *queue.Service
 	Mirrors *mirror.Service
@@ -22,7 +24,7 @@ type Services struct {
 // Services returns the broker's services. The broker still owns them, and closes them when it stops.
 func (s *Server) Services() Services {
 	return Services{
-		Node: s.node.Load(), Groups: s.groups, Queues: s.queues,
+		Node: s.node.Load(), Guard: s.guard, Groups: s.groups, Queues: s.queues,
 		Mirrors: s.mirrors.Load(), Backups: s.backups.Load(), Keeper: s.keeper.Load(),
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/rocketmq/records"
 )
 
 // redrive moves dead-lettered messages back to their original queues. RabbitMQ has no such request.
@@ -28,6 +29,7 @@ func (a *handlers) redrive(r *http.Request) (any, error) {
 	o := queue.Redrive{
 		VHost: pathValue(r, "vhost"), Queue: pathValue(r, "name"), To: body.To, DryRun: body.DryRun, Cursor: body.Cursor,
 		Selection: queue.Selection{MessageIDs: body.MessageIDs, Condition: body.Where},
+		RocketMQ:  records.WithoutRetries,
 	}
 	o.MayWrite = func(name string) bool { return a.authorize(r, auth.OnQueue(write, o.VHost, name)) == nil }
 	if body.Count != nil {

@@ -31,6 +31,9 @@ type Redrive struct {
 	Cursor       string // from the previous result
 	// MayWrite reports whether the client may publish to a queue. It may be called after Redrive has returned.
 	MayWrite func(queue string) bool
+	// RocketMQ, if it is set, returns the record of a RocketMQ message without its retries, and nil for any other
+	// message. retried reports whether a consumer group has failed to process the message.
+	RocketMQ func(properties []byte) (fresh *message.Kafka, retried bool)
 }
 
 // Redrive moves the selected messages that are waiting in a queue, oldest first in each partition. A message is removed
@@ -210,11 +213,18 @@ func (m *mover) resolveTarget(f *Found, allowed map[string]bool) (letter moving,
 	if letter.target == "" && origin != topology.Name(m.topic) {
 		letter.target = origin
 	}
+	toGroup := origin == "" && m.reviveRocketMQ(f, &letter)
 	if err != nil || letter.target == "" {
 		return letter, api.LeftNoOrigin
 	}
 	if _, asked := allowed[letter.target]; !asked {
 		allowed[letter.target] = m.o.MayWrite(letter.target)
+	}
+	if toGroup && allowed[letter.target] {
+		if m.o.DryRun {
+			return letter, ""
+		}
+		m.ensureRetryTopic(letter.target)
 	}
 	img := m.s.Node.Image()
 	letter.topic = img.Queue(m.o.VHost, letter.target)

@@ -107,7 +107,7 @@ func delayValue(name string, text []byte) (int64, error) {
 	case n < 0:
 		return 0, fmt.Errorf("the header %s is a number from 1 to %d", name, len(levels))
 	}
-	return LevelDelay(n).Milliseconds(), nil
+	return levelDelay(n).Milliseconds(), nil
 }
 
 // CheckDelayHeader returns an error if a header of a Kafka record is a delay header with an invalid value.
@@ -220,6 +220,6 @@ func lastHeader(properties []byte, name string) (last string, ok bool) {
 	return last, ok
 }
 
-// LevelDelay returns the delay of one of RocketMQ's levels, which start at 1. A level above the highest one is treated
+// levelDelay returns the delay of one of RocketMQ's levels, which start at 1. A level above the highest one is treated
 // as the highest.
-func LevelDelay(level int64) time.Duration { return levels[min(level, int64(len(levels)))-1] }
+func levelDelay(level int64) time.Duration { return levels[min(level, int64(len(levels)))-1] }

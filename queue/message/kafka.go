@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"unicode/utf8"
 
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -113,4 +115,24 @@ func (m *Message) KafkaOffset() (offset int64, ok bool) {
 	text, _ := lastHeader(m.Properties, headerOffset)
 	offset, err := strconv.ParseInt(text, 10, 64)
 	return offset, err == nil
+}
+
+// RecordHeaders returns the headers of the Kafka record from which a message's properties were built, except for its
+// expiration and the headers that did not fit. The results share memory with the properties.
+func RecordHeaders(properties []byte) (headers []record.Header) {
+	scanned, err := wire.ScanProperties(properties)
+	if err != nil {
+		return nil
+	}
+	fieldtable.Each(scanned[wire.Headers], func(name, value []byte) bool {
+		if (value[0] == 'S' || value[0] == 'x') && string(name) != headerKey {
+			headers = append(headers, record.Header{Key: name, Value: value[1+4:]})
+		}
+		return true
+	})
+	if priority := scanned[wire.Priority]; len(priority) == 1 {
+		value := strconv.AppendInt(nil, int64(priority[0]), 10)
+		headers = append(headers, record.Header{Key: []byte(headerPriority), Value: value})
+	}
+	return headers
 }

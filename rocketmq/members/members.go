@@ -264,6 +264,27 @@ func (r *Registry[C]) Producers(group string) []C {
 	return slices.Collect(maps.Keys(r.producers[group]))
 }
 
+// Producer is a connection in a producer group.
+type Producer[C comparable] struct {
+	Conn            C
+	Group, ClientID string
+	Heard           time.Time // the last heartbeat
+}
+
+// AllProducers returns the producers of all groups that have sent a heartbeat, in no particular order.
+func (r *Registry[C]) AllProducers() (all []Producer[C]) {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	for c, known := range r.clients {
+		for group := range known.producers {
+			if known.id != "" {
+				all = append(all, Producer[C]{c, group, known.id, known.heard})
+			}
+		}
+	}
+	return all
+}
+
 // Client returns the connection that has most recently sent a heartbeat with a client ID.
 func (r *Registry[C]) Client(id string) (newest C, ok bool) {
 	r.mu.RLock()

@@ -25,8 +25,9 @@ const (
 
 // Flags of opRead.
 const (
-	flagSQL    = 1
-	flagHostV6 = 2
+	flagSQL     = 1
+	flagHostV6  = 2
+	flagOnlyDue = 4 // older leaders ignore it
 )
 
 // encode returns the request for the leader. The numbers are varints, and a text is preceded by its length.
@@ -39,6 +40,9 @@ func (q *Request) encode() []byte {
 	}
 	if wire.IsV6(q.Host) {
 		flags |= flagHostV6
+	}
+	if q.OnlyDue {
+		flags |= flagOnlyDue
 	}
 	b := make([]byte, 0, 80+len(q.Topic)+len(q.Filter.Expression))
 	b = append(rpc.AppendKey(b, q.Key), opRead, flags)
@@ -55,6 +59,7 @@ func (q *Request) encode() []byte {
 
 func (q *Request) decode(r *fields.Reader) {
 	flags := r.Byte()
+	q.OnlyDue = flags&flagOnlyDue != 0
 	q.Offset = r.Varint()
 	q.MaxMessages, q.MaxBytes = int(r.Varint()), int(r.Varint())
 	q.Wait = time.Duration(r.Varint()) * time.Millisecond

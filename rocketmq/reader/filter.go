@@ -59,7 +59,7 @@ func compile(f Filter) (*filter.Filter, error) {
 	if !f.SQL {
 		return compileTags(f.Expression), nil
 	}
-	compiled, err := filter.SQL(f.Expression)
+	compiled, err := filter.SQL(plainSQL(f.Expression))
 	if err != nil {
 		return nil, err
 	}

@@ -79,6 +79,8 @@ type Request struct {
 	Host   netip.AddrPort // see records.Decoder
 	Offset int64
 	Filter Filter
+	// OnlyDue ends the read before a message whose delay is not over. Only queues store such messages.
+	OnlyDue bool
 	// MaxMessages is at least 1. The first message is returned even if it exceeds MaxBytes.
 	MaxMessages, MaxBytes int
 	// Wait is how long the caller will wait for Result.Changed. With 0, that channel may be nil.
@@ -94,6 +96,7 @@ const (
 	NoMatch           // there were records, but no message passed the filter
 	OutOfRange        // Result.Next is the nearest valid offset
 	TooLarge          // the record at Result.Next does not fit in a frame
+	NotDue            // the record at Result.Next is delayed; only with Request.OnlyDue
 )
 
 // Result is the response to a Request.

@@ -70,6 +70,10 @@ func (c *cursor) fill(p *partition.Partition, q *Request, f *filter.Filter, foll
 			return err
 		}
 		if m := c.decoder.Decode(&c.record); matches(f, m) {
+			if q.OnlyDue && c.decoder.Due(&c.record) > began.UnixMilli() {
+				c.Cursor, res.Next, res.Status = before, m.Offset, NotDue
+				return nil
+			}
 			tooLarge := len(m.Body) > wire.MaxBody
 			if tooLarge || (res.Count > 0 && len(res.Body)+len(m.Body)+len(m.Properties)+messageOverhead > q.MaxBytes) {
 				c.Cursor, res.Next = before, m.Offset

@@ -30,7 +30,8 @@ type Decoder struct {
 	Topic     string // as clients know it, with at most wire.MaxTopic bytes
 	TopicID   [16]byte
 	Partition int32
-	Host      netip.AddrPort // stands for both hosts of a record that no RocketMQ client wrote
+	// Host is the store host of every message, and the born host of a record that no RocketMQ client wrote.
+	Host netip.AddrPort
 
 	m          wire.Message
 	identified bool // m has the property UNIQ_KEY
@@ -51,11 +52,18 @@ func (d *Decoder) Decode(r *record.Record) *wire.Message {
 	if d.crowded { // subscriptions select by the tag, so it takes precedence
 		d.setProperties(r, tagOf(r))
 	}
+	m.StoreHost = d.Host // clients connect to it, and the gateway that received the message may no longer exist
 	if !d.identified {
 		m.Properties = append(append(m.Properties, wire.PropertyID...), 1)
 		m.Properties = append(appendPlaceID(m.Properties, d.TopicID, d.Partition, r.Offset), 2)
 	}
 	return m
+}
+
+// Due returns the time in Unix milliseconds until which a queue delays a record, or 0.
+func (d *Decoder) Due(r *record.Record) int64 {
+	m := d.parser.Parse(r)
+	return m.StoredDelay(r.Timestamp, false)
 }
 
 func tagOf(r *record.Record) (tag []byte) {

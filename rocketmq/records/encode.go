@@ -1,6 +1,8 @@
 package records
 
 import (
+	"slices"
+
 	"github.com/balsa-broker/balsa/protocol/record"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/queue/message"
@@ -85,4 +87,24 @@ func Queued(m *wire.Message, extra ...record.Header) (key []byte, queued *messag
 		return false
 	})
 	return key, queued
+}
+
+// WithoutRetries returns the headers of a stored RocketMQ message with its count of retries set to 0. The argument is
+// the properties that the queue engine has built from the record. The result is nil for a message of another protocol.
+// retried reports whether a consumer has sent the message back.
+func WithoutRetries(properties []byte) (fresh *message.Kafka, retried bool) {
+	headers := message.RecordHeaders(properties)
+	if len(headers) == 0 || string(headers[0].Key) != HeaderOrigin {
+		return nil, false
+	}
+	var m wire.Message
+	withID, ok := readOrigin(headers[0].Value, &m)
+	if !ok {
+		return nil, false
+	}
+	m.Retries = 0
+	headers[0].Value = appendOrigin(nil, &m, withID)
+	retried = slices.ContainsFunc(headers,
+		func(h record.Header) bool { return string(h.Key) == wire.PropertyRetryTopic })
+	return &message.Kafka{Headers: headers}, retried
 }

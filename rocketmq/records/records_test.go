@@ -77,7 +77,7 @@ func TestMessageSurvivesItsRecord(t *testing.T) {
 		t.Error(got)
 	}
 	if got := fmt.Sprint(m.Flag, m.BornTime, m.BornHost, m.StoreTime, m.StoreHost,
-		m.Retries); got != "-7 5 [fd00::1]:4 99 10.0.0.1:2 3" {
+		m.Retries); got != "-7 5 [fd00::1]:4 99 "+gateway.String()+" 3" {
 		t.Error(got)
 	}
 	r = stored(t, &wire.Message{Properties: properties("message_id=mine")})

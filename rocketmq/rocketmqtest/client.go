@@ -20,8 +20,9 @@ type Client struct {
 	Requests chan *wire.Command
 	// Closed is closed when the connection has ended.
 	Closed chan struct{}
-	// Encoding and Version apply to the following requests.
+	// Encoding, Language and Version apply to the following requests.
 	Encoding wire.Encoding
+	Language wire.Language
 	Version  int32
 
 	t  testing.TB
@@ -103,6 +104,7 @@ func (c *Client) request(command *wire.Command, response chan *wire.Command) {
 	c.mu.Lock()
 	c.opaque++
 	command.Opaque, command.Encoding, command.Version = c.opaque, c.Encoding, c.Version
+	command.Language = c.Language
 	if c.user != "" {
 		command.Sign(c.user, []byte(c.secret))
 	}

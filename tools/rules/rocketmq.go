@@ -148,13 +148,43 @@ var ofRocketMQ = []removal{
 		"rocketmq", "TestRuleR10ClientsCannotReachAnotherTopicThroughAHalfQueue",
 	},
 	{
-		rq + 11, "a send-back needs the permission to read its topic", "rocketmq/retry.go",
-		"r.authorize(auth.OnRocketMQTopic(opRead, source))", "r.authorize()",
+		rq + 11, "a send-back needs the permission to read its topic", "rocketmq/positions.go",
+		"r.authorize(auth.OnRocketMQTopic(opRead, source))", "r.authorize(auth.OnRocketMQTopic(opRead, \"public\"))",
 		"rocketmq", "TestRuleR11SendBackCopiesOnlyWhatTheClientMayRead",
 	},
 	{
-		rq + 11, "a position must belong to the topic", "rocketmq/retry.go",
+		rq + 11, "a position must belong to the topic", "rocketmq/positions.go",
 		"return p.Fits(t.ID) && ", "return ",
 		"rocketmq", "TestRuleR11SendBackCopiesOnlyWhatTheClientMayRead",
+	},
+	{
+		rq + 12, "a decision settles one half message", "queue/leader/half.go",
+		"ok && l.brokerOnly {", "ok && offset < 0 {",
+		"rocketmq", "TestRuleR12DecisionSettlesOneHalfMessage",
+	},
+	{
+		rq + 13, "the deny rules of a group cover its queues", "auth/access_decide.go",
+		"owner.denies() {", "owner.denies() && owner.allows() {",
+		"rocketmq", "TestRuleR13DenyRulesCoverTheQueuesOfAGroup",
+	},
+	{
+		rq + 13, "a check goes to no client that is denied its topic", "rocketmq/checks.go",
+		"return !s.guard.Everything(id) &&", "return s.guard.Everything(id) &&",
+		"rocketmq", "TestRuleR13DeniedTopicCoversChecksAndDecisions",
+	},
+	{
+		rq + 13, "a client that is denied a topic decides nothing for it", "rocketmq/transaction.go",
+		"if !s.guard.HasWriteDenials(r.identity) {", "if id != \"\" {",
+		"rocketmq", "TestRuleR13DeniedTopicCoversChecksAndDecisions",
+	},
+	{
+		rq + 14, "the Go client gets no response to a failed send-back", "rocketmq/dispatch.go",
+		"== wire.LanguageGo)", "== wire.LanguageOther)",
+		"rocketmq", "TestRuleR14RefusedSendBackLosesNothing",
+	},
+	{
+		rq + 14, "the offset does not pass an owed message", "rocketmq/send_back.go",
+		"s.owed.add(group, position)", "false",
+		"rocketmq", "TestRuleR14RefusedSendBackLosesNothing",
 	},
 }
