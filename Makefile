@@ -81,7 +81,8 @@ lint-fast: ## run only gofumpt and go vet
 vet: ## run go vet on the test modules, which lint does not cover
 	$(GO) -C examples/gotest vet ./...
 	CGO_ENABLED= $(GO) -C integration/clients vet ./...
-	for module in integration/clients/rocketmq integration/browser deploy/compose deploy/kubernetes tools/dist; do \
+	for module in integration/clients/rocketmq integration/clients/rocketmq/tagged \
+	  integration/browser deploy/compose deploy/kubernetes tools/dist; do \
 	  $(GO) -C $$module vet ./...; done
 
 cross: ## type-check and vet the sources for Linux, macOS and Windows
@@ -127,7 +128,7 @@ runtimes: build ## test the Java and Node.js clients and examples, with and with
 	$(CHECK) $@ -- $(RUNTIMES)
 
 # The tests run in a network namespace. They skip and say so if they cannot create one, or if Java or Maven is missing.
-rocketmq: build ## test RocketMQ's Java, Spring and Go clients, also under faults (ROCKETMQ=-peer: against Apache RocketMQ)
+rocketmq: build ## test RocketMQ's Java, Spring, Go and Python clients, also under faults (ROCKETMQ=-peer: against Apache RocketMQ)
 	$(CHECK) $@ -- $(ROCKETMQ)
 
 kgo: build ## run franz-go's own test suite, with TLS, authentication and ACLs (KGO="-records 500000 -brokers 3")

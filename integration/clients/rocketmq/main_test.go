@@ -62,7 +62,11 @@ func downloadAndIsolate() (code int, err error) {
 		return 0, err
 	}
 	defer os.RemoveAll(dir)
-	cmd.Env = append(cmd.Env, "BALSA_BIN="+bin, scratchEnv+"="+dir)
+	python, err := installReleased(ctx, dir)
+	if err != nil {
+		return 0, err
+	}
+	cmd.Env = append(cmd.Env, "BALSA_BIN="+bin, scratchEnv+"="+dir, python)
 	if err := downloadJars(ctx); errors.Is(err, peers.ErrUnavailable) {
 		cmd.Env = append(cmd.Env, noJavaEnv+"="+err.Error())
 	} else if err != nil {

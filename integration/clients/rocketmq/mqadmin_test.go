@@ -148,17 +148,37 @@ func runMQAdmin(t *testing.T, l *library, a *mqadmin) {
 		`consumerGroup=billing, trackType=CONSUMED,`)
 	a.await("queryMsgTraceById -i "+ids[0], `^Pub +shop .* success`)
 
+	if !*onPeer { // RocketMQ samples its statistics, and shows them much later.
+		checkMonitoring(a)
+	}
+
 	a.want("resetOffsetByTime -g billing -t orders -s 0", `^\S+ +0 +0\s*$`, `^\S+ +1 +0\s*$`)
 	a.await("consumed", `(order-\d ){12}`)
+	member := regexp.MustCompile(`\S+@\S+`).FindString(a.run("consumerConnection -g billing"))
+	a.want(byID+" -g billing -d "+member, "CR_SUCCESS")
 	a.run("stop")
 	a.run("send orders late")
 	a.want("resetOffsetByTime -g billing -t orders -s now")
 	a.await("consumerProgress -g billing", `Diff Total: 0`)
-	a.want("consumed", `\A(order-\d ){12}\s*\z`)
+	a.want("consumed", `\A(order-\d ){13}\s*\z`)
 
 	a.want("deleteSubGroup -c DefaultCluster -g billing -r true", `delete subscription group \[billing\] .* success`)
 	a.want("deleteTopic -c DefaultCluster -t orders", `delete topic \[orders\] from cluster .* success`)
 	if out := a.run("topicList"); strings.Contains(out, "orders") || strings.Contains(out, "billing") {
 		t.Error("the topic or the group still exists")
 	}
+}
+
+// checkMonitoring sends the requests that rocketmq-exporter and the dashboard use too, after six messages.
+func checkMonitoring(a *mqadmin) {
+	broker := regexp.MustCompile(`127.0.0.1:\d+`).FindString(a.run("clusterList"))
+	a.want("statsAll -t orders", `^orders +billing +0 +[\d.]+ +[\d.]+ +6 +([6-9]|\d\d)\s*$`)
+	a.want("clusterList -m", `^DefaultCluster +balsa\S* .* [1-9]`)
+	a.want("brokerStatus -b "+broker, `^bootTimestamp +: \d{13}`)
+	a.want("getBrokerConfig -b "+broker, `^messageDelayLevel += +1s 5s`)
+	a.want("getNamesrvConfig", `^listenPort += +\d+`)
+	a.want("getConsumerConfig -g billing", `retryMaxTimes += +16`)
+	a.want("brokerConsumeStats -b "+broker, `^orders +billing +balsa +1 +[1-5] +[1-5] +0`, `Diff Total: 0`)
+	a.await("producer -b "+broker, `producer group \(shop\)`)
+	a.want("exportMetadata -c DefaultCluster -f "+a.t.TempDir(), "success")
 }

@@ -2,10 +2,14 @@ package rocketmq
 
 import (
 	"context"
+	"crypto/hmac"
+	"crypto/sha1"
+	"encoding/base64"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"slices"
 )
@@ -17,6 +21,7 @@ const (
 	codeLock        = 41
 	codeUnlock      = 42
 	codeRoute       = 105
+	codeReset       = 222
 )
 
 type response struct {
@@ -33,6 +38,17 @@ func committedOffset(ctx context.Context, gateway, group, topic string, queue in
 		return "", err
 	}
 	return r.Fields["offset"], nil
+}
+
+// signed adds the signature of the tests' user to the fields of a request without a body.
+func signed(fields map[string]string) map[string]string {
+	fields["AccessKey"] = user
+	mac := hmac.New(sha1.New, []byte(secret))
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		mac.Write([]byte(fields[name]))
+	}
+	fields["Signature"] = base64.StdEncoding.EncodeToString(mac.Sum(nil))
+	return fields
 }
 
 // call sends one request with a JSON header on a new connection. A response with an error code becomes an error.
