@@ -226,8 +226,6 @@ type RestoreRequest struct {
 	// AllowPartial accepts a partial backup. The partitions that it lacks are created empty. It also gives up the
 	// records of missing or damaged objects, for which the restore first reads the whole backup.
 	AllowPartial bool `json:"allow_partial,omitempty"`
-	// AllowWiderAccess accepts that users may read the restored records who could not read the original ones.
-	AllowWiderAccess bool `json:"allow_wider_access,omitempty"`
 	// NoHold lets retention, TTLs and forwarding apply at once, instead of after ResumeRestored.
 	NoHold bool `json:"no_hold,omitempty"`
 	// DryRun makes all checks and returns the plan, but changes nothing.

@@ -1,8 +1,6 @@
 package backup
 
 import (
-	"fmt"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -11,20 +9,16 @@ import (
 	"github.com/balsa-broker/balsa/queue/topology"
 )
 
-// This file keeps a restore from giving users access to records that they could not read before.
+// This file gives restored records their former permissions, and warns if this cluster's own settings or rules let more
+// users read them.
 
-// widensAccess refuses a restore for the given reason, or only notes it if the request allows that.
-func (p *restorePlan) widensAccess(reason, remedy string) error {
-	if !p.request.AllowWiderAccess {
-		return fmt.Errorf("more users could read the restored records, because %s: %s, or pass --allow-wider-access",
-			reason, remedy)
-	}
-	p.note("More users can read the restored records, because %s.", reason)
-	return nil
+func (p *restorePlan) warnOfAccess(reason, remedy string) {
+	p.note("Warning: more users can read the restored records than before, because %s. To prevent that, %s.",
+		reason, remedy)
 }
 
 // checkAuthorizer compares how this cluster and the one that made the backup enforce ACLs.
-func (p *restorePlan) checkAuthorizer(target *config.Broker) error {
+func (p *restorePlan) checkAuthorizer(target *config.Broker) {
 	const open = "allow.everyone.if.no.acl.found"
 	was, now := p.manifest.Settings, settingsOf(target)
 	if was == nil { // assume the strictest settings that fit the metadata
@@ -33,14 +27,13 @@ func (p *restorePlan) checkAuthorizer(target *config.Broker) error {
 	}
 	switch {
 	case was.EnforcesACLs && !now.EnforcesACLs:
-		return p.widensAccess("this cluster does not enforce the ACLs of the backup",
+		p.warnOfAccess("this cluster does not enforce the ACLs of the backup",
 			"set authorizer.class.name without balsa.authorizer.dry.run")
 	case was.EnforcesACLs && !was.OpenWithoutACL && now.OpenWithoutACL:
-		return p.widensAccess("this cluster has "+open+"=true, which the backup does not record", "set it to false")
+		p.warnOfAccess("this cluster has "+open+"=true, which the backup does not record", "set it to false")
 	case p.image.ACLs != nil && !now.EnforcesACLs:
 		p.note("The ACLs of the backup have no effect, because this cluster has no authorizer that enforces them.")
 	}
-	return nil
 }
 
 // ruleSet has the rules that apply to one topic or queue.
@@ -93,7 +86,7 @@ func (s ruleSet) decidesRead(other meta.ACLRule) bool {
 
 // planACLs gives a restored topic the rules of the topic old in the backup. This cluster's present rules for that name
 // come first, so that a revoked permission does not return.
-func (p *restorePlan) planACLs(img *meta.Image, now *brokerSettings, old, restored *meta.Topic) error {
+func (p *restorePlan) planACLs(img *meta.Image, now *brokerSettings, old, restored *meta.Topic) {
 	open := now.OpenWithoutACL
 	wanted := rulesOn(img, old, open)
 	if img.TopicByID(old.ID) == nil { // its rules may have been deleted with it, or be in another cluster
@@ -117,9 +110,9 @@ func (p *restorePlan) planACLs(img *meta.Image, now *brokerSettings, old, restor
 		p.note("Topic %s gets %s of the original.", restored.Name, words.Plural(len(p.acls), "ACL"))
 	}
 	if len(readers) == 0 || !now.EnforcesACLs || (open && len(wanted) == 0) {
-		return nil
+		return
 	}
-	return p.widensAccess("the ACLs for the new name allow "+someDistinct(readers), "choose another name")
+	p.warnOfAccess("the ACLs for the new name allow "+someDistinct(readers), "choose another name")
 }
 
 // addBackupRules adds the deny rules from a backup, and the allow rules if mayAllow is set and wanted is empty.

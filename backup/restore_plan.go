@@ -115,7 +115,8 @@ func (s *Service) planCluster(ctx context.Context, r api.RestoreRequest) (*resto
 	}
 	p.notes = append(p.notes, im.clusterNotes()...)
 	p.noteSettings(im.config)
-	return p, cmp.Or(p.checkAuthorizer(im.config), p.planHold(img, nil))
+	p.checkAuthorizer(im.config)
+	return p, p.planHold(img, nil)
 }
 
 func (s *Service) planTopic(ctx context.Context, r api.RestoreRequest) (*restorePlan, error) {
@@ -171,11 +172,10 @@ func (p *restorePlan) planSurroundings(img *meta.Image, settings *config.Broker,
 		p.planOffsets(img, renamed)
 	}
 	if p.manifest.Cluster != img.ClusterID {
-		if err := p.checkAuthorizer(settings); err != nil {
-			return err
-		}
+		p.checkAuthorizer(settings)
 	}
-	return cmp.Or(p.planACLs(img, settingsOf(settings), old, restored), p.planHold(img, restored))
+	p.planACLs(img, settingsOf(settings), old, restored)
+	return p.planHold(img, restored)
 }
 
 // planBindings restores the bindings to a topic from those exchanges that still exist.

@@ -76,22 +76,24 @@ func testRestoreWidensNoAccess(t *testing.T) {
 	wantRules("copy", allowed.ACLRule, denied.ACLRule)
 	c.restore(api.RestoreRequest{Queue: "%DLQ%pay", As: "failed"})
 	wantRules("failed", denied.ACLRule)
-	c.wantRefusal(api.RestoreRequest{Topic: "pay", As: "public"}, "allow User:*")
+	wantNote(t, c.restore(api.RestoreRequest{Topic: "pay", As: "public"}), "allow User:*")
 	c.deleteTopic("pay")
 	c.change(meta.SetACLs{Remove: []meta.ACL{denied}})
 	wantNote(t, c.restore(api.RestoreRequest{Topic: "pay"}), "User:c")
 	wantRules("pay", allowed.ACLRule, denied.ACLRule)
 
 	r := startCluster(t, c.store, 1)
-	r.wantRefusal(api.RestoreRequest{}, "authorizer.class.name")
-	r.wantRefusal(api.RestoreRequest{Topic: "pay", Cluster: backup.Cluster}, "authorizer.class.name")
-	wantNote(t, r.restore(api.RestoreRequest{AllowWiderAccess: true}), "does not enforce")
+	wantNote(t, r.restore(api.RestoreRequest{}), "authorizer.class.name")
+	wantNote(t, r.restore(api.RestoreRequest{Topic: "pay", As: "b", Cluster: backup.Cluster}), "authorizer.class.name")
 
 	older := newPlan(api.RestoreRequest{}, backupContents{manifest: &manifest{}, image: c.image()})
 	open, err := c.settings.With(map[string]string{"allow.everyone.if.no.acl.found": "true"}, nil)
-	testkit.Must(t, errors.Join(err, older.checkAuthorizer(c.settings)))
-	if older.checkAuthorizer(r.settings) == nil || older.checkAuthorizer(open) == nil {
-		t.Error("a backup of an older version is restored without its protection")
+	testkit.Must(t, err)
+	older.checkAuthorizer(c.settings)
+	older.checkAuthorizer(r.settings)
+	older.checkAuthorizer(open)
+	if len(older.notes) != 2 {
+		t.Errorf("a backup of an older version gets the warnings %q", older.notes)
 	}
 }
 

@@ -45,7 +45,6 @@ Examples:
 			&cli.StringFlag{Name: "vhost", Usage: "`VHOST` of the queue; the default is /"},
 			&cli.StringFlag{Name: "as", Usage: "give the topic or queue another `NAME`"},
 			&cli.BoolFlag{Name: "allow-partial", Usage: "restore what is left of a partial or damaged backup"},
-			&cli.BoolFlag{Name: "allow-wider-access", Usage: "accept that more users can read the records than before"},
 			&cli.BoolFlag{Name: "no-hold", Usage: "let retention, TTLs and forwarding apply at once"},
 			&cli.BoolFlag{Name: "cancel", Usage: "end the running restore of a topic or queue, and delete what it has created"},
 			base.YesFlag(), base.DryRunFlag(), waitFlag(), timeoutFlag(), base.OutputFlag(),
@@ -76,8 +75,7 @@ func restoreRequest(c *cli.Context) (r api.RestoreRequest, err error) {
 	r = api.RestoreRequest{
 		Backup: c.Args().First(), Cluster: c.String("cluster"),
 		Topic: c.String("topic"), Queue: c.String("queue"), VHost: c.String("vhost"), As: c.String("as"),
-		AllowPartial: c.Bool("allow-partial"), DryRun: c.Bool("dry-run"),
-		AllowWiderAccess: c.Bool("allow-wider-access"), NoHold: c.Bool("no-hold"),
+		AllowPartial: c.Bool("allow-partial"), DryRun: c.Bool("dry-run"), NoHold: c.Bool("no-hold"),
 	}
 	switch {
 	case strings.Contains(r.Backup, "://"):

@@ -48,7 +48,7 @@ func TestStoredBackups(t *testing.T) {
 			testkit.UntilOK(t, "the restore is done", func() error {
 				status, err := client.BackupStatus(ctx)
 				if err == nil && status.Restore == nil {
-					_, err = client.Restore(ctx, api.RestoreRequest{AllowWiderAccess: true}) // it has no authorizer
+					_, err = client.Restore(ctx, api.RestoreRequest{})
 					return errors.Join(err, errors.New("it has not begun"))
 				}
 				if err == nil && status.Restore.State != api.JobDone {
