@@ -99,7 +99,7 @@ func (a *attempt) repack(ctx context.Context, k *packer) error {
 		}
 		object, err := a.s.readExtents(ctx, a.image.ClusterID, name, extents)
 		if err == nil {
-			err = a.s.uploads.wait(ctx, int(used))
+			err = a.s.uploads.Wait(ctx, used)
 		}
 		if err != nil {
 			return err

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -175,23 +174,7 @@ type inventory map[string]int64
 
 // takeInventory lists the directories of the named objects.
 func takeInventory(ctx context.Context, store remote.Store, names map[string]bool) (inventory, error) {
-	found := inventory{}
-	var mu sync.Mutex
-	lists, ctx := errgroup.WithContext(ctx)
-	lists.SetLimit(parallelLists)
-	for _, directory := range prefixesToList(names) {
-		lists.Go(func() error {
-			return store.List(ctx, directory, func(o remote.Object) error {
-				if names[o.Name] {
-					mu.Lock()
-					defer mu.Unlock()
-					found[o.Name] = o.Size
-				}
-				return nil
-			})
-		})
-	}
-	return found, lists.Wait()
+	return remote.Sizes(ctx, store, names)
 }
 
 // check returns an error unless the extent's object exists and is long enough.

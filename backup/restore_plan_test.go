@@ -2,10 +2,8 @@ package backup
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -166,19 +164,5 @@ func testDownloadWaitsForTheStoreAndForRoom(t *testing.T) {
 	c.wantValues("copy", 0, "a", "b")
 	if n := firstReads.Load(); n != 1 {
 		t.Errorf("the first piece was downloaded %d times", n)
-	}
-}
-
-func TestManyPartitionsAreListedTogether(t *testing.T) {
-	for _, c := range []struct{ topics, partitions, objects, want int }{
-		{1, 3, 1, 3}, {2, 200, 1, 2}, {200, 1, 1, 1}, {1, 64, 100, 64},
-	} {
-		names := map[string]bool{}
-		for i := range c.topics * c.partitions * c.objects {
-			names[fmt.Sprintf("c/topics/%d/%d/%d", i%c.topics, i/c.topics%c.partitions, i)] = true
-		}
-		if got := prefixesToList(names); len(got) != c.want || !strings.HasPrefix(got[0], "c/topics/") {
-			t.Errorf("%+v: %q", c, got)
-		}
 	}
 }

@@ -71,7 +71,7 @@ type Service struct {
 	sessions  sessionSlot
 	downloads downloadState
 
-	uploads      throttle
+	uploads      *remote.Throttle
 	throttled    remote.Store // store with the rate limit for downloads
 	fingerprints fingerprints
 	differences  atomic.Pointer[tableDifferences] // of the last sweep
@@ -118,8 +118,10 @@ func Start(node *cluster.Node, o Options) *Service {
 	}
 	s.o.pageWeight = cmp.Or(o.pageWeight, defaultPageWeight)
 	s.fingerprints.known = map[meta.PartitionKey]uint64{}
-	s.uploads = newThrottle(func() int64 { return node.Config().BackupUploadRate() })
-	s.throttled = throttledStore{s.store, newThrottle(func() int64 { return node.Config().BackupDownloadRate() })}
+	s.uploads = remote.NewThrottle(func() int64 { return node.Config().BackupUploadRate() })
+	s.throttled = remote.Throttled{
+		Store: s.store, Downloads: remote.NewThrottle(func() int64 { return node.Config().BackupDownloadRate() }),
+	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	calls.Serve(node,
 		methodStep.Handler(s.takeStep), methodRequest.Handler(s.serveRequest), methodDownload.Handler(s.downloadStatus))

@@ -300,7 +300,7 @@ func (u *upload) copyLog(ctx context.Context, t *task) error {
 
 // add stores content as soon as the rate limit allows it.
 func (u *upload) add(ctx context.Context, content []byte) (extent, error) {
-	if err := u.s.uploads.wait(ctx, len(content)); err != nil {
+	if err := u.s.uploads.Wait(ctx, int64(len(content))); err != nil {
 		return extent{}, err
 	}
 	u.pendingBytes += len(content)

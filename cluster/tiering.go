@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -35,8 +34,8 @@ type tierer struct {
 	store *remote.Client // nil if the broker has no object store
 	cache *tiered.Cache  // nil like store
 
-	uploadRate, downloadRate bucket
-	again                    chan struct{} // an upload has ended
+	throttled remote.Store  // store with the rate limits of tiered topics
+	again     chan struct{} // an upload has ended
 
 	searchedAt time.Time // when the sleeping replicas were last searched for disk space; owned by run
 
@@ -66,10 +65,13 @@ func newTierer(l local, node clusterView, store *remote.Client) *tierer {
 		pause:      retry.Backoff{Min: minUploadPause, Max: maxUploadPause},
 		evictPause: retry.Backoff{Min: minUploadPause, Max: maxUploadPause}, repairing: make(chan struct{}, 1),
 	}
-	t.uploadRate.rate = func() int64 { return node.Config().RemoteUploadRate() }
-	t.downloadRate.rate = func() int64 { return node.Config().RemoteDownloadRate() }
 	if store != nil {
-		t.cache = tiered.NewCache(pacedStore{store, t}, func() tiered.Limits {
+		t.throttled = remote.Throttled{
+			Store:     store,
+			Uploads:   remote.NewThrottle(func() int64 { return node.Config().RemoteUploadRate() }),
+			Downloads: remote.NewThrottle(func() int64 { return node.Config().RemoteDownloadRate() }),
+		}
+		t.cache = tiered.NewCache(t.throttled, func() tiered.Limits {
 			c := node.Config()
 			return tiered.Limits{Bytes: c.RemoteCacheBytes(), Downloads: c.RemoteDownloads()}
 		})
@@ -234,7 +236,7 @@ func (t *tierer) upload(ctx context.Context, r *replica, s *uploadState) {
 	var size int64
 	var err error
 	if p := r.Partition(); p != nil {
-		size, err = p.Upload(ctx, pacedStore{t.store, t}, t.store.ClusterID(), t.urgent())
+		size, err = p.Upload(ctx, t.throttled, t.store.ClusterID(), t.urgent())
 		t.replicas.maintenanceDone(r, p)
 	}
 	t.mu.Lock()
@@ -259,38 +261,4 @@ func (t *tierer) upload(ctx context.Context, r *replica, s *uploadState) {
 			t.log.Warn("Cannot upload a segment", "topic", r.topic, "partition", r.key.Partition, "err", err)
 		}
 	}
-}
-
-// pacedStore applies the broker's limits on the rates of uploads and downloads to whole calls.
-type pacedStore struct {
-	remote.Store
-	t *tierer
-}
-
-func (s pacedStore) Put(ctx context.Context, name string, body remote.Body) error {
-	if err := s.t.uploadRate.await(ctx, body.Size); err != nil {
-		return err
-	}
-	return s.Store.Put(ctx, name, body)
-}
-
-func (s pacedStore) Get(ctx context.Context, name string, offset int64, p []byte) error {
-	if err := s.t.downloadRate.await(ctx, int64(len(p))); err != nil {
-		return err
-	}
-	return s.Store.Get(ctx, name, offset, p)
-}
-
-// await returns when the bucket has granted n bytes.
-func (b *bucket) await(ctx context.Context, n int64) error {
-	for n > 0 {
-		given, wait := b.take(int(min(n, math.MaxInt32)))
-		n -= int64(given)
-		if wait > 0 {
-			if err := retry.Sleep(ctx, wait); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }

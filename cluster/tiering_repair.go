@@ -1,9 +1,11 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
+	"maps"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -13,7 +15,6 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/remote"
-	"github.com/balsa-broker/balsa/tiered"
 )
 
 const (
@@ -21,6 +22,8 @@ const (
 	// every auditInterval. A comparison that could not cover every replica is repeated with growing pauses.
 	auditDelay    = 10 * time.Second
 	auditInterval = 24 * time.Hour
+	// auditBatch is about the number of objects whose names an audit holds in memory.
+	auditBatch = 100_000
 	// Known damage is examined again after pauses between these limits.
 	minRepairPause, maxRepairPause = time.Second, time.Minute
 	// replacedObjectLevel is the balsa.version that adds the command which replaces an entry of a list of objects.
@@ -67,23 +70,42 @@ func (t *tierer) audit(ctx context.Context) (err error) {
 	if len(t.replicas.stored()) > 0 {
 		err = errNotLoaded
 	}
-	var topic string
-	var inventory *tiered.Inventory
-	missing := func(o *tiered.Object) (bool, error) {
-		has, err := inventory.Has(ctx, o)
-		return !has, err
-	}
+	var batch []*partition.Partition
+	objects := 0
 	for r := range t.tieredReplicas() {
-		if r.topic != topic {
-			topic, inventory = r.topic, tiered.NewInventory(t.store)
-		}
 		if p := r.Partition(); p != nil {
-			if err := p.CheckTier(ctx, missing); err != nil {
+			batch, objects = append(batch, p), objects+len(p.TieredObjects())
+		}
+		if objects >= auditBatch {
+			if err := t.auditTogether(ctx, batch); err != nil {
 				return err
 			}
+			batch, objects = nil, 0
 		}
 	}
-	return err
+	return cmp.Or(t.auditTogether(ctx, batch), err)
+}
+
+// auditTogether lists the objects of some replicas, and examines those that are missing or have the wrong size.
+func (t *tierer) auditTogether(ctx context.Context, batch []*partition.Partition) error {
+	suspects, want := map[string]bool{}, map[string]int64{}
+	for _, p := range batch {
+		for _, o := range p.TieredObjects() {
+			name := o.Key()
+			suspects[name], want[name] = true, o.Size
+		}
+	}
+	found, err := remote.Sizes(ctx, t.store, suspects)
+	if err != nil {
+		return err
+	}
+	maps.DeleteFunc(suspects, func(name string, _ bool) bool { return found[name] == want[name] })
+	for _, p := range batch {
+		if err := p.CheckTier(ctx, suspects); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // repairLoop calls repair for as long as any damage is known.
@@ -125,7 +147,7 @@ func (t *tierer) repair(ctx context.Context) bool {
 		}
 		visited[r] = p
 		group.Go(func() error {
-			err := p.RepairTier(ctx, pacedStore{t.store, t}, t.store.ClusterID(), mayReplace)
+			err := p.RepairTier(ctx, t.throttled, t.store.ClusterID(), mayReplace)
 			if err != nil && ctx.Err() == nil && remote.CauseOf(err) == "" {
 				t.log.Warn("Cannot upload lost records again", "topic", r.topic, "partition", r.key.Partition, "err", err)
 			}
@@ -150,10 +172,9 @@ func (n *Node) RepairTiered(ctx context.Context, names map[string]bool) error {
 	if t.store == nil {
 		return remote.ErrNotConfigured
 	}
-	named := func(o *tiered.Object) (bool, error) { return names[o.Key()], nil }
 	for r := range t.tieredReplicas() {
 		if p := r.Partition(); p != nil {
-			if err := p.CheckTier(ctx, named); err != nil {
+			if err := p.CheckTier(ctx, names); err != nil {
 				return err
 			}
 		}

@@ -50,11 +50,11 @@ func (p *Partition) confirmStored(ctx context.Context, l *tierList, below int64)
 	return group.Wait()
 }
 
-// CheckTier downloads the objects that suspect selects, and records their damage. It examines all of them that have
-// local records, and a limited number of the others.
-func (p *Partition) CheckTier(ctx context.Context, suspect func(*tiered.Object) (bool, error)) error {
+// CheckTier downloads the objects whose names are in suspects, and records their damage. It examines all of them
+// that have local records, and a limited number of the others.
+func (p *Partition) CheckTier(ctx context.Context, suspects map[string]bool) error {
 	objects := p.TieredObjects()
-	if len(objects) == 0 {
+	if len(objects) == 0 || len(suspects) == 0 {
 		return nil
 	}
 	reader, err := p.tierReader()
@@ -63,11 +63,10 @@ func (p *Partition) CheckTier(ctx context.Context, suspect func(*tiered.Object) 
 	}
 	for i, left := len(objects)-1, tiered.MaxDamaged; i >= 0 && left > 0; i-- {
 		o := &objects[i]
-		selected, err := suspect(o)
-		if selected && err == nil {
-			err = reader.Verify(ctx, o)
+		if !suspects[o.Key()] {
+			continue
 		}
-		switch {
+		switch err := reader.Verify(ctx, o); {
 		case err == nil:
 		case !errors.Is(err, tiered.ErrDamaged):
 			return err

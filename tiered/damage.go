@@ -5,10 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"path"
 	"slices"
-
-	"github.com/balsa-broker/balsa/remote"
 )
 
 // MaxDamaged limits the damaged parts that a Reader remembers from reads. Callers of Confirm and Verify limit the rest.
@@ -111,32 +108,4 @@ func (r *Reader) Verify(ctx context.Context, o *Object) error {
 func (r *Reader) Recheck(ctx context.Context, d *Damage) error {
 	_, err := r.check(ctx, &d.object, d.block)
 	return err
-}
-
-// Inventory answers which objects a store has, with one listing for each topic. It is not safe for concurrent use.
-type Inventory struct {
-	store  remote.Store
-	listed map[string]bool
-	sizes  map[string]int64
-}
-
-// NewInventory returns an Inventory that has not listed anything yet.
-func NewInventory(store remote.Store) *Inventory {
-	return &Inventory{store: store, listed: map[string]bool{}, sizes: map[string]int64{}}
-}
-
-// Has reports whether the object existed, with the right size, when its topic was listed.
-func (v *Inventory) Has(ctx context.Context, o *Object) (bool, error) {
-	key := o.Key()
-	if topic := path.Dir(path.Dir(key)) + "/"; !v.listed[topic] {
-		err := v.store.List(ctx, topic, func(found remote.Object) error {
-			v.sizes[found.Name] = found.Size
-			return nil
-		})
-		if err != nil {
-			return false, err
-		}
-		v.listed[topic] = true
-	}
-	return v.sizes[key] == o.Size, nil
 }
