@@ -73,6 +73,10 @@ func (t *tierer) startEvictions(ctx context.Context, replicas []*replica, short 
 
 // evict carries out a plan. It returns an error only if the store has failed.
 func (t *tierer) evict(ctx context.Context, plan []eviction) error {
+	// A cluster that has taken over may delete the objects at any time (rule T3).
+	if err := t.store.CheckCachedMarker(ctx); err != nil {
+		return err
+	}
 	var group errgroup.Group
 	group.SetLimit(concurrentEvictions)
 	for _, e := range plan {

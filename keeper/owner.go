@@ -64,6 +64,11 @@ func (k *Keeper) checkRelated(ctx context.Context, cluster string) error {
 	if err != nil || slices.Contains(owned, cluster) {
 		return err
 	}
+	// The source of a restore may itself have been restored, and an earlier version kept only the last source.
+	claims, err := k.store.Dependencies(ctx)
+	if err != nil || slices.ContainsFunc(claims, func(d remote.Dependency) bool { return d.Owner == cluster }) {
+		return err
+	}
 	return fmt.Errorf("this cluster has no record of a restore from cluster %.128q: check the ID, or pass --force "+
 		"to give up all backups and tiered records of that cluster", cluster)
 }

@@ -63,6 +63,9 @@ func testRuleT5ClusterOwnsOnlyWhatItHasReplaced(t *testing.T) {
 	}
 	hasClaim := func() bool { return len(store.Objects("other/claims/"+b.store.ClusterID())) > 0 }
 	testkit.Until(t, "the cluster claims what it needs", hasClaim)
+	if _, err := b.PlanTakeOver(t.Context(), "other", false); err != nil {
+		t.Errorf("the take-over of a cluster whose objects are in use gives %v", err)
+	}
 
 	former, join := b.store.ClusterID(), clustertest.Join(b.node)
 	second := clustertest.Start(t, cluster.Options{NodeID: 2, Join: join, Config: testbed.Config(t, nil)})

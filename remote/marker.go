@@ -85,6 +85,11 @@ func (c *Client) mayChange(ctx context.Context, name string) error {
 	if !strings.HasPrefix(name, c.ClusterID()+"/") {
 		return fmt.Errorf("%s: %w", name, ErrForeign)
 	}
+	return c.CheckCachedMarker(ctx)
+}
+
+// CheckCachedMarker is like CheckMarker, but trusts a success for a minute.
+func (c *Client) CheckCachedMarker(ctx context.Context) error {
 	c.marker.mu.Lock()
 	valid := time.Now().Before(c.marker.valid)
 	c.marker.mu.Unlock()

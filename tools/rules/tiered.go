@@ -45,13 +45,18 @@ var ofTiering = []removal{
 	},
 	{
 		ti + 3, "only listed segments are evicted", "partition/tier_retain.go",
-		"		if !s.Active && s.NextOffset <= end {", "		if !s.Active {",
+		"		if !s.Active && s.NextOffset <= end {", "		if !s.Active && end >= 0 {",
 		"partition", "TestRuleT3OnlyUploadedSegmentsAreEvicted",
 	},
 	{
 		ti + 3, "the store confirms objects before an eviction", "partition/tier_retain.go",
 		"p.confirmStored(ctx, l, below)", "ctx.Err()",
 		"partition", "TestRuleT3LostObjectKeepsItsSegments",
+	},
+	{
+		ti + 3, "a cluster that was taken over evicts nothing", "cluster/tiering_evict.go",
+		"t.store.CheckCachedMarker(ctx)", "ctx.Err()",
+		"keeper", "TestRuleT3ClusterThatWasTakenOverEvictsNothing",
 	},
 	{
 		ti + 3, "the store confirms objects before a short move", "partition/tier_snapshot.go",
@@ -75,7 +80,7 @@ var ofTiering = []removal{
 	},
 	{
 		ti + 7, "a read stops at a block that fails", "tiered/reader.go",
-		"		if done || err != nil {", "		if done && !errors.Is(err, ErrDamaged) {",
+		"		if done || err != nil {", "		if done && (err == nil || len(r.damaged) == 0) {",
 		"tiered", "TestRuleT7DamageIsReportedAndNeverSkipped",
 	},
 	{
