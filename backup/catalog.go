@@ -200,8 +200,8 @@ func (s *Service) List(ctx context.Context, cluster string) (*api.BackupList, er
 // that it has taken over.
 //
 // A backup is kept for balsa.backup.retention.ms, and at least as long as the sweep spares its manifest. The newest
-// backup and the newest complete backup are always kept. Those of another cluster are kept until this cluster has a
-// complete backup with a topic or a queue.
+// backup, the newest complete backup and the newest complete backup without known damage are always kept. Those of
+// another cluster are kept until this cluster has a complete, undamaged backup with a topic or a queue.
 func (s *Service) Referenced(ctx context.Context, clusters []string, keep func(name string)) error {
 	expired, err := s.expiry(ctx)
 	if err != nil {
@@ -210,9 +210,9 @@ func (s *Service) Referenced(ctx context.Context, clusters []string, keep func(n
 	if err := s.keepDraft(ctx, keep); err != nil {
 		return err
 	}
-	tables := s.newTableWalk()
+	tables := s.newTableWalk(&s.keptTables)
 	defer tables.end()
-	var haveComplete bool // this cluster has a complete backup that is not empty
+	var replaced bool // this cluster has a backup that supersedes those of the others
 	for i, cluster := range clusters {
 		objects, err := s.listManifests(ctx, cluster)
 		if err != nil {
@@ -222,53 +222,69 @@ func (s *Service) Referenced(ctx context.Context, clusters []string, keep func(n
 		if err := s.store.CheckMarker(ctx); err != nil {
 			return err
 		}
-		superseded := haveComplete
-		for n, o := range objects {
-			if superseded && expired(o) {
-				continue
-			}
-			m, err := s.readManifest(ctx, o)
-			if err != nil {
-				return err
-			}
-			if m.err != nil {
-				return m.err
-			}
-			if n > 0 && !m.complete() && expired(o) {
-				continue
-			}
-			if err := s.keepBackup(ctx, m, tables, keep); err != nil {
+		kept, intact, err := s.chooseKept(ctx, objects, expired, replaced)
+		if err != nil {
+			return err
+		}
+		for _, m := range kept {
+			keep(m.name())
+			if err := tables.keep(ctx, m, keep); err != nil {
 				return fmt.Errorf("backup %s: %w", m.ID, err)
 			}
-			superseded = superseded || m.complete()
-			if i == 0 && m.complete() && m.Topics+m.Queues > 0 {
-				haveComplete = true
-			}
 		}
+		replaced = replaced || (i == 0 && intact)
 	}
 	return nil
 }
 
-// Spared calls keep with the objects of a backup that has expired but is still listed, unless it is damaged anyway.
-func (s *Service) Spared(ctx context.Context, o remote.Object, keep func(name string)) error {
-	m, err := s.readManifest(ctx, o)
-	if err != nil {
-		return err
+// chooseKept returns the kept backups of one cluster, and whether one of them is complete, undamaged and not empty. The
+// manifests are sorted with the newest first. If superseded is set, no expired backup is kept.
+func (s *Service) chooseKept(
+	ctx context.Context, manifests []remote.Object, expired func(remote.Object) bool, superseded bool,
+) (kept []*manifest, intact bool, _ error) {
+	known, haveComplete := s.knownDamage(), false
+	for n, o := range manifests {
+		if superseded && expired(o) {
+			continue
+		}
+		m, err := s.readManifest(ctx, o)
+		if err == nil {
+			err = m.err
+		}
+		if err != nil {
+			return nil, false, err
+		}
+		restorable := m.complete() && known.of(m) == nil
+		if n == 0 || !expired(o) || restorable || (m.complete() && !haveComplete) {
+			kept = append(kept, m)
+		}
+		haveComplete = haveComplete || m.complete()
+		if restorable {
+			superseded, intact = true, intact || m.Topics+m.Queues > 0
+		}
 	}
-	var t table
-	err = m.err
-	if err == nil {
-		keep(m.Image.Object)
-		keep(m.Table.Object)
-		t, err = m.readTable(ctx, s.store)
+	return kept, intact, nil
+}
+
+// Spared calls keep with the objects of the backups that have expired but are still listed, as far as they can be read.
+func (s *Service) Spared(ctx context.Context, manifests []remote.Object, keep func(name string)) error {
+	tables := s.newTableWalk(&s.sparedTables)
+	defer tables.end()
+	sorted := slices.SortedFunc(slices.Values(manifests), func(a, b remote.Object) int {
+		return cmp.Compare(b.Name, a.Name)
+	})
+	for m, err := range s.readManifests(ctx, sorted) {
+		if err == nil {
+			err = m.err
+		}
+		if err == nil {
+			err = tables.keep(ctx, m, keep)
+		}
+		if err != nil && !isLoss(err) {
+			return err
+		}
 	}
-	for name := range t.objects(true) {
-		keep(name)
-	}
-	if isLoss(err) {
-		return nil
-	}
-	return err
+	return nil
 }
 
 // expiry returns a function that reports whether a manifest is old enough to be deleted.
@@ -287,16 +303,4 @@ func (s *Service) expiry(ctx context.Context) (func(remote.Object) bool, error) 
 		return retention >= 0 && distrust == nil && now.Sub(made) >= retention &&
 			!o.Modified.IsZero() && renewed.Sub(o.Modified) >= max(retention, remote.Grace)
 	}, nil
-}
-
-// keepBackup calls keep with the objects of a backup. It may skip those of the walk's earlier backups.
-func (s *Service) keepBackup(ctx context.Context, m *manifest, tables *tableWalk, keep func(string)) error {
-	keep(m.name())
-	keep(m.Image.Object)
-	keep(m.Table.Object)
-	names, err := tables.next(ctx, m)
-	for _, name := range names {
-		keep(name)
-	}
-	return err
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"testing"
 
 	"github.com/balsa-broker/balsa/api"
@@ -46,24 +46,7 @@ func testRuleT12RestoredClusterKeepsItsRecords(t *testing.T) {
 		t.Errorf("a restore from a read-only store has the notes %q", notes)
 	}
 
-	// The backup expires, and its owner sweeps, after the restore has begun and before it has downloaded anything.
-	var swept atomic.Bool
-	node, owner := r.first().node, c.first().store
-	store.SetHook(func(remote.Op, string) (fault remotetest.Fault) {
-		if !node.Image().Restore.Running() || swept.Swap(true) {
-			return fault
-		}
-		memory.Age(2 * remote.Grace)
-		_ = memory.Delete(t.Context(), remote.BackupsPrefix(b.Cluster)+b.ID)
-		result, err := owner.Sweep(t.Context(), remote.Sweep{
-			Referenced: func(context.Context, []string, func(string)) (bool, error) { return true, nil },
-			Confirm:    func(context.Context) error { return nil },
-		})
-		if err != nil || result.DeletedObjects > 0 {
-			t.Errorf("the sweep is %+v: %v", result, err)
-		}
-		return fault
-	})
+	store.SetHook(r.expireDuringRestore(memory, c.first().store))
 	r.restore(api.RestoreRequest{Cluster: b.Cluster, Topic: "orders", As: "copy"})
 	r.wantValues("copy", 0, "a")
 
@@ -107,5 +90,51 @@ func testRestoreInterruptsASweepAndFindsFormerBackups(t *testing.T) {
 	c.wantValues("copy", 0, "a")
 	if err := <-ended; !errors.Is(err, remote.ErrYielded) {
 		t.Errorf("the sweep ended with %v", err)
+	}
+}
+
+func TestRuleT12RestoreOfATopicClaimsTheOffsetsLog(t *testing.T) {
+	testbed.Simulate(t, testRuleT12RestoreOfATopicClaimsTheOffsetsLog)
+}
+
+func testRuleT12RestoreOfATopicClaimsTheOffsetsLog(t *testing.T) {
+	memory := &remotetest.Memory{}
+	c := startCluster(t, memory, 1)
+	c.createTopic("orders", 1)
+	c.produce("orders", 0, "a")
+	c.backUp() // so that the offsets do not share an object with the records
+	c.commitOffset("billing", "orders", 1)
+	b := c.backUp()
+	store := remotetest.NewFaulty(memory)
+	r := startCluster(t, store, 1)
+	store.SetHook(r.expireDuringRestore(memory, c.first().store))
+	r.restore(api.RestoreRequest{Cluster: b.Cluster, Topic: "orders"})
+	r.wantOffset("billing", "orders", 1)
+}
+
+// expireDuringRestore returns a hook for the cluster's store. After a restore has begun, and before it has downloaded
+// anything, the owner's backups expire and the owner sweeps.
+func (c *testCluster) expireDuringRestore(
+	memory *remotetest.Memory, owner *remote.Client,
+) func(remote.Op, string) remotetest.Fault {
+	ctx, node := c.t.Context(), c.first().node
+	sweep := sync.OnceFunc(func() {
+		memory.Age(2 * remote.Grace)
+		for _, o := range memory.Objects(remote.BackupsPrefix(owner.ClusterID())) {
+			_ = memory.Delete(ctx, o.Name)
+		}
+		_, err := owner.Sweep(ctx, remote.Sweep{
+			Referenced: func(context.Context, []string, func(string)) (bool, error) { return true, nil },
+			Confirm:    func(context.Context) error { return nil },
+		})
+		if err != nil {
+			c.t.Errorf("the sweep failed: %v", err)
+		}
+	})
+	return func(remote.Op, string) remotetest.Fault {
+		if node.Image().Restore.Running() {
+			sweep()
+		}
+		return remotetest.Fault{}
 	}
 }

@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -27,7 +28,7 @@ func (s *Service) verifyObject(ctx context.Context, cluster, name string, use *o
 		err = fmt.Errorf("%s: %w", name, err)
 	}
 	// An object that is missing or too short needs no record, because a listing shows that.
-	if isLoss(err) && !isLoss(s.store.Get(ctx, name, use.tiered.Size-1, make([]byte, 1))) {
+	if isLoss(err) && !isAbsence(s.store.Get(ctx, name, use.tiered.Size-1, make([]byte, 1))) {
 		return cmp.Or(s.recordContent(ctx, cluster, name, use.extents, use.extents), err)
 	}
 	return err
@@ -47,6 +48,9 @@ func (s *Service) readExtentsFrom(
 	}
 	object := make([]byte, size)
 	if err := withRetries(ctx, func() error { return store.Get(ctx, name, 0, object) }); err != nil {
+		if errors.Is(err, remote.ErrUnreadable) {
+			err = cmp.Or(s.recordContent(ctx, cluster, name, extents, extents), err)
+		}
 		return nil, err
 	}
 	var bad []*extent

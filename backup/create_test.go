@@ -143,11 +143,14 @@ func testSweepDecodesOnlyNewTables(t *testing.T) {
 		c.produce(topic, 0, "x")
 		needed[c.table(c.backUp())[topic+"-0"].Pieces[0].Object] = true
 		c.deleteTopic(topic)
+		manifests, err := c.first().listManifests(t.Context(), "")
+		testkit.Must(t, err)
 		reads.Store(0)
-		kept := c.keptObjects()
+		kept, spared := c.keptObjects(), map[string]bool{}
+		testkit.Must(t, c.first().Spared(t.Context(), manifests, func(name string) { spared[name] = true }))
 		for name := range needed {
-			if !kept[name] || reads.Load() > 2 {
-				t.Fatalf("%s is kept: %v, after %d tables", name, kept[name], reads.Load())
+			if !kept[name] || !spared[name] || reads.Load() > 2+2 {
+				t.Fatalf("%s is kept: %v, and spared: %v, after %d tables", name, kept[name], spared[name], reads.Load())
 			}
 		}
 	}

@@ -30,7 +30,7 @@ type damagedBackup struct {
 	Absent extent `json:"absent,omitzero"`
 }
 
-// corruptObject is an object that exists with the wrong content.
+// corruptObject is an object that exists with the wrong content, or that is archived.
 type corruptObject struct {
 	Cluster string  `json:"cluster"` // whose backup needs it
 	Offsets []int64 `json:"offsets"` // of the first few extents with a wrong checksum

@@ -178,3 +178,67 @@ func testEmptyClusterVerifiesTheBackupToRestore(t *testing.T) {
 	testkit.Must(t, store.Delete(t.Context(), remote.BackupsPrefix(own.Cluster)+own.ID))
 	testkit.Until(t, "a deleted backup leaves the status", func() bool { return empty.status().LastComplete == nil })
 }
+
+func TestSweepKeepsTheNewestUndamagedBackup(t *testing.T) {
+	testbed.Simulate(t, testSweepKeepsTheNewestUndamagedBackup)
+}
+
+func testSweepKeepsTheNewestUndamagedBackup(t *testing.T) {
+	store := &remotetest.Memory{}
+	c := startCluster(t, store, 1, "balsa.backup.retention.ms", "0", "log.retention.check.interval.ms", "1000")
+	c.createTopic("history", 1,
+		"remote.storage.enable", "true", "segment.bytes", "524288", "local.retention.bytes", "1")
+	c.produce("history", 0, large(0))
+	oldest, intact := c.backUp(), c.backUp()
+	c.produce("history", 0, large(1))
+	testkit.Until(t, "the segment is evicted", func() bool { return c.replica("history", 0).Checkpoints()[0] > 0 })
+	older, newer := c.backUp(), c.backUp()
+	testkit.Must(t, store.Delete(t.Context(), c.table(newer)["history-0"].Tiered[0].Key()))
+	partial := c.await(c.first().Create(t.Context())).Backup
+	c.wantDamaged(newer, older)
+
+	store.Age(remote.Grace)
+	_, err := c.first().store.RenewMarker(t.Context())
+	testkit.Must(t, err)
+	kept := c.keptObjects()
+	for b, want := range map[*api.Backup]bool{oldest: false, intact: true, older: false, newer: true, partial: true} {
+		if kept[remote.BackupsPrefix(b.Cluster)+b.ID] != want {
+			t.Errorf("backup %s is kept: %v", b.ID, !want)
+		}
+	}
+}
+
+func TestArchivedObjectsDoNotSpreadToLaterBackups(t *testing.T) {
+	testbed.Simulate(t, testArchivedObjectsDoNotSpreadToLaterBackups)
+}
+
+func testArchivedObjectsDoNotSpreadToLaterBackups(t *testing.T) {
+	store := remotetest.NewFaulty(&remotetest.Memory{})
+	c := startCluster(t, store, 1)
+	c.createTopic("orders", 1)
+	c.produce("orders", 0, "a")
+	archive := func(object string) {
+		store.SetHook(func(op remote.Op, name string) (f remotetest.Fault) {
+			if op == remote.OpGet && name == object {
+				f.Err = remote.ErrRefused
+			}
+			return f
+		})
+	}
+	first := c.backUp()
+	archive(c.table(first)["orders-0"].Pieces[0].Object)
+	c.verify(first.ID)
+	second := c.backUp()
+	if job := c.verify(second.ID); job.State != api.JobDone {
+		t.Fatalf("the verification of a later backup is %+v", job)
+	}
+	c.wantDamaged(first)
+	store.SetHook(nil)
+	c.verify(first.ID)
+	c.wantDamaged()
+
+	m, err := c.first().open(t.Context(), second.Cluster, second.ID)
+	testkit.Must(t, err)
+	archive(m.Table.Object)
+	c.backUp()
+}

@@ -70,10 +70,15 @@ func (x extent) read(ctx context.Context, store remote.Store) ([]byte, error) {
 	return content, nil
 }
 
-// isLoss reports whether err means that an object is missing or damaged, and not that the store has failed.
+// isLoss reports whether err means that an object is missing, damaged or archived, and not that the store has failed.
 func isLoss(err error) bool {
 	return errors.Is(err, errDamaged) || errors.Is(err, tiered.ErrDamaged) ||
-		errors.Is(err, remote.ErrNotFound) || errors.Is(err, remote.ErrTruncated)
+		errors.Is(err, remote.ErrUnreadable) || isAbsence(err)
+}
+
+// isAbsence reports whether err is a loss that a listing shows too.
+func isAbsence(err error) bool {
+	return errors.Is(err, remote.ErrNotFound) || errors.Is(err, remote.ErrTruncated)
 }
 
 // packer stores extents in new objects, in the background. An extent is durable only after a successful flush. A packer

@@ -74,7 +74,8 @@ type Service struct {
 	uploads      *remote.Throttle
 	throttled    remote.Store // store with the rate limit for downloads
 	fingerprints fingerprints
-	differences  atomic.Pointer[tableDifferences] // of the last sweep
+	keptTables   atomic.Pointer[tableDifferences] // from the last call of Referenced
+	sparedTables atomic.Pointer[tableDifferences] // from the last call of Spared
 	unsavedDraft atomic.Pointer[draft]
 
 	damage      atomic.Pointer[damageRecord] // the cache of knownDamage

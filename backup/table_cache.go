@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync/atomic"
 )
 
 // tableDifferences has, for a pair of tables, the objects that the second names and the first does not. Tables are
@@ -14,18 +15,30 @@ type tableDifferences map[[2]string][]string
 // sweep has found, and so decodes only the new tables and their neighbors.
 type tableWalk struct {
 	s             *Service
+	cache         *atomic.Pointer[tableDifferences]
 	cached, found tableDifferences
 
 	previous *manifest
 	names    map[string]bool // of the previous table; nil if it was not decoded
 }
 
-func (s *Service) newTableWalk() *tableWalk {
-	w := &tableWalk{s: s, found: tableDifferences{}}
-	if cached := s.differences.Load(); cached != nil {
+func (s *Service) newTableWalk(cache *atomic.Pointer[tableDifferences]) *tableWalk {
+	w := &tableWalk{s: s, cache: cache, found: tableDifferences{}}
+	if cached := cache.Load(); cached != nil {
 		w.cached = *cached
 	}
 	return w
+}
+
+// keep calls f with the objects of a backup, except its manifest. It may skip those of the walk's earlier backups.
+func (w *tableWalk) keep(ctx context.Context, m *manifest, f func(name string)) error {
+	f(m.Image.Object)
+	f(m.Table.Object)
+	names, err := w.next(ctx, m)
+	for _, name := range names {
+		f(name)
+	}
+	return err
 }
 
 // next returns the objects of a backup's table. It may leave out those that it has returned before.
@@ -69,5 +82,5 @@ func (w *tableWalk) read(ctx context.Context, m *manifest) (map[string]bool, err
 // end keeps the differences for the next sweep.
 func (w *tableWalk) end() {
 	found := w.found
-	w.s.differences.Store(&found)
+	w.cache.Store(&found)
 }

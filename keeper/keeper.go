@@ -37,8 +37,8 @@ type Backups interface {
 	Exclusive(ctx context.Context, f func(context.Context) error) error
 	// Referenced calls keep for each backup that must be kept, with its manifest and every object that it needs.
 	Referenced(ctx context.Context, clusters []string, keep func(name string)) error
-	// Spared calls keep with the objects of a backup that has expired, but whose manifest still exists.
-	Spared(ctx context.Context, manifest remote.Object, keep func(name string)) error
+	// Spared calls keep with the objects of the backups that have expired, but whose manifests still exist.
+	Spared(ctx context.Context, manifests []remote.Object, keep func(name string)) error
 	// RestoredFrom reports whether anything was restored from a backup of another cluster.
 	RestoredFrom(cluster string) bool
 }

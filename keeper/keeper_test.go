@@ -33,9 +33,9 @@ func (b *noBackups) Exclusive(ctx context.Context, f func(context.Context) error
 	return f(ctx)
 }
 
-func (*noBackups) Referenced(context.Context, []string, func(string)) error  { return nil }
-func (*noBackups) Spared(context.Context, remote.Object, func(string)) error { return nil }
-func (*noBackups) RestoredFrom(string) bool                                  { return false }
+func (*noBackups) Referenced(context.Context, []string, func(string)) error    { return nil }
+func (*noBackups) Spared(context.Context, []remote.Object, func(string)) error { return nil }
+func (*noBackups) RestoredFrom(string) bool                                    { return false }
 
 type broker struct {
 	*Keeper

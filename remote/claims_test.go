@@ -193,8 +193,10 @@ func TestLockedBucketIsSwept(t *testing.T) {
 		f.store("a/marker", "a/backups/2", "a/backups/3")
 		time.Sleep(remote.Grace)
 		s := keeping("a/backups/3")
-		s.Spared = func(_ context.Context, o remote.Object, keep func(string)) error {
-			keep(strings.Replace(o.Name, "backups", "pieces", 1))
+		s.Spared = func(_ context.Context, manifests []remote.Object, keep func(string)) error {
+			for _, o := range manifests {
+				keep(strings.Replace(o.Name, "backups", "pieces", 1))
+			}
 			return nil
 		}
 		testkit.Must(t, f.sweep(s))

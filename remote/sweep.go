@@ -27,8 +27,8 @@ type Sweep struct {
 	// return an error unless it has read every manifest. partitions reports whether it has also read every partition.
 	// If it has not, no tiered object is deleted.
 	Referenced func(ctx context.Context, clusters []string, keep func(name string)) (partitions bool, err error)
-	// Spared, if not nil, calls keep with the objects of a manifest that has expired, but still exists.
-	Spared func(ctx context.Context, manifest Object, keep func(name string)) error
+	// Spared, if not nil, calls keep with the objects of the manifests that have expired, but still exist.
+	Spared func(ctx context.Context, manifests []Object, keep func(name string)) error
 	// Confirm returns an error unless this broker is still the only one that may delete objects.
 	Confirm func(ctx context.Context) error
 	// Original means that no partition can refer to the objects of another cluster.
@@ -130,8 +130,8 @@ func (s *sweeper) expireBackups(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, o := range spared {
-		if err := s.Spared(ctx, o, s.keep); err != nil {
+	if len(spared) > 0 {
+		if err := s.Spared(ctx, spared, s.keep); err != nil {
 			return err
 		}
 	}

@@ -138,6 +138,11 @@ var ofObjectStore = []removal{
 		"remote", "TestRuleT12RestoreDuringASweep",
 	},
 	{
+		ti + 12, "the restore of a topic claims the offsets log", "backup/claims.go",
+		"internal.objects(false)", "map[string]bool{}",
+		"backup", "TestRuleT12RestoreOfATopicClaimsTheOffsetsLog",
+	},
+	{
 		ti + 12, "a restore claims its objects", "backup/claims.go",
 		"\tif p.request.DryRun {", "\tif true {",
 		"backup", "TestRuleT12RestoredClusterKeepsItsRecords",
