@@ -28,7 +28,7 @@ func (d *diagnosis) storeLocations(store *api.RemoteStatus) {
 		d.command("remote check"))
 }
 
-// damagedBackups warns of damage. It is only a note once the same cluster has a newer backup that is complete.
+// damagedBackups warns of damage until it is repaired, or the backups have expired.
 func (d *diagnosis) damagedBackups(s *api.BackupStatus) {
 	if b := s.Last; b != nil && b.Error != "" {
 		d.warnRemote("The last backup cannot be read: "+b.Error+".", d.command("backup create --wait"))
@@ -43,6 +43,6 @@ func (d *diagnosis) damagedBackups(s *api.BackupStatus) {
 	if slices.ContainsFunc(s.Damaged, current) {
 		d.warnRemote(BackupDamageText(s), repair, d.command("backup create --wait"))
 	} else {
-		d.note(BackupDamageText(s)+" A newer backup is complete.", repair)
+		d.warnRemote(BackupDamageText(s)+" A newer backup is complete.", repair, "or wait until the damaged backups expire")
 	}
 }

@@ -122,6 +122,7 @@ func (d *diagnosis) storeFailures(store *api.RemoteStatus) (failing bool) {
 }
 
 func (d *diagnosis) tieredTopics(store *api.RemoteStatus, storeFails bool) {
+	reported := map[api.UnreadableObject]bool{} // every replica finds the same damage
 	for _, b := range store.Brokers {
 		t := b.Tiered
 		late := !t.PendingSince.IsZero() && d.now.Sub(t.PendingSince) >= uploadPatience
@@ -134,6 +135,10 @@ func (d *diagnosis) tieredTopics(store *api.RemoteStatus, storeFails bool) {
 			d.warnRemote(says)
 		}
 		for _, o := range t.Unreadable {
+			if reported[o] {
+				continue
+			}
+			reported[o] = true
 			d.warnRemote(fmt.Sprintf("Offsets %d to %d of %s:%d cannot be read: %s. Their consumers get errors.",
 				o.From, o.To-1, o.Topic, o.Partition, o.Error),
 				"restore the object "+o.Object+" in the store",

@@ -50,7 +50,7 @@ func TestDiagnosisOfTheObjectStore(t *testing.T) {
 			"lacks records of 2 partitions",
 		},
 		{on(), &api.BackupStatus{Damaged: []api.BackupDamage{{Backup: "b", Objects: 2}}}, "has lost 2 objects"},
-		{on(), &api.BackupStatus{Damaged: []api.BackupDamage{{Backup: "a"}}, LastComplete: &api.Backup{ID: "b"}}, ""},
+		{on(), &api.BackupStatus{Damaged: []api.BackupDamage{{Backup: "a"}}, LastComplete: &api.Backup{ID: "b"}}, "A newer"},
 		{on(), &api.BackupStatus{Last: &api.Backup{Error: "why"}}, "cannot be read: why"},
 		{on(), &api.BackupStatus{ExcludeIgnored: "why"}, "has no effect yet"},
 		{
@@ -70,5 +70,15 @@ func TestDiagnosisOfTheObjectStore(t *testing.T) {
 		if !s.Healthy || first.Well != (c.want == "") || !strings.Contains(first.Says, c.want) {
 			t.Errorf("want %q, got healthy=%v and %+v", c.want, s.Healthy, s.Diagnosis)
 		}
+	}
+}
+
+func TestUnreadableObjectIsReportedOnceForAllReplicas(t *testing.T) {
+	lost := api.TierStatus{UnreadableCount: 1, Unreadable: []api.UnreadableObject{{Topic: "t", To: 5, Object: "o"}}}
+	store := &api.RemoteStatus{Brokers: []api.RemoteBroker{
+		{Broker: 1, Location: "a", Tiered: lost}, {Broker: 2, Location: "a", Tiered: lost},
+	}}
+	if found := DiagnoseRemote(store, nil, time.Now(), func(command string) string { return command }); len(found) != 1 {
+		t.Errorf("got %+v", found)
 	}
 }
