@@ -16,6 +16,11 @@ func (c *Config) TLS() (*tls.Config, error) {
 	if !c.Encrypted() {
 		return nil, nil
 	}
+	return c.ForcedTLS()
+}
+
+// ForcedTLS is like TLS, but ignores security.protocol.
+func (c *Config) ForcedTLS() (*tls.Config, error) {
 	t := &tls.Config{MinVersion: tls.VersionTLS12}
 	if c.CA.Given() {
 		var err error

@@ -166,9 +166,7 @@ func (a *Connector) httpTLS() (*tls.Config, error) {
 	if a.tls != nil {
 		return a.tls.Clone(), nil
 	}
-	conf := *a.conf
-	conf.Protocol = "SSL"
-	return conf.TLS()
+	return a.conf.ForcedTLS()
 }
 
 // apiTransport adds credentials to HTTPS requests, and gives connection errors an explanation and an exit code. It
