@@ -13,7 +13,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/rpc"
-	"github.com/balsa-broker/balsa/queue/topology"
 )
 
 // everybody is the wildcard principal.
@@ -119,26 +118,20 @@ func (q evaluator) byCluster(r Right) verdict {
 	return verdict{}
 }
 
-// maxOrigins limits how many prefixes are stripped from a derived queue name such as %DLQ%%DELAY%orders. No name is
-// long enough to have more.
-const maxOrigins = 64
-
 // onResource applies a resource's ACLs. A derived queue, such as %DLQ%orders, also inherits the deny rules of its
 // origin, the queue orders. If the derived queue has no ACLs and allow.everyone.if.no.acl.found is set, the origin's
 // verdict applies. The deny rules of a group that owns the queue, or one of its origins, apply too.
 func (q evaluator) onResource(op kmsg.ACLOperation, res resource) verdict {
-	v := q.onNames(op, res)
-	for range maxOrigins {
-		if owner := q.onOwner(op, res.queue); owner.denies() {
+	v := verdict{ground: openToAll}
+	for from := range res.withOrigins(q.img) {
+		if owner := q.onOwner(op, from.queue); owner.denies() {
 			return owner
 		}
-		name, derived := topology.Origin(q.img, res.queue.VHost, res.queue.Name)
-		if !derived || v.denies() {
-			break
+		if own := q.onNames(op, from); own.denies() || v.ground == openToAll {
+			v = own
 		}
-		res = queueResource(q.img, meta.QueueName{VHost: res.queue.VHost, Name: name})
-		if origin := q.onNames(op, res); origin.denies() || v.ground == openToAll {
-			v = origin
+		if v.denies() {
+			break
 		}
 	}
 	return v
@@ -147,14 +140,7 @@ func (q evaluator) onResource(op kmsg.ACLOperation, res resource) verdict {
 // onNames applies the ACLs for a resource's name and for its alias as one set of rules.
 func (q evaluator) onNames(op kmsg.ACLOperation, res resource) verdict {
 	var v verdict
-	for s := range q.img.ACLs.About(res.t, res.name) {
-		q.applyACLs(&v, op, s)
-	}
-	if res.alias != "" {
-		for s := range q.img.ACLs.About(res.t, res.alias) {
-			q.applyACLs(&v, op, s)
-		}
-	}
+	res.eachACL(q.img.ACLs, func(s meta.ACLResource) { q.applyACLs(&v, op, s) })
 	if v.ground == noRules && q.open {
 		v.ground = openToAll
 	}

@@ -5,8 +5,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/queue/topology"
 )
@@ -89,7 +87,7 @@ func (d *denials) holdFor(img *meta.Image) bool {
 		was, is := d.img.TopicByID(c.ID()), img.TopicByID(c.ID())
 		switch {
 		case was != nil && is != nil: // the names of a topic never change
-		case hasLongName(was) || hasLongName(is):
+		case affectsOthers(img, was) || affectsOthers(img, is):
 			return false
 		case is != nil:
 			d.match(img, is, func(vhosts map[string]bool, vhost string) { same = same && vhosts[vhost] })
@@ -100,10 +98,10 @@ func (d *denials) holdFor(img *meta.Image) bool {
 	return same
 }
 
-// hasLongName reports whether the names of a topic's derived queues may be truncated. The origin of such a queue
-// depends on whether the topic exists.
-func hasLongName(t *meta.Topic) bool {
-	return t != nil && len(topology.Name(t)) > meta.MaxQueueName*3/4
+// affectsOthers reports whether the rules of other queues can depend on whether a topic exists. That is so if the names
+// of its derived queues may be truncated, or if it decides who owns a dead-letter queue.
+func affectsOthers(img *meta.Image, t *meta.Topic) bool {
+	return t != nil && (len(topology.Name(t)) > meta.MaxQueueName*3/4 || decidesOwner(img, topicResource(t).queue))
 }
 
 // match calls found for each deny rule that matches a topic, and each virtual host in which Image.Queue finds the
@@ -111,21 +109,13 @@ func hasLongName(t *meta.Topic) bool {
 // evaluator.onResource.
 func (d *denials) match(img *meta.Image, t *meta.Topic, found func(vhosts map[string]bool, vhost string)) {
 	try := func(vhost string, res resource) {
-		eachOwnerACL(img.ACLs, res.queue, func(s meta.ACLResource) {
+		visit := func(s meta.ACLResource) {
 			if vhosts := d.vhosts[s]; vhosts != nil {
 				found(vhosts, vhost)
 			}
-		})
-		for _, name := range [...]string{res.name, res.alias} {
-			if name == "" {
-				continue
-			}
-			for s := range img.ACLs.About(kmsg.ACLResourceTypeTopic, name) {
-				if vhosts := d.vhosts[s]; vhosts != nil {
-					found(vhosts, vhost)
-				}
-			}
 		}
+		res.eachACL(img.ACLs, visit)
+		eachOwnerACL(img, res.queue, visit)
 	}
 	res := topicResource(t)
 	if t.Queue == nil {
@@ -137,14 +127,7 @@ func (d *denials) match(img *meta.Image, t *meta.Topic, found func(vhosts map[st
 		}
 		return
 	}
-	vhost := t.Queue.VHost
-	try(vhost, res)
-	for range maxOrigins {
-		name, derived := topology.Origin(img, res.queue.VHost, res.queue.Name)
-		if !derived {
-			break
-		}
-		res = queueResource(img, meta.QueueName{VHost: vhost, Name: name})
-		try(vhost, res)
+	for from := range res.withOrigins(img) {
+		try(t.Queue.VHost, from)
 	}
 }

@@ -25,7 +25,8 @@ var ownedQueues = [...]struct {
 }
 
 // eachOwnerACL calls visit with each name or prefix whose ACLs apply to the owner of a queue, if it has an owner.
-func eachOwnerACL(acls *meta.ACLs, queue meta.QueueName, visit func(meta.ACLResource)) {
+func eachOwnerACL(img *meta.Image, queue meta.QueueName, visit func(meta.ACLResource)) {
+	acls := img.ACLs
 	if acls == nil || queue.VHost != meta.DefaultVHost {
 		return
 	}
@@ -35,7 +36,9 @@ func eachOwnerACL(acls *meta.ACLs, queue meta.QueueName, visit func(meta.ACLReso
 			continue
 		}
 		for s := range acls.About(kind.owner, name) {
-			visit(s)
+			if s.Name != "*" || kind.prefix != rocketmq.DLQPrefix || !isOnlyAQueue(img, name) {
+				visit(s)
+			}
 		}
 		// Groups are not in the metadata, so a truncated name stands for all names that start alike.
 		if kept, truncated := options.Truncated(queue.Name); truncated {
@@ -46,6 +49,20 @@ func eachOwnerACL(acls *meta.ACLs, queue meta.QueueName, visit func(meta.ACLReso
 			}
 		}
 	}
+}
+
+// isOnlyAQueue reports whether a name is that of a queue, and not also that of a group with dead letters. %DLQ%name can
+// belong to either, and rules for all groups must not lock applications out of their own queue's dead letters. A group
+// is recognized by its retry topic, which it has unless its name is too long for one.
+func isOnlyAQueue(img *meta.Image, name string) bool {
+	t, retries := img.Queue(meta.DefaultVHost, name), rocketmq.RetryPrefix+name
+	return t != nil && t.HasLedger() && len(retries) <= rocketmq.MaxTopic && img.Queue(meta.DefaultVHost, retries) == nil
+}
+
+// decidesOwner reports whether creating or deleting a queue can change the owner of an existing dead-letter queue.
+func decidesOwner(img *meta.Image, queue meta.QueueName) bool {
+	deadLetters := rocketmq.DLQPrefix + strings.TrimPrefix(queue.Name, rocketmq.RetryPrefix)
+	return queue.VHost == meta.DefaultVHost && img.Queue(queue.VHost, deadLetters) != nil
 }
 
 // ownerOperation returns the operation on an owner that stands for an operation on one of its queues. Consumers use
@@ -62,7 +79,14 @@ func ownerOperation(owner kmsg.ACLResourceType, op kmsg.ACLOperation) kmsg.ACLOp
 
 // onOwner applies the ACLs of a queue's owner.
 func (q evaluator) onOwner(op kmsg.ACLOperation, queue meta.QueueName) (v verdict) {
-	eachOwnerACL(q.img.ACLs, queue, func(s meta.ACLResource) { q.applyACLs(&v, ownerOperation(s.Type, op), s) })
+	eachOwnerACL(q.img, queue, func(s meta.ACLResource) {
+		q.applyACLs(&v, ownerOperation(s.Type, op), s)
+		// Otherwise the client could make a group's dead letters look like those of a queue, and then read them.
+		if op == kmsg.ACLOperationDelete && s.Name == "*" && strings.HasPrefix(queue.Name, rocketmq.RetryPrefix) &&
+			decidesOwner(q.img, queue) {
+			q.applyACLs(&v, kmsg.ACLOperationRead, s)
+		}
+	})
 	return v
 }
 

@@ -3,10 +3,10 @@ package backup
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/queue/topology"
 )
 
 // This file gives restored records their former permissions, and warns if this cluster's own settings or rules let more
@@ -39,34 +39,6 @@ func (p *restorePlan) checkAuthorizer(target *config.Broker) {
 // ruleSet has the rules that apply to one topic or queue.
 type ruleSet map[meta.ACLRule]bool
 
-// rulesOn returns the rules that apply to a topic, which need not exist in img. As in package auth, a derived queue
-// inherits the deny rules of its origin, and in an open cluster all its rules if it has none of its own.
-func rulesOn(img *meta.Image, t *meta.Topic, open bool) ruleSet {
-	rules := ruleSet{}
-	add := func(name string, allows bool) {
-		for resource := range img.ACLs.About(kmsg.ACLResourceTypeTopic, name) {
-			for _, rule := range img.ACLs.ByResource[resource] {
-				if allows || !rule.Allow {
-					rules[rule] = true
-				}
-			}
-		}
-	}
-	add(t.Name, true)
-	if t.Queue == nil {
-		return rules
-	}
-	name := t.Queue.Key()
-	for allows, derived := true, true; derived; allows = open && len(rules) == 0 {
-		add(name.Resource(), allows)
-		if existing := img.Queue(name.VHost, name.Name); existing != nil {
-			add(existing.Name, allows)
-		}
-		name.Name, derived = topology.Origin(img, name.VHost, name.Name)
-	}
-	return rules
-}
-
 // decidesRead reports whether the set has a rule about reading for all clients to which another rule applies.
 func (s ruleSet) decidesRead(other meta.ACLRule) bool {
 	for _, principal := range []string{other.Principal, "User:*"} {
@@ -88,11 +60,11 @@ func (s ruleSet) decidesRead(other meta.ACLRule) bool {
 // come first, so that a revoked permission does not return.
 func (p *restorePlan) planACLs(img *meta.Image, now *brokerSettings, old, restored *meta.Topic) {
 	open := now.OpenWithoutACL
-	wanted := rulesOn(img, old, open)
+	wanted := ruleSet(auth.RulesOn(img, old, open))
 	if img.TopicByID(old.ID) == nil { // its rules may have been deleted with it, or be in another cluster
-		p.addBackupRules(wanted, rulesOn(p.image, old, open), open || p.manifest.Cluster != img.ClusterID)
+		p.addBackupRules(wanted, auth.RulesOn(p.image, old, open), open || p.manifest.Cluster != img.ClusterID)
 	}
-	present := rulesOn(img, restored, open)
+	present := auth.RulesOn(img, restored, open)
 	var readers []string
 	for rule := range present {
 		reads := rule.Operation == kmsg.ACLOperationRead || rule.Operation == kmsg.ACLOperationAll

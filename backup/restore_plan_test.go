@@ -57,10 +57,13 @@ func testRestoreWidensNoAccess(t *testing.T) {
 	c := startCluster(t, &remotetest.Memory{}, 1,
 		"authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
 	c.createTopic("pay", 1)
-	queuetest.DeclareQueues(t, c.first().queues, "%DLQ%pay")
+	queuetest.DeclareQueues(t, c.first().queues, "%DLQ%pay", "%DELAY%%RETRY%g", "%DLQ%%HALF%p")
+	onGroup, onProducer := readRule("g", "b", false), readRule("p", "b", false)
+	onGroup.Type, onProducer.Type = kmsg.ACLResourceTypeGroup, kmsg.ACLResourceTypeTransactionalId
+	onProducer.Operation = kmsg.ACLOperationAll
 	allowed, denied, revoked := readRule("pay", "a", true), readRule("pay", "b", false), readRule("pay", "c", true)
 	c.change(meta.SetACLs{Add: []meta.ACL{
-		allowed, denied, revoked, readRule("*", "b", true), readRule("public", "*", true),
+		allowed, denied, revoked, onGroup, onProducer, readRule("*", "b", true), readRule("public", "*", true),
 	}})
 	backup := c.backUp()
 	wantRules := func(topic string, want ...meta.ACLRule) {
@@ -74,6 +77,12 @@ func testRestoreWidensNoAccess(t *testing.T) {
 	wantRules("copy", allowed.ACLRule, denied.ACLRule)
 	c.restore(api.RestoreRequest{Queue: "%DLQ%pay", As: "failed"})
 	wantRules("failed", denied.ACLRule)
+	write, create := denied.ACLRule, denied.ACLRule
+	write.Operation, create.Operation = kmsg.ACLOperationWrite, kmsg.ACLOperationCreate
+	c.restore(api.RestoreRequest{Queue: "%DELAY%%RETRY%g", As: "retries"})
+	wantRules("retries", denied.ACLRule, write, create)
+	c.restore(api.RestoreRequest{Queue: "%DLQ%%HALF%p", As: "undecided"})
+	wantRules("undecided", onProducer.ACLRule)
 	wantNote(t, c.restore(api.RestoreRequest{Topic: "pay", As: "public"}), "allow User:*")
 	c.deleteTopic("pay")
 	c.change(meta.SetACLs{Remove: []meta.ACL{denied}})

@@ -270,6 +270,30 @@ func TestRuleR13DenyRulesCoverTheQueuesOfAGroup(t *testing.T) {
 	expectCode(t, send("%RETRY%own", "RETRY_TOPIC", "payments"), wire.NoPermission, "payments")
 }
 
+func TestDenyingAllGroupsSparesTheDeadLettersOfQueues(t *testing.T) {
+	t.Parallel()
+	b := startSecured(t)
+	root, guard, id := b.login("root"), b.Services().Guard, auth.Identity{Principal: "User:eve"}
+	b.addACLs(kadm.NewACLs().Allow("User:eve").Topics("*").Operations(kadm.OpAll))
+	b.addACLs(kadm.NewACLs().Deny("User:eve").Groups("*", "named").Operations(kadm.OpRead))
+	may := func(op kmsg.ACLOperation, name string) bool { return guard.Permits(id, auth.OnQueue(op, "/", name)) }
+	declare := func(name string) { b.createTopic(name, 1, queueSettings(`{"durable":true}`)...) }
+	toAnyQueue := auth.ToDeclareQueue("/", "new", map[string]any{"x-dead-letter-exchange": ""})[2]
+
+	root.Send("%DLQ%jobs", 0, "failed")
+	expectText(t, []any{may(kadm.OpRead, "%DLQ%jobs"), guard.Permits(id, toAnyQueue)}, "[false false]")
+	declare("jobs")
+	expectText(t, []any{may(kadm.OpRead, "%DLQ%jobs"), guard.Permits(id, toAnyQueue)}, "[true true]")
+
+	// Declaring a queue with the name of a group must not open that group's dead letters.
+	root.Send("orders", 0, "private")
+	root.Must(wire.ConsumerSendBack, nil, bareSendBack("g", root.Pull("g", "orders", 0, 0)[0].Position)...)
+	declare("g")
+	declare("named")
+	expectText(t, []any{may(kadm.OpRead, "%DLQ%g"), may(kadm.OpDelete, "%RETRY%g"), may(kadm.OpRead, "%DLQ%named")},
+		"[false false false]")
+}
+
 func TestUnsignedRoutesOpenNothingElse(t *testing.T) {
 	t.Parallel()
 	b := startSecured(t, "balsa.rocketmq.unsigned.routes.enable=true")

@@ -70,7 +70,7 @@ func (s *Server) retryTopic(ctx context.Context, r *request, group string) (*met
 }
 
 // deadLetterQueue returns the dead-letter queue of a group, and declares it if necessary.
-func (s *Server) deadLetterQueue(r *request, group string) (*meta.Topic, error) {
+func (s *Server) deadLetterQueue(ctx context.Context, r *request, group string) (*meta.Topic, error) {
 	name := options.DerivedName(wire.DLQPrefix, group)
 	if err := s.checkNotDenied(r, auth.OnRocketMQDeadLetters(group)); err != nil {
 		return nil, err
@@ -83,6 +83,12 @@ func (s *Server) deadLetterQueue(r *request, group string) (*meta.Topic, error) 
 	}
 	if err := s.chargeCreation(r, group, name, 1); err != nil {
 		return nil, err
+	}
+	// Package auth tells the dead letters of a group from those of a queue by the group's retry topic.
+	if retries := wire.RetryPrefix + group; len(retries) <= wire.MaxTopic {
+		if _, err := s.createTopic(ctx, retries, 1); err != nil {
+			return nil, err
+		}
 	}
 	return s.queues.Ensure(meta.DefaultVHost, name, nil)
 }
@@ -102,7 +108,7 @@ func (s *Server) storeRetry(
 	var delay delayProperties
 	if dead {
 		m.Properties = withoutDelay(m.Properties)
-		t, err = s.deadLetterQueue(r, group)
+		t, err = s.deadLetterQueue(ctx, r, group)
 	} else {
 		t, err = s.retryTopic(ctx, r, group)
 	}

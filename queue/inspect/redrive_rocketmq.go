@@ -37,7 +37,7 @@ func (m *mover) reviveRocketMQ(f *Found, letter *moving) (toGroup bool) {
 	return true
 }
 
-// ensureRetryTopic creates a retry topic, which is missing if its group has given up on messages without any retry.
+// ensureRetryTopic creates a retry topic, which may have been deleted, or never been created by an older version.
 // After a failure, the messages stay in the dead-letter queue for lack of a target.
 func (m *mover) ensureRetryTopic(name string) {
 	if m.refusing[name] {
