@@ -218,10 +218,11 @@ func (p *pull) readOnce(ctx context.Context, buf []byte) (res reader.Result, err
 	if q.Filter, err = p.filter(); err != nil {
 		return res, err
 	}
-	if res, err = p.readOwed(ctx, t, buf); err != nil || res.Count > 0 {
+	read := func(q *reader.Request) (reader.Result, error) { return s.reader.TryRead(ctx, q, buf) }
+	if res, p.repaid, err = s.owed.read(owedIn(p.group, t, key.Partition), q, read); err != nil || res.Count > 0 {
 		return res, err
 	}
-	return s.reader.TryRead(ctx, q, buf)
+	return read(q)
 }
 
 // filter returns the filter of the pull. A subscription that is older than the pull is never used, because the messages

@@ -63,6 +63,16 @@ func TestRuleR14RefusedSendBackLosesNothing(t *testing.T) {
 	expectText(t, []any{bodiesOf(c.Messages(again)), again.Int("nextBeginOffset")}, "[[hard] 3]")
 	expectText(t, []any{pull(), c.Must(wire.QueryConsumerOffset, nil, commit...).Int("offset")}, "[false 1]")
 	expectText(t, len(unanswered), "0")
+
+	// The messages between two failed ones were processed, and are not repeated.
+	first := c.Pull("g", "news", 0, 0)[0].Position
+	for _, at := range []wire.Position{first, first.Add(2)} {
+		expectCode(t, c.Do(wire.ConsumerSendBack, nil, bareSendBack("g", at)...), wire.NoPermission, "")
+	}
+	for _, want := range []string{"[a]", "[c]"} {
+		testkit.Until(t, "the message is delivered again", pull)
+		expectText(t, bodiesOf(c.Messages(again)), want)
+	}
 }
 
 func TestRedriveReturnsADeadLetterToItsGroup(t *testing.T) {
@@ -71,6 +81,7 @@ func TestRedriveReturnsADeadLetterToItsGroup(t *testing.T) {
 	c := b.dial()
 	c.Send("orders", 0, "hard", "UNIQ_KEY", "A", "TAGS", "red", "KEYS", "k", "priority", "7", "expiration", "0")
 	c.Must(wire.ConsumerSendBack, nil, bareSendBack("g", c.Pull("g", "orders", 0, 0)[0].Position)...)
+	c.Must(wire.DeleteTopicInBroker, nil, wire.Text("topic", "%RETRY%g")) // older versions did not create it
 	b.awaitMetric("balsa_queue_ready_messages", 1)
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost,
 		"http://"+b.HTTPAddress()+"/api/queues/%2F/%25DLQ%25g/redrive", strings.NewReader("{}"))
