@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/balsa-broker/balsa/auth"
@@ -82,7 +81,7 @@ func (s *Server) runtimeInfo(r *request) (reply, error) {
 		"commitLogDirCapacity": fmt.Sprintf("Total : %.1f GiB, Free : %.1f GiB.", float64(total)/(1<<30),
 			float64(free)/(1<<30)),
 		"remainHowManyDataToFlush": fmt.Sprint(s.backlog.size(), " B"),
-		"earliestMessageTimeStamp": strconv.FormatInt(s.oldestTime(), 10),
+		"earliestMessageTimeStamp": strconv.FormatInt(s.features.oldest.time(s.userPartitions, s.firstTime), 10),
 	}
 	for _, name := range absentParts {
 		table[name] = "0"
@@ -122,37 +121,4 @@ func describeTraffic(b traffic.Broker) map[string]any {
 		"putMessageEntireTimeMax":  b.SlowestSend.Milliseconds(),
 		"getMessageEntireTimeMax":  b.SlowestRead.Milliseconds(),
 	}
-}
-
-// oldestLifetime is how long the time of the oldest message is cached. Finding it reads a batch of every replica.
-const oldestLifetime = 10 * time.Minute
-
-type oldestMessage struct {
-	mu     sync.Mutex // guards the fields below
-	millis int64
-	asOf   time.Time
-}
-
-// oldestTime returns the time of the oldest batch on this broker's disk in Unix milliseconds, or else the present.
-func (s *Server) oldestTime() int64 {
-	x := &s.features.oldest
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if time.Since(x.asOf) < oldestLifetime {
-		return x.millis
-	}
-	x.asOf, x.millis = time.Now(), time.Now().UnixMilli()
-	var buf []byte
-	for t := range s.node.Image().Topics() {
-		for i := range int32(len(t.Partitions)) {
-			p, ok := s.node.Partition(t.ID, i)
-			if !ok || t.Internal || s.ctx.Err() != nil {
-				continue
-			}
-			if b, err := p.ReadBatch(p.LocalStart(), p.HighWatermark(), buf); err == nil && b.MaxTimestamp() > 0 {
-				buf, x.millis = b, min(x.millis, b.MaxTimestamp())
-			}
-		}
-	}
-	return x.millis
 }

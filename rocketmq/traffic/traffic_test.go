@@ -44,3 +44,13 @@ func TestUncountedTrafficIsNotZero(t *testing.T) {
 		t.Error("a key above the limit is reported as counted")
 	}
 }
+
+func BenchmarkSendAndPull(b *testing.B) {
+	m := New()
+	b.RunParallel(func(pb *testing.PB) {
+		for pb.Next() {
+			m.Stored(Send{Topic: "orders", Messages: 100, Bytes: 10_000, Began: time.Now()})
+			m.Pulled("orders", "billing", 32, 3200, 0)
+		}
+	})
+}
