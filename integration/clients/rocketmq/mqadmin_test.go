@@ -19,7 +19,7 @@ var tools49, tools53 = javaTools("4.9.8"), javaTools("5.3.3")
 
 func javaTools(version string) *library {
 	return &library{
-		version: "tools-" + version, sources: []string{filepath.Join("mqadmin", "Admin.java")},
+		version: "tools-" + version, sources: []string{filepath.Join("mqadmin", "*.java")},
 		install: func(ctx context.Context) (string, error) {
 			return peers.InstallJars(ctx, "rocketmq-tools-"+version, "org.apache.rocketmq:rocketmq-tools:"+version)
 		},
@@ -181,4 +181,8 @@ func checkMonitoring(a *mqadmin) {
 	a.want("brokerConsumeStats -b "+broker, `^orders +billing +balsa +1 +[1-5] +[1-5] +0`, `Diff Total: 0`)
 	a.await("producer -b "+broker, `producer group \(shop\)`)
 	a.want("exportMetadata -c DefaultCluster -f "+a.t.TempDir(), "success")
+	a.want("monitor orders billing", `^topic orders 6$`, `^lag orders billing 0$`, `^member billing .*orders`,
+		`^TOPIC_PUT_NUMS 6$`, `^GROUP_GET_SIZE [1-9]`, `^SNDBCK_PUT_NUMS 0$`, `^producers .*shop`, `^topics .*orders`,
+		`^groups .*billing`, `^brokers \[balsa, balsa-\d, balsa-\d\]`, `^system .*TBW102`,
+		`(^message order-\d .*consumerGroup=billing, trackType=CONSUMED,.*\n){6}`)
 }

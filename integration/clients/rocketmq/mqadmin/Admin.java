@@ -14,8 +14,8 @@ import org.apache.rocketmq.tools.command.MQAdminStartup;
  * Runs one command for each line of its input, and prints END after its output. The words of a line are separated by
  * spaces. Starting a JVM for each command would take much longer.
  *
- * <p>"send TOPIC KEY", "consume TOPIC", "consumed" and "stop" control a producer and a consumer. All other lines are
- * arguments of mqadmin.
+ * <p>"send TOPIC KEY", "consume TOPIC", "consumed" and "stop" control a producer and a consumer. "monitor TOPIC GROUP"
+ * runs Monitor. All other lines are arguments of mqadmin.
  */
 public class Admin {
     private static DefaultMQProducer producer;
@@ -42,6 +42,7 @@ public class Admin {
             case "consume" -> consume(words[1]);
             case "consumed" -> System.out.println(consumed);
             case "stop" -> consumer.shutdown();
+            case "monitor" -> Monitor.run(words[1], words[2]);
             default -> MQAdminStartup.main0(words, null);
         }
     }
