@@ -302,6 +302,8 @@ func (s *Service) reset(ctx context.Context, a *action) error {
 				"it. Keep it with `balsa mirror failover %s --topics %[1]s`, or run `balsa topic delete %[1]s`", t.Name, m.Name)
 		case !linked && t.Mirrored():
 			return fmt.Errorf("topic %s is a copy in mirror %s; exclude it from one of the mirrors", t.Name, t.Mirror.Name)
+		case !linked && !s.node.Config().DeleteTopics():
+			return fmt.Errorf("topic %s is not a copy, and cannot be deleted because delete.topic.enable is false", t.Name)
 		case !linked && !a.Force:
 			return fmt.Errorf("topic %s is not a copy, so its records would be lost; add --force to replace it", t.Name)
 		}
@@ -310,18 +312,10 @@ func (s *Service) reset(ctx context.Context, a *action) error {
 	if len(ids) == 0 {
 		return a.noMatch()
 	}
-	if err := s.checkDeletion(a.result.Topics); err != nil || a.DryRun {
-		return err
-	}
-	return cmp.Or(s.node.DeleteTopics(ctx, ids)...)
-}
-
-// checkDeletion enforces delete.topic.enable. It covers copies too, which may have records that the source has lost.
-func (s *Service) checkDeletion(topics []string) error {
-	if len(topics) == 0 || s.node.Config().DeleteTopics() {
+	if a.DryRun {
 		return nil
 	}
-	return fmt.Errorf("%s cannot be deleted, because delete.topic.enable is false", someNames("topic", topics))
+	return cmp.Or(s.node.DeleteTopics(ctx, ids)...)
 }
 
 // delete deletes a mirror. Its ACLs and definitions stay.
@@ -337,9 +331,6 @@ func (s *Service) delete(ctx context.Context, a *action) error {
 			return fmt.Errorf("mirror %s is being reversed; wait for that, or run `balsa mirror cancel %[1]s`", m.Name)
 		}
 		topics, _ := a.selectTopics(img, func(t *meta.Topic) bool { return a.DeleteTopics && t.Mirrored() })
-		if err := s.checkDeletion(a.result.Topics); err != nil {
-			return err
-		}
 		draft := meta.NewDraft(img)
 		copies = nil
 		for _, t := range topics {

@@ -249,9 +249,7 @@ func (c *checker) checkGroups(ctx context.Context) error {
 	if !c.config.CopiesGroups() {
 		return nil
 	}
-	r := newRound(c.config, nil)
-	r.source = c.all
-	groups, err := r.surveyGroups(ctx, c.source)
+	r, groups, err := c.surveyGroups(ctx)
 	if err != nil {
 		c.problem("", "Some group offsets cannot be copied now: %v.", c.source.explain(err))
 	}

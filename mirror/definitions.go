@@ -212,7 +212,7 @@ func (w *worker) readDefinitions(ctx context.Context, r *round) (bool, error) {
 func (w *worker) copyDefinitions(ctx context.Context, r *round) (err error) {
 	state := &w.definitions
 	if img := w.node.Image(); img.Version != state.applied {
-		if state.leftOut, err = w.applyDefinitions(ctx, img, r.handover, state.source.Definitions); err != nil {
+		if state.leftOut, err = w.applyDefinitions(ctx, img, r, state.source.Definitions); err != nil {
 			return fmt.Errorf("copying definitions: %w", err)
 		}
 		state.applied = img.Version
@@ -310,13 +310,14 @@ func planDefinitions(img *meta.Image, m *meta.Mirror, h handover, source []api.M
 }
 
 func (w *worker) applyDefinitions(
-	ctx context.Context, img *meta.Image, h handover, source []api.MirrorDefinition,
+	ctx context.Context, img *meta.Image, r *round, source []api.MirrorDefinition,
 ) ([]api.MirrorNotice, error) {
 	m := w.mirror(img)
 	if m == nil || m.Paused || !m.Phase.Copies() {
 		return nil, nil
 	}
-	p := planDefinitions(img, m, h, source)
+	p := planDefinitions(img, m, r.handover, source)
+	p.keepMovedUsers(img, m, r)
 	if err := w.setOwned(ctx, p.claimed, true); err != nil {
 		return nil, err
 	}

@@ -169,12 +169,14 @@ func (v *view) rechecked(n api.MirrorNotice) bool {
 	return !r.watches || n.Kind == api.NoticeNewTopic || n.Kind == api.NoticeMessages
 }
 
-// partitionGaps returns a notice for each topic whose leaders report that it lacks records.
+// partitionGaps returns a notice for each topic that is known to lack records.
 func (v *view) partitionGaps(img *meta.Image, m *meta.Mirror) (notices []api.MirrorNotice) {
 	for t := range img.MirrorTopics(m.Name) {
 		reason := cmp.Or(t.Mirror.Stopped, v.progress.firstStop(t))
 		for p := int32(0); reason == "" && int(p) < len(t.Partitions); p++ {
 			switch at := v.progress.of(t, p); {
+			case m.Phase.Copies() && v.latest.copies[t.ID].stray(img, t, p) != nil:
+				reason = "the source has records that were not copied before the topic's promotion"
 			case at == nil:
 			case at.Lost != nil:
 				reason = "the source deleted records before they were copied"

@@ -37,7 +37,8 @@ func (r *round) surveyGroups(ctx context.Context, src *source) (groups map[strin
 		case g.share:
 			if len(g.topics) == 0 || slices.ContainsFunc(g.topics, r.selects) {
 				r.leaveOut(api.NoticeShareGroup, name, "its offsets and settings are not copied, so by default it skips "+
-					"its backlog. Let it finish in the source, or set its share.auto.offset.reset in this cluster")
+					"its backlog. Let it finish in the source, or set its share.auto.offset.reset in this cluster. "+
+					"Then accept this entry")
 			}
 		case g.err == nil, errors.Is(g.err, kerr.GroupIDNotFound):
 		case errors.Is(g.err, kerr.GroupAuthorizationFailed):
@@ -105,7 +106,11 @@ func (o *groupOutcome) compareMoved(img *meta.Image, offsets []copiedOffset, loc
 	if len(local) != len(offsets) { // the group has not moved, or its coordinator is older
 		return
 	}
-	changed := before.offsets != nil && !slices.Equal(before.offsets, o.offsets)
+	// An offset that has expired, or was deleted with its topic, is no commit.
+	changed := before.offsets != nil && slices.ContainsFunc(o.offsets, func(now sourceOffset) bool {
+		i, found := slices.BinarySearchFunc(before.offsets, now, byPartition)
+		return !found || before.offsets[i].offset != now.offset
+	})
 	for i, from := range offsets {
 		t := img.TopicByID(topicID(from.Topic))
 		if t == nil || t.Mirror == nil || t.Mirror.Reversed || from.Offset == local[i] {
@@ -141,7 +146,7 @@ func (v *view) groupGaps(img *meta.Image, included map[meta.TopicID]int32) (noti
 		}
 		if len(waiting) > 0 {
 			add(api.NoticeOffsets, "the group's offsets wait for the copy of "+someNames("topic", slices.Compact(waiting))+
-				". After a failover, set them with `balsa group reset-offsets`, or its consumers may skip records")
+				". After a failover, check them with `balsa group describe`: without one, a consumer may skip records")
 		}
 	}
 	return notices

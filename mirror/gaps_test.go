@@ -100,6 +100,9 @@ func TestUnreadableTopicStopsNothingElse(t *testing.T) {
 	b.awaitGap("topic:denied", api.SeverityMissing)
 	src.commit("app", "orders", 1)
 	b.awaitCommitted("app", "orders", 1)
+	if since := time.Now(); b.awaitRound().CompleteUpTo.After(since) {
+		t.Error("the copy counts as complete without a topic")
+	}
 
 	src.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.ListOffsets}, Topic: "dead", Err: kerr.LeaderNotAvailable, Count: -1})
 	b.alterMirror(config.MirrorTopicsExclude, "dead")
@@ -107,6 +110,10 @@ func TestUnreadableTopicStopsNothingElse(t *testing.T) {
 	src.commit("app", "orders", 2)
 	b.awaitCommitted("app", "orders", 2)
 	b.do(api.MirrorPromote, api.MirrorChange{Topics: "orders", DryRun: true})
+
+	since := time.Now()
+	b.alterMirror(config.MirrorAccepted, "topic:denied")
+	b.await("a complete copy", func(m *api.Mirror) bool { return m.CompleteUpTo.After(since) })
 }
 
 func TestRuleM16OfflineCoordinatorIsNoticed(t *testing.T) {
@@ -121,6 +128,32 @@ func TestRuleM16OfflineCoordinatorIsNoticed(t *testing.T) {
 	b.alterMirror(config.MirrorAccepted, "group")
 	b.awaitGap("group", api.SeverityAccepted)
 	b.awaitCopied(1)
+}
+
+// The source either has no groups yet, or hides __consumer_offsets from the mirror's user.
+func TestUnlistedOffsetsTopicPreventsNoPromotion(t *testing.T) {
+	t.Parallel()
+	src, b := startFake(t, nil, kfake.SeedTopics(1, "orders")), startBroker(t)
+	// Kafka before 2.8 answers like this while it creates the topic.
+	src.Fault(kfake.Fault{
+		Keys: []kmsg.Key{kmsg.Metadata}, Topic: "__consumer_offsets", Err: kerr.LeaderNotAvailable, Count: 1,
+	})
+	request := api.MirrorCheckRequest{Settings: map[string]string{config.MirrorBootstrap: src.address}}
+	report, err := b.api.CheckMirror(t.Context(), request)
+	testkit.Must(t, err)
+	if slices.ContainsFunc(report.Findings, func(f api.CheckFinding) bool { return f.Problem }) {
+		t.Errorf("%+v", report.Findings)
+	}
+	b.create(src.address, 1)
+	for _, answer := range []*kerr.Error{kerr.InvalidReplicationFactor, kerr.TopicAuthorizationFailed} {
+		fault := src.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Metadata}, Topic: "__consumer_offsets", Err: answer, Count: -1})
+		testkit.Must(t, fault.Wait(t.Context(), 1))
+		if m := b.awaitRound(); m.Error != "" || m.Missing > 0 {
+			t.Errorf("%v: %+v", answer, *m)
+		}
+		b.do(api.MirrorPromote, api.MirrorChange{DryRun: true})
+		fault.Remove()
+	}
 }
 
 func TestGroupsAreComparedWithTheSource(t *testing.T) {

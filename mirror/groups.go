@@ -103,7 +103,7 @@ func (w *worker) commitGroups(
 	img := w.node.Image()
 	promotedAreWhole := r.promotedAreWhole(img)
 	outcomes := map[string]groupOutcome{}
-	byCoordinator := map[int32][]groupCommit{}
+	var commits []groupCommit
 	for name, g := range r.groups {
 		commit, outcome := groupCommit{Group: []byte(name)}, groupOutcome{offsets: g.offsets}
 		for _, o := range g.offsets {
@@ -125,30 +125,20 @@ func (w *worker) commitGroups(
 			outcome.Problem = cmp.Or(outcome.Problem, "partition "+partitionName(o.topic, o.partition)+" "+problem)
 		}
 		outcomes[name] = outcome
-		node, err := w.s.o.Groups.Find(ctx, name)
-		if err != nil {
-			return nil, fmt.Errorf("finding the coordinator of group %.100q: %w", name, err)
-		}
-		byCoordinator[node] = append(byCoordinator[node], commit)
+		commits = append(commits, commit)
 	}
-	nodes := slices.Sorted(maps.Keys(byCoordinator))
-	results := make([][]groupOutcome, len(nodes))
-	err := eachBroker(nodes, func(node int32) (err error) {
-		results[slices.Index(nodes, node)], err = w.s.commitAt(ctx, node, byCoordinator[node], r.began.UnixMilli())
-		return err
-	})
+	results, err := w.s.commitAll(ctx, commits, r.began.UnixMilli())
 	if err != nil {
-		return nil, fmt.Errorf("committing group offsets: %w", err)
+		return nil, err
 	}
 	before := w.snapshot().groups
-	for i, node := range nodes {
-		for k, commit := range byCoordinator[node] {
-			outcome, result := outcomes[string(commit.Group)], results[i][k]
-			outcome.Moved, outcome.Problem = result.Moved, cmp.Or(result.Problem, outcome.Problem)
-			outcome.refused = result.Problem != ""
-			outcome.compareMoved(img, commit.Offsets, result.Local, before[string(commit.Group)])
-			outcomes[string(commit.Group)] = outcome
-		}
+	for _, commit := range commits {
+		name := string(commit.Group)
+		outcome, result := outcomes[name], results[name]
+		outcome.Moved, outcome.Problem = result.Moved, cmp.Or(result.Problem, outcome.Problem)
+		outcome.refused = result.Problem != ""
+		outcome.compareMoved(img, commit.Offsets, result.Local, before[name])
+		outcomes[name] = outcome
 	}
 	return outcomes, nil
 }
@@ -194,6 +184,34 @@ func (c *copyRead) stray(img *meta.Image, t *meta.Topic, p int32) *api.OffsetRan
 		return nil
 	}
 	return &api.OffsetRange{From: from, To: c.ends[p]}
+}
+
+// commitAll sends commits to their coordinators, and returns the outcomes by group.
+func (s *Service) commitAll(ctx context.Context, commits []groupCommit, readAt int64) (map[string]groupOutcome, error) {
+	byCoordinator := map[int32][]groupCommit{}
+	for _, commit := range commits {
+		node, err := s.o.Groups.Find(ctx, string(commit.Group))
+		if err != nil {
+			return nil, fmt.Errorf("finding the coordinator of group %.100q: %w", commit.Group, err)
+		}
+		byCoordinator[node] = append(byCoordinator[node], commit)
+	}
+	nodes := slices.Sorted(maps.Keys(byCoordinator))
+	results := make([][]groupOutcome, len(nodes))
+	err := eachBroker(nodes, func(node int32) (err error) {
+		results[slices.Index(nodes, node)], err = s.commitAt(ctx, node, byCoordinator[node], readAt)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("committing group offsets: %w", err)
+	}
+	outcomes := map[string]groupOutcome{}
+	for i, node := range nodes {
+		for k, commit := range byCoordinator[node] {
+			outcomes[string(commit.Group)] = results[i][k]
+		}
+	}
+	return outcomes, nil
 }
 
 // commitAt sends commits to their coordinator, and returns one outcome for each.

@@ -54,7 +54,7 @@ func TestMirrorObeysDeleteTopicEnable(t *testing.T) {
 	b.createTopic("own", 1, nil)
 	b.create(src.address, 1)
 	b.refuses(api.MirrorReset, api.MirrorChange{Topics: "own", Force: true}, "delete.topic.enable")
-	b.refuses(api.MirrorReset, api.MirrorChange{Topics: "copy", DryRun: true}, "delete.topic.enable")
-	b.refuses(api.MirrorDelete, api.MirrorChange{DeleteTopics: true}, "delete.topic.enable")
-	testkit.Must(t, equal(b.status().State, api.MirrorCopying))
+	b.do(api.MirrorReset, api.MirrorChange{Topics: "copy"})
+	b.awaitCopied(1)
+	b.do(api.MirrorDelete, api.MirrorChange{DeleteTopics: true})
 }

@@ -72,6 +72,18 @@ func (r *round) leaveOut(kind, name, reason string) {
 	r.leftOut = append(r.leftOut, api.MirrorNotice{Kind: kind, Name: name, Reason: reason})
 }
 
+// lacksTopics reports whether the round has left out a topic without the operator's consent.
+func (r *round) lacksTopics() bool {
+	return slices.ContainsFunc(r.leftOut, func(n api.MirrorNotice) bool {
+		return n.Kind == api.NoticeTopic && severityOf(n, r.config, false) == api.SeverityMissing
+	})
+}
+
+// isComplete reports whether the round may advance the time of completeness when it is finished.
+func (r *round) isComplete() bool {
+	return !r.lacksTopics() && (!r.lacksGroups || r.config.Accepts(api.NoticeGroup))
+}
+
 // read does the part of a round that needs the source. It returns nil if the source cannot be reached. If only a part
 // fails, it returns both the round, which serves the status, and an error.
 func (w *worker) read(ctx context.Context, m *meta.Mirror, settings *config.Mirror) (*round, error) {
@@ -286,7 +298,7 @@ func (w *worker) finish(ctx context.Context, r *round, included map[meta.TopicID
 	}
 	err = w.update(ctx, func(img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) error {
 		complete = complete || (len(skipped) == 0 && m.Phase.Copies()) // there is nothing to copy
-		complete = complete && (!r.lacksGroups || r.config.Accepts(api.NoticeGroup))
+		complete = complete && r.isComplete()
 		for id, n := range included {
 			if t := img.TopicByID(id); t != nil && t.Mirrored() && n > t.Mirror.Synced {
 				relink(c, t, func(link *meta.TopicMirror) { link.Synced = n })

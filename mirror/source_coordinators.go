@@ -19,7 +19,7 @@ import (
 var (
 	errCoordinatorOffline = errors.New("the source does not list all its groups")
 	errCoordinatorsHidden = errors.New("the source's user needs DESCRIBE on the topic " + group.Topic +
-		". Without it, groups whose coordinator is offline are missed unnoticed")
+		" to confirm that no group is hidden by an offline coordinator")
 )
 
 // checkCoordinators returns an error unless every partition of __consumer_offsets had a leader while the groups were
@@ -39,6 +39,8 @@ func (s *source) checkCoordinators(ctx context.Context, before *sourceTopic) err
 		s.hidesCoordinators = true
 		return errCoordinatorsHidden
 	case now == nil, errors.Is(now.err, kerr.UnknownTopicOrPartition): // it has no groups, or stores them elsewhere
+		return nil
+	case errors.Is(now.err, kerr.InvalidReplicationFactor): // Kafka before 2.8 has tried to create it, and cannot
 		return nil
 	case len(now.leaders) == 0, before != nil && !slices.Equal(before.leaders, now.leaders):
 		return fmt.Errorf("%w, because the leaders of %s are changing", errCoordinatorOffline, group.Topic)

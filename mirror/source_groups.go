@@ -34,6 +34,10 @@ type sourceOffset struct {
 	metadata  string
 }
 
+func byPartition(a, b sourceOffset) int {
+	return cmp.Or(strings.Compare(a.topic, b.topic), cmp.Compare(a.partition, b.partition))
+}
+
 // groups returns the selected groups. It reads whether a group has members before it reads the offsets, so the offsets
 // of a group that is not active are its last ones.
 func (s *source) groups(ctx context.Context, selected func(string) bool) (map[string]*sourceGroup, error) {
@@ -179,9 +183,7 @@ func (g *sourceGroup) read(resp *kmsg.OffsetFetchResponseGroup) {
 			}
 		}
 	}
-	slices.SortFunc(g.offsets, func(a, b sourceOffset) int {
-		return cmp.Or(strings.Compare(a.topic, b.topic), cmp.Compare(a.partition, b.partition))
-	})
+	slices.SortFunc(g.offsets, byPartition)
 	g.topics = nil
 	for i, o := range g.offsets {
 		if i == 0 || o.topic != g.offsets[i-1].topic {

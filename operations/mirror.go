@@ -60,12 +60,14 @@ func DiagnoseMirror(m *api.Mirror, now time.Time, command func(string) string) (
 	note := func(says string, next ...string) { found = append(found, Finding{Says: says, Next: next}) }
 
 	copying := (m.State == api.MirrorCopying || m.State == api.MirrorPromoting) && !m.AllPromoted()
-	firstCopy := m.CompleteUpTo.IsZero() || m.FirstCopy > m.Stopped
+	lacksTopic := slices.ContainsFunc(m.LeftOut, func(n api.MirrorNotice) bool { return n.IsTopic() && n.IsMissing() })
+	firstCopy := (m.CompleteUpTo.IsZero() && !lacksTopic) || m.FirstCopy > m.Stopped
 	switch age := now.Sub(m.CompleteUpTo); {
 	case copying && m.Error != "":
 		warn(fmt.Sprintf("%s cannot copy: %s.", name, strings.TrimSuffix(m.Error, ".")),
 			"check the source and the credentials; the mirror keeps trying",
 			"if the source is lost for good: "+suggest("failover"))
+	case lacksTopic: // that stops the time of completeness, and has its own warning
 	case copying && !m.CompleteUpTo.IsZero() && m.Partitions > m.Stopped+m.Promoted && age > mirrorBehind:
 		warn(fmt.Sprintf("%s is behind: its last complete copy is %s old.", name, age.Truncate(time.Second)),
 			"find the partitions that lag: "+suggest("status", "--partitions"))
@@ -186,6 +188,10 @@ func MirrorGaps(r *api.MirrorResult) (sentences []string) {
 		notices = r.Mirror.LeftOut
 	}
 	for _, n := range notices {
+		if n.Kind == api.NoticeCoordinators {
+			sentences = append(sentences, "Not checked: "+n.Reason+".")
+			continue
+		}
 		sentences = append(sentences, "Not copied: "+gapText(n))
 	}
 	return sentences

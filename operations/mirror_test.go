@@ -23,6 +23,11 @@ func TestDiagnosisOfMirrors(t *testing.T) {
 		"source down": {func(m *api.Mirror) { m.Error = "no broker answers" }, "copy: no broker answers.", true},
 		"behind":      {func(m *api.Mirror) { m.CompleteUpTo = now.Add(-time.Hour) }, "1h0m0s old", true},
 		"stopped":     {func(m *api.Mirror) { m.Stopped = 1 }, "stopped copying 1 partition", true},
+		"behind for lack of a topic": {
+			func(m *api.Mirror) {
+				m.CompleteUpTo, m.LeftOut = now.Add(-time.Hour), []api.MirrorNotice{{Kind: api.NoticeTopic, Name: "orders"}}
+			}, "does not copy topic orders", true,
+		},
 		"paused": {
 			func(m *api.Mirror) { m.State, m.CompleteUpTo = api.MirrorPaused, now.Add(-time.Hour) }, "is paused", false,
 		},
