@@ -15,8 +15,10 @@ const NoticeAll = "*"
 const (
 	NoticeTopic        = "topic"         // a topic cannot be created or read
 	NoticeNewTopic     = "new-topic"     // a topic has appeared in the source since the promotion
+	NoticeHiddenTopic  = "hidden-topic"  // the source would not show selected topics with this name or prefix
 	NoticeRecords      = "records"       // a topic has stopped, or has skipped records
 	NoticeMessages     = "messages"      // a queue of the source is not empty
+	NoticeLateMessages = "late-messages" // a queue of the source has received messages since a planned reversal
 	NoticeGroup        = "group"         // a group's offsets cannot be read or committed
 	NoticeOffsets      = "offsets"       // a group's offsets wait for a topic
 	NoticeMovedGroup   = "moved-group"   // a group has committed in both clusters

@@ -112,8 +112,8 @@ func planACLs(img *meta.Image, m *meta.Mirror, r *round, acls []meta.ACL) (p acl
 		switch _, stays := source[key]; {
 		case stays:
 		case !owns(m, key): // rule M13
-			if r.handover == handoverMissing && !scope.isLocal(a) && r.config.CopiesACL(a.Name, a.Principal) {
-				r.leaveOut(api.NoticeRevoked, a.String(), maybeRevoked)
+			if r.handover != neverReversed && !scope.isLocal(a) && r.config.CopiesACL(a.Name, a.Principal) {
+				r.leftOut = append(r.leftOut, r.handover.notice(api.NoticeACL, a.String()))
 			}
 		case scope.isLocal(a):
 			kept[key] = true

@@ -95,7 +95,7 @@ func (w *worker) copyACLs(ctx context.Context, r *round) error {
 	if err != nil || acls == nil {
 		return err
 	}
-	r.leftOut = append(r.leftOut, leftOut...)
+	r.acls, r.leftOut = acls, append(r.leftOut, leftOut...)
 	img := w.node.Image()
 	m := w.mirror(img)
 	if m == nil || m.Paused || !m.Phase.Copies() {

@@ -224,44 +224,6 @@ func (s *Service) pause(ctx context.Context, a *action) error {
 	return s.node.Everywhere(ctx)
 }
 
-// cancelPromotion takes back the promotions that are not decided yet. If that ends a reversal, the source's topics are
-// opened again.
-func (s *Service) cancelPromotion(ctx context.Context, a *action) error {
-	var reversed *meta.Mirror
-	err := s.apply(ctx, a, func(img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) error {
-		topics, err := a.selectTopics(img, func(t *meta.Topic) bool { return t.Mirror.Phase == meta.MirrorPromoting })
-		switch {
-		case err != nil:
-			return err
-		case !a.whole() && m.Phase == meta.MirrorPromoting:
-			return fmt.Errorf("the whole mirror is being promoted; run `balsa mirror cancel %s` without --topics", m.Name)
-		case len(topics) == 0 && m.Phase != meta.MirrorPromoting && m.Reverse == "":
-			return fmt.Errorf("mirror %s has no waiting promotion; `balsa mirror status %[1]s` shows its state", m.Name)
-		}
-		for _, t := range topics {
-			relink(c, t, func(link *meta.TopicMirror) { link.Phase, link.Forced = meta.MirrorCopying, false })
-		}
-		reversed = nil
-		if m.Phase == meta.MirrorPromoting {
-			c.State.Phase = meta.MirrorCopying
-			// The source stays closed if clients may already write to some of the topics here.
-			if m.Reverse != "" && len(topics) == len(reversalOf(img, m).Topics) {
-				reversed = m
-			}
-		}
-		c.State.Reverse = ""
-		return nil
-	})
-	if err != nil || reversed == nil || a.DryRun {
-		return err
-	}
-	if err := s.reopenSource(ctx, reversed); err != nil {
-		return fmt.Errorf("the reversal is cancelled, but the source's topics are still closed; run "+
-			"`balsa mirror failover %s` in the source: %w", reversed.Reverse, err)
-	}
-	return nil
-}
-
 // reset deletes copies, so that the next round creates them again.
 func (s *Service) reset(ctx context.Context, a *action) error {
 	if a.whole() {

@@ -26,6 +26,7 @@ type checker struct {
 	img     *meta.Image
 	config  *config.Mirror
 	name    string
+	include string // the patterns of the selected topics
 	source  *source
 	topics  []*sourceTopic // the selected topics, by name
 	all     map[string]*sourceTopic
@@ -44,7 +45,8 @@ func (s *Service) Check(ctx context.Context, r api.MirrorCheckRequest, local *kg
 	}
 	c := &checker{
 		service: s, img: s.node.Image(), config: config.ResolveMirror(r.Settings), name: r.Name,
-		report: api.MirrorCheck{Topics: []api.CheckedTopic{}, Users: []string{}, Findings: []api.CheckFinding{}},
+		include: r.Settings[config.MirrorTopicsInclude],
+		report:  api.MirrorCheck{Topics: []api.CheckedTopic{}, Users: []string{}, Findings: []api.CheckFinding{}},
 	}
 	if err := c.img.NeedsMirrorLevel(); err != nil {
 		c.problem("", "%v.", err)
@@ -278,6 +280,11 @@ func (c *checker) checkAccess(ctx context.Context) error {
 	}
 	c.report.ACLs = len(acls)
 	c.checkReach(acls)
+	hidden, err := c.source.hiddenTopics(ctx, unlistedNames(c.config, c.include, acls, c.all))
+	if err != nil {
+		return err
+	}
+	c.reportGaps(hidden)
 	if len(leftOut) > 0 {
 		c.warn("", "%s would not be copied. The first is %s: %s.",
 			words.Plural(len(leftOut), "ACL"), leftOut[0].Name, leftOut[0].Reason)

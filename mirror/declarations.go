@@ -41,7 +41,8 @@ func (w *worker) compareQueues(ctx context.Context, r *round) error {
 	for key, t := range queues {
 		switch from := r.source[t.Name]; {
 		case from == nil && owns(m, key):
-			r.leaveOut(api.NoticeDeletedQueue, t.Name, "the source no longer lists it. To remove it, run "+deletion(t))
+			r.leaveOut(api.NoticeDeletedQueue, t.Name,
+				"the source has deleted it, or hides it from its user. If it is obsolete, run "+deletion(t))
 		case from == nil || w.declarations[from.id] == "":
 		case !sameDeclaration(t, w.declarations[from.id]):
 			r.leaveOut(api.NoticeQueue, t.Name, "the source has declared it with other arguments. The mirror "+

@@ -292,11 +292,10 @@ func planDefinitions(img *meta.Image, m *meta.Mirror, h handover, source []api.M
 		p.leaveOut("*", "the source has definitions that this version does not know; upgrade this cluster")
 		return p
 	}
-	if h == handoverMissing && img.Users != nil {
+	if h != neverReversed && img.Users != nil {
 		for _, name := range sortedKeys(img.Users.ByName) {
 			if key := userKey(name); foreign(key) && wanted[key].create == nil {
-				notice := api.MirrorNotice{Kind: api.NoticeRevoked, Name: "User:" + name, Reason: maybeRevoked}
-				p.leftOut = append(p.leftOut, notice)
+				p.leftOut = append(p.leftOut, h.notice("definition", "User:"+name))
 			}
 		}
 	}

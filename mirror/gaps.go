@@ -32,7 +32,7 @@ func severityOf(n api.MirrorNotice, settings *config.Mirror, promoted bool) stri
 	switch {
 	case settings.Accepts(n.ID()), excluded && !all && n.Name != othersName && len(n.Name) < maxNoticeText:
 		return api.SeverityAccepted
-	case n.Kind == api.NoticeNewTopic, n.Kind == api.NoticeMovedGroup:
+	case n.Kind == api.NoticeNewTopic, n.Kind == api.NoticeMovedGroup, n.Kind == api.NoticeLateMessages:
 		return api.SeverityMissing
 	case promoted:
 		return api.SeverityNote
@@ -89,6 +89,17 @@ func (v *view) recorded(m *meta.Mirror) meta.MirrorGaps {
 		return v.unstored
 	}
 	return m.Gaps
+}
+
+// listed returns the names of the recorded entries of one kind.
+func (v *view) listed(m *meta.Mirror, kind string) map[string]bool {
+	names := map[string]bool{}
+	for _, g := range v.recorded(m).Entries {
+		if g.Kind == kind {
+			names[g.Name] = true
+		}
+	}
+	return names
 }
 
 // gaps returns what a mirror lacks, the most severe first.
@@ -166,7 +177,7 @@ func (v *view) rechecked(n api.MirrorNotice) bool {
 	case n.Kind == api.NoticeTopic && r.postponed[n.Name]:
 		return false
 	}
-	return !r.watches || n.Kind == api.NoticeNewTopic || n.Kind == api.NoticeMessages
+	return !r.watches || n.Kind == api.NoticeNewTopic || n.Kind == api.NoticeMessages || n.Kind == api.NoticeLateMessages
 }
 
 // partitionGaps returns a notice for each topic that is known to lack records.
@@ -205,7 +216,8 @@ func (v *view) checkNothingLacks(m *meta.Mirror, promoted func(topic string) boo
 		return nil
 	}
 	return fmt.Errorf("the mirror does not copy %s (%s). `balsa mirror status %s` lists what this cluster lacks. "+
-		"Remove the causes, accept entries with `balsa mirror alter %[3]s --accept KIND:NAME`, or add --force",
+		"Remove the causes, accept entries with `balsa mirror alter %[3]s --accept KIND:NAME,...` (name them all), "+
+		"or add --force",
 		words.List(names, 10), reason, m.Name)
 }
 

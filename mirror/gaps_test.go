@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
@@ -225,4 +226,27 @@ func TestRepeatedCreationIsNoConflict(t *testing.T) {
 	m.At++
 	_, err := b.api.CreateMirror(t.Context(), m)
 	failsWith(t, err, "exists")
+}
+
+func TestTopicsThatTheUserCannotSeeAreNoted(t *testing.T) {
+	t.Parallel()
+	const topic = kmsg.ACLResourceTypeTopic
+	src := startBroker(t, "authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"allow.everyone.if.no.acl.found", "true")
+	b := startBroker(t)
+	src.createTopic("orders", 1, nil)
+	src.createTopic("secret", 1, nil)
+	acls := []meta.ACL{
+		rule("ANONYMOUS", true, topic, "orders"), rule("team", true, topic, "secret"), rule("team", true, topic, "*"),
+	}
+	testkit.Must(t, src.node.ChangeACLs(t.Context(), nil, acls))
+	b.create(src.address, 1)
+	b.awaitGap("hidden-topic", api.SeverityNote)
+	b.awaitGap("hidden-topic:secret", api.SeverityNote)
+	b.do(api.MirrorPromote, api.MirrorChange{DryRun: true})
+
+	testkit.Must(t, src.node.ChangeACLs(t.Context(), acls[2:], nil))
+	b.awaitGap("hidden-topic", "")
+	b.alterMirror(config.MirrorTopicsInclude, "orders")
+	b.awaitGap("hidden-topic:secret", "")
 }

@@ -55,14 +55,16 @@ func hasSetting(settings []sourceSetting, name string) bool {
 
 // findMessages lists the queues of a Balsa source that are not empty. It must follow the reading of the groups, because
 // a RocketMQ consumer commits an offset after it has sent the message to its queue of retries.
-func (w *worker) findMessages(ctx context.Context, r *round) error {
+func (w *worker) findMessages(ctx context.Context, r *round, m *meta.Mirror) error {
 	if !w.source.balsa {
 		return nil
 	}
 	var queues []api.Queue
 	const query = "?plain_topics=false&columns=name,topic,type,state,durable,exclusive,arguments,messages"
 	_ = w.source.api().Get(ctx, api.Path("queues")+query, &queues) // checkUnlistedQueues reports what is unknown
-	listed := map[string]bool{}
+	v, listed := w.snapshot(), map[string]bool{}
+	settled := v.listed(m, api.NoticeMessages) // after a reversal: those that it has reported
+	switched := r.watches && v.recorded(m).Known && !settled[othersName] && reversedAsPlanned(w.node.Image(), m)
 	for _, q := range queues {
 		if q.Type == "stream" || q.State != "running" || q.Total == nil {
 			continue
@@ -73,12 +75,27 @@ func (w *worker) findMessages(ctx context.Context, r *round) error {
 		key, _ := q.Arguments[meta.ForwardKey].(string)
 		matters := r.config.CopiesTopic(q.Topic) || (forwards && (exchange != "" || key == "" || r.selects(key))) ||
 			(strings.HasPrefix(q.Name, api.RetryDelayPrefix) && r.groups[q.Name[len(api.RetryDelayPrefix):]] != nil)
-		if matters && q.Durable && !q.Exclusive && *q.Total > 0 {
+		switch {
+		case !matters, !q.Durable, q.Exclusive, *q.Total == 0:
+		case switched && !settled[q.Topic] && !r.config.Accepts(api.NoticeMessages+":"+q.Topic):
+			r.leaveOut(api.NoticeLateMessages, q.Topic,
+				fmt.Sprintf("queue %.200q has received messages in the standby. Move its publishers, and drain it", q.Name))
+		default:
 			r.leaveOut(api.NoticeMessages, q.Topic,
 				fmt.Sprintf("queue %.200q has messages, which stay in the source; let it drain before a switch", q.Name))
 		}
 	}
 	return w.checkUnlistedQueues(ctx, r, listed)
+}
+
+// reversedAsPlanned reports whether the source has become the standby without a failover.
+func reversedAsPlanned(img *meta.Image, m *meta.Mirror) bool {
+	for t := range img.MirrorTopics(m.Name) {
+		if t.Mirror.Reversed && !t.Mirror.FailedOver {
+			return true
+		}
+	}
+	return false
 }
 
 // checkUnlistedQueues examines the source's topics that have the name of a local queue, but no known length.
@@ -109,20 +126,17 @@ func (w *worker) checkUnlistedQueues(ctx context.Context, r *round, listed map[s
 // findNewTopics lists the selected topics that have appeared in the source of a promoted mirror, and have records.
 func (w *worker) findNewTopics(ctx context.Context, r *round, m *meta.Mirror) error {
 	img, v := w.node.Image(), w.snapshot()
-	known := map[string]bool{}
+	known := v.listed(m, api.NoticeTopic) // the promotion has reported them
+	earlier, isStandby := v.listed(m, api.NoticeNewTopic), false
 	for t := range img.MirrorTopics(w.name) {
-		if t.Mirror.Reversed { // the source gets its new topics from this cluster
-			return nil
-		}
 		known[t.Name] = true
-	}
-	for _, g := range v.recorded(m).Entries {
-		if g.Kind == api.NoticeTopic { // the promotion has reported it
-			known[g.Name] = true
-		}
+		isStandby = isStandby || (t.Mirror.Reversed && m.Reverse == "")
 	}
 	var names []string
 	for name := range r.source {
+		if isStandby && !earlier[name] { // a standby may create topics of its own
+			continue
+		}
 		if t := img.Topic(name); r.selects(name) && !known[name] && (t == nil || (!t.HasLedger() && !t.Mirrored())) {
 			names = append(names, name)
 		}

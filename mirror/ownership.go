@@ -97,6 +97,14 @@ const (
 	handoverMissing
 )
 
+// notice returns the entry for a user or an ACL that only the standby has after a reversal.
+func (h handover) notice(kind, name string) api.MirrorNotice {
+	if h == handoverMissing {
+		return api.MirrorNotice{Kind: api.NoticeRevoked, Name: name, Reason: maybeRevoked}
+	}
+	return api.MirrorNotice{Kind: kind, Name: name, Reason: "only this cluster has it, and a switch back would copy it"}
+}
+
 // claim appends the key that a mirror must record, if any, for something in the source that it does not create.
 func (h handover) claim(keys []string, m *meta.Mirror, key string) []string {
 	switch {

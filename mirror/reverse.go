@@ -198,7 +198,7 @@ func (s *Service) reverseHere(ctx context.Context, req api.MirrorReversal) (*api
 		}
 	}
 	if len(open) > 0 {
-		result.Waiting = []string{fmt.Sprintf("The source has not closed %s yet. Open transactions must end first.",
+		result.Waiting = []string{fmt.Sprintf("The source has not closed %s yet. Any open transaction must end first.",
 			someNames("partition", open))}
 	} else if req.Step == api.ReversalFollow {
 		result.Following, err = s.followPromoted(ctx, name, req, progress)
@@ -222,9 +222,15 @@ func (s *Service) mirrorForReversal(ctx context.Context, req api.MirrorReversal)
 	case m != nil && copiesOtherTopics(img, name, req):
 		return "", fmt.Errorf("mirror %s is copying other topics, which a cancelled reversal would fail over; "+
 			"choose another name with --name", name)
-	case m != nil && len(req.Settings) == 0:
-		return name, nil
 	case m != nil:
+		src, err := s.tryConnection(ctx, name, meta.Altered(m.Settings, req.Settings, false), m.SourceClusterID)
+		if err != nil {
+			return "", fmt.Errorf("mirror %s could not copy in the other direction: %w", name, err)
+		}
+		src.Close()
+		if len(req.Settings) == 0 {
+			return name, nil
+		}
 		change := api.MirrorChange{Settings: req.Settings, DryRun: req.DryRun}
 		return name, s.alter(ctx, &action{changeRequest: changeRequest{Name: name, MirrorChange: change}})
 	}
@@ -331,38 +337,4 @@ func divergence(t *meta.Topic, copied []int64, progress progressMap) string {
 	}
 	return fmt.Sprintf("the other cluster lacks records of %s; save them before the topic is reset",
 		someNames("partition", ranges))
-}
-
-// reopenSource opens the topics that a cancelled reversal has closed in the source.
-func (s *Service) reopenSource(ctx context.Context, m *meta.Mirror) error {
-	src, err := s.connect(ctx, m.Name, m.Settings, m.SourceClusterID)
-	if err != nil {
-		return err
-	}
-	defer src.Close()
-	_, err = src.reverse(ctx, api.MirrorReversal{
-		ClusterID: m.SourceClusterID, SourceClusterID: s.node.Image().ClusterID, Name: m.Reverse, Step: api.ReversalCancel,
-	})
-	return err
-}
-
-// reopenTopics ends the mirror of a cancelled reversal. The other cluster still copies from this one, so the mirror
-// neither watches its topics nor takes offsets from it.
-func (s *Service) reopenTopics(ctx context.Context, name string) error {
-	err := s.update(ctx, name, func(img *meta.Image, _ *meta.Mirror, c *meta.UpdateMirror) error {
-		for t := range img.MirrorTopics(name) {
-			if t.Mirrored() {
-				relink(c, t, func(link *meta.TopicMirror) {
-					link.Reversed = link.Phase == meta.MirrorClosed
-					link.Phase, link.FailedOver = meta.MirrorOpening, true
-				})
-			}
-		}
-		c.State.Phase = meta.MirrorPromoted
-		return nil
-	})
-	if err == nil {
-		s.awaitOpened(ctx, name)
-	}
-	return err
 }

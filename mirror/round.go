@@ -36,6 +36,10 @@ type round struct {
 	closed      bool     // for a reversal: the source has confirmed that they are closed
 	watches     bool     // the mirror was promoted when the round began
 
+	acls          []meta.ACL      // the source's, if they are copied
+	sourceMirrors map[string]bool // the source's mirrors, as far as the settings that were read name them
+	abandoned     string          // the one of them that waits for a cancelled reversal
+
 	leftOut        []api.MirrorNotice
 	groupTopics    map[string][]string // the sorted topics of each group, as far as they are known
 	lacksGroups    bool                // the source has not listed all groups
@@ -50,7 +54,7 @@ type round struct {
 func newRound(settings *config.Mirror, previous *round) *round {
 	r := &round{
 		began: time.Now(), config: settings, copies: map[meta.TopicID]*copyRead{}, groupTopics: map[string][]string{},
-		postponed: map[string]bool{}, outages: map[string]time.Time{},
+		postponed: map[string]bool{}, outages: map[string]time.Time{}, sourceMirrors: map[string]bool{},
 	}
 	if previous != nil {
 		r.earlierOutages = previous.outages
@@ -100,16 +104,17 @@ func (w *worker) read(ctx context.Context, m *meta.Mirror, settings *config.Mirr
 	defer cancel()
 	var errs []error
 	if m.Phase.Copies() {
-		errs = append(errs, w.copyMetadata(changes, r, m), w.compareQueues(changes, r))
+		errs = append(errs, w.copyMetadata(changes, r, m), w.compareQueues(changes, r), w.findHiddenTopics(ctx, r, m))
 	}
 	errs = append(errs, w.followTopics(changes, r))
+	w.findAbandonedReversal(ctx, r, m)
 	if m.Reverse != "" {
 		errs = append(errs, w.continueReversal(changes, r))
 	}
 	// The order is rule M7: whatever a group had consumed or produced when it committed lies below the ends.
 	errs = append(errs, w.readGroups(ctx, r))
-	errs = append(errs, w.readEnds(ctx, r), w.findMessages(ctx, r))
-	if r.watches && m.Reverse == "" {
+	errs = append(errs, w.readEnds(ctx, r), w.findMessages(ctx, r, m))
+	if r.watches {
 		errs = append(errs, w.findNewTopics(ctx, r, m))
 	}
 	err = cmp.Or(errs...)

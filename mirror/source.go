@@ -41,6 +41,7 @@ type source struct {
 
 	listsACLs         bool // it supports DescribeAcls
 	hidesCoordinators bool // its user may not describe __consumer_offsets
+	hidden            hiddenMemory
 
 	brokers []int32 // from the last metadata
 	any     int32   // the broker that answers requests for which any broker will do
@@ -257,7 +258,7 @@ func (s *source) explain(err error) error {
 	case errors.Is(err, errWrongCluster):
 		advice = "Correct the address, or take over with `balsa mirror failover` if the source was destroyed"
 	case errors.Is(err, kerr.SaslAuthenticationFailed), errors.Is(err, kerr.UnsupportedSaslMechanism):
-		advice = "Check the user, the password and sasl.mechanism in " + s.fileTip
+		advice = "Check the credentials and sasl.mechanism in " + s.fileTip + ". The source's log may name the cause"
 	case certificate && (handshake.Fault == neterr.CertificateWanted || handshake.Fault == neterr.CertificateRefused):
 		advice = "Set a client certificate that the source trusts with ssl.keystore.location in " + s.fileTip
 	case certificate:

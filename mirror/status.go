@@ -119,6 +119,10 @@ func (v *view) describe(img *meta.Image, m *meta.Mirror, allPartitions bool) *ap
 	if v.latest != nil {
 		out.Observed, out.GroupCount = timeOf(v.latest.began.UnixMilli()), len(v.latest.groups)
 	}
+	if v.abandonedReversal(img, m) != "" {
+		out.Error = "an interrupted reversal has left the topics read-only in both clusters. Open them in the source " +
+			"with `balsa mirror cancel " + m.Name + "` in this cluster, or reverse again"
+	}
 	if v.err != nil {
 		out.Error = v.err.Error()
 	}

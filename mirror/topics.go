@@ -251,6 +251,9 @@ func (w *worker) followSettings(ctx context.Context, r *round, topics []*meta.To
 	for _, t := range due {
 		memory := w.topics[t.ID]
 		failed := cmp.Or(refused[t.Name], errors.New("the source sent no settings"))
+		if mirror, _ := valueOf(settings[t.Name], config.MirrorName); mirror != "" {
+			r.sourceMirrors[mirror] = true
+		}
 		memory.leftOut = nil
 		if settings[t.Name] != nil {
 			memory.leftOut, failed = w.applySettings(ctx, r.config, t, settings[t.Name])

@@ -72,11 +72,6 @@ func DiagnoseMirror(m *api.Mirror, now time.Time, command func(string) string) (
 		warn(fmt.Sprintf("%s is behind: its last complete copy is %s old.", name, age.Truncate(time.Second)),
 			"find the partitions that lag: "+suggest("status", "--partitions"))
 	}
-	if m.Stopped > 0 {
-		warn(fmt.Sprintf("%s has stopped copying %s.", name, words.Plural(m.Stopped, "partition")),
-			"delete the copy of a topic and start again: "+suggest("reset", "--topics", "TOPIC"),
-			"or keep the copy and make it writable: "+suggest("failover", "--topics", "TOPIC"))
-	}
 	if i := slices.IndexFunc(m.LeftOut, api.MirrorNotice.IsMissing); i >= 0 {
 		first, more := m.LeftOut[i], ""
 		if m.Missing > 1 {
@@ -85,6 +80,11 @@ func DiagnoseMirror(m *api.Mirror, now time.Time, command func(string) string) (
 		accepted := strings.TrimPrefix(m.Settings[config.MirrorAccepted]+","+patternOf(first), ",")
 		warn(fmt.Sprintf("%s does not copy %s%s", name, gapText(first), more),
 			"remove the cause, or accept it: "+suggest("alter", "--accept", accepted))
+	}
+	if m.Stopped > 0 {
+		warn(fmt.Sprintf("%s has stopped copying %s.", name, words.Plural(m.Stopped, "partition")),
+			"delete the copy of a topic and start again: "+suggest("reset", "--topics", "TOPIC"),
+			"or keep the copy and make it writable: "+suggest("failover", "--topics", "TOPIC"))
 	}
 	if m.Stray > 0 {
 		warn(fmt.Sprintf("The source of mirror %s has records in %s that were not copied before the promotion.",
@@ -154,7 +154,7 @@ func MirrorGroupText(g api.MirrorGroup) string {
 	case g.Reason != "":
 		return g.Reason
 	case g.State == api.GroupActive:
-		return "it has members at the source"
+		return "it has members or new commits at the source"
 	case g.State == api.GroupWaiting:
 		return "its last offsets have not been copied yet"
 	case g.State == api.GroupReady:

@@ -135,6 +135,9 @@ func describeFailover(r *api.MirrorResult, preview bool) (outcome string, lines 
 		outcome, aborted = topicsText(r.Topics)+" would be promoted without the source", "Would abort"
 	}
 	lines = append(lines, operations.FailoverLoss(&r.Mirror, time.Now()))
+	if r.Mirror.Definitions > 0 {
+		lines = append(lines, "Recent changes to users and ACLs may be missing too, including revocations.")
+	}
 	if len(r.Incomplete) > 0 {
 		lines = append(lines,
 			"Older records may also be missing in "+topicsText(r.Incomplete)+", whose copy is incomplete.")
