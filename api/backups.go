@@ -273,4 +273,15 @@ type Resumed struct {
 	// Skipped lists the queues that stay on hold until a request names them.
 	Skipped []string `json:"skipped,omitempty"`
 	DryRun  bool     `json:"dry_run,omitempty"`
+	// Effects lists the topics that can lose something, those with the most records first. Only a dry run has it.
+	Effects []ResumeEffect `json:"effects,omitempty"`
+}
+
+// ResumeEffect says what the end of its hold can remove from a topic or queue.
+type ResumeEffect struct {
+	Topic string `json:"topic"`
+	// Records counts the offsets that are older than the retention time, or the messages of a queue that still has
+	// restored ones. It omits the partitions whose leaders did not respond.
+	Records int64  `json:"records"`
+	Effect  string `json:"effect"`
 }

@@ -267,10 +267,11 @@ func testPartitionWithoutLeaderMakesTheBackupPartial(t *testing.T) {
 	}
 	restored := startCluster(t, store, 1)
 	restored.wantRefusal(api.RestoreRequest{Backup: partial.ID}, "lacks orders-1")
-	if plan, err := restored.first().Restore(t.Context(), api.RestoreRequest{DryRun: true}); err != nil ||
-		plan.Backup != complete.ID || plan.State != api.JobPlanned || restored.image().Restore != nil {
+	plan, err := restored.first().Restore(t.Context(), api.RestoreRequest{DryRun: true})
+	if err != nil || plan.Backup != complete.ID || plan.State != api.JobPlanned || restored.image().Restore != nil {
 		t.Fatalf("the plan is %+v: %v", plan, err)
 	}
+	wantNote(t, plan, partial.ID+" is newer")
 	restored.restore(api.RestoreRequest{AllowPartial: true})
 	restored.wantValues("orders", 0, "a", "later")
 	restored.wantValues("orders", 1)

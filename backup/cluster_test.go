@@ -114,7 +114,7 @@ func (c *testCluster) boot(b *testBroker) {
 	b.shares.Start(node, grantAll(b.id))
 	b.Service = Start(node, Options{
 		Transactions: b.txn, Version: "test", Logger: log, patience: 30, pageWeight: 2,
-		Groups: b.groups,
+		Groups: b.groups, Queues: b.queues.Leaders,
 		room: func() int64 {
 			if c.diskFull.Load() {
 				return 0

@@ -1,25 +1,56 @@
 package backup
 
 import (
-	"cmp"
-	"context"
-	"errors"
 	"fmt"
-	"slices"
+	"time"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/coordinator/group"
 	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/queue/options"
 )
 
-// This file puts restored topics and queues on hold, and resumes them. See config.RestoreHold.
+// This file decides which restored topics and queues are put on hold. See config.RestoreHold.
 
-// holdFor returns the hold of a restored topic. A queue that is restored alone may have sent its messages to other
-// queues since the backup. In a restored cluster, those queues are as old as it is.
-func holdFor(t *meta.Topic, alone bool) string {
-	if (alone && t.HasLedger()) || t.Hold() == config.HoldAll {
+func canHold(img *meta.Image) bool { return img.Feature(meta.FeatureBalsa) >= meta.RestoreHoldLevel }
+
+// deletedWhenUnused reports whether t is a queue that the absence of its clients can delete.
+func deletedWhenUnused(img *meta.Image, t *meta.Topic) bool {
+	return t.HasLedger() && (t.Queue.AutoDelete || img.MayExpire(t))
+}
+
+// mayExpire reports whether anything that is restored for a topic could expire under the given overrides.
+func (im *metadataImport) mayExpire(t *meta.Topic, configs map[string]string) bool {
+	written := false
+	for i := range t.Partitions {
+		written = written || im.stores(t, i)
+	}
+	if !written {
+		return deletedWhenUnused(im.backup, t)
+	}
+	if t.Queue != nil || im.offsetsAtRisk() { // a policy or a message can set a limit
+		return true
+	}
+	c, _ := config.ResolveTopic(configs, im.config) // the result is usable even with an error
+	return c.CleanupCompact || (c.CleanupDelete && (c.RetentionTime >= 0 || c.RetentionBytes >= 0))
+}
+
+// offsetsAtRisk reports whether the offsets of groups could expire before their consumers return.
+func (im *metadataImport) offsetsAtRisk() bool {
+	const timeToReturn = 72 * time.Hour
+	left := im.config.OffsetsRetention() - im.started.Sub(im.manifest.Time)
+	return !im.alone && left < timeToReturn && im.backup.Topic(group.Topic) != nil
+}
+
+// holdFor returns the kind of hold that a restored topic needs. A queue that is restored alone may have sent its
+// messages to other queues since the backup. In a restored cluster, those queues are as old as it is.
+func (im *metadataImport) holdFor(t *meta.Topic, configs map[string]string) string {
+	switch {
+	case t.Hold() == config.HoldAll && (im.holds || !im.alone): // the backup has a copy from an earlier restore
+		return config.HoldAll
+	case !im.holds || !im.mayExpire(t, configs):
+		return config.HoldNone
+	case im.renamed || (im.alone && t.Queue.Forwards()):
 		return config.HoldAll
 	}
 	return config.HoldExpiry
@@ -27,110 +58,57 @@ func holdFor(t *meta.Topic, alone bool) string {
 
 // hold adds the settings that protect a restored topic.
 func (im *metadataImport) hold(t *meta.Topic, configs map[string]string) {
-	switch {
-	case !im.holds:
-		if im.alone {
-			delete(configs, config.RestoreHold)
-		}
+	delete(configs, config.RestoreHold)
+	switch kind := im.holdFor(t, configs); {
+	case kind == config.HoldNone:
+	case canHold(im.target) && t.HasLedger():
+		// The original cluster's clock may have been ahead.
+		restored := max(im.started.UnixMilli(), im.manifest.Time.UnixMilli()+im.manifest.TookMillis)
+		configs[config.RestoreHold] = fmt.Sprintf("%s:%d", kind, restored)
 	case canHold(im.target):
-		configs[config.RestoreHold] = holdFor(t, im.alone)
-	case !t.HasLedger():
-		configs["retention.ms"], configs["retention.bytes"] = "-1", "-1"
-	}
-}
-
-func canHold(img *meta.Image) bool { return img.Feature(meta.FeatureBalsa) >= meta.RestoreHoldLevel }
-
-// planHold says what is suspended, and how to resume it. The argument only is nil for a whole cluster.
-func (p *restorePlan) planHold(img *meta.Image, only *meta.Topic) error {
-	switch {
-	case !p.record.Hold:
-		p.note("Retention, TTLs, dead-lettering and the deletion of unused queues apply at once, also to old records.")
-	case !canHold(img):
-		return p.planWithoutHold(img, only)
-	case only == nil:
-		p.note("Retention, compaction, message TTLs, checks of half messages, and the deletion of group offsets and " +
-			"of unused or auto-delete queues are on hold. When the clients are back, run `balsa backup resume`.")
-	case only.HasLedger():
-		flags := "--queue " + words.Shell(only.Queue.Name)
-		if only.Queue.VHost != meta.DefaultVHost {
-			flags += " --vhost " + words.Shell(only.Queue.VHost)
-		}
-		p.note("The queue is on hold: it is not deleted when unused, and no message expires, or is dropped, "+
-			"dead-lettered or forwarded, until you run `balsa backup resume %s`.", flags)
+		configs[config.RestoreHold] = kind
+	case t.HasLedger():
+		im.unprotected = append(im.unprotected, t.Queue.Name)
 	default:
-		p.note("Retention and compaction are on hold until you run `balsa backup resume --topic %s`.", only.Name)
+		configs["retention.ms"], configs["retention.bytes"] = "-1", "-1"
+		im.unlimited = append(im.unlimited, t.Name)
 	}
-	return nil
 }
 
-// planWithoutHold is planHold during an upgrade. It refuses a queue that is declared to remove messages by itself.
-func (p *restorePlan) planWithoutHold(img *meta.Image, only *meta.Topic) error {
-	for _, c := range p.topics {
-		t := p.image.TopicByID(c.From)
-		if !t.HasLedger() {
-			continue
-		}
-		if o := options.ForQueue(p.image, t.ID); t.Queue.AutoDelete || o.TTL >= 0 || o.Expires >= 0 || o.DeadLetters {
-			return fmt.Errorf("queue %q could expire or dead-letter its messages at once; pass --no-hold to accept "+
-				"that. %w", t.Queue.Name, img.NeedsLevel(meta.RestoreHoldLevel, "Holds"))
-		}
+// noteHold says what is suspended, and how to resume it. The argument only is nil for a whole cluster.
+func (p *restorePlan) noteHold(only *meta.Topic) {
+	if !p.record.Hold {
+		p.note("Retention, TTLs, dead-lettering and the deletion of unused queues apply at once, also to old records.")
 	}
-	if only == nil || only.HasLedger() {
-		p.note("Messages with a TTL of their own may expire at once, because holds need balsa.version %d.",
-			meta.RestoreHoldLevel)
-	}
-	if only == nil || !only.HasLedger() {
-		p.note("Restored topics get retention.ms=-1 and retention.bytes=-1, so that no record expires. " +
-			"Set their limits again with `balsa config set`.")
-	}
-	return nil
-}
-
-func heldTopics(img *meta.Image) (held []*meta.Topic) {
-	for t := range img.Topics() {
-		if t.OnHold() {
-			held = append(held, t)
+	var held []string
+	for _, t := range p.topics {
+		if t.Topic.Configs[config.RestoreHold] != "" {
+			held = append(held, t.Topic.Name)
 		}
 	}
-	return held
-}
-
-// ResumeRestored ends the hold of restored topics and queues. It needs no object store.
-func (s *Service) ResumeRestored(ctx context.Context, r api.ResumeRequest) (*api.Resumed, error) {
-	if err := checkRequest(api.RestoreRequest{Topic: r.Topic, Queue: r.Queue, VHost: r.VHost}); err != nil {
-		return nil, err
-	}
-	img, err := s.node.LatestImage(ctx)
-	if err != nil {
-		return nil, err
-	}
-	named := findNamed(img, r.Topic, r.VHost, r.Queue)
 	switch {
-	case named == nil && r.Topic+r.Queue != "":
-		return nil, fmt.Errorf("%q does not exist", r.Topic+r.Queue)
-	case named == nil && img.Restore.Running():
-		return nil, errors.New("a restore is running: wait for it with `balsa backup status --wait`, or name a topic")
+	case len(held) == 0:
+	case only == nil:
+		p.note("These topics and queues are on hold: %s. Retention is suspended, and restored messages, group offsets "+
+			"and unused or auto-delete queues do not expire. When the clients are back, run `balsa backup resume`.",
+			someDistinct(held))
+	case only.HasLedger():
+		p.noteQueueHold(only.Queue)
+	default:
+		p.note("The topic is on hold: no record expires until you run `balsa backup resume --topic %s`.", only.Name)
 	}
-	result := &api.Resumed{Topics: []string{}, DryRun: r.DryRun}
-	var commands []meta.Command
-	for _, t := range heldTopics(img) {
-		switch {
-		case named == nil && t.Hold() == config.HoldAll:
-			result.Skipped = append(result.Skipped, t.Name)
-		case named == nil || named.ID == t.ID:
-			result.Topics = append(result.Topics, t.Name)
-			unset := map[string]*string{config.RestoreHold: nil}
-			commands = append(commands, meta.SetTopicConfigs{Topic: t.ID, Set: unset})
-		}
+}
+
+func (p *restorePlan) noteQueueHold(q *meta.Queue) {
+	command := "balsa backup resume --queue " + words.Shell(q.Name)
+	if q.VHost != meta.DefaultVHost {
+		command += " --vhost " + words.Shell(q.VHost)
 	}
-	slices.Sort(result.Topics)
-	slices.Sort(result.Skipped)
-	if r.DryRun {
-		return result, nil
+	if kind, _ := config.HoldOf(p.begin.Only.Topic.Configs); kind == config.HoldAll {
+		p.note("The queue is on hold: it is not deleted when unused, and no restored message expires, or is dropped, "+
+			"dead-lettered or forwarded, until you run `%s`.", command)
+		return
 	}
-	if err := cmp.Or(s.node.Change(ctx, commands...)...); err != nil {
-		return nil, fmt.Errorf("not everything was resumed: try again: %w", err)
-	}
-	return result, s.node.Everywhere(ctx)
+	p.note("The queue is on hold: neither it nor its restored messages expire until you run `%s`. If it has a "+
+		"dead-letter exchange, their TTL starts again with the first new message.", command)
 }

@@ -148,3 +148,22 @@ func testQueueIsRestoredWithoutItsCheckpoint(t *testing.T) {
 	c.wantReady("copy", 1)
 	queuetest.WantText(t, queuetest.GetBodies(t, q, "copy", 1)[0], "c")
 }
+
+func TestRefusalNamesAnUndamagedBackup(t *testing.T) {
+	testbed.Simulate(t, testRefusalNamesAnUndamagedBackup)
+}
+
+func testRefusalNamesAnUndamagedBackup(t *testing.T) {
+	store := &remotetest.Memory{}
+	c := startCluster(t, store, 1)
+	c.createTopic("orders", 1)
+	var backups []*api.Backup
+	for _, value := range []string{"a", "b", "c"} {
+		c.produce("orders", 0, value)
+		backups = append(backups, c.backUp())
+	}
+	piece := c.table(backups[2])["orders-0"].Pieces[1]
+	store.Flip(piece.Object, piece.Offset)
+	c.verify(backups[2].ID)
+	c.wantRefusal(api.RestoreRequest{Topic: "orders", As: "copy"}, "Try backup "+backups[0].ID)
+}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
@@ -23,11 +24,12 @@ const (
 // metadataImport turns the image of a backup into commands for this cluster.
 type metadataImport struct {
 	importOptions
-	s       *Service
-	backup  *meta.Image
-	table   table
-	target  *meta.Image
-	brokers int // those that can get replicas; for a whole cluster also those that are down
+	s        *Service
+	manifest *manifest
+	backup   *meta.Image
+	table    table
+	target   *meta.Image
+	brokers  int // those that can get replicas; for a whole cluster also those that are down
 
 	settings map[string]*string // the dynamic settings to restore
 	config   *config.Broker     // this broker's settings after that
@@ -35,18 +37,21 @@ type metadataImport struct {
 
 	// These lists say how the result differs from the backup.
 	fewerReplicas, lowerMinimum, mirrored, keptSettings []string
+	unprotected, unlimited                              []string // for lack of holds
 	keptDefaults                                        map[string]bool
 }
 
 type importOptions struct {
-	alone bool // one topic is restored, and not a whole cluster
-	holds bool
+	alone   bool // one topic is restored, and not a whole cluster
+	renamed bool
+	holds   bool
+	started time.Time
 }
 
 func (s *Service) newImport(b backupContents, o importOptions) *metadataImport {
 	im := &metadataImport{
 		importOptions: o, s: s, backup: b.image, table: b.table, target: s.node.Image(), config: s.node.Config(),
-		keptDefaults: map[string]bool{},
+		manifest: b.manifest, keptDefaults: map[string]bool{},
 	}
 	for id := range im.target.Brokers {
 		// One topic can be restored during an outage. It is placed only once, so the notes report a lower factor.
@@ -73,7 +78,8 @@ func (s *Service) importMetadata(ctx context.Context, target *meta.Image) error 
 	if err != nil {
 		return err
 	}
-	img, im := b.image, s.newImport(b, importOptions{holds: recordOf(target, r.ID).Hold})
+	o := importOptions{holds: recordOf(target, r.ID).Hold, started: time.UnixMilli(r.Started)}
+	img, im := b.image, s.newImport(b, o)
 	placed, err := im.topicCommands(r.ID)
 	if err != nil {
 		return err
@@ -137,10 +143,15 @@ func (im *metadataImport) topicCommands(restore string) (commands []meta.Restore
 func (im *metadataImport) restoreTopic(restore string, old *meta.Topic, create meta.CreateTopic) meta.RestoreTopic {
 	c := meta.RestoreTopic{Restore: restore, Topic: create, From: old.ID, Stored: make([]bool, len(old.Partitions))}
 	for i := range c.Stored {
-		e := im.table[meta.PartitionKey{Topic: old.ID, Partition: int32(i)}]
-		c.Stored[i] = e != nil && e.Last > 0
+		c.Stored[i] = im.stores(old, i)
 	}
 	return c
+}
+
+// stores reports whether the backup has a log for a partition.
+func (im *metadataImport) stores(t *meta.Topic, partition int) bool {
+	e := im.table[meta.PartitionKey{Topic: t.ID, Partition: int32(partition)}]
+	return e != nil && e.Last > 0
 }
 
 // adapt returns the replication factor and the settings with which a topic works on this cluster's brokers.
@@ -181,6 +192,10 @@ func (im *metadataImport) notes() (notes []string) {
 		{im.fewerReplicas, "These topics get fewer replicas than they had, because too few brokers are available: %s."},
 		{im.lowerMinimum, "These topics get a lower min.insync.replicas, so that they accept writes: %s."},
 		{im.mirrored, "Mirrors are not restored. These topics become ordinary, writable topics: %s."},
+		{im.unprotected, "Warning: holds need a higher balsa.version, so these queues can expire, dead-letter or " +
+			"forward old messages at once, or be deleted if they are unused or auto-delete: %s."},
+		{im.unlimited, "Holds need a higher balsa.version, so these topics get retention.ms=-1 and " +
+			"retention.bytes=-1 instead: %s. Set their limits again with `balsa config set`."},
 	} {
 		if len(n.names) > 0 {
 			notes = append(notes, fmt.Sprintf(n.format, some(n.names)))

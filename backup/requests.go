@@ -9,6 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/calls"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -25,6 +26,8 @@ const (
 	actionCancel  = "cancel"
 	// actionCommit goes from the controller to the coordinator of a group. It needs meta.RestoreHoldLevel.
 	actionCommit = "commit"
+	// actionCountHeld goes to all brokers, and needs the same level.
+	actionCountHeld = "count-held"
 )
 
 type request struct {
@@ -32,6 +35,7 @@ type request struct {
 	Backup  string             `json:"backup,omitempty"`
 	Restore api.RestoreRequest `json:"restore,omitzero"`
 	Commit  offsetCommit       `json:"commit,omitzero"`
+	Held    []meta.TopicID     `json:"held,omitempty"`
 }
 
 // answer has the field that belongs to the request's action.
@@ -42,6 +46,7 @@ type answer struct {
 	Status  *api.BackupStatus `json:"status,omitempty"`
 	Job     *api.BackupJob    `json:"job,omitempty"`
 	Restore *api.Restore      `json:"restore,omitempty"`
+	Held    []heldCount       `json:"held,omitempty"`
 }
 
 // Status returns the state of the cluster's backups, verifications and restores.
@@ -119,8 +124,11 @@ func (s *Service) askController(ctx context.Context, q request) (answer, error) 
 }
 
 func (s *Service) serveRequest(ctx context.Context, q request) (a answer, err error) {
-	if q.Action == actionCommit {
+	switch q.Action {
+	case actionCommit:
 		return a, s.serveCommit(ctx, q.Commit)
+	case actionCountHeld:
+		return answer{Held: s.serveCountHeld(ctx, q.Held)}, nil
 	}
 	if s.store == nil {
 		return a, fmt.Errorf("broker %d, the controller: %w", s.node.Self(), s.unavailable())

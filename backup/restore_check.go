@@ -49,11 +49,15 @@ func (s *Service) checkObjects(ctx context.Context, p *restorePlan) error {
 	p.record.FindingHoles = p.request.AllowPartial && canHold(img)
 	listCtx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	lost, err := s.lostObjects(listCtx, p.backupContents)
+	errs, err := s.findLost(listCtx, p.backupContents)
+	lost := p.describeLost(errs)
 	switch {
 	case err != nil && listCtx.Err() != nil && ctx.Err() == nil:
 		p.record.Unchecked = !p.record.FindingHoles
 		p.note("The objects could not be listed within %v. The restore checks them while it runs.", listTimeout)
+		if s.knownDamage().of(p.manifest) != nil {
+			p.note("Warning: this backup is known to be damaged, as `balsa backup status` shows.")
+		}
 		return nil
 	case err != nil || len(lost) == 0:
 		return err
@@ -61,9 +65,13 @@ func (s *Service) checkObjects(ctx context.Context, p *restorePlan) error {
 		p.note("The records in lost objects are given up: %s.", some(lost))
 		return nil
 	}
-	advice := "Choose another backup, or pass --allow-partial to restore everything else"
+	other := "Choose another backup"
+	if id := s.earlierIntact(listCtx, p, errs); id != "" {
+		other = "Try backup " + id + ", which does not need them"
+	}
+	advice := other + ", or pass --allow-partial to restore everything else"
 	if err := img.NeedsLevel(meta.RestoreHoldLevel, "Restores without them"); err != nil {
-		advice = err.Error()
+		advice = other + ". " + err.Error()
 	}
 	return fmt.Errorf("backup %s lacks objects of %s. %s", p.manifest.ID, some(lost), advice)
 }
@@ -96,11 +104,10 @@ func (s *Service) findLost(ctx context.Context, b backupContents) (map[string]er
 	return lost, nil
 }
 
-// lostObjects describes the result of findLost for each partition.
-func (s *Service) lostObjects(ctx context.Context, b backupContents) (lost []string, _ error) {
-	errs, err := s.findLost(ctx, b)
+// describeLost describes the result of findLost for each partition.
+func (b backupContents) describeLost(errs map[string]error) (lost []string) {
 	if len(errs) == 0 {
-		return nil, err
+		return nil
 	}
 	uses := b.table.uses()
 	for name, err := range errs {
@@ -109,7 +116,7 @@ func (s *Service) lostObjects(ctx context.Context, b backupContents) (lost []str
 		}
 	}
 	slices.Sort(lost)
-	return lost, nil
+	return lost
 }
 
 // lossAdvice says how a running restore can continue after it has found a loss.
@@ -121,12 +128,12 @@ func (s *Service) checkObjectsLate(ctx context.Context, img *meta.Image) error {
 	if err != nil {
 		return err
 	}
-	lost, err := s.lostObjects(ctx, b)
+	lost, err := s.findLost(ctx, b)
 	if err != nil {
 		return err
 	}
 	if len(lost) > 0 {
-		return fmt.Errorf("the backup lacks objects of %s: %s", some(lost), lossAdvice)
+		return fmt.Errorf("the backup lacks objects of %s: %s", some(b.describeLost(lost)), lossAdvice)
 	}
 	state := recordOf(img, img.Restore.ID)
 	state.Unchecked = false

@@ -211,3 +211,48 @@ func (s *Service) notePredecessor(ctx context.Context, p *restorePlan, t *meta.T
 			r.Topic+r.Queue)
 	}
 }
+
+// noteNewer says so if the plan has passed over a newer backup because that is partial.
+func (s *Service) noteNewer(ctx context.Context, p *restorePlan) {
+	if byID(p.request) || p.request.AllowPartial {
+		return
+	}
+	objects, err := s.candidates(ctx, p.manifest.Cluster, p.request)
+	if err != nil || len(objects) == 0 || objects[0].Name == p.manifest.name() {
+		return
+	}
+	if m, err := s.readManifest(ctx, objects[0]); err == nil && m.MissingCount > 0 {
+		p.note("Backup %s is newer, but partial. With --allow-partial, such backups are used too.", m.ID)
+	}
+}
+
+// earlierIntact returns the ID of the newest earlier backup that has records for the plan, and needs none of the lost
+// objects for them. It returns "" if it finds none. The operator must choose it, because it lacks newer records.
+func (s *Service) earlierIntact(ctx context.Context, p *restorePlan, lost map[string]error) string {
+	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
+	defer cancel()
+	objects, err := s.candidates(ctx, p.manifest.Cluster, api.RestoreRequest{At: p.manifest.Time})
+	if err != nil {
+		return ""
+	}
+	for m, err := range s.readManifests(ctx, objects) {
+		if err != nil || ctx.Err() != nil {
+			break
+		}
+		if !m.complete() {
+			continue
+		}
+		t, err := m.readTable(ctx, s.store)
+		if only := p.begin.Only; only != nil {
+			maps.DeleteFunc(t, func(key meta.PartitionKey, _ *entry) bool { return key.Topic != only.From })
+		}
+		intact := err == nil && len(t) > 0
+		for name := range t.objects(true) {
+			intact = intact && lost[name] == nil
+		}
+		if intact {
+			return m.ID
+		}
+	}
+	return ""
+}

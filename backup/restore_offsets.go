@@ -30,10 +30,10 @@ type offsetCommit struct {
 }
 
 // planOffsets decides whether the offsets are restored. Offsets for a copy would add lag to the original's groups.
-func (p *restorePlan) planOffsets(img *meta.Image, renamed bool) {
+func (p *restorePlan) planOffsets(img *meta.Image) {
 	switch {
 	case p.image.Topic(group.Topic) == nil:
-	case renamed:
+	case p.renames():
 		p.note("Groups have no offsets for the new name. A restore under the original name brings them back.")
 	case !canHold(img):
 		p.note("The offsets of groups are not restored, because that needs balsa.version %d.", meta.RestoreHoldLevel)

@@ -86,6 +86,7 @@ func (s *Service) planRestore(ctx context.Context, r api.RestoreRequest) (*resto
 	if err := plan.checkMissing(r.AllowPartial); err != nil {
 		return nil, err
 	}
+	s.noteNewer(ctx, plan)
 	if err := s.checkRoom(ctx, plan); err != nil {
 		return nil, err
 	}
@@ -109,14 +110,15 @@ func (s *Service) planCluster(ctx context.Context, r api.RestoreRequest) (*resto
 	}
 	p := newPlan(r, b)
 	p.begin.NextProducerID = p.image.NextProducerID + skipProducerIDs // rule T10
-	im := s.newImport(b, importOptions{holds: p.record.Hold})
+	im := s.newImport(b, importOptions{holds: p.record.Hold, started: s.now()})
 	if p.topics, err = im.topicCommands(""); err != nil {
 		return nil, err
 	}
 	p.notes = append(p.notes, im.clusterNotes()...)
 	p.noteSettings(im.config)
 	p.checkAuthorizer(im.config)
-	return p, p.planHold(img, nil)
+	p.noteHold(nil)
+	return p, nil
 }
 
 func (s *Service) planTopic(ctx context.Context, r api.RestoreRequest) (*restorePlan, error) {
@@ -127,7 +129,8 @@ func (s *Service) planTopic(ctx context.Context, r api.RestoreRequest) (*restore
 	if old.Internal {
 		return nil, fmt.Errorf("%s is an internal topic, which is restored only with the whole cluster", old.Name)
 	}
-	img, im := s.node.Image(), s.newImport(p.backupContents, importOptions{alone: true, holds: p.record.Hold})
+	o := importOptions{alone: true, renamed: p.renames(), holds: p.record.Hold, started: s.now()}
+	img, im := s.node.Image(), s.newImport(p.backupContents, o)
 	spec := cluster.TopicSpec{Name: cmp.Or(r.As, old.Name), Partitions: int32(len(old.Partitions))}
 	spec.ReplicationFactor, spec.Configs = im.adapt(old)
 	restored := &meta.Topic{ID: meta.TopicID(uuid.New()), Name: spec.Name}
@@ -157,25 +160,29 @@ func (s *Service) planTopic(ctx context.Context, r api.RestoreRequest) (*restore
 	p.begin.Topic, p.begin.Only = spec.Name, new(im.restoreTopic("", old, create))
 	p.notes = append(p.notes, im.notes()...)
 	p.topics = []meta.RestoreTopic{*p.begin.Only}
-	return p, p.planSurroundings(img, im.config, old, restored)
+	p.planSurroundings(img, im.config, old, restored)
+	return p, nil
+}
+
+func (p *restorePlan) renames() bool {
+	r := p.request
+	return r.As != "" && r.As != r.Topic+r.Queue
 }
 
 // planSurroundings plans what belongs to a single topic apart from its log.
-func (p *restorePlan) planSurroundings(img *meta.Image, settings *config.Broker, old, restored *meta.Topic) error {
-	r := p.request
-	renamed := r.As != "" && r.As != r.Topic+r.Queue
-	if !renamed {
+func (p *restorePlan) planSurroundings(img *meta.Image, settings *config.Broker, old, restored *meta.Topic) {
+	if !p.renames() {
 		p.planBindings(img, old.ID, restored.ID)
 	}
 	if !old.HasLedger() {
 		p.noteSettings(settings)
-		p.planOffsets(img, renamed)
+		p.planOffsets(img)
 	}
 	if p.manifest.Cluster != img.ClusterID {
 		p.checkAuthorizer(settings)
 	}
 	p.planACLs(img, settingsOf(settings), old, restored)
-	return p.planHold(img, restored)
+	p.noteHold(restored)
 }
 
 // planBindings restores the bindings to a topic from those exchanges that still exist.

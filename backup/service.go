@@ -34,6 +34,7 @@ import (
 	"github.com/balsa-broker/balsa/coordinator/txn"
 	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/queue/leader"
 	"github.com/balsa-broker/balsa/remote"
 )
 
@@ -42,6 +43,7 @@ type Options struct {
 	// Transactions is this broker's transaction coordinator, which a backup pauses.
 	Transactions *txn.Coordinator
 	Groups       *group.Coordinator // commits the offsets for a restored topic
+	Queues       *leader.Leaders    // counts the messages in queues on hold
 	Version      string             // of Balsa, for the manifests
 	Now          func() time.Time   // default: time.Now
 	Logger       *slog.Logger       // default: none
@@ -168,6 +170,7 @@ func (s *Service) leadWhileController() {
 			work.Go(func() { loop(ctx) })
 		}
 		work.Go(func() { s.watchDamage(ctx) })
+		work.Go(func() { s.watchHolds(ctx) })
 		for s.node.IsController() {
 			if retry.Sleep(ctx, tick) != nil {
 				break

@@ -64,6 +64,9 @@ func TestBackupCommands(t *testing.T) {
 		t.Errorf("restored %q, want %q", got, want)
 	}
 	c.must("cluster status", "on hold: 1", "backup resume")
+	if file := c.must("topic export old"); strings.Contains(file, "hold") {
+		t.Errorf("applying this file would put the topic on hold again: %s", file)
+	}
 	c.fails("backup resume --topic unknown", base.ExitFailed, "does not exist")
 	c.must("backup resume --topic old --yes", "resumed old")
 	c.must("backup resume", "nothing to resume")

@@ -361,6 +361,9 @@ func (n *Node) AlterConfigs(ctx context.Context, resourceType int8, resource str
 		if t == nil {
 			return meta.ErrUnknownTopic
 		}
+		if replaceAll {
+			set = keepHold(t, set)
+		}
 		next := meta.Altered(t.Configs, set, replaceAll)
 		if err := meta.KeepQueue(t.Configs, next, replaceAll); err != nil {
 			return err

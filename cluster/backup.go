@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -202,4 +203,15 @@ func (n *Node) RoomForRestore() int64 {
 	}
 	mark := max(n.disk.mark.Load(), 0)
 	return max(int64(min(free, math.MaxInt64))-mark-mark/4, 0)
+}
+
+// keepHold adds a topic's hold to the settings that replace all of its own, unless they name the hold. A tool that
+// applies the desired settings knows nothing of a restore.
+func keepHold(t *meta.Topic, set map[string]*string) map[string]*string {
+	if !t.OnHold() {
+		return set
+	}
+	kept := map[string]*string{config.RestoreHold: new(t.Configs[config.RestoreHold])}
+	maps.Copy(kept, set)
+	return kept
 }

@@ -180,7 +180,7 @@ func (m *Mirror) CopiesACLs() bool { return m.acls.re != nil }
 // cluster has its own.
 func (m *Mirror) CopiesProperty(name string) bool {
 	tiering := strings.HasPrefix(name, "remote.") || strings.HasPrefix(name, "local.retention.")
-	return !tiering && !m.notProperties.Match(name)
+	return !tiering && name != RestoreHold && !m.notProperties.Match(name)
 }
 
 // ValidateMirror checks the settings of a mirror. Its error never quotes the value of an unknown setting, which may be

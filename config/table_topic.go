@@ -57,10 +57,10 @@ var topicSettings = []*Setting{
 			"the log. If it is not set, the first message with keys from a RocketMQ client sets it to true.").any(),
 	declared("balsa.queue", "Marks the topic as an AMQP queue and holds its declaration as JSON: `{\"durable\":true}`. It is set when the topic is created and never changes."),
 	topicRow(RestoreHold, String, HoldNone,
-		"Set by a restore, and removed by `balsa backup resume`. With `expiry`, retention, compaction, message TTLs, "+
-			"checks of half messages, the deletion of an unused queue and the expiry of group offsets are suspended. "+
-			"With `all`, a queue also drops, dead-letters and forwards no messages.").
-		with(oneOf(HoldNone, HoldExpiry, HoldAll)),
+		"Set by a restore, and removed by `balsa backup resume`. With `expiry`, records, tombstones, group offsets and "+
+			"an unused queue do not expire. With `all`, nothing is compacted, dropped, dead-lettered or forwarded "+
+			"either. For a queue, a colon and the time of the restore in Unix milliseconds follow.").
+		with(checkHold, "[none, expiry, all]"),
 	declared("balsa.stream", "Like balsa.queue, for a topic that an AMQP client declared with `x-queue-type=stream`."),
 	topicRow("cleanup.policy", List, "delete",
 		"`delete` removes old segments by age and size. `compact` keeps the latest record for each key. The two can be combined. If the list is empty, all records are kept.",

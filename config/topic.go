@@ -149,8 +149,9 @@ func ResolveTopic(overrides map[string]string, b *Broker) (Topic, error) {
 		FollowerThrottled:  newThrottled(v[FollowerThrottledReplicas]),
 	}
 	t.Tier = resolveTier(v)
-	if v[RestoreHold] != HoldNone && !has(overrides, "balsa.queue") { // a queue's retention deletes no message
-		t.suspendCleanup()
+	// A queue's retention deletes no message.
+	if kind, _ := HoldOf(v); kind != HoldNone && !has(overrides, "balsa.queue") {
+		t.suspendCleanup(kind)
 	}
 	// The broker's default for cleanup.policy may have changed since the topic was validated.
 	t.CleanupCompact = t.CleanupCompact && !t.Tier.Enabled

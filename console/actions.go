@@ -89,7 +89,7 @@ func actions() []*action {
 	return slices.Concat(
 		topicActions(), partitionActions(), groupActions(), queueActions(), declareActions(), bindingActions(), policyActions(),
 		connectionActions(), userActions(), aclActions(), clusterActions(), settingActions(),
-		backupActions(), mirrorActions(),
+		backupActions(), restoreActions(), mirrorActions(),
 	)
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/balsa-broker/balsa/api"
@@ -118,25 +117,6 @@ func backupActions() []*action {
 			prepare: verifyBackup,
 			fields:  []field{{name: "backup", label: "Backup", required: true, kind: fixed}},
 		},
-		{
-			name: "restore", section: section, list: list, title: "Restore from a backup", verb: "Restore",
-			prepare: restore,
-			fields: []field{
-				{name: "backup", label: "Backup", help: "Empty: the newest backup that has the topic or queue."},
-				{name: "cluster", label: "Cluster that made it", help: "Needed only for the backup of another cluster."},
-				{
-					name: "topic", label: "Only the topic",
-					help: "Without a topic or a queue, everything is restored into this cluster, which must be empty.",
-				},
-				{name: "queue", label: "Only the queue"},
-				{name: "vhost", label: "Virtual host of the queue", help: "Empty: /."},
-				{name: "as", label: "New name", help: "Empty: the original name, which must not be in use."},
-			},
-		},
-		{
-			name: "cancel-restore", section: section, list: list, title: "Cancel the restore",
-			verb: "Cancel the restore", danger: true, prepare: cancelRestore,
-		},
 	}
 }
 
@@ -159,48 +139,6 @@ func verifyBackup(v *visit, in url.Values) (*Change, error) {
 		do: func() (string, error) {
 			_, err := v.adm.API().VerifyBackup(v.ctx, id)
 			return "The verification has started.", err
-		},
-	}, nil
-}
-
-func restore(v *visit, in url.Values) (*Change, error) {
-	request := api.RestoreRequest{
-		Backup: strings.TrimSpace(in.Get("backup")), Cluster: strings.TrimSpace(in.Get("cluster")),
-		Topic: in.Get("topic"), Queue: in.Get("queue"), VHost: in.Get("vhost"), As: in.Get("as"), DryRun: true,
-	}
-	plan, err := v.adm.API().Restore(v.ctx, request)
-	if err != nil {
-		return nil, err
-	}
-	// The confirmation must restore the backup that the preview has shown.
-	in.Set("backup", plan.Backup)
-	request.Backup, request.DryRun = plan.Backup, false
-	c := &Change{
-		Says: fmt.Sprintf("Restore %s as of %s UTC: %s, %s.", operations.RestoreSubject(plan),
-			plan.BackupTime.UTC().Format(time.DateTime), words.Plural(plan.Progress.Partitions, "partition"),
-			words.Bytes(plan.Progress.Bytes)),
-		Command: v.command("backup restore", []string{plan.Backup},
-			append(flagsOf(in, "cluster", "topic", "queue", "vhost", "as"), "--wait")...),
-		back: link("backups"),
-		do: func() (string, error) {
-			_, err := v.adm.API().Restore(v.ctx, request)
-			return "The restore has started. It continues when you close this page.", err
-		},
-	}
-	for _, note := range plan.Notes {
-		c.Columns = []string{"Note"}
-		c.row(note)
-	}
-	return c, nil
-}
-
-func cancelRestore(v *visit, _ url.Values) (*Change, error) {
-	return &Change{
-		Says:    "End the running restore, and delete the topic or queue that it has created.",
-		Command: v.command("backup restore", nil, "--cancel"), back: link("backups"),
-		do: func() (string, error) {
-			_, err := v.adm.API().CancelRestore(v.ctx)
-			return "The restore was cancelled.", err
 		},
 	}, nil
 }

@@ -46,6 +46,10 @@ func copySettings(
 			overrides[name] = value
 			continue
 		}
+		if name == config.RestoreHold && value != config.HoldNone && !hasSetting(source, meta.QueueConfig) {
+			const reason = "the source holds restored records, which can expire in this cluster after a promotion"
+			leftOut = append(leftOut, api.MirrorNotice{Kind: api.NoticeSetting, Name: name, Reason: reason})
+		}
 		if !m.CopiesProperty(name) {
 			continue
 		}

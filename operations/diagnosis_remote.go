@@ -185,7 +185,7 @@ func (d *diagnosis) restore(r *api.Restore) {
 // holds reminds the operator of the last step of a restore.
 func (d *diagnosis) holds(s *api.BackupStatus) {
 	if s.Held > 0 && (s.Restore == nil || s.Restore.State != api.JobRunning) {
-		d.warnRemote(fmt.Sprintf("Restored topics and queues on hold: %d. Nothing in them expires until they are "+
+		d.warnRemote(fmt.Sprintf("Restored topics and queues on hold: %d. They can keep growing until they are "+
 			"resumed.", s.Held), d.command("backup resume --dry-run"))
 	}
 }

@@ -52,7 +52,8 @@ func (s *Server) openStore() (remote.Store, error) {
 func (s *Server) startRemote(node *cluster.Node) {
 	logger := loglevel.For(s.o.Logger, loglevel.Cluster)
 	backups := backup.Start(node, backup.Options{
-		Transactions: s.txn, Groups: s.groups, Version: s.o.Version, Now: s.env.Now, Logger: logger,
+		Transactions: s.txn, Groups: s.groups, Queues: s.queues.Leaders,
+		Version: s.o.Version, Now: s.env.Now, Logger: logger,
 	})
 	s.registry.MustRegister(backups.Collector())
 	s.backups.Store(backups)

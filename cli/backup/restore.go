@@ -25,7 +25,7 @@ running cluster. A restore never overwrites anything: use --as if the name is ta
 BACKUP is an ID from balsa backup list. The default is the newest suitable backup, or with --at the newest one that is
 not newer than that time. A restore continues after restarts of the brokers.
 
-Restored topics and queues are on hold: nothing in them expires until you run balsa backup resume.
+Topics and queues whose restored records could expire are on hold until you run balsa backup resume.
 
 With --allow-partial, the partitions that a partial backup lacks are empty, and the records in missing or damaged
 objects are given up. The restore then reads the backup once more, and names the lost offsets. Transactions that overlap

@@ -18,10 +18,10 @@ func resumeCommand() *cli.Command {
 		Name: "resume", Usage: "let retention, TTLs and forwarding apply again after a restore",
 		Description: `A restore puts its topics and queues on hold, so that nothing expires before clients can read it.
 This command ends the hold. Records that are too old are then deleted or dead-lettered, and auto-delete queues without
-a consumer are deleted.
+a consumer are deleted. --dry-run shows what each topic and queue would lose.
 
-Without --topic or --queue, it resumes everything except the queues that were restored alone. Such a queue must be
-named, because it may send messages to other queues that these have already received.
+Without --topic or --queue, it resumes everything except copies of queues, and forwarding queues that were restored
+alone. These must be named, because they may send messages that other queues have already received.
 
 Examples:
    balsa backup resume --dry-run
@@ -57,7 +57,7 @@ func resume(c *cli.Context) error {
 		return showLine(c, result, "nothing to resume")
 	}
 	names := words.List(result.Topics, namesShown)
-	if ok, err := base.ConfirmEffects(c, "this deletes or dead-letters what has expired in "+names); !ok {
+	if ok, err := base.ConfirmEffects(c, resumeEffects(result)...); !ok {
 		return err
 	}
 	if request.DryRun {
@@ -67,4 +67,16 @@ func resume(c *cli.Context) error {
 		return err
 	}
 	return showLine(c, result, "resumed %s", words.List(result.Topics, namesShown))
+}
+
+// resumeEffects describes the result of a dry run.
+func resumeEffects(r *api.Resumed) []string {
+	lines := []string{"this lets records and the offsets of idle groups expire in " + words.List(r.Topics, namesShown)}
+	for _, e := range r.Effects[:min(len(r.Effects), namesShown)] {
+		lines = append(lines, e.Topic+": "+e.Effect)
+	}
+	if more := len(r.Effects) - namesShown; more > 0 {
+		lines = append(lines, fmt.Sprintf("%d more can lose records; --dry-run -o json lists them", more))
+	}
+	return lines
 }

@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/operations"
 )
 
@@ -19,8 +20,8 @@ func topicExportCommand() *cli.Command {
 	return &cli.Command{
 		Name: "export", Usage: "print topics as a file for topic apply", ArgsUsage: "[TOPIC...]",
 		Description: `Prints the partitions, replication factor and own settings of the given topics, or of all topics,
-as YAML or JSON. It omits the throttles of reassignments, internal topics, and queues and declared streams, which balsa
-definitions export prints.
+as YAML or JSON. It omits the throttles of reassignments, the holds of restores, internal topics, and queues and
+declared streams, which balsa definitions export prints.
 
 Examples:
   balsa topic export > topics.yaml
@@ -77,7 +78,8 @@ func (t *existingTopic) declaration() declaration {
 		d.Factor = t.factors[0]
 	}
 	for _, s := range t.Configs {
-		if s.Source == t.Own() && s.Value != nil && !strings.HasSuffix(s.Name, ".throttled.replicas") {
+		temporary := s.Name == config.RestoreHold || strings.HasSuffix(s.Name, ".throttled.replicas")
+		if s.Source == t.Own() && s.Value != nil && !temporary {
 			d.Config[s.Name] = s.Value
 		}
 	}

@@ -23,13 +23,14 @@ func (i *Image) AwaitsOffsets(topic string) bool {
 	return r.Running() && r.Topic == topic && i.Parameters.Get(PendingOffsetsKey(r.ID)) != ""
 }
 
-// Hold returns the topic's value of config.RestoreHold. t may be nil.
+// Hold returns the kind of the topic's config.RestoreHold. t may be nil.
 func (t *Topic) Hold() string {
 	if t == nil {
 		return config.HoldNone
 	}
-	return config.HoldOf(t.Configs)
+	kind, _ := config.HoldOf(t.Configs)
+	return kind
 }
 
-// OnHold reports whether nothing in the topic may expire. t may be nil.
+// OnHold reports whether the topic's restored records are protected. t may be nil.
 func (t *Topic) OnHold() bool { return t.Hold() != config.HoldNone }

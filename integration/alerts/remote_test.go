@@ -32,6 +32,7 @@ func TestObjectStoreInTrouble(t *testing.T) {
 		"remote.storage.enable": new("true"), "segment.ms": new("100"), "local.retention.ms": new("1"),
 	})
 	fill := func() { produce(t, cl, "tiered", 0, 1) }
+	produce(t, cl, "single", 0, 1)
 	testkit.UntilOK(t, "a backup", func() error { return balsa("backup create --wait") })
 	w := watch(t, c)
 

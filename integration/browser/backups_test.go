@@ -9,7 +9,9 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-var backupPages = []string{"backups", "do/create-backup", "do/verify-backup", "do/restore", "do/cancel-restore"}
+var backupPages = []string{
+	"backups", "do/create-backup", "do/verify-backup", "do/restore", "do/cancel-restore", "do/resume-restored",
+}
 
 // TestBackups makes and verifies a backup, and restores a topic from it twice. The second restore cannot download its
 // records, and is cancelled.
@@ -36,6 +38,9 @@ func TestBackups(t *testing.T) {
 	v.shows("#restore", "topic invoices-old is done")
 	v.c.shows("balsa consume invoices-old", "^invoice-7\n$")
 	v.page("backups")
+	v.click("End the hold")
+	v.act("topic", "invoices-old")
+	v.c.shows("balsa backup resume", "nothing to resume")
 
 	// A restore starts if its objects have the right sizes, and then keeps retrying a damaged one.
 	pieces, err := filepath.Glob(filepath.Join(store, "*", "pieces", "*", "*"))

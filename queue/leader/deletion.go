@@ -41,7 +41,7 @@ func (l *Leadership) autoDeleting() (autoDeleting bool) {
 // deleteIfUnused deletes an auto-delete queue that has lost its last consumer, and a queue that was unused for
 // x-expires. Only the leader of partition 0 does this.
 func (l *Leadership) deleteIfUnused(limits *options.Queue) {
-	if l.key.Partition != 0 || limits.NoExpiry || (!l.autoDelete && limits.Expires < 0) {
+	if l.key.Partition != 0 || limits.OnHold || (!l.autoDelete && limits.Expires < 0) {
 		return
 	}
 	consumers, had, closed := 0, false, false

@@ -17,15 +17,15 @@ type head struct {
 }
 
 // deadline returns the time at which a message expires, in Unix ms.
-func (m *stored) deadline(l *options.Queue) int64 {
+func (l *Leadership) deadline(m *stored, limits *options.Queue) int64 {
 	ttl, ok := m.message.Expiration()
-	if !ok || l.TTL >= 0 && l.TTL < ttl {
-		ttl = l.TTL
+	if !ok || (limits.TTL >= 0 && limits.TTL < ttl) {
+		ttl = limits.TTL
 	}
-	if ttl < 0 || l.NoExpiry {
+	if ttl < 0 {
 		return math.MaxInt64
 	}
-	from := max(m.time, m.due(l)) // the TTL of a delayed message starts when it is due
+	from := max(l.ttlStart(m, limits), m.due(limits)) // the TTL of a delayed message starts when it is due
 	if ttl > math.MaxInt64-from {
 		return math.MaxInt64
 	}
@@ -39,7 +39,7 @@ func (l *Leadership) expired(d *ledger.Delivery, m *stored) bool {
 	if (d.Immediate && d.Offset >= l.admitter.heldBack.Load()) || limits == nil {
 		return false
 	}
-	deadline := m.deadline(limits)
+	deadline := l.deadline(m, limits)
 	if deadline == math.MaxInt64 {
 		return false
 	}
@@ -105,6 +105,7 @@ func (t *maintenance) setHead(h head) {
 func (l *Leadership) findExpired(
 	ctx context.Context, limits *options.Queue, now int64,
 ) (gone, absent []ledger.Range, next int64) {
+	awaitsProducers := limits.OnHold && limits.DeadLetters && !l.noticeProducers(limits)
 	var oldest []ledger.Range
 	var end int64
 	needsAdmission := false
@@ -128,12 +129,14 @@ func (l *Leadership) findExpired(
 				l.markStale()
 				return gone, absent, math.MaxInt64 // the error is logged when the message is delivered
 			}
-			if next = m.deadline(limits); next > now {
-				l.maintenance.setHead(head{int64(offset), next, limits})
+			if next = l.deadline(&m, limits); next > now {
+				if !awaitsProducers {
+					l.maintenance.setHead(head{int64(offset), next, limits})
+				}
 				return gone, absent, next
 			}
 			// This message has exceeded the queue's TTL, so remove all messages of that age without reading each one.
-			if !needsAdmission && limits.TTL >= 0 && m.time+limits.TTL <= now {
+			if !needsAdmission && limits.TTL >= 0 && l.ttlStart(&m, limits) <= now-limits.TTL {
 				return l.storedUntil(ctx, now-limits.TTL, end), absent, 0
 			}
 			gone = append(gone, ledger.Range{First: offset, Last: offset})

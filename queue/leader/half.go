@@ -73,13 +73,13 @@ func (l *Leadership) maintainHalves(c *options.HalfCheck) {
 		l.AwaitAdmitted(l.ctx)
 		err = l.examine(t.halves, c)
 	}
-	switch {
+	switch limits := t.limits.Load(); {
 	case err != nil:
 	case len(t.halves.unread) > 0:
 		l.schedule(0)
 	// An open transaction is holding records back. Their admission triggers the next run.
 	case l.unexamined(t.halves):
-	case t.limits.Load().NoExpiry: // the producers may be away, and unanswered checks dead-letter a message
+	case limits.OnHold && !l.noticeProducers(limits): // unanswered checks would dead-letter the restored messages
 		t.halves.asOf = time.Time{}
 	default: // all decisions stored before halves.asOf are applied (rule Q20)
 		err = l.sendChecks(t.halves, c, t.halves.asOf)

@@ -40,6 +40,10 @@ type maintenance struct {
 	closed    atomic.Int64 // when the queue was found closed, in Unix ns; 0 if it is open
 	deleting  atomic.Bool  // deleteIfUnused is deleting the queue
 
+	// For a queue on hold; see noticeProducers.
+	producersBack atomic.Int64 // when a new message was stored, in Unix ms
+	onlyRestored  atomic.Int64 // the end of the log when it was last found to have no new message
+
 	halves       *halves      // used only by maintainOnce; nil if it must be loaded from the ledger
 	halvesLoaded bool         // used only by maintainOnce
 	examined     atomic.Int64 // a copy of halves.next for other goroutines

@@ -134,44 +134,6 @@ func (s *Leaders) applyPolicies(ctx context.Context) {
 	}
 }
 
-// followHolds makes the queues whose hold may have changed parse their options again. Only Maintain calls it.
-func (s *Leaders) followHolds(img *meta.Image) {
-	before := s.visits.image
-	s.visits.image = img
-	if before == img {
-		return
-	}
-	for _, change := range img.TopicChanges(before) {
-		t := change.New
-		if t == nil || !t.HasLedger() {
-			continue
-		}
-		for i := range t.Partitions {
-			l := s.LeadershipOf(meta.PartitionKey{Topic: t.ID, Partition: int32(i)})
-			if l == nil {
-				continue
-			}
-			// A queue may have been restored and resumed since the last call.
-			limits := l.maintenance.limits.Load()
-			resumed := limits != nil && limits.NoExpiry && !t.OnHold()
-			if resumed || change.Old.Hold() != t.Hold() {
-				s.Go(l.forgetOptions)
-			}
-		}
-	}
-}
-
-// forgetOptions schedules a maintenance with newly parsed options. The time of x-expires starts again.
-func (l *Leadership) forgetOptions() {
-	t := &l.maintenance
-	t.settingsMu.Lock()
-	defer t.settingsMu.Unlock()
-	l.markUsed()
-	t.parsed.Store(nil)
-	t.logged.Store(nil)
-	l.markStale()
-}
-
 // acceptsAppends reports whether the ledger's settings reflect every completed policy change. If they do not, a limit
 // that has been removed could still drop a new message.
 func (l *Leadership) acceptsAppends() bool {

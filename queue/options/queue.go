@@ -19,8 +19,9 @@ type Queue struct {
 	Expires int64                     // x-expires in ms, or -1
 
 	// A restore sets these; see config.RestoreHold.
-	NoExpiry    bool // neither messages nor the queue expire
-	NoRepublish bool // messages wait to be dead-lettered or forwarded
+	OnHold      bool  // neither the queue nor its restored messages expire
+	Restored    int64 // on hold, the messages that were stored up to this time in Unix ms count as restored
+	NoRepublish bool  // messages wait to be dead-lettered or forwarded
 
 	Quorum bool // the queue was declared as a quorum queue
 
@@ -238,7 +239,9 @@ func ForQueue(img *meta.Image, id meta.TopicID) *Queue {
 		return nil
 	}
 	l := argumentsOf(img, t).parse()
-	l.NoExpiry, l.NoRepublish = t.OnHold(), t.Hold() == config.HoldAll
+	if kind, restored := config.HoldOf(t.Configs); kind != config.HoldNone {
+		l.OnHold, l.Restored, l.NoRepublish = true, restored, kind == config.HoldAll
+	}
 	if l.NoRepublish && !l.RejectPublish {
 		l.MaxLength, l.MaxBytes, l.Ledger[ledger.MaxLength] = -1, -1, -1
 	}

@@ -117,12 +117,12 @@ var ofBackups = []removal{
 	},
 	{
 		ti + 15, "a hold suspends retention", "config/topic.go",
-		"		t.suspendCleanup()", "",
+		"		t.suspendCleanup(kind)", "",
 		"backup", "TestNothingExpiresInARestoredClusterUntilItIsResumed",
 	},
 	{
-		ti + 15, "a hold suspends TTLs", "queue/leader/expire.go",
-		" || l.NoExpiry", "",
+		ti + 15, "a hold suspends TTLs", "queue/leader/hold.go",
+		"	if !limits.OnHold || m.time > limits.Restored {", "	if true {",
 		"backup", "TestNothingExpiresInARestoredClusterUntilItIsResumed",
 	},
 	{
