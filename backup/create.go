@@ -139,6 +139,7 @@ func (a *attempt) run(ctx context.Context) error {
 	if err := a.uploadAll(ctx, tasks); err != nil {
 		return err
 	}
+	a.omitUnrestored()
 	return a.confirmUploads(ctx)
 }
 

@@ -190,9 +190,14 @@ func (w *downloader) run(ctx context.Context) {
 
 func (w *downloader) noteReplica(ctx context.Context, d *download, err error) {
 	if isLoss(err) && !d.topic.Internal {
-		err = fmt.Errorf("%w; %s", err, lossAdvice)
+		err = fmt.Errorf("%w; %s", err, lossAdvice(w.restore, w.selection(d.topic)))
 	}
 	w.noteOutcome(ctx, d.replica, api.BackupProblem{Topic: d.topic.Name, Partition: d.key.Partition}, err)
+}
+
+// selection returns the flags that restore a topic again.
+func (w *downloader) selection(t *meta.Topic) string {
+	return cmp.Or(recordOf(w.s.node.Image(), w.restore.ID).Selection, "--topic "+t.Name)
 }
 
 func (w *downloader) noteOutcome(ctx context.Context, replica uint64, problem api.BackupProblem, err error) {

@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/balsa-broker/balsa/api"
@@ -96,4 +97,28 @@ func (s *Service) firstCandidate(ctx context.Context, r api.RestoreRequest) *man
 	}
 	m, _ := s.readManifest(ctx, objects[0])
 	return m
+}
+
+// omitUnrestored removes a topic that is being restored alone, as long as none of its partitions can have new records.
+// Otherwise no backup would be complete during a long download.
+func (a *attempt) omitUnrestored() {
+	r := a.image.Restore
+	if !r.Running() || r.Topic == "" {
+		return
+	}
+	t, progress := a.image.Topic(r.Topic), a.s.watch.describe(r).Progress
+	if t == nil || !r.Created(t.ID) || progress.Partitions == 0 || progress.PartitionsDone > 0 {
+		return
+	}
+	for i := range t.Partitions {
+		key := meta.PartitionKey{Topic: t.ID, Partition: int32(i)}
+		_, led := a.s.node.Leader(key.Topic, key.Partition)
+		filled := r.Fills(key, t.Partitions[i].Replicas[0].ID)
+		e := a.entries[key]
+		if downloading := filled && !led; e == nil || e.Last > 0 || (e.Missing != "" && !downloading) {
+			return
+		}
+	}
+	maps.DeleteFunc(a.entries, func(key meta.PartitionKey, _ *entry) bool { return key.Topic == t.ID })
+	a.image = a.image.WithoutTopics(t.ID)
 }

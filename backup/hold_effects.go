@@ -192,7 +192,9 @@ func (s *Service) topicEffects(img *meta.Image, t *meta.Topic, c heldCount) (eff
 
 func queueEffects(img *meta.Image, t *meta.Topic, c heldCount) (effects []string) {
 	o, fate := options.ForQueue(img, t.ID), "deleted"
-	if o.DeadLetters {
+	if o.DeadLetters && lacksDeadLetterTarget(img, t.Queue.VHost, o) {
+		fate = "lost (the dead-letter target does not exist)"
+	} else if o.DeadLetters {
 		fate = "dead-lettered"
 	}
 	switch messages := c.amount(t, "message"); {
@@ -208,4 +210,12 @@ func queueEffects(img *meta.Image, t *meta.Topic, c heldCount) (effects []string
 		effects = append(effects, "the queue has no consumer, and can be deleted with its messages for being unused")
 	}
 	return effects
+}
+
+func lacksDeadLetterTarget(img *meta.Image, vhost string, o *options.Queue) bool {
+	if o.DeadLetterExchange != "" {
+		return img.Exchange(vhost, o.DeadLetterExchange) == nil
+	}
+	key := o.DeadLetterKey
+	return !o.OwnDLQ && key != nil && img.Queue(vhost, *key) == nil
 }

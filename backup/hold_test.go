@@ -111,6 +111,10 @@ func testCopyOfAQueueSendsNothing(t *testing.T) {
 	queuetest.AwaitReady(t, q, "dead", 6)
 	c.restore(api.RestoreRequest{Queue: "wait", As: "live", NoHold: true})
 	queuetest.AwaitReady(t, q, "dead", 9)
+	c.deleteTopic("dead")
+	if got := queueEffects(c.image(), c.image().Topic("wait"), heldCount{}); !strings.Contains(got[0], "not exist") {
+		t.Errorf("without its dead-letter queue, a resume has the effects %q", got)
+	}
 
 	// Older brokers would ignore a hold.
 	older := *c.image()
@@ -184,6 +188,7 @@ func testApplicationsWorkWithoutAResume(t *testing.T) {
 	testkit.Until(t, "only table and half are on hold", func() bool { return r.status().Held == 2 })
 
 	r.deleteTopic("retry")
+	r.wantRefusal(api.RestoreRequest{Queue: "retry"}, "--cluster "+r.image().Restore.Cluster)
 	r.restore(api.RestoreRequest{Queue: "retry", Cluster: r.image().Restore.Cluster})
 	queuetest.GetOne(t, q, "retry", queue.Rejected)
 	queuetest.AwaitReady(t, q, "dead", 3)

@@ -225,6 +225,9 @@ func (im *metadataImport) clusterNotes() []string {
 	if len(kept) > 0 {
 		notes = append(notes, fmt.Sprintf("These users exist already, and keep their passwords: %s.", some(kept)))
 	}
+	if im.config.BackupInterval() < 0 && im.s.node.Config().BackupInterval() >= 0 {
+		notes = append(notes, "The backup sets balsa.backup.interval.ms=-1, which ends this cluster's scheduled backups.")
+	}
 	if len(im.backup.BrokerConfig) > 0 {
 		notes = append(notes, "The dynamic settings of individual brokers are not restored.")
 	}

@@ -119,8 +119,12 @@ func (b backupContents) describeLost(errs map[string]error) (lost []string) {
 	return lost
 }
 
-// lossAdvice says how a running restore can continue after it has found a loss.
-const lossAdvice = "put the object back, or delete the topic and restore it with --allow-partial"
+// lossAdvice says how a running restore can continue after it has found a loss. The argument selection has the flags
+// that name the topic.
+func lossAdvice(r *meta.Restore, selection string) string {
+	return fmt.Sprintf("put the object back, or delete the topic, let this restore end, and run "+
+		"`balsa backup restore --allow-partial %s %s`", selection, r.Backup)
+}
 
 // checkObjectsLate is checkObjects for a running restore.
 func (s *Service) checkObjectsLate(ctx context.Context, img *meta.Image) error {
@@ -133,7 +137,8 @@ func (s *Service) checkObjectsLate(ctx context.Context, img *meta.Image) error {
 		return err
 	}
 	if len(lost) > 0 {
-		return fmt.Errorf("the backup lacks objects of %s: %s", some(b.describeLost(lost)), lossAdvice)
+		return fmt.Errorf("the backup lacks objects of %s: %s",
+			some(b.describeLost(lost)), lossAdvice(img.Restore, "--topic NAME"))
 	}
 	state := recordOf(img, img.Restore.ID)
 	state.Unchecked = false

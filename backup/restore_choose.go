@@ -143,8 +143,13 @@ func (s *Service) findTopic(ctx context.Context, r api.RestoreRequest) (*restore
 			return p, t, nil
 		}
 	}
-	return nil, nil, fmt.Errorf("no suitable backup contains %q: `balsa backup list` shows the backups",
-		r.Topic+r.Queue)
+	advice := "`balsa backup list` shows the backups"
+	if last := s.node.Image().Restore; source != "" && last != nil && last.Cluster != source {
+		advice += ", and --cluster " + last.Cluster + " searches those from which this cluster was restored"
+	} else if source != r.Cluster {
+		advice += ", and --cluster searches those of another cluster"
+	}
+	return nil, nil, fmt.Errorf("no suitable backup contains %q: %s", r.Topic+r.Queue, advice)
 }
 
 // restrictTo removes the other topics from the plan's table, and reports whether the backup has all partitions of t.

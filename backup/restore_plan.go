@@ -109,6 +109,9 @@ func (s *Service) planCluster(ctx context.Context, r api.RestoreRequest) (*resto
 		return nil, err
 	}
 	p := newPlan(r, b)
+	if m.empty() {
+		p.note("Warning: this backup has no topics and no queues. `balsa backup list` shows the others.")
+	}
 	p.begin.NextProducerID = p.image.NextProducerID + skipProducerIDs // rule T10
 	im := s.newImport(b, importOptions{holds: p.record.Hold, started: s.now()})
 	if p.topics, err = im.topicCommands(""); err != nil {
@@ -173,6 +176,8 @@ func (p *restorePlan) renames() bool {
 func (p *restorePlan) planSurroundings(img *meta.Image, settings *config.Broker, old, restored *meta.Topic) {
 	if !p.renames() {
 		p.planBindings(img, old.ID, restored.ID)
+	} else {
+		p.record.Selection = "--topic " + old.Name + " --as " + words.Shell(p.request.As)
 	}
 	if !old.HasLedger() {
 		p.noteSettings(settings)

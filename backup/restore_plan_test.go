@@ -28,10 +28,14 @@ func testRestoreKeepsTheEffectiveSettings(t *testing.T) {
 	c.change(meta.SetBrokerConfigs{Node: -1, Set: map[string]*string{
 		"log.retention.ms": new("-1"), "super.users": new("User:old"),
 	}})
+	empty := c.backUp()
 	c.createTopic("ledger", 1)
 	c.backUp()
 	r := startCluster(t, c.store, 1,
 		"log.retention.ms", "86400000", "log.retention.bytes", "1", "super.users", "User:new")
+	plan, err := r.first().Restore(t.Context(), api.RestoreRequest{Backup: empty.ID, DryRun: true})
+	testkit.Must(t, err)
+	wantNote(t, plan, "no topics and no queues")
 	wantNote(t, r.restore(api.RestoreRequest{NoHold: true}), "super.users=User:new (the backup has User:old)")
 	img, want := r.image(), map[string]string{"cleanup.policy": "compact", "retention.bytes": "-1"}
 	if !maps.Equal(img.ClusterConfig, map[string]string{"log.retention.ms": "-1"}) ||

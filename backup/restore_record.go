@@ -13,6 +13,8 @@ import (
 // the restore's ID as its name. A restore that an older broker has started has the zero value.
 type restoreRecord struct {
 	Hold bool `json:"hold,omitempty"`
+	// Selection has the flags that restore the same copy again. It is empty if the name is the original one.
+	Selection string `json:"selection,omitempty"`
 	// Unchecked means that the plan had no time to list the objects. The restore lists them before it ends.
 	Unchecked bool `json:"unchecked,omitempty"`
 	// FindingHoles means that the downloads wait for the list of holes. Holes is then set to its length.

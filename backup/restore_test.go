@@ -280,6 +280,10 @@ func testRestoreOfATopicIsCancelled(t *testing.T) {
 	testkit.Must(t, err)
 	c.awaitProblem(damaged.Object)
 	c.wantRefusal(api.RestoreRequest{Topic: "orders", As: "other"}, "another restore is running")
+	c.awaitProblem("restore --allow-partial --topic orders --as copy " + c.image().Restore.Backup)
+	if b := c.backUp(); b.Topics != 1 {
+		t.Errorf("a backup during the restore has %d topics", b.Topics)
+	}
 	r, err := c.first().CancelRestore(t.Context())
 	if err != nil || r.State != api.JobCancelled || c.image().Topic("copy") != nil {
 		t.Fatalf("%+v: %v", r, err)

@@ -56,7 +56,8 @@ func (s *Service) runBackups(ctx context.Context) {
 		}
 		next := plan.next(s.node.Config().BackupInterval())
 		if r := s.node.Image().Restore; r.Running() && r.Topic == "" {
-			next = time.Time{} // the backup would lack the partitions that are not restored yet
+			next = time.Time{}          // the backup would lack the partitions that are not restored yet
+			plan.complete = time.Time{} // that was a backup of the empty cluster
 		}
 		s.jobs.setNext(next)
 		if !next.IsZero() && !time.Now().Before(next) {

@@ -196,6 +196,7 @@ func (d *diagnosis) leaderless() {
 		}
 		d.trouble(fmt.Sprintf("%s no leader, because half of their replicas or more are down: %s.", hasText(len(offline), "partition"), fewNames(offline)), next...)
 	}
+	others = d.leaderlessInRestore(others)
 	if len(others) > 0 {
 		first := fewNames(usersFirst(others)[:1])
 		next := []string{d.command("partition describe " + first)}

@@ -77,7 +77,8 @@ func (d *diagnosis) objectStore() {
 	}
 	if d.r.Backups != nil {
 		d.backups(d.r.Backups)
-		d.restore(d.r.Backups.Restore)
+		d.restore()
+		d.backupAfterRestore(d.r.Backups)
 		d.holds(d.r.Backups)
 	}
 }
@@ -167,25 +168,5 @@ func (d *diagnosis) backups(s *api.BackupStatus) {
 	overdue := 2*time.Duration(s.IntervalMillis)*time.Millisecond + backupPatience
 	if b := s.LastComplete; b != nil && s.IntervalMillis > 0 && d.now.Sub(b.Time) > overdue {
 		d.warnRemote(fmt.Sprintf("The last complete backup is %s old.", ageText(d.now, b.Time)), d.command("backup status"))
-	}
-}
-
-func (d *diagnosis) restore(r *api.Restore) {
-	if r == nil || r.State != api.JobRunning {
-		return
-	}
-	says := fmt.Sprintf("The restore of %s is running (%s).", RestoreSubject(r), BackupProgressText(r.Progress))
-	if len(r.Problems) > 0 {
-		p := r.Problems[0]
-		says += fmt.Sprintf(" It keeps retrying %s:%d: %s.", p.Topic, p.Partition, p.Problem)
-	}
-	d.warnRemote(says, d.command("backup status --wait"))
-}
-
-// holds reminds the operator of the last step of a restore.
-func (d *diagnosis) holds(s *api.BackupStatus) {
-	if s.Held > 0 && (s.Restore == nil || s.Restore.State != api.JobRunning) {
-		d.warnRemote(fmt.Sprintf("Restored topics and queues on hold: %d. They can keep growing until they are "+
-			"resumed.", s.Held), d.command("backup resume --dry-run"))
 	}
 }

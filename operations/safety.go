@@ -177,6 +177,9 @@ func (r *Status) whyUnsafe() string {
 
 // tooFewReplicas names the topics that do not survive a stop. With a single broker, that is obvious.
 func (d *diagnosis) tooFewReplicas() {
+	if d.runningRestore() != nil {
+		return // its replicas do not count yet
+	}
 	if s := d.r.Safety; s != nil && s.TooFewReplicas.Partitions > 0 && len(d.r.Brokers) > 1 {
 		d.note(fmt.Sprintf("%s too few replicas to accept writes while a broker is stopped, in %s. "+
 			"A topic needs at least three replicas for that, and more than its min.insync.replicas.",
