@@ -150,7 +150,7 @@ rabbit-hole: build ## run rabbit-hole's own test suite, for RabbitMQ's managemen
 	$(CHECK) $@ -- $(RABBIT_HOLE)
 
 ##@ Long safety tests
-.PHONY: rules crash flips ledger operator drill robustness robustness-ci fuzz
+.PHONY: rules crash flips ledger operator drill walks robustness robustness-ci fuzz
 
 rules: ## remove each safety rule from the code and check that a test fails (half an hour; RULE=15 or Q1: one rule; PACKAGES=queue: by package; LIST=1: list the tests)
 	$(GO) -C tools run ./rules $(if $(RULE),-rule $(RULE)) $(if $(PACKAGES),-packages '$(value PACKAGES)') $(if $(LIST),-list)
@@ -174,6 +174,10 @@ operator: ## in the simulation, stop or wipe a broker as soon as a safety signal
 drill: build ## back up under faults, delete all disks and restore, TIMES (50) times: in the simulation, then with real processes (half an hour)
 	$(GO) test -count=1 -timeout 0 -run '^TestDrill$$' ./integration/simulation -drills $(or $(TIMES),50)
 	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -tags integration -count=1 -timeout 0 -run '^TestDrill$$' ./integration/objectstore -drills $(or $(TIMES),50)
+
+walks: build ## run the model tests of shared object stores and of mirrors with TIMES (40) seeds from SEED (1) on (a quarter of an hour)
+	BALSA_BIN=$(or $(BALSA_BIN),$(CURDIR)/$(BALSA)) $(GO) test -tags integration -count=1 -timeout 0 -run '^TestModelOf' \
+	  ./integration/objectstore ./integration/mirrors -walk.seed $(or $(SEED),1) -walk.count $(or $(TIMES),40)
 
 robustness: ## inject faults into real clusters for an hour, and run the safety suites (docs/design/robustness.md)
 	$(GO) run -tags robustness ./integration/robustness $(ROBUSTNESS)

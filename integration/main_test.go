@@ -36,7 +36,7 @@ func TestPrerequisites(t *testing.T) {
 		}
 	}
 	for _, commit := range []string{released, beforeUsers, beforeRetries, beforeSleep, beforeAppointments} {
-		buildOld(t, commit)
+		harness.BuildForTest(t, commit)
 	}
 }
 

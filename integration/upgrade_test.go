@@ -4,10 +4,7 @@ package integration
 
 import (
 	"cmp"
-	"errors"
 	"os"
-	"path/filepath"
-	"sync"
 	"testing"
 	"time"
 
@@ -28,30 +25,11 @@ type upgrade struct {
 	old, new string // binaries
 }
 
-// oldBuilds keeps parallel tests from building the same commit at once.
-var oldBuilds sync.Mutex
-
-// buildOld returns the binary of a commit or tag, built once, or the one at a path. A commit that the repository lacks skips the test.
-func buildOld(t *testing.T, commit string) string {
-	t.Helper()
-	if filepath.IsAbs(commit) {
-		return commit
-	}
-	oldBuilds.Lock()
-	defer oldBuilds.Unlock()
-	bin, err := harness.BuildCommit(t.Context(), commit)
-	if errors.Is(err, harness.ErrNoCommit) {
-		t.Skipf("needs the history of the repository (git fetch --unshallow): %v", err)
-	}
-	testkit.Must(t, err)
-	return bin
-}
-
 const upgraded, upgradedPartitions = "upgraded", 3
 
 func startUpgrade(t *testing.T, commit string) *upgrade {
 	t.Helper()
-	u := &upgrade{T: t, old: buildOld(t, commit)}
+	u := &upgrade{T: t, old: harness.BuildForTest(t, commit)}
 	var err error
 	u.new, err = harness.Build()
 	testkit.Must(t, err)

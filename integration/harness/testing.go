@@ -2,9 +2,11 @@ package harness
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
@@ -50,4 +52,37 @@ func StartForTest(t testing.TB, o Options, prepare ...func(*Cluster)) *Cluster {
 	defer cancel()
 	testkit.Must(t, c.Start(ctx))
 	return c
+}
+
+// oldBuilds keeps parallel tests from building the same commit at once.
+var oldBuilds sync.Mutex
+
+// BuildForTest returns the binary of a commit or tag, or the one at an absolute path. It skips the test if the
+// repository lacks the commit.
+func BuildForTest(t testing.TB, commit string) string {
+	t.Helper()
+	if filepath.IsAbs(commit) {
+		return commit
+	}
+	oldBuilds.Lock()
+	defer oldBuilds.Unlock()
+	bin, err := BuildCommit(t.Context(), commit)
+	if errors.Is(err, ErrNoCommit) {
+		t.Skipf("needs the history of the repository (git fetch --unshallow): %v", err)
+	}
+	testkit.Must(t, err)
+	return bin
+}
+
+// UpgradeForTest restarts a broker with the binary under test, and waits until it is ready.
+func (n *Node) UpgradeForTest(t testing.TB) {
+	t.Helper()
+	var err error
+	n.Binary, err = Build()
+	testkit.Must(t, err)
+	testkit.Must(t, n.Stop())
+	testkit.Must(t, n.Start())
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	testkit.Must(t, n.WaitReady(ctx))
 }

@@ -81,10 +81,18 @@ func (s store) files(t *testing.T, kind string) (paths []string) {
 			if err == nil && !d.IsDir() {
 				paths = append(paths, path)
 			}
-			return err
+			return unlessVanished(err)
 		}))
 	}
 	return paths
+}
+
+// unlessVanished ignores the error for a file that a running broker has just renamed or deleted.
+func unlessVanished(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
 }
 
 // cluster is a running cluster with an object store. It makes backups only on request.

@@ -150,6 +150,7 @@ func compare(t *testing.T, q query, got, want []string) {
 
 // The special timestamps of ListOffsets.
 const (
+	latest        = -1
 	earliest      = -2
 	earliestLocal = -4
 	latestTiered  = -5
@@ -192,6 +193,14 @@ func (x *topic) awaitEviction(number int) {
 
 // fetch sends one Fetch request to the leader. It returns the offsets of the records, or the partition's error.
 func (x *topic) fetch(ctx context.Context, offset int64) (offsets []int64, err error) {
+	records, err := x.fetchRecords(ctx, offset)
+	for _, r := range records {
+		offsets = append(offsets, r.Offset)
+	}
+	return offsets, err
+}
+
+func (x *topic) fetchRecords(ctx context.Context, offset int64) ([]*kgo.Record, error) {
 	m, err := x.c.Metadata(ctx, []string{x.name})
 	if err != nil {
 		return nil, err
@@ -209,8 +218,5 @@ func (x *topic) fetch(ctx context.Context, offset int64) (offsets []int64, err e
 	}
 	fetched, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: offset},
 		&resp.Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
-	for _, r := range fetched.Records {
-		offsets = append(offsets, r.Offset)
-	}
-	return offsets, fetched.Err
+	return fetched.Records, fetched.Err
 }

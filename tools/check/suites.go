@@ -33,7 +33,10 @@ var (
 	// onDisk lists the packages whose temporary files stay on a real file system, because they test how it is used.
 	onDisk = []string{"internal/vfs", "segment", "cluster/votes", "cluster/datadir", "integration", "tools/dist"}
 	// prerequisites lists the packages that build or download programs in TestPrerequisites or in TestMain.
-	prerequisites = []string{"integration", "integration/clients/rocketmq", "deploy/kubernetes"}
+	prerequisites = []string{
+		"integration", "integration/objectstore", "integration/mirrors",
+		"integration/clients/rocketmq", "deploy/kubernetes",
+	}
 )
 
 // sequential matches the packages that have little or no concurrency of their own, and are slow under the race detector.

@@ -1,0 +1,106 @@
+//go:build integration
+
+package mirrors
+
+import (
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/integration/walk"
+)
+
+// beforeGaps is a release whose mirrors neither store what they lack, nor hand over their definitions in a reversal.
+const beforeGaps = "df48c05c"
+
+// TestPrerequisites builds the older release. It is not parallel, so no compiler runs beside the other tests.
+func TestPrerequisites(t *testing.T) { harness.BuildForTest(t, beforeGaps) }
+
+func (p *party) upgrade() {
+	p.w.Step("%s is upgraded", p.name)
+	p.Nodes[0].UpgradeForTest(p.w.T)
+}
+
+// mustFollow adds something of each kind to the primary. The standby must then be equal to it.
+func (m *model) mustFollow() {
+	m.Helper()
+	m.produce(m.names[kindTopic][0])
+	m.createTopic(m.newName(kindTopic))
+	m.commit(m.newName(kindGroup))
+	m.createUser(m.newName(kindUser))
+	m.declareQueue(m.newName(kindQueue))
+	m.standby.run("mirror", "status", modelMirror, "--wait", "--check")
+	m.judge(claim{command: "status"}, m.primary.look())
+}
+
+// mustReverse switches without --force, and without any difference.
+func (m *model) mustReverse() {
+	m.Helper()
+	want := m.primary.look()
+	m.standby.run("mirror", "reverse", modelMirror, "--wait")
+	m.judge(claim{command: "reverse"}, want)
+	m.swap(want)
+}
+
+// Each version copies from the other one, and drives a reversal with it.
+func TestUpgradeOfOneSideOfAMirror(t *testing.T) {
+	t.Parallel()
+	walk.Script(t, func(w *walk.Walk) {
+		m := startModel(w, harness.BuildForTest(t, beforeGaps))
+		m.standby.upgrade()
+		m.deleteUser(m.names[kindUser][0]) // The mirror still owns what the older release has copied.
+		m.mustFollow()
+		m.standby.run("feature", "upgrade")
+		for range 2 {
+			m.mustReverse()
+			m.mustFollow()
+		}
+	})
+}
+
+// The older release has reversed the mirror, and has left a revoked user in the standby.
+func TestUpgradeOfAReversedMirror(t *testing.T) {
+	t.Parallel()
+	walk.Script(t, func(w *walk.Walk) {
+		m := startModel(w, harness.BuildForTest(t, beforeGaps))
+		m.mustReverse()
+		m.primary.upgrade()
+		m.mustFollow()
+		m.deleteUser(m.names[kindUser][0])
+		m.standby.upgrade()
+		m.mustFollow()
+		m.primary.run("feature", "upgrade")
+		m.standby.run("feature", "upgrade")
+		m.mustReverse()
+		m.mustFollow()
+		m.failOver()
+	})
+}
+
+// With each mix of versions, the standby copies the records of a running producer, and a group's offsets.
+func TestRollingUpgradeOfAStandby(t *testing.T) {
+	t.Parallel()
+	startOld := func(brokers int) *site {
+		return attach(t, harness.StartForTest(t, harness.Options{
+			Nodes: brokers, Binary: harness.BuildForTest(t, beforeGaps),
+			Set: []string{"offsets.topic.num.partitions=3", "balsa.amqp.listen="},
+		}))
+	}
+	primary, standby := startOld(1), startOld(3)
+	primary.createTopic(t, "orders", 3)
+	write(t, primary.client, "orders", 0, "first", 10)
+	standby.mirror(t, "primary", "--from", Brokers(primary.Cluster))
+	for _, n := range standby.Nodes {
+		load := primary.startProducer(t, "orders", 3)
+		n.UpgradeForTest(t)
+		load.stop(t)
+		primary.commit(t, "billing", kadm.Offset{Topic: "orders", At: int64(n.ID), LeaderEpoch: -1})
+		standby.run(t, "mirror", "status", "primary", "--wait", "--group", "billing")
+		awaitOffsets(t, primary, standby, "billing")
+		awaitCopy(t, primary, standby, "orders")
+	}
+	reverse(t, primary, standby, "primary")
+	write(t, standby.client, "orders", 0, "after the switch", 10)
+	awaitCopy(t, standby, primary, "orders")
+}
