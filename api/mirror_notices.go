@@ -20,7 +20,7 @@ const (
 	NoticeMessages     = "messages"      // a queue of the source is not empty
 	NoticeLateMessages = "late-messages" // a queue of the source has received messages since a planned reversal
 	NoticeGroup        = "group"         // a group's offsets cannot be read or committed
-	NoticeOffsets      = "offsets"       // a group's offsets wait for a topic
+	NoticeOffsets      = "offsets"       // a group's offsets wait for a topic, or cannot be set back
 	NoticeMovedGroup   = "moved-group"   // a group has committed in both clusters
 	NoticeDeletedGroup = "deleted-group" // only this cluster still has a group's copied offsets
 	NoticeShareGroup   = "share-group"

@@ -75,6 +75,11 @@ func (w *worker) findDeletedGroups(ctx context.Context, r *round, groups map[str
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	img := w.node.Image()
+	for t := range img.MirrorTopics(w.name) {
+		if r.watches && t.Mirror.Reversed { // The source now copies such groups from here, so their entries stay.
+			return
+		}
+	}
 	r.comparedGroups = true
 	for _, o := range methodCopied.CallAll(ctx, w.node, w.node.LiveBrokers(), w.name) {
 		r.comparedGroups = r.comparedGroups && o.Err == nil
@@ -117,6 +122,7 @@ func (o *groupOutcome) compareMoved(img *meta.Image, offsets []copiedOffset, loc
 			continue
 		}
 		o.behind = o.behind || from.Offset > local[i]
+		o.ahead = o.ahead || (t.Mirror.Adopted && t.Mirrored() && from.Offset < local[i])
 		// After a reversal, a lower offset in the source is itself the reason why the group counts as moved.
 		o.resumed = o.resumed || before.resumed || (changed && (before.Moved || t.Mirror.Adopted))
 	}
@@ -135,6 +141,9 @@ func (v *view) groupGaps(img *meta.Image, included map[meta.TopicID]int32) (noti
 			add(api.NoticeMovedGroup, movedConflict)
 		case outcome.refused:
 			add(api.NoticeGroup, outcome.Problem)
+		case outcome.ahead:
+			add(api.NoticeOffsets, "it has higher offsets here than in the source, so its consumers may skip records "+
+				"after a switch. Run `balsa group delete` here to copy the source's offsets")
 		}
 		var waiting []string
 		for _, o := range g.offsets {

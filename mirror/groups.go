@@ -32,6 +32,7 @@ type groupOutcome struct {
 
 	refused bool // the coordinator has reported the problem, so waiting does not help
 	behind  bool // it has moved, but the source has a higher offset
+	ahead   bool // it ran here before a reversal, and the source has a lower offset
 	resumed bool // it has moved, but has committed other offsets in the source since
 }
 

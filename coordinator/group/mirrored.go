@@ -87,6 +87,10 @@ func (c *Coordinator) mirroredRecords(st *State, id string, offsets []MirroredOf
 	}
 	img, now := c.image(), c.now()
 	renewBefore := now.Add(-c.config().OffsetsRetention() / 4).UnixMilli()
+	hasCopies := false
+	for _, have := range g.Offsets {
+		hasCopies = hasCopies || have.Mirrored
+	}
 	var records []Record
 	for _, o := range offsets {
 		t := img.TopicByID(o.Topic)
@@ -97,6 +101,9 @@ func (c *Coordinator) mirroredRecords(st *State, id string, offsets []MirroredOf
 		have, ok := g.Offsets[p]
 		switch {
 		case g.unstable(p):
+			return nil, ErrMoved
+		case !ok && t.Mirror.Reversed && !hasCopies:
+			// The source is now the standby. It must not bring back a group that was deleted here.
 			return nil, ErrMoved
 		case !ok || (have.TopicID != t.ID && have.TopicID != [16]byte{}):
 		case !have.Mirrored && !(t.Mirror.Adopted && t.Mirrored()):
@@ -149,7 +156,7 @@ func (c *Coordinator) LocalOffsets(id string, partitions []MirroredOffset) ([]in
 }
 
 // MirroredTopics returns, for the groups that this broker coordinates, the topics of a mirror for which they have
-// copied offsets.
+// offsets that follow the source.
 func (c *Coordinator) MirroredTopics(mirror string) (map[string][]string, error) {
 	shards, complete := c.leads()
 	if !complete {
@@ -160,7 +167,8 @@ func (c *Coordinator) MirroredTopics(mirror string) (map[string][]string, error)
 		s.lead.View(func(st *State) {
 			st.Groups(func(g *Group) {
 				for _, o := range g.Offsets {
-					if t := img.TopicByID(o.TopicID); o.Mirrored && t != nil && t.Mirror != nil && t.Mirror.Name == mirror {
+					t := img.TopicByID(o.TopicID)
+					if t != nil && t.Mirror != nil && t.Mirror.Name == mirror && followsSource(o, t.Mirror) {
 						topics[g.ID] = append(topics[g.ID], t.Name)
 					}
 				}
@@ -172,4 +180,9 @@ func (c *Coordinator) MirroredTopics(mirror string) (map[string][]string, error)
 		topics[id] = slices.Compact(names)
 	}
 	return topics, nil
+}
+
+// followsSource reports whether an offset was copied, or is left from the time when this cluster was the primary.
+func followsSource(o Offset, link *meta.TopicMirror) bool {
+	return o.Mirrored || (link.Adopted && (link.PromotedAt == 0 || o.CommitTime < link.PromotedAt))
 }
