@@ -167,6 +167,8 @@ func (s *Service) reverseHere(ctx context.Context, req api.MirrorReversal) (*api
 	name, err := req.Name, error(nil)
 	switch req.Step {
 	case api.ReversalBegin:
+		s.closing.Add(1)
+		defer s.closing.Add(-1)
 		name, err = s.mirrorForReversal(ctx, req)
 		if err == nil && !req.TakesOver {
 			err = s.checkNoneReturns(ctx, name, req)

@@ -59,3 +59,17 @@ func TestCancellationCanBeRepeated(t *testing.T) {
 	testkit.Must(t, equal(b.awaitRound().Error, ""))
 	b.refuses(api.MirrorCancel, all, "no waiting promotion")
 }
+
+func TestReversalCopiesNothingBackBeforeThePromotion(t *testing.T) {
+	t.Parallel()
+	first, second := startBroker(t), startBroker(t)
+	first.createTopic("orders", 1, nil)
+	second.create(first.address, 1)
+	second.manage(http.MethodPut, object{"durable": true}, "queues", "/", "local")
+	first.begin("orders", "keeps the reversal waiting")
+	second.do(api.MirrorReverse, all)
+	second.awaitRound()
+	if first.node.Image().Topic("local") != nil {
+		t.Error("the primary has copied a queue from its standby")
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
@@ -42,6 +43,8 @@ type Service struct {
 
 	cancel context.CancelFunc
 	tasks  sync.WaitGroup
+	// closing counts the first steps of reversals that are in progress in this cluster, the former source.
+	closing atomic.Int32
 
 	mu      sync.Mutex         // guards workers
 	workers map[string]*worker // by mirror; empty unless this broker is the controller's leader

@@ -145,6 +145,13 @@ func (s *Service) refresh(ctx context.Context, name string) {
 
 func (w *worker) runRounds(ctx context.Context) {
 	defer w.disconnect()
+	// A reversal creates its mirror before it closes the topics. A round in between would copy from the standby into
+	// the primary, and so bring back what was deleted here.
+	for w.s.closing.Load() > 0 {
+		if retry.Sleep(ctx, 20*time.Millisecond) != nil {
+			return
+		}
+	}
 	for {
 		img := w.node.Image()
 		m := w.mirror(img)
