@@ -229,7 +229,10 @@ func (s *Service) Referenced(ctx context.Context, clusters []string, keep func(n
 		for _, m := range kept {
 			keep(m.name())
 			if err := tables.keep(ctx, m, keep); err != nil {
-				return fmt.Errorf("backup %s: %w", m.ID, err)
+				if isLoss(err) && s.knownDamage().of(m) == nil {
+					s.surveyDue.Store(true)
+				}
+				return s.stopSweep(m.name(), err)
 			}
 		}
 		replaced = replaced || (i == 0 && intact)
@@ -252,7 +255,7 @@ func (s *Service) chooseKept(
 			err = m.err
 		}
 		if err != nil {
-			return nil, false, err
+			return nil, false, s.stopSweep(o.Name, err)
 		}
 		restorable := m.complete() && known.of(m) == nil
 		if n == 0 || !expired(o) || restorable || (m.complete() && !haveComplete) {
@@ -264,6 +267,15 @@ func (s *Service) chooseKept(
 		}
 	}
 	return kept, intact, nil
+}
+
+// stopSweep returns the error for a kept backup that cannot be read, and brings a loss into the status.
+func (s *Service) stopSweep(manifest string, err error) error {
+	if !isLoss(err) {
+		return fmt.Errorf("backup %s: %w", path.Base(manifest), err)
+	}
+	s.newestStale.Store(true)
+	return fmt.Errorf("%w; repair it, or delete the object %s to give that backup up", err, manifest)
 }
 
 // Spared calls keep with the objects of the backups that have expired but are still listed, as far as they can be read.

@@ -208,6 +208,12 @@ func testExcludedTopicsAreRecorded(t *testing.T) {
 	if r.image().Topic("orders") == nil || r.image().Topic("logs-new") != nil {
 		t.Error("the restore has created the wrong topics")
 	}
+
+	r.change(meta.SetBrokerConfigs{Node: -1, Set: map[string]*string{"balsa.backup.topics.exclude": new(".*")}})
+	testkit.Until(t, "everything is excluded", func() bool { return r.status().Exclude == ".*" })
+	if own := r.backUp(); r.verify(api.LatestBackup).Backup.ID != own.ID {
+		t.Error("a cluster that excludes all its topics has verified the backup of another")
+	}
 }
 
 func TestRequestRightAfterARestartWaitsForTheMetadata(t *testing.T) {

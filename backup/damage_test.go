@@ -158,7 +158,8 @@ func testEmptyClusterVerifiesTheBackupToRestore(t *testing.T) {
 	empty := startCluster(t, store, 1)
 	own := empty.backUp()
 	store.Flip(p.Object, p.Offset)
-	if job := empty.verify(api.LatestBackup); job.Backup.ID != b.ID || job.ProblemCount != 1 {
+	if job := empty.verify(api.LatestBackup); job.Backup.ID != b.ID || job.ProblemCount != 1 ||
+		!strings.Contains(job.Error, "verify the backup there") {
 		t.Fatalf("the verification is %+v", job)
 	}
 	empty.wantDamaged(b)
@@ -241,4 +242,20 @@ func testArchivedObjectsDoNotSpreadToLaterBackups(t *testing.T) {
 	testkit.Must(t, err)
 	archive(m.Table.Object)
 	c.backUp()
+}
+
+func TestUnreadableManifestLeavesTheStatus(t *testing.T) {
+	testbed.Simulate(t, testUnreadableManifestLeavesTheStatus)
+}
+
+func testUnreadableManifestLeavesTheStatus(t *testing.T) {
+	store := &remotetest.Memory{}
+	c := startCluster(t, store, 1)
+	b := c.backUp()
+	store.Flip(remote.BackupsPrefix(b.Cluster)+b.ID, 50)
+	err := c.first().Referenced(t.Context(), []string{b.Cluster}, func(string) {})
+	if err == nil || !strings.Contains(err.Error(), "delete the object "+remote.BackupsPrefix(b.Cluster)+b.ID) {
+		t.Errorf("the sweep gives %v", err)
+	}
+	testkit.Until(t, "the status has no complete backup", func() bool { return c.status().LastComplete == nil })
 }

@@ -42,7 +42,7 @@ func (s *Service) findToVerify(ctx context.Context, id string) (*manifest, error
 		return nil, err
 	case last != nil && last.err != nil:
 		return nil, last.err
-	case complete != nil && !complete.empty():
+	case complete != nil && (!complete.empty() || complete.Excluded.Count > 0):
 		return complete, nil
 	case last != nil && !last.empty():
 		return last, nil
@@ -103,6 +103,10 @@ func (s *Service) runVerification(ctx context.Context, j *job) error {
 	err := v.run(ctx)
 	if err == nil && v.lost > 0 {
 		err = fmt.Errorf("%d of the backup's objects are missing or damaged", v.lost)
+		if m.Cluster != s.node.ClusterID() {
+			err = fmt.Errorf("%w. If cluster %s still runs, verify the backup there now: until then it does not know "+
+				"of the damage, and may delete its own copy of the records", err, m.Cluster)
+		}
 	}
 	if err != nil {
 		s.log.Error("A backup failed its verification", "backup", m.ID, "err", err)

@@ -245,7 +245,7 @@ func verifyCommand() *cli.Command {
 		Description: `The brokers download what the backup needs and compare its checksums. BACKUP is an ID, or latest
 for the newest complete backup, which is the default. If this cluster has no backup with a topic or a queue, latest
 is the backup of another cluster that a restore would use. The command waits for the result, and exits with 6 if an
-object is missing or damaged. The backup is then listed as damaged until it is repaired.
+object is missing or damaged. This cluster then lists the backup as damaged until it is repaired.
 
 Examples:
    balsa backup verify
@@ -270,7 +270,7 @@ func showVerified(c *cli.Context, job *api.BackupJob) error {
 	case job.ProblemCount > 0:
 		err := base.ShowText(c, job, func(w io.Writer) error { return printProblems(w, job.Problems, job.ProblemCount) })
 		return errors.Join(err, base.Errorf(base.ExitUnhealthy, "the backup cannot be restored completely: %s",
-			words.Plural(job.ProblemCount, "problem")))
+			cmp.Or(base.OneLine(job.Error), words.Plural(job.ProblemCount, "problem"))))
 	case job.State != api.JobDone || b == nil:
 		return showFailure(c, job, fmt.Errorf("the verification failed: %s", cmp.Or(job.Error, job.State)))
 	default:
