@@ -66,6 +66,8 @@ type RemoteBroker struct {
 	Error  string     `json:"error,omitempty"`
 	Since  time.Time  `json:"since,omitzero"` // when the failure began
 	Tiered TierStatus `json:"tiered"`
+	// Copied is set by the controller if a copy of the cluster's disks has used the store under the same cluster ID.
+	Copied bool `json:"copied,omitempty"`
 	// Warning is set if the store is a directory on one of the broker's own file systems.
 	Warning string `json:"warning,omitempty"`
 }

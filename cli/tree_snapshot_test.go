@@ -62,7 +62,8 @@ func (s snapshot) addFile(path string, entry fs.DirEntry, err error) error {
 		return err
 	}
 	dir := filepath.Base(filepath.Dir(path))
-	if dir == "checks" || dir == "uploads" || (dir == "claims" && !strings.HasPrefix(entry.Name(), "trial.")) {
+	if dir == "checks" || dir == "uploads" || dir == "tokens" ||
+		(dir == "claims" && !strings.HasPrefix(entry.Name(), "trial.")) {
 		return nil // Brokers probe their object store and update their claims in the background.
 	}
 	if entry.Name() == "raft.db" {

@@ -59,6 +59,7 @@ type Keeper struct {
 	o      Options
 	cancel context.CancelFunc
 	loops  sync.WaitGroup
+	tokens tokenState
 
 	mu           sync.Mutex // guards the fields below
 	sweep        *api.RemoteSweep

@@ -51,6 +51,9 @@ func (k *Keeper) markerLoop(ctx context.Context) {
 			err = k.markOnce(ctx)
 		}
 		if err == nil {
+			_, err = k.checkForCopies(ctx)
+		}
+		if err == nil || errors.Is(err, errCopied) {
 			pause = remote.RenewInterval
 		} else if ctx.Err() == nil {
 			k.o.Logger.Debug("writing the marker", "err", err) // the client has logged a failure of the store
@@ -94,12 +97,16 @@ func (k *Keeper) confirmController(ctx context.Context) (term uint64, err error)
 	return k.node.ConfirmController(ctx)
 }
 
-// CreateMarker creates the marker at an operator's request, after the store was emptied or replaced.
+// CreateMarker creates the marker at an operator's request, after the store was emptied or replaced. It also forgets
+// the copies of the cluster that have used the store.
 func (k *Keeper) CreateMarker(ctx context.Context) (*api.RemoteOwner, error) {
 	if err := k.available(); err != nil {
 		return nil, err
 	}
 	if err := k.createMarker(ctx); err != nil {
+		return nil, err
+	}
+	if err := k.forgetCopies(ctx); err != nil {
 		return nil, err
 	}
 	return k.owner(ctx)

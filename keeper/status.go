@@ -52,7 +52,7 @@ func (k *Keeper) serveStatus(context.Context, struct{}) (statusResponse, error) 
 	if k.store == nil {
 		return statusResponse{Broker: b}, nil
 	}
-	b.Location = k.store.Location()
+	b.Location, b.Copied = k.store.Location(), k.copied()
 	if h := k.health(); h.Cause != "" {
 		b.Cause, b.Error, b.Since = string(h.Cause), h.Err.Error(), h.Since
 	}

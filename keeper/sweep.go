@@ -76,6 +76,10 @@ func (k *Keeper) runSweep(ctx context.Context, onlyClaims bool) (swept remote.Sw
 		return swept, err
 	}
 	err = k.o.Backups.Exclusive(ctx, func(ctx context.Context) (err error) {
+		obsolete, err := k.checkForCopies(ctx)
+		if err != nil { // rule T16
+			return err
+		}
 		r := &references{Keeper: k, original: original()}
 		swept, err = k.store.Sweep(ctx, remote.Sweep{
 			Referenced: r.collect, Spared: k.o.Backups.Spared, Confirm: confirm,
@@ -83,6 +87,9 @@ func (k *Keeper) runSweep(ctx context.Context, onlyClaims bool) (swept remote.Sw
 		})
 		if onlyClaims {
 			return cmp.Or(err, r.unasked)
+		}
+		if err == nil {
+			k.deleteTokens(ctx, obsolete)
 		}
 		return err
 	})

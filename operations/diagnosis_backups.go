@@ -28,6 +28,17 @@ func (d *diagnosis) storeLocations(store *api.RemoteStatus) {
 		d.command("remote check"))
 }
 
+// copiedCluster warns of two histories under one cluster ID.
+func (d *diagnosis) copiedCluster(store *api.RemoteStatus) {
+	if slices.ContainsFunc(store.Brokers, func(b api.RemoteBroker) bool { return b.Copied }) {
+		d.warnRemote("Another cluster with the same ID has used the object store, because disks were copied or rolled "+
+			"back. No objects are deleted, and a restore may choose a backup of the other cluster.",
+			"stop the copy for good, or give it another balsa.remote.url",
+			"then, only on the cluster that keeps the store: "+d.command("remote init"),
+			d.command("backup create --wait"))
+	}
+}
+
 // damagedBackups warns of damage until it is repaired, or the backups have expired.
 func (d *diagnosis) damagedBackups(s *api.BackupStatus) {
 	if b := s.Last; b != nil && b.Error != "" {
@@ -43,6 +54,7 @@ func (d *diagnosis) damagedBackups(s *api.BackupStatus) {
 	if slices.ContainsFunc(s.Damaged, current) {
 		d.warnRemote(BackupDamageText(s), repair, d.command("backup create --wait"))
 	} else {
-		d.warnRemote(BackupDamageText(s)+" A newer backup is complete.", repair, "or wait until the damaged backups expire")
+		d.warnRemote(BackupDamageText(s)+" A newer backup is complete.",
+			repair, "or wait until the damaged backups expire")
 	}
 }

@@ -69,6 +69,7 @@ func (d *diagnosis) objectStore() {
 		return
 	}
 	d.storeLocations(store)
+	d.copiedCluster(store)
 	failing := d.storeFailures(store)
 	d.tieredTopics(store, failing)
 	if s := store.Sweep; s != nil && s.Error != "" && !failing && d.now.Sub(s.FailingSince) >= sweepPatience {

@@ -50,8 +50,12 @@ func TestDiagnosisOfTheObjectStore(t *testing.T) {
 			"lacks records of 2 partitions",
 		},
 		{on(), &api.BackupStatus{Damaged: []api.BackupDamage{{Backup: "b", Objects: 2}}}, "has lost 2 objects"},
-		{on(), &api.BackupStatus{Damaged: []api.BackupDamage{{Backup: "a"}}, LastComplete: &api.Backup{ID: "b"}}, "A newer"},
+		{
+			on(), &api.BackupStatus{Damaged: []api.BackupDamage{{Backup: "a"}}, LastComplete: &api.Backup{ID: "b"}},
+			"A newer",
+		},
 		{on(), &api.BackupStatus{Last: &api.Backup{Error: "why"}}, "cannot be read: why"},
+		{api.RemoteStatus{Brokers: []api.RemoteBroker{{Broker: 1, Location: "a", Copied: true}}}, nil, "the same ID"},
 		{on(), &api.BackupStatus{ExcludeIgnored: "why"}, "has no effect yet"},
 		{
 			api.RemoteStatus{Brokers: []api.RemoteBroker{{Broker: 1, Location: "a"}, {Broker: 2, Location: "b"}}},

@@ -55,7 +55,8 @@ func takeOver(c *cli.Context, other string, force bool) error {
 		Effect string `json:"effect"`
 		*api.TakeOverPlan
 	}{Effect: fmt.Sprintf("this lets the cluster delete the expired backups of cluster %s, by this cluster's "+
-		"retention and including the newest, and so all its topics and queues that were not restored", words.Name(other))}
+		"retention and including the newest, and so all its topics and queues that were not restored",
+		words.Name(other))}
 	if c.Bool("dry-run") || base.ShouldPrompt(c) {
 		plan, err := callIfKnown(c, func(client api.Client) (*api.TakeOverPlan, error) {
 			return client.PlanTakeOver(c.Context, other, force)

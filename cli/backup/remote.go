@@ -125,6 +125,9 @@ func initCommand() *cli.Command {
 once. If the marker is missing, first check balsa.remote.url, and that a shared directory is mounted. This command
 creates the marker again. It copies nothing: backups and tiered records that the store lacks remain unavailable.
 
+If a copy of the cluster's disks has used the store, this command lets the cluster delete objects again, including
+those that only the copy needs.
+
 Examples:
    balsa remote init`,
 		Flags: base.APIFlags(base.RemovalFlags()...),

@@ -147,4 +147,9 @@ var ofObjectStore = []removal{
 		"\tif p.request.DryRun {", "\tif true {",
 		"backup", "TestRuleT12RestoredClusterKeepsItsRecords",
 	},
+	{
+		ti + 16, "a copy of the cluster stops the sweep", "keeper/copies.go",
+		"return nil, errCopied", "return nil, nil",
+		"keeper", "TestRuleT16CopiesOfAClusterDeleteNothing",
+	},
 }
