@@ -20,8 +20,8 @@ const (
 	owedGrace = time.Minute
 	// owedTime is how long a gateway remembers a debt that no pull collects. The committed offset stays behind.
 	owedTime = time.Hour
-	// maxOwed limits the queues with a debt. With as many runs, a gateway widens them instead of adding more, and so also
-	// repeats messages that have not failed.
+	// maxOwed limits the queues with a debt. With as many runs, a gateway widens them instead of adding more,
+	// and so also repeats messages that have not failed.
 	maxOwed = 100_000
 )
 

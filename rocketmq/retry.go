@@ -1,6 +1,7 @@
 package rocketmq
 
 import (
+	"cmp"
 	"context"
 	"strconv"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/queue/options"
+	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
 const (
@@ -111,6 +113,7 @@ func (s *Server) storeRetry(
 		t, err = s.deadLetterQueue(ctx, r, group)
 	} else {
 		t, err = s.retryTopic(ctx, r, group)
+		err = cmp.Or(err, refusal.IfMirrored(t)) // now, because the retry is first stored in another queue
 	}
 	if err == nil && s.guard.ChecksRecords(r.identity, t) {
 		err = s.checkRoutes(r, t, m)

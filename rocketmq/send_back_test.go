@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
@@ -95,4 +96,17 @@ func TestRedriveReturnsADeadLetterToItsGroup(t *testing.T) {
 	m := c.Pull("g", "%RETRY%g", 0, 0)[0]
 	expectText(t, describeRetry(m), "%RETRY%g hard 0 orders A red\n")
 	expectText(t, m.Properties.Text("KEYS")+m.Properties.Text("priority")+m.Properties.Text("expiration"), "k70")
+}
+
+// The retry would wait in a queue that can never forward it, while the group's offset moves on.
+func TestRetryIsRefusedWhileItsTopicIsMirrored(t *testing.T) {
+	t.Parallel()
+	source, standby := start(t, 1)[0], start(t, 1)[0]
+	source.dial().Send("%RETRY%g", 0, "earlier")
+	_, err := standby.Services().Mirrors.Create(t.Context(),
+		api.NewMirror{Name: "p", Settings: map[string]string{"bootstrap.servers": source.kafka}})
+	testkit.Must(t, err)
+	c := standby.dial()
+	at := c.Pull("g", "%RETRY%g", 0, 0)[0].Position
+	expectCode(t, sendBack(c, "g", "orders", at, 0, 16), wire.NoPermission, "read-only")
 }
