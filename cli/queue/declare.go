@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/url"
 	"strconv"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/recordio"
 	"github.com/balsa-broker/balsa/internal/words"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
@@ -280,6 +282,11 @@ func publishDecisions(c *cli.Context, queue string, ids []string, decision strin
 	}
 	if err == nil {
 		err = p.wait(c.Context, cl, 0)
+	}
+	if errors.Is(err, errRejected) && strings.HasPrefix(queue, rocketmq.HalfPrefix) {
+		err = errors.New("only a producer of the RocketMQ group can decide its half messages; drop one with " +
+			"`balsa queue cancel --message-id`, or deliver it with `balsa queue redrive --to TOPIC` " +
+			"once it is a dead letter")
 	}
 	return errors.Join(err, base.CloseAfter(cl, err))
 }

@@ -230,13 +230,16 @@ func (p *publisher) change(f func()) {
 	}
 }
 
+// errRejected stands for basic.nack, which carries no reason. This is the usual one.
+var errRejected = errors.New("rejected because a queue is full")
+
 func (p *publisher) confirmed(tag uint64, ok bool) {
 	p.change(func() {
 		p.answered++
 		if ok {
 			p.stored++
 		} else if p.failure == nil {
-			p.failure = fmt.Errorf("message %d was rejected because a queue is full", tag)
+			p.failure = fmt.Errorf("message %d was %w", tag, errRejected)
 		}
 	})
 }

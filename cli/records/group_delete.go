@@ -209,6 +209,13 @@ func offsetRemover(ctx context.Context, adm operations.Client, group string, wan
 	if err != nil {
 		return nil, err
 	}
+	for _, m := range s.Members { // the coordinator does not know the subscriptions of RocketMQ consumers
+		for _, topic := range m.Topics {
+			if _, ok := wanted[topic]; ok {
+				return nil, fmt.Errorf("%s: %w", topic, operations.GroupError(group, kerr.GroupSubscribedToTopic, ""))
+			}
+		}
+	}
 	if s.Type != operations.TypeShare {
 		return func(set kadm.TopicsSet) (kadm.DeleteOffsetsResponses, error) {
 			return adm.DeleteOffsets(ctx, group, set)

@@ -119,9 +119,9 @@ func (s *Topology) closeQueue(ctx context.Context, t *meta.Topic, ifUnused, ifEm
 		switch {
 		case st.Closed || refused != nil:
 		case ifUnused && st.Consumers > 0:
-			refused = refusal.Errorf(refusal.Invalid, "queue '%s' in use", t.Name)
+			refused = refusal.Errorf(refusal.Invalid, "queue '%s' in use", Name(t))
 		default:
-			refused = refusal.Errorf(refusal.Invalid, "queue '%s' not empty", t.Name)
+			refused = refusal.Errorf(refusal.Invalid, "queue '%s' not empty", Name(t))
 		}
 	}, op...)
 	if refused != nil {
