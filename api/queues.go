@@ -46,6 +46,7 @@ type Left struct {
 const (
 	LeftNoOrigin  = "no_origin"      // the message was not dead-lettered from another queue
 	LeftNoQueue   = "no_queue"       // the target does not exist
+	LeftNoTopic   = "no_topic"       // the topic of a RocketMQ half message was deleted
 	LeftForbidden = "access_refused" // the client may not write to the target
 	LeftRefused   = "refused"        // the target is full, the message is too large, or the target accepts only half messages
 )

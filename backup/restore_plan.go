@@ -176,6 +176,7 @@ func (p *restorePlan) renames() bool {
 func (p *restorePlan) planSurroundings(img *meta.Image, settings *config.Broker, old, restored *meta.Topic) {
 	if !p.renames() {
 		p.planBindings(img, old.ID, restored.ID)
+		p.noteHalfMessages(img)
 	} else {
 		p.record.Selection = "--topic " + old.Name + " --as " + words.Shell(p.request.As)
 	}

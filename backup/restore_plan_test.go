@@ -90,7 +90,11 @@ func testRestoreWidensNoAccess(t *testing.T) {
 	wantNote(t, c.restore(api.RestoreRequest{Topic: "pay", As: "public"}), "allow User:*")
 	c.deleteTopic("pay")
 	c.change(meta.SetACLs{Remove: []meta.ACL{denied}})
-	wantNote(t, c.restore(api.RestoreRequest{Topic: "pay"}), "User:c")
+	_, err := c.first().queues.EnsureBrokerOnly("/", "%HALF%p", nil)
+	testkit.Must(t, err)
+	back := c.restore(api.RestoreRequest{Topic: "pay"})
+	wantNote(t, back, "User:c")
+	wantNote(t, back, "RocketMQ transactions")
 	wantRules("pay", allowed.ACLRule, denied.ACLRule)
 
 	r := startCluster(t, c.store, 1)

@@ -42,6 +42,7 @@ func Redrive(
 var leftReasons = map[string]string{
 	api.LeftNoOrigin:  "not dead-lettered from another queue; --to names a target",
 	api.LeftNoQueue:   "the queue does not exist; --to names another one",
+	api.LeftNoTopic:   "the half message's topic was deleted; --to TOPIC delivers it without asking its producer",
 	api.LeftForbidden: "you may not write to the queue",
 	api.LeftRefused:   "the queue is full, or rejects the message",
 }

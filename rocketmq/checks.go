@@ -75,7 +75,7 @@ func (s *Server) runCheckers() {
 			metadata = s.node.Changed()
 		}
 		for group, stop := range groups {
-			t := s.topic(checkQueueName(group))
+			t := s.topic(halfQueueName(group))
 			wanted := t != nil && t.Queue.RefusesClients() && len(s.checkable(group)) > 0
 			switch {
 			case wanted && stop == nil:
@@ -125,6 +125,9 @@ func (s *Server) startChecker(group string) context.CancelFunc {
 // passChecks consumes the check queue of a group until ctx ends or an error occurs. The checks that it has not passed
 // on then go to other brokers.
 func (s *Server) passChecks(ctx context.Context, group string) error {
+	if err := s.ensureCheckQueue(group); err != nil { // without it, half messages use up their checks unseen
+		return err
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	name, arrived := checkQueueName(group), make(chan struct{}, 1)

@@ -37,12 +37,17 @@ func (s *Server) halfQueue(r *request, group string) (*meta.Topic, error) {
 	if err := s.chargeCreation(r, group, half, 2); err != nil {
 		return nil, err
 	}
-	arguments := map[string]any{"x-message-ttl": checkLifetime.Milliseconds()}
-	if _, err := s.queues.EnsureBrokerOnly(meta.DefaultVHost, check, arguments); err != nil {
+	if err := s.ensureCheckQueue(group); err != nil {
 		return nil, err
 	}
-	arguments = map[string]any{meta.ForwardExchange: "", meta.HalfCheck: check}
+	arguments := map[string]any{meta.ForwardExchange: "", meta.HalfCheck: check}
 	return s.queues.EnsureBrokerOnly(meta.DefaultVHost, half, arguments)
+}
+
+func (s *Server) ensureCheckQueue(group string) error {
+	arguments := map[string]any{"x-message-ttl": checkLifetime.Milliseconds()}
+	_, err := s.queues.EnsureBrokerOnly(meta.DefaultVHost, checkQueueName(group), arguments)
+	return err
 }
 
 func textHeader(name, value string) record.Header {

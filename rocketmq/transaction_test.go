@@ -1,13 +1,18 @@
 package rocketmq_test
 
 import (
+	"bytes"
+	"fmt"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/rocketmq/records"
 	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
 )
 
@@ -50,4 +55,64 @@ func TestRuleR13DeniedTopicCoversChecksAndDecisions(t *testing.T) {
 	own := sendHalf(eve, "orders", 0, "0").Int("queueOffset")
 	expectCode(t, decideAt(eve, "0", own, wire.SysCommit), wire.Success, "")
 	expectText(t, []any{len(root.Pull("g", "orders", 0, 0)), endOf(root, "payments", 0)}, "[1 0]")
+}
+
+func TestDeletedCheckQueueIsDeclaredAgain(t *testing.T) {
+	t.Parallel()
+	b := start(t, 1)[0]
+	c := b.dial()
+	sendHalf(c, "orders", 0, "A", checkTime, "3600")
+	c.Must(wire.DeleteTopicInBroker, nil, wire.Text("topic", "%CHECK%producers"))
+	testkit.Until(t, "the queue exists", func() bool {
+		return b.Services().Node.Image().Queue("/", "%CHECK%producers") != nil
+	})
+}
+
+func TestRedriveOfAHalfMessage(t *testing.T) {
+	t.Parallel()
+	b := start(t, 1)[0]
+	c := b.dial()
+	c.Must(wire.UpdateAndCreateTopic, nil, wire.Text("topic", "%DLQ%%HALF%producers"), wire.Int("readQueueNums", 1),
+		wire.Int("writeQueueNums", 1))
+	redrive := func(to, denied string) []any {
+		done, err := b.Services().Queues.Redrive(t.Context(), queue.Redrive{
+			VHost: "/", Queue: "%DLQ%%HALF%producers", To: to, RocketMQ: records.WithoutRetries,
+			MayWrite: func(name string) bool { return name != denied },
+		})
+		testkit.Must(t, err)
+		return []any{done.Moved, done.Left}
+	}
+	awaitLeft := func(denied, reason string) {
+		var got string
+		testkit.Until(t, "the dead letter arrives", func() bool {
+			got = fmt.Sprint(redrive("", denied))
+			return got != "[0 []]"
+		})
+		expectText(t, got, "[0 [{%HALF%producers "+reason+" 1}]]")
+	}
+	setLimit := func(limit string) {
+		_, err := b.admin().AlterTopicConfigs(t.Context(),
+			[]kadm.AlterConfig{{Name: "max.message.bytes", Value: &limit}}, "orders")
+		testkit.Must(t, err)
+	}
+
+	// A topic that refuses the message makes it a dead letter sooner than unanswered checks do.
+	sendHalf(c, "orders", 2, "A", checkTime, "0", "KEYS", "k", "message_id", "mine", "note", strings.Repeat("n", 900))
+	c.Await(c.Requests)
+	setLimit("500")
+	decide(c, "A", wire.SysCommit)
+	awaitLeft("orders", "access_refused")
+	setLimit("100000")
+	expectText(t, redrive("", ""), "[1 []]")
+	check := c.Await(c.Requests)
+	decideAt(c, check.Text("msgId"), check.Int("tranStateTableOffset"), wire.SysCommit)
+	m := c.Pull("g", "orders", 2, 0)[0]
+	expectText(t, []any{string(m.Body), m.Properties.Text("KEYS"), bytes.Contains(m.Properties, []byte("x-"))},
+		"[body of A k false]")
+
+	sendHalf(c, "deleted", 0, "B", checkTime, "3600")
+	c.Must(wire.DeleteTopicInBroker, nil, wire.Text("topic", "deleted"))
+	decide(c, "B", wire.SysCommit)
+	awaitLeft("", "no_topic")
+	expectText(t, redrive("orders", ""), "[1 []]")
 }

@@ -4,12 +4,14 @@ import (
 	"context"
 	"math"
 	"math/rand/v2"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/queue/deadletter"
 	"github.com/balsa-broker/balsa/queue/host"
 	"github.com/balsa-broker/balsa/queue/message"
@@ -178,10 +180,16 @@ type moving struct {
 // step moves the messages that one scan has found, and counts the messages that cannot be moved.
 func (m *mover) step(key meta.PartitionKey, found []Found) error {
 	allowed := map[string]bool{} // cached only for one step, because permissions can be revoked
+	mayWrite := func(name string) bool {
+		if _, asked := allowed[name]; !asked {
+			allowed[name] = m.o.MayWrite(name)
+		}
+		return allowed[name]
+	}
 	for len(found) > 0 && m.remaining() > 0 {
 		var list []moving
 		for ; len(found) > 0 && int64(len(list)) < m.remaining(); found = found[1:] {
-			letter, reason := m.resolveTarget(&found[0], allowed)
+			letter, reason := m.resolveTarget(&found[0], mayWrite)
 			if reason != "" {
 				m.done.Leave(api.Left{Target: letter.target, Reason: reason, Count: 1})
 			} else {
@@ -205,7 +213,7 @@ func (m *mover) count(list []moving) {
 }
 
 // resolveTarget returns the target of a message, or the reason why the message cannot be moved.
-func (m *mover) resolveTarget(f *Found, allowed map[string]bool) (letter moving, reason string) {
+func (m *mover) resolveTarget(f *Found, mayWrite func(string) bool) (letter moving, reason string) {
 	revived, origin, err := deadletter.Revive(&message.Message{
 		Exchange: string(f.Exchange), RoutingKey: string(f.RoutingKey), Properties: f.Properties, Body: f.Body, Letter: f.Letter,
 	})
@@ -217,10 +225,7 @@ func (m *mover) resolveTarget(f *Found, allowed map[string]bool) (letter moving,
 	if err != nil || letter.target == "" {
 		return letter, api.LeftNoOrigin
 	}
-	if _, asked := allowed[letter.target]; !asked {
-		allowed[letter.target] = m.o.MayWrite(letter.target)
-	}
-	if toGroup && allowed[letter.target] {
+	if toGroup && mayWrite(letter.target) {
 		if m.o.DryRun {
 			return letter, ""
 		}
@@ -229,15 +234,20 @@ func (m *mover) resolveTarget(f *Found, allowed map[string]bool) (letter moving,
 	img := m.s.Node.Image()
 	letter.topic = img.Queue(m.o.VHost, letter.target)
 	switch {
-	case !allowed[letter.target]:
+	case !mayWrite(letter.target):
 		return letter, api.LeftForbidden
 	case letter.topic == nil:
 		return letter, api.LeftNoQueue
 	case m.refusing[letter.target]:
 		return letter, api.LeftRefused
 	}
+	if strings.HasPrefix(origin, rocketmq.HalfPrefix) {
+		if reason := m.reviveHalf(origin, &letter, mayWrite); reason != "" {
+			return letter, reason
+		}
+	}
 	if letter.topic.Queue.Half() {
-		half, err := producer.CheckHalf(&revived)
+		half, err := producer.CheckHalf(&letter.message)
 		if err != nil {
 			return letter, api.LeftRefused
 		}

@@ -34,6 +34,8 @@ type republisher struct {
 	inFlight atomic.Int64 // messages taken from the ledger and not yet settled
 	bytes    atomic.Int64 // the size of the messages that are published and not yet confirmed
 	warned   atomic.Bool  // the warning about an oversized message was already logged
+	// warnedOfTopic is set once the warning about a half message without a topic was logged.
+	warnedOfTopic atomic.Bool
 
 	mu      sync.Mutex // guards the fields below
 	after   uint64     // the delivery number of the last message taken
@@ -348,6 +350,10 @@ func (l *Leadership) forward(f *options.Forwarding, from *stored, c message.Conf
 	var to []router.Target
 	if l.brokerOnly {
 		to = l.s.namedTarget(m)
+		if to == nil && !l.republisher.warnedOfTopic.Swap(true) {
+			l.s.Log.Warn("Committed half messages become dead letters, because their topic was deleted or replaced: "+
+				"deliver them with `balsa queue redrive --to TOPIC`", "queue", l.name().Name)
+		}
 	} else if f.Exchange == "" {
 		to = l.s.queueTarget(vhost, *f.Key)
 		if m.Exchange == "" {

@@ -94,16 +94,18 @@ func Queued(m *wire.Message, extra ...record.Header) (key []byte, queued *messag
 // retried reports whether a consumer has sent the message back.
 func WithoutRetries(properties []byte) (fresh *message.Kafka, retried bool) {
 	headers := message.RecordHeaders(properties)
-	if len(headers) == 0 || string(headers[0].Key) != HeaderOrigin {
+	origin := slices.IndexFunc(headers, func(h record.Header) bool { return string(h.Key) == HeaderOrigin })
+	if origin < 0 {
 		return nil, false
 	}
 	var m wire.Message
-	withID, ok := readOrigin(headers[0].Value, &m)
+	withID, ok := readOrigin(headers[origin].Value, &m)
 	if !ok {
 		return nil, false
 	}
 	m.Retries = 0
-	headers[0].Value = appendOrigin(nil, &m, withID)
+	headers[origin].Value = appendOrigin(nil, &m, withID)
+	headers[0], headers[origin] = headers[origin], headers[0] // dead-lettering reorders the headers
 	retried = slices.ContainsFunc(headers,
 		func(h record.Header) bool { return string(h.Key) == wire.PropertyRetryTopic })
 	return &message.Kafka{Headers: headers}, retried
