@@ -62,6 +62,7 @@ func alterCommand() *cli.Command {
 		Description: `Changed patterns select new topics and groups. Topics that the mirror already copies stay in it.
 
 --accept selects entries that the status lists as not copied. For an entry with the name *, give only its kind.
+It replaces the entries that were accepted before.
 
 Examples:
   balsa mirror alter old --throttle 100MB
