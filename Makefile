@@ -78,12 +78,14 @@ lint-fast: ## run only gofumpt and go vet
 	  if [ -n "$$unformatted" ]; then echo "not formatted (make fmt):"; echo "$$unformatted"; exit 1; fi
 	$(GO) vet -tags integration,verify,robustness ./...
 
-vet: ## run go vet on the test modules, which lint does not cover
+vet: ## run go vet on the test modules, which lint does not cover, and pyflakes on the Python programs
 	$(GO) -C examples/gotest vet ./...
 	CGO_ENABLED= $(GO) -C integration/clients vet ./...
 	for module in integration/clients/rocketmq integration/clients/rocketmq/tagged \
 	  integration/browser deploy/compose deploy/kubernetes tools/dist; do \
 	  $(GO) -C $$module vet ./...; done
+	@if command -v pyflakes3 >/dev/null; then pyflakes3 $$(git ls-files '*.py') </dev/null; \
+	  else echo "SKIP: pyflakes3 is not installed"; fi
 
 cross: ## type-check and vet the sources for Linux, macOS and Windows
 	$(GO) -C tools test ./cross
