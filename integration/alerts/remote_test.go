@@ -51,10 +51,12 @@ func TestObjectStoreInTrouble(t *testing.T) {
 	})
 	w.calm("BalsaObjectStoreFails", "BalsaUploadsWait")
 
-	testkit.Until(t, "the first segment is deleted locally", func() bool {
-		status, _ := get("http://" + leader(t, c, cl, "tiered", 0).HTTPAddr + "/v1/cluster?topic=tiered")
-		return regexp.MustCompile(`"local_start": [1-9]`).Match(status)
-	})
+	for _, n := range c.Nodes { // any replica that has the records would upload them again
+		testkit.Until(t, "the first segment is deleted locally", func() bool {
+			status, _ := get("http://" + n.HTTPAddr + "/v1/cluster?topic=tiered")
+			return regexp.MustCompile(`"local_start": [1-9]`).Match(status)
+		})
+	}
 	testkit.UntilOK(t, "a backup with the object", func() error { return balsa("backup create --wait") })
 	for _, object := range objects {
 		testkit.Must(t, os.Remove(object))
