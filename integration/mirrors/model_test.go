@@ -88,6 +88,7 @@ func startModel(w *walk.Walk, binary string) *model {
 	m.changes = w.NewDeck(m.allChanges())
 	m.startPrimary()
 	m.replaceStandby()
+	m.binary = "" // A cluster that replaces one of these has the present version.
 	return m
 }
 
@@ -99,7 +100,9 @@ func (m *model) change(count int) {
 
 func (m *model) start() *party {
 	m.started++
-	return startParty(m.Walk, fmt.Sprint("cluster ", m.started), m.binary)
+	p := startParty(m.Walk, fmt.Sprint("cluster ", m.started), m.binary)
+	p.older = m.binary != ""
+	return p
 }
 
 func (m *model) startPrimary() {
@@ -121,6 +124,7 @@ func (m *model) replaceStandby() {
 	out, ok := m.mirror("create", "--from", Brokers(m.primary.Cluster),
 		"-c", "mirror.metadata.refresh.interval.ms=300", "--wait")
 	if ok {
+		m.awaitOlderStandby()
 		m.judge(claim{command: "create", output: out}, m.primary.look())
 	}
 }

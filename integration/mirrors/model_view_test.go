@@ -85,6 +85,8 @@ type party struct {
 	*harness.Cluster
 	w    *walk.Walk
 	name string
+
+	older bool // it runs the release from which the test upgrades
 }
 
 func startParty(w *walk.Walk, name, binary string) *party {

@@ -4,6 +4,7 @@ package mirrors
 
 import (
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
@@ -20,6 +21,15 @@ func TestPrerequisites(t *testing.T) { harness.BuildForTest(t, beforeGaps) }
 func (p *party) upgrade() {
 	p.w.Step("%s is upgraded", p.name)
 	p.Nodes[0].UpgradeForTest(p.w.T)
+	p.older = false
+}
+
+// awaitOlderStandby allows for a fault of the older release, which copies a binding one round after its queue.
+func (m *model) awaitOlderStandby() {
+	if m.standby.older {
+		m.awaitRounds(time.Now())
+		m.awaitRounds(time.Now()) // The second round has then ended too.
+	}
 }
 
 // mustFollow adds something of each kind to the primary. The standby must then be equal to it.
@@ -30,6 +40,7 @@ func (m *model) mustFollow() {
 	m.commit(m.newName(kindGroup))
 	m.createUser(m.newName(kindUser))
 	m.declareQueue(m.newName(kindQueue))
+	m.awaitOlderStandby()
 	m.standby.run("mirror", "status", modelMirror, "--wait", "--check")
 	m.judge(claim{command: "status"}, m.primary.look())
 }
