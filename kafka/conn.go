@@ -71,6 +71,7 @@ type conn struct {
 	out    []byte // buffered responses
 	broken bool   // nothing more can be written
 	timer  *time.Timer
+	watch  *fetchWatch // nil before the first Fetch
 	// redirected records when the client was redirected to another replica, by partition (fetch_follower.go).
 	redirected map[fetchKey]time.Time
 	sharing    bool // the connection has opened a share session
@@ -424,6 +425,9 @@ func (k *conn) write() {
 		if k.timer != nil {
 			k.timer.Stop()
 		}
+		if k.watch != nil {
+			k.watch.close()
+		}
 		if k.sharing {
 			k.s.shareSessions.closeOf(k)
 		}
@@ -449,6 +453,16 @@ func (k *conn) write() {
 		}
 	}
 	k.flush()
+}
+
+// startTimer starts the writer's timer. The caller must stop it.
+func (k *conn) startTimer(d time.Duration) *time.Timer {
+	if k.timer == nil {
+		k.timer = time.NewTimer(d)
+	} else {
+		k.timer.Reset(d)
+	}
+	return k.timer
 }
 
 // completeAfterClose lists the requests that some clients send just before disconnecting, without waiting for the

@@ -2,11 +2,9 @@ package kafka
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
-	"reflect"
+	"runtime"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -21,7 +19,8 @@ import (
 
 // Fetch (key 1, versions 4 to 18)
 //
-// The response is encoded by hand, and the records are ranges of segment files that are sent with sendfile.
+// A fetch reads only the partitions that may have changed (fetch_watch.go). The response is encoded by hand, and the
+// records are ranges of segment files (fetch_response.go).
 //
 // Deviation from Kafka: only the leader serves a fetch, whatever its version and replica id, unless
 // replica.selector.class enables reading from followers (fetch_follower.go).
@@ -30,10 +29,21 @@ import (
 // reader goroutine, it cannot detect a disconnect.
 const maxFetchWait = 5 * time.Minute
 
+// A fetch with a large min_bytes would read all partitions that have records again after every append. To avoid that,
+// it pauses for the duration of the last pass multiplied by backoffFactor, but at most for maxBackoff.
+const (
+	backoffFactor = 9
+	maxBackoff    = 20 * time.Millisecond
+)
+
+// maxYields limits how often a woken fetch lets other goroutines run first; see fetchCall.gather.
+const maxYields = 4
+
 // fetchResult is the outcome for one partition.
 type fetchResult struct {
 	part    *fetchPart
 	session *sessionPart // nil without a session
+	watched *watchedPart // nil until a local replica has been read
 	read    partition.ReadResult
 	code    int16
 	missing bool // the topic or partition does not exist, the client may not read it, or its object is unreadable
@@ -61,22 +71,31 @@ type fetchCall struct {
 	code     int16
 	waited   time.Duration
 	throttle time.Duration
+
+	continued bool // see fetchWatch.begin
+	watching  bool // some partition of the fetch can end a wait
 }
 
 func (k *conn) serveFetch(r *request) error {
-	req, err := decodeFetch(r.body, r.header.Version)
+	if k.watch == nil {
+		k.watch = newFetchWatch()
+	}
+	req, err := decodeFetch(r.body, r.header.Version, k.watch.requested)
 	if err != nil {
 		return err
 	}
 	k.finish(r, true) // nothing aliases the frame, so a long poll need not hold it
 	c := &fetchCall{
-		s: k.s, k: k, req: req, version: r.header.Version, full: true,
+		s: k.s, k: k, req: req, version: r.header.Version, full: true, results: k.watch.results,
 		deadline: r.start.Add(min(time.Duration(max(req.maxWaitMillis, 0))*time.Millisecond, maxFetchWait)),
 		maxBytes: int(min(max(req.maxBytes, 0), int32(k.s.config().FetchMaxBytes()))),
 		hints:    hintSet{s: k.s, listener: r.listener, view: r.view, on: r.header.Version >= 16},
 	}
 	c.racks = c.version >= 11 && req.rack != "" && k.s.config().ReadFromFollowers()
-	defer c.close()
+	defer func() {
+		c.close()
+		k.watch.keep(req.parts, c.results)
+	}()
 	c.limit(&r.requestContext)
 	began := time.Now()
 	c.openSession()
@@ -146,44 +165,71 @@ func (c *fetchCall) openSession() {
 			return
 		}
 	}
-	if c.session == nil {
-		c.results = make([]fetchResult, len(f.parts))
-		for i := range f.parts {
-			c.results[i].part = &f.parts[i]
+	c.continued = c.k.watch.begin(c.session)
+	if c.continued {
+		for _, key := range f.forgotten {
+			c.k.watch.forget(key)
 		}
-		return
 	}
-	c.results = make([]fetchResult, 0, c.session.order.Len())
-	for e := c.session.order.Front(); e != nil; e = e.Next() {
-		sp := e.Value.(*sessionPart)
-		c.results = append(c.results, fetchResult{part: &sp.fetchPart, session: sp})
+	if c.session == nil {
+		c.results = slices.Grow(c.results, len(f.parts))
+		for i := range f.parts {
+			c.results = append(c.results, fetchResult{part: &f.parts[i]})
+		}
 	}
 }
 
 // poll reads until there is enough data or the deadline passes.
 func (c *fetchCall) poll(ctx context.Context) {
-	w := waiter{deadline: c.deadline}
-	defer w.stop()
-	for scan := 0; ; scan++ {
-		scanned := time.Now()
-		w.reset()
-		bytes, answer := c.readAll(&w)
-		if answer || bytes >= int(c.req.minBytes) || len(c.results) == 0 {
+	for pass := 0; ; pass++ {
+		started := time.Now()
+		bytes, answer := c.readChanged()
+		if !c.continued {
+			c.k.watch.forgetUnused()
+		}
+		if answer || bytes >= int(c.req.minBytes) {
 			return
 		}
-		if !time.Now().Before(c.deadline) || ctx.Err() != nil || c.k.stopping() {
+		began := time.Now()
+		if !began.Before(c.deadline) || ctx.Err() != nil || c.k.stopping() {
 			return
 		}
 		c.releaseRanges() // do not keep segments pinned while waiting
-		began := time.Now()
-		if scan > 0 { // the last wake-up found too little data, which can happen after every append
-			w.backOff(ctx, c.k.stop, min(backoffFactor*began.Sub(scanned), maxBackoff))
+		if pass > 0 {     // the last wake-up found too little data, which can happen after every append
+			c.wait(nil, min(backoffFactor*began.Sub(started), maxBackoff))
 		}
-		w.wait(ctx, c.k.stop)
+		c.wait(c.k.watch.watcher.Signal(), maxFetchWait)
+		c.gather()
 		c.waited += time.Since(began)
 		if ctx.Err() != nil {
 			return
 		}
+	}
+}
+
+// wait waits for a signal, for at most the duration d. It returns earlier at the deadline or if the connection stops.
+func (c *fetchCall) wait(signal <-chan struct{}, d time.Duration) {
+	timer := c.k.startTimer(min(d, time.Until(c.deadline)))
+	defer timer.Stop()
+	select {
+	case <-signal:
+	case <-timer.C:
+	case <-c.k.waitCtx.Done():
+	}
+}
+
+// gather lets partitions that commit in the same burst join the response. Go runs a woken goroutine ahead of those that
+// were already runnable, so the fetch would otherwise respond to the first commit alone. It sets no timer, and returns
+// at once if the broker has no other work.
+func (c *fetchCall) gather() {
+	w, before := c.k.watch, 0
+	for range maxYields {
+		marked := w.watcher.Marked()
+		if marked == before || marked >= len(w.parts) {
+			return
+		}
+		before = marked
+		runtime.Gosched()
 	}
 }
 
@@ -194,20 +240,42 @@ func (c *fetchCall) releaseRanges() {
 	}
 }
 
-// readAll reads each partition once, in order, until the response is full.
+// scope returns the current fetchScope, and updates c.checked.
+func (c *fetchCall) scope() fetchScope {
+	scope := fetchScope{image: c.s.image(), readCommitted: c.req.readCommitted}
+	c.checked = c.s.guard.Checks(c.k.identity)
+	if c.checked {
+		scope.rules = c.s.guard.Rules()
+	}
+	if c.racks {
+		scope.rack = c.req.rack
+	}
+	return scope
+}
+
+// readChanged reads each partition that is not quiet once, in order, until the response is full.
 //
 // The result answer is true if the response should be sent regardless of min_bytes. That is the case if there is an
 // error or a redirect to report, or if more records exist than fit (whole batches rarely fill a response exactly). A
 // missing partition causes an immediate response only if there are no other partitions. Otherwise a client that keeps
 // fetching a deleted topic would spin.
-func (c *fetchCall) readAll(w *waiter) (bytes int, answer bool) {
-	img := c.s.image()
-	c.checked = c.s.guard.Checks(c.k.identity) // on every pass, because ACLs can change during the wait
+func (c *fetchCall) readChanged() (bytes int, answer bool) {
+	scope := c.scope() // on every pass, because ACLs can change during the wait
+	c.k.watch.refresh(scope, c.session)
+	c.watching = false
+	if c.session != nil {
+		c.results = c.session.appendDue(c.results[:0])
+		c.watching = len(c.results) < len(c.session.parts) // the others are quiet
+	}
 	more := false
 	for i := range c.results {
 		r := &c.results[i]
 		r.code, r.missing, r.hasHint, r.prefer = 0, false, false, -1
-		c.readOne(img, r, w, bytes)
+		if c.k.watch.recall(r) {
+			c.watching = true
+			continue
+		}
+		c.readOne(scope.image, r, bytes)
 		bytes += r.read.Bytes
 		more = more || r.read.More
 		if r.code != 0 && !r.missing || r.read.Diverging || r.prefer >= 0 {
@@ -215,10 +283,10 @@ func (c *fetchCall) readAll(w *waiter) (bytes int, answer bool) {
 		}
 	}
 	answer = c.readBeyondEnd() || answer
-	return bytes, answer || more && bytes > 0 || len(w.chans) == 0
+	return bytes, answer || (more && bytes > 0) || !c.watching
 }
 
-func (c *fetchCall) readOne(img *meta.Image, r *fetchResult, w *waiter, used int) {
+func (c *fetchCall) readOne(img *meta.Image, r *fetchResult, used int) {
 	p := r.part
 	var t *meta.Topic
 	missing := protocol.UnknownTopicOrPartition
@@ -240,7 +308,7 @@ func (c *fetchCall) readOne(img *meta.Image, r *fetchResult, w *waiter, used int
 		return
 	}
 	local, ok := c.s.node.Partition(t.ID, p.partition)
-	if c.racks && c.routeByRack(img, t, r, local, w, used) {
+	if c.racks && c.routeByRack(img, t, r, local, used) {
 		return
 	}
 	if !ok {
@@ -248,13 +316,22 @@ func (c *fetchCall) readOne(img *meta.Image, r *fetchResult, w *waiter, used int
 		r.leader, r.hasHint = c.hints.add(t.ID, p.partition)
 		return
 	}
-	w.add(local.Changed())                                                       // get the channel before reading, so that no change is missed
+	c.watch(r, local)
 	if p.offset > local.HighWatermark() && local.Asleep() && !local.Mirrored() { // a mirror waits (rule M10)
 		c.beyond = append(c.beyond, beyondEnd{topic: t, result: r, local: local})
 		return
 	}
 	read, err := local.Read(c.readRequest(p, used))
 	c.setResult(t, r, local, read, err)
+	if !c.racks || !c.mayRedirect(img, t, p) { // no event announces that a follower has become suitable
+		c.k.watch.remember(r)
+	}
+}
+
+// watch makes the changes of a replica end the fetch's wait. Call it before the read, so that no change is missed.
+func (c *fetchCall) watch(r *fetchResult, local *partition.Partition) {
+	c.k.watch.add(r, local)
+	c.watching = true
 }
 
 // beyondEnd is the read of a sleeping partition at an offset above its high watermark. Such a read waits for a majority
@@ -356,288 +433,4 @@ func hasZstd(ranges []segment.Range) bool {
 		}
 	}
 	return false
-}
-
-// changed reports whether an incremental response must include the partition. It also stores the reported offsets in
-// the session.
-func (r *fetchResult) changed() bool {
-	sp := r.session
-	hw, start := r.read.HighWatermark, r.read.LogStartOffset
-	if r.code != 0 {
-		sp.highWatermark = -1 // report the partition again once the error clears
-		return true
-	}
-	changed := r.read.Bytes > 0 || r.read.Diverging || r.prefer >= 0 || hw != sp.highWatermark || start != sp.logStart
-	sp.highWatermark, sp.logStart = hw, start
-	return changed
-}
-
-// sendFetch encodes and sends the response:
-//
-//	throttle ms int32 · error int16, session id int32 (v7) · topics: name or id (v13)
-//	  partitions: index int32, error int16, high watermark, last stable offset int64, log start int64 (v5),
-//	    aborted transactions (nullable array: producer id, first offset int64), preferred read replica int32 (v11), records,
-//	    tags: 0 diverging epoch, 1 current leader (v12)
-//	tags: 0 node endpoints (v16)
-func (k *conn) sendFetch(r *request, c *fetchCall) error {
-	flex := flexibleRequest(protocol.Fetch, c.version)
-	included := make([]*fetchResult, 0, len(c.results))
-	for i := range c.results {
-		res := &c.results[i]
-		if res.session == nil || res.changed() || c.full {
-			included = append(included, res)
-		}
-		if res.session != nil && res.read.Bytes > 0 {
-			c.session.order.MoveToBack(res.session.elem)
-		}
-	}
-	total := 0
-	for _, res := range included {
-		total += res.read.Bytes
-	}
-	copied := total <= copyBelow
-	if copied {
-		bp := copyBuffers.Get().(*[]byte)
-		defer copyBuffers.Put(bp)
-		k.copyRecords(included, (*bp)[:0])
-	}
-	sessionID := int32(0)
-	if c.session != nil && c.s.sessions.alive(c.session) {
-		sessionID = c.session.id
-	}
-	if c.session != nil {
-		// Group the partitions by topic, because sessions reorder them.
-		slices.SortStableFunc(included, func(a, b *fetchResult) int {
-			if d := slices.Compare(a.part.id[:], b.part.id[:]); d != 0 {
-				return d
-			}
-			return strings.Compare(a.part.name, b.part.name)
-		})
-	}
-
-	e := encoder{b: k.out, flex: flex}
-	k.out = nil
-	at := len(e.b)
-	e.i32(0)
-	e.i32(r.header.CorrelationID)
-	e.tags()
-	e.i32(throttleMillis(c.throttle))
-	if c.version >= 7 {
-		e.i16(c.code)
-		e.i32(sessionID)
-	}
-	topics := 0
-	for i, res := range included {
-		if i == 0 || !sameTopic(included[i-1], res) {
-			topics++
-		}
-	}
-	var pieces []piece
-	elsewhere := 0
-	e.array(topics)
-	for i := 0; i < len(included); {
-		j := i + 1
-		for j < len(included) && sameTopic(included[i], included[j]) {
-			j++
-		}
-		if c.version >= 13 {
-			e.b = append(e.b, included[i].part.id[:]...)
-		} else {
-			e.string(included[i].part.name)
-		}
-		e.array(j - i)
-		for ; i < j; i++ {
-			res := included[i]
-			k.s.m.failed(res.code)
-			e.partition(c, res)
-			e.bytesLen(res.read.Bytes)
-			if copied {
-				e.b = append(e.b, res.copied...)
-				k.s.countFetched(res.part, len(res.copied))
-			} else if res.read.Bytes > 0 {
-				k.s.countFetched(res.part, res.read.Bytes)
-				pieces = append(pieces, piece{upTo: len(e.b), ranges: res.read.Ranges})
-				elsewhere += res.read.Bytes
-			}
-			e.partitionTags(res)
-		}
-		e.tags()
-	}
-	if flex {
-		e.endpoints(c.hints.brokers)
-	}
-	binary.BigEndian.PutUint32(e.b[at:], uint32(len(e.b)-at-protocol.FrameLenSize+elsewhere))
-	k.countSent(len(e.b) - at + elsewhere)
-	k.sendPieces(e.b, pieces)
-	return nil
-}
-
-// copyRecords reads the records of a small response into buf. Nothing has been sent yet, so a read error fails only its
-// partition.
-func (k *conn) copyRecords(included []*fetchResult, buf []byte) {
-	for _, res := range included {
-		from := len(buf)
-		for _, r := range res.read.Ranges {
-			n := len(buf)
-			buf = buf[:n+r.Len]
-			if err := readFull(r.File, buf[n:], r.Pos); err != nil {
-				k.log.Error("a range of a segment cannot be read", "file", r.File.Name(), "pos", r.Pos, "len", r.Len, "err", err)
-				buf = buf[:from]
-				res.read.Release()
-				res.read = partition.ReadResult{}
-				res.code = protocol.KafkaStorageError
-				if res.session != nil {
-					res.session.highWatermark = -1
-				}
-				break
-			}
-		}
-		res.copied = buf[from:]
-	}
-}
-
-func sameTopic(a, b *fetchResult) bool {
-	return a.part.id == b.part.id && a.part.name == b.part.name
-}
-
-// partition appends the fields before the records.
-func (e *encoder) partition(c *fetchCall, r *fetchResult) {
-	hw, lso, start := r.read.HighWatermark, r.read.LastStableOffset, r.read.LogStartOffset
-	if r.code != 0 && r.code != protocol.OffsetOutOfRange {
-		hw, lso, start = -1, -1, -1
-	}
-	e.i32(r.part.partition)
-	e.i16(r.code)
-	e.i64(hw)
-	e.i64(lso)
-	if c.version >= 5 {
-		e.i64(start)
-	}
-	if c.req.readCommitted {
-		e.array(len(r.read.Aborted))
-		for _, a := range r.read.Aborted {
-			e.i64(a.ProducerID)
-			e.i64(a.FirstOffset)
-			e.tags()
-		}
-	} else {
-		e.nullArray()
-	}
-	if c.version >= 11 {
-		e.i32(r.prefer)
-	}
-}
-
-func (e *encoder) partitionTags(r *fetchResult) {
-	if !e.flex {
-		return
-	}
-	n := 0
-	if r.read.Diverging {
-		n++
-	}
-	if r.hasHint {
-		n++
-	}
-	e.uvarint(n)
-	if r.read.Diverging {
-		e.uvarint(0)
-		e.uvarint(4 + 8 + 1)
-		e.i32(r.read.DivergingEpoch)
-		e.i64(r.read.DivergingEnd)
-		e.tags()
-	}
-	if r.hasHint {
-		e.uvarint(1)
-		e.uvarint(4 + 4 + 1)
-		e.i32(r.leader.Node)
-		e.i32(r.leader.Epoch)
-		e.tags()
-	}
-}
-
-// endpoints appends the top-level tags.
-func (e *encoder) endpoints(brokers []endpoint) {
-	if len(brokers) == 0 {
-		e.uvarint(0)
-		return
-	}
-	in := encoder{flex: true}
-	in.endpointList(brokers)
-	e.uvarint(1)
-	e.uvarint(0)
-	e.uvarint(len(in.b))
-	e.b = append(e.b, in.b...)
-}
-
-// waiter waits for one of several partitions to change, without starting goroutines. It uses a select statement for a
-// few partitions and reflect.Select for many.
-type waiter struct {
-	deadline time.Time
-	timer    *time.Timer
-	chans    []<-chan struct{}
-}
-
-const fewChans = 8
-
-// A fetch with a large min_bytes on many partitions would rescan all of them after every append. To avoid that, it
-// pauses for the duration of the last scan multiplied by backoffFactor, but at most for maxBackoff.
-const (
-	backoffFactor = 9
-	maxBackoff    = 20 * time.Millisecond
-)
-
-// backOff sleeps for the duration d. It returns earlier at the deadline, when ctx ends or when stop is closed.
-func (w *waiter) backOff(ctx context.Context, stop <-chan struct{}, d time.Duration) {
-	t := time.NewTimer(min(d, time.Until(w.deadline)))
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	case <-stop:
-	}
-}
-
-func (w *waiter) reset() { w.chans = w.chans[:0] }
-
-func (w *waiter) add(ch <-chan struct{}) { w.chans = append(w.chans, ch) }
-
-func (w *waiter) stop() {
-	if w.timer != nil {
-		w.timer.Stop()
-	}
-}
-
-// wait returns when a partition changes, the deadline passes, ctx ends or stop is closed.
-func (w *waiter) wait(ctx context.Context, stop <-chan struct{}) {
-	if w.timer == nil {
-		w.timer = time.NewTimer(time.Until(w.deadline))
-	}
-	if len(w.chans) <= fewChans {
-		var c [fewChans]<-chan struct{} // nil channels are never ready
-		copy(c[:], w.chans)
-		select {
-		case <-c[0]:
-		case <-c[1]:
-		case <-c[2]:
-		case <-c[3]:
-		case <-c[4]:
-		case <-c[5]:
-		case <-c[6]:
-		case <-c[7]:
-		case <-w.timer.C:
-		case <-ctx.Done():
-		case <-stop:
-		}
-		return
-	}
-	cases := make([]reflect.SelectCase, 0, len(w.chans)+3)
-	for _, c := range w.chans {
-		cases = append(cases, reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(c)})
-	}
-	cases = append(cases,
-		reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(w.timer.C)},
-		reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(ctx.Done())},
-		reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(stop)})
-	reflect.Select(cases)
 }

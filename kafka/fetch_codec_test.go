@@ -105,7 +105,7 @@ func TestDecodeFetchAgainstKmsg(t *testing.T) {
 	for version := int16(4); version <= 18; version++ {
 		for range 200 {
 			req := randomFetch(rng, version)
-			f, err := decodeFetch(req.AppendTo(nil), version)
+			f, err := decodeFetch(req.AppendTo(nil), version, nil)
 			if err != nil {
 				t.Fatal(version, err)
 			}
@@ -122,7 +122,7 @@ func FuzzDecodeFetch(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, version int16, b []byte) {
 		version = 4 + int16(uint16(version)%15)
-		got, err := decodeFetch(b, version)
+		got, err := decodeFetch(b, version, nil)
 		if err != nil {
 			return
 		}

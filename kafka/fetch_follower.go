@@ -31,7 +31,9 @@ const (
 // routeByRack handles a partition for a client that names its rack. A leader may redirect the client to a follower. A
 // follower serves the read or redirects the client to the leader. It returns false if the partition should be read
 // normally. The argument local is this broker's replica, or nil.
-func (c *fetchCall) routeByRack(img *meta.Image, t *meta.Topic, r *fetchResult, local *partition.Partition, w *waiter, used int) bool {
+func (c *fetchCall) routeByRack(
+	img *meta.Image, t *meta.Topic, r *fetchResult, local *partition.Partition, used int,
+) bool {
 	p := r.part
 	if local != nil {
 		if _, leads := local.Leading(); leads {
@@ -55,7 +57,7 @@ func (c *fetchCall) routeByRack(img *meta.Image, t *meta.Topic, r *fetchResult, 
 		return true
 	}
 	if local != nil && slices.Contains(c.s.node.InSync(t.ID, p.partition), c.s.node.Self()) {
-		w.add(local.Changed()) // get the channel before reading, so that no change is missed
+		c.watch(r, local)
 		read, err := local.ReadFollower(c.readRequest(p, used))
 		if !errors.Is(err, partition.ErrNotServing) {
 			c.setResult(t, r, local, read, err)
@@ -67,18 +69,23 @@ func (c *fetchCall) routeByRack(img *meta.Image, t *meta.Topic, r *fetchResult, 
 	return true
 }
 
+// mayRedirect reports whether the metadata places a replica in the client's rack, and this broker outside it.
+func (c *fetchCall) mayRedirect(img *meta.Image, t *meta.Topic, p *fetchPart) bool {
+	near := func(node int32) bool {
+		b := img.Brokers[node]
+		return b != nil && b.Rack == c.req.rack
+	}
+	if near(c.s.node.Self()) {
+		return false
+	}
+	_, mp, ok := img.Lookup(t.ID, p.partition)
+	return ok && slices.ContainsFunc(mp.Replicas, func(x meta.Replica) bool { return near(x.Node) })
+}
+
 // redirectToFollower redirects the client to a follower in its rack, if one is suitable.
 func (c *fetchCall) redirectToFollower(img *meta.Image, t *meta.Topic, r *fetchResult, local *partition.Partition) bool {
 	p := r.part
-	if self := img.Brokers[c.s.node.Self()]; self != nil && self.Rack == c.req.rack {
-		return false
-	}
-	if c.recentlyRedirected(p) {
-		return false
-	}
-	// Check the racks first: usually no replica is in the client's rack, which saves querying the partition.
-	_, mp, ok := img.Lookup(t.ID, p.partition)
-	if !ok || !slices.ContainsFunc(mp.Replicas, func(x meta.Replica) bool { return c.inRack(img, x.Node) }) {
+	if !c.mayRedirect(img, t, p) || c.recentlyRedirected(p) {
 		return false
 	}
 	offsets, readers := local.ReadReplicas(p.offset, p.currentEpoch)

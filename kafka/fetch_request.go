@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
@@ -37,16 +38,17 @@ type fetchPart struct {
 	maxBytes         int32
 }
 
-// decodeFetch decodes versions 4 to 18. In the layout, (vN) is the first and (-vN) the last version with a field:
+// decodeFetch decodes versions 4 to 18, and stores the partitions in buf if they fit. In the layout, (vN) is the first
+// and (-vN) the last version with a field:
 //
 //	replica id int32 (-v14) · max wait ms, min bytes, max bytes int32 · isolation int8 · session id, epoch int32 (v7)
 //	topics: name (-v12) or id (v13) · partitions: index int32, current leader epoch int32 (v9), fetch offset int64,
 //	  last fetched epoch int32 (v12), log start offset int64 (v5), partition max bytes int32
 //	forgotten topics (v7): name or id · partitions int32 · rack (v11)
-func decodeFetch(body []byte, version int16) (*fetchRequest, error) {
+func decodeFetch(body []byte, version int16, buf []fetchPart) (*fetchRequest, error) {
 	flex := flexibleRequest(protocol.Fetch, version)
 	b := protocol.Reader{B: body}
-	f := &fetchRequest{sessionEpoch: -1}
+	f := &fetchRequest{sessionEpoch: -1, parts: buf[:0]}
 	if version <= 14 {
 		b.Int32()
 	}
@@ -69,9 +71,7 @@ func decodeFetch(body []byte, version int16) (*fetchRequest, error) {
 		if len(f.parts)+n > maxFetchParts {
 			return nil, fmt.Errorf("%w: a fetch of more than %d partitions", protocol.ErrMalformed, maxFetchParts)
 		}
-		if f.parts == nil {
-			f.parts = make([]fetchPart, 0, n)
-		}
+		f.parts = slices.Grow(f.parts, n)
 		for range n {
 			p := fetchPart{fetchKey: k, currentEpoch: -1, lastFetchedEpoch: -1}
 			p.partition = b.Int32()

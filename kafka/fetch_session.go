@@ -1,8 +1,10 @@
 package kafka
 
 import (
+	"cmp"
 	"container/list"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -36,7 +38,9 @@ type sessionPart struct {
 	fetchPart
 	// The values last reported to the client.
 	highWatermark, logStart int64
-	elem                    *list.Element
+
+	turn uint64 // partitions are read in ascending order of turn
+	due  bool   // it is in fetchSession.due
 }
 
 // fetchSession is one incremental fetch session. sessionCache.mu guards the fields last, lru and size. mu guards the
@@ -50,8 +54,13 @@ type fetchSession struct {
 	mu    sync.Mutex
 	epoch int32 // the epoch that the next request must have
 	parts map[fetchKey]*sessionPart
-	order *list.List // of *sessionPart; a partition that returned data moves to the end, for fairness
-	size  int        // len(parts) as counted by the cache
+	size  int    // len(parts) as counted by the cache
+	turns uint64 // the highest sessionPart.turn
+	// due has the partitions that a fetch must visit. All others are quiet, and the client has their offsets.
+	due []*sessionPart
+	// The connection's watch and its fetch number at the session's last fetch; see fetchWatch.begin.
+	watch *fetchWatch
+	fetch uint64
 }
 
 type sessionCache struct {
@@ -106,7 +115,7 @@ func (c *sessionCache) create(parts []fetchPart, byID bool, now time.Time) *fetc
 		}
 		c.removeLocked(oldest)
 	}
-	s := &fetchSession{byID: byID, last: now, epoch: firstIncremental, parts: make(map[fetchKey]*sessionPart, len(parts)), order: list.New()}
+	s := &fetchSession{byID: byID, last: now, epoch: firstIncremental, parts: make(map[fetchKey]*sessionPart, len(parts))}
 	for s.id == 0 || c.m[s.id] != nil {
 		s.id = rand.Int32() //nolint:gosec // an id, not a secret
 	}
@@ -123,13 +132,58 @@ func (c *sessionCache) create(parts []fetchPart, byID bool, now time.Time) *fetc
 
 // put adds a partition or updates its fetch parameters.
 func (s *fetchSession) put(p *fetchPart) {
-	if old := s.parts[p.fetchKey]; old != nil {
-		old.fetchPart = *p
-		return
+	sp := s.parts[p.fetchKey]
+	if sp == nil {
+		sp = &sessionPart{highWatermark: -1, logStart: -1}
+		s.parts[p.fetchKey] = sp
+		s.moveToEnd(sp)
 	}
-	sp := &sessionPart{fetchPart: *p, highWatermark: -1, logStart: -1}
-	sp.elem = s.order.PushBack(sp)
-	s.parts[p.fetchKey] = sp
+	sp.fetchPart = *p
+	s.setDue(sp)
+}
+
+// moveToEnd makes a partition the last to be read. A partition that returned data moves there, for fairness.
+func (s *fetchSession) moveToEnd(p *sessionPart) {
+	s.turns++
+	p.turn = s.turns
+}
+
+// setDue makes fetches visit a partition. It ignores nil.
+func (s *fetchSession) setDue(p *sessionPart) {
+	if p != nil && !p.due {
+		p.due = true
+		s.due = append(s.due, p)
+	}
+}
+
+func (s *fetchSession) setAllDue() {
+	for _, p := range s.parts {
+		s.setDue(p)
+	}
+}
+
+// trimDue removes the partitions that are no longer due from the list.
+func (s *fetchSession) trimDue() {
+	s.due = slices.DeleteFunc(s.due, func(p *sessionPart) bool { return !p.due })
+}
+
+// appendDue appends an empty result for each due partition, in the order of reading.
+func (s *fetchSession) appendDue(results []fetchResult) []fetchResult {
+	slices.SortFunc(s.due, func(a, b *sessionPart) int { return cmp.Compare(a.turn, b.turn) })
+	results = slices.Grow(results, len(s.due))
+	for _, p := range s.due {
+		results = append(results, fetchResult{part: &p.fetchPart, session: p})
+	}
+	return results
+}
+
+// reported records that the client receives these results, so the quiet partitions among them are no longer due.
+func (s *fetchSession) reported(results []fetchResult) {
+	for i := range results {
+		r := &results[i]
+		r.session.due = r.watched == nil || !r.watched.quiet
+	}
+	s.trimDue()
 }
 
 // use finds and locks the session of an incremental fetch, and applies the request's changes. If another connection is
@@ -161,10 +215,11 @@ func (c *sessionCache) use(f *fetchRequest, byID bool, now time.Time) (*fetchSes
 	}
 	for _, k := range f.forgotten {
 		if p := s.parts[k]; p != nil {
-			s.order.Remove(p.elem)
+			p.due = false
 			delete(s.parts, k)
 		}
 	}
+	s.trimDue()
 	c.parts += len(s.parts) - s.size
 	s.size = len(s.parts)
 	if len(s.parts) == 0 || c.parts > maxSessionParts {

@@ -46,7 +46,7 @@ func TestFetchSessions(t *testing.T) {
 		{fetchKey: fetchKey{name: "new"}, offset: 5}, {fetchKey: fetchKey{name: "t1"}, offset: 99},
 	}, forgotten: []fetchKey{{name: "t0"}, {name: "never"}}}
 	s, code := c.use(f, false, now)
-	if code != 0 || s != a || len(s.parts) != 3 || s.order.Len() != 3 || s.parts[fetchKey{name: "t1"}].offset != 99 || s.epoch != 2 || c.parts != 3 {
+	if code != 0 || s != a || len(s.parts) != 3 || len(s.due) != 3 || s.parts[fetchKey{name: "t1"}].offset != 99 || s.epoch != 2 || c.parts != 3 {
 		t.Fatalf("%d %+v", code, s)
 	}
 	// The epoch wraps to 1, never 0.

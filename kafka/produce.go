@@ -333,7 +333,8 @@ func (k *conn) serveProduce(r *request) (reuse bool, err error) {
 	hints := hintSet{s: k.s, listener: r.listener, view: r.view, on: r.header.Version >= 10}
 	partitions := make([]kmsg.ProduceResponseTopicPartition, len(c.parts))
 	failed := int16(0)
-	for i := range c.parts {
+	// Appends tend to commit in the order in which they began. Waiting for the last one first saves a wake-up for each.
+	for i := len(c.parts) - 1; i >= 0; i-- {
 		p, out := &c.parts[i], &partitions[i]
 		*out = kmsg.ProduceResponseTopicPartition{Partition: p.partition, BaseOffset: -1, LogAppendTime: -1, LogStartOffset: -1}
 		out.CurrentLeader.LeaderID, out.CurrentLeader.LeaderEpoch = -1, -1
@@ -428,16 +429,12 @@ func (k *conn) awaitPending(p *producedPart, deadline time.Time) int16 {
 // wait waits for the channel done to close, for at most the duration d. It returns false on a timeout or if the client
 // disconnects.
 func (k *conn) wait(done <-chan struct{}, d time.Duration) bool {
-	if k.timer == nil {
-		k.timer = time.NewTimer(d)
-	} else {
-		k.timer.Reset(d)
-	}
-	defer k.timer.Stop()
+	timer := k.startTimer(d)
+	defer timer.Stop()
 	select {
 	case <-done:
 		return true
-	case <-k.timer.C:
+	case <-timer.C:
 	case <-k.ctx.Done():
 	}
 	select {

@@ -5,10 +5,10 @@ import (
 	"io"
 	"net"
 	"os"
-	"sync"
 	"syscall"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/buffers"
 	"github.com/balsa-broker/balsa/segment"
 )
 
@@ -23,12 +23,12 @@ const (
 	copyBelow = 64 << 10
 	// In a larger response, ranges of at most gatherBelow bytes are copied and written with their neighbors. That helps
 	// consumers that get a little data from many partitions.
-	gatherBelow = 16 << 10
+	gatherBelow = 32 << 10
+	// gatherBytes is the largest write of copied ranges.
+	gatherBytes = 256 << 10
 	// sendChunk is the number of bytes that a client must read within writeTime.
 	sendChunk = 1 << 20
 )
-
-var copyBuffers = sync.Pool{New: func() any { b := make([]byte, copyBelow); return &b }}
 
 // sendPieces sends b with the pieces inserted. The response's length is already fixed, so a range that cannot be read
 // closes the connection.
@@ -38,8 +38,8 @@ func (k *conn) sendPieces(b []byte, pieces []piece) {
 		k.writeAll(b)
 		return
 	}
-	bp := copyBuffers.Get().(*[]byte)
-	defer copyBuffers.Put(bp)
+	bp := buffers.Get(min(len(b)+gathered(pieces), gatherBytes))
+	defer buffers.Put(bp)
 	buf := (*bp)[:0]
 	room := func(n int) []byte { // reserves n bytes, at most cap(buf)
 		if len(buf)+n > cap(buf) {
@@ -75,6 +75,18 @@ func (k *conn) sendPieces(b []byte, pieces []piece) {
 	k.writeAll(buf)
 }
 
+// gathered returns the total size of the ranges that sendPieces copies.
+func gathered(pieces []piece) (bytes int) {
+	for _, p := range pieces {
+		for _, r := range p.ranges {
+			if r.Len <= gatherBelow {
+				bytes += r.Len
+			}
+		}
+	}
+	return bytes
+}
+
 // readFull fills b. It ignores an io.EOF that is returned together with the last byte.
 func readFull(f io.ReaderAt, b []byte, pos int64) error {
 	n, err := f.ReadAt(b, pos)
@@ -106,8 +118,8 @@ func (k *conn) sendRange(r segment.Range) {
 			r.Pos, r.Len = r.Pos+int64(sent), r.Len-sent // the file system does not support sendfile
 		}
 	}
-	bp := copyBuffers.Get().(*[]byte)
-	defer copyBuffers.Put(bp)
+	bp := buffers.Get(copyBelow)
+	defer buffers.Put(bp)
 	for pos, left := r.Pos, r.Len; left > 0 && !k.broken; {
 		n := min(left, len(*bp))
 		if err := readFull(r.File, (*bp)[:n], pos); err != nil {

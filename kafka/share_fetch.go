@@ -265,14 +265,6 @@ func (c *shareFetchCall) ledElsewhere(key meta.PartitionKey) bool {
 	return ok && l.Node != c.s.node.Self()
 }
 
-// shorten moves the deadline to now plus d, unless the deadline is already earlier.
-func (w *waiter) shorten(d time.Duration) {
-	if time.Until(w.deadline) > d {
-		w.stop()
-		w.deadline, w.timer = time.Now().Add(d), nil
-	}
-}
-
 // await waits until the acquisitions and acknowledgements are committed. Records whose acquisition is not committed are
 // not sent.
 func (c *shareFetchCall) await() {

@@ -213,6 +213,9 @@ func (p *Partition) raiseHighWatermark(next int64) {
 	hw := max(next, p.hw.Load())
 	stable := p.state.txns.stableAt(hw, p.LogStart())
 	moved := hw != p.hw.Load() || stable != p.stable.Load()
+	if moved {
+		p.watches.mark() // see Watch.awaitOffsets
+	}
 	p.hw.Store(hw) // stored first, so that it is never seen below the last stable offset
 	p.stable.Store(stable)
 	p.mu.Unlock()
@@ -229,8 +232,9 @@ func (p *Partition) raiseApplied() {
 	p.raiseHighWatermark(next)
 }
 
-// notifyChanged closes the channel that Changed has returned.
+// notifyChanged closes the channel that Changed has returned, and marks the watches.
 func (p *Partition) notifyChanged() {
+	p.watches.mark()
 	p.mu.Lock()
 	if p.changed != nil {
 		close(p.changed)

@@ -319,6 +319,7 @@ func (p *Partition) deleteSegments() {
 	}
 	p.store.mu.Unlock()
 	p.fileStart.Store(p.log.StartOffset())
+	p.watches.mark()
 	if errors.Is(err, segment.ErrFailed) {
 		p.failStop(err) // the files may still begin at the old start, so no checkpoint may be removed
 	}
@@ -580,6 +581,7 @@ func (p *Partition) end(closeLog func() error) error {
 		return nil
 	}
 	close(p.life.closing)
+	p.watches.mark()
 	p.sleep.mu.Lock() // waits for a running Start; later calls see that the replica is closing
 	if p.Sleeping() != nil {
 		p.setLeaderTerm(0)

@@ -166,6 +166,7 @@ func (p *Partition) cutMemory(expired func(memorySpan) bool) {
 		p.mu.Lock()
 		p.logStart.Store(max(s.next, p.logStart.Load()))
 		p.state.txns.prune(s.next)
+		p.watches.mark()
 		p.mu.Unlock()
 		p.mem.drop(s.blocks)
 	}

@@ -233,6 +233,8 @@ type Partition struct {
 	inSync inSyncCache
 	sleep  sleepState
 	tier   tierState
+
+	watches watchList // see Watcher
 }
 
 // appliedState is the result of applying the log. Only the FSM changes it, except that the leader also adds its

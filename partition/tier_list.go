@@ -144,6 +144,7 @@ func (p *Partition) applyTierCommand(e segment.Entry) error {
 		}
 	}
 	p.tier.list.Store(&next)
+	p.watches.mark()
 	return nil
 }
 
@@ -178,6 +179,7 @@ func (p *Partition) moveLogStart(offset int64) {
 		p.logStart.Store(min(offset, p.state.next))
 		p.state.txns.prune(p.logStart.Load())
 		p.pruneTier()
+		p.watches.mark()
 	}
 }
 
@@ -210,6 +212,7 @@ func (p *Partition) rewindTier(e segment.Entry) {
 		objects[n-1].To = min(objects[n-1].To, cut)
 	}
 	p.tier.list.Store(newTierList(e.Term, e.Index, objects))
+	p.watches.mark()
 	p.pruneTier()
 }
 

@@ -698,6 +698,16 @@ var ofLogs = []removal{
 		"partition", "TestReadAndEpochs",
 	},
 	{
+		16, "a fetch reads all partitions after the metadata or the ACLs change", "kafka/fetch_watch.go",
+		"		for _, p := range w.parts {\n			changed(p)\n		}\n", "",
+		"kafka", "TestFetchEqualsFullScan",
+	},
+	{
+		16, "a fetch does not skip a partition whose write may stall", "partition/watch.go",
+		"!p.store.storing.Longer(half) && ", "",
+		"partition", "TestWatcherMissesNoChange",
+	},
+	{
 		16, "OffsetFetch follows a VerifyLeader", "coordinator/group/offsets.go",
 		"			verified[s] = s.lead.Verify(ctx)\n", "			verified[s] = ctx.Err()\n",
 		"coordinator/group", "TestRule16StaleCoordinatorIsSilent",

@@ -1,0 +1,45 @@
+package kafka
+
+import (
+	"bytes"
+	"net"
+	"testing"
+
+	"github.com/balsa-broker/balsa/internal/vfs"
+	"github.com/balsa-broker/balsa/segment"
+)
+
+// recordedConn keeps what is written to it.
+type recordedConn struct {
+	net.Conn
+	writes [][]byte
+}
+
+func (c *recordedConn) Write(b []byte) (int, error) {
+	c.writes = append(c.writes, bytes.Clone(b))
+	return len(b), nil
+}
+
+// zeroFile contains only zeros.
+type zeroFile struct{ vfs.File }
+
+func (zeroFile) ReadAt(b []byte, _ int64) (int, error) {
+	clear(b)
+	return len(b), nil
+}
+
+func TestSmallRangesShareWrites(t *testing.T) {
+	socket, _ := tcpPair(t)
+	out := &recordedConn{Conn: socket}
+	var headers, want []byte
+	var pieces []piece
+	for range 500 {
+		headers = append(headers, "header"...)
+		pieces = append(pieces, piece{upTo: len(headers), ranges: []segment.Range{{File: zeroFile{}, Len: 1000}}})
+		want = append(append(want, "header"...), make([]byte, 1000)...)
+	}
+	(&conn{nc: out}).sendPieces(headers, pieces)
+	if got := bytes.Join(out.writes, nil); len(out.writes) > 2 || !bytes.Equal(got, want) {
+		t.Errorf("%d writes with %d of %d bytes", len(out.writes), len(got), len(want))
+	}
+}
