@@ -233,7 +233,7 @@ func (ch *channel) flushReturned() {
 func (ch *channel) runAsync(id wire.MethodID, run func() error) {
 	done := make(chan struct{})
 	ch.busy = done
-	go func() {
+	ch.c.s.tasks.Go(func() {
 		defer func() {
 			ch.c.mu.Lock()
 			defer ch.c.mu.Unlock()
@@ -253,7 +253,7 @@ func (ch *channel) runAsync(id wire.MethodID, run func() error) {
 		if err := ch.fail(id, run()); err != nil {
 			ch.c.stop(err)
 		}
-	}()
+	})
 }
 
 // reply answers a method, unless the client has set no-wait.

@@ -100,7 +100,7 @@ func (c *conn) flush() {
 func (c *conn) startWriter() {
 	if !c.writing {
 		c.writing = true
-		go c.write()
+		c.s.tasks.Go(c.write)
 	}
 }
 

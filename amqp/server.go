@@ -19,6 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/internal/tasks"
 	"github.com/balsa-broker/balsa/listener"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue"
@@ -54,6 +55,7 @@ type Server struct {
 	cancel   context.CancelFunc
 	serving  sync.WaitGroup
 	watching sync.WaitGroup
+	tasks    tasks.Pool             // runs the writers and the asynchronous methods of all connections
 	open     atomic.Int64           // the number of connections
 	blocked  atomic.Pointer[string] // why publishers are blocked, or nil
 
@@ -156,6 +158,7 @@ func (s *Server) Close(ctx context.Context) error {
 	}
 	s.mu.Unlock()
 	<-done
+	s.tasks.Close()
 	s.watching.Wait()
 	return err
 }

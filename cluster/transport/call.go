@@ -143,7 +143,9 @@ func (m *Mux) serveCall(c *conn, h header, body []byte) error {
 	}
 	millis := binary.BigEndian.Uint32(body)
 	payload := append([]byte(nil), body[callSize:]...)
-	m.wg.Go(func() {
+	m.wg.Add(1)
+	m.tasks.Go(func() {
+		defer m.wg.Done()
 		defer func() { <-slots }()
 		ctx := c.ctx // the call ends with its connection
 		if millis > 0 {

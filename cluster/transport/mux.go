@@ -15,6 +15,7 @@ import (
 
 	"github.com/balsa-broker/balsa/internal/refusals"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/tasks"
 )
 
 // Mux is a broker's end of all connections between brokers. It serves the other brokers as soon as New returns.
@@ -25,6 +26,7 @@ type Mux struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup // every goroutine
+	tasks   tasks.Pool     // runs the handlers of calls
 
 	mu          sync.RWMutex // guards the fields from closed to handshaking
 	closed      bool
@@ -74,6 +76,7 @@ func (m *Mux) Close() error {
 	}
 	m.closed = true
 	m.cancel()
+	m.tasks.Close()
 	err := m.o.Listener.Close()
 	endpoints, conns := slices.Collect(maps.Values(m.endpoints)), slices.Collect(maps.Keys(m.inbound))
 	var links []*link

@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/tasks"
 	"github.com/balsa-broker/balsa/queue/refusal"
 )
 
@@ -30,6 +31,7 @@ type Host struct {
 	Incarnation atomic.Uint64
 
 	cancel   context.CancelFunc
+	tasks    tasks.Pool
 	serving  atomic.Bool
 	lastTime atomic.Int64 // the last result of Clock
 
@@ -59,14 +61,21 @@ func (h *Host) Attach(n *cluster.Node) {
 func (h *Host) Serving() bool { return h.serving.Load() }
 
 // Stop ends Ctx. It does not wait.
-func (h *Host) Stop() { h.cancel() }
+func (h *Host) Stop() {
+	h.cancel()
+	h.tasks.Close()
+}
 
 // Go runs f in a goroutine, unless Wait was called.
 func (h *Host) Go(f func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !h.stopped {
-		h.wg.Go(f)
+		h.wg.Add(1)
+		h.tasks.Go(func() {
+			defer h.wg.Done()
+			f()
+		})
 	}
 }
 
