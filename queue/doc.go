@@ -37,7 +37,7 @@
 // Deliver:
 //
 //	gateway    consumer.deliveryPoller.run             ==> KindDeliver, a long poll to every broker
-//	leader     leader.Leaders.serveDeliver             is woken by Replica.Apply, through Leadership.notifyFeeds
+//	leader     leader.Leaders.serveDeliver             is woken by Replica.Apply, through Leadership.notifySessions
 //	               deliveryFeed.deliver                reads the assigned messages from the log, ==> answers
 //	gateway    consumer.deliveryPoller.receive
 //	               session.receiveLocked               buffers the delivery

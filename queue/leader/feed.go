@@ -404,10 +404,22 @@ func (t *feedState) resume(rest []assigned) {
 	}
 }
 
-// notifyFeeds tells the feeds of all gateways that the ledger has changed or that this broker is no longer the leader.
+// notifyFeeds tells the feeds of all gateways to check the partition, for example after a change of leader.
 func (l *Leadership) notifyFeeds() {
 	for _, w := range l.s.allFeeds() {
 		w.markDirty(l)
+	}
+}
+
+// notifySessions is like notifyFeeds, but skips the gateways that have never had a session in the ledger. Their feeds
+// have nothing to send, and waking them for each log entry would cost more with every broker of the cluster.
+func (l *Leadership) notifySessions() {
+	for _, w := range l.s.allFeeds() {
+		var session uint64
+		l.View(func(state *ledger.Ledger) { session, _, _ = state.Session(w.broker) })
+		if session != 0 {
+			w.markDirty(l)
+		}
 	}
 }
 

@@ -8,7 +8,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/segment"
 )
 
 // Decided half messages take no memory, also while an older one waits.
@@ -75,4 +78,25 @@ func TestRuleQ3PausedLeaderDistrustsItsWatches(t *testing.T) {
 			t.Fatal("the pause is not noticed")
 		}
 	})
+}
+
+func TestAnEntryWakesOnlyTheFeedsOfGatewaysWithASession(t *testing.T) {
+	s := New(nil, nil, nil, 0)
+	with, without := s.feedOf(7, 1, 1, 1), s.feedOf(8, 1, 1, 1)
+	m := NewReplica(s, &meta.Topic{Queue: &meta.Queue{Durable: true}}, 0)
+	m.leadership.Store(&Leadership{Replica: m})
+	session := ledger.Session{Broker: with.broker, Number: 1}
+	for _, c := range []ledger.Command{
+		{Kind: ledger.Open, Session: session, Seq: 1},
+		{Kind: ledger.Detach, Session: session, Outcome: ledger.Released}, // the gateway must learn of this too
+	} {
+		frame, _ := m.ledger.AppendFrame(nil, 0, []ledger.Command{c})
+		m.Apply(segment.Entry{Type: segment.Command}, frame)
+		if with.next() == nil {
+			t.Errorf("command %v does not wake the feed of its gateway", c.Kind)
+		}
+		if without.next() != nil {
+			t.Errorf("command %v wakes the feed of another gateway", c.Kind)
+		}
+	}
 }

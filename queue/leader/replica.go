@@ -74,7 +74,7 @@ func (m *Replica) Apply(e segment.Entry, frame []byte) any {
 	m.mu.Unlock()
 	if l := m.leadership.Load(); l != nil {
 		l.touch()
-		l.notifyFeeds()
+		l.notifySessions()
 		l.ledgerChanged(seen)
 	}
 	return response
