@@ -73,6 +73,7 @@ func TestNumbersAreThoseOfTheCode(t *testing.T) {
 		{"queues.md", "are redelivered after 10 s", "silentMargin = 2 * time.Second"},
 		{"design/queues.md", "| 3 s, since it sent", "FreshFor = 3 * time.Second"},
 		{"design/queues.md", "wait up to 20 ms for others", "gatherAcks = 20 * time.Millisecond"},
+		{"design/queues.md", "four times the duration of a commit", "gatherCommits = 4"},
 		{"design/queues.md", "or 200 ms in a temporary queue", "gatherLazyAcks = 200 * time.Millisecond"},
 		{"upgrade.md", "\n| 12 | ", "BalsaLevel = 12"},
 		{"limits.md", "a point every 10 s", "HistoryStep = 10 * time.Second"},

@@ -129,7 +129,9 @@ func (s *Consumers) sessionOf(key meta.PartitionKey) *session {
 	x := s.sessions[key]
 	if x == nil {
 		x = newSession(s, key)
-		x.temporary = s.Node.Image().TopicByID(key.Topic).InMemory()
+		if t := s.Node.Image().TopicByID(key.Topic); t != nil && t.Queue != nil {
+			x.temporary, x.ordered = t.InMemory(), options.FlagsOf(t.Queue.Arguments).OrderByKey
+		}
 		x.opened = s.opened
 		s.sessions[key] = x
 		s.added = append(s.added, x)

@@ -13,7 +13,7 @@ import (
 )
 
 // A get attaches a consumer for a single message, which takes one commit. Its acknowledgement would take another. If a
-// client polls in a loop, the acknowledgement instead waits up to gatherAcks for the next get, and shares its commit.
+// client polls in a loop, the acknowledgement instead waits briefly for the next get, and shares its commit.
 
 // Get takes one message from a queue. If no message is ready, d is nil. Otherwise the caller settles d with c. The
 // result `ready` is the number of messages that remain.

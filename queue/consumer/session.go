@@ -21,6 +21,9 @@ const (
 	// gatherLazyAcks replaces gatherAcks if all acknowledgements are lazy; see partitionConsumer.lazy. A fanout to many
 	// queues would otherwise spend half of its time on them.
 	gatherLazyAcks = 200 * time.Millisecond
+	// gatherCommits extends gatherAcks to this multiple of the time that a commit takes, up to gatherLazyAcks. With
+	// many busy queues, each acknowledgement would otherwise get its own log entry just when the cluster is overloaded.
+	gatherCommits = 4
 	// sendAtOnce bounds the commands in one request.
 	sendAtOnce = 5_000
 )
@@ -32,6 +35,7 @@ type session struct {
 	s         *Consumers
 	key       meta.PartitionKey
 	temporary bool
+	ordered   bool // the queue is ordered by key, so messages may be waiting for an acknowledgement
 
 	mu       sync.Mutex
 	number   uint64                        // see newNumberLocked; 0 if no session is open
@@ -49,7 +53,8 @@ type session struct {
 	asking   bool // the goroutine session.askLeader is running
 	lazy     bool // session.send is waiting for gatherLazyAcks
 
-	gotSettled time.Time // when the message of a get was last settled
+	gotSettled  time.Time        // when the message of a get was last settled
+	commitTimes [2]time.Duration // how long the last two successful requests took
 
 	// The following fields describe the partition's leader, as reported in the answers to polls.
 	leader int32 // -1 if unknown
@@ -172,6 +177,7 @@ func (x *session) send() {
 		payload = ledger.AppendCommands(payload, some)
 		x.mu.Unlock()
 
+		sent := time.Now()
 		answer, err := x.s.rpc.Ask(x.s.Ctx, clusterwire.KindLedger, payload, rpc.Once)
 		if errors.Is(err, rpc.ErrDeleted) {
 			x.end()
@@ -189,6 +195,7 @@ func (x *session) send() {
 		}
 		pause.Reset()
 		x.mu.Lock()
+		x.commitTimes = [2]time.Duration{x.commitTimes[1], time.Since(sent)}
 		if x.number == number {
 			x.ready = status.Ready
 			if status.Session == number && status.Open {
@@ -208,7 +215,12 @@ func (x *session) beginGatherLocked() time.Duration {
 	if x.lazy {
 		return gatherLazyAcks
 	}
-	return gatherAcks
+	if x.ordered {
+		return gatherAcks
+	}
+	// A single slow commit, such as the one that wakes a partition, is no sign of load.
+	commit := min(x.commitTimes[0], x.commitTimes[1])
+	return min(max(gatherAcks, gatherCommits*commit), gatherLazyAcks)
 }
 
 // takeSettledLocked turns the outcomes that all consumers have collected into commands.

@@ -90,6 +90,27 @@ func TestAckOfAClientEndsTheWaitOfLazyAcks(t *testing.T) {
 	}
 }
 
+func TestAcksWaitLongerWhileCommitsAreSlow(t *testing.T) {
+	const ms = time.Millisecond
+	for name, test := range map[string]struct {
+		commits [2]time.Duration
+		ordered bool
+		want    time.Duration
+	}{
+		"fast commits":      {[2]time.Duration{ms, ms}, false, gatherAcks},
+		"one slow commit":   {[2]time.Duration{ms, time.Second}, false, gatherAcks},
+		"slow commits":      {[2]time.Duration{30 * ms, 40 * ms}, false, gatherCommits * 30 * ms},
+		"very slow commits": {[2]time.Duration{time.Second, time.Second}, false, gatherLazyAcks},
+		"ordered by key":    {[2]time.Duration{time.Second, time.Second}, true, gatherAcks},
+	} {
+		x := &session{commitTimes: test.commits, ordered: test.ordered}
+		x.settling = []*partitionConsumer{{session: x, consumer: &queueConsumer{}}}
+		if got := x.beginGatherLocked(); got != test.want {
+			t.Errorf("%s: an acknowledgement waits for %v, want %v", name, got, test.want)
+		}
+	}
+}
+
 // A basic.get ends when its queue is deleted or its session has ended.
 func TestGetThatWaits(t *testing.T) {
 	for _, test := range []struct {
