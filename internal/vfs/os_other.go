@@ -4,8 +4,16 @@ package vfs
 
 import (
 	"bytes"
+	"errors"
+	"io/fs"
 	"os"
 )
+
+func openFile(name string, flag int, perm fs.FileMode) (*os.File, error) {
+	return os.OpenFile(name, flag, perm)
+}
+
+func setDirect(*os.File, bool) error { return errors.ErrUnsupported }
 
 func dataSync(f *os.File) error { return f.Sync() }
 
