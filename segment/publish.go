@@ -10,6 +10,7 @@ import (
 func (l *Log) publish(cfg Config, s *seg, entries []NewEntry, end int64) {
 	l.mu.Lock()
 	pos, now := s.size, l.o.Now()
+	l.recent.now = uint32(now.Unix())
 	if !cfg.Fsync && l.synced >= pos {
 		l.flushed = now
 	}

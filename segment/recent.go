@@ -7,10 +7,14 @@ import (
 )
 
 // The ring caches the descriptions of the active segment's last entries, so that Raft, replication and consumers at the
-// end of the log need no I/O to locate them. It grows from ringMin to ringMax entries.
+// end of the log need no I/O to locate them. It holds the entries of about the last ringSeconds, but between ringMin and
+// ringMax entries. The memory of all rings therefore follows the broker's load rather than its number of logs.
 const (
-	ringMin = 8
-	ringMax = 512
+	ringMin     = 8
+	ringMax     = 512
+	ringSeconds = 2
+	// A ring does not shrink below ringKeep entries, so that occasional bursts do not reallocate it each time.
+	ringKeep = 64
 )
 
 type ringEntry struct {
@@ -20,6 +24,7 @@ type ringEntry struct {
 	maxTS      int64 // largest timestamp before the entry, in its segment
 	term       uint64
 	size       int32
+	added      uint32 // the value of ring.now when the entry was added
 	typ        Type
 	header     [record.HeaderSize]byte // set only for a batch
 }
@@ -28,6 +33,7 @@ type ring struct {
 	buf   []ringEntry
 	first uint64 // index of the oldest entry
 	n     int
+	now   uint32 // the time of the latest append in seconds; only differences matter
 }
 
 func (r *ring) at(i int) *ringEntry { return &r.buf[(int(r.first)+i)&(len(r.buf)-1)] }
@@ -46,20 +52,37 @@ func (r *ring) push(index uint64) *ringEntry {
 		r.first = index
 	}
 	if r.n == len(r.buf) {
-		if r.n < ringMax {
-			r.grow()
-		} else {
-			r.first++
-			r.n--
-		}
+		r.makeRoom()
 	}
 	r.n++
-	return r.at(r.n - 1)
+	e := r.at(r.n - 1)
+	e.added = r.now
+	return e
 }
 
-func (r *ring) grow() {
+// makeRoom frees at least one slot of a full ring.
+func (r *ring) makeRoom() {
+	old := func(i int) bool { return r.now-r.at(i).added > ringSeconds }
+	switch {
+	case r.n == 0 || (r.n < ringMax && !old(0)):
+		r.resize(max(ringMin, 2*r.n))
+	case r.n > ringKeep && old(r.n-r.n/8):
+		r.drop(r.n/2 + 1)
+		r.resize(len(r.buf) / 2)
+	default:
+		r.drop(1)
+	}
+}
+
+// drop removes the n oldest entries.
+func (r *ring) drop(n int) {
+	r.first += uint64(n)
+	r.n -= n
+}
+
+func (r *ring) resize(slots int) {
 	old := *r
-	r.buf = make([]ringEntry, max(ringMin, 2*len(old.buf)))
+	r.buf = make([]ringEntry, slots)
 	for i := range old.n {
 		*r.at(i) = *old.at(i)
 	}
