@@ -159,7 +159,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if err = n.listen(); err != nil {
 		return nil, err
 	}
-	if n.store.journal, err = n.store.openJournal(o.Config.JournalBytes()); err != nil {
+	if n.store.journal, err = n.store.openJournal(o.Config, n.disk.isTight); err != nil {
 		return nil, err
 	}
 	if n.store.votes, err = n.store.openVotes(n.ClusterID() != ""); err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/votes"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/segment"
 )
@@ -73,10 +74,12 @@ func (st *storage) quarantine(name string) error {
 
 // openJournal replays the journal into the log files. It must be called before any log is opened. If the journal is
 // damaged, any log may lack acknowledged entries; see markReplicasUnclean.
-func (st *storage) openJournal(bytes int64) (*segment.Journal, error) {
+func (st *storage) openJournal(cfg *config.Broker, diskTight func() bool) (*segment.Journal, error) {
+	bytes := cfg.JournalBytes()
 	j, err := segment.OpenJournal(segment.JournalOptions{
 		FS: st.opt.FS, Dir: filepath.Join(st.opt.DataDir, datadir.JournalDir),
 		Root: filepath.Join(st.opt.DataDir, datadir.TopicsDir), Bytes: bytes, Logger: st.log,
+		MayGrow: func() bool { return cfg.JournalMayGrow() && !diskTight() },
 		OnDamage: func(err error) error {
 			st.log.Error("The journal is damaged: the replicas of this broker that were written to since its last clean stop may lack entries", "err", err)
 			return st.markReplicasUnclean()

@@ -240,7 +240,7 @@ func TestRule10JournalSwitchedOff(t *testing.T) {
 			}
 			o := &Options{FS: fs, DataDir: "/data", JournalFrom: 1}
 			n := &storage{opt: o, log: testbed.Logger(t, 1), syncer: segment.NewSyncer(1)}
-			n.journal, err = n.openJournal(cfg.JournalBytes())
+			n.journal, err = n.openJournal(cfg, func() bool { return false })
 			return n, err
 		}
 		open := func(n *storage, boot string) (*segment.Log, error) {

@@ -313,6 +313,12 @@ func (b *Broker) LeaderImbalanceCheckInterval() time.Duration {
 // JournalBytes is the size of each of the journal's two files; 0 disables the journal.
 func (b *Broker) JournalBytes() int64 { return b.v.long("balsa.journal.bytes") }
 
+// JournalMayGrow reports whether the journal's files may exceed JournalBytes, which is the case unless it is set.
+func (b *Broker) JournalMayGrow() bool {
+	_, set := b.static["balsa.journal.bytes"]
+	return !set
+}
+
 // ClockMaxOffset is the clock skew beyond which time-based retention is suspended (safety rule 19); 0 means no limit.
 func (b *Broker) ClockMaxOffset() time.Duration { return b.ms("balsa.clock.max.offset.ms") }
 

@@ -216,7 +216,9 @@ var brokerSettings = []*Setting{
 		"The time from the start of one scrubber pass over all logs to the start of the next.").with(atLeast(1000)),
 	brokerRow("balsa.journal.bytes", Long, ReadOnly, "33554432",
 		"The size of each of the two journal files, which are created on first use. The journal makes small "+
-			"appends to many partitions durable with one fsync. With 0, every partition syncs its own file.").
+			"appends to many partitions durable with one fsync. With 0, every partition syncs its own file. "+
+			"If this setting is not set, each file grows to at most four times the default while many "+
+			"partitions are busy and the disk has room.").
 		with(between(0, 1<<30)),
 	brokerRow("balsa.clock.max.offset.ms", Long, ClusterWide, "300000",
 		"A broker suspends time-based retention while its clock differs by more than this from the clocks of a majority of live brokers. 0 disables the check.").with(atLeast(0)),

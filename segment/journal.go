@@ -2,7 +2,6 @@ package segment
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"log/slog"
 	"math/rand/v2"
@@ -58,14 +57,17 @@ type Journal struct {
 	making  bool // the files are being created
 	reading bool // restore is reading the files, so appends are rejected
 	number  uint64
-	next    *journalRound
-	writing bool
-	idle    *sync.Cond // signaled when j.writing, j.reading or a file's busy flag becomes false
-	hurry   func()     // lifts the rate limit of the running flush, if there is one
-	spare   []byte     // the buffer of the last written batch, for reuse
+	queue   []*journalRound // the rounds that wait to be written, oldest first
+	writing bool            // a goroutine is writing the rounds
+	idle    *sync.Cond      // signaled when j.writing, j.reading or a file's busy flag becomes false
+	hurry   func()          // lifts the rate limit of the running flush, if there is one
 	broken  error
 	closed  bool
 	triedAt time.Time
+
+	// Only the goroutine that writes the rounds uses these fields.
+	buf      []byte // the last batch, for reuse
+	lastName string // the log of the last record
 
 	retiring iolock.Mutex          // serializes removing and reading the journal's files
 	left     map[string][]replayed // records that could not be replayed; replaced only with j.retiring and j.mu held
@@ -81,8 +83,10 @@ type JournalOptions struct {
 	FS vfs.FS
 	// Dir holds the journal's files. Root is the directory that contains all logs.
 	Dir, Root string
-	Bytes     int64 // size of each file; default 32 MiB
+	Bytes     int64 // initial size of each file; default 32 MiB
 	Logger    *slog.Logger
+	// MayGrow reports whether the disk has room for larger files (journal_size.go). If it is nil, they never grow.
+	MayGrow func() bool
 	// OnDamage is called if the journal is corrupt, after its valid part is replayed and before it is removed. Its
 	// effects must be durable when it returns. If it is nil, OpenJournal fails and the journal is kept.
 	OnDamage func(error) error
@@ -126,24 +130,17 @@ type journalFile struct {
 	// `before` holds the logs that had records in this file before the file was reused. Those records stay valid on
 	// disk until the first new batch is durable. `before` is then set to nil.
 	before map[string]bool
-	busy   bool // the logs in dirty are being synced, or the file is being filled with zeros
-	blank  bool // never written: see fill
+	busy   bool // the logs in dirty are being synced
+
+	limit   int64 // the bytes that this generation may use
+	records int   // the records of this generation
+	grown   bool  // the file may be larger than JournalOptions.Bytes
 }
 
 // journaled is the journal's view of a log.
 type journaled interface {
 	// flushJournaled makes all earlier appends durable in the log's own files.
 	flushJournaled() error
-}
-
-// journalRound collects the appends that are written and synced together, as one batch of the journal.
-type journalRound struct {
-	buf   []byte
-	count uint32
-	names []string
-	logs  []journaled
-	done  chan struct{}
-	err   error
 }
 
 // OpenJournal replays the journal of an earlier process into the logs' files, syncs them, and removes it. No log below
@@ -165,20 +162,6 @@ func OpenJournal(o JournalOptions) (*Journal, error) {
 	return j, nil
 }
 
-// journalAppend is one write of a log to its active segment.
-type journalAppend struct {
-	name string
-	base int64
-	id   uint64
-	pos  int64
-	data [][]byte
-	size int
-	log  journaled
-}
-
-// append makes bytes durable that are already written to the log's own file. After ErrNoJournal they are not durable.
-func (j *Journal) append(a *journalAppend) error { return j.add(journalData, a) }
-
 // forget durably invalidates the journal's records of a log. Their data must already be synced in the log's own files,
 // or no longer be needed. The log must not append meanwhile.
 func (j *Journal) forget(name string) error {
@@ -191,9 +174,9 @@ func (j *Journal) forget(name string) error {
 	j.mu.Lock()
 	gen := j.gen
 	j.mu.Unlock()
-	err := j.add(journalForget, &journalAppend{name: name})
+	err := j.append(&journalAppend{forget: true, name: name})
 	if errors.Is(err, ErrNoJournal) && j.waitForRoom(gen) {
-		err = j.add(journalForget, &journalAppend{name: name})
+		err = j.append(&journalAppend{forget: true, name: name})
 	}
 	j.clean(name)
 	if errors.Is(err, ErrNoJournal) { // the forget record cannot be written, so remove the whole journal
@@ -239,79 +222,14 @@ func (j *Journal) mayContain(name string) bool {
 	return j.left[name] != nil
 }
 
-func (j *Journal) add(kind byte, a *journalAppend) error {
-	j.mu.Lock()
-	if !j.ready() {
-		j.mu.Unlock()
-		return ErrNoJournal
-	}
-	r := j.next
-	if r == nil {
-		r = &journalRound{buf: j.spare, done: make(chan struct{})}
-		j.spare = nil
-		if r.buf == nil {
-			r.buf = make([]byte, journalHead, 16<<10)
-		}
-	}
-	room := min(journalBatch, int(j.o.Bytes)-2*journalAlign)
-	// Reserve space for journalForget records. An append that does not fit can sync its own file instead.
-	if kind == journalData {
-		room -= room / 16
-	}
-	if len(r.buf)+journalRecord+len(a.name)+a.size > room {
-		j.mu.Unlock()
-		return ErrNoJournal
-	}
-	j.next = r
-	r.add(kind, a)
-	if j.writing {
-		j.mu.Unlock()
-		<-r.done
-		return r.err
-	}
-	j.writing, j.next = true, nil
-	j.mu.Unlock()
-	j.write(r)
-	return r.err
-}
-
-func (r *journalRound) add(kind byte, a *journalAppend) {
-	b := append(r.buf, kind)
-	b = binary.BigEndian.AppendUint16(b, uint16(len(a.name)))
-	b = binary.BigEndian.AppendUint64(b, uint64(a.base))
-	b = binary.BigEndian.AppendUint64(b, a.id)
-	b = binary.BigEndian.AppendUint64(b, uint64(a.pos))
-	b = binary.BigEndian.AppendUint32(b, uint32(a.size))
-	b = append(b, a.name...)
-	for _, d := range a.data {
-		b = append(b, d...)
-	}
-	r.buf = b
-	r.count++
-	r.names = append(r.names, a.name)
-	r.logs = append(r.logs, a.log)
-}
-
-// write writes one group of appends to the journal, and then starts on the appends that have arrived meanwhile.
-func (j *Journal) write(r *journalRound) {
-	r.err = j.writeRound(r)
-	j.mu.Lock()
-	next := j.next
-	j.next = nil
-	j.spare = r.buf[:journalHead]
-	j.writing = next != nil
-	if !j.writing {
-		j.idle.Broadcast()
-	}
-	j.mu.Unlock()
-	close(r.done)
-	if next != nil {
-		go j.write(next)
-	}
-}
-
+// writeRound makes a round durable as the next batch.
 func (j *Journal) writeRound(r *journalRound) error {
-	size := aligned(int64(len(r.buf)))
+	j.buf = append(j.buf[:0], make([]byte, journalHead)...)
+	for _, a := range r.appends {
+		j.buf = a.encode(j.buf)
+	}
+	size := aligned(int64(len(j.buf)))
+	j.grow(size)
 	j.mu.Lock()
 	if j.broken != nil || j.closed || !j.makeRoom(size) {
 		j.mu.Unlock()
@@ -322,17 +240,15 @@ func (j *Journal) writeRound(r *journalRound) error {
 	if c.pos == 0 {
 		begin = j.seal(make([]byte, journalHead, journalAlign), c, 0)
 	}
-	r.buf = j.seal(r.buf, c, r.count)
-	if c.pos > j.o.Bytes/2 {
+	j.buf = j.seal(j.buf, c, uint32(len(r.appends)))
+	c.records += len(r.appends)
+	if c.pos > j.files[1-j.current].limit/2 {
 		j.hurry() // the other file will be needed soon
-		if o := &j.files[1-j.current]; o.blank {
-			j.fill(o)
-		}
 	}
-	for i, l := range r.logs {
-		c.named[r.names[i]] = true // early enough, because forget is never called while the log appends
-		if l != nil {
-			c.dirty[r.names[i]] = l // set before the write; a flush that starts early is harmless
+	for _, a := range r.appends {
+		c.named[a.name] = true // early enough, because forget is never called while the log appends
+		if a.log != nil {
+			c.dirty[a.name] = a.log // set before the write; a flush that starts early is harmless
 		}
 	}
 	f, end := c.f, c.pos
@@ -348,10 +264,11 @@ func (j *Journal) writeRound(r *journalRound) error {
 			j.mu.Lock()
 			c.before = nil
 			j.mu.Unlock()
+			err = j.shrink()
 		}
 	}
 	if err == nil {
-		_, err = f.WriteAt(r.buf, at)
+		_, err = f.WriteAt(j.buf, at)
 	}
 	if err == nil {
 		err = j.sync(f)
@@ -360,7 +277,7 @@ func (j *Journal) writeRound(r *journalRound) error {
 		j.fail(err)
 		return ErrNoJournal
 	}
-	j.appends.Add(uint64(r.count))
+	j.appends.Add(uint64(len(r.appends)))
 	j.syncs.Add(1)
 	j.bytes.Add(uint64(size))
 	return nil
@@ -378,11 +295,12 @@ func (j *Journal) sync(f vfs.File) error {
 // makeRoom switches to the other file if size bytes do not fit into the current file. It returns false if both files
 // are in use. mu must be held, and no write may be in progress.
 func (j *Journal) makeRoom(size int64) bool {
-	if c := &j.files[j.current]; c.pos+size <= j.o.Bytes && (c.pos > 0 || size+journalAlign <= j.o.Bytes) {
+	if c := &j.files[j.current]; max(c.pos, journalAlign)+size <= c.limit {
 		return true
 	}
 	old, o := &j.files[j.current], &j.files[1-j.current]
 	if o.busy || len(o.dirty) > 0 {
+		j.hurry()
 		// A log could not be synced. Recreating the journal makes it usable again for the other logs.
 		if !o.busy {
 			j.broken = ErrNoJournal
@@ -393,7 +311,7 @@ func (j *Journal) makeRoom(size int64) bool {
 	j.current = 1 - j.current
 	j.gen++
 	o.gen, o.pos, o.before, o.named = j.gen, 0, o.named, make(map[string]bool)
-	o.blank = false // a large batch may cause the switch before fill has run
+	o.limit, o.records = j.o.Bytes, 0
 	j.flush(old)
 	return true
 }

@@ -59,6 +59,7 @@ func (j *Journal) make() (files [2]vfs.File, err error) {
 		if files[i], err = j.o.FS.OpenFile(j.path(i), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644); err != nil {
 			return files, err
 		}
+		files[i] = vfs.Direct(files[i])
 		if err := files[i].Allocate(0, j.o.Bytes); err != nil {
 			return files, err
 		}
@@ -67,36 +68,6 @@ func (j *Journal) make() (files [2]vfs.File, err error) {
 		}
 	}
 	return files, errors.Join(j.o.FS.SyncDir(j.o.Dir), j.o.FS.SyncDir(filepath.Dir(j.o.Dir)))
-}
-
-// fill writes zeros into a new file in the background, because a sync is cheapest for blocks that were written before.
-// The first file is used without this step, and the second file is filled meanwhile. Small files are not worth filling.
-// mu must be held.
-func (j *Journal) fill(o *journalFile) {
-	o.blank = false
-	if j.o.Bytes < journalBatch {
-		return
-	}
-	o.busy = true
-	j.work.Go(func() {
-		// Write page by page. Linux caches a larger write in one large page, and would later treat all of that page as
-		// modified whenever a small batch is written into it.
-		zeros := make([]byte, os.Getpagesize())
-		var err error
-		for at := int64(0); at < j.o.Bytes && err == nil; at += int64(len(zeros)) {
-			_, err = o.f.WriteAt(zeros[:min(int64(len(zeros)), j.o.Bytes-at)], at)
-		}
-		if err == nil {
-			err = o.f.Sync()
-		}
-		j.mu.Lock()
-		o.busy = false
-		j.idle.Broadcast()
-		j.mu.Unlock()
-		if err != nil {
-			j.fail(err)
-		}
-	})
 }
 
 // inUse reports whether the journal's files exist.
@@ -141,11 +112,12 @@ func (j *Journal) prepare() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for i := range j.files {
-		j.files[i] = journalFile{f: files[i], dirty: make(map[string]journaled), named: make(map[string]bool)}
+		j.files[i] = journalFile{
+			f: files[i], limit: j.o.Bytes, dirty: make(map[string]journaled), named: make(map[string]bool),
+		}
 	}
 	j.gen++
 	j.files[j.current].gen = j.gen
-	j.files[1-j.current].blank = true
 	j.made = true
 	return nil
 }

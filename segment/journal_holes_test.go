@@ -132,8 +132,7 @@ func TestRule10NamedWhereWritten(t *testing.T) {
 	testkit.Must(t, j.append(noise(3000)))
 	testkit.Must(t, j.append(noise(3000)))
 	gen := j.gen
-	r := &journalRound{buf: make([]byte, journalHead), done: make(chan struct{})}
-	r.add(journalData, noise(3000)) // finds no room
+	r := &journalRound{appends: []*journalAppend{noise(3000)}} // finds no room
 	j.mu.Lock()
 	j.writing = true
 	j.mu.Unlock()
@@ -143,10 +142,11 @@ func TestRule10NamedWhereWritten(t *testing.T) {
 	}()
 	for gathered := false; !gathered; time.Sleep(time.Millisecond) {
 		j.mu.Lock()
-		gathered = j.next != nil
+		gathered = len(j.queue) > 0
 		j.mu.Unlock()
 	}
-	j.write(r)
+	r.err = j.writeRound(r)
+	j.drain()
 	testkit.Must(t, errors.Join(r.err, <-done))
 	for range 8 {
 		logs, err := j.read()

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -105,43 +104,6 @@ func TestForgetWaitsForRoom(t *testing.T) {
 			}
 		case <-time.After(time.Minute):
 			t.Fatal("it waits though there is room")
-		}
-	})
-	t.Run("the next batch is full", func(t *testing.T) {
-		fs, j, l, removed := start(t)
-		reached, goOn := make(chan bool), make(chan bool)
-		var once sync.Once
-		fs.SetHook(func(op crashfs.Op, name string) error {
-			count(removed, op, name)
-			if op == crashfs.OpWrite && strings.HasPrefix(name, "/journal/") {
-				once.Do(func() { close(reached); <-goOn })
-			}
-			return nil
-		})
-		var wg sync.WaitGroup
-		wg.Go(func() { _ = j.append(noise(1)) })
-		<-reached
-		for _, size := range []int{500, 1} { // to less than a record of the log needs
-			for refused := false; !refused; {
-				answer := make(chan error, 1)
-				wg.Go(func() {
-					answer <- j.append(&journalAppend{name: "n", data: [][]byte{make([]byte, size)}, size: size, log: noLog{}})
-				})
-				select {
-				case err := <-answer:
-					refused = errors.Is(err, ErrNoJournal)
-				case <-time.After(time.Millisecond): // it is in the batch
-				}
-			}
-		}
-		done := make(chan error, 1)
-		go func() { done <- l.TruncateSuffix(3) }()
-		time.Sleep(50 * time.Millisecond)
-		close(goOn)
-		testkit.Must(t, <-done)
-		wg.Wait()
-		if removed.Load() > 0 {
-			t.Fatal("the journal was given up")
 		}
 	})
 }

@@ -504,13 +504,11 @@ func FuzzJournal(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	r := &journalRound{buf: make([]byte, journalHead)}
-	r.add(journalData, &journalAppend{name: "../outside", id: 7, data: [][]byte{[]byte("x")}, size: 1})
-	f.Add(bytes.Clone(j.seal(r.buf, &j.files[0], 1)), []byte{})
-	r = &journalRound{buf: make([]byte, journalHead)}
-	r.add(journalData, &journalAppend{name: "logs/a", id: 7, pos: 12, data: [][]byte{[]byte("x")}, size: 1})
-	r.add(journalForget, &journalAppend{name: "logs/a"})
-	f.Add(bytes.Clone(j.seal(r.buf, &j.files[0], 2)), bytes.Clone(j.seal(make([]byte, journalHead), &j.files[1], 0)))
+	a := &journalAppend{name: "../outside", id: 7, data: [][]byte{[]byte("x")}, size: 1}
+	f.Add(j.seal(a.encode(make([]byte, journalHead)), &j.files[0], 1), []byte{})
+	a.name, a.pos = "logs/a", 12
+	both := (&journalAppend{forget: true, name: "logs/a"}).encode(a.encode(make([]byte, journalHead)))
+	f.Add(bytes.Clone(j.seal(both, &j.files[0], 2)), bytes.Clone(j.seal(make([]byte, journalHead), &j.files[1], 0)))
 	f.Fuzz(func(t *testing.T, a, b []byte) {
 		fs := crashfs.New(1)
 		testkit.Must(t, fs.MkdirAll("/journal", 0o755))

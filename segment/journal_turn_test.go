@@ -265,43 +265,8 @@ func TestRule10RemovedForGood(t *testing.T) {
 	}
 }
 
-// The second file is filled with zeros while the first is in use, and is then used normally. After a power loss, all
-// journaled entries are there.
-func TestJournalFillsTheSecondFile(t *testing.T) {
-	for seed := range uint64(8) {
-		disk := crashfs.New(seed)
-		o := journalOptions(disk)
-		j, err := testJournal(&o, 2*journalBatch)
-		testkit.Must(t, err)
-		gen := j.gen
-		blank := func() bool {
-			j.mu.Lock()
-			defer j.mu.Unlock()
-			return j.files[1-j.current].blank
-		}
-		for blank() {
-			testkit.Must(t, j.append(noise(30_000)))
-		}
-		if j.gen != gen {
-			t.Fatal("the second file was filled only when it was needed")
-		}
-		j.work.Wait()
-		for j.gen == gen {
-			testkit.Must(t, j.append(noise(30_000)))
-		}
-		last := &journalAppend{name: "last", data: [][]byte{{1, 2, 3}}, size: 3, log: noLog{}}
-		testkit.Must(t, j.append(last))
-		again := &Journal{o: j.o}
-		again.o.FS = disk.Crash()
-		if logs, err := again.read(); err != nil || len(logs["last"]) != 1 {
-			t.Fatalf("after a loss of power: %v, %v", logs["last"], err)
-		}
-	}
-}
-
-// A large append causes a switch before the first file is half full. The second file then has records, and must not be
-// filled with zeros.
-func TestRule10WrittenFileIsNotFilled(t *testing.T) {
+// Large batches cause switches before the files are half full. The previous generation stays intact.
+func TestRule10EarlySwitch(t *testing.T) {
 	disk := crashfs.New(1)
 	o := journalOptions(disk)
 	j, err := testJournal(&o, journalBatch*3/2)

@@ -148,7 +148,10 @@ func (s *storm) start(rnd *rand.Rand) bool {
 				s.fs.CrashAt(1 + rnd.IntN(12))
 			}
 		}
-		j, err := OpenJournal(JournalOptions{FS: s.fs, Dir: "/journal", Root: "/", Bytes: 4096 << rnd.IntN(3), Logger: quiet()})
+		j, err := OpenJournal(JournalOptions{
+			FS: s.fs, Dir: "/journal", Root: "/", Bytes: 4096 << rnd.IntN(3), Logger: quiet(),
+			MayGrow: func() bool { return rand.IntN(2) == 0 },
+		})
 		if errors.Is(err, ErrJournalDamaged) {
 			s.t.Errorf("seed %d: %v", s.seed, err)
 			return false

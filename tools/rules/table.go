@@ -354,6 +354,11 @@ var ofLogs = []removal{
 		"segment", "TestRule10WaitsForFlush",
 	},
 	{
+		10, "a journal file shrinks only after its new generation is durable", "segment/journal.go",
+		"	if begin != nil {\n", "	if begin != nil {\n		_ = j.shrink()\n",
+		"segment", "TestRule10ShrinksAfterTheSwitch",
+	},
+	{
 		10, "a flush syncs the log's own file", "segment/recover.go",
 		"	if err := l.o.Sync.Sync(Append{File: f}); err != nil {\n		l.broken", "	if err := error(nil); err != nil && f != nil {\n		l.broken",
 		"segment", "TestRule10WrittenOver",
@@ -374,7 +379,7 @@ var ofLogs = []removal{
 		"segment", "TestRule10CrashAtEverySync",
 	},
 	{
-		10, "a batch that is missing between others is damage", "segment/journal_replay.go",
+		10, "a batch that is missing between others is damage", "segment/journal_scan.go",
 		"			if s.gen == 0 || b.gen == newest+1 || b.gen == s.gen && b.number", "			if s.gen == 0 && b.gen > newest && b.number",
 		"segment", "TestJournalFlips",
 	},
@@ -395,7 +400,7 @@ var ofLogs = []removal{
 	},
 	{
 		10, "a file with a first batch only may be the older one", "segment/journal_replay.go",
-		"len(s.batches) > 1 {", "len(s.batches) > 0 {",
+		"s.batches > 1 {", "s.batches > 0 {",
 		"segment", "TestRule10RemovedAfterFailedTurn",
 	},
 	{
@@ -405,7 +410,7 @@ var ofLogs = []removal{
 	},
 	{
 		10, "a log is known to stand in the file that has its record", "segment/journal.go",
-		"		c.named[r.names[i]] = true", "		_ = i",
+		"		c.named[a.name] = true", "		_ = a",
 		"segment", "TestRule10NamedWhereWritten",
 	},
 	{
@@ -415,7 +420,7 @@ var ofLogs = []removal{
 	},
 	{
 		10, "an append counts when the journal is synced", "segment/journal.go",
-		"		_, err = f.WriteAt(r.buf, at)\n	}\n	if err == nil {\n		err = j.sync(f)\n	}\n", "		_, err = f.WriteAt(r.buf, at)\n	}\n",
+		"		_, err = f.WriteAt(j.buf, at)\n	}\n	if err == nil {\n		err = j.sync(f)\n	}\n", "		_, err = f.WriteAt(j.buf, at)\n	}\n",
 		"segment", "TestRule10CrashAtEverySync",
 	},
 	{
