@@ -3,7 +3,6 @@ package kafka
 import (
 	"context"
 	"errors"
-	"runtime"
 	"slices"
 	"time"
 
@@ -35,9 +34,6 @@ const (
 	backoffFactor = 9
 	maxBackoff    = 20 * time.Millisecond
 )
-
-// maxYields limits how often a woken fetch lets other goroutines run first; see fetchCall.gather.
-const maxYields = 4
 
 // fetchResult is the outcome for one partition.
 type fetchResult struct {
@@ -199,7 +195,6 @@ func (c *fetchCall) poll(ctx context.Context) {
 			c.wait(nil, min(backoffFactor*began.Sub(started), maxBackoff))
 		}
 		c.wait(c.k.watch.watcher.Signal(), maxFetchWait)
-		c.gather()
 		c.waited += time.Since(began)
 		if ctx.Err() != nil {
 			return
@@ -215,21 +210,6 @@ func (c *fetchCall) wait(signal <-chan struct{}, d time.Duration) {
 	case <-signal:
 	case <-timer.C:
 	case <-c.k.waitCtx.Done():
-	}
-}
-
-// gather lets partitions that commit in the same burst join the response. Go runs a woken goroutine ahead of those that
-// were already runnable, so the fetch would otherwise respond to the first commit alone. It sets no timer, and returns
-// at once if the broker has no other work.
-func (c *fetchCall) gather() {
-	w, before := c.k.watch, 0
-	for range maxYields {
-		marked := w.watcher.Marked()
-		if marked == before || marked >= len(w.parts) {
-			return
-		}
-		before = marked
-		runtime.Gosched()
 	}
 }
 

@@ -275,3 +275,34 @@ func TestThrottledFetchLosesNoChange(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+// BenchmarkFetchNothingNew measures a fetch of 300 quiet partitions, without the network.
+func BenchmarkFetchNothingNew(b *testing.B) {
+	node, s, _ := startSolo(b, nil)
+	topic := node.topic("t", 300, unsynced)
+	var all []int32
+	for _, p := range topic.Partitions {
+		all = append(all, p.ID)
+	}
+	for name, epoch := range map[string]int32{"session": initialEpoch, "sessionless": finalEpoch} {
+		b.Run(name, func(b *testing.B) {
+			k := &conn{s: s, broken: true, watch: newFetchWatch()}
+			defer k.watch.close()
+			req := fetchOf("t", topic.ID, 0, all...)
+			req.Version, req.SessionEpoch = 13, epoch
+			body := req.AppendTo(nil)
+			fetch := requestContext{ctx: b.Context(), header: protocol.Header{Key: protocol.Fetch, Version: 13}}
+			b.ReportAllocs()
+			for b.Loop() {
+				if err := k.serveFetch(&request{requestContext: fetch, body: body}); err != nil {
+					b.Fatal(err)
+				}
+				if epoch != finalEpoch {
+					session := s.sessions.lru.Back().Value.(*fetchSession)
+					req.SessionID, req.SessionEpoch, req.Topics = session.id, session.epoch, nil
+					body = req.AppendTo(body[:0])
+				}
+			}
+		})
+	}
+}

@@ -32,13 +32,6 @@ func NewWatcher() *Watcher { return &Watcher{signal: make(chan struct{}, 1), ren
 // Signal returns a channel that receives a value when a watch is marked.
 func (w *Watcher) Signal() <-chan struct{} { return w.signal }
 
-// Marked returns the number of marked watches.
-func (w *Watcher) Marked() int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return len(w.marked)
-}
-
 // Take removes the marks, and calls visit with the tag of each marked watch that has not been stopped.
 func (w *Watcher) Take(visit func(tag any)) {
 	w.mu.Lock()
