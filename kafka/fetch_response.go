@@ -28,8 +28,8 @@ func (r *fetchResult) changed() bool {
 //
 //	throttle ms int32 · error int16, session id int32 (v7) · topics: name or id (v13)
 //	  partitions: index int32, error int16, high watermark, last stable offset int64, log start int64 (v5),
-//	    aborted transactions (nullable array: producer id, first offset int64), preferred read replica int32 (v11), records,
-//	    tags: 0 diverging epoch, 1 current leader (v12)
+//	    aborted transactions (nullable array: producer id, first offset int64), preferred read replica int32 (v11),
+//	    records, tags: 0 diverging epoch, 1 current leader (v12)
 //	tags: 0 node endpoints (v16)
 func (k *conn) sendFetch(r *request, c *fetchCall) error {
 	flex := flexibleRequest(protocol.Fetch, c.version)
@@ -137,7 +137,8 @@ func (k *conn) copyRecords(included []*fetchResult, buf []byte) {
 			n := len(buf)
 			buf = buf[:n+r.Len]
 			if err := readFull(r.File, buf[n:], r.Pos); err != nil {
-				k.log.Error("a range of a segment cannot be read", "file", r.File.Name(), "pos", r.Pos, "len", r.Len, "err", err)
+				k.log.Error("a range of a segment cannot be read",
+					"file", r.File.Name(), "pos", r.Pos, "len", r.Len, "err", err)
 				buf = buf[:from]
 				res.read.Release()
 				res.read = partition.ReadResult{}

@@ -115,7 +115,9 @@ func (c *sessionCache) create(parts []fetchPart, byID bool, now time.Time) *fetc
 		}
 		c.removeLocked(oldest)
 	}
-	s := &fetchSession{byID: byID, last: now, epoch: firstIncremental, parts: make(map[fetchKey]*sessionPart, len(parts))}
+	s := &fetchSession{
+		byID: byID, last: now, epoch: firstIncremental, parts: make(map[fetchKey]*sessionPart, len(parts)),
+	}
 	for s.id == 0 || c.m[s.id] != nil {
 		s.id = rand.Int32() //nolint:gosec // an id, not a secret
 	}

@@ -40,12 +40,11 @@ func (f *fetcher) fetch(req *kmsg.FetchRequest, version int16) []kmsg.FetchRespo
 	return resp.Topics
 }
 
-// restlessNode has new metadata at every call, so its server reads all partitions in every fetch.
-type restlessNode struct{ *soloNode }
+// awaitRelease returns when the last fetch has released its session, so that another connection may use it.
+func (f *fetcher) awaitRelease() { f.ask(apiVersionsRequest(), 3) }
 
-func (n restlessNode) Image() *meta.Image { return new(*n.soloNode.Image()) }
-
-// twinConsumer sends the same random fetches to a normal server and to one that scans all partitions.
+// twinConsumer sends each random fetch twice. The second copy uses a new connection, which remembers nothing and
+// therefore scans all partitions.
 type twinConsumer struct {
 	watching, scanning fetcher
 	version            int16
@@ -86,7 +85,10 @@ func (c *twinConsumer) request(rng *rand.Rand, topic *meta.Topic) *kmsg.FetchReq
 }
 
 func (c *twinConsumer) compare(req *kmsg.FetchRequest) error {
+	c.scanning.rawConn = dialRaw(c.watching.t, c.watching.RemoteAddr().String())
+	defer c.scanning.Close()
 	got, want := c.watching.fetch(req, c.version), c.scanning.fetch(req, c.version)
+	c.scanning.awaitRelease()
 	if !reflect.DeepEqual(got, want) {
 		return fmt.Errorf("got %+v\na full scan gives %+v", got, want)
 	}
@@ -117,13 +119,12 @@ func compareWithFullScan(t *testing.T, rng *rand.Rand) {
 	var rights authtest.Rights
 	node, _, producerAddr := startTxns(t, nil)
 	_, addr := startServer(t, node, nil, withRights(t, &rights))
-	_, scanAddr := startServer(t, restlessNode{node}, nil, withRights(t, &rights))
 	topic, producer := node.topic("t", partitions, unsynced), dialRaw(t, producerAddr)
 	var consumers []*twinConsumer
 	for i, epoch := range []int32{initialEpoch, initialEpoch, finalEpoch, finalEpoch} {
 		consumers = append(consumers, &twinConsumer{
 			watching: fetcher{rawConn: dialRaw(t, addr), epoch: epoch},
-			scanning: fetcher{rawConn: dialRaw(t, scanAddr), epoch: epoch},
+			scanning: fetcher{epoch: epoch},
 			version:  int16(12 + rng.IntN(2)), isolation: int8(i % 2),
 			offsets: make([]int64, partitions+1), sent: slices.Repeat([]int64{-1}, partitions+1), // one does not exist
 		})
@@ -173,7 +174,7 @@ func compareWithFullScan(t *testing.T, rng *rand.Rand) {
 			err = cmp.Or(err, node.open(topic, p, false), node.awaitLeader(testContext(t), topic, p))
 		default: // a consumer continues on a connection that another one has used
 			c := &consumers[rng.IntN(len(consumers))].watching
-			c.ask(apiVersionsRequest(), 3) // the last fetch has released its session
+			c.awaitRelease()
 			c.rawConn, spare = spare, c.rawConn
 		}
 		if err != nil {
