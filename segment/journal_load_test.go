@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -77,9 +78,9 @@ func TestJournalGathersABurst(t *testing.T) {
 
 const growingBytes = 64 << 10
 
-func growingJournal(t *testing.T) (*Journal, *crashfs.FS) {
+func growingJournal(t *testing.T, seed uint64) (*Journal, *crashfs.FS) {
 	t.Helper()
-	disk := crashfs.New(1)
+	disk := crashfs.New(seed)
 	o := journalOptions(disk)
 	j, err := testJournal(&o, growingBytes)
 	testkit.Must(t, err)
@@ -107,7 +108,7 @@ func wantJournalSize(t *testing.T, j *Journal, file int, want int64) {
 
 func TestJournalSizeFollowsTheLoad(t *testing.T) {
 	t.Run("many logs", func(t *testing.T) {
-		j, disk := growingJournal(t)
+		j, disk := growingJournal(t, 1)
 		appends := fillGeneration(t, j, 1000)
 		wantJournalSize(t, j, 0, journalGrowth*growingBytes)
 		if got := len(afterPowerLoss(t, j, disk)); got != appends {
@@ -115,14 +116,14 @@ func TestJournalSizeFollowsTheLoad(t *testing.T) {
 		}
 	})
 	t.Run("few logs again", func(t *testing.T) {
-		j, _ := growingJournal(t)
+		j, _ := growingJournal(t, 1)
 		fillGeneration(t, j, 1000)
 		fillGeneration(t, j, 10)
 		wantJournalSize(t, j, 0, growingBytes)
 		wantJournalSize(t, j, 1, growingBytes)
 	})
 	t.Run("slow flush", func(t *testing.T) {
-		j, _ := growingJournal(t)
+		j, _ := growingJournal(t, 1)
 		slow := make(slowLog)
 		err := j.append(&journalAppend{name: "slow", log: slow})
 		for err == nil {
@@ -133,37 +134,39 @@ func TestJournalSizeFollowsTheLoad(t *testing.T) {
 		wantJournalSize(t, j, 1, journalGrowth*growingBytes)
 	})
 	t.Run("not allowed", func(t *testing.T) {
-		j, _ := growingJournal(t)
+		j, _ := growingJournal(t, 1)
 		j.o.MayGrow = func() bool { return false }
 		fillGeneration(t, j, 1000)
 		wantJournalSize(t, j, 0, growingBytes)
 	})
 	t.Run("full disk", func(t *testing.T) {
-		j, disk := growingJournal(t)
+		j, disk := growingJournal(t, 1)
 		disk.SetSpace(2 * growingBytes)
 		fillGeneration(t, j, 1000)
 		wantJournalSize(t, j, 0, growingBytes)
 	})
 }
 
-// The process is killed just before a grown file gets a new generation. Its old generation is still complete.
+// The power fails at each step of reusing a grown file. The journal is never corrupt.
 func TestRule10ShrinksAfterTheSwitch(t *testing.T) {
-	j, disk := growingJournal(t)
-	fillGeneration(t, j, 1000)
-	again := &Journal{o: j.o}
-	disk.SetHook(func(op crashfs.Op, name string) error {
-		if op == crashfs.OpWrite && name == j.path(0) {
-			again.o.FS = disk.Kill()
-			return syscall.EIO
+	for seed := range uint64(24) {
+		j, disk := growingJournal(t, seed)
+		fillGeneration(t, j, 1000)
+		var steps atomic.Uint64
+		disk.SetHook(func(_ crashfs.Op, name string) error {
+			if name == j.path(0) && steps.Add(1) > seed%6 {
+				disk.Kill()
+				return syscall.EIO
+			}
+			return nil
+		})
+		for err := error(nil); err == nil; {
+			err = j.append(noise(3000))
 		}
-		return nil
-	})
-	for again.o.FS == nil {
-		_ = j.append(noise(3000))
+		j.work.Wait()
+		disk.SetHook(nil)
+		afterPowerLoss(t, j, disk)
 	}
-	j.work.Wait()
-	_, err := again.read()
-	testkit.Must(t, err)
 }
 
 func TestReplayJoinsAdjacentRecords(t *testing.T) {

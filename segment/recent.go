@@ -7,8 +7,8 @@ import (
 )
 
 // The ring caches the descriptions of the active segment's last entries, so that Raft, replication and consumers at the
-// end of the log need no I/O to locate them. It holds the entries of about the last ringSeconds, but between ringMin and
-// ringMax entries. The memory of all rings therefore follows the broker's load rather than its number of logs.
+// end of the log need no I/O to locate them. It holds the entries of about the last ringSeconds, but between ringMin
+// and ringMax entries. The memory of all rings therefore follows the broker's load rather than its number of logs.
 const (
 	ringMin     = 8
 	ringMax     = 512

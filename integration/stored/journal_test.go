@@ -21,7 +21,9 @@ func TestStoredJournalIsReplayedWhole(t *testing.T) {
 	testkit.Must(t, unpack(filepath.Join("testdata", "df48c05c-killed.tar.zst"), dir))
 	for id := 1; id <= nodes; id++ {
 		data := filepath.Join(dir, fmt.Sprint("broker-", id))
-		o := segment.JournalOptions{FS: vfs.OS(), Dir: filepath.Join(data, "journal"), Root: filepath.Join(data, "topics")}
+		o := segment.JournalOptions{
+			FS: vfs.OS(), Dir: filepath.Join(data, "journal"), Root: filepath.Join(data, "topics"),
+		}
 		want, erased := map[string][]byte{}, 0
 		for log, records := range journaledRanges(t, filepath.Join(o.Dir, "journal-0")) {
 			files, err := filepath.Glob(filepath.Join(o.Root, log, "*.log"))
