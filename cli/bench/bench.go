@@ -23,11 +23,14 @@ import (
 func Command() *cli.Command {
 	return &cli.Command{
 		Name: "bench", Usage: "measure throughput and latency",
-		Subcommands: []*cli.Command{benchProduceCommand(), benchConsumeCommand(), benchLatencyCommand(), benchPublishCommand(), benchDeliverCommand()},
+		Subcommands: []*cli.Command{
+			benchProduceCommand(), benchConsumeCommand(), benchLatencyCommand(), benchKeyedCommand(),
+			benchPublishCommand(), benchDeliverCommand(),
+		},
 	}
 }
 
-// benchFlags returns the flags of bench produce, consume and latency, followed by the command's own.
+// benchFlags returns the flags of the benchmarks of topics, followed by the command's own.
 func benchFlags(own ...cli.Flag) []cli.Flag {
 	return base.ClientFlags(append([]cli.Flag{
 		&cli.StringFlag{Name: "topic", Aliases: []string{"t"}, Value: "balsa-bench", Usage: "name of the topic"},
@@ -37,7 +40,7 @@ func benchFlags(own ...cli.Flag) []cli.Flag {
 	}, own...)...)
 }
 
-// loadFlags returns the flags of bench produce and bench latency.
+// loadFlags returns the flags of the benchmarks that write to a topic.
 func loadFlags(own ...cli.Flag) []cli.Flag {
 	return benchFlags(append(own,
 		&cli.BoolFlag{Name: "create", Usage: "create the topic if it does not exist"},
@@ -97,6 +100,8 @@ type benchReport struct {
 	RecordsPerSec float64         `json:"records_per_second"`
 	MBPerSec      float64         `json:"mb_per_second"` // 1 MB = 1,000,000 bytes of values
 	Failed        int64           `json:"failed"`
+	NotSent       *int64          `json:"not_sent,omitempty"` // only in bench keyed
+	Unread        *int64          `json:"unread,omitempty"`   // only in bench keyed
 	FirstError    string          `json:"first_error,omitempty"`
 	Ack           *latencySummary `json:"ack_latency,omitempty"`
 	EndToEnd      *latencySummary `json:"end_to_end_latency,omitempty"`
@@ -120,6 +125,12 @@ func (r *benchReport) print(c *cli.Context) error {
 	fmt.Fprintf(c.App.Writer, "%d %s, %s in %.2f s: %.0f %s/s, %.1f MB/s", r.Records, noun, words.Bytes(r.Bytes), r.Seconds, r.RecordsPerSec, noun, r.MBPerSec)
 	if r.Failed > 0 {
 		fmt.Fprintf(c.App.Writer, "; %d failed (%s)", r.Failed, r.FirstError)
+	}
+	if r.NotSent != nil && *r.NotSent > 0 {
+		fmt.Fprintf(c.App.Writer, "; %d were due but not sent", *r.NotSent)
+	}
+	if r.Unread != nil && *r.Unread > 0 {
+		fmt.Fprintf(c.App.Writer, "; %d were not read", *r.Unread)
 	}
 	fmt.Fprintln(c.App.Writer)
 	var rows [][]string
@@ -197,7 +208,7 @@ func benchSetup(c *cli.Context) (cleanup func(), err error) {
 	}
 	return func() {
 		if c.Bool("delete") {
-			err := base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+			err := base.WithAdmin(uninterrupted(c), func(ctx context.Context, adm operations.Client) error {
 				_, err := adm.DeleteTopic(ctx, c.String("topic"))
 				return err
 			})
@@ -206,6 +217,13 @@ func benchSetup(c *cli.Context) (cleanup func(), err error) {
 			}
 		}
 	}, nil
+}
+
+// uninterrupted returns a copy of c that Ctrl-C does not cancel, for cleaning up.
+func uninterrupted(c *cli.Context) *cli.Context {
+	detached := *c
+	detached.Context = context.WithoutCancel(c.Context)
+	return &detached
 }
 
 // payloads slices record values out of one pregenerated block, so that generating them costs no CPU time during the
@@ -241,8 +259,8 @@ func (p *payloads) value() []byte {
 	return v
 }
 
-// benchClient connects one producer.
-func benchClient(c *cli.Context, linger time.Duration, window int) (*kgo.Client, error) {
+// benchClient connects one producer. The extra options override the others.
+func benchClient(c *cli.Context, linger time.Duration, window int, extra ...kgo.Opt) (*kgo.Client, error) {
 	opts, err := recordio.ProducerOptions(c.String("compression"), c.String("acks"))
 	if err != nil {
 		return nil, err
@@ -254,5 +272,5 @@ func benchClient(c *cli.Context, linger time.Duration, window int) (*kgo.Client,
 		kgo.RecordPartitioner(kgo.UniformBytesPartitioner(int(batch), false, false, nil)),
 		kgo.BrokerMaxWriteBytes(1<<30), kgo.RecordDeliveryTimeout(c.Duration("timeout")),
 	)
-	return base.Connect(c, opts...)
+	return base.Connect(c, append(opts, extra...)...)
 }

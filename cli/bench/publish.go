@@ -65,7 +65,7 @@ func queueBench(c *cli.Context) (ctx context.Context, queues []string, cleanup f
 		return nil, nil, nil, base.Usagef("--clients must be at least 1")
 	}
 	queues = c.StringSlice("queue")
-	each := func(method func(queue string) any) error {
+	each := func(c *cli.Context, method func(queue string) any) error {
 		cl, err := base.ConnectAMQP(c, client.Options{})
 		if err != nil {
 			return err
@@ -81,7 +81,8 @@ func queueBench(c *cli.Context) (ctx context.Context, queues []string, cleanup f
 	if t := c.String("queue-type"); t != "" {
 		kind = wire.Table{"x-queue-type": t}
 	}
-	if err := each(func(q string) any { return &wire.QueueDeclare{Queue: q, Durable: true, Arguments: kind} }); err != nil {
+	declare := func(q string) any { return &wire.QueueDeclare{Queue: q, Durable: true, Arguments: kind} }
+	if err := each(c, declare); err != nil {
 		return nil, nil, nil, err
 	}
 	ctx, cancel := base.WithTimeLimit(c, "duration")
@@ -90,7 +91,7 @@ func queueBench(c *cli.Context) (ctx context.Context, queues []string, cleanup f
 		if !c.Bool("delete") {
 			return
 		}
-		if err := each(func(q string) any { return &wire.QueueDelete{Queue: q} }); err != nil {
+		if err := each(uninterrupted(c), func(q string) any { return &wire.QueueDelete{Queue: q} }); err != nil {
 			fmt.Fprintf(c.App.ErrWriter, "balsa: queue %s was not deleted: %v\n", strings.Join(queues, ", "), err)
 		}
 	}, nil
