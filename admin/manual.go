@@ -42,6 +42,7 @@ var pageTemplate = template.Must(template.New("page").Parse(`<!DOCTYPE html>
 body { max-width: 60rem; margin: 1rem auto; padding: 0 1rem; font: 1rem/1.5 system-ui, sans-serif }
 pre, table { display: block; overflow-x: auto }
 pre { padding: .6rem; background: #8882 }
+img { max-width: 100% }
 code { font-size: .9em }
 table { border-collapse: collapse }
 th, td { border: 1px solid #8886; padding: .2rem .5rem; text-align: left; vertical-align: top }
@@ -56,6 +57,9 @@ th, td { border: 1px solid #8886; padding: .2rem .5rem; text-align: left; vertic
 // manual serves a page of the manual, or its index. A client that accepts HTML gets HTML, unless the path ends in .md.
 // All other requests get the Markdown source.
 func (s *Server) manual(w http.ResponseWriter, r *http.Request) {
+	if serveChart(w, docs.Benchmarks, r.PathValue("page")) {
+		return
+	}
 	name, plain := strings.CutSuffix(strings.Trim(r.PathValue("page"), "/"), ".md")
 	_, source, err := pageSource(name)
 	if err != nil {
@@ -74,11 +78,26 @@ func (s *Server) manual(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	w.Header().Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'")
+	w.Header().Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; img-src 'self'")
 	_ = pageTemplate.Execute(w, struct { // fails only if the client has disconnected
 		Title, Version string
 		Body           template.HTML
 	}{title, s.o.Version, body})
+}
+
+// serveChart serves an SVG image of the manual, and reports whether the file is one.
+func serveChart(w http.ResponseWriter, files fs.FS, file string) bool {
+	if path.Ext(file) != ".svg" {
+		return false
+	}
+	image, err := fs.ReadFile(files, file)
+	if err != nil {
+		return false
+	}
+	w.Header().Set("Content-Type", "image/svg+xml")
+	w.Header().Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'")
+	_, _ = w.Write(image) // fails only if the client has disconnected
+	return true
 }
 
 // ManualPage returns a page of the manual as HTML. See pageSource for the name.
@@ -151,6 +170,9 @@ func (linkTransformer) Transform(doc *ast.Document, _ markdown.Reader, ctx parse
 	_ = ast.Walk(doc, func(n ast.Node, entering bool) (ast.WalkStatus, error) { // the callback never returns an error
 		if link, ok := n.(*ast.Link); ok && entering {
 			link.Destination = []byte(pageLink(file, string(link.Destination)))
+		}
+		if image, ok := n.(*ast.Image); ok && entering {
+			image.Destination = []byte(path.Join(manualRoot, path.Dir(file), string(image.Destination)))
 		}
 		return ast.WalkContinue, nil
 	})

@@ -10,14 +10,16 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/balsa-broker/balsa/docs"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
 var (
-	hrefs = regexp.MustCompile(`href="([^"]*)"`)
-	ids   = regexp.MustCompile(` id="([^"]*)"`)
+	hrefs  = regexp.MustCompile(`href="([^"]*)"`)
+	images = regexp.MustCompile(`<img src="([^"]*)"`)
+	ids    = regexp.MustCompile(` id="([^"]*)"`)
 )
 
 // get asks for a path as a browser does, or as curl does.
@@ -76,6 +78,11 @@ func TestManual(t *testing.T) {
 		if page != manualRoot && strings.Count(page, "/") == 2 && !strings.Contains(pages[manualRoot], `href="`+page+`"`) {
 			t.Errorf("%s is not in the index: add it to docs/README.md", page)
 		}
+		for _, m := range images.FindAllStringSubmatch(html, -1) {
+			if w := get(s, m[1], "image/*"); w.Code != http.StatusOK {
+				t.Errorf("%s shows %s: %d", page, m[1], w.Code)
+			}
+		}
 		seen := map[string]bool{}
 		for _, m := range ids.FindAllStringSubmatch(html, -1) {
 			if seen[m[1]] {
@@ -87,6 +94,20 @@ func TestManual(t *testing.T) {
 	for _, path := range []string{"/docs/nothing", "/docs/docs.go", "/docs/..%2f..%2fetc%2fpasswd"} {
 		if w := get(s, path, "*/*"); w.Code != http.StatusNotFound {
 			t.Errorf("%s: %d", path, w.Code)
+		}
+	}
+}
+
+func TestChartsAreServedAsImages(t *testing.T) {
+	html, err := renderPage("design/page.md", []byte("![rates](../benchmarks/a.svg)"))
+	if err != nil || !strings.Contains(string(html), `src="/docs/benchmarks/a.svg"`) {
+		t.Errorf("%s, %v", html, err)
+	}
+	files := fstest.MapFS{"a.svg": {Data: []byte("<svg/>")}, "a.json": {}}
+	for file, want := range map[string]bool{"a.svg": true, "b.svg": false, "a.json": false} {
+		w := httptest.NewRecorder()
+		if serveChart(w, files, file) != want || (w.Header().Get("Content-Type") == "image/svg+xml") != want {
+			t.Errorf("%s: headers %v, want an image: %v", file, w.Header(), want)
 		}
 	}
 }

@@ -86,7 +86,8 @@ func isOwn(r *http.Request) bool {
 	if strings.HasPrefix(path+"/", pageRoot) || strings.HasPrefix(path, jsonRoot) {
 		return true
 	}
-	manual := strings.HasPrefix(path+"/", "/docs/") && !strings.HasSuffix(path, ".md")
+	file := strings.HasSuffix(path, ".md") || strings.HasSuffix(path, ".svg")
+	manual := strings.HasPrefix(path+"/", "/docs/") && !file
 	return (path == "/" || manual) && r.Method == http.MethodGet && strings.Contains(r.Header.Get("Accept"), "text/html")
 }
 

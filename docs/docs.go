@@ -8,6 +8,11 @@ import "embed"
 //go:embed *.md design/*.md benchmarks/*.md
 var Pages embed.FS
 
+// Benchmarks contains the generated results, including the charts that the pages show.
+//
+//go:embed benchmarks
+var Benchmarks embed.FS
+
 // OpenAPI describes the HTTP API under /v1. A test in package console generates it.
 //
 //go:embed openapi.json
