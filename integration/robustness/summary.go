@@ -94,8 +94,9 @@ func newSummary(o options) (*summary, error) {
 	}
 	out, _ := exec.Command("git", "rev-parse", "--short", "HEAD").Output() // "" outside a repository
 	commit := strings.TrimSpace(string(out))
-	// Ignore changes in docs, because an earlier run may have rewritten its result pages there.
-	if changes, _ := exec.Command("git", "status", "--porcelain", "--", ":/", ":/!docs").Output(); len(changes) > 0 {
+	// Ignore changes to documentation, because an earlier run may have rewritten its result pages.
+	changes, _ := exec.Command("git", "status", "--porcelain", "--", ":/", ":/!*.md", ":/!docs").Output()
+	if len(changes) > 0 {
 		commit += "-dirty"
 	}
 	if len(s.Runs) > 0 && s.current().Commit != commit {
@@ -250,12 +251,10 @@ var brokerNumber = regexp.MustCompile(`^broker \d+`)
 
 // page returns the summary as Markdown, with the totals of all runs.
 func (s *summary) page() string {
-	var commits []string
 	var seconds float64
 	clusters, violations := 0, 0
 	found := map[string]int{}
 	for _, r := range s.Runs {
-		commits = append(commits, r.Commit)
 		seconds, clusters, violations = seconds+r.Seconds, max(clusters, r.Clusters), violations+len(r.Violations)
 		for _, v := range r.Violations {
 			found[brokerNumber.ReplaceAllString(v, "a broker")]++
@@ -266,8 +265,15 @@ func (s *summary) page() string {
 	b.WriteString("# Fault injection results\n\n`make robustness` injects faults into clusters of three brokers under load, " +
 		"checks everything that the clients saw, and\nwrites this page. " +
 		"The file `robustness.json` beside it has the commit, date and seed of each run.\n\n| Item | Value |\n|---|---|\n")
-	row("Runs; builds tested", fmt.Sprintf("%d; %d", len(s.Runs), len(slices.Compact(commits))))
-	row("Test", fmt.Sprintf("%.0f minutes with up to %d clusters at once on %d cores", seconds/60, clusters, s.current().CPUs))
+	row("Balsa", fmt.Sprintf("commit %s, tested on %s", s.current().Commit, s.current().Date))
+	test := fmt.Sprintf("%.0f minutes on %d cores", seconds/60, s.current().CPUs)
+	if len(s.Runs) > 1 {
+		test += fmt.Sprintf(", in %d runs", len(s.Runs))
+	}
+	if clusters > 1 {
+		test += fmt.Sprintf(", with up to %d clusters at once", clusters)
+	}
+	row("Test", test)
 	row("Faults injected", count(s.total()))
 	row("Client operations checked", count(s.Operations))
 	row("Acknowledged records checked", count(s.Acked))
@@ -291,7 +297,7 @@ func (s *summary) page() string {
 	if s.total() > 0 {
 		b.WriteString("\n## Faults\n\nThe write pause is the longest time without an acknowledgement on any partition. It includes " +
 			"the duration of the fault\n(up to 8 s), the client's timeout (1.5 s) and a pause of the load. " +
-			"All clusters share the machine, so\nthese are not failover benchmarks.\n\n" +
+			"The brokers and the clients share the machine, so\nthese are not failover benchmarks.\n\n" +
 			"| Fault | Description | Injected | Write pause, median | Write pause, maximum |\n|---|---|---|---|---|\n")
 		for _, g := range s.faultRows() {
 			pause := func(p float64) string {
