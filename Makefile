@@ -199,11 +199,11 @@ fuzz: ## fuzz every decoder for FUZZTIME (60s) each
 bench: ## run the Go benchmarks of all packages (`balsa bench` measures a running cluster)
 	$(GO) test -run '^$$' -bench . -benchmem ./...
 
-figures: build ## run the part of verify that fits into WITHIN (11m): the comparison, the sizing figures, then other checks
-	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags verify ./integration/verify -out docs -within $(or $(WITHIN),11m) $(VERIFY)
+figures: build ## compare Balsa with Kafka, RabbitMQ and RocketMQ in about WITHIN (54m), and write docs/benchmarks.md (ONLY=rates: repeat one section)
+	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags verify ./integration/verify -figures -out docs $(WITHIN:%=-within %) $(ONLY:%=-only %) $(VERIFY)
 
 # Both need Linux. Kafka and RocketMQ need java and mvn, and RabbitMQ needs micromamba; a product that cannot be installed is skipped.
-verify: build ## compare Balsa with Kafka, RabbitMQ and RocketMQ, and check its performance targets; writes docs/benchmarks* (over an hour; VERIFY=-list)
+verify: build ## measure the figures, and check all performance targets; writes docs/benchmarks* (hours; VERIFY=-list)
 	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags verify ./integration/verify $(or $(VERIFY),-out docs)
 
 console-bench: build ## measure the console's load times and CPU cost on a large cluster (ten minutes; BENCH=Beside: compare with RabbitMQ's UI)

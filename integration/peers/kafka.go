@@ -26,7 +26,8 @@ const kafkaClusterID = "q1Sh-9_ISia_zwGINzRvyQ"
 
 const (
 	// kafkaJVM has the heap size and the collector settings of Kafka's start scripts.
-	kafkaJVM = "-Xms1g -Xmx1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35"
+	kafkaJVM = "-Xms1g -Xmx1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 " +
+		KeepCompilerThreads
 	// LightJVM has the options that save CPU time in a Java program that does little work.
 	LightJVM = "-Xms256m -Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData"
 )
@@ -114,6 +115,24 @@ func (k *Kafka) AddBrokers(ctx context.Context, count int) error {
 			return err
 		}
 	}
+	return k.waitJoined(ctx)
+}
+
+// Revive starts the nodes that have exited, and returns when all have joined.
+func (k *Kafka) Revive(ctx context.Context) error {
+	for i, n := range k.Nodes {
+		select {
+		case <-n.exited:
+			if err := k.Launch(i + 1); err != nil {
+				return err
+			}
+		default:
+		}
+	}
+	return k.waitJoined(ctx)
+}
+
+func (k *Kafka) waitJoined(ctx context.Context) error {
 	for _, n := range k.Nodes {
 		if err := n.waitListening(ctx, n.Addr); err != nil {
 			return err

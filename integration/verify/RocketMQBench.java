@@ -3,6 +3,7 @@ import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
 import java.util.Random;
+import java.util.Scanner;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutorService;
@@ -21,47 +22,74 @@ import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 
 /**
- * Measures a broker with RocketMQ's Java client. Its arguments are the name servers, the milliseconds of the warm-up,
- * the milliseconds for which each pass sends, and the message sizes. It prints one line for each size:
+ * Measures brokers with RocketMQ's Java client. It reads one command per line, and answers each with "result NUMBER" or
+ * "failure TEXT":
  *
- *   rates SIZE SENT_PER_SECOND CONSUMED_PER_SECOND
+ *   connect NAME_SERVERS
+ *   disconnect
+ *   create TOPIC
+ *   send TOPIC SIZE MILLISECONDS   returns messages per second
+ *   consume TOPIC                  reads what the last send wrote, and returns messages per second
+ *   unsubscribe                    stops the consumer
+ *   trim BROKER                    makes a broker of RocketMQ delete its expired log files
  */
 public class RocketMQBench {
     private static final int QUEUES = 8, THREADS = 8, BATCH = 100;
 
-    private final String nameServers;
-    private final DefaultMQProducer producer = new DefaultMQProducer("bench");
-    private int topics;
+    private String nameServers;
+    private DefaultMQProducer producer;
+    private DefaultMQPushConsumer consumer;
+    private int lastSent;
 
-    RocketMQBench(String nameServers) throws Exception {
+    public static void main(String[] args) {
+        RocketMQBench bench = new RocketMQBench();
+        for (Scanner in = new Scanner(System.in); in.hasNextLine(); ) {
+            try {
+                System.out.println("result " + bench.run(in.nextLine().split(" ")));
+            } catch (Exception e) {
+                e.printStackTrace();
+                System.out.println("failure " + e);
+            }
+        }
+        System.exit(0);
+    }
+
+    private long run(String[] words) throws Exception {
+        switch (words[0]) {
+            case "send" -> {
+                return sendInParallel(words[1], Integer.parseInt(words[2]), Long.parseLong(words[3]));
+            }
+            case "consume" -> {
+                return consume(words[1], lastSent);
+            }
+            case "connect" -> connect(words[1]);
+            case "disconnect" -> disconnect();
+            case "create" -> createTopic(words[1]);
+            case "unsubscribe" -> consumer.shutdown();
+            case "trim" -> producer.getDefaultMQProducerImpl().getMqClientFactory().getMQClientAPIImpl()
+                    .deleteExpiredCommitLog(words[1], 30_000);
+            default -> throw new IllegalArgumentException(words[0]);
+        }
+        return 0;
+    }
+
+    private void connect(String nameServers) throws Exception {
         this.nameServers = nameServers;
+        producer = new DefaultMQProducer("bench");
         producer.setNamesrvAddr(nameServers);
         producer.setDefaultTopicQueueNums(QUEUES);
         producer.setSendMsgTimeout(30_000);
         producer.start();
     }
 
-    public static void main(String[] args) {
-        try {
-            RocketMQBench bench = new RocketMQBench(args[0]);
-            int[] sizes = Arrays.stream(args).skip(3).mapToInt(Integer::parseInt).toArray();
-            for (int size : sizes) {
-                bench.pass(size, Long.parseLong(args[1]) / sizes.length);
-            }
-            for (int size : sizes) {
-                System.out.println(bench.pass(size, Long.parseLong(args[2])));
-            }
-        } catch (Exception e) {
-            e.printStackTrace();
-            System.exit(1);
+    private void disconnect() {
+        producer.shutdown();
+        if (consumer != null) {
+            consumer.shutdown();
         }
-        System.exit(0);
     }
 
-    /** Sends batches to a new topic for some time, and then consumes them. */
-    private String pass(int size, long millis) throws Exception {
-        String topic = "bench-" + ++topics;
-        createTopic(topic);
+    private long sendInParallel(String topic, int size, long millis) throws Exception {
         long began = System.nanoTime(), end = began + TimeUnit.MILLISECONDS.toNanos(millis);
         ExecutorService threads = Executors.newFixedThreadPool(THREADS);
         Callable<Integer> sender = () -> send(topic, size, end);
@@ -71,9 +99,8 @@ public class RocketMQBench {
         }
         long sendRate = perSecond(count, began);
         threads.shutdown();
-        // A product that does not sync must not be slowed down later by its own writeback.
-        new ProcessBuilder("sync").start().waitFor();
-        return "rates " + size + " " + sendRate + " " + consume(topic, count);
+        lastSent = count;
+        return sendRate;
     }
 
     /** Creates a topic by a send, and waits until it is replicated and has a route. */
@@ -119,7 +146,7 @@ public class RocketMQBench {
         AtomicLong began = new AtomicLong();
         AtomicInteger remaining = new AtomicInteger(count);
         CountDownLatch done = new CountDownLatch(1);
-        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(topic);
+        consumer = new DefaultMQPushConsumer(topic);
         consumer.setNamesrvAddr(nameServers);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.setConsumeMessageBatchMaxSize(consumer.getPullBatchSize());
@@ -136,9 +163,7 @@ public class RocketMQBench {
         if (!done.await(2, TimeUnit.MINUTES)) {
             throw new IllegalStateException(remaining + " of " + count + " messages were not consumed");
         }
-        long rate = perSecond(count, began.get());
-        consumer.shutdown();
-        return rate;
+        return perSecond(count, began.get());
     }
 
     private static long perSecond(int count, long began) {

@@ -3,140 +3,144 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"syscall"
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/integration/peers"
 	"github.com/balsa-broker/balsa/integration/verify/report"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// The rates of the two light loads, in messages per second.
-const (
-	latencyRate  = 500
-	failoverRate = 200
-)
-
-// comparison measures one product. Balsa and the products that it is compared with (its peers) are measured by the same
-// code.
+// comparison is one turn of one product. Balsa and the products that it is compared with (its peers) are measured by
+// the same code.
 type comparison struct {
 	*Run
+	ctx     context.Context // ends with the turn
+	product string
 	// brokers provides the addresses and Kafka clients. It controls the processes only if the product is Balsa.
 	brokers *harness.Cluster
 	nodes   []process // in the order of the addresses
-	isBalsa bool      // targets apply only to Balsa
+	isBalsa bool
+
+	topicConfig map[string]*string
+	deleting    func() bool // if set, it reports whether the product still has files of deleted topics
+	jvms        []*jvmGroup
+	samples     []report.Figure
 }
 
-func (r *Run) compareBalsa(measure func(*comparison) error) error {
-	cluster, err := r.cluster(3, "cluster")
-	if err != nil {
-		return err
-	}
-	defer cluster.Close()
-	c := &comparison{Run: r, brokers: cluster, isBalsa: true}
-	for _, n := range cluster.Nodes {
-		c.nodes = append(c.nodes, n)
-	}
-	return measure(c)
+// A trial puts a load on a product and adds samples to the comparison.
+type trial func(*comparison) error
+
+// product is a column of a comparison. Its function runs a trial, and leaves nothing behind that needs the machine.
+type product struct {
+	name string
+	run  func(trial) error
 }
 
-func (r *Run) comparePeer(start func() (*peers.Cluster, error), measure func(*comparison) error) error {
+// alternate runs each trial on one product after the other, in several rounds, and records the medians. It continues
+// after a failure, so that the other figures are not lost.
+func (r *Run) alternate(products []product, trials ...trial) error {
+	var samples []report.Figure
+	var failures []error
+	for round := range r.rounds(report.Runs, 1) {
+		for _, t := range trials {
+			for _, p := range products {
+				progress("   round %d: %s", round+1, p.name)
+				err := p.run(func(c *comparison) error {
+					c.product, c.ctx = p.name, r.timeout(8*time.Minute+r.warmUp)
+					defer func() { samples = append(samples, c.samples...) }()
+					return t(c)
+				})
+				if r.ctx.Err() != nil || errors.Is(err, peers.ErrUnavailable) {
+					return errors.Join(err, r.ctx.Err())
+				}
+				if err != nil {
+					progress("FAIL %s: %v", p.name, err)
+					failures = append(failures, fmt.Errorf("%s: %w", p.name, err))
+				}
+			}
+		}
+	}
+	for _, f := range report.Medians(samples) {
+		r.record(f, nil)
+	}
+	return errors.Join(failures...)
+}
+
+func (c *comparison) add(name, unit string, value float64) {
+	c.addFigure(report.Figure{Name: name, Unit: unit, Value: value})
+}
+
+func (c *comparison) addFigure(f report.Figure) {
+	f.Product = c.product
+	c.samples = append(c.samples, f)
+	progress("      %s: %s %s", f.Name, report.Quantity(f.Value, f.Unit), f.Note)
+}
+
+// balsaProduct starts a new cluster for each trial.
+func (r *Run) balsaProduct(name string, o harness.Options) product {
+	o.Nodes, o.Dir = 3, filepath.Join(r.dir, "cluster")
+	return product{name, func(t trial) error {
+		defer removeData(o.Dir)
+		cluster, err := r.start(o)
+		if err != nil {
+			return err
+		}
+		defer cluster.Close()
+		c := &comparison{Run: r, ctx: r.ctx, brokers: cluster, isBalsa: true}
+		for _, n := range cluster.Nodes {
+			c.nodes = append(c.nodes, n)
+		}
+		return t(c)
+	}}
+}
+
+func (r *Run) currentBalsa() product { return r.balsaProduct(report.Balsa, harness.Options{}) }
+
+// removeData deletes a directory, and waits until the disk has done that work.
+func removeData(dir string) {
+	_ = os.RemoveAll(dir)
+	syscall.Sync()
+}
+
+// comparePeer starts a peer for one trial.
+func (r *Run) comparePeer(start func() (*peers.Cluster, error), t trial) error {
 	progress("   starting the cluster (the first start downloads it)")
 	cluster, err := start()
 	if err != nil {
 		return err
 	}
 	defer cluster.Close()
+	return t(r.attach(cluster))
+}
+
+func (r *Run) attach(cluster *peers.Cluster) *comparison {
 	r.result.Version = cluster.Version
-	c := &comparison{Run: r, brokers: harness.Attach(cluster.Addrs(), make([]string, len(cluster.Nodes)))}
+	c := &comparison{Run: r, ctx: r.ctx, brokers: harness.Attach(cluster.Addrs(), make([]string, len(cluster.Nodes)))}
 	for _, n := range cluster.Nodes {
 		c.nodes = append(c.nodes, n)
 	}
-	return measure(c)
+	return c
 }
 
-// rate records the median of the samples. It attaches the target only if the target is positive and the product is
-// Balsa.
-func (c *comparison) rate(name, unit string, samples []float64, target float64) {
-	f := report.Figure{Name: name, Unit: unit, Value: median(samples)}
-	if c.isBalsa && target > 0 {
-		f.AtLeast = &target
-	}
-	c.record(f, samples)
-}
-
-// workload is a message size in the throughput runs, with Balsa's targets in messages per second.
-type workload struct {
-	name                    string
-	size, count             int
-	writeTarget, readTarget float64
-}
-
-// pass is the result of writing a number of messages and then reading them.
-type pass struct {
-	writeRate, readRate float64
-	cpuSeconds          float64 // of the brokers, while writing
-	rssMiB              float64 // of the brokers, after writing
-}
-
-// runPass calls the functions write and read, which both return messages per second. Between the calls it flushes the
-// page cache to disk, so that a product that does not sync is not slowed down later by its own writeback.
-func (c *comparison) runPass(write, read func() (float64, error)) (p pass, err error) {
-	before := cpuSeconds(c.nodes)
-	if p.writeRate, err = write(); err != nil {
-		return p, err
-	}
-	p.cpuSeconds, p.rssMiB = cpuSeconds(c.nodes)-before, rssMiB(c.nodes...)
-	syscall.Sync()
-	p.readRate, err = read()
-	return p, err
-}
-
-// throughput warms the brokers up with smaller passes, and then measures each workload three times. CPU time is
-// reported for the last workload.
-func (c *comparison) throughput(write, read, noun string, warmUp time.Duration, workloads []workload,
-	run func(size, count int) (pass, error),
-) error {
-	progress("   warming up")
-	for start := time.Now(); !c.short && time.Since(start) < warmUp; {
-		for _, w := range workloads {
-			if _, err := run(w.size, w.count/4); err != nil {
-				return fmt.Errorf("warm-up: %w", err)
-			}
+// settle waits until the brokers have finished the background work of the previous load, or until the limit.
+func (c *comparison) settle(limit time.Duration) {
+	const interval, idleCores = 300 * time.Millisecond, 0.2
+	defer syscall.Sync()
+	for start := time.Now(); time.Since(start) < limit; {
+		before := cpuSeconds(c.nodes)
+		if retry.Sleep(c.ctx, interval) != nil {
+			return
+		}
+		if cpuSeconds(c.nodes)-before < idleCores*interval.Seconds() && (c.deleting == nil || !c.deleting()) {
+			return
 		}
 	}
-	var cpu, memory []float64
-	for _, w := range workloads {
-		var writes, reads []float64
-		cpu = nil
-		count := c.rounds(w.count, w.count/100)
-		for range c.rounds(3, 1) {
-			p, err := run(w.size, count)
-			if err != nil {
-				return err
-			}
-			writes, reads = append(writes, p.writeRate), append(reads, p.readRate)
-			cpu, memory = append(cpu, p.cpuSeconds*1e6/float64(count)), append(memory, p.rssMiB)
-		}
-		c.rate(write+", "+w.name, noun+"/s", writes, w.writeTarget)
-		c.rate(read+", "+w.name, noun+"/s", reads, w.readTarget)
-	}
-	c.info(fmt.Sprintf("CPU time to store a million %s of %s", noun, workloads[len(workloads)-1].name), "s", median(cpu), cpu)
-	c.info("Memory of the three brokers under load", "MiB", percentile(memory, 1), memory)
-	return nil
-}
-
-// failover starts a light load and kills a node one second later. The function load returns the latency of each message
-// in milliseconds. The longest latency is the pause that a client sees.
-func (c *comparison) failover(victim int, load func(seconds int) ([]float64, error)) error {
-	killed := make(chan error, 1)
-	time.AfterFunc(time.Second, func() { killed <- c.nodes[victim].Kill() })
-	latencies, err := load(3)
-	if err := errors.Join(err, <-killed); err != nil {
-		return fmt.Errorf("failover: %w", err)
-	}
-	c.info("Write pause after kill -9 of the leader", "ms", percentile(latencies, 1), nil)
-	return nil
+	progress("      %s is still busy after %v", c.product, limit)
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"os"
 	"time"
 
 	rabbit "github.com/rabbitmq/amqp091-go"
@@ -22,11 +23,24 @@ const (
 	ackEvery       = 500
 )
 
-func balsaQueues(r *Run) error { return r.compareBalsa(compareQueues) }
+const rabbitMQName = "RabbitMQ"
 
-func rabbitMQ(r *Run) error {
-	return r.comparePeer(func() (*peers.Cluster, error) { return peers.StartRabbitMQ(r.ctx, r.dir, false) }, compareQueues)
+var queueNames = passNames{"Publish with confirms", "Consume with acknowledgements", "messages"}
+
+// balsaAndRabbitMQ start a new cluster for each trial. Erlang compiles its code when it loads it.
+func (r *Run) balsaAndRabbitMQ() []product {
+	return []product{r.currentBalsa(), {rabbitMQName, func(t trial) error {
+		dir, err := os.MkdirTemp(r.dir, "rabbitmq-")
+		if err != nil {
+			return err
+		}
+		defer removeData(dir)
+		start := func() (*peers.Cluster, error) { return peers.StartRabbitMQ(r.timeout(10*time.Minute), dir, false) }
+		return r.comparePeer(start, t)
+	}}}
 }
+
+func compareQueues(r *Run) error { return r.alternate(r.balsaAndRabbitMQ(), oneQueue) }
 
 // queueComparison measures a product through AMQP, with amqp091-go as the client.
 type queueComparison struct {
@@ -34,15 +48,14 @@ type queueComparison struct {
 	created int // a counter for queue names
 }
 
-func compareQueues(product *comparison) error {
-	c := &queueComparison{comparison: product}
-	err := c.throughput("Publish with confirms", "Consume with acknowledgements", "messages", 5*time.Second, []workload{
-		{name: "100 B", size: 100, count: 150_000, writeTarget: 50_000, readTarget: 150_000},
-		{name: "1 KiB", size: 1024, count: 150_000},
-	}, c.publishAndConsume)
+func oneQueue(turn *comparison) error {
+	c := &queueComparison{comparison: turn}
+	err := c.throughput(c.publishAndConsume, workload{name: "100 B", size: 100, count: 100_000},
+		workload{name: "1 KiB", size: 1024, count: 100_000, withCosts: true})
 	if err != nil {
 		return err
 	}
+	c.settle(5 * time.Second)
 	queue, leader, err := c.newQueue()
 	if err != nil {
 		return err
@@ -55,15 +68,15 @@ func compareQueues(product *comparison) error {
 		return latencies, err
 	}
 	// The first message creates the queue's files, and waits for the disk to free those of the previous run.
-	if _, err := lightLoad(leader, latencyRate, c.rounds(3, 1)); err != nil {
+	if _, err := lightLoad(leader, latencyRate, c.rounds(2, 1)); err != nil {
 		return err
 	}
-	latencies, err := lightLoad(leader, latencyRate, c.rounds(8, 1))
+	latencies, err := lightLoad(leader, latencyRate, c.rounds(5, 1))
 	if err != nil {
 		return err
 	}
-	c.info("Confirm latency, median", "ms", median(latencies), nil)
-	c.info("Confirm latency, 99th percentile", "ms", percentile(latencies, 0.99), nil)
+	c.add("Confirm latency, median", "ms", median(latencies))
+	c.add("Confirm latency, 99th percentile", "ms", percentile(latencies, 0.99))
 	return c.failover(leader, func(seconds int) ([]float64, error) {
 		return lightLoad((leader+1)%len(c.nodes), failoverRate, seconds)
 	})
@@ -102,27 +115,26 @@ func (c *queueComparison) newQueue() (string, int, error) {
 	return queue, int(id) - 1, err
 }
 
-func (c *queueComparison) publishAndConsume(size, count int) (p pass, err error) {
+func (c *queueComparison) publishAndConsume(w workload) error {
 	queue, leader, err := c.newQueue()
 	if err != nil {
-		return p, err
+		return err
 	}
-	err = withChannel(c.ctx, c.brokers.Bootstrap()[leader], func(ch *rabbit.Channel) error {
-		p, err = c.runPass(func() (float64, error) {
+	return withChannel(c.ctx, c.brokers.Bootstrap()[leader], func(ch *rabbit.Channel) error {
+		err := c.runPass(queueNames, w, func() (float64, error) {
 			start := time.Now()
-			_, err := publish(c.ctx, ch, queue, size, count, math.Inf(1))
-			return float64(count) / time.Since(start).Seconds(), err
+			_, err := publish(c.ctx, ch, queue, w.size, w.count, math.Inf(1))
+			return float64(w.count) / time.Since(start).Seconds(), err
 		}, func() (float64, error) {
 			start := time.Now()
-			err := consume(ch, queue, count)
-			return float64(count) / time.Since(start).Seconds(), err
+			err := consume(ch, queue, w.count)
+			return float64(w.count) / time.Since(start).Seconds(), err
 		})
 		if err == nil {
 			_, err = ch.QueueDelete(queue, false, false, false)
 		}
 		return err
 	})
-	return p, err
 }
 
 // publish sends count persistent messages at a rate, which may be infinite, and waits for their confirms. It returns

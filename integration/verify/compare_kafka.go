@@ -4,64 +4,106 @@ package main
 
 import (
 	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
 	"fmt"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/balsa-broker/balsa/integration/peers"
+	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/integration/verify/report"
-	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-func balsaTopics(r *Run) error { return r.compareBalsa(compareTopics) }
+// Names of figures that have targets.
+const (
+	singleLatency = "One record at a time, median latency"
+	topicCreation = "Create 1,000 topics"
+)
 
-func apacheKafka(settings ...string) func(*Run) error {
-	return func(r *Run) error {
-		return r.comparePeer(func() (*peers.Cluster, error) { return peers.StartKafka(r.ctx, r.dir, settings...) }, compareTopics)
+var batchNames = passNames{"Produce large batches", "Consume large batches", "records"}
+
+func compareBatches(r *Run) error {
+	defer r.headline(batchNames.write + ", 1 KiB")
+	return r.alternate(append(r.balsaAndKafka(), r.kafkaWithFlush()), withTopics(largeBatches))
+}
+
+func compareSingle(r *Run) error {
+	defer r.headline(singleLatency)
+	return r.alternate(append(r.balsaAndKafka(), r.kafkaWithFlush()), withTopics(oneAtATime, lightLatency))
+}
+
+func compareTopics(r *Run) error {
+	defer r.headline(writePause)
+	return errors.Join(r.alternate(r.balsaAndKafka(), withTopics(createTopics)),
+		r.alternate(r.balsaAndKafka(), withTopics(killLeader)))
+}
+
+// headline selects a row of the section for the README.
+func (r *Run) headline(name string) {
+	for i, f := range r.result.Figures {
+		r.result.Figures[i].Headline = f.Name == name && (f.Product == report.Balsa || f.Product == kafkaName)
 	}
 }
 
 // topicComparison measures a product through Kafka's protocol.
 type topicComparison struct {
 	*comparison
-	client  *kgo.Client
-	admin   *kadm.Client
-	created int // a counter for topic names
+	client *kgo.Client
+	admin  *kadm.Client
 }
 
-func compareTopics(product *comparison) error {
-	client, err := product.brokers.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1))
-	if err != nil {
-		return err
+// withTopics returns a trial that runs the steps in order.
+func withTopics(steps ...func(*topicComparison) error) trial {
+	return func(turn *comparison) error {
+		client, err := turn.brokers.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1),
+			kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()))
+		if err != nil {
+			return err
+		}
+		// ProduceSync ignores its context while a request is in flight, but returns when the client is closed.
+		disconnect := sync.OnceFunc(client.Close)
+		defer disconnect()
+		defer context.AfterFunc(turn.ctx, disconnect)()
+		c := &topicComparison{comparison: turn, client: client, admin: kadm.NewClient(client)}
+		c.admin.SetTimeoutMillis(120_000)
+		for _, step := range steps {
+			if err := step(c); err != nil {
+				return err
+			}
+		}
+		return nil
 	}
-	defer client.Close()
-	c := &topicComparison{comparison: product, client: client, admin: kadm.NewClient(client)}
-	c.admin.SetTimeoutMillis(60_000)
-	err = c.throughput("Produce", "Consume", "records", 20*time.Second, []workload{
-		{name: "100 B", size: 100, count: 4_000_000, writeTarget: 500_000},
-		{name: "1 KiB", size: 1024, count: 800_000, writeTarget: 100_000},
-	}, c.produceAndConsume)
-	if err != nil {
+}
+
+const topicPrefix = "compare-"
+
+var topicCount atomic.Int64
+
+func newTopicName() string { return fmt.Sprint(topicPrefix, topicCount.Add(1)) }
+
+// createTopic repeats a request that timed out, and accepts that an earlier attempt has created the topic.
+func (c *topicComparison) createTopic(topic string, partitions int32) error {
+	return harness.Until(c.ctx, time.Second, "create "+topic, func() error {
+		err := c.brokers.CreateTopic(c.ctx, topic, partitions, 3, c.topicConfig)
+		if errors.Is(err, kerr.TopicAlreadyExists) {
+			return nil
+		}
 		return err
-	}
-	if err := c.latency(); err != nil {
-		return err
-	}
-	if err := c.createTopics(); err != nil {
-		return err
-	}
-	return c.killLeader()
+	})
 }
 
 // newTopic creates a topic and writes one record to each partition. Kafka answers CreateTopics before the leaders are
 // ready, and a measured client must not spend its time waiting for them.
 func (c *topicComparison) newTopic(partitions int32) (string, error) {
-	c.created++
-	topic := fmt.Sprint("compare-", c.created)
-	if err := c.brokers.CreateTopic(c.ctx, topic, partitions, 3, nil); err != nil {
+	topic := newTopicName()
+	if err := c.createTopic(topic, partitions); err != nil {
 		return "", err
 	}
 	var records []*kgo.Record
@@ -71,82 +113,120 @@ func (c *topicComparison) newTopic(partitions int32) (string, error) {
 	return topic, c.client.ProduceSync(c.ctx, records...).FirstErr()
 }
 
+// deleteTopics must be given all topics of the cluster. It waits until the brokers have removed the replicas.
 func (c *topicComparison) deleteTopics(topics ...string) error {
 	c.client.PurgeTopicsFromClient(topics...)
 	deleted, err := c.admin.DeleteTopics(c.ctx, topics...)
-	return cmp.Or(err, deleted.Error())
+	if err := cmp.Or(err, deleted.Error()); err != nil {
+		return err
+	}
+	c.settle(time.Minute)
+	return nil
 }
 
-func (c *topicComparison) produceAndConsume(size, count int) (pass, error) {
+func largeBatches(c *topicComparison) error {
+	return c.throughput(c.produceAndConsume, workload{name: "100 B", size: 100, count: 3_000_000},
+		workload{name: "1 KiB", size: 1024, count: 500_000, withCosts: true})
+}
+
+func (c *topicComparison) produceAndConsume(w workload) error {
 	topic, err := c.newTopic(16)
 	if err != nil {
-		return pass{}, err
+		return err
 	}
-	p, err := c.runPass(func() (float64, error) {
-		result, err := c.bench(c.brokers.Bootstrap(), "produce", "--topic", topic, "--acks", "all", "--record-size", size, "--records", count)
+	err = c.runPass(batchNames, w, func() (float64, error) {
+		result, err := c.bench(c.brokers.Bootstrap(), "produce", "--topic", topic, "--acks", "all",
+			"--record-size", w.size, "--records", w.count)
 		return result.Rate, err
 	}, func() (float64, error) {
 		result, err := c.bench(c.brokers.Bootstrap(), "consume", "--topic", topic)
 		return result.Rate, err
 	})
 	if err != nil {
-		return p, err
+		return err
 	}
-	return p, c.deleteTopics(topic)
+	return c.deleteTopics(topic)
 }
 
-func (c *topicComparison) latency() error {
+// oneAtATime sends each record when the previous one is acknowledged. It also warms the brokers up for lightLatency.
+func oneAtATime(c *topicComparison) error {
+	topic, err := c.newTopic(1)
+	if err != nil {
+		return err
+	}
+	value := make([]byte, 1024)
+	_, _ = rand.Read(value)
+	send := func(d time.Duration) (latencies []float64, err error) {
+		for end := time.Now().Add(d); err == nil && time.Now().Before(end); {
+			start := time.Now()
+			err = c.client.ProduceSync(c.ctx, &kgo.Record{Topic: topic, Value: value}).FirstErr()
+			latencies = append(latencies, time.Since(start).Seconds()*1e3)
+		}
+		return latencies, err
+	}
+	if _, err := send(c.length(1)); err != nil {
+		return err
+	}
+	return c.whenWarm(func() error {
+		defer c.observe()()
+		latencies, err := send(c.length(3))
+		if err == nil {
+			c.add(singleLatency, "ms", median(latencies))
+		}
+		return err
+	})
+}
+
+func lightLatency(c *topicComparison) error {
 	topic, err := c.newTopic(16)
 	if err != nil {
 		return err
 	}
-	run := func(rate, seconds int) (benchReport, error) {
-		return c.bench(c.brokers.Bootstrap(), "latency", "--topic", topic, "--acks", "all", "--record-size", 1024,
-			"--rate", rate, "--duration", time.Duration(seconds)*time.Second)
-	}
-	// Warm up with many small requests. The throughput runs send too few requests for the JVM to compile its
-	// per-request code.
-	if _, err := run(c.rounds(4*latencyRate, latencyRate), c.rounds(8, 1)); err != nil {
+	return c.whenWarm(func() error {
+		syscall.Sync()
+		defer c.observe()()
+		result, err := c.bench(c.brokers.Bootstrap(), "latency", "--topic", topic, "--acks", "all",
+			"--record-size", 1024, "--rate", latencyRate, "--duration", c.length(5))
+		if err == nil {
+			c.add(fmt.Sprint(latencyRate, " single records/s, ", medianLatency), "ms", result.Ack.P50)
+			c.add(fmt.Sprint(latencyRate, " single records/s, ", tailLatency), "ms", result.Ack.P99)
+		}
 		return err
-	}
-	syscall.Sync()
-	result, err := run(latencyRate, c.rounds(8, 1))
-	if err != nil {
-		return err
-	}
-	c.info("Acknowledgement latency, median", "ms", result.Ack.P50, nil)
-	c.info("Acknowledgement latency, 99th percentile", "ms", result.Ack.P99, nil)
-	return c.deleteTopics(topic)
+	})
 }
 
 // createTopics creates many topics of one partition, 100 per request, and then writes a record to each.
-func (c *topicComparison) createTopics() error {
-	var topics []string
-	var records []*kgo.Record
-	for i := range c.rounds(1000, 20) {
-		topics = append(topics, fmt.Sprint("small-", i))
-		records = append(records, &kgo.Record{Topic: topics[i]})
-	}
-	start := time.Now()
-	if err := createInRequests(c.ctx, c.admin, topics); err != nil {
+func createTopics(c *topicComparison) error {
+	first, err := c.newTopic(3) // This waits for all brokers of a new cluster.
+	if err != nil {
 		return err
 	}
-	f := report.Figure{Name: "Create " + report.Quantity(float64(len(topics)), "topics"), Unit: "s", Value: time.Since(start).Seconds()}
-	if c.isBalsa {
-		f.AtMost = new(5.0)
-	}
-	c.record(f, nil)
-	if err := c.client.ProduceSync(c.ctx, records...).FirstErr(); err != nil {
-		return err
-	}
-	c.info("Create them and write a record to each", "s", time.Since(start).Seconds(), nil)
-	if err := c.deleteTopics(topics...); err != nil {
-		return err
-	}
-	return retry.Sleep(c.ctx, 3*time.Second) // The brokers remove the replicas in the background.
+	topics := []string{first}
+	return c.whenWarm(func() error {
+		if err := c.deleteTopics(topics...); err != nil {
+			return err
+		}
+		topics = nil
+		var records []*kgo.Record
+		for i := range c.rounds(1000, 20) {
+			topics = append(topics, newTopicName())
+			records = append(records, &kgo.Record{Topic: topics[i]})
+		}
+		defer c.observe()()
+		start := time.Now()
+		if err := createInRequests(c.ctx, c.admin, topics); err != nil {
+			return err
+		}
+		c.add(topicCreation, "s", time.Since(start).Seconds())
+		if err := c.client.ProduceSync(c.ctx, records...).FirstErr(); err != nil {
+			return err
+		}
+		c.add(topicCreation+" and write a record to each", "s", time.Since(start).Seconds())
+		return nil
+	})
 }
 
-func (c *topicComparison) killLeader() error {
+func killLeader(c *topicComparison) error {
 	topic, err := c.newTopic(1)
 	if err != nil {
 		return err

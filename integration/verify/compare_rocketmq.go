@@ -4,35 +4,63 @@ package main
 
 import (
 	"context"
-	_ "embed"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
-	"strings"
+	"syscall"
+	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/integration/peers"
+	"github.com/balsa-broker/balsa/integration/verify/report"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-//go:embed RocketMQBench.java
-var rocketMQBench []byte
+const rocketMQName = "RocketMQ"
 
-// rocketMQWorkloads are the message sizes of the comparison with RocketMQ.
-var rocketMQWorkloads = []workload{{name: "100 B", size: 100}, {name: "1 KiB", size: 1024}}
+var (
+	rocketMQWorkloads = []workload{{name: "100 B", size: 100}, {name: "1 KiB", size: 1024}}
+	rocketMQNames     = passNames{"Send batches", "Receive with a push consumer", "messages"}
+)
 
-// rocketMQRates holds the results of one product, by message size.
-type rocketMQRates map[int]pass
+var rocketMQSettings = []string{
+	// By default, a busy broker refuses sends that have waited for 200 ms. Here they wait, as they do in Balsa.
+	"brokerFastFailureEnable=false", "osPageCacheBusyTimeOutMills=30000",
+	// The replicas stay connected while they are frozen.
+	"haHousekeepingInterval=3600000",
+	// The warm-up would fill the disk. Full log files expire at once, but are deleted only on request,
+	// because there is no hour 24.
+	"fileReservedTime=0", "deleteWhen=24", "diskMaxUsedSpaceRatio=95", "cleanResourceInterval=100",
+}
 
-// rocketMQ measures Balsa and RocketMQ one after the other, with RocketMQ's Java client. That client and RocketMQ's
-// server must not see the network, so this process only installs them, and runs the section again in a namespace.
-func rocketMQ(r *Run) error {
-	if harness.Isolated() {
-		return r.compareRocketMQ()
+func rocketMQTargets(ratio float64) (targets []target) {
+	for _, w := range rocketMQWorkloads {
+		for _, verb := range []string{rocketMQNames.write, rocketMQNames.read} {
+			targets = append(targets, target{verb + ", " + w.name, rocketMQName, ratio})
+		}
 	}
+	return targets
+}
+
+// rocketMQ returns a section that measures Balsa and RocketMQ with RocketMQ's Java client.
+func rocketMQ(section string, syncFlush bool) func(*Run) error {
+	return func(r *Run) error {
+		if !harness.Isolated() {
+			return r.isolateRocketMQ(section)
+		}
+		if err := r.compareRocketMQ(syncFlush); err != nil || !syncFlush {
+			return err
+		}
+		return r.judge(r.result.Figures, rocketMQTargets(2)...)
+	}
+}
+
+// isolateRocketMQ installs RocketMQ and its client, and runs the section again in a namespace, because they must not
+// see the network.
+func (r *Run) isolateRocketMQ(section string) error {
 	if _, err := peers.InstallRocketMQ(r.ctx); err != nil {
 		return err
 	}
@@ -44,129 +72,135 @@ func rocketMQ(r *Run) error {
 		return err
 	}
 	file := filepath.Join(r.dir, "result.json")
-	cmd, err := harness.Isolate(r.ctx, "-only", "rocketmq", "-dir", r.dir, "-short="+strconv.FormatBool(r.short), "-result", file)
+	cmd, err := harness.Isolate(r.ctx, "-only", section, "-dir", r.dir, "-short="+strconv.FormatBool(r.short),
+		"-within", r.warmUp.String(), "-result", file)
 	if err != nil {
 		return fmt.Errorf("%w: %w", peers.ErrUnavailable, err)
 	}
 	cmd.Env = append(cmd.Env, "BALSA_BIN="+bin)
-	if err := cmd.Run(); err != nil {
-		return err
-	}
+	failure := cmd.Run()
 	result, err := os.ReadFile(file)
-	if err != nil {
-		return err
+	if err == nil {
+		err = json.Unmarshal(result, &r.result)
 	}
-	return json.Unmarshal(result, &r.result)
+	return errors.Join(failure, err)
 }
 
-func (r *Run) compareRocketMQ() error {
-	classPath, err := r.compileRocketMQBench()
+func (r *Run) compareRocketMQ(syncFlush bool) error {
+	client, err := r.startRocketMQClient()
 	if err != nil {
 		return err
 	}
-	cluster, err := r.start(harness.Options{Nodes: 3, Dir: filepath.Join(r.dir, "balsa"), RocketMQ: true, Set: []string{"default.replication.factor=3"}})
+	defer client.close()
+	progress("   starting RocketMQ")
+	o := peers.RocketMQOptions{
+		SyncFlush: syncFlush, JVM: []string{peers.KeepCompilerThreads}, Settings: rocketMQSettings,
+	}
+	if r.short { // Small files let a trial run reach trimRocketMQ.
+		o.Settings = append(o.Settings, "mappedFileSizeCommitLog=524288", "deleteCommitLogFilesInterval=0")
+	}
+	cluster, err := peers.StartRocketMQ(r.timeout(10*time.Minute), r.dir, o)
 	if err != nil {
 		return err
-	}
-	balsa, err := r.benchRocketMQ("Balsa", classPath, cluster.NameServers())
-	cluster.Close()
-	if err != nil {
-		return err
-	}
-	for _, peer := range []struct {
-		name   string
-		sync   bool
-		factor float64 // how many times as fast Balsa must be
-	}{{"RocketMQ with SYNC_FLUSH", true, 2}, {"RocketMQ with ASYNC_FLUSH", false, 1}} {
-		rates, err := r.benchRocketMQPeer(peer.name, classPath, peer.sync)
-		if err != nil {
-			return err
-		}
-		for _, w := range rocketMQWorkloads {
-			own, other := balsa[w.size], rates[w.size]
-			r.atLeast(fmt.Sprintf("Send %s: Balsa relative to %s", w.name, peer.name), "times", own.writeRate/other.writeRate, peer.factor, nil)
-			r.atLeast(fmt.Sprintf("Consume %s: Balsa relative to %s", w.name, peer.name), "times", own.readRate/other.readRate, peer.factor, nil)
-		}
-	}
-	return nil
-}
-
-func (r *Run) compileRocketMQBench() (classPath string, err error) {
-	jars, err := peers.InstallRocketMQClient(r.ctx, peers.RocketMQVersion)
-	if err != nil {
-		return "", err
-	}
-	source := filepath.Join(r.dir, "RocketMQBench.java")
-	if err := os.WriteFile(source, rocketMQBench, 0o644); err != nil {
-		return "", err
-	}
-	out, err := exec.CommandContext(r.ctx, "javac", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-cp", jars, source).CombinedOutput()
-	if err != nil {
-		return "", fmt.Errorf("javac: %w\n%s", err, out)
-	}
-	return r.dir + string(filepath.ListSeparator) + jars, nil
-}
-
-func (r *Run) benchRocketMQPeer(name, classPath string, sync bool) (rates rocketMQRates, err error) {
-	dir, err := os.MkdirTemp(r.dir, "rocketmq-")
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	progress("   starting %s", name)
-	cluster, err := peers.StartRocketMQ(r.ctx, dir, peers.RocketMQOptions{
-		SyncFlush: sync,
-		// By default, a busy broker refuses sends that have waited for 200 ms. Here they wait, as they do in Balsa.
-		Settings: []string{"brokerFastFailureEnable=false", "osPageCacheBusyTimeOutMills=30000"},
-	})
-	if err != nil {
-		return nil, err
 	}
 	defer cluster.Close()
-	r.result.Version = cluster.Version
-	return r.benchRocketMQ(name, classPath, cluster.NameServer)
+	// Idle brokers poll their logs, so they are frozen during Balsa's turns.
+	peer := product{rocketMQName, func(t trial) error {
+		c := r.attach(cluster)
+		c.jvms = []*jvmGroup{{processes: c.nodes}}
+		var errs []error
+		for _, n := range cluster.Nodes {
+			errs = append(errs, n.Resume())
+		}
+		errs = append(errs, t(c))
+		for _, n := range cluster.Nodes {
+			errs = append(errs, n.Pause())
+		}
+		syscall.Sync()
+		return errors.Join(errs...)
+	}}
+	ours := r.balsaProduct(report.Balsa, harness.Options{RocketMQ: true, Set: []string{"default.replication.factor=3"}})
+	// RocketMQ is first, so that its brokers and the client warm up at the same time.
+	return r.alternate([]product{peer, ours}, func(c *comparison) error {
+		c.jvms = append(c.jvms, &jvmGroup{processes: []process{client}})
+		nameServers := cluster.NameServer
+		if c.isBalsa {
+			nameServers = c.brokers.NameServers()
+		}
+		if _, err := client.call(c.ctx, "connect", nameServers); err != nil {
+			return err
+		}
+		defer func() { _, _ = client.call(c.ctx, "disconnect") }()
+		for _, w := range rocketMQWorkloads {
+			if err := c.whenWarm(func() error { return c.sendAndReceive(client, w) }); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 }
 
-// benchRocketMQ runs RocketMQBench.java in a new JVM, and records its figures.
-func (r *Run) benchRocketMQ(product, classPath, nameServers string) (rocketMQRates, error) {
-	warmUpMillis, passMillis := r.rounds(8000, 200), r.rounds(3000, 300)
-	cmd := exec.CommandContext(r.ctx, "java", "-Xmx1g", "-XX:+UseParallelGC", "-Duser.home="+r.dir, "-cp", classPath,
-		"RocketMQBench", nameServers, strconv.Itoa(warmUpMillis), strconv.Itoa(passMillis))
-	for _, w := range rocketMQWorkloads {
-		cmd.Args = append(cmd.Args, strconv.Itoa(w.size))
+// sendAndReceive measures one pass through a new topic, and then frees its disk space.
+func (c *comparison) sendAndReceive(client *rocketMQClient, w workload) error {
+	topic := newTopicName()
+	if _, err := client.call(c.ctx, "create", topic); err != nil {
+		return err
 	}
-	out, err := cmd.CombinedOutput()
-	rates := rocketMQRates{}
-	for line := range strings.Lines(string(out)) {
-		var size int
-		var p pass
-		if n, _ := fmt.Sscanf(line, "rates %d %f %f", &size, &p.writeRate, &p.readRate); n == 3 {
-			rates[size] = p
-		}
-	}
-	if err == nil && len(rates) < len(rocketMQWorkloads) {
-		err = errors.New("a result is missing")
-	}
+	err := c.runPass(rocketMQNames, w,
+		func() (float64, error) { return client.call(c.ctx, "send", topic, w.size, c.length(3).Milliseconds()) },
+		func() (float64, error) { return client.call(c.ctx, "consume", topic) })
 	if err != nil {
-		return nil, fmt.Errorf("measure %s: %w\n%s", product, err, out)
+		return err
 	}
-	for _, w := range rocketMQWorkloads {
-		r.info(fmt.Sprintf("Send %s: %s", w.name, product), "messages/s", rates[w.size].writeRate, nil)
-		r.info(fmt.Sprintf("Consume %s: %s", w.name, product), "messages/s", rates[w.size].readRate, nil)
+	if _, err := client.call(c.ctx, "unsubscribe"); err != nil {
+		return err
 	}
-	return rates, nil
+	if c.isBalsa {
+		return withTopics(func(c *topicComparison) error { return c.deleteTopics(topic) })(c)
+	}
+	return c.trimRocketMQ(client)
+}
+
+// trimRocketMQ deletes the full files of the commit log. A broker also has the current file and the next one.
+func (c *comparison) trimRocketMQ(client *rocketMQClient) error {
+	count := func() int {
+		files, _ := filepath.Glob(filepath.Join(c.dir, "rocketmq-*", "commitlog", "*"))
+		return len(files)
+	}
+	before := count()
+	if before <= 2*len(c.nodes) {
+		return nil
+	}
+	// A broker starts to clean up a minute after its start.
+	err := harness.Until(c.timeout(90*time.Second), 500*time.Millisecond, "delete RocketMQ's log files", func() error {
+		left := count()
+		if left <= 2*len(c.nodes) {
+			return nil
+		}
+		for _, addr := range c.brokers.Bootstrap() {
+			if _, err := client.call(c.ctx, "trim", addr); err != nil {
+				return err
+			}
+		}
+		return fmt.Errorf("%d of %d are left", left, before)
+	})
+	if err != nil {
+		return err
+	}
+	progress("      deleted %d log files", before-count())
+	// The request applies to the next 20 clean-ups, which must not delete unread messages of the next pass.
+	defer syscall.Sync()
+	return retry.Sleep(c.ctx, 2*time.Second)
 }
 
 // runForParent runs the one selected section in a process from harness.Isolate, and saves its figures in o.resultFile.
-// The parent process judges them.
+// The parent process judges them, and passes the time for the warm-up as -within.
 func runForParent(ctx context.Context, s section, o options) error {
-	r := &Run{ctx: ctx, dir: o.dir, options: o}
-	if err := s.measure(r); err != nil {
-		return err
-	}
+	r := &Run{ctx: ctx, dir: o.dir, options: o, warmUp: o.within}
+	failure := s.measure(r)
 	result, err := json.Marshal(r.result)
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(o.resultFile, result, 0o644)
+	return errors.Join(failure, os.WriteFile(o.resultFile, result, 0o644))
 }

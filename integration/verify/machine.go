@@ -14,6 +14,7 @@ import (
 	"runtime/debug"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
@@ -23,23 +24,32 @@ import (
 // openResults loads the stored results that this run adds to, and fills in the description of the commit and the
 // machine.
 func openResults(o options) (*report.Results, error) {
-	commit, _ := exec.Command("git", "rev-parse", "--short", "HEAD").Output()
-	setup := report.Setup{
-		Commit: cmp.Or(strings.TrimSpace(string(commit)), "unknown"), Date: time.Now().UTC().Format(time.DateOnly), Short: o.short,
+	results, err := report.Load(o.out)
+	if err != nil || o.only == "targets" { // That section measures nothing, so it accepts the figures of any commit.
+		return results, err
+	}
+	if dir := cmp.Or(o.dir, os.TempDir()); inMemory(dir) && !o.short {
+		return nil, fmt.Errorf("%s is a tmpfs, where a sync costs nothing: name a directory on a disk with -dir", dir)
 	}
 	// Ignore changes to documentation, because an earlier run may have rewritten its result pages.
-	if changes, _ := exec.Command("git", "status", "--porcelain", "--", ":/", ":/!*.md", ":/!docs").Output(); len(changes) > 0 {
+	git := func(args ...string) string {
+		out, _ := exec.Command("git", append(args, "--", ":/", ":/!*.md", ":/!docs")...).Output()
+		return strings.TrimSpace(string(out))
+	}
+	setup := report.Setup{Commit: cmp.Or(git("log", "-1", "--format=%h"), "unknown"), Short: o.short}
+	if git("status", "--porcelain") != "" {
 		setup.Commit += " with uncommitted changes"
 	}
 	kernel, _ := os.ReadFile("/proc/sys/kernel/osrelease")
 	version, _, _ := strings.Cut(strings.TrimSpace(string(kernel)), "-")
 	setup.Machine = fmt.Sprintf("%d cores (%s), %.0f GiB of memory, Linux %s", runtime.NumCPU(),
 		cmp.Or(procField("cpuinfo", "model name"), runtime.GOARCH), procNumber("meminfo", "MemTotal")/(1<<20), version)
-	results, err := report.Load(o.out, setup)
+	err = results.Begin(setup, o.only == "")
 	if err != nil || results.Hardware != "" {
 		return results, err
 	}
 
+	results.Date, results.Cores = time.Now().UTC().Format(time.DateOnly), runtime.NumCPU()
 	results.Software = "Go " + strings.TrimPrefix(runtime.Version(), "go")
 	if build, ok := debug.ReadBuildInfo(); ok {
 		for _, module := range build.Deps {
@@ -48,9 +58,12 @@ func openResults(o options) (*report.Results, error) {
 			}
 		}
 	}
-	large, err := syncedWrite(o.dir, 1<<20, 256)
-	if err != nil {
-		return nil, err
+	for range report.Runs { // The best run is the closest to the disk's limit.
+		large, err := syncedWrite(o.dir, 1<<20, 256)
+		if err != nil {
+			return nil, err
+		}
+		results.DiskRate = max(results.DiskRate, (1<<20)/large)
 	}
 	small, err := syncedWrite(o.dir, 4<<10, 500)
 	if err != nil {
@@ -61,9 +74,16 @@ func openResults(o options) (*report.Results, error) {
 		return nil, err
 	}
 	results.Hardware = fmt.Sprintf("%s in synced writes of 1 MiB; %s for a synced write of 4 KiB; %s over loopback",
-		report.Quantity((1<<20)/1e6/large, "MB/s"), report.Quantity(small*1e3, "ms"), report.Quantity(loopback/1e6, "MB/s"))
+		report.Quantity(results.DiskRate/1e6, "MB/s"), report.Quantity(small*1e3, "ms"),
+		report.Quantity(loopback/1e6, "MB/s"))
 	progress("commit %s; %s; %s", setup.Commit, setup.Machine, results.Hardware)
 	return results, nil
+}
+
+func inMemory(dir string) bool {
+	const tmpfsMagic = 0x01021994
+	var fs syscall.Statfs_t
+	return syscall.Statfs(dir, &fs) == nil && fs.Type == tmpfsMagic
 }
 
 // syncedWrite appends count blocks to a file in dir, syncs after each, and returns the mean seconds per block.

@@ -23,30 +23,56 @@ import (
 
 type section struct {
 	report.Section
-	seconds int // the usual duration on two cores; -within skips the section if less time is left
+	seconds int // the usual duration on two cores, without the warm-up of JVMs
 	measure func(r *Run) error
+
+	warmUpWeight int  // its share of the time for warming up JVMs
+	keepsKafka   bool // it uses the sharedKafka of the previous section
 }
 
-func column(table, name, title string, seconds int, measure func(*Run) error) section {
-	return section{report.Section{Name: name, Title: title, Table: table}, seconds, measure}
+func newSection(page report.Page, name, title string, seconds int, measure func(*Run) error) section {
+	return section{Section: report.Section{Name: name, Title: title, Page: page}, seconds: seconds, measure: measure}
 }
 
 func check(name, title string, seconds int, measure func(*Run) error) section {
-	return column("", name, title, seconds, measure)
+	return newSection(report.ChecksPage, name, title, seconds, measure)
 }
 
-// sections run in this order, so that a run with a time limit measures the most useful figures first.
-var sections = []section{
-	column(report.KafkaTable, "balsa-topics", "Balsa", 65, balsaTopics),
-	column(report.KafkaTable, "kafka", "Kafka", 100, apacheKafka()),
-	column(report.KafkaTable, "kafka-flush", "Kafka with flush", 110, apacheKafka("log.flush.interval.messages=1")),
-	column(report.RabbitMQTable, "balsa-queues", "Balsa", 35, balsaQueues),
-	column(report.RabbitMQTable, "rabbitmq", "RabbitMQ", 85, rabbitMQ),
-	column(report.SizingTable, "sizing", "Balsa", 70, sizing),
-	check("rocketmq", "Compared with Apache RocketMQ", 170, rocketMQ),
+func table(name, title string, seconds int, measure func(*Run) error) section {
+	return newSection(report.MainPage, name, title, seconds, measure)
+}
+
+func (s section) withJVM(warmUpWeight int) section {
+	s.warmUpWeight = warmUpWeight
+	return s
+}
+
+func (s section) withKafka(warmUpWeight int) section {
+	s.keepsKafka = true
+	return s.withJVM(warmUpWeight)
+}
+
+// figureSections are the sections of `make figures`. Those with JVMs come last, and get the time that is left for their
+// warm-up. The section topics restarts Kafka's brokers, so it follows all others that need them warm.
+var figureSections = []section{
 	check("ready", "Startup of a single broker", 2, ready),
 	check("stop", "Graceful shutdown of all brokers in turn", 4, stopAll),
-	check("shapes", "Many queues, short-lived clients and single messages, compared with RabbitMQ", 130, compareShapes),
+	check("bytes", "Write amplification", 8, diskBytes),
+	table("sizing", "The cost of a replica", 70, sizing),
+	table("rabbitmq", "One queue, compared with RabbitMQ", 230, compareQueues),
+	table("shapes", "Many queues, short-lived clients and single messages, compared with RabbitMQ", 400, compareShapes),
+	table("rocketmq", "Compared with Apache RocketMQ", 170, rocketMQ("rocketmq", false)).withJVM(5),
+	table("rates", "Latency of keyed records, compared with Apache Kafka", 200, compareRates).withKafka(8),
+	table("single", "Single records, compared with Apache Kafka", 110, compareSingle).withKafka(3),
+	table("partitions", "Rate of keyed records, compared with Apache Kafka", 660, comparePartitions).withKafka(4),
+	table("batches", "Large batches, compared with Apache Kafka", 160, compareBatches).withKafka(3),
+	table("topics", "New topics and failover, compared with Apache Kafka", 180, compareTopics).withKafka(1),
+}
+
+var sections = slices.Concat(figureSections, []section{
+	newSection(report.Unpublished, "targets", "The targets for the figures of the sections above", 0, checkTargets),
+	newSection(report.Unpublished, "baseline", "The targets relative to an older build", 660, compareBaseline),
+	check("rocketmq-sync", "Compared with RocketMQ with SYNC_FLUSH", 170, rocketMQ("rocketmq-sync", true)).withJVM(5),
 	check("create", "Creation of topics, compared with Apache Kafka", 30, compareCreation),
 	check("mirror", "A move from Apache Kafka, compared with MirrorMaker 2", 300, compareMirrors),
 	check("standby", "A standby cluster: distance, idle cost and failover", 110, standby),
@@ -54,7 +80,6 @@ var sections = []section{
 	check("overload", "One record each to 20,000 sleeping partitions at once", 60, overload),
 	check("subscribers", "30,000 clients, each with a temporary queue", 40, subscribers),
 	check("fleet", "100,000 queues, 2,000 of them busy, while a broker is killed, drained and replaced", 2700, fleet),
-	check("bytes", "Write amplification", 8, diskBytes),
 	check("frozen", "Failover when the leader is frozen with SIGSTOP", 35, frozen),
 	check("rolling", "Rolling restart under load", 50, rolling),
 	check("many", "A topic with 1,000 partitions", 50, manyPartitions),
@@ -84,11 +109,13 @@ var sections = []section{
 	check("backup", "Transactions during a backup of 3,000 partitions", 90, backupPause),
 	check("restore", "Restore of 1,000 tiered partitions with 1 GiB that was not yet tiered", 120, restoreCluster),
 	check("fsync", "Proof by strace that batches are synced before they are acknowledged", 75, syncTrace),
-}
+})
 
 type options struct {
 	out, only, dir string
 	resultFile     string
+	baseline       string
+	figures        bool
 	within         time.Duration
 	short          bool
 	size           int // overrides the number of queues, partitions or clients in the sections that call Run.sized
@@ -106,10 +133,14 @@ func main() {
 		return
 	}
 	var o options
-	flag.StringVar(&o.out, "out", "", "the docs directory whose tables are replaced (default: only print the figures)")
+	flag.StringVar(&o.out, "out", "", "the docs directory for the results (default: only print the figures)")
 	flag.StringVar(&o.only, "only", "", "comma-separated sections to run (default: all)")
 	flag.StringVar(&o.dir, "dir", "", "directory for the brokers' data (default: a temporary one)")
-	flag.DurationVar(&o.within, "within", 24*time.Hour, "time limit; sections that would exceed it are skipped")
+	flag.DurationVar(&o.within, "within", 54*time.Minute,
+		"planned duration of the comparisons; JVMs may warm up for the time that the measurements leave")
+	flag.BoolVar(&o.figures, "figures", false, "without -only, run only the sections of make figures")
+	flag.StringVar(&o.baseline, "baseline", "",
+		"the older binary for the section baseline (default: build "+baselineCommit+")")
 	flag.BoolVar(&o.short, "short", false, "a trial run with fewer rounds and less data")
 	flag.IntVar(&o.size, "size", 0,
 		"number of queues, partitions or clients for the sections sizing, shapes, create, sleeping, overload, "+
@@ -122,7 +153,7 @@ func main() {
 	flag.Parse()
 	if *list {
 		for _, s := range sections {
-			fmt.Printf("%-13s %4d s  %s\n", s.Name, s.seconds, s.description())
+			fmt.Printf("%-13s %4d s  %s\n", s.Name, s.seconds, s.Title)
 		}
 		for _, s := range shapes {
 			fmt.Printf("%-20s  Part of shapes: %s\n", s.name, s.title)
@@ -135,21 +166,17 @@ func main() {
 	}
 }
 
-func (s section) description() string {
-	if s.Table == "" {
-		return s.Title
-	}
-	return s.Table + ": " + s.Title
-}
-
 // selected returns the sections that -only names.
 func (o options) selected() ([]section, error) {
+	if o.only == "" && o.figures {
+		return figureSections, nil
+	}
 	if o.only == "" {
 		return sections, nil
 	}
 	var selected []section
 	for name := range strings.SplitSeq(o.only, ",") {
-		if isShape(name) { // The shapes share one start of RabbitMQ.
+		if isShape(name) { // The shapes share their clusters.
 			name = "shapes"
 		}
 		if slices.ContainsFunc(selected, func(s section) bool { return s.Name == name }) {
@@ -183,9 +210,6 @@ func verify(o options) error {
 	if o.resultFile != "" {
 		return runForParent(ctx, selected[0], o)
 	}
-	deadline := started.Add(o.within)
-	ctx, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
 	if _, err := harness.Build(); err != nil {
 		return err
 	}
@@ -199,42 +223,43 @@ func verify(o options) error {
 		layout = append(layout, s.Section)
 	}
 	var problems []error
-	var skipped []string
-	for _, s := range selected {
-		if ctx.Err() != nil || time.Until(deadline) < time.Duration(s.seconds)*time.Second {
-			skipped = append(skipped, s.Name)
-			continue
+	var kafka sharedKafka
+	defer kafka.close()
+	for i, s := range selected {
+		if !s.keepsKafka {
+			kafka.close()
 		}
-		result, err := s.run(ctx, o)
+		r := &Run{ctx: ctx, options: o, kafka: &kafka, published: results.Published(layout)}
+		r.warmUp = warmUpTime(selected[i:], o.within-time.Since(started))
+		if o.short {
+			r.warmUp = min(r.warmUp, 3*time.Second)
+		}
+		result, err := s.run(r)
 		problems = append(problems, err)
-		if result.Problem == report.Interrupted && s.Table == "" {
-			continue // Discard the partial result, because a check's figures must cover all of its repetitions.
+		if ctx.Err() != nil {
+			break // Discard the partial result, because a figure must cover all of its repetitions.
 		}
-		results.Sections[s.Name] = result
-		if o.out != "" {
-			if err := results.Write(o.out, layout); err != nil {
-				return err
-			}
+		if s.Page != report.Unpublished {
+			results.Sections[s.Name] = result
 		}
-	}
-	if len(skipped) > 0 {
-		progress("not run for lack of time: %s", strings.Join(skipped, ","))
+		if o.out != "" && results.Cores > 0 { // Without a description of the machine, nothing was measured.
+			problems = append(problems, results.Write(o.out, layout))
+		}
 	}
 	return errors.Join(problems...)
 }
 
 // run measures the section in a temporary directory. The error lists its failure and the targets that it missed.
-func (s section) run(ctx context.Context, o options) (*report.Result, error) {
-	progress("== %s (%s)", s.Name, s.description())
-	dir, err := os.MkdirTemp(o.dir, "balsa-verify-")
-	if err != nil {
+func (s section) run(r *Run) (_ *report.Result, err error) {
+	progress("== %s (%s)", s.Name, s.Title)
+	if r.warmUp > 0 {
+		progress("   up to %v for warming up", r.warmUp.Round(time.Second))
+	}
+	if r.dir, err = os.MkdirTemp(r.options.dir, "balsa-verify-"); err != nil {
 		return &report.Result{Problem: report.Failed}, err
 	}
-	defer func() { _ = os.RemoveAll(dir) }()
-	r := &Run{ctx: ctx, dir: dir, options: o}
-	if s.Table != "" { // A product that hangs must not use up the time of the others.
-		r.ctx = r.timeout(max(2*time.Duration(s.seconds)*time.Second, min(o.within/4, 20*time.Minute)))
-	}
+	defer removeData(r.dir)
+	ctx := r.ctx
 	var problems []error
 	switch err := s.measure(r); {
 	case err == nil:

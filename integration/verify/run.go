@@ -24,6 +24,10 @@ type Run struct {
 	ctx    context.Context
 	dir    string
 	result report.Result
+
+	kafka     *sharedKafka
+	warmUp    time.Duration   // the time that is left for warming up JVMs
+	published []report.Figure // the figures of the main page so far
 }
 
 // record adds a figure to the result and prints it. It ignores NaN and infinite values, which occur when a section
@@ -36,9 +40,11 @@ func (r *Run) record(f report.Figure, samples []float64) {
 		f.Samples, f.Min, f.Max = len(samples), slices.Min(samples), slices.Max(samples)
 	}
 	r.result.Figures = append(r.result.Figures, f)
-	line := fmt.Sprintf("%-80s %s", f.Name, report.Quantity(f.Value, f.Unit))
+	line := fmt.Sprintf("%-80s %s", f.Label(), f.Text())
 	if f.Missed() {
 		line += "  MISSED, should be " + f.Target()
+	} else if f.Target() != "" {
+		line += "  met, " + f.Target()
 	}
 	progress("   %s", line)
 }

@@ -6,8 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -17,7 +15,6 @@ import (
 	rabbit "github.com/rabbitmq/amqp091-go"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/balsa-broker/balsa/integration/peers"
 	"github.com/balsa-broker/balsa/integration/verify/report"
 )
 
@@ -25,8 +22,8 @@ import (
 // RabbitMQ. The section shapes runs each on Balsa and on RabbitMQ. Absolute values depend on the machine, so the
 // targets are ratios.
 type shape struct {
-	name, title string
-	size        int // the default number of queues, clients or messages; 0 if the shape has no size
+	name, title string // N in the title stands for the size
+	size        int    // the default number of queues, clients or messages; 0 if the shape has no size
 	run         func(s *shapeRun) (shapeResult, error)
 	targets     []ratioTarget
 }
@@ -35,16 +32,13 @@ type shape struct {
 type shapeResult map[measurement]float64
 
 // measurement is a value that a shape reports.
-type measurement struct {
-	name, unit  string
-	lowerIsBest bool
-}
+type measurement struct{ name, unit string }
 
 var (
-	perSecond     = measurement{"rate", "per second", false}
-	addedMemory   = measurement{"added memory", "MiB", true}
-	fanoutLatency = measurement{"time until one message has reached all queues", "ms", true}
-	amplification = measurement{"bytes written per byte published", "times", true}
+	perSecond     = measurement{"rate", "per second"}
+	addedMemory   = measurement{"added memory", "MiB"}
+	fanoutLatency = measurement{"time until one message has reached all queues", "ms"}
+	amplification = measurement{"bytes written per byte published", "times"}
 )
 
 // ratioTarget is a target for Balsa's value divided by RabbitMQ's.
@@ -59,17 +53,18 @@ const (
 	quorum  = "quorum"
 )
 
-// maxAmplification is the target for a message that is stored in 100 queues with three replicas each, per queue.
-const maxAmplification = 4.5
+// amplificationTarget is for a message that is stored in many queues with three replicas each. Its ratio is to the
+// number of queues.
+var amplificationTarget = ratioTarget{amplification, classic, 4.5}
 
 // shapes run in this order. Those that measure memory come first, because a broker reuses the memory of earlier loads.
 var shapes = []shape{
 	{
-		"many-queues", "Declare durable queues", 3000, manyQueues,
+		"many-queues", "Declare N durable queues", 3000, manyQueues,
 		[]ratioTarget{{perSecond, classic, 1}, {addedMemory, classic, 1}},
 	},
 	{
-		"many-clients", "Connect clients, each with a temporary queue", 3000, manyClients,
+		"many-clients", "Connect N clients, each with a temporary queue", 2000, manyClients,
 		[]ratioTarget{{perSecond, classic, 2}, {addedMemory, classic, 0.5}},
 	},
 	{
@@ -77,14 +72,14 @@ var shapes = []shape{
 		[]ratioTarget{{perSecond, classic, 2}},
 	},
 	{"bind", "Add a binding", 0, addBindings, []ratioTarget{{perSecond, quorum, 1}}},
-	{"get", "Get and acknowledge a message", 20_000, getMessages, []ratioTarget{{perSecond, quorum, 1.5}}},
+	{"get", "Get and acknowledge a message", 20_000, getMessages, []ratioTarget{{perSecond, quorum, 2}}},
 	{"rpc", "Send a request and receive the reply", 0, requestReply, []ratioTarget{{perSecond, quorum, 2}}},
 	{
-		"fanout", "Deliver through a fanout exchange to durable queues", 100, fanoutDurable,
+		"fanout", "Deliver through a fanout exchange to N durable queues", 100, fanoutDurable,
 		[]ratioTarget{{fanoutLatency, quorum, 1.0 / 3}, {perSecond, classic, 1}},
 	},
 	{
-		"fanout-temp", "Deliver through a fanout exchange to temporary queues", 1000, fanoutTemporary,
+		"fanout-temp", "Deliver through a fanout exchange to N temporary queues", 1000, fanoutTemporary,
 		[]ratioTarget{{fanoutLatency, classic, 1}, {perSecond, classic, 2}},
 	},
 	{
@@ -93,7 +88,7 @@ var shapes = []shape{
 	},
 	{"prefetch1", "Consume with a prefetch of 1", 20_000, prefetchOne, []ratioTarget{{perSecond, quorum, 1.3}}},
 	{
-		"transient", "Pass messages through a temporary queue", 200_000, transient,
+		"transient", "Pass messages through a temporary queue", 100_000, transient,
 		[]ratioTarget{{perSecond, classic, 1.9}},
 	},
 	{"connect", "Connect, publish a message and disconnect", 0, connectOnce, []ratioTarget{{perSecond, quorum, 3.5}}},
@@ -113,65 +108,51 @@ func (o options) selectedShapes() []shape {
 	return selected
 }
 
-// compareShapes measures Balsa and then RabbitMQ, so that neither runs while the other is measured. Balsa's durable
-// queues have three replicas whatever their type.
-func compareShapes(r *Run) error {
-	selected := r.selectedShapes()
-	ours := map[string]shapeResult{}
-	for _, s := range selected {
-		err := r.compareBalsa(func(c *comparison) (err error) {
-			ours[s.name], err = c.runShape(s, classic)
-			return err
-		})
-		if err := errors.Join(err, os.RemoveAll(filepath.Join(r.dir, "cluster"))); err != nil {
-			return fmt.Errorf("%s on Balsa: %w", s.name, err)
-		}
-		r.recordShape(s, ours[s.name])
-	}
-	start := func() (*peers.Cluster, error) { return peers.StartRabbitMQ(r.ctx, r.dir, false) }
-	return r.comparePeer(start, func(c *comparison) (err error) {
-		for _, s := range selected {
-			theirs := map[string]shapeResult{}
-			for _, t := range s.targets {
-				if theirs[t.queueType] == nil {
-					if theirs[t.queueType], err = c.runShape(s, t.queueType); err != nil {
-						return fmt.Errorf("%s on RabbitMQ: %w", s.name, err)
-					}
-				}
-				r.recordRatio(s, t, ours[s.name][t.measurement], theirs[t.queueType][t.measurement])
+func compareShapes(r *Run) error { return r.alternate(r.balsaAndRabbitMQ(), runShapes) }
+
+// runShapes runs each shape with the queue types of its targets.
+func runShapes(c *comparison) (err error) {
+	for _, s := range c.selectedShapes() {
+		results := map[string]shapeResult{}
+		for _, t := range s.targets {
+			queueType := t.queueType
+			if c.isBalsa {
+				queueType = classic // Balsa's durable queues have three replicas whatever their type.
 			}
+			if results[queueType] == nil {
+				c.settle(5 * time.Second)
+				if results[queueType], err = c.runShape(s, queueType); err != nil {
+					return fmt.Errorf("%s: %w", s.name, err)
+				}
+			}
+			c.add(c.shapeTitle(s, t), t.unit, results[queueType][t.measurement])
 		}
-		return nil
-	})
-}
-
-func (r *Run) shapeTitle(s shape, m measurement) string {
-	if s.size == 0 {
-		return s.title + ", " + m.name
-	}
-	return fmt.Sprintf("%s (%s), %s", s.title, report.Quantity(float64(r.sized(s.size)), ""), m.name)
-}
-
-func (r *Run) recordShape(s shape, result shapeResult) {
-	for _, m := range []measurement{perSecond, addedMemory, fanoutLatency} {
-		if value, measured := result[m]; measured {
-			r.info(r.shapeTitle(s, m)+": Balsa", m.unit, value, nil)
+		if value, measured := results[classic][amplification]; measured && c.isBalsa {
+			c.add(c.shapeTitle(s, amplificationTarget), amplification.unit, value)
 		}
 	}
-	if value, measured := result[amplification]; measured {
-		target := maxAmplification * float64(r.sized(s.size))
-		r.atMost(r.shapeTitle(s, amplification)+": Balsa", amplification.unit, value, target, nil)
-	}
+	return nil
 }
 
-func (r *Run) recordRatio(s shape, t ratioTarget, ours, theirs float64) {
-	title := r.shapeTitle(s, t.measurement)
-	r.info(title+": RabbitMQ, "+t.queueType, t.unit, theirs, nil)
-	record := r.atLeast
-	if t.lowerIsBest {
-		record = r.atMost
+func (r *Run) shapeTitle(s shape, t ratioTarget) string {
+	title := strings.Replace(s.title, "N ", report.Quantity(float64(r.sized(s.size)), "")+" ", 1)
+	if t.measurement != perSecond {
+		title += ", " + t.name
 	}
-	record(title+": ratio", "", ours/theirs, t.ratio, nil)
+	return title + " (" + t.queueType + ")"
+}
+
+func (r *Run) shapeTargets() (targets []target) {
+	for _, s := range shapes {
+		for _, t := range s.targets {
+			targets = append(targets, target{r.shapeTitle(s, t), rabbitMQName, t.ratio})
+		}
+		if s.name == "fanout" {
+			limit := amplificationTarget.ratio * float64(r.sized(s.size))
+			targets = append(targets, target{r.shapeTitle(s, amplificationTarget), "", limit})
+		}
+	}
+	return targets
 }
 
 // shapeRun is one run of a shape on one product. Its methods may be called concurrently.

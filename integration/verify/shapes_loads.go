@@ -221,7 +221,7 @@ func fanoutDurable(s *shapeRun) (shapeResult, error) {
 }
 
 func fanoutTemporary(s *shapeRun) (shapeResult, error) {
-	result, err := s.fanout(s.rounds(200, 5), func(ch *rabbit.Channel, _ int) (string, error) { return temporary(ch) })
+	result, err := s.fanout(s.rounds(100, 5), func(ch *rabbit.Channel, _ int) (string, error) { return temporary(ch) })
 	delete(result, amplification)
 	return result, err
 }

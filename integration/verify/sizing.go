@@ -19,6 +19,8 @@ import (
 // profiling is the setting that memoryOf needs. It also lets a developer profile the brokers during a section.
 const profiling = "balsa.http.pprof.enable=true"
 
+const sleepingMemory = "Memory per sleeping replica of a "
+
 // memoryUse is the mean memory of a broker, in MiB.
 type memoryUse struct {
 	// live is the heap after a garbage collection, plus the goroutine stacks. Unlike resident memory, it does not
@@ -150,7 +152,7 @@ func (s *sizer) measureKind(kind string, create func() error, write func(from, t
 		return err
 	}
 	released, err := s.addedKiB()
-	s.atMost("Memory per sleeping replica of a "+kind, "KiB", unwritten+(awake+released)/count, 4, nil)
+	s.info(sleepingMemory+kind, "KiB", unwritten+(awake+released)/count, nil)
 	s.info("Memory per awake replica of a "+kind, "KiB", unwritten+awake/count, nil)
 	s.info("CPU of three brokers per 1,000 "+kind+"s that are awake but idle", "cores", cores[0]*1000/count, nil)
 	disk = dirSize(filepath.Join(s.c.Nodes[0].Dir, "topics")) - disk

@@ -335,7 +335,7 @@ func compareCreation(r *Run) error {
 		seconds = append(seconds, time.Since(start).Seconds())
 		return err
 	}
-	if err := r.compareBalsa(measure); err != nil {
+	if err := r.currentBalsa().run(measure); err != nil {
 		return err
 	}
 	r.info(title+": Balsa", "s", seconds[0], nil)

@@ -1,10 +1,11 @@
-// Package report stores the figures that `make verify` measures, and writes them as the tables of docs/benchmarks.md
-// and docs/benchmarks/checks.md.
+// Package report stores the figures that `make verify` measures, and writes them as docs/benchmarks.md with its charts,
+// docs/benchmarks/checks.md, and the section "Performance" of the README.
 package report
 
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"math"
 	"os"
@@ -20,6 +21,15 @@ type Figure struct {
 	Value   float64  `json:"value"`
 	AtMost  *float64 `json:"at_most,omitempty"`
 	AtLeast *float64 `json:"at_least,omitempty"`
+
+	Product  string   `json:"product,omitempty"`     // set in comparisons
+	JIT      *float64 `json:"jit_percent,omitempty"` // the compiler's share of the CPU time, if a JVM took part
+	Note     string   `json:"note,omitempty"`        // what the run has left undone
+	Headline bool     `json:"headline,omitempty"`    // the README shows the figure
+
+	// A figure with an X is a point in the chart of its section. Line distinguishes several lines of one product.
+	X    float64 `json:"x,omitempty"`
+	Line string  `json:"line,omitempty"`
 
 	// The number and the range of the samples from which Value was computed.
 	Samples int     `json:"samples,omitempty"`
@@ -62,7 +72,7 @@ func Quantity(value float64, unit string) string {
 // Result is the outcome of one section.
 type Result struct {
 	Figures []Figure `json:"figures,omitempty"`
-	Version string   `json:"version,omitempty"` // the version of Kafka or RabbitMQ, if the section measured one of them
+	Version string   `json:"version,omitempty"` // the version of the other product, if the section measured one
 	Problem Problem  `json:"problem,omitempty"`
 }
 
@@ -78,7 +88,6 @@ const (
 // Setup identifies the code and the machine that were measured. Figures from different setups are never shown together.
 type Setup struct {
 	Commit  string `json:"commit"`
-	Date    string `json:"date"`
 	Machine string `json:"machine"`
 	Short   bool   `json:"short,omitempty"`
 }
@@ -86,6 +95,9 @@ type Setup struct {
 // Results holds the figures of one Setup.
 type Results struct {
 	Setup
+	Date     string             `json:"date"`
+	Cores    int                `json:"cores"`
+	DiskRate float64            `json:"disk_bytes_per_second"`
 	Hardware string             `json:"hardware"` // the measured speed of the disk and of loopback
 	Software string             `json:"software"` // the versions of Go and of the clients
 	Sections map[string]*Result `json:"sections"`
@@ -93,10 +105,9 @@ type Results struct {
 
 const resultsFile = "benchmarks/results.json"
 
-// Load returns the results stored in the docs directory if they have the given setup, so that a run can add to them.
-// Otherwise, or if docs is "", it returns empty results, and Write will then remove all earlier figures.
-func Load(docs string, setup Setup) (*Results, error) {
-	empty := &Results{Setup: setup, Sections: map[string]*Result{}}
+// Load returns the results stored in the docs directory. They are empty if there are none, or if docs is "".
+func Load(docs string) (*Results, error) {
+	empty := &Results{Sections: map[string]*Result{}}
 	if docs == "" {
 		return empty, nil
 	}
@@ -111,8 +122,19 @@ func Load(docs string, setup Setup) (*Results, error) {
 	if err := json.Unmarshal(text, &stored); err != nil {
 		return nil, err
 	}
-	if stored.Setup != setup {
-		return empty, nil
-	}
 	return &stored, nil
+}
+
+// Begin prepares the results for a run. A run adds to the figures of the same setup. Only a complete run may replace
+// those of another setup, so that repeating one section can neither mix two commits nor discard an hour's figures.
+func (r *Results) Begin(setup Setup, complete bool) error {
+	if r.Setup == setup && !complete {
+		return nil
+	}
+	if len(r.Sections) > 0 && !complete {
+		return fmt.Errorf("the stored figures are from %+v, but this is %+v: measure all figures, or use another -out",
+			r.Setup, setup)
+	}
+	*r = Results{Setup: setup, Sections: map[string]*Result{}}
+	return nil
 }

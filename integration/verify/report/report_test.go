@@ -1,6 +1,7 @@
 package report
 
 import (
+	"encoding/xml"
 	"os"
 	"path/filepath"
 	"strings"
@@ -19,34 +20,23 @@ func TestQuantity(t *testing.T) {
 	}
 }
 
-var testSections = []Section{
-	{Name: "balsa", Title: "Balsa", Table: KafkaTable},
-	{Name: "kafka", Title: "Kafka", Table: KafkaTable},
-	{Name: "ready", Title: "Startup"},
-}
+var testSections = []Section{{Name: "partitions", Page: MainPage}, {Name: "ready", Title: "Startup"}}
 
-// copyOfDocs returns a docs directory with the real benchmarks.md, which must have every table that Write replaces.
-func copyOfDocs(t *testing.T) string {
-	docs := t.TempDir()
-	page, err := os.ReadFile("../../../docs/benchmarks.md")
-	testkit.Must(t, err)
-	testkit.Must(t, os.WriteFile(filepath.Join(docs, "benchmarks.md"), page, 0o644))
-	testkit.Must(t, os.Mkdir(filepath.Join(docs, "benchmarks"), 0o755))
-	return docs
-}
-
-// run adds the result of one section, and returns both pages.
-func run(t *testing.T, docs, commit, section string, result Result) string {
+// write generates the pages beside a copy of the real README, and returns the text of the named file.
+func write(t *testing.T, sections map[string]*Result, file string) string {
 	t.Helper()
-	results, err := Load(docs, Setup{Commit: commit})
+	root := t.TempDir()
+	readme, err := os.ReadFile("../../../README.md")
 	testkit.Must(t, err)
-	results.Sections[section] = &result
-	testkit.Must(t, results.Write(docs, testSections))
-	page, err := os.ReadFile(filepath.Join(docs, "benchmarks.md"))
+	testkit.Must(t, os.WriteFile(filepath.Join(root, "README.md"), readme, 0o644))
+	docs := filepath.Join(root, "docs")
+	testkit.Must(t, (&Results{Sections: sections}).Write(docs, testSections))
+	stored, err := Load(docs)
 	testkit.Must(t, err)
-	checks, err := os.ReadFile(filepath.Join(docs, "benchmarks", "checks.md"))
+	testkit.Must(t, stored.Write(docs, testSections))
+	text, err := os.ReadFile(filepath.Join(root, file))
 	testkit.Must(t, err)
-	return string(page) + string(checks)
+	return string(text)
 }
 
 func wantRows(t *testing.T, pages string, rows ...string) {
@@ -58,24 +48,53 @@ func wantRows(t *testing.T, pages string, rows ...string) {
 	}
 }
 
-func TestFailedProductKeepsWhatWasMeasured(t *testing.T) {
-	docs := copyOfDocs(t)
-	run(t, docs, "a", "balsa", Result{Figures: []Figure{
-		{Name: "Produce", Unit: "records/s", Value: 1799123, AtLeast: new(2e6)}, {Name: "Pause", Unit: "ms", Value: 57},
-	}})
-	pages := run(t, docs, "a", "kafka", Result{Figures: []Figure{{Name: "Produce", Unit: "records/s", Value: 1003000}}, Problem: Failed})
-	wantRows(t, pages, "| Produce | 1,800,000 records/s | 1,000,000 records/s |", "| Pause | 57 ms | failed |",
-		`**Balsa: "Produce" missed its target of at least 2,000,000 records/s.**`)
+func TestPagesShowMediansLossesAndCaveats(t *testing.T) {
+	var samples []Figure
+	for _, v := range []float64{9, 1, 5} {
+		samples = append(samples,
+			Figure{Name: "Rate", Product: "Kafka", Unit: "records/s", Value: 2 * v, JIT: &v, X: 16, Headline: true},
+			Figure{Name: "Rate", Product: Balsa, Unit: "records/s", Value: v, X: 16, Headline: true},
+			Figure{Name: "Pause", Product: "Kafka", Unit: "ms", Value: 2 * v, JIT: new(v - 0.01)},
+			Figure{Name: "Pause", Product: Balsa, Unit: "ms", Value: v})
+	}
+	samples = append(samples, Figure{Name: "Memory", Product: Balsa, Value: 7})
+	sections := map[string]*Result{
+		"partitions": {Figures: Medians(samples), Problem: Failed},
+		"ready":      {Figures: []Figure{{Name: "Ready", Unit: "s", Value: 4, AtMost: new(3.0)}}},
+	}
+	const cold = "10 records/s (JIT 5.0 %, **not warm**) |"
+	wantRows(t, write(t, sections, "docs/benchmarks.md"), "| Rate | 5 records/s | "+cold,
+		"| Pause | 5 ms | 10 ms (JIT 4.9 %) |", "| Memory | 7 (1 of 3 runs) | failed |", "No figures: not measured.",
+		"|---|---|---|\n| Rate | 5 records/s | Kafka: "+cold+"\n")
+	wantRows(t, write(t, sections, "README.md"), "| Rate | 5 records/s | "+cold+"\n", "## Documentation",
+		"!["+charts["partitions"].title+"](docs/benchmarks/partitions.svg)")
+	wantRows(t, write(t, sections, "docs/benchmarks/checks.md"), "| Startup | Ready | 4 s |  |",
+		`**Startup: "Ready" missed its target of at most 3 s.**`)
+	svg := write(t, sections, "docs/benchmarks/partitions.svg")
+	testkit.Must(t, xml.Unmarshal([]byte(svg), new(struct{})))
+	if strings.Contains(svg, "NaN") || !strings.Contains(svg, "not warm") {
+		t.Errorf("the chart has an invalid coordinate, or does not explain its hollow point:\n%s", svg)
+	}
 }
 
-func TestAnotherCommitRemovesAllEarlierFigures(t *testing.T) {
-	docs := copyOfDocs(t)
-	run(t, docs, "a", "balsa", Result{Figures: []Figure{{Name: "Produce", Value: 1}}})
-	pages := run(t, docs, "a", "ready", Result{Figures: []Figure{{Name: "Ready", Unit: "s", Value: 2, AtMost: new(3.0)}}})
-	wantRows(t, pages, "| Produce | 1 | not measured |", "| Startup | Ready | 2 s |  |")
-	pages = run(t, docs, "b", "kafka", Result{Figures: []Figure{{Name: "Produce", Value: 4}}})
-	wantRows(t, pages, "| Produce | not measured | 4 |")
-	if strings.Contains(pages, "| Ready |") {
-		t.Errorf("a figure of the earlier commit remains:\n%s", pages)
+func TestOnlyACompleteRunReplacesTheFiguresOfAnotherCommit(t *testing.T) {
+	r := &Results{Setup: Setup{Commit: "a"}, Sections: map[string]*Result{"ready": {}}}
+	testkit.Must(t, r.Begin(Setup{Commit: "a"}, false))
+	if err := r.Begin(Setup{Commit: "b"}, false); err == nil || len(r.Sections) != 1 {
+		t.Errorf("one section of another commit: %v, %d sections remain", err, len(r.Sections))
+	}
+	if err := r.Begin(Setup{Commit: "b"}, true); err != nil || len(r.Sections) != 0 {
+		t.Errorf("a complete run: %v, %d sections remain", err, len(r.Sections))
+	}
+}
+
+func TestTicksEncloseTheValues(t *testing.T) {
+	for high := 0.3; high < 1e6; high *= 1.3 {
+		for _, log := range []bool{false, true} {
+			ticks := roundTicks(0.2, high, log)
+			if ticks[0] > 0.2 || ticks[len(ticks)-1] < high || len(ticks) > 11 {
+				t.Errorf("0.2 to %v: %v", high, ticks)
+			}
+		}
 	}
 }

@@ -1,0 +1,144 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+)
+
+const (
+	// Balsa is the product that the others are compared with.
+	Balsa = "Balsa"
+	// Runs is the number of runs behind each figure of a comparison.
+	Runs = 3
+	// WarmPercent is the share of the JIT compiler below which a JVM is warm.
+	WarmPercent = 5
+)
+
+// IsRate reports whether the figure is a rate. For all other figures of a comparison, less is better.
+func (f Figure) IsRate() bool { return strings.HasSuffix(f.Unit, "/s") || f.Unit == "per second" }
+
+func (f Figure) cold() bool { return f.JIT != nil && *f.JIT >= WarmPercent }
+
+// beats reports whether f is better than other, in the digits that the page shows.
+func (f Figure) beats(other Figure) bool {
+	return Quantity(f.Value, "") != Quantity(other.Value, "") && (f.Value > other.Value) == f.IsRate()
+}
+
+// Label returns the name, with the product if there is one.
+func (f Figure) Label() string { return strings.TrimSuffix(f.Name+": "+f.Product, ": ") }
+
+// Text returns the value, followed by everything that limits its meaning.
+func (f Figure) Text() string {
+	var remarks []string
+	if f.JIT != nil {
+		remarks = append(remarks, fmt.Sprintf("JIT %.1f %%", math.Floor(*f.JIT*10)/10))
+	}
+	if f.cold() {
+		remarks = append(remarks, "**not warm**")
+	}
+	if f.Note != "" {
+		remarks = append(remarks, f.Note)
+	}
+	if f.Product != "" && f.Samples < Runs {
+		remarks = append(remarks, fmt.Sprintf("%d of %d runs", f.Samples, Runs))
+	}
+	if len(remarks) == 0 {
+		return Quantity(f.Value, f.Unit)
+	}
+	return Quantity(f.Value, f.Unit) + " (" + strings.Join(remarks, ", ") + ")"
+}
+
+func (f Figure) product() string { return cmp.Or(f.Product, Balsa) }
+
+// Find returns a product's figure.
+func Find(figures []Figure, name, product string) (Figure, bool) {
+	i := slices.IndexFunc(figures, func(f Figure) bool { return f.Name == name && f.product() == product })
+	if i < 0 {
+		return Figure{}, false
+	}
+	return figures[i], true
+}
+
+// Medians returns the median sample for each name and product. Its JIT share is the median of the shares: if two of
+// three runs were warm, the median value lies between their values.
+func Medians(samples []Figure) (medians []Figure) {
+	for _, runs := range groupBy(samples, func(f Figure) string { return f.Name + "\n" + f.Product }) {
+		slices.SortFunc(runs, func(a, b Figure) int { return cmp.Compare(a.Value, b.Value) })
+		f := runs[len(runs)/2]
+		f.Samples, f.Min, f.Max = len(runs), runs[0].Value, runs[len(runs)-1].Value
+		if f.JIT != nil {
+			slices.SortFunc(runs, func(a, b Figure) int { return cmp.Compare(*a.JIT, *b.JIT) })
+			f.JIT = runs[len(runs)/2].JIT
+		}
+		medians = append(medians, f)
+	}
+	return medians
+}
+
+// groupBy returns the figures with equal keys, in the order in which the keys first appear.
+func groupBy(figures []Figure, key func(Figure) string) (groups [][]Figure) {
+	for _, f := range figures {
+		i := slices.IndexFunc(groups, func(g []Figure) bool { return key(g[0]) == key(f) })
+		if i < 0 {
+			i = len(groups)
+			groups = append(groups, nil)
+		}
+		groups[i] = append(groups[i], f)
+	}
+	return groups
+}
+
+func byName(f Figure) string { return f.Name }
+
+// products returns the products that have figures, with Balsa first.
+func products(figures []Figure) []string {
+	names := []string{Balsa}
+	for _, f := range figures {
+		if !slices.Contains(names, f.product()) {
+			names = append(names, f.product())
+		}
+	}
+	return names
+}
+
+// table has a column for each product and a row for each name. The argument missing fills the gaps.
+func table(figures []Figure, missing string) string {
+	if len(figures) == 0 {
+		return "No figures: " + missing + ".\n"
+	}
+	columns := products(figures)
+	var b strings.Builder
+	b.WriteString(header(append([]string{"Measurement"}, columns...)...))
+	for _, group := range groupBy(figures, byName) {
+		cells := []string{group[0].Name}
+		for _, product := range columns {
+			cell := missing
+			if f, found := Find(group, group[0].Name, product); found {
+				cell = f.Text()
+			}
+			cells = append(cells, cell)
+		}
+		b.WriteString(row(cells...))
+	}
+	return b.String()
+}
+
+// losses returns a table row for each figure of one section in which another product beats Balsa.
+func losses(figures []Figure) (rows []string) {
+	for _, group := range groupBy(figures, byName) {
+		ours, measured := Find(group, group[0].Name, Balsa)
+		best := ours
+		for _, f := range group {
+			if f.beats(best) {
+				best = f
+			}
+		}
+		if measured && best.product() != Balsa {
+			rows = append(rows, row(ours.Name, ours.Text(), best.Product+": "+best.Text()))
+		}
+	}
+	return rows
+}
