@@ -131,6 +131,10 @@ func (r *Run) compareRocketMQ(syncFlush bool) error {
 			return err
 		}
 		defer func() { _, _ = client.call(c.ctx, "disconnect") }()
+		// The first topic waits until the replicas have connected, which must not count as warm-up time.
+		if _, err := client.call(c.ctx, "create", newTopicName()); err != nil {
+			return err
+		}
 		for _, w := range rocketMQWorkloads {
 			if err := c.whenWarm(func() error { return c.sendAndReceive(client, w) }); err != nil {
 				return err
