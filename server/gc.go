@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"os"
-	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
@@ -20,25 +19,19 @@ const (
 	quietAllocation = 8 << 20
 	// quietPercent is the GC percentage of an idle broker.
 	quietPercent = 20
-	// maxGarbage is how many bytes of garbage a percentage above 100 may allow.
-	maxGarbage = 320 << 20
 	// busyGarbage is how many bytes of garbage a high allocation rate may allow.
 	busyGarbage = 32 << 20
 	// maxPercent is the highest GC percentage.
 	maxPercent = 400
 )
 
-// gcPercent returns the value for debug.SetGCPercent.
-//
-// A broker with a thousand partitions has a small heap but about 6,000 goroutines, and every collection scans their
-// stacks. With Go's default percentage of 100, collections delayed 1 % of appends by 100 ms. A busy broker therefore
-// raises the percentage with its number of goroutines, up to 400 at 4,000 goroutines. An idle broker collects early, so
-// that the runtime returns memory to the system.
-func gcPercent(goroutines, quietFor int) int {
+// gcPercent returns the value for debug.SetGCPercent. An idle broker collects early, so that the runtime returns memory
+// to the system.
+func gcPercent(quietFor int) int {
 	if quietFor >= quietSteps {
 		return quietPercent
 	}
-	return min(max(100, goroutines/10), maxPercent)
+	return 100
 }
 
 // busyPercent returns the percentage at which a small heap is collected twice per gcStep, given the bytes allocated in
@@ -49,12 +42,6 @@ func busyPercent(allocated, liveBytes uint64) int {
 		return 0
 	}
 	return int(min(100*min(allocated/2, busyGarbage)/max(liveBytes, 1), maxPercent))
-}
-
-// limitGarbage lowers a percentage above 100 for a large live heap. Each client connection has a goroutine, and a broker
-// with thousands of clients would otherwise need five times the memory that they use.
-func limitGarbage(percent int, liveBytes uint64) int {
-	return int(min(uint64(percent), max(100, 100*maxGarbage/max(liveBytes, 1))))
 }
 
 // liveBytes returns the size of the heap and the stacks that the last collection has scanned.
@@ -96,8 +83,7 @@ func paceGC(ctx context.Context) {
 	for now := 100; ; {
 		before, live := idle.allocated, liveBytes()
 		idle.step(!wake.Quiet(), allocatedBytes())
-		p := limitGarbage(gcPercent(runtime.NumGoroutine(), idle.quietFor), live)
-		p = max(p, busyPercent(idle.allocated-before, live))
+		p := max(gcPercent(idle.quietFor), busyPercent(idle.allocated-before, live))
 		if p > now*5/4 || p < now*4/5 { // each change briefly stops the world
 			debug.SetGCPercent(p)
 			now = p

@@ -2,13 +2,10 @@ package server
 
 import "testing"
 
-// A busy broker collects garbage less often the more goroutines it has. An idle broker always collects early.
-func TestGCPercent(t *testing.T) {
-	for _, c := range []struct{ goroutines, quietFor, want int }{
-		{50, 0, 100}, {2000, 0, 200}, {6000, 0, 400}, {6000, quietSteps - 1, 400}, {6000, quietSteps, 20}, {50, quietSteps, 20},
-	} {
-		if got := gcPercent(c.goroutines, c.quietFor); got != c.want {
-			t.Errorf("%d goroutines, quiet for %d steps: %d, want %d", c.goroutines, c.quietFor, got, c.want)
+func TestIdleBrokerCollectsEarly(t *testing.T) {
+	for quietFor, want := range map[int]int{0: 100, quietSteps - 1: 100, quietSteps: 20} {
+		if got := gcPercent(quietFor); got != want {
+			t.Errorf("quiet for %d steps: %d, want %d", quietFor, got, want)
 		}
 	}
 }
@@ -24,16 +21,6 @@ func TestBrokerThatAllocatesMuchIsNotIdle(t *testing.T) {
 		allocated += c.bytes
 		if w.step(c.records, allocated); w.quietFor != c.want {
 			t.Errorf("step %d: quiet for %d steps, want %d", i, w.quietFor, c.want)
-		}
-	}
-}
-
-func TestLimitGarbage(t *testing.T) {
-	for _, c := range []struct{ percent, liveMiB, want int }{
-		{400, 0, 400}, {400, 80, 400}, {400, 160, 200}, {400, 1000, 100}, {quietPercent, 1000, quietPercent},
-	} {
-		if got := limitGarbage(c.percent, uint64(c.liveMiB)<<20); got != c.want {
-			t.Errorf("%d %% with a live heap of %d MiB: %d, want %d", c.percent, c.liveMiB, got, c.want)
 		}
 	}
 }
