@@ -10,6 +10,9 @@ import (
 // This file puts idle leaders to sleep before their time. Their followers on other brokers sleep with them.
 
 const (
+	// crowdedIdle is how long a leader must be idle before it sleeps because too many replicas are awake. A wake costs
+	// more CPU time than that, and partitions that are written every few seconds would otherwise wake for each write.
+	crowdedIdle = 15 * time.Second
 	// backlogIdle is how long a leader must be idle before it yields to the wakes that wait.
 	backlogIdle = 3 * time.Second
 	// yieldEvery limits how often one replica yields. Partitions that are written every few seconds would otherwise
@@ -44,8 +47,9 @@ func (st *starter) limitAwake() {
 	slices.SortFunc(idle, func(a, b idleLeader) int { return a.since.Compare(b.since) })
 	// A tenth more makes room for background work. Leaders that cannot sleep must not use up the quota.
 	quota := excess + 1 + st.maxAwake/10
+	urgent := st.maxAwake+excess >= st.urgentAwake
 	for _, l := range idle {
-		if quota == 0 {
+		if quota == 0 || !urgent && time.Since(l.since) < crowdedIdle {
 			return
 		}
 		if l.p.SleepEarly() {

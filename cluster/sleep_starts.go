@@ -48,6 +48,7 @@ type starter struct {
 	s            *sleeper
 	maxElections int
 	maxAwake     int
+	urgentAwake  int // running replicas from which leaders need not be idle for crowdedIdle
 	wg           sync.WaitGroup
 
 	mu             sync.Mutex // guards the fields below, and replica.wanted
@@ -68,8 +69,10 @@ func (st *starter) init(s *sleeper) {
 	st.s, st.maxElections = s, electionsPerCore*cores
 	st.window = electionWindow{size: float64(st.maxElections), limit: float64(st.maxElections)}
 	st.maxAwake = cmp.Or(o.MaxAwake, awakePerCore*cores)
+	st.urgentAwake = 2 * st.maxAwake
 	if o.MaxOpenFiles > 0 {
-		st.maxAwake = int(min(uint64(st.maxAwake), o.MaxOpenFiles/filesPerAwake))
+		st.urgentAwake = int(min(uint64(st.urgentAwake), o.MaxOpenFiles/filesPerAwake))
+		st.maxAwake = min(st.maxAwake, st.urgentAwake)
 	}
 	st.beginnings, st.background = map[*time.Time]struct{}{}, map[*replica]time.Time{}
 	st.finished = replicaSet{}

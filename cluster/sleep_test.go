@@ -444,6 +444,24 @@ func testBurstOfWakes(t *testing.T) {
 	testkit.Until(t, "the idle replicas sleep", func() bool { return n.Status().Awake < 20 })
 }
 
+// Slightly above the limit on awake replicas, partitions that are written every few seconds stay awake.
+func TestRegularlyWrittenPartitionsStayAwake(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		c := newSleepyCluster(t, 1, func(o *Options) { o.Config, o.MaxAwake = config.Default(), 4 })
+		setSleepTime(t, c.nodes[0], 24*time.Hour)
+		topic := create(t, c.nodes[0], "t", 6, 1)
+		for range 5 {
+			for i := range topic.Partitions {
+				produceOne(t, c.nodes, topic, int32(i), "x")
+			}
+			time.Sleep(5 * time.Second)
+			if n := c.nodes[0].Status().Awake; n != 6 {
+				t.Fatalf("%d replicas are awake", n)
+			}
+		}
+	})
+}
+
 // While wakes wait, an idle leader sleeps long before its time. If it is then written again, it stays awake.
 func TestIdleLeadersYieldToABacklogOnce(t *testing.T) {
 	testbed.Simulate(t, testIdleLeadersYieldToABacklogOnce)
