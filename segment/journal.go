@@ -111,17 +111,13 @@ const (
 	maxJournalFile = 1 << 30
 	maxJournalName = 1 << 10
 
-	// When a journal file is full, the logs that it refers to are synced with this burst and rate per second, unless
-	// the file is needed again soon. A thousand syncs in a row would stall all other appends.
-	journalFlushBurst = 100
-	journalFlushRate  = 200
-
 	journalData   = 1
 	journalForget = 2
 )
 
 // journalFile is one of the two files. It is guarded by the journal's mu.
 type journalFile struct {
+	began time.Time // when the first batch of the generation was written
 	f     vfs.File
 	gen   uint64 // 0: never written
 	pos   int64
@@ -238,11 +234,12 @@ func (j *Journal) writeRound(r *journalRound) error {
 	c := &j.files[j.current]
 	var begin []byte
 	if c.pos == 0 {
+		c.began = time.Now()
 		begin = j.seal(make([]byte, journalHead, journalAlign), c, 0)
 	}
 	j.buf = j.seal(j.buf, c, uint32(len(r.appends)))
 	c.records += len(r.appends)
-	if c.pos > j.files[1-j.current].limit/2 {
+	if c.pos > j.files[1-j.current].limit/4*3 {
 		j.hurry() // the other file will be needed soon
 	}
 	for _, a := range r.appends {

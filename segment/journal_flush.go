@@ -4,19 +4,28 @@ import (
 	"context"
 	"maps"
 	"sync"
+	"time"
 
 	"golang.org/x/time/rate"
 )
 
-// flush starts syncing the logs that a full file refers to. mu must be held.
+const (
+	journalFlushBurst = 4  // logs that are synced without a pause
+	minFlushRate      = 50 // logs per second
+)
+
+// flush starts syncing the logs that a full file refers to. A burst of syncs would stall all appends, so they are
+// spread over two thirds of the time in which the file was filled. mu must be held.
 func (j *Journal) flush(o *journalFile) {
 	o.busy = true
 	logs := maps.Clone(o.dirty)
+	filled := max(time.Since(o.began), time.Millisecond)
+	perSecond := rate.Limit(max(minFlushRate, 1.5*float64(len(logs))/filled.Seconds()))
 	ctx, hurry := context.WithCancel(context.Background())
 	j.hurry = hurry
 	j.work.Go(func() {
 		defer hurry()
-		done := j.flushLogs(ctx, journalFlushRate, logs)
+		done := j.flushLogs(ctx, perSecond, logs)
 		j.mu.Lock()
 		defer j.mu.Unlock()
 		for _, n := range done {

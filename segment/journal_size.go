@@ -4,6 +4,8 @@ const (
 	// appendsPerFlush is how many journaled appends should share the later sync of their segment file. A journal file
 	// grows until its logs have that many appends on average, which also limits the records that a replay must write.
 	appendsPerFlush = 16
+	// fewLogs is the number of logs whose syncs are never worth a larger file.
+	fewLogs = 100
 	// journalGrowth is how many times its initial size a file may have.
 	journalGrowth = 4
 )
@@ -13,7 +15,7 @@ const (
 func (j *Journal) grow(size int64) {
 	j.mu.Lock()
 	c, other := &j.files[j.current], &j.files[1-j.current]
-	manyLogs := len(c.dirty) > journalFlushBurst && c.records < appendsPerFlush*len(c.dirty)
+	manyLogs := len(c.dirty) > fewLogs && c.records < appendsPerFlush*len(c.dirty)
 	wanted := j.broken == nil && c.pos+size > c.limit && (manyLogs || other.busy)
 	f, limit := c.f, c.limit
 	j.mu.Unlock()

@@ -213,7 +213,7 @@ type countLog struct{ n *atomic.Int64 }
 
 func (c countLog) flushJournaled() error { c.n.Add(1); return nil }
 
-// The logs of a full file are synced gradually, or at once when the other file is half full.
+// The logs of a full file are synced gradually, or at once when the other file is nearly full.
 func TestFlushIsSpread(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := Options{FS: crashfs.New(1), Logger: quiet()}
@@ -226,18 +226,20 @@ func TestFlushIsSpread(t *testing.T) {
 				testkit.Must(t, j.append(&journalAppend{name: fmt.Sprint(i), data: [][]byte{{1}}, size: 1, log: countLog{&synced}}))
 			}
 		}
-		write(logs + 1) // one more than there is room for
+		write(logs)
+		time.Sleep(6 * time.Second)
+		write(1) // one more than there is room for
 		for second := range 3 {
 			synctest.Wait()
-			if got, want := int(synced.Load()), journalFlushBurst+second*journalFlushRate; got < want || got > want+1 {
+			if got, want := int(synced.Load()), journalFlushBurst+second*logs/4; got < want || got > want+1 {
 				t.Fatalf("after %d s %d logs are synced, want %d", second, got, want)
 			}
 			time.Sleep(time.Second)
 		}
-		write(logs / 2)
+		write(logs * 3 / 4)
 		synctest.Wait()
 		if got := synced.Load(); got != logs {
-			t.Errorf("the next file is half full, and %d logs of %d are synced", got, logs)
+			t.Errorf("the next file is nearly full, and %d logs of %d are synced", got, logs)
 		}
 		testkit.Must(t, j.Close())
 	})
