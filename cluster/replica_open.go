@@ -97,7 +97,7 @@ func (n *Node) partitionOptions(r *replica, t *meta.Topic, fsys vfs.FS, cfg func
 	return partition.Options{
 		Machine: machine, Shares: shares, BeforeShares: func() error { return n.store.folder.MarkShares(n.opt.FS) },
 		Topic: r.topic, TopicID: r.key.Topic, ID: r.key.Partition, Self: r.Self, Dir: r.dir, FS: fsys,
-		Sync: n.store.syncer, Votes: n.store.votes.Replica(r.Self.ID),
+		Sync: n.store.syncer, Scheduler: &n.store.scheduler, Votes: n.store.votes.Replica(r.Self.ID),
 		VotesLost: r.Self.ID < n.store.votes.ForgottenBelow(), Config: cfg, ClockTrusted: n.clock.trusted,
 		DiskFull: func() error { return n.diskFull(r) }, DiskTight: n.disk.isTight, Overruled: &r.overruled,
 		ReplicationFactor: func() int {

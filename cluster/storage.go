@@ -29,6 +29,7 @@ type storage struct {
 	log       *slog.Logger
 	folder    *datadir.Held
 	syncer    *segment.Syncer
+	scheduler partition.Scheduler
 	syncTimes prometheus.Histogram
 	journal   *segment.Journal
 	votes     *votes.Store

@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -65,7 +63,7 @@ func failedPending(err error) *Pending {
 	return p
 }
 
-// proposal is an entry that this leader has submitted to Raft and not yet answered. Raft owns its buffer until the
+// proposal is an entry that this leader has accepted and not yet answered. Raft owns its buffer until the
 // entry is applied or rejected, even if no caller is waiting any more.
 type proposal struct {
 	ticket      ticket
@@ -77,6 +75,7 @@ type proposal struct {
 	minReplicas int   // min.insync.replicas if that exceeds a majority, otherwise 0
 	index       uint64
 	deadline    time.Time
+	slot        *slot // set on the last proposal of a round that the Scheduler counts
 
 	committed atomic.Bool // the entry is committed, but fewer than minReplicas replicas have it
 
@@ -350,17 +349,14 @@ func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, er
 		st.inflight = append(st.inflight, o)
 	}
 	p.await(o, w)
-	held := p.sleep.held.Load()
-	p.mu.Unlock()
-	if held { // see resume
+	if p.sleep.held.Load() { // see resume
+		p.mu.Unlock()
 		p.requestWake()
 		return nil, nil
 	}
-	p.wakeLoopSoon()
-	// The future is ignored, because Raft's futures may hang forever at shutdown. The FSM reports applied entries, and
-	// ticketGate reports rejected entries. If Raft drops an entry, ticketGate sees the missing number when the next
-	// entry arrives. The loop sends an empty entry (a fence) if no other entry follows.
-	p.Raft().ApplyLog(raft.Log{Data: o.data, Extensions: o.ticket.put(&o.ext)}, 0)
+	round := p.dueRound()
+	p.mu.Unlock()
+	p.submitRound(round)
 	return nil, nil
 }
 

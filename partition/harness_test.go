@@ -271,6 +271,8 @@ type member struct {
 	dead  bool // its file system is gone, or its replica is meant to fail
 	mach  *counter
 
+	scheduler Scheduler
+
 	mu     sync.Mutex
 	events []string
 }
@@ -347,7 +349,8 @@ func (c *testCluster) options(m *member) Options {
 			cut := c.net.cut[[2]raft.ServerAddress{raft.ServerAddress(m.r.String()), raft.ServerAddress(r.String())}]
 			return 0, x, ok && !cut
 		},
-		Timing: c.timing, Logger: slog.New(slog.NewTextHandler(&testWriter{c.t, m.r}, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Scheduler: &m.scheduler,
+		Timing:    c.timing, Logger: slog.New(slog.NewTextHandler(&testWriter{c.t, m.r}, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	}
 	if m.boot {
 		o.Bootstrap = c.voters()

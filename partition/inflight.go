@@ -30,6 +30,9 @@ func (p *Partition) finishProposal(t ticket, e segment.Entry, resp any) (*propos
 	o := p.leader.inflight[i]
 	p.leader.inflight = slices.Delete(p.leader.inflight, i, i+1)
 	p.untrack(o)
+	if o.slot != nil {
+		p.o.Scheduler.commit(o.slot)
+	}
 	o.index = e.Index
 	o.result = AppendResult{
 		BaseOffset: e.BaseOffset, LogAppendTime: -1, LogStartOffset: p.LogStart(), Response: resp,
@@ -51,6 +54,9 @@ func (p *Partition) finishProposal(t ticket, e segment.Entry, resp any) (*propos
 // held.
 func (p *Partition) untrack(o *proposal) {
 	p.leader.inflightBytes -= int64(len(o.data))
+	if o.slot != nil {
+		p.leader.slots--
+	}
 	if o == p.leader.writerChange {
 		p.leader.writerChange = nil
 	}
@@ -88,6 +94,7 @@ func (p *Partition) signalCapacity() {
 // newEpoch begins a new ticket epoch. mu must be held, and nothing of the old epoch may be in flight.
 func (p *Partition) newEpoch() {
 	p.leader.epoch++
+	p.leader.submittedTickets = 0
 	p.leader.nextTicket, p.leader.storedTickets, p.leader.broken = 0, 0, false
 	p.wakeLoop()
 }
@@ -121,6 +128,9 @@ func (p *Partition) failInflight(chosen func(*proposal) bool, err error) {
 	p.leader.inflight = kept
 	for _, o := range gone {
 		p.untrack(o)
+		if o.slot != nil {
+			p.o.Scheduler.cancel(o.slot)
+		}
 		o.result = p.noAppend(err)
 		o.complete()
 	}

@@ -137,7 +137,7 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 			return p.storeFailed(err, firstOwn, conf)
 		}
 	}
-	err := p.log.Append(entries)
+	err := p.appendToLog(entries, firstOwn != nil && !conf)
 	if err == nil && slices.ContainsFunc(entries, isMarker) {
 		// The coordinator never resends a marker. If one were lost, the producer's next marker would end this
 		// transaction too.
@@ -250,6 +250,12 @@ func (p *Partition) storeFailed(err error, own *ticket, conf bool) error {
 		now := time.Now()
 		p.store.lastFailure.Store(&now)
 	}
+	// The append was not rolled back, and the followers may have its entries. The next leader may commit them, so no
+	// caller may be told that they were rejected (safety rule 26).
+	if errors.Is(err, segment.ErrFailed) || errors.Is(err, segment.ErrCorrupt) {
+		p.failStop(err)
+		return fmt.Errorf("%w: %w", ErrStorage, err)
+	}
 	answer := ErrStorage
 	if errors.Is(err, syscall.ENOSPC) {
 		answer = ErrDiskFull
@@ -261,8 +267,6 @@ func (p *Partition) storeFailed(err error, own *ticket, conf bool) error {
 		p.mu.Unlock()
 	}
 	switch {
-	case errors.Is(err, segment.ErrFailed) || errors.Is(err, segment.ErrCorrupt):
-		p.failStop(err)
 	case p.store.truncated:
 		// The log has rolled this append back, but Raft still believes that the truncated entries exist.
 		p.requestRestart(restartRequest{why: "a store failed after a truncation"})

@@ -190,6 +190,7 @@ func (p *Partition) fenceWanted(now time.Time) (time.Duration, bool) {
 		return stuckAfter, false
 	}
 	wait, every := time.Duration(0), fenceEvery
+	inRaft, _ := p.leader.split()
 	switch {
 	// Retry less and less often: the new leader may be waiting until a majority has disk space, and every attempt adds
 	// an entry to the log, which a slow follower must sync.
@@ -197,7 +198,7 @@ func (p *Partition) fenceWanted(now time.Time) (time.Duration, bool) {
 		led := time.Duration(p.o.Now().UnixMilli()-p.leader.since) * time.Millisecond
 		every = min(max(led/2, fenceEvery), reconcileEvery)
 	case p.leader.refence:
-	case len(p.leader.inflight) > 0 && p.leader.storedTickets <= p.leader.inflight[len(p.leader.inflight)-1].ticket.n:
+	case len(inRaft) > 0 && p.leader.storedTickets <= inRaft[len(inRaft)-1].ticket.n:
 		// The oldest append that was not stored.
 		i, _ := slices.BinarySearchFunc(p.leader.inflight, p.leader.storedTickets, func(o *proposal, n uint64) int {
 			return cmp.Compare(o.ticket.n, n)
@@ -212,12 +213,12 @@ func (p *Partition) fenceWanted(now time.Time) (time.Duration, bool) {
 	return wait, wait <= 0
 }
 
-// sendFence submits a fence (an empty barrier entry) to Raft, after all earlier proposals.
+// sendFence submits a fence (an empty barrier entry) to Raft, after all proposals that Raft has received.
 func (p *Partition) sendFence() {
 	p.appendMu.Lock()
 	defer p.appendMu.Unlock()
 	p.mu.Lock()
-	t := ticket{kind: kindFence, term: p.leader.term, epoch: p.leader.epoch, n: p.leader.nextTicket}
+	t := ticket{kind: kindFence, term: p.leader.term, epoch: p.leader.epoch, n: p.leader.submittedTickets}
 	p.leader.fenceSent = time.Now()
 	p.mu.Unlock()
 	if t.term != 0 {
@@ -487,7 +488,8 @@ func (p *Partition) restartIfAsked() {
 type group struct {
 	raft      *raft.Raft
 	trans     guarded
-	elections Elections // nil if the transport does not implement it
+	elections Elections   // nil if the transport does not implement it
+	early     EarlySender // the same
 	// yielded is when the replica last learned of an election that waits for a disk, or nil.
 	yielded     atomic.Pointer[time.Time]
 	preVoteTerm atomic.Uint64 // of the last pre-vote request

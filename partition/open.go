@@ -491,20 +491,26 @@ func (p *Partition) findConfiguration() {
 	p.hasConf.Store(has)
 }
 
+// raftConfig returns the settings of a replica's Raft instance.
+func raftConfig(id raft.ServerID, t Timing) *raft.Config {
+	c := raft.DefaultConfig()
+	c.LocalID = id
+	c.HeartbeatTimeout, c.ElectionTimeout = t.Heartbeat, t.Election
+	c.LeaderLeaseTimeout, c.CommitTimeout = t.Lease, t.Commit
+	c.MaxAppendEntries, c.BatchApplyCh = maxAppendEntries, true
+	c.ShutdownOnRemove = false
+	c.SnapshotThreshold, c.SnapshotInterval, c.TrailingLogs = 1<<62, 1000*time.Hour, 1<<64-1
+	c.NoSnapshotRestoreOnStart, c.NoLegacyTelemetry = true, true
+	return c
+}
+
 // startRaft starts Raft on the current log and state. The snapshot store tells Raft how much is already applied.
 func (p *Partition) startRaft() error {
 	// Raft acknowledges existing entries without storing them again, so they must be durable (safety rule 8).
 	if err := p.log.Sync(); err != nil {
 		return err
 	}
-	c := raft.DefaultConfig()
-	c.LocalID = p.o.Self.ServerID()
-	c.HeartbeatTimeout, c.ElectionTimeout = p.o.Timing.Heartbeat, p.o.Timing.Election
-	c.LeaderLeaseTimeout, c.CommitTimeout = p.o.Timing.Lease, p.o.Timing.Commit
-	c.MaxAppendEntries, c.BatchApplyCh = maxAppendEntries, true
-	c.ShutdownOnRemove = false
-	c.SnapshotThreshold, c.SnapshotInterval, c.TrailingLogs = 1<<62, 1000*time.Hour, 1<<64-1
-	c.NoSnapshotRestoreOnStart, c.NoLegacyTelemetry = true, true
+	c := raftConfig(p.o.Self.ServerID(), p.o.Timing)
 	c.Logger = raftlog.New(slog.New(demotedHandler{loglevel.For(p.logger, loglevel.Raft).Handler()}))
 	inner, err := p.o.NewTransport(p)
 	if err != nil {
@@ -543,7 +549,8 @@ func (p *Partition) startRaft() error {
 	if ok {
 		elections.AdaptElections(r)
 	}
-	p.group.Store(&group{raft: r, trans: trans, elections: elections, ended: make(chan struct{})})
+	early, _ := inner.(EarlySender)
+	p.group.Store(&group{raft: r, trans: trans, elections: elections, early: early, ended: make(chan struct{})})
 	p.wakeLoop()
 	return nil
 }

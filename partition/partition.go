@@ -79,6 +79,7 @@ type Options struct {
 	Dir       string
 	FS        vfs.FS
 	Sync      *segment.Syncer
+	Scheduler *Scheduler // shared by the replicas of a broker; if it is nil, no proposal waits for a round
 	Votes     raft.StableStore
 	// VotesLost means that the vote store was lost and recreated after this replica was placed here. The replica may
 	// then have voted although the store has no record of it (safety rule 1).
@@ -274,10 +275,13 @@ type leaderState struct {
 	refence   bool   // a transfer has failed; appends resume after the next barrier entry
 	fenceSent time.Time
 
-	epoch         uint64 // the ticket epoch; never reused in this process
-	nextTicket    uint64
-	storedTickets uint64
-	broken        bool // a proposal was rejected; no more are accepted until inflight is empty
+	epoch            uint64 // the ticket epoch; never reused in this process
+	nextTicket       uint64
+	submittedTickets uint64 // proposals with later tickets wait for the next round
+	storedTickets    uint64
+	slots            int  // in-flight proposals that hold a slot of the Scheduler
+	awaitsTurn       bool // the Scheduler will call takeTurn
+	broken           bool // a proposal was rejected; no more are accepted until inflight is empty
 
 	inflight      []*proposal
 	inflightBytes int64

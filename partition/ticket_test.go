@@ -261,6 +261,7 @@ func TestRule15FenceFindsDroppedAppends(t *testing.T) {
 		p.leader.inflightBytes += int64(len(o.data))
 		p.state.producers[1].inflight = append(p.state.producers[1].inflight, o)
 		p.await(o, w)
+		p.leader.takeWaiting(o.since)
 		p.mu.Unlock()
 		p.wakeLoop()
 		start := time.Now()

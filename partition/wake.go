@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/segment"
 )
@@ -189,19 +187,16 @@ func (p *Partition) resume(at *SleepPoint, term uint64) {
 	p.mu.Lock()
 	p.leader.term = term
 	p.newEpoch()
-	held := slices.Clone(p.leader.inflight)
-	for _, o := range held {
+	for _, o := range p.leader.inflight {
 		o.ticket.term, o.ticket.epoch, o.ticket.n = term, p.leader.epoch, p.leader.nextTicket
-		o.since = now
 		p.leader.nextTicket++
 	}
+	held := p.leader.takeWaiting(now)
 	p.leading.Store(int32(term))
 	p.sleep.held.Store(false)
 	p.mu.Unlock()
 	p.loop.announcedEpoch = int32(term)
-	for _, o := range held {
-		p.Raft().ApplyLog(raft.Log{Data: o.data, Extensions: o.ticket.put(&o.ext)}, 0)
-	}
+	p.submitRound(held)
 	p.o.Host.Resumed(p, int32(term))
 	p.notifyChanged()
 }

@@ -43,7 +43,11 @@ func (p *plan) release() {
 // Append sets the base offset and leader epoch of each batch, and writes the entries. With Config.Fsync it returns when
 // they are durable. After an error the log is either unchanged or failed (ErrFailed). The indexes must continue from
 // LastIndex, except that a new log may begin at any index. Append does not retain the entries' Data.
-func (l *Log) Append(entries []NewEntry) error {
+func (l *Log) Append(entries []NewEntry) error { return l.AppendNotify(entries, nil) }
+
+// AppendNotify is Append, but may pass the entries' frames to beforeSync before it makes them durable. From then on, an
+// error fails the log. beforeSync must not block, retain the frames, or change the log. It may be nil.
+func (l *Log) AppendNotify(entries []NewEntry, beforeSync func(frames [][]byte)) error {
 	if len(entries) == 0 {
 		return nil
 	}
@@ -68,7 +72,7 @@ func (l *Log) Append(entries []NewEntry) error {
 	if err := l.openActive(entries[0].Index); err != nil {
 		return err
 	}
-	return l.write(cfg, entries, total)
+	return l.write(cfg, entries, total, beforeSync)
 }
 
 // check validates the entries against the log and each other, and returns their total size.
@@ -257,7 +261,7 @@ func (l *Log) header(s *seg) []byte {
 }
 
 // write appends the validated entries to the active segment and publishes them.
-func (l *Log) write(cfg Config, entries []NewEntry, total int64) error {
+func (l *Log) write(cfg Config, entries []NewEntry, total int64, beforeSync func([][]byte)) error {
 	s := l.active()
 	at := s.size
 	p := plans.Get().(*plan)
@@ -303,6 +307,9 @@ func (l *Log) write(cfg Config, entries []NewEntry, total int64) error {
 		p.part = append(p.part[:0], bufs[:n]...)
 		if _, err := vfs.WriteBuffers(l.file, p.part, pos); err != nil {
 			return l.undo(at, err)
+		}
+		if beforeSync != nil && size == total {
+			beforeSync(bufs[len(bufs)-len(entries):])
 		}
 		if cfg.Fsync {
 			if err := l.o.Sync.syncAppend(l, pos, bufs[:n], int(size), size == total); err != nil {

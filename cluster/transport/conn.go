@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -229,6 +230,8 @@ func (c *conn) write() {
 		case <-c.done:
 			return
 		}
+		// Go runs a woken goroutine first. Yielding lets the other groups of the same burst queue their frames.
+		runtime.Gosched()
 		for {
 			c.mu.Lock()
 			if len(c.queue) == 0 || c.err != nil {

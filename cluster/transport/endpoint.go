@@ -48,8 +48,9 @@ type Endpoint struct {
 	received  atomic.Int64 // bytes of entries that wait for Raft
 	election  electionTimer
 
-	targets  sync.Map // raft.ServerAddress -> *target
-	throttle func(Copying) Throttle
+	targets   sync.Map // raft.ServerAddress -> *target
+	throttle  func(Copying) Throttle
+	pipelines pipelineSet
 
 	mu        sync.Mutex // guards the fields below
 	followers map[uint64]*follower
@@ -184,6 +185,14 @@ func (f *follower) sent(term, last uint64, now time.Time) {
 	}
 	if f.markTime.IsZero() {
 		f.markIndex, f.markTime = last, now
+	}
+}
+
+// answered records the response to an AppendEntries that ends at the index end.
+func (f *follower) answered(term, end uint64, success bool) {
+	f.probing.Store(!success)
+	if success {
+		f.matched(term, end)
 	}
 }
 

@@ -4,7 +4,7 @@ import "slices"
 
 // removals holds all patches that disable a rule, in the order of the rules.
 var removals = slices.SortedStableFunc(slices.Values(slices.Concat(
-	ofLiveness, ofStopping, ofDisks,
+	ofLiveness, ofStopping, ofDisks, ofEarlySends,
 	ofLogs, ofQueues, ofShares, ofSleep, ofRocketMQ, ofMirrors, ofTiering, ofBackups, ofObjectStore, ofEpochs,
 )), func(a, b removal) int { return int(a.rule - b.rule) })
 
@@ -233,7 +233,7 @@ var ofLogs = []removal{
 	},
 	{
 		7, "a damaged log stops its group", "partition/logstore.go",
-		"	case errors.Is(err, segment.ErrFailed) || errors.Is(err, segment.ErrCorrupt):\n		p.failStop(err)\n", "	case errors.Is(err, segment.ErrFailed) || errors.Is(err, segment.ErrCorrupt):\n",
+		"segment.ErrCorrupt) {\n\t\tp.failStop(err)\n", "segment.ErrCorrupt) {\n",
 		"partition", "TestRule7StoreFailureStopsTheGroup",
 	},
 	{
