@@ -17,8 +17,10 @@ const directBlock = 4096
 // The result replaces f. It cannot be read, and its writes must not be concurrent. A write that begins where the
 // previous write ended may overwrite the rest of its last block with zeros. Any other write preserves the bytes around
 // it. The file's size is rounded up to a whole block when its last block is written.
+//
+// A simulated file gets the same writes of whole blocks, so that crash tests cover them.
 func Direct(f File) File {
-	if o := f.OS(); o == nil || setDirect(o, true) != nil {
+	if o := f.OS(); o != nil && setDirect(o, true) != nil {
 		return f
 	}
 	return &directFile{File: f, end: -1}
@@ -38,7 +40,7 @@ func (d *directFile) WriteAt(p []byte, off int64) (int, error) {
 	}
 	err := d.writeBlocks(p, off)
 	// Some file systems accept the flag but need a larger alignment.
-	if errors.Is(err, syscall.EINVAL) && setDirect(d.OS(), false) == nil {
+	if errors.Is(err, syscall.EINVAL) && d.OS() != nil && setDirect(d.OS(), false) == nil {
 		d.buffered, d.buf = true, nil
 		return d.File.WriteAt(p, off)
 	}
