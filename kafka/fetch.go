@@ -277,17 +277,21 @@ func (c *fetchCall) readOne(img *meta.Image, r *fetchResult, used int) {
 	}
 	if c.checked && (t != nil || c.version < 13) && !c.s.guard.Check(c.k.identity, "Fetch", opRead, aTopic, nameOf(t, p.name)) {
 		r.code, r.missing = protocol.TopicAuthorizationFailed, true
+		r.watched.keepOnly(nil)
 		return
 	}
 	switch {
 	case t == nil:
 		r.code, r.missing = missing, true
+		r.watched.keepOnly(nil)
 		return
 	case p.partition < 0 || int(p.partition) >= len(t.Partitions):
 		r.code, r.missing = protocol.UnknownTopicOrPartition, true
+		r.watched.keepOnly(nil)
 		return
 	}
 	local, ok := c.s.node.Partition(t.ID, p.partition)
+	r.watched.keepOnly(local)
 	if c.racks && c.routeByRack(img, t, r, local, used) {
 		return
 	}

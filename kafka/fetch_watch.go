@@ -41,6 +41,14 @@ type watchedPart struct {
 	highWatermark, lastStable, logStart int64
 }
 
+// keepOnly stops the watch unless it is on the given replica, so that it retains no deleted or moved replica. The part
+// must not be quiet. Both p and local may be nil.
+func (p *watchedPart) keepOnly(local *partition.Partition) {
+	if p != nil && p.watch.Partition() != local {
+		p.watch.Stop()
+	}
+}
+
 func newFetchWatch() *fetchWatch {
 	return &fetchWatch{watcher: partition.NewWatcher(), parts: map[fetchKey]*watchedPart{}}
 }

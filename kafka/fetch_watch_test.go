@@ -307,3 +307,37 @@ func BenchmarkFetchNothingNew(b *testing.B) {
 		})
 	}
 }
+
+// vacatedNode has no replicas once moved is set.
+type vacatedNode struct {
+	*soloNode
+	moved atomic.Bool
+}
+
+func (n *vacatedNode) Partition(t meta.TopicID, p int32) (*partition.Partition, bool) {
+	if n.moved.Load() {
+		return nil, false
+	}
+	return n.soloNode.Partition(t, p)
+}
+
+func TestFetchReleasesRemovedReplicas(t *testing.T) {
+	t.Parallel()
+	node := &vacatedNode{soloNode: newSolo(t)}
+	_, addr := startServer(t, node, nil)
+	for _, name := range []string{"deleted", "moved"} {
+		topic, c := node.topic(name, 1, unsynced), fetcher{rawConn: dialRaw(t, addr)}
+		local, _ := node.Partition(topic.ID, 0)
+		c.fetch(fetchOf(name, topic.ID, 0, 0), 13)
+		if name == "deleted" {
+			node.change(func(img *meta.Image) { *img = *img.WithoutTopics(topic.ID) })
+		} else {
+			node.moved.Store(true)
+		}
+		testkit.Must(t, local.Close())
+		c.fetch(fetchOf(name, topic.ID, 0), 13)
+		if local.Watches() != 0 {
+			t.Errorf("the %s replica is still watched", name)
+		}
+	}
+}
