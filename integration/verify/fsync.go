@@ -60,7 +60,7 @@ func traceSyncs(r *Run, name, bin string, count, partitions int) (unsynced, jour
 	}
 	trace := func(n *harness.Node) string { return filepath.Join(r.dir, fmt.Sprintf("trace-%s-%d", name, n.ID)) }
 	c, err := harness.New(harness.Options{
-		Nodes: 3, Dir: filepath.Join(r.dir, name), Binary: bin, Set: []string{"balsa.journal.bytes=33554432"},
+		Nodes: 3, Dir: filepath.Join(r.dir, name), Binary: bin,
 	})
 	if err != nil {
 		return 0, 0, err

@@ -20,7 +20,7 @@ func journal(r *Run) error {
 	for _, mode := range []struct {
 		name, bytes string
 		hasTargets  bool
-	}{{"With the journal", "33554432", true}, {"Without the journal", "0", false}} {
+	}{{"With the journal", "", true}, {"Without the journal", "0", false}} {
 		if err := steady(r, mode.name, mode.bytes, mode.hasTargets); err != nil {
 			return fmt.Errorf("%s: %w", mode.name, err)
 		}
@@ -29,7 +29,11 @@ func journal(r *Run) error {
 }
 
 func steady(r *Run, name, bytes string, hasTargets bool) error {
-	c, err := r.cluster(3, "journal-"+bytes, "balsa.journal.bytes="+bytes)
+	var settings []string
+	if bytes != "" { // even the default value would disable the journal's growth
+		settings = []string{"balsa.journal.bytes=" + bytes}
+	}
+	c, err := r.cluster(3, "journal"+bytes, settings...)
 	if err != nil {
 		return err
 	}
