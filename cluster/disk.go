@@ -61,6 +61,12 @@ func (d *diskGuard) isFull() bool {
 // isTight reports whether space is too low for preallocation.
 func (d *diskGuard) isTight() bool { return d.tight.Load() }
 
+// needsSpace reports whether optional space should be freed. Its margin is half that of isTight, so that the freed
+// space is not allocated again at once.
+func (d *diskGuard) needsSpace() bool {
+	return d.isTight() && d.free.Load() < d.mark.Load()+lowSpaceMargin/2
+}
+
 // reserveLeft returns how many bytes the followers may still use for records that block their groups.
 func (d *diskGuard) reserveLeft() int64 { return d.free.Load() - d.mark.Load()/exhaustedShare }
 
@@ -223,6 +229,7 @@ func (n *Node) diskLoop(ctx context.Context) {
 				"folder", n.opt.DataDir, "free_bytes", free)
 		}
 		was = full
+		n.store.journal.Trim(n.disk.needsSpace())
 		n.forgetRemoved()
 		reserved := n.disk.reserved.Load()
 		if reserved || wasReserved { // the last pass tells the leaders that there is space again

@@ -87,6 +87,7 @@ type Options struct {
 	BootID          string
 	ReserveBytes    int64
 	JournalFrom     int
+	JournalGrows    bool // the journal may grow even if its size is configured
 	ControllerStore func()
 	VoteStore       func()
 }

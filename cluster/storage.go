@@ -80,7 +80,7 @@ func (st *storage) openJournal(cfg *config.Broker, diskTight func() bool) (*segm
 	j, err := segment.OpenJournal(segment.JournalOptions{
 		FS: st.opt.FS, Dir: filepath.Join(st.opt.DataDir, datadir.JournalDir),
 		Root: filepath.Join(st.opt.DataDir, datadir.TopicsDir), Bytes: bytes, Logger: st.log,
-		MayGrow: func() bool { return cfg.JournalMayGrow() && !diskTight() },
+		MayGrow: func() bool { return (cfg.JournalMayGrow() || st.opt.JournalGrows) && !diskTight() },
 		OnDamage: func(err error) error {
 			st.log.Error("The journal is damaged: the replicas of this broker that were written to since its last clean stop may lack entries", "err", err)
 			return st.markReplicasUnclean()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -64,6 +65,8 @@ type Journal struct {
 	broken  error
 	closed  bool
 	triedAt time.Time
+	wroteAt time.Time       // when the last batch was written
+	sealed  map[string]*Log // logs that were closed cleanly after their last record
 
 	// Only the goroutine that writes the rounds uses these fields.
 	buf      []byte // the last batch, for reuse
@@ -128,9 +131,13 @@ type journalFile struct {
 	before map[string]bool
 	busy   bool // the logs in dirty are being synced
 
-	limit   int64 // the bytes that this generation may use
-	records int   // the records of this generation
-	grown   bool  // the file may be larger than JournalOptions.Bytes
+	limit     int64 // the bytes that this generation may use
+	records   int   // the records of this generation
+	grown     bool  // the file may be larger than JournalOptions.Bytes
+	shrinking bool  // each batch frees a part of the file beyond JournalOptions.Bytes
+	// filled is how long the generation has needed its space. It excludes growth that only waited for the other file's
+	// flush. Otherwise the next flush would be slower, and cause the same growth again.
+	filled time.Duration
 }
 
 // journaled is the journal's view of a log.
@@ -150,7 +157,7 @@ func OpenJournal(o JournalOptions) (*Journal, error) {
 	o.Bytes = aligned(o.Bytes)
 	o.Logger = loglevel.For(cmp.Or(o.Logger, slog.Default()), loglevel.Storage)
 	// The generation is random, so that a producer cannot craft record data that looks like a batch.
-	j := &Journal{o: o, hurry: func() {}, gen: rand.Uint64() >> 16}
+	j := &Journal{o: o, hurry: func() {}, gen: rand.Uint64() >> 16, sealed: make(map[string]*Log)}
 	j.idle = sync.NewCond(&j.mu)
 	if err := j.replay(); err != nil {
 		return nil, err
@@ -239,11 +246,10 @@ func (j *Journal) writeRound(r *journalRound) error {
 	}
 	j.buf = j.seal(j.buf, c, uint32(len(r.appends)))
 	c.records += len(r.appends)
-	if c.pos > j.files[1-j.current].limit/4*3 {
-		j.hurry() // the other file will be needed soon
-	}
+	j.pace(c)
 	for _, a := range r.appends {
 		c.named[a.name] = true // early enough, because forget is never called while the log appends
+		delete(j.sealed, a.name)
 		if a.log != nil {
 			c.dirty[a.name] = a.log // set before the write; a flush that starts early is harmless
 		}
@@ -261,10 +267,10 @@ func (j *Journal) writeRound(r *journalRound) error {
 			j.mu.Lock()
 			c.before = nil
 			j.mu.Unlock()
-			err = j.shrink()
 		}
 	}
 	if err == nil {
+		j.shrink()
 		_, err = f.WriteAt(j.buf, at)
 	}
 	if err == nil {
@@ -309,6 +315,9 @@ func (j *Journal) makeRoom(size int64) bool {
 	j.gen++
 	o.gen, o.pos, o.before, o.named = j.gen, 0, o.named, make(map[string]bool)
 	o.limit, o.records = j.o.Bytes, 0
+	o.shrinking = o.grown && old.limit == j.o.Bytes
+	maps.DeleteFunc(j.sealed, func(name string, _ *Log) bool { return !old.named[name] })
+	j.pace(old) // includes the time since its last batch
 	j.flush(old)
 	return true
 }

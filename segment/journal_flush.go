@@ -19,7 +19,7 @@ const (
 func (j *Journal) flush(o *journalFile) {
 	o.busy = true
 	logs := maps.Clone(o.dirty)
-	filled := max(time.Since(o.began), time.Millisecond)
+	filled := max(o.filled, time.Millisecond)
 	perSecond := rate.Limit(max(minFlushRate, 1.5*float64(len(logs))/filled.Seconds()))
 	ctx, hurry := context.WithCancel(context.Background())
 	j.hurry = hurry

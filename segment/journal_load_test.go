@@ -119,6 +119,8 @@ func TestJournalSizeFollowsTheLoad(t *testing.T) {
 		j, _ := growingJournal(t, 1)
 		fillGeneration(t, j, 1000)
 		fillGeneration(t, j, 10)
+		wantJournalSize(t, j, 0, journalGrowth*growingBytes-growingBytes/shrinkSteps)
+		fillGeneration(t, j, 10)
 		wantJournalSize(t, j, 0, growingBytes)
 		wantJournalSize(t, j, 1, growingBytes)
 	})
@@ -220,4 +222,39 @@ func TestJournalOnTheRealDisk(t *testing.T) {
 		}
 	}
 	testkit.Must(t, j.Close())
+}
+
+func TestRule10ReplaysUnlessClosedCleanly(t *testing.T) {
+	for _, failure := range []error{nil, syscall.EIO} {
+		disk := crashfs.New(1)
+		o, j, l := fiveJournaled(t, disk, 100)
+		disk.SetHook(failEvery(crashfs.OpSync, failure))
+		_ = l.Close()
+		var scanned atomic.Bool
+		disk.SetHook(func(op crashfs.Op, name string) error {
+			if op == crashfs.OpOpen && name == j.path(0) {
+				scanned.Store(true)
+			}
+			return nil
+		})
+		_, err := Open(o)
+		testkit.Must(t, err)
+		o.FS, o.BootID = disk.Crash(), "boot-2"
+		l, err = startLog(&o, true)
+		testkit.Must(t, err)
+		if scanned.Load() != (failure != nil) || l.LastIndex() != 5 {
+			t.Errorf("failure %v: scanned %v, %d entries", failure, scanned.Load(), l.LastIndex())
+		}
+	}
+}
+
+func TestJournalIndexesOnlyTheNamedLogs(t *testing.T) {
+	j, _ := growingJournal(t, 1)
+	fillGeneration(t, j, 10)
+	scans, err := j.scan("3")
+	testkit.Must(t, err)
+	defer closeScans(scans)
+	if logs := scans[0].logs; len(logs) != 1 || logs["3"] == nil {
+		t.Fatalf("%d logs are indexed", len(logs))
+	}
 }

@@ -99,7 +99,7 @@ func (j *Journal) restore(name string) error {
 			return err
 		}
 	}
-	if !j.mayContain(name) {
+	if j.takeSealed(name) || !j.mayContain(name) {
 		return nil
 	}
 	logs, err := j.readPaused(name)
@@ -111,6 +111,25 @@ func (j *Journal) restore(name string) error {
 	}
 	j.clean(name)
 	return nil
+}
+
+// noteSealed records that a log was closed with all its appends durable in its own files.
+func (j *Journal) noteSealed(l *Log) {
+	if !j.mayContain(l.name) {
+		return
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.sealed[l.name] = l
+}
+
+// takeSealed reports, once, whether a log was closed cleanly and therefore needs no replay.
+func (j *Journal) takeSealed(name string) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	l := j.sealed[name]
+	delete(j.sealed, name)
+	return l != nil && !l.broken.Load() // a concurrent flush may have received the error of a lost write
 }
 
 // readPaused reads a log's records while appends are rejected. A concurrent write or switch of files would look like

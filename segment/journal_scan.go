@@ -69,6 +69,7 @@ type journalScan struct {
 	stray       []batchID // valid batches after the first invalid one
 
 	f         io.Closer
+	only      map[string]bool // the logs to index; all if empty
 	logs      map[string][]replayed
 	forgotten []string // the logs whose records in older files are invalid
 	malformed error    // a batch with a valid checksum could not be parsed; later batches were ignored
@@ -88,7 +89,7 @@ type batchID struct{ gen, number uint64 }
 
 // read returns the records of the named logs, or of all logs if no name is given. Their bytes are in memory.
 func (j *Journal) read(names ...string) (map[string][]replayed, error) {
-	scans, err := j.scan()
+	scans, err := j.scan(names...)
 	if err != nil {
 		return nil, err
 	}
@@ -103,8 +104,13 @@ func (j *Journal) read(names ...string) (map[string][]replayed, error) {
 	return logs, loadRecords(logs)
 }
 
-// scan reads both files, the older one first. They stay open until closeScans.
-func (j *Journal) scan() ([]journalScan, error) {
+// scan reads both files, the older one first. They stay open until closeScans. If names are given, it indexes only the
+// records of those logs.
+func (j *Journal) scan(names ...string) ([]journalScan, error) {
+	only := make(map[string]bool)
+	for _, name := range names {
+		only[name] = true
+	}
 	var scans []journalScan
 	for i := range j.files {
 		f, err := j.o.FS.OpenFile(j.path(i), os.O_RDONLY, 0)
@@ -112,7 +118,7 @@ func (j *Journal) scan() ([]journalScan, error) {
 			continue
 		}
 		if err == nil {
-			scans = append(scans, journalScan{file: i, f: f, logs: make(map[string][]replayed)})
+			scans = append(scans, journalScan{file: i, f: f, only: only, logs: make(map[string][]replayed)})
 			err = scans[len(scans)-1].scanFile(f)
 		}
 		if err != nil {
@@ -244,14 +250,17 @@ func (s *journalScan) parseBatch(b []byte, from io.ReaderAt, at int64) error {
 		r.size = int(d.Uint32())
 		name := string(d.Bytes(nameLen))
 		r.from, r.at = from, at+int64(len(b)-len(d.Rest))
-		r.crc = crc32.Checksum(d.Bytes(r.size), castagnoli)
+		data := d.Bytes(r.size)
 		switch {
 		case d.Bad:
 			return errors.New("a record is longer than its batch")
 		case !filepath.IsLocal(filepath.FromSlash(name)) || r.pos < 0 || r.base < 0:
 			return fmt.Errorf("a record of %q, segment %d, position %d", name, r.base, r.pos)
 		case kind == journalData:
-			s.logs[name] = append(s.logs[name], r)
+			if len(s.only) == 0 || s.only[name] {
+				r.crc = crc32.Checksum(data, castagnoli)
+				s.logs[name] = append(s.logs[name], r)
+			}
 		case kind == journalForget:
 			delete(s.logs, name)
 			s.forgotten = append(s.forgotten, name)

@@ -184,6 +184,15 @@ func (l *Log) Close() error {
 	}
 	l.closed = true
 	defer l.closeFiles()
+	err := l.recordCleanStop()
+	if err == nil && l.name != "" {
+		l.o.Sync.journal.noteSealed(l)
+	}
+	return err
+}
+
+// recordCleanStop makes the log durable in its own files, and marks it as cleanly closed. wmu must be held.
+func (l *Log) recordCleanStop() error {
 	if l.failed != nil {
 		return fmt.Errorf("segment: close: %w: %w", ErrFailed, l.failed)
 	}

@@ -32,6 +32,7 @@ type Environment struct {
 	BootID          string
 	ReserveBytes    int64
 	JournalFrom     int
+	JournalGrows    bool
 	ControllerStore func()
 	VoteStore       func()
 }

@@ -237,6 +237,7 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 
 		Listen: env.Listen, Dial: env.Dial, GossipTransport: env.GossipTransport, FS: env.FS, Now: env.Now,
 		Timing: env.Timing, BootID: env.BootID, ReserveBytes: env.ReserveBytes, JournalFrom: env.JournalFrom,
+		JournalGrows:    env.JournalGrows,
 		ControllerStore: env.ControllerStore, VoteStore: env.VoteStore,
 	})
 	if err != nil {

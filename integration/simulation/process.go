@@ -96,7 +96,7 @@ func (b *Broker) environment(host *simnet.Host) (server.Environment, error) {
 	b.disk.FS().SetHook(b.disturb)
 	env := server.Environment{
 		Listen: host.Listen, Dial: host.Dial, GossipTransport: gossip, FS: b.disk.FS(), Timing: o.Timing,
-		BootID: fmt.Sprintf("%d-%d", b.ID, b.boots), ReserveBytes: 1 << 20, JournalFrom: 1,
+		BootID: fmt.Sprintf("%d-%d", b.ID, b.boots), ReserveBytes: 1 << 20, JournalFrom: 1, JournalGrows: true,
 		Now: func() time.Time { return time.Now().Add(time.Duration(b.skew.Load())) },
 		ControllerStore: func() {
 			time.Sleep(o.ControllerTime)

@@ -355,8 +355,13 @@ var ofLogs = []removal{
 	},
 	{
 		10, "a journal file shrinks only after its new generation is durable", "segment/journal.go",
-		"	if begin != nil {\n", "	if begin != nil {\n		_ = j.shrink()\n",
+		"	if begin != nil {\n", "	if begin != nil {\n		j.shrink()\n",
 		"segment", "TestRule10ShrinksAfterTheSwitch",
+	},
+	{
+		10, "only a cleanly closed log is reopened without a replay", "segment/journal_replay.go",
+		"return l != nil && !l.broken.Load()", "return l == nil || !l.broken.Load()",
+		"segment", "TestRule10ReplaysUnlessClosedCleanly",
 	},
 	{
 		10, "a flush syncs the log's own file", "segment/recover.go",
