@@ -75,8 +75,8 @@ type conn struct {
 	// redirected records when the client was redirected to another replica, by partition (fetch_follower.go).
 	redirected map[fetchKey]time.Time
 	sharing    bool // the connection has opened a share session
-	// unfenced has the partitions that the client reads with an epoch from before a wake (overtaken.go).
-	unfenced map[meta.PartitionKey]unfencedRead
+	// overtaking has the partitions that the client reads with an epoch from before a wake (overtaken.go).
+	overtaking map[meta.PartitionKey]overtakingRead
 }
 
 // request is a request that the reader passes to the writer.

@@ -373,7 +373,7 @@ func (c *fetchCall) setResult(t *meta.Topic, r *fetchResult, local *partition.Pa
 	}
 	r.read = read
 	if err == nil {
-		c.k.noteUnfenced(t, r, local)
+		c.k.noteRead(t, r, local)
 		return
 	}
 	r.read.Release()

@@ -21,7 +21,8 @@ func TestRuleE5OvertakenValidationFindsNoTruncation(t *testing.T) {
 	current := x.ends()[0].LeaderEpoch
 
 	address := x.nodes[0].Image().Brokers[1].Listeners[0]
-	client := dialRaw(t, net.JoinHostPort(address.Host, strconv.Itoa(int(address.Port))))
+	dial := func() *rawConn { return dialRaw(t, net.JoinHostPort(address.Host, strconv.Itoa(int(address.Port)))) }
+	client := dial()
 	fetch := func(epoch int32) {
 		t.Helper()
 		req := fetchOf("t", x.id, 1, 0)
@@ -51,5 +52,16 @@ func TestRuleE5OvertakenValidationFindsNoTruncation(t *testing.T) {
 	validate(old, 2)                      // librdkafka sends one for each refresh of its metadata
 	validate(partition.UnwrittenEpoch, 0) // the fetch began beyond the end of this epoch, which is a real truncation
 	fetch(current)
+	validate(old, 1)
+
+	// The previous leader has refused a validation. librdkafka repeats it although another one has succeeded since.
+	client = dial()
+	validate(old, 1)
+	fetch(current)
+	validate(old, 2)
+
+	client = dial()
+	fetch(current)
+	validate(old, 1)
 	validate(old, 1)
 }

@@ -39,7 +39,7 @@ var ofEpochs = []removal{
 	},
 	{
 		ep + 5, "a validation that a fetch has overtaken covers its records", "kafka/fetch.go",
-		"		c.k.noteUnfenced(t, r, local)\n", "",
+		"		c.k.noteRead(t, r, local)\n", "",
 		"kafka", "TestRuleE5OvertakenValidationFindsNoTruncation",
 	},
 }
