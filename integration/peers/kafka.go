@@ -25,8 +25,8 @@ const (
 const kafkaClusterID = "q1Sh-9_ISia_zwGINzRvyQ"
 
 const (
-	// kafkaJVM has the heap size and the collector settings of Kafka's start scripts.
-	kafkaJVM = "-Xms1g -Xmx1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 " +
+	// kafkaJVM has the settings of Kafka's start scripts, except that the heap may grow for thousands of partitions.
+	kafkaJVM = "-Xms1g -Xmx3g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 " +
 		KeepCompilerThreads
 	// LightJVM has the options that save CPU time in a Java program that does little work.
 	LightJVM = "-Xms256m -Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData"

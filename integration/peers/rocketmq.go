@@ -129,7 +129,7 @@ func (r rocketMQ) startBroker(ctx context.Context, id int) error {
 		"storePathRootDir=" + filepath.Join(r.dir, name), "enablePropertyFilter=true",
 		fmt.Sprint("totalReplicas=", r.o.Nodes), fmt.Sprint("inSyncReplicas=", majority), fmt.Sprint("minInSyncReplicas=", majority),
 	}, r.o.Settings...)
-	p, err := r.java(name, "org.apache.rocketmq.broker.BrokerStartup", "-Xmx2g -XX:MaxDirectMemorySize=4g", settings...)
+	p, err := r.java(name, "org.apache.rocketmq.broker.BrokerStartup", "-Xms2g -Xmx2g -XX:MaxDirectMemorySize=4g", settings...)
 	if err != nil {
 		return err
 	}

@@ -48,7 +48,14 @@ type product struct {
 func (r *Run) alternate(products []product, trials ...trial) error {
 	var samples []report.Figure
 	var failures []error
-	for round := range r.rounds(report.Runs, 1) {
+	rounds := r.rounds(report.Runs, 1)
+	for round := range rounds {
+		// Each change of the load makes a JVM compile again, so the later rounds need a part of the warm-up time.
+		var reserved time.Duration
+		if round < rounds-1 {
+			reserved = r.warmUp / 2
+		}
+		r.warmUp -= reserved
 		for _, t := range trials {
 			for _, p := range products {
 				progress("   round %d: %s", round+1, p.name)
@@ -66,6 +73,7 @@ func (r *Run) alternate(products []product, trials ...trial) error {
 				}
 			}
 		}
+		r.warmUp += reserved
 	}
 	for _, f := range report.Medians(samples) {
 		r.record(f, nil)

@@ -63,7 +63,8 @@ type topicComparison struct {
 func withTopics(steps ...func(*topicComparison) error) trial {
 	return func(turn *comparison) error {
 		client, err := turn.brokers.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1),
-			kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()))
+			kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()),
+			kgo.MetadataMinAge(250*time.Millisecond)) // More refreshes would slow down the creation of topics.
 		if err != nil {
 			return err
 		}
@@ -229,6 +230,9 @@ func createTopics(c *topicComparison) error {
 func killLeader(c *topicComparison) error {
 	topic, err := c.newTopic(1)
 	if err != nil {
+		return err
+	}
+	if err := c.brokers.WaitInSync(c.ctx, topic, 0); err != nil {
 		return err
 	}
 	leader, err := c.brokers.Leader(c.ctx, topic, 0)

@@ -29,6 +29,8 @@ var (
 var rocketMQSettings = []string{
 	// By default, a busy broker refuses sends that have waited for 200 ms. Here they wait, as they do in Balsa.
 	"brokerFastFailureEnable=false", "osPageCacheBusyTimeOutMills=30000",
+	// This restores the default, which the package peers changes for its tests of filters.
+	"enablePropertyFilter=false",
 	// The replicas stay connected while they are frozen.
 	"haHousekeepingInterval=3600000",
 	// The warm-up would fill the disk. Full log files expire at once, but are deleted only on request,

@@ -61,11 +61,11 @@ var figureSections = []section{
 	table("sizing", "The cost of a replica", 70, sizing),
 	table("rabbitmq", "One queue, compared with RabbitMQ", 230, compareQueues),
 	table("shapes", "Many queues, short-lived clients and single messages, compared with RabbitMQ", 400, compareShapes),
-	table("rocketmq", "Compared with Apache RocketMQ", 170, rocketMQ("rocketmq", false)).withJVM(5),
+	table("rocketmq", "Compared with Apache RocketMQ", 170, rocketMQ("rocketmq", false)).withJVM(4),
 	table("rates", "Latency of keyed records, compared with Apache Kafka", 200, compareRates).withKafka(8),
 	table("single", "Single records, compared with Apache Kafka", 110, compareSingle).withKafka(3),
-	table("partitions", "Rate of keyed records, compared with Apache Kafka", 660, comparePartitions).withKafka(4),
 	table("batches", "Large batches, compared with Apache Kafka", 160, compareBatches).withKafka(3),
+	table("partitions", "Rate of keyed records, compared with Apache Kafka", 850, comparePartitions).withKafka(5),
 	table("topics", "New topics and failover, compared with Apache Kafka", 180, compareTopics).withKafka(1),
 }
 

@@ -58,6 +58,7 @@ const (
 var amplificationTarget = ratioTarget{amplification, classic, 4.5}
 
 // shapes run in this order. Those that measure memory come first, because a broker reuses the memory of earlier loads.
+// The shape fanout comes last, because the quorum queues that it leaves behind cost RabbitMQ CPU time.
 var shapes = []shape{
 	{
 		"many-queues", "Declare N durable queues", 3000, manyQueues,
@@ -75,10 +76,6 @@ var shapes = []shape{
 	{"get", "Get and acknowledge a message", 20_000, getMessages, []ratioTarget{{perSecond, quorum, 2}}},
 	{"rpc", "Send a request and receive the reply", 0, requestReply, []ratioTarget{{perSecond, quorum, 2}}},
 	{
-		"fanout", "Deliver through a fanout exchange to N durable queues", 100, fanoutDurable,
-		[]ratioTarget{{fanoutLatency, quorum, 1.0 / 3}, {perSecond, classic, 1}},
-	},
-	{
 		"fanout-temp", "Deliver through a fanout exchange to N temporary queues", 1000, fanoutTemporary,
 		[]ratioTarget{{fanoutLatency, classic, 1}, {perSecond, classic, 2}},
 	},
@@ -92,6 +89,10 @@ var shapes = []shape{
 		[]ratioTarget{{perSecond, classic, 1.9}},
 	},
 	{"connect", "Connect, publish a message and disconnect", 0, connectOnce, []ratioTarget{{perSecond, quorum, 3.5}}},
+	{
+		"fanout", "Deliver through a fanout exchange to N durable queues", 100, fanoutDurable,
+		[]ratioTarget{{fanoutLatency, quorum, 1.0 / 3}, {perSecond, classic, 1}},
+	},
 }
 
 func isShape(name string) bool {

@@ -47,13 +47,13 @@ func (c *comparison) observe() (stop func() float64) {
 }
 
 // whenWarm repeats a measurement until the JIT compilers were nearly idle during it, and keeps only the samples of the
-// last repetition. The measurement must call observe. It may use a third of the section's remaining warm-up time, so
+// last repetition. The measurement must call observe. It may use half of the round's remaining warm-up time, so
 // the first loads, which find the JVM coldest, get the most.
 func (c *comparison) whenWarm(measure func() error) error {
 	if len(c.jvms) == 0 {
 		return measure()
 	}
-	kept, limit := len(c.samples), time.Now().Add(c.warmUp/3)
+	kept, limit := len(c.samples), time.Now().Add(c.warmUp/2)
 	for {
 		start := time.Now()
 		percent, err := c.compilerPercent(measure)

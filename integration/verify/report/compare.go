@@ -69,6 +69,10 @@ func Medians(samples []Figure) (medians []Figure) {
 		slices.SortFunc(runs, func(a, b Figure) int { return cmp.Compare(a.Value, b.Value) })
 		f := runs[len(runs)/2]
 		f.Samples, f.Min, f.Max = len(runs), runs[0].Value, runs[len(runs)-1].Value
+		f.Value = (f.Value + runs[(len(runs)-1)/2].Value) / 2
+		if i := slices.IndexFunc(runs, func(run Figure) bool { return run.Note != "" }); i >= 0 && f.Note == "" {
+			f.Note = runs[i].Note + " in another run"
+		}
 		if f.JIT != nil {
 			slices.SortFunc(runs, func(a, b Figure) int { return cmp.Compare(*a.JIT, *b.JIT) })
 			f.JIT = runs[len(runs)/2].JIT

@@ -77,6 +77,13 @@ func TestPagesShowMediansLossesAndCaveats(t *testing.T) {
 	}
 }
 
+func TestMedianOfTwoRunsFavoursNeitherAndKeepsTheirNote(t *testing.T) {
+	got := Medians([]Figure{{Value: 2, Note: "3 records failed"}, {Value: 4}})[0].Text()
+	if want := "3 (3 records failed in another run)"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestOnlyACompleteRunReplacesTheFiguresOfAnotherCommit(t *testing.T) {
 	r := &Results{Setup: Setup{Commit: "a"}, Sections: map[string]*Result{"ready": {}}}
 	testkit.Must(t, r.Begin(Setup{Commit: "a"}, false))
