@@ -44,7 +44,7 @@ func benchFlags(own ...cli.Flag) []cli.Flag {
 func loadFlags(own ...cli.Flag) []cli.Flag {
 	return benchFlags(append(own,
 		&cli.BoolFlag{Name: "create", Usage: "create the topic if it does not exist"},
-		&cli.BoolFlag{Name: "delete", Usage: "delete the topic at the end"},
+		&cli.BoolFlag{Name: "delete", Usage: "delete the topic at the end, even if it existed before"},
 		base.YesFlag(), base.DryRunFlag(),
 		&cli.IntFlag{Name: "partitions", Aliases: []string{"p"}, Value: 16, Usage: "`N` partitions, with --create"},
 		&cli.IntFlag{

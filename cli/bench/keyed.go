@@ -20,11 +20,11 @@ import (
 func benchKeyedCommand() *cli.Command {
 	flags := loadFlags(
 		&cli.Float64Flag{Name: "rate", DefaultText: "unlimited", Usage: "`N` records per second in total (open loop)"},
-		&cli.DurationFlag{Name: "warm-up", Value: 3 * time.Second, Usage: "run unmeasured for this time first"},
+		&cli.DurationFlag{Name: "warm-up", Value: 3 * time.Second, Usage: "run unmeasured for `DURATION` first"},
 		&cli.DurationFlag{
-			Name: "linger", Value: keyedload.DefaultLinger, Usage: "how long a batch waits for more records",
+			Name: "linger", Value: keyedload.DefaultLinger, Usage: "a batch waits `DURATION` for more records",
 		},
-		&cli.IntFlag{Name: "window", Value: keyedload.DefaultWindow, Usage: "unacknowledged records per client"},
+		&cli.IntFlag{Name: "window", Value: keyedload.DefaultWindow, Usage: "`N` unacknowledged records per client"},
 		&cli.BoolFlag{Name: "bins", Usage: "include the full histogram in the JSON output"},
 	)
 	for _, f := range flags {
