@@ -2,14 +2,11 @@
 package bench
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strconv"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
@@ -17,7 +14,6 @@ import (
 	"github.com/balsa-broker/balsa/cli/recordio"
 	"github.com/balsa-broker/balsa/internal/histogram"
 	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 func Command() *cli.Command {
@@ -152,79 +148,8 @@ func (r *benchReport) print(c *cli.Context) error {
 	return base.PrintTable(c.App.Writer, []string{"LATENCY ms", "MEAN", "P50", "P90", "P99", "P99.9", "MAX"}, rows)
 }
 
-// confirmed wraps a benchmark that changes the topic or queues in the flag named target. It asks before the benchmark
-// deletes data, unless the target is the default, which only benchmarks use.
-func confirmed(target string, run cli.ActionFunc) cli.ActionFunc {
-	return func(c *cli.Context) error {
-		name := c.String("topic")
-		if target == "queue" {
-			name = base.ShortList(c.StringSlice("queue"))
-		}
-		effect, deletes := "writes test data to", true
-		switch {
-		case c.Bool("delete"):
-			effect = "ends by deleting"
-		case c.Command.Name == "deliver":
-			effect = "removes messages from"
-		default:
-			deletes = false
-		}
-		if c.Bool("dry-run") || (deletes && c.IsSet(target)) {
-			if ok, err := base.PreviewOrConfirm(c, "the benchmark "+effect+" "+target+" "+name); !ok {
-				return err
-			}
-		}
-		return run(c)
-	}
-}
-
-// benchSetup checks the common flags and creates the topic if --create is given. The returned function deletes the
-// topic if --delete is given.
-func benchSetup(c *cli.Context) (cleanup func(), err error) {
-	for _, name := range []string{"clients", "record-size", "batch-bytes"} {
-		if c.Int(name) < 1 && c.Command.Name != "consume" {
-			return nil, base.Usagef("--%s must be at least 1", name)
-		}
-	}
-	configs := map[string]*string{}
-	pairs, err := base.TopicSettings(c)
-	if err != nil {
-		return nil, err
-	}
-	for _, kv := range pairs {
-		configs[kv[0]] = new(kv[1])
-	}
-	if c.Bool("create") {
-		err = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
-			answer, err := adm.CreateTopic(ctx, int32(c.Int("partitions")), int16(c.Int("replication-factor")), configs, c.String("topic"))
-			if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
-				return operations.BrokerError(c.String("topic"), err, answer.ErrMessage)
-			}
-			return nil
-		})
-		if err != nil {
-			return nil, err
-		}
-	}
-	return func() {
-		if c.Bool("delete") {
-			err := base.WithAdmin(uninterrupted(c), func(ctx context.Context, adm operations.Client) error {
-				_, err := adm.DeleteTopic(ctx, c.String("topic"))
-				return err
-			})
-			if err != nil {
-				fmt.Fprintf(c.App.ErrWriter, "balsa: topic %s was not deleted: %v\n", c.String("topic"), err)
-			}
-		}
-	}, nil
-}
-
-// uninterrupted returns a copy of c that Ctrl-C does not cancel, for cleaning up.
-func uninterrupted(c *cli.Context) *cli.Context {
-	detached := *c
-	detached.Context = context.WithoutCancel(c.Context)
-	return &detached
-}
+// maxValueBytes is the size of the largest batch that the Kafka client accepts.
+const maxValueBytes = 1 << 30
 
 // payloads slices record values out of one pregenerated block, so that generating them costs no CPU time during the
 // run.
@@ -235,6 +160,9 @@ type payloads struct {
 }
 
 func newPayloads(kind string, size int) (*payloads, error) {
+	if size > maxValueBytes {
+		return nil, base.Usagef("a record or message can have at most %s", words.Bytes(maxValueBytes))
+	}
 	block := make([]byte, size+1<<20)
 	switch kind {
 	case "random":
@@ -260,17 +188,28 @@ func (p *payloads) value() []byte {
 }
 
 // benchClient connects one producer. The extra options override the others.
-func benchClient(c *cli.Context, linger time.Duration, window int, extra ...kgo.Opt) (*kgo.Client, error) {
+func benchClient(c *cli.Context, window int, extra ...kgo.Opt) (*kgo.Client, error) {
+	opts, err := producerOptions(c, window)
+	if err != nil {
+		return nil, err
+	}
+	return base.Connect(c, append(opts, extra...)...)
+}
+
+func producerOptions(c *cli.Context, window int) ([]kgo.Opt, error) {
 	opts, err := recordio.ProducerOptions(c.String("compression"), c.String("acks"))
 	if err != nil {
 		return nil, err
 	}
 	batch := int32(min(c.Int("batch-bytes"), 1<<30))
 	opts = append(opts,
-		kgo.DefaultProduceTopic(c.String("topic")), kgo.ProducerLinger(linger), kgo.ProducerBatchMaxBytes(batch),
-		kgo.MaxBufferedRecords(window), kgo.MaxBufferedBytes(max(256<<20, 4*int(batch))),
+		kgo.DefaultProduceTopic(c.String("topic")), kgo.ProducerLinger(c.Duration("linger")),
+		kgo.ProducerBatchMaxBytes(batch), kgo.MaxBufferedRecords(window), kgo.MaxBufferedBytes(max(256<<20, 4*int(batch))),
 		kgo.RecordPartitioner(kgo.UniformBytesPartitioner(int(batch), false, false, nil)),
 		kgo.BrokerMaxWriteBytes(1<<30), kgo.RecordDeliveryTimeout(c.Duration("timeout")),
 	)
-	return base.Connect(c, append(opts, extra...)...)
+	if err := kgo.ValidateOpts(opts...); err != nil {
+		return nil, base.Usagef("%v", err)
+	}
+	return opts, nil
 }

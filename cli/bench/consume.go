@@ -37,14 +37,11 @@ Examples:
 }
 
 func benchConsume(c *cli.Context) error {
-	if _, err := benchSetup(c); err != nil {
-		return err
+	if c.Int("clients") < 1 {
+		return base.Usagef("--clients must be at least 1")
 	}
 	topic := c.String("topic")
 	clients := make([]*kgo.Client, c.Int("clients"))
-	if len(clients) == 0 {
-		return base.Usagef("--clients must be at least 1")
-	}
 	for i := range clients {
 		client, err := base.Connect(c, kgo.FetchMaxBytes(int32(min(c.Int("fetch-bytes"), 1<<30))), kgo.BrokerMaxReadBytes(1<<30), kgo.FetchMaxPartitionBytes(8<<20), kgo.KeepControlRecords())
 		if err != nil {
@@ -155,24 +152,20 @@ Examples:
 const dueBytes = 8
 
 func benchLatency(c *cli.Context) error {
-	cleanup, err := benchSetup(c)
-	if err != nil {
-		return err
+	if c.Float64("rate") <= 0 {
+		return base.Usagef("--rate must be positive")
 	}
-	defer cleanup()
-	size, rate := max(c.Int("record-size"), dueBytes), c.Float64("rate")
+	return onTopic(c, runLatency)
+}
+
+func runLatency(c *cli.Context, values *payloads) error {
+	values.size = max(values.size, dueBytes)
+	size, rate := values.size, c.Float64("rate")
 	duration := c.Duration("duration")
 	if duration <= 0 {
 		duration = 10 * time.Second
 	}
-	if rate <= 0 {
-		return base.Usagef("--rate must be positive")
-	}
-	values, err := newPayloads(c.String("payload"), size)
-	if err != nil {
-		return err
-	}
-	producer, err := benchClient(c, c.Duration("linger"), 100_000)
+	producer, err := benchClient(c, 100_000)
 	if err != nil {
 		return err
 	}

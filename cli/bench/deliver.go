@@ -97,11 +97,13 @@ func benchDeliver(c *cli.Context) error {
 	if rate < 0 || c.Int("message-size") < dueBytes || rate > 0 && !c.IsSet("duration") {
 		return base.Usagef("--rate must be positive and needs --duration, and --message-size must be at least 8")
 	}
-	ctx, queues, cleanup, err := queueBench(c)
-	if err != nil {
-		return err
-	}
-	defer cleanup()
+	return onQueues(c, runDeliver)
+}
+
+func runDeliver(c *cli.Context, values *payloads) (err error) {
+	queues, rate := c.StringSlice("queue"), c.Float64("rate")
+	ctx, cancel := base.WithTimeLimit(c, "duration")
+	defer cancel()
 	total := &deliverTotal{limit: c.Int64("messages"), done: make(chan struct{}, 1)}
 	start := time.Now()
 	takers := make([]*deliverClient, c.Int("clients"))
@@ -130,7 +132,7 @@ func benchDeliver(c *cli.Context) error {
 	}
 	var publishing sync.WaitGroup
 	if rate > 0 {
-		if err := startPublishers(ctx, c, queues, start, &publishing); err != nil {
+		if err := startPublishers(ctx, c, values, start, &publishing); err != nil {
 			return err
 		}
 	}
@@ -167,9 +169,9 @@ func (d *deliverTotal) setLimit(c *cli.Context, cl *client.Client, queues []stri
 	names := strings.Join(queues, ", ")
 	switch {
 	case c.Float64("rate") > 0 && ready > 0:
-		return base.Errorf(base.ExitFailed,
+		return refusal{base.Errorf(base.ExitFailed,
 			"%s: found %s, but --rate needs empty queues; use balsa queue purge", names,
-			words.Plural(ready, "message"))
+			words.Plural(ready, "message"))}
 	case d.limit > 0:
 	case c.IsSet("duration"):
 		d.limit = 1 << 62
@@ -182,13 +184,12 @@ func (d *deliverTotal) setLimit(c *cli.Context, cl *client.Client, queues []stri
 }
 
 // startPublishers publishes to each queue until ctx ends. The publishers share --rate equally.
-func startPublishers(ctx context.Context, c *cli.Context, queues []string, start time.Time, running *sync.WaitGroup) error {
+func startPublishers(ctx context.Context, c *cli.Context, values *payloads, start time.Time, running *sync.WaitGroup) error {
+	queues := c.StringSlice("queue")
 	for _, q := range queues {
-		values, err := newPayloads("random", c.Int("message-size"))
-		if err != nil {
-			return err
+		l := &publishLoad{
+			queue: q, values: new(*values), limit: 1 << 62, rate: c.Float64("rate") / float64(len(queues)), stamp: true,
 		}
-		l := &publishLoad{queue: q, values: values, limit: 1 << 62, rate: c.Float64("rate") / float64(len(queues)), stamp: true}
 		if err := l.connect(c, base.MaxUnconfirmed); err != nil {
 			return err
 		}

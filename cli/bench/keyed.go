@@ -40,8 +40,8 @@ func benchKeyedCommand() *cli.Command {
 		Description: `Several clients write keyed records, so that small batches reach every partition, while one
 consumer reads them. Without --rate, each client keeps up to --window records unacknowledged.
 
-With --rate, latency is measured from a record's scheduled send time. If the brokers or the clients cannot keep
-up, the records that are still waiting at the end are reported as not sent. The command fails if a record is
+With --rate, latency is measured from a record's scheduled send time, and after a stall the overdue records are sent
+at once. The records that are still waiting at the end are reported as not sent. The command fails if a record is
 refused, or is not acknowledged and read within --timeout after the end.
 
 Examples:
@@ -53,19 +53,19 @@ Examples:
 }
 
 func benchKeyed(c *cli.Context) error {
-	rate, warmUp := c.Float64("rate"), c.Duration("warm-up")
+	rate := c.Float64("rate")
 	if rate < 0 || math.IsNaN(rate) || math.IsInf(rate, 0) || c.Int("window") < 1 || c.Duration("duration") <= 0 {
 		return base.Usagef("--rate, --window and --duration must be positive")
 	}
-	if warmUp < 0 {
+	if c.Duration("warm-up") < 0 {
 		return base.Usagef("--warm-up must not be negative")
 	}
-	cleanup, err := benchSetup(c)
-	if err != nil {
-		return err
-	}
-	defer cleanup()
-	load, err := startKeyed(c)
+	return onTopic(c, runKeyed)
+}
+
+func runKeyed(c *cli.Context, values *payloads) error {
+	rate, warmUp := c.Float64("rate"), c.Duration("warm-up")
+	load, err := startKeyed(c, values)
 	if err != nil {
 		return cmp.Or(context.Cause(c.Context), err)
 	}
@@ -83,11 +83,7 @@ func benchKeyed(c *cli.Context) error {
 	return cmp.Or(keyedReport(c, result).print(c), context.Cause(c.Context), keyedFailure(result))
 }
 
-func startKeyed(c *cli.Context) (*keyedload.Load, error) {
-	values, err := newPayloads(c.String("payload"), c.Int("record-size"))
-	if err != nil {
-		return nil, err
-	}
+func startKeyed(c *cli.Context, values *payloads) (*keyedload.Load, error) {
 	partitions, err := countPartitions(c)
 	if err != nil {
 		return nil, operations.BrokerError(c.String("topic"), err, "")
@@ -98,7 +94,7 @@ func startKeyed(c *cli.Context) (*keyedload.Load, error) {
 		Topic: c.String("topic"), Partitions: partitions, Producers: c.Int("clients"), Window: c.Int("window"),
 		Payload: values.block, RecordSize: values.size, Timeout: c.Duration("timeout"),
 		Connect: func(opts ...kgo.Opt) (*kgo.Client, error) {
-			return benchClient(c, c.Duration("linger"), c.Int("window"), append(opts, requestBytes)...)
+			return benchClient(c, c.Int("window"), append(opts, requestBytes)...)
 		},
 	})
 }

@@ -40,11 +40,6 @@ Examples:
 const groupSize = 32
 
 func benchProduce(c *cli.Context) error {
-	cleanup, err := benchSetup(c)
-	if err != nil {
-		return err
-	}
-	defer cleanup()
 	limit := c.Int64("records")
 	if c.IsSet("duration") && !c.IsSet("records") {
 		limit = 1 << 62
@@ -52,6 +47,10 @@ func benchProduce(c *cli.Context) error {
 	if limit < 1 || c.Float64("rate") < 0 || c.Int("window") < 1 {
 		return base.Usagef("--records, --rate and --window must be positive")
 	}
+	return onTopic(c, func(c *cli.Context, values *payloads) error { return runProduce(c, values, limit) })
+}
+
+func runProduce(c *cli.Context, values *payloads, limit int64) error {
 	report := &benchReport{
 		Kind: "produce", Loop: "closed", Topic: c.String("topic"), Clients: c.Int("clients"),
 		RecordSize: c.Int("record-size"), TargetRate: c.Float64("rate"),
@@ -61,16 +60,15 @@ func benchProduce(c *cli.Context) error {
 	}
 	loads := make([]*produceLoad, c.Int("clients"))
 	for i := range loads {
-		values, err := newPayloads(c.String("payload"), c.Int("record-size"))
-		if err != nil {
-			return err
-		}
-		client, err := benchClient(c, c.Duration("linger"), c.Int("window"))
+		client, err := benchClient(c, c.Int("window"))
 		if err != nil {
 			return err
 		}
 		defer client.Close()
-		loads[i] = &produceLoad{client: client, values: values, limit: evenShare(limit, i, len(loads)), rate: report.TargetRate / float64(len(loads)), pause: time.Millisecond}
+		loads[i] = &produceLoad{
+			client: client, values: new(*values), limit: evenShare(limit, i, len(loads)),
+			rate: report.TargetRate / float64(len(loads)), pause: time.Millisecond,
+		}
 	}
 	ctx, cancel := base.WithTimeLimit(c, "duration")
 	defer cancel()

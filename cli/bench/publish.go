@@ -58,62 +58,21 @@ Examples:
 	}
 }
 
-// queueBench declares the queues and returns their names and the context of the run. The returned function deletes the
-// queues if --delete is given.
-func queueBench(c *cli.Context) (ctx context.Context, queues []string, cleanup func(), err error) {
-	if c.Int("clients") < 1 {
-		return nil, nil, nil, base.Usagef("--clients must be at least 1")
-	}
-	queues = c.StringSlice("queue")
-	each := func(c *cli.Context, method func(queue string) any) error {
-		cl, err := base.ConnectAMQP(c, client.Options{})
-		if err != nil {
-			return err
-		}
-		for _, q := range queues {
-			if _, err = client.Call[any](c.Context, cl, method(q)); err != nil {
-				break
-			}
-		}
-		return errors.Join(base.AMQPError(err), base.CloseAfter(cl, err))
-	}
-	var kind wire.Table
-	if t := c.String("queue-type"); t != "" {
-		kind = wire.Table{"x-queue-type": t}
-	}
-	declare := func(q string) any { return &wire.QueueDeclare{Queue: q, Durable: true, Arguments: kind} }
-	if err := each(c, declare); err != nil {
-		return nil, nil, nil, err
-	}
-	ctx, cancel := base.WithTimeLimit(c, "duration")
-	return ctx, queues, func() {
-		cancel()
-		if !c.Bool("delete") {
-			return
-		}
-		if err := each(uninterrupted(c), func(q string) any { return &wire.QueueDelete{Queue: q} }); err != nil {
-			fmt.Fprintf(c.App.ErrWriter, "balsa: queue %s was not deleted: %v\n", strings.Join(queues, ", "), err)
-		}
-	}, nil
-}
-
 func benchPublish(c *cli.Context) error {
-	limit, size, window := c.Int64("messages"), c.Int("message-size"), c.Int("window")
+	limit := c.Int64("messages")
 	if c.IsSet("duration") && !c.IsSet("messages") {
 		limit = 1 << 62
 	}
-	if limit < 1 || size < 0 || window < 1 || c.Float64("rate") < 0 {
+	if limit < 1 || c.Int("message-size") < 0 || c.Int("window") < 1 || c.Float64("rate") < 0 {
 		return base.Usagef("--messages, --message-size, --rate and --window must be positive")
 	}
-	ctx, queues, cleanup, err := queueBench(c)
-	if err != nil {
-		return err
-	}
-	defer cleanup()
-	values, err := newPayloads("random", size)
-	if err != nil {
-		return err
-	}
+	return onQueues(c, func(c *cli.Context, values *payloads) error { return runPublish(c, values, limit) })
+}
+
+func runPublish(c *cli.Context, values *payloads, limit int64) error {
+	queues, size, window := c.StringSlice("queue"), values.size, c.Int("window")
+	ctx, cancel := base.WithTimeLimit(c, "duration")
+	defer cancel()
 	report := &benchReport{
 		Kind: "publish", Loop: "closed", Topic: strings.Join(queues, ","), Clients: c.Int("clients"), RecordSize: size, TargetRate: c.Float64("rate"),
 	}
