@@ -157,6 +157,7 @@ func TestWrongCommandLines(t *testing.T) {
 		{"balsa health --http 9644", "not HOST:PORT"},
 		{"balsa partition recover orders --node 2", "--node is for one partition"},
 		{"balsa topic alter orders -d retension.ms", "did you mean retention.ms?"},
+		{"balsa partition transfer-leader orders:1 --to 4294967297", "--to must fit"},
 		{"balsa partition recover :1", "not TOPIC:PARTITION"},
 		{"balsa partition recover orders:-1", "not TOPIC:PARTITION"},
 		{"balsa partition recover orders:1 --http 9644", "not HOST:PORT"},
