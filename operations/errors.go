@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -40,9 +41,13 @@ var causes = map[int16]string{
 	kerr.TransactionalIDAuthorizationFailed.Code: "you lack a permission on the transactional ID; balsa acl explain shows which rule decides",
 }
 
+// guessAtClose matches the Kafka client's guess at why a new connection was closed. A command has checked its TLS and
+// SASL settings when it first connected, so the guess is misleading.
+var guessAtClose = regexp.MustCompile(`broker closed the connection immediately [^?]*\?`)
+
 // ErrorText returns the text of an error for a user. It rewords the Kafka errors that did not pass through BrokerError.
 func ErrorText(err error) string {
-	text := err.Error()
+	text := guessAtClose.ReplaceAllString(err.Error(), "a broker closed the connection")
 	for code, cause := range causes {
 		ke := kerr.TypedErrorForCode(code)
 		text = strings.ReplaceAll(text, ke.Error(), cause+" ("+ke.Message+")")
