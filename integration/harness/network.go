@@ -83,6 +83,9 @@ func (n *Network) Host(node int) (string, error) {
 		fmt.Sprintf("ip -n %s addr add %s/24 dev eth0", ns, n.ip(node)),
 		fmt.Sprintf("ip -n %s link set eth0 up", ns),
 		fmt.Sprintf("ip -n %s link set lo up", ns),
+		// Results must not depend on the host's congestion control. After a sudden rise of the delay, BBR nearly
+		// stops a connection to measure it. Reno is the only algorithm that every namespace may select.
+		fmt.Sprintf("ip netns exec %s sysctl -q net.ipv4.tcp_congestion_control=reno", ns),
 	} {
 		if err := run(c); err != nil {
 			return "", err
