@@ -75,15 +75,20 @@ func (s *Leaders) followHolds(img *meta.Image) {
 		if t == nil || !t.HasLedger() {
 			continue
 		}
+		// A queue that is not loaded has no options to forget. Only a changed hold can make work due in it.
+		changed, find := change.Old.Hold() != t.Hold(), s.registered
+		if changed {
+			find = s.LeadershipOf
+		}
 		for i := range t.Partitions {
-			l := s.LeadershipOf(meta.PartitionKey{Topic: t.ID, Partition: int32(i)})
+			l := find(meta.PartitionKey{Topic: t.ID, Partition: int32(i)})
 			if l == nil {
 				continue
 			}
 			// A queue may have been restored and resumed since the last call.
 			limits := l.maintenance.limits.Load()
 			resumed := limits != nil && limits.OnHold && !t.OnHold()
-			if resumed || change.Old.Hold() != t.Hold() {
+			if resumed || changed {
 				s.Go(l.forgetOptions)
 			}
 		}

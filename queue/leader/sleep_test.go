@@ -301,6 +301,7 @@ func testRuleL5PolicyExpiresAnUnusedQueue(t *testing.T) {
 	if _, leads := brokers[1].Report(key); leads {
 		t.Error("a follower reports the queue")
 	}
+	time.Sleep(time.Minute) // Periodic work must not load the queue either.
 	if !b.Node.Unwritten(key.Topic, key.Partition) {
 		t.Error("the unused queue was loaded")
 	}
