@@ -70,3 +70,27 @@ func TestRule19JumpedClockDeletesNothing(t *testing.T) {
 		})
 	}
 }
+
+// Brokers that start with three different clocks know the time only roughly. Once the clocks are corrected, they must
+// find the time again, and messages must expire on time.
+func TestTimeRecoversAfterAllClocksHaveDisagreed(t *testing.T) {
+	wholeOnly(t)
+	o := Options{Seed: 1, Brokers: 3, Dir: tempDir(t), Policy: "fsync", Timing: Slower(10), Sleep: time.Second}
+	o.Timing.Retention = time.Minute
+	bubble(t, func(t *testing.T) {
+		s := scene{startCluster(t, o), t}
+		for i, skew := range []time.Duration{9 * time.Minute, -6 * time.Minute, 0} {
+			s.must(s.Brokers[i].Kill(false))
+			s.Brokers[i].skew.Store(int64(skew))
+		}
+		for _, b := range s.Brokers {
+			s.must(b.Start())
+		}
+		time.Sleep(10 * time.Minute)
+		if now := s.any().MedianTime(); !now.Known || now.Trusted {
+			t.Fatalf("the cluster's time is %+v", now)
+		}
+		s.must(s.Heal())
+		s.must(s.CheckRest())
+	})
+}

@@ -40,6 +40,7 @@ func (c *Cluster) CheckRest() error {
 		name string
 		run  func() error
 	}{
+		{"rule Q16, the clocks are right again", r.awaitTime},
 		{"falling asleep", r.prepare},
 		{"rules L5 and L6, a broker is down", r.failOver},
 		{"rule L3, all brokers lose power", r.losePower},
@@ -50,6 +51,24 @@ func (c *Cluster) CheckRest() error {
 		}
 	}
 	return nil
+}
+
+// awaitTime waits until every broker has measured the corrected clocks. Until then, a TTL begins at the latest time
+// that any clock has shown, and ends late by design.
+func (r *rest) awaitTime() error {
+	return r.c.wait(recoveryLimit, func() error {
+		for _, b := range r.c.Brokers {
+			n, _ := b.Node()
+			if n == nil {
+				continue
+			}
+			now := n.MedianTime()
+			if off := max(time.Until(now.Latest), time.Since(now.Earliest)); !now.Trusted || off > time.Second {
+				return fmt.Errorf("the cluster's time at broker %d is off by %v", b.ID, off)
+			}
+		}
+		return nil
+	})
 }
 
 // prepare creates two topics and a queue on the same brokers, writes to each, and waits until they sleep. Their names
