@@ -303,7 +303,8 @@ func (l *Load) follow(part int32) {
 		}
 		wait := max(5*time.Second, l.Pace)
 		if changed == nil || err != nil {
-			wait = 250 * time.Millisecond
+			// The channel of a stopped replica is always closed, and a reader that never waits stops the simulated clock.
+			changed, wait = nil, 250*time.Millisecond
 		}
 		select {
 		case <-changed:
