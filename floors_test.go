@@ -17,6 +17,9 @@ const module = "github.com/balsa-broker/balsa"
 // the same name. In particular, the protocol servers kafka, amqp and admin never import each other.
 var floors = [][]string{
 	{"config", "protocol", "internal", "docs"}, // these import no other package of ours
+	{"schema/format", "schema/frame"},
+	{"schema/parser"},
+	{"schema/store", "schema/serde"},
 	{"remote"},
 	{"segment", "tiered"},
 	{"partition"},
@@ -28,6 +31,7 @@ var floors = [][]string{
 	{"cluster/leaders"},
 	{"cluster/failover"},
 	{"cluster"}, // manages the replicas of this broker
+	{"schema/validate"},
 	{"queue/ledger", "queue/message", "queue/refusal"},
 	{"queue/deadletter", "queue/host", "queue/keyindex", "queue/router"},
 	{"queue/rpc"},
@@ -39,7 +43,7 @@ var floors = [][]string{
 	{"queue"},
 	{"queue/share", "queue/queuetest"},
 	{"coordinator", "auth"},
-	{"mirror", "backup", "keeper"},
+	{"mirror", "backup", "keeper", "schema"},
 	{"listener"}, // shared by the protocol servers: sockets, limits, quotas
 	{"rocketmq/records", "rocketmq/members", "rocketmq/offsets", "rocketmq/traffic", "rocketmq/rocketmqtest"},
 	{"rocketmq/reader", "rocketmq/search"},
