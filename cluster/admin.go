@@ -355,6 +355,7 @@ const (
 func (n *Node) AlterConfigs(ctx context.Context, resourceType int8, resource string, set map[string]*string, replaceAll bool) error {
 	img := n.Image()
 	var cmd meta.Command
+	everywhere := resourceType == ResourceGroup || resourceType == ResourceBroker
 	switch resourceType {
 	case ResourceTopic:
 		t := img.Topic(resource)
@@ -364,6 +365,7 @@ func (n *Node) AlterConfigs(ctx context.Context, resourceType int8, resource str
 		if replaceAll {
 			set = keepHold(t, set)
 		}
+		set = meta.KeepRegistry(t.Configs, set, replaceAll)
 		next := meta.Altered(t.Configs, set, replaceAll)
 		if err := meta.KeepQueue(t.Configs, next, replaceAll); err != nil {
 			return err
@@ -375,6 +377,7 @@ func (n *Node) AlterConfigs(ctx context.Context, resourceType int8, resource str
 			validateTiering(img, next, n.Remote())); err != nil {
 			return invalidConfig(err)
 		}
+		everywhere = config.SchemaRulesOf(next) != t.Schema
 		cmd = meta.SetTopicConfigs{Topic: t.ID, Set: set, ReplaceAll: replaceAll}
 	case ResourceBroker:
 		node := int32(-1)
@@ -392,6 +395,9 @@ func (n *Node) AlterConfigs(ctx context.Context, resourceType int8, resource str
 			if err := config.ValidateBroker(k, *v); err != nil {
 				return invalidConfig(err)
 			}
+		}
+		if err := checkSchemaTopic(img, node, set); err != nil {
+			return err
 		}
 		cmd = meta.SetBrokerConfigs{Node: node, Set: set, ReplaceAll: replaceAll}
 	case ResourceGroup, ResourceClientMetrics:
@@ -413,9 +419,10 @@ func (n *Node) AlterConfigs(ctx context.Context, resourceType int8, resource str
 		return &meta.Error{Code: meta.ErrInvalid.Code, Message: fmt.Sprintf("resource type %d has no configuration", resourceType)}
 	}
 	_, err := n.ctl.Propose(ctx, cmd)
-	if err == nil && (resourceType == ResourceGroup || resourceType == ResourceBroker) {
+	if err == nil && everywhere {
 		// Wait until every broker has the new settings. A share group's start offset is fixed by its first fetch, which
-		// any broker may serve, and broker settings such as super.users control access.
+		// any broker may serve, and broker settings such as super.users control access. Every broker enforces a
+		// topic's schema rules for its own publishers.
 		err = n.Everywhere(ctx)
 	}
 	return err

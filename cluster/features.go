@@ -126,6 +126,9 @@ func validateTopic(img *meta.Image, configs map[string]string, b *config.Broker)
 			return &config.Error{Name: config.RestoreHold, Scope: config.ScopeTopic, Msg: err.Error()}
 		}
 	}
+	if err := checkSchemaLevel(img, configs); err != nil {
+		return err
+	}
 	if err := config.ValidateTopic(configs, b); err != nil || img.Feature(meta.FeatureBalsa) >= 4 {
 		return err
 	}

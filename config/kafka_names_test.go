@@ -38,7 +38,8 @@ func TestKnowsKafkasNames(t *testing.T) {
 	}
 	for scope, names := range named {
 		for _, s := range Settings(scope) {
-			if !names[s.Name] && !s.own() && !slices.Contains(undocumented, s.Name) {
+			confluents := strings.HasPrefix(s.Name, "confluent.")
+			if !names[s.Name] && !s.own() && !confluents && !slices.Contains(undocumented, s.Name) {
 				t.Errorf("%s is none of Kafka's and not marked as Balsa's", s.Name)
 			}
 		}

@@ -61,6 +61,9 @@ var topicSettings = []*Setting{
 			"an unused queue do not expire. With `all`, nothing is compacted, dropped, dead-lettered or forwarded "+
 			"either. For a queue, a colon and the time of the restore in Unix milliseconds follow.").
 		with(checkHold, "[none, expiry, all]"),
+	topicRow(SchemaRegistry, Boolean, "false",
+		"Whether the topic is reserved for the built-in schema registry. Clients cannot write to such a topic, truncate "+
+			"it or delete it. It has one partition, cleanup.policy=compact and flush.policy=fsync.").any(),
 	declared("balsa.stream", "Like balsa.queue, for a topic that an AMQP client declared with `x-queue-type=stream`."),
 	topicRow("cleanup.policy", List, "delete",
 		"`delete` removes old segments by age and size. `compact` keeps the latest record for each key. The two can be combined. If the list is empty, all records are kept.",
@@ -79,6 +82,10 @@ var topicSettings = []*Setting{
 		from("compression.type")).with(oneOf("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer")),
 	topicRow("compression.zstd.level", Int, "3", "The compression level if compression.type is zstd.",
 		from("compression.zstd.level")).with(between(-131072, 22)),
+	validationRow(KeyValidation, "key"),
+	strategyRow(KeyStrategy, "key"),
+	validationRow(ValueValidation, "value"),
+	strategyRow(ValueStrategy, "value"),
 	topicRow("delete.retention.ms", Long, dayMs, "How long tombstones of a compacted topic are kept.",
 		from("log.cleaner.delete.retention.ms")).with(atLeast(0)),
 	topicRow("errors.deadletterqueue.group.enable", Boolean, "false", "Whether share groups may use this topic as their dead-letter topic.").any(),

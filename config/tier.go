@@ -90,6 +90,9 @@ func isTrue(v string) bool { return strings.EqualFold(strings.TrimSpace(v), "tru
 
 // inheritedBy is inherited for a resource with the given overrides.
 func (s *Setting) inheritedBy(overrides map[string]string, b *Broker) (string, Source) {
+	if s.Name == "flush.policy" && HoldsRegistry(overrides) {
+		return s.Default, SourceDefault
+	}
 	v, source := s.inherited(b)
 	if source == SourceDefault && s.Name == "segment.bytes" && Tiered(overrides) {
 		v = tieredSegmentBytes

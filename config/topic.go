@@ -85,6 +85,9 @@ func ValidateTopic(overrides map[string]string, b *Broker) error {
 	if err := validateEach(ScopeTopic, overrides); err != nil {
 		return err
 	}
+	if err := ValidateRegistry(overrides); err != nil {
+		return err
+	}
 	if err := validateTier(overrides, b); err != nil {
 		return err
 	}

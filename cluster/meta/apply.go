@@ -182,6 +182,9 @@ func (c CreateTopic) create(e *edit) (any, error) {
 	if err := checkConfigs(c.Configs); err != nil {
 		return nil, err
 	}
+	if err := CheckRegistryTopic(c.Configs, len(c.Partitions), c.Internal); err != nil {
+		return nil, err
+	}
 	t := &Topic{ID: c.ID, Name: c.Name, Internal: c.Internal, Configs: c.Configs, Partitions: make([]Partition, len(c.Partitions))}
 	t.DefaultFactor = c.DefaultFactor && img.Feature(FeatureBalsa) > 0 // older brokers could not decode the flag
 	if t.Configs == nil {
@@ -228,6 +231,9 @@ func (c DeleteTopic) apply(e *edit) (any, error) {
 	if t == nil {
 		return nil, e.img.unknownTopic(c.ID)
 	}
+	if err := t.CheckDeletion(); err != nil {
+		return nil, err
+	}
 	e.dropTopic(t)
 	if e.img.Feature(FeatureBalsa) >= EpochLevel {
 		e.img.epochs.remember(t.Name, c.LastEpoch)
@@ -254,6 +260,9 @@ func (c CreatePartitions) apply(e *edit) (any, error) {
 	if int(c.From) != len(t.Partitions) {
 		return nil, refuse(kerr.InvalidPartitions, "topic %s has %s, not %d: another request changed it", t.Name,
 			words.Plural(len(t.Partitions), "partition"), c.From)
+	}
+	if err := CheckRegistryTopic(t.Configs, len(t.Partitions)+len(c.Partitions), t.Internal); err != nil {
+		return nil, err
 	}
 	if err := e.img.checkGrowth(t.Name, len(t.Partitions), len(c.Partitions), HardMaxPartitionsPerTopic, HardMaxPartitions); err != nil {
 		return nil, err
@@ -349,6 +358,9 @@ func (c SetTopicConfigs) apply(e *edit) (any, error) {
 		err = KeepQueue(t.Configs, configs, c.ReplaceAll)
 	}
 	if err != nil {
+		return nil, err
+	}
+	if err := CheckRegistryTopic(configs, len(t.Partitions), t.Internal); err != nil {
 		return nil, err
 	}
 	if !maps.Equal(configs, t.Configs) {

@@ -32,11 +32,12 @@ const (
 	//	10 see LightLevel and RocketMQLevel
 	//	11 see MirrorLevel and RemoteLevel
 	//	12 see EpochLevel
+	//	13 see SchemaLevel
 	FeatureBalsa = "balsa.version"
 )
 
 // BalsaLevel is the balsa.version of this version of Balsa.
-const BalsaLevel = 12
+const BalsaLevel = 13
 
 // EpochLevel is the balsa.version that adds leader epochs for stand-ins and for recreated topics. Older brokers would
 // elect leaders in terms that these epochs have taken.

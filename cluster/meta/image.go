@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/persistent"
 )
 
@@ -217,6 +218,8 @@ type Topic struct {
 	Queue *Queue
 	// Mirror links the topic to the source topic that it is or was copied from. Otherwise it is nil.
 	Mirror *TopicMirror
+	// Schema is parsed from Configs when the topic is added to an image, because it is needed for every message.
+	Schema config.SchemaRules
 }
 
 // Image is one immutable version of the metadata. Images share what did not change, so a topic or broker with the same

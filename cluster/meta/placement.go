@@ -164,6 +164,9 @@ func ValidateGrow(img *Image, topic string, count int32, assignment [][]int32, a
 	case more < 0:
 		return nil, refuse(kerr.InvalidPartitions, "The topic %s currently has %d partition(s); %d would not be an increase.", topic, have, count)
 	}
+	if err := CheckRegistryTopic(t.Configs, int(count), t.Internal); err != nil {
+		return nil, err
+	}
 	if err := img.checkGrowth(topic, have, more, policy.MaxPartitionsPerTopic, policy.MaxPartitions); err != nil {
 		return nil, err
 	}

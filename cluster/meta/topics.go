@@ -4,6 +4,7 @@ import (
 	"iter"
 	"strings"
 
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/persistent"
 )
 
@@ -43,6 +44,9 @@ func (s *topicTable) fork() topicTable {
 
 // put adds or replaces a topic. The name and the declaration of a topic never change.
 func (s *topicTable) put(t *Topic) (old *Topic) {
+	if rules := config.SchemaRulesOf(t.Configs); rules != t.Schema { // a topic that is shared already has them
+		t.Schema = rules
+	}
 	old = s.byID.Get(t.ID)
 	s.byName.Set(t.Name, t)
 	s.byID.Set(t.ID, t)

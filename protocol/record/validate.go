@@ -26,6 +26,11 @@ type ValidateOptions struct {
 	Limits Limits
 	// FirstHeader is an optional header name to look for. See Info.HasFirstHeader.
 	FirstHeader string
+	// Visit, if set, is called with each record while a decoder is in use, so it must not block. Of a large compressed
+	// record, it receives only the first ExcerptBytes of the key, of the value, and of the last header with each of the
+	// names in VisitHeaders.
+	Visit        func(*Record)
+	VisitHeaders []string
 }
 
 // Info is what Validate found in a batch.
@@ -87,7 +92,7 @@ func Validate(b Batch, o *ValidateOptions) (Info, error) {
 		return Info{}, fmt.Errorf("%w: transactional without a producer id", ErrInvalid)
 	}
 
-	v := validator{base: b.BaseTimestamp(), max: -1, compacted: o.Compacted}
+	v := validator{base: b.BaseTimestamp(), max: -1, compacted: o.Compacted, visit: o.Visit}
 	if !o.LogAppendTime {
 		v.after = o.Now + o.AfterMax.Milliseconds()
 		v.checkAfter = o.AfterMax > 0 && v.after > o.Now
@@ -97,6 +102,7 @@ func Validate(b Batch, o *ValidateOptions) (Info, error) {
 	w := walker{batch: b, limits: o.Limits.orDefault(), bound: o.Compacted, varint: javaVarint, sought: o.FirstHeader}
 	if b.Codec() != CodecNone {
 		w.most = int64(o.MaxRecordBytes)
+		w.excerpts, w.kept = o.Visit != nil, o.VisitHeaders
 	}
 	if err := w.run(v.record); err != nil {
 		return Info{}, err
@@ -112,6 +118,7 @@ type validator struct {
 	before, after           int64
 	checkBefore, checkAfter bool
 	compacted               bool
+	visit                   func(*Record)
 	next                    int32
 	err                     error
 	faults                  []Fault
@@ -134,6 +141,9 @@ func (v *validator) record(r *Record) bool {
 	}
 	if v.compacted && r.Key == nil {
 		v.fault(ErrInvalid, i, "compacted topic cannot accept message without key")
+	}
+	if v.visit != nil {
+		v.visit(r)
 	}
 	return len(v.faults) < maxFaults
 }

@@ -127,6 +127,9 @@ type walker struct {
 	// If sought is not empty, the walker sets the field found when a record's first header has that name.
 	sought string
 	found  bool
+	// If excerpts is set, a skipped record keeps the beginnings of its key, its value and the headers named in kept.
+	excerpts bool
+	kept     []string
 
 	src     io.Reader // nil if the batch is uncompressed and entirely in w.buf
 	buf     []byte    // the window; buf[r:n] is unread
@@ -315,17 +318,24 @@ func (w *walker) skipLarge(rec *Record, size int) error {
 		}
 		return true
 	}
+	var e *excerpt
+	if w.excerpts {
+		e = newExcerpt(w.kept)
+	}
 	field := func(null bool) (isNull, ok bool) {
 		n, ok := get(w.varint)
 		if !ok || n < -1 || (n == -1 && !null) || n > int64(left) {
 			return false, false
+		}
+		if e != nil {
+			e.peek(w, int(n))
 		}
 		if n == -1 {
 			return true, true
 		}
 		return false, skip(int(n))
 	}
-	*rec = Record{Key: nonNull, Value: nonNull}
+	*rec = Record{}
 	if !skip(1) {
 		return w.malformed("cut off")
 	}
@@ -337,13 +347,13 @@ func (w *walker) skipLarge(rec *Record, size int) error {
 	}
 	if null, ok := field(true); !ok {
 		return w.malformed("key")
-	} else if null {
-		rec.Key = nil
+	} else if !null {
+		rec.Key = e.take()
 	}
 	if null, ok := field(true); !ok {
 		return w.malformed("value")
-	} else if null {
-		rec.Value = nil
+	} else if !null {
+		rec.Value = e.take()
 	}
 	count, ok := get(w.varint)
 	if !ok || count < 0 || count > int64(left)/2 {
@@ -362,9 +372,16 @@ func (w *walker) skipLarge(rec *Record, size int) error {
 		if _, ok := field(false); !ok {
 			return w.malformed("headers")
 		}
+		wanted := e.wanted()
 		if _, ok := field(true); !ok {
 			return w.malformed("headers")
 		}
+		if wanted >= 0 {
+			e.keepHeader(wanted)
+		}
+	}
+	if e != nil {
+		e.addHeaders(rec)
 	}
 	if left != 0 {
 		return w.malformed("fields do not add up")
