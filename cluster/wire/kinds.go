@@ -60,3 +60,9 @@ const (
 	KindBackupRequest Kind = 126 // run an operator's request about backups on the controller
 	KindRestoreStatus Kind = 127 // get the receiver's progress in a restore
 )
+
+// The calls of the schema registry. Both go to the leader of its topic.
+const (
+	KindSchemaRead   Kind = 112 // read the topic up to its verified end
+	KindSchemaChange Kind = 113 // run a client's request that changes the registry
+)
