@@ -177,3 +177,6 @@ func (v Value) Get(name string) Value {
 	}
 	return Value{}
 }
+
+// Name returns the name of v, which must be a member of an object, as a string value.
+func (v Value) Name() Value { return Value{v.doc, v.index - 1} }
