@@ -354,3 +354,5 @@ func (m *memory) ConnectionClosed(owner string) {
 }
 
 func messageOf(body []byte) message.Message { return message.Message{Body: body} }
+
+func (*memory) CheckPublish(string, *message.Message) error { return nil }

@@ -173,6 +173,7 @@ func forced(reason string) error {
 // messages, wait for the earlier publishes of this broker's clients.
 type Queues interface {
 	Publish(vhost string, m *message.Message, c queue.Confirmer, tag uint64) (routed bool, err error)
+	CheckPublish(vhost string, m *message.Message) error
 	Consume(ctx context.Context, c queue.Consume) (queue.Consumer, error)
 	Get(ctx context.Context, vhost, name, owner string) (d *queue.Delivery, c queue.Consumer, ready int64, err error)
 	MaxMessageBytes() int

@@ -75,6 +75,12 @@ func (ch *channel) commit(id wire.MethodID) error {
 		if err := ch.allowedCommit(tx); err != nil {
 			return err
 		}
+		// No message may be stored if a later one lacks its schema. Publishing checks the first one in time.
+		for i := 1; i < len(tx.messages); i++ {
+			if err := c.s.q.CheckPublish(c.vhost, &tx.messages[i].message); err != nil {
+				return err
+			}
+		}
 		c.mu.Lock()
 		ch.confirms = newConfirms(ch, false)
 		c.mu.Unlock()

@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -208,8 +209,24 @@ func (a *attempt) takeMarks(ctx context.Context) error {
 		return err
 	}
 	a.step(ctx, markTimeout, stepRequest{Step: stepLast, Version: a.image.Version})
+	if err := a.noteSchemasLast(ctx); err != nil {
+		return err
+	}
 	a.step(ctx, markTimeout, stepRequest{Step: stepResume})
 	a.pause = min(time.Since(paused), maxPause)
+	return nil
+}
+
+// noteSchemasLast notes the end of the schema registry's topic after all other ends. A schema is registered before it
+// is used, so the backup then has the schemas of all its records.
+func (a *attempt) noteSchemasLast(ctx context.Context) error {
+	switch topic := a.s.node.Config().SchemaTopic(); {
+	case a.image.Feature(meta.FeatureBalsa) < meta.SchemaLevel:
+	case a.image.Topic(topic) != nil:
+		a.step(ctx, markTimeout, stepRequest{Step: stepLastSchemas, Topic: topic})
+	case a.s.node.Image().Topic(topic) != nil:
+		return errors.New("the first schema was registered while the backup took its marks")
+	}
 	return nil
 }
 

@@ -306,3 +306,35 @@ func testRuleT8FirstGroupOffsetsAreIncluded(t *testing.T) {
 	restored := c.restoredFrom(c.backUpWith(stepPause, func() { c.commitOffset("billing", "orders", 1) }))
 	restored.wantOffset("billing", "orders", 1)
 }
+
+// Another broker may note the end of a topic after this one has noted all its ends.
+func TestSchemasEndAfterAllOtherLogs(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		c := startCluster(t, &remotetest.Memory{}, 1, "balsa.flush.policy", "replicated")
+		c.createTopic("orders", 1)
+		c.createTopic("_schemas", 1, "balsa.schema.registry", "true", "cleanup.policy", "compact")
+		c.produce("orders", 0, "early")
+		restored := c.restoredFrom(c.backUpWith(stepLastSchemas, func() {
+			c.produce("_schemas", 0, "schema")
+			c.produce("orders", 0, "late")
+		}))
+		restored.wantValues("_schemas", 0, "schema")
+		restored.wantValues("orders", 0, "early")
+		if !restored.image().Topic("_schemas").HoldsRegistry() || !restored.replica("_schemas", 0).Config().Fsync {
+			t.Errorf("the restored settings are %v", restored.image().Topic("_schemas").Configs)
+		}
+	})
+}
+
+func TestFirstSchemaDuringTheMarksIsIncluded(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		c := startCluster(t, &remotetest.Memory{}, 1)
+		c.createTopic("orders", 1)
+		restored := c.restoredFrom(c.backUpWith(stepLast, func() {
+			c.createTopic("_schemas", 1)
+			c.produce("_schemas", 0, "schema")
+			c.produce("orders", 0, "uses it")
+		}))
+		restored.wantValues("_schemas", 0, "schema")
+	})
+}

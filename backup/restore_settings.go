@@ -60,6 +60,9 @@ func originalDefaults(m *manifest, img *meta.Image, target *config.Broker) map[s
 // keepDefaults sets those values on a topic that it inherited, and would not inherit in this cluster.
 func (im *metadataImport) keepDefaults(configs map[string]string) {
 	for name, value := range im.defaults {
+		if name == "flush.policy" && config.HoldsRegistry(configs) { // this topic has never inherited it
+			continue
+		}
 		// A tiered topic has a built-in segment size of its own.
 		if _, own := configs[name]; !own && !(name == "segment.bytes" && config.Tiered(configs)) {
 			configs[name] = value

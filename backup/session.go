@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,6 +22,7 @@ const (
 	stepMark         = "mark"          // note how far the records of ordinary topics and queues are consumed
 	stepMarkInternal = "mark-internal" // note the ends of the internal topics, which have the groups' offsets
 	stepLast         = "last"          // note the ends of all other logs
+	stepLastSchemas  = "last-schemas"  // note the end of the schemas' topic again; it needs meta.SchemaLevel
 	stepResume       = "resume"        // let transactions continue
 	stepConfirm      = "confirm"       // verify the leaderships, and report what was noted
 	stepUpload       = "upload"        // start to upload some partitions, and release the others
@@ -44,6 +46,8 @@ type stepRequest struct {
 	Step    string `json:"step"`
 	// Version is the version of the metadata that the broker needs for stepHold and stepLast.
 	Version uint64 `json:"version,omitempty"`
+	// Topic is the name of the topic for stepLastSchemas.
+	Topic string `json:"topic,omitempty"`
 	// Table has the partitions for stepUpload, each with its entry in an earlier backup, which may be empty.
 	Table []byte `json:"table,omitempty"`
 	// More means that another stepUpload follows with more partitions.
@@ -227,6 +231,8 @@ func (x *session) take(ctx context.Context, q stepRequest) (result stepResult, e
 		if err = x.holdNew(ctx, q.Version); err == nil {
 			x.noteLasts()
 		}
+	case stepLastSchemas:
+		x.noteLastAgain(q.Topic)
 	case stepResume:
 		if x.paused != nil {
 			x.paused.Resume()
@@ -326,6 +332,20 @@ func (x *session) noteLasts() {
 		led = append(led, l)
 	}
 	x.logs = led
+}
+
+// noteLastAgain moves the end of an ordinary topic past the ends that all brokers have noted for the other logs.
+func (x *session) noteLastAgain(topic string) {
+	t := x.s.node.Image().Topic(topic)
+	if t == nil {
+		return
+	}
+	x.logs = slices.DeleteFunc(x.logs, func(l *ledLog) bool { return l.key.Topic == t.ID && !x.holdIfWritten(l) })
+	for _, l := range x.logs {
+		if l.key.Topic == t.ID && l.hold != nil {
+			l.last = l.hold.Partition().Applied()
+		}
+	}
 }
 
 // confirm returns the partitions that this broker has led without interruption. Their marks are therefore valid.

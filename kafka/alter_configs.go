@@ -86,6 +86,7 @@ type resource struct {
 
 // target is a resource whose settings are to be altered.
 type target struct {
+	topic     *meta.Topic // nil for other resources
 	scope     config.Scope
 	broker    *config.Broker    // supplies the defaults and bounds of topics and groups
 	current   map[string]string // the resource's current overrides
@@ -107,6 +108,9 @@ func (s *Server) alter(ctx context.Context, res resource, twice, validateOnly, r
 	set, err := want(t)
 	if err != nil {
 		return err
+	}
+	if t.topic != nil {
+		set = meta.KeepRegistry(t.current, set, replaceAll)
 	}
 	if err := t.check(set, replaceAll); err != nil {
 		return err
@@ -133,9 +137,10 @@ func (s *Server) target(res resource) (target, error) {
 		if topic == nil {
 			return target{}, apiError(protocol.UnknownTopicOrPartition, "This server does not host this topic-partition.")
 		}
-		return target{scope: config.ScopeTopic, broker: b, current: topic.Configs, inherited: func(name string) string {
-			return config.InheritedByTopic(name, b)
-		}}, nil
+		return target{
+			scope: config.ScopeTopic, topic: topic, broker: b, current: topic.Configs,
+			inherited: func(name string) string { return config.InheritedByTopic(name, b) },
+		}, nil
 	case kmsg.ConfigResourceTypeBroker:
 		t := target{scope: config.ScopeBroker, current: img.ClusterConfig, inherited: func(name string) string {
 			v, _ := b.Get(name)
@@ -264,6 +269,9 @@ func (t target) check(set map[string]*string, replaceAll bool) error {
 			return err
 		}
 		if err := config.ValidateTierChange(t.current, next); err != nil {
+			return err
+		}
+		if err := meta.CheckRegistryTopic(next, len(t.topic.Partitions), t.topic.Internal); err != nil {
 			return err
 		}
 		return config.ValidateTopic(next, t.broker)

@@ -15,6 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/producer"
+	"github.com/balsa-broker/balsa/schema/validate"
 )
 
 // Produce (key 0, versions 3 to 13; versions 0 to 2 are only advertised, see protocol.Range)
@@ -43,6 +44,8 @@ type produceCall struct {
 	parts    []producedPart // of all topics, in order
 	// reuse is true if no append can still reference the request's frame.
 	reuse bool
+	// registryDown is set once a batch has waited for the schema registry in vain. The other batches then do not wait.
+	registryDown bool
 }
 
 type producedTopic struct {
@@ -158,10 +161,12 @@ func (s *Server) startProduce(r *request) (*produceCall, error) {
 		case p.code != 0:
 		case p.topic.Internal || p.topic.Queue.RefusesClients(): // only brokers may write to these topics
 			p.code = protocol.InvalidTopicException
+		case p.topic.HoldsRegistry():
+			p.code, p.message = protocol.PolicyViolation, p.topic.RegistryRefusal()
 		case p.prepared != nil && !awaitPrepared(r.ctx, p.prepared, c.deadline):
 			p.code = protocol.NotLeaderOrFollower
 		default:
-			s.startAppend(r.identity, c, p, s.topicConfig(img, p.topic), all[i], &t)
+			s.startAppend(r, c, p, img, all[i], &t)
 		}
 	}
 	if len(t.parts) > 0 {
@@ -206,7 +211,9 @@ func nameOf(found *meta.Topic, asked string) string {
 
 // startAppend validates one partition's records and starts their append. A transactional batch is not appended yet, but
 // added to t.parts.
-func (s *Server) startAppend(id auth.Identity, c *produceCall, p *producedPart, tc *config.Topic, records []byte, t *txnProduce) {
+func (s *Server) startAppend(
+	r *request, c *produceCall, p *producedPart, img *meta.Image, records []byte, t *txnProduce,
+) {
 	part, ok := s.node.Partition(p.topic.ID, p.partition)
 	if !ok {
 		p.code = protocol.NotLeaderOrFollower
@@ -223,13 +230,25 @@ func (s *Server) startAppend(id auth.Identity, c *produceCall, p *producedPart, 
 			return
 		}
 	}
-	batch, err := s.checkBatch(id, p.topic, tc, records, t.version)
+	var schemas *validate.Check
+	var visit func(*record.Record)
+	if validate.Applies(img, p.topic) {
+		schemas = new(s.schemas.Begin(img, p.topic))
+		visit = schemas.Visit
+	}
+	batch, err := s.checkBatch(r.identity, p.topic, s.topicConfig(img, p.topic), records, t.version, visit)
 	if err != nil {
 		p.code, p.message = codeOf(err), err.Error()
 		if inv, ok := errors.AsType[*record.InvalidError](err); ok {
 			p.faults, p.message = inv.Faults, "one or more records have been rejected"
 		}
 		return
+	}
+	if schemas != nil && !schemas.Passed() {
+		c.awaitSchemas(r.ctx, p, schemas, part, batch)
+		if p.code != 0 {
+			return
+		}
 	}
 	p.size, p.records = len(batch), batch.LastOffsetDelta()+1
 	if batch.Transactional() {
@@ -246,8 +265,10 @@ func (s *Server) startAppend(id auth.Identity, c *produceCall, p *producedPart, 
 }
 
 // checkBatch validates a batch and returns the bytes to append. They are the client's bytes, unless the topic uses
-// LogAppendTime or another compression type.
-func (s *Server) checkBatch(id auth.Identity, topic *meta.Topic, tc *config.Topic, records []byte, version int16) (record.Batch, error) {
+// LogAppendTime or another compression type. The function visit, if not nil, receives each record.
+func (s *Server) checkBatch(
+	id auth.Identity, topic *meta.Topic, tc *config.Topic, records []byte, version int16, visit func(*record.Record),
+) (record.Batch, error) {
 	batch, err := record.Check(records)
 	if err != nil {
 		return nil, err
@@ -274,6 +295,8 @@ func (s *Server) checkBatch(id auth.Identity, topic *meta.Topic, tc *config.Topi
 		MaxRecordBytes: tc.MaxRecordBytes,
 		Limits:         limits,
 		FirstHeader:    amqpHeader,
+		Visit:          visit,
+		VisitHeaders:   validate.Headers,
 	})
 	if err != nil {
 		return nil, err

@@ -29,6 +29,7 @@ import (
 	"github.com/balsa-broker/balsa/listener/quota"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/queue/share"
+	"github.com/balsa-broker/balsa/schema/validate"
 )
 
 // Node is what the server needs of the cluster. *cluster.Node implements it, and tests use simpler implementations.
@@ -102,6 +103,8 @@ type Options struct {
 	// PrepareQueue is called before records are appended to a queue's partition. If it returns a channel, the append
 	// waits for its value, and is refused if that is false. It may be nil.
 	PrepareQueue func(meta.PartitionKey) <-chan bool
+	// Schemas validates the records of topics that require registered schemas.
+	Schemas *validate.Validator
 	// QueueTime is the clock for the timestamps and expiry of queue messages. The default is this broker's clock.
 	QueueTime func() cluster.TimeRange
 	// Transactions verifies a transaction's first batch in each partition. The default is Txn. If both are nil,
@@ -142,6 +145,7 @@ type Server struct {
 	shares                     *share.Service
 	shareTimeout               time.Duration
 	expectTxn                  func(meta.PartitionKey) bool
+	schemas                    *validate.Validator
 	prepareQueue               func(meta.PartitionKey) <-chan bool
 	queueTime                  func() cluster.TimeRange
 	shareSessions              shareSessions
@@ -194,7 +198,7 @@ func New(o Options) (*Server, error) {
 	s := &Server{
 		node: o.Node, config: o.Config, log: loglevel.For(o.Logger, loglevel.Broker), levels: loglevel.Of(o.Logger), now: o.Now, began: o.Now(), listener: o.Listener,
 		groups: o.Groups, shares: o.Shares, expectTxn: o.ExpectTransaction, queueTime: o.QueueTime,
-		prepareQueue: o.PrepareQueue, otherMembers: o.OtherMembers,
+		prepareQueue: o.PrepareQueue, otherMembers: o.OtherMembers, schemas: o.Schemas,
 		transactions: o.Transactions, operator: o.Operator, guard: o.Guard, txn: o.Txn, ids: txn.NewIDs(o.Node.ProducerIDs),
 		m:        newMetrics(),
 		sessions: newSessionCache(c.FetchSessionSlots()),

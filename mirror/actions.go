@@ -264,6 +264,8 @@ func (s *Service) reset(ctx context.Context, a *action) error {
 				"it. Keep it with `balsa mirror failover %s --topics %[1]s`, or run `balsa topic delete %[1]s`", t.Name, m.Name)
 		case !linked && t.Mirrored():
 			return fmt.Errorf("topic %s is a copy in mirror %s; exclude it from one of the mirrors", t.Name, t.Mirror.Name)
+		case !linked && t.HoldsRegistry():
+			return fmt.Errorf("topic %s holds the schema registry of this cluster. %s", t.Name, ownRegistryAdvice(t.Name))
 		case !linked && !s.node.Config().DeleteTopics():
 			return fmt.Errorf("topic %s is not a copy, and cannot be deleted because delete.topic.enable is false", t.Name)
 		case !linked && !a.Force:

@@ -32,6 +32,8 @@ type checker struct {
 	all     map[string]*sourceTopic
 	queues  []string // the selected topics that are queues, sorted
 	report  api.MirrorCheck
+
+	registries []string // the selected topics that hold a schema registry of Balsa
 }
 
 // Check examines the source of a mirror that need not exist, and changes nothing. It returns an error only for an
@@ -96,6 +98,7 @@ func (c *checker) run(ctx context.Context, local *kgo.Client) {
 		}
 	}
 	c.checkNames()
+	c.checkSchemas()
 	c.checkCapacity(ctx, local)
 	c.checkFormats(ctx)
 }
@@ -206,10 +209,13 @@ func (c *checker) checkSettings(ctx context.Context) error {
 	var oldFormat, tiered, queues []string
 	leftOut := map[string][]string{} // topics, by setting and reason
 	for _, name := range sortedKeys(settings) {
-		overrides, notices := copySettings(settings[name], c.config, c.service.node.Config())
+		overrides, notices := usableSettings(c.img, settings[name], c.config, c.service.node.Config())
 		for _, n := range notices {
 			key := fmt.Sprintf("%s is not copied (%s)", words.Name(n.Name), n.Reason)
 			leftOut[key] = append(leftOut[key], name)
+		}
+		if config.HoldsRegistry(overrides) {
+			c.registries = append(c.registries, name)
 		}
 		if _, isQueue := overrides[meta.QueueConfig]; isQueue {
 			queues = append(queues, name)
@@ -341,6 +347,12 @@ func (c *checker) checkNames() {
 		local := c.img.Topic(t.name)
 		_, isQueue := slices.BinarySearch(c.queues, t.name)
 		if local != nil && !(isQueue && local.HasLedger()) && (local.Mirror == nil || local.Mirror.Name != c.name) {
+			if local.HoldsRegistry() && !local.Mirrored() {
+				c.lacks(api.NoticeTopic, []string{t.name}, ownRegistryAdvice(t.name)+".",
+					"This cluster has its own schemas in the topic %s, so the source's would not be copied, and "+
+						"the IDs in copied records could name the wrong schemas.", t.name)
+				continue
+			}
 			taken = append(taken, t.name)
 		}
 	}

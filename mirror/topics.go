@@ -60,6 +60,8 @@ func (w *worker) createTopics(ctx context.Context, r *round) error {
 			w.temporary[from.id] = true
 		case !r.selects(name), t != nil && t.Mirror != nil && t.Mirror.Name == w.name:
 		case t != nil && t.HasLedger() && w.source.balsa:
+		case t.HoldsRegistry() && !t.Mirrored():
+			r.leaveOut("topic", name, "it holds the schema registry of this cluster. "+ownRegistryAdvice(name))
 		case t != nil: // rule M13
 			r.leaveOut("topic", name, fmt.Sprintf("this cluster already has a topic of that name. Save its records if "+
 				"they are needed, and replace it with `balsa mirror reset %s --topics %s --force`", w.name, name))
@@ -93,7 +95,7 @@ func (w *worker) create(ctx context.Context, r *round, names []string) error {
 			r.leaveOut("topic", name, cmp.Or(refused[name], errors.New("the source sent no settings")).Error())
 			continue
 		}
-		overrides, _ := copySettings(settings[name], r.config, w.node.Config())
+		overrides, _ := usableSettings(w.node.Image(), settings[name], r.config, w.node.Config())
 		spec := cluster.TopicSpec{
 			Name: name, Partitions: int32(len(r.source[name].leaders)), ReplicationFactor: r.config.ReplicationFactor,
 			Configs: overrides,
@@ -282,7 +284,7 @@ func (w *worker) followSettings(ctx context.Context, r *round, topics []*meta.To
 func (w *worker) applySettings(
 	ctx context.Context, m *config.Mirror, t *meta.Topic, source []sourceSetting,
 ) ([]api.MirrorNotice, error) {
-	overrides, leftOut := copySettings(source, m, w.node.Config())
+	overrides, leftOut := usableSettings(w.node.Image(), source, m, w.node.Config())
 	changes := settingChanges(t.Configs, overrides, hiddenSettings(source, m), m)
 	if now := w.node.Image().TopicByID(t.ID); len(changes) == 0 || now == nil || !now.Mirrored() {
 		return leftOut, nil

@@ -107,6 +107,9 @@ func (s *Server) deleteTopic(r *request) (reply, error) {
 	if !s.node.Config().DeleteTopics() {
 		return reply{}, refuse(wire.NoPermission, "topics cannot be deleted, because delete.topic.enable is false")
 	}
+	if err := t.CheckDeletion(); err != nil {
+		return reply{}, refuse(wire.NoPermission, "%v", err)
+	}
 	if err := s.chargeMutations(r, "", len(t.Partitions)); err != nil {
 		return reply{}, err
 	}

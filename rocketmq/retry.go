@@ -113,7 +113,7 @@ func (s *Server) storeRetry(
 		t, err = s.deadLetterQueue(ctx, r, group)
 	} else {
 		t, err = s.retryTopic(ctx, r, group)
-		err = cmp.Or(err, refusal.IfMirrored(t)) // now, because the retry is first stored in another queue
+		err = cmp.Or(err, refusal.IfReadOnly(t)) // now, because the retry is first stored in another queue
 	}
 	if err == nil && s.guard.ChecksRecords(r.identity, t) {
 		err = s.checkRoutes(r, t, m)

@@ -208,7 +208,7 @@ func (s *Server) checkSend(r *request, m *send, t *meta.Topic) error {
 		if t.Queue.RefusesClients() {
 			return refusal.BrokerOnly(m.topic)
 		}
-		if err := refusal.IfMirrored(t); err != nil { // now, because a delayed message is first stored elsewhere
+		if err := refusal.IfReadOnly(t); err != nil { // now, because a delayed message is first stored elsewhere
 			return err
 		}
 		settings = r.conn.sender.settingsOf(t, s.node.Config())
@@ -245,7 +245,7 @@ func (s *Server) checkSend(r *request, m *send, t *meta.Topic) error {
 			return err
 		}
 	}
-	return nil
+	return s.checkSchemas(r, m, t)
 }
 
 // checkKey refuses a message without a key for a compacted topic.

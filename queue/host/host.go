@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/tasks"
 	"github.com/balsa-broker/balsa/queue/refusal"
+	"github.com/balsa-broker/balsa/schema/validate"
 )
 
 // Host is the broker process as the queue engine sees it. Its methods may be called concurrently.
@@ -24,6 +25,9 @@ type Host struct {
 	Node *cluster.Node   // set by Attach
 	Self int32           // this broker's ID, set by Attach
 	Ctx  context.Context // ends with Stop
+
+	// Schemas validates the messages for topics that require registered schemas. It must be set before Attach.
+	Schemas *validate.Validator
 
 	// Incarnation distinguishes this process from earlier runs of the same broker. It is the start time in Unix ms. If
 	// the clock was set back before the start, a leader may know a higher value, and Incarnation is then raised above

@@ -6,6 +6,7 @@ package leader
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"slices"
 	"sync"
@@ -28,6 +29,7 @@ type Publisher interface {
 		error)
 	Send(to []router.Target, m *message.Message, c message.Confirmer, tag uint64)
 	Enqueue(key meta.PartitionKey, recordKey []byte, m *message.Message, c message.Confirmer, tag uint64)
+	CheckSchemas(ctx context.Context, to []router.Target, m *message.Message) error
 }
 
 // Counters are the metrics of the queues that this broker has led since it started.

@@ -35,7 +35,9 @@ type republisher struct {
 	bytes    atomic.Int64 // the size of the messages that are published and not yet confirmed
 	warned   atomic.Bool  // the warning about an oversized message was already logged
 	// warnedOfTopic is set once the warning about a half message without a topic was logged.
-	warnedOfTopic atomic.Bool
+	warnedOfTopic  atomic.Bool
+	warnedOfSchema atomic.Bool               // a message that schema validation rejects has been logged
+	registryFailed atomic.Pointer[time.Time] // when a wait for the schema registry last failed
 
 	mu      sync.Mutex // guards the fields below
 	after   uint64     // the delivery number of the last message taken
@@ -374,12 +376,19 @@ func (l *Leadership) forward(f *options.Forwarding, from *stored, c message.Conf
 		letter := deadletter.Of(m)
 		to = slices.DeleteFunc(to, func(t router.Target) bool { return t.Topic.Queue != nil && letter.Cycles(t.Topic.Queue.Name) })
 	}
+	to = slices.DeleteFunc(to, holdsRegistry)
 	if len(to) == 0 {
 		return errNoTarget
 	}
 	if from.key != nil {
 		for i := range to {
 			to[i].Key, to[i].Keyed = string(from.key), true
+		}
+	}
+	validated := l.brokerOnly || (f.Exchange == "" && !l.half) // when it was published; see validate.FixedTarget
+	if !validated && !m.Letter {
+		if err := l.checkForwarded(to, m); err != nil {
+			return err
 		}
 	}
 	if due := from.message.StoredDelay(from.time, true); due > 0 {

@@ -331,7 +331,7 @@ func (p *producer) send(out *batch) error {
 			case rpc.AppendTooLarge:
 				return rpc.ErrTooLarge
 			case rpc.AppendRetry, rpc.AppendNotStored:
-				if err := refusal.IfMirrored(p.s.Node.Image().TopicByID(p.key.Topic)); err != nil {
+				if err := refusal.IfReadOnly(p.s.Node.Image().TopicByID(p.key.Topic)); err != nil {
 					p.producerID = -1 // an earlier attempt may have used up this sequence number
 					return err
 				}

@@ -174,7 +174,7 @@ func (s *Producers) Store(ctx context.Context, key meta.PartitionKey, batch reco
 		case rpc.AppendDiskFull:
 			return errors.New("queue: the leader's disk is full")
 		case rpc.AppendRetry, rpc.AppendUnknownProducer:
-			if err := refusal.IfMirrored(s.Node.Image().TopicByID(key.Topic)); err != nil {
+			if err := refusal.IfReadOnly(s.Node.Image().TopicByID(key.Topic)); err != nil {
 				return err
 			}
 		}

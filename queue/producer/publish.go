@@ -57,7 +57,8 @@ func (s *Producers) Route(
 		return false, routingError(err, vhost, m.Exchange)
 	}
 	to = slices.DeleteFunc(to, func(t router.Target) bool {
-		return s.OwnerStopped(t.Topic) || (without != nil && t.Topic.Queue != nil && without(t.Topic.Queue.Name))
+		return s.OwnerStopped(t.Topic) || (m.Letter && t.Topic.HoldsRegistry()) ||
+			(without != nil && t.Topic.Queue != nil && without(t.Topic.Queue.Name))
 	})
 	if m, err = s.prepare(vhost, m, to); err != nil {
 		return false, err
@@ -87,7 +88,7 @@ func (s *Producers) PublishTo(
 				queue)
 		}
 	}
-	to := []router.Target{{Topic: t}}
+	to := []router.Target{{Topic: t, Key: string(key), Keyed: key != nil}}
 	m, err := s.prepare(vhost, m, to)
 	if err == nil {
 		s.Enqueue(meta.PartitionKey{Topic: t.ID, Partition: partition}, key, forTarget(t, cmp.Or(to[0].Message, m)), c,
@@ -96,8 +97,14 @@ func (s *Producers) PublishTo(
 	return err
 }
 
-// prepare applies the delay headers of a message to its targets, and validates the message for half queues.
+// prepare checks a message against the schema rules of its targets, applies its delay headers to them, and validates
+// the message for half queues.
 func (s *Producers) prepare(vhost string, m *message.Message, to []router.Target) (*message.Message, error) {
+	if !m.Letter {
+		if err := s.CheckSchemas(s.Ctx, to, m); err != nil {
+			return nil, err
+		}
+	}
 	if len(to) > 0 && message.MayDelay(m.Properties) {
 		if err := s.applyDelays(vhost, m, to); err != nil {
 			return nil, err

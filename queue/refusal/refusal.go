@@ -72,9 +72,12 @@ func BrokerOnly(queue string) error {
 	return Errorf(Forbidden, "only brokers may write to queue '%s'", queue)
 }
 
-// IfMirrored refuses a message for a topic that a mirror writes. It returns nil for any other topic, for nil, and
-// during a promotion, when the message should be retried.
-func IfMirrored(t *meta.Topic) error {
+// IfReadOnly refuses a message for a topic that a mirror or the schema registry writes. It returns nil for any other
+// topic, for nil, and during a promotion, when the message should be retried.
+func IfReadOnly(t *meta.Topic) error {
+	if t.HoldsRegistry() {
+		return Errorf(Forbidden, "%s", t.RegistryRefusal())
+	}
 	if t == nil || !t.Mirrored() || t.Mirror.Phase == meta.MirrorPromoting {
 		return nil
 	}

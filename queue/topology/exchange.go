@@ -213,6 +213,9 @@ func (s *Topology) Bind(ctx context.Context, b Binding, owner string) error {
 	if targetErr != nil {
 		return targetErr
 	}
+	if t := img.TopicByID(binding.Topic); t.HoldsRegistry() {
+		return refusal.IfReadOnly(t)
+	}
 	return s.change(ctx, meta.Bind{Source: meta.QueueName{VHost: b.VHost, Name: b.Source}, Binding: binding})
 }
 

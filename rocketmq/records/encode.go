@@ -7,6 +7,7 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/queue/message"
 	"github.com/balsa-broker/balsa/queue/producer"
+	"github.com/balsa-broker/balsa/schema/validate"
 )
 
 // MaxProperties limits the properties of a message that a client sends. It leaves room for those that Decoder adds.
@@ -44,6 +45,21 @@ func value(m *wire.Message) []byte {
 		return []byte{}
 	}
 	return m.Body
+}
+
+// SchemaParts returns the parts of a message that can name schemas, as its record will have them.
+func SchemaParts(m *wire.Message) validate.Record {
+	r := validate.Record{Value: value(m)}
+	for name, value := range m.Properties.All() {
+		if string(name) == wire.PropertyKeys {
+			r.Key = value
+		}
+		r.NoteHeader(name, value)
+	}
+	if len(r.Key) == 0 {
+		r.Key = nil
+	}
+	return r
 }
 
 // setHeaders fills e.kafka, and returns the record's key.

@@ -8,6 +8,9 @@ const (
 		return err
 	}
 	a.step(ctx, markTimeout, stepRequest{Step: stepLast, Version: a.image.Version})
+	if err := a.noteSchemasLast(ctx); err != nil {
+		return err
+	}
 `
 	resumeStep = "	a.step(ctx, markTimeout, stepRequest{Step: stepResume})\n"
 )
