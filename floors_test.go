@@ -43,8 +43,9 @@ var floors = [][]string{
 	{"queue"},
 	{"queue/share", "queue/queuetest"},
 	{"coordinator", "auth"},
-	{"mirror", "backup", "keeper", "schema"},
+	{"mirror", "backup", "keeper"},
 	{"listener"}, // shared by the protocol servers: sockets, limits, quotas
+	{"schema"},
 	{"rocketmq/records", "rocketmq/members", "rocketmq/offsets", "rocketmq/traffic", "rocketmq/rocketmqtest"},
 	{"rocketmq/reader", "rocketmq/search"},
 	{"kafka", "amqp", "admin", "rocketmq"},

@@ -42,12 +42,12 @@ func (s Security) authenticate(next http.Handler, log *slog.Logger) http.Handler
 		if err != nil {
 			log.Debug("refusing a request", "remote", r.RemoteAddr, "path", r.URL.Path, "err", err)
 			s.Challenge(w)
-			writeText(w, http.StatusUnauthorized, err.Error()+"\n")
+			refuse(w, r, http.StatusUnauthorized, err.Error())
 			return
 		}
 		if !monitoring && s.Guard.NeedsLease(id) {
 			if err := cmp.Or(leaseErr, s.Guard.AwaitLease(r.Context())); err != nil {
-				writeText(w, http.StatusServiceUnavailable, err.Error()+"\n")
+				refuse(w, r, http.StatusServiceUnavailable, err.Error())
 				return
 			}
 		}
@@ -67,7 +67,7 @@ func (s Security) authenticate(next http.Handler, log *slog.Logger) http.Handler
 // writeForbidden rejects a request that the guard does not admit. Clients of /api expect RabbitMQ's error format.
 func writeForbidden(w http.ResponseWriter, r *http.Request, err error) {
 	if !strings.HasPrefix(r.URL.Path, "/api/") {
-		writeText(w, http.StatusForbidden, err.Error()+"\n")
+		refuse(w, r, http.StatusForbidden, err.Error())
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")

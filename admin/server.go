@@ -91,6 +91,8 @@ type Options struct {
 	Console func(others http.Handler) http.Handler
 	// Management returns the handler of package management, or nil while the broker is starting.
 	Management func() http.Handler
+	// Schemas returns the handler of the schema registry, or nil while the broker is starting.
+	Schemas func() http.Handler
 	// Guard checks permissions and provides /v1/access. If it is nil, every request is allowed.
 	Guard *auth.Guard
 	// Pprof serves Go's profiles under /debug/pprof/.
@@ -110,6 +112,8 @@ type Server struct {
 	o       Options
 	handler http.Handler
 	http    *http.Server
+	// registryHTTP serves the port of ServeRegistry.
+	registryHTTP *http.Server
 	// patterns lists the registered routes.
 	patterns []string
 	dumping  chan struct{} // a semaphore of one, held while goroutine stacks are written
@@ -123,19 +127,25 @@ func New(o Options) *Server {
 	s := &Server{o: o, dumping: make(chan struct{}, 1)}
 	s.handler = s.routes()
 	port := o.Security.authenticate(s.handler, o.Logger)
+	s.registryHTTP = newHTTPServer(belowRegistry(port), o.Logger)
 	if o.Console != nil {
 		port = o.Console(port)
 	}
-	s.http = &http.Server{
-		Handler:           port,
+	s.http = newHTTPServer(port, o.Logger)
+	return s
+}
+
+func newHTTPServer(h http.Handler, log *slog.Logger) *http.Server {
+	s := &http.Server{
+		Handler:           h,
 		ReadHeaderTimeout: readTimeout,
 		ReadTimeout:       readTimeout,
 		WriteTimeout:      writeTimeout,
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeaderBytes,
-		ErrorLog:          slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
+		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
-	s.http.SetKeepAlivesEnabled(false) // the listener's limits assume one request per connection
+	s.SetKeepAlivesEnabled(false) // the listener's limits assume one request per connection
 	return s
 }
 
@@ -148,10 +158,13 @@ func (s *Server) Patterns() []string { return s.patterns }
 
 // Shutdown waits for requests in progress until ctx ends, and then closes their connections.
 func (s *Server) Shutdown(ctx context.Context) error {
-	if err := s.http.Shutdown(ctx); err != nil {
-		return s.http.Close()
+	var errs []error
+	for _, server := range []*http.Server{s.registryHTTP, s.http} {
+		if server.Shutdown(ctx) != nil {
+			errs = append(errs, server.Close())
+		}
 	}
-	return nil
+	return errors.Join(errs...)
 }
 
 func (s *Server) routes() http.Handler {
@@ -247,6 +260,10 @@ func (s *Server) routes() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.Header().Set("Cache-Control", "no-store")
+		if s.o.Schemas != nil && isRegistry(r) {
+			s.registry(w, r)
+			return
+		}
 		mux.mux.ServeHTTP(w, r)
 	})
 }
@@ -264,7 +281,7 @@ func (s *Server) index(w http.ResponseWriter, _ *http.Request) {
 	writeText(w, http.StatusOK, "balsa "+s.o.Version+"\n\n/healthz  the process is alive\n/readyz   it serves clients, or why not\n"+
 		api.InSyncProbe+"  it is ready, and its replicas have caught up\n"+
 		"/metrics  for Prometheus\n/metrics/kafka  a series per partition and group, as kafka_exporter has them\n/v1/cluster  brokers, controller, partitions as this broker sees them\n/v1/config  settings in force\n"+
-		manualRoot+"  the manual\n/console  the console, for browsers\n")
+		api.RegistryPath+"  the schema registry\n"+manualRoot+"  the manual\n/console  the console, for browsers\n")
 }
 
 func writeText(w http.ResponseWriter, status int, body string) {

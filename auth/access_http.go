@@ -93,7 +93,7 @@ var machineName = sync.OnceValue(func() string {
 func (g *Guard) IsOwnHost(r *http.Request) bool {
 	asked := strings.TrimSuffix(HostName(r.Host), ".")
 	b := g.o.Config()
-	own := slices.Concat(b.ConsoleHosts(), b.AdvertisedListeners(), []string{machineName(), b.HTTPListen(), b.ClusterAdvertise(), b.GossipAdvertise()})
+	own := slices.Concat(b.ConsoleHosts(), b.AdvertisedListeners(), []string{machineName(), b.HTTPListen(), b.SchemaListen(), b.ClusterAdvertise(), b.GossipAdvertise()})
 	if at, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok {
 		own = append(own, at.String())
 	}
@@ -160,7 +160,10 @@ func (g *Guard) OpenAddresses() (addresses []string) {
 		}
 	}
 	_, login := settings.HTTPSecurity()
-	if address := settings.HTTPListen(); address != "" && !login && !IsLoopback(address) {
+	for _, address := range []string{settings.HTTPListen(), settings.SchemaListen()} {
+		if address == "" || login || IsLoopback(address) {
+			continue
+		}
 		if g.AdmitHTTP(new(http.Request).WithContext(FromHTTPPort(context.Background())), Identity{Principal: Anonymous}, Tools) == nil {
 			addresses = append(addresses, address)
 		}

@@ -20,7 +20,7 @@ var adminAPIs = []apiHandler{
 	{key: protocol.DescribeQuorum, handle: typed(handleDescribeQuorum)},
 	{key: protocol.UnregisterBroker, handle: typed(handleUnregisterBroker)},
 	{key: protocol.UpdateFeatures, handle: typed(handleUpdateFeatures)},
-	{key: protocol.DescribeCluster, handle: withOperations(handleDescribeCluster)},
+	{key: protocol.DescribeCluster, handle: withOperations(handleDescribeCluster), maxBytes: 4 << 20}, // tunnels schemas
 	{key: protocol.DescribeLogDirs, handle: typed(handleDescribeLogDirs)},
 	{key: protocol.AlterReassignments, handle: typed(handleAlterPartitionReassignments), maxBytes: 8 << 20},
 	{key: protocol.ListReassignments, handle: typed(handleListPartitionReassignments), maxBytes: 4 << 20},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 
 	"github.com/balsa-broker/balsa/admin"
@@ -46,6 +47,7 @@ func (s *Server) startHTTP() error {
 		Broker:   s.actOnBroker,
 		Remote:   s.remoteRoutes,
 		Backups:  s.backupRoutes,
+		Schemas:  s.schemaRoutes,
 
 		MirrorChecks: &mirrorChecks{s: s, console: console},
 		Management: func() http.Handler {
@@ -55,21 +57,29 @@ func (s *Server) startHTTP() error {
 			return nil
 		},
 	})
-	address := s.o.Config.HTTPListen()
-	if address == "" {
-		return nil
-	}
-	socket, err := s.env.listen("http-listen", address)
-	if err != nil {
+	var err error
+	if s.httpAt, err = s.listenHTTP("http-listen", s.o.Config.HTTPListen(), s.http.Serve); err != nil {
 		return err
 	}
-	s.httpAt = socket.Addr().String()
+	_, err = s.listenHTTP("schema-listen", s.o.Config.SchemaListen(), s.http.ServeRegistry)
+	return err
+}
+
+// listenHTTP serves the address of a flag unless it is empty, and returns the address of the socket.
+func (s *Server) listenHTTP(flag, address string, serve func(net.Listener) error) (string, error) {
+	if address == "" {
+		return "", nil
+	}
+	socket, err := s.env.listen(flag, address)
+	if err != nil {
+		return "", err
+	}
 	go func() {
-		if err := s.http.Serve(socket); err != nil {
-			s.fail(fmt.Errorf("--http-listen %s: %w", address, err))
+		if err := serve(socket); err != nil {
+			s.fail(fmt.Errorf("--%s %s: %w", flag, address, err))
 		}
 	}()
-	return nil
+	return socket.Addr().String(), nil
 }
 
 // whenStarted wraps a function that needs the cluster node. The wrapper returns nil while the node has not started.

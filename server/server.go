@@ -39,6 +39,7 @@ import (
 	"github.com/balsa-broker/balsa/queue/share"
 	"github.com/balsa-broker/balsa/remote/s3"
 	"github.com/balsa-broker/balsa/rocketmq"
+	"github.com/balsa-broker/balsa/schema"
 )
 
 const (
@@ -81,6 +82,7 @@ type Server struct {
 	bucket     *s3.Store                      // nil unless the object store is a bucket
 	keeper     atomic.Pointer[keeper.Keeper]  // nil until the node has started
 	backups    atomic.Pointer[backup.Service] // nil until the node has started
+	schemas    atomic.Pointer[schema.Service] // nil until the node has started
 	guard      *auth.Guard
 	listener   *listener.Server
 	management atomic.Pointer[management.API] // nil until the queues have started
@@ -254,6 +256,7 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 	s.shares.Start(node, s.groups)
 	s.registry.MustRegister(s.shares.Collector())
 	s.registry.MustRegister(s.queues.Collector())
+	s.startSchemas(node)
 	s.startRemote(node)
 	s.serveManagement(node)
 	s.startMirrors(node)

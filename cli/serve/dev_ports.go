@@ -12,7 +12,7 @@ import (
 
 // devPortSteps maps each setting that contains ports to the distance between the ports of consecutive brokers.
 var devPortSteps = map[string]int{
-	"listeners": 1, "advertised.listeners": 1, "balsa.http.listen": 1,
+	"listeners": 1, "advertised.listeners": 1, "balsa.http.listen": 1, "balsa.schema.listen": 1,
 	"balsa.cluster.listen": 2, "balsa.cluster.advertise": 2, "balsa.gossip.listen": 2, "balsa.gossip.advertise": 2,
 	"balsa.amqp.listen":     0, // Only the first broker has an AMQP port.
 	"balsa.rocketmq.listen": 1, "balsa.rocketmq.gateway.port": 10,

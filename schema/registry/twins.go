@@ -1,0 +1,82 @@
+package registry
+
+import (
+	"crypto/sha256"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/balsa-broker/balsa/schema/frame"
+	"github.com/balsa-broker/balsa/schema/store"
+)
+
+// indexTime limits how long one registration extends the index of Twins. With a large registry, the first
+// registrations at a new leader may therefore give a second ID to a schema that is stored in another spelling.
+const indexTime = time.Second
+
+// Twins finds the schemas that another registry has stored in another spelling than Balsa's, so that equal schemas
+// share an ID. The zero value is ready for use. It belongs to one session at a time.
+type Twins struct {
+	lineage string                            // of the indexed log
+	next    int64                             // the versions before this offset are indexed
+	guids   map[[sha256.Size]byte][]uuid.UUID // by the digest of the canonical text
+}
+
+func (t *Twins) extend(s *Session) error {
+	if t.lineage != s.State.Lineage {
+		*t = Twins{lineage: s.State.Lineage}
+	}
+	deadline := time.Now().Add(indexTime)
+	for v := range s.State.Since(t.next) {
+		summary, err := s.summary(v)
+		if err != nil {
+			return err
+		}
+		canonical := summary.Digest
+		if canonical != [sha256.Size]byte{} && canonical != digest(v.Text) && !slices.Contains(t.guids[canonical], v.GUID) {
+			if t.guids == nil {
+				t.guids = map[[sha256.Size]byte][]uuid.UUID{}
+			}
+			t.guids[canonical] = append(t.guids[canonical], v.GUID)
+		}
+		t.next = v.Offset + 1
+		if time.Now().After(deadline) {
+			break
+		}
+	}
+	return nil
+}
+
+// twin returns a version of any subject in the candidate's context that is identical to the candidate, or nil.
+func (s *Session) twin(c *candidate) (*store.Version, error) {
+	if v, err := s.twinAmong(c, c.GUID()); v != nil || err != nil || s.Twins == nil {
+		return v, err
+	}
+	if err := s.Twins.extend(s); err != nil {
+		return nil, err
+	}
+	return s.twinAmong(c, s.Twins.guids[c.digest]...)
+}
+
+func (s *Session) twinAmong(c *candidate, guids ...uuid.UUID) (*store.Version, error) {
+	for _, guid := range guids {
+		for v := range s.State.Uses(frame.Ref{GUID: guid}, "") {
+			if v.Subject.Context != c.subject.Context {
+				continue
+			}
+			if same, err := s.identical(c, v); same || err != nil {
+				return v, err
+			}
+		}
+	}
+	return nil, nil
+}
+
+// identical reports whether a candidate and a version may share an ID.
+func (s *Session) identical(c *candidate, v *store.Version) (bool, error) {
+	if c.RuleSet != v.RuleSet || !c.sameMetadata(v) {
+		return false, nil
+	}
+	return s.sameSchema(c, v)
+}
