@@ -21,6 +21,8 @@ import (
 // defaultGroup is the group in which the servers of Confluent's registry and of Karapace elect their writer.
 const defaultGroup = "schema-registry"
 
+const minReplicas = 3
+
 // topicSettings returns the settings of a topic that the registry owns.
 func topicSettings() map[string]string {
 	return map[string]string{
@@ -69,6 +71,10 @@ func (s *Service) ensureTopic(ctx context.Context) (*meta.Topic, error) {
 	}
 	spec := cluster.TopicSpec{
 		Name: n.Config().SchemaTopic(), Partitions: 1, ReplicationFactor: -1, Configs: topicSettings(),
+	}
+	// Every record with a schema depends on this topic, so a low default for other topics does not apply.
+	if factor := n.Config().DefaultReplicationFactor(); factor > 0 {
+		spec.ReplicationFactor = max(factor, int16(min(minReplicas, len(n.Image().Brokers))))
 	}
 	topics, errs := n.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
 	if errs[0] != nil { // If another request has created it, the next attempt finds it.
