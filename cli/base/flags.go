@@ -64,6 +64,15 @@ func ConfigFlag(usage string) cli.Flag {
 	return &cli.StringSliceFlag{Name: "config", Aliases: []string{"c"}, Usage: usage}
 }
 
+// Int32 returns the value of an integer flag that the protocols carry in 32 bits.
+func Int32(c *cli.Context, flag string) (int32, error) {
+	n := c.Int(flag)
+	if n != int(int32(n)) {
+		return 0, Usagef("--%s must fit into 32 bits; %d is out of range", flag, n)
+	}
+	return int32(n), nil
+}
+
 // KeyValues parses the KEY=VALUE values of a flag and keeps their order.
 func KeyValues(flag string, values []string) ([][2]string, error) {
 	var out [][2]string

@@ -100,9 +100,13 @@ func onTopic(c *cli.Context, run func(*cli.Context, *payloads) error) error {
 
 // createTopic checks the flags that describe the topic, and creates it if --create is given.
 func createTopic(c *cli.Context) error {
-	topic, partitions, replicas := c.String("topic"), int32(c.Int("partitions")), int16(c.Int("replication-factor"))
-	if int(partitions) != c.Int("partitions") || int(replicas) != c.Int("replication-factor") {
-		return base.Usagef("--partitions or --replication-factor is out of range")
+	partitions, err := base.Int32(c, "partitions")
+	if err != nil {
+		return err
+	}
+	topic, replicas := c.String("topic"), int16(c.Int("replication-factor"))
+	if int(replicas) != c.Int("replication-factor") {
+		return base.Usagef("--replication-factor is out of range")
 	}
 	pairs, err := base.TopicSettings(c)
 	if err != nil || !c.Bool("create") {

@@ -144,9 +144,9 @@ Examples:
 			if part < 0 {
 				return base.Usagef("%q is not TOPIC:PARTITION", args[0])
 			}
-			to := int32(c.Int("to"))
-			if int(to) != c.Int("to") {
-				return base.Usagef("--to must fit into 32 bits")
+			to, err := base.Int32(c, "to")
+			if err != nil {
+				return err
 			}
 			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				plan, err := (&operations.MoveRequest{Partitions: args, To: []int32{to}}).Select(ctx, adm)

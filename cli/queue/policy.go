@@ -114,12 +114,11 @@ func policySet(c *cli.Context) error {
 	}
 	p := api.Policy{
 		Name: args[0], VHost: c.String("vhost"), Pattern: c.String("pattern"), ApplyTo: c.String("apply-to"),
-		Priority: int32(c.Int("priority")),
-	}
-	if int(p.Priority) != c.Int("priority") {
-		return base.Usagef("policy set: --priority must fit into 32 bits")
 	}
 	var err error
+	if p.Priority, err = base.Int32(c, "priority"); err != nil {
+		return err
+	}
 	if p.Definition, err = policyDefinition(args[1:]); err != nil {
 		return err
 	}

@@ -94,8 +94,8 @@ func producerOptions(c *cli.Context, txn *transaction) ([]kgo.Opt, error) {
 	if rate := c.Float64("rate"); c.IsSet("rate") && (rate <= 0 || math.IsNaN(rate) || math.IsInf(rate, 0)) {
 		return nil, base.Usagef("--rate must be a number above 0")
 	}
-	if p := c.Int("partition"); p != int(int32(p)) {
-		return nil, base.Usagef("--partition %d is out of range", p)
+	if _, err := base.Int32(c, "partition"); err != nil {
+		return nil, err
 	}
 	opts, err := recordio.ProducerOptions(c.String("compression"), c.String("acks"))
 	if err != nil {
