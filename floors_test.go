@@ -55,7 +55,7 @@ var floors = [][]string{
 	{"cli/container"},
 	{"cli/base", "balsatest"},
 	{"cli/recordio", "cli/profile"},
-	{"cli/topic", "cli/records", "cli/queue", "cli/cluster", "cli/access", "cli/bench", "cli/serve", "cli/backup", "cli/mirror"}, // the commands
+	{"cli/topic", "cli/records", "cli/queue", "cli/cluster", "cli/access", "cli/bench", "cli/serve", "cli/backup", "cli/mirror", "cli/schema"}, // the commands
 	{"cli"},
 	{""}, // main
 	{"integration", "examples"},

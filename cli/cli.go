@@ -26,6 +26,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/profile"
 	"github.com/balsa-broker/balsa/cli/queue"
 	"github.com/balsa-broker/balsa/cli/records"
+	"github.com/balsa-broker/balsa/cli/schema"
 	"github.com/balsa-broker/balsa/cli/serve"
 	"github.com/balsa-broker/balsa/cli/topic"
 	"github.com/balsa-broker/balsa/operations"
@@ -121,7 +122,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 		ErrWriter: stderr,
 		Commands: []*cli.Command{
 			serve.Command(), serve.DevCommand(),
-			topic.Command(), records.ProduceCommand(), records.ConsumeCommand(),
+			topic.Command(), records.ProduceCommand(), records.ConsumeCommand(), schema.Command(),
 			queue.Command(), queue.ExchangeCommand(), queue.VHostCommand(), queue.PolicyCommand(),
 			queue.PublishCommand(), queue.GetCommand(), queue.RequestCommand(), queue.DefinitionsCommand(),
 			cluster.ConnectionCommand(), records.GroupCommand(), records.TxnCommand(),

@@ -16,6 +16,7 @@ import (
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/schema"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/operations"
@@ -193,9 +194,13 @@ func (s completionState) valuesOf(word, last string, ask nameLookup) []string {
 		return []string{"java", "librdkafka", "sarama", "round-robin", "random"}
 	case "OPERATION":
 		return operations.OperationWords()
+	case "COMPATIBILITY":
+		return schema.Levels
+	case "SCHEMA":
+		return append(ask("SUBJECT", s.values), "latest")
 	case "RESOURCE":
 		return append(ask("TOPIC", s.values), "cluster")
-	case "TOPIC", "GROUP", "TRANSACTIONAL-ID", "BROKER", "QUEUE", "EXCHANGE", "VHOST", "USER", "MIRROR":
+	case "TOPIC", "GROUP", "TRANSACTIONAL-ID", "BROKER", "QUEUE", "EXCHANGE", "VHOST", "USER", "MIRROR", "SUBJECT":
 		return ask(kind, s.values)
 	}
 	return nil
@@ -316,6 +321,8 @@ func clusterLookup(ctx context.Context) nameLookup {
 			for _, m := range mirrors {
 				out = append(out, m.Name)
 			}
+		case "SUBJECT":
+			_ = adm.API().Get(ctx, api.RegistryPath+"/subjects?subjectPrefix=:*:", &out)
 		case "USER":
 			users, _ := operations.DescribeUsers(ctx, adm)
 			out = base.SortedKeys(users)

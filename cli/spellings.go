@@ -21,6 +21,8 @@ var suggestedCommands = map[string]string{
 	"partition move-status": "partition reassignments", "partition unsafe-recover": "partition recover",
 	"reassign-partitions": "partition reassign", "leader-election": "partition elect-leader",
 	"security": "user or balsa acl", "redpanda": "serve", "container": "dev", "start": "serve",
+	"registry": "schema", "schema-registry": "schema", "schema create": "schema register",
+	"schema describe": "schema get", "schema check-compatibility": "schema check",
 	"context": "profile", "config use-context": "profile use", "config get-contexts": "profile list",
 	"profile set": "profile create --replace", "profile current": "profile list", "profile clear": "profile use --none",
 }
@@ -124,7 +126,9 @@ var spellings = []spelling{
 		on: "consume", theirs: ioProperty + " formatter O Z print-headers print-timestamps meta-only pretty-print",
 		hint: `use -o json, or choose the fields as in --format '%d %p %o %h{%k=%v,} %k %v\n'`,
 	},
-	{on: "consume", theirs: "s key-encoding value-encoding", hint: `use --format '%k{hex} %v{base64}\n'`},
+	{on: "consume", theirs: "s key-encoding value-encoding", hint: `use --format '%k{hex} %v{base64}\n', or --decode`},
+	{on: "consume", theirs: "use-schema-registry", hint: "use --decode"},
+	{on: "produce", theirs: "schema-id schema-key-id schema-type", hint: "see --value-schema and --message"},
 
 	{on: "topic create", theirs: "replicas", value: anyValue, ours: "--replication-factor=$0"},
 	{on: "topic create", theirs: "topic-config", value: anyValue, ours: "--config=$0"},

@@ -140,7 +140,7 @@ Examples:
 ` + messageFormatHelp,
 		Flags: managementFlags(
 			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Value: 10, Usage: "up to `N` messages, at most 1000"},
-			messageFormatFlag(), base.OutputFlag(),
+			messageFormatFlag(), recordio.DecodeFlag(), recordio.SchemaContextFlag(), base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error {
 			args := c.Args().Slice()
@@ -148,7 +148,9 @@ Examples:
 				return base.Usagef("--count must be a number from 1 to 1000")
 			}
 			out := bufio.NewWriter(recordio.RecordWriter(c))
-			show, err := messagePrinter(c, out)
+			decoder := recordio.NewDecoder(c)
+			defer decoder.Close()
+			show, err := messagePrinter(c, out, decoder)
 			if err != nil {
 				return err
 			}

@@ -18,6 +18,8 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/schema/frame"
+	"github.com/balsa-broker/balsa/schema/serde"
 )
 
 func GetCommand() *cli.Command {
@@ -44,7 +46,8 @@ Examples:
 			},
 			&cli.IntFlag{Name: "prefetch", Value: 100, Usage: "with --follow: allow `N` unacknowledged messages"},
 			argumentFlag("with --follow: consumer `ARGUMENT=VALUE`, such as x-priority=5"),
-			messageFormatFlag(), base.VHostFlag(), base.OutputFlag(),
+			messageFormatFlag(), recordio.DecodeFlag(), recordio.SchemaContextFlag(),
+			base.VHostFlag(), base.OutputFlag(),
 		),
 		Action: get,
 	}
@@ -63,7 +66,9 @@ func get(c *cli.Context) error {
 		return base.Usagef("--count must be at least 1")
 	}
 	out := bufio.NewWriter(recordio.RecordWriter(c))
-	show, err := messagePrinter(c, out)
+	decoder := recordio.NewDecoder(c)
+	defer decoder.Close()
+	show, err := messagePrinter(c, out, decoder)
 	if err != nil {
 		return err
 	}
@@ -117,16 +122,24 @@ func getMessages(c *cli.Context, cl *client.Client, queue string, show func(*cli
 }
 
 // messagePrinter returns a function that prints a message according to --format, or as one line of JSON with -o json.
-func messagePrinter(c *cli.Context, out *bufio.Writer) (func(*client.Delivery) error, error) {
-	show, err := recordio.RecordPrinter(c, out)
+func messagePrinter(c *cli.Context, out *bufio.Writer, decoder *recordio.Decoder,
+) (func(*client.Delivery) error, error) {
+	show, err := recordio.RecordPrinter(c, out, nil)
 	if err != nil {
 		return nil, err
+	}
+	decode := func(body []byte, headers wire.Table) serde.Decoded {
+		r := &kgo.Record{Topic: c.Args().First(), Offset: -1, Value: body}
+		if header := headers[frame.ValueHeader]; header != nil {
+			r.Headers = []kgo.RecordHeader{{Key: frame.ValueHeader, Value: fmt.Appendf(nil, "%s", header)}}
+		}
+		return decoder.Value(r)
 	}
 	if base.JSONOutput(c) {
 		e := json.NewEncoder(out)
 		e.SetEscapeHTML(false)
 		return func(d *client.Delivery) error {
-			m, err := jsonMessage(d)
+			m, err := jsonMessage(d, decode)
 			if err != nil {
 				return err
 			}
@@ -138,7 +151,8 @@ func messagePrinter(c *cli.Context, out *bufio.Writer) (func(*client.Delivery) e
 		if err != nil {
 			return err
 		}
-		r := &kgo.Record{Topic: string(d.Exchange), Key: d.RoutingKey, Value: d.Body, Timestamp: p.Timestamp}
+		body := decode(d.Body, p.Headers).Or(d.Body)
+		r := &kgo.Record{Topic: string(d.Exchange), Key: d.RoutingKey, Value: body, Timestamp: p.Timestamp}
 		for _, name := range slices.Sorted(maps.Keys(p.Headers)) {
 			r.Headers = append(r.Headers, kgo.RecordHeader{Key: name, Value: fmt.Append(nil, p.Headers[name])})
 		}
@@ -148,7 +162,7 @@ func messagePrinter(c *cli.Context, out *bufio.Writer) (func(*client.Delivery) e
 
 // jsonMessage returns a message and its properties as a JSON object. A body that is not valid UTF-8 is base64-encoded
 // in the field body_base64.
-func jsonMessage(d *client.Delivery) (map[string]any, error) {
+func jsonMessage(d *client.Delivery, decode func([]byte, wire.Table) serde.Decoded) (map[string]any, error) {
 	p, err := wire.ReadProperties(d.Properties)
 	if err != nil {
 		return nil, err
@@ -157,7 +171,7 @@ func jsonMessage(d *client.Delivery) (map[string]any, error) {
 	if d.Body == nil {
 		d.Body = []byte{}
 	}
-	recordio.PutBytes(m, "body", d.Body)
+	recordio.PutDecoded(m, "body", d.Body, decode(d.Body, p.Headers))
 	for name, value := range map[string]string{
 		"content_type": p.ContentType, "content_encoding": p.ContentEncoding, "correlation_id": p.CorrelationID, "reply_to": p.ReplyTo,
 		"expiration": p.Expiration, "message_id": p.MessageID, "type": p.Type, "user_id": p.UserID, "app_id": p.AppID,

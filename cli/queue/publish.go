@@ -14,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/amqp/client"
+	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
 	"github.com/balsa-broker/balsa/internal/words"
@@ -31,6 +32,7 @@ Examples:
   echo hello | balsa publish --queue greetings
   echo '{"id":7}' | balsa publish orders --key eu.new --header source=shop
   balsa publish orders --key-separator : < orders.txt  # each line begins with its routing key
+  echo '{"id":7}' | balsa publish --queue orders --value-schema latest  # as in balsa produce
   echo soon | balsa publish --queue jobs --expiration 60s
   echo later | balsa publish --queue jobs --delay 5m
   echo tonight | balsa publish --queue jobs --at "$(date -u +%F)T23:00:00Z" --message-id alarm-7
@@ -56,7 +58,7 @@ Examples:
 			&cli.StringFlag{Name: "half-id", Usage: "send half messages of the transaction with this `ID`"},
 			&cli.IntFlag{Name: "priority", Usage: "message priority `N`, at most 255"},
 			&cli.BoolFlag{Name: "no-confirm", Usage: "do not wait for confirms, so storage is not verified"},
-			recordio.EncodingFlag(),
+			recordio.EncodingFlag(), recordio.ValueSchemaFlag(), recordio.MessageFlag(),
 			&cli.IntFlag{Name: "max-line-bytes", Value: 16 << 20, Usage: "maximum length of an input line"},
 			base.VHostFlag(), base.OutputFlag(),
 		),
@@ -79,6 +81,23 @@ func publishTarget(c *cli.Context) (exchange, key string, err error) {
 		return "", queue, nil
 	}
 	return args[0], c.String("key"), nil
+}
+
+// messageSource returns the source of the bodies. The subject of a queue is named after the queue's topic.
+func messageSource(c *cli.Context, template kgo.Record) (recordio.Source, error) {
+	topic := c.String("queue")
+	if topic != "" && c.String("value-schema") == "latest" {
+		q, err := base.InVHost(c, api.Client.Queue, topic)
+		if err != nil {
+			return nil, base.ReplaceNotFound(err, base.NoQueue(c, topic))
+		}
+		topic = q.Topic
+	}
+	encoders, err := recordio.NewEncoders(c, topic)
+	if err != nil {
+		return nil, err
+	}
+	return recordio.NewLineSource(c, template, encoders)
 }
 
 // headerTable converts record headers to an AMQP table. It returns nil if there are none.
@@ -156,7 +175,7 @@ func publish(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	lines, err := recordio.NewLineSource(c, template)
+	lines, err := messageSource(c, template)
 	if err != nil {
 		return err
 	}

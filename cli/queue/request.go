@@ -38,9 +38,10 @@ Examples:
 				Usage: "add the header `KEY=VALUE` to every request",
 			},
 			&cli.StringFlag{Name: "content-type", Usage: "content `TYPE`, such as application/json"},
-			recordio.EncodingFlag(),
+			recordio.EncodingFlag(), recordio.ValueSchemaFlag(), recordio.MessageFlag(),
 			&cli.IntFlag{Name: "max-line-bytes", Value: 16 << 20, Usage: "maximum length of an input line"},
-			messageFormatFlag(), base.VHostFlag(), base.OutputFlag(),
+			messageFormatFlag(), recordio.DecodeFlag(), recordio.SchemaContextFlag(),
+			base.VHostFlag(), base.OutputFlag(),
 		),
 		Action: request,
 	}
@@ -56,12 +57,14 @@ func request(c *cli.Context) error {
 		return err
 	}
 	p := wire.Properties{ContentType: c.String("content-type"), ReplyTo: queue.ReplyTo, Headers: headerTable(template.Headers)}
-	lines, err := recordio.NewLineSource(c, template)
+	lines, err := messageSource(c, template)
 	if err != nil {
 		return err
 	}
 	out := bufio.NewWriter(recordio.RecordWriter(c))
-	show, err := messagePrinter(c, out)
+	decoder := recordio.NewDecoder(c)
+	defer decoder.Close()
+	show, err := messagePrinter(c, out, decoder)
 	if err != nil {
 		return err
 	}

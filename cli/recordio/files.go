@@ -11,22 +11,25 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/text"
 )
 
-// fileSource makes one record of each file, without changing a byte. The name "-" stands for standard input.
+// fileSource makes one record of each file, without changing a byte unless there is a schema. The name "-" stands for
+// standard input.
 type fileSource struct {
 	ctx      context.Context // ends a read from a named pipe
 	template kgo.Record
 	names    []string
 	null     bool
 	limit    int
+	encoders Encoders
 
 	stdin io.Reader
 	done  int
 }
 
 // newFileSource checks all files first, so that a mistyped name does not leave the earlier files sent.
-func newFileSource(c *cli.Context, template kgo.Record, names []string) (Source, error) {
+func newFileSource(c *cli.Context, template kgo.Record, names []string, encoders Encoders) (Source, error) {
 	for _, flag := range []string{"input", "delimiter", "key-separator", "encoding"} {
 		if c.IsSet(flag) {
 			return nil, base.Usagef("--%s does not apply to a FILE, which is sent unchanged as one record; to split "+
@@ -49,13 +52,14 @@ func newFileSource(c *cli.Context, template kgo.Record, names []string) (Source,
 	}
 	return &fileSource{
 		ctx: c.Context, template: template, names: names, null: c.Bool("null"), limit: c.Int("max-line-bytes"),
+		encoders: encoders,
 	}, nil
 }
 
 // CheckFileSizes refuses a file that exceeds --max-line-bytes or the topic's limit, before the earlier files are sent.
 func CheckFileSizes(c *cli.Context, names []string, topicLimit int32) error {
 	limit, setting := c.Int("max-line-bytes"), "--max-line-bytes"
-	if int(topicLimit) < limit {
+	if int(topicLimit) < limit && !c.IsSet("value-schema") { // An encoded value has another size.
 		limit, setting = int(topicLimit), "max.message.bytes"
 	}
 	for _, name := range names {
@@ -80,11 +84,17 @@ func (s *fileSource) Next() (*kgo.Record, int, error) {
 	}
 	value, err := s.read(s.names[s.done])
 	s.done++
+	if err == nil && s.encoders.value != nil && len(value) > 0 {
+		value, err = text.Document(value)
+	}
+	if err != nil {
+		return nil, s.done, err
+	}
 	r := s.template
 	if len(value) > 0 || !s.null {
 		r.Value = value
 	}
-	return &r, s.done, err
+	return &r, s.done, s.encoders.encode(&r)
 }
 
 func (s *fileSource) read(name string) ([]byte, error) {

@@ -24,6 +24,7 @@ type jsonSource struct {
 	spread   bool // --partition overrides each record's partition
 	null     bool // an empty or missing value is null
 	limit    int
+	encoders Encoders
 
 	in      *lineCounter
 	decoder *json.Decoder
@@ -49,6 +50,12 @@ type recordInput struct {
 	Headers     json.RawMessage `json:"headers"`
 	Partition   *int32          `json:"partition"`
 	Timestamp   json.RawMessage `json:"timestamp"`
+
+	// consume --decode adds these fields; see PutDecoded.
+	KeySchema   json.RawMessage `json:"key_schema"`
+	KeyError    json.RawMessage `json:"key_error"`
+	ValueSchema json.RawMessage `json:"value_schema"`
+	ValueError  json.RawMessage `json:"value_error"`
 
 	// These are kcat's names for the value and the timestamp.
 	Payload json.RawMessage `json:"payload"`
@@ -123,6 +130,14 @@ func (s *jsonSource) record(in *recordInput) (*kgo.Record, error) {
 			return nil, err
 		}
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: string(key), Value: value})
+	}
+	key := inputField{"key", in.Key, r.Key, in.KeySchema != nil, in.KeyError != nil}
+	if r.Key, err = s.encoders.key.encodeField(&r, key); err != nil {
+		return nil, err
+	}
+	value := inputField{"value", in.Value, r.Value, in.ValueSchema != nil, in.ValueError != nil}
+	if r.Value, err = s.encoders.value.encodeField(&r, value); err != nil {
+		return nil, err
 	}
 	if in.Partition != nil && !s.spread {
 		r.Partition = *in.Partition

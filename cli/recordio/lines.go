@@ -33,13 +33,13 @@ type Source interface {
 }
 
 // NewSource returns the source that the flags and the FILE arguments describe.
-func NewSource(c *cli.Context, template kgo.Record, files []string) (Source, error) {
+func NewSource(c *cli.Context, template kgo.Record, files []string, encoders Encoders) (Source, error) {
 	if len(files) > 0 {
-		return newFileSource(c, template, files)
+		return newFileSource(c, template, files, encoders)
 	}
 	switch c.String("input") {
 	case "lines":
-		return NewLineSource(c, template)
+		return NewLineSource(c, template, encoders)
 	case "json":
 	default:
 		return nil, base.Usagef("--input must be lines or json, not %q", c.String("input"))
@@ -51,11 +51,12 @@ func NewSource(c *cli.Context, template kgo.Record, files []string) (Source, err
 	}
 	return &jsonSource{
 		template: template, spread: c.IsSet("partition"), null: c.Bool("null"), limit: c.Int("max-line-bytes"),
+		encoders: encoders,
 	}, nil
 }
 
 // NewLineSource returns the source that makes a record of each line.
-func NewLineSource(c *cli.Context, template kgo.Record) (Source, error) {
+func NewLineSource(c *cli.Context, template kgo.Record, encoders Encoders) (Source, error) {
 	separator := c.String("key-separator")
 	if !c.IsSet("delimiter") { // A line contains no line ends, so \n and \r stand for themselves.
 		separator = strings.NewReplacer(`\n`, `\x5cn`, `\r`, `\x5cr`).Replace(separator)
@@ -83,7 +84,7 @@ func NewLineSource(c *cli.Context, template kgo.Record) (Source, error) {
 	}
 	return &lineSource{
 		template: template, encoding: encoding, separator: []byte(separator), delimiter: []byte(delimiter),
-		null: c.Bool("null"), limit: c.Int("max-line-bytes"),
+		null: c.Bool("null"), limit: c.Int("max-line-bytes"), encoders: encoders,
 	}, nil
 }
 
@@ -116,6 +117,7 @@ type lineSource struct {
 	delimiter []byte
 	null      bool
 	limit     int
+	encoders  Encoders
 
 	lines   *bufio.Reader
 	number  int
@@ -145,7 +147,7 @@ func (s *lineSource) Next() (*kgo.Record, int, error) {
 			return nil, s.number, err
 		}
 		blank := len(bytes.TrimSpace(line)) == 0
-		if blank && len(s.separator) > 0 {
+		if blank && (len(s.separator) > 0 || (s.encoders.value != nil && !s.null)) {
 			continue // a blank line has neither key nor value
 		}
 		s.inspect(line, blank)
@@ -199,7 +201,7 @@ func (s *lineSource) record(line []byte) (*kgo.Record, error) {
 	if s.null && len(r.Value) == 0 {
 		r.Value = nil
 	}
-	return &r, nil
+	return &r, s.encoders.encode(&r)
 }
 
 // textLines reports whether the input is text with ordinary line ends, which may include a carriage return.

@@ -44,22 +44,33 @@ func escapedRecord(r *kgo.Record) *kgo.Record {
 }
 
 // RecordPrinter returns a function that prints a record according to --format, or as one line of JSON with -o json.
-func RecordPrinter(c *cli.Context, out *bufio.Writer) (func(*kgo.Record) error, error) {
+func RecordPrinter(c *cli.Context, out *bufio.Writer, decoder *Decoder) (func(*kgo.Record) error, error) {
 	if err := checkFormat(c); err != nil {
 		return nil, err
 	}
 	if base.JSONOutput(c) {
 		e := json.NewEncoder(out)
 		e.SetEscapeHTML(false)
-		return func(r *kgo.Record) error { return e.Encode(jsonRecord(r)) }, nil
+		return func(r *kgo.Record) error { return e.Encode(jsonRecord(r, decoder)) }, nil
 	}
 	format, err := formatter(c)
 	if err != nil {
 		return nil, err
 	}
 	escapeFields := styledFormat(c) && base.IsTerminal(c.App.Writer)
+	showsKey, showsValue := shows(c, &kgo.Record{Key: []byte("k")}), shows(c, &kgo.Record{Value: []byte("v")})
 	var buf []byte
 	return func(r *kgo.Record) error {
+		if decoder != nil {
+			decoded := *r
+			if showsKey {
+				decoded.Key = decoder.Key(r).Or(r.Key)
+			}
+			if showsValue {
+				decoded.Value = decoder.Value(r).Or(r.Value)
+			}
+			r = &decoded
+		}
 		if escapeFields {
 			r = escapedRecord(r)
 		}
@@ -69,15 +80,21 @@ func RecordPrinter(c *cli.Context, out *bufio.Writer) (func(*kgo.Record) error, 
 	}, nil
 }
 
+// shows reports whether --format prints any field that is set in r.
+func shows(c *cli.Context, r *kgo.Record) bool {
+	format, err := formatter(c) // A formatter counts its records for %i, so this must not be the one that prints.
+	return err == nil && !bytes.Equal(format.AppendRecord(nil, r), format.AppendRecord(nil, &kgo.Record{}))
+}
+
 // jsonRecord returns a record in the form that balsa produce --input json reads. A key or value that is not valid UTF-8
 // is base64-encoded in the field key_base64 or value_base64. A null key or value stays null.
-func jsonRecord(r *kgo.Record) map[string]any {
+func jsonRecord(r *kgo.Record, decoder *Decoder) map[string]any {
 	m := map[string]any{
 		"topic": r.Topic, "partition": r.Partition, "offset": r.Offset, "leader_epoch": r.LeaderEpoch,
 		"timestamp": r.Timestamp.UTC().Format("2006-01-02T15:04:05.000Z"),
 	}
-	PutBytes(m, "key", r.Key)
-	PutBytes(m, "value", r.Value)
+	PutDecoded(m, "key", r.Key, decoder.Key(r))
+	PutDecoded(m, "value", r.Value, decoder.Value(r))
 	if len(r.Headers) > 0 {
 		headers := make([]map[string]any, 0, len(r.Headers))
 		for _, h := range r.Headers {

@@ -37,7 +37,7 @@ func TestParseFrom(t *testing.T) {
 }
 
 func TestJSONRecord(t *testing.T) {
-	r := jsonRecord(&kgo.Record{Value: []byte{0xff, 0x00}, Headers: []kgo.RecordHeader{{Key: "h", Value: []byte("v")}}})
+	r := jsonRecord(&kgo.Record{Value: []byte{0xff, 0x00}, Headers: []kgo.RecordHeader{{Key: "h", Value: []byte("v")}}}, nil)
 	if r["key"] != nil || r["value_base64"] == nil || r["headers"] == nil {
 		t.Fatalf("%v", r)
 	}

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"regexp"
@@ -27,6 +28,9 @@ func ConsumeCommand() *cli.Command {
 such as 'orders-*', or a regular expression with --regex. On a terminal, control characters in records are escaped; a
 file or pipe gets the exact bytes. With --group, records that --key or --grep skip are committed too.
 
+With --decode, keys and values that have a registered schema are printed as JSON, and --key and --grep match that JSON.
+Other records are printed unchanged.
+
 Examples:
   balsa consume orders
   balsa consume orders payments --follow --from end
@@ -34,6 +38,7 @@ Examples:
   balsa consume orders --from @2h --until @1h  # from two hours to one hour ago
   balsa consume orders --from @15m --partition 0,3
   balsa consume orders --last 10 --follow
+  balsa consume orders --decode | jq .amount  # Avro or Protobuf as JSON
   balsa consume orders --key customer-7
   balsa consume orders --grep '(?i)refund' --count 10
   balsa consume orders --group billing --follow  # commits what it prints
@@ -89,14 +94,14 @@ kcat's %s also prints the value. --format json is the same as -o json.`,
 					"yet, it starts at --from",
 			},
 			&cli.BoolFlag{Name: "read-committed", Usage: "skip records of aborted or open transactions"},
-			base.OutputFlag(),
+			recordio.DecodeFlag(), recordio.SchemaContextFlag(), base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error { return explainFollowJSON(c, consume(c)) },
 	}
 }
 
 // consumeFlags reads and checks the flags that need no broker.
-func consumeFlags(c *cli.Context) (r recordio.ReadRange, err error) {
+func consumeFlags(c *cli.Context, decoder *recordio.Decoder) (r recordio.ReadRange, err error) {
 	r = recordio.ReadRange{Partitions: c.IntSlice("partition"), Follow: c.Bool("follow"), Committed: c.Bool("read-committed")}
 	if r.From, err = recordio.ReadPosition(c, "from"); err != nil {
 		return r, err
@@ -104,7 +109,7 @@ func consumeFlags(c *cli.Context) (r recordio.ReadRange, err error) {
 	if r.Until, err = recordio.ReadPosition(c, "until"); err != nil {
 		return r, err
 	}
-	if r.Selects, err = recordFilter(c); err != nil {
+	if r.Selects, err = recordFilter(c, decoder); err != nil {
 		return r, err
 	}
 	switch {
@@ -152,12 +157,14 @@ func consume(c *cli.Context) error {
 		return err
 	}
 	args := c.Args().Slice()
-	wanted, err := consumeFlags(c)
+	decoder := recordio.NewDecoder(c)
+	defer decoder.Close()
+	wanted, err := consumeFlags(c, decoder)
 	if err != nil {
 		return err
 	}
 	out := bufio.NewWriterSize(recordio.RecordWriter(c), 64<<10)
-	show, err := recordio.RecordPrinter(c, out)
+	show, err := recordio.RecordPrinter(c, out, decoder)
 	if err != nil {
 		return err
 	}
@@ -284,7 +291,7 @@ func printPlanned(c *cli.Context, cl *kgo.Client, plan *recordio.ReadPlan, wante
 }
 
 // recordFilter returns a function that reports whether a record passes --key and --grep.
-func recordFilter(c *cli.Context) (func(*kgo.Record) bool, error) {
+func recordFilter(c *cli.Context, decoder *recordio.Decoder) (func(*kgo.Record) bool, error) {
 	key, byKey := []byte(c.String("key")), c.IsSet("key")
 	var pattern *regexp.Regexp
 	if c.IsSet("grep") {
@@ -294,9 +301,21 @@ func recordFilter(c *cli.Context) (func(*kgo.Record) bool, error) {
 		}
 	}
 	return func(r *kgo.Record) bool {
-		if byKey && (r.Key == nil || !bytes.Equal(r.Key, key)) {
+		if byKey && (r.Key == nil || !hasKey(decoder, r, key)) {
 			return false
 		}
-		return pattern == nil || pattern.Match(r.Value)
+		return pattern == nil || pattern.Match(decoder.Value(r).Or(r.Value))
 	}, nil
+}
+
+// hasKey compares the key as it is printed. The quotes around a decoded string are optional.
+func hasKey(decoder *recordio.Decoder, r *kgo.Record, key []byte) bool {
+	decoded := decoder.Key(r)
+	if bytes.HasPrefix(decoded.JSON, []byte(`"`)) {
+		var s string
+		if json.Unmarshal(decoded.JSON, &s) == nil && s == string(key) {
+			return true
+		}
+	}
+	return bytes.Equal(decoded.Or(r.Key), key)
 }

@@ -28,6 +28,9 @@ With --input json, each record is an object in the format of balsa consume -o js
 value_base64, or null), headers, timestamp and partition. Add --partition -1 to repartition the records by key.
 A value may be any JSON value. The output of kcat -J and rpk topic consume is accepted too.
 
+With --value-schema, each value is JSON, and is encoded with a schema from balsa schema register. latest means the
+latest version of the subject TOPIC-value, or of TOPIC-key for --key-schema. A field that the schema lacks is an error.
+
 A key reaches the same partition as from another client only with that client's --partitioner: java (murmur2, also in
 franz-go and rpk), librdkafka (CRC-32, also in kcat) or sarama (FNV-1a). The values of librdkafka's partitioner property
 are accepted too. round-robin and random ignore the key.
@@ -38,6 +41,8 @@ Examples:
   echo hello | balsa produce greetings
   balsa produce orders --key-separator : --header source=shop < orders.txt
   balsa produce orders --key customer-7 < orders.txt
+  echo '{"id":7}' | balsa produce orders --value-schema latest
+  balsa produce carts --value-schema shop:2 --message Cart < carts.jsonl
   balsa produce images logo.png icon.png
   balsa produce notes --delimiter '\n\n' --rate 100 < paragraphs.txt
   balsa produce orders --transactional-id import-7 < orders.txt
@@ -48,7 +53,11 @@ Examples:
 			&cli.StringFlag{
 				Name: "input", Aliases: []string{"i"}, Value: "lines", Usage: "input `FORMAT`: lines or json",
 			},
-			recordio.EncodingFlag(),
+			recordio.EncodingFlag(), recordio.ValueSchemaFlag(), recordio.MessageFlag(),
+			&cli.StringFlag{Name: "key-schema", Usage: "encode JSON keys with this `SCHEMA`, as for --value-schema"},
+			&cli.StringFlag{
+				Name: "key-message", DefaultText: "the first", Usage: "Protobuf `MESSAGE` in the schema of --key-schema",
+			},
 			&cli.StringFlag{
 				Name: "delimiter", Aliases: []string{"D"}, DefaultText: "a line end",
 				Usage: "`TEXT` between records; it may contain \\n, \\r, \\t, \\0 and \\xHH",
@@ -134,7 +143,11 @@ func produce(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	source, err := recordio.NewSource(c, template, c.Args().Tail())
+	encoders, err := recordio.NewEncoders(c, template.Topic)
+	if err != nil {
+		return err
+	}
+	source, err := recordio.NewSource(c, template, c.Args().Tail(), encoders)
 	if err != nil {
 		return err
 	}

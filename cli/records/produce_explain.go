@@ -24,8 +24,9 @@ type producedTopic struct {
 	name               string
 	maxBytes           int32 // max.message.bytes: a larger batch is refused as a whole
 	compacted          bool
-	inSync             string // min.insync.replicas
-	explicitPartitions bool   // each record names its partition
+	validates          []string // "key" and "value", if they need a registered schema
+	inSync             string   // min.insync.replicas
+	explicitPartitions bool     // each record names its partition
 }
 
 // produceTopic fetches the topic's settings. For a topic that does not exist yet, it uses the brokers'
@@ -55,6 +56,10 @@ func produceTopic(c *cli.Context, topic string) (producedTopic, error) {
 				}
 			case "cleanup.policy":
 				t.compacted = strings.Contains(k.MaybeValue(), "compact")
+			case "confluent.key.schema.validation", "confluent.value.schema.validation":
+				if strings.EqualFold(k.MaybeValue(), "true") {
+					t.validates = append(t.validates, strings.Split(k.Key, ".")[1])
+				}
 			case "min.insync.replicas":
 				t.inSync = k.MaybeValue()
 			}
@@ -99,6 +104,9 @@ func (t *producedTopic) cause(at *recordio.LineError) string {
 			len(r.Key)+len(r.Value), t.maxBytes)
 	case errors.Is(at.Err, kerr.InvalidRecord) && t.compacted && r.Key == nil:
 		return "the topic is compacted, so every record needs a key; use --key-separator or --key"
+	case errors.Is(at.Err, kerr.InvalidRecord) && len(t.validates) > 0:
+		return fmt.Sprintf("each %s needs a schema that is registered under the topic's subject; use --%s-schema",
+			strings.Join(t.validates, " and "), strings.Join(t.validates, "-schema and --"))
 	case errors.Is(at.Err, kerr.InvalidTimestamp):
 		return fmt.Sprintf("the timestamp %s is too far from the current time for this topic "+
 			"(message.timestamp.before.max.ms and after.max.ms)", r.Timestamp.UTC().Format("2006-01-02T15:04:05Z"))

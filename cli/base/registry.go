@@ -1,0 +1,59 @@
+package base
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+
+	"github.com/twmb/franz-go/pkg/sr"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/schema/serde"
+)
+
+// Registry returns a client for the schema registry of a broker. --timeout limits each request.
+func Registry(c *cli.Context, client api.Client) *sr.Client {
+	return serde.NewClient(client.Transport, client.Root+api.RegistryPath, cmp.Or(c.Duration("timeout"), api.Timeout))
+}
+
+// WithRegistry runs f with a client for the schema registry at --http or --brokers.
+func WithRegistry(c *cli.Context, f func(*sr.Client) error) error {
+	return WithAPI(c, func(client api.Client) error { return RegistryError(f(Registry(c, client))) })
+}
+
+// ErrNoRegistry means that a server does not know the registry's API.
+var ErrNoRegistry = errors.New("the broker has no schema registry: it runs an older version, or is not Balsa")
+
+// RegistryError gives an error of a schema registry's client its exit code.
+func RegistryError(err error) error {
+	if errors.Is(err, api.ErrUnsupported) {
+		return ErrNoRegistry
+	}
+	if _, coded := err.(codedError); coded { //nolint:errorlint // Only the outermost code is the caller's choice.
+		return err
+	}
+	if e, ok := errors.AsType[*url.Error](err); ok {
+		return e.Err // The client only adds the method and the URL, twice.
+	}
+	e, ok := errors.AsType[*sr.ResponseError](err)
+	switch {
+	case !ok:
+		return err
+	case e.StatusCode == http.StatusNotFound && e.ErrorCode == 0:
+		return ErrNoRegistry
+	case e.Message == "": // The body may be a whole page from a proxy.
+		err = fmt.Errorf("HTTP status %d: %s", e.StatusCode, OneLine(Truncate(e.Error())))
+	}
+	switch e.StatusCode {
+	case http.StatusUnauthorized, http.StatusForbidden:
+		return WithCode(ExitRefused, err)
+	case http.StatusNotFound:
+		return WithCode(ExitNotFound, err)
+	case http.StatusServiceUnavailable:
+		return WithCode(ExitUnreachable, err)
+	}
+	return err
+}

@@ -1,0 +1,173 @@
+package recordio
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"regexp"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/schema/serde"
+)
+
+const (
+	lookupTimeout     = 10 * time.Second
+	maxDecodeWarnings = 5
+)
+
+// DecodeFlag returns --decode, which NewDecoder reads.
+func DecodeFlag() cli.Flag {
+	return &cli.BoolFlag{
+		Name: "decode",
+		Usage: "print Avro, Protobuf and JSON Schema data as JSON; this is the default on a terminal without " +
+			"-o json, and --decode=false turns it off",
+	}
+}
+
+// SchemaContextFlag returns --schema-context, which NewDecoder reads.
+func SchemaContextFlag() cli.Flag {
+	return &cli.StringFlag{Name: "schema-context", Usage: "with --decode: look up schema IDs in this `CONTEXT`"}
+}
+
+// Decoder decodes the records that a command prints or filters, and warns about those that stay bytes. It is safe for
+// concurrent use. A nil Decoder decodes nothing.
+type Decoder struct {
+	c *cli.Context
+	// ctx ignores an interruption, after which the command still prints and commits the records that it has fetched.
+	ctx     context.Context
+	decoder *serde.Decoder
+	tunnel  lazyTunnel
+
+	mu     sync.Mutex // guards warned
+	warned map[string]bool
+}
+
+// asksForBytes matches the verbs of --format that print the size or an encoding of a key or value.
+var asksForBytes = regexp.MustCompile(`%[kvs]\{|%[KVSR]`)
+
+// NewDecoder returns the decoder that --decode asks for, or nil. The caller closes it.
+func NewDecoder(c *cli.Context) *Decoder {
+	wanted := c.Bool("decode")
+	if !c.IsSet("decode") {
+		wanted = base.IsTerminal(c.App.Writer) && !base.JSONOutput(c) && !asksForBytes.MatchString(c.String("format"))
+	}
+	if !wanted {
+		if c.IsSet("schema-context") {
+			base.Notef(c, "warning: --schema-context has no effect without --decode")
+		}
+		return nil
+	}
+	d := &Decoder{c: c, ctx: context.WithoutCancel(c.Context), tunnel: lazyTunnel{c: c}, warned: map[string]bool{}}
+	client := api.Client{Root: "http://" + api.AnyHost, Transport: &d.tunnel}
+	if c.String("http") != "" {
+		client, _ = base.FallbackAPI(c.Context, c) // With an invalid address, the command fails before it has a record.
+	}
+	d.decoder = serde.NewDecoder(base.Registry(c, client),
+		serde.Options{Timeout: lookupTimeout, Context: c.String("schema-context"), CacheBytes: 256 << 20})
+	return d
+}
+
+// Close closes the connection to the registry, if there is one.
+func (d *Decoder) Close() {
+	if d != nil {
+		d.tunnel.close()
+	}
+}
+
+// Key decodes the key of a record.
+func (d *Decoder) Key(r *kgo.Record) serde.Decoded {
+	if d == nil {
+		return serde.Decoded{}
+	}
+	return d.report("key", r, d.decoder.Key(d.ctx, r))
+}
+
+// Value decodes the value of a record. A negative offset marks an AMQP message.
+func (d *Decoder) Value(r *kgo.Record) serde.Decoded {
+	if d == nil {
+		return serde.Decoded{}
+	}
+	return d.report("value", r, d.decoder.Value(d.ctx, r))
+}
+
+// report warns once about each of the first few reasons.
+func (d *Decoder) report(part string, r *kgo.Record, result serde.Decoded) serde.Decoded {
+	if result.Err == nil {
+		return result
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	reason := strings.Replace(result.Err.Error(), api.ErrUnsupported.Error(), "the broker is too old, or not Balsa", 1)
+	if d.warned[reason] || len(d.warned) > maxDecodeWarnings {
+		return result
+	}
+	d.warned[reason] = true
+	if len(d.warned) > maxDecodeWarnings {
+		base.Notef(d.c, "warning: more data is not decoded; --decode -o json shows each reason")
+		return result
+	}
+	what := "a message"
+	if r.Offset >= 0 {
+		what = fmt.Sprintf("the %s at offset %d of %s:%d", part, r.Offset, r.Topic, r.Partition)
+	}
+	base.Notef(d.c, "warning: %s is not decoded: %s", what, base.OneLine(reason))
+	return result
+}
+
+// PutDecoded is like PutBytes, but embeds decoded data as JSON, with its ID or GUID in the field NAME_schema. For bytes
+// that could not be decoded, the field NAME_error has the reason.
+func PutDecoded(m map[string]any, name string, raw []byte, d serde.Decoded) {
+	if d.JSON == nil {
+		PutBytes(m, name, raw)
+		if d.Err != nil {
+			m[name+"_error"] = d.Err.Error()
+		}
+		return
+	}
+	schema := map[string]any{"type": d.Type}
+	if d.Ref.GUID != uuid.Nil {
+		schema["guid"] = d.Ref.GUID
+	} else {
+		schema["id"] = d.Ref.ID
+	}
+	m[name], m[name+"_schema"] = json.RawMessage(d.JSON), schema
+}
+
+// lazyTunnel connects at its first request, so that records without schemas cost nothing.
+type lazyTunnel struct {
+	c      *cli.Context
+	mu     sync.Mutex // guards client
+	client *kgo.Client
+}
+
+func (t *lazyTunnel) RoundTrip(r *http.Request) (*http.Response, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.client == nil {
+		connector, err := base.ConnectorOf(t.c)
+		if err != nil {
+			return nil, err
+		}
+		if t.client, err = connector.Dial(r.Context(), lookupTimeout); err != nil {
+			return nil, err
+		}
+	}
+	return base.Tunnel(t.client).Transport.RoundTrip(r)
+}
+
+func (t *lazyTunnel) close() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.client != nil {
+		t.client.Close()
+	}
+}

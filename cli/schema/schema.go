@@ -1,0 +1,88 @@
+// Package schema implements balsa schema, the commands for the schema registry.
+package schema
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cli/base"
+)
+
+// Command returns balsa schema.
+func Command() *cli.Command {
+	return &cli.Command{
+		Name: "schema", Usage: "manage Avro, Protobuf and JSON schemas",
+		Description: `A subject holds the versions of a schema. The values of the topic orders use the subject
+orders-value, and its keys use orders-key. Applications find the registry at /registry on a broker's HTTP port.
+
+Examples:
+  balsa schema register orders-value order.avsc
+  echo '{"id":7}' | balsa produce orders --value-schema latest
+  balsa consume orders --decode`,
+		Subcommands: []*cli.Command{
+			listCommand(), getCommand(), registerCommand(), checkCommand(), deleteCommand(), configCommand(),
+			adoptCommand(), exportCommand(), importCommand(),
+		},
+	}
+}
+
+// flags appends the connection flags to a command's own.
+func flags(own ...cli.Flag) []cli.Flag { return append(base.ClientFlags(own...), base.HTTPFlag()) }
+
+// choice returns the value of a flag as the registry spells it, or "" if the flag is not given.
+func choice(c *cli.Context, flag string, allowed ...string) (string, error) {
+	value := strings.ToUpper(strings.ReplaceAll(c.String(flag), "-", "_"))
+	if c.IsSet(flag) && !slices.Contains(allowed, value) {
+		return "", base.Usagef("--%s must be one of %s, not %q", flag, strings.Join(allowed, ", "), c.String(flag))
+	}
+	return value, nil
+}
+
+// showLine prints value as JSON if -o json is given, and otherwise one line.
+func showLine(c *cli.Context, value any, format string, args ...any) error {
+	return base.ShowText(c, value, func(w io.Writer) error {
+		_, err := fmt.Fprintln(w, base.OneLine(fmt.Sprintf(format, args...)))
+		return err
+	})
+}
+
+func adoptCommand() *cli.Command {
+	return &cli.Command{
+		Name: "adopt", Usage: "take over the topic of another schema registry",
+		Description: `If another registry or a mirror has created the topic _schemas, Balsa serves its schemas but
+refuses changes. After this command, Balsa accepts changes, and clients can no longer write to the topic. Stop the other
+registry or promote the mirror first.
+
+Examples:
+  balsa schema adopt`,
+		Flags: base.APIFlags(base.RemovalFlags()...),
+		Action: func(c *cli.Context) error {
+			return base.WithAPI(c, func(client api.Client) error { return adopt(c, client) })
+		},
+	}
+}
+
+func adopt(c *cli.Context, client api.Client) error {
+	status, err := readStatus(c.Context, base.Registry(c, client))
+	switch {
+	case err != nil:
+		return base.RegistryError(err)
+	case status.State == api.RegistryOwned:
+		return showLine(c, status, "%s already belongs to Balsa's registry", status.Topic)
+	case status.State == api.RegistryUnused:
+		return base.Errorf(base.ExitNotFound, "there is no topic %s to adopt; the first schema creates it", status.Topic)
+	}
+	ok, err := base.PreviewOrConfirm(c, "no other registry will be able to write to the topic "+status.Topic)
+	if !ok {
+		return err
+	}
+	if status, err = client.AdoptRegistry(c.Context); err != nil {
+		return err
+	}
+	return showLine(c, status, "%s: adopted", status.Topic)
+}
