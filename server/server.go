@@ -40,6 +40,7 @@ import (
 	"github.com/balsa-broker/balsa/remote/s3"
 	"github.com/balsa-broker/balsa/rocketmq"
 	"github.com/balsa-broker/balsa/schema"
+	"github.com/balsa-broker/balsa/schema/validate"
 )
 
 const (
@@ -252,11 +253,12 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 	}
 	s.txn.Start(node)
 	s.locks.Start(node)
+	s.startSchemas(node)
+	s.queues.Schemas = validate.New(s.schemas.Load(), s.registry)
 	s.queues.Start(node)
 	s.shares.Start(node, s.groups)
 	s.registry.MustRegister(s.shares.Collector())
 	s.registry.MustRegister(s.queues.Collector())
-	s.startSchemas(node)
 	s.startRemote(node)
 	s.serveManagement(node)
 	s.startMirrors(node)
@@ -329,7 +331,7 @@ func (s *Server) serveClients(objects startupObjects) (err error) {
 	s.kafka, err = kafka.New(kafka.Options{
 		Node: node, Listener: s.listener, Config: node.Config, Logger: s.o.Logger, Registry: s.registry, Groups: s.groups, Shares: s.shares, Txn: s.txn,
 		Operator: s.http.Handler(), Guard: s.guard, ExpectTransaction: s.queues.ExpectTransaction, QueueTime: node.MedianTime,
-		PrepareQueue: s.queues.PrepareAppend, OtherMembers: s.rocketMQMembers, Now: s.env.Now,
+		PrepareQueue: s.queues.PrepareAppend, OtherMembers: s.rocketMQMembers, Now: s.env.Now, Schemas: s.queues.Schemas,
 	})
 	if err != nil {
 		return err

@@ -45,6 +45,7 @@ func TestFromKafka(t *testing.T) {
 			if testing.Short() && version == peers.OldKafkaVersion {
 				return
 			}
+			t.Run("schemas", k.testSchemasMove)
 			t.Run("consumers", k.testConsumersMove)
 			t.Run("streams", k.testStreamsMoves)
 			if !testing.Short() {

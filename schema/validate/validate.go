@@ -25,7 +25,7 @@ type Registry interface {
 }
 
 // ErrUnavailable means that records could not be checked. The client may send them again.
-var ErrUnavailable = errors.New("the schema registry is unavailable")
+var ErrUnavailable = errors.New("schema validation is not possible now")
 
 // Rejection is the error for a record that does not name a registered schema.
 type Rejection struct {
