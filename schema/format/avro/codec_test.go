@@ -82,7 +82,7 @@ func TestEncodeAcceptsOtherNotations(t *testing.T) {
 		{millis, `1000`, `"1970-01-01T00:00:01Z"`},
 		{millis, `"2020-01-01T01:00:00+01:00"`, `"2020-01-01T00:00:00Z"`},
 		{record("R", member("a", money+`,"default":"1"`)), `{}`, `{"a":0.49}`},
-		{record("R", member("a", `["int","null"],"default":null`), member("b", `"int"`)), `{"b":1}`, `{"a":null,"b":1}`},
+		{record("R", member("a", `["int","null"],"default":null`)), `{}`, `{"a":null}`},
 	} {
 		s := mustParse(t, c[0])
 		payload, _, err := s.Encode([]byte(c[1]), "")

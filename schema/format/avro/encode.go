@@ -16,6 +16,7 @@ import (
 const (
 	maxSteps       = 12_000_000
 	bytesPerStep   = 4
+	pathSteps      = 8
 	logicalSteps   = 16
 	faultSteps     = 40
 	slowFloatSteps = 400
@@ -150,6 +151,7 @@ func (e *encoder) collection(n *node, v jsontree.Value, depth int) *explain.Faul
 	}
 	for i, item := range v.Items {
 		if fault := e.value(n.element, item, depth); fault != nil {
+			e.steps += pathSteps
 			return fault.At(i)
 		}
 	}
@@ -157,6 +159,7 @@ func (e *encoder) collection(n *node, v jsontree.Value, depth int) *explain.Faul
 		e.steps += len(key) / bytesPerStep
 		e.string(key)
 		if fault := e.value(n.element, member, depth); fault != nil {
+			e.steps += pathSteps
 			return fault.In(key)
 		}
 	}
@@ -183,7 +186,7 @@ func (e *encoder) record(n *node, v jsontree.Value, depth int) *explain.Fault {
 	}
 	for i := range n.fields {
 		if fault := e.field(&n.fields[i], e.members[base+i], depth); fault != nil {
-			e.steps += 4 // for the path
+			e.steps += pathSteps
 			return fault.In(n.fields[i].name)
 		}
 	}

@@ -99,8 +99,12 @@ func (e *encoder) union(n *node, v jsontree.Value, depth int) *explain.Fault {
 	try := func(i int, v jsontree.Value) bool {
 		e.out = binary.AppendVarint(e.out[:start], int64(i))
 		fault := e.value(u.branches[i], v, depth)
-		if fault == nil || e.exhausted() {
-			best = fault
+		if fault == nil {
+			best = nil
+			return true
+		}
+		if e.exhausted() {
+			best = tooComplex() // another branch might have matched
 			return true
 		}
 		attempts++

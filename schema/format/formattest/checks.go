@@ -2,6 +2,7 @@ package formattest
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -52,4 +53,25 @@ func List(n int, element func(i int) string) string {
 		elements[i] = element(i)
 	}
 	return strings.Join(elements, ",")
+}
+
+// Numbered joins n copies of a template with commas. In each copy, @ is its number from zero, and @+ is the next one.
+func Numbered(n int, template string) string {
+	return List(n, func(i int) string {
+		return strings.ReplaceAll(strings.ReplaceAll(template, "@+", strconv.Itoa(i+1)), "@", strconv.Itoa(i))
+	})
+}
+
+// ParseBounded checks the memory and the error, as in WantError, of parsing and normalizing a large schema.
+func ParseBounded(t *testing.T, parse func(format.Source) (format.Schema, error), text, want string) (s format.Schema) {
+	t.Helper()
+	var err error
+	retained := Bounded(t, func() { s, err = parse(format.Source{Text: strings.Clone(text)}) })
+	WantError(t, err, want)
+	if err != nil {
+		return nil
+	}
+	t.Logf("%d bytes of source retain %d KiB, or %d per byte", len(text), retained>>10, retained/len(text))
+	Bounded(t, func() { s.Normalized() })
+	return s
 }

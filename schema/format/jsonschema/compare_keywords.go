@@ -68,7 +68,8 @@ func (c *comparison) base(r, w term) *problem {
 // specific compares a keyword of the reader r that applies to one type.
 func (c *comparison) specific(k *keyword, r, w *node) *problem {
 	switch k.name {
-	case "properties", "patternProperties", "additionalProperties", "prefixItems", "items", "minContains", "maxContains":
+	case "properties", "patternProperties", "additionalProperties", "prefixItems", "items",
+		"minContains", "maxContains":
 		return nil // these only have a meaning together with other keywords
 	case "required":
 		return c.required(r, w)

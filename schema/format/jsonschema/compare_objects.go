@@ -11,11 +11,14 @@ func (c *comparison) required(r, w *node) *problem {
 	var list problems
 	theirs, properties := w.get("required"), r.get("properties")
 	for _, name := range r.get("required").names {
-		if !c.read(name) || theirs.find(name) >= 0 {
+		if !c.read(name) {
+			return failed
+		}
+		if theirs.find(name) >= 0 {
 			continue
 		}
 		if p := properties.named(name); p == nil || c.mode == exact || (!p.hasDefault && !p.sub("$ref").hasDefault) {
-			list.add(name, c.problemf("the reader requires the property and has no default, but the writer may omit it"))
+			list.add(name, c.problemf("the reader requires the property without a default, but the writer may omit it"))
 		}
 	}
 	return c.join(list)
@@ -39,7 +42,9 @@ func (c *comparison) dependencies(k *keyword, w *node) *problem {
 
 // governing lists the schemas that apply to a property, and those that may apply because a pattern is unsupported.
 func (c *comparison) governing(n *node, name string) (certain, possible []*node) {
-	c.read(name)
+	if !c.read(name) {
+		return []*node{anything}, nil
+	}
 	if sub := n.get("properties").named(name); sub != nil {
 		certain = append(certain, sub)
 	}
@@ -73,7 +78,7 @@ func (c *comparison) properties(r, w *node) *problem {
 		if p != nil && theirs.find(name) < 0 && c.open(w, name) {
 			switch {
 			case r.get("required").find(name) >= 0:
-				p = c.problemf("the reader adds a required property, but the writer's open object allows any value there")
+				p = c.problemf("the reader adds a required property, but the writer allows any value there")
 			case c.mode == lenient:
 				p = nil
 			default:
@@ -137,14 +142,20 @@ func (c *comparison) undeclared(r, w *node) *problem {
 		added = true
 		list.add(text, c.schemas(ours.subs[i], theirRest))
 		for j, other := range theirs.names {
-			if c.read(other) && !disjoint(text, other) {
+			if !c.spend(8) {
+				return failed
+			}
+			if !disjoint(text, other) {
 				list.add(text, c.schemas(ours.subs[i], theirs.subs[j]))
 			}
 		}
 	}
 	if ourRest != nothing || added || c.mode == exact {
 		for i, text := range theirs.names {
-			if c.read(text) && ours.find(text) < 0 {
+			if !c.read(text) {
+				return failed
+			}
+			if ours.find(text) < 0 {
 				list.add(text, c.schemas(ourRest, theirs.subs[i]))
 			}
 		}

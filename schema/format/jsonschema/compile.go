@@ -138,7 +138,8 @@ func simplify(n *node) {
 	}) {
 		return
 	}
-	for _, names := range [][2]string{{"unevaluatedProperties", "additionalProperties"}, {"unevaluatedItems", "items"}} {
+	plain := [][2]string{{"unevaluatedProperties", "additionalProperties"}, {"unevaluatedItems", "items"}}
+	for _, names := range plain {
 		if k := n.get(names[0]); k != absent && n.get(names[1]) == absent {
 			k.rule = rules[names[1]]
 		}

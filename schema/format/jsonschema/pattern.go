@@ -115,8 +115,10 @@ func (b *budget) pattern(text string) *pattern {
 	translated := "()" + translate(text)
 	if tree, err := syntax.Parse(translated, syntax.Perl); err == nil {
 		p.instructions = int(expandedSize(tree))
-		p.steps += 64 * p.instructions
-		if !b.spend(64 * p.instructions) {
+		// A match can have two threads for each instruction, and each thread has two offsets for each group.
+		steps := int(min(int64(p.instructions)*int64(64+4*tree.MaxCap()), maxSteps))
+		p.steps += steps
+		if !b.spend(steps) {
 			return p
 		}
 		p.regexp, _ = regexp.Compile(translated) // nil means unsupported

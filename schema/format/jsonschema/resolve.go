@@ -61,7 +61,7 @@ func (c *compiler) join(base *url.URL, address string) *url.URL {
 		return nil
 	}
 	// Each ".." copies the path.
-	if !c.spend((len(base.String()) + len(address)) * (4 + strings.Count(address, "..")) / 4) {
+	if !c.spend((len(base.String()) + len(address)) * (6 + strings.Count(address, "..")) / 4) {
 		return nil
 	}
 	u, err := base.Parse(address)
@@ -126,7 +126,7 @@ func (c *compiler) anchor(res *resource, name string, a anchor) {
 }
 
 func unresolved(ref jsontree.Value) *explain.Fault {
-	return explain.Faultf("the $ref %v is neither in the schema nor in its references; URLs and files are not loaded", ref)
+	return explain.Faultf("the $ref %v is not in the schema or its references; URLs and files are not loaded", ref)
 }
 
 // link resolves all references. A target outside the known keywords is compiled now, and can add references.
