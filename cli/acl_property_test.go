@@ -110,6 +110,26 @@ func (s *aclStage) paths() []accessPath {
 	action := func(user, name string, fields aclJSON) error {
 		return s.call(user, http.MethodPost, "/v1/console/do/"+name, fields)
 	}
+	registry := func(user, method, path string, body aclJSON) error {
+		return s.call(user, method, api.RegistryPath+path, body)
+	}
+	// Each schema is new, so that its ID belongs to one subject.
+	schemas := 0
+	register := func(user, subject string) (id int, err error) {
+		schemas++
+		body := aclJSON{"schema": fmt.Sprintf(`{"type":"record","name":"R","doc":"%d","fields":[]}`, schemas)}
+		answer, err := s.fetch(user, http.MethodPost, api.RegistryPath+"/subjects/"+subject+"/versions", body)
+		var registered struct{ ID int }
+		if err == nil {
+			err = json.Unmarshal(answer, &registered)
+		}
+		return registered.ID, err
+	}
+	registered := func(subject string) int {
+		id, err := register("root", subject)
+		s.check(err)
+		return id
+	}
 	return []accessPath{
 		{"Kafka", "write", true, false, stored, func(user string, p *aclResource) error {
 			return s.produce(user, p.topic, kmsg.Record{Value: []byte("x")}, false)
@@ -193,6 +213,28 @@ func (s *aclStage) paths() []accessPath {
 		}},
 		{"RocketMQ", "describe", false, false, inDefault, func(user string, p *aclResource) error {
 			return s.rocketMQ(user, wire.GetRoute, wire.Text("topic", p.name))
+		}},
+		{"/registry", "write", true, false, stored, func(user string, p *aclResource) error {
+			_, err := register(user, p.topic+"-value")
+			return err
+		}},
+		{"/registry by ID", "describe", true, false, stored, func(user string, p *aclResource) error {
+			return registry(user, http.MethodGet, fmt.Sprint("/schemas/ids/", registered(p.topic+"-key")), nil)
+		}},
+		{"/registry in a list", "describe", true, false, stored, func(user string, p *aclResource) error {
+			registered(":.eu:" + p.topic)
+			list, err := s.fetch(user, http.MethodGet, api.RegistryPath+"/subjects", nil)
+			if err == nil && !strings.Contains(string(list), `":.eu:`+p.topic+`"`) {
+				return errRefused
+			}
+			return err
+		}},
+		{"/registry", "alter-configs", true, false, stored, func(user string, p *aclResource) error {
+			return registry(user, http.MethodPut, "/config/"+p.topic+"-value", aclJSON{"compatibility": "FULL"})
+		}},
+		{"/registry", "delete", true, false, scratch, func(user string, p *aclResource) error {
+			registered(p.topic + "-value")
+			return registry(user, http.MethodDelete, "/subjects/"+p.topic+"-value", nil)
 		}},
 	}
 }

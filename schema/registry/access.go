@@ -21,12 +21,13 @@ var administer = auth.OnCluster(kmsg.ACLOperationAlter)
 
 // on returns the permission for an operation on a subject, which is that on its topic.
 func on(op kmsg.ACLOperation, subject store.Subject) auth.Right {
+	right := auth.Right{Operation: op, Type: kmsg.ACLResourceTypeTopic, Name: subject.Name}
 	for _, suffix := range []string{"-value", "-key"} {
 		if topic, ok := strings.CutSuffix(subject.Name, suffix); ok && topic != "" {
-			return auth.OnRecords(op, topic)
+			right.Name = topic
 		}
 	}
-	return auth.OnRecords(op, subject.Name)
+	return right
 }
 
 // Require returns an error, and logs the denial, unless the client has all the permissions.

@@ -5,7 +5,7 @@
 //
 // The rules of queues have a Q before their number, here and in docs/design/queues.md. Those of share groups have an S.
 // Those of sleeping partitions have an L, those of RocketMQ an R, those of mirrors an M, and those of backups and
-// tiered storage a T.
+// tiered storage a T. Those of the schema registry have a G.
 //
 // The source files are not modified: go test receives the changed file through -overlay. A removal passes if its tests
 // succeed with the rule and fail without it. A build failure, a missing test or a timeout proves nothing. The exit
@@ -43,8 +43,8 @@ type removal struct {
 }
 
 // rule is the number of a rule. The rules of queues are offset by q, those of share groups by sh, those of
-// sleeping partitions by sl, those of RocketMQ by rq, those of mirrors by mi, those of object storage by ti, and those
-// of leader epochs by ep.
+// sleeping partitions by sl, those of RocketMQ by rq, those of mirrors by mi, those of object storage by ti, those
+// of leader epochs by ep, and those of the schema registry by sg.
 type rule int
 
 const (
@@ -55,10 +55,11 @@ const (
 	mi rule = 500
 	ti rule = 600
 	ep rule = 700
+	sg rule = 800
 )
 
 // prefixes has the letter of each hundred of rules.
-var prefixes = []string{"", "Q", "S", "L", "R", "M", "T", "E"}
+var prefixes = []string{"", "Q", "S", "L", "R", "M", "T", "E", "G"}
 
 func (r rule) String() string { return prefixes[r/q] + strconv.Itoa(int(r%q)) }
 
@@ -68,7 +69,7 @@ func (r *rule) Set(s string) error {
 	hundred := slices.Index(prefixes, strings.TrimSuffix(s, digits))
 	n, err := strconv.ParseUint(digits, 10, 8)
 	if err != nil || hundred < 0 || n == 0 || rule(n) >= q {
-		return errors.New("want a number such as 15, Q1, S1, L1, R1, M1, T1 or E1")
+		return errors.New("want a number such as 15, Q1, S1, L1, R1, M1, T1, E1 or G1")
 	}
 	*r = rule(hundred)*q + rule(n)
 	return nil

@@ -5,7 +5,7 @@ import "slices"
 // removals holds all patches that disable a rule, in the order of the rules.
 var removals = slices.SortedStableFunc(slices.Values(slices.Concat(
 	ofLiveness, ofStopping, ofDisks, ofEarlySends,
-	ofLogs, ofQueues, ofShares, ofSleep, ofRocketMQ, ofMirrors, ofTiering, ofBackups, ofObjectStore, ofEpochs,
+	ofLogs, ofQueues, ofShares, ofSleep, ofRocketMQ, ofMirrors, ofTiering, ofBackups, ofObjectStore, ofEpochs, ofSchemas,
 )), func(a, b removal) int { return int(a.rule - b.rule) })
 
 // ofLogs holds the patches that disable the rules in docs/design/safety.md.
