@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/google/uuid"
+	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/cli/base"
@@ -62,6 +63,7 @@ func TestAvroRecords(t *testing.T) {
 		c.answers(first+"\n"+input, "produce copy --value-schema 1", base.ExitFailed, "line 3", says, "1 record ack")
 	}
 	c.fails("produce copy --value-schema 1 --message Order", base.ExitUsage, "only Protobuf")
+	c.answers(first+second, "produce copy - --value-schema 1", base.ExitFailed, "use < FILE")
 	c.fails("produce copy --key-schema 1", base.ExitUsage, "needs keys")
 }
 
@@ -106,6 +108,35 @@ func TestQueueMessagesWithASchema(t *testing.T) {
 	c.awaits("queue peek notes", "\x00\x00\x00\x00\x01{")
 	c.printsOnly("queue peek notes --decode --http "+broker.HTTPAddress(), note)
 	c.must("get notes --decode -o json", `"body":{"text":"hi"}`)
+}
+
+func TestBrokerWithoutASchemaRegistry(t *testing.T) {
+	t.Parallel()
+	kafka, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "orders"))
+	testkit.Must(t, err)
+	defer kafka.Close()
+	c := commands{t, kafka.ListenAddrs()[0]}
+	const records = "\x00\x00\x00\x00\x01a\n\x00\x00\x00\x00\x02b\n"
+	c.feed("produce orders --encoding binary", records)
+	code, stdout, stderr := c.run("consume orders --decode")
+	if code != 0 || stdout != records || strings.Count(stderr, "not Balsa") != 1 {
+		t.Errorf("exit code %d, %q\n%s", code, stdout, stderr)
+	}
+	c.fails("schema list", base.ExitFailed, "no schema registry")
+	c.fails("produce orders --value-schema 1", base.ExitFailed, "no schema registry")
+}
+
+func TestSchemaWithoutPermission(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, map[string]string{
+		"authorizer.class.name":          "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"allow.everyone.if.no.acl.found": "true",
+	})}
+	c.feed("schema register secret", `"string"`)
+	c.feed("produce orders --value-schema secret", `"tea"`)
+	c.must("acl deny * all --topic secret")
+	c.fails("schema get secret", base.ExitRefused, "secret")
+	c.answers("", "consume orders --decode", 0, "\x06tea", "permission")
 }
 
 func TestProduceExplainsSchemaValidation(t *testing.T) {

@@ -47,7 +47,8 @@ func TestSchemaLifeCycle(t *testing.T) {
 	c.must("schema config orders-value --mode readwrite --normalize=false", "NONE false STRICT READWRITE")
 	c.answers(changed, "schema register orders-value", 0, "version 2, ID 2")
 	c.must("schema config orders-value --reset", "BACKWARD false STRICT READWRITE")
-	c.fails("schema config . --compatibility none", base.ExitFailed, "")
+	c.fails("schema config . --compatibility none", base.ExitFailed, "reserved")
+	c.answers("", "schema config order", 0, `"order" has no versions`)
 	c.must("schema config", "(default) BACKWARD")
 	c.must("schema get orders-value:1", `"name": "id"`)
 	c.fails("schema get orders-value:3", base.ExitNotFound, "3")
@@ -102,6 +103,5 @@ func TestSchemaListWarnsAboutAForeignTopic(t *testing.T) {
 	c.feed("produce _schemas --key junk", "junk")
 	c.answers("", "schema list", 0, "belongs to another registry", "1 unreadable record")
 	c.answers(orderSchema, "schema register a", base.ExitFailed, "read-only")
-	c.must("schema adopt", "_schemas: adopted")
-	c.feed("schema register a", orderSchema)
+	c.answers("", "schema adopt", base.ExitFailed, "has no schemas")
 }

@@ -1,7 +1,10 @@
 package recordio
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -86,6 +89,9 @@ func (s *fileSource) Next() (*kgo.Record, int, error) {
 	s.done++
 	if err == nil && s.encoders.value != nil && len(value) > 0 {
 		value, err = text.Document(value)
+		if first, _, _ := bytes.Cut(value, []byte("\n")); json.Valid(first) && !json.Valid(value) {
+			err = errors.New("a FILE is one record; to send each of its lines, use < FILE")
+		}
 	}
 	if err != nil {
 		return nil, s.done, err

@@ -87,6 +87,9 @@ func (t *producedTopic) explain(err error, refusal string) error {
 			refusal += fmt.Sprintf("; %s needs %s in sync (min.insync.replicas), see balsa topic describe %s",
 				t.name, t.inSync, t.name)
 		}
+		if strings.HasPrefix(refusal, kerr.NotEnoughReplicas.Message) && len(t.validates) > 0 {
+			refusal += "; the topic also needs the schema registry, see balsa schema list"
+		}
 		if strings.HasPrefix(refusal, kerr.KafkaStorageError.Message) {
 			refusal += "; its disk may be full, see balsa cluster status"
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/schema/format"
+	"github.com/balsa-broker/balsa/schema/serde"
 )
 
 // Levels lists the compatibility levels.
@@ -75,7 +76,7 @@ func configCommand() *cli.Command {
 	return &cli.Command{
 		Name: "config", Usage: "show or change the compatibility level and the mode", ArgsUsage: "[SUBJECT]",
 		Description: `Without SUBJECT, the command applies to the defaults for subjects without a context. A SUBJECT
-such as :.eu: stands for a context, and :.__GLOBAL: for all contexts.
+such as :.eu: stands for a context.
 
 With BACKWARD, a new schema must be able to read the data of the previous version, so upgrade consumers first. FORWARD
 is the reverse, FULL requires both, and NONE checks nothing. BACKWARD_TRANSITIVE, FORWARD_TRANSITIVE and FULL_TRANSITIVE
@@ -134,6 +135,9 @@ func config(c *cli.Context) error {
 		}
 		if err := change(c.Context, registry); err != nil {
 			return err
+		}
+		if wanted.Subject != serde.ContextOf(wanted.Subject) {
+			warnIfEmpty(c, registry, wanted.Subject)
 		}
 		return showSettings(c, registry, wanted.Subject)
 	})

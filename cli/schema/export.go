@@ -129,7 +129,10 @@ func exportFrom(c *cli.Context) error {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	defer transport.CloseIdleConnections()
 	transport.MaxIdleConnsPerHost = parallelRequests
-	conf := clientconf.Config{CA: clientconf.PEM{Setting: "--from-ca-file", Path: c.String("from-ca-file")}}
+	var conf clientconf.Config
+	if c.IsSet("from-ca-file") {
+		conf.CA = clientconf.PEM{Setting: "--from-ca-file", Path: c.String("from-ca-file")}
+	}
 	if transport.TLSClientConfig, err = conf.ForcedTLS(); err != nil {
 		return base.Usagef("%v", err)
 	}

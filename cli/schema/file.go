@@ -28,7 +28,8 @@ const maxFileBytes = 8 * format.MaxTextBytes
 func fileFlags(own ...cli.Flag) []cli.Flag {
 	return flags(append([]cli.Flag{
 		&cli.StringFlag{
-			Name: "type", DefaultText: "by the file's extension or content", Usage: "`avro|protobuf|json`",
+			Name: "type", DefaultText: "by the file's extension or content",
+			Usage: "language of the schema: `avro|protobuf|json`",
 		},
 		&cli.StringSliceFlag{
 			Name: "reference", Aliases: []string{"r"}, Usage: "a schema that this one uses: `IMPORT=SUBJECT[:VERSION]`",
@@ -74,6 +75,8 @@ func readSchema(c *cli.Context) (s sr.Schema, err error) {
 	switch {
 	case errors.Is(err, base.ErrInterrupted):
 		return s, err
+	case errors.Is(err, os.ErrNotExist), name == "" && errors.Is(err, errEmpty):
+		return s, base.Usagef("%s: %v; the arguments are SUBJECT and FILE", fileName(name), err)
 	case err != nil:
 		return s, base.Usagef("%s: %v", fileName(name), err)
 	}
@@ -84,6 +87,8 @@ func readSchema(c *cli.Context) (s sr.Schema, err error) {
 	err = s.Type.UnmarshalText([]byte(t))
 	return s, err
 }
+
+var errEmpty = errors.New("there is no schema, because the input is empty")
 
 var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
 
@@ -118,7 +123,7 @@ func readText(c *cli.Context, name string) ([]byte, error) {
 		return nil, fmt.Errorf("%w; name its encoding, as in --encoding windows-1252", err)
 	}
 	if len(bytes.TrimSpace(b)) == 0 {
-		return nil, errors.New("there is no schema, because the input is empty")
+		return nil, errEmpty
 	}
 	return []byte(lineEnds.Replace(string(b))), nil
 }

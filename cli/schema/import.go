@@ -173,7 +173,10 @@ func (m *importer) write(p *plan, opened map[string]bool) error {
 		}
 		return m.skipRefusal(v, m.registry.Do(ctx, method, path, body, nil))
 	}
-	for _, v := range p.add {
+	for i, v := range p.add {
+		if i > 0 && i%1000 == 0 {
+			base.Notef(m.c, "%d of %d versions sent", i, len(p.add))
+		}
 		v.GUID, v.Deleted = "", false
 		if err := change(v, http.MethodPost, pathOf("/subjects", v.Subject)+"/versions", v); err != nil {
 			return err

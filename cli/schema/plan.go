@@ -63,7 +63,7 @@ func sameMembers(a, b map[string]any) bool { return hasMembers(a, b) && hasMembe
 // hasMembers reports whether a JSON object has the wanted members. Registries differ in whether they omit empty ones.
 func hasMembers(object, wanted map[string]any) bool {
 	for name, value := range wanted {
-		if !reflect.DeepEqual(value, object[name]) && !(isEmpty(value) && isEmpty(object[name])) {
+		if !reflect.DeepEqual(value, object[name]) && (!isEmpty(value) || !isEmpty(object[name])) {
 			return false
 		}
 	}

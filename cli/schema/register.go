@@ -78,6 +78,13 @@ func register(ctx context.Context, c *cli.Context, registry *sr.Client, s sr.Sch
 	return showLine(c, result, "%s: %s version %d, ID %d (%s)", subject, outcome, v.Version, v.ID, s.Type)
 }
 
+// warnIfEmpty points out a subject that may be mistyped, where the registry accepts any name.
+func warnIfEmpty(c *cli.Context, registry *sr.Client, subject string) {
+	if _, err := registry.SubjectVersions(c.Context, subject); serde.NotFound(err) {
+		base.Notef(c, "warning: the subject %q has no versions", subject)
+	}
+}
+
 func checkCommand() *cli.Command {
 	return &cli.Command{
 		Name: "check", Usage: "check whether a schema is compatible, without registering it",
@@ -105,9 +112,7 @@ func check(ctx context.Context, c *cli.Context, registry *sr.Client, s sr.Schema
 	if err != nil {
 		return err
 	}
-	if _, err := registry.SubjectVersions(ctx, subject); serde.NotFound(err) {
-		base.Notef(c, "warning: the subject %q has no versions to compare with", subject)
-	}
+	warnIfEmpty(c, registry, subject)
 	result := map[string]any{
 		"subject": subject, "compatible": verdict.Is, "reasons": append([]string{}, verdict.Messages...),
 	}
