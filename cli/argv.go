@@ -26,7 +26,8 @@ func normalizeArgs(app *cli.App, argv []string) ([]string, error) {
 	if words[0] == "help" {
 		words = append(slices.Clone(words[1:]), "--help")
 	}
-	if words[0] == "--version" || words[0] == "-v" {
+	// The commands of balsa schema have a --version of their own.
+	if (words[0] == "--version" && !slices.Contains(words, "schema")) || words[0] == "-v" {
 		words = append([]string{"version"}, words[1:]...)
 	}
 	if words[0] == "__complete" {
