@@ -103,7 +103,7 @@ func TestAnonymousVisitorsSeeRecordsOnlyWhereAllowed(t *testing.T) {
 				}
 				for _, path := range []string{
 					messagesPath, "/console/message?topic=orders&partition=0&offset=0", "/v1/console/value?topic=orders&partition=0&offset=0", "/console/peek?queue=jobs", "/console/find?queue=jobs",
-					"/console/dead-letters?queue=jobs",
+					"/console/dead-letters?queue=jobs", "/console/subjects", "/console/topic-subjects?topic=orders",
 				} {
 					b.expect(path, visitor.send("GET", path, ""), want, says)
 				}
@@ -190,10 +190,11 @@ func TestRightsAreThoseOfClients(t *testing.T) {
 	t.Parallel()
 	b := startSecured(t)
 	b.fill("orders", "billing", "jobs", "a-secret")
+	b.register("orders-value", object{"schema": orderV1})
 	shop := b.login()
 	values := map[string]string{
 		"topic": "orders", "group": "billing", "queue": "jobs", "partition": "0", "offset": "0", "broker": "1", "partitions": "orders:0", "to": "1",
-		"name": "retention.ms", "value": "5", "quota": "producer_byte_rate",
+		"name": "retention.ms", "value": "5", "quota": "producer_byte_rate", "subject": "orders-value",
 		"exchange": "jobs", "destination": "jobs", "binding": "a-secret", "policy": "jobs", "pattern": "literal", "definition": "max-length=1",
 		"backup": "latest", "mirror": "old", "user": "shop", "operations": "all", "connection": b.connect("bystander").Name,
 	}

@@ -45,6 +45,12 @@ func topicActions() []*action {
 				headersField,
 				{name: "format", label: "The value is", choices: []string{"text", "base64", "null"}, help: "null deletes the key in a compacted topic."},
 				{name: "partition", label: "Partition", help: "Empty: by the key."},
+				{
+					name: "value-schema", label: "Value schema", isName: true,
+					help: "Encodes a JSON value: latest for the subject TOPIC-value, a schema ID, or SUBJECT:VERSION. Empty: none.",
+				},
+				{name: "message", label: "Protobuf message", isName: true, help: "Empty: the first one in the value schema."},
+				{name: "key-schema", label: "Key schema", isName: true, help: "Encodes a JSON key in the same way. Empty: none."},
 			},
 		},
 	}
@@ -163,11 +169,19 @@ func produce(v *visit, in url.Values) (*Change, error) {
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: h[0], Value: []byte(h[1])})
 		flags = append(flags, "--header", h[0]+"="+h[1])
 	}
-	return &Change{
-		Says:    fmt.Sprintf("Write a record of %s to the topic %s.", words.Bytes(int64(len(r.Key)+len(r.Value))), r.Topic),
-		Command: v.produceCommand(r, flags), back: link("messages", "topic", r.Topic),
-		do: func() (string, error) { return v.write(r, int32(partition)) },
-	}, nil
+	c := &Change{back: link("messages", "topic", r.Topic)}
+	encoded, err := v.encodeRecord(c, *r, in)
+	if err != nil {
+		return nil, err
+	}
+	if in.Get("value-schema") != "" {
+		r.Value = compactJSON(r.Value) // The command reads one line.
+	}
+	size := int64(len(encoded.Key) + len(encoded.Value))
+	c.Says = fmt.Sprintf("Write a record of %s to the topic %s.", words.Bytes(size), r.Topic)
+	c.Command = v.produceCommand(r, append(flags, flagsOf(in, "value-schema", "message", "key-schema")...))
+	c.do = func() (string, error) { return v.write(encoded, int32(partition)) }
+	return c, nil
 }
 
 // produceCommand returns the shell command that produces the same record. A value that is a single line of text is

@@ -51,13 +51,17 @@ type Console struct {
 	sessions sessions
 	notices  notices
 	moves    moves
+	schemas  schemaGate
 	visits   chan struct{} // a semaphore for running views and actions
 	streams  chan struct{} // a semaphore for open event streams
 }
 
 // New makes a console. It starts no goroutine.
 func New(o Options) *Console {
-	return &Console{o: o, key: []byte(rand.Text()), visits: make(chan struct{}, maxVisits), streams: make(chan struct{}, maxStreams)}
+	return &Console{
+		o: o, key: []byte(rand.Text()), schemas: newSchemaGate(),
+		visits: make(chan struct{}, maxVisits), streams: make(chan struct{}, maxStreams),
+	}
 }
 
 // Before returns a handler that serves the console's routes and passes all other requests to the given handler.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"html/template"
 	"io"
+	"math"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -30,6 +31,11 @@ type Content struct {
 	Cut   bool   `json:"cut,omitempty"`
 	Text  string `json:"text,omitempty"`
 	Bytes []byte `json:"base64,omitempty"`
+
+	// The fields above describe the stored bytes. If these name a schema, either Decoded or DecodeError is set.
+	Schema      *ContentSchema `json:"schema,omitempty"`
+	Decoded     *Content       `json:"decoded,omitempty"` // has the kind "json", even if it is truncated
+	DecodeError string         `json:"decode_error,omitempty"`
 }
 
 // contentOf copies at most limit bytes of b into a Content, and detects its kind.
@@ -72,14 +78,20 @@ func (c Content) Dump() string { return hex.Dump(c.Bytes) }
 // highlight turns valid JSON, which may be truncated, into indented HTML with its keys, strings and numbers marked. All
 // input is HTML-escaped. Numbers, escape sequences and the order of keys stay as they were written.
 func highlight(text string) template.HTML {
+	return template.HTML(indentJSON(text, math.MaxInt, func(class, token string) string {
+		return `<span class="` + class + `">` + template.HTMLEscapeString(token) + `</span>`
+	}))
+}
+
+// indentJSON indents JSON, and passes everything but its punctuation through the function `format`. It stops when the
+// result has reached limit bytes.
+func indentJSON(text string, limit int, format func(class, token string) string) string {
 	var out strings.Builder
 	depth := 0
 	newline := func() { out.WriteString("\n" + strings.Repeat("  ", min(max(depth, 0), maxIndent))) }
-	mark := func(class, piece string) {
-		out.WriteString(`<span class="` + class + `">` + template.HTMLEscapeString(piece) + `</span>`)
-	}
+	mark := func(class, token string) { out.WriteString(format(class, token)) }
 	const blanks = " \t\r\n"
-	for text = strings.TrimLeft(text, blanks); text != ""; text = strings.TrimLeft(text, blanks) {
+	for text = strings.TrimLeft(text, blanks); text != "" && out.Len() < limit; text = strings.TrimLeft(text, blanks) {
 		n := 1
 		switch text[0] {
 		case '{', '[':
@@ -115,7 +127,7 @@ func highlight(text string) template.HTML {
 		}
 		text = text[n:]
 	}
-	return template.HTML(out.String())
+	return out.String()
 }
 
 // stringLength returns the length of the JSON string at the start of text, or len(text) if the string is not

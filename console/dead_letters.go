@@ -72,8 +72,10 @@ func readDeadLetters(v *visit) (*DeadLetters, error) {
 		return nil, err
 	}
 	out.Examined, out.Ready, out.Target = len(found), q.Ready, q.DeadLetterTarget()
+	d := v.queueDecoder(out.VHost, out.Queue)
 	for _, m := range found {
 		if letter, ok := deadLetterOf(m); ok {
+			d.show(&letter.Body, m.payload(), listedBytes)
 			out.Letters = append(out.Letters, letter)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -39,6 +40,8 @@ type Found struct {
 	VHost    string         `json:"vhost"`
 	Messages []FoundMessage `json:"messages"`
 	Next     string         `json:"next,omitempty"` // the cursor of the next page, if there is one
+	// SearchWarning says why the search could not decode some messages.
+	SearchWarning string `json:"search_warning,omitempty"`
 }
 
 // FoundMessage is a message with its position and state.
@@ -87,8 +90,9 @@ func (m *foundEntry) body() []byte {
 }
 
 // searchBodies runs a query for whole message bodies, batch by batch, and keeps the messages whose bodies match. It
-// stops when it has a full page, or when it reaches the limit readBytes or readTime.
-func (v *visit) searchBodies(path string, query url.Values, match func([]byte) bool) (all findResponse, err error) {
+// stops when it has a full page, or when it reaches the limit readBytes, readTime or that of the decoder.
+func (v *visit) searchBodies(path string, query url.Values, d *foundDecoder) (all findResponse, err error) {
+	match := containing(v.query.Get("contains"))
 	query.Del("truncate")
 	if !strings.HasSuffix(path, "/trace") { // tracing is expensive, so its batches stay small
 		query.Set("count", fmt.Sprint(searchBatch))
@@ -99,14 +103,24 @@ func (v *visit) searchBodies(path string, query url.Values, match func([]byte) b
 		if err := v.adm.API().Get(v.ctx, path+queryText(query), &step); err != nil {
 			return all, err
 		}
-		for _, m := range step.Messages {
+		for i, m := range step.Messages {
+			if d.searchedEnough() {
+				// A cursor is opaque, so ask for the one that follows the examined messages.
+				var examined findResponse
+				query.Set("count", fmt.Sprint(i))
+				query.Set("truncate", "0")
+				err := v.adm.API().Get(v.ctx, path+queryText(query), &examined)
+				all.Cursor = examined.Cursor
+				return all, err
+			}
 			read += m.Size
-			if match(m.body()) {
+			if match(d.bodyText(&m)) {
 				all.Messages = append(all.Messages, m)
 			}
 		}
 		all.Cursor = step.Cursor
-		if all.Cursor == "" || len(all.Messages) >= foundPerPage || read >= readBytes || time.Now().After(deadline) {
+		spent := read >= readBytes || d.searchedEnough() || time.Now().After(deadline)
+		if all.Cursor == "" || len(all.Messages) >= foundPerPage || spent {
 			return all, nil
 		}
 		query.Set("cursor", step.Cursor)
@@ -134,22 +148,30 @@ func readFind(v *visit) (*Found, error) {
 	var answer findResponse
 	var err error
 	path := api.Path("queues", out.VHost, out.Queue, route)
-	if match := containing(v.query.Get("contains")); match != nil {
-		answer, err = v.searchBodies(path, query, match)
+	d := &foundDecoder{decoder: v.queueDecoder(out.VHost, out.Queue)}
+	if v.query.Get("contains") != "" {
+		answer, err = v.searchBodies(path, query, d)
 	} else {
 		err = v.adm.API().Get(v.ctx, path+queryText(query), &answer)
+		if err == nil && slices.ContainsFunc(answer.Messages, d.lacksBody) {
+			query.Del("truncate")
+			answer = findResponse{}
+			err = v.adm.API().Get(v.ctx, path+queryText(query), &answer)
+		}
 	}
 	if err != nil {
 		return nil, missingIn(err, out.VHost, "queue", out.Queue)
 	}
-	out.Next = answer.Cursor
+	out.Next, out.SearchWarning = answer.Cursor, d.searchWarning()
 	for _, m := range answer.Messages {
+		body := contentOf(m.body(), limit)
+		d.showBody(&body, &m, limit)
 		var headers map[string]json.RawMessage
 		_ = json.Unmarshal(m.Properties["headers"], &headers) // the headers may be absent
 		delete(m.Properties, "headers")
 		found := FoundMessage{
 			QueueMessage: QueueMessage{
-				Offset: m.Offset, Exchange: m.Exchange, RoutingKey: m.RoutingKey, Body: contentOf(m.body(), limit),
+				Offset: m.Offset, Exchange: m.Exchange, RoutingKey: m.RoutingKey, Body: body,
 				Properties: headersOf(decoded(m.Properties), limit), Headers: headersOf(decoded(headers), limit),
 			},
 			Partition: m.Partition, Time: timeOf(m.Time), State: m.State, Incomplete: m.Complete != nil && !*m.Complete,

@@ -7,12 +7,11 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 // maxLookedUp is the most records that one request of the management API finds. A key with more records is frequent
@@ -25,7 +24,7 @@ func (v *visit) narrowByKey(m *merger, key string) {
 	ctx, cancel := context.WithTimeout(v.ctx, readTime)
 	defer cancel()
 	name, indexed := v.indexedName(ctx, m.topic)
-	if !indexed {
+	if !indexed || m.hasEncodedKeys(ctx) {
 		return
 	}
 	query := url.Values{
@@ -46,18 +45,29 @@ func (v *visit) narrowByKey(m *merger, key string) {
 	}
 }
 
+// hasEncodedKeys reports whether the newest records of a few partitions have keys with a schema. The index knows only
+// the bytes of such keys, so it cannot find their JSON.
+func (m *merger) hasEncodedKeys(ctx context.Context) bool {
+	if m.decoder == nil {
+		return false
+	}
+	const partitions, offsets = 4, 8 // The last offsets may be transaction markers.
+	var requests []fetchRequest
+	for _, s := range m.spans {
+		if from := max(s.low, s.high-offsets); from < s.high && len(requests) < partitions {
+			requests = append(requests, fetchRequest{s.partition, s.leader, minPartitionBytes, from, from})
+		}
+	}
+	f := &fetcher{kafka: m.kafka, topic: m.topic, id: m.id}
+	f.budget.Store(tailBytes)
+	return slices.ContainsFunc(f.fetch(ctx, requests), func(got fetched) bool {
+		return slices.ContainsFunc(got.records, func(r *kgo.Record) bool { return m.decoder.applies(keyPayload(r)) })
+	})
+}
+
 // indexedName returns the name by which the management API knows a topic, and whether the topic has a key index.
 func (v *visit) indexedName(ctx context.Context, topic string) (name meta.QueueName, indexed bool) {
-	described, _ := operations.DescribeConfigs(ctx, v.adm, []operations.ConfigTarget{
-		{Kind: kmsg.ConfigResourceTypeTopic, Name: topic},
-	})
-	if len(described) == 0 {
-		return name, false
-	}
-	settings := map[string]string{}
-	for _, c := range described[0].Configs {
-		settings[c.Name] = operations.TextOf(c.Value)
-	}
+	settings := v.settingsOfTopic(ctx, topic)
 	name = meta.QueueName{VHost: meta.DefaultVHost, Name: topic}
 	declared, err := meta.ParseQueue(topic, settings)
 	if declared != nil {

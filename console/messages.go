@@ -35,10 +35,11 @@ var messagesParams = []field{
 	{name: "from", choices: []string{"newest", "oldest", "offset", "time"}, help: "newest reads backwards, the others read forwards."},
 	{name: "at", help: "The offset, or the time: 2024-05-01 12:00 (UTC), or 15m for 15 minutes ago."},
 	{name: "partition", help: "The default is all partitions."},
-	{name: "key", help: "Only records with exactly this key."},
+	{name: "key", help: "Only records with exactly this key, as stored or as decoded."},
 	{name: "contains", help: "Only records whose value contains this text, in upper or lower case."},
 	{name: "header", help: "Only records with this header: NAME, or NAME=VALUE for exactly this value."},
 	{name: "field", help: "Only records whose JSON value has this field: PATH or PATH=VALUE, such as items.0.id=7."},
+	{name: "bytes", help: "true: records with a schema are shown and searched as they are stored."},
 	{name: "committed", help: "true: without open and aborted transactions."},
 	{name: "cursor", help: "The value of next from the previous page."},
 	{name: "tail", help: "true: the page follows the newest records."},
@@ -59,9 +60,16 @@ type Messages struct {
 	Stopped bool   `json:"stopped,omitempty"`
 	Next    string `json:"next,omitempty"` // the cursor of the next page, if there is one
 	Tail    bool   `json:"tail,omitempty"`
+	// SearchWarning says why the search could not decode some records.
+	SearchWarning string `json:"search_warning,omitempty"`
 }
 
 func (m *Messages) isStatic() bool { return !m.Tail }
+
+// HasDecoded reports whether the page shows a decoded key or value.
+func (m *Messages) HasDecoded() bool {
+	return slices.ContainsFunc(m.Messages, func(m Message) bool { return m.Key.Decoded != nil || m.Value.Decoded != nil })
+}
 
 // Message is a record.
 type Message struct {
@@ -72,6 +80,8 @@ type Message struct {
 	Value       Content   `json:"value"`
 	Headers     []Header  `json:"headers,omitempty"`
 	MoreHeaders int       `json:"more_headers,omitempty"` // the number of omitted headers
+
+	key, value payload // kept until the message is decoded
 }
 
 // Header is a header of a record or of a message.
@@ -92,12 +102,11 @@ func messageOf(r *kgo.Record, limit, headers int) Message {
 	return m
 }
 
-func listed(records []*kgo.Record) []Message {
-	out := make([]Message, len(records))
-	for i, r := range records {
-		out[i] = messageOf(r, listedBytes, listedHeaders)
-	}
-	return out
+// decode adds the decoded key and value, with the same limits as in messageOf.
+func (m *Message) decode(d *decoder, limit int) {
+	d.show(&m.Key, m.key, max(listedBytes, limit/16))
+	d.show(&m.Value, m.value, limit)
+	m.key, m.value = payload{}, payload{}
 }
 
 func readMessages(v *visit) (*Messages, error) {
@@ -114,7 +123,8 @@ func readMessages(v *visit) (*Messages, error) {
 	}
 	m := &merger{limit: messagesPerPage, backwards: out.Tail || out.From == "newest"}
 	m.kafka, m.topic, m.id, m.committed = v.adm.Kafka, topic.Topic, topic.ID, v.query.Get("committed") == "true"
-	if m.match, err = recordFilter(v.query); err != nil {
+	m.decoder = v.decoder(topic.Topic)
+	if m.match, err = recordFilter(v.query, m.decoder); err != nil {
 		return nil, err
 	}
 	cursor, err := v.addSpans(m, topic, &out.Partial)
@@ -140,7 +150,10 @@ func readMessages(v *visit) (*Messages, error) {
 	if out.Messages, out.Stopped, err = m.read(v.ctx, &out.Partial); err != nil {
 		return nil, err
 	}
-	out.Scanned = m.scanned
+	for i := range out.Messages {
+		out.Messages[i].decode(m.decoder, listedBytes)
+	}
+	out.Scanned, out.SearchWarning = m.scanned, m.decoder.searchWarning()
 	if m.more() {
 		out.Next = nextCursor(m, cursor)
 		if out.Next == "" {
@@ -275,9 +288,16 @@ func readMessage(v *visit) (*OneMessage, error) {
 	if err != nil {
 		return nil, err
 	}
+	m := messageOf(r, shownBytes, shownHeaders)
+	m.key, m.value = keyPayload(r), valuePayload(r)
+	m.decode(v.decoder(r.Topic), shownBytes)
+	flags := []string{"--partition", fmt.Sprint(r.Partition), "--offset", fmt.Sprint(r.Offset), "--count", "1"}
+	if m.Key.Decoded != nil || m.Value.Decoded != nil {
+		flags = append(flags, "--decode")
+	}
 	return &OneMessage{
-		Topic: r.Topic, Message: messageOf(r, shownBytes, shownHeaders), Transactional: r.Attrs.IsTransactional(),
-		Command: v.command("consume", []string{r.Topic}, "--partition", fmt.Sprint(r.Partition), "--offset", fmt.Sprint(r.Offset), "--count", "1"),
+		Topic: r.Topic, Message: m, Transactional: r.Attrs.IsTransactional(),
+		Command: v.command("consume", []string{r.Topic}, flags...),
 	}, nil
 }
 
@@ -294,20 +314,30 @@ func (v *visit) record() (*kgo.Record, error) {
 	if err := cmp.Or(err, other); err != nil {
 		return nil, err
 	}
-	where, leader := fmt.Sprintf("%s:%d", name, partition), topic.Partitions[int32(partition)].Leader
+	records, err := v.recordsFrom(topic, int32(partition), offset, 1)
+	if err != nil {
+		return nil, err
+	}
+	return records[0], nil
+}
+
+// recordsFrom fetches the record at an offset, and those that follow it in its batch or within maxBytes.
+func (v *visit) recordsFrom(t kadm.TopicDetail, partition int32, offset int64, maxBytes int32) ([]*kgo.Record, error) {
+	where, leader := fmt.Sprintf("%s:%d", t.Topic, partition), t.Partitions[partition].Leader
 	if leader < 0 {
 		return nil, operations.BrokerError(where, kerr.LeaderNotAvailable, "")
 	}
-	f := &fetcher{kafka: v.adm.Kafka, topic: name, id: topic.ID}
+	f := &fetcher{kafka: v.adm.Kafka, topic: t.Topic, id: t.ID}
 	f.budget.Store(readBytes)
-	got := f.fetch(v.ctx, []fetchRequest{{partition: int32(partition), leader: leader, maxBytes: 1, offset: offset, keepFrom: offset}})[0]
+	request := fetchRequest{partition: partition, leader: leader, maxBytes: maxBytes, offset: offset, keepFrom: offset}
+	got := f.fetch(v.ctx, []fetchRequest{request})[0]
 	switch {
 	case got.err != nil && !errors.Is(got.err, kerr.OffsetOutOfRange):
 		return nil, operations.BrokerError(where, got.err, "")
 	case len(got.records) == 0 || got.records[0].Offset != offset:
 		return nil, operations.Missing("the partition %s has no record at offset %d", where, offset)
 	}
-	return got.records[0], nil
+	return got.records, nil
 }
 
 // download sends the complete value of a record as an attachment, so that a browser never renders it.

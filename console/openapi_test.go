@@ -382,7 +382,8 @@ func TestAnswersFitOpenAPI(t *testing.T) {
 		}
 	}
 	values := map[string]string{"topic": "orders", "group": "billing", "queue": "jobs", "exchange": "jobs", "partition": "0", "offset": "0"}
-	values["mirror"] = "old"
+	b.register("orders-value", object{"schema": orderV1})
+	values["mirror"], values["subject"] = "old", "orders-value"
 	verification := b.verifiedMirror("old")
 	for _, o := range viewOperations() {
 		path := strings.TrimPrefix(o.pattern, "GET ")

@@ -303,12 +303,14 @@ func readPeek(v *visit) (*Peek, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, m := range found {
+	d := v.queueDecoder(out.VHost, out.Queue)
+	for i, m := range found {
 		limit := shownBytes / len(found)
 		out.Messages = append(out.Messages, QueueMessage{
 			Offset: m.Offset, Exchange: m.Exchange, RoutingKey: m.RoutingKey, Body: contentOf(append([]byte{}, m.Body...), limit),
 			Properties: headersOf(propertiesOf(&m.properties), limit), Headers: headersOf(management.JSONTable(m.properties.Headers), limit),
 		})
+		d.show(&out.Messages[i].Body, m.payload(), limit)
 	}
 	return out, nil
 }

@@ -55,6 +55,7 @@ type merger struct {
 	backwards bool
 	limit     int
 	match     func(*kgo.Record) bool // nil matches every record
+	decoder   *decoder
 	spans     []*span
 	scanned   int64 // the number of offsets examined
 }
@@ -101,7 +102,7 @@ func (m *merger) read(ctx context.Context, problems *Partial) (out []Message, st
 				best = s
 			}
 		}
-		if len(dry) > 0 && m.budget.Load() > 0 && time.Now().Before(deadline) {
+		if len(dry) > 0 && m.budget.Load() > 0 && !m.decoder.searchedEnough() && time.Now().Before(deadline) {
 			if err := m.fill(ctx, dry, problems); err != nil {
 				return nil, false, err
 			}
@@ -153,18 +154,44 @@ func (m *merger) fill(ctx context.Context, dry []*span, problems *Partial) error
 		default:
 			next := min(got.next, s.high)
 			m.scanned += next - s.low
-			found := m.matching(got.records, s.high)
-			if len(found) > m.limit {
-				found, next = found[:m.limit], found[m.limit].Offset
+			if rest := m.load(s, m.candidates(got.records, s.high)); len(rest) > 0 {
+				next = rest[0].Offset
 			}
-			s.low, s.loaded, s.maxBytes = next, listed(found), min(8*s.maxBytes, windowBytes)
+			s.low, s.maxBytes = next, min(8*s.maxBytes, windowBytes)
 		}
 	}
 	return nil
 }
 
-func (m *merger) matching(records []*kgo.Record, high int64) []*kgo.Record {
-	return slices.DeleteFunc(records, func(r *kgo.Record) bool { return r.Offset >= high || (m.match != nil && !m.match(r)) })
+// candidates drops the records that are known not to match without decoding them.
+func (m *merger) candidates(records []*kgo.Record, high int64) []*kgo.Record {
+	return slices.DeleteFunc(records, func(r *kgo.Record) bool {
+		return r.Offset >= high || (m.match != nil && !m.hasSchema(r) && !m.match(r))
+	})
+}
+
+func (m *merger) hasSchema(r *kgo.Record) bool {
+	return m.decoder != nil && (m.decoder.applies(valuePayload(r)) || m.decoder.applies(keyPayload(r)))
+}
+
+// load adds the matching candidates to s.loaded, until it has a page or the search has decoded enough. The candidates
+// are in output order, so the span can continue with those that are returned.
+func (m *merger) load(s *span, candidates []*kgo.Record) (rest []*kgo.Record) {
+	for i, r := range candidates {
+		undecided := m.match != nil && m.hasSchema(r)
+		switch {
+		case len(s.loaded) == m.limit:
+			return candidates[i:]
+		case undecided && m.decoder.searchedEnough():
+			m.scanned -= int64(len(candidates) - i)
+			return candidates[i:]
+		case !undecided || m.match(r):
+			message := messageOf(r, listedBytes, listedHeaders)
+			message.key, message.value = m.decoder.keep(keyPayload(r)), m.decoder.keep(valuePayload(r))
+			s.loaded = append(s.loaded, message)
+		}
+	}
+	return nil
 }
 
 // takeBackwards adds fetched records to the current window. Once the window has been read completely, it moves the
@@ -173,7 +200,7 @@ func (m *merger) takeBackwards(s *span, got fetched) {
 	if len(got.records) > 0 {
 		s.from = min(s.from, got.records[0].Offset)
 	}
-	s.found, s.bytes, s.next = append(s.found, m.matching(got.records, s.high)...), s.bytes+got.bytes, got.next
+	s.found, s.bytes, s.next = append(s.found, m.candidates(got.records, s.high)...), s.bytes+got.bytes, got.next
 	if s.next < s.high {
 		s.maxBytes = min(8*s.maxBytes, windowBytes)
 		// If these records are larger than estimated, restart with a narrow window.
@@ -186,12 +213,10 @@ func (m *merger) takeBackwards(s *span, got fetched) {
 	read := s.high - s.from
 	m.scanned += read
 	s.high = s.from
-	if len(s.found) > m.limit {
-		s.found = s.found[len(s.found)-m.limit:]
-		s.high = s.found[0].Offset
+	slices.Reverse(s.found)
+	if rest := m.load(s, s.found); len(rest) > 0 {
+		s.high = rest[0].Offset + 1
 	}
-	s.loaded = listed(s.found)
-	slices.Reverse(s.loaded)
 	s.window = max(1, min(8*read, windowBytes/perOffset))
 	if m.match == nil {
 		s.window = min(s.window, int64(m.limit))

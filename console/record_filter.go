@@ -13,12 +13,10 @@ import (
 	"github.com/balsa-broker/balsa/operations"
 )
 
-// recordFilter returns the test for the records that meet all filters of a query, or nil if it has none.
-func recordFilter(query url.Values) (func(*kgo.Record) bool, error) {
+// recordFilter returns the test for the records that meet all filters of a query, or nil if it has none. The test
+// decodes the keys and values that it needs.
+func recordFilter(query url.Values, d *decoder) (func(*kgo.Record) bool, error) {
 	var tests []func(*kgo.Record) bool // the cheapest first
-	if key := query.Get("key"); key != "" {
-		tests = append(tests, func(r *kgo.Record) bool { return string(r.Key) == key })
-	}
 	header, err := conditionOf(query, "header")
 	if err != nil {
 		return nil, err
@@ -26,8 +24,16 @@ func recordFilter(query url.Values) (func(*kgo.Record) bool, error) {
 	if header != nil {
 		tests = append(tests, func(r *kgo.Record) bool { return slices.ContainsFunc(r.Headers, header.matchesHeader) })
 	}
-	if contains := containing(query.Get("contains")); contains != nil {
-		tests = append(tests, func(r *kgo.Record) bool { return contains(r.Value) })
+	if key := query.Get("key"); key != "" {
+		decodedKey := condition{value: key, hasValue: true}
+		compact := compactJSON([]byte(key))
+		tests = append(tests, func(r *kgo.Record) bool {
+			if string(r.Key) == key {
+				return true
+			}
+			text := d.searchable(keyPayload(r))
+			return text != nil && (bytes.Equal(text, compact) || decodedKey.matchesJSON(text, ""))
+		})
 	}
 	field, err := conditionOf(query, "field")
 	if err != nil {
@@ -38,7 +44,12 @@ func recordFilter(query url.Values) (func(*kgo.Record) bool, error) {
 		if strings.Count(field.name, ".") >= maxPathDepth {
 			return nil, operations.Invalid("the path of a JSON field has at most %d parts", maxPathDepth)
 		}
-		tests = append(tests, func(r *kgo.Record) bool { return field.matchesJSON(r.Value, field.name) })
+	}
+	if contains := containing(query.Get("contains")); contains != nil || field != nil {
+		tests = append(tests, func(r *kgo.Record) bool {
+			text := d.text(valuePayload(r))
+			return (contains == nil || contains(text)) && (field == nil || field.matchesJSON(text, field.name))
+		})
 	}
 	if len(tests) == 0 {
 		return nil, nil

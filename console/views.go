@@ -17,7 +17,7 @@ type view struct {
 	title   string // if the first parameter is required, its value is shown before the title
 	about   string
 	params  []field
-	records bool // the view shows message contents
+	records bool // the view shows message contents or schemas
 	always  bool // the view works even while the broker does not serve clients
 	// maxPause is the longest pause between two updates of an open page. It is 0 if the page is not live.
 	maxPause time.Duration
@@ -46,7 +46,7 @@ var (
 
 func views() []*view {
 	const fast, slow = 5 * time.Second, 30 * time.Second
-	return []*view{
+	return append([]*view{
 		{
 			name: "overview", section: "overview", title: "Overview", about: "The diagnosis of the cluster, its brokers and its rates.",
 			always: true, maxPause: fast, reader: reads(readOverview),
@@ -151,7 +151,7 @@ func views() []*view {
 		},
 		{name: "quotas", section: "operations", title: "Quotas", about: "The quotas of users, clients and addresses.", reader: reads(readQuotas), params: []field{pageParam}},
 		{name: "search", section: "manual", title: "Search", about: "The sections of the manual that match a search.", always: true, reader: reads(readSearch), params: []field{{name: "q", help: "The words to search for."}}},
-	}
+	}, schemaViews()...)
 }
 
 // load checks the request and reads the data of the view.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
@@ -33,6 +34,8 @@ type visit struct {
 	// ctx and adm are valid while a view or an action runs.
 	ctx context.Context
 	adm operations.Client
+	// hasPlace is true while the visit holds one of schemaGate.places.
+	hasPlace bool
 
 	// seen is state that a live view keeps between updates: a summary of what it showed last.
 	seen string
@@ -62,6 +65,9 @@ func statusOf(err error) int {
 	}
 	if e, ok := errors.AsType[*api.Error](err); ok {
 		return e.Status
+	}
+	if e, ok := errors.AsType[*sr.ResponseError](err); ok {
+		return e.StatusCode
 	}
 	answered, isAnswer := errors.AsType[*kerr.Error](err)
 	switch {
@@ -124,6 +130,7 @@ func (v *visit) run(limit time.Duration, f func() error) error {
 		return &statusError{http.StatusServiceUnavailable, "the console is busy with other requests"}
 	}
 	defer func() { <-v.c.visits }()
+	defer v.leavePlace()
 	v.ctx, v.adm = ctx, operations.Client{}
 	if v.c.o.Kafka() != nil {
 		adm, err := v.client(ctx, v.id, kgo.MetadataMinAge(metadataAge))
