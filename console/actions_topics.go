@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/internal/words"
@@ -51,6 +52,7 @@ func topicActions() []*action {
 				},
 				{name: "message", label: "Protobuf message", isName: true, help: "Empty: the first one in the value schema."},
 				{name: "key-schema", label: "Key schema", isName: true, help: "Encodes a JSON key in the same way. Empty: none."},
+				{name: "key-message", label: "Protobuf message of the key", isName: true},
 			},
 		},
 	}
@@ -179,7 +181,7 @@ func produce(v *visit, in url.Values) (*Change, error) {
 	}
 	size := int64(len(encoded.Key) + len(encoded.Value))
 	c.Says = fmt.Sprintf("Write a record of %s to the topic %s.", words.Bytes(size), r.Topic)
-	c.Command = v.produceCommand(r, append(flags, flagsOf(in, "value-schema", "message", "key-schema")...))
+	c.Command = v.produceCommand(r, append(flags, flagsOf(in, "value-schema", "message", "key-schema", "key-message")...))
 	c.do = func() (string, error) { return v.write(encoded, int32(partition)) }
 	return c, nil
 }
@@ -228,6 +230,9 @@ func (v *visit) write(r *kgo.Record, partition int32) (string, error) {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return "", fmt.Errorf("no leader has confirmed the record, and it may have been written all the same (%w)", err)
+	case errors.Is(err, kerr.InvalidRecord) && v.validates(r.Topic):
+		return "", operations.Invalid("the topic %s requires registered schemas, and has rejected the record; "+
+			"choose a value or key schema from its subjects (%v)", r.Topic, err)
 	case err != nil:
 		return "", operations.BrokerError("topic "+r.Topic, err, "")
 	}

@@ -198,6 +198,7 @@ func TestProduceEncodesWithSchemas(t *testing.T) {
 		{400, "item", []string{"value", `{"id":1,"item":2}`}},
 		{400, "the key", []string{"key", `"x"`, "key-schema", "latest"}},
 		{400, "no message", []string{"value-schema", "events:1", "message", "C"}},
+		{400, "no message", []string{"key", "{}", "key-schema", "events:1", "key-message", "C"}},
 		{400, "needs a value schema", []string{"value-schema", "", "message", "B"}},
 		{400, "would override", []string{"headers", frame.ValueHeader + "=x"}},
 		{404, "not found", []string{"value-schema", "absent:1"}},

@@ -24,6 +24,8 @@ func (v *visit) encodeRecord(c *Change, typed kgo.Record, in url.Values) (r *kgo
 		return nil, operations.Invalid("a value with a schema is entered as JSON text, not in base64")
 	case !hasSchema && in.Get("message") != "":
 		return nil, operations.Invalid("a Protobuf message needs a value schema")
+	case in.Get("key-schema") == "" && in.Get("key-message") != "":
+		return nil, operations.Invalid("a Protobuf message of the key needs a key schema")
 	case in.Get("key-schema") != "" && typed.Key == nil:
 		return nil, operations.Invalid("a key schema needs a key")
 	}
@@ -31,7 +33,10 @@ func (v *visit) encodeRecord(c *Change, typed kgo.Record, in url.Values) (r *kgo
 	for _, part := range []struct {
 		name, header, message string
 		data                  *[]byte
-	}{{"key", frame.KeyHeader, "", &r.Key}, {"value", frame.ValueHeader, in.Get("message"), &r.Value}} {
+	}{
+		{"key", frame.KeyHeader, in.Get("key-message"), &r.Key},
+		{"value", frame.ValueHeader, in.Get("message"), &r.Value},
+	} {
 		selector := in.Get(part.name + "-schema")
 		if selector == "" || *part.data == nil {
 			continue
@@ -42,7 +47,7 @@ func (v *visit) encodeRecord(c *Change, typed kgo.Record, in url.Values) (r *kgo
 		use := frame.Use{Topic: r.Topic, Key: part.name == "key"}
 		var s serde.Info
 		if *part.data, s, err = v.encode(use, selector, part.message, *part.data); err != nil {
-			return nil, fmt.Errorf("the %s: %w", part.name, err)
+			return nil, fmt.Errorf("cannot encode the %s: %w", part.name, err)
 		}
 		c.Columns = []string{"Encoded", "Type", "Subject", "Version", "Schema ID"}
 		c.row(part.name, typeName(string(s.Type)), s.Subject, s.Version, s.Ref)
@@ -69,6 +74,12 @@ func (v *visit) encode(use frame.Use, selector, message string, text []byte) (da
 		return nil
 	})
 	return data, s, err
+}
+
+// validates reports whether the brokers require registered schemas in a topic.
+func (v *visit) validates(topic string) bool {
+	t := v.c.o.Node().Image().Topic(topic)
+	return t != nil && t.Schema.Validates()
 }
 
 // compactJSON removes the white space between the tokens of JSON. It returns any other text unchanged.

@@ -46,6 +46,7 @@ func TestSubjectPages(t *testing.T) {
 	}
 
 	b.act("set-topic-setting", "", "topic", "orders", "name", config.ValueValidation, "value", "true")
+	b.expect("plain text", b.try("produce", "topic", "orders", "value", "x"), http.StatusBadRequest, "requires registered")
 	var topic console.TopicSubjects
 	b.get("topic-subjects?topic=orders", &topic)
 	if topic.Total != 1 || topic.Subjects[0].Subject != name ||
