@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -181,14 +182,14 @@ func produce(v *visit, in url.Values) (*Change, error) {
 	}
 	size := int64(len(encoded.Key) + len(encoded.Value))
 	c.Says = fmt.Sprintf("Write a record of %s to the topic %s.", words.Bytes(size), r.Topic)
-	c.Command = v.produceCommand(r, append(flags, flagsOf(in, "value-schema", "message", "key-schema", "key-message")...))
+	c.Command = v.produceCommand(r, in, append(flags, flagsOf(in, "value-schema", "message", "key-schema", "key-message")...))
 	c.do = func() (string, error) { return v.write(encoded, int32(partition)) }
 	return c, nil
 }
 
 // produceCommand returns the shell command that produces the same record. A value that is a single line of text is
 // passed as text, and any other value as JSON.
-func (v *visit) produceCommand(r *kgo.Record, flags []string) string {
+func (v *visit) produceCommand(r *kgo.Record, in url.Values, flags []string) string {
 	line := string(r.Value)
 	if !isLine(line) {
 		record := map[string]any{"value": line}
@@ -199,6 +200,11 @@ func (v *visit) produceCommand(r *kgo.Record, flags []string) string {
 		}
 		if r.Key != nil { // the JSON record carries the key, so drop --key
 			record["key"], flags = string(r.Key), flags[2:]
+		}
+		for name, text := range map[string][]byte{"key": r.Key, "value": r.Value} {
+			if in.Get(name+"-schema") != "" { // The command encodes the member itself, and not the text in a string.
+				record[name] = json.RawMessage(text)
+			}
 		}
 		line, flags = jsonText(record), append(flags, "--input", "json")
 	}

@@ -193,7 +193,7 @@ func TestProduceEncodesWithSchemas(t *testing.T) {
 	}{
 		{200, "--value-schema orders-value:1", []string{"key", "7", "key-schema", "latest"}},
 		{200, "--message B", []string{"value", `{"n":5}`, "value-schema", "events:1", "message", "B"}},
-		{200, "was written", []string{"value", "", "format", "null", "key", "7", "key-schema", "2"}},
+		{200, `{\"key\":7,\"value\":null}`, []string{"value", "", "format", "null", "key", "7", "key-schema", "2"}},
 		{400, "colour", []string{"value", `{"id":1,"item":"tea","colour":1}`}},
 		{400, "item", []string{"value", `{"id":1,"item":2}`}},
 		{400, "the key", []string{"key", `"x"`, "key-schema", "latest"}},
