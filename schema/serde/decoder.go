@@ -109,7 +109,20 @@ func (d *Decoder) Decode(ctx context.Context, use frame.Use, header, data []byte
 	if err != nil {
 		return Decoded{Info: Info{Ref: ref}, Err: err}
 	}
+	decoded := s.decode(ref, rest, data, inHeader)
+	if decoded.Err != nil && s.Type == format.Protobuf && !inHeader && len(rest) > 0 {
+		// @kafkajs/confluent-schema-registry writes no message indexes. Up to three indexes never begin like a field.
+		if json, err := s.schema.Decode(rest, nil); err == nil {
+			return Decoded{Info: s.Info, JSON: json}
+		}
+	}
+	return decoded
+}
+
+// decode decodes data, given the bytes that follow the reference in its header or prefix.
+func (s *loaded) decode(ref frame.Ref, rest, data []byte, inHeader bool) Decoded {
 	var indexes []int
+	var err error
 	if s.Type == format.Protobuf {
 		if indexes, rest, err = new(sr.ConfluentHeader).DecodeIndex(rest, format.MaxDepth); err != nil {
 			return Decoded{Info: s.Info, Err: fmt.Errorf("schema %s: the message indexes are invalid", ref)}

@@ -67,6 +67,7 @@ func TestFraming(t *testing.T) {
 		{data: guid + nested + payload, json: `{"c":7}`},
 		{header: guid + nested, data: payload, json: `{"c":7}`},
 		{header: id + "\x00", data: payload, json: `{"a":7}`},
+		{data: id + payload, json: `{"a":7}`},
 		{data: "text"},
 		{data: "\x00\x00\x00\x00\x00\x00\x00\x09"},
 		{header: "x", data: payload, reason: "header"},

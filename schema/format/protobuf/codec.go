@@ -86,13 +86,32 @@ func (s *schema) messageAt(indexes []int) (m protoreflect.MessageDescriptor, _ e
 	}
 	list := s.file.Messages()
 	for n, i := range indexes {
-		if i < 0 || i >= list.Len() || list.Get(i).IsMapEntry() {
+		if m = messageIn(list, i); m == nil {
 			return nil, fmt.Errorf("the schema has no message with the indexes %v", indexes[:n+1])
 		}
-		m = list.Get(i)
 		list = m.Messages()
 	}
 	return m, nil
+}
+
+// messageIn returns the message with an index, or nil. No record is a map entry, so the index of one comes from a
+// serializer that counts differently: Confluent's for JavaScript skips map entries, and that for Go counts the implied
+// ones where their fields are, which is before the nested messages.
+func messageIn(list protoreflect.MessageDescriptors, i int) protoreflect.MessageDescriptor {
+	if i < 0 || i >= list.Len() {
+		return nil
+	}
+	if !list.Get(i).IsMapEntry() {
+		return list.Get(i)
+	}
+	messages := slices.DeleteFunc(slices.Collect(each(list)), protoreflect.MessageDescriptor.IsMapEntry)
+	if i >= len(messages) {
+		i -= list.Len() - len(messages)
+	}
+	if i < 0 {
+		return nil
+	}
+	return messages[i]
 }
 
 func (s *schema) messageNamed(name string) (protoreflect.MessageDescriptor, error) {

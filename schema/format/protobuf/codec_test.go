@@ -44,9 +44,11 @@ func TestIndexesCountTheMessagesOfTheText(t *testing.T) {
 		wire, indexes, err := s.Encode([]byte(`{"n":1}`), "Inner")
 		testkit.Must(t, err)
 		wantText(t, fmt.Sprint(indexes), want)
-		decoded, err := parse(t, serialized(t, s)).Decode(wire, indexes)
-		testkit.Must(t, err)
-		wantText(t, string(decoded), `{"n":1}`)
+		for _, indexes := range [][]int{{1, 0}, {1, 1}} { // as the serializers for JavaScript and Go count
+			decoded, err := s.Decode(wire, indexes)
+			testkit.Must(t, err)
+			wantText(t, string(decoded), `{"n":1}`)
+		}
 		wantText(t, fmt.Sprint(s.Names()), "[First M M.Inner]")
 	}
 }
@@ -66,7 +68,7 @@ func TestInvalidValuesAreRefusedWithTheReason(t *testing.T) {
 		_, _, err := s.Encode([]byte(c.json), c.message)
 		formattest.WantError(t, err, c.want)
 	}
-	for _, indexes := range [][]int{{-1}, {2}, {0, 1}, {0, 0, 0}} {
+	for _, indexes := range [][]int{{-1}, {2}, {0, 2}, {0, 0, 0}} {
 		_, err := s.Decode(nil, indexes)
 		formattest.WantError(t, err, "no message with the indexes")
 	}
