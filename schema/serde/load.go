@@ -76,7 +76,11 @@ func load(ctx context.Context, client *sr.Client, ref frame.Ref, s sr.SubjectSch
 	if err != nil {
 		return nil, err
 	}
-	return &loaded{info, schema, bytes * parsedBytesPerByte}, nil
+	bytes *= parsedBytesPerByte
+	if sized, ok := schema.(interface{ SizeBytes() int }); ok {
+		bytes = max(bytes, sized.SizeBytes())
+	}
+	return &loaded{info, schema, bytes}, nil
 }
 
 func references(refs []sr.SchemaReference, referrer string) []parser.Reference {

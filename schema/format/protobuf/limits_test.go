@@ -57,6 +57,9 @@ func bounded(t *testing.T, name, want string, inputBytes int, f func() (any, err
 		formattest.WantError(t, err, want)
 		allocated, retained := (after.TotalAlloc-before.TotalAlloc)>>20, int(after.HeapAlloc)-int(before.HeapAlloc)
 		t.Logf("allocated %d MiB, retained %d KiB (%d per byte)", allocated, retained>>10, retained/inputBytes)
+		if s, ok := result.(*schema); ok && retained > s.SizeBytes()+1<<20 {
+			t.Errorf("the estimate is only %d KiB", s.SizeBytes()>>10)
+		}
 		if allocated > 224 || retained > 64<<20 {
 			t.Error("that is too much")
 		}

@@ -33,6 +33,7 @@ type schema struct {
 	file        protoreflect.FileDescriptor
 	types       *dynamicpb.Types // of the file and its imports
 	widestOneof int              // the most fields in any oneof of those types
+	linkedBytes int              // the estimated memory of those types
 }
 
 // Parse parses the text of a .proto file, or a file descriptor in base64. The result implements format.Serializable.
@@ -94,6 +95,7 @@ func compile(src format.Source, options protoregistry.ExtensionTypeResolver) (*s
 		return nil, err
 	}
 	s.types, s.widestOneof = dynamicpb.NewTypes(&l.files), l.widestOneof
+	s.linkedBytes = (maxTokens-l.tokensLeft)*256 + l.nameBytes*3
 	l.interpretCustomOptions(file, s.types)
 	if s.descriptor, err = serialize(file); err != nil {
 		return nil, err
@@ -131,6 +133,11 @@ func (s *schema) Normalized() string { return s.normalized }
 
 func (s *schema) Serialized() (string, error) {
 	return base64.StdEncoding.EncodeToString(s.descriptor), nil
+}
+
+// SizeBytes estimates the memory of the schema, which can be hundreds of times the size of its source.
+func (s *schema) SizeBytes() int {
+	return s.linkedBytes + len(s.text) + len(s.normalized) + 2*len(s.descriptor)
 }
 
 func (s *schema) Names() []string {
