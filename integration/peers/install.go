@@ -60,14 +60,15 @@ func InstallJars(ctx context.Context, name string, artifacts ...string) (string,
 	return classPath, os.Rename(partial, lib)
 }
 
-// InstallWheel installs a binary package from PyPI for python3, and returns the directory for PYTHONPATH.
-func InstallWheel(ctx context.Context, name, version string) (string, error) {
+// InstallWheel installs a binary package from PyPI for python3, and returns the directory for PYTHONPATH. Each pin,
+// such as "protobuf==4.25.8", selects the version of a dependency.
+func InstallWheel(ctx context.Context, name, version string, pins ...string) (string, error) {
 	const printTag = "import pip, sys; print(sys.implementation.cache_tag)"
 	tag, err := exec.CommandContext(ctx, "python3", "-c", printTag).Output()
 	if err != nil {
 		return "", fmt.Errorf("%w: pip is not installed (Debian: apt-get install python3-pip): %w", ErrUnavailable, err)
 	}
-	dir, err := install.Dir(name + "-" + version + "-" + strings.TrimSpace(string(tag)))
+	dir, err := install.Dir(strings.Join(append([]string{name, version, strings.TrimSpace(string(tag))}, pins...), "-"))
 	if err != nil {
 		return "", err
 	}
@@ -80,9 +81,11 @@ func InstallWheel(ctx context.Context, name, version string) (string, error) {
 		return dir, nil
 	}
 	partial := dir + ".partial"
-	err = install.Download(ctx, "", "PyPI", "python3", "-m", "pip", "install", "--quiet", "--retries=1", "--upgrade",
-		"--only-binary=:all:", "--target", partial, name+"=="+version)
-	if err != nil {
+	pip := []string{
+		"-m", "pip", "install", "--quiet", "--retries=1", "--upgrade", "--only-binary=:all:", "--target", partial,
+		name + "==" + version,
+	}
+	if err := install.Download(ctx, "", "PyPI", "python3", append(pip, pins...)...); err != nil {
 		return "", err
 	}
 	return dir, os.Rename(partial, dir)

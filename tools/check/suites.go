@@ -35,7 +35,7 @@ var (
 	// prerequisites lists the packages that build or download programs in TestPrerequisites or in TestMain.
 	prerequisites = []string{
 		"integration", "integration/objectstore", "integration/mirrors",
-		"integration/clients/rocketmq", "deploy/kubernetes",
+		"integration/clients/rocketmq", "integration/clients/runtimes", "deploy/kubernetes",
 	}
 )
 
@@ -90,7 +90,7 @@ func suites(bin string, seed uint64) []suite {
 			name: "clients", module: clients, packages: ". ./queues ./logins", env: []string{binary, "CGO_ENABLED="},
 			flags: flags("-parallel=4"), load: 50,
 		},
-		{name: "runtimes", module: clients, packages: "./runtimes", env: broker, load: 100},
+		{name: "runtimes", module: clients, packages: "./runtimes", env: []string{binary, "CGO_ENABLED="}, load: 100},
 		{name: "rocketmq", module: clients + "/rocketmq", packages: ".", env: broker, flags: flags("-parallel=4"), load: 150},
 		{
 			name: "browser", module: "integration/browser", packages: ".", env: broker,

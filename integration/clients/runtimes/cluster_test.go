@@ -50,6 +50,19 @@ func run(t *testing.T, env []string, args ...string) string {
 	return string(out)
 }
 
+// pipe runs a program with the given input, and returns its standard output.
+func pipe(t *testing.T, input string, args ...string) string {
+	t.Helper()
+	var stderr strings.Builder
+	cmd := exec.CommandContext(deadline(t), args[0], args[1:]...)
+	cmd.Stdin, cmd.Stderr = strings.NewReader(input), &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s%s", strings.Join(args, " "), err, out, &stderr)
+	}
+	return string(out)
+}
+
 // cluster is three brokers. A secure cluster requires TLS and authentication, and checks ACLs.
 type cluster struct {
 	*harness.Cluster
@@ -81,32 +94,45 @@ func (c *cluster) caFile() string { return filepath.Join(c.SecureDir(), "ca.crt"
 func (c *cluster) start(t *testing.T) {
 	testkit.Must(t, c.Start(deadline(t)))
 	if c.secure {
-		_, err := c.AsAdmin(deadline(t), password, "user", "create", user, "--password-file", "-")
-		testkit.Must(t, err)
-		c.balsa(t, "acl", "allow", user, "--producer", "--consumer", "--topic", "*", "--group", "*")
+		c.createUser(t)
 	}
+}
+
+func (c *cluster) createUser(t *testing.T) {
+	c.pipe(t, password, "user", "create", user, "--password-file", "-")
+	c.balsa(t, "acl", "allow", user, "--producer", "--consumer", "--topic", "*", "--group", "*")
 }
 
 // balsa runs a command as the administrator.
 func (c *cluster) balsa(t *testing.T, args ...string) {
 	t.Helper()
-	if c.secure {
-		_, err := c.AsAdmin(deadline(t), "", args...)
-		testkit.Must(t, err)
-		return
-	}
-	run(t, nil, append(append([]string{c.Binary()}, args...), "--brokers", c.addresses())...)
+	c.pipe(t, "", args...)
 }
 
-// reader returns a franz-go client that reads a topic from its start.
-func (c *cluster) reader(t *testing.T, topic string) *kgo.Client {
-	opts := []kgo.Opt{kgo.SeedBrokers(c.Bootstrap()...), kgo.ConsumeTopics(topic), kgo.MetadataMinAge(100 * time.Millisecond)}
+// pipe runs a command as the administrator with the given input, and returns its standard output.
+func (c *cluster) pipe(t *testing.T, input string, args ...string) string {
+	t.Helper()
 	if c.secure {
-		ca, err := os.ReadFile(c.caFile())
+		out, err := c.AsAdmin(deadline(t), input, args...)
 		testkit.Must(t, err)
-		roots := x509.NewCertPool()
-		roots.AppendCertsFromPEM(ca)
-		opts = append(opts, kgo.DialTLSConfig(&tls.Config{RootCAs: roots}), kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha512Mechanism()))
+		return out
+	}
+	return pipe(t, input, append(append([]string{c.Binary()}, args...), "--brokers", c.addresses())...)
+}
+
+func (c *cluster) tlsConfig(t *testing.T) *tls.Config {
+	ca, err := os.ReadFile(c.caFile())
+	testkit.Must(t, err)
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(ca)
+	return &tls.Config{RootCAs: roots}
+}
+
+// reader returns a franz-go client that reads topics from their start.
+func (c *cluster) reader(t *testing.T, topics ...string) *kgo.Client {
+	opts := []kgo.Opt{kgo.SeedBrokers(c.Bootstrap()...), kgo.ConsumeTopics(topics...), kgo.MetadataMinAge(100 * time.Millisecond)}
+	if c.secure {
+		opts = append(opts, kgo.DialTLSConfig(c.tlsConfig(t)), kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha512Mechanism()))
 	}
 	cl, err := kgo.NewClient(opts...)
 	testkit.Must(t, err)

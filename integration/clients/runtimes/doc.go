@@ -22,4 +22,8 @@
 //	stop                     close the consumer
 //
 // A program prints "ok" when it is ready and after each command, and "got VALUE" for each record. Any error ends it.
+//
+// TestSerializers runs the serializers of Python, JavaScript and Go against the schema registry. The programs in
+// serializers/ read a job from standard input. They write one record to each of its topics, or read one from each and
+// print a JSON object with the value or the error by topic.
 package runtimes

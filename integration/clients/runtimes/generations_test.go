@@ -186,14 +186,19 @@ func installJavaEcho(t *testing.T, dir, version string) (command []string) {
 
 // installPythonEcho installs confluent-kafka, which contains the release of librdkafka that has the same version.
 func installPythonEcho(t *testing.T, version string) (command []string) {
+	return append(installPython(t, "confluent-kafka", version), "python/echo.py")
+}
+
+// installPython installs confluent-kafka, whose name may have extras, and returns the command that runs Python with it.
+func installPython(t *testing.T, name, version string, pins ...string) (command []string) {
 	need(t, "python3-pip", "python3")
 	old := version != librdkafkaVersions[len(librdkafkaVersions)-1]
 	if old && exec.Command("python3", "-c", "import sys; sys.exit(sys.version_info >= (3, 13))").Run() != nil {
 		t.Skip("the old releases of confluent-kafka are tested only with Python 3.12 or earlier")
 	}
-	path, err := peers.InstallWheel(t.Context(), "confluent-kafka", version)
+	path, err := peers.InstallWheel(t.Context(), name, version, pins...)
 	skipIfUnavailable(t, err)
-	return []string{"env", "PYTHONPATH=" + path, "python3", "python/echo.py"}
+	return []string{"env", "PYTHONPATH=" + path, "python3"}
 }
 
 func skipIfUnavailable(t *testing.T, err error) {

@@ -103,5 +103,9 @@ func installNodeModules(t *testing.T, dir string) {
 	need(t, "nodejs npm", "node", "npm")
 	testkit.Must(t, os.CopyFS(dir, os.DirFS("node")))
 	testkit.Must(t, os.CopyFS(dir, os.DirFS(filepath.Join(examples, "node"))))
+	npmCI(t, dir)
+}
+
+func npmCI(t *testing.T, dir string) {
 	download(t, dir, "npm", "ci", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", "--fetch-retries=1")
 }
