@@ -10,14 +10,17 @@ import (
 )
 
 // Serve serves requests on socket until Shutdown, and then returns nil. It closes the socket.
-func (s *Server) Serve(socket net.Listener) error { return s.serve(s.http, socket, isHealthCheck) }
+func (s *Server) Serve(socket net.Listener) error {
+	return s.serve(socket, listener.HTTP{Server: s.http, Probe: isHealthCheck, Refuse: refuse})
+}
 
-func (s *Server) serve(server *http.Server, socket net.Listener, probe func(*http.Request) bool) error {
+func (s *Server) serve(socket net.Listener, front listener.HTTP) error {
 	l := s.o.Listener
 	if l == nil {
 		l = listener.New(listener.Options{Guard: s.o.Security.Guard})
 	}
-	err := l.RunHTTP(socket, listener.HTTP{Server: server, TLS: s.o.Security.TLS, Probe: probe})
+	front.TLS = s.o.Security.TLS
+	err := l.RunHTTP(socket, front)
 	if !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("http: %w", err)
 	}

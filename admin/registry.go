@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/listener"
 )
 
 // isRegistry reports whether a request is for the schema registry, which has its own routes and permissions.
@@ -22,7 +23,8 @@ func (s *Server) registry(w http.ResponseWriter, r *http.Request) {
 
 // ServeRegistry is like Serve for a second port, which has only the schema registry, at its root.
 func (s *Server) ServeRegistry(socket net.Listener) error {
-	return s.serve(s.registryHTTP, socket, func(*http.Request) bool { return false })
+	noProbes := func(*http.Request) bool { return false }
+	return s.serve(socket, listener.HTTP{Server: s.registryHTTP, Probe: noProbes, Refuse: refuseRegistry})
 }
 
 // belowRegistry moves the path of each request below api.RegistryPath.
@@ -38,8 +40,12 @@ func belowRegistry(next http.Handler) http.Handler {
 // refuse rejects a request before it reaches its route. Clients of the registry expect its format for every error.
 func refuse(w http.ResponseWriter, r *http.Request, status int, reason string) {
 	if isRegistry(r) {
-		(&api.RegistryError{Code: status, Message: reason}).Respond(w)
+		refuseRegistry(w, r, status, reason)
 		return
 	}
 	writeText(w, status, reason+"\n")
+}
+
+func refuseRegistry(w http.ResponseWriter, _ *http.Request, status int, reason string) {
+	(&api.RegistryError{Code: status, Message: reason}).Respond(w)
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"net/url"
 )
 
 // RegistryPath is the root of the schema registry, which has Confluent's REST API.
@@ -58,9 +59,10 @@ func (c Client) RegistryStatus(ctx context.Context) (*RegistryStatus, error) {
 	return c.callRegistry(ctx, http.MethodGet, "/balsa/status")
 }
 
-// AdoptRegistry makes the brokers the only writers of a topic that another registry has written.
-func (c Client) AdoptRegistry(ctx context.Context) (*RegistryStatus, error) {
-	return c.callRegistry(ctx, http.MethodPost, "/balsa/adopt")
+// AdoptRegistry makes the brokers the only writers of a topic that another registry has written. It fails while
+// that registry's group has members. The empty group stands for the default.
+func (c Client) AdoptRegistry(ctx context.Context, group string) (*RegistryStatus, error) {
+	return c.callRegistry(ctx, http.MethodPost, "/balsa/adopt?group="+url.QueryEscape(group))
 }
 
 func (c Client) callRegistry(ctx context.Context, method, path string) (*RegistryStatus, error) {

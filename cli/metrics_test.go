@@ -132,6 +132,7 @@ func TestMetricsPage(t *testing.T) {
 		{"Tiered topics", "balsa_tiered_"},
 		{"Traffic between brokers", "balsa_transport_"},
 		{"Mirrors", "balsa_mirror_"},
+		{"Schemas", "balsa_schema_"},
 		{"Clients", "balsa_kafka_"},
 		{"Consumer groups", "balsa_group_"},
 		{"Share groups", "balsa_share_"},

@@ -32,6 +32,8 @@ type HTTP struct {
 	// Probe reports whether a request is a health check. Health checks are exempt from all limits, so their handlers
 	// must be cheap.
 	Probe func(*http.Request) bool
+	// Refuse, if not nil, writes the response to a request that exceeds a limit. The default is plain text.
+	Refuse func(w http.ResponseWriter, r *http.Request, status int, reason string)
 }
 
 // httpPort is the net.Listener from which an http.Server takes connections that are admitted and encrypted.
@@ -71,6 +73,9 @@ type connKey struct{}
 func (s *Server) RunHTTP(socket net.Listener, front HTTP) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+	if front.Refuse == nil {
+		front.Refuse = func(w http.ResponseWriter, _ *http.Request, status int, reason string) { http.Error(w, reason, status) }
+	}
 	p := &httpPort{Listener: socket, s: s, front: front, ctx: ctx, ready: make(chan net.Conn), slots: make(chan struct{}, maxHTTPRequests)}
 	front.Server.Handler = p.limit(front.Server.Handler)
 	front.Server.ConnContext = func(ctx context.Context, nc net.Conn) context.Context {

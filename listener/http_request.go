@@ -27,7 +27,7 @@ func (p *httpPort) limit(next http.Handler) http.Handler {
 		}
 		if exceeded != "" {
 			w.Header().Set("Retry-After", "1")
-			http.Error(w, "too many connections: the limit is "+exceeded, http.StatusTooManyRequests)
+			p.front.Refuse(w, r, http.StatusTooManyRequests, "too many connections: the limit is "+exceeded)
 			return
 		}
 		request := &httpRequest{ReadCloser: r.Body, ctx: r.Context(), conn: c}

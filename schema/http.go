@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync"
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
@@ -49,21 +50,31 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	if view := s.follower.Recent(); s.suffices(view, c) {
-		value, err := s.run(ctx, s.session(view, c), c)
-		rest.Respond(w, value, err)
-		return
+	// Each kind of request has its own slots, so that waiting for a leader or a parser delays no other kind.
+	slots := s.slots[c.request.Kind]
+	view := s.follower.Recent()
+	known := s.suffices(view, c)
+	if known {
+		slots = s.slots[rest.Static]
 	}
-	slots := s.requests
-	if c.request.Kind == rest.Bulk {
-		slots = s.bulkRequests
+	if known && c.request.Parameter("format") != "" {
+		slots = s.converting
 	}
 	if listener.Acquire(ctx, slots) != nil {
 		rest.Respond(w, nil, errors.New("too many requests are waiting"))
 		return
 	}
-	defer func() { <-slots }()
-	value, err := s.answer(ctx, c)
+	release := sync.OnceFunc(func() { <-slots })
+	defer release()
+	var value any
+	if known {
+		value, err = s.run(ctx, s.session(view, c), c)
+	} else {
+		value, err = s.answer(ctx, c)
+	}
+	if c.request.Kind != rest.Bulk {
+		release() // The client may be slow to read.
+	}
 	rest.Respond(w, value, err)
 }
 
@@ -100,7 +111,7 @@ func (s *Service) answer(ctx context.Context, c *call) (any, error) {
 	if c.request.Kind == rest.Cluster {
 		return s.answerAboutCluster(ctx, c)
 	}
-	view, err := s.catchUp(ctx)
+	view, err := s.viewFor(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -110,6 +121,22 @@ func (s *Service) answer(ctx context.Context, c *call) (any, error) {
 		return value, err
 	}
 	return s.forward(ctx, c)
+}
+
+// viewFor catches up. For an ID that is known, but not under the client's subject, that only rules out the same ID in
+// another context. A registry without other contexts therefore serves the ID even if the leader does not respond.
+func (s *Service) viewFor(ctx context.Context, c *call) (*topiclog.View, error) {
+	recent := s.follower.Recent()
+	if c.request.Kind != rest.ByID || recent == nil || len(recent.State.Contexts()) > 0 ||
+		c.request.Find(s.session(recent, c)) == nil {
+		return s.catchUp(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, knownIDTimeout)
+	defer cancel()
+	if view, err := s.catchUp(ctx); err == nil {
+		return view, nil
+	}
+	return recent, nil
 }
 
 // session returns a session on a view. If the view is nil, the session can only check permissions.

@@ -55,6 +55,21 @@ func (s *Service) whyReadOnly(t *meta.Topic) string {
 			meta.SchemaLevel)
 	case state == api.RegistryForeign:
 		return "the topic " + t.Name + " belongs to another registry; stop that registry, and run `balsa schema adopt`"
+	case state == api.RegistryUnused:
+		return s.whyNotCreate()
+	}
+	return ""
+}
+
+// whyNotCreate names a mirror that would copy the topic. With a topic of its own, this cluster would assign the IDs of
+// the copied records to other schemas.
+func (s *Service) whyNotCreate() string {
+	img, topic := s.o.Node.Image(), s.o.Node.Config().SchemaTopic()
+	for _, name := range img.MirrorNames() {
+		if m := img.Mirror(name); m.Phase.Copies() && config.ResolveMirror(m.Settings).CopiesTopic(topic) {
+			return fmt.Sprintf("the mirror %s copies the topic %s as soon as its source has it; to keep separate schemas "+
+				"here, run `balsa mirror alter %[1]s --exclude-topics %[2]s`, adding any earlier exclusions", name, topic)
+		}
 	}
 	return ""
 }

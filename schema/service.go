@@ -15,6 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/schema/frame"
 	"github.com/balsa-broker/balsa/schema/registry"
+	"github.com/balsa-broker/balsa/schema/rest"
 	"github.com/balsa-broker/balsa/schema/store"
 	"github.com/balsa-broker/balsa/schema/topiclog"
 )
@@ -23,10 +24,15 @@ const (
 	// catchUpTimeout is long enough for an election. After it, a client is told to try again.
 	catchUpTimeout = 5 * time.Second
 	requestTimeout = 20 * time.Second
-	// maxRequests and maxBulkRequests leave most handlers of the HTTP port to others while the topic has no leader.
-	maxRequests     = 32
-	maxBulkRequests = 2
+	knownIDTimeout = 500 * time.Millisecond
+	maxConversions = 8
 )
+
+// maxRequests limits the concurrent requests of each kind. Together they leave handlers of the HTTP port to others while
+// the topic has no leader. Known IDs count as rest.Static.
+var maxRequests = map[rest.Kind]int{
+	rest.Static: 16, rest.ByID: 16, rest.Read: 16, rest.Change: 16, rest.Removal: 4, rest.Cluster: 4, rest.Bulk: 2,
+}
 
 // Options of a Service. All are required.
 type Options struct {
@@ -47,8 +53,9 @@ type Service struct {
 	writer   *topiclog.Writer
 	limiter  *registry.Limiter
 	twins    registry.Twins // used only within Writer.Change
-	// requests and bulkRequests are semaphores.
-	requests, bulkRequests chan struct{}
+
+	slots      map[rest.Kind]chan struct{} // semaphores for maxRequests
+	converting chan struct{}               // a semaphore for the known IDs that must be parsed
 }
 
 // New returns a Service that works until ctx ends.
@@ -56,7 +63,10 @@ func New(ctx context.Context, o Options) *Service {
 	follower := topiclog.NewFollower(ctx, o.Node, o.Logger)
 	s := &Service{
 		o: o, follower: follower, writer: topiclog.NewWriter(follower), limiter: registry.NewLimiter(),
-		requests: make(chan struct{}, maxRequests), bulkRequests: make(chan struct{}, maxBulkRequests),
+		slots: map[rest.Kind]chan struct{}{}, converting: make(chan struct{}, maxConversions),
+	}
+	for kind, limit := range maxRequests {
+		s.slots[kind] = make(chan struct{}, limit)
 	}
 	calls.Serve(o.Node, changeCall.Handler(s.serveChange))
 	return s

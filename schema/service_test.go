@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/schema/format"
@@ -166,4 +167,16 @@ func TestStrangersNeitherSeeNorAdoptTheTopic(t *testing.T) {
 	for _, request := range []string{"GET /balsa/status", "POST /balsa/adopt", "GET /v1/metadata/id"} {
 		c.expect(request, "", "40301")
 	}
+}
+
+func TestAMirrorThatMayBringTheTopicPreventsItsCreation(t *testing.T) {
+	t.Parallel()
+	b := start(t, nil)
+	node := b.Services().Node
+	testkit.Must(t, node.Change(t.Context(), meta.CreateMirror{
+		Name: "old", SourceClusterID: "other", Settings: map[string]string{"bootstrap.servers": loopback.Fixed(t)},
+	})[0])
+	clientOf(t, b).expect("POST /subjects/a/versions", submission(`"int"`), "mirror alter old --exclude-topics _schemas")
+	testkit.Must(t, node.Change(t.Context(), meta.DeleteMirror{Name: "old"})[0])
+	clientOf(t, b).expect("POST /subjects/a/versions", submission(`"int"`), `"id":1,`)
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/schema/store"
 )
 
 func importCommand() *cli.Command {
@@ -126,6 +127,9 @@ func (m *importer) run() error {
 
 // apply executes a plan, and verifies the result.
 func (m *importer) apply(p *plan) error {
+	if err := m.reserveIDs(p); err != nil {
+		return m.stopped(err)
+	}
 	opened := map[string]bool{}
 	err := m.write(p, opened)
 	// Subjects must not stay in the mode IMPORT after a failure or an interruption.
@@ -148,6 +152,22 @@ func (m *importer) apply(p *plan) error {
 	}
 	if differences := left.differences(); len(differences) > 0 {
 		return fmt.Errorf("the import is incomplete: %s", base.ShortList(differences))
+	}
+	return nil
+}
+
+// reserveIDs keeps the producers of other subjects from receiving an ID that the import has not reached yet.
+func (m *importer) reserveIDs(p *plan) error {
+	highest := map[string]int{}
+	for _, v := range p.add {
+		context := cmp.Or(store.ParseSubject(v.Subject, "").Context, ".")
+		highest[context] = max(highest[context], v.ID)
+	}
+	for context, id := range highest {
+		path := pathOf("/contexts", ":"+context+":") + "/balsa/highest-id"
+		if err := m.registry.Do(m.c.Context, http.MethodPut, path, map[string]int{"id": id}, nil); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -60,7 +60,9 @@ registry or promote the mirror first.
 
 Examples:
   balsa schema adopt`,
-		Flags: base.APIFlags(base.RemovalFlags()...),
+		Flags: base.APIFlags(append(base.RemovalFlags(), &cli.StringFlag{
+			Name: "registry-group", Value: "schema-registry", Usage: "`GROUP` of the other registry, which must be empty",
+		})...),
 		Action: func(c *cli.Context) error {
 			return base.WithAPI(c, func(client api.Client) error { return adopt(c, client) })
 		},
@@ -81,7 +83,7 @@ func adopt(c *cli.Context, client api.Client) error {
 	if !ok {
 		return err
 	}
-	if status, err = client.AdoptRegistry(c.Context); err != nil {
+	if status, err = client.AdoptRegistry(c.Context, c.String("registry-group")); err != nil {
 		return err
 	}
 	return showLine(c, status, "%s: adopted", status.Topic)

@@ -81,6 +81,14 @@ var fixtures = map[string]fixture{
 		before: map[string]string{"--remove-throttle": "balsa partition reassign --file undo.json --verify"},
 		after:  []string{"balsa partition reassign events --to 1,2,3 --disallow-replication-factor-change --dry-run"},
 	},
+	"schemas.md": {
+		setup: []string{
+			`echo '{"type":"record","name":"Order","fields":[{"name":"item","type":"string"}]}' > order.avsc`,
+			`echo 'syntax = "proto3"; message Money { int32 cents = 1; }' > money.proto`,
+			`echo 'syntax = "proto3"; import "money.proto"; message Cart { Money total = 1; }' > cart.proto`,
+		},
+		after: []string{"! echo tea | balsa produce orders"},
+	},
 	"tiered.md": {store: true},
 	// Securing a running cluster is an alternative to securing a new one, so it starts without certificates.
 	"security.md": {before: map[string]string{"--brokers broker-1:9093": "rm -r secure"}},

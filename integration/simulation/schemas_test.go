@@ -139,6 +139,9 @@ func TestRuleG2ALeaderWithoutItsMajorityServesOnlyKnownIDs(t *testing.T) {
 		if !l.call(leader, 100*time.Millisecond, http.MethodGet, "/schemas/ids/1?subject=s", nil, nil) {
 			s.t.Error("the isolated broker does not serve a known ID")
 		}
+		if !l.call(leader, time.Second, http.MethodGet, "/schemas/ids/1?subject=dead-letters-value", nil, nil) {
+			s.t.Error("the isolated broker does not serve a known ID for another topic")
+		}
 	})
 }
 

@@ -74,3 +74,10 @@ type Serializable interface {
 	// Serialized returns the file descriptor in base64.
 	Serialized() (string, error)
 }
+
+// Inlinable is a Schema that can be written without references. Avro schemas implement it.
+type Inlinable interface {
+	// Inlined is like Text, but defines each referenced type where it is first used. It returns the empty string if the
+	// result would exceed the limits of a source.
+	Inlined() string
+}

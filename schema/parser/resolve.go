@@ -13,6 +13,9 @@ type Reference struct {
 	Version int32  `json:"version"`
 }
 
+// referenceBytes is the memory of a Reference without its strings.
+const referenceBytes = 40
+
 var (
 	errTooLarge = fmt.Errorf("the schema and its references have more than %d MiB", format.MaxSourceBytes>>20)
 	errTooMany  = fmt.Errorf("the schema has more than %d direct and indirect references", format.MaxImports)
@@ -41,6 +44,9 @@ func Resolve(refs []Reference, load func(Reference) (string, []Reference, error)
 				return nil, err
 			}
 			size += len(text)
+			for _, r := range next {
+				size += len(r.Name) + len(r.Subject) + referenceBytes
+			}
 			if size > format.MaxSourceBytes {
 				return nil, errTooLarge
 			}

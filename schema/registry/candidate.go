@@ -26,6 +26,8 @@ type Submission struct {
 	// ID and Version are positive in an import. A Version alone must be the subject's next one.
 	ID      int32 `json:"id"`
 	Version int32 `json:"version"`
+	// These are only recognized, so that they can be refused.
+	SchemaTagsToAdd, SchemaTagsToRemove []struct{}
 	// Normalize is a parameter of the URL.
 	Normalize bool `json:"-"`
 }
@@ -50,6 +52,8 @@ func (s *Session) prepare(subject store.Subject, in Submission) (*candidate, err
 	switch {
 	case strings.TrimSpace(in.Text) == "":
 		return nil, InvalidSchema.Errorf("The request has no schema.")
+	case len(in.SchemaTagsToAdd)+len(in.SchemaTagsToRemove) > 0:
+		return nil, InvalidSchema.Errorf("Balsa does not edit tags. Put them into the schema or its metadata.")
 	case len(in.Text) > maxInputBytes:
 		return nil, errTextTooLarge
 	case len(in.References) > format.MaxImports:
@@ -110,8 +114,11 @@ func (s *Session) pinReferences(c *candidate) error {
 	return nil
 }
 
-// canonicalize parses a candidate, and replaces its text with the one to store.
+// canonicalize parses a candidate, and replaces its text with the one to store. A second call does nothing.
 func (s *Session) canonicalize(c *candidate) (err error) {
+	if c.parsed != nil {
+		return nil
+	}
 	c.parsed, err = s.parse(&c.Content, c.subject.Context, false)
 	if isAnswer(err) {
 		c.flaw = err
@@ -149,6 +156,16 @@ func (s *Session) sameSchema(c *candidate, v *store.Version) (bool, error) {
 	return err == nil && summary.Digest == c.digest, err
 }
 
+// sameOrInlined is like sameSchema for a parsed candidate, which may also have the version's references inlined.
+// Java's generated classes send their schemas in that form.
+func (s *Session) sameOrInlined(c *candidate, v *store.Version) (bool, error) {
+	if c.Type != format.Avro || len(c.References) > 0 || len(v.References) == 0 {
+		return s.sameSchema(c, v)
+	}
+	summary, err := s.summary(v)
+	return err == nil && summary.Inlined == c.digest, err
+}
+
 // sameRules reports whether a version has the rules that the client sent, if it sent any. Clients add and omit empty
 // members, so this compares the rules' known fields.
 func (c *candidate) sameRules(v *store.Version) bool {
@@ -184,7 +201,7 @@ func (s *Session) find(c *candidate, deleted bool) (*store.Version, error) {
 	}
 	var found *store.Version
 	for v := range s.State.Versions(c.subject, deleted) {
-		same, err := s.sameSchema(c, v)
+		same, err := s.sameOrInlined(c, v)
 		if err != nil {
 			return nil, err
 		}

@@ -46,10 +46,12 @@ func (s *Session) alias(subject store.Subject) string {
 	return ""
 }
 
-// Unalias returns the subject for which a name stands.
+// Unalias returns the subject for which a name stands, unless the client may see neither of the two.
 func (s *Session) Unalias(subject store.Subject) store.Subject {
 	if alias := s.alias(subject); alias != "" {
-		return store.ParseSubject(alias, subject.Context)
+		if target := store.ParseSubject(alias, subject.Context); s.sees(subject) || s.sees(target) {
+			return target
+		}
 	}
 	return subject
 }
@@ -72,10 +74,16 @@ func (s *Session) config(scope store.Subject, inherited bool) (store.Config, err
 	return store.Config{}, ConfigNotFound.Errorf("Subject '%s' does not have subject-level compatibility configured", scope)
 }
 
+// ConfigNames repeats the fields of an update that the empty string clears. They are nil if the update omits them.
+type ConfigNames struct{ Alias, CompatibilityGroup *string }
+
 // SetConfig changes the fields that are set in update, and returns the stored configuration.
-func (s *Session) SetConfig(scope store.Subject, update store.Config) (store.Config, error) {
+func (s *Session) SetConfig(scope store.Subject, update store.Config, names ConfigNames) (store.Config, error) {
 	if err := cmp.Or(s.requireOwner(scope), s.checkWritable(scope), checkName(scope), s.checkRoom()); err != nil {
 		return update, err
+	}
+	if update == (store.Config{}) && names == (ConfigNames{}) {
+		return update, InvalidConfig.Errorf(`The request has no setting. An example is {"compatibility":"FULL"}.`)
 	}
 	update.Level = strings.ToUpper(update.Level)
 	update.Policy = format.Policy(strings.ToUpper(string(update.Policy)))
@@ -89,16 +97,15 @@ func (s *Session) SetConfig(scope store.Subject, update store.Config) (store.Con
 		}
 	}
 	update.DefaultRuleSet, update.OverrideRuleSet = "", ""
-	update.Alias = cmp.Or(update.Alias, s.alias(scope))
 	merged := inherit(update, s.State.Config(scope))
+	merged.Alias = *cmp.Or(names.Alias, new(s.alias(scope)))
+	merged.Group = *cmp.Or(names.CompatibilityGroup, &merged.Group)
 	s.write(s.State.PutConfig(scope, &merged)...)
 	return merged, nil
 }
 
 func checkConfig(c store.Config) error {
 	switch _, known := levels[c.Level]; {
-	case c == store.Config{}:
-		return InvalidConfig.Errorf(`The request has no setting. An example is {"compatibility":"FULL"}.`)
 	case !known && c.Level != "":
 		return InvalidConfig.Errorf("Invalid compatibility level. Valid values are %s.",
 			strings.Join(slices.Sorted(maps.Keys(levels)), ", "))

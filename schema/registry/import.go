@@ -1,12 +1,24 @@
 package registry
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/balsa-broker/balsa/schema/format"
 	"github.com/balsa-broker/balsa/schema/frame"
 	"github.com/balsa-broker/balsa/schema/store"
 )
+
+// ReserveIDs keeps registrations from taking the IDs that an import is about to use. It returns the highest ID of the
+// context.
+func (s *Session) ReserveIDs(context string, highest int32) (int32, error) {
+	err := cmp.Or(s.Require(administer), s.checkOwned(), checkName(store.Subject{Context: context}), s.checkRoom())
+	if err != nil {
+		return 0, err
+	}
+	s.write(s.State.ReserveIDs(context, highest)...)
+	return max(highest, s.State.HighestID(context)), nil
+}
 
 // importVersion stores a schema with the ID, and optionally the version, that it had in another registry. It keeps the
 // text and the metadata as they are, because they determine the GUID.

@@ -84,6 +84,9 @@ func (s *Session) summary(v *store.Version) (*store.Summary, error) {
 	switch {
 	case err == nil:
 		summary.Digest = digest(parsed.Text())
+		if avro, ok := parsed.(format.Inlinable); ok && len(v.References) > 0 {
+			summary.Inlined = digest(avro.Inlined())
+		}
 		for _, name := range parsed.Names() {
 			if strings.HasSuffix(v.Subject.Name, name) {
 				summary.Names = append(summary.Names, strings.Clone(name))
@@ -112,4 +115,19 @@ func (s *Session) Serialized(v *store.Version) (string, error) {
 		return "", InvalidSchema.Errorf("The schema has no descriptor: %v", err)
 	}
 	return text, nil
+}
+
+// Inlined returns an Avro schema with the definitions of its referenced types, and the text of any other schema.
+func (s *Session) Inlined(v *store.Version) (string, error) {
+	if v.Type != format.Avro || len(v.References) == 0 {
+		return v.Text, nil
+	}
+	parsed, err := s.parse(&v.Content, v.Subject.Context, true)
+	if err != nil {
+		return "", err
+	}
+	if text := parsed.(format.Inlinable).Inlined(); text != "" {
+		return text, nil
+	}
+	return "", TooLarge.Errorf("The schema is too large or too deep to include its references.")
 }

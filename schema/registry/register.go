@@ -45,7 +45,7 @@ func (s *Session) Register(subject store.Subject, in Submission) (*store.Version
 		return s.importVersion(c, in)
 	}
 	v, err := s.find(c, false)
-	if err != nil || (v != nil && (in.ID <= 0 || in.ID == v.ID)) {
+	if err != nil || (v != nil && (in.ID <= 0 || in.ID == v.ID) && (in.Version <= 0 || in.Version == v.Number)) {
 		return v, err
 	}
 	if err := s.checkAddition(c); err != nil {
@@ -76,6 +76,12 @@ func (s *Session) checkAddition(c *candidate) error {
 	case len(c.Text) > format.MaxTextBytes:
 		return errTextTooLarge
 	}
+	// A new context would escape the defaults that an administrator has set for the others.
+	if !s.State.KnowsContext(c.subject.Context) {
+		if err := s.Require(administer); err != nil {
+			return Forbidden.Errorf("The context %s is new. %v", c.subject.Context, err)
+		}
+	}
 	// A reference lets everybody who reads this subject read the referenced version.
 	for _, r := range c.References {
 		if err := s.Require(on(opRead, store.ParseSubject(r.Subject, c.subject.Context))); err != nil {
@@ -103,6 +109,9 @@ func checkName(subject store.Subject) error {
 
 // checkNew has the checks that an import skips.
 func (s *Session) checkNew(c *candidate) error {
+	if err := s.canonicalize(c); err != nil {
+		return err
+	}
 	if err := s.checkValid(c); err != nil {
 		return err
 	}

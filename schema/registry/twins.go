@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"context"
 	"crypto/sha256"
 	"slices"
 	"time"
@@ -11,27 +12,39 @@ import (
 	"github.com/balsa-broker/balsa/schema/store"
 )
 
-// indexTime limits how long one registration extends the index of Twins. With a large registry, the first
-// registrations at a new leader may therefore give a second ID to a schema that is stored in another spelling.
-const indexTime = time.Second
+// These limit how long one registration extends the index of Twins, while all other changes wait. With a large registry,
+// the first registrations at a new leader may therefore give a second ID to a schema that is stored in another spelling.
+const (
+	indexTime       = time.Second
+	indexTimeBehind = 20 * time.Millisecond // if the previous registration did not finish the index
+)
 
 // Twins finds the schemas that another registry has stored in another spelling than Balsa's, so that equal schemas
 // share an ID. The zero value is ready for use. It belongs to one session at a time.
 type Twins struct {
-	lineage string                            // of the indexed log
+	lineage string // of the indexed log
+	behind  bool
 	next    int64                             // the versions before this offset are indexed
 	guids   map[[sha256.Size]byte][]uuid.UUID // by the digest of the canonical text
 }
 
-func (t *Twins) extend(s *Session) error {
+func (t *Twins) extend(s *Session) {
 	if t.lineage != s.State.Lineage {
 		*t = Twins{lineage: s.State.Lineage}
 	}
-	deadline := time.Now().Add(indexTime)
+	limit := indexTime
+	if t.behind {
+		limit = indexTimeBehind
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, limit)
+	defer cancel()
+	defer func(request context.Context) { s.ctx = request }(s.ctx)
+	s.ctx = ctx
 	for v := range s.State.Since(t.next) {
 		summary, err := s.summary(v)
-		if err != nil {
-			return err
+		t.behind = err != nil
+		if t.behind {
+			return
 		}
 		canonical := summary.Digest
 		if canonical != [sha256.Size]byte{} && canonical != digest(v.Text) && !slices.Contains(t.guids[canonical], v.GUID) {
@@ -41,11 +54,7 @@ func (t *Twins) extend(s *Session) error {
 			t.guids[canonical] = append(t.guids[canonical], v.GUID)
 		}
 		t.next = v.Offset + 1
-		if time.Now().After(deadline) {
-			break
-		}
 	}
-	return nil
 }
 
 // twin returns a version of any subject in the candidate's context that is identical to the candidate, or nil.
@@ -53,9 +62,7 @@ func (s *Session) twin(c *candidate) (*store.Version, error) {
 	if v, err := s.twinAmong(c, c.GUID()); v != nil || err != nil || s.Twins == nil {
 		return v, err
 	}
-	if err := s.Twins.extend(s); err != nil {
-		return nil, err
-	}
+	s.Twins.extend(s)
 	return s.twinAmong(c, s.Twins.guids[c.digest]...)
 }
 

@@ -9,20 +9,26 @@ import (
 )
 
 // Known reports whether a schema is registered for a use, as far as that can be told without parsing. Soft-deleted
-// versions and all contexts count.
+// versions count.
 func Known(state *store.State, ref frame.Ref, use frame.Use) bool {
 	if use.Strategy == frame.TopicName {
-		for range state.Uses(ref, use.Subject("")) {
-			return true
+		for v := range state.Uses(ref, use.Subject("")) {
+			return applies(state, v)
 		}
 		return false
 	}
 	for v := range state.Uses(ref, "") {
-		if summary := v.Summary.Load(); summary != nil && isNamedFor(v, summary, use) {
+		if summary := v.Summary.Load(); summary != nil && isNamedFor(v, summary, use) && applies(state, v) {
 			return true
 		}
 	}
 	return false
+}
+
+// applies reports whether a version's context counts. A subject of the default context excludes its namesakes, to
+// which its compatibility level and mode do not apply.
+func applies(state *store.State, v *store.Version) bool {
+	return v.Subject.Context == "" || state.Latest(store.Subject{Name: v.Subject.Name}, false) == nil
 }
 
 func isNamedFor(v *store.Version, summary *store.Summary, use frame.Use) bool {
@@ -41,7 +47,7 @@ func (s *Session) CheckUse(ref frame.Ref, use frame.Use) error {
 	}
 	if use.Strategy != frame.TopicName {
 		for v := range s.State.Uses(ref, "") {
-			if !strings.HasPrefix(v.Subject.Name, use.Subject("")) {
+			if !strings.HasPrefix(v.Subject.Name, use.Subject("")) || !applies(s.State, v) {
 				continue
 			}
 			if summary, err := s.summary(v); err != nil || isNamedFor(v, summary, use) {

@@ -1,10 +1,13 @@
 package rest
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/balsa-broker/balsa/auth/authtest"
+	"github.com/balsa-broker/balsa/schema/frame"
+	"github.com/balsa-broker/balsa/schema/registry"
 )
 
 // example returns a request for a route.
@@ -48,7 +51,7 @@ func TestStranger(t *testing.T) {
 		}
 		for _, acls := range [][]string{nil, {"all topic *", "all cluster kafka-cluster", "deny " + needed}} {
 			rights.Only(t, acls...)
-			aboutNoSubject := acls != nil && route.Kind == Read && !strings.Contains(route.Path, "{")
+			aboutNoSubject := acls != nil && route.Kind == Read && slices.Contains([]string{"config", "mode", "contexts"}, route.Path)
 			got := m.do(request, body)
 			refused := got == "[]" || got == `["."]` || (strings.Contains(got, "40301") && !strings.Contains(got, "hidden"))
 			if (!refused && !aboutNoSubject) || len(m.log) != 3 {
@@ -56,7 +59,7 @@ func TestStranger(t *testing.T) {
 			}
 		}
 		rights.Only(t, needed)
-		if got := m.do(request, body); strings.Contains(got, "40301") || (got == "[]" && route.Kind == Bulk) {
+		if got := m.do(request, body); strings.Contains(got, "40301") || (got == "[]" && !strings.HasSuffix(route.Path, "referencedby")) {
 			t.Errorf("%s with %q: %s", request, needed, got)
 		}
 	}
@@ -87,4 +90,27 @@ func TestReferencesAreReadableOnlyThroughTheirReferrers(t *testing.T) {
 	m.expect("PUT /mode/orders-key", `{"mode":"IMPORT"}`, "IMPORT")
 	rights.Only(t, "all topic orders")
 	m.register("orders-key", schema(`"int"`, `"id":2000000000`), "40301")
+}
+
+func TestAContextDoesNotBypassTheRulesOfASubject(t *testing.T) {
+	m, rights := guarded(t)
+	m.register("orders-value", schema(`"int"`), `"id":1,`)
+	m.expect("PUT /config/:.open:", `{"compatibility":"NONE"}`, "NONE")
+	rights.Only(t, "write topic orders")
+	m.register(":.mine:orders-value", schema(`"string"`), "40301")
+	m.register(":.open:orders-key", schema(`"long"`), `"id":1,`)
+	m.register(":.open:orders-value", schema(`"string"`), `"id":2,`)
+	if registry.Known(m.state, frame.Ref{ID: 2}, frame.Use{Topic: "orders"}) {
+		t.Error("validation accepts a schema that the topic's subject would refuse")
+	}
+	if !registry.Known(m.state, frame.Ref{ID: 1}, frame.Use{Topic: "orders", Key: true}) {
+		t.Error("validation rejects a subject that exists only in another context")
+	}
+}
+
+func TestAnAliasDoesNotRevealItsTarget(t *testing.T) {
+	m, rights := guarded(t)
+	m.expect("PUT /config/public", `{"alias":"secret"}`, "secret")
+	rights.Only(t)
+	m.expect("GET /subjects/public/versions", "", "on the topic public")
 }

@@ -34,8 +34,11 @@ func present(s *registry.Session, r *Request, v *store.Version) (j schemaJSON, e
 		Subject: v.Subject.String(), Version: v.Number, ID: &v.ID, GUID: v.GUID, Content: v.Content,
 		Timestamp: &v.Timestamp, Deleted: &v.Deleted,
 	}
-	if strings.EqualFold(r.query.Get("format"), "serialized") {
+	switch strings.ToLower(r.query.Get("format")) {
+	case "serialized":
 		j.Text, err = s.Serialized(v)
+	case "resolved":
+		j.Text, err = s.Inlined(v)
 	}
 	return j, err
 }

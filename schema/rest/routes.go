@@ -47,7 +47,7 @@ var Routes = []Route{
 	{http.MethodGet, "schemas/guids/{guid}/ids", Read, getIDsOfGUID},
 	{http.MethodGet, "schemas", Bulk, listSchemas},
 
-	{http.MethodGet, "subjects", Bulk, listSubjects},
+	{http.MethodGet, "subjects", Read, listSubjects},
 	{http.MethodPost, "subjects/{subject}", Read, lookUp},
 	{http.MethodDelete, "subjects/{subject}", Removal, deleteSubject},
 	{http.MethodGet, "subjects/{subject}/metadata", Read, getByMetadata},
@@ -74,6 +74,7 @@ var Routes = []Route{
 	{http.MethodDelete, "mode/{subject}", Removal, deleteMode},
 	{http.MethodGet, "contexts", Read, listContexts},
 	{http.MethodDelete, "contexts/{context}", Removal, deleteContext},
+	{http.MethodPut, "balsa/highest-id", Change, reserveIDs},
 
 	{http.MethodGet, "", Static, constant(struct{}{})},
 	{http.MethodPost, "", Static, constant(struct{}{})},

@@ -150,3 +150,34 @@ func TestLimitsHaveClearRefusals(t *testing.T) {
 	m.expect("DELETE /subjects/last?permanent=true", "", "[1]")
 	m.register(":.other:s", schema(`"null"`), "guid")
 }
+
+// Java's generated classes contain their schema with all referenced types inlined.
+func TestAnInlinedAvroSchemaMatchesTheVersionWithReferences(t *testing.T) {
+	m := newMemory(t)
+	m.register("Customer", schema(record("Customer")), `"id":1,`)
+	m.register("s", schema(record("Order", field("a", "Customer"), field("b", "Customer")), refers(1, "Customer")), `"id":2,`)
+	inlined := record("Order", `{"name":"a","type":`+record("Customer")+`}`, field("b", "Customer"))
+	m.expect("POST /subjects/s", schema(inlined), `"id":2,`)
+	m.register("s", schema(inlined), `"version":1,"id":2,`)
+	m.register("t", schema(inlined), `"id":3,`)
+	m.expect("GET /schemas/ids/2/schema?format=resolved", "", inlined)
+}
+
+func TestNoPartOfAChangeIsIgnored(t *testing.T) {
+	m := newMemory(t)
+	m.register("s", schema(`"int"`), `"version":1,`)
+	m.register("s", schema(`"int"`, `"version":5`), "next version")
+	m.register("s", schema(`"int"`, `"schemaTagsToAdd":[{"tags":["PII"]}]`), "42201")
+	m.expect("PUT /config/a", `{"alias":"s","compatibilityGroup":"g","compatibility":"FULL"}`, `"alias":"s"`)
+	m.expect("PUT /config/a", `{"alias":""}`, `"compatibilityGroup":"g"`)
+	m.expect("PUT /config/a", `{"compatibilityGroup":""}`, `{"compatibility":"FULL"}`)
+}
+
+func TestReservedIDsAreLeftToAnImport(t *testing.T) {
+	m := newMemory(t)
+	m.expect("PUT /balsa/highest-id", `{"id":50}`, `{"id":50}`)
+	m.expect("PUT /balsa/highest-id", `{"id":7}`, `{"id":50}`)
+	m.register("live", schema(`"int"`), `"id":51,`)
+	m.expect("PUT /mode/old", `{"mode":"IMPORT"}`, "IMPORT")
+	m.register("old", schema(`"long"`, `"id":50`), `"id":50,`)
+}

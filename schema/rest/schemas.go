@@ -16,13 +16,18 @@ const maxSerializedBytes = 32 << 20
 // Known reports whether a request of kind ByID can be answered from a state that may lack the latest changes. It cannot
 // if the ID is unknown, or if the client's subject may have received the same ID in another context.
 func (r *Request) Known(s *registry.Session) bool {
+	v, hint := r.Find(s), r.hint(s)
+	return v != nil && (r.path["guid"] != "" || hint.Name == "" || hint.Context != "" || v.Subject == hint)
+}
+
+// Find returns the version that answers a request of kind ByID. It returns nil if there is none, or if the request asks
+// for more than that version.
+func (r *Request) Find(s *registry.Session) *store.Version {
 	ref, err := r.ref()
 	if err != nil || r.flag("fetchMaxId") {
-		return false
+		return nil
 	}
-	hint := r.hint(s)
-	v := s.Readable(ref, hint)
-	return v != nil && (ref.GUID != uuid.Nil || hint.Name == "" || hint.Context != "" || v.Subject == hint)
+	return s.Readable(ref, r.hint(s))
 }
 
 func findSchema(s *registry.Session, r *Request) (schemaJSON, error) {

@@ -26,14 +26,15 @@ func getConfig(s *registry.Session, r *Request) (any, error) {
 
 func putConfig(s *registry.Session, r *Request) (any, error) {
 	var update configUpdate
-	if err := r.decode(&update); err != nil {
+	var names registry.ConfigNames
+	if err := cmp.Or(r.decode(&update), r.decode(&names)); err != nil {
 		return nil, err
 	}
 	if update.ValidateFields {
 		return nil, registry.InvalidConfig.Errorf("Balsa does not support validateFields.")
 	}
 	update.Level = cmp.Or(update.Compatibility, update.Level)
-	stored, err := s.SetConfig(r.scope(), update.Config)
+	stored, err := s.SetConfig(r.scope(), update.Config, names)
 	response := configUpdate{Config: stored, Compatibility: stored.Level}
 	response.Level = ""
 	return response, err
@@ -67,4 +68,15 @@ func listContexts(s *registry.Session, r *Request) (any, error) {
 
 func deleteContext(s *registry.Session, r *Request) (any, error) {
 	return struct{}{}, s.DeleteContext(contextName(r.path["context"]))
+}
+
+func reserveIDs(s *registry.Session, r *Request) (_ any, err error) {
+	var highest struct {
+		ID int32 `json:"id"`
+	}
+	if err := r.decode(&highest); err != nil {
+		return nil, err
+	}
+	highest.ID, err = s.ReserveIDs(r.context, highest.ID)
+	return highest, err
 }

@@ -187,6 +187,14 @@ func (s *State) PutLineage(lineage string, skip int32) (records []Record) {
 	return append(records, k.with(smallValue{Lineage: lineage, Highest: after(s.floor)}))
 }
 
+// ReserveIDs returns the records after which a context assigns only IDs above the given one.
+func (s *State) ReserveIDs(context string, highest int32) []Record {
+	if highest <= s.HighestID(context) {
+		return nil
+	}
+	return []Record{putHighest(context, highest)}
+}
+
 func putHighest(context string, id int32) Record {
 	return key{Type: noopKey, Subject: Subject{context, highestSubject}.String()}.with(smallValue{Highest: id})
 }

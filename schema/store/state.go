@@ -146,5 +146,11 @@ func (s *State) Contexts() (names []string) {
 	return names
 }
 
+// KnowsContext reports whether a context is the default one, is listed, or has settings.
+func (s *State) KnowsContext(context string) bool {
+	scope := Subject{Context: context}
+	return context == "" || s.contexts.Get(context) || s.Config(scope) != nil || s.Mode(scope) != ""
+}
+
 // HighestID returns the ID up to which a context must assign none.
 func (s *State) HighestID(context string) int32 { return max(s.highest.Get(context), s.floor) }

@@ -41,8 +41,9 @@ type Version struct {
 
 // Summary is what remains in memory of a parsed schema. It is zero for a text that cannot be parsed.
 type Summary struct {
-	Digest [sha256.Size]byte // of format.Schema.Text
-	Names  []string          // those of format.Schema.Names with which the subject's name ends
+	Digest  [sha256.Size]byte // of format.Schema.Text
+	Inlined [sha256.Size]byte // of format.Inlinable.Inlined, if the schema has references
+	Names   []string          // those of format.Schema.Names with which the subject's name ends
 }
 
 // GUID computes Confluent's GUID, which the topic does not store. With a rule set, the result differs from Confluent's.

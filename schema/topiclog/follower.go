@@ -151,7 +151,7 @@ func (f *Follower) readToEnd() (*View, error) {
 			return nil, err
 		}
 		// Compaction may have removed a record in favor of one that was written after the first page.
-		end = max(min(end, p.end), min(p.cleanedAfter, p.end))
+		end = p.end
 	}
 	return &View{State: f.replay.state, Topic: t}, nil
 }

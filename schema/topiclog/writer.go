@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -95,13 +96,29 @@ func (w *Writer) beginLineage(ctx context.Context, p *partition.Partition, epoch
 	if view.State.Lineage != "" || mayLackRecords(n.Image(), view.Topic) {
 		skip = SkippedIDs
 	}
-	return w.append(ctx, p, epoch, view.State.PutLineage(lineageOf(view.Topic).in(n.ClusterID()), skip))
+	// There is a record for each context. After an interruption, the next change only skips more IDs.
+	for records := range slices.Chunk(view.State.PutLineage(lineageOf(view.Topic).in(n.ClusterID()), skip), 1000) {
+		if err := w.append(ctx, p, epoch, records); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // mayLackRecords reports whether a topic that Balsa has never written may be an incomplete copy of another registry.
 func mayLackRecords(img *meta.Image, t *meta.Topic) bool {
-	return img.Restore != nil || t.Partitions[0].Losses > 0 ||
-		(t.Mirror != nil && (t.Mirror.FailedOver || t.Mirror.Forced))
+	if img.Restore != nil || t.Partitions[0].Losses > 0 {
+		return true
+	}
+	if link := t.Mirror; link != nil {
+		return link.FailedOver || link.Forced || link.Name == "" // Deleting a mirror erases how it was promoted.
+	}
+	for other := range img.Topics() {
+		if other.Mirror != nil && other.Mirror.FailedOver {
+			return true // The source may have had a registry that was not copied yet.
+		}
+	}
+	return false
 }
 
 func (w *Writer) append(ctx context.Context, p *partition.Partition, epoch int32, records []store.Record) error {

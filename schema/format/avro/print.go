@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/balsa-broker/balsa/schema/format"
 	"github.com/balsa-broker/balsa/schema/format/internal/jsontree"
 )
 
@@ -24,11 +25,30 @@ type printer struct {
 	out     []byte
 	style   jsontree.Style
 	defined map[name]*node
+
+	inline   bool // define the imported types too
+	depth    int
+	exceeded bool // the inlined text is too deep or too large
+}
+
+func newPrinter(sorted bool, sizeBytes int) printer {
+	style := jsontree.Style{Sorted: sorted, Number: javaNumber}
+	return printer{out: make([]byte, 0, sizeBytes+16), style: style, defined: map[name]*node{}}
 }
 
 func printSchema(root *node, sorted bool, sizeBytes int) string {
-	p := printer{make([]byte, 0, sizeBytes+16), jsontree.Style{Sorted: sorted, Number: javaNumber}, map[name]*node{}}
+	p := newPrinter(sorted, sizeBytes)
 	p.node(root, "")
+	return string(p.out)
+}
+
+func (s *schema) Inlined() string {
+	p := newPrinter(false, len(s.text))
+	p.inline = true
+	p.node(s.root, "")
+	if p.exceeded {
+		return ""
+	}
 	return string(p.out)
 }
 
@@ -50,6 +70,8 @@ func (p *printer) optional(source jsontree.Value, key string) {
 
 func (p *printer) node(n *node, space string) {
 	switch {
+	case p.inline && (p.depth > format.MaxDepth || len(p.out) > format.MaxSourceBytes):
+		p.exceeded = true
 	case n.kind == kindUnion:
 		p.out = append(p.out, '[')
 		for _, branch := range n.union.branches {
@@ -59,14 +81,16 @@ func (p *printer) node(n *node, space string) {
 		p.out = append(p.out, ']')
 	case n.kind <= kindString && !hasCustom(n.source, typeAttributes):
 		p.out = jsontree.AppendString(p.out, n.name.short)
-	case n.named() && (n.imported || p.defined[n.name] == n):
+	case n.named() && ((n.imported && !p.inline) || p.defined[n.name] == n):
 		text := relative(n.name, space)
 		if n.name.space == "" && space != "" && p.defined[name{space, text}] != nil {
 			text = "." + text // the short name would mean the other type
 		}
 		p.out = jsontree.AppendString(p.out, text)
 	default:
+		p.depth++
 		p.definition(n, space)
+		p.depth--
 	}
 }
 
