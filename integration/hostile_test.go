@@ -35,11 +35,14 @@ import (
 )
 
 // rssMiB of a process.
-func rssMiB(t *testing.T, n *harness.Node) int {
+func rssMiB(t *testing.T, n *harness.Node) int { return statusMiB(t, n, "VmRSS") }
+
+// statusMiB returns a size from the status file of a process.
+func statusMiB(t *testing.T, n *harness.Node, field string) int {
 	t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.Pid()))
 	testkit.Must(t, err)
-	_, rest, _ := strings.Cut(string(b), "VmRSS:")
+	_, rest, _ := strings.Cut(string(b), field+":")
 	kib, err := strconv.Atoi(strings.Fields(rest)[0])
 	testkit.Must(t, err)
 	return kib >> 10

@@ -78,7 +78,7 @@ func (k *kafka) testSchemasMove(t *testing.T) {
 	refusesChanges()
 	target.run(t, "mirror", "promote", "old", "--wait")
 	refusesChanges()
-	_, err = api.Client{Root: root}.AdoptRegistry(ctx)
+	_, err = api.Client{Root: root}.AdoptRegistry(ctx, "")
 	testkit.Must(t, err)
 	if id, err := register(); err != nil || id <= highest {
 		t.Errorf("a new schema gets the ID %d, and Confluent has used %d: %v", id, highest, err)
