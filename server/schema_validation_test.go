@@ -277,10 +277,10 @@ func BenchmarkSchemaValidation(b *testing.B) {
 					times[i] = append(times[i], time.Since(began))
 				}
 			}
-			var rates [2]float64 // from the medians, which a stall of the disk does not affect
+			var rates [2]float64 // from the 10th percentiles, which other processes and the disk hardly affect
 			for i, list := range times {
 				slices.Sort(list)
-				rates[i] = records / list[len(list)/2].Seconds()
+				rates[i] = records / list[len(list)/10].Seconds()
 				b.ReportMetric(rates[i], "records/s-"+topics[i])
 			}
 			b.ReportMetric(100*(1-rates[1]/rates[0]), "%-slower")

@@ -104,7 +104,7 @@ func (s *Leaders) appendBatch(
 	ctx context.Context, key meta.PartitionKey, batch record.Batch,
 ) (rpc.AppendOutcome, int64) {
 	part, ok := s.Node.Partition(key.Topic, key.Partition)
-	if !ok || s.Node.Image().TopicByID(key.Topic).HoldsRegistry() { // the sender finds the reason in its metadata
+	if !ok || s.Node.Image().TopicByID(key.Topic).HoldsRegistry() { // the sender's metadata has the reason
 		return rpc.AppendNotStored, -1
 	}
 	settings := part.Config()

@@ -2,7 +2,6 @@ package validate
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -47,8 +46,20 @@ type rule struct {
 	use    frame.Use
 	recent [recentRefs]frame.Ref // a ring of the references that need no further lookup
 	count  int                   // how many were ever added to recent
-	// lastID is one more than the ID prefix of the last record that had one, or 0. Most records repeat it.
-	lastID uint64
+	// last begins with the encoded reference of the previous record, which has lastSize bytes.
+	last     [guidSize]byte
+	lastSize int
+}
+
+// The sizes of encoded references.
+const idSize, guidSize = 1 + 4, 1 + 16
+
+// repeats reports whether b begins with the reference of the previous record, as it does in most records.
+func (r *rule) repeats(b []byte) bool {
+	if r.lastSize == idSize {
+		return len(b) >= idSize && string(b[:idSize]) == string(r.last[:idSize])
+	}
+	return r.lastSize == guidSize && len(b) >= guidSize && string(b[:guidSize]) == string(r.last[:])
 }
 
 type question struct {
@@ -83,7 +94,8 @@ func (c *Check) require(topic string, key bool, s config.SubjectStrategy) {
 
 // Visit is Add for a record of a batch.
 func (c *Check) Visit(r *record.Record) {
-	parts := Record{Key: r.Key, Value: r.Value}
+	var parts Record // a composite literal would be built elsewhere and copied
+	parts.Key, parts.Value = r.Key, r.Value
 	if r.NumHeaders > 0 {
 		for h := range r.Headers {
 			parts.NoteHeader(h.Key, h.Value)
@@ -109,30 +121,30 @@ func (c *Check) Add(r *Record) {
 		if rule.use.Key {
 			data, header = r.Key, r.KeyHeader
 		}
-		if header == nil && len(data) >= 5 && data[0] == 0 {
-			id := uint64(binary.BigEndian.Uint32(data[1:])) + 1
-			if id == rule.lastID {
-				continue
-			}
-			rule.lastID = id
+		if data == nil {
+			continue
 		}
-		if data != nil && c.rejection == nil {
-			c.lookUp(rule, data, header)
+		if header != nil {
+			data = header
+		}
+		if !rule.repeats(data) && c.rejection == nil {
+			c.lookUp(rule, data, header != nil)
 		}
 	}
 	c.records++
 }
 
-func (c *Check) lookUp(r *rule, data, header []byte) {
+func (c *Check) lookUp(r *rule, data []byte, inHeader bool) {
 	problem := "it does not begin with a schema ID"
-	if header != nil {
-		data, problem = header, "its schema header holds neither an ID nor a GUID"
+	if inHeader {
+		problem = "its schema header holds neither an ID nor a GUID"
 	}
-	ref, _, ok := frame.Cut(data)
+	ref, rest, ok := frame.Cut(data)
 	if !ok {
 		c.rejection = reject(c.records, r.use, problem)
 		return
 	}
+	r.lastSize = copy(r.last[:], data[:len(data)-len(rest)])
 	if slices.Contains(r.recent[:min(r.count, recentRefs)], ref) {
 		return
 	}
