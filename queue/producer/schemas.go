@@ -2,11 +2,8 @@ package producer
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/queue/message"
 	"github.com/balsa-broker/balsa/queue/refusal"
 	"github.com/balsa-broker/balsa/queue/router"
@@ -28,7 +25,7 @@ func (s *Producers) CheckSchemas(ctx context.Context, to []router.Target, m *mes
 			continue
 		}
 		if !scanned {
-			r, scanned = schemaParts(m), true
+			r, scanned = m.SchemaParts(), true
 		}
 		keyed := r
 		if t.Keyed {
@@ -55,34 +52,4 @@ func (s *Producers) CheckPublish(vhost string, m *message.Message) error {
 	*list, _ = router.Route(s.Node.Image(), vhost, m, (*list)[:0]) // Publish reports the errors of routing
 	defer clear(*list)
 	return s.CheckSchemas(s.Ctx, *list, m)
-}
-
-// schemaParts returns the parts of a message that can name schemas, as its record will have them. The key is left out,
-// because it depends on the target.
-func schemaParts(m *message.Message) validate.Record {
-	r := validate.Record{Value: m.Body}
-	if m.Kafka != nil {
-		for _, h := range m.Kafka.Headers {
-			r.NoteHeader(h.Key, h.Value)
-		}
-		return r
-	}
-	if r.Value == nil { // AMQP has no null body
-		r.Value = []byte{}
-	}
-	if len(m.Properties) < 2 || binary.BigEndian.Uint16(m.Properties)&(0x8000>>wire.Headers) == 0 {
-		return r
-	}
-	scanned, _ := wire.ScanProperties(m.Properties) // front ends refuse malformed properties
-	fieldtable.Each(scanned[wire.Headers], func(name, value []byte) bool {
-		switch value[0] {
-		case 'S', 'x':
-			r.NoteHeader(name, value[1+4:])
-		case 'F', 'A', 'V': // the record gets no such header
-		default: // the text of a number or boolean never names a schema
-			r.NoteHeader(name, []byte{})
-		}
-		return true
-	})
-	return r
 }
