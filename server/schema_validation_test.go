@@ -240,9 +240,15 @@ func TestSchemaValidationOnAnotherBroker(t *testing.T) {
 }
 
 // BenchmarkSchemaValidation compares the rates of two topics, one of which validates values. It sends the same batches
-// of 100-byte records to both in turn. The batches are prepared and nothing is synced, which is the worst case for the
-// share that validation takes.
+// of 100-byte records to both in turn. The batches are prepared and there is one replica. With flush.policy=replicated,
+// nothing is synced either, which is the worst case for the share that validation takes.
 func BenchmarkSchemaValidation(b *testing.B) {
+	for _, policy := range []string{"fsync", "replicated"} {
+		b.Run(policy, func(b *testing.B) { benchmarkSchemaValidation(b, policy) })
+	}
+}
+
+func benchmarkSchemaValidation(b *testing.B, policy string) {
 	const records = 500
 	for _, c := range []struct {
 		name   string
@@ -255,7 +261,7 @@ func BenchmarkSchemaValidation(b *testing.B) {
 		{"header", record.CodecNone, true},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			x := startPublishers(b, map[string]string{"balsa.flush.policy": "replicated"})
+			x := startPublishers(b, map[string]string{"balsa.flush.policy": policy})
 			topics := []string{"without", "with"}
 			testkit.Must(b, x.create(topics[0], 1))
 			testkit.Must(b, x.create(topics[1], 1, config.ValueValidation, "true"))

@@ -94,6 +94,10 @@ func (c *Check) require(topic string, key bool, s config.SubjectStrategy) {
 
 // Visit is Add for a record of a batch.
 func (c *Check) Visit(r *record.Record) {
+	if only := &c.rules[0]; r.NumHeaders == 0 && c.used == 1 && !only.use.Key && only.repeats(r.Value) {
+		c.records++ // the most common case
+		return
+	}
 	var parts Record // a composite literal would be built elsewhere and copied
 	parts.Key, parts.Value = r.Key, r.Value
 	if r.NumHeaders > 0 {
