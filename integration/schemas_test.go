@@ -62,11 +62,12 @@ func TestCostlySchemasFitIntoOneGiB(t *testing.T) {
 	testkit.Must(t, err)
 	defer kafka.Close()
 	web, schemas := api.Client{Root: "http://" + n.HTTPAddr}, costlySchemas()
+	validated := map[string]*string{"confluent.value.schema.validation": new("true")}
 	for name, s := range schemas {
 		var ref frame.Ref
 		_, err := web.Do(ctx, http.MethodPost, "/registry/subjects/"+name+"-value/versions", s, &ref)
 		testkit.Must(t, err)
-		testkit.Must(t, c.CreateTopic(ctx, name, 1, 1, map[string]string{"confluent.value.schema.validation": "true"}))
+		testkit.Must(t, c.CreateTopic(ctx, name, 1, 1, validated))
 		testkit.Must(t, kafka.ProduceSync(ctx, &kgo.Record{Topic: name, Value: append(ref.Append(nil), s.payload...)}).FirstErr())
 	}
 	fillRegistry(ctx, t, web)

@@ -14,7 +14,7 @@ import (
 )
 
 // parsedBytesPerByte estimates the memory of a parsed schema from the length of its source.
-const parsedBytesPerByte = 16
+const parsedBytesPerByte = 36
 
 // Info describes the schema of a key or value.
 type Info struct {
