@@ -2,6 +2,8 @@ package schema_test
 
 import (
 	"bytes"
+	"encoding/json"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -96,9 +98,13 @@ func TestRuleG4ACopyOfTheTopicSkipsIDs(t *testing.T) {
 	writeForeignTopic(t, kafkaClient(t, b), saved)
 	c.expect("POST /balsa/adopt", "", `"state":"owned"`)
 	c.expect("GET /schemas/ids/1", "", "int")
-	c.expect("POST /subjects/b/versions", submission(`"string"`), `"id":10002,`)
-	c.expect("POST /subjects/c/versions", submission(`"bytes"`), `"id":10003,`)
-	c.expect("POST /subjects/:.new:c/versions", submission(`"bytes"`), `"id":10001,`)
+	var first struct{ ID int }
+	_, response := c.do("POST /subjects/b/versions", submission(`"string"`))
+	if json.Unmarshal([]byte(response), &first) != nil || first.ID < 10_002 {
+		t.Fatalf("too few IDs are skipped: %s", response)
+	}
+	c.expect("POST /subjects/c/versions", submission(`"bytes"`), fmt.Sprintf(`"id":%d,`, first.ID+1))
+	c.expect("POST /subjects/:.new:c/versions", submission(`"bytes"`), fmt.Sprintf(`"id":%d,`, first.ID-1))
 }
 
 func TestIDsSurviveCompactionAndARestart(t *testing.T) {

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -14,8 +16,10 @@ import (
 )
 
 const (
-	// SkippedIDs is how many IDs are left out when the topic may have lost records, whose IDs producers still use.
-	SkippedIDs = 10_000
+	// minSkippedIDs are left out when the topic may have lost records, whose IDs producers still use.
+	minSkippedIDs = 10_000
+	// spreadIDs limits the IDs that are skipped in addition. The IDs of a context last for about 2,000 lineages.
+	spreadIDs = 2_000_000
 	// noTimeout makes an append wait for as long as this broker leads, because its outcome must be known.
 	noTimeout = 365 * 24 * time.Hour
 )
@@ -92,17 +96,24 @@ func (w *Writer) beginLineage(ctx context.Context, p *partition.Partition, epoch
 	if err := n.Everywhere(ctx); err != nil {
 		return err
 	}
+	current := lineageOf(view.Topic).in(n.ClusterID())
 	var skip int32
 	if view.State.Lineage != "" || mayLackRecords(n.Image(), view.Topic) {
-		skip = SkippedIDs
+		skip = skippedIDs(current)
 	}
 	// There is a record for each context. After an interruption, the next change only skips more IDs.
-	for records := range slices.Chunk(view.State.PutLineage(lineageOf(view.Topic).in(n.ClusterID()), skip), 1000) {
+	for records := range slices.Chunk(view.State.PutLineage(current, skip), 1000) {
 		if err := w.append(ctx, p, epoch, records); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// skippedIDs depends on the lineage, because copies of one log do not know of each other. With a fixed distance, two
+// restores of a backup would give the same IDs to different schemas.
+func skippedIDs(lineage string) int32 {
+	return minSkippedIDs + int32(xxhash.Sum64String(lineage)%spreadIDs)
 }
 
 // mayLackRecords reports whether a topic that Balsa has never written may be an incomplete copy of another registry.

@@ -34,7 +34,7 @@ var ofSchemas = []removal{
 	},
 	{
 		sg + 4, "a new lineage skips IDs", "schema/topiclog/writer.go",
-		"skip = SkippedIDs", "skip = 0",
+		"skip = skippedIDs(current)", "skip = 0",
 		"schema", "TestRuleG4ACopyOfTheTopicSkipsIDs",
 	},
 	{
@@ -44,7 +44,7 @@ var ofSchemas = []removal{
 	},
 	{
 		sg + 6, "a running registry prevents the adoption", "schema/ownership.go",
-		"if members > 0 {", "if false {",
+		"if members > 0 {", "if members < 0 {",
 		"schema", "TestRuleG6AnotherRegistryKeepsItsTopicUntilItIsAdopted",
 	},
 }
