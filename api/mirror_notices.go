@@ -26,6 +26,7 @@ const (
 	NoticeShareGroup   = "share-group"
 	NoticeCoordinators = "coordinators" // the source does not show whether it lists all groups
 	NoticeSecret       = "secret"       // a user's secret for RocketMQ clients
+	NoticeSchemas      = "schemas"      // the mirror does not select the topic of the source's schema registry
 	NoticeSetting      = "setting"
 	NoticeACL          = "acl"
 	NoticeACLConflict  = "acl-conflict"  // a changed ACL covers both a copy and a promoted topic

@@ -37,6 +37,15 @@ func ownRegistryAdvice(topic string) string {
 		"`balsa topic delete %[1]s`", topic, config.SchemaRegistry)
 }
 
+// noteOmittedSchemas reports that the source has a registry's topic which no mirror has copied. The entry blocks
+// nothing, because the selected topics may not use schemas.
+func (r *round) noteOmittedSchemas(img *meta.Image, topic string) {
+	if local := img.Topic(topic); r.source[topic] != nil && !r.selects(topic) && (local == nil || local.Mirror == nil) {
+		r.leaveOut(api.NoticeSchemas, topic, "the mirror does not select this topic, so schema IDs in copied records "+
+			"are unknown here, or name other schemas")
+	}
+}
+
 // checkSchemas warns if the copied records would arrive without their schemas.
 func (c *checker) checkSchemas() {
 	served := c.service.node.Config().SchemaTopic()

@@ -98,6 +98,9 @@ func TestMirrorExplainsMissingAndConflictingSchemas(t *testing.T) {
 		t.Errorf("a complete mirror: %v", found)
 	}
 	failsWith(t, findings("orders"), "Select _schemas with --topics")
+	partial := startBroker(t)
+	partial.create(src.address, 1, config.MirrorTopicsInclude, "orders")
+	partial.awaitGap("schemas:_schemas", api.SeverityNote)
 
 	const advice = "balsa topic alter _schemas -c balsa.schema.registry=false"
 	b.register("local")

@@ -50,6 +50,7 @@ func (r *round) selects(name string) bool {
 // createTopics creates the copies of the source's new topics. A queue is created empty, and is not linked.
 func (w *worker) createTopics(ctx context.Context, r *round) error {
 	img := w.node.Image()
+	r.noteOmittedSchemas(img, w.node.Config().SchemaTopic())
 	var names []string
 	room := meta.MaxMirrorTopics - len(slices.Collect(img.MirrorTopics(w.name)))
 	temporary := w.temporary
