@@ -136,6 +136,9 @@ func (s *Service) planTopic(ctx context.Context, r api.RestoreRequest) (*restore
 	img, im := s.node.Image(), s.newImport(p.backupContents, o)
 	spec := cluster.TopicSpec{Name: cmp.Or(r.As, old.Name), Partitions: int32(len(old.Partitions))}
 	spec.ReplicationFactor, spec.Configs = im.adapt(old)
+	if spec.Name != old.Name && spec.Name != s.node.Config().SchemaTopic() {
+		delete(spec.Configs, config.SchemaRegistry) // The copy is an ordinary topic.
+	}
 	restored := &meta.Topic{ID: meta.TopicID(uuid.New()), Name: spec.Name}
 	taken := img.Topic(spec.Name) != nil
 	if old.Queue != nil {

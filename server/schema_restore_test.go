@@ -58,6 +58,9 @@ func TestSchemaIDsSurviveARestore(t *testing.T) {
 	testkit.Must(t, err)
 	original.restore(api.RestoreRequest{Backup: list.Backups[0].ID, Topic: "_schemas"})
 	check(original)
+	original.restore(api.RestoreRequest{Backup: list.Backups[0].ID, Topic: "_schemas", As: "copy"})
+	_, err = original.admin.DeleteTopic(t.Context(), "copy")
+	testkit.Must(t, err)
 	original.Stop()
 
 	restored := startPublishers(t, settings)
