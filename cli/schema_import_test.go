@@ -89,8 +89,10 @@ func TestImportReportsWhatItCannotDo(t *testing.T) {
 	c.answers(file("z", 5, 2, `"int"`), "schema import -", base.ExitUsage, "z:5 occurs twice")
 	c.answers(file("a", 1, 2, `"int"`), "schema import -", base.ExitFailed, "a:1 has the ID 1 instead of 2")
 	c.answers(file("b", 1, 1, `"float"`), "schema import -", base.ExitFailed, "another schema in a:1")
+	c.answers(file("a", 2, 2, `"long"`), "schema import -", base.ExitFailed, "a is in the mode READONLY")
 	c.fails("schema get z", base.ExitNotFound, "z")
-	c.answers(file("a", 2, 2, `"nonsense"`), "schema import -", base.ExitFailed, "nonsense", "a:2 is missing")
+	withMode := `{"settings":[{"subject":"a","mode":"READONLY"}],` + file("a", 2, 2, `"nonsense"`)[1:]
+	c.answers(withMode, "schema import -", base.ExitFailed, "nonsense", "a:2 is missing")
 	c.must("schema config a", "READONLY")
 	c.must("schema config z", "READWRITE")
 	c.answers(file("a", 1, 1, `{ "type": "int" }`), "schema import -", 0, "2 versions already present")

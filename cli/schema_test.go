@@ -38,6 +38,8 @@ func TestSchemaLifeCycle(t *testing.T) {
 	c.answers(`"nonsense"`, "schema check orders-value", base.ExitUsage, "nonsense")
 	c.answers(orderSchema, "schema register orders-value", 0, ": registered as version 1, ID 1 (AVRO)")
 	c.answers(c.must("schema get orders-value"), "schema register orders-value", 0, "already registered as version 1")
+	c.answers("a:b", "produce _schemas -K :", base.ExitFailed, "holds the schema registry")
+	c.answers("", "topic empty _schemas --yes", base.ExitFailed, "holds the schema registry")
 
 	changed := strings.Replace(orderSchema, `"id"`, `"customer"`, 1)
 	c.answers(changed, "schema check orders-value", base.ExitUnhealthy, "customer")

@@ -24,6 +24,7 @@ type producedTopic struct {
 	name               string
 	maxBytes           int32 // max.message.bytes: a larger batch is refused as a whole
 	compacted          bool
+	holdsRegistry      bool
 	validates          []string // "key" and "value", if they need a registered schema
 	inSync             string   // min.insync.replicas
 	explicitPartitions bool     // each record names its partition
@@ -60,6 +61,8 @@ func produceTopic(c *cli.Context, topic string) (producedTopic, error) {
 				if strings.EqualFold(k.MaybeValue(), "true") {
 					t.validates = append(t.validates, strings.Split(k.Key, ".")[1])
 				}
+			case "balsa.schema.registry":
+				t.holdsRegistry = strings.EqualFold(k.MaybeValue(), "true")
 			case "min.insync.replicas":
 				t.inSync = k.MaybeValue()
 			}
@@ -110,6 +113,8 @@ func (t *producedTopic) cause(at *recordio.LineError) string {
 	case errors.Is(at.Err, kerr.InvalidRecord) && len(t.validates) > 0:
 		return fmt.Sprintf("each %s needs a schema that is registered under the topic's subject; use --%s-schema",
 			strings.Join(t.validates, " and "), strings.Join(t.validates, "-schema and --"))
+	case errors.Is(at.Err, kerr.PolicyViolation) && t.holdsRegistry:
+		return "the topic holds the schema registry; use balsa schema register or balsa schema import"
 	case errors.Is(at.Err, kerr.InvalidTimestamp):
 		return fmt.Sprintf("the timestamp %s is too far from the current time for this topic "+
 			"(message.timestamp.before.max.ms and after.max.ms)", r.Timestamp.UTC().Format("2006-01-02T15:04:05Z"))

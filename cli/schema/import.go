@@ -20,7 +20,8 @@ func importCommand() *cli.Command {
 	return &cli.Command{
 		Name: "import", Usage: "add the schemas of an export, with their IDs and versions", ArgsUsage: "FILE",
 		Description: `FILE is the output of balsa schema export, or - for standard input. If an ID or a version already
-has another schema, nothing is imported. The settings, modes and soft deletions in the file apply to existing subjects
+has another schema, or a subject is read-only and the file sets no mode for it, nothing is imported.
+The settings, modes and soft deletions in the file apply to existing subjects
 too. Afterwards, the command reads the registry and compares it with the file.
 
 During the import, its subjects are in the mode IMPORT and refuse other new versions. If the command is interrupted, run

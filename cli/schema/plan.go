@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/balsa-broker/balsa/schema/format"
 	"github.com/balsa-broker/balsa/schema/parser"
@@ -147,7 +148,8 @@ func newPlan(wanted, present *archive) *plan {
 		if !hasMembers(before.Config, s.Config) {
 			p.configs = append(p.configs, s)
 			if len(before.Config) > 0 {
-				p.effects = append(p.effects, fmt.Sprintf("the import changes the settings of %s", s))
+				p.effects = append(p.effects, fmt.Sprintf("the import changes the settings of %s: %s", s,
+					describeChanges(before.Config, s.Config)))
 			}
 		}
 		switch s.Mode {
@@ -161,7 +163,43 @@ func newPlan(wanted, present *archive) *plan {
 			}
 		}
 	}
+	p.protectReadOnly(wanted.Settings)
 	return p
+}
+
+// protectReadOnly refuses to change a subject that only the registry marks as read-only. The import would have to
+// replace that mode, and could not restore it after being killed.
+func (p *plan) protectReadOnly(wanted []settings) {
+	changed := map[string]bool{}
+	for _, v := range slices.Concat(p.add, p.remove) {
+		changed[v.Subject] = true
+	}
+	for _, s := range p.configs {
+		changed[s.Subject] = true
+	}
+	for _, s := range wanted {
+		if s.Mode != "" {
+			delete(changed, s.Subject)
+		}
+	}
+	for _, subject := range slices.Sorted(maps.Keys(changed)) {
+		if mode := p.oldModes[subject]; strings.HasPrefix(mode, "READONLY") {
+			p.conflicts = append(p.conflicts, fmt.Sprintf("%s is in the mode %s", settings{Subject: subject}, mode))
+		}
+	}
+}
+
+func describeChanges(before, after map[string]any) string {
+	var changes []string
+	for _, name := range slices.Sorted(maps.Keys(after)) {
+		switch old, set := before[name]; {
+		case !set:
+			changes = append(changes, fmt.Sprintf("%s to %v", name, after[name]))
+		case !reflect.DeepEqual(old, after[name]):
+			changes = append(changes, fmt.Sprintf("%s from %v to %v", name, old, after[name]))
+		}
+	}
+	return strings.Join(changes, ", ")
 }
 
 func (p *plan) compareVersions(wanted, present []version) {

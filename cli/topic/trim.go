@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/operations"
 )
@@ -216,6 +217,9 @@ func whyNotTrimmed(ctx context.Context, adm operations.Client, topic string) str
 	configs, _ := adm.DescribeTopicConfigs(ctx, topic) // After an error, assume that compaction is the reason.
 	for _, r := range configs {
 		for _, c := range r.Configs {
+			if c.Key == config.SchemaRegistry && c.MaybeValue() == "true" {
+				return "the topic holds the schema registry; use balsa schema delete"
+			}
 			if c.Key == meta.QueueConfig && c.MaybeValue() != "" {
 				return "the topic stores a queue with unacknowledged messages; the other messages were deleted, so " +
 					"try again once these are acknowledged"

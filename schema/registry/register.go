@@ -53,7 +53,8 @@ func (s *Session) Register(subject store.Subject, in Submission) (*store.Version
 	}
 	switch {
 	case importing:
-		return nil, NotPermitted.Errorf("Subject %s is in IMPORT mode, so a new schema needs an ID.", subject)
+		return nil, NotPermitted.Errorf("Subject %s is in IMPORT mode, so a new schema needs an ID. "+
+			"If an import was interrupted, run it again.", subject)
 	case in.ID > 0:
 		return nil, NotPermitted.Errorf("Subject %s is not in IMPORT mode, so a schema cannot choose its ID.", subject)
 	}

@@ -132,7 +132,7 @@ func TestLimitsHaveClearRefusals(t *testing.T) {
 	m.register("s", `{"references":[`+strings.Repeat("{},", store.MaxValues)+`{}]}`, "42209")
 	m.register("s", schema(`"int"`, `"metadata":[]`), "42201")
 	m.register("s", schema(`"int"`, `"schemaType":"XML"`), "42201")
-	m.expect("PUT /config", `{"compatability":"FULL"}`, "42203")
+	m.expect("PUT /config", `{"level":"FULL"}`, "42203")
 
 	for i := range format.MaxImports + 1 {
 		name := fmt.Sprint("R", i)

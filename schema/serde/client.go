@@ -43,11 +43,16 @@ func (t retrying) RoundTrip(r *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), t.timeout)
 	defer cancel()
 	pause := retry.Backoff{Min: 50 * time.Millisecond, Max: time.Second}
+	var unavailable *http.Response
 	for {
 		response, err := t.attempt(r.Clone(ctx))
+		if err != nil && unavailable != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			return unavailable, nil // It names the cause.
+		}
 		if err != nil || response.StatusCode != http.StatusServiceUnavailable || pause.Wait(ctx) != nil {
 			return response, err
 		}
+		unavailable = response
 	}
 }
 

@@ -95,7 +95,7 @@ func TestVerdictsDoNotDependOnSizeOrCompression(t *testing.T) {
 		{"negative", false, id(-1), nil, nil},
 		{"the value's schema in the key", false, id(2), id(2), nil},
 	} {
-		for codec := range int8(record.CodecZstd + 1) {
+		for codec := range record.CodecZstd + 1 {
 			for _, padding := range []int{0, 64<<10 - random.IntN(60), 200 << 10} {
 				pad := func(b []byte) []byte {
 					if len(b) < 5 {

@@ -15,7 +15,6 @@ type (
 	fileProto    = descriptorpb.FileDescriptorProto
 	messageProto = descriptorpb.DescriptorProto
 	fieldProto   = descriptorpb.FieldDescriptorProto
-	oneofProto   = descriptorpb.OneofDescriptorProto
 	enumProto    = descriptorpb.EnumDescriptorProto
 	valueProto   = descriptorpb.EnumValueDescriptorProto
 	methodProto  = descriptorpb.MethodDescriptorProto
