@@ -26,7 +26,7 @@ func newMemory(t testkit.T) *memory { return &memory{t: t, state: new(store.Stat
 func (m *memory) append(records ...store.Record) {
 	m.state = m.state.Fork()
 	for _, r := range records {
-		m.state.Apply(int64(len(m.log)), 0, r)
+		m.state.Apply(store.Entry{Record: r, Offset: int64(len(m.log))})
 		m.log = append(m.log, r)
 	}
 }
@@ -49,7 +49,7 @@ func (m *memory) compact(end int) {
 	m.state, m.twins = new(store.State), registry.Twins{}
 	for offset, r := range m.log {
 		if r.Key != nil {
-			m.state.Apply(int64(offset), 0, r)
+			m.state.Apply(store.Entry{Record: r, Offset: int64(offset)})
 		}
 	}
 }

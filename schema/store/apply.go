@@ -1,14 +1,10 @@
 package store
 
 import (
-	"bytes"
-	"cmp"
 	"encoding/json"
 	"slices"
-	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/internal/persistent"
-	"github.com/balsa-broker/balsa/schema/format"
 )
 
 // Estimates of the memory that an object needs in addition to its strings.
@@ -17,60 +13,40 @@ const (
 	entryBytes   = 160
 )
 
-// Apply replays one record, and does not retain its bytes. It checks no rule of the registry: other registries have
+// Apply replays entries, and does not retain their bytes. It checks no rule of the registry: other registries have
 // other rules, and compaction removes the history that justified a record.
-func (s *State) Apply(offset, timestamp int64, r Record) {
-	var k struct {
-		key
-		Seq *int64 `json:"seq"`
-	}
-	if json.Unmarshal(r.Key, &k) != nil || HasTooManyValues(r.Value) {
-		s.Unreadable++
-		return
-	}
-	// Redpanda writes without a lock. A record has lost its race if it is not at the offset that its key expects.
-	if k.Seq != nil && *k.Seq != offset && r.Value != nil {
-		return
-	}
-	subject := ParseSubject(k.Subject, "")
-	var ok bool
-	switch k.Type {
-	case schemaKey:
-		ok = s.applySchema(&Version{Subject: subject, Number: k.Version, Offset: offset, Timestamp: timestamp}, r.Value)
-		s.noteSpelling(key{Type: k.Type, Subject: subject.String(), Version: k.Version}, r)
-	case configKey:
-		ok = s.applyConfig(subject, r.Value)
-		s.noteSpelling(key{Type: k.Type, Subject: subject.String()}, r)
-	default:
-		ok = s.applyOther(k.key, subject, r)
-	}
-	if !ok {
-		s.Unreadable++
+func (s *State) Apply(entries ...Entry) {
+	for d := range decodeAll(entries) {
+		if !d.readable || (!d.outraced && !s.apply(d)) {
+			s.Unreadable++
+		}
 	}
 }
 
-// applySchema completes v from the value of its record.
-func (s *State) applySchema(v *Version, encoded []byte) (ok bool) {
-	if encoded == nil {
-		s.remove(s.Version(v.Subject, v.Number))
-		return true
+func (s *State) apply(d *decoded) (ok bool) {
+	s.noteSpelling(d)
+	switch d.key.Type {
+	case schemaKey:
+		return s.applySchema(d)
+	case configKey:
+		return s.applyConfig(d.subject, d.Value)
 	}
-	var value schemaValue
-	err := json.Unmarshal(encoded, &value)
-	if value.ID == nil {
+	return s.applyOther(d.key, d.subject, d.Record)
+}
+
+func (s *State) applySchema(d *decoded) (ok bool) {
+	if d.id != nil {
+		s.reserve(d.subject.Context, *d.id) // Records may use the ID even if the rest is unreadable.
+	}
+	if d.version == nil && d.Value != nil {
 		return false
 	}
-	s.reserve(v.Subject.Context, *value.ID) // Records may use the ID even if the rest is unreadable.
-	if err != nil || v.Subject.Name == "" || v.Number < 1 {
-		return false
-	}
-	value.Type = cmp.Or(value.Type, format.Avro)
-	v.Content, v.ID, v.Deleted = value.Content, *value.ID, value.Deleted
-	v.GUID, v.Summary = v.Content.GUID(), new(atomic.Pointer[Summary])
-	s.remove(s.Version(v.Subject, v.Number))
-	s.add(v)
-	if v.Subject.Context != "" {
-		put(s, &s.contexts, v.Subject.Context, true)
+	s.remove(s.Version(d.subject, d.key.Version))
+	if d.version != nil {
+		s.add(d.version)
+		if d.subject.Context != "" {
+			put(s, &s.contexts, d.subject.Context, true)
+		}
 	}
 	return true
 }
@@ -94,11 +70,9 @@ func (s *State) applyOther(k key, subject Subject, r Record) (ok bool) {
 	case modeKey:
 		s.Bytes += int64(len(value.Mode) - len(s.Mode(subject)))
 		put(s, &s.modes, subject.String(), value.Mode)
-		s.noteSpelling(key{Type: k.Type, Subject: subject.String()}, r)
 	case contextKey:
 		if k.Context != "" && k.Context != "." {
 			put(s, &s.contexts, k.Context, r.Value != nil)
-			s.noteSpelling(contextKeyOf(k.Context), r)
 		}
 	case deleteKey:
 		for _, v := range slices.Collect(s.versionsUpTo(subject, value.Version, false)) {
@@ -149,17 +123,18 @@ func put[V comparable](s *State, m *persistent.Sorted[V], name string, value V) 
 	s.Bytes += int64((m.Len() - before) * (len(name) + entryBytes))
 }
 
-func (s *State) noteSpelling(k key, r Record) {
-	if bytes.Equal(r.Key, k.encode()) {
+// noteSpelling tracks the spellings of the keys for which Balsa writes tombstones.
+func (s *State) noteSpelling(d *decoded) {
+	if !d.spelled || !slices.Contains([]string{schemaKey, configKey, modeKey, contextKey}, d.key.Type) {
 		return
 	}
-	other, before := &spelling{k, string(r.Key)}, s.spellings.Len()
-	if r.Value == nil {
+	other, before := &spelling{d.key, string(d.Key)}, s.spellings.Len()
+	if d.Value == nil {
 		s.spellings.Delete(other)
 	} else {
 		s.spellings.Add(other)
 	}
-	s.Bytes += int64((s.spellings.Len() - before) * (2*len(r.Key) + entryBytes))
+	s.Bytes += int64((s.spellings.Len() - before) * (2*len(d.Key) + entryBytes))
 }
 
 func (s *State) add(v *Version) {

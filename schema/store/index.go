@@ -18,7 +18,10 @@ type (
 )
 
 func (v *Version) before(w *Version) bool {
-	return cmp.Or(v.Subject.compare(w.Subject), cmp.Compare(w.Number, v.Number)) < 0
+	if order := v.Subject.compare(w.Subject); order != 0 {
+		return order < 0
+	}
+	return v.Number > w.Number
 }
 
 func (v *bySubject) Before(w *bySubject) bool { return (*Version)(v).before((*Version)(w)) }

@@ -1,9 +1,6 @@
 package store
 
-import (
-	"cmp"
-	"strings"
-)
+import "strings"
 
 // Subject is the name of a subject within its context. With an empty Name it stands for the whole context.
 type Subject struct {
@@ -36,5 +33,8 @@ func (s Subject) String() string {
 
 // compare orders by name first, so that an index keeps the subjects of one topic together in all contexts.
 func (s Subject) compare(t Subject) int {
-	return cmp.Or(strings.Compare(s.Name, t.Name), strings.Compare(s.Context, t.Context))
+	if order := strings.Compare(s.Name, t.Name); order != 0 {
+		return order
+	}
+	return strings.Compare(s.Context, t.Context)
 }

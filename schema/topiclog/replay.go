@@ -1,6 +1,7 @@
 package topiclog
 
 import (
+	"bytes"
 	"fmt"
 	"math"
 
@@ -13,6 +14,9 @@ const (
 	MaxBatchBytes = 8 << 20
 	// maxReplayBytes limits the state of a topic that another program has written.
 	maxReplayBytes = store.MaxBytes + 32<<20
+	// These limit the records that are decoded together, because a compressed page can have any number.
+	maxPending      = 4096
+	maxPendingBytes = 2 << 20
 )
 
 var replayLimits = record.Limits{MaxRecordBytes: MaxBatchBytes, MaxDecompressedBytes: 64 << 20}
@@ -27,6 +31,9 @@ type replay struct {
 	// cleaned is the lowest offset up to which the log was compacted when a page was read. The state has no value that
 	// a tombstone below this offset deletes.
 	cleaned int64
+
+	pending      []store.Entry // read, but not applied yet; empty between pages
+	pendingBytes int
 }
 
 func newReplay(l lineage) replay {
@@ -44,33 +51,48 @@ func (r *replay) apply(p page) error {
 	if len(p.batches) > 0 {
 		r.state = r.state.Fork() // The previous one may be published.
 	}
-	for rest := p.batches; len(rest) > 0; {
+	err := r.readBatches(p.batches)
+	r.flush()
+	if r.tooLarge() {
+		return errTooLarge
+	}
+	if err == nil {
+		r.next = p.next
+	}
+	return err
+}
+
+func (r *replay) tooLarge() bool { return r.state.Bytes > maxReplayBytes }
+
+func (r *replay) readBatches(rest []byte) error {
+	for len(rest) > 0 && !r.tooLarge() {
 		batch, err := record.Check(rest)
 		if err != nil {
 			return fmt.Errorf("offset %d: %w", r.next, err)
 		}
 		rest = rest[len(batch):]
-		if batch.Control() {
-			continue
-		}
-		if record.ForEach(batch, replayLimits, r.applyRecord) != nil {
+		if !batch.Control() && record.ForEach(batch, replayLimits, r.readRecord) != nil {
 			r.state.Unreadable += max(batch.NextOffset()-max(r.next, batch.BaseOffset()), 1)
 		}
-		if r.state.Bytes > maxReplayBytes {
-			return errTooLarge
-		}
 	}
-	r.next = p.next
 	return nil
 }
 
-func (r *replay) applyRecord(rec *record.Record) (more bool) {
-	if r.state.Bytes > maxReplayBytes {
-		return false
+func (r *replay) readRecord(rec *record.Record) (more bool) {
+	if rec.Offset < r.next {
+		return true
 	}
-	if rec.Offset >= r.next {
-		r.state.Apply(rec.Offset, rec.Timestamp, store.Record{Key: rec.Key, Value: rec.Value})
-		r.next = rec.Offset + 1
+	copied := store.Record{Key: bytes.Clone(rec.Key), Value: bytes.Clone(rec.Value)}
+	r.pending = append(r.pending, store.Entry{Record: copied, Offset: rec.Offset, Timestamp: rec.Timestamp})
+	r.pendingBytes += len(rec.Key) + len(rec.Value)
+	r.next = rec.Offset + 1
+	if r.pendingBytes >= maxPendingBytes || len(r.pending) == maxPending {
+		r.flush()
 	}
-	return true
+	return !r.tooLarge()
+}
+
+func (r *replay) flush() {
+	r.state.Apply(r.pending...)
+	r.pending, r.pendingBytes = nil, 0
 }

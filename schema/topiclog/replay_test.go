@@ -46,9 +46,22 @@ func TestReplayStopsAtDamageAndAtTheSizeLimit(t *testing.T) {
 		t.Errorf("after a damaged batch: %v at offset %d", err, r.next)
 	}
 	r.state.Bytes = maxReplayBytes
-	for range 2 {
-		if err := r.apply(page{next: 3, batches: append(batchAt(1, 2), batchAt(2, 3)...)}); !errors.Is(err, errTooLarge) || r.next != 2 {
+	for offset := int64(1); offset <= 2; offset++ {
+		if err := r.apply(page{next: offset + 1, batches: batchAt(offset, 1+int(offset))}); !errors.Is(err, errTooLarge) || r.next != 2 {
 			t.Errorf("above the limit: %v at offset %d", err, r.next)
 		}
+	}
+}
+
+// Records are decoded in parallel, and each of these replaces the previous one.
+func TestRecordsApplyInTheirOrder(t *testing.T) {
+	p := page{next: 2*maxPending + 1000}
+	for offset := range p.next {
+		p.batches = append(p.batches, batchAt(offset, 1)...)
+	}
+	r := newReplay(lineage{})
+	testkit.Must(t, r.apply(p))
+	if all := slices.Collect(r.state.Since(0)); len(all) != 1 || all[0].Offset != p.next-1 {
+		t.Errorf("the versions are %+v", all)
 	}
 }
