@@ -49,6 +49,8 @@ func (x *publishers) register(subject, name string) (id, guid []byte) {
 func startValidating(t *testing.T) (x *publishers, valid, foreign []byte) {
 	x = startPublishers(t, nil)
 	testkit.Must(t, x.create("orders", 1, config.ValueValidation, "true"))
+	// Until a new broker knows the cluster's time, it asks the Kafka producers of queues to try again (rule Q16).
+	testkit.Until(t, "the broker knows the time", func() bool { return x.Services().Node.MedianTime().Known })
 	x.declare("jobs", nil)
 	testkit.Must(t, x.set("jobs", config.ValueValidation, "true"))
 	x.mentions(x.produce("orders", record.Builder{}, frame.Ref{ID: 1}.Append(nil)), "INVALID_RECORD") // no registry yet
