@@ -62,7 +62,8 @@ func readSubjectDiff(v *visit) (*SubjectDiff, error) {
 	return out, v.convert(func() error {
 		before, after := from.comparedText(), to.comparedText()
 		if max(len(before), len(after)) >= maxIndentedBytes {
-			return operations.Invalid("a version has more than %d MiB when it is indented, so compare them in a shell: %s",
+			return operations.Invalid(
+				"a version has more than %d MiB when it is indented, so compare them in a shell: %s",
 				maxIndentedBytes>>20, out.Command)
 		}
 		out.compare(strings.Split(before, "\n"), strings.Split(after, "\n"))

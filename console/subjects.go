@@ -43,8 +43,9 @@ func schemaViews() []*view {
 			params: []field{subjectParam, {name: "version", help: "The default is the latest."}, pageParam},
 		},
 		{
-			name: "subject-diff", section: "schemas", title: "Differences", records: true, reader: reads(readSubjectDiff),
-			about: "The differences between two versions of a subject.",
+			name: "subject-diff", section: "schemas", title: "Differences", records: true,
+			reader: reads(readSubjectDiff),
+			about:  "The differences between two versions of a subject.",
 			params: []field{
 				subjectParam,
 				{name: "from", help: "The default is the version before the other one."},
@@ -53,7 +54,8 @@ func schemaViews() []*view {
 		},
 		{
 			name: "topic-subjects", section: "topics", title: "Schemas", records: true, reader: reads(readTopicSubjects),
-			about: "The subjects of a topic, and whether brokers validate its records.", params: []field{topicParam, pageParam},
+			about:  "The subjects of a topic, and whether brokers validate its records.",
+			params: []field{topicParam, pageParam},
 		},
 	}
 }

@@ -67,8 +67,9 @@ func (s *Service) whyNotCreate() string {
 	img, topic := s.o.Node.Image(), s.o.Node.Config().SchemaTopic()
 	for _, name := range img.MirrorNames() {
 		if m := img.Mirror(name); m.Phase.Copies() && config.ResolveMirror(m.Settings).CopiesTopic(topic) {
-			return fmt.Sprintf("the mirror %s copies the topic %s as soon as its source has it; to keep separate schemas "+
-				"here, run `balsa mirror alter %[1]s --exclude-topics %[2]s`, adding any earlier exclusions", name, topic)
+			return fmt.Sprintf("the mirror %s copies the topic %s as soon as its source has it; to keep "+
+				"separate schemas here, run `balsa mirror alter %[1]s --exclude-topics %[2]s`, "+
+				"adding any earlier exclusions", name, topic)
 		}
 	}
 	return ""

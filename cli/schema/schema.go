@@ -61,7 +61,8 @@ registry or promote the mirror first.
 Examples:
   balsa schema adopt`,
 		Flags: base.APIFlags(append(base.RemovalFlags(), &cli.StringFlag{
-			Name: "registry-group", Value: "schema-registry", Usage: "`GROUP` of the other registry, which must be empty",
+			Name: "registry-group", Value: "schema-registry",
+			Usage: "`GROUP` of the other registry, which must be empty",
 		})...),
 		Action: func(c *cli.Context) error {
 			return base.WithAPI(c, func(client api.Client) error { return adopt(c, client) })

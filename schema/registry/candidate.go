@@ -95,7 +95,8 @@ func hasRules(ruleSet store.Object) bool {
 		len(set.MigrationRules)+len(set.DomainRules)+len(set.EncodingRules) > 0)
 }
 
-var errRules = InvalidRuleSet.Errorf("Balsa serves the rule sets that another registry has stored, but accepts no new ones.")
+var errRules = InvalidRuleSet.Errorf(
+	"Balsa serves the rule sets that another registry has stored, but accepts no new ones.")
 
 func (s *Session) pinReferences(c *candidate) error {
 	c.References = slices.Clone(c.References)

@@ -71,7 +71,8 @@ func (s *Session) config(scope store.Subject, inherited bool) (store.Config, err
 	if c := s.State.Config(scope); c != nil {
 		return *c, nil
 	}
-	return store.Config{}, ConfigNotFound.Errorf("Subject '%s' does not have subject-level compatibility configured", scope)
+	return store.Config{}, ConfigNotFound.Errorf(
+		"Subject '%s' does not have subject-level compatibility configured", scope)
 }
 
 // ConfigNames repeats the fields of an update that the empty string clears. They are nil if the update omits them.

@@ -64,7 +64,8 @@ func (s *Session) SetMode(scope store.Subject, m store.Mode, force bool) (store.
 	}
 	m = store.Mode(strings.ToUpper(string(m)))
 	if !slices.Contains([]store.Mode{store.ReadWrite, store.ReadOnly, store.ReadOnlyOverride, store.Import}, m) {
-		return "", InvalidMode.Errorf("Invalid mode. Valid values are READWRITE, READONLY, READONLY_OVERRIDE and IMPORT.")
+		return "", InvalidMode.Errorf(
+			"Invalid mode. Valid values are READWRITE, READONLY, READONLY_OVERRIDE and IMPORT.")
 	}
 	// A full registry must be able to leave READONLY, or nothing could be deleted.
 	if err := s.checkRoom(); err != nil && s.State.Mode(scope) == "" {

@@ -132,7 +132,8 @@ func (s *Session) checkNew(c *candidate) error {
 func (s *Session) checkValid(c *candidate) error {
 	for _, r := range c.References {
 		if s.State.Version(store.ParseSubject(r.Subject, c.subject.Context), r.Version).Deleted {
-			return InvalidSchema.Errorf("Invalid reference %q: version %d of %s is deleted.", r.Name, r.Version, r.Subject)
+			return InvalidSchema.Errorf("Invalid reference %q: version %d of %s is deleted.",
+				r.Name, r.Version, r.Subject)
 		}
 	}
 	return c.flaw

@@ -47,7 +47,8 @@ func (t *Twins) extend(s *Session) {
 			return
 		}
 		canonical := summary.Digest
-		if canonical != [sha256.Size]byte{} && canonical != digest(v.Text) && !slices.Contains(t.guids[canonical], v.GUID) {
+		respelled := canonical != [sha256.Size]byte{} && canonical != digest(v.Text)
+		if respelled && !slices.Contains(t.guids[canonical], v.GUID) {
 			if t.guids == nil {
 				t.guids = map[[sha256.Size]byte][]uuid.UUID{}
 			}
