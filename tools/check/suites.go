@@ -29,7 +29,10 @@ var (
 	// slow lists the packages that start first, so that no long one is left for the end.
 	slow = []string{"integration/simulation", "cluster", "cli", "partition", "kafka", "integration/stored"}
 	// untimed lists the packages that need much CPU time and wait for nothing in real time.
-	untimed = []string{"integration/simulation", "cluster/meta", "cluster/plan", "queue/ledger", "protocol/record"}
+	untimed = []string{
+		"integration/simulation", "cluster/meta", "cluster/plan", "queue/ledger", "protocol/record",
+		"schema/format/avro", "schema/format/jsonschema", "schema/format/protobuf",
+	}
 	// onDisk lists the packages whose temporary files stay on a real file system, because they test how it is used.
 	onDisk = []string{"internal/vfs", "segment", "cluster/votes", "cluster/datadir", "integration", "tools/dist"}
 	// prerequisites lists the packages that build or download programs in TestPrerequisites or in TestMain.
@@ -41,7 +44,7 @@ var (
 
 // sequential matches the packages that have little or no concurrency of their own, and are slow under the race detector.
 var sequential = regexp.MustCompile(
-	`^((docs|integration|protocol)(/.*)?|config|cluster/(meta|plan)|queue/(ledger|message|router))$`)
+	`^((docs|integration|protocol|schema/format)(/.*)?|config|cluster/(meta|plan)|queue/(ledger|message|router))$`)
 
 func concurrent(dir string) bool {
 	return dir == "integration/simulation" || !sequential.MatchString(dir)
