@@ -114,8 +114,9 @@ func inRegistry(t *testing.T, f func(s scene, l *schemaLoad, leader, second, thi
 }
 
 func TestRuleG1AnAbandonedChangeKeepsItsID(t *testing.T) {
-	inRegistry(t, func(s scene, l *schemaLoad, leader, _, _ *Broker) {
-		defer slowDisks(300*time.Millisecond, s.Brokers...)()
+	inRegistry(t, func(s scene, l *schemaLoad, leader, second, third *Broker) {
+		// The followers still answer heartbeats, so the leader can verify an end that lacks the abandoned change.
+		defer slowDisks(300*time.Millisecond, second, third)()
 		if _, ok := l.register(leader, 50*time.Millisecond, "abandoned", 1); ok {
 			s.t.Fatal("the registration did not wait for the disks")
 		}
