@@ -56,7 +56,8 @@ func testKilledLeaders(t *testing.T) {
 	var publishers, clients sync.WaitGroup
 	for round := range 4 {
 		victim := LeaderOf(t, brokers, key)
-		for i, b := range brokers {
+		for i, broker := range brokers {
+			b := new(*broker) // Boot replaces the victim's service, and these clients belong to the present one.
 			publishers.Go(func() {
 				publishAt(b, key, &publisher{name: fmt.Sprintf("%d.%d", round, i), h: h, window: make(chan struct{}, 50)}, 400)
 			})
