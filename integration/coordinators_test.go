@@ -130,6 +130,10 @@ func TestCoordinatorsOnCompactedLogs(t *testing.T) {
 		for _, topic := range internal {
 			testkit.Must(t, c.WaitCaughtUp(deadline(t, 60*time.Second), topic, 2))
 		}
+		// The next disk may be wiped only when this broker is a voter of the controller group again.
+		if out, err := balsa(deadline(t, 60*time.Second), c, "cluster", "status", "--check", "--wait"); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
 		same(fmt.Sprintf("after broker %d was made anew", n.ID))
 	}
 }
