@@ -98,6 +98,23 @@ func TestScheduleKeepsCapacitiesAndDependencies(t *testing.T) {
 	})
 }
 
+// On a busy machine, a test with a low priority gets as little as a tenth of a core.
+func TestOnlyTimedPackagesHaveTheTimeoutOfTheirSuite(t *testing.T) {
+	for dir, want := range map[string]time.Duration{"cluster": 15 * time.Minute, untimed[0]: untimedTimeout} {
+		var p planner
+		p.addPackage(suite{flags: []string{"-timeout=15m"}}, dir, "p.test", nil)
+		var got time.Duration
+		for _, arg := range p.steps[0].args {
+			if value, ok := strings.CutPrefix(arg, "-test.timeout="); ok {
+				got, _ = time.ParseDuration(value) // the last flag counts
+			}
+		}
+		if got != want {
+			t.Errorf("%s has a timeout of %v, want %v", dir, got, want)
+		}
+	}
+}
+
 func TestListedPackagesExist(t *testing.T) {
 	dirs := slices.Concat(slow, untimed, onDisk, prerequisites)
 	for _, s := range suites("", 1) {

@@ -93,7 +93,11 @@ func (p *planner) addPackage(s suite, dir, binary string, after *step) {
 		after = p.add(s, dir+" prerequisites", after, binary, "-test.run=^TestPrerequisites$")
 		after.dir = dir
 	}
-	flags := slices.Concat([]string{"-timeout=20m"}, s.flags, p.flags)
+	flags := slices.Concat([]string{"-timeout=20m"}, s.flags)
+	if slices.Contains(untimed, dir) {
+		flags = append(flags, fmt.Sprint("-timeout=", untimedTimeout))
+	}
+	flags = append(flags, p.flags...)
 	run := p.add(s, dir, after, slices.Concat([]string{binary}, binaryFlags(flags), []string{"-test.v=test2json"})...)
 	run.dir, run.env = dir, append(slices.Clip(s.env), fmt.Sprint("RAPID_SEED=", p.seed))
 	run.lane, run.load = timed, cmp.Or(s.loads[dir], s.load)

@@ -16,6 +16,9 @@ import (
 // stepTimeout ends a step that hangs. Test binaries have shorter timeouts of their own, which print their goroutines.
 const stepTimeout = time.Hour
 
+// untimedTimeout is the timeout of test binaries with a low priority. They may have to wait for all timed tests.
+const untimedTimeout = stepTimeout - time.Minute
+
 // A step is a process to run, and afterwards its result.
 type step struct {
 	suite, name string
