@@ -30,6 +30,20 @@ func TestRule23CandidateStartsOverOnlyWithoutProgress(t *testing.T) {
 	})
 }
 
+func TestFirstLateAnswerEndsThePauseBetweenRounds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, o := driver(&elections{}), &orphan{r: &Replica{Self: r1}}
+		f.orphans[r1.ID] = o
+		for i, want := range []int{1, 0} {
+			o.busy, o.next = false, time.Now().Add(maxRetry)
+			f.keepLate([]*asked{{o: o, term: 3}}, reply{r2.Node, []answer{follower(3, 10, true, r3)}}, time.Now())
+			if batch, _ := f.due(time.Now()); len(batch) != want {
+				t.Errorf("%d groups are due after answer %d, want %d", len(batch), i, want)
+			}
+		}
+	})
+}
+
 func TestRule23LateAnswersCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for name, c := range map[string]struct {
