@@ -224,9 +224,10 @@ func (n *Node) listen() error {
 	to := transport.Options{
 		Node: n.self, Incarnation: n.identity.Incarnation, ClusterID: n.ClusterID, Version: n.opt.Version, Listener: l,
 		Resolve: n.resolve, Dial: n.opt.Dial, OnPeer: n.onPeer, Relay: n.mayRelay, Replicates: n.replicates, Logger: n.log,
-		Stopping:   n.peerLog.stopping,
-		VitalKinds: []wire.Kind{wire.KindVersion, wire.KindPing, wire.KindRound, wire.KindTerms},
-		Heartbeat:  n.timing.Gather, Repeat: n.timing.Repeat, PingInterval: n.timing.ConnPing, SilenceTimeout: n.timing.ConnSilence,
+		Stopping:      n.peerLog.stopping,
+		VitalKinds:    []wire.Kind{wire.KindVersion, wire.KindPing, wire.KindRound, wire.KindTerms},
+		ElectionKinds: []wire.Kind{wire.KindRound},
+		Heartbeat:     n.timing.Gather, Repeat: n.timing.Repeat, PingInterval: n.timing.ConnPing, SilenceTimeout: n.timing.ConnSilence,
 	}
 	secureTransport(&to, &n.opt)
 	n.mux, err = transport.New(to)

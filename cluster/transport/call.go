@@ -45,8 +45,11 @@ func (m *Mux) Call(ctx context.Context, node int32, kind uint8, payload []byte) 
 		return nil, err
 	}
 	c, flags := l.control, uint8(flagViaData)
-	if len(payload) > bigCall {
+	switch {
+	case len(payload) > bigCall:
 		c, flags = l.data, 0
+	case l.election != nil && slices.Contains(m.o.ElectionKinds, kind):
+		c, flags = l.election, 0
 	}
 	// The context enforces the caller's deadline. The request's own timeout is a fallback.
 	timeout, millis := 10*time.Minute, uint32(0)

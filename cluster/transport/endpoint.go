@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -155,6 +156,7 @@ type follower struct {
 	mu       sync.Mutex // guards the fields below
 	lastBeat time.Time
 	term     uint64 // the term to which the progress belongs
+	requests uint64 // AppendEntries sent in that term
 	match    uint64
 	caughtUp time.Time
 	// At markTime, the leader's log ended at markIndex. When the follower reaches that index, the field caughtUp is set
@@ -181,8 +183,9 @@ func (f *follower) sent(term, last uint64, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if term != f.term {
-		f.term, f.match, f.caughtUp, f.markTime = term, 0, time.Time{}, time.Time{}
+		f.term, f.requests, f.match, f.caughtUp, f.markTime = term, 0, 0, time.Time{}, time.Time{}
 	}
+	f.requests++
 	if f.markTime.IsZero() {
 		f.markIndex, f.markTime = last, now
 	}
@@ -267,7 +270,7 @@ func (e *Endpoint) await(p *peer) (*link, error) {
 	return p.await(context.Background(), e.ctx.Done(), e.m.o.ConnectWait, false)
 }
 
-// ask sends a small request on the control connection and waits for the answer.
+// ask sends a small request and waits for the answer.
 func (e *Endpoint) ask(a raft.ServerAddress, h header, expect frameType, body func(route) []byte) ([]byte, error) {
 	t, err := e.target(a)
 	if err != nil {
@@ -285,21 +288,25 @@ func (e *Endpoint) askTarget(t *target, h header, expect frameType, body func(ro
 	if h.typ == frameVote {
 		timeout = e.m.o.AppendTimeout // the voter syncs its term and its vote
 	}
+	c := l.control
+	if h.typ != frameHeartbeat {
+		c = cmp.Or(l.election, c)
+	}
 	w := make(waiter, 1)
-	id, err := l.control.register(&request{expect: expect, timeout: timeout, done: w.done})
+	id, err := c.register(&request{expect: expect, timeout: timeout, done: w.done})
 	if err != nil {
 		return nil, err
 	}
 	h.id = id
-	if err := l.control.send(h, body(t.route)); err != nil {
-		l.control.forget(id)
+	if err := c.send(h, body(t.route)); err != nil {
+		c.forget(id)
 		return nil, err
 	}
 	select {
 	case res := <-w:
 		return res.body, res.err
 	case <-e.ctx.Done():
-		l.control.forget(id)
+		c.forget(id)
 		return nil, ErrClosed
 	}
 }
@@ -430,7 +437,8 @@ func (e *Endpoint) appendOnce(t *target, q *raft.AppendEntriesRequest, resp *raf
 		err  error
 	}
 	ch := make(chan outcome, 1)
-	id, err := e.sendAppend(l.data, t, q, false, func(resp raft.AppendEntriesResponse, err error) {
+	c := e.appendConn(l, t.follower, q)
+	id, err := e.sendAppend(c, t, q, false, func(resp raft.AppendEntriesResponse, err error) {
 		ch <- outcome{resp, err}
 	})
 	if err != nil {
@@ -443,7 +451,7 @@ func (e *Endpoint) appendOnce(t *target, q *raft.AppendEntriesRequest, resp *raf
 		}
 		return o.err
 	case <-e.ctx.Done():
-		l.data.forget(id)
+		c.forget(id)
 		return ErrClosed
 	}
 }

@@ -16,8 +16,8 @@ import (
 //	 4  4 "Blsa"
 //	 8  1 lowest supported protocol version    response: the chosen version
 //	 9  1 highest supported protocol version   response: 0 accepted, 1 refused
-//	10  1 class: 1 control, 2 data, 3 snapshot, 4 relay
-//	11  1 zero
+//	10  1 class: 1 control, 2 data, 3 snapshot, 4 relay, 5 election
+//	11  1 features of the sender; unknown bits are ignored
 //	12  4 node ID
 //	16  8 incarnation of the node's data directory
 //	24  8 session: a random number that identifies the process
@@ -28,6 +28,7 @@ import (
 type hello struct {
 	low, high          uint8
 	class              connClass
+	features           uint8
 	node               int32
 	incarnation        uint64
 	session            uint64
@@ -36,6 +37,9 @@ type hello struct {
 	relayTo            int32
 }
 
+// featureElectionConn means that a broker accepts connections of classElection.
+const featureElectionConn = 1
+
 type connClass uint8
 
 const (
@@ -43,6 +47,7 @@ const (
 	classData
 	classSnapshot
 	classRelay
+	classElection
 )
 
 func (c connClass) String() string {
@@ -53,6 +58,8 @@ func (c connClass) String() string {
 		return "data"
 	case classRelay:
 		return "relay"
+	case classElection:
+		return "election"
 	default:
 		return "snapshot"
 	}
@@ -72,7 +79,7 @@ func appendHello(b []byte, h hello) []byte {
 	start := len(b)
 	b = append(b, 0, 0, 0, 0)
 	b = append(b, helloMagic[:]...)
-	b = append(b, h.low, h.high, byte(h.class), 0)
+	b = append(b, h.low, h.high, byte(h.class), h.features)
 	b = binary.BigEndian.AppendUint32(b, uint32(h.node))
 	b = binary.BigEndian.AppendUint64(b, h.incarnation)
 	b = binary.BigEndian.AppendUint64(b, h.session)
@@ -95,7 +102,7 @@ func parseHello(b []byte) (h hello, err error) {
 		return h, errors.New("transport: not a Balsa broker's handshake")
 	}
 	h = hello{
-		low: b[4], high: b[5], class: connClass(b[6]), node: int32(binary.BigEndian.Uint32(b[8:])),
+		low: b[4], high: b[5], class: connClass(b[6]), features: b[7], node: int32(binary.BigEndian.Uint32(b[8:])),
 		incarnation: binary.BigEndian.Uint64(b[12:]), session: binary.BigEndian.Uint64(b[20:]),
 		want: int32(binary.BigEndian.Uint32(b[28:])),
 	}
@@ -132,7 +139,7 @@ func readHello(r io.Reader) (hello, error) {
 func (m *Mux) hello(class connClass, want int32) hello {
 	return hello{
 		low: protocolLow, high: protocolHigh, class: class, node: m.o.Node, incarnation: m.o.Incarnation,
-		session: m.session, want: want, cluster: m.o.ClusterID(), ver: m.o.Version,
+		session: m.session, want: want, cluster: m.o.ClusterID(), ver: m.o.Version, features: featureElectionConn,
 	}
 }
 
@@ -189,7 +196,7 @@ func (m *Mux) acceptHandshake(nc net.Conn, onward func(node int32) error) (net.C
 	case h.low > protocolHigh || h.high < protocolLow:
 		err = fmt.Errorf("%w: broker %d speaks protocol versions %d to %d, broker %d speaks %d to %d",
 			ErrRefused, h.node, h.low, h.high, m.o.Node, protocolLow, protocolHigh)
-	case h.class < classControl || h.class > classRelay:
+	case h.class < classControl || h.class > classElection:
 		err = fmt.Errorf("%w: unknown class of connection %d", ErrRefused, h.class)
 	default:
 		if err = m.acceptable(h); err == nil && h.want != m.o.Node {

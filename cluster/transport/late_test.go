@@ -25,9 +25,9 @@ func testLateReplica(t *testing.T) {
 	}
 	late.stop()
 	time.Sleep(time.Minute)
-	before := muxes[2].Stats().Received["control"]
+	before := muxes[2].counts.received[classControl].Load()
 	time.Sleep(10 * time.Minute)
-	if got := muxes[2].Stats().Received["control"] - before; got > 40<<10 { // 24,000 are pings and Raft's own heartbeats
+	if got := muxes[2].counts.received[classControl].Load() - before; got > 40<<10 { // 24,000 are pings and Raft's own heartbeats
 		t.Errorf("a replica that is gone got %d bytes in ten minutes", got)
 	}
 }

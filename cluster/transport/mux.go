@@ -404,7 +404,7 @@ func (m *Mux) tick() {
 			return now.After(graceUntil) && now.Sub(time.Unix(0, c.lastRecv.Load())) > limit
 		}
 		for _, l := range links {
-			for _, c := range []*conn{l.control, l.data} {
+			for _, c := range l.conns {
 				if silent(c, m.o.SilenceTimeout) {
 					l.fail(fmt.Errorf("%w (%v)", errSilence, m.o.SilenceTimeout))
 					break

@@ -46,6 +46,8 @@ type Options struct {
 	// VitalKinds lists the kinds of calls that client load must not crowd out. They are counted separately against
 	// MaxConcurrentCall.
 	VitalKinds []uint8
+	// ElectionKinds lists the kinds of calls that use the election connection. Their responses must be small.
+	ElectionKinds []uint8
 
 	// ServerTLS and ClientTLS return the TLS configuration for inbound and outbound connections. They are called for
 	// each connection, because certificates change. Both list the CAs that sign broker certificates, and ServerTLS
@@ -90,7 +92,7 @@ type Options struct {
 	// message of a queue.
 	MaxCallBytes      int
 	MaxConcurrentCall int // concurrent inbound calls; more are rejected; default 1024
-	MaxConns          int // connections from other brokers; default 1024
+	MaxConns          int // connections from other brokers; default 1536
 	Window            int // AppendEntries in flight per follower; default 128
 }
 
@@ -139,7 +141,7 @@ func (o *Options) setDefaults() error {
 	def(&o.MaxReceivedBytes, 256<<20)
 	def(&o.MaxCallBytes, 127<<20)
 	def(&o.MaxConcurrentCall, 1024)
-	def(&o.MaxConns, 1024)
+	def(&o.MaxConns, 1536)
 	def(&o.Window, 128)
 	return nil
 }

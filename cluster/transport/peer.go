@@ -35,33 +35,6 @@ type pendingNotify struct {
 	payload []byte
 }
 
-// link is a pair of control and data connections. If one fails, both are closed.
-type link struct {
-	control, data *conn
-	via           int32         // the broker that relays both connections, or the constant direct
-	down          chan struct{} // closed when either connection is lost
-	once          sync.Once
-	err           error // may be read once the channel down is closed
-}
-
-func (l *link) fail(err error) {
-	l.once.Do(func() {
-		l.err = err
-		close(l.down)
-	})
-	l.control.fail(err)
-	l.data.fail(err)
-}
-
-func (l *link) alive() bool {
-	select {
-	case <-l.down:
-		return false
-	default:
-		return true
-	}
-}
-
 // peer returns the peer with the given node ID. If there is none yet, it creates the peer and starts dialing.
 func (m *Mux) peer(node int32) (*peer, error) {
 	if node == m.o.Node {
@@ -266,41 +239,6 @@ func (p *peer) failed(err error) (news bool) {
 	p.changed = make(chan struct{})
 	return news
 }
-
-// dialLink makes both connections and starts their goroutines.
-func (p *peer) dialLink(via int32) (*link, error) {
-	control, err := p.m.dialConn(p.m.ctx, via, p.node, classControl)
-	if err != nil {
-		return nil, err
-	}
-	data, err := p.m.dialConn(p.m.ctx, via, p.node, classData)
-	if err == nil && data.peer.session != control.peer.session {
-		data.fail(errRestarted)
-		err = errRestarted
-	}
-	if err != nil {
-		control.fail(err)
-		return nil, err
-	}
-	data.control = control
-	l := &link{control: control, data: data, via: via, down: make(chan struct{})}
-	for _, c := range []*conn{control, data} {
-		p.m.wg.Go(func() {
-			c.write()
-			l.fail(c.reason())
-		})
-		p.m.wg.Go(func() {
-			err := c.read()
-			if errors.Is(err, errMalformed) || errors.Is(err, ErrRefused) {
-				p.m.log.Error("protocol error", "peer", p.node, "connection", c.String(), "error", err)
-			}
-			l.fail(cause(c, err))
-		})
-	}
-	return l, nil
-}
-
-var errRestarted = errors.New("transport: broker restarted meanwhile")
 
 func (c *conn) reason() error {
 	c.mu.Lock()

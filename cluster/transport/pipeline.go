@@ -60,6 +60,9 @@ func (e *Endpoint) AppendEntriesPipeline(_ raft.ServerID, a raft.ServerAddress) 
 	if err != nil {
 		return nil, err
 	}
+	if l.election != nil && t.follower.awaitsOpening(e.group.LastIndex()) {
+		return nil, raft.ErrPipelineReplicationNotSupported // Raft asks again after the next request
+	}
 	p := &pipeline{
 		e: e, c: l.data, t: t, slots: make(chan struct{}, e.m.o.Window), closed: make(chan struct{}),
 		out: make(chan raft.AppendFuture, 2*e.m.o.Window),

@@ -156,7 +156,7 @@ func (p *peer) leaveRelay(l *link) {
 			return
 		case <-tick.C:
 		}
-		// A handshake proves that the broker answers. It uses the relay class, because a new control or data connection
+		// A handshake proves that the broker answers. It uses the relay class, because a connection of a link's class
 		// would replace the link's connection at the peer.
 		h := p.m.hello(classRelay, p.node)
 		h.relayTo = p.node

@@ -4,7 +4,7 @@ import "sync/atomic"
 
 // counts holds the counters that Stats reports.
 type counts struct {
-	sent, received                          [classSnapshot + 1]atomic.Uint64
+	sent, received                          [classElection + 1]atomic.Uint64
 	lost, dialFailures, timeouts, overloads atomic.Uint64
 }
 
@@ -12,9 +12,9 @@ type counts struct {
 type Stats struct {
 	Connected int // brokers with a live, direct outbound link
 	// Sent and Received are bytes by class of connection: "control" (heartbeats, votes, calls), "data" (entries),
-	// "snapshot". Handshakes are not counted.
+	// "snapshot". Election connections count as "control". Handshakes are not counted.
 	Sent, Received map[string]uint64
-	Lost           uint64 // pairs of connections that broke
+	Lost           uint64 // links that broke
 	DialFailures   uint64 // attempts to connect that failed
 	Timeouts       uint64 // requests to other brokers that had no answer in time
 	Overloads      uint64 // requests of other brokers that were refused because a queue or the memory for entries was full
@@ -31,6 +31,8 @@ func (m *Mux) Stats() Stats {
 	for _, c := range []connClass{classControl, classData, classSnapshot} {
 		s.Sent[c.String()], s.Received[c.String()] = m.counts.sent[c].Load(), m.counts.received[c].Load()
 	}
+	s.Sent[classControl.String()] += m.counts.sent[classElection].Load()
+	s.Received[classControl.String()] += m.counts.received[classElection].Load()
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	for _, p := range m.peers {
