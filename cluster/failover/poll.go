@@ -71,7 +71,8 @@ func (f *Driver) call(ctx context.Context, node int32, questions []byte) []answe
 	return answers
 }
 
-// keepLate saves the answers to a round that is over. The first one ends the pause before the next round.
+// keepLate saves the answers to a round that is over. The news that a voter has no leader ends the pause before the
+// next round.
 func (f *Driver) keepLate(groups []*asked, r reply, began time.Time) {
 	now := time.Now()
 	f.mu.Lock()
@@ -79,7 +80,10 @@ func (f *Driver) keepLate(groups []*asked, r reply, began time.Time) {
 	for i, a := range r.answers {
 		o := groups[i].o
 		if o.late == nil {
-			o.late, o.next = map[int32]lateAnswer{}, now
+			o.late = map[int32]lateAnswer{}
+		}
+		if a.lost && !o.late[r.node].lost {
+			o.next = now
 			f.Kick()
 		}
 		o.late[r.node] = lateAnswer{answer: a, askedIn: groups[i].term, arrived: now}

@@ -30,13 +30,13 @@ func TestRule23CandidateStartsOverOnlyWithoutProgress(t *testing.T) {
 	})
 }
 
-func TestFirstLateAnswerEndsThePauseBetweenRounds(t *testing.T) {
+func TestLateNewsOfALostLeaderEndsThePauseBetweenRounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, o := driver(&elections{}), &orphan{r: &Replica{Self: r1}}
 		f.orphans[r1.ID] = o
-		for i, want := range []int{1, 0} {
+		for i, want := range []int{0, 1, 0} {
 			o.busy, o.next = false, time.Now().Add(maxRetry)
-			f.keepLate([]*asked{{o: o, term: 3}}, reply{r2.Node, []answer{follower(3, 10, true, r3)}}, time.Now())
+			f.keepLate([]*asked{{o: o, term: 3}}, reply{r2.Node, []answer{follower(3, 10, i > 0, r3)}}, time.Now())
 			if batch, _ := f.due(time.Now()); len(batch) != want {
 				t.Errorf("%d groups are due after answer %d, want %d", len(batch), i, want)
 			}

@@ -182,7 +182,7 @@ func (m *Mux) serveCall(c *conn, h header, body []byte) error {
 }
 
 // awaitDataConn is dataConnOf for a call that arrived on c. It returns nil if ctx ends first. The caller has finished
-// both handshakes, but its call can arrive before this broker has registered the data connection. If that connection
+// all handshakes, but its call can arrive before this broker has registered the data connection. If that connection
 // has failed instead, the caller closes c, which ends ctx.
 func (m *Mux) awaitDataConn(ctx context.Context, c *conn) *conn {
 	for pause := (retry.Backoff{Min: time.Millisecond, Max: 100 * time.Millisecond}); ; {

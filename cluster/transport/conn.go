@@ -516,4 +516,13 @@ func (c *conn) refuse(h header, err error) {
 		[]byte(text[:min(len(text), 2000)]))
 }
 
+// silenceLimit is longer for an election connection, because TCP needs a timeout to repair each loss on an idle
+// connection. The other connections of the link detect a host that has vanished.
+func (c *conn) silenceLimit() time.Duration {
+	if c.class == classElection {
+		return 3 * c.m.o.SilenceTimeout
+	}
+	return c.m.o.SilenceTimeout
+}
+
 var errSilence = errors.New("no data received for too long")

@@ -437,7 +437,8 @@ func (e *Endpoint) appendOnce(t *target, q *raft.AppendEntriesRequest, resp *raf
 		err  error
 	}
 	ch := make(chan outcome, 1)
-	c := e.appendConn(l, t.follower, q)
+	c, done := e.appendConn(l, t.follower, q)
+	defer done()
 	id, err := e.sendAppend(c, t, q, false, func(resp raft.AppendEntriesResponse, err error) {
 		ch <- outcome{resp, err}
 	})

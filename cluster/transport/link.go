@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // link holds the connections that this broker has dialed to another. If one fails, all are closed.
@@ -12,6 +13,7 @@ type link struct {
 	control, data *conn
 	election      *conn         // nil if the other broker is too old for it
 	conns         []*conn       // those of the above that exist
+	openingBytes  atomic.Int64  // entries in flight on the election connection
 	via           int32         // the broker that relays the connections, or the constant direct
 	down          chan struct{} // closed when a connection is lost
 	once          sync.Once

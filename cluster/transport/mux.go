@@ -405,8 +405,8 @@ func (m *Mux) tick() {
 		}
 		for _, l := range links {
 			for _, c := range l.conns {
-				if silent(c, m.o.SilenceTimeout) {
-					l.fail(fmt.Errorf("%w (%v)", errSilence, m.o.SilenceTimeout))
+				if silent(c, c.silenceLimit()) {
+					l.fail(fmt.Errorf("%w (%v)", errSilence, c.silenceLimit()))
 					break
 				}
 				if ping {
@@ -417,9 +417,9 @@ func (m *Mux) tick() {
 		}
 		heard := make(map[int32]bool)
 		for _, c := range conns {
-			if silent(c, m.o.SilenceTimeout+2*m.o.PingInterval) {
+			if silent(c, c.silenceLimit()+2*m.o.PingInterval) {
 				c.bye(errSilence)
-			} else {
+			} else if c.class != classElection {
 				heard[c.peer.node] = true
 			}
 		}

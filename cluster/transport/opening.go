@@ -9,25 +9,33 @@ import "github.com/hashicorp/raft"
 const (
 	// openingRequests covers the request that finds the end of the follower's log, and the entries that waited for it.
 	openingRequests = 2
-	// maxOpeningBytes limits the entries of one request, so that they do not delay other elections.
-	maxOpeningBytes = 4 << 10
+	// These limit the entries of one request and of all groups on a link, so that they do not delay other elections.
+	maxOpeningBytes         = 4 << 10
+	maxOpeningBytesInFlight = 16 << 10
 )
 
-// appendConn returns the connection for an AppendEntries outside a pipeline.
-func (e *Endpoint) appendConn(l *link, f *follower, q *raft.AppendEntriesRequest) *conn {
-	if l.election != nil && f.sentIn(q.Term) < openingRequests && e.fitsOpening(q.Entries) {
-		return l.election
+// appendConn returns the connection for an AppendEntries outside a pipeline. The caller calls done when the request
+// has ended.
+func (e *Endpoint) appendConn(l *link, f *follower, q *raft.AppendEntriesRequest) (c *conn, done func()) {
+	if l.election == nil || f.sentIn(q.Term) >= openingRequests {
+		return l.data, func() {}
 	}
-	return l.data
+	if size, fits := e.openingSize(q.Entries); fits {
+		if l.openingBytes.Add(size) <= maxOpeningBytesInFlight {
+			return l.election, func() { l.openingBytes.Add(-size) }
+		}
+		l.openingBytes.Add(-size)
+	}
+	return l.data, func() {}
 }
 
-// fitsOpening has to encode the entries, because they may only refer to their data.
-func (e *Endpoint) fitsOpening(entries []*raft.Log) bool {
+// openingSize has to encode the entries, because they may only refer to their data.
+func (e *Endpoint) openingSize(entries []*raft.Log) (size int64, fits bool) {
 	if len(entries) == 0 {
-		return true
+		return 0, true
 	}
 	encoded, n, err := e.group.EncodeEntries(nil, entries, maxOpeningBytes)
-	return err == nil && n == len(entries) && len(encoded) <= maxOpeningBytes
+	return int64(len(encoded)), err == nil && n == len(entries) && len(encoded) <= maxOpeningBytes
 }
 
 // sentIn returns the number of AppendEntries that were sent to the follower in a term.

@@ -95,6 +95,63 @@ func TestElectionPassesTheBacklogOfALink(t *testing.T) {
 	}
 }
 
+func TestOpeningsOfManyGroupsShareALimit(t *testing.T) {
+	it := newInboxTest(t, nil)
+	l := &link{data: &conn{}, election: &conn{}}
+	q := appendReq(1, 1, strings.Repeat("x", maxOpeningBytes*9/10))
+	for range 2 {
+		var ends []func()
+		for i := range 10 {
+			c, end := it.leader.appendConn(l, &follower{}, q)
+			if ends = append(ends, end); (c == l.election) != (i < maxOpeningBytesInFlight/maxOpeningBytes) {
+				t.Errorf("request %d uses the election connection: %v", i, c == l.election)
+			}
+		}
+		for _, end := range ends {
+			end()
+		}
+	}
+}
+
+func TestElectionConnectionMayBeSilentForLonger(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const silence = 3 * time.Second
+		n := newPipes(t)
+		m := n.mux(1, func(o *Options) {
+			o.SilenceTimeout = silence
+			o.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+				nc, err := n.dial(ctx, addr)
+				return &muted{Conn: nc}, err
+			}
+		})
+		n.mux(2, func(o *Options) { o.SilenceTimeout = silence })
+		m.Connect(2)
+		for want := range uint64(2) {
+			time.Sleep(2 * silence)
+			if lost := m.Stats().Lost; lost != want {
+				t.Errorf("%d links were lost, want %d", lost, want)
+			}
+		}
+	})
+}
+
+// muted discards what is written to an election connection after its handshake.
+type muted struct {
+	net.Conn
+	class connClass
+}
+
+func (c *muted) Write(b []byte) (int, error) {
+	switch c.class {
+	case 0:
+		h, _ := parseHello(b[4:])
+		c.class = h.class
+	case classElection:
+		return len(b), nil
+	}
+	return c.Conn.Write(b)
+}
+
 func TestPipelineBeginsAfterTheOpening(t *testing.T) {
 	it := newInboxTest(t, nil)
 	it.leaderLog.logs = []raft.Log{{Index: 1}, {Index: 2}, {Index: 3}}
