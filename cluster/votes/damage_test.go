@@ -190,14 +190,17 @@ func TestTornTransaction(t *testing.T) {
 		rounds = 15
 	}
 	path, crashed := filepath.Join(t.TempDir(), "votes"), filepath.Join(t.TempDir(), "votes")
-	s := open(t, path, noReserve)
+	var s *Store
+	var older []map[string]string // the contents before each transaction
+	o := noReserve
+	o.OnStore = func() { older = append(older, contents(s)) }
+	s = open(t, path, o)
 	for id := range uint64(40) {
 		vote(t, s, id+1, 1, "1/4")
 	}
 	rng := rand.New(rand.NewPCG(1, 2))
 	page := os.Getpagesize()
 	seen := map[string]int{}
-	var older []map[string]string
 	for round := 0; round < rounds || len(seen) < 3 && round < 1_000; round++ { // which pages bbolt takes differs from run to run
 		before, old := readUsed(t, path), contents(s)
 		id, term := uint64(round%40+1), uint64(round+2)
@@ -208,7 +211,6 @@ func TestTornTransaction(t *testing.T) {
 			testkit.Must(t, s.Replica(id).Set([]byte(keyLastVoteCand), fmt.Append(nil, "2/", round)))
 		}
 		after, now := readUsed(t, path), contents(s)
-		older = append(older, old)
 		size := max(len(before), len(after))
 		before, after = append(before, make([]byte, size-len(before))...), append(after, make([]byte, size-len(after))...)
 
