@@ -43,13 +43,16 @@ type conn struct {
 	owner       string // identifies the connection in the cluster, as the owner of exclusive queues
 	started     time.Time
 
-	ctx    context.Context // ends with the connection
-	cancel context.CancelFunc
+	ctx         context.Context // ends with the connection
+	cancel      context.CancelFunc
+	waitCtx     context.Context // like ctx, but also ends at stop
+	cancelWaits context.CancelFunc
 
 	in         []byte // in[start:end] is read and not yet handled
 	start, end int
 	filled     bool            // the last read filled the buffer
 	opened     bool            // the handshake is complete
+	inBody     bool            // the last frame was a part of a body, and more parts follow
 	recent     *channel        // the channel of the last frame
 	message    message.Message // the message being published; reused to avoid an allocation
 	inCharged  int             // bytes of c.in that are charged to the listener's memory budget
@@ -98,8 +101,10 @@ func newConn(s *Server, nc *listener.Conn) *conn {
 		in: make([]byte, idleBuffer), frameMax: frameMax, stopped: make(chan struct{}), channels: map[uint16]*channel{},
 	}
 	c.changed.L = &c.mu
-	nc.Memory.OnEvict(func() { c.evict(overBudget(listener.ErrEvicted)) })
+	nc.Memory.Feeds(&s.memory.Publishes)
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
+	c.waitCtx, c.cancelWaits = context.WithCancel(c.ctx)
+	nc.Memory.OnEvict(func() { c.evict(overBudget(listener.ErrEvicted)) })
 	return c
 }
 
@@ -165,6 +170,7 @@ func (c *conn) read() (err error) {
 			if f.Kind == wire.FrameHeader || f.Kind == wire.FrameBody {
 				c.unmetered += len(f.Payload)
 			}
+			c.inBody = false
 			err = c.handle(f)
 		}
 		if err != nil {
@@ -202,7 +208,7 @@ func (c *conn) fill() error {
 	c.midFrame.Store(c.end > 0)
 	for {
 		c.reading.Store(true)
-		n, err := c.nc.Read(c.in[c.end:])
+		n, err := c.nc.Read(c.in[c.end:c.readLimit()])
 		c.reading.Store(false)
 		if n > 0 {
 			c.reads.Add(1)
@@ -246,6 +252,7 @@ func (c *conn) moveTo(size int) {
 // more than once.
 func (c *conn) stop(reason error) {
 	c.stopOnce.Do(func() { c.reason = reason; close(c.stopped) })
+	c.cancelWaits()
 	_ = c.nc.SetReadDeadline(time.Unix(1, 0))
 	c.mu.Lock()
 	c.changed.Broadcast()

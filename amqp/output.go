@@ -158,7 +158,9 @@ func (c *conn) write() {
 			c.meterDeliveries(len(b) - answers)
 		}
 		if len(b) > 0 {
+			written := c.nc.Delivering(len(b))
 			n, err := c.nc.Write(b)
+			written()
 			c.mu.Lock()
 			c.written += uint64(n)
 			c.mu.Unlock()

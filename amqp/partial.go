@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"errors"
+	"net"
 
 	"github.com/balsa-broker/balsa/listener"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
@@ -12,9 +13,6 @@ import (
 // the usual size is never charged.
 
 const (
-	// readAheadAll is the memory that all connections share for reading ahead. It is not charged to the budget, because
-	// reading ahead is only an optimization.
-	readAheadAll = 32 << 20
 	// A channel's buffer for message properties is charged to the budget only for its capacity above freeProperties. A
 	// buffer larger than keepProperties is not reused.
 	freeProperties = 512
@@ -23,11 +21,22 @@ const (
 
 // reserve takes memory from the budget, and may wait for it. An error ends the connection.
 func (c *conn) reserve(bytes int) error {
-	err := c.nc.Memory.Take(c.ctx, bytes)
+	err := c.nc.Memory.Take(c.waitCtx, bytes)
 	if errors.Is(err, listener.ErrOverBudget) || errors.Is(err, listener.ErrEvicted) {
 		return overBudget(err)
 	}
-	return err
+	return c.interrupted(err)
+}
+
+// interrupted converts the result of a wait with c.waitCtx.
+func (c *conn) interrupted(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case c.stopping():
+		return c.reason
+	}
+	return net.ErrClosed
 }
 
 func overBudget(err error) error { return &wire.Error{Code: wire.ResourceError, Text: err.Error()} }
@@ -43,17 +52,17 @@ func (c *conn) recharge(charged *int, to int) error {
 	return nil
 }
 
-// readAhead is one connection's share of readAheadAll.
+// readAhead is one connection's share of the memory for reading ahead.
 func (s *Server) readAhead() int {
 	size := readBuffer
-	for size > idleBuffer && int64(size)*s.open.Load() > readAheadAll {
+	for size > idleBuffer && int64(size)*s.open.Load() > s.memory.ReadAhead() {
 		size /= 2
 	}
 	return size
 }
 
 // inputSize returns the size of the buffer for the next read. The buffer grows while the client keeps filling it. It
-// exceeds the connection's share of readAheadAll only for a frame that would not fit otherwise.
+// exceeds the connection's share only for a frame that would not fit otherwise.
 func (c *conn) inputSize() int {
 	size, share, unhandled := len(c.in), c.s.readAhead(), c.end-c.start
 	switch {
@@ -61,10 +70,19 @@ func (c *conn) inputSize() int {
 		return 2 * size
 	case size < share && c.filled:
 		return min(2*size, share)
-	case size > share && unhandled < share && (!c.filled || unhandled == 0):
+	case size > share && unhandled < share && !c.inBody:
 		return share
 	}
 	return size
+}
+
+// readLimit returns the position in the buffer up to which the next read may fill it. Beyond the connection's share,
+// only the current frame is read. The buffer can then shrink after each message, and other connections get their turn.
+func (c *conn) readLimit() int {
+	if c.inCharged == 0 {
+		return len(c.in)
+	}
+	return min(len(c.in), max(c.s.readAhead(), wire.FrameSize(c.in[:c.end])))
 }
 
 // resizeInput moves the unhandled bytes to the start of a buffer of this size.
@@ -120,10 +138,11 @@ func (ch *channel) appendBody(part []byte) error {
 // publishContent publishes the message that is now complete, and frees its memory.
 func (ch *channel) publishContent(body []byte) error {
 	c, m := ch.c, &ch.content
-	c.nc.Memory.Release(cap(m.body)) // from here on, the queues or the transaction account for this memory
-	c.nc.Memory.Consumed(len(m.body))
-	m.body = nil
+	if ch.tx != nil {
+		ch.releaseBody() // the transaction takes its copy from the same account
+	}
 	err := ch.publish(body)
+	ch.releaseBody() // the body has counted as partial input while it waited for the queues
 	c.message.Properties, c.message.Body = nil, nil
 	if cap(m.properties) > keepProperties {
 		c.nc.Memory.Release(m.propertiesCharged)
@@ -132,10 +151,16 @@ func (ch *channel) publishContent(body []byte) error {
 	return ch.fail(wire.IDPublish, err)
 }
 
+func (ch *channel) releaseBody() {
+	ch.c.nc.Memory.Release(cap(ch.content.body))
+	ch.c.nc.Memory.Consumed(len(ch.content.body))
+	ch.content.body = nil
+}
+
 // dropPartialInput discards the incoming message and the transaction of a channel that closes.
 func (ch *channel) dropPartialInput() {
-	ch.c.nc.Memory.Release(cap(ch.content.body) + ch.content.propertiesCharged)
-	ch.c.nc.Memory.Consumed(len(ch.content.body))
+	ch.releaseBody()
+	ch.c.nc.Memory.Release(ch.content.propertiesCharged)
 	ch.content = content{}
 	if ch.tx != nil {
 		ch.tx.release(ch.c)

@@ -3,6 +3,7 @@ package amqp
 import (
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/memory"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/queue/message"
@@ -11,15 +12,6 @@ import (
 const (
 	// maxMessage is the default and the minimum of balsa.amqp.message.max.bytes.
 	maxMessage = 16 << 20
-	// maxUnconfirmed bounds the bytes of a connection's messages that the queues have not confirmed yet. At the limit,
-	// the broker stops reading from the client. With many connections the limit is lower: each connection gets an equal
-	// share of maxUnconfirmedAll, but at least leastUnconfirmed.
-	maxUnconfirmed    = 16 << 20
-	maxUnconfirmedAll = 256 << 20
-	leastUnconfirmed  = 64 << 10
-	// maxUnread bounds the confirms that wait for a client to read them. At the limit, the broker stops reading from
-	// the client.
-	maxUnread = 1 << 18
 	// messageCost is the memory that a message needs in addition to its contents.
 	messageCost = 128
 	// maxTransaction is how many bytes a transaction may publish.
@@ -81,11 +73,16 @@ func (ch *channel) handleContent(f wire.Frame) error {
 		}
 		if size > maxMessage {
 			if limit := ch.c.s.q.MaxMessageBytes(); size > uint64(limit) {
-				return ch.fail(wire.IDPublish, preconditionFailed("message size %d is larger than max size %d (balsa.amqp.message.max.bytes)", size, limit))
+				return ch.fail(wire.IDPublish, preconditionFailed("message size %d is larger than max size %d (balsa.amqp.message.max.bytes, or the memory limit)", size, limit))
 			}
 		}
 		if err := ch.setProperties(properties); err != nil {
 			return err
+		}
+		if size > memory.Small && ch.tx == nil {
+			if err := ch.awaitTurn(int(size)); err != nil {
+				return err
+			}
 		}
 		m.missing = int(size)
 		m.state = wantsBody
@@ -98,6 +95,7 @@ func (ch *channel) handleContent(f wire.Frame) error {
 			return &methodError{wire.IDPublish, &wire.Error{Code: wire.FrameError, Text: "the body is longer than its header says"}}
 		}
 		m.missing -= len(f.Payload)
+		ch.c.inBody = m.missing > 0
 		if m.missing == 0 && len(m.body) == 0 {
 			return ch.publishContent(f.Payload)
 		}
@@ -150,38 +148,21 @@ func (ch *channel) setReplyTo(m *content) error {
 	return nil
 }
 
-// route passes a message to the queue engine. It waits while the connection has too many unconfirmed bytes or unread
-// confirms.
+// route passes a message to the queue engine. It waits while the connection or the broker has too many.
 func (ch *channel) route(m *message.Message, mandatory bool) error {
 	c := ch.c
 	size := m.Size() + messageCost
+	if err := ch.admit(size); err != nil {
+		return err
+	}
 	c.mu.Lock()
-	if !c.published {
-		c.published = true
-		c.notifyBlocked(c.s.blocked.Load())
-	}
-	for c.unconfirmed > c.s.unconfirmedLimit() || c.unread > maxUnread {
-		if c.gone() || c.stopping() {
-			c.mu.Unlock()
-			return c.reason
-		}
-		// While the reader goroutine waits for the queues, it cannot finish reading other channels' messages. That is
-		// not the client's fault, so its memory account is paused. The account is not paused for unread confirms, which
-		// are the client's fault, or during tx.commit, which does not block the reader.
-		if ch.tx == nil && c.unread <= maxUnread {
-			c.nc.Memory.Pause(true)
-			c.changed.Wait()
-			c.nc.Memory.Pause(false)
-		} else {
-			c.changed.Wait()
-		}
-	}
 	c.unconfirmed += size
 	confirms := ch.confirms
 	tag := confirms.add(size)
 	c.mu.Unlock()
 
 	routed, err := c.s.q.Publish(c.vhost, m, confirms, tag)
+	c.s.memory.Publishes.Release(int64(size))
 	if err == nil && routed {
 		c.s.m.published.Inc()
 		return nil
@@ -201,6 +182,9 @@ func (ch *channel) route(m *message.Message, mandatory bool) error {
 // returnMessage returns an unroutable mandatory message to its publisher.
 func (c *conn) returnMessage(channel uint16, m *message.Message) {
 	c.s.m.returned.Inc()
+	if len(m.Body) > memory.Small && c.s.memory.Deliveries.Await(c.ctx) != nil {
+		return
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.awaitRoom()
@@ -211,11 +195,6 @@ func (c *conn) returnMessage(channel uint16, m *message.Message) {
 		c.out = wire.AppendContent(c.out, channel, m.Properties, m.Body, c.frameMax)
 		c.startWriter()
 	}
-}
-
-// unconfirmedLimit returns the limit of unconfirmed bytes for one connection.
-func (s *Server) unconfirmedLimit() int {
-	return max(leastUnconfirmed, min(maxUnconfirmed, maxUnconfirmedAll/int(max(1, s.open.Load()))))
 }
 
 // awaitConfirms waits for up to shutdownTime until all published messages are confirmed to the client.

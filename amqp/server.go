@@ -19,6 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/tasks"
 	"github.com/balsa-broker/balsa/listener"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
@@ -46,10 +47,11 @@ type Options struct {
 
 // Server serves AMQP clients. All methods are safe for concurrent use.
 type Server struct {
-	o   Options
-	q   Queues
-	log *slog.Logger
-	m   *metrics
+	o      Options
+	q      Queues
+	log    *slog.Logger
+	m      *metrics
+	memory *memory.Budget
 
 	ctx      context.Context // ends when Close gives up waiting
 	cancel   context.CancelFunc
@@ -84,7 +86,7 @@ func New(o Options) (*Server, error) {
 		o.Listener = listener.New(listener.Options{Guard: o.Guard, Logger: o.Logger})
 	}
 	s := &Server{
-		o: o, q: o.Queues, log: loglevel.For(o.Logger, loglevel.AMQP), m: newMetrics(),
+		o: o, q: o.Queues, log: loglevel.For(o.Logger, loglevel.AMQP), m: newMetrics(), memory: o.Listener.Memory(),
 		conns: map[*conn]struct{}{}, owners: map[string]*conn{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())

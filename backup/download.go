@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -25,8 +25,6 @@ import (
 
 const (
 	parallelDownloads = 32
-	// downloadMemory limits the bytes that the downloads hold, unless one partition needs more.
-	downloadMemory = 128 << 20
 )
 
 // downloadReport is one broker's progress in a restore.
@@ -128,7 +126,7 @@ func (s *Service) startDownloads(running *sync.WaitGroup, r *meta.Restore) (stop
 	d.id, d.report, d.problems = r.ID, downloadReport{}, map[uint64]api.BackupProblem{}
 	d.mu.Unlock()
 	running.Go(func() {
-		(&downloader{s: s, restore: r, memory: semaphore.NewWeighted(downloadMemory)}).run(ctx)
+		(&downloader{s: s, restore: r, memory: &s.node.Memory().Copies}).run(ctx)
 	})
 	return cancel
 }
@@ -138,7 +136,7 @@ type downloader struct {
 	s          *Service
 	restore    *meta.Restore
 	committing []int64
-	memory     *semaphore.Weighted
+	memory     *memory.Pool
 	writing    atomic.Int64 // the bytes for which room on the disk is reserved
 }
 

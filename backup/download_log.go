@@ -22,7 +22,7 @@ func (w *downloader) restoreReplica(ctx context.Context, d *download) error {
 	for x := range d.entry.extents() {
 		largest = max(largest, x.Size)
 	}
-	memory := min(2*largest, downloadMemory) // the next piece is downloaded while one is written
+	memory := 2 * largest // the next piece is downloaded while one is written
 	if err := w.memory.Acquire(ctx, memory); err != nil {
 		return err
 	}

@@ -10,11 +10,13 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 )
 
 type cleanerHost interface {
+	Memory() *memory.Budget
 	Config() *config.Broker
 	askEach(context.Context, time.Duration, wire.Kind, map[int32][]byte, func(node int32, answer []byte))
 }
@@ -128,8 +130,8 @@ func (c *cleaner) clean(ctx context.Context, r *replica, backoff time.Duration) 
 		defer c.replicas.maintenanceDone(r, p)
 		conf := c.node.Config()
 		done, err := p.Clean(partition.Cleaner{
-			BufferBytes: conf.CleanerBufferBytes() / int64(conf.CleanerThreads()), Load: conf.CleanerLoad(),
-			Pace: c.pacer(ctx),
+			BufferBytes: min(conf.CleanerBufferBytes(), c.node.Memory().KeyMaps()) / int64(conf.CleanerThreads()),
+			Load:        conf.CleanerLoad(), Pace: c.pacer(ctx),
 		})
 		c.runs.Add(1)
 		c.reclaimed.Add(uint64(max(done.BytesBefore-done.BytesAfter, 0)))

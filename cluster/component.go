@@ -10,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/memory"
 )
 
 // local holds the resources of this broker that the components of a Node share. It is immutable.
@@ -24,6 +25,7 @@ type local struct {
 
 // clusterView is what this broker knows about the cluster. Node implements it.
 type clusterView interface {
+	Memory() *memory.Budget
 	Image() *meta.Image
 	Config() *config.Broker
 	Alive(id int32) bool

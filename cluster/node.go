@@ -32,6 +32,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/segment"
 )
@@ -224,7 +225,7 @@ func (n *Node) listen() error {
 	to := transport.Options{
 		Node: n.self, Incarnation: n.identity.Incarnation, ClusterID: n.ClusterID, Version: n.opt.Version, Listener: l,
 		Resolve: n.resolve, Dial: n.opt.Dial, OnPeer: n.onPeer, Relay: n.mayRelay, Replicates: n.replicates, Logger: n.log,
-		Stopping:      n.peerLog.stopping,
+		Stopping: n.peerLog.stopping, Memory: n.opt.Memory,
 		VitalKinds:    []wire.Kind{wire.KindVersion, wire.KindPing, wire.KindRound, wire.KindTerms},
 		ElectionKinds: []wire.Kind{wire.KindRound},
 		Heartbeat:     n.timing.Gather, Repeat: n.timing.Repeat, PingInterval: n.timing.ConnPing, SilenceTimeout: n.timing.ConnSilence,
@@ -407,6 +408,9 @@ func (n *Node) currentImage() (*meta.Image, error) {
 
 // Config returns an immutable snapshot of the broker's configuration, including dynamic settings.
 func (n *Node) Config() *config.Broker { return n.config.Load() }
+
+// Memory returns the broker's memory budget.
+func (n *Node) Memory() *memory.Budget { return n.opt.Memory }
 
 // Alive reports whether a broker is alive, as far as this one knows.
 func (n *Node) Alive(id int32) bool { return n.alive.IsAlive(id) }

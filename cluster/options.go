@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/remote"
@@ -72,6 +73,7 @@ type Options struct {
 	// awake. MaxAwake replaces the other limit, which follows from the number of cores.
 	MaxOpenFiles uint64
 	MaxAwake     int
+	Memory       *memory.Budget // default: unlimited
 
 	// The remaining fields are for simulations.
 	//
@@ -103,6 +105,9 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	if o.DataDir == "" {
 		return o, errors.New("cluster: no data directory")
+	}
+	if o.Memory == nil {
+		o.Memory = memory.NewBudget(memory.Unlimited)
 	}
 	if o.FS == nil {
 		o.FS = vfs.OS()

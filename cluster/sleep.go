@@ -453,6 +453,9 @@ func (n *Node) UnwrittenQueues() (list []UnwrittenPartition) {
 // Sleeping returns the number of local replicas that sleep.
 func (n *Node) Sleeping() int { return int(n.replicas.sleeping.Load()) }
 
+// Awake returns how many replicas on this broker run Raft.
+func (n *Node) Awake() int { return int(n.replicas.awake.Load()) }
+
 // Wakes returns how often a local replica has woken since the broker started.
 func (n *Node) Wakes() uint64 { return n.sleep.wakes.Load() }
 

@@ -46,8 +46,9 @@ func (st *starter) limitAwake() {
 	idle := st.electedLeaders()
 	slices.SortFunc(idle, func(a, b idleLeader) int { return a.since.Compare(b.since) })
 	// A tenth more makes room for background work. Leaders that cannot sleep must not use up the quota.
-	quota := excess + 1 + st.maxAwake/10
-	urgent := st.maxAwake+excess >= st.urgentAwake
+	maxAwake, urgentAwake := st.limits()
+	quota := excess + 1 + maxAwake/10
+	urgent := maxAwake+excess >= urgentAwake
 	for _, l := range idle {
 		if quota == 0 || !urgent && time.Since(l.since) < crowdedIdle {
 			return

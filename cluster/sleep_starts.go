@@ -51,17 +51,17 @@ type starter struct {
 	urgentAwake  int // running replicas from which leaders need not be idle for crowdedIdle
 	wg           sync.WaitGroup
 
-	mu             sync.Mutex // guards the fields below, and replica.wanted
-	queues         [startReasons][]*replica
-	running        [startReasons]int
-	started        map[*replica]chan struct{} // closed when a polled replica has started
-	electing       map[*replica]chan struct{} // closed when the group has a leader
-	beginnings     map[*time.Time]struct{}    // of the starts that are reading or writing files
-	background     map[*replica]time.Time     // when each group was woken for background work, until it sleeps again
-	finished       replicaSet                 // the groups in background that only wait to fall asleep
-	lastBackground time.Time
-	window         electionWindow
-	stopped        bool
+	mu         sync.Mutex // guards the fields below, and replica.wanted
+	queues     [startReasons][]*replica
+	running    [startReasons]int
+	started    map[*replica]chan struct{} // closed when a polled replica has started
+	electing   map[*replica]chan struct{} // closed when the group has a leader
+	beginnings map[*time.Time]struct{}    // of the starts that are reading or writing files
+	background map[*replica]time.Time     // when each group was woken for background work, until it sleeps again
+	finished   replicaSet                 // the groups in background that only wait to fall asleep
+	lastStart  [startReasons]time.Time
+	window     electionWindow
+	stopped    bool
 }
 
 func (st *starter) init(s *sleeper) {
@@ -114,9 +114,7 @@ func (st *starter) dispatchLocked() {
 			}
 			r.wanted = 0
 			st.running[why]++
-			if why == startInBackground {
-				st.lastBackground = time.Now()
-			}
+			st.lastStart[why] = time.Now()
 			st.wg.Go(func() { st.start(r, why) })
 		}
 	}
@@ -127,6 +125,8 @@ func (st *starter) hasRoomLocked(why startReason) bool {
 	switch {
 	case why == startForPeer:
 		return st.running[why] < parallelOpens
+	case why == startForClient && st.s.sleepAfter() > 0 && st.s.node.Awake() >= st.s.node.Memory().AwakeReplicas():
+		return time.Since(st.lastStart[why]) >= time.Second // the awake replicas may all be busy for good
 	case why == startForClient:
 		return elections < int(st.window.size)
 	case elections >= int(st.window.size)/2 && st.running[why] >= max(1, int(st.window.size)/backgroundShare):
@@ -137,11 +137,20 @@ func (st *starter) hasRoomLocked(why startReason) bool {
 		return false
 	}
 	// Above the limit, background work continues slowly, because the awake replicas may all be busy for good.
-	return st.excess() < 0 || time.Since(st.lastBackground) >= time.Second
+	return st.excess() < 0 || time.Since(st.lastStart[why]) >= time.Second
+}
+
+// limits returns maxAwake and urgentAwake, lowered to what the memory budget allows at present.
+func (st *starter) limits() (maxAwake, urgentAwake int) {
+	fit := st.s.node.Memory().AwakeReplicas()
+	return min(st.maxAwake, fit*3/4), min(st.urgentAwake, fit)
 }
 
 // excess returns how many more replicas are awake than should be. It is negative while there is room.
-func (st *starter) excess() int { return int(st.s.node.replicas.awake.Load()) - st.maxAwake }
+func (st *starter) excess() int {
+	maxAwake, _ := st.limits()
+	return st.s.node.Awake() - maxAwake
+}
 
 // start starts one replica. Unless that is for a peer, it also starts an election, and waits for the result.
 func (st *starter) start(r *replica, why startReason) {

@@ -59,7 +59,9 @@ func (n *Node) initTemporary() error {
 		return fmt.Errorf("cluster: removing the files of temporary queues: %w", err)
 	}
 	n.temporary.process = uint64(time.Now().UnixNano())
-	n.temporary.pool = partition.NewMemoryPool(partition.MemoryOptions{FS: n.opt.FS, Dir: dir, Logger: n.log})
+	n.temporary.pool = partition.NewMemoryPool(partition.MemoryOptions{
+		FS: n.opt.FS, Dir: dir, Memory: &n.opt.Memory.Temporary, Logger: n.log,
+	})
 	n.temporary.topics = map[meta.TopicID]*temporaryTopic{}
 	return nil
 }

@@ -73,7 +73,7 @@ func newTierer(l local, node clusterView, store *remote.Client) *tierer {
 		}
 		t.cache = tiered.NewCache(t.throttled, func() tiered.Limits {
 			c := node.Config()
-			return tiered.Limits{Bytes: c.RemoteCacheBytes(), Downloads: c.RemoteDownloads()}
+			return tiered.Limits{Bytes: min(c.RemoteCacheBytes(), node.Memory().RemoteCache()), Downloads: c.RemoteDownloads()}
 		})
 	}
 	return t

@@ -236,10 +236,8 @@ func (b *Broker) MaxConnectionsFrom(ip string) int {
 	return int(b.v.long("max.connections.per.ip"))
 }
 
-// QueuedMaxBytes is queued.max.request.bytes, raised to fit one request of the maximum size.
-func (b *Broker) QueuedMaxBytes() int64 {
-	return max(b.v.long("queued.max.request.bytes"), int64(b.socketRequestMaxBytes))
-}
+// QueuedMaxBytes is queued.max.request.bytes. A larger request is accepted when no other one is queued.
+func (b *Broker) QueuedMaxBytes() int64 { return b.v.long("queued.max.request.bytes") }
 
 // PartialInputMaxBytes limits the memory for partly received input. It is raised to fit one request or message of the
 // maximum size.

@@ -24,7 +24,6 @@ var orders = []order{
 	{low: "group.consumer.heartbeat.interval.ms", high: "group.consumer.max.heartbeat.interval.ms"},
 	{low: "balsa.raft.heartbeat.timeout.ms", high: "balsa.raft.election.timeout.ms"}, // hashicorp/raft requires it
 	{low: "message.max.bytes", high: "socket.request.max.bytes", static: true},
-	{low: "socket.request.max.bytes", high: "queued.max.request.bytes", drop: "queued.max.request.bytes"},
 	{low: "log.cleaner.min.compaction.lag.ms", high: "log.cleaner.max.compaction.lag.ms", drop: "log.cleaner.min.compaction.lag.ms"},
 }
 
@@ -44,8 +43,7 @@ func (b *Broker) conflicts() []conflict {
 	}
 	for _, o := range orders {
 		low, high := b.v.long(o.low), b.v.long(o.high)
-		follows := o.high == "queued.max.request.bytes" && b.source[o.high] == SourceDefault // QueuedMaxBytes raises the default
-		if low <= high || follows {
+		if low <= high {
 			continue
 		}
 		name := o.drop

@@ -16,7 +16,8 @@ func TestRefusesWhatCannotBeTogether(t *testing.T) {
 		{map[string]string{"listeners": "SSL://127.0.0.1:1", "listener.security.protocol.map": "SSL:PLAINTEXT"}, ""},
 		{map[string]string{"listeners": "OUT://127.0.0.1:1"}, ""},
 		{map[string]string{"max.connections.per.ip": "0", "max.connections.per.ip.overrides": "127.0.0.1:5"}, ""},
-		{map[string]string{"socket.request.max.bytes": "500000000"}, ""}, // the default of queued.max.request.bytes follows
+		{map[string]string{"socket.request.max.bytes": "500000000"}, ""},
+		{map[string]string{"queued.max.request.bytes": "5"}, ""},
 	} {
 		b, err := NewBroker(c.static)
 		switch {
@@ -38,7 +39,6 @@ func TestIgnoresWhatOlderVersionsTook(t *testing.T) {
 		{"max.connections.per.ip", "0", "num.partitions", "3", maxInt},
 		{"max.connections", "0", "num.partitions", "3", "12000"},
 		{"connections.max.idle.ms", "0", "num.partitions", "3", "600000"},
-		{"queued.max.request.bytes", "5", "num.partitions", "3", "268435456"},
 		{"log.cleaner.min.compaction.lag.ms", "9", "log.cleaner.max.compaction.lag.ms", "8", "0"},
 	} {
 		static, err := Load(nil, nil, []string{c.name + "=" + c.value, c.beside + "=" + c.besideValue})

@@ -1,12 +1,10 @@
 package kafka
 
 import (
-	"context"
 	"net"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/listener"
 	"github.com/balsa-broker/balsa/protocol"
 )
@@ -55,36 +53,23 @@ func (k *conn) receive(r *request, size int, cost int64, afterClose bool) (*prot
 		return nil, err
 	}
 	r.budget.Release(cost)
-	frame, taken, err := k.readLarge(size)
+	frame, taken, err := k.readLarge(size, r.budget)
 	defer k.link.Memory.Release(taken)
 	if err == nil {
-		err = k.chargeArrived(r.budget, cost)
+		err = k.link.Memory.Acquire(k.ctx, r.budget, cost) // meanwhile, the frame still counts as partial input
 	}
 	return frame, err
-}
-
-// chargeArrived charges a fully received frame to a request budget. Meanwhile the frame still counts against the budget
-// for partial input.
-func (k *conn) chargeArrived(budget *semaphore.Weighted, cost int64) error {
-	if budget.TryAcquire(cost) {
-		return nil
-	}
-	k.link.Memory.Pause(true)
-	defer k.link.Memory.Pause(false)
-	if budget.Acquire(k.ctx, cost) != nil {
-		return context.Canceled
-	}
-	return nil
 }
 
 // readLarge reads a frame that does not fit the connection's buffer. The result taken is the number of bytes that the
 // caller must release from the connection's memory account, even after an error. If the budget has plenty of room, a
 // frame of normal size is allocated at once. Otherwise the buffer grows as data arrives.
-func (k *conn) readLarge(size int) (frame *protocol.Frame, taken int, err error) {
-	memory := k.link.Memory
-	memory.Expect(size)
+func (k *conn) readLarge(size int, budget *memory.Pool) (frame *protocol.Frame, taken int, err error) {
+	account := k.link.Memory
+	account.Feeds(budget)
+	account.Expect(size)
 	first := min(size, protocol.GrowStep)
-	if memory.TryTake(protocol.FrameCapacity(first)) {
+	if account.TryTake(protocol.FrameCapacity(first)) {
 		taken = protocol.FrameCapacity(first)
 	} else {
 		first = min(size, firstStep)
@@ -93,10 +78,15 @@ func (k *conn) readLarge(size int) (frame *protocol.Frame, taken int, err error)
 		if capacity <= taken {
 			return nil
 		}
-		if err := memory.Take(k.waitCtx, capacity-taken); err != nil {
+		if err := account.Take(k.waitCtx, capacity-taken); err != nil {
 			return err
 		}
 		taken = capacity
+		if int64(capacity) > budget.Limit() { // wait before allocating, so that only one such frame is in memory
+			if err := account.Acquire(k.waitCtx, budget, 0); err != nil {
+				return err
+			}
+		}
 		return k.allowTimeFor(size) // restart the timeout, because the wait for memory is not the client's fault
 	})
 	return frame, taken, err

@@ -17,10 +17,10 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/listener"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol"
@@ -86,7 +86,7 @@ type request struct {
 	body      []byte // aliases frame
 	frame     *protocol.Frame
 	charged   int64 // bytes charged to budget
-	budget    *semaphore.Weighted
+	budget    *memory.Pool
 	firstByte time.Time         // when its first bytes arrived
 	start     time.Time         // when it was fully read
 	produce   *produceCall      // set for Produce
@@ -303,9 +303,12 @@ func (k *conn) readRequest() (*request, error) {
 	cost := int64(size)
 	if hd.Key == protocol.Produce {
 		r.budget = k.s.produceBudget
+		if size > readBuffer {
+			cost = int64(protocol.FrameCapacity(size))
+		}
 	}
 	if h.handle != nil || hd.Key == protocol.ShareFetch {
-		cost = min(decodedFactor*cost, k.s.budgetMax/4) // one client must not take the whole budget
+		cost = min(decodedFactor*cost, r.budget.Limit()/4) // one client must not take the whole budget
 	}
 	known := hd.Version >= h.min && hd.Version <= h.max
 	if !known {
@@ -365,7 +368,7 @@ func (k *conn) readRequest() (*request, error) {
 // charge takes n bytes from one of the server's budgets. While it waits for room, nothing is read from this client. A
 // large request first waits until the connection's earlier requests, except Produce, are answered. Otherwise it could
 // wait behind a long Fetch while holding memory that all clients need.
-func (k *conn) charge(budget *semaphore.Weighted, n int64) error {
+func (k *conn) charge(budget *memory.Pool, n int64) error {
 	if (n <= smallRequestCost || k.nonProduce.Load() == 0) && budget.TryAcquire(n) {
 		return nil
 	}
@@ -375,6 +378,11 @@ func (k *conn) charge(budget *semaphore.Weighted, n int64) error {
 		case <-k.s.ctx.Done():
 			return context.Canceled
 		}
+	}
+	// Each connection may have one small request beyond the budget, so that heartbeats and commits always pass.
+	if n <= smallRequestCost && (budget == k.s.otherBudget || k.inFlight.Load() == 0) {
+		budget.Add(n)
+		return nil
 	}
 	if err := budget.Acquire(k.s.ctx, n); err != nil {
 		return context.Canceled

@@ -185,7 +185,7 @@ func (k *conn) readLoginFrame(least int) ([]byte, error) {
 	}
 	_, _ = k.br.Discard(protocol.FrameLenSize)
 	if size > readBuffer {
-		frame, taken, err := k.readLarge(size)
+		frame, taken, err := k.readLarge(size, k.s.otherBudget)
 		k.link.Memory.Release(taken)
 		if err != nil {
 			return nil, err

@@ -384,7 +384,7 @@ func (k *conn) serveProduce(r *request) (reuse bool, err error) {
 			}
 		}
 	}
-	r.throttle = k.s.quotas.Record(meta.QuotaProducerRate, r.quotaClient(), float64(r.charged))
+	r.throttle = k.s.quotas.Record(meta.QuotaProducerRate, r.quotaClient(), float64(len(r.frame.B)))
 	k.s.m.throttled(throttleProduce, r.throttle)
 	throttle := k.throttled(r, r.work)
 	k.mute(throttle)

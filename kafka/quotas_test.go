@@ -215,10 +215,9 @@ func TestThrottledProducerHoldsNoMemory(t *testing.T) {
 		}
 	}
 	testkit.UntilOK(t, "the expected state", func() error {
-		if !s.produceBudget.TryAcquire(s.budgetMax) {
+		if s.produceBudget.Used() != 0 {
 			return errors.New("a throttled client holds memory")
 		}
-		s.produceBudget.Release(s.budgetMax)
 		return nil
 	})
 }
@@ -236,8 +235,7 @@ func TestStuckProducesHoldUpNobodyElse(t *testing.T) {
 		dialRaw(t, addr).send(produceRequest("stuck", topic.ID, -1, batchOf(0, string(make([]byte, 80_000)))), 8)
 	}
 	testkit.UntilOK(t, "the expected state", func() error {
-		if s.produceBudget.TryAcquire(100_000) {
-			s.produceBudget.Release(100_000)
+		if !s.produceBudget.Full() {
 			return errors.New("there is room for more")
 		}
 		return nil

@@ -14,7 +14,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
@@ -24,6 +23,7 @@ import (
 	"github.com/balsa-broker/balsa/coordinator/group"
 	"github.com/balsa-broker/balsa/coordinator/txn"
 	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/tally"
 	"github.com/balsa-broker/balsa/listener"
 	"github.com/balsa-broker/balsa/listener/quota"
@@ -136,8 +136,7 @@ type Server struct {
 	listener *listener.Server
 	// The budgets for requests that are read but not yet answered. Produce has its own, so that a long wait for
 	// replication does not block other requests.
-	produceBudget, otherBudget *semaphore.Weighted
-	budgetMax                  int64 // the size of each budget
+	produceBudget, otherBudget *memory.Pool
 	sessions                   *sessionCache
 	topics                     atomic.Pointer[topicConfigs]
 	groups                     *group.Coordinator
@@ -205,8 +204,9 @@ func New(o Options) (*Server, error) {
 		conns:    map[*conn]struct{}{},
 		quotas:   o.Listener.Quotas(), after: o.After, shareTimeout: o.ShareTimeout,
 	}
-	s.budgetMax = c.QueuedMaxBytes()
-	s.produceBudget, s.otherBudget = semaphore.NewWeighted(s.budgetMax), semaphore.NewWeighted(s.budgetMax)
+	s.produceBudget, s.otherBudget = &o.Listener.Memory().Produce, &o.Listener.Memory().Requests
+	s.produceBudget.SetCeiling(c.QueuedMaxBytes())
+	s.otherBudget.SetCeiling(c.QueuedMaxBytes())
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	if o.Registry != nil {
 		if err := s.m.register(o.Registry, s); err != nil {

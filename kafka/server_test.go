@@ -58,7 +58,7 @@ func startServer(t testing.TB, node Node, settings map[string]string, with ...fu
 		if err := s.Close(ctx); err != nil {
 			t.Error(err)
 		}
-		if !s.produceBudget.TryAcquire(s.budgetMax) {
+		if s.produceBudget.Used() != 0 || s.otherBudget.Used() != 0 {
 			t.Error("requests left memory charged")
 		}
 		if n := s.listener.PartialInputBytes(); n != 0 {

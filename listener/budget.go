@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/memory"
 )
 
 const (
@@ -17,6 +19,8 @@ const (
 	allowance = 16 << 10
 	// stallTimeout is how long a connection may hold memory without progress while others wait for it.
 	stallTimeout = 400 * time.Millisecond
+	// congestedTimeout replaces stallTimeout while the broker itself holds up input, and for as long afterwards.
+	congestedTimeout = 5 * time.Second
 	// A connection makes progress when its input has grown by 1/progressShare of the memory that it holds.
 	progressShare = 16
 	// A connection that makes progress can still be evicted for its size. It must hold at least hogFactor MiB, and
@@ -31,7 +35,7 @@ const (
 
 // The errors of Account.Take.
 var (
-	ErrOverBudget = errors.New("the partly sent input of this connection exceeds balsa.partial.input.max.bytes")
+	ErrOverBudget = errors.New("the partly sent input of this connection exceeds balsa.partial.input.max.bytes, or what the memory limit allows")
 	ErrEvicted    = errors.New("the broker needs the memory that the partly sent input of this connection holds (balsa.partial.input.max.bytes)")
 )
 
@@ -41,22 +45,24 @@ var (
 //
 // When the shared pool is full, one connection at a time (b.overflow) may continue outside the pool. Otherwise
 // well-behaved connections could all wait for each other with half a message each. The memory in use is therefore at
-// most twice the limit.
+// most the limit plus the largest input.
 //
 // Under plain overload, waiting works because the earlier input will finish. Once a connection has failed to finish its
 // input, the budget is on alert for alertTime. New input then evicts the oldest input at once, because detecting each
 // further stalled connection would make all connections wait again.
 type budget struct {
-	setting   func() int64
-	started   time.Time // the time from which b.clock counts
+	pool      *memory.Pool // has the limit, and counts the bytes of all accounts
+	largest   func() int64 // the most that one account may hold
+	started   time.Time    // the time from which b.clock counts
 	evictions atomic.Int64
 
 	mu         sync.Mutex        // guards the following fields, and part of each Account
-	limit      int64             // the result of b.setting when memory was last requested
+	limit      int64             // the limit of b.pool when memory was last requested
 	pooled     int64             // bytes charged to all accounts except b.overflow
 	holders    list.List         // the *Accounts that use budget memory, ordered by the age of their input, oldest first
 	byHost     map[string]*int64 // bytes charged to each client address; no entry if 0
 	alertUntil time.Time
+	congested  time.Time // when complete input last waited for the broker
 	overflow   *Account
 	waiters    []*waiter   // sorted by the memory that they need, smallest first
 	timer      *time.Timer // runs arbitrate; nil while nobody waits
@@ -83,8 +89,9 @@ type Account struct {
 	progressed atomic.Int64 // when the input last made progress
 	pausedAt   atomic.Int64 // when the broker paused this input; 0 if it is not paused
 
-	expected atomic.Int64 // see Expect
-	proven   atomic.Bool  // the connection has completed an input that was larger than the allowance
+	feeds    atomic.Pointer[memory.Pool] // see Feeds
+	expected atomic.Int64                // see Expect
+	proven   atomic.Bool                 // the connection has completed an input that was larger than the allowance
 
 	// b.mu guards the following fields.
 	charged int64
@@ -96,22 +103,15 @@ type Account struct {
 	evict   func()
 }
 
-func newBudget(setting func() int64) *budget {
-	return &budget{setting: setting, started: time.Now(), byHost: map[string]*int64{}}
+func newBudget(pool *memory.Pool, largest func() int64) *budget {
+	return &budget{pool: pool, largest: largest, started: time.Now(), byHost: map[string]*int64{}}
 }
 
 func (b *budget) open(host string, report func()) *Account {
 	return &Account{b: b, host: host, report: report}
 }
 
-func (b *budget) inUse() int64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.overflow != nil {
-		return b.pooled + b.overflow.charged
-	}
-	return b.pooled
-}
+func (b *budget) inUse() int64 { return b.pool.Used() }
 
 // OnEvict replaces the function that ends the connection when the budget evicts it. By default the socket is closed.
 // The budget counts the memory as free from then on, so the function must cause the memory to be released promptly.
@@ -142,12 +142,12 @@ func (a *Account) request() (*waiter, error) {
 	b := a.b
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.limit = b.setting()
+	b.limit = b.pool.Limit()
 	needs := a.due()
 	switch {
 	case a.closed:
 		return nil, ErrEvicted
-	case needs > b.limit:
+	case needs > b.largest():
 		b.alertUntil = time.Now().Add(alertTime)
 		return nil, ErrOverBudget
 	case a == b.overflow || b.makeRoom(a):
@@ -190,7 +190,7 @@ func (a *Account) TryTake(n int) bool {
 	b := a.b
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.limit = b.setting()
+	b.limit = b.pool.Limit()
 	ok := !a.closed && a != b.overflow && b.fits(a, b.limit/2)
 	if !ok {
 		a.held.Add(-int64(n))
@@ -254,6 +254,7 @@ func (b *budget) charge(a *Account, to int64) {
 		delete(b.byHost, a.host)
 	}
 	a.charged = to
+	b.pool.Add(change)
 	a.gain(change)
 	switch {
 	case a != b.overflow:

@@ -10,12 +10,15 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 const mib = 1 << 20
 
-func budgetOf(limit int64) *budget { return newBudget(func() int64 { return limit }) }
+func budgetOf(limit int64) *budget {
+	return newBudget(memory.NewPool(limit), func() int64 { return limit })
+}
 
 // holder is an account that remembers its eviction.
 type holder struct {

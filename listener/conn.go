@@ -25,13 +25,14 @@ type Conn struct {
 	// View translates advertised addresses for this client. It is usually nil.
 	View *View
 
+	s     *Server
 	ahead []byte        // read from Conn, and not yet returned by Read
 	login *pendingLogin // set until the client has authenticated
 }
 
 // Adopt returns a Conn for a connection that did not come through a port. Connection limits do not apply to it, but the memory budget does.
 func (s *Server) Adopt(nc net.Conn, listener string, id auth.Identity) *Conn {
-	c := &Conn{Conn: nc, Socket: nc, Listener: listener, Identity: id}
+	c := &Conn{Conn: nc, Socket: nc, Listener: listener, Identity: id, s: s}
 	c.Memory = s.budget.open(id.Host, func() {
 		s.o.Guard.Refused(nc.RemoteAddr(), listener, ErrEvicted)
 	})

@@ -1,10 +1,6 @@
 package listener
 
-import (
-	"sync"
-
-	"github.com/balsa-broker/balsa/config"
-)
+import "sync"
 
 // connectionCount counts open connections, in total and by client address. The zero value is empty.
 type connectionCount struct {
@@ -14,12 +10,15 @@ type connectionCount struct {
 }
 
 // add counts a connection. If that would exceed a limit, it counts nothing and returns the name of the limit's setting.
-func (t *connectionCount) add(host string, c *config.Broker) (exceeded string) {
+func (t *connectionCount) add(host string, o *Options) (exceeded string) {
+	c := o.Config()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
 	case t.total >= c.MaxConnections():
 		return "max.connections"
+	case t.total >= o.Memory.Connections():
+		return "the memory limit"
 	case t.byHost[host] >= c.MaxConnectionsFrom(host):
 		return "max.connections.per.ip"
 	}

@@ -69,7 +69,7 @@ func (b *budget) makeRoom(a *Account) bool {
 			continue
 		}
 		switch precedence := b.precedence(a, holder); {
-		case older && holder.stalled():
+		case older && holder.stalled(stallTimeout):
 			b.alertUntil = now.Add(alertTime)
 		case precedence < 0, precedence == 0 && !older:
 			continue
@@ -82,20 +82,52 @@ func (b *budget) makeRoom(a *Account) bool {
 	return false
 }
 
-// arbitrate evicts stalled and oversized connections until no account is waiting for memory. It runs periodically while
-// accounts are waiting.
+// arbitrate evicts connections until no account is waiting for memory. It runs periodically while accounts are waiting.
 func (b *budget) arbitrate() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
-	for _, a := range b.candidates() {
+	candidates := b.candidates()
+	if slices.ContainsFunc(candidates, (*Account).heldUp) {
+		b.congested, b.alertUntil = now, time.Time{}
+	}
+	if now.Sub(b.congested) < congestedTimeout {
+		b.evictDuringCongestion(candidates)
+	} else {
+		b.evictStalled(candidates, now)
+	}
+	b.timer = nil
+	if len(b.waiters) > 0 {
+		b.timer = time.AfterFunc(arbitrationInterval, b.arbitrate)
+	}
+}
+
+// evictDuringCongestion applies while the budget is full because the broker is slow. Evictions would not make it
+// faster, so clients wait. The exception is input for a stuck pool, which must not block the input for other pools.
+func (b *budget) evictDuringCongestion(candidates []*Account) {
+	couldContinue := func(w *waiter) bool { return !w.account.stuck() }
+	for _, a := range candidates {
+		if !a.stuck() && !a.stalled(congestedTimeout) {
+			continue
+		}
+		if !slices.ContainsFunc(b.waiters, couldContinue) {
+			return
+		}
+		b.evict(a)
+		b.grant()
+	}
+}
+
+// evictStalled evicts stalled and oversized connections.
+func (b *budget) evictStalled(candidates []*Account, now time.Time) {
+	for _, a := range candidates {
 		if len(b.waiters) == 0 {
 			break
 		}
 		next := b.waiters[0]
 		hog := now.Sub(next.since) >= stallTimeout && b.precedence(next.account, a) >= 0 &&
 			a.charged >= hogFactor*max(next.needs, next.account.expected.Load(), 1<<20)
-		if a.stalled() || hog {
+		if a.stalled(stallTimeout) || hog {
 			b.alertUntil = now.Add(alertTime)
 			b.evict(a)
 			b.grant()
@@ -105,10 +137,6 @@ func (b *budget) arbitrate() {
 		if w.account.waiter == w && b.makeRoom(w.account) {
 			b.admit(w.account)
 		}
-	}
-	b.timer = nil
-	if len(b.waiters) > 0 {
-		b.timer = time.AfterFunc(arbitrationInterval, b.arbitrate)
 	}
 }
 

@@ -18,7 +18,7 @@ func (p *httpPort) limit(next http.Handler) http.Handler {
 			return
 		}
 		c := r.Context().Value(connKey{}).(*httpConn)
-		exceeded := p.requests.add(c.Identity.Host, p.s.o.Config())
+		exceeded := p.requests.add(c.Identity.Host, &p.s.o)
 		if exceeded == "" {
 			defer p.requests.remove(c.Identity.Host)
 			if p.s.quotas.HTTPConnection(c.Identity.Host) > 0 {

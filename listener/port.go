@@ -88,7 +88,7 @@ func (p *Port) admit(nc net.Conn) {
 	s, id := p.s, auth.IdentityFrom(nc.RemoteAddr())
 	id.Operator = p.name == Local
 	if !id.Operator {
-		if limit := s.clients.add(id.Host, s.o.Config()); limit != "" {
+		if limit := s.clients.add(id.Host, &s.o); limit != "" {
 			s.o.Logger.Warn("connection refused", "remote", nc.RemoteAddr(), "listener", p.name, "limit", limit)
 			p.refuse(nc, 0)
 			return

@@ -1,6 +1,11 @@
 package listener
 
-import "time"
+import (
+	"context"
+	"time"
+
+	"github.com/balsa-broker/balsa/internal/memory"
+)
 
 // This file decides whether the partial input of a connection makes progress. Front ends call its exported methods for
 // each read or frame, so these methods take no lock. Concurrent calls may miscount the bytes of one call, which only
@@ -12,6 +17,33 @@ func (b *budget) clock() int64 { return int64(time.Since(b.started)) + 1 }
 // Expect records the announced size of the input that is arriving. It reserves nothing. While this connection waits for
 // memory, other connections are not evicted merely for holding input of about that size.
 func (a *Account) Expect(size int) { a.expected.Store(int64(size)) }
+
+// Feeds names the pool into which the input moves when it is complete.
+func (a *Account) Feeds(pool *memory.Pool) { a.feeds.Store(pool) }
+
+// Acquire takes bytes from a later pool. The account is paused while it waits.
+func (a *Account) Acquire(ctx context.Context, pool *memory.Pool, bytes int64) error {
+	if pool.TryAcquire(bytes) {
+		return nil
+	}
+	if !a.paused() {
+		a.Pause(true)
+		defer a.Pause(false)
+	}
+	return pool.Acquire(ctx, bytes)
+}
+
+// heldUp reports whether the input is complete, and waits for room in the next pool.
+func (a *Account) heldUp() bool {
+	pool := a.feeds.Load()
+	return pool != nil && a.paused() && pool.Full()
+}
+
+// stuck reports whether the next pool accepts nothing, for example because it is full of messages for a full disk.
+func (a *Account) stuck() bool {
+	pool := a.feeds.Load()
+	return pool != nil && pool.Stuck()
+}
 
 // Received reports that n more bytes have arrived in memory that was taken before. It counts as progress.
 func (a *Account) Received(n int) {
@@ -59,7 +91,7 @@ func (a *Account) gain(n int64) {
 	}
 }
 
-// stalled reports whether the client has made no progress for stallTimeout. The caller holds b.mu.
-func (a *Account) stalled() bool {
-	return a.waiter == nil && !a.paused() && time.Duration(a.b.clock()-a.progressed.Load()) >= stallTimeout
+// stalled reports whether the client has made no progress for the given time. The caller holds b.mu.
+func (a *Account) stalled(timeout time.Duration) bool {
+	return a.waiter == nil && !a.paused() && time.Duration(a.b.clock()-a.progressed.Load()) >= timeout
 }

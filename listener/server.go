@@ -15,6 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/listener/quota"
 )
 
@@ -27,6 +28,7 @@ type Options struct {
 	Config func() *config.Broker // the configuration in force
 	Image  func() *meta.Image    // the newest metadata, which holds the quotas
 	Guard  *auth.Guard           // has the certificates, and knows which listeners use TLS and SASL
+	Memory *memory.Budget
 	Logger *slog.Logger
 	// Now and After are the clock of the quotas.
 	Now   func() time.Time
@@ -66,8 +68,12 @@ func New(o Options) *Server {
 	if o.After == nil {
 		o.After = time.After
 	}
-	limit := func() int64 { return o.Config().PartialInputMaxBytes() }
-	return &Server{o: o, quotas: quota.New(o.Image, o.Config, o.Now, o.Logger), budget: newBudget(limit)}
+	if o.Memory == nil {
+		o.Memory = memory.NewBudget(memory.Unlimited)
+	}
+	largest := func() int64 { return min(o.Config().PartialInputMaxBytes(), o.Memory.LargestInput()) }
+	o.Memory.Input.SetCeiling(o.Config().PartialInputMaxBytes())
+	return &Server{o: o, quotas: quota.New(o.Image, o.Config, o.Now, o.Logger), budget: newBudget(&o.Memory.Input, largest)}
 }
 
 // Quotas returns the client quotas. A user has one quota for all protocols together.
@@ -92,7 +98,7 @@ func (s *Server) Collectors() []prometheus.Collector {
 			prometheus.GaugeOpts(opts("partial_input_bytes", "Memory for requests, messages and AMQP transactions that clients have partly sent.")),
 			func() float64 { return float64(s.PartialInputBytes()) }),
 		prometheus.NewCounterFunc(
-			prometheus.CounterOpts(opts("evictions_total", "Connections closed because the memory for partly received requests and messages was exhausted.")),
+			prometheus.CounterOpts(opts("evictions_total", "Connections closed because they held memory that others needed: partly sent input, or unread messages.")),
 			func() float64 { return float64(s.budget.evictions.Load()) }),
 	}
 }

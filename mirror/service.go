@@ -62,7 +62,7 @@ func New(o Options) *Service {
 		o.Quiet = 5 * time.Second
 	}
 	s := &Service{o: o, node: o.Node, log: o.Logger, workers: map[string]*worker{}}
-	s.fetcher = fetcher.New(fetcher.Options{Node: o.Node, Logger: o.Logger})
+	s.fetcher = fetcher.New(fetcher.Options{Node: o.Node, Memory: &o.Node.Memory().Copies, Logger: o.Logger})
 	s.serveCalls()
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel = cancel

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -341,6 +342,7 @@ func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, er
 	p.leader.nextTicket++
 	p.leader.inflight = append(p.leader.inflight, o)
 	p.leader.inflightBytes += int64(len(o.data))
+	p.o.Memory.Add(int64(len(o.data)))
 	if o.mirror != nil && o.mirror.role.changesWriter() {
 		p.leader.writerChange = o
 	}
@@ -401,8 +403,12 @@ func (p *Partition) fits(o *proposal) bool {
 	if o.ticket.kind == kindCommand && o.inEpoch >= 0 {
 		return len(p.leader.inflight) < maxInflight+commandSlots
 	}
+	limit := p.o.MaxInflightBytes
+	if p.o.Memory.Full() { // a partition waits only for its own entries, so a slow one cannot stop the others
+		limit = min(limit, memory.Small)
+	}
 	return len(p.leader.inflight) < maxInflight &&
-		(len(p.leader.inflight) == 0 || p.leader.inflightBytes+int64(len(o.data)) <= p.o.MaxInflightBytes)
+		(len(p.leader.inflight) == 0 || p.leader.inflightBytes+int64(len(o.data)) <= limit)
 }
 
 // await adds a waiter with its own timeout. mu must be held.

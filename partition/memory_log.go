@@ -77,7 +77,7 @@ func newMemoryLog(pool *MemoryPool) *memoryLog { return &memoryLog{pool: pool} }
 func (l *memoryLog) fits(size int, limit int64) bool {
 	cost := int64(size) + entryBytes
 	return l.inMemory+cost <= limit &&
-		(l.inMemory+cost <= guaranteedBytes || l.pool.used.Load()+cost <= l.pool.o.BrokerBytes)
+		(l.inMemory+cost <= guaranteedBytes || l.pool.o.Memory.Used()+cost <= l.pool.o.Memory.Limit())
 }
 
 // crowded reports whether settled records should be deleted before a body of the given size is added.

@@ -6,14 +6,11 @@ import (
 	"log/slog"
 	"sync/atomic"
 
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// Default limits of a MemoryPool.
-const (
-	defMemoryPartitionBytes = 1 << 20
-	defMemoryBrokerBytes    = 256 << 20
-)
+const defMemoryPartitionBytes = 1 << 20
 
 // MemoryOptions configure a MemoryPool. A zero limit selects the default.
 type MemoryOptions struct {
@@ -21,15 +18,14 @@ type MemoryOptions struct {
 	// Dir holds what does not fit into memory. It is created when needed, and nothing in it is synced. The caller
 	// removes it before it creates the pool.
 	Dir            string
-	PartitionBytes int64 // the memory of one partition's log; 1 MiB
-	BrokerBytes    int64 // the memory of all logs; 256 MiB
+	PartitionBytes int64        // the memory of one partition's log; 1 MiB
+	Memory         *memory.Pool // the memory of all logs; bytes that several logs share count once
 	Logger         *slog.Logger
 }
 
 // MemoryPool is the storage that the in-memory partitions of one broker share. It is safe for concurrent use.
 type MemoryPool struct {
 	o       MemoryOptions
-	used    atomic.Int64 // bytes in memory; bytes that several logs share count once
 	spilled atomic.Int64 // bytes in files
 	files   atomic.Uint64
 
@@ -43,16 +39,15 @@ type MemoryPool struct {
 // NewMemoryPool returns an empty pool.
 func NewMemoryPool(o MemoryOptions) *MemoryPool {
 	o.PartitionBytes = cmp.Or(o.PartitionBytes, defMemoryPartitionBytes)
-	o.BrokerBytes = cmp.Or(o.BrokerBytes, defMemoryBrokerBytes)
 	o.Logger = cmp.Or(o.Logger, slog.Default())
 	return &MemoryPool{o: o}
 }
 
 // Usage returns how many bytes the logs have in memory and in files.
-func (m *MemoryPool) Usage() (memory, files int64) { return m.used.Load(), m.spilled.Load() }
+func (m *MemoryPool) Usage() (memory, files int64) { return m.o.Memory.Used(), m.spilled.Load() }
 
 // tight reports whether the pool should no longer keep settled records.
-func (m *MemoryPool) tight() bool { return m.used.Load() > m.o.BrokerBytes/4 }
+func (m *MemoryPool) tight() bool { return m.o.Memory.Used() > m.o.Memory.Limit()/4 }
 
 // sharedBytes is the immutable body of one or more entries.
 type sharedBytes struct {
@@ -72,16 +67,16 @@ func (m *MemoryPool) hold(data []byte, share bool) *sharedBytes {
 		}
 	}
 	if s.refs.Add(1) == 1 {
-		m.used.Add(int64(len(data)))
+		m.o.Memory.Add(int64(len(data)))
 	}
-	m.used.Add(entryBytes)
+	m.o.Memory.Add(entryBytes)
 	return s
 }
 
 func (m *MemoryPool) release(s *sharedBytes) {
 	if s.refs.Add(-1) == 0 {
-		m.used.Add(-int64(len(s.data)))
+		m.o.Memory.Release(int64(len(s.data)))
 		m.recent[len(s.data)%len(m.recent)].CompareAndSwap(s, nil)
 	}
-	m.used.Add(-entryBytes)
+	m.o.Memory.Release(entryBytes)
 }

@@ -2,6 +2,7 @@ package partition
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -29,7 +31,8 @@ type memoryQueue struct {
 
 func newMemoryPool(partitionBytes, brokerBytes int64) (*MemoryPool, *crashfs.FS) {
 	disk := crashfs.New(1)
-	o := MemoryOptions{FS: disk, Dir: spillDir, PartitionBytes: partitionBytes, BrokerBytes: brokerBytes}
+	pool := memory.NewPool(cmp.Or(brokerBytes, memory.Unlimited))
+	o := MemoryOptions{FS: disk, Dir: spillDir, PartitionBytes: partitionBytes, Memory: pool}
 	return NewMemoryPool(o), disk
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/balsa-broker/balsa/internal/goexit"
 	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/raftlog"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -50,6 +51,9 @@ func (o *Options) setDefaults() {
 	set(&o.ReplicaLagMax, defReplicaLagMax)
 	if o.ProducerExpiry == nil {
 		o.ProducerExpiry = func() time.Duration { return defProducerExpiry }
+	}
+	if o.Memory == nil {
+		o.Memory = memory.NewPool(memory.Unlimited)
 	}
 	if o.MaxInflightBytes <= 0 {
 		o.MaxInflightBytes = defInflightBytes

@@ -8,6 +8,7 @@ import (
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/queue/consumer"
 	"github.com/balsa-broker/balsa/queue/host"
@@ -25,10 +26,9 @@ const maintainEvery = 500 * time.Millisecond
 
 // Options configure a Service. The zero value of each field selects its default.
 type Options struct {
-	Logger *slog.Logger // default: discard
+	Logger *slog.Logger   // default: discard
+	Memory *memory.Budget // default: unlimited
 
-	// BufferBytes bounds the deliveries that this broker buffers for its clients. Default: 256 MiB.
-	BufferBytes int64
 	// ReopenAfter is how long a queue stays closed if its deletion is never finished. Default: 30 s.
 	ReopenAfter time.Duration
 	// SearchTime is how long a search or a redrive runs before it returns a cursor. Default: 10 s.
@@ -50,14 +50,14 @@ type Service struct {
 
 // New returns a Service. Only Machine may be called before Start.
 func New(o Options) *Service {
-	s := &Service{Host: host.New(o.Logger)}
+	s := &Service{Host: host.New(o.Logger, o.Memory)}
 	s.RPC = &rpc.Client{Host: s.Host, Flush: func(ctx context.Context, key meta.PartitionKey) error {
 		s.AwaitPublishes(ctx, key)
 		return s.FlushAcks(ctx, key)
 	}}
 	s.Topology = topology.New(s.RPC)
 	s.Producers = producer.New(s.RPC, s.Topology)
-	s.Consumers = consumer.New(s.RPC, s.Producers.AwaitPublishes, o.BufferBytes)
+	s.Consumers = consumer.New(s.RPC, s.Producers.AwaitPublishes)
 	s.Leaders = leader.New(s.Host, s.Producers, s.Topology, o.ReopenAfter)
 	s.Inspector = inspect.New(s.RPC, s.Producers, s.Consumers, s.Leaders, o.SearchTime)
 	return s

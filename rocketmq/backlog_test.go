@@ -21,11 +21,7 @@ func TestStalledPartitionLeavesRoomForOthers(t *testing.T) {
 		if err := b.add(stalled, 1); !errors.Is(err, errStalled) {
 			t.Errorf("the stalled partition: %v", err)
 		}
-		testkit.Must(t, b.add(slow, maxBacklogBytes))
-		if err := b.add(slow, 1); !errors.Is(err, errBacklog) {
-			t.Errorf("above the limit: %v", err)
-		}
-		b.remove(slow, maxBacklogBytes)
+		testkit.Must(t, b.add(slow, 1))
 		b.remove(stalled, 1)
 		testkit.Must(t, b.add(stalled, 1))
 	})

@@ -54,8 +54,10 @@ type conn struct {
 	unwatchUser   func()       // set once the client has authenticated
 	askedUnsigned bool         // the client has used the name server without a signature, so no login is expected
 	sender        sender
+	gaveUp        time.Time // when a wait for memory last timed out
 
 	received, sent atomic.Int64 // bytes
+	unstored       atomic.Int32 // requests whose messages are not stored yet
 	pullSlots      chan struct{}
 	replyTo        atomic.Pointer[string] // the client ID in the last message that has asked for a reply
 	throttledUntil atomic.Int64           // when pulls may continue, as a duration since started
@@ -88,6 +90,7 @@ func newConn(s *Server, nc *listener.Conn) *conn {
 	_, c.signed = s.guard.Protocol(nc.Listener)
 	c.changed.L = &c.mu
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
+	nc.Memory.Feeds(&s.o.Listener.Memory().Publishes)
 	nc.Memory.OnEvict(c.kill)
 	return c
 }
@@ -216,6 +219,9 @@ func (c *conn) readLargeFrame(size int) error {
 		memory.Release(taken)
 		buffers.Put(buf)
 	}()
+	if size >= firstBuffer && c.admitMessages(size) { // leave the frame in the socket until there is room
+		c.s.o.Listener.Memory().Publishes.Release(int64(size))
+	}
 	if err := c.extendDeadline(); err != nil {
 		return err
 	}

@@ -122,6 +122,8 @@ func (s *Server) start(r *request) error {
 	switch {
 	case len(r.Body) > maxPlainBody && !carriesMessages(r.Code):
 		return refuse(wire.SystemError, "the body has %d bytes, and the limit is %d", len(r.Body), maxPlainBody)
+	case h.start != nil && carriesMessages(r.Code):
+		return s.startWithRoom(r)
 	case h.start != nil:
 		return h.start(s, r)
 	case h.serve == nil:

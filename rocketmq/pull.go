@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/queue/host"
@@ -162,12 +163,19 @@ func (p *pull) attempt(ctx context.Context) (res reader.Result, sent bool, err e
 	case <-ctx.Done():
 		return res, false, ctx.Err()
 	}
+	pool := &p.s.o.Listener.Memory().Deliveries
+	if err := pool.Acquire(ctx, memory.ReadEstimate); err != nil {
+		return res, false, err
+	}
 	buf := pullBuffers.Get().(*[]byte)
 	defer pullBuffers.Put(buf)
 	p.read.Wait = max(time.Until(p.until), 0)
 	began := time.Now()
 	res, err = p.readOnce(ctx, *buf)
 	p.readTime = time.Since(began)
+	written := p.conn.nc.Delivering(max(cap(*buf), cap(res.Body)))
+	defer written()
+	pool.Release(memory.ReadEstimate)
 	switch {
 	case err != nil:
 		return res, false, err

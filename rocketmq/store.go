@@ -1,8 +1,8 @@
 package rocketmq
 
 import (
+	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"time"
 
@@ -18,8 +18,6 @@ const (
 	// storeTime is how long a request waits for its messages to be stored. They may still be stored later. A partition
 	// that has stored nothing for this long gets no more messages.
 	storeTime = 20 * time.Second
-	// maxBacklogBytes limits the messages of all RocketMQ clients of this broker that are not stored yet.
-	maxBacklogBytes = 256 << 20
 	// maxPooledRecords is the largest buffer that an unused encoder keeps.
 	maxPooledRecords = 2 << 20
 )
@@ -27,7 +25,7 @@ const (
 var (
 	errStalled = errors.New("the queue has stored nothing for " + storeTime.String() +
 		": it has no leader, or a disk is full")
-	errBacklog  = fmt.Errorf("the broker has %d MiB of messages that are not stored yet", maxBacklogBytes>>20)
+	errBacklog  = errors.New("the broker's memory is full of messages that are not stored yet")
 	errTimedOut = errors.New("the message was not stored within " + storeTime.String() + ", but may be stored later")
 )
 
@@ -37,6 +35,30 @@ func releaseEncoder(e *records.Encoder) {
 	if e.Reset(); cap(e.Data) <= maxPooledRecords {
 		encoders.Put(e)
 	}
+}
+
+// startWithRoom starts a request with messages when the broker has room for them.
+func (s *Server) startWithRoom(r *request) error {
+	size := len(r.Body)
+	if !r.conn.admitMessages(size) {
+		return errBacklog
+	}
+	defer s.o.Listener.Memory().Publishes.Release(int64(size))
+	return r.handler.start(s, r)
+}
+
+// admitMessages reserves size bytes of the pool Publishes, and reports whether it did. The connection's other requests
+// wait meanwhile, so it gives up after storeTime. Later calls then do not wait for as long.
+func (c *conn) admitMessages(size int) bool {
+	admitted := c.nc.TryAdmit(size, c.unstored.Load() == 0)
+	if !admitted && time.Since(c.gaveUp) > storeTime {
+		ctx, cancel := context.WithTimeout(c.ctx, storeTime)
+		defer cancel()
+		if admitted = c.nc.Admit(ctx, size) == nil; !admitted {
+			c.gaveUp = time.Now()
+		}
+	}
+	return admitted
 }
 
 // store appends messages at consecutive offsets of a partition, with the extra headers. The messages are copied. It
@@ -62,20 +84,21 @@ func (s *Server) store(
 	}
 }
 
-// beginStore returns the confirmer for messages that are about to be enqueued. If the backlog has no room for them, it
+// beginStore returns the confirmer for messages that are about to be enqueued. If their partition has stalled, it
 // calls done and returns nil.
 func (s *Server) beginStore(
 	r *request, t *meta.Topic, partition int32, bytes, count int, done func(first int64, err error),
 ) *pendingStore {
 	p := &pendingStore{
 		s: s, topic: t, key: meta.PartitionKey{Topic: t.ID, Partition: partition}, bytes: bytes, count: count,
-		first: -1, done: done,
+		first: -1, done: done, conn: r.conn,
 	}
 	if err := s.backlog.add(p.key, p.bytes); err != nil {
 		done(0, err)
 		return nil
 	}
 	r.charge(p.bytes)
+	r.conn.unstored.Add(1)
 	p.mu.Lock()
 	p.timer = time.AfterFunc(storeTime, p.giveUp)
 	p.mu.Unlock()
@@ -85,6 +108,7 @@ func (s *Server) beginStore(
 // pendingStore is the message.OffsetConfirmer of one call of store.
 type pendingStore struct {
 	s            *Server
+	conn         *conn
 	topic        *meta.Topic
 	key          meta.PartitionKey
 	bytes, count int
@@ -123,6 +147,7 @@ func (p *pendingStore) Confirmed(tags []uint64, err error) {
 	p.done = nil
 	p.mu.Unlock()
 
+	p.conn.unstored.Add(-1)
 	p.s.backlog.remove(p.key, p.bytes)
 	if err == nil {
 		p.s.m.sent.Add(float64(p.count))
@@ -165,16 +190,14 @@ type partitionBacklog struct {
 	progressed time.Time
 }
 
-// add counts a request, unless the broker has too many messages or their partition has stalled. The second check keeps
-// one unavailable partition from using up the limit for the others.
+// add counts a request, unless its partition has stalled. That keeps one unavailable partition from using up the memory
+// of the others.
 func (b *backlog) add(key meta.PartitionKey, bytes int) error {
 	now := time.Now()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p, waiting := b.partitions[key]
 	switch {
-	case b.bytes >= maxBacklogBytes:
-		return errBacklog
 	case !waiting:
 		p.progressed = now
 	case now.Sub(p.progressed) > storeTime:

@@ -17,8 +17,9 @@ const (
 )
 
 // PrepareProcess configures what all brokers in a process share: the open-file limit, memory and timers. Background
-// goroutines keep tuning the timers and garbage collection until ctx ends.
-func PrepareProcess(ctx context.Context, logger *slog.Logger, memory MemoryRange) error {
+// goroutines keep tuning the timers and garbage collection until ctx ends. A memoryLimit of 0 selects that of the
+// machine or container.
+func PrepareProcess(ctx context.Context, logger *slog.Logger, memoryLimit int64, brokers int) (*ProcessMemory, error) {
 	go wake.Gather(ctx)
 	go paceGC(ctx)
 	files, err := raiseFileLimit()
@@ -26,17 +27,15 @@ func PrepareProcess(ctx context.Context, logger *slog.Logger, memory MemoryRange
 	case err != nil:
 		logger.Warn("the limit on open files is not known", "err", err)
 	case files < tooFewFiles:
-		return &FileLimitError{Limit: files, Wanted: fewFiles}
+		return nil, &FileLimitError{Limit: files, Wanted: fewFiles}
 	case files < fewFiles:
 		logger.Warn("few files may be open at once: raise the limit with ulimit -n, or lower --set balsa.max.partitions", "limit", files, "wanted", fewFiles)
 	}
-	if memory.Min > 0 {
-		debug.SetMemoryLimit(memory.Min)
-	}
-	if memory.Max > memory.Min {
-		go memory.follow(ctx)
-	}
-	return nil
+	m := newProcessMemory(memoryLimit, availableMemory(), brokers)
+	m.report(logger)
+	debug.SetMemoryLimit(m.limitFor(memoryUse{}))
+	go m.follow(ctx, logger)
+	return m, nil
 }
 
 // checkDataDir creates the data directory and tests that it is writable, so that a wrong --data-dir gives one clear

@@ -30,6 +30,7 @@ import (
 	"github.com/balsa-broker/balsa/coordinator/txn"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/logtail"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/kafka"
 	"github.com/balsa-broker/balsa/keeper"
 	"github.com/balsa-broker/balsa/listener"
@@ -65,6 +66,8 @@ type Options struct {
 	Pprof bool
 	// Version and Commit identify the build.
 	Version, Commit string
+	// Memory comes from PrepareProcess. If it is nil, the broker assumes that memory is ample.
+	Memory *ProcessMemory
 }
 
 // Server is a started broker. All methods may be called concurrently.
@@ -72,6 +75,7 @@ type Server struct {
 	o          Options
 	env        Environment
 	addresses  Addresses
+	memory     *memory.Budget
 	registry   *prometheus.Registry
 	node       atomic.Pointer[cluster.Node] // nil until the node has started
 	groups     *group.Coordinator
@@ -137,6 +141,7 @@ func StartIn(ctx context.Context, o Options, env Environment) (_ *Server, err er
 	s := &Server{
 		o: o, env: env, began: time.Now(), registry: prometheus.NewRegistry(),
 		failed: make(chan error, 1), kafkaStarted: make(chan struct{}),
+		memory: memory.NewBudget(o.Memory.brokerHeap()),
 	}
 	if s.addresses, err = AddressesOf(o.Config); err != nil {
 		return nil, err
@@ -156,7 +161,10 @@ func StartIn(ctx context.Context, o Options, env Environment) (_ *Server, err er
 	if open := s.guard.OpenAddresses(); len(open) > 0 {
 		o.Logger.Warn("anybody who reaches these addresses can read, write and delete without a login; the manual's page on security says how to require one", "addresses", open)
 	}
-	s.listener = listener.New(listener.Options{Config: s.config, Image: s.image, Guard: s.guard, Logger: loglevel.For(o.Logger, loglevel.Broker)})
+	s.listener = listener.New(listener.Options{
+		Config: s.config, Image: s.image, Guard: s.guard, Memory: s.memory,
+		Logger: loglevel.For(o.Logger, loglevel.Broker),
+	})
 	defer func() {
 		if err != nil {
 			_ = s.Stop()
@@ -185,6 +193,7 @@ func StartIn(ctx context.Context, o Options, env Environment) (_ *Server, err er
 	s.registry.MustRegister(processMetrics(&s.o, s.acceptsClients)...)
 	s.registry.MustRegister(s.guard.Collectors()...)
 	s.registry.MustRegister(s.listener.Collectors()...)
+	s.registry.MustRegister(memoryMetrics(s.memory)...)
 	if err := s.startHTTP(); err != nil {
 		return nil, err
 	}
@@ -193,6 +202,9 @@ func StartIn(ctx context.Context, o Options, env Environment) (_ *Server, err er
 		return nil, err
 	}
 	go s.logReadiness(s.node.Load())
+	if o.Memory != nil {
+		go s.resizeBudget(s.node.Load())
+	}
 	go func() {
 		if err := s.serveClients(objects); err != nil {
 			s.fail(err)
@@ -209,7 +221,7 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 		return err
 	}
 	s.txn = txn.New(txn.Options{Config: s.config, Now: env.Now, Logger: s.o.Logger, Registerer: s.registry})
-	s.queues = queue.New(queue.Options{Logger: s.o.Logger})
+	s.queues = queue.New(queue.Options{Logger: s.o.Logger, Memory: s.memory})
 	s.shares = share.New(share.Options{Logger: s.o.Logger, Queues: s.queues})
 	s.groups = group.New(group.Options{
 		Config: s.config, Now: env.Now, Logger: s.o.Logger, Registerer: s.registry,
@@ -220,8 +232,8 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 	internal := coordinator.Machines(tenants...)
 	files, _ := raiseFileLimit() // 0 if the limit is not known
 	node, err := cluster.Start(ctx, cluster.Options{
-		MaxOpenFiles: files,
-		NodeID:       b.NodeID(), DataDir: b.DataDir(),
+		MaxOpenFiles: files, Memory: s.memory,
+		NodeID: b.NodeID(), DataDir: b.DataDir(),
 		ClusterListen: b.ClusterListen(), ClusterAdvertise: s.addresses.Cluster,
 		GossipListen: b.GossipListen(), GossipAdvertise: s.addresses.Gossip,
 		Join: b.Join(), BootstrapExpect: b.BootstrapExpect(), Rack: b.Rack(), Version: s.o.Version, Listeners: advertised,

@@ -124,6 +124,9 @@ func (a *handlers) publish(r *http.Request) (any, error) {
 	} else if body.Encoding != "string" && body.Encoding != "" {
 		return nil, badRequest("payload_encoding must be string or base64")
 	}
+	if a.Queues.Memory.Publishes.Await(r.Context()) != nil {
+		return nil, unavailable("the message was not stored: the broker's memory is full of earlier messages")
+	}
 	stored := make(confirm, 1)
 	routed, err := a.Queues.Publish(vhost, &message.Message{Exchange: exchange, RoutingKey: body.Key, Properties: properties, Body: payload}, stored, 1)
 	if err == nil && routed {

@@ -31,7 +31,7 @@ func DevCommand() *cli.Command {
 		&cli.StringFlag{Name: "log-level", Value: "warn", Usage: "debug, info, warn or error"},
 		&cli.StringFlag{
 			Name: "memory-limit", Usage: "memory limit `SIZE` for all brokers together",
-			DefaultText: words.Bytes(server.MemoryLimit) + " each, raised as needed",
+			DefaultText: "that of the container or machine",
 			EnvVars:     []string{"BALSA_MEMORY_LIMIT"},
 		},
 	}
@@ -78,7 +78,7 @@ func dev(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := prepareProcess(c, first.Logger, plan.size); err != nil {
+	if plan.memory, err = prepareProcess(c, first.Logger, plan.size); err != nil {
 		return err
 	}
 	d := newDevCluster(plan)

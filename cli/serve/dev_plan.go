@@ -32,6 +32,7 @@ type devPlan struct {
 	offset   int               // added to every default port
 	given    map[string]string // the settings from the file, the environment and the flags
 	log      io.Writer
+	memory   *server.ProcessMemory
 	openIn   *container.Container // nil unless the open defaults of the image apply
 	reported sync.Map             // the lists of ports that openPorts has printed
 }
@@ -184,6 +185,7 @@ func (p *devPlan) options(id int) (server.Options, error) {
 		}
 	}
 	o := serverOptions(b)
+	o.Memory = p.memory
 	o.Logger, o.Tail = server.NewLogger(b, p.log)
 	return o, nil
 }

@@ -9,13 +9,11 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"runtime"
 	"strings"
 	"sync"
 
-	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
@@ -67,7 +65,7 @@ Examples:
 			&cli.BoolFlag{Name: "pprof", Usage: "serve Go's profiles under /debug/pprof/ (balsa.http.pprof.enable)"},
 			&cli.StringFlag{
 				Name: "memory-limit", Usage: "memory limit `SIZE` of the broker, such as 1GiB",
-				DefaultText: words.Bytes(server.MemoryLimit) + ", raised as needed",
+				DefaultText: "that of the container or machine",
 				EnvVars:     []string{"BALSA_MEMORY_LIMIT"},
 			},
 		),
@@ -108,8 +106,8 @@ func serve(c *cli.Context) error {
 }
 
 // runBroker runs a broker until it fails or the process receives a signal.
-func runBroker(c *cli.Context, o server.Options, image *container.Container) error {
-	if err := prepareProcess(c, o.Logger, 1); err != nil {
+func runBroker(c *cli.Context, o server.Options, image *container.Container) (err error) {
+	if o.Memory, err = prepareProcess(c, o.Logger, 1); err != nil {
 		return err
 	}
 	recordErr := image.RecordChoice() // Start has the better explanation for an unusable directory.
@@ -220,29 +218,14 @@ func localAddress(address string) string {
 }
 
 // prepareProcess applies process-wide limits for the given number of brokers.
-func prepareProcess(c *cli.Context, logger *slog.Logger, brokers int) error {
-	var memory server.MemoryRange
-	switch given := c.String("memory-limit"); {
-	case given != "":
-		limit, err := parseSize(given)
-		if err != nil {
-			return base.Usagef("%s: %v", flagOrVariable("memory-limit", given), err)
+func prepareProcess(c *cli.Context, logger *slog.Logger, brokers int) (_ *server.ProcessMemory, err error) {
+	var limit int64
+	if given := c.String("memory-limit"); given != "" {
+		if limit, err = parseSize(given); err != nil {
+			return nil, base.Usagef("%s: %v", flagOrVariable("memory-limit", given), err)
 		}
-		memory = server.MemoryRange{Min: limit, Max: limit}
-	case os.Getenv("GOMEMLIMIT") == "": // Otherwise the Go runtime has already applied it.
-		memory = server.MemoryRange{Min: server.MemoryLimit * int64(brokers), Max: availableMemory() / 4 * 3}
 	}
-	return server.PrepareProcess(c.Context, logger, memory)
-}
-
-// availableMemory returns the memory of the machine or of the process's control group, whichever is less. It returns 0
-// if neither is known.
-func availableMemory() int64 {
-	available, _ := memlimit.FromSystem()
-	if limit, err := memlimit.FromCgroup(); err == nil && (limit < available || available == 0) {
-		available = limit
-	}
-	return int64(available)
+	return server.PrepareProcess(c.Context, logger, limit, brokers)
 }
 
 // parseSize parses a memory limit between 64 MiB and 1 PiB, such as 512MiB, 1GiB, 400M or a number of bytes.

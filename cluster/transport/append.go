@@ -70,9 +70,9 @@ func (e *Endpoint) sendAppend(
 			}
 			return id, e.abort(c, id, err)
 		}
-		buf, n, err := e.pacedPart(pace, h, part, rest)
+		buf, n, space, err := e.nextPart(c, f, pace, h, part, rest)
 		if err != nil {
-			return abandon(fmt.Errorf("encode entries from %d: %w", rest[0].Index, err))
+			return abandon(err)
 		}
 		last := rest[n-1]
 		rest = rest[n:]
@@ -80,7 +80,8 @@ func (e *Endpoint) sendAppend(
 			buf.b[5] |= flagLastPart
 		}
 		pace.sent(len(buf.b))
-		err = e.sendPart(c, f, id, req, buf, last.Index)
+		space.end = last.Index
+		err = e.sendPart(c, f, id, req, buf, space)
 		if errors.Is(err, errRefused) { // the remaining parts would be rejected too
 			if err = finish(); err == nil {
 				return id, nil
@@ -99,22 +100,6 @@ func (e *Endpoint) sendAppend(
 func (e *Endpoint) abort(c *conn, id uint64, err error) error {
 	c.forget(id)
 	return err
-}
-
-// pacedPart encodes the next part, and waits until the throttle allows it to be sent.
-func (e *Endpoint) pacedPart(pace *throttledAppend, h header, part appendPart, entries []*raft.Log) (*buffer, int, error) {
-	if err := pace.wait(pace.limit(e.estimate(len(entries)))); err != nil {
-		return nil, 0, err
-	}
-	buf, n, err := e.encodePart(h, part, entries, pace.limit(e.m.o.MaxPartBytes))
-	if err == nil {
-		// Wait again, for the actual size. The estimate may have been too low, or a single entry may be larger than the
-		// throttle allows at once.
-		if err = pace.wait(len(buf.b)); err != nil {
-			buf.free()
-		}
-	}
-	return buf, n, err
 }
 
 // estimate predicts the size of a frame with n entries, limited to one part.
@@ -153,25 +138,9 @@ func (e *Endpoint) encodePart(h header, part appendPart, entries []*raft.Log, ma
 	return buf, n, nil
 }
 
-// sendPart waits for space in the flow control windows, and queues one part of an AppendEntries. The argument end is
-// the index of the part's last entry. sendPart returns errRefused if an earlier part was rejected.
-func (e *Endpoint) sendPart(c *conn, f *follower, id uint64, req *request, buf *buffer, end uint64) error {
-	n := min(int64(len(buf.b)), e.m.o.MaxFollowerBytes, e.m.o.MaxInFlightBytes)
-	part := sentPart{bytes: n, shared: n, end: end}
-	if f.probing.Load() {
-		part.bytes = e.m.o.MaxFollowerBytes // the whole window, so that only one part is in flight
-	}
-	if err := f.inFlight.Acquire(e.ctx, part.bytes); err != nil {
-		buf.free()
-		return ErrClosed
-	}
-	if e.replica&ControllerBit != 0 {
-		part.shared = 0
-	} else if err := c.inFlight.Acquire(c.ctx, n); err != nil {
-		f.inFlight.Release(part.bytes)
-		buf.free()
-		return fmt.Errorf("%w: %s", ErrDisconnected, c)
-	}
+// sendPart queues one part of an AppendEntries, which has its space in the windows. It returns errRefused if an earlier
+// part was rejected.
+func (e *Endpoint) sendPart(c *conn, f *follower, id uint64, req *request, buf *buffer, part sentPart) error {
 	c.mu.Lock()
 	known, refused := c.pending[id] == req, req.refused
 	if known && !refused {

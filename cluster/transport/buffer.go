@@ -3,11 +3,22 @@ package transport
 import (
 	"math/bits"
 	"sync"
+
+	"github.com/balsa-broker/balsa/internal/memory"
 )
 
 // buffer is a pooled byte slice. Its owner calls free once, or leaves it to the garbage collector if it may still be
 // referenced.
-type buffer struct{ b []byte }
+type buffer struct {
+	b       []byte
+	counted *memory.Pool // if it is set, it counts the capacity of b until free is called
+}
+
+// countIn counts the buffer in a pool until it is freed.
+func (b *buffer) countIn(pool *memory.Pool) {
+	b.counted = pool
+	pool.Add(int64(cap(b.b)))
+}
 
 const (
 	minBufferBits = 9  // 512 B
@@ -34,6 +45,10 @@ func newBuffer(n int) *buffer {
 func (b *buffer) free() {
 	if b == nil {
 		return
+	}
+	if b.counted != nil {
+		b.counted.Release(int64(cap(b.b)))
+		b.counted = nil
 	}
 	class := bits.Len(uint(cap(b.b))) - 1 // the largest class that the capacity fills
 	if class < minBufferBits || class > maxBufferBits || cap(b.b) > 1<<maxBufferBits {

@@ -145,7 +145,10 @@ func (m *Mux) serveCall(c *conn, h header, body []byte) error {
 		return nil
 	}
 	millis := binary.BigEndian.Uint32(body)
-	payload := append([]byte(nil), body[callSize:]...)
+	payload := body[callSize:]
+	if len(body) <= 1<<maxBufferBits { // the reader reuses all but the largest buffers
+		payload = append([]byte(nil), payload...)
+	}
 	m.wg.Add(1)
 	m.tasks.Go(func() {
 		defer m.wg.Done()
@@ -176,6 +179,7 @@ func (m *Mux) serveCall(c *conn, h header, body []byte) error {
 		b := newBuffer(headerSize + len(out))
 		b.b = appendHeader(b.b, header{typ: frameCallAnswer, flags: flags, kind: h.kind, id: h.id})
 		b.b = append(b.b, out...)
+		b.countIn(&m.o.Memory.Answers)
 		_ = to.sendBuffer(b)
 	})
 	return nil

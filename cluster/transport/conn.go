@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,6 +43,7 @@ type conn struct {
 	cancel   context.CancelFunc
 	lastRecv atomic.Int64 // unix nanoseconds
 	inFlight *semaphore.Weighted
+	window   int64 // the size of inFlight
 
 	mu        sync.Mutex // guards the fields below
 	queue     []*buffer
@@ -62,10 +64,11 @@ type conn struct {
 }
 
 func (m *Mux) newConn(nc net.Conn, class connClass, outbound bool, peer hello) *conn {
+	window := min(m.o.MaxInFlightBytes, cmp.Or(int64(peer.window), m.o.MaxInFlightBytes))
 	c := &conn{
 		m: m, nc: nc, class: class, outbound: outbound, peer: peer,
 		br: bufio.NewReaderSize(nc, readBufferBytes), wake: make(chan struct{}, 1), done: make(chan struct{}),
-		inFlight: semaphore.NewWeighted(m.o.MaxInFlightBytes), pending: map[uint64]*request{},
+		inFlight: semaphore.NewWeighted(window), window: window, pending: map[uint64]*request{},
 		parts: map[uint64]*appendCall{}, notifies: map[uint8]*serialQueue[[]byte]{}, sources: map[uint64][]byte{},
 	}
 	c.ctx, c.cancel = context.WithCancel(m.ctx)
@@ -325,7 +328,7 @@ func (c *conn) readBody(n int) (*buffer, error) {
 	buf := newBuffer(min(n, 1<<maxBufferBits))
 	for len(buf.b) < n {
 		if len(buf.b) == cap(buf.b) {
-			bigger := &buffer{b: make([]byte, len(buf.b), min(n, 2*cap(buf.b)))}
+			bigger := &buffer{b: make([]byte, len(buf.b), min(n, 10*cap(buf.b)))}
 			copy(bigger.b, buf.b)
 			buf.free()
 			buf = bigger

@@ -82,18 +82,14 @@ func (p *pipeline) sendEarly(part appendPart, frames [][]byte, size int) {
 	if p.err != nil || p.early != nil || p.followerView.term != part.term || p.followerView.end != part.prevIndex {
 		return
 	}
-	f, n := p.t.follower, int64(size)
-	if !f.inFlight.TryAcquire(n) {
-		return
-	}
-	if !p.c.inFlight.TryAcquire(n) {
-		f.inFlight.Release(n)
+	f, space := p.t.follower, sentPart{bytes: int64(size), shared: int64(size)}
+	if !space.tryAcquire(p.c, f) {
 		return
 	}
 	a := &earlyAppend{part: part, sent: time.Now()}
 	req := &request{
 		expect: frameAppendAnswer, timeout: p.e.m.o.AppendTimeout, follower: f, term: part.term,
-		parts: []sentPart{{bytes: n, shared: n}},
+		parts: []sentPart{space},
 		done:  func(_ header, body []byte, _ *buffer, err error) { p.answerEarly(a, body, err) },
 	}
 	id, err := p.c.register(req)

@@ -24,6 +24,7 @@ import (
 //	32  4 node ID that the dialing broker wants to reach
 //	36    cluster ID, software version and reason for a refusal, each as 2 bytes of length and the text
 //	    4 only for class relay: node ID of the broker to relay the connection to
+//	    4 the unacknowledged entry bytes that the sender accepts; older versions omit this field
 //	      (later versions may append fields; unknown fields are skipped)
 type hello struct {
 	low, high          uint8
@@ -35,6 +36,7 @@ type hello struct {
 	want               int32
 	cluster, ver, text string
 	relayTo            int32
+	window             uint32 // 0 if it is not known
 }
 
 // featureElectionConn means that a broker accepts connections of classElection.
@@ -92,6 +94,9 @@ func appendHello(b []byte, h hello) []byte {
 	if h.class == classRelay {
 		b = binary.BigEndian.AppendUint32(b, uint32(h.relayTo))
 	}
+	if h.window > 0 {
+		b = binary.BigEndian.AppendUint32(b, h.window)
+	}
 	binary.BigEndian.PutUint32(b[start:], uint32(len(b)-start-4))
 	return b
 }
@@ -115,7 +120,10 @@ func parseHello(b []byte) (h hello, err error) {
 		*s, b = string(b[2:2+n]), b[2+n:]
 	}
 	if h.class == classRelay && len(b) >= 4 {
-		h.relayTo = int32(binary.BigEndian.Uint32(b))
+		h.relayTo, b = int32(binary.BigEndian.Uint32(b)), b[4:]
+	}
+	if len(b) >= 4 {
+		h.window = binary.BigEndian.Uint32(b)
 	}
 	return h, nil
 }
@@ -140,6 +148,7 @@ func (m *Mux) hello(class connClass, want int32) hello {
 	return hello{
 		low: protocolLow, high: protocolHigh, class: class, node: m.o.Node, incarnation: m.o.Incarnation,
 		session: m.session, want: want, cluster: m.o.ClusterID(), ver: m.o.Version, features: featureElectionConn,
+		window: uint32(m.o.MaxInFlightBytes),
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -53,7 +54,10 @@ func send(e *Endpoint, n int) error {
 // What a group's Raft does not take fills that group's share of the memory, not that of all.
 func TestHangingGroupKeepsItsShare(t *testing.T) {
 	n := newNetwork(t)
-	h := hangTest{t, n.mux(1, nil), n.mux(2, func(o *Options) { o.MaxFollowerBytes, o.MaxReceivedBytes = 16<<10, 100<<10 })}
+	h := hangTest{t, n.mux(1, nil), n.mux(2, func(o *Options) {
+		o.MaxFollowerBytes, o.MaxInFlightBytes, o.Memory = 16<<10, 64<<20, memory.NewBudget(memory.Unlimited)
+		o.Memory.Receiving.SetCeiling(100 << 10)
+	})}
 	stuck, well := h.group(1, true), h.group(2, false)
 	refused := make(chan error, 40)
 	for range cap(refused) {

@@ -10,7 +10,6 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/refusals"
@@ -39,7 +38,6 @@ type Mux struct {
 
 	insecure   struct{ from, to refusals.List } // connections rejected because of TLS
 	evicted    refusals.List                    // hosts whose connections were closed by evictOldest
-	received   atomic.Int64                     // bytes of entries that wait for Raft
 	calls      chan struct{}
 	vitalCalls chan struct{} // see Options.VitalKinds
 	counts     counts

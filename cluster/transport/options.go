@@ -9,6 +9,8 @@ import (
 	"net"
 	"slices"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/memory"
 )
 
 // PeerEvent reports that a connection to a broker was established or lost. A broker's events are delivered one at a
@@ -79,15 +81,16 @@ type Options struct {
 	HandshakeTimeout time.Duration
 	DialTimeout      time.Duration
 
-	MaxFrameBytes    int   // size of one frame; default 128 MiB
-	MaxPartBytes     int   // entry bytes per frame, unless a single entry is larger; default 1 MiB
-	MaxInFlightBytes int64 // unacknowledged entry bytes per peer; default 64 MiB
+	MaxFrameBytes int // size of one frame; default 128 MiB
+	MaxPartBytes  int // entry bytes per frame, unless a single entry is larger; default 1 MiB
+	// Memory limits the entries and responses in transit. Default: unlimited.
+	Memory *memory.Budget
+	// MaxInFlightBytes limits the unacknowledged entry bytes between two brokers. The lower value of the two applies.
+	// The default is a quarter of Memory.Receiving.
+	MaxInFlightBytes int64
 	// MaxFollowerBytes limits the unacknowledged entry bytes per follower. A follower buffers at most twice as much.
-	// Default 16 MiB.
+	// The default is half of MaxInFlightBytes, and at most 16 MiB.
 	MaxFollowerBytes int64
-	// MaxReceivedBytes limits the received entry bytes that wait for Raft in all groups. Further entries are refused.
-	// Default 256 MiB.
-	MaxReceivedBytes int64
 	// MaxCallBytes limits a call's request or response. The default is 127 MiB, because a call may carry a whole
 	// message of a queue.
 	MaxCallBytes      int
@@ -136,9 +139,11 @@ func (o *Options) setDefaults() error {
 	}
 	def(&o.MaxFrameBytes, 128<<20)
 	def(&o.MaxPartBytes, 1<<20)
-	def(&o.MaxInFlightBytes, 64<<20)
-	def(&o.MaxFollowerBytes, 16<<20)
-	def(&o.MaxReceivedBytes, 256<<20)
+	if o.Memory == nil {
+		o.Memory = memory.NewBudget(memory.Unlimited)
+	}
+	def(&o.MaxInFlightBytes, o.Memory.Receiving.Limit()/4)
+	def(&o.MaxFollowerBytes, min(o.MaxInFlightBytes/2, 16<<20))
 	def(&o.MaxCallBytes, 127<<20)
 	def(&o.MaxConcurrentCall, 1024)
 	def(&o.MaxConns, 1536)

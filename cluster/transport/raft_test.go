@@ -186,7 +186,7 @@ func TestRaftOverBreakingConnections(t *testing.T) {
 				}
 				f.inFlight.Release(r.m.o.MaxFollowerBytes)
 			}
-			if r.m.received.Load() != 0 {
+			if r.m.o.Memory.Receiving.Used() != 0 {
 				return false
 			}
 		}

@@ -26,7 +26,7 @@ type Stats struct {
 func (m *Mux) Stats() Stats {
 	s := Stats{
 		Sent: map[string]uint64{}, Received: map[string]uint64{}, Lost: m.counts.lost.Load(), DialFailures: m.counts.dialFailures.Load(),
-		Timeouts: m.counts.timeouts.Load(), Overloads: m.counts.overloads.Load(), WaitingBytes: m.received.Load(), Calls: len(m.calls),
+		Timeouts: m.counts.timeouts.Load(), Overloads: m.counts.overloads.Load(), WaitingBytes: m.o.Memory.Receiving.Used(), Calls: len(m.calls),
 	}
 	for _, c := range []connClass{classControl, classData, classSnapshot} {
 		s.Sent[c.String()], s.Received[c.String()] = m.counts.sent[c].Load(), m.counts.received[c].Load()

@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -24,6 +25,7 @@ type Node interface {
 // Options configure a Fetcher.
 type Options struct {
 	Node   Node
+	Memory *memory.Pool // counts the responses that are not stored yet; nil: unlimited
 	Logger *slog.Logger // nil: slog.Default
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
@@ -36,7 +37,7 @@ type Fetcher struct {
 	wg      sync.WaitGroup // all goroutines
 	wanted  atomic.Pointer[[]Mirror]
 	changed signal
-	memory  memoryBudget
+	memory  *memory.Pool
 	copied  atomic.Int64
 
 	// Owned by the goroutine that calls scan.
@@ -74,6 +75,7 @@ type part struct {
 func New(o Options) *Fetcher {
 	f := &Fetcher{
 		node: o.Node, log: cmp.Or(o.Logger, slog.Default()), changed: newSignal(),
+		memory:  cmp.Or(o.Memory, memory.NewPool(memory.Unlimited)),
 		sources: map[string]*source{}, parts: map[meta.PartitionKey]*part{},
 	}
 	f.ctx, f.cancel = context.WithCancel(context.Background())

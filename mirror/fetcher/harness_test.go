@@ -136,8 +136,8 @@ func withSource(t *testing.T, partitions int32, opts []kfake.Opt, test func(*set
 		x.restart()
 		t.Cleanup(func() {
 			x.f.Close()
-			if x.f.memory.used != 0 {
-				t.Errorf("%d bytes of responses are still counted", x.f.memory.used)
+			if x.f.memory.Used() != 0 {
+				t.Errorf("%d bytes of responses are still counted", x.f.memory.Used())
 			}
 		})
 		test(x)

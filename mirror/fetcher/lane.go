@@ -194,23 +194,26 @@ func (l *lane) request(req kmsg.Request) (kmsg.Response, error) {
 // fetch sends one Fetch request for the streams that are ready, and passes the response to them.
 func (l *lane) fetch() error {
 	ctx, s := l.broker.ctx, l.broker.source
-	size := s.throttle.await(ctx, l.maxBytes)
+	size := s.throttle.await(ctx, min(l.maxBytes, s.f.memory.Limit()/4))
 	// Only a bulk lane reserves memory for its response. The other lanes mostly wait, and their responses are small.
-	reserved, limit := int64(0), int64(maxBuffered+liveReserve)
+	// They may exceed the pool by half, so that partitions that have caught up do not wait for those that are behind.
+	var reserved int64
 	if l.isBulk() {
-		reserved, limit = size, maxBuffered
+		reserved = size
 	}
-	if !s.f.memory.reserve(ctx, reserved, limit) {
-		return ctx.Err()
+	if l.isBulk() || s.f.memory.Used() >= s.f.memory.Limit()*3/2 {
+		if err := s.f.memory.Acquire(ctx, reserved); err != nil {
+			return err
+		}
 	}
 	req := l.nextRequest(size)
 	if req == nil {
-		s.f.memory.add(-reserved)
+		s.f.memory.Release(reserved)
 		return nil
 	}
 	sent := time.Now()
 	raw, err := l.request(req)
-	s.f.memory.add(-reserved)
+	s.f.memory.Release(reserved)
 	if err != nil {
 		return err
 	}
@@ -221,7 +224,7 @@ func (l *lane) fetch() error {
 	}
 	s.throttle.charge(bytes, sent)
 	l.adapt(bytes, time.Since(sent)-l.wait)
-	buf := s.f.memory.hold(bytes)
+	buf := hold(s.f.memory, bytes)
 	defer buf.release()
 	s.f.mu.Lock()
 	defer s.f.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -44,64 +45,17 @@ func backoff(failures int) time.Duration {
 	return min(25*time.Millisecond<<min(failures, 10), 5*time.Second)
 }
 
-const (
-	// maxBuffered limits the responses that a broker has requested or received for partitions that are behind, and has
-	// not yet stored. Partitions that have caught up may use liveReserve in addition.
-	maxBuffered = 128 << 20
-	liveReserve = 64 << 20
-)
-
-// memoryBudget counts the bytes of responses in memory. It is safe for concurrent use.
-type memoryBudget struct {
-	mu    sync.Mutex
-	used  int64
-	freed chan struct{} // closed when bytes are released; nil if nobody waits
-}
-
-// reserve waits until less than limit is used, and then adds n. It returns false if ctx ends first.
-func (b *memoryBudget) reserve(ctx context.Context, n, limit int64) bool {
-	for {
-		b.mu.Lock()
-		if b.used < limit {
-			b.used += n
-			b.mu.Unlock()
-			return true
-		}
-		if b.freed == nil {
-			b.freed = make(chan struct{})
-		}
-		freed := b.freed
-		b.mu.Unlock()
-		select {
-		case <-freed:
-		case <-ctx.Done():
-			return false
-		}
-	}
-}
-
-// add changes the used bytes without waiting.
-func (b *memoryBudget) add(n int64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.used += n
-	if n < 0 && b.freed != nil {
-		close(b.freed)
-		b.freed = nil
-	}
-}
-
 // buffer is the memory of one response. The batches of all its partitions alias it, so it counts until the last of them
 // is stored.
 type buffer struct {
-	budget *memoryBudget
+	budget *memory.Pool
 	size   int64
 	refs   atomic.Int32
 }
 
 // hold counts a response of the given size, and returns it with one reference.
-func (b *memoryBudget) hold(size int64) *buffer {
-	b.add(size)
+func hold(b *memory.Pool, size int64) *buffer {
+	b.Add(size)
 	buf := &buffer{budget: b, size: size}
 	buf.refs.Store(1)
 	return buf
@@ -109,7 +63,7 @@ func (b *memoryBudget) hold(size int64) *buffer {
 
 func (b *buffer) release() {
 	if b.refs.Add(-1) == 0 {
-		b.budget.add(-b.size)
+		b.budget.Release(b.size)
 	}
 }
 

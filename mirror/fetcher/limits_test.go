@@ -5,23 +5,25 @@ import (
 	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/internal/memory"
 )
 
 func TestMemoryBudgetCountsAResponseUntilItsLastChunkIsStored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var b memoryBudget
-		response := b.hold(100)
+		b := memory.NewPool(100)
+		response := hold(b, 100)
 		response.refs.Add(1)
 		reserved := make(chan bool, 1)
-		go func() { reserved <- b.reserve(t.Context(), 10, 100) }()
+		go func() { reserved <- b.Acquire(t.Context(), 10) == nil }()
 		releaseChunks([]chunk{{buffer: response}, {}})
 		synctest.Wait()
 		if len(reserved) > 0 {
 			t.Fatal("memory was reserved beyond the limit")
 		}
 		response.release()
-		if !<-reserved || b.used != 10 {
-			t.Errorf("%d bytes are used", b.used)
+		if !<-reserved || b.Used() != 10 {
+			t.Errorf("%d bytes are used", b.Used())
 		}
 	})
 }

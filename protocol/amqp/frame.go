@@ -38,6 +38,14 @@ type Frame struct {
 	Payload []byte
 }
 
+// FrameSize returns the size that the frame at the start of b announces, or 0 if its header is incomplete.
+func FrameSize(b []byte) int {
+	if len(b) < FrameOverhead-1 {
+		return 0
+	}
+	return int(binary.BigEndian.Uint32(b[3:])) + FrameOverhead
+}
+
 // ReadFrame returns the first frame in b and its total size. The size is 0 if the frame is incomplete. A frame larger
 // than maxSize is rejected as soon as its length has arrived.
 func ReadFrame(b []byte, maxSize int) (f Frame, size int, err error) {

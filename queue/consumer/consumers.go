@@ -9,23 +9,22 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/queue/host"
 	"github.com/balsa-broker/balsa/queue/options"
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
 const (
-	// bufferLimit bounds the deliveries that a broker buffers for all its clients. Each consumer may exceed it by one
-	// message.
-	bufferLimit = 256 << 20
-	// One consumer may buffer 1/bufferShare of the free space below bufferLimit.
+	// One consumer may buffer 1/bufferShare of Consumers.spare, or one message.
 	bufferShare = 256
+	// maxSpare bounds Consumers.spare. It gives each consumer the largest window.
+	maxSpare = bufferShare * rpc.WindowBytes
 	// creditBytes is how many bytes a consumer must receive before the gateway grants the leader new credit.
 	creditBytes = rpc.WindowBytes / 2
 	// gatherChanges is the minimum time between two checks for deleted queues.
@@ -37,9 +36,8 @@ type Consumers struct {
 	*host.Host
 	rpc            *rpc.Client
 	awaitPublishes func(context.Context, meta.PartitionKey)
-	bufferLimit    int64
 
-	buffered  atomic.Int64 // bytes of the deliveries that clients have not taken yet
+	buffered  *memory.Pool // counts the deliveries that clients have not read yet
 	mailboxes sync.Map     // *Mailbox by name
 	names     clientNames
 
@@ -55,10 +53,10 @@ type Consumers struct {
 }
 
 // New returns the consumers of a broker. awaitPublishes waits until this broker's pending publishes to a partition are
-// stored. A bufferBytes of 0 selects the default.
-func New(c *rpc.Client, awaitPublishes func(context.Context, meta.PartitionKey), bufferBytes int64) *Consumers {
+// stored.
+func New(c *rpc.Client, awaitPublishes func(context.Context, meta.PartitionKey)) *Consumers {
 	return &Consumers{
-		Host: c.Host, rpc: c, awaitPublishes: awaitPublishes, bufferLimit: cmp.Or(bufferBytes, bufferLimit),
+		Host: c.Host, rpc: c, awaitPublishes: awaitPublishes, buffered: &c.Memory.Deliveries,
 		sessions: map[meta.PartitionKey]*session{}, pollers: map[int32]*deliveryPoller{},
 		lastPolls: map[int32]lastPoll{}, stale: map[*session]int32{},
 	}
@@ -77,10 +75,16 @@ func (s *Consumers) Maintain() {
 	s.updatePollersLocked()
 }
 
-// window returns how many bytes may be buffered for one consumer. It shrinks as the broker's buffer fills, but never to
-// 0, so a client that reads always gets at least one message at a time.
+// spare returns the memory that is left for buffering more than one message for each consumer. It may be negative.
+func (s *Consumers) spare() int64 { return min(s.buffered.Limit()/2, maxSpare) - s.buffered.Used() }
+
+// window returns how many bytes may be buffered for one consumer. It shrinks as the broker's buffer fills. With 1, a
+// client that reads gets one message at a time. With 0, all consumers wait for room.
 func (s *Consumers) window() int {
-	return int(min(max((s.bufferLimit-s.buffered.Load())/bufferShare, 1), rpc.WindowBytes))
+	if s.buffered.Full() {
+		return 0
+	}
+	return int(max(s.spare()/bufferShare, 1))
 }
 
 // newNumberLocked returns a session number that is higher than all earlier ones for this partition, including those of

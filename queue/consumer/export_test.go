@@ -15,7 +15,7 @@ const (
 
 var ConsumeStream = (*Consumers).consumeStream
 
-func (s *Consumers) Buffered() int64 { return s.buffered.Load() }
+func (s *Consumers) Buffered() int64 { return s.buffered.Used() }
 
 func (m *Mailbox) Receive(ctx context.Context, x message.Message) { m.receive(ctx, x) }
 

@@ -182,9 +182,10 @@ func testClientsThatReadNothing(t *testing.T) {
 		limit                   = 1 << 20
 		answerBytes             = 64 << 10 // of package leader
 	)
-	brokers := Cluster(t, 3, Options{BufferBytes: limit})
+	brokers := Cluster(t, 3, Options{})
 	busy, other := NewQueue(t, brokers[0], "busy"), NewQueue(t, brokers[0], "other")
 	gateway := brokers[LeaderOf(t, brokers, busy).ID%3]
+	gateway.Memory.Deliveries.SetCeiling(2 * limit)
 	silent, wakes := make([]Consumer, clients), make([]<-chan struct{}, clients)
 	for i := range silent {
 		silent[i], wakes[i] = Subscribe(t, gateway, busy, prefetch)

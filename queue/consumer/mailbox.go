@@ -10,13 +10,14 @@ import (
 
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/queue/message"
 	"github.com/balsa-broker/balsa/queue/refusal"
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
 const (
-	// A mailbox can always buffer mailboxBytes, and more while the broker has memory to spare (see fullLocked). A reply
+	// A mailbox can normally buffer mailboxBytes, and more while the broker has memory to spare (see fullLocked). A reply
 	// to a full mailbox waits for up to mailboxWait.
 	mailboxBytes = 4 << 20
 	mailboxWait  = time.Second
@@ -97,12 +98,12 @@ func (m *Mailbox) receive(ctx context.Context, x message.Message) {
 // fullLocked reports whether the mailbox is full. Mailboxes may use up to half of the broker's delivery buffer, so that
 // a client can pause without losing replies. The other half remains for the consumers of queues.
 func (m *Mailbox) fullLocked() bool {
-	return m.bytes > mailboxBytes && m.s.buffered.Load() > m.s.bufferLimit/2
+	return (m.bytes > mailboxBytes && m.s.spare() <= 0) || (m.bytes > memory.Small && m.s.buffered.Full())
 }
 
 func (m *Mailbox) countLocked(bytes int) {
 	m.bytes += bytes
-	m.s.buffered.Add(int64(bytes))
+	m.s.buffered.Release(-int64(bytes))
 }
 
 // Take implements Consumer.

@@ -78,7 +78,8 @@ func testDirectReply(t *testing.T) {
 // A client that reads none of its answers holds up others for a moment only, and takes no more memory.
 func TestMailboxIsBounded(t *testing.T) {
 	t.Parallel()
-	b := Cluster(t, 1, Options{BufferBytes: consumer.MailboxBytes})[0]
+	b := Cluster(t, 1, Options{})[0]
+	b.Memory.Deliveries.SetCeiling(2 * consumer.MailboxBytes)
 	box, err := b.OpenMailbox(Consume{NoAck: true, Wake: func() {}})
 	if err != nil {
 		t.Fatal(err)

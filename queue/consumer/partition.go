@@ -115,7 +115,7 @@ func (p *partitionConsumer) dropLocked(n int) {
 	for i := range p.buffer[:n] {
 		size += p.buffer[i].Message.Size()
 	}
-	p.session.s.buffered.Add(-int64(size))
+	p.session.s.buffered.Release(int64(size))
 	clear(p.buffer[:n])
 	if p.buffer = p.buffer[n:]; len(p.buffer) == 0 {
 		p.buffer = nil

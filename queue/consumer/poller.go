@@ -283,6 +283,9 @@ func (p *partitionConsumer) grantCreditLocked() {
 // grantCredit asks the leader to resume a consumer's deliveries after the last one received. Only the leader of the
 // given epoch accepts the request.
 func (x *session) grantCredit(epoch int32, number, consumer, received uint64) {
+	if x.s.buffered.Await(x.s.Ctx) != nil {
+		return
+	}
 	payload := rpc.Request(x.key, rpc.OpGrantCredit)
 	for _, n := range []uint64{uint64(epoch), number, consumer, received} {
 		payload = binary.AppendUvarint(payload, n)

@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/queue/host"
 	"github.com/balsa-broker/balsa/queue/options"
 	"github.com/balsa-broker/balsa/queue/refusal"
@@ -34,7 +35,7 @@ type streamConsumer struct {
 	bytes   int
 	taken   int // deliveries that the client has not acknowledged
 	stopped bool
-	drained *sync.Cond // signalled when buffer shrinks, or the consumer ends
+	drained *sync.Cond // signalled when buffer shrinks, the prefetch has room, or the consumer ends
 }
 
 // consumeStream adds a consumer to a stream. If the consumer starts at the end, that offset is fixed before
@@ -104,18 +105,24 @@ func (s *Consumers) streamEnd(ctx context.Context, key meta.PartitionKey) (int64
 // read reads one partition until the consumer ends.
 func (f *streamConsumer) read(s *Consumers, key meta.PartitionKey, where byte, at int64) {
 	pause := host.Backoff()
+	var dropped int64 // the size of the last answer, if there was no room for it
 	for f.ctx.Err() == nil {
 		if key.Partition == 0 {
 			f.readNewPartitions(s, key.Topic)
 		}
-		f.mu.Lock()
-		for f.bytes >= s.window() && !f.stopped {
-			f.drained.Wait()
+		if f.awaitRoom(dropped) != nil {
+			return
 		}
-		f.mu.Unlock()
 		request := rpc.Request(key, where)
 		request = append(binary.AppendVarint(request, at), f.filter...)
 		answer, err := s.rpc.Ask(f.ctx, clusterwire.KindStream, request, rpc.LongPoll)
+		// Waiting requests reserve nothing, so one large message can arrive for all consumers at once.
+		if dropped == 0 && len(answer) > memory.Small && s.buffered.Full() {
+			dropped = int64(len(answer))
+			continue
+		}
+		s.buffered.Release(dropped)
+		dropped = 0
 		if errors.Is(err, rpc.ErrDeleted) {
 			f.cancel()
 			if f.o.Cancelled != nil {
@@ -135,6 +142,17 @@ func (f *streamConsumer) read(s *Consumers, key meta.PartitionKey, where byte, a
 		}
 		_ = s.Sleep(pause.Next())
 	}
+}
+
+// awaitRoom waits until the consumer may buffer another answer, and reserves the given bytes for it. While memory is
+// short, nothing is read for a client whose prefetch is exhausted.
+func (f *streamConsumer) awaitRoom(reserve int64) error {
+	f.mu.Lock()
+	for !f.stopped && (f.bytes >= max(f.s.window(), 1) || (f.taken >= f.o.Prefetch && f.s.spare() <= 0)) {
+		f.drained.Wait()
+	}
+	f.mu.Unlock()
+	return f.s.buffered.Acquire(f.ctx, reserve)
 }
 
 // readNewPartitions starts readers for the partitions that were added after the consumer began. They read from the
@@ -176,7 +194,7 @@ func (f *streamConsumer) dropLocked(n int) {
 		size += f.buffer[i].Message.Size()
 	}
 	f.bytes -= size
-	f.s.buffered.Add(-int64(size))
+	f.s.buffered.Release(int64(size))
 	if f.buffer = f.buffer[n:]; len(f.buffer) == 0 {
 		f.buffer = nil
 	}
@@ -201,6 +219,7 @@ func (f *streamConsumer) Settle(_ Outcome, numbers ...uint64) {
 	f.mu.Lock()
 	f.taken = max(f.taken-len(numbers), 0)
 	more := len(f.buffer) > 0
+	f.drained.Broadcast()
 	f.mu.Unlock()
 	if more {
 		f.o.Wake()
@@ -216,6 +235,7 @@ func (f *streamConsumer) Cancel(context.Context) error {
 func (f *streamConsumer) Limit(prefetch int) {
 	f.mu.Lock()
 	f.o.Prefetch = cmp.Or(prefetch, unlimited)
+	f.drained.Broadcast()
 	f.mu.Unlock()
 	f.o.Wake()
 }

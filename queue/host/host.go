@@ -13,6 +13,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/tasks"
 	"github.com/balsa-broker/balsa/queue/refusal"
@@ -21,10 +22,11 @@ import (
 
 // Host is the broker process as the queue engine sees it. Its methods may be called concurrently.
 type Host struct {
-	Log  *slog.Logger
-	Node *cluster.Node   // set by Attach
-	Self int32           // this broker's ID, set by Attach
-	Ctx  context.Context // ends with Stop
+	Log    *slog.Logger
+	Memory *memory.Budget
+	Node   *cluster.Node   // set by Attach
+	Self   int32           // this broker's ID, set by Attach
+	Ctx    context.Context // ends with Stop
 
 	// Schemas validates the messages for topics that require registered schemas. It must be set before Attach.
 	Schemas *validate.Validator
@@ -47,9 +49,12 @@ type Host struct {
 // ErrStopping is returned by a wait that Stop has interrupted.
 var ErrStopping = errors.New("queue: the broker stops")
 
-// New returns a Host without a node. The logger may be nil.
-func New(log *slog.Logger) *Host {
-	h := &Host{Log: cmp.Or(log, slog.New(slog.DiscardHandler))}
+// New returns a Host without a node. Both arguments may be nil.
+func New(log *slog.Logger, budget *memory.Budget) *Host {
+	if budget == nil {
+		budget = memory.NewBudget(memory.Unlimited)
+	}
+	h := &Host{Log: cmp.Or(log, slog.New(slog.DiscardHandler)), Memory: budget}
 	h.Ctx, h.cancel = context.WithCancel(context.Background())
 	h.Incarnation.Store(uint64(time.Now().UnixMilli()))
 	return h

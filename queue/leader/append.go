@@ -8,6 +8,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/ledger"
@@ -15,9 +16,21 @@ import (
 	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
-// serveAppend checks a producer's batch against the limits of the queue, and appends it. Package rpc describes the
-// request.
-func (s *Leaders) serveAppend(ctx context.Context, _ int32, payload []byte) ([]byte, error) {
+// serveAppend answers a producer's request, which package rpc describes. A large request that finds no room is refused
+// at once, because it would hold its memory while it waited. The producer repeats it.
+func (s *Leaders) serveAppend(ctx context.Context, from int32, payload []byte) ([]byte, error) {
+	if size := int64(len(payload)); from != s.Self && size > memory.Small {
+		if !s.Memory.Forwarded.TryAcquire(size) {
+			_, data, _ := rpc.ReadKey(payload) // the request is long enough
+			return rpc.AppendNotStored.Answer(data[0]), nil
+		}
+		defer s.Memory.Forwarded.Release(size)
+	}
+	return s.checkAndAppend(ctx, payload)
+}
+
+// checkAndAppend checks a producer's batch against the limits of the queue, and appends it.
+func (s *Leaders) checkAndAppend(ctx context.Context, payload []byte) ([]byte, error) {
 	key, data, err := rpc.ReadKey(payload)
 	if err != nil {
 		return nil, err

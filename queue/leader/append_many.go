@@ -11,7 +11,7 @@ import (
 
 // serveAppendMany appends the batches of many partitions. Each is treated like a single append, and they wait for their
 // commits concurrently, so that they share replication requests and syncs.
-func (s *Leaders) serveAppendMany(ctx context.Context, from int32, payload []byte) ([]byte, error) {
+func (s *Leaders) serveAppendMany(ctx context.Context, _ int32, payload []byte) ([]byte, error) {
 	now, batches, err := rpc.ReadManyRequest(payload)
 	if err != nil {
 		return nil, err
@@ -21,7 +21,7 @@ func (s *Leaders) serveAppendMany(ctx context.Context, from int32, payload []byt
 	answers := make([][]byte, len(batches))
 	serve := func(i int, request []byte) {
 		var err error
-		if answers[i], err = s.serveAppend(ctx, from, request); err != nil {
+		if answers[i], err = s.checkAndAppend(ctx, request); err != nil {
 			answers[i] = rpc.AppendRetry.Answer(batches[i].Flags)
 		}
 	}
@@ -39,8 +39,13 @@ func (s *Leaders) serveAppendMany(ctx context.Context, from int32, payload []byt
 		case s.hasExactLimit(b.Key):
 			// The limit is exact only if the leader waits for each batch, however long that takes.
 			answers[i] = rpc.AppendNotStored.Answer(b.Flags)
+		case !s.Memory.Forwarded.TryAcquire(int64(b.MaxSize())):
+			answers[i] = rpc.AppendNotStored.Answer(b.Flags)
 		default:
-			appends.Go(func() { serve(i, b.AppendRequest(make([]byte, 0, 21+b.MaxSize()), now)) })
+			appends.Go(func() {
+				defer s.Memory.Forwarded.Release(int64(b.MaxSize()))
+				serve(i, b.AppendRequest(make([]byte, 0, 21+b.MaxSize()), now))
+			})
 		}
 	}
 	appends.Wait()

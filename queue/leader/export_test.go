@@ -54,9 +54,7 @@ func (s *Leaders) DropFeed(gateway int32) (replaced func() bool) {
 }
 
 func (s *Leaders) PartialBytes() int {
-	s.partialBatches.mu.Lock()
-	defer s.partialBatches.mu.Unlock()
-	return s.partialBatches.bytes
+	return int(s.partialBatches.memory.Used())
 }
 
 func (l *Leadership) Leaders() *Leaders                            { return l.s }

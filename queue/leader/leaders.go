@@ -51,7 +51,6 @@ type Leaders struct {
 
 	pauses          pauseDetector
 	policiesApplied atomic.Pointer[meta.Policies] // see applyPolicies
-	readAheadBytes  atomic.Int64                  // the size of all read-ahead caches
 	partialBatches  partialBatches
 	volumes         volumes
 
@@ -73,6 +72,7 @@ func New(h *host.Host, p Publisher, t *topology.Topology, reopenAfter time.Durat
 		Host: h, publisher: p, topology: t, closedTimeout: cmp.Or(reopenAfter, closedTimeout),
 		leaderships: map[meta.PartitionKey]*Leadership{}, feeds: map[int32]*deliveryFeed{}, contacts: map[int32]contact{},
 	}
+	s.partialBatches.memory = &h.Memory.Caches
 	s.feedList.Store(new([]*deliveryFeed))
 	s.visits.busy, s.visits.holding = map[*Leadership]struct{}{}, map[*Leadership]struct{}{}
 	s.visits.gateways = map[int32]gatewayState{}

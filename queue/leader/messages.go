@@ -1,12 +1,14 @@
 package leader
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/iolock"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/ledger"
@@ -17,9 +19,10 @@ import (
 // messageCache reads a partition's messages from the log. It caches the most recently used batches, because consecutive
 // messages of one batch often go to different consumers.
 type messageCache struct {
-	mu      iolock.Mutex   // guards batches and parser; held during disk reads
+	mu      iolock.Mutex   // guards batches, parser and memory; held during disk reads
 	batches []*cachedBatch // the most recently used is last
 	parser  message.Parser
+	memory  *memory.Pool // counts the batches; set by the first read
 	ahead   readAheadCache
 	idle    atomic.Int32 // calls of evictIdle since the last use; -1 if the cache is empty
 }
@@ -33,6 +36,8 @@ type cachedBatch struct {
 	stored     []stored
 	data       record.Batch // uncompressed
 }
+
+func (b *cachedBatch) size() int64 { return int64(cap(b.data) + cap(b.stored)*copyOverhead) }
 
 type stored struct {
 	offset  int64
@@ -103,12 +108,33 @@ func (m *messageCache) find(l *Leadership, offset, end int64) (*cachedBatch, err
 			return nil, err
 		}
 	}
-	if len(m.batches) == keptBatches {
-		copy(m.batches, m.batches[1:])
-		m.batches = m.batches[:keptBatches-1]
-	}
-	m.batches = append(m.batches, b)
+	m.keep(l, b)
 	return b, nil
+}
+
+// keep caches a batch. While the pool is full, it replaces all others.
+func (m *messageCache) keep(l *Leadership, b *cachedBatch) {
+	if m.memory == nil {
+		m.memory = &l.s.Memory.Caches
+		context.AfterFunc(l.ctx, m.evict)
+	}
+	if m.memory.Full() {
+		m.dropLocked(len(m.batches))
+	} else if len(m.batches) == keptBatches {
+		m.dropLocked(1)
+	}
+	if l.ctx.Err() == nil {
+		m.batches = append(m.batches, b)
+		m.memory.Add(b.size())
+	}
+}
+
+// dropLocked removes the n least recently used batches.
+func (m *messageCache) dropLocked(n int) {
+	for _, b := range m.batches[:n] {
+		m.memory.Release(b.size())
+	}
+	m.batches = slices.Delete(m.batches, 0, n)
 }
 
 // uncompressed returns the batch itself, or a copy without compression.
@@ -170,7 +196,7 @@ func (m *messageCache) evictIdle() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.idle.Load() >= 2 {
-		m.batches = nil
+		m.dropLocked(len(m.batches))
 		m.idle.Store(-1)
 	}
 }
@@ -179,7 +205,7 @@ func (m *messageCache) evictIdle() {
 func (m *messageCache) evict() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.batches = nil
+	m.dropLocked(len(m.batches))
 	m.idle.Store(-1)
 }
 

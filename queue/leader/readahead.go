@@ -21,10 +21,9 @@ const (
 	aheadKept = 2 * aheadTime
 	// aheadMinimum is the smallest number of messages that is worth a pass.
 	aheadMinimum = 16
-	// aheadMessages and aheadBytes bound one pass. aheadLimit bounds the copies of all queues of a broker.
+	// aheadMessages and aheadBytes bound one pass.
 	aheadMessages = 100_000
 	aheadBytes    = 32 << 20
-	aheadLimit    = 256 << 20
 	// copyOverhead is the memory that a copy needs in addition to its contents.
 	copyOverhead = 256
 )
@@ -105,9 +104,9 @@ func (l *Leadership) readAhead(now, due int64) {
 // limits. It reads each batch once. It ignores errors, because a message that is not cached is read again when it is
 // needed.
 func (l *Leadership) cacheMessages(offsets []int64, end int64) {
-	a := &l.messages.ahead
+	a, pool := &l.messages.ahead, &l.s.Memory.Caches
 	offsets = slices.DeleteFunc(offsets, func(offset int64) bool { _, ok := a.find(offset); return ok })
-	if len(offsets) < aheadMinimum {
+	if len(offsets) < aheadMinimum || pool.Full() {
 		return
 	}
 	slices.Sort(offsets)
@@ -117,13 +116,14 @@ func (l *Leadership) cacheMessages(offsets []int64, end int64) {
 		c.stored[m.offset] = *m
 		n := int64(m.message.Size() + len(m.key) + copyOverhead)
 		size += n
-		return l.s.readAheadBytes.Add(n) < aheadLimit && size < aheadBytes
+		pool.Add(n)
+		return !pool.Full() && size < aheadBytes
 	})
 	a.change(func(passes []*aheadPass) []*aheadPass { return append(passes, c) })
 	time.AfterFunc(aheadKept, func() {
 		a.change(func(passes []*aheadPass) []*aheadPass {
 			return slices.DeleteFunc(passes, func(p *aheadPass) bool { return p == c })
 		})
-		l.s.readAheadBytes.Add(-size)
+		pool.Release(size)
 	})
 }

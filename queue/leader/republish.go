@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/deadletter"
 	"github.com/balsa-broker/balsa/queue/ledger"
@@ -77,7 +78,7 @@ func (l *Leadership) publishDeadLetters(limits *options.Queue) {
 		l.cacheMessages(offsets, end)
 	}
 	for i := range list {
-		if b.bytes.Load() >= maxInFlightBytes {
+		if l.republisherFull() {
 			b.mu.Lock()
 			b.after = list[i].Number - 1
 			b.mu.Unlock()
@@ -93,6 +94,13 @@ func (l *Leadership) publishDeadLetters(limits *options.Queue) {
 	}
 }
 
+// republisherFull reports whether republishing must wait for earlier messages. While the broker's memory for messages
+// is full, each partition republishes only a little, and nothing once the pool holds twice its limit.
+func (l *Leadership) republisherFull() bool {
+	bytes, pool := l.republisher.bytes.Load(), &l.s.Memory.Publishes
+	return bytes >= maxInFlightBytes || (bytes > memory.Small && pool.Full()) || pool.Used() >= 2*pool.Limit()
+}
+
 // republish makes one attempt to forward or dead-letter a message, and reports the outcome to the given republication.
 func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 	if l.ctx.Err() != nil {
@@ -103,7 +111,7 @@ func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 	}
 	d := &confirm.delivery
 	confirm.limits = limits
-	if l.republisher.bytes.Load() >= maxInFlightBytes || !l.s.Node.Leased() {
+	if l.republisherFull() || !l.s.Node.Leased() {
 		confirm.retry()
 		return
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -75,8 +76,13 @@ func (s *Leaders) serveStream(ctx context.Context, _ int32, request []byte) ([]b
 		if _, leads := p.Leading(); !leads {
 			return nil, rpc.ErrNotLeader
 		}
+		if err := s.Memory.Answers.Acquire(ctx, memory.ReadEstimate); err != nil {
+			return nil, err
+		}
 		reader.due = time.Now().Add(rpc.PollTime)
-		if err := reader.read(ctx); err != nil {
+		err := reader.read(ctx)
+		s.Memory.Answers.Release(memory.ReadEstimate)
+		if err != nil {
 			return nil, err
 		}
 		if len(reader.out) > 0 || reader.skipped >= skippedBytes || reader.filteredEnough(ctx) {
@@ -204,9 +210,10 @@ func (r *streamReader) filteredEnough(ctx context.Context) bool {
 // partialBatches caches stream batches that did not fit completely into an answer. One batch can fill sixteen answers,
 // and each request would otherwise read the whole batch again. Its methods may be called concurrently.
 type partialBatches struct {
+	memory *memory.Pool // a batch that does not fit is read again by the next request
+
 	mu      sync.Mutex // guards the fields below
 	batches map[streamPosition]partialBatch
-	bytes   int
 }
 
 // streamPosition is the position at which a reader continues. It includes the leader epoch, because after a recovery
@@ -222,24 +229,19 @@ type partialBatch struct {
 	expiry *time.Timer
 }
 
-const (
-	// partialBytes bounds the size of the cache. A batch that does not fit is read again by the next request.
-	partialBytes = 32 << 20
-	// partialTime is how long a batch is cached for the next request.
-	partialTime = 2 * time.Second
-)
+// partialTime is how long a batch is cached for the next request.
+const partialTime = 2 * time.Second
 
 // keep caches a batch and takes ownership of it.
 func (x *partialBatches) keep(at streamPosition, b record.Batch) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if _, there := x.batches[at]; there || x.bytes+cap(b) > partialBytes {
+	if _, there := x.batches[at]; there || !x.memory.TryAcquire(int64(cap(b))) {
 		return
 	}
 	if x.batches == nil {
 		x.batches = map[streamPosition]partialBatch{}
 	}
-	x.bytes += cap(b)
 	x.batches[at] = partialBatch{b, time.AfterFunc(partialTime, func() { x.take(at) })}
 }
 
@@ -250,7 +252,7 @@ func (x *partialBatches) take(at streamPosition) record.Batch {
 	b, there := x.batches[at]
 	if there {
 		b.expiry.Stop()
-		x.bytes -= cap(b.batch)
+		x.memory.Release(int64(cap(b.batch)))
 		delete(x.batches, at)
 	}
 	return b.batch

@@ -3,6 +3,7 @@ package producer
 import (
 	"bytes"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -82,6 +83,7 @@ func (p *producer) addShared(r *rpc.SharedRecord, flags byte, c message.Confirme
 		o.sharedBytes += r.MaxSize()
 	}
 	p.next.note(flags, c, tag)
+	p.countLocked()
 	start, p.running = !p.running, true
 	return true, start
 }
@@ -94,11 +96,20 @@ func (o *batch) unshare() {
 	if len(o.shared) == 0 {
 		return
 	}
-	o.data = append(o.data[:0], make([]byte, o.size())...)[:record.HeaderSize]
-	for i, r := range o.shared {
-		o.data = r.Append(o.data, int32(i))
-	}
+	o.data = o.appendTo(slices.Grow(o.data[:0], o.size()))
 	o.shared, o.sharedBytes = nil, 0
+}
+
+// appendTo appends room for the batch's header, and its records.
+func (o *batch) appendTo(dst []byte) []byte {
+	if len(o.shared) == 0 {
+		return append(dst, o.data...)
+	}
+	dst = append(dst, make([]byte, record.HeaderSize)...)
+	for i, r := range o.shared {
+		dst = r.Append(dst, int32(i))
+	}
+	return dst
 }
 
 // flight is the batch that a producer has in flight.
@@ -117,7 +128,6 @@ func (p *producer) appendNext(list []flight) []flight {
 
 // sendAlone sends the batch in requests of its own, and then the producer's later batches.
 func (f flight) sendAlone() {
-	f.out.unshare()
 	f.p.sendInParts(&f.out)
 	f.p.release(&f.out)
 	f.p.run()
@@ -142,7 +152,7 @@ func (s *Producers) dispatch(list []flight) {
 	byLane := map[laneKey][]flight{}
 	for _, f := range list {
 		l, led := s.Node.Leader(f.p.key.Topic, f.p.key.Partition)
-		if !led || len(f.out.shared) == 0 || f.out.size() > rpc.ManyBytes || !f.p.ensureID() {
+		if !led || len(f.out.shared) == 0 || f.out.size() > s.manyBytes() || !f.p.ensureID() {
 			s.Go(f.sendAlone)
 			continue
 		}
@@ -154,15 +164,21 @@ func (s *Producers) dispatch(list []flight) {
 	}
 }
 
+// manyBytes bounds the batches of one request, so that a leader with as much memory has room for a whole lane.
+func (s *Producers) manyBytes() int {
+	return int(min(rpc.ManyBytes, s.Memory.Forwarded.Limit()/laneCalls))
+}
+
 // advance adds batches to a lane, subtracts the requests that have ended, and starts as many requests as it may.
 func (s *Producers) advance(key laneKey, added []flight, ended int) {
 	l := &s.lanes
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	waiting, calls := append(l.waiting[key], added...), l.calls[key]-ended
+	limit := s.manyBytes()
 	for ; len(waiting) > 0 && calls < laneCalls; calls++ {
 		n, size := 1, waiting[0].out.size()
-		for ; n < min(len(waiting), rpc.ManyBatches) && size+waiting[n].out.size() <= rpc.ManyBytes; n++ {
+		for ; n < min(len(waiting), rpc.ManyBatches) && size+waiting[n].out.size() <= limit; n++ {
 			size += waiting[n].out.size()
 		}
 		some := waiting[:n:n]

@@ -10,6 +10,7 @@ import (
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/buffers"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/host"
 	"github.com/balsa-broker/balsa/queue/message"
@@ -21,6 +22,9 @@ import (
 // idleTimeout is how long an unused producer is kept. It is far shorter than the time after which a partition forgets a
 // producer ID.
 const idleTimeout = time.Hour
+
+// confirmBytes is the memory that a message needs until it is confirmed, in addition to its record.
+const confirmBytes = 64
 
 // producer appends the messages of all this broker's publishers to one partition. It is an idempotent producer with one
 // batch in flight, and messages that arrive meanwhile form the next batch. Messages therefore keep their order, a retry
@@ -77,7 +81,8 @@ type batch struct {
 	flags  byte  // rpc.FlagDelayed and others
 	offset int64 // of the first record once it is stored, or -1 if the leader did not report it
 
-	pooled *[]byte // the buffer that batch.reserve has taken for data, or nil
+	counted int64   // the bytes that are counted in the pool Publishes
+	pooled  *[]byte // the buffer that batch.reserve has taken for data, or nil
 }
 
 // confirmRun is a series of consecutive messages in a batch that have the same confirmer.
@@ -96,16 +101,16 @@ func (o *batch) reset() {
 	}
 	clear(o.runs)
 	o.data, o.count, o.tags, o.runs, o.waiters = o.data[:0], 0, o.tags[:0], o.runs[:0], nil
-	o.shared, o.sharedBytes, o.flags = nil, 0, 0
+	o.shared, o.sharedBytes, o.flags, o.counted = nil, 0, 0, 0
 }
 
 // add appends a message, or returns false if the batch would exceed the given limit in bytes. An empty batch accepts
 // any message.
 func (o *batch) add(key []byte, m *message.Message, c message.Confirmer, tag uint64, limit int) bool {
-	o.unshare()
-	if o.count > 0 && len(o.data)+m.Size() > rpc.BatchBytes {
+	if o.count > 0 && o.size()+m.Size() > rpc.BatchBytes {
 		return false
 	}
+	o.unshare()
 	if len(o.data) == 0 {
 		o.data = append(o.data, make([]byte, record.HeaderSize)...)
 	}
@@ -157,6 +162,7 @@ func (p *producer) add(key []byte, m *message.Message, c message.Confirmer, tag 
 		p.full = append(p.full, p.next)
 		p.next = p.emptyLocked()
 	}
+	p.countLocked()
 	start := !p.running
 	p.running = true
 	p.mu.Unlock()
@@ -164,6 +170,14 @@ func (p *producer) add(key []byte, m *message.Message, c message.Confirmer, tag 
 		p.s.Go(p.run)
 	}
 	return true
+}
+
+// countLocked counts the growth of the open batch in the memory budget. It never waits: the front ends do that before
+// they publish. A shared record is counted by its fanoutConfirmer instead.
+func (p *producer) countLocked() {
+	size := int64(len(p.next.data)) + int64(p.next.count)*confirmBytes
+	p.s.Memory.Publishes.Add(size - p.next.counted)
+	p.next.counted = size
 }
 
 // flushed returns a channel that is closed when all messages added so far are stored or refused. It returns nil if no
@@ -243,6 +257,7 @@ func (p *producer) take() (out batch, ok bool) {
 
 // release ends the flight of a batch whose outcome has been reported.
 func (p *producer) release(out *batch) {
+	p.s.Memory.Publishes.Release(out.counted)
 	out.reset()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -250,7 +265,7 @@ func (p *producer) release(out *batch) {
 		close(done)
 	}
 	p.sending, p.waiters = 0, nil
-	if len(p.free) < 2 {
+	if pool := &p.s.Memory.Publishes; len(p.free) < 2 && pool.Used() < pool.Limit()/2 {
 		p.free = append(p.free, *out)
 	}
 }
@@ -279,13 +294,10 @@ func (p *producer) stored(out *batch, answer []byte) {
 // send sends a batch, and returns when the batch is committed or permanently refused. If there is no leader, it retries
 // for as long as the queue exists.
 func (p *producer) send(out *batch) error {
-	if len(out.data) > meta.MaxQueueBatch {
+	if out.size() > meta.MaxQueueBatch {
 		return rpc.ErrTooLarge // no request can carry this batch, and retrying would block all later messages
 	}
 	defer p.s.diskFull.set(p, false)
-	buffer := buffers.Get(21 + len(out.data))
-	defer buffers.Put(buffer)
-	payload := *buffer
 	flags := out.flags | rpc.FlagSplittable
 	pause := host.Backoff()
 	for {
@@ -296,12 +308,7 @@ func (p *producer) send(out *batch) error {
 			_ = p.s.Sleep(pause.Next())
 			continue
 		}
-		// Raft may keep the bytes of an attempt even after an error, so they are copied into the request.
-		now := time.Now().UnixMilli()
-		record.Batch(out.data).Seal(0, out.count, now, now, p.producerID, 0, p.sequence)
-		payload = append(rpc.AppendKey(payload[:0], p.key), flags)
-		payload = append(payload, out.data...)
-		answer, err := p.s.rpc.Ask(p.s.Ctx, clusterwire.KindAppend, payload, rpc.Once)
+		answer, err := p.attempt(out, flags)
 		notYet := err == nil && len(answer) > 0 && rpc.AppendOutcome(answer[0]) == rpc.AppendNotStored
 		if !notYet && !errors.Is(err, rpc.ErrNoLeader) {
 			flags |= rpc.FlagResent
@@ -339,6 +346,25 @@ func (p *producer) send(out *batch) error {
 		}
 		_ = p.s.Sleep(pause.Next())
 	}
+}
+
+// attempt sends a batch to its leader once. The request exists only meanwhile, so a batch that waits for a leader takes
+// no more memory than its records.
+func (p *producer) attempt(out *batch, flags byte) ([]byte, error) {
+	if size := int64(out.size()); size > memory.Small {
+		pool := &p.s.Memory.Forwarding
+		if err := pool.Acquire(p.s.Ctx, 2*size); err != nil { // the transport copies the request
+			return nil, err
+		}
+		defer pool.Release(2 * size)
+	}
+	buffer := buffers.Get(21 + out.size())
+	defer buffers.Put(buffer)
+	head := append(rpc.AppendKey((*buffer)[:0], p.key), flags)
+	request := out.appendTo(head)
+	now := time.Now().UnixMilli()
+	record.Batch(request[len(head):]).Seal(0, out.count, now, now, p.producerID, 0, p.sequence)
+	return p.s.rpc.Ask(p.s.Ctx, clusterwire.KindAppend, request, rpc.Once)
 }
 
 // appendFlags returns the flags that a batch must have if it contains m. An older leader ignores flags that it does not

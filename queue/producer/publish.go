@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/queue/message"
 	"github.com/balsa-broker/balsa/queue/refusal"
 	"github.com/balsa-broker/balsa/queue/router"
@@ -132,14 +133,18 @@ func CheckHalf(m *message.Message) (*message.Message, error) {
 // have answered (rule Q8).
 func (s *Producers) Send(to []router.Target, m *message.Message, c message.Confirmer, tag uint64) {
 	var retried message.RetryConfirmer
+	many := len(to) >= fanoutTargets && s.Node.Image().Feature(meta.FeatureBalsa) >= meta.LightLevel
 	if len(to) > 1 {
 		retried, _ = c.(message.RetryConfirmer)
-		all := &fanoutConfirmer{c: c, tag: [1]uint64{tag}}
+		all := &fanoutConfirmer{c: c, tag: [1]uint64{tag}, memory: &s.Memory.Publishes}
+		if many {
+			all.sharedBytes = int64(m.Size())
+			all.memory.Add(all.sharedBytes)
+		}
 		all.left.Store(int32(len(to)))
 		c = all
 	}
 	shared := fanout{s: s}
-	many := len(to) >= fanoutTargets && s.Node.Image().Feature(meta.FeatureBalsa) >= meta.LightLevel
 	for i := range to {
 		t, c := &to[i], c
 		if retried != nil {
@@ -212,6 +217,9 @@ type fanoutConfirmer struct {
 	tag  [1]uint64
 	left atomic.Int32
 	err  atomic.Pointer[error]
+
+	memory      *memory.Pool
+	sharedBytes int64 // the size of the record that the targets share, or 0
 }
 
 // Confirmed is called by the producer of each target.
@@ -222,19 +230,21 @@ func (s *fanoutConfirmer) Confirmed(tags []uint64, err error) {
 	if s.left.Add(-int32(len(tags))) > 0 {
 		return
 	}
+	s.memory.Release(s.sharedBytes)
 	if failed := s.err.Load(); failed != nil {
 		err = *failed
 	}
 	s.c.Confirmed(s.tag[:], err)
 }
 
-// MaxMessageBytes returns the setting balsa.amqp.message.max.bytes. The setting has no effect below the feature level
-// meta.TrustLevel, because older brokers refuse requests that are large enough for such messages.
+// MaxMessageBytes returns the setting balsa.amqp.message.max.bytes, as far as the memory limit allows. The setting has
+// no effect below the feature level meta.TrustLevel, because older brokers refuse requests that are large enough for
+// such messages.
 func (s *Producers) MaxMessageBytes() int {
 	if s.Node.Image().Feature(meta.FeatureBalsa) < meta.TrustLevel {
 		return rpc.MaxMessage
 	}
-	return s.Node.Config().AMQPMaxMessageBytes()
+	return int(min(int64(s.Node.Config().AMQPMaxMessageBytes()), max(s.Memory.LargestMessage(), rpc.MaxMessage)))
 }
 
 // checkSize refuses a message that is too large to be published. A dead-lettered message is limited only by its target.
@@ -246,7 +256,7 @@ func (s *Producers) checkSize(m *message.Message) error {
 	}
 	if limit := s.MaxMessageBytes() - reserve; size > limit {
 		return refusal.Errorf(refusal.Invalid,
-			"message size %d is larger than the limit of %d (balsa.amqp.message.max.bytes)", size, limit)
+			"message size %d is larger than the limit of %d (balsa.amqp.message.max.bytes, or the memory limit)", size, limit)
 	}
 	return nil
 }

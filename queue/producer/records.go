@@ -50,6 +50,7 @@ func (p *producer) addRecords(r Records, c message.OffsetConfirmer, tag uint64) 
 		}
 	}
 	p.next.addRecords(r, c, tag)
+	p.countLocked()
 	start := !p.running
 	p.running = true
 	p.mu.Unlock()

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -35,6 +36,7 @@ func (p *producer) sendInParts(out *batch) {
 		p.finish(out, err)
 		return
 	}
+	out.unshare()
 	for rest, size := *out, split.count; rest.count > 0; {
 		part, behind := rest.cut(min(size, rest.count))
 		err := p.send(&part)
@@ -118,6 +120,9 @@ func (p *producer) reroute(out *batch) {
 		out.confirm(nil)
 		return
 	}
+	out.unshare()
+	now := time.Now().UnixMilli()
+	record.Batch(out.data).Seal(0, out.count, now, now, p.producerID, 0, p.sequence)
 	var confirmers []message.Confirmer
 	for _, r := range out.runs {
 		confirmers = append(confirmers, slices.Repeat([]message.Confirmer{r.c}, r.count)...)

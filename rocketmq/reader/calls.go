@@ -9,6 +9,7 @@ import (
 
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/partition"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/queue/rpc"
@@ -113,6 +114,11 @@ func (r *Reader) serve(ctx context.Context, from int32, payload []byte) ([]byte,
 	if q.decode(&in); in.Bad {
 		return nil, clusterwire.ErrMalformed
 	}
+	pool := &r.node.Memory().Answers
+	if err := pool.Acquire(ctx, memory.ReadEstimate); err != nil {
+		return nil, err
+	}
+	defer pool.Release(memory.ReadEstimate)
 	buf := scratch.Get().(*[]byte)
 	defer scratch.Put(buf)
 	res, err := r.readAsLeader(ctx, p, &q, (*buf)[:0])

@@ -4,14 +4,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/rocketmq/records"
 )
 
 const (
-	// cursorBytes limits the memory of the cached cursors. A cursor that does not fit is dropped.
-	cursorBytes = 64 << 20
 	// A cursor is cached for at least cursorTime, and for at most twice as long.
 	cursorTime = 2 * time.Second
 	// pooledBytes is the largest buffer that an unused cursor keeps.
@@ -27,7 +26,7 @@ type cursor struct {
 }
 
 // size estimates the cursor's memory. The records of a compressed batch are not in buf.
-func (c *cursor) size() int { return 1024 + cap(c.buf) + c.Len() }
+func (c *cursor) size() int64 { return int64(1024 + cap(c.buf) + c.Len()) }
 
 // place is where a read continues. A replica that is reopened, for example by a recovery that may replace records, is
 // another partition.Partition.
@@ -37,13 +36,13 @@ type place struct {
 }
 
 // cursors caches the batches that reads have not finished. A pull takes only 32 messages by default, and would
-// otherwise read a batch of thousands again. Its methods may be called concurrently, and the zero value is empty.
+// otherwise read a batch of thousands again. Its methods may be called concurrently.
 type cursors struct {
+	memory *memory.Pool // a cursor that does not fit is dropped
 	unused sync.Pool
 
 	mu         sync.Mutex // guards the fields below
 	young, old map[place]*cursor
-	bytes      int
 	timer      *time.Timer // set while the cache may hold cursors
 	closed     bool
 }
@@ -66,7 +65,7 @@ func (x *cursors) removeLocked(at place) *cursor {
 	for _, generation := range [...]map[place]*cursor{x.young, x.old} {
 		if c := generation[at]; c != nil {
 			delete(generation, at)
-			x.bytes -= c.size()
+			x.memory.Release(c.size())
 			return c
 		}
 	}
@@ -88,7 +87,7 @@ func (x *cursors) cache(at place, c *cursor) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.removeLocked(at)
-	if x.closed || x.bytes+c.size() > cursorBytes {
+	if x.closed || !x.memory.TryAcquire(c.size()) {
 		return false
 	}
 	if x.young == nil {
@@ -98,7 +97,6 @@ func (x *cursors) cache(at place, c *cursor) bool {
 		x.timer = time.AfterFunc(cursorTime, x.age)
 	}
 	x.young[at] = c
-	x.bytes += c.size()
 	return true
 }
 
@@ -107,7 +105,7 @@ func (x *cursors) age() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, c := range x.old {
-		x.bytes -= c.size()
+		x.memory.Release(c.size())
 	}
 	x.young, x.old, x.timer = nil, x.young, nil
 	if len(x.old) > 0 {

@@ -48,7 +48,7 @@ type Reader struct {
 
 // New returns a Reader, and makes the node serve the Readers of other brokers.
 func New(node *cluster.Node) *Reader {
-	r := &Reader{node: node}
+	r := &Reader{node: node, cursors: cursors{memory: &node.Memory().Caches}}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	node.OnCall(clusterwire.KindRocketMQRead, r.serve)
 	node.OnCall(clusterwire.KindRocketMQWake, r.serveWake)

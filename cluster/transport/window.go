@@ -1,0 +1,100 @@
+package transport
+
+import (
+	"fmt"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/balsa-broker/balsa/internal/memory"
+)
+
+// nextPart encodes the first n of the entries, and waits for the throttle and for space in the windows.
+//
+// The size of a part is known only after it was read. Thousands of groups may be waiting for a broker that catches up,
+// so a part stays in memory meanwhile only if there is plenty. Otherwise it is read again.
+func (e *Endpoint) nextPart(
+	c *conn, f *follower, pace *throttledAppend, h header, part appendPart, entries []*raft.Log,
+) (buf *buffer, n int, space sentPart, err error) {
+	if err := pace.wait(pace.limit(e.estimate(len(entries)))); err != nil {
+		return nil, 0, space, err
+	}
+	pool, maxBytes := &e.m.o.Memory.Sending, pace.limit(e.m.o.MaxPartBytes)
+	reserved := int64(e.m.o.MaxPartBytes)
+	if pool.Acquire(e.ctx, reserved) != nil {
+		return nil, 0, space, ErrClosed
+	}
+	buf, n, err = e.encodePart(h, part, entries, maxBytes)
+	if err != nil {
+		pool.Release(reserved)
+		return nil, 0, space, fmt.Errorf("encode entries from %d: %w", entries[0].Index, err)
+	}
+	size, kept := len(buf.b), int64(cap(buf.b))
+	space = e.spaceFor(c, f, size)
+	ready := pace == nil && space.tryAcquire(c, f)
+	switch {
+	case ready || kept <= memory.Small:
+	case pool.Used()+kept < pool.Limit(): // waiting parts never fill the pool
+		pool.Add(kept)
+		defer pool.Release(kept)
+	default:
+		buf.free()
+		buf = nil
+	}
+	pool.Release(reserved)
+	if ready {
+		return buf, n, space, nil
+	}
+	// Wait for the throttle again. The estimate may have been too low, or one entry may exceed what it allows at once.
+	if err = pace.wait(size); err == nil {
+		err = e.awaitSpace(c, f, &space)
+	}
+	if err != nil {
+		buf.free()
+		return nil, 0, space, err
+	}
+	if buf == nil {
+		if buf, n, err = e.encodePart(h, part, entries[:n], maxBytes); err != nil {
+			space.release(c, f)
+		}
+	}
+	return buf, n, space, err
+}
+
+// spaceFor returns the space that a part needs in the windows.
+func (e *Endpoint) spaceFor(c *conn, f *follower, size int) sentPart {
+	space := sentPart{bytes: min(int64(size), e.m.o.MaxFollowerBytes), shared: min(int64(size), c.window)}
+	if f.probing.Load() {
+		space.bytes = e.m.o.MaxFollowerBytes // the whole window, so that only one part is in flight
+	}
+	if e.replica&ControllerBit != 0 {
+		space.shared = 0
+	}
+	return space
+}
+
+// tryAcquire takes the space if both windows have it.
+func (p sentPart) tryAcquire(c *conn, f *follower) bool {
+	if !f.inFlight.TryAcquire(p.bytes) {
+		return false
+	}
+	if !c.inFlight.TryAcquire(p.shared) {
+		f.inFlight.Release(p.bytes)
+		return false
+	}
+	return true
+}
+
+// awaitSpace takes the space when the windows have it. A small part, such as an acknowledgement or a committed offset,
+// does not wait for the large parts of other groups.
+func (e *Endpoint) awaitSpace(c *conn, f *follower, space *sentPart) error {
+	if f.inFlight.Acquire(e.ctx, space.bytes) != nil {
+		return ErrClosed
+	}
+	if space.shared <= smallFrame {
+		space.shared = 0
+	} else if c.inFlight.Acquire(c.ctx, space.shared) != nil {
+		f.inFlight.Release(space.bytes)
+		return fmt.Errorf("%w: %s", ErrDisconnected, c)
+	}
+	return nil
+}

@@ -1,0 +1,211 @@
+//go:build integration
+
+package overload
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	rabbit "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/testkit"
+	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
+)
+
+// clients runs writers or readers until stop is called. Writers send as fast as the broker reads, up to a window that
+// bounds the test's own memory.
+type clients struct {
+	t       *testing.T
+	cluster *harness.Cluster
+	rng     *rand.Rand
+	ctx     context.Context
+	cancel  context.CancelFunc
+	wg      sync.WaitGroup
+	starved atomic.Int32 // writers that have had no acknowledgement yet
+}
+
+func newClients(t *testing.T, cluster *harness.Cluster, rng *rand.Rand) *clients {
+	c := &clients{t: t, cluster: cluster, rng: rng}
+	c.ctx, c.cancel = context.WithCancel(t.Context())
+	t.Cleanup(c.stop)
+	return c
+}
+
+func (c *clients) stop() {
+	c.cancel()
+	c.wg.Wait()
+}
+
+// newWriter returns the function with which a writer reports an acknowledgement.
+func (c *clients) newWriter(m *messages) (acknowledged func(id uint64)) {
+	c.starved.Add(1)
+	served := sync.OnceFunc(func() { c.starved.Add(-1) })
+	return func(id uint64) {
+		m.acknowledged(id)
+		served()
+	}
+}
+
+func (c *clients) allServed() error {
+	if n := c.starved.Load(); n > 0 {
+		return fmt.Errorf("%d writers have had no acknowledgement", n)
+	}
+	return nil
+}
+
+// window returns how many messages of a size a writer may have in flight.
+func window(size int) int { return min(max(16<<20/size, 1), 500) }
+
+// connected runs a session on a connection to a random broker, and again whenever it ends.
+func (c *clients) connected(address func(*harness.Node) string, session func(net.Conn, *rand.Rand)) {
+	rng := rand.New(rand.NewPCG(c.rng.Uint64(), 0))
+	to := address(c.cluster.Nodes[rng.IntN(len(c.cluster.Nodes))])
+	c.wg.Go(func() {
+		for retry.Sleep(c.ctx, 200*time.Millisecond) == nil {
+			if nc, err := (&net.Dialer{}).DialContext(c.ctx, "tcp", to); err == nil {
+				_ = nc.(*net.TCPConn).SetLinger(0) // the broker need not store what is left in the socket
+				forget := context.AfterFunc(c.ctx, func() { _ = nc.Close() })
+				session(nc, rng)
+				forget()
+				_ = nc.Close()
+			}
+		}
+	})
+}
+
+func (c *clients) kafkaProducer(topic string, m *messages, size int) {
+	acknowledged := c.newWriter(m)
+	rng := rand.New(rand.NewPCG(c.rng.Uint64(), 0))
+	client, err := c.cluster.Client(kgo.DefaultProduceTopic(topic), kgo.MaxBufferedRecords(window(size)),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
+	testkit.Must(c.t, err)
+	c.wg.Go(func() {
+		defer client.Close()
+		for c.ctx.Err() == nil {
+			id, body := m.next(rng, size)
+			client.Produce(c.ctx, kgo.SliceRecord(body), func(_ *kgo.Record, err error) {
+				if err == nil {
+					acknowledged(id)
+				}
+			})
+		}
+	})
+}
+
+func (c *clients) kafkaConsumer(topic string, m *messages) {
+	client, err := c.cluster.Client(kgo.ConsumeTopics(topic))
+	testkit.Must(c.t, err)
+	c.wg.Go(func() {
+		defer client.Close()
+		for c.ctx.Err() == nil {
+			client.PollFetches(c.ctx).EachRecord(func(r *kgo.Record) { m.received(r.Value) })
+		}
+	})
+}
+
+func (c *clients) amqp(session func(*rabbit.Channel, *rand.Rand)) {
+	c.connected(func(n *harness.Node) string { return n.KafkaAddr }, func(nc net.Conn, rng *rand.Rand) {
+		login := []rabbit.Authentication{&rabbit.PlainAuth{Username: "guest", Password: "guest"}}
+		if conn, err := rabbit.Open(nc, rabbit.Config{SASL: login, Vhost: "/", Locale: "en_US"}); err == nil {
+			if ch, err := conn.Channel(); err == nil {
+				session(ch, rng)
+			}
+		}
+	})
+}
+
+func (c *clients) amqpPublisher(exchange, key string, m *messages, size int) {
+	acknowledged := c.newWriter(m)
+	c.amqp(func(ch *rabbit.Channel, rng *rand.Rand) {
+		slots := make(chan struct{}, window(size))
+		for err := ch.Confirm(false); err == nil; {
+			slots <- struct{}{}
+			id, body := m.next(rng, size)
+			var confirm *rabbit.DeferredConfirmation
+			confirm, err = ch.PublishWithDeferredConfirm(exchange, key, false, false, rabbit.Publishing{Body: body})
+			if err == nil {
+				c.wg.Go(func() {
+					if stored, _ := confirm.WaitContext(c.ctx); stored {
+						acknowledged(id)
+					}
+					<-slots
+				})
+			}
+		}
+	})
+}
+
+func (c *clients) amqpConsumer(queue string, arguments rabbit.Table, m *messages) {
+	c.amqp(func(ch *rabbit.Channel, _ *rand.Rand) {
+		_ = ch.Qos(1000, 0, false) // Consume reports a closed channel
+		deliveries, err := ch.Consume(queue, "", false, false, false, false, arguments)
+		if err != nil {
+			return
+		}
+		for d := range deliveries {
+			m.received(d.Body)
+			_ = d.Ack(false)
+		}
+	})
+}
+
+func gateway(n *harness.Node) string { return n.GatewayAddr }
+
+// response returns the response to a RocketMQ request, or nil if the connection ends first.
+func response(client *rocketmqtest.Client, pending <-chan *wire.Command) *wire.Command {
+	select {
+	case r := <-pending:
+		return r
+	case <-client.Closed:
+		return nil
+	}
+}
+
+func (c *clients) rocketMQProducer(topic string, m *messages, size int) {
+	acknowledged := c.newWriter(m)
+	c.connected(gateway, func(nc net.Conn, rng *rand.Rand) {
+		client, slots := rocketmqtest.New(c.t, nc), make(chan struct{}, window(size))
+		for {
+			select {
+			case slots <- struct{}{}:
+			case <-client.Closed:
+				return
+			}
+			id, body := m.next(rng, size)
+			pending := client.Start(wire.SendMessageV2, body, rocketmqtest.SendFields(topic, rng.IntN(partitions))...)
+			c.wg.Go(func() {
+				if r := response(client, pending); r != nil && r.Code == wire.Success {
+					acknowledged(id)
+				}
+				<-slots
+			})
+		}
+	})
+}
+
+func (c *clients) rocketMQConsumer(topic string, queue int, m *messages) {
+	var offset int64
+	c.connected(gateway, func(nc net.Conn, _ *rand.Rand) {
+		for client := rocketmqtest.New(c.t, nc); ; {
+			fields := rocketmqtest.PullFields("readers", topic, queue, offset)
+			r := response(client, client.Start(wire.PullMessage, nil, fields...))
+			if r == nil || r.Code != wire.Success {
+				return
+			}
+			for _, message := range client.Messages(r) {
+				m.received(message.Body)
+			}
+			offset = r.Int("nextBeginOffset")
+		}
+	})
+}

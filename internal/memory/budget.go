@@ -1,0 +1,146 @@
+// Package memory divides a broker's memory among the buffers that clients and other brokers can fill.
+//
+// Each stage of a message's path has its own Pool, and waits only for later stages. A single pool would deadlock once
+// an early stage had taken all of it. docs/design/memory.md explains the design.
+package memory
+
+import (
+	"iter"
+	"sync/atomic"
+)
+
+const (
+	// Unlimited is the size of a heap whose limit is not known. Only the ceilings of the pools then apply.
+	Unlimited = 1 << 44
+	// Small is the size up to which a request may pass a full pool, if something else bounds the number of such
+	// requests. Acknowledgements, heartbeats and votes are smaller.
+	Small = 16 << 10
+	// ReadEstimate is reserved for a read of the log, whose size is not known in advance: a batch and its encoding.
+	ReadEstimate = 2 << 20
+)
+
+// The costs of a broker's state, rounded up from the section on sizing in docs/benchmarks.md.
+const (
+	emptyBrokerBytes     = 32 << 20
+	awakeReplicaBytes    = 72 << 10
+	sleepingReplicaBytes = 13 << 10
+	connectionBytes      = 32 << 10
+)
+
+// Budget is the memory of one broker. All methods are safe for concurrent use.
+type Budget struct {
+	// The path of a write, in order.
+	Input      Pool // what clients have partly sent
+	Produce    Pool // complete Kafka Produce requests
+	Publishes  Pool // messages of all other protocols, in the batches of their gateway
+	Forwarding Pool // the requests that carry those batches to their leaders
+	Forwarded  Pool // such requests on the leader
+	Appends    Pool // uncommitted entries
+	Sending    Pool // entries that are encoded for followers
+	Receiving  Pool // entries on a follower that are not stored yet
+
+	// The path of a read, in order. A Kafka Fetch needs neither, because it is sent from the files.
+	Deliveries Pool // messages that a client has not read yet
+	Answers    Pool // responses to other brokers
+
+	Requests  Pool // Kafka requests other than Produce
+	Caches    Pool // batches that consumers are likely to read next
+	Temporary Pool // the logs of temporary queues
+	Copies    Pool // what mirrors and restores have downloaded
+
+	heap, buffers atomic.Int64
+}
+
+// share is a pool's part of the memory for buffers. The ceiling is the size above which the pool gains nothing.
+type share struct {
+	name             string
+	pool             *Pool
+	percent, ceiling int64
+}
+
+func (b *Budget) shares() []share {
+	return []share{
+		{"input", &b.Input, 8, Unlimited},      // balsa.partial.input.max.bytes
+		{"produce", &b.Produce, 12, Unlimited}, // queued.max.request.bytes
+		{"publishes", &b.Publishes, 8, 512 << 20},
+		{"forwarding", &b.Forwarding, 6, Unlimited},
+		{"forwarded", &b.Forwarded, 5, Unlimited},
+		// An entry is part of its request, which is counted above. It takes extra memory only after a timeout.
+		{"appends", &b.Appends, 16, Unlimited},
+		{"sending", &b.Sending, 5, Unlimited},
+		{"receiving", &b.Receiving, 12, 256 << 20},
+		{"deliveries", &b.Deliveries, 16, Unlimited},
+		{"answers", &b.Answers, 4, Unlimited},
+		{"requests", &b.Requests, 3, Unlimited}, // queued.max.request.bytes
+		{"caches", &b.Caches, 4, 512 << 20},
+		{"temporary", &b.Temporary, 3, 256 << 20},
+		{"copies", &b.Copies, 4, 128 << 20},
+	}
+}
+
+// NewBudget returns the budget of a broker for which the Go runtime may use heap bytes.
+func NewBudget(heap int64) *Budget {
+	b := &Budget{}
+	for _, s := range b.shares() {
+		s.pool.SetCeiling(s.ceiling)
+	}
+	b.Resize(heap, State{})
+	return b
+}
+
+// State counts the objects that take memory even without traffic.
+type State struct{ AwakeReplicas, SleepingReplicas, Connections int }
+
+// Resize divides the memory that the state leaves among the pools. A quarter always remains for them, so that a broker
+// with too many replicas still works.
+func (b *Budget) Resize(heap int64, s State) {
+	b.heap.Store(heap)
+	state := int64(s.AwakeReplicas)*awakeReplicaBytes + int64(s.SleepingReplicas)*sleepingReplicaBytes +
+		int64(s.Connections)*connectionBytes
+	b.buffers.Store(max(b.total()-state, b.total()/4))
+	for _, s := range b.shares() {
+		s.pool.setBound(&s.pool.share, b.percent(s.percent))
+	}
+}
+
+// total returns the memory for state and buffers together.
+func (b *Budget) total() int64 { return max(b.Heap()-emptyBrokerBytes, b.Heap()/4) }
+
+func (b *Budget) percent(n int64) int64 { return b.buffers.Load() * n / 100 }
+
+// Heap returns the memory that the Go runtime may use for this broker.
+func (b *Budget) Heap() int64 { return b.heap.Load() }
+
+// Pools returns the pools with their names.
+func (b *Budget) Pools() iter.Seq2[string, *Pool] {
+	return func(yield func(string, *Pool) bool) {
+		for _, s := range b.shares() {
+			if !yield(s.name, s.pool) {
+				return
+			}
+		}
+	}
+}
+
+// AwakeReplicas returns how many replicas may run Raft.
+func (b *Budget) AwakeReplicas() int { return int(b.total() / 2 / awakeReplicaBytes) }
+
+// Connections returns how many clients may be connected.
+func (b *Budget) Connections() int { return int(b.total() * 3 / 4 / connectionBytes) }
+
+// LargestInput returns the size of the largest request or transaction. Only one of this size is in memory at a time.
+func (b *Budget) LargestInput() int64 { return b.Heap() * 9 / 16 }
+
+// LargestMessage returns the size of the largest message for a queue. Each stage of its path may hold a copy.
+func (b *Budget) LargestMessage() int64 { return b.Heap() / 24 }
+
+// The following buffers have a size instead of a pool, because their owners never wait for them.
+
+// ReadAhead returns the size of the read buffers of all AMQP connections.
+func (b *Budget) ReadAhead() int64 { return min(b.percent(2), 32<<20) }
+
+// KeyMaps returns the size of compaction's key maps.
+func (b *Budget) KeyMaps() int64 { return max(b.percent(3), 1<<20) }
+
+// RemoteCache returns the size of the cache for tiered topics.
+func (b *Budget) RemoteCache() int64 { return max(b.percent(4), 4<<20) }

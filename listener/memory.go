@@ -1,0 +1,68 @@
+package listener
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/internal/memory"
+)
+
+// This file applies the broker's memory budget to the complete messages of AMQP and RocketMQ clients.
+
+var errUnread = errors.New("the client does not read its messages, and other consumers wait for that memory")
+
+// Memory returns the broker's memory budget.
+func (s *Server) Memory() *memory.Budget { return s.o.Memory }
+
+// TryAdmit reserves room for a message in the pool Publishes, unless the caller must wait with Admit. The caller
+// releases the bytes when it has passed the message to the queues, which count it from then on.
+//
+// A small message of an idle connection, which has no unstored messages, passes a full pool. Clients that wait for each
+// confirm are therefore not held up by a flood, or by a queue without a leader.
+func (c *Conn) TryAdmit(size int, idle bool) bool {
+	pool := &c.s.o.Memory.Publishes
+	if pool.TryAcquire(int64(size)) {
+		return true
+	}
+	if !idle || size > memory.Small || pool.Used() >= 2*pool.Limit() {
+		return false
+	}
+	pool.Add(int64(size))
+	return true
+}
+
+// Admit is like TryAdmit, but waits for room.
+func (c *Conn) Admit(ctx context.Context, size int) error {
+	return c.Memory.Acquire(ctx, &c.s.o.Memory.Publishes, int64(size))
+}
+
+// Delivering counts messages in the pool Deliveries until the caller has written them and calls done. The client
+// decides how long that takes, so its socket is closed if the pool gets stuck meanwhile.
+func (c *Conn) Delivering(size int) (done func()) {
+	if size <= memory.Small {
+		return func() {}
+	}
+	pool := &c.s.o.Memory.Deliveries
+	pool.Add(int64(size))
+	var written atomic.Bool
+	var check func()
+	check = func() {
+		switch {
+		case written.Load():
+		case pool.Stuck():
+			c.s.budget.evictions.Add(1)
+			c.s.o.Guard.Refused(c.Socket.RemoteAddr(), c.Listener, errUnread)
+			_ = c.Socket.Close()
+		default:
+			time.AfterFunc(time.Second, check)
+		}
+	}
+	timer := time.AfterFunc(memory.StuckAfter, check)
+	return func() {
+		written.Store(true)
+		timer.Stop()
+		pool.Release(int64(size))
+	}
+}
