@@ -152,7 +152,7 @@ rabbit-hole: build ## run rabbit-hole's own test suite, for RabbitMQ's managemen
 	$(CHECK) $@ -- $(RABBIT_HOLE)
 
 ##@ Long safety tests
-.PHONY: rules crash flips ledger operator drill walks robustness robustness-ci fuzz
+.PHONY: rules crash flips ledger operator drill walks overload robustness robustness-ci fuzz
 
 rules: ## remove each safety rule from the code and check that a test fails (half an hour; RULE=15 or Q1: one rule; PACKAGES=queue: by package; LIST=1: list the tests)
 	$(GO) -C tools run ./rules $(if $(RULE),-rule $(RULE)) $(if $(PACKAGES),-packages '$(value PACKAGES)') $(if $(LIST),-list)
@@ -180,6 +180,9 @@ drill: build ## back up under faults, delete all disks and restore, TIMES (50) t
 walks: build ## run the model tests of shared object stores and of mirrors with TIMES (40) seeds from SEED (1) on (a quarter of an hour)
 	BALSA_BIN=$(or $(BALSA_BIN),$(CURDIR)/$(BALSA)) $(GO) test -tags integration -count=1 -timeout 0 -run '^TestModelOf' \
 	  ./integration/objectstore ./integration/mirrors -walk.seed $(or $(SEED),1) -walk.count $(or $(TIMES),40)
+
+overload: ## flood three brokers that have slow disks and little memory (minutes; OVERLOAD="-limits 192 -sync 1s")
+	$(GO) test -tags integration -count=1 -v -timeout 0 -run Fit ./integration/overload -phase 20s $(OVERLOAD)
 
 robustness: ## inject faults into real clusters for an hour, and run the safety suites (docs/design/robustness.md)
 	$(GO) run -tags robustness ./integration/robustness $(ROBUSTNESS)

@@ -46,7 +46,7 @@ func TestConfirmsOutOfOrder(t *testing.T) {
 }
 
 // until waits for something that a server's goroutine does. m guards it.
-func until(t testing.TB, what func() bool, m *memory) {
+func until(t testing.TB, what func() bool, m *memoryQueues) {
 	t.Helper()
 	for end := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
 		m.mu.Lock()

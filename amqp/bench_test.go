@@ -15,7 +15,7 @@ import (
 
 // endless takes every message and stores none, and has messages without end.
 type endless struct {
-	*memory
+	*memoryQueues
 	batch []uint64
 }
 
@@ -62,7 +62,7 @@ func (k *endlessConsumer) Flush(context.Context) error  { return nil }
 func (k *endlessConsumer) Close()                       {}
 
 func bench(b *testing.B, guard *auth.Guard) *raw {
-	s, err := New(Options{Queues: &endless{memory: newMemory()}, Guard: guard})
+	s, err := New(Options{Queues: &endless{memoryQueues: newMemory()}, Guard: guard})
 	if err != nil {
 		b.Fatal(err)
 	}

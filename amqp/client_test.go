@@ -14,16 +14,16 @@ import (
 )
 
 // start starts a server with queues in memory. It stops with the test.
-func start(t testing.TB) (s *Server, m *memory, address string) {
+func start(t testing.TB) (s *Server, m *memoryQueues, address string) {
 	return startWith(t, nil)
 }
 
 // startWith is start with a guard. The listener is called AMQP.
-func startWith(t testing.TB, guard *auth.Guard) (s *Server, m *memory, address string) {
+func startWith(t testing.TB, guard *auth.Guard) (s *Server, m *memoryQueues, address string) {
 	return startServer(t, Options{Guard: guard})
 }
 
-func startServer(t testing.TB, o Options) (s *Server, m *memory, address string) {
+func startServer(t testing.TB, o Options) (s *Server, m *memoryQueues, address string) {
 	m = newMemory()
 	o.Queues, o.Version = m, "test"
 	s, err := New(o)

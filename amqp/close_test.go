@@ -11,7 +11,7 @@ import (
 
 // After connection.close-ok the client closes the socket first. The broker discards what still arrives, and closes only after a time limit.
 func TestClientClosesSocketFirst(t *testing.T) {
-	inTime(t, func(t *testing.T, s *Server, m *memory, nc net.Conn) {
+	inTime(t, func(t *testing.T, s *Server, m *memoryQueues, nc net.Conn) {
 		m.queues["q"] = &memoryQueue{}
 		r := connect(t, nc, 0)
 		r.method(0, &wire.ConnectionClose{})
@@ -31,7 +31,7 @@ func TestClientClosesSocketFirst(t *testing.T) {
 }
 
 func TestShutdownDoesNotWaitForClosedConnections(t *testing.T) {
-	inTime(t, func(t *testing.T, s *Server, _ *memory, nc net.Conn) {
+	inTime(t, func(t *testing.T, s *Server, _ *memoryQueues, nc net.Conn) {
 		r := connect(t, nc, 0)
 		r.method(0, &wire.ConnectionClose{})
 		expectRaw[wire.ConnectionCloseOk](r)

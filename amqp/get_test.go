@@ -35,8 +35,8 @@ func (r *raw) poll(name string, n int) (found bool, took time.Duration) {
 func job() memoryMessage { return memoryMessage{message: message.Message{Body: []byte("job")}} }
 
 // withPolledQueue runs a test with the empty queues "polled" and "other", and the queue "work", which has one message.
-func withPolledQueue(t *testing.T, test func(t *testing.T, r *raw, m *memory)) {
-	inTime(t, func(t *testing.T, _ *Server, m *memory, nc net.Conn) {
+func withPolledQueue(t *testing.T, test func(t *testing.T, r *raw, m *memoryQueues)) {
+	inTime(t, func(t *testing.T, _ *Server, m *memoryQueues, nc net.Conn) {
 		m.queues["polled"], m.queues["other"] = &memoryQueue{}, &memoryQueue{}
 		m.queues["work"] = &memoryQueue{ready: []memoryMessage{job()}}
 		test(t, connect(t, nc, 0), m)
@@ -53,7 +53,7 @@ func TestPollingFindsTheResultOfAnEarlierMethod(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withPolledQueue(t, func(t *testing.T, r *raw, m *memory) {
+			withPolledQueue(t, func(t *testing.T, r *raw, m *memoryQueues) {
 				const delay = 30 * time.Millisecond
 				cause(r)
 				time.AfterFunc(delay, func() {
@@ -70,7 +70,7 @@ func TestPollingFindsTheResultOfAnEarlierMethod(t *testing.T) {
 }
 
 func TestOtherPollingIsNotDelayed(t *testing.T) {
-	withPolledQueue(t, func(t *testing.T, r *raw, _ *memory) {
+	withPolledQueue(t, func(t *testing.T, r *raw, _ *memoryQueues) {
 		expect := func(what string, want time.Duration, do func()) {
 			began := time.Now()
 			if do(); time.Since(began) != want {
@@ -96,7 +96,7 @@ func TestOtherPollingIsNotDelayed(t *testing.T) {
 
 // A get that waits does not hold back the channel's next method, which may be what produces the message.
 func TestWaitingGetYieldsToTheNextMethod(t *testing.T) {
-	withPolledQueue(t, func(t *testing.T, r *raw, _ *memory) {
+	withPolledQueue(t, func(t *testing.T, r *raw, _ *memoryQueues) {
 		r.publish(1, "work", "job")
 		r.poll("polled", lingerAfter)
 		r.method(1, &wire.BasicGet{Queue: "polled"})

@@ -18,7 +18,7 @@ import (
 type limited struct {
 	t   *testing.T
 	s   *Server
-	m   *memory
+	m   *memoryQueues
 	img func(change func(*meta.Image))
 }
 

@@ -15,8 +15,8 @@ import (
 	"github.com/balsa-broker/balsa/queue/message"
 )
 
-// memory has queues in memory, for tests of the protocol. It knows the default exchange only. Tests can hold up its answers.
-type memory struct {
+// memoryQueues has queues in memory, for tests of the protocol. It knows the default exchange only. Tests can hold up its answers.
+type memoryQueues struct {
 	mu      sync.Mutex
 	queues  map[string]*memoryQueue
 	named   int
@@ -50,7 +50,7 @@ type memoryMessage struct {
 }
 
 type memoryConsumer struct {
-	m       *memory
+	m       *memoryQueues
 	q       *memoryQueue
 	c       queue.Consume
 	number  uint64
@@ -58,11 +58,11 @@ type memoryConsumer struct {
 	stopped bool
 }
 
-func newMemory() *memory {
-	return &memory{queues: map[string]*memoryQueue{}, changed: make(chan struct{})}
+func newMemory() *memoryQueues {
+	return &memoryQueues{queues: map[string]*memoryQueue{}, changed: make(chan struct{})}
 }
 
-func (m *memory) find(name, owner string) (*memoryQueue, error) {
+func (m *memoryQueues) find(name, owner string) (*memoryQueue, error) {
 	q := m.queues[name]
 	if q == nil {
 		return nil, wire.Errorf(wire.NotFound, "no queue '%s' in vhost '/'", name)
@@ -73,7 +73,7 @@ func (m *memory) find(name, owner string) (*memoryQueue, error) {
 	return q, nil
 }
 
-func (m *memory) Publish(_ string, msg *message.Message, c queue.Confirmer, tag uint64) (bool, error) {
+func (m *memoryQueues) Publish(_ string, msg *message.Message, c queue.Confirmer, tag uint64) (bool, error) {
 	if msg.Exchange != "" {
 		return false, wire.Errorf(wire.NotFound, "no exchange '%s' in vhost '/'", msg.Exchange)
 	}
@@ -105,7 +105,7 @@ func (m *memory) Publish(_ string, msg *message.Message, c queue.Confirmer, tag 
 }
 
 // release answers the publishes that were held up, in the order that is given: all if there is none.
-func (m *memory) release(order ...int) {
+func (m *memoryQueues) release(order ...int) {
 	m.mu.Lock()
 	held := m.held
 	m.held = nil
@@ -127,7 +127,7 @@ func (q *memoryQueue) wakers() func() {
 	}
 }
 
-func (m *memory) Consume(_ context.Context, c queue.Consume) (queue.Consumer, error) {
+func (m *memoryQueues) Consume(_ context.Context, c queue.Consume) (queue.Consumer, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	q, err := m.find(c.Queue, c.Owner)
@@ -140,7 +140,7 @@ func (m *memory) Consume(_ context.Context, c queue.Consume) (queue.Consumer, er
 	return k, nil
 }
 
-func (m *memory) Get(ctx context.Context, _, name, owner string) (*queue.Delivery, queue.Consumer, int64, error) {
+func (m *memoryQueues) Get(ctx context.Context, _, name, owner string) (*queue.Delivery, queue.Consumer, int64, error) {
 	if m.onGet != nil {
 		if err := m.onGet(ctx); err != nil {
 			return nil, nil, 0, err
@@ -236,7 +236,7 @@ func (k *memoryConsumer) Close() {
 	k.Settle(queue.Modified, numbers...)
 }
 
-func (m *memory) block(reason string) {
+func (m *memoryQueues) block(reason string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.blocked = reason
@@ -244,13 +244,13 @@ func (m *memory) block(reason string) {
 	m.changed = make(chan struct{})
 }
 
-func (m *memory) Blocked() (string, bool) {
+func (m *memoryQueues) Blocked() (string, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.blocked, m.blocked != ""
 }
 
-func (m *memory) BlockedChanged() <-chan struct{} {
+func (m *memoryQueues) BlockedChanged() <-chan struct{} {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.changed
@@ -259,22 +259,22 @@ func (m *memory) BlockedChanged() <-chan struct{} {
 // consumerTimeout applies to the queues for which a test has set no other.
 const consumerTimeout = 30 * time.Minute
 
-func (m *memory) ConsumerTimeout(_, name string) time.Duration {
+func (m *memoryQueues) ConsumerTimeout(_, name string) time.Duration {
 	if timeout, ok := m.timeouts.Load(name); ok {
 		return timeout.(time.Duration)
 	}
 	return consumerTimeout
 }
 
-func (m *memory) MaxMessageBytes() int { return max(maxMessage, int(m.largest.Load())) }
+func (m *memoryQueues) MaxMessageBytes() int { return max(maxMessage, int(m.largest.Load())) }
 
-func (m *memory) CleanName(_, name string) string { return name }
+func (m *memoryQueues) CleanName(_, name string) string { return name }
 
-func (m *memory) Queue(string, string) (queue.Declared, bool) {
+func (m *memoryQueues) Queue(string, string) (queue.Declared, bool) {
 	return queue.Declared{Type: "quorum"}, true
 }
 
-func (m *memory) DeclareQueue(_ context.Context, d queue.Declare) (queue.Info, error) {
+func (m *memoryQueues) DeclareQueue(_ context.Context, d queue.Declare) (queue.Info, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if d.Name == "" {
@@ -294,7 +294,7 @@ func (m *memory) DeclareQueue(_ context.Context, d queue.Declare) (queue.Info, e
 	return queue.Info{Name: d.Name, Messages: int64(len(q.ready)), Consumers: int64(len(q.consumers))}, nil
 }
 
-func (m *memory) DeleteQueue(_ context.Context, _, name, owner string, _, _ bool) (int64, error) {
+func (m *memoryQueues) DeleteQueue(_ context.Context, _, name, owner string, _, _ bool) (int64, error) {
 	m.mu.Lock()
 	q, err := m.find(name, owner)
 	if err != nil {
@@ -310,7 +310,7 @@ func (m *memory) DeleteQueue(_ context.Context, _, name, owner string, _, _ bool
 	return int64(len(q.ready)), nil
 }
 
-func (m *memory) PurgeQueue(_ context.Context, _, name, owner string) (int64, error) {
+func (m *memoryQueues) PurgeQueue(_ context.Context, _, name, owner string) (int64, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	q, err := m.find(name, owner)
@@ -322,27 +322,27 @@ func (m *memory) PurgeQueue(_ context.Context, _, name, owner string) (int64, er
 	return int64(n), nil
 }
 
-func (m *memory) DeclareExchange(context.Context, queue.Exchange) error { return nil }
+func (m *memoryQueues) DeclareExchange(context.Context, queue.Exchange) error { return nil }
 
-func (m *memory) DeleteExchange(context.Context, string, string, bool) error { return nil }
+func (m *memoryQueues) DeleteExchange(context.Context, string, string, bool) error { return nil }
 
-func (m *memory) Bind(_ context.Context, b queue.Binding, owner string) error {
+func (m *memoryQueues) Bind(_ context.Context, b queue.Binding, owner string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	_, err := m.find(b.Target, owner)
 	return err
 }
 
-func (m *memory) Unbind(context.Context, queue.Binding, string) error { return nil }
+func (m *memoryQueues) Unbind(context.Context, queue.Binding, string) error { return nil }
 
-func (m *memory) CheckVHost(name string) error {
+func (m *memoryQueues) CheckVHost(name string) error {
 	if name != "/" {
 		return wire.Errorf(wire.NotAllowed, "vhost %s not found", name)
 	}
 	return nil
 }
 
-func (m *memory) ConnectionClosed(owner string) {
+func (m *memoryQueues) ConnectionClosed(owner string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.closed = append(m.closed, owner)
@@ -355,4 +355,4 @@ func (m *memory) ConnectionClosed(owner string) {
 
 func messageOf(body []byte) message.Message { return message.Message{Body: body} }
 
-func (*memory) CheckPublish(string, *message.Message) error { return nil }
+func (*memoryQueues) CheckPublish(string, *message.Message) error { return nil }

@@ -10,7 +10,7 @@ import (
 
 // Consumers of one channel have timeouts of their own, which end on time and follow changes of a policy.
 func TestConsumerTimeoutsAreExact(t *testing.T) {
-	inTime(t, func(t *testing.T, _ *Server, m *memory, nc net.Conn) {
+	inTime(t, func(t *testing.T, _ *Server, m *memoryQueues, nc net.Conn) {
 		names := []string{"raised", "lowered", "own", "short"}
 		for _, name := range names {
 			m.queues[name] = &memoryQueue{ready: []memoryMessage{{message: messageOf(nil)}}}

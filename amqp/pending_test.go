@@ -12,7 +12,7 @@ import (
 )
 
 // holdGets makes each basic.get wait for a value, or for the end of its connection.
-func holdGets(m *memory) chan struct{} {
+func holdGets(m *memoryQueues) chan struct{} {
 	goOn := make(chan struct{})
 	m.onGet = func(ctx context.Context) error {
 		select {
@@ -30,7 +30,7 @@ func (r *raw) publish(channel uint16, key, body string) {
 	r.send(wire.AppendContent(wire.AppendPublish(nil, channel, "", key, false), channel, nil, []byte(body), wire.FrameMin))
 }
 
-func bodies(m *memory, name string) (out []string) {
+func bodies(m *memoryQueues, name string) (out []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, msg := range m.queues[name].ready {
@@ -48,7 +48,7 @@ func numbered(n int) (out []string) {
 
 // While a method of one channel waits for its queue, the other channels go on. What comes on its own channel is carried out after it, in order.
 func TestMethodThatWaits(t *testing.T) {
-	inTime(t, func(t *testing.T, _ *Server, m *memory, nc net.Conn) {
+	inTime(t, func(t *testing.T, _ *Server, m *memoryQueues, nc net.Conn) {
 		m.queues["empty"], m.queues["q"] = &memoryQueue{}, &memoryQueue{}
 		goOn := holdGets(m)
 		r := connect(t, nc, 0)
@@ -76,7 +76,7 @@ func TestMethodThatWaits(t *testing.T) {
 
 // The number of a channel can be used again before the broker has come to the end of the channel.
 func TestNumberUsedAgain(t *testing.T) {
-	inTime(t, func(t *testing.T, _ *Server, m *memory, nc net.Conn) {
+	inTime(t, func(t *testing.T, _ *Server, m *memoryQueues, nc net.Conn) {
 		m.queues["q"] = &memoryQueue{}
 		goOn := holdGets(m)
 		r := connect(t, nc, 0)
@@ -101,7 +101,7 @@ func TestNumberUsedAgain(t *testing.T) {
 
 // The broker keeps a limited part of what a client sends behind a method that waits. Then it reads no further until the method is done.
 func TestPendingLimit(t *testing.T) {
-	inTime(t, func(t *testing.T, s *Server, m *memory, nc net.Conn) {
+	inTime(t, func(t *testing.T, s *Server, m *memoryQueues, nc net.Conn) {
 		m.queues["empty"], m.queues["q"] = &memoryQueue{}, &memoryQueue{}
 		goOn := holdGets(m)
 		r := connect(t, nc, 0)
@@ -148,7 +148,7 @@ func TestEndWithPending(t *testing.T) {
 		"no word": func(r *raw) { _ = r.conn.Close() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inTime(t, func(t *testing.T, s *Server, m *memory, nc net.Conn) {
+			inTime(t, func(t *testing.T, s *Server, m *memoryQueues, nc net.Conn) {
 				m.queues["q"] = &memoryQueue{}
 				holdGets(m)
 				r := connect(t, nc, 0)
@@ -167,7 +167,7 @@ func TestEndWithPending(t *testing.T) {
 
 // The broker can end a connection whose reader waits for a method.
 func TestStopWithPending(t *testing.T) {
-	inTime(t, func(t *testing.T, s *Server, m *memory, nc net.Conn) {
+	inTime(t, func(t *testing.T, s *Server, m *memoryQueues, nc net.Conn) {
 		m.queues["q"] = &memoryQueue{}
 		holdGets(m)
 		r := connect(t, nc, 0)

@@ -229,7 +229,7 @@ func TestInterruptedHandshakeIsNoRefusal(t *testing.T) {
 	} {
 		for done := 1; done <= len(steps); done++ {
 			t.Run(fmt.Sprint(name, " after step ", done), func(t *testing.T) {
-				inTime(t, func(t *testing.T, s *Server, _ *memory, nc net.Conn) {
+				inTime(t, func(t *testing.T, s *Server, _ *memoryQueues, nc net.Conn) {
 					r := &raw{t: t, conn: nc}
 					for _, step := range steps[:done] {
 						step(r)
@@ -245,7 +245,7 @@ func TestInterruptedHandshakeIsNoRefusal(t *testing.T) {
 }
 
 // inTime runs a server and one connection to it in simulated time.
-func inTime(t *testing.T, test func(t *testing.T, s *Server, m *memory, nc net.Conn)) {
+func inTime(t *testing.T, test func(t *testing.T, s *Server, m *memoryQueues, nc net.Conn)) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMemory()
 		s, err := New(Options{Queues: m})
@@ -278,7 +278,7 @@ func (r *raw) ends() (after time.Duration, heartbeats int) {
 
 func TestSilentClients(t *testing.T) {
 	t.Run("heartbeats", func(t *testing.T) {
-		inTime(t, func(t *testing.T, _ *Server, _ *memory, nc net.Conn) {
+		inTime(t, func(t *testing.T, _ *Server, _ *memoryQueues, nc net.Conn) {
 			r := connect(t, nc, 10*time.Second)
 			for range 10 { // as long as the client sends heartbeats, it is there
 				time.Sleep(9 * time.Second)
@@ -292,7 +292,7 @@ func TestSilentClients(t *testing.T) {
 		})
 	})
 	t.Run("half a frame", func(t *testing.T) {
-		inTime(t, func(t *testing.T, _ *Server, _ *memory, nc net.Conn) {
+		inTime(t, func(t *testing.T, _ *Server, _ *memoryQueues, nc net.Conn) {
 			r := connect(t, nc, 0)
 			time.Sleep(24 * time.Hour) // without heartbeats a client may be silent for long
 			r.method(1, &wire.ChannelFlow{Active: true})
@@ -304,7 +304,7 @@ func TestSilentClients(t *testing.T) {
 		})
 	})
 	t.Run("half a handshake", func(t *testing.T) {
-		inTime(t, func(t *testing.T, _ *Server, _ *memory, nc net.Conn) {
+		inTime(t, func(t *testing.T, _ *Server, _ *memoryQueues, nc net.Conn) {
 			r := &raw{t: t, conn: nc}
 			r.send([]byte("AMQP"))
 			if after, _ := r.ends(); after != handshakeTime {
@@ -316,7 +316,7 @@ func TestSilentClients(t *testing.T) {
 
 // A client may pause within a frame that is larger than the buffer of an idle connection.
 func TestPauseWithinFrame(t *testing.T) {
-	inTime(t, func(t *testing.T, s *Server, m *memory, nc net.Conn) {
+	inTime(t, func(t *testing.T, s *Server, m *memoryQueues, nc net.Conn) {
 		m.queues["q"] = &memoryQueue{}
 		r := connect(t, nc, 0)
 		synctest.Wait()
@@ -338,7 +338,7 @@ func TestPauseWithinFrame(t *testing.T) {
 
 // A message that a client keeps for too long goes back, and its consumer ends. The client may still settle the message.
 func TestOverdue(t *testing.T) {
-	inTime(t, func(t *testing.T, _ *Server, m *memory, nc net.Conn) {
+	inTime(t, func(t *testing.T, _ *Server, m *memoryQueues, nc net.Conn) {
 		r := connect(t, nc, 0)
 		r.method(1, &wire.QueueDeclare{Queue: "q"})
 		expectRaw[wire.QueueDeclareOk](r)
@@ -367,7 +367,7 @@ func TestOverdue(t *testing.T) {
 
 // A client that takes nothing has the broker keep little for it, whatever it asks for, and is cut off in the end.
 func TestClientThatNeverReads(t *testing.T) {
-	inTime(t, func(t *testing.T, s *Server, m *memory, nc net.Conn) {
+	inTime(t, func(t *testing.T, s *Server, m *memoryQueues, nc net.Conn) {
 		r := connect(t, nc, 0)
 		r.method(1, &wire.QueueDeclare{Queue: "q"})
 		expectRaw[wire.QueueDeclareOk](r)
@@ -405,7 +405,7 @@ func TestClientThatNeverReads(t *testing.T) {
 
 // A client that publishes and does not read its confirms is read no further until it does.
 func TestConfirmsThatNobodyReads(t *testing.T) {
-	inTime(t, func(t *testing.T, s *Server, m *memory, nc net.Conn) {
+	inTime(t, func(t *testing.T, s *Server, m *memoryQueues, nc net.Conn) {
 		m.queues["q"] = &memoryQueue{}
 		r := connect(t, nc, 0)
 		r.method(1, &wire.ConfirmSelect{})

@@ -27,7 +27,7 @@ func TestMessagesAreBackBeforeTheReply(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inTime(t, func(t *testing.T, _ *Server, m *memory, nc net.Conn) {
+			inTime(t, func(t *testing.T, _ *Server, m *memoryQueues, nc net.Conn) {
 				m.queues["q"] = &memoryQueue{}
 				var committed atomic.Bool
 				m.onFlush = func(ctx context.Context) error {

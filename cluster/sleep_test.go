@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
@@ -421,10 +422,20 @@ func testSleepingPartitionsAreReassigned(t *testing.T) {
 }
 
 // A burst of writes is served in turn. Above the limit on awake replicas, idle ones sleep long before their time.
-func TestBurstOfWakes(t *testing.T) { testbed.Simulate(t, testBurstOfWakes) }
+func TestBurstOfWakes(t *testing.T) {
+	for limit, set := range map[string]func(*Options){
+		"cores":  func(o *Options) { o.MaxAwake = 20 },
+		"memory": func(o *Options) { o.Memory = memory.NewBudget(15 << 20) },
+	} {
+		t.Run(limit, func(t *testing.T) { testbed.Simulate(t, func(t *testing.T) { testBurstOfWakes(t, set) }) })
+	}
+}
 
-func testBurstOfWakes(t *testing.T) {
-	c := newSleepyCluster(t, 1, func(o *Options) { o.Config, o.MaxAwake = config.Default(), 20 })
+func testBurstOfWakes(t *testing.T, limit func(*Options)) {
+	c := newSleepyCluster(t, 1, func(o *Options) {
+		o.Config = config.Default()
+		limit(o)
+	})
 	n := c.nodes[0]
 	setSleepTime(t, n, 24*time.Hour)
 	topic := create(t, n, "t", 150, 1)

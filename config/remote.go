@@ -46,7 +46,7 @@ var remoteSettings = []*Setting{
 		"How long a request to the object store may make no progress before it fails. Large transfers get more time.").
 		with(between(100, 3_600_000)),
 	brokerRow("balsa.remote.cache.bytes", Long, ClusterWide, "134217728",
-		"The memory for records of tiered topics that were downloaded from the object store.").with(atLeast(8 << 20)),
+		"The most memory for records of tiered topics that were downloaded from the object store.").with(atLeast(8 << 20)),
 	brokerRow("balsa.remote.sweep.interval.ms", Long, ClusterWide, "3600000",
 		"How often expired backups and unreferenced objects are deleted from the object store. -1 disables deletion.").
 		with(disabledOrAtLeast(1000)),

@@ -130,7 +130,7 @@ var brokerSettings = []*Setting{
 	brokerRow("compression.type", String, ClusterWide, "producer", "Default for the topic setting compression.type.").any(),
 	brokerRow("compression.zstd.level", Int, ClusterWide, "3", "Default for the topic setting compression.zstd.level.").any(),
 	brokerRow("log.cleaner.backoff.ms", Long, ClusterWide, "15000", "How long a cleaner thread sleeps when no log needs compaction.").with(atLeast(0)),
-	brokerRow("log.cleaner.dedupe.buffer.size", Long, ClusterWide, "134217728", "The total memory that all cleaner threads use for their key maps. A log with more keys than fit is compacted in several passes.").with(atLeast(1 << 20)),
+	brokerRow("log.cleaner.dedupe.buffer.size", Long, ClusterWide, "134217728", "The most memory that all cleaner threads use for their key maps. A log with more keys than fit is compacted in several passes.").with(atLeast(1 << 20)),
 	brokerRow("log.cleaner.delete.retention.ms", Long, ClusterWide, dayMs, "Default for the topic setting delete.retention.ms.").any(),
 	brokerRow("log.cleaner.enable", Boolean, ReadOnly, "true", "Whether topics with `cleanup.policy=compact` are compacted.").any(),
 	brokerRow("log.cleaner.io.buffer.load.factor", Double, ClusterWide, "0.9", "The maximum load factor of a cleaner's key map. A higher value fits more keys into one pass but makes each lookup slower.").with(ratio()),
@@ -175,10 +175,10 @@ var brokerSettings = []*Setting{
 	brokerRow("max.connections.per.ip.overrides", String, ClusterWide, "", "Per-address overrides of max.connections.per.ip, such as `127.0.0.1:200,...`.").with(addresses()),
 	brokerRow("queued.max.requests", Int, ReadOnly, "500", "In Kafka, the number of requests that may wait for a thread.").
 		ignored("Requests are limited by their total size (queued.max.request.bytes) and per connection.").with(atLeast(1)),
-	brokerRow("queued.max.request.bytes", Long, ReadOnly, "268435456", "The memory for Kafka requests that are fully received but not yet answered. Produce requests and all other requests each get this much. At the limit, the broker stops reading requests.").
+	brokerRow("queued.max.request.bytes", Long, ReadOnly, "268435456", "The most memory for Kafka requests that are fully received but not yet answered. Produce requests and all other requests each get this much, or less if the memory limit is low. At the limit, the broker stops reading requests.").
 		differs("-1", "Balsa gives every resource a finite limit.").with(atLeast(1)),
 	brokerRow("balsa.partial.input.max.bytes", Long, ReadOnly, "134217728",
-		"The memory for partly received input in all protocols: requests, messages, HTTP bodies and open AMQP "+
+		"The most memory for partly received input in all protocols: requests, messages, HTTP bodies and open AMQP "+
 			"transactions. At the limit, the broker closes the connections with the oldest incomplete input. The "+
 			"value is raised if needed to fit the largest request or message.").with(atLeast(1 << 20)),
 	brokerRow("balsa.connection.max.inflight.requests", Int, ReadOnly, "100", "The maximum number of unanswered requests that the broker reads from one connection.").with(between(1, 10000)),

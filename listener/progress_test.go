@@ -36,11 +36,11 @@ func TestPauseStopsTheClockWithoutResettingIt(t *testing.T) {
 		a.Pause(true)
 		time.Sleep(time.Hour)
 		a.Pause(false)
-		if a.stalled() {
+		if a.stalled(stallTimeout) {
 			t.Error("the pause counts against the client")
 		}
 		time.Sleep(stallTimeout / 2)
-		if !a.stalled() {
+		if !a.stalled(stallTimeout) {
 			t.Error("the pause counts as progress")
 		}
 	})
@@ -56,7 +56,7 @@ func TestLargeMessageDoesNotHideTheProgressOfTheNext(t *testing.T) {
 			for range 16 {
 				time.Sleep(stallTimeout / 4)
 				a.Received(mib)
-				if a.stalled() {
+				if a.stalled(stallTimeout) {
 					t.Fatalf("message %d counts as stalled", message)
 				}
 			}

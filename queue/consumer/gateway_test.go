@@ -359,3 +359,22 @@ func testRuleQ4AckOutlivesTheLeader(t *testing.T) {
 	}
 	WantStored(t, gateway.Service, key, 0)
 }
+
+// While the broker's memory for deliveries is full, a consumer gets no message. It continues when there is room.
+func TestConsumersWaitForMemory(t *testing.T) {
+	t.Parallel()
+	b := Cluster(t, 1, Options{})[0]
+	q, pool := NewQueue(t, b, "q"), &b.Memory.Deliveries
+	pool.Add(pool.Limit())
+	PublishAll(t, b, q, []byte("first"), []byte("second"))
+	c, wake := Subscribe(t, b, q, 1)
+	testkit.Until(t, "the consumer waits", func() bool { return pool.Waits() > 0 })
+	if early := c.Take(1); len(early) > 0 {
+		t.Fatalf("%q was delivered into a full pool", early[0].Message.Body)
+	}
+	pool.Release(pool.Limit())
+	for range 2 {
+		c.Settle(Acked, TakeOne(t, c, wake).Number)
+	}
+	testkit.Until(t, "all is settled", IsEmpty(t, b, q))
+}

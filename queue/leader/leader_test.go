@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/queue/host"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"
 	"github.com/balsa-broker/balsa/segment"
@@ -81,7 +82,7 @@ func TestRuleQ3PausedLeaderDistrustsItsWatches(t *testing.T) {
 }
 
 func TestAnEntryWakesOnlyTheFeedsOfGatewaysWithASession(t *testing.T) {
-	s := New(nil, nil, nil, 0)
+	s := New(host.New(nil, nil), nil, nil, 0)
 	with, without := s.feedOf(7, 1, 1, 1), s.feedOf(8, 1, 1, 1)
 	m := NewReplica(s, &meta.Topic{Queue: &meta.Queue{Durable: true}}, 0)
 	m.leadership.Store(&Leadership{Replica: m})

@@ -29,7 +29,7 @@ func TestPipeMarksOnlyABatchThatMayBeStored(t *testing.T) {
 		marked <- data[0]&rpc.FlagResent != 0
 		return outcomes[len(marked)-1].Answer(data[0]), err
 	})
-	s := New(&rpc.Client{Host: host.New(nil)}, nil)
+	s := New(&rpc.Client{Host: host.New(nil, nil)}, nil)
 	s.Attach(n)
 	t.Cleanup(s.Stop)
 	var out batch

@@ -230,7 +230,9 @@ func (s *fanoutConfirmer) Confirmed(tags []uint64, err error) {
 	if s.left.Add(-int32(len(tags))) > 0 {
 		return
 	}
-	s.memory.Release(s.sharedBytes)
+	if s.sharedBytes > 0 {
+		s.memory.Release(s.sharedBytes)
+	}
 	if failed := s.err.Load(); failed != nil {
 		err = *failed
 	}

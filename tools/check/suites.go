@@ -34,10 +34,12 @@ var (
 		"schema/format/avro", "schema/format/jsonschema", "schema/format/protobuf",
 	}
 	// onDisk lists the packages whose temporary files stay on a real file system, because they test how it is used.
-	onDisk = []string{"internal/vfs", "segment", "cluster/votes", "cluster/datadir", "integration", "tools/dist"}
+	onDisk = []string{
+		"internal/vfs", "segment", "cluster/votes", "cluster/datadir", "integration", "integration/overload", "tools/dist",
+	}
 	// prerequisites lists the packages that build or download programs in TestPrerequisites or in TestMain.
 	prerequisites = []string{
-		"integration", "integration/objectstore", "integration/mirrors",
+		"integration", "integration/objectstore", "integration/mirrors", "integration/overload",
 		"integration/clients/rocketmq", "integration/clients/runtimes", "deploy/kubernetes",
 	}
 )
@@ -81,7 +83,7 @@ func suites(bin string, seed uint64) []suite {
 			name: "integration", packages: "./integration/...", build: "-tags=integration,robustness",
 			only: func(dir string) bool { return !notIntegration.MatchString(dir) },
 			env:  []string{binary, fmt.Sprint("BALSA_SEED=", seed)}, flags: flags("-parallel=4"),
-			load: 50, loads: map[string]int{"integration": 100, "integration/objectstore": 100},
+			load: 50, loads: map[string]int{"integration": 100, "integration/objectstore": 100, "integration/overload": 150},
 		},
 		{
 			name: "mirrors", packages: "./integration/mirrors", build: "-tags=integration", env: broker,

@@ -1,0 +1,82 @@
+package listener
+
+import (
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/internal/memory"
+	"github.com/balsa-broker/balsa/internal/testkit"
+)
+
+// Large messages fill the budget while they wait for a full pool. They lose their memory only when that pool is stuck,
+// and only to input for another pool.
+func TestInputThatWaitsForTheBrokerIsEvictedOnlyWhenStuck(t *testing.T) {
+	for _, samePool := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			b, full := budgetOf(16*mib), memory.NewPool(1)
+			full.Add(1)
+			for range 2 {
+				h := hold(t, b, 16*mib)
+				h.Feeds(full)
+				go func() { _ = h.Acquire(t.Context(), full, 16*mib) }()
+			}
+			other, served := hold(t, b, 0), make(chan error, 1)
+			if samePool {
+				other.Feeds(full)
+			}
+			go func() { served <- other.Take(t.Context(), mib) }()
+			time.Sleep(memory.StuckAfter - time.Second)
+			if n := b.evictions.Load(); n > 0 {
+				t.Errorf("%d clients of a slow broker were evicted", n)
+			}
+			time.Sleep(2 * time.Second)
+			if n := int(b.evictions.Load()); n != len(served) || (n == 0) != samePool {
+				t.Errorf("same pool: %v, evicted: %d, served: %d", samePool, n, len(served))
+			}
+		})
+	}
+}
+
+func TestOnlySmallMessagesOfIdleConnectionsPassAFullPool(t *testing.T) {
+	s := New(Options{})
+	c, pool := s.Adopt(nil, "AMQP", auth.Identity{}), &s.Memory().Publishes
+	pool.Add(pool.Limit())
+	if c.TryAdmit(100, false) || c.TryAdmit(mib, true) || !c.TryAdmit(100, true) {
+		t.Error("the wrong message has passed")
+	}
+	pool.Add(pool.Limit())
+	if c.TryAdmit(100, true) {
+		t.Error("clients that reconnect can take unlimited memory")
+	}
+}
+
+func TestClientThatDoesNotReadIsClosedOnlyForOtherConsumers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New(Options{})
+		pool := &s.Memory().Deliveries
+		pool.SetCeiling(mib)
+		nc, _ := net.Pipe()
+		go func() {
+			c := s.Adopt(nc, "AMQP", auth.Identity{})
+			defer c.Delivering(mib)()
+			_, _ = c.Write(make([]byte, mib))
+		}()
+		time.Sleep(time.Hour)
+		if !pool.Full() {
+			t.Fatal("the client was closed although nobody waits")
+		}
+		testkit.Must(t, pool.Await(t.Context()))
+	})
+}
+
+func TestConnectionsFitTheMemoryLimit(t *testing.T) {
+	s := New(Options{Memory: memory.NewBudget(32 * mib)})
+	for s.clients.add("", &s.o) == "" {
+	}
+	if n := s.Connections(); n != s.Memory().Connections() {
+		t.Errorf("%d clients are connected", n)
+	}
+}
