@@ -2,9 +2,11 @@ package amqp
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/queue/rpc"
 )
 
 // confirms tracks which published messages of a channel the queues have not answered yet, and which confirms remain to
@@ -46,8 +48,19 @@ func (c *confirms) Confirmed(tags []uint64, err error) {
 	conn := c.ch.c
 	conn.mu.Lock()
 	defer conn.mu.Unlock()
+	// AMQP has no confirm for an unknown outcome. The connection closes instead (safety rule 27).
+	unknown := c.on && errors.Is(err, rpc.ErrUnknownOutcome)
+	if unknown {
+		go conn.stop(forced(rpc.ErrUnknownOutcome.Text)) // it takes the lock
+	}
 	for _, tag := range tags {
-		conn.unconfirmed -= c.answered(tag, err == nil)
+		var size int
+		if list := c.window.list(); unknown {
+			size = int(list[find(list, tag)].size) // the message keeps waiting, so no later ack covers it
+		} else {
+			size = c.answered(tag, err == nil)
+		}
+		conn.unconfirmed -= size
 	}
 	c.failed = c.failed || err != nil
 	conn.changed.Broadcast()

@@ -161,6 +161,11 @@ func (r *raw) untilFull(ctx context.Context, node int32, size int) {
 	}
 }
 
+// lostLeadership reports whether a code is that of a leader that was replaced before or during an append.
+func lostLeadership(code int16) bool {
+	return code == protocol.NotLeaderOrFollower || code == protocol.RequestTimedOut
+}
+
 // untilTaken produces to whoever leads until a batch is taken again.
 func (r *raw) untilTaken(ctx context.Context, c *harness.Cluster) {
 	r.t.Helper()
@@ -171,10 +176,10 @@ func (r *raw) untilTaken(ctx context.Context, c *harness.Cluster) {
 		if err == nil && code == 0 {
 			return
 		}
-		if err != nil || code == protocol.NotLeaderOrFollower { // it may be stored all the same
+		if err != nil || code == protocol.RequestTimedOut { // it may be stored all the same
 			r.settle(c)
 		}
-		if err == nil && code != protocol.KafkaStorageError && code != protocol.NotLeaderOrFollower {
+		if err == nil && code != protocol.KafkaStorageError && !lostLeadership(code) {
 			r.t.Fatalf("produce: %s", protocol.ErrorName(code))
 		}
 		if ctx.Err() != nil {
@@ -240,7 +245,7 @@ func TestFullDisk(t *testing.T) {
 	for range 20 {
 		// After the first one the replica may have lost its leadership with it: both are errors to try again on.
 		code, err := r.produce(ctx, 1, 1_000_000)
-		if err != nil || code != protocol.KafkaStorageError && code != protocol.NotLeaderOrFollower {
+		if err != nil || (code != protocol.KafkaStorageError && !lostLeadership(code)) {
 			t.Fatal(protocol.ErrorName(code), err)
 		}
 	}
@@ -315,7 +320,7 @@ func TestFullDiskOfOne(t *testing.T) {
 	id := leader()
 	for from := len(r.acked); len(r.acked) < from+100; {
 		code, err := r.produce(ctx, id, 100_000)
-		if err == nil && code == protocol.NotLeaderOrFollower { // it stood still for a moment
+		if err == nil && lostLeadership(code) { // it stood still for a moment
 			r.settle(c)
 			id = leader()
 			continue

@@ -60,7 +60,7 @@ var errorCodes = []struct {
 	{record.ErrShort, protocol.InvalidRecord},
 	// Share group errors. Those that a consumer should retry map to codes that Java's consumer retries.
 	{share.ErrNotHeld, protocol.InvalidRecordState},
-	{queue.ErrConsumerEnded, protocol.InvalidRecordState},
+	{queue.ErrConsumerEnded, protocol.RequestTimedOut}, // the acknowledgements may be stored
 	{share.ErrNoRenew, protocol.InvalidRecordState},
 	{share.ErrNotOpen, protocol.NotLeaderOrFollower},
 	{share.ErrNotGranted, protocol.UnknownTopicOrPartition},
@@ -82,4 +82,14 @@ func codeOf(err error) int16 {
 		}
 	}
 	return protocol.UnknownServerError
+}
+
+// appendCode returns the code of a Produce response for the error of an append. Clients conclude from most codes that
+// the batch was not stored, including NOT_LEADER_OR_FOLLOWER and KAFKA_STORAGE_ERROR. An unknown outcome therefore gets
+// one of the two codes that they treat as uncertain, whatever its cause (safety rule 27).
+func appendCode(err error) int16 {
+	if partition.NotStored(err) || errors.Is(err, partition.ErrNotEnoughAfterAppend) {
+		return codeOf(err)
+	}
+	return protocol.RequestTimedOut
 }

@@ -167,6 +167,9 @@ func (s *Server) startProduce(r *request) (*produceCall, error) {
 			p.code = protocol.NotLeaderOrFollower
 		default:
 			s.startAppend(r, c, p, img, all[i], &t)
+			if p.code != 0 {
+				s.answerRetry(c, p, all[i])
+			}
 		}
 	}
 	if len(t.parts) > 0 {
@@ -262,6 +265,22 @@ func (s *Server) startAppend(
 	// Back-pressure may block here. All partitions of the request share its deadline.
 	p.leader = part
 	p.pending = part.AppendFrom(c.sender, batch, c.acks, partition.TxnGuard{}, max(time.Until(c.deadline), time.Millisecond))
+}
+
+// answerRetry withdraws the rejection of a batch if the partition has accepted an earlier attempt, for example before a
+// setting of the topic changed. The client would otherwise report stored records as failed.
+func (s *Server) answerRetry(c *produceCall, p *producedPart, records []byte) {
+	part, ok := s.node.Partition(p.topic.ID, p.partition)
+	if !ok {
+		return
+	}
+	batch, err := record.Check(records)
+	if err != nil || len(batch) != len(records) {
+		return
+	}
+	if pending := part.AnswerRetry(batch, c.acks, max(time.Until(c.deadline), time.Millisecond)); pending != nil {
+		*p = producedPart{partition: p.partition, topic: p.topic, leader: part, pending: pending}
+	}
 }
 
 // checkBatch validates a batch and returns the bytes to append. They are the client's bytes, unless the topic uses
@@ -416,9 +435,8 @@ func (k *conn) awaitAppend(c *produceCall, p *producedPart, out *kmsg.ProduceRes
 	case <-p.pending.Done():
 	default:
 		k.flush() // send earlier responses first, so that they do not wait for this append
-		p.code = k.awaitPending(p, c.deadline)
-		if p.code != 0 {
-			c.reuse = false
+		if !k.awaitPending(p, c.deadline) {
+			p.code, c.reuse = protocol.RequestTimedOut, false
 			return
 		}
 	}
@@ -426,7 +444,7 @@ func (k *conn) awaitAppend(c *produceCall, p *producedPart, out *kmsg.ProduceRes
 	if res.Err != nil {
 		// After some errors, replication may still be reading the batch from the request's frame.
 		c.reuse = false
-		p.code, p.message = codeOf(res.Err), res.Err.Error()
+		p.code, p.message = appendCode(res.Err), res.Err.Error()
 		return
 	}
 	out.BaseOffset, out.LogStartOffset, out.LogAppendTime = res.BaseOffset, res.LogStartOffset, res.LogAppendTime
@@ -435,18 +453,19 @@ func (k *conn) awaitAppend(c *produceCall, p *producedPart, out *kmsg.ProduceRes
 	k.s.traffic.In(p.topic.ID, int(p.records), p.size)
 }
 
-// awaitPending returns 0 when the append has a result, or else the error code with which the wait has ended.
-func (k *conn) awaitPending(p *producedPart, deadline time.Time) int16 {
+// awaitPending reports whether the append has a result. It does not wait for a leader whose disk hangs. That leader
+// rejects the client's retry at once, which sends the client to the next leader.
+func (k *conn) awaitPending(p *producedPart, deadline time.Time) bool {
 	for !p.leader.Deposed() {
 		left := time.Until(deadline)
 		if k.wait(p.pending.Done(), min(left, partition.DeposedPoll)) {
-			return 0
+			return true
 		}
 		if left <= partition.DeposedPoll || k.ctx.Err() != nil {
-			return protocol.RequestTimedOut
+			return false
 		}
 	}
-	return protocol.NotLeaderOrFollower
+	return false
 }
 
 // wait waits for the channel done to close, for at most the duration d. It returns false on a timeout or if the client

@@ -1,9 +1,11 @@
 package partition
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -16,8 +18,8 @@ type AppendResult struct {
 	BaseOffset     int64
 	LogAppendTime  int64 // ms, or -1
 	LogStartOffset int64
-	Response       any // the result of StateMachine.Apply; nil for a duplicate of an applied batch
-	Err            error
+	Response       any   // the result of StateMachine.Apply; nil for a duplicate of an applied batch
+	Err            error // the outcome is unknown unless NotStored(Err)
 }
 
 // Pending is an append in progress.
@@ -58,9 +60,10 @@ func (p *Partition) noAppend(err error) AppendResult {
 	return AppendResult{BaseOffset: -1, LogAppendTime: -1, LogStartOffset: p.LogStart(), Err: err}
 }
 
+// failedPending rejects a proposal that was never submitted.
 func failedPending(err error) *Pending {
 	p := &Pending{done: make(chan struct{})}
-	p.complete(AppendResult{BaseOffset: -1, LogAppendTime: -1, LogStartOffset: -1, Err: err})
+	p.complete(AppendResult{BaseOffset: -1, LogAppendTime: -1, LogStartOffset: -1, Err: rejected(err)})
 	return p
 }
 
@@ -87,6 +90,9 @@ type proposal struct {
 	guard         TxnGuard
 	resent        bool    // the client has resent this batch, and no earlier batch in between: see Sender
 	marker        *Marker // nil unless the entry is a transaction marker
+
+	retry      bool       // the batch is not appended, because its sequence numbers are in use: see verifyRetry
+	remembered []seqBatch // the producer's applied batches, if the answer is ErrDuplicateSequence
 
 	mirror *mirrorWriter // nil unless a mirror proposes the entry
 
@@ -153,25 +159,43 @@ func (p *Partition) appendBatch(o *proposal, timeout time.Duration) *Pending {
 	if o.producerID >= 0 {
 		_, _, o.seq = headerOf(b)
 	}
+	if err := cmp.Or(p.requireSpace(o), p.requireInSync(o)); err != nil {
+		p.wakeForLaggards()
+		if w := p.joinOriginal(o, timeout); w != nil {
+			return w
+		}
+		return failedPending(err)
+	}
+	return p.submit(o, timeoutOrDefault(timeout), nil)
+}
+
+// requireSpace returns an error if the disks are too full for a batch.
+func (p *Partition) requireSpace(o *proposal) error {
 	// Coordinators' writes are exempt from the disk check: readers and open transactions wait for them.
 	if o.inEpoch < 0 {
 		if err := p.o.DiskFull(); err != nil {
-			p.wakeForLaggards()
-			return failedPending(err)
+			return err
 		}
 	}
-	if o.acks == -1 {
-		if least := p.minInSync(); least > 1 {
-			if p.inSyncCount() < least {
-				p.wakeForLaggards()
-				return failedPending(ErrNotEnoughReplicas)
-			}
-			if least > int(p.quorum.Load()) {
-				o.minReplicas = least
-			}
-		}
+	return nil
+}
+
+// requireInSync sets o.minReplicas, and returns an error if too few replicas are in sync for a batch.
+func (p *Partition) requireInSync(o *proposal) error {
+	if o.acks != -1 {
+		return nil
 	}
-	return p.submit(o, timeoutOrDefault(timeout), nil)
+	least := p.minInSync()
+	if least <= 1 {
+		return nil
+	}
+	if least > int(p.quorum.Load()) {
+		o.minReplicas = least
+	}
+	if p.inSyncCount() < least {
+		return ErrNotEnoughReplicas
+	}
+	return nil
 }
 
 // minInSync returns min.insync.replicas, capped at the replication factor as in Kafka. The number of voters alone must
@@ -297,7 +321,7 @@ func (p *Partition) completeAfterVerify(w *Pending, err error, deadline time.Tim
 	if stale := p.VerifyLeader(ctx); stale != nil {
 		err = stale
 	}
-	w.complete(p.noAppend(err))
+	w.complete(p.noAppend(rejected(err)))
 }
 
 // trySubmit submits o if there is capacity. Otherwise it returns a channel that is closed when the caller should retry.
@@ -374,6 +398,10 @@ func (p *Partition) checkProducer(o *proposal) (st *producer, v checkResult) {
 		v = st.checkMarker(o.marker)
 	} else {
 		v = st.check(o, p.guarded(o.guard, st, o))
+		o.retry = v.dup != nil || v.applied != nil
+		if errors.Is(v.err, ErrDuplicateSequence) {
+			o.retry, o.remembered = true, slices.Clone(st.batches[:st.n])
+		}
 	}
 	if o.marker != nil && v.err == nil && st != nil {
 		p.voidGuards(st)

@@ -53,6 +53,9 @@ func TestRule26SentEntriesAreNotReportedAsRejected(t *testing.T) {
 			if !errors.Is(err, want) || (sent.Load() != nil) != (failing == crashfs.OpSync) {
 				t.Errorf("got %v, want %v; sent: %v", err, want, sent.Load() != nil)
 			}
+			if NotStored(err) != (sent.Load() == nil) {
+				t.Errorf("%v: NotStored is %v", err, NotStored(err))
+			}
 			disks[l].SetHook(nil)
 			c.stopAll()
 		})

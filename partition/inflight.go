@@ -111,10 +111,11 @@ func (p *Partition) breakEpoch(epoch, n uint64, err error) {
 		return // all submitted proposals are stored
 	}
 	p.leader.broken = true
-	p.failInflight(func(o *proposal) bool { return o.ticket.n >= n }, err)
+	p.failInflight(func(o *proposal) bool { return o.ticket.n >= n }, rejected(err))
 }
 
-// failInflight fails the chosen proposals with err. mu must be held.
+// failInflight fails the chosen proposals with err. Those that Raft has not received are rejected. The followers may
+// have the others, even if this replica has failed to store them. mu must be held.
 func (p *Partition) failInflight(chosen func(*proposal) bool, err error) {
 	kept := p.leader.inflight[:0]
 	var gone []*proposal
@@ -133,6 +134,9 @@ func (p *Partition) failInflight(chosen func(*proposal) bool, err error) {
 			p.o.Scheduler.cancel(o.slot)
 		}
 		o.result = p.noAppend(err)
+		if o.ticket.n >= p.leader.submittedTickets {
+			o.result.Err = rejected(err)
+		}
 		o.complete()
 	}
 	p.signalCapacity()

@@ -141,7 +141,9 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	if err == nil && slices.ContainsFunc(entries, isMarker) {
 		// The coordinator never resends a marker. If one were lost, the producer's next marker would end this
 		// transaction too.
-		err = p.log.Sync()
+		if err = p.log.Sync(); err != nil {
+			p.failStop(err) // the entries are appended, so storeFailed must not reject them
+		}
 	}
 	if err != nil {
 		return p.storeFailed(err, firstOwn, conf)

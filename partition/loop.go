@@ -25,6 +25,7 @@ const (
 	isrPoll        = 5 * time.Millisecond
 	expiryEvery    = 10 * time.Minute
 	expireAtOnce   = 1000
+	retryWindow    = 5 * time.Minute // how long librdkafka retries a batch by default
 	// The MaxProducers/keptIdleShare most recently used producers never expire by age, because an expired producer has
 	// to send its next batch twice (see Sender).
 	keptIdleShare = 100
@@ -412,14 +413,23 @@ func (p *Partition) expireProducers(now time.Time) {
 		limit = math.MinInt64 // no producer expires by age
 	}
 	var ids []int64
+	evictedUse := int64(0) // the latest use of a producer that is evicted before it is old
 	for i, c := range all {
 		old := c.used < limit && i < len(all)-p.o.MaxProducers/keptIdleShare
 		if (old || (tooMany && i < excess)) && len(ids) < expireAtOnce {
 			ids = append(ids, c.id)
+			if !old {
+				evictedUse = c.used
+			}
 		}
 	}
 	if len(ids) == 0 {
 		return
+	}
+	if idle := wall.Sub(time.UnixMilli(evictedUse)); idle < retryWindow && !now.Before(p.loop.evictionLogDue) {
+		p.loop.evictionLogDue = now.Add(expiryEvery)
+		p.logger.Warn("too many idempotent producers: recent ones are evicted, and their retries may be stored twice",
+			"limit", p.o.MaxProducers, "idle", idle.Round(time.Second))
 	}
 	p.background(func(ctx context.Context) error {
 		_, err := p.propose(ctx, encodeExpire(ids, decided))

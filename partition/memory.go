@@ -70,17 +70,17 @@ func (p *Partition) checkMemory(o *proposal) (answer AppendResult, isNew bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.servingLocked(); err != nil {
-		return p.noAppend(err), false
+		return p.noAppend(rejected(err)), false
 	}
 	if (o.inEpoch >= 0 && o.inEpoch != MemoryEpoch) || (o.guard.term != 0 && o.guard.term != MemoryEpoch) {
-		return p.noAppend(ErrNotLeader), false
+		return p.noAppend(rejected(ErrNotLeader)), false
 	}
 	st, v := p.checkProducer(o) // v.dup is nil, because no proposal is ever in flight
 	switch {
 	case v.applied != nil:
 		return v.applied.result(p.LogStart()), false
 	case !v.isNew():
-		return p.noAppend(v.err), false
+		return p.noAppend(rejected(v.err)), false
 	case o.producerID >= 0:
 		p.admitProducer(o, st)
 	}
@@ -116,7 +116,7 @@ func (p *Partition) applyMemory(o *proposal) AppendResult {
 		case e.Type == segment.Command:
 			p.mem.skip(e.Index)
 		default:
-			return p.noAppend(fmt.Errorf("%w: %w", ErrDiskFull, err))
+			return p.noAppend(rejected(fmt.Errorf("%w: %w", ErrDiskFull, err)))
 		}
 	}
 	response, err := p.apply(e, o.data)

@@ -217,6 +217,8 @@ type Partition struct {
 	applyMu  iolock.Mutex // serializes applying entries and capturing checkpoints, and guards captured
 	captured captured
 
+	compareMu iolock.Mutex // serializes compareWithLog, to limit its memory
+
 	mu          sync.Mutex // guards the fields in this block
 	state       appliedState
 	checkpoints checkpointSet
@@ -323,8 +325,9 @@ type loopState struct {
 	markSyncing bool // the high watermark file must be synced at markSyncDue
 	markSyncDue time.Time
 
-	expiryDue   time.Time // the next check for idle producers
-	evictionDue time.Time // the earliest next check for too many producers
+	expiryDue      time.Time // the next check for idle producers
+	evictionDue    time.Time // the earliest next check for too many producers
+	evictionLogDue time.Time // the earliest next warning about evicted producers
 }
 
 // wakeupSignal lets any goroutine wake the loop. See wakeLoop and wakeLoopSoon.

@@ -182,7 +182,10 @@ func (p *producer) check(o *proposal, verified bool) checkResult {
 	// The batch precedes the first batch that this partition has from the producer, so it is not a duplicate.
 	case s.n < rememberedBatches && seqBefore(first, s.begin):
 		return checkResult{err: ErrOutOfOrderSequence}
-	default: // the whole batch is at or before the last sequence number
+	// Clients treat ErrDuplicateSequence as a success, but some of these sequence numbers are still in flight.
+	case p.n == 0 || p.epoch != epoch || seqBefore(p.batches[p.n-1].last, last):
+		return checkResult{err: ErrOverloaded}
+	default: // the whole batch is at or before the last applied sequence number
 		return checkResult{err: ErrDuplicateSequence}
 	}
 }

@@ -107,5 +107,5 @@ func (p *Partition) AppendFrom(s *Sender, b record.Batch, acks int16, guard TxnG
 	default:
 		s.answered(k, first, nil)
 	}
-	return w
+	return p.verifyRetry(o, w)
 }

@@ -29,7 +29,7 @@ func (s *Server) sendBack(r *request) (reply, error) {
 	if err != nil && !r.Has("originTopic") { // the clients that omit this field also ignore the response
 		owed := s.owed.add(group, position)
 		if s.unheard.Add(group+" "+r.handler.name, "") {
-			s.log.Warn("a message that a RocketMQ consumer has sent back was not stored for a retry",
+			s.log.Warn("a message that a RocketMQ consumer has sent back may not be stored for a retry",
 				"group", group, "remote", r.conn.remote, "delivered_again", owed, "err", err)
 		}
 	}

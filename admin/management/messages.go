@@ -133,7 +133,7 @@ func (a *handlers) publish(r *http.Request) (any, error) {
 		select {
 		case err = <-stored:
 		case <-r.Context().Done():
-			err = unavailable("the message may not be stored: a queue has no leader")
+			err = unavailable("the message may or may not be stored: a queue has no leader")
 		}
 	}
 	if err != nil {

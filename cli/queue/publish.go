@@ -334,7 +334,7 @@ func (p *publisher) wait(ctx context.Context, cl *client.Client, most int64) err
 			if blocked != "" {
 				return base.Errorf(base.ExitFailed, "the broker has blocked publishing: %s", blocked)
 			}
-			return base.Errorf(base.ExitUnreachable, "no message was confirmed for %v, and %s may be lost; balsa cluster status shows what is wrong", p.timeout, words.Plural(int(open), "message"))
+			return base.Errorf(base.ExitUnreachable, "no message was confirmed for %v, and %s may or may not be stored; balsa cluster status shows what is wrong", p.timeout, words.Plural(int(open), "message"))
 		}
 	}
 }

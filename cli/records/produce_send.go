@@ -154,7 +154,8 @@ type ackTimeoutError struct {
 }
 
 func (e *ackTimeoutError) Error() string {
-	return fmt.Sprintf("no record was acknowledged for %v, and %s may be lost", e.timeout, words.Plural(e.waiting, "record"))
+	return fmt.Sprintf("no record was acknowledged for %v, and %s may or may not be stored",
+		e.timeout, words.Plural(e.waiting, "record"))
 }
 func (e *ackTimeoutError) Unwrap() error { return kgo.ErrRecordTimeout }
 

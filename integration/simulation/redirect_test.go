@@ -140,9 +140,16 @@ func TestRule24HungLeaderHoldsNoRequest(t *testing.T) {
 			var batch record.Builder
 			batch.Add(time.Now().UnixMilli(), nil, []byte("x"))
 			parts := []kmsg.ProduceRequestTopicPartition{{Records: batch.Build()}}
-			w.expectReleased(w.Brokers[leader.Node-1], protocol.NotLeaderOrFollower, &kmsg.ProduceRequest{
+			request := &kmsg.ProduceRequest{
 				Version: 7, Acks: -1, TimeoutMillis: 60_000,
 				Topics: []kmsg.ProduceRequestTopic{{Topic: name, Partitions: parts}},
+			}
+			b := w.Brokers[leader.Node-1]
+			defer w.sicken(HungDisk, b)()
+			w.within(sickPause, "the responses", func() {
+				c := w.connect(b)
+				c.expect(protocol.RequestTimedOut, request) // the batch may still be stored
+				c.expect(protocol.NotLeaderOrFollower, request)
 			})
 		})
 	}

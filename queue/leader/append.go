@@ -139,16 +139,16 @@ func (s *Leaders) appendBatch(
 	switch err := result.Err; {
 	case err == nil:
 		return rpc.AppendStored, result.BaseOffset
+	case !partition.NotStored(err):
+		return rpc.AppendRetry, -1
 	case errors.Is(err, partition.ErrOutOfOrderSequence), errors.Is(err, partition.ErrProducerFenced), errors.Is(err, partition.ErrDuplicateSequence):
 		return rpc.AppendUnknownProducer, -1
 	case errors.Is(err, record.ErrTooLarge):
 		return rpc.AppendTooLarge, -1
 	case errors.Is(err, partition.ErrDiskFull):
 		return rpc.AppendDiskFull, -1
-	case errors.Is(err, partition.ErrMirrored), errors.Is(err, partition.ErrPromoting):
-		return rpc.AppendNotStored, -1 // the sender decides from its metadata whether to retry
 	default:
-		return rpc.AppendRetry, -1
+		return rpc.AppendNotStored, -1 // the sender decides from its metadata whether to retry
 	}
 }
 

@@ -3,9 +3,11 @@ package producer
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/config"
@@ -80,6 +82,8 @@ type batch struct {
 
 	flags  byte  // rpc.FlagDelayed and others
 	offset int64 // of the first record once it is stored, or -1 if the leader did not report it
+
+	uncertain bool // an attempt of the current send may have stored the batch
 
 	counted int64   // the bytes that are counted in the pool Publishes
 	pooled  *[]byte // the buffer that batch.reserve has taken for data, or nil
@@ -292,8 +296,21 @@ func (p *producer) stored(out *batch, answer []byte) {
 }
 
 // send sends a batch, and returns when the batch is committed or permanently refused. If there is no leader, it retries
-// for as long as the queue exists.
+// for as long as the queue exists. Every error except rpc.ErrUnknownOutcome means that the queue does not have the
+// batch, and never will (safety rule 27).
 func (p *producer) send(out *batch) error {
+	out.uncertain = out.flags&rpc.FlagResent != 0
+	err := p.sendAttempts(out)
+	if err == nil || !out.uncertain || errors.Is(err, rpc.ErrDeleted) {
+		return err
+	}
+	// An earlier attempt may have used the sequence numbers, and the next batch would then be dropped as a duplicate.
+	p.producerID = -1
+	return fmt.Errorf("%w: %v", rpc.ErrUnknownOutcome, err) //nolint:errorlint // callers must not see a refusal
+}
+
+// sendAttempts repeats a batch until the answer is final. Its error describes only the last attempt.
+func (p *producer) sendAttempts(out *batch) error {
 	if out.size() > meta.MaxQueueBatch {
 		return rpc.ErrTooLarge // no request can carry this batch, and retrying would block all later messages
 	}
@@ -309,6 +326,7 @@ func (p *producer) send(out *batch) error {
 			continue
 		}
 		answer, err := p.attempt(out, flags)
+		out.uncertain = out.uncertain || isUncertain(answer, err)
 		notYet := err == nil && len(answer) > 0 && rpc.AppendOutcome(answer[0]) == rpc.AppendNotStored
 		if !notYet && !errors.Is(err, rpc.ErrNoLeader) {
 			flags |= rpc.FlagResent
@@ -339,7 +357,7 @@ func (p *producer) send(out *batch) error {
 				return rpc.ErrTooLarge
 			case rpc.AppendRetry, rpc.AppendNotStored:
 				if err := refusal.IfReadOnly(p.s.Node.Image().TopicByID(p.key.Topic)); err != nil {
-					p.producerID = -1 // an earlier attempt may have used up this sequence number
+					p.producerID = -1 // a mirror may copy batches that have the same ID
 					return err
 				}
 			}
@@ -365,6 +383,14 @@ func (p *producer) attempt(out *batch, flags byte) ([]byte, error) {
 	now := time.Now().UnixMilli()
 	record.Batch(request[len(head):]).Seal(0, out.count, now, now, p.producerID, 0, p.sequence)
 	return p.s.rpc.Ask(p.s.Ctx, clusterwire.KindAppend, request, rpc.Once)
+}
+
+// isUncertain reports whether an attempt has an unknown outcome.
+func isUncertain(answer []byte, err error) bool {
+	if err != nil {
+		return !errors.Is(err, rpc.ErrNoLeader) && !errors.Is(err, cluster.ErrNotSent)
+	}
+	return len(answer) == 0 || rpc.AppendOutcome(answer[0]) == rpc.AppendRetry
 }
 
 // appendFlags returns the flags that a batch must have if it contains m. An older leader ignores flags that it does not

@@ -266,7 +266,7 @@ func (s *Store) finish(name string, g *group, round *Round) bool {
 // logFailure is the only trace of most failures, because clients rarely ask for a response to a commit.
 func (s *Store) logFailure(group string, err error) {
 	if s.refused.Add(group, err.Error()) {
-		s.log.Warn("offsets of a RocketMQ group were not committed", "group", group, "err", err)
+		s.log.Warn("offsets of a RocketMQ group may not be committed", "group", group, "err", err)
 	}
 }
 

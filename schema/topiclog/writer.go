@@ -151,7 +151,7 @@ func (w *Writer) append(ctx context.Context, p *partition.Partition, epoch int32
 		return fmt.Errorf("%w: it was not committed in time", ErrUnknownOutcome)
 	}
 	err := pending.Result().Err
-	if err != nil && (errors.Is(err, partition.ErrTimedOut) || !p.LeadsSince(epoch)) {
+	if err != nil && !partition.NotStored(err) {
 		return fmt.Errorf("%w: %w", ErrUnknownOutcome, err)
 	}
 	return err

@@ -4,7 +4,7 @@ import "slices"
 
 // removals holds all patches that disable a rule, in the order of the rules.
 var removals = slices.SortedStableFunc(slices.Values(slices.Concat(
-	ofLiveness, ofStopping, ofDisks, ofEarlySends,
+	ofLiveness, ofStopping, ofDisks, ofEarlySends, ofOutcomes,
 	ofLogs, ofQueues, ofShares, ofSleep, ofRocketMQ, ofMirrors, ofTiering, ofBackups, ofObjectStore, ofEpochs, ofSchemas,
 )), func(a, b removal) int { return int(a.rule - b.rule) })
 

@@ -63,7 +63,7 @@ func (d *demo) publish(channel *amqp.Channel, exchange, key string, m amqp.Publi
 	confirm, err := channel.PublishWithDeferredConfirmWithContext(d.ctx, exchange, key, false, false, m)
 	check(err)
 	if stored, err := confirm.WaitContext(d.ctx); !stored {
-		log.Fatalf("%q was not stored: %v", m.Body, err)
+		log.Fatalf("%q was not confirmed: %v", m.Body, err)
 	}
 }
 

@@ -55,7 +55,7 @@ func run(ctx context.Context, url string) error {
 			return err
 		}
 		if stored, err := confirm.WaitContext(ctx); err != nil || !stored { // waits until a majority has the message on disk
-			return fmt.Errorf("%s was not stored: %w", order, err)
+			return fmt.Errorf("%s was not confirmed: %w", order, err)
 		}
 		fmt.Println("published", order)
 	}
