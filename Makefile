@@ -82,7 +82,7 @@ vet: ## run go vet on the test modules, which lint does not cover, and pyflakes 
 	$(GO) -C examples/gotest vet ./...
 	CGO_ENABLED= $(GO) -C integration/clients vet ./...
 	for module in integration/clients/rocketmq integration/clients/rocketmq/tagged \
-	  integration/browser deploy/compose deploy/kubernetes tools/dist; do \
+	  integration/harness/oldfranz integration/browser deploy/compose deploy/kubernetes tools/dist; do \
 	  $(GO) -C $$module vet ./...; done
 	@if command -v pyflakes3 >/dev/null; then pyflakes3 $$(git ls-files '*.py') </dev/null; \
 	  else echo "SKIP: pyflakes3 is not installed"; fi

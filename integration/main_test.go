@@ -35,6 +35,7 @@ func TestPrerequisites(t *testing.T) {
 			t.Errorf("%s: %v\n%s", dir, err, out)
 		}
 	}
+	buildForOutcomes(t)
 	for _, commit := range []string{released, beforeUsers, beforeRetries, beforeSleep, beforeAppointments} {
 		harness.BuildForTest(t, commit)
 	}

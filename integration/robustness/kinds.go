@@ -21,6 +21,9 @@ type kind struct {
 	least, most time.Duration // the minimum and maximum duration of the fault
 	// alone is true if the fault never overlaps another one.
 	alone bool
+	// single is true if the fault stands for the failure of only one broker. Unless it overlaps other faults, the test
+	// first waits until the previous victim has returned.
+	single bool
 	// damages is true if the fault destroys data of one replica. The test then waits for all replicas to catch up, both
 	// before and after the fault.
 	damages bool
@@ -45,7 +48,7 @@ func needsDisk(e *environment) error { return e.noDisk }
 func kinds() []*kind {
 	ms := time.Millisecond
 	all := []*kind{
-		{name: "kill", what: "kill -9 of one broker", least: ms, most: 1500 * ms, begin: kill(1)},
+		{name: "kill", what: "kill -9 of one broker", least: ms, most: 1500 * ms, single: true, begin: kill(1)},
 		{name: "kill-majority", what: "kill -9 of two brokers", least: ms, most: 1000 * ms, begin: kill(2)},
 		{name: "kill-all", what: "kill -9 of all brokers at once", least: ms, most: 500 * ms, alone: true, begin: kill(3)},
 		{name: "restart", what: "a broker is stopped (SIGTERM) and started", least: ms, most: 200 * ms, begin: restart},
@@ -60,6 +63,10 @@ func kinds() []*kind {
 		{name: "full-all", what: "all brokers' disks are full", least: 50 * ms, most: 2000 * ms, alone: true, needs: needsDisk, begin: full(3)},
 		{name: "slow-sync", what: "a broker's syncs are slow", least: 100 * ms, most: 5000 * ms, begin: slowSync},
 		{name: "fail-sync", what: "a broker's syncs fail, then it is restarted", least: 20 * ms, most: 500 * ms, alone: true, damages: true, begin: failSync},
+		{
+			name: "slow-fail-sync", what: "a broker's syncs become slow and fail, then it is restarted",
+			least: 500 * ms, most: 2000 * ms, alone: true, damages: true, begin: slowFailSync,
+		},
 		{name: "clock", what: "a broker's clock jumps", least: 200 * ms, most: 4000 * ms, rolled: true, begin: jump},
 		{name: "wipe", what: "a broker's disk is replaced by an empty one", least: ms, most: 200 * ms, alone: true, damages: true, begin: wipe},
 		{name: "addresses", what: "all brokers restart with new addresses", least: ms, most: 100 * ms, alone: true, begin: addresses},
@@ -219,6 +226,21 @@ func slowSync(_ *environment, s step, n *harness.Node) (func() error, string, er
 
 func failSync(e *environment, s step, n *harness.Node) (func() error, string, error) {
 	of := []string{"/topics/", "votes.db", "raft.db", "/"}[s.rng().IntN(4)]
+	return breakSyncs(e, n, harness.Faults{SyncFails: of})
+}
+
+// slowFailSync makes syncs fail only after a delay, during which the followers store what a leader has sent early.
+func slowFailSync(e *environment, s step, n *harness.Node) (func() error, string, error) {
+	by := between(s.rng(), 50*time.Millisecond, 400*time.Millisecond)
+	if err := n.SetFaults(harness.Faults{SyncDelay: by}); err != nil {
+		return noUndo, "", err
+	}
+	e.sleep(2 * by)
+	return breakSyncs(e, n, harness.Faults{SyncDelay: by, SyncFails: "/"})
+}
+
+// breakSyncs injects failing syncs. Ending the fault restarts the broker.
+func breakSyncs(e *environment, n *harness.Node, f harness.Faults) (func() error, string, error) {
 	e.mayExit[n.ID] = true
 	undo := func() error {
 		err := n.SetFaults(harness.Faults{})
@@ -227,7 +249,8 @@ func failSync(e *environment, s step, n *harness.Node) (func() error, string, er
 		}
 		return errors.Join(err, startAgain(n)())
 	}
-	return undo, fmt.Sprintf("of %d, of files with %q", n.ID, of), n.SetFaults(harness.Faults{SyncFails: of})
+	did := fmt.Sprintf("of %d, of files with %q, after %v", n.ID, f.SyncFails, f.SyncDelay.Round(time.Millisecond))
+	return undo, did, n.SetFaults(f)
 }
 
 // maxJump is far above the topics' retention.ms, to check that a leader with a wrong clock deletes nothing (safety rule

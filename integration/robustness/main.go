@@ -34,6 +34,8 @@ type options struct {
 	compile         bool
 	disk            string
 	out, dir, keep  string
+
+	writers []harness.Writer // not a flag: run builds them
 }
 
 func main() {
@@ -55,7 +57,7 @@ func main() {
 	list := flag.Bool("list", false, "list the kinds of faults and the suites")
 	reportOnly := flag.Bool("report", false, "run nothing; write robustness.md again from the robustness.json in -out")
 	note := flag.String("note", "", "with -report: a paragraph that explains the violations")
-	flag.BoolVar(&o.compile, "compile", false, "only compile the broker, so that the next run finds it in the build cache")
+	flag.BoolVar(&o.compile, "compile", false, "only compile the programs, so that the next run finds them in the build cache")
 	flag.Parse()
 	if o.replay >= 0 {
 		o.clusters = 1
@@ -115,6 +117,9 @@ func run(ctx context.Context, o options) (err error) {
 	bin := ""
 	if slices.ContainsFunc(kinds(), func(k *kind) bool { return o.wants(k.name) }) {
 		bin, err = harness.BuildFaulty(work)
+		if err == nil {
+			o.writers, err = harness.FranzWriters(work)
+		}
 	}
 	if err != nil || o.compile {
 		return err
@@ -129,6 +134,11 @@ func run(ctx context.Context, o options) (err error) {
 		return err
 	}
 	sum.faults = faults
+	if w, err := harness.LibrdkafkaWriter(); err != nil {
+		sum.Skipped = append(sum.Skipped, err.Error())
+	} else {
+		o.writers = append(o.writers, w)
+	}
 	fmt.Printf("seed %d, %v\n", o.seed, o.duration)
 	keep := sync.OnceValues(func() (string, error) {
 		if o.keep == "" {
@@ -336,7 +346,7 @@ func (e *environment) rounds(begin context.Context, o options, use []*kind, firs
 // prepare creates a cluster in dir, with its network and its disks. done removes them.
 func prepare(ctx context.Context, o options, sum *summary, dir, bin string) (e *environment, done func() error, err error) {
 	e = &environment{ctx: ctx, sum: sum, dir: dir, clusters: o.clusters, shares: o.shares, delayed: map[int]bool{}, mayExit: map[int]bool{}}
-	e.scraped = map[int]processCounts{}
+	e.scraped, e.writers = map[int]processCounts{}, o.writers
 	var undo []func() error
 	done = func() error {
 		var errs []error

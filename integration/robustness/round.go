@@ -30,6 +30,7 @@ type environment struct {
 	topic   string // the topic of the current round
 	load    *harness.Load
 	queues  *harness.QueueLoad
+	writers []harness.Writer
 	delayed map[int]bool // brokers whose packets are delayed
 	mayExit map[int]bool // brokers that may exit because of an injected fault
 	dir     string       // the parent of the brokers' data directories and logs
@@ -96,6 +97,11 @@ func (e *environment) run(p plan, length time.Duration) (err error) {
 		return err
 	}
 	defer func() { _ = idle.Stop(stuckWrites) }() // It has stopped already unless the round fails.
+	checkOutcomes, stopOutcomes, err := e.startOutcomes(p.round)
+	if err != nil {
+		return err
+	}
+	defer stopOutcomes()
 	load := harness.LoadOptions{Producers: 2, InFlight: 64, RecordSize: 400, Pace: 700 * time.Microsecond, Readers: 1, Delete: 2 * time.Second}
 	rolled := slices.ContainsFunc(p.kinds, func(k *kind) bool { return k.rolled })
 	if rolled {
@@ -153,6 +159,9 @@ func (e *environment) run(p plan, length time.Duration) (err error) {
 	}
 	if err == nil {
 		err = e.checkQueues()
+	}
+	if err == nil {
+		err = checkOutcomes()
 	}
 	if err == nil {
 		err = checkShares()
@@ -242,6 +251,11 @@ func (e *environment) faults(p plan, length time.Duration) error {
 				return violated(err, "a replica does not catch up after all faults have ended")
 			}
 		}
+		if s.kind.single && len(pending) == 0 {
+			if err := e.waitReturned(); err != nil {
+				return violated(err, "a broker does not return after all faults have ended")
+			}
+		}
 		if together == 0 {
 			e.countSleeps()
 			e.load.ResetGaps()
@@ -323,6 +337,14 @@ func (e *environment) waitProgress() error {
 		return err
 	}
 	return e.queues.WaitProgress(ctx)
+}
+
+// waitReturned waits until all brokers are ready, and their replicas have caught up.
+func (e *environment) waitReturned() error {
+	if err := e.c.WaitReady(e.timeout(stuckWrites)); err != nil {
+		return err
+	}
+	return e.waitCaughtUp()
 }
 
 // waitCaughtUp waits until all replicas have caught up.
