@@ -140,7 +140,11 @@ func (p *Partition) setLeaderTerm(term uint64) {
 		p.leader.term, p.leader.ready, p.leader.paused, p.leader.refence = 0, false, false, false
 		p.sleep.held.Store(false)
 		p.sleep.presumed.Store(nil)
-		p.failInflight(func(*proposal) bool { return true }, ErrNotLeader)
+		cause := ErrNotLeader
+		if p.failed() != nil { // the loop may get here before failStop has answered the proposals
+			cause = ErrStorage
+		}
+		p.failInflight(func(*proposal) bool { return true }, cause)
 		late := p.leader.awaitingISR
 		p.leader.awaitingISR = nil
 		for _, o := range late {
