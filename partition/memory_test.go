@@ -388,8 +388,8 @@ func TestMemoryPartitionLosesNothingWhileOthersFillThePool(t *testing.T) {
 	var done atomic.Bool
 	others.Go(func() {
 		for !done.Load() {
-			pool.used.Add(300_000)
-			pool.used.Add(-300_000)
+			pool.o.Memory.Add(300_000)
+			pool.o.Memory.Add(-300_000)
 		}
 	})
 	defer others.Wait()
