@@ -40,6 +40,8 @@ func (ch *channel) admit(size int) error {
 	case ch.tx != nil: // tx.commit does not block the reader, so the account is not paused
 		return c.interrupted(c.s.memory.Publishes.Acquire(c.waitCtx, int64(size)))
 	}
+	c.awaitsMemory.Store(true)
+	defer c.awaitsMemory.Store(false)
 	return c.interrupted(c.nc.Admit(c.waitCtx, size))
 }
 

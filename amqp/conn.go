@@ -71,6 +71,7 @@ type conn struct {
 	reads, bytesRead atomic.Uint64
 	// reading is set while the reader goroutine is blocked in Read. midFrame is set while it has an incomplete frame.
 	reading, midFrame atomic.Bool
+	awaitsMemory      atomic.Bool // the reader goroutine waits for the pool Publishes
 
 	session atomic.Pointer[auth.PasswordSession] // set if the login must be checked again periodically
 

@@ -194,13 +194,15 @@ func (c *conn) onTick() {
 	if c.heartbeat == 0 && !c.midFrame.Load() {
 		patience = math.MaxInt
 	}
+	// While the broker does not read, only a write can show that the client has left.
+	beats := c.heartbeat > 0 || (c.awaitsMemory.Load() && c.s.memory.Publishes.Stuck())
 	reason := ""
 	switch {
 	case c.ticks.silent >= patience:
 		reason = "the client sent nothing for two heartbeats"
 	case time.Duration(c.ticks.stalled)*c.interval() > stallTime:
 		reason = "the client read nothing for too long"
-	case !moved && !c.writing && c.heartbeat > 0 && !c.final:
+	case !moved && !c.writing && beats && !c.final:
 		c.out = wire.AppendHeartbeat(c.buffer())
 		c.ticks.written += wire.FrameOverhead // so that the next tick does not count this heartbeat as other traffic
 		c.startWriter()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/listener"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
@@ -128,6 +129,7 @@ func (ch *channel) appendBody(part []byte) error {
 		if err := ch.c.reserve(capacity - cap(m.body)); err != nil {
 			return err
 		}
+		memory.MakeRoom(capacity)
 		m.body = append(make([]byte, 0, capacity), m.body...)
 	}
 	m.body = append(m.body, part...)

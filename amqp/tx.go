@@ -88,6 +88,7 @@ func (ch *channel) commit(id wire.MethodID) error {
 			if err := ch.route(&tx.messages[i].message, tx.messages[i].mandatory); err != nil {
 				return err
 			}
+			c.nc.Memory.Received(tx.messages[i].message.Size()) // a commit that advances has not stalled
 		}
 		c.mu.Lock()
 		for ch.confirms.unanswered() && !c.gone() {

@@ -100,7 +100,7 @@ func (n *Node) partitionOptions(r *replica, t *meta.Topic, fsys vfs.FS, cfg func
 		Sync: n.store.syncer, Scheduler: &n.store.scheduler, Votes: n.store.votes.Replica(r.Self.ID),
 		VotesLost: r.Self.ID < n.store.votes.ForgottenBelow(), Config: cfg, ClockTrusted: n.clock.trusted,
 		DiskFull: func() error { return n.diskFull(r) }, DiskTight: n.disk.isTight, Overruled: &r.overruled,
-		Memory: &n.opt.Memory.Appends,
+		Memory: n.opt.Memory,
 		ReplicationFactor: func() int {
 			if _, p, ok := n.Image().Lookup(r.key.Topic, r.key.Partition); ok {
 				return p.ReplicationFactor()

@@ -120,7 +120,7 @@ func (n *Node) openTemporary(t *meta.Topic) *temporaryTopic {
 		o := partition.Options{
 			Topic: t.Name, TopicID: t.ID, ID: int32(i), Self: raftReplica(t.Partitions[i].Replicas[0]),
 			Machine: n.opt.Machine(t, int32(i)), Config: func() config.Topic { return *open.config.Load() },
-			DiskFull: n.ownDiskFull, ClockTrusted: n.clock.trusted, Logger: n.log, Now: n.opt.Now,
+			DiskFull: n.ownDiskFull, ClockTrusted: n.clock.trusted, Logger: n.log, Now: n.opt.Now, Memory: n.opt.Memory,
 			ReplicationFactor: func() int { return 1 },
 			ProducerExpiry:    func() time.Duration { return n.Config().ProducerIDExpiration() },
 		}

@@ -87,6 +87,7 @@ func (k *conn) readLarge(size int, budget *memory.Pool) (frame *protocol.Frame, 
 				return err
 			}
 		}
+		memory.MakeRoom(capacity)
 		return k.allowTimeFor(size) // restart the timeout, because the wait for memory is not the client's fault
 	})
 	return frame, taken, err

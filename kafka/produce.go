@@ -300,7 +300,7 @@ func (s *Server) checkBatch(
 	}
 	var limits record.Limits
 	if topic.HasLedger() {
-		limits.MaxDecompressedBytes = meta.MaxQueueBatch
+		limits.MaxDecompressedBytes = min(meta.MaxQueueBatch, s.listener.Memory().LargestBatch())
 	}
 	info, err := record.Validate(batch, &record.ValidateOptions{
 		Now:           s.now().UnixMilli(),

@@ -91,9 +91,12 @@ func (b *budget) arbitrate() {
 	if slices.ContainsFunc(candidates, (*Account).heldUp) {
 		b.congested, b.alertUntil = now, time.Time{}
 	}
+	// With little memory, even a few well-behaved clients fill the budget, so only a long stall starts evictions.
+	suspect := b.limit >= b.largest()/2 || now.Before(b.alertUntil) ||
+		slices.ContainsFunc(candidates, func(a *Account) bool { return a.stalled(congestedTimeout) })
 	if now.Sub(b.congested) < congestedTimeout {
 		b.evictDuringCongestion(candidates)
-	} else {
+	} else if suspect {
 		b.evictStalled(candidates, now)
 	}
 	b.timer = nil

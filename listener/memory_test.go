@@ -80,3 +80,15 @@ func TestConnectionsFitTheMemoryLimit(t *testing.T) {
 		t.Errorf("%d clients are connected", n)
 	}
 }
+
+func TestSmallBudgetEvictsOnlyAfterALongStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, began := newBudget(memory.NewPool(8*mib), func() int64 { return 100 * mib }), time.Now()
+		for _, size := range []int{8 * mib, 60 * mib, mib} {
+			hold(t, b, size)
+		}
+		if waited := time.Since(began); waited.Truncate(time.Second) != congestedTimeout {
+			t.Errorf("the first eviction came after %v", waited)
+		}
+	})
+}

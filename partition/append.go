@@ -366,7 +366,7 @@ func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, er
 	p.leader.nextTicket++
 	p.leader.inflight = append(p.leader.inflight, o)
 	p.leader.inflightBytes += int64(len(o.data))
-	p.o.Memory.Add(int64(len(o.data)))
+	p.o.Memory.Appends.Add(int64(len(o.data)))
 	if o.mirror != nil && o.mirror.role.changesWriter() {
 		p.leader.writerChange = o
 	}
@@ -432,7 +432,7 @@ func (p *Partition) fits(o *proposal) bool {
 		return len(p.leader.inflight) < maxInflight+commandSlots
 	}
 	limit := p.o.MaxInflightBytes
-	if p.o.Memory.Full() { // a partition waits only for its own entries, so a slow one cannot stop the others
+	if p.o.Memory.Appends.Full() { // a partition waits only for its own entries, so a slow one cannot stop the others
 		limit = min(limit, memory.Small)
 	}
 	return len(p.leader.inflight) < maxInflight &&

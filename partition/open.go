@@ -53,7 +53,7 @@ func (o *Options) setDefaults() {
 		o.ProducerExpiry = func() time.Duration { return defProducerExpiry }
 	}
 	if o.Memory == nil {
-		o.Memory = memory.NewPool(memory.Unlimited)
+		o.Memory = memory.NewBudget(memory.Unlimited)
 	}
 	if o.MaxInflightBytes <= 0 {
 		o.MaxInflightBytes = defInflightBytes

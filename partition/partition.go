@@ -144,7 +144,7 @@ type Options struct {
 	// The following fields are optional. The zero value selects the default.
 	ReplicaLagMax    time.Duration        // replica.lag.time.max.ms; 30 s
 	MaxInflightBytes int64                // limits uncommitted bytes, but one batch is always allowed; 64 MiB
-	Memory           *memory.Pool         // counts the uncommitted bytes of all partitions; default: unlimited
+	Memory           *memory.Budget       // of the broker; default: unlimited
 	MaxProducers     int                  // above this number, the least recently used expire; 10,000
 	ProducerExpiry   func() time.Duration // producer.id.expiration.ms, which may change; 24 h
 	BootID           string               // overrides the system's boot ID, for crash tests

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/segment"
 )
@@ -167,7 +168,7 @@ func (p *Partition) ReadBatch(offset, end int64, buf []byte) (record.Batch, erro
 		return nil, ErrOffsetOutOfRange
 	}
 	if err == nil {
-		buf, err = readRange(ranges[0], buf)
+		buf, err = p.readWithinBudget(ranges[0], buf)
 		for i := range ranges {
 			ranges[i].Release()
 		}
@@ -194,6 +195,17 @@ func readRange(r segment.Range, buf []byte) ([]byte, error) {
 	buf = buf[:r.Len]
 	_, err := r.File.ReadAt(buf, r.Pos)
 	return buf, err
+}
+
+// readWithinBudget is readRange, but waits while too many large batches are being read. A change of a policy, for
+// example, makes all queues read their first message at once.
+func (p *Partition) readWithinBudget(r segment.Range, buf []byte) ([]byte, error) {
+	if size := int64(r.Len); r.Len > max(cap(buf), memory.Small) {
+		_ = p.o.Memory.Reads.Acquire(context.Background(), size) // it waits only for other reads
+		defer p.o.Memory.Reads.Release(size)
+		memory.MakeRoom(r.Len)
+	}
+	return readRange(r, buf)
 }
 
 // offsets returns the current offsets. It reads the last stable offset first, so the high watermark is never below it.

@@ -90,10 +90,13 @@ func ReadFrame(r io.Reader, n int) (*Frame, error) {
 
 // growth is the factor by which a full buffer grows. Large buffers take larger steps, because each step copies them.
 func growth(size int) int {
-	if size < GrowStep {
+	switch {
+	case size < GrowStep:
 		return 2
+	case size < 1<<maxClass:
+		return 4
 	}
-	return 4
+	return 16
 }
 
 // ReadFrameInSteps reads a frame of n bytes into a buffer that grows whenever it is full. The argument first is the

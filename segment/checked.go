@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
@@ -169,6 +170,7 @@ func (l *Log) ReadFrames(buf []byte, first, last uint64, maxBytes int) (out []by
 		if end := at + r.Len; end <= cap(out) {
 			out = out[:end] // no need to zero what the read overwrites
 		} else {
+			memory.MakeRoom(r.Len)
 			out = append(out, make([]byte, r.Len)...)
 		}
 		if _, err := r.File.ReadAt(out[at:], r.Pos); err != nil {

@@ -2,6 +2,7 @@ package management
 
 import (
 	"cmp"
+	"context"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -146,7 +147,21 @@ func (a *handlers) publish(r *http.Request) (any, error) {
 const (
 	maxGet      = 10_000
 	maxGetBytes = 16 << 20
+	// smallResponse is the size of the bodies up to which a response needs no reservation.
+	smallResponse = 128 << 10
 )
+
+// reserveResponse waits for the memory of the largest response with messages, and keeps it until the request ends. It
+// returns false if the request ends first.
+func (a *handlers) reserveResponse(r *http.Request) bool {
+	const size = 4 * maxGetBytes // the bodies, their base64 and the JSON
+	pool := &a.Queues.Memory.Responses
+	if pool.Acquire(r.Context(), size) != nil {
+		return false
+	}
+	context.AfterFunc(r.Context(), func() { pool.Release(size) })
+	return true
+}
 
 // ackModes maps each ackmode of a get request to the way its messages are settled.
 var ackModes = map[string]queue.Outcome{
@@ -193,6 +208,10 @@ func (a *handlers) getMessages(r *http.Request) (any, error) {
 		}
 		payload := d.Message.Body
 		size := len(payload)
+		if taken <= smallResponse && taken+size > smallResponse && !a.reserveResponse(r) {
+			outcome = queue.Released
+			return nil, unavailable("the broker's memory is full of other responses; no message was removed")
+		}
 		taken += size
 		if body.Truncate > 0 && size > body.Truncate {
 			payload = payload[:body.Truncate]

@@ -81,7 +81,7 @@ func (a *Connector) Dial(ctx context.Context, timeout time.Duration, opts ...kgo
 	dialer := &brokerDialer{connector: a}
 	opts = append(append(a.kafkaOptions(),
 		kgo.ClientID(cmp.Or(a.clientID, "balsa")),
-		kgo.SoftwareNameAndVersion("balsa", Version),
+		kgo.SoftwareNameAndVersion("balsa", strings.ReplaceAll(Version, "+", "-")), // brokers reject Go's "+dirty"
 		kgo.Dialer(dialer.dial),
 		kgo.RetryTimeout(timeout),
 		kgo.MetadataMinAge(50*time.Millisecond),

@@ -14,10 +14,13 @@ type buffer struct {
 	counted *memory.Pool // if it is set, it counts the capacity of b until free is called
 }
 
-// countIn counts the buffer in a pool until it is freed.
-func (b *buffer) countIn(pool *memory.Pool) {
-	b.counted = pool
-	pool.Add(int64(cap(b.b)))
+// countIn counts the buffer in a pool, which may be nil, until it is freed. It returns b.
+func (b *buffer) countIn(pool *memory.Pool) *buffer {
+	if pool != nil {
+		b.counted = pool
+		pool.Add(int64(cap(b.b)))
+	}
+	return b
 }
 
 const (
@@ -31,6 +34,7 @@ var bufferPools [maxBufferBits + 1]sync.Pool
 func newBuffer(n int) *buffer {
 	class := max(bits.Len(uint(max(n, 1)-1)), minBufferBits)
 	if class > maxBufferBits {
+		memory.MakeRoom(n)
 		return &buffer{b: make([]byte, 0, n)}
 	}
 	if v := bufferPools[class].Get(); v != nil {

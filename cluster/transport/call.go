@@ -24,7 +24,8 @@ const maxPendingNotifies = 256
 const maxQueuedNotifies = 1024
 
 // Call sends a request to a broker, which may be this one, and waits for the response. Calls are not ordered. Without a
-// connection, Call waits for one attempt to connect. The payload may be reused when Call returns.
+// connection, Call waits for one attempt to connect. The payload may be reused when Call returns, unless it exceeds
+// memory.Large.
 func (m *Mux) Call(ctx context.Context, node int32, kind uint8, payload []byte) ([]byte, error) {
 	if len(payload) > m.o.MaxCallBytes {
 		return nil, fmt.Errorf("%w: call of %d bytes, the limit is %d", ErrTooLarge, len(payload), m.o.MaxCallBytes)
@@ -63,11 +64,8 @@ func (m *Mux) Call(ctx context.Context, node int32, kind uint8, payload []byte) 
 	if err != nil {
 		return nil, err
 	}
-	b := newBuffer(headerSize + callSize + len(payload))
-	b.b = appendHeader(b.b, header{typ: frameCall, flags: flags, kind: kind, id: id})
-	b.b = binary.BigEndian.AppendUint32(b.b, millis)
-	b.b = append(b.b, payload...)
-	if err := c.sendBuffer(b); err != nil {
+	h := header{typ: frameCall, flags: flags, kind: kind, id: id}
+	if err := c.sendPayload(h, binary.BigEndian.AppendUint32(nil, millis), payload, nil); err != nil {
 		c.forget(id)
 		return nil, err
 	}
@@ -116,10 +114,7 @@ func (m *Mux) Notify(node int32, kind uint8, payload []byte) {
 }
 
 func (m *Mux) sendNotify(l *link, kind uint8, payload []byte) {
-	b := newBuffer(headerSize + len(payload))
-	b.b = appendHeader(b.b, header{typ: frameNotify, kind: kind})
-	b.b = append(b.b, payload...)
-	_ = l.control.sendBuffer(b)
+	_ = l.control.sendPayload(header{typ: frameNotify, kind: kind}, nil, payload, nil)
 }
 
 func (m *Mux) serveCall(c *conn, h header, body []byte) error {
@@ -176,11 +171,7 @@ func (m *Mux) serveCall(c *conn, h header, body []byte) error {
 				to, flags = data, flagViaData
 			}
 		}
-		b := newBuffer(headerSize + len(out))
-		b.b = appendHeader(b.b, header{typ: frameCallAnswer, flags: flags, kind: h.kind, id: h.id})
-		b.b = append(b.b, out...)
-		b.countIn(&m.o.Memory.Answers)
-		_ = to.sendBuffer(b)
+		_ = to.sendPayload(header{typ: frameCallAnswer, flags: flags, kind: h.kind, id: h.id}, nil, out, &m.o.Memory.Answers)
 	})
 	return nil
 }

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
+
+	"github.com/balsa-broker/balsa/internal/memory"
 )
 
 const (
@@ -176,6 +178,27 @@ func (c *conn) sendBuffer(b *buffer) error {
 	return nil
 }
 
+// sendPayload queues a frame whose body is prefix and payload, and counts it in the pool unless that is nil. A payload
+// above memory.Large is not copied, and must not be modified afterwards.
+func (c *conn) sendPayload(h header, prefix, payload []byte, pool *memory.Pool) error {
+	h.length = uint32(len(prefix) + len(payload))
+	size := headerSize + int(h.length)
+	if len(payload) <= memory.Large {
+		b := newBuffer(size)
+		b.b = append(append(appendHeader(b.b, h), prefix...), payload...)
+		return c.sendBuffer(b.countIn(pool))
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.roomLocked(size); err != nil {
+		return err
+	}
+	head, body := &buffer{b: append(appendHeader(nil, h), prefix...)}, &buffer{b: payload}
+	c.queue, c.open = append(c.queue, head, body.countIn(pool)), false
+	c.queuedLocked(size, false)
+	return nil
+}
+
 func (c *conn) roomLocked(n int) error {
 	if c.err != nil {
 		return fmt.Errorf("%w: %s: %w", ErrDisconnected, c, c.err)
@@ -328,8 +351,8 @@ func (c *conn) readBody(n int) (*buffer, error) {
 	buf := newBuffer(min(n, 1<<maxBufferBits))
 	for len(buf.b) < n {
 		if len(buf.b) == cap(buf.b) {
-			bigger := &buffer{b: make([]byte, len(buf.b), min(n, 10*cap(buf.b)))}
-			copy(bigger.b, buf.b)
+			bigger := newBuffer(min(n, 10*cap(buf.b)))
+			bigger.b = append(bigger.b, buf.b...)
 			buf.free()
 			buf = bigger
 		}

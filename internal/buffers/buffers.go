@@ -4,6 +4,8 @@ package buffers
 import (
 	"math/bits"
 	"sync"
+
+	"github.com/balsa-broker/balsa/internal/memory"
 )
 
 // maxPooledBits is the binary logarithm of the largest buffer that is reused.
@@ -16,6 +18,7 @@ var pools [maxPooledBits + 1]sync.Pool
 func Get(size int) *[]byte {
 	class := bits.Len(uint(size - 1))
 	if class > maxPooledBits {
+		memory.MakeRoom(size)
 		return new(make([]byte, size))
 	}
 	buf, _ := pools[class].Get().(*[]byte)

@@ -26,6 +26,15 @@ func (m *Mutex) Lock() {
 	<-turn
 }
 
+// TryLock takes the lock if it is free.
+func (m *Mutex) TryLock() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	free := !m.held
+	m.held = true
+	return free
+}
+
 // Unlock hands the lock to the longest waiter. It panics if the lock is not held.
 func (m *Mutex) Unlock() {
 	m.mu.Lock()

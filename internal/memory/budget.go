@@ -39,11 +39,13 @@ type Budget struct {
 	Sending    Pool // entries that are encoded for followers
 	Receiving  Pool // entries on a follower that are not stored yet
 
-	// The path of a read, in order. A Kafka Fetch needs neither, because it is sent from the files.
+	// The path of a read, in order. A Kafka Fetch needs none of them, because it is sent from the files.
 	Deliveries Pool // messages that a client has not read yet
 	Answers    Pool // responses to other brokers
+	Reads      Pool // batches that are being read or decompressed
 
 	Requests  Pool // Kafka requests other than Produce
+	Responses Pool // HTTP responses with messages
 	Caches    Pool // batches that consumers are likely to read next
 	Temporary Pool // the logs of temporary queues
 	Copies    Pool // what mirrors and restores have downloaded
@@ -61,17 +63,19 @@ type share struct {
 func (b *Budget) shares() []share {
 	return []share{
 		{"input", &b.Input, 8, Unlimited},      // balsa.partial.input.max.bytes
-		{"produce", &b.Produce, 12, Unlimited}, // queued.max.request.bytes
+		{"produce", &b.Produce, 11, Unlimited}, // queued.max.request.bytes
 		{"publishes", &b.Publishes, 8, 512 << 20},
 		{"forwarding", &b.Forwarding, 6, Unlimited},
 		{"forwarded", &b.Forwarded, 5, Unlimited},
 		// An entry is part of its request, which is counted above. It takes extra memory only after a timeout.
 		{"appends", &b.Appends, 16, Unlimited},
 		{"sending", &b.Sending, 5, Unlimited},
-		{"receiving", &b.Receiving, 12, 256 << 20},
-		{"deliveries", &b.Deliveries, 16, Unlimited},
-		{"answers", &b.Answers, 4, Unlimited},
+		{"receiving", &b.Receiving, 11, 256 << 20},
+		{"deliveries", &b.Deliveries, 15, Unlimited},
+		{"answers", &b.Answers, 3, Unlimited},
+		{"reads", &b.Reads, 2, Unlimited},
 		{"requests", &b.Requests, 3, Unlimited}, // queued.max.request.bytes
+		{"responses", &b.Responses, 2, Unlimited},
 		{"caches", &b.Caches, 4, 512 << 20},
 		{"temporary", &b.Temporary, 3, 256 << 20},
 		{"copies", &b.Copies, 4, 128 << 20},
@@ -133,6 +137,9 @@ func (b *Budget) LargestInput() int64 { return b.Heap() * 9 / 16 }
 
 // LargestMessage returns the size of the largest message for a queue. Each stage of its path may hold a copy.
 func (b *Budget) LargestMessage() int64 { return b.Heap() / 24 }
+
+// LargestBatch returns the uncompressed size of the largest batch for a queue, whose leader decompresses it as a whole.
+func (b *Budget) LargestBatch() int64 { return b.Heap() / 12 }
 
 // The following buffers have a size instead of a pool, because their owners never wait for them.
 

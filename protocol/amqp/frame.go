@@ -6,6 +6,7 @@ package amqp
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 )
 
 // Preamble is the protocol header, which a client sends first.
@@ -97,6 +98,9 @@ func AppendContent(dst []byte, channel uint16, properties, body []byte, frameMax
 		dst = append(dst, 0, 0)
 	}
 	dst = endFrame(append(dst, properties...), at)
+	if len(body) > frameMax { // growing frame by frame would allocate five times the body
+		dst = slices.Grow(dst, len(body)+(len(body)/(frameMax-FrameOverhead)+1)*FrameOverhead)
+	}
 	for len(body) > 0 {
 		n := min(len(body), frameMax-FrameOverhead)
 		at = len(dst)

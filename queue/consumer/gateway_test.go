@@ -378,3 +378,20 @@ func TestConsumersWaitForMemory(t *testing.T) {
 	}
 	testkit.Until(t, "all is settled", IsEmpty(t, b, q))
 }
+
+// The leaders of many queues share the memory for cached batches.
+func TestCachedBatchesFitTheirPool(t *testing.T) {
+	t.Parallel()
+	const size = 100 << 10
+	b := Cluster(t, 1, Options{})[0]
+	b.Memory.Caches.SetCeiling(size)
+	for _, name := range strings.Split("abcdefghijkl", "") {
+		q := NewQueue(t, b, name)
+		c, wake := Subscribe(t, b, q, 1)
+		PublishAll(t, b, q, make([]byte, size))
+		c.Settle(Acked, TakeOne(t, c, wake).Number)
+		if used := b.Memory.Caches.Used(); used > 5*size { // a cache that is in use is not emptied
+			t.Fatalf("%d bytes are cached", used)
+		}
+	}
+}

@@ -373,9 +373,6 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 		t.sent[a.consumer] = sentState{number: a.Number, bytes: was.bytes + m.message.Size()}
 	}
 	l.s.volumes.delivered(l.key.Topic, delivered)
-	if caches := &l.s.Memory.Caches; delivered > 0 && caches.Used() >= 2*caches.Limit() {
-		l.messages.evict() // not even one batch fits for each queue
-	}
 	if len(skipped) > 0 {
 		// If the proposal fails, the next leader skips these messages again.
 		l.s.Go(func() { _ = l.propose(&proposal{commands: skipped}) })

@@ -51,6 +51,7 @@ type Leaders struct {
 
 	pauses          pauseDetector
 	policiesApplied atomic.Pointer[meta.Policies] // see applyPolicies
+	caches          messageCaches
 	partialBatches  partialBatches
 	volumes         volumes
 
@@ -72,6 +73,7 @@ func New(h *host.Host, p Publisher, t *topology.Topology, reopenAfter time.Durat
 		Host: h, publisher: p, topology: t, closedTimeout: cmp.Or(reopenAfter, closedTimeout),
 		leaderships: map[meta.PartitionKey]*Leadership{}, feeds: map[int32]*deliveryFeed{}, contacts: map[int32]contact{},
 	}
+	s.caches = messageCaches{memory: &h.Memory.Caches, filled: map[*messageCache]struct{}{}}
 	s.partialBatches.memory = &h.Memory.Caches
 	s.feedList.Store(new([]*deliveryFeed))
 	s.visits.busy, s.visits.holding = map[*Leadership]struct{}{}, map[*Leadership]struct{}{}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/iolock"
-	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/ledger"
@@ -19,10 +18,10 @@ import (
 // messageCache reads a partition's messages from the log. It caches the most recently used batches, because consecutive
 // messages of one batch often go to different consumers.
 type messageCache struct {
-	mu      iolock.Mutex   // guards batches, parser and memory; held during disk reads
+	mu      iolock.Mutex   // guards batches, parser and all; held during disk reads
 	batches []*cachedBatch // the most recently used is last
 	parser  message.Parser
-	memory  *memory.Pool // counts the batches; set by the first read
+	all     *messageCaches // set by the first read
 	ahead   readAheadCache
 	idle    atomic.Int32 // calls of evictIdle since the last use; -1 if the cache is empty
 }
@@ -85,12 +84,15 @@ func (m *messageCache) find(l *Leadership, offset, end int64) (*cachedBatch, err
 		}
 	}
 	l.touch() // Maintain empties the cache later
+	if l.s.Memory.Caches.Full() {
+		m.dropLocked(len(m.batches))
+	}
 	data, err := l.readBatch(offset, end)
 	if errors.Is(err, partition.ErrOffsetOutOfRange) {
 		return nil, rpc.ErrNoMessage
 	}
 	if err == nil {
-		data, err = uncompressed(data)
+		data, err = l.uncompressed(data)
 	}
 	if err != nil {
 		return nil, err
@@ -112,36 +114,46 @@ func (m *messageCache) find(l *Leadership, offset, end int64) (*cachedBatch, err
 	return b, nil
 }
 
-// keep caches a batch. While the pool is full, it replaces all others.
+// keep caches a batch, if necessary in place of those of other queues.
 func (m *messageCache) keep(l *Leadership, b *cachedBatch) {
-	if m.memory == nil {
-		m.memory = &l.s.Memory.Caches
+	if m.all == nil {
+		m.all = &l.s.caches
 		context.AfterFunc(l.ctx, m.evict)
 	}
-	if m.memory.Full() {
-		m.dropLocked(len(m.batches))
-	} else if len(m.batches) == keptBatches {
+	if len(m.batches) == keptBatches {
 		m.dropLocked(1)
 	}
+	m.all.shrink()
 	if l.ctx.Err() == nil {
 		m.batches = append(m.batches, b)
-		m.memory.Add(b.size())
+		m.all.memory.Add(b.size())
+		m.all.note(m)
 	}
 }
 
 // dropLocked removes the n least recently used batches.
 func (m *messageCache) dropLocked(n int) {
+	if n == 0 {
+		return
+	}
 	for _, b := range m.batches[:n] {
-		m.memory.Release(b.size())
+		m.all.memory.Release(b.size())
 	}
 	m.batches = slices.Delete(m.batches, 0, n)
+	m.all.note(m)
 }
 
 // uncompressed returns the batch itself, or a copy without compression.
-func uncompressed(b record.Batch) (record.Batch, error) {
+func (l *Leadership) uncompressed(b record.Batch) (record.Batch, error) {
 	if b.Codec() == record.CodecNone {
 		return b, nil
 	}
+	// The size is not known in advance, so the worst case is reserved.
+	pool, largest := &l.s.Memory.Reads, min(l.s.Memory.LargestBatch(), meta.MaxQueueBatch)
+	if err := pool.Acquire(l.ctx, largest); err != nil {
+		return nil, err
+	}
+	defer pool.Release(largest)
 	return record.Rewrite(b, record.CodecNone, 0, record.Limits{})
 }
 
@@ -163,7 +175,7 @@ func (l *Leadership) eachStored(offsets []int64, end int64, f func(*stored, *rec
 		var data record.Batch
 		if err == nil {
 			// Decompress first, because f may block and must not hold one of the few shared decompressors meanwhile.
-			data, err = uncompressed(b.Data)
+			data, err = l.uncompressed(b.Data)
 		}
 		if err == nil && !b.Control {
 			err = record.ForEach(data, record.Limits{}, func(r *record.Record) bool {

@@ -126,6 +126,14 @@ func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 		confirm.retry()
 		return
 	}
+	// Many queues may have been reading at the same time.
+	pool, size := &l.s.Memory.Publishes, int64(m.message.Size())
+	if l.republisherFull() {
+		confirm.retry()
+		return
+	}
+	pool.Add(size)
+	defer pool.Release(size) // the producer counts its copy from then on
 	confirm.size = inFlightSize(&m.message)
 	l.republisher.bytes.Add(confirm.size)
 	if confirm.destination == toTarget {
