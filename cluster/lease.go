@@ -19,22 +19,35 @@ var ErrIsolated = errors.New("this broker cannot verify that its metadata is cur
 // metadata. While the lease is valid, the image includes every change for which Everywhere has returned on any broker.
 // docs/design/lease.md explains why.
 type metadataLease struct {
-	origin time.Time    // reference point on the monotonic clock
-	until  atomic.Int64 // a time.Duration since origin
+	wallClock func() time.Time
+	until     atomic.Pointer[leaseEnd] // nil before the first renewal
 
 	mu       sync.Mutex // guards isolated and changed
 	isolated bool
 	changed  chan struct{} // closed when the lease is renewed or the broker becomes isolated; nil while nobody waits
 }
 
-func (l *metadataLease) valid() bool { return int64(time.Since(l.origin)) < l.until.Load() }
+// leaseEnd is the end of a lease on both clocks. The first to reach it ends the lease, because the monotonic clock
+// stops while the machine is suspended, and the wall clock can be set back.
+type leaseEnd struct{ monotonic, wall time.Time }
+
+func (l *metadataLease) endAfter(d time.Duration) leaseEnd {
+	return leaseEnd{monotonic: time.Now().Add(d), wall: l.wallClock().Round(0).Add(d)}
+}
+
+func (l *metadataLease) valid() bool {
+	end := l.until.Load()
+	return end != nil && time.Until(end.monotonic) > 0 && l.wallClock().Before(end.wall)
+}
 
 // extend moves the end of the lease to the given time. It never shortens the lease, because renewals overlap and may
 // finish in any order.
-func (l *metadataLease) extend(until time.Time) {
+func (l *metadataLease) extend(until leaseEnd) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.until.Store(max(l.until.Load(), int64(until.Sub(l.origin))))
+	if old := l.until.Load(); old == nil || until.monotonic.After(old.monotonic) {
+		l.until.Store(&until)
+	}
 	if l.valid() {
 		l.isolated = false
 		l.notifyLocked()
@@ -147,8 +160,8 @@ func (n *Node) leaseLoop(ctx context.Context) {
 // renewLease asks all brokers for their metadata versions. It extends the lease once this broker has applied the
 // versions that enough of them reported.
 func (n *Node) renewLease(ctx context.Context) {
-	until := time.Now().Add(n.timing.MetadataLease)
-	ctx, cancel := context.WithDeadline(ctx, until)
+	until := n.lease.endAfter(n.timing.MetadataLease)
+	ctx, cancel := context.WithDeadline(ctx, until.monotonic)
 	defer cancel()
 	img, voters := n.Image(), n.newQuorum()
 	answers, pending := make(chan versionAnswer, len(img.Brokers)), 0

@@ -123,7 +123,8 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		opt: o, self: o.NodeID, log: o.Logger, timing: o.Timing, leaders: leaders.NewTable(),
 		started: make(chan struct{}), linked: make(chan struct{}, 1),
 	}
-	n.lease.origin, n.clock.origin, n.clock.peers = time.Now(), time.Now(), map[int32]clockRange{}
+	n.lease.wallClock = o.Now
+	n.clock.origin, n.clock.peers = time.Now(), map[int32]clockRange{}
 	n.clock.limit = func() time.Duration { return n.Config().ClockMaxOffset() }
 	n.clock.alive = func() []int32 { return n.alive.Peers() }
 	topics := filepath.Join(o.DataDir, datadir.TopicsDir)

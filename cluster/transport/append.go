@@ -145,7 +145,7 @@ func (e *Endpoint) sendPart(c *conn, f *follower, id uint64, req *request, buf *
 	known, refused := c.pending[id] == req, req.refused
 	if known && !refused {
 		req.parts = append(req.parts, part)
-		req.deadline = time.Now().Add(req.timeout).UnixNano()
+		req.deadline = time.Now().Add(req.timeout)
 	}
 	c.mu.Unlock()
 	if known && !refused {

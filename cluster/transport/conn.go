@@ -43,7 +43,8 @@ type conn struct {
 	done     chan struct{} // closed by fail
 	ctx      context.Context
 	cancel   context.CancelFunc
-	lastRecv atomic.Int64 // unix nanoseconds
+	opened   time.Time
+	lastRecv atomic.Int64 // a time.Duration since opened
 	inFlight *semaphore.Weighted
 	window   int64 // the size of inFlight
 
@@ -74,8 +75,15 @@ func (m *Mux) newConn(nc net.Conn, class connClass, outbound bool, peer hello) *
 		parts: map[uint64]*appendCall{}, notifies: map[uint8]*serialQueue[[]byte]{}, sources: map[uint64][]byte{},
 	}
 	c.ctx, c.cancel = context.WithCancel(m.ctx)
-	c.lastRecv.Store(time.Now().UnixNano())
+	c.opened = time.Now()
 	return c
+}
+
+func (c *conn) markReceived() { c.lastRecv.Store(int64(time.Since(c.opened))) }
+
+// silence returns the time since data last arrived, on the monotonic clock.
+func (c *conn) silence(now time.Time) time.Duration {
+	return now.Sub(c.opened) - time.Duration(c.lastRecv.Load())
 }
 
 func (c *conn) String() string {
@@ -316,7 +324,7 @@ func (c *conn) read() error {
 		if _, err := io.ReadFull(c.br, hb[:]); err != nil {
 			return err
 		}
-		c.lastRecv.Store(time.Now().UnixNano())
+		c.markReceived()
 		h, err := parseHeader(hb[:], c.m.o.MaxFrameBytes)
 		if err != nil {
 			return err
@@ -362,7 +370,7 @@ func (c *conn) readBody(n int) (*buffer, error) {
 			buf.free()
 			return nil, err
 		}
-		c.lastRecv.Store(time.Now().UnixNano())
+		c.markReceived()
 	}
 	return buf, nil
 }
@@ -403,7 +411,7 @@ func (c *conn) dispatch(h header, body []byte, buf *buffer) error {
 type request struct {
 	expect   frameType
 	timeout  time.Duration
-	deadline int64      // unix nanoseconds
+	deadline time.Time
 	parts    []sentPart // unacknowledged parts, oldest first
 	follower *follower  // set only for an AppendEntries
 	term     uint64     // set only for an AppendEntries
@@ -438,7 +446,7 @@ func (r *request) release(c *conn, all bool) {
 
 // register adds a pending request and returns its ID.
 func (c *conn) register(r *request) (uint64, error) {
-	r.deadline = time.Now().Add(r.timeout).UnixNano()
+	r.deadline = time.Now().Add(r.timeout)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.err != nil {
@@ -454,7 +462,7 @@ func (c *conn) extend(id uint64, r *request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.pending[id] == r && len(r.parts) == 0 {
-		r.deadline = time.Now().Add(r.timeout).UnixNano()
+		r.deadline = time.Now().Add(r.timeout)
 	}
 }
 
@@ -477,7 +485,7 @@ func (c *conn) answer(h header, body []byte, buf *buffer) error {
 	c.mu.Lock()
 	r, ok := c.pending[h.id]
 	if ok && h.typ == framePartDone {
-		r.deadline = time.Now().Add(r.timeout).UnixNano()
+		r.deadline = time.Now().Add(r.timeout)
 		held := uint64(0)
 		if h.flags&flagPartHeld != 0 && len(r.parts) > 0 {
 			held = r.parts[0].end
@@ -516,7 +524,7 @@ func (c *conn) expire(now time.Time) {
 	var late []*request
 	c.mu.Lock()
 	for id, r := range c.pending {
-		if now.UnixNano() > r.deadline {
+		if now.After(r.deadline) {
 			late = append(late, r)
 			delete(c.pending, id)
 		}

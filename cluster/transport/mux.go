@@ -338,12 +338,12 @@ func (m *Mux) leave(c *conn) {
 // checkDuplicate rejects a handshake if another process with the same node ID has a recently active connection. A
 // restarted broker is accepted, because its old connections have closed or fallen silent.
 func (m *Mux) checkDuplicate(h hello) error {
-	fresh := time.Now().Add(-2 * m.o.PingInterval).UnixNano()
+	now := time.Now()
 	var other *conn
 	m.mu.RLock()
 	for c := range m.inbound {
 		if c.peer.node == h.node && c.peer.session != h.session && c.class != classSnapshot &&
-			c.lastRecv.Load() > fresh && c.ctx.Err() == nil {
+			c.silence(now) < 2*m.o.PingInterval && c.ctx.Err() == nil {
 			other = c
 		}
 	}
@@ -399,7 +399,7 @@ func (m *Mux) tick() {
 		}
 		m.mu.RUnlock()
 		silent := func(c *conn, limit time.Duration) bool {
-			return now.After(graceUntil) && now.Sub(time.Unix(0, c.lastRecv.Load())) > limit
+			return now.After(graceUntil) && c.silence(now) > limit
 		}
 		for _, l := range links {
 			for _, c := range l.conns {

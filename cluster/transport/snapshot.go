@@ -124,7 +124,7 @@ func (r progressReader) Read(b []byte) (int, error) {
 	_ = r.c.nc.SetReadDeadline(time.Now().Add(d))
 	n, err := r.c.br.Read(b)
 	if n > 0 {
-		r.c.lastRecv.Store(time.Now().UnixNano())
+		r.c.markReceived()
 	}
 	r.c.m.counts.received[classSnapshot].Add(uint64(n))
 	return n, err

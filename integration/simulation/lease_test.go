@@ -413,3 +413,20 @@ func TestRuleQ16DelaysEndOnTimeWithWrongClocks(t *testing.T) {
 		})
 	}
 }
+
+// While a machine is suspended, only its wall clock advances. The others may have completed changes in that time.
+func TestRuleQ9LeaseEndsByTheWallClockToo(t *testing.T) {
+	inScene(t, 3, func(s scene) {
+		_, victim, _ := s.roles()
+		victim.skew.Add(int64(-time.Hour))
+		if !nodeOf(victim).Leased() {
+			s.t.Error("a step back has ended the lease")
+		}
+		time.Sleep(time.Second)
+		victim.skew.Add(int64(time.Minute))
+		if nodeOf(victim).Leased() {
+			s.t.Error("the lease has outlived a suspend")
+		}
+		s.within(time.Second, "the renewal", func() { s.must(nodeOf(victim).AwaitLease(s.t.Context())) })
+	})
+}

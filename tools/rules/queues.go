@@ -103,6 +103,11 @@ var ofQueues = []removal{
 		"integration/simulation", "TestRuleQ9NoBrokerRoutesByStaleMetadata",
 	},
 	{
+		q + 9, "a lease ends by the wall clock too", "cluster/lease.go",
+		" && l.wallClock().Before(end.wall)", "",
+		"integration/simulation", "TestRuleQ9LeaseEndsByTheWallClockToo",
+	},
+	{
 		q + 9, "refused connections do not restore a lease that has lapsed", "cluster/lease.go",
 		"(!accounted || !n.lease.valid())", "!accounted",
 		"integration/simulation", "TestRuleQ9LapsedLeaseNeedsAMajority",
