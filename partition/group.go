@@ -70,6 +70,12 @@ func (p *Partition) Leads(term uint64) bool {
 	return g != nil && leadingTerm(g.raft) == term
 }
 
+// ResumeReplication implements transport.Resumer. See fenceWanted.
+func (p *Partition) ResumeReplication() {
+	p.wakeup.resume.Store(true)
+	p.wakeLoop()
+}
+
 func (p *Partition) mayVote() bool {
 	p.mu.Lock()
 	floor := p.identity.voteFloor

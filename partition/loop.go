@@ -181,9 +181,9 @@ func (p *Partition) beginLeadership(term uint64) {
 }
 
 // fenceWanted reports whether a fence (an empty barrier entry) is due now, or else how long to wait before checking
-// again. A fence is needed in three cases. A new leader must apply a fence before it serves. After a failed leadership
+// again. A fence is needed in four cases. A new leader must apply a fence before it serves. After a failed leadership
 // transfer, a fence shows that Raft accepts entries again. If appends have not reached the log, a fence shows whether
-// Raft has dropped them.
+// Raft has dropped them. If replication was interrupted while writes wait, a fence makes Raft send again.
 func (p *Partition) fenceWanted(now time.Time) (time.Duration, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -193,6 +193,9 @@ func (p *Partition) fenceWanted(now time.Time) (time.Duration, bool) {
 	// The disk is stalled. A new entry would only wait too, and Raft blocks once its queue is full.
 	if p.store.storing.Longer(stuckAfter) {
 		return stuckAfter, false
+	}
+	if p.wakeup.resume.Swap(false) && len(p.leader.inflight)+len(p.leader.awaitingISR) > 0 {
+		return 0, true
 	}
 	wait, every := time.Duration(0), fenceEvery
 	inRaft, _ := p.leader.split()

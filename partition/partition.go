@@ -335,6 +335,7 @@ type wakeupSignal struct {
 	now       chan struct{}
 	timer     *time.Timer
 	scheduled atomic.Bool // timer is running
+	resume    atomic.Bool // ResumeReplication was called
 }
 
 // lifecycle coordinates stopping the replica. All fields are safe for concurrent use.

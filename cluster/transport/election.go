@@ -87,6 +87,12 @@ func (t *electionTimer) extend(r *raft.Raft, extension time.Duration) {
 	})
 }
 
+// campaigns reports whether this replica is known to be a candidate in the given term.
+func (e *Endpoint) campaigns(term uint64) bool {
+	r := e.election.raft.Load()
+	return r != nil && r.State() == raft.Candidate && r.CurrentTerm() == term
+}
+
 // awaitVote keeps restarting the timer of a candidate in the given term while a voter may still answer. The caller
 // calls done when its request has ended.
 func (e *Endpoint) awaitVote(voter *peer, term uint64) (done func()) {
@@ -96,7 +102,7 @@ func (e *Endpoint) awaitVote(voter *peer, term uint64) (done func()) {
 	}
 	interval, ended := e.election.base.ElectionTimeout/2, make(chan struct{})
 	slow := time.AfterFunc(interval, func() {
-		for r.State() == raft.Candidate && r.CurrentTerm() == term {
+		for e.campaigns(term) {
 			if voter.connected() != nil && e.m.o.Replicates(voter.node) {
 				e.election.extend(r, 0)
 			}

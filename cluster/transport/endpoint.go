@@ -277,20 +277,42 @@ func (e *Endpoint) await(p *peer) (*link, error) {
 	return p.await(context.Background(), e.ctx.Done(), e.m.o.ConnectWait, false)
 }
 
-// ask sends a small request and waits for the answer.
+// ask sends a small request and waits for the answer. Without a link, it waits only for one attempt to connect. A
+// pre-vote that waited for a broker's return would start a rival to the failover driver's election.
 func (e *Endpoint) ask(a raft.ServerAddress, h header, expect frameType, body func(route) []byte) ([]byte, error) {
 	t, err := e.target(a)
 	if err != nil {
 		return nil, err
 	}
-	return e.askTarget(t, h, expect, body)
-}
-
-func (e *Endpoint) askTarget(t *target, h header, expect frameType, body func(route) []byte) ([]byte, error) {
-	l, err := e.await(t.peer)
+	l, err := t.peer.await(context.Background(), e.ctx.Done(), e.m.o.ConnectWait, true)
 	if err != nil {
 		return nil, err
 	}
+	return e.askOn(l, h, expect, body(t.route))
+}
+
+// askTwice sends a request that is safe to repeat. If the link is lost, it repeats the request on the next link,
+// because Raft would do so only after seconds.
+func (e *Endpoint) askTwice(await func() (*link, error), h header, expect frameType, body []byte) ([]byte, error) {
+	for repeated := false; ; repeated = true {
+		l, err := await()
+		if err != nil {
+			return nil, err
+		}
+		answer, err := e.askOn(l, h, expect, body)
+		if repeated || !errors.Is(err, ErrDisconnected) {
+			return answer, err
+		}
+		<-l.down // follows the failure of any of its connections
+	}
+}
+
+func (e *Endpoint) askHeartbeat(t *target, h header, term uint64) ([]byte, error) {
+	await := func() (*link, error) { return e.awaitFollower(t, term) }
+	return e.askTwice(await, h, frameHeartbeatAnswer, appendHeartbeat(make([]byte, 0, heartbeatSize), t.route, term))
+}
+
+func (e *Endpoint) askOn(l *link, h header, expect frameType, body []byte) ([]byte, error) {
 	timeout := e.m.o.RPCTimeout
 	if h.typ == frameVote {
 		timeout = e.m.o.AppendTimeout // the voter syncs its term and its vote
@@ -305,7 +327,7 @@ func (e *Endpoint) askTarget(t *target, h header, expect frameType, body func(ro
 		return nil, err
 	}
 	h.id = id
-	if err := c.send(h, body(t.route)); err != nil {
+	if err := c.send(h, body); err != nil {
 		c.forget(id)
 		return nil, err
 	}
@@ -318,17 +340,27 @@ func (e *Endpoint) askTarget(t *target, h header, expect frameType, body func(ro
 	}
 }
 
-// RequestVote implements raft.Transport.
+// RequestVote implements raft.Transport. Raft asks each voter only once in a term, so the request is repeated for as
+// long as the voter is absent and this replica is a candidate.
 func (e *Endpoint) RequestVote(_ raft.ServerID, a raft.ServerAddress, q *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	t, err := e.target(a)
 	if err != nil {
 		return err
 	}
+	for pause := (retry.Backoff{Min: 20 * time.Millisecond, Max: lazyUnknownPause}); ; {
+		err := e.requestVote(t, q, resp)
+		absent := errors.Is(err, ErrUnknownReplica) || errors.Is(err, ErrUnreachable)
+		if !absent || !e.campaigns(q.Term) || pause.Wait(e.ctx) != nil {
+			return err
+		}
+	}
+}
+
+func (e *Endpoint) requestVote(t *target, q *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	defer e.awaitVote(t.peer, q.Term)()
 	h := header{typ: frameVote, kind: uint8(q.ProtocolVersion)}
-	b, err := e.askTarget(t, h, frameVoteAnswer, func(r route) []byte {
-		return appendVote(nil, voteRequest{r, q.Term, q.LastLogIndex, q.LastLogTerm, q.LeadershipTransfer})
-	})
+	body := appendVote(nil, voteRequest{t.route, q.Term, q.LastLogIndex, q.LastLogTerm, q.LeadershipTransfer})
+	b, err := e.askTwice(func() (*link, error) { return e.await(t.peer) }, h, frameVoteAnswer, body)
 	if err != nil {
 		return err
 	}
@@ -380,11 +412,13 @@ func (e *Endpoint) AppendEntries(_ raft.ServerID, a raft.ServerAddress, q *raft.
 		err := e.appendOnce(t, q, resp)
 		if !errors.Is(err, ErrUnknownReplica) {
 			t.follower.unknown.Store(nil)
-			return err
+		} else if e.awaitReplica(t, q) {
+			continue
 		}
-		if !e.awaitReplica(t, q) {
-			return err
+		if err != nil {
+			e.resumeReplication()
 		}
+		return err
 	}
 }
 
@@ -425,7 +459,7 @@ func (e *Endpoint) awaitReplica(t *target, q *raft.AppendEntriesRequest) bool {
 		if e.group.Stalled() || !e.group.Leads(q.Term) {
 			return false
 		}
-		_, err := e.askTarget(t, h, frameHeartbeatAnswer, func(r route) []byte { return appendHeartbeat(nil, r, q.Term) })
+		_, err := e.askHeartbeat(t, h, q.Term)
 		if !errors.Is(err, ErrUnknownReplica) {
 			return e.group.Leads(q.Term)
 		}
@@ -435,7 +469,7 @@ func (e *Endpoint) awaitReplica(t *target, q *raft.AppendEntriesRequest) bool {
 
 // appendOnce sends an AppendEntries and waits for the answer.
 func (e *Endpoint) appendOnce(t *target, q *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	l, err := e.await(t.peer)
+	l, err := e.awaitFollower(t, q.Term)
 	if err != nil {
 		return err
 	}
@@ -471,9 +505,7 @@ func (e *Endpoint) beat(t *target, q *raft.AppendEntriesRequest, resp *raft.Appe
 	if t.follower.regular(time.Now()) && !e.group.Verifying() {
 		h.flags |= flagLazy
 	}
-	b, err := e.askTarget(t, h, frameHeartbeatAnswer, func(r route) []byte {
-		return appendHeartbeat(make([]byte, 0, heartbeatSize), r, q.Term)
-	})
+	b, err := e.askHeartbeat(t, h, q.Term)
 	if err != nil {
 		return err
 	}

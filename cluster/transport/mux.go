@@ -250,8 +250,10 @@ func (m *Mux) handle(nc net.Conn) {
 		return
 	}
 	defer m.leave(c)
-	// Dial back, so that this broker detects the peer's failure.
-	m.Connect(h.node)
+	// Dial back, so that this broker detects the peer's failure, and reaches a peer that has just returned.
+	if p, err := m.peer(h.node); err == nil && p.connected() == nil {
+		p.dialSoon()
+	}
 	if h.class == classSnapshot {
 		err := m.serveSnapshot(c)
 		if err != nil && m.ctx.Err() == nil {

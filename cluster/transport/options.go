@@ -69,8 +69,8 @@ type Options struct {
 	// AppendTimeout is how long an AppendEntries or a vote may make no progress. It must allow for slow fsyncs.
 	// Default 30 s.
 	AppendTimeout time.Duration
-	// ConnectWait is how long heartbeats and AppendEntries wait for a lost broker before they fail. Waiting is faster
-	// than failing, because Raft backs off for up to 10 s after a failure. Default 15 s.
+	// ConnectWait is how long Raft's requests wait for a lost broker before they fail. A leader's requests to a member
+	// of its group keep waiting, and check at this interval whether they are still needed. Default 15 s.
 	ConnectWait time.Duration
 	// A connection is pinged every PingInterval, and closed after SilenceTimeout without any data. Defaults 1 s and 3
 	// s.

@@ -19,7 +19,7 @@ import (
 type peer struct {
 	m    *Mux
 	node int32
-	kick chan struct{} // capacity 1; signalled by a waiting caller to shorten the backoff
+	kick chan struct{} // capacity 1; see dialSoon
 
 	link atomic.Pointer[link]
 
@@ -67,6 +67,14 @@ func (p *peer) connected() *link {
 	return nil
 }
 
+// dialSoon ends the pause before the next dial.
+func (p *peer) dialSoon() {
+	select {
+	case p.kick <- struct{}{}:
+	default:
+	}
+}
+
 // await returns the live link. If there is no link, it waits at most for the duration wait. If oneAttempt is set, it
 // also gives up as soon as the next dial fails.
 func (p *peer) await(ctx context.Context, stop <-chan struct{}, wait time.Duration, oneAttempt bool) (*link, error) {
@@ -83,10 +91,7 @@ func (p *peer) await(ctx context.Context, stop <-chan struct{}, wait time.Durati
 	before := p.failures
 	p.mu.Unlock()
 	if oneAttempt {
-		select {
-		case p.kick <- struct{}{}:
-		default:
-		}
+		p.dialSoon()
 	}
 	for {
 		p.mu.Lock()
@@ -118,7 +123,7 @@ func (p *peer) await(ctx context.Context, stop <-chan struct{}, wait time.Durati
 const (
 	minBackoff = 10 * time.Millisecond
 	maxBackoff = time.Second
-	// steady is how long a link must last to reset the backoff.
+	// steady is how long a link must last to be redialed without a pause.
 	steady = 2 * time.Second
 )
 
@@ -131,6 +136,7 @@ func (p *peer) run() {
 		l, err := p.dial()
 		if err == nil {
 			since := time.Now()
+			backoff = min(backoff, minBackoff)
 			p.publish(l)
 			if l.via == direct {
 				log.Info("connected to broker", "address", l.control.nc.RemoteAddr().String(), "version", l.control.peer.ver)

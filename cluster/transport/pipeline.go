@@ -60,7 +60,8 @@ func (e *Endpoint) AppendEntriesPipeline(_ raft.ServerID, a raft.ServerAddress) 
 	if err != nil {
 		return nil, err
 	}
-	if l.election != nil && t.follower.awaitsOpening(e.group.LastIndex()) {
+	last := e.group.LastIndex()
+	if t.follower.farBehind(last) || (l.election != nil && t.follower.awaitsOpening(last)) {
 		return nil, raft.ErrPipelineReplicationNotSupported // Raft asks again after the next request
 	}
 	p := &pipeline{
@@ -78,6 +79,9 @@ func (p *pipeline) AppendEntries(q *raft.AppendEntriesRequest, resp *raft.Append
 	}
 	if p.e.group.LastIndex() > q.PrevLogEntry+uint64(len(q.Entries))+behindEntries {
 		return nil, errBehind
+	}
+	if len(q.Entries) >= fullRequest {
+		p.e.resumeReplication()
 	}
 	if p.nothingNew(q) {
 		return droppedAppend(q, resp), nil
@@ -147,6 +151,7 @@ func (p *pipeline) fail(err error) {
 	defer p.mu.Unlock()
 	if p.err == nil {
 		p.err = fmt.Errorf("%w: %w", errPipeline, err)
+		p.e.resumeReplication() // Raft notices the failure only when it sends again
 	}
 }
 
@@ -184,6 +189,7 @@ func (p *pipeline) Close() error {
 	case <-p.closed:
 	default:
 		close(p.closed)
+		p.e.resumeReplication()
 	}
 	return nil
 }

@@ -25,11 +25,21 @@ import (
 
 // InstallSnapshot implements raft.Transport.
 func (e *Endpoint) InstallSnapshot(_ raft.ServerID, a raft.ServerAddress, q *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	err := e.sendSnapshot(a, q, resp, data)
+	if err != nil {
+		e.resumeReplication()
+	}
+	return err
+}
+
+func (e *Endpoint) sendSnapshot(
+	a raft.ServerAddress, q *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
 	t, err := e.target(a)
 	if err != nil {
 		return err
 	}
-	l, err := e.await(t.peer)
+	l, err := e.awaitFollower(t, q.Term)
 	if err != nil {
 		return err
 	}
