@@ -101,7 +101,8 @@ func (n *Node) controllerVoters(meets func(id int32) bool) (ids []int32, majorit
 
 // replaceController is called when a broker is down or cannot replicate. If that broker is the controller, the
 // remaining voter with the lowest ID starts an election; brokers that are not drained are preferred. If the election
-// fails, Raft's timers start another after 2 s.
+// fails, Raft's timers start another after 2 s. This is a fallback for voters that are too old to answer the failover
+// driver's polls.
 func (n *Node) replaceController(gone int32) {
 	if id, ok := n.ctl.Leader(); !ok || id != gone {
 		return

@@ -56,6 +56,7 @@ type Node struct {
 	store        storage
 	mux          *transport.Mux
 	ctl          *controller.Controller
+	ctlReplica   *failover.Replica // ctl, as the failover driver sees it
 	gossip       *gossip.Membership
 	alive        *gossip.Liveness
 	health       *health.Monitor
@@ -170,12 +171,13 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if n.replicas, err = newReplicaTable(n, o.FS, topics, n.self, n.identity.Incarnation, n.log); err != nil {
 		return nil, err
 	}
-	n.failover = failover.New(campaigner{n.mux, n}, replicating{n}, electable{n.replicas}, n.self, n.timing, n.log)
+	n.failover = failover.New(campaigner{n.mux, n}, replicating{n}, electable{n}, n.self, n.timing, n.log)
 	n.replicas.sleep, n.replicas.newest = n.sleep, n.Image
 	n.failover.OnPoll = n.sleep.starts.polled
 	if n.ctl, err = n.openController(); err != nil {
 		return nil, err
 	}
+	n.ctlReplica = n.newControllerReplica()
 	n.newComponents()
 	n.appointer = &appointer{node: n, pending: make(chan struct{}, 1)}
 	n.surveys = newSurveyor(n)

@@ -14,21 +14,27 @@ import (
 
 // This file connects the transport, gossip, the leader table, the failover driver and the replica table.
 
-// electable adapts the replica table to the failover driver.
-type electable struct{ *replicaTable }
+// electable adapts the replica table and the controller group to the failover driver.
+type electable struct{ node *Node }
 
 func (e electable) Get(id uint64) (*failover.Replica, bool) {
-	if r, ok := e.get(id); ok {
+	if id == e.node.ctlReplica.Self.ID {
+		return e.node.ctlReplica, true
+	}
+	if r, ok := e.node.replicas.get(id); ok {
 		return &r.Replica, true
 	}
 	return nil, false
 }
 
 func (e electable) Open() []*failover.Replica {
-	open := e.open()
-	out := make([]*failover.Replica, len(open))
+	open := e.node.replicas.open()
+	out := make([]*failover.Replica, len(open), len(open)+1)
 	for i, r := range open {
 		out[i] = &r.Replica
+	}
+	if e.node.ClusterID() != "" { // the bootstrap starts the first election itself
+		out = append(out, e.node.ctlReplica)
 	}
 	return out
 }
@@ -129,7 +135,7 @@ func (n *Node) onAlive(node int32, alive bool) {
 	n.sleep.recordOffer(node, offerNone) // it may come back as a new process
 	n.sleep.refresh()
 	n.failover.NodeDown()
-	if n.ctx.Err() == nil {
+	if n.ctx.Err() == nil && n.mixedVersions() {
 		go n.replaceController(node)
 	}
 }

@@ -51,8 +51,9 @@ type Controller struct {
 	mu    sync.Mutex    // guards next
 	next  chan struct{} // closed when image is replaced
 
-	deleted deletions
-	commits commits
+	deleted  deletions
+	commits  commits
+	election Election
 
 	failure        atomic.Pointer[error]
 	failedCh       chan struct{}
@@ -78,6 +79,7 @@ func Open(o Options) (*Controller, error) {
 		closed: make(chan struct{}), failedCh: make(chan struct{}), next: make(chan struct{}),
 		absent: map[raft.ServerID]time.Time{}, transferFailed: map[Member]time.Time{},
 	}
+	c.election.c = c
 	c.image.Store(meta.NewImage())
 	c.commits.matched = map[raft.ServerID]raft.AppendEntriesRequest{}
 	if err := c.openDir(); err != nil {

@@ -31,5 +31,8 @@ func (g *guarded) RequestPreVote(id raft.ServerID, target raft.ServerAddress, ar
 	if !g.c.mayVote() {
 		return errMayNotVote
 	}
+	if err := g.c.election.beginPreVote(args.Term); err != nil {
+		return err
+	}
 	return g.Endpoint.RequestPreVote(id, target, args, resp)
 }

@@ -1,4 +1,5 @@
-// Package failover elects leaders for partitions that have none. It decides which replica starts an election, and when.
+// Package failover elects leaders for partitions and for the controller group. It decides which replica starts an
+// election, and when.
 package failover
 
 import (

@@ -35,7 +35,7 @@ type Driver struct {
 	orphans  map[uint64]*orphan
 	promises map[uint64]promise
 
-	Elections atomic.Uint64 // elections started by this driver
+	Elections atomic.Uint64 // elections of partitions that this driver has started
 
 	wake chan struct{}
 	wg   sync.WaitGroup
@@ -66,12 +66,13 @@ type replicaTable interface {
 type orphan struct {
 	r         *Replica
 	next      time.Time
-	rounds    int       // polls since the group last had a leader
+	rounds    int       // polls since the group last had a leader; see also NodeUp
 	candidate time.Time // when the running election began or last made progress
 	suspect   suspicion
 	busy      bool
 	woken     bool // the group slept, so its election is no failover
 	claims    bool // the replica is the stand-in, and wins ties
+	voted     bool // the last round found that all live voters had voted
 
 	late      map[int32]lateAnswer // by broker
 	roundTrip time.Duration        // of the last late answer
@@ -117,6 +118,7 @@ func (f *Driver) Run(ctx context.Context) {
 	defer scan.Stop()
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
+	f.scan()
 	for {
 		batch, wait := f.due(time.Now())
 		if len(batch) > 0 {
@@ -200,10 +202,16 @@ func (f *Driver) NodeDown() {
 }
 
 // NodeUp is called when a connection to a broker is established. The broker may have restarted, so the driver asks
-// whether it still leads its groups.
+// whether it still leads its groups. It may also complete a majority, so undecided polls are repeated.
 func (f *Driver) NodeUp(node int32) {
 	now := time.Now()
 	f.mu.Lock()
+	for _, o := range f.orphans {
+		if o.rounds > 0 {
+			o.rounds = 1 // shortens the next pauses, because the broker may still be opening its replicas
+			f.advanceLocked(o, now)
+		}
+	}
 	for _, r := range f.replicas.Open() {
 		ra := r.Raft()
 		if ra == nil {
@@ -338,7 +346,14 @@ func (f *Driver) Woken(r *Replica, now, claims bool) {
 
 // hurryLocked brings the first poll of a woken replica forward, because the replica that woke it may not be elected.
 func (f *Driver) hurryLocked(o *orphan, at time.Time) {
-	if o != nil && o.woken && o.rounds == 0 && at.Before(o.next) {
+	if o != nil && o.woken && o.rounds == 0 {
+		f.advanceLocked(o, at)
+	}
+}
+
+// advanceLocked makes an orphan's next poll due no later than the given time. o may be nil.
+func (f *Driver) advanceLocked(o *orphan, at time.Time) {
+	if o != nil && at.Before(o.next) {
 		o.next = at
 		f.Kick()
 	}
@@ -363,13 +378,13 @@ func (f *Driver) forgetIfLed(o *orphan, mine answer) bool {
 	return true
 }
 
-// Leaderless counts the groups with a replica here that have no known leader. It omits groups that have just been
+// Leaderless counts the partitions with a replica here that have no known leader. It omits those that have just been
 // woken, until their election is overdue.
 func (f *Driver) Leaderless() (count int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, o := range f.orphans {
-		if !o.woken || o.rounds > 1 {
+		if o.r.Controller == nil && (!o.woken || o.rounds > 1) {
 			count++
 		}
 	}

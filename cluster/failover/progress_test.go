@@ -14,7 +14,7 @@ func TestRule23CandidateStartsOverOnlyWithoutProgress(t *testing.T) {
 		pollFor := func(d time.Duration, saving bool) {
 			for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Until(o.next)) {
 				f.conclude(&asked{o: o, voters: []partition.Replica{r1, r2}, answers: map[partition.Replica]answer{
-					r1: {state: stateCandidate, voter: true, lost: true},
+					r1: {state: stateCandidate, term: 1, voter: true, lost: true},
 					r2: {state: stateFollower, voter: true, lost: true, busy: saving},
 				}})
 			}
@@ -26,6 +26,26 @@ func TestRule23CandidateStartsOverOnlyWithoutProgress(t *testing.T) {
 		pollFor(10*time.Second, false)
 		if o.restarts != 2 {
 			t.Errorf("%d restarts in 10 s without progress, want one after 2 s and one after 6 s", o.restarts)
+		}
+	})
+}
+
+func TestCandidateStartsOverSoonAfterASplitVote(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, o := driver(&elections{}), &orphan{r: &Replica{Self: r1}, claims: true}
+		for i, d := range []time.Duration{f.t.CandidateGrace, f.t.CandidateStuck / 2} {
+			for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Until(o.next)) {
+				f.conclude(&asked{o: o, voters: []partition.Replica{r1, r2}, answers: map[partition.Replica]answer{
+					r1: {state: stateCandidate, term: 1, voter: true, lost: true},
+					r2: {state: stateFollower, term: 1, voter: true, lost: true},
+				}})
+			}
+			if o.restarts != i {
+				t.Errorf("%d restarts after another %v, want %d", o.restarts, d, i)
+			}
+		}
+		if o.claims {
+			t.Error("the stand-in still wins ties, so a second stand-in would split the next vote too")
 		}
 	})
 }

@@ -10,6 +10,17 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
+// Group is the local member of a Raft group. The methods are documented on partition.Partition.
+type Group interface {
+	Raft() *raft.Raft
+	Voters() []partition.Replica
+	Term(index uint64) (uint64, bool)
+	Writable() bool
+	PreVoting() bool
+	SavingVote() bool
+	YieldToElection()
+}
+
 // Replica is what the driver keeps about a local replica. Any goroutine may read it.
 type Replica struct {
 	Self    partition.Replica
@@ -17,8 +28,11 @@ type Replica struct {
 	Order   atomic.Pointer[[]partition.Replica] // the replicas in the order of leadership preference
 	Opened  time.Time                           // set before Running
 
+	Controller Group // replaces Running for the member of the controller group
+
 	HadLeader  atomic.Bool
-	Starting   atomic.Bool // a poll has asked the sleeping replica to start
+	Starting   atomic.Bool   // a poll has asked the sleeping replica to start
+	votersTerm atomic.Uint64 // the highest term in the poll that last told this replica to campaign
 	lastLeader atomic.Pointer[seenLeader]
 	electing   atomic.Pointer[raft.Raft] // set while a TimeoutNow for this Raft instance is pending
 }
@@ -31,9 +45,17 @@ type seenLeader struct {
 
 func (r *Replica) Partition() *partition.Partition { return r.Running.Load() }
 
+// group returns nil if the replica is not open.
+func (r *Replica) group() Group {
+	if p := r.Partition(); p != nil {
+		return p
+	}
+	return r.Controller
+}
+
 // Raft returns nil if the replica is not open, or sleeps.
 func (r *Replica) Raft() *raft.Raft {
-	if p := r.Running.Load(); p != nil {
+	if p := r.group(); p != nil {
 		return p.Raft()
 	}
 	return nil
@@ -50,7 +72,7 @@ func (r *Replica) PreferredLeader() (partition.Replica, bool) {
 // Voters returns the voters of the Raft configuration in the order of the metadata. That order is the same on every
 // broker, so all brokers break ties in the same way.
 func (r *Replica) Voters() []partition.Replica {
-	p := r.Partition()
+	p := r.group()
 	if p == nil {
 		return nil
 	}

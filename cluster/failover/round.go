@@ -56,9 +56,9 @@ func (f *Driver) round(ctx context.Context, batch []*orphan) {
 		stands := f.conclude(g)
 		if p := g.o.r.Partition(); p != nil && isElecting(g.voters, g.answers) {
 			p.ElectionContinues()
-			if isSaving(g.answers) {
-				p.YieldToElection()
-			}
+		}
+		if p := g.o.r.group(); p != nil && isElecting(g.voters, g.answers) && isSaving(g.answers) {
+			p.YieldToElection()
 		}
 		switch {
 		case !stands:
@@ -84,10 +84,10 @@ func (f *Driver) question(g *asked, node int32) question {
 	return q
 }
 
-// campaign starts an election on each replica, and counts it.
+// campaign starts an election on each replica, and counts those of partitions.
 func (f *Driver) campaign(stand []*Replica) {
 	for _, r := range stand {
-		if f.timeoutNow(r) {
+		if f.timeoutNow(r) && r.Controller == nil {
 			f.Elections.Add(1)
 		}
 	}
@@ -103,7 +103,7 @@ func (f *Driver) timeoutNow(r *Replica) bool {
 	}
 	over := func() { r.electing.CompareAndSwap(ra, nil) }
 	// Check the state after the swap, because the replica may have won the previous election.
-	term, p := ra.CurrentTerm(), r.Partition()
+	term, p := ra.CurrentTerm(), r.group()
 	if p == nil || electionState(p, ra) != raft.Follower {
 		over()
 		return false
@@ -114,7 +114,13 @@ func (f *Driver) timeoutNow(r *Replica) bool {
 			over()
 			return
 		}
-		err := f.net.TimeoutNow(r.Self.ID)
+		var err error
+		if used := r.votersTerm.Load(); used > ra.CurrentTerm() { // the votes of that term may have been cast
+			err = f.net.RaiseTerm(r.Self.ID, used)
+		}
+		if err == nil {
+			err = f.net.TimeoutNow(r.Self.ID)
+		}
 		if err != nil {
 			f.log.Debug("Starting an election", "replica", r.Self.String(), "err", err)
 		}
@@ -145,6 +151,9 @@ func (f *Driver) conclude(g *asked) (stand bool) {
 	if saving {
 		o.candidate = now
 	}
+	voted := !saving && f.allHaveVoted(g)
+	defeated := voted && o.voted // a vote that was granted has had a whole round to arrive
+	o.voted = voted
 	idle := now.Sub(o.candidate) - 2*o.roundTrip // without the time that requests and answers spend on a slow link
 	v := decide(o.r.Self, g.voters, g.answers, o.candidate.IsZero() || idle < f.t.CandidateGrace)
 	if v == verdictCampaign && (g.overtaken() || f.awaitsPromisedLocked(g, now)) {
@@ -166,6 +175,7 @@ func (f *Driver) conclude(g *asked) (stand bool) {
 	case verdictCampaign:
 		o.candidate = now
 		o.next = now.Add(f.t.CandidateGrace / 4)
+		o.r.votersTerm.Store(g.highestTerm())
 		stand = true
 	case verdictCandidate:
 		if o.candidate.IsZero() {
@@ -180,9 +190,11 @@ func (f *Driver) conclude(g *asked) (stand bool) {
 	case verdictRestart:
 		o.next = now.Add(f.t.RoundRetry << min(o.rounds, 3))
 		// The limit grows, because older brokers and brokers that lack CPU time report no progress.
-		if idle >= f.t.CandidateStuck<<min(o.restarts, maxDoublings) {
+		if (defeated && o.restarts == 0) || idle >= f.t.CandidateStuck<<min(o.restarts, maxDoublings) {
+			o.next = now.Add(f.t.RoundRetry)
 			o.candidate = time.Time{}
 			o.restarts++
+			o.claims = false // two replicas that both claim to stand in would split every vote
 			f.wg.Go(func() {
 				f.log.Info("An election has made no progress, and starts over", "replica", o.r.Self.String())
 				f.withdraw(o.r, g.term)
@@ -194,9 +206,26 @@ func (f *Driver) conclude(g *asked) (stand bool) {
 	return stand
 }
 
+// allHaveVoted reports whether the local replica is a candidate whose term has reached every live voter. If it does not
+// win then, the vote was split, for example with a candidate that has died since.
+func (f *Driver) allHaveVoted(g *asked) bool {
+	mine := g.answers[g.o.r.Self]
+	return mine.state == stateCandidate && !slices.ContainsFunc(g.voters, func(v partition.Replica) bool {
+		a, answered := g.answers[v]
+		return a.term < mine.term && (answered || !f.gone(v.Node))
+	})
+}
+
+func (g *asked) highestTerm() (term uint64) {
+	for _, a := range g.answers {
+		term = max(term, a.term)
+	}
+	return term
+}
+
 // overtaken reports whether another replica's election has reached the local replica, which outdates the answers.
 func (g *asked) overtaken() bool {
-	p, ra := g.o.r.Partition(), g.o.r.Raft()
+	p, ra := g.o.r.group(), g.o.r.Raft()
 	return p != nil && ra != nil && (p.SavingVote() || ra.CurrentTerm() != g.term)
 }
 
@@ -213,7 +242,7 @@ func (f *Driver) withdraw(r *Replica, term uint64) {
 
 // electionState is Raft's state, except that a candidate counts as a follower until it has won the pre-vote. After a
 // failed pre-vote it only waits for Raft's timer.
-func electionState(p *partition.Partition, ra *raft.Raft) raft.RaftState {
+func electionState(p Group, ra *raft.Raft) raft.RaftState {
 	if p.PreVoting() {
 		return raft.Follower
 	}
@@ -222,7 +251,7 @@ func electionState(p *partition.Partition, ra *raft.Raft) raft.RaftState {
 
 // answerFor returns the answer about a local replica. ok is false if it is not open, or sleeps.
 func (f *Driver) answerFor(r *Replica) (answer, bool) {
-	p := r.Partition()
+	p := r.group()
 	if p == nil {
 		return answer{}, false
 	}
@@ -282,6 +311,7 @@ func (f *Driver) Answer(payload []byte) ([]byte, error) {
 					f.promiseLocked(q.group, q.asker, now)
 				} else if s.lost {
 					f.hurryLocked(f.orphans[q.group], now)
+					f.advanceLocked(f.orphans[q.group], now.Add(f.t.RoundRetry)) // the asker waits for this replica
 				}
 				f.mu.Unlock()
 			}

@@ -24,6 +24,7 @@ import (
 // elections is a network that records which replicas are asked to start an election, and gives preset answers.
 type elections struct {
 	calls  atomic.Int64
+	raised atomic.Uint64
 	answer func() error
 }
 
@@ -34,7 +35,10 @@ func (e *elections) TimeoutNow(uint64) error {
 	return e.answer()
 }
 
-func (e *elections) RaiseTerm(uint64, uint64) error { return nil }
+func (e *elections) RaiseTerm(_, term uint64) error {
+	e.raised.Store(term)
+	return nil
+}
 
 type allAlive struct{}
 
@@ -89,6 +93,30 @@ func TestOneElectionAtATime(t *testing.T) {
 		synctest.Wait()
 		if n := net.calls.Load(); n != 2 {
 			t.Errorf("%d calls after the first was taken", n)
+		}
+		if err := p.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A replica that was down during an election would otherwise ask for votes that have already been cast.
+func TestCandidateSkipsTheTermsOfItsVoters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, _ := openReplica(t, crashfs.New(1), r1, r2)
+		net := &elections{answer: func() error { return nil }}
+		f, r := driver(net), &Replica{Self: r1}
+		r.Running.Store(p)
+		answers := map[partition.Replica]answer{
+			r1: {state: stateFollower, term: 1, voter: true, lost: true},
+			r2: {state: stateFollower, term: 2, voter: true, lost: true},
+		}
+		if f.conclude(&asked{o: &orphan{r: r}, term: 1, voters: []partition.Replica{r1, r2}, answers: answers}) {
+			f.campaign([]*Replica{r})
+		}
+		synctest.Wait()
+		if net.calls.Load() != 1 || net.raised.Load() != 2 {
+			t.Errorf("%d elections after term %d, want one after term 2", net.calls.Load(), net.raised.Load())
 		}
 		if err := p.Close(); err != nil {
 			t.Error(err)

@@ -104,7 +104,7 @@ func (t Settings) WithDefaults() Settings {
 	def(&t.Repeat, 10*time.Second)
 	def(&t.Gather, 100*time.Millisecond)
 	// A busy disk or a garbage collection can stall a controller for over a second. A dead controller is replaced
-	// without waiting for these timers; see Node.replaceController.
+	// without waiting for these timers; see package failover.
 	def(&t.Controller.Heartbeat, 2*time.Second)
 	def(&t.Controller.Lease, t.Controller.Heartbeat)
 	def(&t.GossipProbeInterval, 500*time.Millisecond)
