@@ -107,7 +107,7 @@ func TestWritesContinueWithABrokerThatHasJustReturned(t *testing.T) {
 		{"short outage", time.Second, 100 * time.Millisecond},
 		{"more entries than one request holds", 4 * time.Second, 8 * time.Millisecond},
 		{"too many entries for a pipeline", 4 * time.Second, 2 * time.Millisecond},
-		{"longest backoff of Raft", 200 * time.Second, 2 * time.Second},
+		{"longest backoff of Raft", 194 * time.Second, 2 * time.Second}, // just after 12 times ConnectWait and pauses
 	} {
 		inWard(t, c.name, 3, func(w *ward) {
 			w.subscribe(w.asked, "q", false)
