@@ -27,7 +27,7 @@ const deleteRetry = time.Second
 const reattachTime = 10 * time.Second
 
 // markUsed restarts the timer of x-expires.
-func (l *Leadership) markUsed() { l.maintenance.used.Store(time.Now().UnixNano()) }
+func (l *Leadership) markUsed() { l.maintenance.used.Store(int64(time.Since(l.began))) }
 
 // autoDeleting reports whether an auto-delete queue has lost its last consumer. Clients must then treat it as deleted.
 func (l *Leadership) autoDeleting() (autoDeleting bool) {
@@ -52,7 +52,7 @@ func (l *Leadership) deleteIfUnused(limits *options.Queue) {
 		l.markUsed()
 		return
 	}
-	unused := time.Since(time.Unix(0, max(l.maintenance.used.Load(), l.watchingSince().UnixNano())))
+	unused := min(time.Since(l.began)-time.Duration(l.maintenance.used.Load()), time.Since(l.watchingSince()))
 	expires := time.Duration(limits.Expires) * time.Millisecond
 	if !l.autoDelete || !had {
 		if limits.Expires < 0 {

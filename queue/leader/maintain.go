@@ -35,7 +35,7 @@ type maintenance struct {
 	// on after NeedsAdmission.
 	settingsMu iolock.Mutex
 
-	used      atomic.Int64 // when a client last used the queue, in Unix ns
+	used      atomic.Int64 // when a client last used the queue, as a duration since Leadership.began
 	consumers atomic.Int64
 	closed    atomic.Int64 // when the queue was found closed, in Unix ns; 0 if it is open
 	deleting  atomic.Bool  // deleteIfUnused is deleting the queue
