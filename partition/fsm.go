@@ -50,6 +50,8 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 				var o *proposal
 				o, err = p.finishProposal(t, e, resp)
 				if o != nil {
+					// Raft and stopped timers keep their last objects for seconds. These must not pin a large request.
+					l.Data, o.data = nil, nil
 					done = append(done, o)
 				}
 				kick = kick || t.kind == kindFence || (o != nil && o.minReplicas > 0)
