@@ -213,6 +213,13 @@ func (j *Journal) clean(name string) {
 	}
 }
 
+// isDirty reports whether the named log's own files need a sync on behalf of the journal.
+func (j *Journal) isDirty(name string) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.files[0].dirty[name] != nil || j.files[1].dirty[name] != nil
+}
+
 // mayContain reports whether the journal may have a record of the log.
 func (j *Journal) mayContain(name string) bool {
 	j.mu.Lock()

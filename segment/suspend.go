@@ -13,7 +13,7 @@ func New(o Options) *Log {
 // readers open the files while they read, and the next write opens them again.
 //
 // If appends were acknowledged before they were synced, Suspend also records a clean shutdown, so that a power loss
-// does not make the log suspect (safety rule 13). Otherwise the appends are already durable, and it needs no sync.
+// does not make the log suspect (safety rule 13). Otherwise it syncs only what the journal has made durable.
 func (l *Log) Suspend() error {
 	if err := l.Sync(); err != nil {
 		return err
@@ -38,8 +38,25 @@ func (l *Log) Suspend() error {
 		}
 		return l.writeState(l.stateAt(s.end(), stateClean))
 	case l.file != nil:
+		if err := l.syncJournaled(); err != nil {
+			return err
+		}
 		return l.releaseSpace()
 	}
+	return nil
+}
+
+// syncJournaled syncs the active segment if the journal still has to. That must happen before the file is closed,
+// because Linux may forget a write error of a closed file. The journal's own sync would then succeed, and the only good
+// copy would be overwritten (safety rule 10). wmu must be held.
+func (l *Log) syncJournaled() error {
+	if l.name == "" || !l.o.Sync.journal.isDirty(l.name) {
+		return nil
+	}
+	if err := l.syncActive(); err != nil {
+		return err
+	}
+	l.o.Sync.journal.clean(l.name)
 	return nil
 }
 

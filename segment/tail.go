@@ -272,7 +272,14 @@ func (l *Log) recoverTail(s *seg, t *tail, last bool) error {
 	if durable <= s.headerSize {
 		durable = 0
 	}
-	for s.size < t.data() {
+	for {
+		more, err := t.continuesAt(s.size)
+		if err != nil {
+			return err
+		}
+		if !more {
+			break
+		}
 		c := s.end()
 		e, err := t.frame(c, l.lastTerm())
 		if errors.Is(err, errBadFrame) {

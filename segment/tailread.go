@@ -34,6 +34,23 @@ type tail struct {
 // data returns the position at which the trailing hole begins.
 func (t *tail) data() int64 { return t.size - t.hole }
 
+// continuesAt reports whether the file may have a frame at pos. File systems have reported written data as a hole, so
+// the hole counts only if a frame's header would consist of zeros. Otherwise it is disregarded from then on.
+func (t *tail) continuesAt(pos int64) (bool, error) {
+	if pos >= t.data() && pos < t.size {
+		var head, zeros [record.HeaderSize]byte
+		n, err := t.f.ReadAt(head[:], pos)
+		if unlessEOF(err) != nil {
+			return false, fmt.Errorf("read at %d: %w", pos, err)
+		}
+		*t.read += int64(n)
+		if head != zeros {
+			t.hole = 0
+		}
+	}
+	return pos < t.data(), nil
+}
+
 // view returns n bytes at pos, or fewer at the end of the file. n must not exceed tailBuffer. The result is valid until
 // the next call.
 func (t *tail) view(pos int64, n int) ([]byte, error) {

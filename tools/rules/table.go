@@ -364,6 +364,11 @@ var ofLogs = []removal{
 		"segment", "TestRule10ReplaysUnlessClosedCleanly",
 	},
 	{
+		10, "a journaled segment is synced before its file is closed", "segment/suspend.go",
+		"if err := l.syncJournaled(); err", "if err := error(nil); err",
+		"segment", "TestRule10SleepingLogSurvivesAForgottenWriteError",
+	},
+	{
 		10, "a flush syncs the log's own file", "segment/recover.go",
 		"	if err := l.o.Sync.Sync(Append{File: f}); err != nil {\n		l.broken", "	if err := error(nil); err != nil && f != nil {\n		l.broken",
 		"segment", "TestRule10WrittenOver",
@@ -472,6 +477,11 @@ var ofLogs = []removal{
 		12, "a bad frame below what was durable is damage, and nothing is cut", "segment/tail.go",
 		"	if l.o.DurableIndex >= max(c.index, 1) {", "	if false {",
 		"segment", "TestRule12ShorterThanDurable",
+	},
+	{
+		12, "a hole ends a log only if it reads as zeros", "segment/tailread.go",
+		"			t.hole = 0\n", "",
+		"segment", "TestRule12FalseHoleDoesNotEndTheLog",
 	},
 	{
 		12, "a log shorter than what was durable is damage", "segment/recover.go",
