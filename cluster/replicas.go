@@ -74,6 +74,7 @@ type replicaTable struct {
 type replicaHost interface {
 	openPartition(r *replica, t *meta.Topic, bootstrap []partition.Replica, cfg func() config.Topic) (*partition.Partition, error)
 	deleteVotes(id uint64) error
+	releaseLog(dir string) error // see segment.Journal.Release
 	topicConfig(t *meta.Topic) config.Topic
 	replicaOpened(r *replica)
 }

@@ -70,7 +70,7 @@ func (rs *replicaTable) discard(id uint64, dir string) {
 		}
 	}
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
-		err = rs.host.deleteVotes(id)
+		err = errors.Join(rs.host.deleteVotes(id), rs.host.releaseLog(dir))
 	}
 	if err != nil {
 		rs.log.Warn("Deleting a replica", "folder", dir, "err", err)

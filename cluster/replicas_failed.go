@@ -47,11 +47,17 @@ func (rs *replicaTable) quarantine(r *replica) {
 	name := filepath.Base(r.dir)
 	switch err := rs.fs.Rename(r.dir, r.dir+damagedSuffix); {
 	case errors.Is(err, fs.ErrNotExist): // the directory was lost
+		if err := rs.host.releaseLog(r.dir); err != nil {
+			rs.log.Warn("Releasing the log of a lost replica", "folder", r.dir, "err", err)
+		}
 	case err != nil:
 		rs.log.Warn("Quarantining a replica", "folder", r.dir, "err", err)
 		return
 	default:
-		if err := rs.fs.SyncDir(rs.dir); err != nil {
+		if err = rs.fs.SyncDir(rs.dir); err == nil {
+			err = rs.host.releaseLog(r.dir)
+		}
+		if err != nil {
 			rs.log.Warn("Quarantining a replica", "folder", r.dir, "err", err)
 		}
 		rs.mu.Lock()

@@ -65,6 +65,7 @@ func (h *openedHost) openPartition(r *replica, _ *meta.Topic, _ []partition.Repl
 	return nil, cmp.Or(h.err, errors.New("a test"))
 }
 func (h *openedHost) deleteVotes(uint64) error             { return nil }
+func (h *openedHost) releaseLog(string) error              { return nil }
 func (h *openedHost) topicConfig(*meta.Topic) config.Topic { return config.Topic{} }
 func (h *openedHost) replicaOpened(*replica)               {}
 

@@ -47,6 +47,7 @@ func (n *Node) resigned(l *leaders.Leadership) {
 }
 
 func (n *Node) deleteVotes(id uint64) error { return n.store.votes.Delete(id) }
+func (n *Node) releaseLog(dir string) error { return n.store.journal.Release(dir) }
 func (n *Node) replicaOpened(r *replica)    { n.failover.Opened(&r.Replica) }
 
 func (n *Node) isStarted() bool {

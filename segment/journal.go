@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -189,6 +190,31 @@ func (j *Journal) forget(name string) error {
 		return err
 	}
 	return j.forgetLeft(name)
+}
+
+// Release drops everything that the journal keeps for the log that was in dir. The log must be closed, and its
+// directory must be durably deleted or renamed.
+func (j *Journal) Release(dir string) error {
+	name := j.nameOf(dir)
+	if err := j.forget(name); err != nil {
+		return err
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	delete(j.sealed, name)
+	for i := range j.files {
+		delete(j.files[i].named, name) // its records are invalid now
+	}
+	return nil
+}
+
+// nameOf returns the name of the log in dir, or "" if that log cannot be journaled.
+func (j *Journal) nameOf(dir string) string {
+	rel, err := filepath.Rel(j.o.Root, dir)
+	if err != nil || !filepath.IsLocal(rel) || len(rel) > maxJournalName {
+		return ""
+	}
+	return filepath.ToSlash(rel)
 }
 
 // waitForRoom waits while the journal rejects appends only temporarily. That is the case while the files are being

@@ -115,11 +115,7 @@ func (l *Log) journalName() string {
 	if j == nil {
 		return ""
 	}
-	rel, err := filepath.Rel(j.o.Root, l.o.Dir)
-	if err != nil || !filepath.IsLocal(rel) || len(rel) > maxJournalName {
-		return ""
-	}
-	return filepath.ToSlash(rel)
+	return j.nameOf(l.o.Dir)
 }
 
 // forgetJournaled durably drops the log's journal records. All data that is still wanted must be synced in the log's
