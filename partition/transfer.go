@@ -65,7 +65,7 @@ func (p *Partition) ChangeMembers(ctx context.Context, change func(*raft.Raft) r
 		return ErrNotLeader
 	}
 	done := make(chan error, 1)
-	go func() { done <- change(g.raft).Error() }()
+	go func() { done <- g.await(change(g.raft)) }()
 	select {
 	case err := <-done:
 		return err
@@ -113,7 +113,7 @@ func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error 
 	}
 	done := make(chan error, 1)
 	go func() {
-		done <- g.raft.LeadershipTransferToServer(target.ServerID(), raft.ServerAddress(target.String())).Error()
+		done <- g.await(g.raft.LeadershipTransferToServer(target.ServerID(), raft.ServerAddress(target.String())))
 	}()
 	select {
 	case err = <-done:

@@ -102,7 +102,7 @@ func (p *Partition) verifyOnce(g *group) error {
 	w, term := &p.acks, g.raft.CurrentTerm()
 	since := w.asked.Load()
 	answer := make(chan error, 1)
-	go func() { answer <- g.raft.VerifyLeader().Error() }()
+	go func() { answer <- g.await(g.raft.VerifyLeader()) }()
 	select {
 	case err := <-answer:
 		if err != nil {
