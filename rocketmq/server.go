@@ -109,6 +109,7 @@ func New(o Options) (*Server, error) {
 	s.startFeatures()
 	s.serveCalls()
 	s.spawn(s.watchIsolation)
+	s.spawn(s.sweep)
 	return s, nil
 }
 

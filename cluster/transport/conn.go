@@ -63,7 +63,6 @@ type conn struct {
 	// Used only by the reader goroutine.
 	parts    map[uint64]*appendCall // AppendEntries whose last part has not arrived
 	notifies map[uint8]*serialQueue[[]byte]
-	sources  map[uint64][]byte
 }
 
 func (m *Mux) newConn(nc net.Conn, class connClass, outbound bool, peer hello) *conn {
@@ -72,7 +71,7 @@ func (m *Mux) newConn(nc net.Conn, class connClass, outbound bool, peer hello) *
 		m: m, nc: nc, class: class, outbound: outbound, peer: peer,
 		br: bufio.NewReaderSize(nc, readBufferBytes), wake: make(chan struct{}, 1), done: make(chan struct{}),
 		inFlight: semaphore.NewWeighted(window), window: window, pending: map[uint64]*request{},
-		parts: map[uint64]*appendCall{}, notifies: map[uint8]*serialQueue[[]byte]{}, sources: map[uint64][]byte{},
+		parts: map[uint64]*appendCall{}, notifies: map[uint8]*serialQueue[[]byte]{},
 	}
 	c.ctx, c.cancel = context.WithCancel(m.ctx)
 	c.opened = time.Now()

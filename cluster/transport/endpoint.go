@@ -49,6 +49,8 @@ type Endpoint struct {
 	received  atomic.Int64 // bytes of entries that wait for Raft
 	election  electionTimer
 
+	lastSource atomic.Pointer[sourceAddress]
+
 	targets   sync.Map // raft.ServerAddress -> *target
 	throttle  func(Copying) Throttle
 	pipelines pipelineSet

@@ -89,7 +89,7 @@ func (m *Mux) serve(c *conn, h header, body []byte, buf *buffer) error {
 		c.refuse(h, err)
 		return nil
 	}
-	it.src = c.source(it.route.source)
+	it.src = e.source(c.peer.node, it.route.source)
 	if h.typ == frameHeartbeat && e.tryFastHeartbeat(it) {
 		return nil
 	}
@@ -109,19 +109,6 @@ func (m *Mux) endpointFor(c *conn, r route) (*Endpoint, error) {
 		return nil, fmt.Errorf("%w (asked by %s)", err, Address(c.peer.node, r.source))
 	}
 	return e, nil
-}
-
-// source returns the cached address of a replica on the peer. The result must not be modified.
-func (c *conn) source(replica uint64) []byte {
-	a, ok := c.sources[replica]
-	if !ok {
-		if len(c.sources) >= 1<<16 {
-			clear(c.sources)
-		}
-		a = []byte(Address(c.peer.node, replica))
-		c.sources[replica] = a
-	}
-	return a
 }
 
 // inlineBytes is the largest part that may be decoded on the connection's reader.
@@ -167,7 +154,7 @@ func (m *Mux) serveAppend(c *conn, it *inbound) error {
 		err = e.hold(n)
 	}
 	if err == nil {
-		it.src = c.source(it.route.source)
+		it.src = e.source(c.peer.node, it.route.source)
 		if !e.enqueue(it) {
 			e.releaseReceived(n)
 			err = e.full()

@@ -171,7 +171,7 @@ func (m *Mux) serveSnapshot(c *conn) error {
 		return err
 	}
 	it := &inbound{
-		c: c, h: header{typ: frameSnapshot, kind: body[0], id: 1}, route: r, src: c.source(r.source),
+		c: c, h: header{typ: frameSnapshot, kind: body[0], id: 1}, route: r, src: []byte(Address(c.peer.node, r.source)),
 		snap: &snapshotIn{req: q, done: make(chan raft.RPCResponse, 1)},
 	}
 	q.RPCHeader = it.rpcHeader()

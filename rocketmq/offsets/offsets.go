@@ -53,7 +53,6 @@ type Store struct {
 	mu         sync.Mutex // guards the fields below, and those of each group
 	groups     map[string]*group
 	committing int
-	swept      time.Time
 	closed     bool
 }
 
@@ -100,7 +99,7 @@ func failedRound(err error) *Round {
 
 // New returns a Store.
 func New(ask Ask, log *slog.Logger) *Store {
-	s := &Store{Ask: ask, log: log, groups: map[string]*group{}, swept: time.Now()}
+	s := &Store{Ask: ask, log: log, groups: map[string]*group{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
@@ -147,7 +146,6 @@ func (s *Store) add(name string, key meta.PartitionKey, offset int64, u urgency)
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.sweepLocked(now)
 	g := s.groups[name]
 	if g != nil && u != always {
 		if last, ok := g.newest[key]; ok && last.offset == offset && now.Sub(last.at) < refreshTime {
@@ -194,14 +192,15 @@ func (g *group) expedite() *Round {
 	return g.next
 }
 
-// sweepLocked forgets the offsets that would be committed again anyway.
-func (s *Store) sweepLocked(now time.Time) {
-	if now.Sub(s.swept) < 2*refreshTime {
-		return
-	}
-	s.swept = now
+// Sweep forgets the offsets of deleted topics, and those that would be committed again anyway. Call it periodically.
+func (s *Store) Sweep(deleted func(meta.TopicID) bool) {
+	now := time.Now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	maps.DeleteFunc(s.groups, func(_ string, g *group) bool {
-		maps.DeleteFunc(g.newest, func(_ meta.PartitionKey, n noted) bool { return now.Sub(n.at) > refreshTime })
+		maps.DeleteFunc(g.newest, func(key meta.PartitionKey, n noted) bool {
+			return now.Sub(n.at) > refreshTime || deleted(key.Topic)
+		})
 		return len(g.newest) == 0 && !g.active
 	})
 }

@@ -122,6 +122,14 @@ func (m *Meter) addLocked(now time.Duration, key Key, c counts) {
 	x.add(now, c)
 }
 
+// Sweep forgets the traffic of deleted topics. Call it periodically.
+func (m *Meter) Sweep(deleted func(topic string) bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.advanceLocked()
+	maps.DeleteFunc(m.keys, func(k Key, _ *windows) bool { return k.Topic != "" && deleted(k.Topic) })
+}
+
 // Send describes a request that stores messages.
 type Send struct {
 	Topic           string
