@@ -152,7 +152,7 @@ rabbit-hole: build ## run rabbit-hole's own test suite, for RabbitMQ's managemen
 	$(CHECK) $@ -- $(RABBIT_HOLE)
 
 ##@ Long safety tests
-.PHONY: rules crash flips ledger operator drill walks overload robustness robustness-ci fuzz
+.PHONY: rules crash flips ledger deletions operator drill walks overload robustness robustness-ci fuzz
 
 rules: ## remove each safety rule from the code and check that a test fails (half an hour; RULE=15 or Q1: one rule; PACKAGES=queue: by package; LIST=1: list the tests)
 	$(GO) -C tools run ./rules $(if $(RULE),-rule $(RULE)) $(if $(PACKAGES),-packages '$(value PACKAGES)') $(if $(LIST),-list)
@@ -169,6 +169,9 @@ flips: ## flip a bit at FLIPS (1000) positions in each kind of file; no corrupt 
 
 ledger: ## run random faults and commands against the queue ledger, TIMES (50) as many as in `make test` (minutes)
 	BALSA_LEDGER=$(or $(TIMES),50) $(GO) test -count=1 -timeout 60m -run 'Naive|Faults' ./queue/ledger
+
+deletions: ## in the simulation, create and delete each kind of object TIMES (2000) times, and check for leaks (minutes)
+	$(GO) test -count=1 -timeout 0 -v -run '^TestDeletedObjectsCostNothing$$' ./integration/simulation -deletions $(or $(TIMES),2000)
 
 operator: ## in the simulation, stop or wipe a broker as soon as a safety signal allows it, with TIMES (1000) seeds (minutes)
 	$(GO) test -count=1 -timeout 0 -run '^TestImpatientOperator$$' ./integration/simulation -operators $(or $(TIMES),1000)

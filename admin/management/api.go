@@ -15,13 +15,13 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/listener"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/queue"
@@ -56,7 +56,7 @@ type handlers struct {
 	slots chan struct{}
 	// changingACLs serializes changes of users and ACLs on this broker. A handler holds it from the time it reads their
 	// current state until it has stored its change.
-	changingACLs sync.Mutex
+	changingACLs iolock.Mutex
 }
 
 // object is a JSON object with RabbitMQ's field names.

@@ -308,6 +308,10 @@ func (e *environment) rounds(begin context.Context, o options, use []*kind, firs
 	if err := e.c.Start(e.timeout(time.Minute)); err != nil {
 		return err
 	}
+	return e.withoutLeaks(func() error { return e.runRounds(begin, o, use, first) })
+}
+
+func (e *environment) runRounds(begin context.Context, o options, use []*kind, first bool) error {
 	if o.replay >= 0 {
 		return e.run(newPlan(o.seed, o.replay, use), o.round)
 	}
@@ -373,7 +377,10 @@ func prepare(ctx context.Context, o options, sum *summary, dir, bin string) (e *
 	}
 	e.c, err = harness.New(harness.Options{
 		Nodes: brokers, Dir: e.dir, Net: e.net, Binary: bin, Env: env,
-		Set: []string{"log.retention.check.interval.ms=1000", "log.segment.delete.delay.ms=1000", "offsets.topic.num.partitions=1", "group.share.delivery.count.limit=10"},
+		Set: []string{
+			"log.retention.check.interval.ms=1000", "log.segment.delete.delay.ms=1000", "offsets.topic.num.partitions=1",
+			"group.share.delivery.count.limit=10", "balsa.http.pprof.enable=true",
+		},
 	})
 	if err != nil {
 		return nil, nil, err

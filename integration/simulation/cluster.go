@@ -37,6 +37,8 @@ type Options struct {
 	ControllerTime time.Duration
 	// Sleep is how long a partition must be idle before it sleeps, or NeverSleep. 0 selects the product's default.
 	Sleep time.Duration
+	// SASL adds a listener that requires authentication.
+	SASL bool
 	// Settings has further settings of the brokers.
 	Settings map[string]string
 	// Network, if set, is the network of another cluster, which this cluster shares. Each cluster on a network needs

@@ -25,6 +25,7 @@ type Process struct {
 }
 
 func (b *Broker) kafkaAddress() string    { return b.ip() + ":9092" }
+func (b *Broker) saslAddress() string     { return b.ip() + ":9093" }
 func (b *Broker) rocketMQAddress() string { return b.ip() + ":9876" }
 func (b *Broker) gossipAddress() string   { return b.ip() + ":7946" }
 
@@ -78,6 +79,10 @@ func (b *Broker) settings() map[string]string {
 		"offsets.topic.num.partitions":         "1",
 		"offsets.topic.segment.bytes":          "1048576",
 		"transaction.state.log.num.partitions": "1",
+	}
+	if o.SASL {
+		settings["listeners"] += ",SASL_PLAINTEXT://" + b.saslAddress()
+		settings["balsa.rocketmq.listen"] = "PLAINTEXT://" + b.rocketMQAddress()
 	}
 	if o.Sleep != 0 {
 		settings["balsa.replica.sleep.ms"] = fmt.Sprint(max(o.Sleep.Milliseconds(), 0))
