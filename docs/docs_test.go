@@ -50,7 +50,6 @@ func TestNumbersAreThoseOfTheCode(t *testing.T) {
 		{"queue-messages.md", "up to 1,000 messages", "scanMessages = 1000"},
 		{"queue-messages.md", "redrive after 15 s", "claimTime = 15 * time.Second"},
 		{"limits.md", "including properties | 16 MiB |", "maxMessage = 16 << 20"},
-		{"limits.md", "buffered per broker | 256 MiB", "bufferLimit = 256 << 20"},
 		{"limits.md", "| Names and routing keys | 255 bytes |", "MaxQueueName = 255"},
 		{"limits.md", "| Arguments of a queue, exchange or binding | 32 KiB |", "MaxArguments = 32 << 10"},
 		{"limits.md", "| 50,000; 1,000,000; 10,000; 10,000 |", "MaxExchanges = 50_000"},

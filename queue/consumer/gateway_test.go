@@ -385,7 +385,7 @@ func TestCachedBatchesFitTheirPool(t *testing.T) {
 	const size = 100 << 10
 	b := Cluster(t, 1, Options{})[0]
 	b.Memory.Caches.SetCeiling(size)
-	for _, name := range strings.Split("abcdefghijkl", "") {
+	for name := range strings.SplitSeq("abcdefghijkl", "") {
 		q := NewQueue(t, b, name)
 		c, wake := Subscribe(t, b, q, 1)
 		PublishAll(t, b, q, make([]byte, size))
