@@ -46,7 +46,8 @@ type conn struct {
 	opened   time.Time
 	lastRecv atomic.Int64 // a time.Duration since opened
 	inFlight *semaphore.Weighted
-	window   int64 // the size of inFlight
+	window   int64        // the size of inFlight
+	received atomic.Int64 // bytes of entries from this connection that wait for Raft
 
 	mu        sync.Mutex // guards the fields below
 	queue     []*buffer

@@ -82,7 +82,7 @@ func (p *pipeline) sendEarly(part appendPart, frames [][]byte, size int) {
 	if p.err != nil || p.early != nil || p.followerView.term != part.term || p.followerView.end != part.prevIndex {
 		return
 	}
-	f, space := p.t.follower, sentPart{bytes: int64(size), shared: int64(size)}
+	f, space := p.t.follower, p.e.spaceFor(p.c, p.t.follower, size)
 	if !space.tryAcquire(p.c, f) {
 		return
 	}

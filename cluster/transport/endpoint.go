@@ -123,32 +123,6 @@ func (e *Endpoint) Close() error {
 	return nil
 }
 
-// hold accounts for n bytes of received entries. It fails if too many bytes are waiting for Raft, in this group or in
-// total. The windows of up to four peers prevent the latter. Small parts pass a full pool.
-func (e *Endpoint) hold(n int64) error {
-	if own := e.received.Add(n); own > 2*e.m.o.MaxFollowerBytes && own > n {
-		e.received.Add(-n)
-		return fmt.Errorf("%w: replica %s holds %d bytes of received entries", ErrOverloaded, e.addr, own-n)
-	}
-	pool, counted := &e.m.o.Memory.Receiving, e.m.windowBytes(n)
-	if e.replica&ControllerBit != 0 || (n <= smallFrame && pool.Used() < 2*pool.Limit()) {
-		pool.Add(counted)
-	} else if !pool.TryAcquire(counted) {
-		e.received.Add(-n)
-		return fmt.Errorf("%w: broker %d holds %d bytes of received entries", ErrOverloaded, e.m.o.Node, pool.Used())
-	}
-	return nil
-}
-
-func (e *Endpoint) releaseReceived(n int64) {
-	e.received.Add(-n)
-	e.m.o.Memory.Receiving.Release(e.m.windowBytes(n))
-}
-
-// windowBytes returns what a received part counts. An entry that exceeds its sender's window counts as that window, so
-// that it does not cause the entries of other peers to be refused.
-func (m *Mux) windowBytes(n int64) int64 { return min(n, m.o.MaxInFlightBytes) }
-
 func (e *Endpoint) Consumer() <-chan raft.RPC                               { return e.consumer }
 func (e *Endpoint) LocalAddr() raft.ServerAddress                           { return e.addr }
 func (e *Endpoint) EncodePeer(_ raft.ServerID, a raft.ServerAddress) []byte { return []byte(a) }

@@ -151,12 +151,12 @@ func (m *Mux) serveAppend(c *conn, it *inbound) error {
 	e, err := m.endpointFor(c, it.route)
 	n := int64(len(it.entries))
 	if err == nil && n > 0 {
-		err = e.hold(n)
+		err = e.hold(c, n)
 	}
 	if err == nil {
 		it.src = e.source(c.peer.node, it.route.source)
 		if !e.enqueue(it) {
-			e.releaseReceived(n)
+			e.releaseReceived(c, n)
 			err = e.full()
 		}
 	}
@@ -294,7 +294,7 @@ func (e *Endpoint) answer(a *pendingAnswer) {
 	}
 	it := a.it
 	if it.buf != nil {
-		e.releaseReceived(int64(len(it.entries)))
+		e.releaseReceived(it.c, int64(len(it.entries)))
 		if answered { // otherwise Raft may still hold the entries
 			it.buf.free()
 		}

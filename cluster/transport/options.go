@@ -143,7 +143,7 @@ func (o *Options) setDefaults() error {
 		o.Memory = memory.NewBudget(memory.Unlimited)
 	}
 	def(&o.MaxInFlightBytes, o.Memory.Receiving.Limit()/4)
-	def(&o.MaxFollowerBytes, min(o.MaxInFlightBytes/2, 16<<20))
+	def(&o.MaxFollowerBytes, min(o.MaxInFlightBytes/2, largestFollowerWindow))
 	def(&o.MaxCallBytes, 127<<20)
 	def(&o.MaxConcurrentCall, 1024)
 	def(&o.MaxConns, 1536)

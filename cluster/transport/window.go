@@ -8,6 +8,12 @@ import (
 	"github.com/balsa-broker/balsa/internal/memory"
 )
 
+// The windows of a broker with ample memory. Brokers that announce no window use them towards every peer.
+const (
+	largestWindow         = 64 << 20
+	largestFollowerWindow = 16 << 20
+)
+
 // nextPart encodes the first n of the entries, and waits for the throttle and for space in the windows.
 //
 // The size of a part is known only after it was read. Thousands of groups may be waiting for a broker that catches up,
@@ -62,7 +68,10 @@ func (e *Endpoint) nextPart(
 
 // spaceFor returns the space that a part needs in the windows.
 func (e *Endpoint) spaceFor(c *conn, f *follower, size int) sentPart {
-	space := sentPart{bytes: min(int64(size), e.m.o.MaxFollowerBytes), shared: min(int64(size), c.window)}
+	// One follower gets at most half of the connection's window. If the peer has lowered that, each byte counts more.
+	own := e.m.o.MaxFollowerBytes
+	agreed := max(1, min(own, c.window/2))
+	space := sentPart{bytes: min(int64(size), agreed) * own / agreed, shared: min(int64(size), c.window)}
 	if f.probing.Load() {
 		space.bytes = e.m.o.MaxFollowerBytes // the whole window, so that only one part is in flight
 	}
@@ -97,4 +106,34 @@ func (e *Endpoint) awaitSpace(c *conn, f *follower, space *sentPart) error {
 		return fmt.Errorf("%w: %s", ErrDisconnected, c)
 	}
 	return nil
+}
+
+// hold accounts for n bytes of received entries. It fails if too many bytes are waiting for Raft, which happens when
+// leaders resend after a timeout. A part within its sender's windows passes a full pool, because Raft would repeat the
+// whole request after a pause, and might never get further.
+func (e *Endpoint) hold(c *conn, n int64) error {
+	window, followerWindow := e.m.o.MaxInFlightBytes, e.m.o.MaxFollowerBytes
+	if c.peer.window == 0 {
+		window, followerWindow = largestWindow, largestFollowerWindow
+	}
+	if own := e.received.Add(n); own > 2*followerWindow && own > n {
+		e.received.Add(-n)
+		return fmt.Errorf("%w: replica %s holds %d bytes of received entries", ErrOverloaded, e.addr, own-n)
+	}
+	pool := &e.m.o.Memory.Receiving
+	expected := c.received.Load() < window || n <= smallFrame
+	if e.replica&ControllerBit != 0 || (expected && pool.Used() < pool.Limit()+2*largestWindow) {
+		pool.Add(n)
+	} else if !pool.TryAcquire(n) {
+		e.received.Add(-n)
+		return fmt.Errorf("%w: broker %d holds %d bytes of received entries", ErrOverloaded, e.m.o.Node, pool.Used())
+	}
+	c.received.Add(n)
+	return nil
+}
+
+func (e *Endpoint) releaseReceived(c *conn, n int64) {
+	e.received.Add(-n)
+	c.received.Add(-n)
+	e.m.o.Memory.Receiving.Release(n)
 }

@@ -1,10 +1,13 @@
 package transport
 
 import (
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -50,4 +53,25 @@ func TestPartsThatFindNoMemoryAreReadAgain(t *testing.T) {
 	if used := h.from.o.Memory.Sending.Used(); used != 0 {
 		t.Errorf("%d bytes are still counted", used)
 	}
+}
+
+// Raft repeats a refused request from its start, so a follower that refused parts within the window that it has offered
+// would never catch up.
+func TestPartsWithinTheWindowAreNeverRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var wg sync.WaitGroup
+		t.Cleanup(wg.Wait) // when the brokers are closed
+		n := newPipes(t)
+		h := hangTest{t, n.mux(1, nil), n.mux(2, func(o *Options) { o.MaxInFlightBytes = 1 << 20 })}
+		h.to.o.Memory.Receiving.Add(h.to.o.Memory.Receiving.Limit()) // the entries of other peers
+		e := h.group(1, true)
+		q := &raft.AppendEntriesRequest{
+			RPCHeader: header3(), Term: 1, Entries: entries(1, 1, strings.Repeat("x", 3<<20), "small"),
+		}
+		wg.Go(func() { _ = e.AppendEntries("", Address(2, e.replica^64), q, new(raft.AppendEntriesResponse)) })
+		time.Sleep(time.Second)
+		if refused := h.to.Stats().Overloads; refused > 0 {
+			t.Errorf("%d parts were refused", refused)
+		}
+	})
 }
