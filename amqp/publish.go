@@ -84,6 +84,9 @@ func (ch *channel) handleContent(f wire.Frame) error {
 				return err
 			}
 		}
+		if size > memory.Small { // the read buffer may have to wait for memory before the first part has arrived
+			ch.c.nc.Memory.Expect(int(size))
+		}
 		m.missing = int(size)
 		m.state = wantsBody
 		if size > 0 {
