@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"context"
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/memory"
@@ -16,6 +17,9 @@ const (
 	messageCost = 128
 	// maxTransaction is how many bytes a transaction may publish.
 	maxTransaction = 4 * maxMessage
+	// returnTime limits how long a returned message waits for memory. The acknowledgements that would free it may be
+	// behind that message.
+	returnTime = 3 * time.Second
 	// shutdownTime is how long a forced close waits for the confirms of published messages.
 	shutdownTime = 2 * time.Second
 )
@@ -185,8 +189,10 @@ func (ch *channel) route(m *message.Message, mandatory bool) error {
 // returnMessage returns an unroutable mandatory message to its publisher.
 func (c *conn) returnMessage(channel uint16, m *message.Message) {
 	c.s.m.returned.Inc()
-	if len(m.Body) > memory.Small && c.s.memory.Deliveries.Await(c.ctx) != nil {
-		return
+	if pool := &c.s.memory.Deliveries; len(m.Body) > memory.Small && pool.Full() {
+		ctx, cancel := context.WithTimeout(c.waitCtx, returnTime)
+		defer cancel()
+		_ = pool.Await(ctx)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -23,6 +23,8 @@ const (
 	maxPullWait = time.Minute
 	// leaderTime is how long a pull follows leaders beyond its wait. Clients allow 10 s more than they ask for.
 	leaderTime = 5 * time.Second
+	// reservationTime limits how long a read keeps memory reserved, so that a slow leader does not stop all consumers.
+	reservationTime = 500 * time.Millisecond
 	// minThrottleWait is how long a pull that does not wait for messages waits for its quota.
 	minThrottleWait = time.Second
 )
@@ -167,6 +169,8 @@ func (p *pull) attempt(ctx context.Context) (res reader.Result, sent bool, err e
 	if err := pool.Acquire(ctx, memory.ReadEstimate); err != nil {
 		return res, false, err
 	}
+	release := sync.OnceFunc(func() { pool.Release(memory.ReadEstimate) })
+	defer time.AfterFunc(reservationTime, release).Stop()
 	buf := pullBuffers.Get().(*[]byte)
 	defer pullBuffers.Put(buf)
 	p.read.Wait = max(time.Until(p.until), 0)
@@ -175,7 +179,7 @@ func (p *pull) attempt(ctx context.Context) (res reader.Result, sent bool, err e
 	p.readTime = time.Since(began)
 	written := p.conn.nc.Delivering(max(cap(*buf), cap(res.Body)))
 	defer written()
-	pool.Release(memory.ReadEstimate)
+	release()
 	switch {
 	case err != nil:
 		return res, false, err

@@ -149,14 +149,18 @@ const (
 	maxGetBytes = 16 << 20
 	// smallResponse is the size of the bodies up to which a response needs no reservation.
 	smallResponse = 128 << 10
+	// responseWait limits the wait for a reservation, during which the request keeps one of the API's slots.
+	responseWait = 10 * time.Second
 )
 
 // reserveResponse waits for the memory of the largest response with messages, and keeps it until the request ends. It
-// returns false if the request ends first.
+// returns false if it gives up.
 func (a *handlers) reserveResponse(r *http.Request) bool {
 	const size = 4 * maxGetBytes // the bodies, their base64 and the JSON
 	pool := &a.Queues.Memory.Responses
-	if pool.Acquire(r.Context(), size) != nil {
+	ctx, cancel := context.WithTimeout(r.Context(), responseWait)
+	defer cancel()
+	if pool.Acquire(ctx, size) != nil {
 		return false
 	}
 	context.AfterFunc(r.Context(), func() { pool.Release(size) })

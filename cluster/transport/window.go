@@ -26,7 +26,9 @@ func (e *Endpoint) nextPart(
 	}
 	pool, maxBytes := &e.m.o.Memory.Sending, pace.limit(e.m.o.MaxPartBytes)
 	reserved := int64(e.m.o.MaxPartBytes)
-	if pool.Acquire(e.ctx, reserved) != nil {
+	if e.replica&ControllerBit != 0 {
+		pool.Add(reserved)
+	} else if pool.Acquire(e.ctx, reserved) != nil {
 		return nil, 0, space, ErrClosed
 	}
 	buf, n, err = e.encodePart(h, part, entries, maxBytes)
@@ -39,7 +41,7 @@ func (e *Endpoint) nextPart(
 	ready := pace == nil && space.tryAcquire(c, f)
 	switch {
 	case ready || kept <= memory.Small:
-	case pool.Used()+kept < pool.Limit(): // waiting parts never fill the pool
+	case pool.Used()+kept < pool.Limit()/4: // waiting parts must not fill the pool, even after the budget has shrunk it
 		pool.Add(kept)
 		defer pool.Release(kept)
 	default:

@@ -71,7 +71,7 @@ func (b *Budget) shares() []share {
 		{"appends", &b.Appends, 16, Unlimited},
 		{"sending", &b.Sending, 5, Unlimited},
 		{"receiving", &b.Receiving, 11, 256 << 20},
-		{"deliveries", &b.Deliveries, 15, Unlimited},
+		{"deliveries", &b.Deliveries, 15, 2 << 30},
 		{"answers", &b.Answers, 3, Unlimited},
 		{"reads", &b.Reads, 2, Unlimited},
 		{"requests", &b.Requests, 3, Unlimited}, // queued.max.request.bytes

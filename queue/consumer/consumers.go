@@ -23,8 +23,6 @@ import (
 const (
 	// One consumer may buffer 1/bufferShare of Consumers.spare, or one message.
 	bufferShare = 256
-	// maxSpare bounds Consumers.spare. It gives each consumer the largest window.
-	maxSpare = bufferShare * rpc.WindowBytes
 	// creditBytes is how many bytes a consumer must receive before the gateway grants the leader new credit.
 	creditBytes = rpc.WindowBytes / 2
 	// gatherChanges is the minimum time between two checks for deleted queues.
@@ -76,7 +74,7 @@ func (s *Consumers) Maintain() {
 }
 
 // spare returns the memory that is left for buffering more than one message for each consumer. It may be negative.
-func (s *Consumers) spare() int64 { return min(s.buffered.Limit()/2, maxSpare) - s.buffered.Used() }
+func (s *Consumers) spare() int64 { return s.buffered.Limit()/2 - s.buffered.Used() }
 
 // window returns how many bytes may be buffered for one consumer. It shrinks as the broker's buffer fills. With 1, a
 // client that reads gets one message at a time. With 0, all consumers wait for room.
@@ -84,7 +82,7 @@ func (s *Consumers) window() int {
 	if s.buffered.Full() {
 		return 0
 	}
-	return int(max(s.spare()/bufferShare, 1))
+	return int(min(max(s.spare()/bufferShare, 1), rpc.WindowBytes))
 }
 
 // newNumberLocked returns a session number that is higher than all earlier ones for this partition, including those of

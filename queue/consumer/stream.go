@@ -117,7 +117,7 @@ func (f *streamConsumer) read(s *Consumers, key meta.PartitionKey, where byte, a
 		request = append(binary.AppendVarint(request, at), f.filter...)
 		answer, err := s.rpc.Ask(f.ctx, clusterwire.KindStream, request, rpc.LongPoll)
 		// Waiting requests reserve nothing, so one large message can arrive for all consumers at once.
-		if dropped == 0 && len(answer) > memory.Small && s.buffered.Full() {
+		if dropped == 0 && len(answer) > memory.Small && !f.mayBuffer() {
 			dropped = int64(len(answer))
 			continue
 		}
@@ -144,15 +144,27 @@ func (f *streamConsumer) read(s *Consumers, key meta.PartitionKey, where byte, a
 	}
 }
 
-// awaitRoom waits until the consumer may buffer another answer, and reserves the given bytes for it. While memory is
-// short, nothing is read for a client whose prefetch is exhausted.
+// awaitRoom waits until the consumer may buffer another answer, and reserves the given bytes for it.
 func (f *streamConsumer) awaitRoom(reserve int64) error {
 	f.mu.Lock()
-	for !f.stopped && (f.bytes >= max(f.s.window(), 1) || (f.taken >= f.o.Prefetch && f.s.spare() <= 0)) {
+	for !f.stopped && (f.bytes >= max(f.s.window(), 1) || f.mustAckLocked()) {
 		f.drained.Wait()
 	}
 	f.mu.Unlock()
 	return f.s.buffered.Acquire(f.ctx, reserve)
+}
+
+// mustAckLocked reports whether memory is too short to buffer messages beyond the client's prefetch. Nothing but an
+// acknowledgement would free them.
+func (f *streamConsumer) mustAckLocked() bool {
+	return f.taken+len(f.buffer) >= f.o.Prefetch && f.s.spare() <= 0
+}
+
+// mayBuffer reports whether there is room for an answer without a reservation.
+func (f *streamConsumer) mayBuffer() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return !f.s.buffered.Full() && !f.mustAckLocked()
 }
 
 // readNewPartitions starts readers for the partitions that were added after the consumer began. They read from the

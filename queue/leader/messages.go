@@ -8,6 +8,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/iolock"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/ledger"
@@ -148,13 +149,19 @@ func (l *Leadership) uncompressed(b record.Batch) (record.Batch, error) {
 	if b.Codec() == record.CodecNone {
 		return b, nil
 	}
-	// The size is not known in advance, so the worst case is reserved.
-	pool, largest := &l.s.Memory.Reads, min(l.s.Memory.LargestBatch(), meta.MaxQueueBatch)
-	if err := pool.Acquire(l.ctx, largest); err != nil {
-		return nil, err
+	rewrite := func(reserved int64, limits record.Limits) (record.Batch, error) {
+		if err := l.s.Memory.Reads.Acquire(l.ctx, reserved); err != nil {
+			return nil, err
+		}
+		defer l.s.Memory.Reads.Release(reserved)
+		return record.Rewrite(b, record.CodecNone, 0, limits)
 	}
-	defer pool.Release(largest)
-	return record.Rewrite(b, record.CodecNone, 0, record.Limits{})
+	// The size is not known in advance. A batch that exceeds the usual size starts again with room for the largest.
+	plain, err := rewrite(memory.ReadEstimate, record.Limits{MaxDecompressedBytes: memory.ReadEstimate})
+	if errors.Is(err, record.ErrTooLarge) {
+		return rewrite(min(l.s.Memory.LargestBatch(), meta.MaxQueueBatch), record.Limits{})
+	}
+	return plain, err
 }
 
 // eachStored calls f with the message and the record at each of the sorted offsets. Both are valid until f returns.
