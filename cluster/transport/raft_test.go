@@ -208,6 +208,13 @@ func TestPipelineLeavesLaggardsToSingleRequests(t *testing.T) {
 		testkit.Must(t, f.Error())
 	}
 	other := ms[(slices.Index(ms, l)+1)%3]
+	to, err := l.e.target(raft.ServerAddress(other.id))
+	testkit.Must(t, err)
+	testkit.Until(t, "this follower has the entries too", func() bool { // the commits needed only one
+		to.follower.mu.Lock()
+		defer to.follower.mu.Unlock()
+		return to.follower.match == l.log.LastIndex()
+	})
 	p, err := l.e.AppendEntriesPipeline(other.id, raft.ServerAddress(other.id))
 	testkit.Must(t, err)
 	defer p.Close()
