@@ -19,6 +19,10 @@ func (s *Server) unconfirmedLimit() int {
 	return int(max(leastUnconfirmed, min(maxUnconfirmed, s.memory.Publishes.Limit()/2/max(1, s.open.Load()))))
 }
 
+func (c *conn) windowFullLocked() bool {
+	return c.unconfirmed > c.s.unconfirmedLimit() || c.unread > maxUnread
+}
+
 // awaitTurn leaves the body of a large message in the socket until there is room for it. It keeps no reservation,
 // because the client decides how long the body takes.
 func (ch *channel) awaitTurn(size int) error {
@@ -55,7 +59,7 @@ func (ch *channel) awaitWindow() (idle bool, err error) {
 		c.published = true
 		c.notifyBlocked(c.s.blocked.Load())
 	}
-	for c.unconfirmed > c.s.unconfirmedLimit() || c.unread > maxUnread {
+	for c.windowFullLocked() {
 		if c.gone() || c.stopping() {
 			return false, c.interrupted(net.ErrClosed)
 		}

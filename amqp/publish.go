@@ -159,17 +159,26 @@ func (ch *channel) setReplyTo(m *content) error {
 func (ch *channel) route(m *message.Message, mandatory bool) error {
 	c := ch.c
 	size := m.Size() + messageCost
-	if err := ch.admit(size); err != nil {
-		return err
-	}
+	pool, reserved := &c.s.memory.Publishes, false
 	c.mu.Lock()
+	// A small message that need not wait needs no reservation.
+	if size > memory.Small || !c.published || c.windowFullLocked() || pool.Full() {
+		c.mu.Unlock()
+		if err := ch.admit(size); err != nil {
+			return err
+		}
+		reserved = true
+		c.mu.Lock()
+	}
 	c.unconfirmed += size
 	confirms := ch.confirms
 	tag := confirms.add(size)
 	c.mu.Unlock()
 
 	routed, err := c.s.q.Publish(c.vhost, m, confirms, tag)
-	c.s.memory.Publishes.Release(int64(size))
+	if reserved {
+		pool.Release(int64(size))
+	}
 	if err == nil && routed {
 		c.s.m.published.Inc()
 		return nil

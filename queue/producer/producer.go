@@ -180,8 +180,11 @@ func (p *producer) add(key []byte, m *message.Message, c message.Confirmer, tag 
 // they publish. A shared record is counted by its fanoutConfirmer instead.
 func (p *producer) countLocked() {
 	size := int64(len(p.next.data)) + int64(p.next.count)*confirmBytes
-	p.s.Memory.Publishes.Add(size - p.next.counted)
-	p.next.counted = size
+	if size > p.next.counted {
+		size += min(size/8, memory.Small) // so that most small messages do not touch the shared counter
+		p.s.Memory.Publishes.Add(size - p.next.counted)
+		p.next.counted = size
+	}
 }
 
 // flushed returns a channel that is closed when all messages added so far are stored or refused. It returns nil if no
