@@ -156,6 +156,9 @@ func TestProduceEndsWhenTheBrokerIsGone(t *testing.T) {
 	if code := <-ended; code != base.ExitUnreachable || !strings.Contains(said.String(), "(1 record acknowledged)") {
 		t.Errorf("exit code %d: %s", code, said.String())
 	}
+	if !strings.Contains(said.String(), "1 record may or may not be stored") {
+		t.Errorf("the unknown outcome is not named: %s", said.String())
+	}
 }
 
 func TestPortWithoutABrokerIsNotBlamedOnSecurity(t *testing.T) {

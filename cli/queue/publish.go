@@ -210,7 +210,14 @@ func publish(c *cli.Context) error {
 		err = p.wait(c.Context, cl, 0) // Without confirms, the broker may have returned a message just before the close.
 	}
 	if err != nil {
-		return fmt.Errorf("%w (%s %s)", base.AMQPError(err), words.Plural(int(p.stored), "message"), fate)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		unknown := int(p.sent - p.answered - p.returning)
+		if refused, ok := errors.AsType[*client.Error](err); ok && wire.ClosesChannel(refused.Code) {
+			unknown-- // the error is the answer to one of them
+		}
+		err = base.WithUnknown(base.AMQPError(err), unknown, "message")
+		return fmt.Errorf("%w (%s %s)", err, words.Plural(int(p.stored), "message"), fate)
 	}
 	if note := lines.Warning(); note != "" {
 		fmt.Fprintf(c.App.ErrWriter, "balsa: %s\n", note)
@@ -226,13 +233,14 @@ func publish(c *cli.Context) error {
 type publisher struct {
 	timeout time.Duration
 
-	mu       sync.Mutex // guards sent, answered, stored, failure and blocked
-	sent     int64
-	answered int64
-	stored   int64
-	failure  error         // the first error
-	blocked  string        // the reason from connection.blocked; empty if not blocked
-	changed  chan struct{} // signaled after each change
+	mu        sync.Mutex // guards sent, answered, returning, stored, failure and blocked
+	sent      int64
+	answered  int64
+	returning int64 // returned messages whose confirms have not arrived
+	stored    int64
+	failure   error         // the first error
+	blocked   string        // the reason from connection.blocked; empty if not blocked
+	changed   chan struct{} // signaled after each change
 }
 
 func newPublisher(timeout time.Duration) *publisher {
@@ -255,6 +263,7 @@ var errRejected = errors.New("rejected because a queue is full")
 func (p *publisher) confirmed(tag uint64, ok bool) {
 	p.change(func() {
 		p.answered++
+		p.returning = max(0, p.returning-1)
 		if ok {
 			p.stored++
 		} else if p.failure == nil {
@@ -270,6 +279,7 @@ func (p *publisher) returned(_ string, m *client.Delivery) {
 	exchange := string(m.Exchange)
 	p.change(func() {
 		p.stored--
+		p.returning++
 		if p.failure != nil {
 			return
 		}
@@ -334,7 +344,7 @@ func (p *publisher) wait(ctx context.Context, cl *client.Client, most int64) err
 			if blocked != "" {
 				return base.Errorf(base.ExitFailed, "the broker has blocked publishing: %s", blocked)
 			}
-			return base.Errorf(base.ExitUnreachable, "no message was confirmed for %v, and %s may or may not be stored; balsa cluster status shows what is wrong", p.timeout, words.Plural(int(open), "message"))
+			return base.Errorf(base.ExitUnreachable, "no message was confirmed for %v; balsa cluster status shows what is wrong", p.timeout)
 		}
 	}
 }

@@ -26,12 +26,13 @@ type sender struct {
 	pace    *rate.Limiter // nil if the rate is unlimited
 	pinned  bool          // some record named its partition
 
-	mu      sync.Mutex // guards waiting, records, bytes, changed and failure
-	waiting int
-	records int64 // number of acknowledged records
-	bytes   int64
-	changed time.Time // the time of the last acknowledgement, or when s.waiting last rose from 0
-	failure error     // the first error
+	mu        sync.Mutex // guards waiting, records, bytes, changed and failure
+	waiting   int
+	cancelled int   // records that were given up without an answer
+	records   int64 // number of acknowledged records
+	bytes     int64
+	changed   time.Time // the time of the last acknowledgement, or when s.waiting last rose from 0
+	failure   error     // the first error
 }
 
 // newPace returns a limiter for a number of records per second, or nil for 0. Its burst of 10 ms makes up for late
@@ -87,13 +88,13 @@ func (s *sender) run(ctx context.Context, from recordio.Source, in io.Reader) er
 	case <-ctx.Done():
 	}
 	s.mu.Lock()
-	failure := s.failure
+	failure, unknown := s.failure, s.waiting+s.cancelled
 	s.mu.Unlock()
 	switch {
 	case failure != nil:
 		return failure
 	case ctx.Err() != nil:
-		return context.Cause(ctx)
+		return base.WithUnknown(context.Cause(ctx), unknown, "record")
 	case errors.Is(readErr, io.EOF):
 		return nil
 	}
@@ -119,7 +120,9 @@ func (s *sender) end(r *kgo.Record, line int, err error) error {
 		s.records++
 		s.bytes += int64(len(r.Key) + len(r.Value))
 		s.changed = time.Now()
-	case s.failure == nil && !errors.Is(err, context.Canceled):
+	case errors.Is(err, context.Canceled):
+		s.cancelled++
+	case s.failure == nil:
 		s.failure = &recordio.LineError{Line: line, Record: r, Err: err}
 		return s.failure
 	}
@@ -138,24 +141,19 @@ func (s *sender) watch(ctx context.Context, cancel context.CancelCauseFunc) {
 		}
 		s.mu.Lock()
 		silent := s.waiting > 0 && time.Since(s.changed) > s.timeout
-		waiting := s.waiting
 		s.mu.Unlock()
 		if silent {
-			cancel(&ackTimeoutError{s.timeout, waiting})
+			cancel(&ackTimeoutError{s.timeout})
 			return
 		}
 	}
 }
 
 // ackTimeoutError means that no acknowledgement came in time. The records may have been written nevertheless.
-type ackTimeoutError struct {
-	timeout time.Duration
-	waiting int
-}
+type ackTimeoutError struct{ timeout time.Duration }
 
 func (e *ackTimeoutError) Error() string {
-	return fmt.Sprintf("no record was acknowledged for %v, and %s may or may not be stored",
-		e.timeout, words.Plural(e.waiting, "record"))
+	return fmt.Sprintf("no record was acknowledged for %v", e.timeout)
 }
 func (e *ackTimeoutError) Unwrap() error { return kgo.ErrRecordTimeout }
 
