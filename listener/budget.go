@@ -273,12 +273,22 @@ func (b *budget) grant() {
 			if b.overflow != nil {
 				return
 			}
-			a = b.waiters[len(b.waiters)-1].account // moving the largest waiter out of the pool frees the most room
+			a = b.nextOverflow()
 			b.overflow = a
 			b.pooled -= a.charged
 		}
 		b.admit(a)
 	}
+}
+
+// nextOverflow chooses the waiter that continues outside the pool. The largest frees the most room. However, the smallest
+// get that room, so under lasting overload the others would starve unless a long wait came first.
+func (b *budget) nextOverflow() *Account {
+	oldest := slices.MinFunc(b.waiters, func(x, y *waiter) int { return x.since.Compare(y.since) })
+	if time.Since(oldest.since) >= congestedTimeout {
+		return oldest.account
+	}
+	return b.waiters[len(b.waiters)-1].account
 }
 
 // admit gives a waiting account the memory that it has requested.

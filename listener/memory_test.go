@@ -1,6 +1,7 @@
 package listener
 
 import (
+	"context"
 	"net"
 	"testing"
 	"testing/synctest"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/internal/memory"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -90,5 +92,25 @@ func TestSmallBudgetEvictsOnlyAfterALongStall(t *testing.T) {
 		if waited := time.Since(began); waited.Truncate(time.Second) != congestedTimeout {
 			t.Errorf("the first eviction came after %v", waited)
 		}
+	})
+}
+
+// The pool stays full, and larger input keeps arriving for the overflow.
+func TestMediumInputDoesNotStarve(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBudget(memory.NewPool(8*mib), func() int64 { return 100 * mib })
+		hold(t, b, 8*mib).Pause(true)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		for range 3 {
+			go func() {
+				for large := b.open("", nil); ctx.Err() == nil && large.Take(ctx, 2*mib) == nil; {
+					_ = retry.Sleep(ctx, 100*time.Millisecond)
+					large.Release(2 * mib)
+				}
+			}()
+		}
+		synctest.Wait()
+		testkit.Must(t, b.open("", nil).Take(ctx, mib))
 	})
 }

@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -31,7 +30,7 @@ type clients struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
-	starved atomic.Int32 // writers that have had no acknowledgement yet
+	starved sync.Map // its keys point to the names of the writers that have had no acknowledgement yet
 }
 
 func newClients(t *testing.T, cluster *harness.Cluster, rng *rand.Rand) *clients {
@@ -47,9 +46,9 @@ func (c *clients) stop() {
 }
 
 // newWriter returns the function with which a writer reports an acknowledgement.
-func (c *clients) newWriter(m *messages) (acknowledged func(id uint64)) {
-	c.starved.Add(1)
-	served := sync.OnceFunc(func() { c.starved.Add(-1) })
+func (c *clients) newWriter(m *messages, name string) (acknowledged func(id uint64)) {
+	c.starved.Store(&name, nil)
+	served := sync.OnceFunc(func() { c.starved.Delete(&name) })
 	return func(id uint64) {
 		m.acknowledged(id)
 		served()
@@ -57,8 +56,12 @@ func (c *clients) newWriter(m *messages) (acknowledged func(id uint64)) {
 }
 
 func (c *clients) allServed() error {
-	if n := c.starved.Load(); n > 0 {
-		return fmt.Errorf("%d writers have had no acknowledgement", n)
+	var names []string
+	for name := range c.starved.Range {
+		names = append(names, *name.(*string))
+	}
+	if len(names) > 0 {
+		return fmt.Errorf("these writers have had no acknowledgement: %q", names)
 	}
 	return nil
 }
@@ -84,7 +87,7 @@ func (c *clients) connected(address func(*harness.Node) string, session func(net
 }
 
 func (c *clients) kafkaProducer(topic string, m *messages, size int) {
-	acknowledged := c.newWriter(m)
+	acknowledged := c.newWriter(m, fmt.Sprint("kafkaProducer of ", size))
 	rng := rand.New(rand.NewPCG(c.rng.Uint64(), 0))
 	client, err := c.cluster.Client(kgo.DefaultProduceTopic(topic), kgo.MaxBufferedRecords(window(size)),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
@@ -125,7 +128,7 @@ func (c *clients) amqp(session func(*rabbit.Channel, *rand.Rand)) {
 }
 
 func (c *clients) amqpPublisher(exchange, key string, m *messages, size int) {
-	acknowledged := c.newWriter(m)
+	acknowledged := c.newWriter(m, fmt.Sprint("amqpPublisher of ", size))
 	c.amqp(func(ch *rabbit.Channel, rng *rand.Rand) {
 		slots := make(chan struct{}, window(size))
 		for err := ch.Confirm(false); err == nil; {
@@ -172,7 +175,7 @@ func response(client *rocketmqtest.Client, pending <-chan *wire.Command) *wire.C
 }
 
 func (c *clients) rocketMQProducer(topic string, m *messages, size int) {
-	acknowledged := c.newWriter(m)
+	acknowledged := c.newWriter(m, fmt.Sprint("rocketMQProducer of ", size))
 	c.connected(gateway, func(nc net.Conn, rng *rand.Rand) {
 		client, slots := rocketmqtest.New(c.t, nc), make(chan struct{}, window(size))
 		for {
