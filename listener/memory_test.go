@@ -112,5 +112,6 @@ func TestMediumInputDoesNotStarve(t *testing.T) {
 		}
 		synctest.Wait()
 		testkit.Must(t, b.open("", nil).Take(ctx, mib))
+		testkit.Must(t, ctx.Err()) // the load has not ended yet
 	})
 }
