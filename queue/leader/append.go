@@ -20,7 +20,10 @@ import (
 // at once, because it would hold its memory while it waited. The producer repeats it.
 func (s *Leaders) serveAppend(ctx context.Context, from int32, payload []byte) ([]byte, error) {
 	if size := int64(len(payload)); from != s.Self && size > memory.Small {
-		if !s.Memory.Forwarded.TryAcquire(size) {
+		// A refused request loses its turn, so one large message must not cause the refusal of all others.
+		if pool := &s.Memory.Forwarded; pool.Used()+size <= 2*pool.Limit() {
+			pool.Add(size)
+		} else if !pool.TryAcquire(size) {
 			_, data, _ := rpc.ReadKey(payload) // the request is long enough
 			return rpc.AppendNotStored.Answer(data[0]), nil
 		}
