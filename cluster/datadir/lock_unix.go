@@ -36,5 +36,9 @@ func Lock(dir string) (*Held, error) {
 	return &Held{dir: dir, lock: f}, nil
 }
 
-// Release unlocks the directory.
-func (h *Held) Release() { _ = h.lock.Close() }
+// Release unlocks the directory. Closing the file is not enough, because a child process that is starting has a copy of
+// the descriptor.
+func (h *Held) Release() {
+	_ = unix.Flock(int(h.lock.Fd()), unix.LOCK_UN)
+	_ = h.lock.Close()
+}
