@@ -7,6 +7,8 @@ import (
 	"os"
 	"strconv"
 	"sync"
+
+	"github.com/balsa-broker/balsa/internal/loopback"
 )
 
 // ports holds the range of ports, from ports.next to ports.end, that this process may hand out. The process reserves
@@ -57,15 +59,5 @@ func free(port int) bool {
 	if port == 10080 { // the only port of this range to which browsers refuse to connect
 		return false
 	}
-	at := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
-	l, err := net.Listen("tcp", at)
-	if err != nil {
-		return false
-	}
-	defer l.Close()
-	u, err := net.ListenPacket("udp", at)
-	if err != nil {
-		return false
-	}
-	return u.Close() == nil
+	return loopback.Free(net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
 }

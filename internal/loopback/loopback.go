@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 )
 
@@ -35,12 +36,28 @@ func Fixed(t testing.TB) string {
 	host := strings.TrimSuffix(Any(t), "0")
 	for range ports {
 		address := fmt.Sprint(host, first+(int64(os.Getpid())*perProcess+handedOut.Add(1))%ports)
-		if l, err := net.Listen("tcp", address); err == nil && l.Close() == nil {
+		if Free(address) {
 			return address
 		}
 	}
 	t.Fatalf("no free port at %s", host)
 	return ""
+}
+
+// Free reports whether the address can be bound for TCP and UDP.
+func Free(address string) bool {
+	// A process that started now would inherit the sockets, and keep the port bound until it executes its program.
+	// Some other systems take this lock to create a socket, and it is not reentrant.
+	if runtime.GOOS == "linux" {
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
+	}
+	tcp, err := net.Listen("tcp", address)
+	if err != nil || tcp.Close() != nil {
+		return false
+	}
+	udp, err := net.ListenPacket("udp", address)
+	return err == nil && udp.Close() == nil
 }
 
 // Broker returns settings that keep a broker off all default ports. It has a Kafka listener, which serves AMQP too,
