@@ -45,7 +45,7 @@ var (
 //
 // When the shared pool is full, one connection at a time (b.overflow) may continue outside the pool. Otherwise
 // well-behaved connections could all wait for each other with half a message each. The memory in use is therefore at
-// most the limit plus the largest input.
+// most the pool plus the largest input.
 //
 // Under plain overload, waiting works because the earlier input will finish. Once a connection has failed to finish its
 // input, the budget is on alert for alertTime. New input then evicts the oldest input at once, because detecting each
@@ -64,6 +64,7 @@ type budget struct {
 	alertUntil time.Time
 	congested  time.Time // when complete input last waited for the broker
 	overflow   *Account
+	passing    *Account    // see nextPassing; it keeps this role until it releases memory
 	waiters    []*waiter   // sorted by the memory that they need, smallest first
 	timer      *time.Timer // runs arbitrate; nil while nobody waits
 }
@@ -150,7 +151,7 @@ func (a *Account) request() (*waiter, error) {
 	case needs > b.largest():
 		b.alertUntil = time.Now().Add(alertTime)
 		return nil, ErrOverBudget
-	case a == b.overflow || b.makeRoom(a):
+	case a == b.overflow || (a == b.passing && b.fits(a, 2*b.limit)) || b.makeRoom(a):
 		b.charge(a, needs)
 		return nil, nil
 	}
@@ -256,6 +257,9 @@ func (b *budget) charge(a *Account, to int64) {
 	a.charged = to
 	b.pool.Add(change)
 	a.gain(change)
+	if a == b.passing && change < 0 {
+		b.passing = nil
+	}
 	switch {
 	case a != b.overflow:
 		b.pooled += change
@@ -269,26 +273,20 @@ func (b *budget) charge(a *Account, to int64) {
 func (b *budget) grant() {
 	for len(b.waiters) > 0 {
 		a := b.waiters[0].account
-		if !b.fits(a, b.limit) {
-			if b.overflow != nil {
-				return
-			}
+		switch {
+		case b.fits(a, b.limit):
+		case b.overflow == nil:
 			a = b.nextOverflow()
 			b.overflow = a
 			b.pooled -= a.charged
+		default:
+			if a = b.nextPassing(); a == nil {
+				return
+			}
+			b.passing = a
 		}
 		b.admit(a)
 	}
-}
-
-// nextOverflow chooses the waiter that continues outside the pool. The largest frees the most room. However, the smallest
-// get that room, so under lasting overload the others would starve unless a long wait came first.
-func (b *budget) nextOverflow() *Account {
-	oldest := slices.MinFunc(b.waiters, func(x, y *waiter) int { return x.since.Compare(y.since) })
-	if time.Since(oldest.since) >= congestedTimeout {
-		return oldest.account
-	}
-	return b.waiters[len(b.waiters)-1].account
 }
 
 // admit gives a waiting account the memory that it has requested.
@@ -297,6 +295,9 @@ func (b *budget) admit(a *Account) {
 	b.charge(a, a.due())
 	if a == b.overflow && a.charged == 0 { // the account released its memory while it waited
 		b.overflow = nil
+	}
+	if a == b.passing && a.charged == 0 {
+		b.passing = nil
 	}
 	a.progressed.Store(b.clock())
 }

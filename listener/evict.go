@@ -86,6 +86,7 @@ func (b *budget) makeRoom(a *Account) bool {
 func (b *budget) arbitrate() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.grant() // b.overflow may have been paused meanwhile
 	now := time.Now()
 	candidates := b.candidates()
 	if slices.ContainsFunc(candidates, (*Account).heldUp) {

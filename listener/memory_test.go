@@ -115,3 +115,33 @@ func TestMediumInputDoesNotStarve(t *testing.T) {
 		testkit.Must(t, ctx.Err()) // the load has not ended yet
 	})
 }
+
+// Publishers fill the budget and the overflow, and wait for a slow pool. Kafka requests need not wait for that pool.
+func TestInputDoesNotWaitForAnotherProtocolsPool(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, publishes := newBudget(memory.NewPool(8*mib), func() int64 { return 100 * mib }), memory.NewPool(1)
+		publishes.Add(1)
+		for range 30 {
+			publisher := hold(t, b, 0)
+			publisher.Feeds(publishes)
+			go func() {
+				if publisher.Take(t.Context(), mib) == nil {
+					_ = publisher.Acquire(t.Context(), publishes, mib)
+				}
+			}()
+			synctest.Wait()
+		}
+		producer := hold(t, b, 0)
+		producer.Feeds(memory.NewPool(mib))
+		ctx, cancel := context.WithTimeout(t.Context(), memory.StuckAfter/2)
+		defer cancel()
+		for range 100 {
+			testkit.Must(t, producer.Take(ctx, 4*mib))
+			producer.Release(4 * mib)
+			time.Sleep(arbitrationInterval)
+		}
+		if used, evicted := b.inUse(), b.evictions.Load(); used > 9*mib || evicted > 0 {
+			t.Errorf("publishers hold %d bytes, and %d were evicted", used, evicted)
+		}
+	})
+}

@@ -34,9 +34,11 @@ func (a *Account) Acquire(ctx context.Context, pool *memory.Pool, bytes int64) e
 }
 
 // heldUp reports whether the input is complete, and waits for room in the next pool.
-func (a *Account) heldUp() bool {
+func (a *Account) heldUp() bool { return a.paused() && a.feedsFullPool() }
+
+func (a *Account) feedsFullPool() bool {
 	pool := a.feeds.Load()
-	return pool != nil && a.paused() && pool.Full()
+	return pool != nil && pool.Full()
 }
 
 // stuck reports whether the next pool accepts nothing, for example because it is full of messages for a full disk.

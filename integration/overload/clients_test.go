@@ -86,16 +86,10 @@ func (c *clients) connected(address func(*harness.Node) string, session func(net
 	})
 }
 
-// kafkaProducer starts a producer. Unless it is patient, it reconnects after franz-go's default timeout. It then loses
-// its place in line, so the broker cannot promise it a turn.
-func (c *clients) kafkaProducer(topic string, m *messages, size int, patient bool) {
-	acknowledged, timeout := m.acknowledged, 10*time.Second
-	if patient {
-		acknowledged, timeout = c.newWriter(m, fmt.Sprint("kafkaProducer of ", size)), 5*time.Minute
-	}
+func (c *clients) kafkaProducer(topic string, m *messages, size int) {
+	acknowledged := c.newWriter(m, fmt.Sprint("kafkaProducer of ", size))
 	rng := rand.New(rand.NewPCG(c.rng.Uint64(), 0))
 	client, err := c.cluster.Client(kgo.DefaultProduceTopic(topic), kgo.MaxBufferedRecords(window(size)),
-		kgo.RequestTimeoutOverhead(timeout),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 	testkit.Must(c.t, err)
 	c.wg.Go(func() {

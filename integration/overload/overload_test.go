@@ -51,7 +51,7 @@ func faultyBinary(t *testing.T) string {
 
 // About 250 writers of all three protocols offer over 2 GiB at once to three brokers with slow disks. One broker is
 // killed, and catches up while consumers begin to read the backlog. No broker may exceed its memory limit or evict a
-// client, no writer that waits for its turn may starve, and every acknowledged message must be read.
+// client, no writer may starve, and every acknowledged message must be read.
 func TestBrokersFitTheirMemoryLimit(t *testing.T) {
 	binary := faultyBinary(t)
 	seed, _ := strconv.ParseUint(os.Getenv("BALSA_SEED"), 10, 64)
@@ -142,8 +142,8 @@ func (s *scenario) declare() {
 func (s *scenario) startWriters() *clients {
 	c := newClients(s.t, s.cluster, s.rng)
 	size := func() int { return []int{200, 20_000, 100_000, 900_000, 900_000, 900_000}[s.rng.IntN(6)] }
-	for i := range 30 {
-		c.kafkaProducer("kafka", s.messages["kafka"], size(), i%3 > 0)
+	for range 30 {
+		c.kafkaProducer("kafka", s.messages["kafka"], size())
 		c.rocketMQProducer("rocketmq", s.messages["rocketmq"], size())
 	}
 	for i := range 170 {

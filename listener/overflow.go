@@ -1,0 +1,41 @@
+package listener
+
+import (
+	"slices"
+	"time"
+)
+
+// This file decides which connections continue when the budget is full. Its methods require that the caller holds b.mu.
+
+// nextOverflow chooses the waiter that continues outside the pool. The largest frees the most room. However, the smallest
+// get that room, so under lasting overload the others would starve unless a long wait came first.
+func (b *budget) nextOverflow() *Account {
+	oldest := slices.MinFunc(b.waiters, func(x, y *waiter) int { return x.since.Compare(y.since) })
+	if time.Since(oldest.since) >= congestedTimeout {
+		return oldest.account
+	}
+	return b.waiters[len(b.waiters)-1].account
+}
+
+// nextPassing chooses a waiter that passes b.overflow while the broker has paused that, or returns nil. Otherwise one
+// AMQP message that waits for a slow queue would hold up all Kafka requests, and the reverse.
+//
+// The waiter may double the pool. The setting bounds the pool, so this is only for brokers with little memory.
+func (b *budget) nextPassing() *Account {
+	if b.passing != nil || !b.overflow.paused() || b.pooled > b.limit || 2*b.limit > b.largest() {
+		return nil
+	}
+	var oldest *waiter
+	for _, w := range b.waiters {
+		a := w.account
+		canFinish := a.feeds.Load() != b.overflow.feeds.Load() && !a.feedsFullPool() &&
+			max(w.needs, a.expected.Load()) <= b.limit
+		if canFinish && (oldest == nil || w.since.Before(oldest.since)) {
+			oldest = w
+		}
+	}
+	if oldest == nil {
+		return nil
+	}
+	return oldest.account
+}
