@@ -41,7 +41,11 @@ func startNode(t *testing.T, guard *auth.Guard) (*httptest.Server, *cluster.Node
 
 func startAtLevel(t *testing.T, guard *auth.Guard, level int16) (*httptest.Server, *cluster.Node) {
 	t.Helper()
-	queues := queue.New(queue.Options{})
+	return startQueues(t, queue.New(queue.Options{}), guard, level)
+}
+
+func startQueues(t *testing.T, queues *queue.Service, guard *auth.Guard, level int16) (*httptest.Server, *cluster.Node) {
+	t.Helper()
 	n := clustertest.Start(t, cluster.Options{
 		Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9092}},
 		Features:  map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: level}},

@@ -1,12 +1,18 @@
 package management
 
 import (
+	"context"
 	"encoding/json"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/queue/queuetest"
 )
 
 // expect sends a request, given as "METHOD PATH BODY". It checks the status, and that the answer contains the JSON want.
@@ -64,4 +70,33 @@ func TestPublishRefusesWhatAMQPRefuses(t *testing.T) {
 	expect(t, server, publish("q", `{"headers": [], "user_id": "guest", "message_id": "`+long[1:]+`"}`), 200, `{"routed": true}`)
 	expect(t, server, `POST /api/queues/%2F/q/get {"count": 9, "ackmode": "ack_requeue_false", "encoding": "auto"}`, 200,
 		`[{"payload": "x"}, {"properties": {"message_id": "`+long[1:]+`"}}]`)
+}
+
+func TestGetThatFindsNoMemoryRemovesNoMessage(t *testing.T) {
+	queues := queue.New(queue.Options{})
+	server, _ := startQueues(t, queues, nil, meta.BalsaLevel)
+	expect(t, server, `PUT /api/queues/%2F/q {}`, 201, ``)
+	for _, payload := range []string{"small", strings.Repeat("x", 200_000)} {
+		expect(t, server, `POST /api/exchanges/%2F/amq.default/publish {"routing_key": "q", "properties": {}, "payload": "`+payload+`"}`, 200, ``)
+	}
+	const path, body = "/api/queues/%2F/q/get", `{"count": 2, "ackmode": "ack_requeue_false", "encoding": "auto"}`
+	pool := &queues.Memory.Responses
+	pool.Add(pool.Limit())
+	ctx, giveUp := context.WithCancel(t.Context())
+	refused, done := httptest.NewRecorder(), make(chan struct{})
+	go func() {
+		defer close(done)
+		server.Config.Handler.ServeHTTP(refused, httptest.NewRequestWithContext(ctx, http.MethodPost, server.URL+path, strings.NewReader(body)))
+	}()
+	testkit.Until(t, "the request waits", func() bool { return pool.Waits() == 1 })
+	giveUp()
+	<-done
+	if refused.Code != http.StatusServiceUnavailable {
+		t.Errorf("got %d %.200s", refused.Code, refused.Body)
+	}
+
+	pool.Release(pool.Limit())
+	queuetest.AwaitReady(t, queues, "q", 2)
+	expect(t, server, "POST "+path+" "+body, 200, `[{"payload": "small"}, {"payload_bytes": 200000}]`)
+	testkit.Until(t, "the reservation ends", func() bool { return pool.Used() == 0 })
 }

@@ -138,7 +138,7 @@ func (b *Budget) LargestInput() int64 { return b.Heap() * 9 / 16 }
 // LargestMessage returns the size of the largest message for a queue. Each stage of its path may hold a copy.
 func (b *Budget) LargestMessage() int64 { return b.Heap() / 24 }
 
-// LargestBatch returns the uncompressed size of the largest batch for a queue, whose leader decompresses it as a whole.
+// LargestBatch returns the uncompressed size of the largest batch for a queue. Larger stored batches are read in parts.
 func (b *Budget) LargestBatch() int64 { return b.Heap() / 12 }
 
 // The following buffers have a size instead of a pool, because their owners never wait for them.

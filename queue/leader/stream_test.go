@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/fields"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -94,4 +95,30 @@ func BenchmarkStreamRead(b *testing.B) {
 			b.ReportMetric(float64(b.N*count)/b.Elapsed().Seconds(), "messages/s")
 		})
 	}
+}
+
+// Only an acknowledgement would free such messages, so a few idle clients could otherwise keep the whole pool.
+func TestStreamConsumerBuffersNothingBeyondItsPrefetchWhileMemoryIsShort(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		s := OneBroker(t, meta.BalsaLevel)
+		DeclareDurable(t, s, "log", fieldtable.Table{"x-queue-type": "stream"})
+		pool := &s.Memory.Deliveries
+		others := pool.Limit() / 2
+		pool.Add(others)
+		c, wake := SubscribeAs(t.Context(), t, s, Consume{Queue: "log", Prefetch: 1, Arguments: fieldtable.Table{"x-stream-offset": "first"}})
+		defer c.Close()
+		body := string(make([]byte, 100_000))
+		PublishBodies(t, s, "log", "", body)
+		time.Sleep(time.Second)
+		first := TakeOne(t, c, wake)
+		PublishBodies(t, s, "log", "", body+"second")
+		time.Sleep(time.Second)
+		if buffered := pool.Used() - others; buffered != 0 {
+			t.Errorf("%d bytes are buffered", buffered)
+		}
+		c.Settle(Acked, first.Number)
+		if d := TakeOne(t, c, wake); string(d.Message.Body) != body+"second" {
+			t.Error("the second message is wrong")
+		}
+	})
 }
