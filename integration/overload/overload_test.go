@@ -122,11 +122,7 @@ func (s *scenario) declare() {
 	for _, topic := range []string{"kafka", "rocketmq"} {
 		testkit.Must(t, s.cluster.CreateTopic(s.deadline(), topic, partitions, 3, nil))
 	}
-	conn, err := rabbit.Dial("amqp://" + s.cluster.Nodes[0].KafkaAddr)
-	testkit.Must(t, err)
-	defer conn.Close()
-	ch, err := conn.Channel()
-	testkit.Must(t, err)
+	ch := openChannel(t, s.cluster.Nodes[0])
 	declare := func(name string, arguments rabbit.Table) {
 		_, err := ch.QueueDeclare(name, true, false, false, false, arguments)
 		testkit.Must(t, err)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/queue/ledger"
 	"github.com/balsa-broker/balsa/queue/message"
 	"github.com/balsa-broker/balsa/queue/options"
@@ -81,6 +82,10 @@ func (l *Leadership) Propose(commands []ledger.Command) error {
 func (l *Leadership) Read(offset, end int64) (m message.Message, time int64, err error) {
 	s, err := l.messages.read(l, offset, end)
 	return s.message, s.time, err
+}
+
+func (l *Leadership) EachBody(offsets []int64, end int64, f func([]byte)) (complete bool) {
+	return l.eachStored(offsets, end, func(m *stored, _ *record.Record) bool { f(m.message.Body); return true })
 }
 
 func (l *Leadership) Cached(offset int64) (message.Message, bool) {

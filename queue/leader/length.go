@@ -129,7 +129,7 @@ func (w *backlogBytes) sum(l *Leadership, next, below, end int64) (total int64, 
 	}
 	if w.next = max(w.next, next); len(w.batches) > 0 { // part of the first batch may have been assigned since it was measured
 		if b, err := l.messages.batch(l, next, end); err == nil {
-			w.batches[0].bytes = b.bytes(next)
+			w.batches[0].bytes = b.bytes(next, w.batches[0].next) // a higher memory limit gives larger parts
 		}
 	}
 	for read := int64(0); w.next < below; {
@@ -140,7 +140,7 @@ func (w *backlogBytes) sum(l *Leadership, next, below, end int64) (total int64, 
 		if err != nil {
 			return 0, !errors.Is(err, rpc.ErrNoMessage) && l.s.Sleep(republishRetry) == nil
 		}
-		bytes := b.bytes(w.next)
+		bytes := b.bytes(w.next, b.next)
 		w.batches = append(w.batches, batchBytes{b.next, bytes})
 		w.next = b.next
 		read += bytes
@@ -151,10 +151,10 @@ func (w *backlogBytes) sum(l *Leadership, next, below, end int64) (total int64, 
 	return total, false
 }
 
-// bytes returns the total body size of the batch's messages, starting at the given offset.
-func (b *cachedBatch) bytes(from int64) (sum int64) {
+// bytes returns the total body size of the batch's messages with offsets in [from, below).
+func (b *cachedBatch) bytes(from, below int64) (sum int64) {
 	for i := range b.stored {
-		if b.stored[i].offset >= from {
+		if offset := b.stored[i].offset; from <= offset && offset < below {
 			sum += int64(len(b.stored[i].message.Body))
 		}
 	}

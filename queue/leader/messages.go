@@ -30,7 +30,7 @@ type messageCache struct {
 // keptBatches bounds the cached batches. A batch is at most 1 MiB, unless a single message is larger.
 const keptBatches = 4
 
-// cachedBatch is a batch of the log with its parsed messages. It is immutable.
+// cachedBatch is a batch of the log, or a part of a large one, with its parsed messages. It is immutable.
 type cachedBatch struct {
 	base, next int64 // the half-open range of its offsets
 	stored     []stored
@@ -92,13 +92,15 @@ func (m *messageCache) find(l *Leadership, offset, end int64) (*cachedBatch, err
 	if errors.Is(err, partition.ErrOffsetOutOfRange) {
 		return nil, rpc.ErrNoMessage
 	}
-	if err == nil {
-		data, err = l.uncompressed(data)
-	}
 	if err != nil {
 		return nil, err
 	}
-	b := &cachedBatch{base: min(offset, data.BaseOffset()), next: data.NextOffset(), data: data}
+	part, err := l.partAt(data, offset)
+	if err != nil {
+		return nil, err
+	}
+	data = part.Data
+	b := &cachedBatch{base: min(offset, part.First), next: part.Next, data: data}
 	if !data.Control() {
 		b.stored = make([]stored, 0, data.Count())
 		// The batch is uncompressed, so the records point into its memory and stay valid.
@@ -144,24 +146,38 @@ func (m *messageCache) dropLocked(n int) {
 	m.all.note(m)
 }
 
-// uncompressed returns the batch itself, or a copy without compression.
-func (l *Leadership) uncompressed(b record.Batch) (record.Batch, error) {
-	if b.Codec() == record.CodecNone {
-		return b, nil
-	}
-	rewrite := func(reserved int64, limits record.Limits) (record.Batch, error) {
-		if err := l.s.Memory.Reads.Acquire(l.ctx, reserved); err != nil {
-			return nil, err
+// partAt returns the uncompressed records of a batch. If they or their parsed messages would take too much memory, it
+// returns only the part that covers the offset.
+func (l *Leadership) partAt(b record.Batch, offset int64) (record.Part, error) {
+	maxBytes := min(l.s.Memory.LargestBatch(), meta.MaxQueueBatch)
+	maxRecords := int(maxBytes / copyOverhead)
+	if int(b.Count()) <= maxRecords {
+		if b.Codec() == record.CodecNone {
+			return record.Whole(b), nil
 		}
-		defer l.s.Memory.Reads.Release(reserved)
-		return record.Rewrite(b, record.CodecNone, 0, limits)
+		// The size is not known in advance. A batch that exceeds the usual size starts again with room for the largest.
+		if part, err := l.decompressUsual(b); !errors.Is(err, record.ErrTooLarge) {
+			return part, err
+		}
 	}
-	// The size is not known in advance. A batch that exceeds the usual size starts again with room for the largest.
-	plain, err := rewrite(memory.ReadEstimate, record.Limits{MaxDecompressedBytes: memory.ReadEstimate})
-	if errors.Is(err, record.ErrTooLarge) {
-		return rewrite(min(l.s.Memory.LargestBatch(), meta.MaxQueueBatch), record.Limits{})
+	if err := l.s.Memory.Reads.Acquire(l.ctx, maxBytes); err != nil {
+		return record.Part{}, err
 	}
-	return plain, err
+	defer l.s.Memory.Reads.Release(maxBytes)
+	return record.PartAt(b, offset, int(maxBytes), maxRecords)
+}
+
+// decompressUsual returns record.ErrTooLarge if the records exceed memory.ReadEstimate.
+func (l *Leadership) decompressUsual(b record.Batch) (record.Part, error) {
+	if err := l.s.Memory.Reads.Acquire(l.ctx, memory.ReadEstimate); err != nil {
+		return record.Part{}, err
+	}
+	defer l.s.Memory.Reads.Release(memory.ReadEstimate)
+	plain, err := record.Rewrite(b, record.CodecNone, 0, record.Limits{MaxDecompressedBytes: memory.ReadEstimate})
+	if err != nil {
+		return record.Part{}, err
+	}
+	return record.Whole(plain), nil
 }
 
 // eachStored calls f with the message and the record at each of the sorted offsets. Both are valid until f returns.
@@ -179,16 +195,16 @@ func (l *Leadership) eachStored(offsets []int64, end int64, f func(*stored, *rec
 			offsets = offsets[1:]
 			continue
 		}
-		var data record.Batch
+		var part record.Part
 		if err == nil {
 			// Decompress first, because f may block and must not hold one of the few shared decompressors meanwhile.
-			data, err = l.uncompressed(b.Data)
+			part, err = l.partAt(b.Data, offsets[0])
 		}
 		if err == nil && !b.Control {
-			err = record.ForEach(data, record.Limits{}, func(r *record.Record) bool {
+			err = record.ForEach(part.Data, record.Limits{}, func(r *record.Record) bool {
 				skip(r.Offset)
 				if len(offsets) > 0 && offsets[0] == r.Offset {
-					m, plain := asStored(&parser, data, r)
+					m, plain := asStored(&parser, part.Data, r)
 					more = f(&m, plain)
 				}
 				return more && len(offsets) > 0
@@ -197,7 +213,7 @@ func (l *Leadership) eachStored(offsets []int64, end int64, f func(*stored, *rec
 		if err != nil || !more || l.ctx.Err() != nil {
 			return false
 		}
-		skip(b.Last + 1)
+		skip(part.Next)
 	}
 	return true
 }
