@@ -139,9 +139,12 @@ func (w *deliveryFeed) markDirty(l *Leadership) {
 	}
 }
 
+// next applies the credits, and takes the first partition from w.dirty. That is one step, because a partition whose
+// credit arrived in between would get no further turn.
 func (w *deliveryFeed) next() *Leadership {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.applyCreditsLocked()
 	if len(w.dirty) == 0 {
 		return nil
 	}
@@ -209,23 +212,19 @@ func (s *Leaders) grantCredit(broker int32, r credit) {
 	}
 }
 
-func (w *deliveryFeed) applyCredits() {
-	w.mu.Lock()
-	list := w.credits
-	w.credits = nil
-	w.mu.Unlock()
-	for _, r := range list {
+func (w *deliveryFeed) applyCreditsLocked() {
+	for _, r := range w.credits {
 		if t := w.queues[r.l]; t != nil && t.session == r.session {
 			t.sent[r.consumer] = sentState{number: max(t.sent[r.consumer].number, r.received)}
 			t.add(r.consumer)
 		}
 	}
+	w.credits = nil
 }
 
 // collect appends the unsent deliveries of all partitions in w.dirty to an answer. The argument `window` limits the
 // bytes for each consumer.
 func (w *deliveryFeed) collect(b []byte, window int) []byte {
-	w.applyCredits()
 	var again []*Leadership
 	for len(b) < answerBytes {
 		l := w.next()
@@ -301,7 +300,7 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 			delete(t.isPending, id)
 			if t.sent[id].bytes >= window {
 				full = append(full, id)
-				continue // the window is full; applyCredits puts the consumer back in t.pending
+				continue // the window is full; a credit puts the consumer back in t.pending
 			}
 			consumer := ledger.Consumer{Session: ledger.Session{Broker: w.broker, Number: session}, ID: id}
 			state.EachUnacked(consumer, t.sent[id].number, func(d ledger.Delivery) bool {
