@@ -138,8 +138,11 @@ func (b *Budget) LargestInput() int64 { return b.Heap() * 9 / 16 }
 // LargestMessage returns the size of the largest message for a queue. Each stage of its path may hold a copy.
 func (b *Budget) LargestMessage() int64 { return b.Heap() / 24 }
 
-// LargestBatch returns the uncompressed size of the largest batch for a queue. Larger stored batches are read in parts.
+// LargestBatch returns the uncompressed size of the largest batch for a queue.
 func (b *Budget) LargestBatch() int64 { return b.Heap() / 12 }
+
+// BatchPart returns how much of a batch a queue holds at once. Several queues then fit into the pool Caches.
+func (b *Budget) BatchPart() int64 { return max(b.LargestBatch()/16, ReadEstimate) }
 
 // The following buffers have a size instead of a pool, because their owners never wait for them.
 

@@ -149,7 +149,7 @@ func (m *messageCache) dropLocked(n int) {
 // partAt returns the uncompressed records of a batch. If they or their parsed messages would take too much memory, it
 // returns only the part that covers the offset.
 func (l *Leadership) partAt(b record.Batch, offset int64) (record.Part, error) {
-	maxBytes := min(l.s.Memory.LargestBatch(), meta.MaxQueueBatch)
+	maxBytes := min(l.s.Memory.BatchPart(), meta.MaxQueueBatch)
 	maxRecords := int(maxBytes / copyOverhead)
 	if int(b.Count()) <= maxRecords {
 		if b.Codec() == record.CodecNone {
@@ -160,10 +160,11 @@ func (l *Leadership) partAt(b record.Batch, offset int64) (record.Part, error) {
 			return part, err
 		}
 	}
-	if err := l.s.Memory.Reads.Acquire(l.ctx, maxBytes); err != nil {
+	largest := min(l.s.Memory.LargestBatch(), meta.MaxQueueBatch) // a single record may be that large
+	if err := l.s.Memory.Reads.Acquire(l.ctx, largest); err != nil {
 		return record.Part{}, err
 	}
-	defer l.s.Memory.Reads.Release(maxBytes)
+	defer l.s.Memory.Reads.Release(largest)
 	return record.PartAt(b, offset, int(maxBytes), maxRecords)
 }
 
