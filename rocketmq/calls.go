@@ -44,7 +44,7 @@ func (s *Server) serveCalls() {
 		methodConsumers.Handler(s.ownConsumers),
 		methodClientIDs.Handler(s.ownClientIDs),
 		methodClientOwner.Handler(s.clientOwner),
-		methodSearch.Handler(s.searchLocally),
+		methodSearch.Handler(s.serveSearch),
 		methodHasClient.Handler(s.hasClient),
 		methodAskClient.Handler(s.askOwnClient),
 		methodProducers.Handler(s.ownProducers),

@@ -10,6 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/memory"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/rocketmq/traffic"
 )
@@ -66,6 +67,7 @@ type request struct {
 	ctx context.Context
 
 	charged  int // the bytes that count towards conn.pendingBytes; guarded by conn.mu
+	reserved int // its bytes in the pool Publishes; used only by the goroutine that stores its messages
 	answered atomic.Bool
 }
 
@@ -174,8 +176,24 @@ func (r *request) run(finish func() (reply, error)) {
 		ctx, cancel := context.WithTimeout(r.ctx, requestTime)
 		defer cancel()
 		r.ctx = ctx
-		r.answer(finish())
+		if re, err := finish(); err == nil && memory.Small < len(re.body) && len(re.body) <= wire.MaxBody && !r.IsOneWay() {
+			r.writeLarge(re)
+		} else {
+			r.answer(re, err)
+		}
 	})
+}
+
+// writeLarge is like answer, but waits until the client has accepted the body, and counts it as a delivery meanwhile.
+func (r *request) writeLarge(re reply) {
+	written := r.conn.nc.Delivering(cap(re.body))
+	defer written()
+	r.charge(len(re.body))
+	response := r.Response(re.code)
+	response.Remark, response.Fields = re.remark, re.fields
+	w := response.Begin(nil)
+	r.conn.write(w.End(len(re.body)), re.body)
+	r.respond(nil)
 }
 
 // spawn runs a task that answers the request.

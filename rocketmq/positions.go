@@ -65,6 +65,11 @@ func (s *Server) messageAt(r *request, t *meta.Topic, p wire.Position) (wire.Mes
 	if offset < log.Start {
 		return wire.Message{}, reader.ErrNoMessage
 	}
+	release, err := s.reserveRead(r.ctx)
+	if err != nil {
+		return wire.Message{}, err
+	}
+	defer release()
 	return s.reader.Message(r.ctx, t, p.Partition(), offset, r.conn.gateway)
 }
 

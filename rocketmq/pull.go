@@ -9,7 +9,6 @@ import (
 
 	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/queue/host"
@@ -23,8 +22,6 @@ const (
 	maxPullWait = time.Minute
 	// leaderTime is how long a pull follows leaders beyond its wait. Clients allow 10 s more than they ask for.
 	leaderTime = 5 * time.Second
-	// reservationTime limits how long a read keeps memory reserved, so that a slow leader does not stop all consumers.
-	reservationTime = 500 * time.Millisecond
 	// minThrottleWait is how long a pull that does not wait for messages waits for its quota.
 	minThrottleWait = time.Second
 )
@@ -165,12 +162,10 @@ func (p *pull) attempt(ctx context.Context) (res reader.Result, sent bool, err e
 	case <-ctx.Done():
 		return res, false, ctx.Err()
 	}
-	pool := &p.s.o.Listener.Memory().Deliveries
-	if err := pool.Acquire(ctx, memory.ReadEstimate); err != nil {
+	release, err := p.s.reserveRead(ctx)
+	if err != nil {
 		return res, false, err
 	}
-	release := sync.OnceFunc(func() { pool.Release(memory.ReadEstimate) })
-	defer time.AfterFunc(reservationTime, release).Stop()
 	buf := pullBuffers.Get().(*[]byte)
 	defer pullBuffers.Put(buf)
 	p.read.Wait = max(time.Until(p.until), 0)

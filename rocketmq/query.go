@@ -17,6 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/rocketmq/reader"
@@ -70,24 +71,40 @@ type searchCall struct {
 	search.Query
 }
 
-func (s *Server) searchLocally(ctx context.Context, q searchCall) (search.Result, error) {
+// serveSearch runs a search for another broker.
+func (s *Server) serveSearch(ctx context.Context, q searchCall) (search.Result, error) {
+	mem := queryMemory{budget: s.o.Listener.Memory()}
+	defer mem.release()
+	reserve, done := mem.forSearch()
+	defer done()
+	return s.searchLocally(ctx, q, search.Room{Free: freeResults, Reserve: reserve})
+}
+
+func (s *Server) searchLocally(ctx context.Context, q searchCall, room search.Room) (search.Result, error) {
 	t := s.node.Image().TopicByID(q.Topic)
 	log, ok := s.node.Partition(q.Topic, q.Partition)
 	if t == nil || !ok {
 		return search.Result{}, reader.ErrNoPartition
 	}
 	return search.Partition{Topic: t, Number: q.Partition, Log: log, Index: s.queues.Keys, Slots: s.features.scanSlots}.
-		Search(ctx, q.Query, time.Now().Add(time.Duration(q.Millis)*time.Millisecond))
+		Search(ctx, q.Query, room, time.Now().Add(time.Duration(q.Millis)*time.Millisecond))
 }
 
 // searchPartition runs a search on the leader of a partition. It follows the leader until the deadline.
-func (s *Server) searchPartition(ctx context.Context, q searchCall, deadline time.Time) (found search.Result) {
+func (s *Server) searchPartition(ctx context.Context, q searchCall, room search.Room, deadline time.Time) search.Result {
 	ctx, cancel := context.WithDeadline(ctx, deadline.Add(time.Second))
 	defer cancel()
 	for pause := (retry.Backoff{Min: 5 * time.Millisecond, Max: 200 * time.Millisecond}); time.Now().Before(deadline); {
 		if leader, ok := s.node.Leader(q.Topic, q.Partition); ok {
 			q.Millis = time.Until(deadline).Milliseconds()
-			if found, err := methodSearch.Call(ctx, s.node, leader.Node, q); err == nil {
+			var found search.Result
+			var err error
+			if leader.Node == s.node.Self() {
+				found, err = s.searchLocally(ctx, q, room)
+			} else {
+				found, err = methodSearch.Call(ctx, s.node, leader.Node, q)
+			}
+			if err == nil {
 				return found
 			}
 		}
@@ -96,6 +113,33 @@ func (s *Server) searchPartition(ctx context.Context, q searchCall, deadline tim
 		}
 	}
 	return search.Result{Incomplete: true}
+}
+
+// searchAll searches several partitions, and merges their results.
+func (s *Server) searchAll(
+	ctx context.Context, t *meta.Topic, partitions []int32, q search.Query, mem *queryMemory, deadline time.Time,
+) (all search.Result) {
+	var mu sync.Mutex // guards all
+	var searches errgroup.Group
+	searches.SetLimit(scansAtOnce)
+	for _, partition := range partitions {
+		searches.Go(func() error {
+			reserve, done := mem.forSearch()
+			defer done()
+			mu.Lock()
+			room := search.Room{Free: freeResults - all.Size(), Reserve: reserve}
+			mu.Unlock()
+			found := s.searchPartition(ctx, searchCall{Topic: t.ID, Partition: partition, Query: q}, room, deadline)
+			mu.Lock()
+			defer mu.Unlock()
+			all.Messages, all.Incomplete = append(all.Messages, found.Messages...), all.Incomplete || found.Incomplete
+			slices.SortStableFunc(all.Messages, func(a, b search.Message) int { return cmp.Compare(b.Time, a.Time) })
+			all.Truncate(q.Limit)
+			return nil
+		})
+	}
+	_ = searches.Wait() // the searches report failures as incomplete results
+	return all
 }
 
 // ownPartitions returns the partitions of a topic that this broker searches for a client. The client asks every broker
@@ -157,25 +201,12 @@ func (s *Server) query(r *request) (reply, error) {
 	}
 	route := s.brokersFor(r.ctx, r.conn)
 	q.Host = readingHost(r.conn, route)
+	mem := queryMemory{budget: s.o.Listener.Memory()}
+	defer mem.release()
+	all := s.searchAll(r.ctx, t, s.ownPartitions(r.ctx, r.conn, t, route), q, &mem, deadline)
 
-	var mu sync.Mutex // guards all
-	var all search.Result
-	var searches errgroup.Group
-	searches.SetLimit(scansAtOnce)
-	for _, partition := range s.ownPartitions(r.ctx, r.conn, t, route) {
-		searches.Go(func() error {
-			found := s.searchPartition(r.ctx, searchCall{Topic: t.ID, Partition: partition, Query: q}, deadline)
-			mu.Lock()
-			defer mu.Unlock()
-			all.Messages, all.Incomplete = append(all.Messages, found.Messages...), all.Incomplete || found.Incomplete
-			slices.SortStableFunc(all.Messages, func(a, b search.Message) int { return cmp.Compare(b.Time, a.Time) })
-			all.Truncate(q.Limit)
-			return nil
-		})
-	}
-	_ = searches.Wait() // the searches report failures as incomplete results
-
-	re := reply{fields: []wire.Field{
+	memory.MakeRoom(all.Size())
+	re := reply{body: make([]byte, 0, all.Size()), fields: []wire.Field{
 		wire.Int("indexLastUpdateTimestamp", time.Now().UnixMilli()), wire.Int("indexLastUpdatePhyoffset", 0),
 	}}
 	for _, m := range all.Messages {

@@ -218,7 +218,7 @@ func (s *Server) checkSend(r *request, m *send, t *meta.Topic) error {
 			return refuse(wire.MessageIllegal, "a batch cannot be compressed")
 		}
 		first := &m.messages[0]
-		body, err := wire.Inflate(first.Body, m.sysFlag, min(settings.maxBytes, wire.MaxBody))
+		body, err := r.inflate(first.Body, m.sysFlag, min(settings.maxBytes, wire.MaxBody))
 		if errors.Is(err, wire.ErrTooLarge) && settings.maxBytes < wire.MaxBody {
 			return fmt.Errorf("%w (the body decompresses to more than %d bytes)", tooLargeFor(m.topic),
 				settings.maxBytes)

@@ -41,7 +41,10 @@ func (s *Server) copyFailed(r *request, group string, position wire.Position, le
 	if err := s.awaitRate(r, meta.QuotaProducerRate, group); err != nil {
 		return err
 	}
-	m, err := s.messageIn(r, s.sourcesOf(r, group, position), position, r.Text("originMsgId"))
+	defer r.releaseReserved()
+	m, err := r.readToCopy(func() (wire.Message, error) {
+		return s.messageIn(r, s.sourcesOf(r, group, position), position, r.Text("originMsgId"))
+	})
 	if err != nil {
 		return err
 	}
@@ -58,17 +61,19 @@ func (s *Server) copyFailed(r *request, group string, position wire.Position, le
 		m.Properties = m.Properties.With(wire.PropertyOriginID, wire.MessageID(m.StoreHost, m.Position))
 	}
 	m.Retries++
-	s.countBytes(r, meta.QuotaProducerRate, group, len(m.Body)+len(m.Properties))
+	first, size := m.Properties.Text(wire.PropertyRetryTopic), len(m.Body)+len(m.Properties)
+	s.countBytes(r, meta.QuotaProducerRate, group, size)
 
 	stored := make(chan error, 1)
 	if err := s.storeRetry(r.ctx, r, group, m, dead,
 		func(_ wire.Position, _ int64, err error) { stored <- err }); err != nil {
 		return err
 	}
+	r.releaseReserved() // the queues count the copy
 	select {
 	case err := <-stored:
-		if first := m.Properties.Text(wire.PropertyRetryTopic); err == nil && s.topic(first) != nil {
-			s.traffic.SentBack(first, group, len(m.Body)+len(m.Properties))
+		if err == nil && s.topic(first) != nil {
+			s.traffic.SentBack(first, group, size)
 		}
 		return err
 	case <-r.ctx.Done():

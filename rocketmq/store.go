@@ -1,7 +1,6 @@
 package rocketmq
 
 import (
-	"context"
 	"errors"
 	"sync"
 	"time"
@@ -35,30 +34,6 @@ func releaseEncoder(e *records.Encoder) {
 	if e.Reset(); cap(e.Data) <= maxPooledRecords {
 		encoders.Put(e)
 	}
-}
-
-// startWithRoom starts a request with messages when the broker has room for them.
-func (s *Server) startWithRoom(r *request) error {
-	size := len(r.Body)
-	if !r.conn.admitMessages(size) {
-		return errBacklog
-	}
-	defer s.o.Listener.Memory().Publishes.Release(int64(size))
-	return r.handler.start(s, r)
-}
-
-// admitMessages reserves size bytes of the pool Publishes, and reports whether it did. The connection's other requests
-// wait meanwhile, so it gives up after storeTime. Later calls then do not wait for as long.
-func (c *conn) admitMessages(size int) bool {
-	admitted := c.nc.TryAdmit(size, c.unstored.Load() == 0)
-	if !admitted && time.Since(c.gaveUp) > storeTime {
-		ctx, cancel := context.WithTimeout(c.ctx, storeTime)
-		defer cancel()
-		if admitted = c.nc.Admit(ctx, size) == nil; !admitted {
-			c.gaveUp = time.Now()
-		}
-	}
-	return admitted
 }
 
 // store appends messages at consecutive offsets of a partition, with the extra headers. The messages are copied. It

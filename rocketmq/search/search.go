@@ -68,6 +68,24 @@ func (r *Result) Truncate(limit int) (full bool) {
 	return len(r.Messages) == limit
 }
 
+// Size returns the bytes of the messages.
+func (r *Result) Size() (bytes int) {
+	for _, m := range r.Messages {
+		bytes += len(m.Encoded)
+	}
+	return bytes
+}
+
+// Room limits the memory of a search.
+type Room struct {
+	// Free is how many bytes of messages the search may keep before it must call Reserve.
+	Free int
+	// Reserve waits for the memory of the largest result.
+	Reserve func(context.Context) error
+}
+
+var errNoRoom = errors.New("the matches exceed Room.Free")
+
 // Partition is a local replica that can be searched.
 type Partition struct {
 	Topic  *meta.Topic
@@ -83,21 +101,18 @@ type searcher struct {
 	Partition
 	Query
 	Result
-	decoder records.Decoder
-	end     int64 // the last stable offset at the start
-	placed  int64 // the offset that the term names if it is a records.PlaceID, or -1
+	room   Room
+	end    int64 // the last stable offset at the start
+	placed int64 // the offset that the term names if it is a records.PlaceID, or -1
 }
 
 // Search returns the committed messages that match a query. It fails unless a majority confirms that the replica leads.
 // At the deadline, it returns what it has found so far.
-func (p Partition) Search(ctx context.Context, q Query, deadline time.Time) (Result, error) {
+func (p Partition) Search(ctx context.Context, q Query, room Room, deadline time.Time) (Result, error) {
 	if err := p.Log.VerifyLeader(ctx); err != nil {
 		return Result{}, err
 	}
-	s := &searcher{
-		Partition: p, Query: q, end: p.Log.LastStableOffset(), placed: -1,
-		decoder: records.Decoder{Topic: q.Name, TopicID: p.Topic.ID, Partition: p.Number, Host: q.Host},
-	}
+	s := &searcher{Partition: p, Query: q, room: room, end: p.Log.LastStableOffset(), placed: -1}
 	ranges, err := s.ranges(ctx)
 	if err != nil {
 		return Result{}, err
@@ -168,6 +183,19 @@ func (s *searcher) read(ctx context.Context, ranges []keyindex.Span) error {
 
 // readWindow adds the newest matches in a range of offsets to the result, and reports whether the result is full.
 func (s *searcher) readWindow(ctx context.Context, window keyindex.Span) (full bool, err error) {
+	if full, err := s.tryWindow(ctx, window); !errors.Is(err, errNoRoom) {
+		return full, err
+	}
+	if err := s.room.Reserve(ctx); err != nil {
+		return false, err
+	}
+	s.room.Free = math.MaxInt
+	return s.tryWindow(ctx, window)
+}
+
+// tryWindow is like readWindow, but fails with errNoRoom instead of waiting, because it holds a slot that the searches
+// with memory need.
+func (s *searcher) tryWindow(ctx context.Context, window keyindex.Span) (full bool, err error) {
 	select {
 	case s.Slots <- struct{}{}:
 		defer func() { <-s.Slots }()
@@ -175,7 +203,9 @@ func (s *searcher) readWindow(ctx context.Context, window keyindex.Span) (full b
 		return false, ctx.Err()
 	}
 	var found []Message // oldest first
-	size := 0
+	size, free := 0, max(0, s.room.Free-s.Size())
+	// The decoder refers to the last batch, which a waiting search must not keep.
+	decoder := records.Decoder{Topic: s.Name, TopicID: s.Topic.ID, Partition: s.Number, Host: s.Host}
 	batches := partition.BatchIterator{Log: s.Log, End: s.end, ReadCommitted: true}
 	for next := window.From; next < window.Below; {
 		b, err := batches.Seek(ctx, next)
@@ -194,7 +224,7 @@ func (s *searcher) readWindow(ctx context.Context, window keyindex.Span) (full b
 				if r.Offset < next || r.Offset >= window.Below {
 					return r.Offset < next
 				}
-				if m, ok := s.match(r); ok {
+				if m, ok := s.match(&decoder, r); ok {
 					found, size = append(found, m), size+len(m.Encoded)
 				}
 				// Keep one message more than fits, so that Truncate notices.
@@ -202,10 +232,13 @@ func (s *searcher) readWindow(ctx context.Context, window keyindex.Span) (full b
 					size -= len(found[0].Encoded)
 					found[0], found = Message{}, found[1:]
 				}
-				return true
+				return size <= free
 			}); err != nil {
 				return false, err
 			}
+		}
+		if size > free {
+			return false, errNoRoom
 		}
 		next = b.Last + 1
 	}
@@ -215,7 +248,7 @@ func (s *searcher) readWindow(ctx context.Context, window keyindex.Span) (full b
 }
 
 // match returns the message of a record if it matches the query.
-func (s *searcher) match(r *record.Record) (Message, bool) {
+func (s *searcher) match(decoder *records.Decoder, r *record.Record) (Message, bool) {
 	if r.Timestamp < s.Begin || r.Timestamp > s.End {
 		return Message{}, false
 	}
@@ -228,7 +261,7 @@ func (s *searcher) match(r *record.Record) (Message, bool) {
 	if !occurs {
 		return Message{}, false
 	}
-	m := s.decoder.Decode(r)
+	m := decoder.Decode(r)
 	matches := bytes.Equal(m.Properties.Get(wire.PropertyID), s.Term)
 	keyindex.Words(r.Key, func(key []byte) bool {
 		matches = matches || bytes.Equal(key, s.Term)
