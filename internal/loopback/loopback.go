@@ -49,6 +49,10 @@ func Free(address string) bool {
 	// A process that started now would inherit the sockets, and keep the port bound until it executes its program.
 	// Some other systems take this lock to create a socket, and it is not reentrant.
 	if runtime.GOOS == "linux" {
+		// The first use of a process makes package os test the kernel with a child, which ignores the lock.
+		if self, err := os.FindProcess(os.Getpid()); err == nil {
+			_ = self.Release()
+		}
 		syscall.ForkLock.RLock()
 		defer syscall.ForkLock.RUnlock()
 	}
