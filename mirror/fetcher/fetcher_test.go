@@ -489,7 +489,7 @@ func TestThrottle(t *testing.T) {
 
 // Partitions that are behind use several connections and growing requests, so a long round trip costs little.
 func TestDistantSource(t *testing.T) {
-	withSource(t, 4, []kfake.Opt{kfake.SleepOutOfOrder()}, func(x *setup) {
+	withSource(t, 4, nil, func(x *setup) {
 		const roundTrip, mib = 50 * time.Millisecond, 8
 		for p := range x.topic.Partitions {
 			testkit.Must(x.t, x.source.MoveTopicPartition(topicName, p, 0))

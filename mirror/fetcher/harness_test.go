@@ -148,6 +148,7 @@ func (x *setup) startSource(partitions int32, opts ...kfake.Opt) {
 	own := []kfake.Opt{
 		kfake.Ports(sourcePort, sourcePort+1), kfake.ListenFn(x.network.Listen), kfake.ClusterID(sourceName),
 		kfake.SeedTopics(partitions, topicName),
+		kfake.SleepOutOfOrder(), // Otherwise two goroutines of kfake can resume the same sleeping request.
 	}
 	var err error
 	x.source, err = kfake.NewCluster(append(own, opts...)...)
