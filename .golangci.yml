@@ -55,10 +55,10 @@ linters:
     generated: lax
     rules:
       # The seam itself; what reads flags and files; tests and their harness.
-      - path: ^(internal/(vfs|conda|install)|auth/clientconf|balsatest|server|cli|integration)/|_test\.go$
+      - path: ^(internal/(vfs|testkit/conda|testkit/install)|service/auth/clientconf|balsatest|server/servertest|cli|integration)/|^server/[^/]*$|_test\.go$
         linters: [forbidigo]
-      # The runner of the tests, and the generator of NOTICES.
-      - path: ^tools/(check|notices)/
+      # The runners of the tests, and the generator of NOTICES.
+      - path: ^internal/tools/(check|mutate|notices)/
         linters: [forbidigo]
       - path: _test\.go$
         linters: [errcheck]

@@ -13,10 +13,10 @@ LDFLAGS := -s -w -X $(PACKAGE)/cli.Version=$(VERSION) -X $(PACKAGE)/cli.Commit=$
 BUILD   := CGO_ENABLED=0 GOGC=400 $(GO) build -trimpath -buildvcs=false -ldflags "$(LDFLAGS)"
 # `go tool` does not support -trimpath, so it would compile the standard library and the shared dependencies a second
 # time.
-TOOL    := $(GO) run -modfile=tools/go.mod
+TOOL    := $(GO) run -modfile=internal/tools/go.mod
 LINTER  := $(abspath $(BIN))/check/golangci-lint
-# tools/check compiles, schedules and reports suites of tests. SEED replaces the seed that it derives from the commit.
-CHECK   := $(GO) -C tools build -o $(abspath $(BIN))/check/check ./check && $(BIN)/check/check -bin $(BIN) $(SEED:%=-seed %)
+# internal/tools/check compiles, schedules and reports suites of tests. SEED replaces the seed that it derives from the commit.
+CHECK   := $(GO) -C internal/tools build -o $(abspath $(BIN))/check/check ./check && $(BIN)/check/check -bin $(BIN) $(SEED:%=-seed %)
 COMPOSE := $(shell docker compose version >/dev/null 2>&1 && echo docker compose || echo docker-compose)
 # How long `make fuzz` runs each fuzz test.
 FUZZTIME ?= 60s
@@ -30,7 +30,7 @@ export GOFLAGS := $(GOFLAGS) -trimpath -gcflags=all=-dwarf=false
 # Maven only downloads, so its JVM need not optimize.
 export MAVEN_OPTS ?= -XX:TieredStopAtLevel=1 -XX:+UseSerialGC
 
-# The output directory of `make dist`. tools/dist describes the contents of a release and what makes it reproducible.
+# The output directory of `make dist`. internal/tools/dist describes the contents of a release and what makes it reproducible.
 DIST ?= dist
 
 ##@ Getting started
@@ -43,7 +43,7 @@ build: ## build the static binary bin/balsa
 	@mkdir -p $(BIN)
 	$(BUILD) -o $(BALSA) .
 
-# WITH names further suites of tools/check/suites.go, which then share the machine with these tests.
+# WITH names further suites of internal/tools/check/suites.go, which then share the machine with these tests.
 test: ## run the tests that need only Go (a few minutes)
 	$(CHECK) $@ $(WITH)
 
@@ -69,27 +69,27 @@ fmt: ## format the sources
 
 # golangci-lint runs gofumpt, go vet and staticcheck too, and loads the sources once for all of them.
 lint: ## run golangci-lint, which includes gofumpt, go vet and staticcheck
-	$(GO) -C tools build -ldflags="-s -w" -o $(LINTER) github.com/golangci/golangci-lint/v2/cmd/golangci-lint
-	GOGC=400 $(LINTER) run --allow-parallel-runners --build-tags integration,verify,robustness ./...
-	cd tools && $(LINTER) run --allow-parallel-runners ./check ./notices ./rules
+	$(GO) -C internal/tools build -ldflags="-s -w" -o $(LINTER) github.com/golangci/golangci-lint/v2/cmd/golangci-lint
+	GOGC=400 $(LINTER) run --allow-parallel-runners --build-tags integration,benchmarks,robustness ./...
+	cd internal/tools && $(LINTER) run --allow-parallel-runners ./check ./notices ./mutate
 
 lint-fast: ## run only gofumpt and go vet
 	@unformatted=$$($(TOOL) mvdan.cc/gofumpt -l $$(git ls-files '*.go')); \
 	  if [ -n "$$unformatted" ]; then echo "not formatted (make fmt):"; echo "$$unformatted"; exit 1; fi
-	$(GO) vet -tags integration,verify,robustness ./...
+	$(GO) vet -tags integration,benchmarks,robustness ./...
 
 vet: ## run go vet on the test modules, which lint does not cover, and pyflakes on the Python programs
 	$(GO) -C examples/gotest vet ./...
 	CGO_ENABLED= $(GO) -C integration/clients vet ./...
 	for module in integration/clients/rocketmq integration/clients/rocketmq/tagged \
-	  integration/harness/oldfranz integration/browser deploy/compose deploy/kubernetes tools/dist; do \
+	  integration/harness/oldfranz integration/browser deploy/compose deploy/kubernetes internal/tools/dist; do \
 	  $(GO) -C $$module vet ./...; done
 	@if command -v pyflakes3 >/dev/null; then pyflakes3 $$(git ls-files '*.py') </dev/null; \
 	  else echo "SKIP: pyflakes3 is not installed"; fi
 
 cross: ## type-check and vet the sources for Linux, macOS and Windows
-	$(GO) -C tools test ./cross
-	$(GO) -C tools run ./cross -dir $(CURDIR)
+	$(GO) -C internal/tools test ./cross
+	$(GO) -C internal/tools run ./cross -dir $(CURDIR)
 
 race: ## run the short tests under the race detector (needs a C compiler)
 	$(CHECK) race race-sequential
@@ -152,10 +152,10 @@ rabbit-hole: build ## run rabbit-hole's own test suite, for RabbitMQ's managemen
 	$(CHECK) $@ -- $(RABBIT_HOLE)
 
 ##@ Long safety tests
-.PHONY: rules crash flips ledger deletions operator drill walks overload robustness robustness-ci fuzz
+.PHONY: mutation-tests crash corruption-tests ledger-tests deletions restart-tests restore-tests model-tests overload robustness robustness-ci fuzz
 
-rules: ## remove each safety rule from the code and check that a test fails (half an hour; RULE=15 or Q1: one rule; PACKAGES=queue: by package; LIST=1: list the tests)
-	$(GO) -C tools run ./rules $(if $(RULE),-rule $(RULE)) $(if $(PACKAGES),-packages '$(value PACKAGES)') $(if $(LIST),-list)
+mutation-tests: ## remove each safety rule from the code and check that a test fails (half an hour; RULE=15 or Q1: one rule; PACKAGES=queue: by package; LIST=1: list the tests)
+	$(GO) -C internal/tools run ./mutate $(if $(RULE),-rule $(RULE)) $(if $(PACKAGES),-packages '$(value PACKAGES)') $(if $(LIST),-list)
 
 # This visits every sync point, whereas `make test` takes a sample.
 crash: ## test power loss, kills, torn sectors, and failing or lying syncs at every sync point (minutes)
@@ -163,24 +163,24 @@ crash: ## test power loss, kills, torn sectors, and failing or lying syncs at ev
 	BALSA_CRASH=1 $(GO) test -count=1 -timeout 60m -run 'Torn|Flipped|Failed' ./cluster/votes ./internal/vfs/crashfs
 	BALSA_CRASH=1 $(GO) test -count=1 -timeout 60m -run 'IdentityMatrix' ./integration/simulation
 
-flips: ## flip a bit at FLIPS (1000) positions in each kind of file; no corrupt data may be served, and all must be repaired
+corruption-tests: ## flip a bit at FLIPS (1000) positions in each kind of file; no corrupt data may be served, and all must be repaired
 	BALSA_FLIPS=$(or $(FLIPS),1000) $(GO) test -count=1 -v -timeout 90m -run 'TestFlips$$|TestJournalFlips|TestFlippedBitsOfTheIdentity' ./cluster ./cluster/datadir ./cluster/controller ./segment
 	BALSA_CRASH=1 $(GO) test -count=1 -v -timeout 30m -run 'TestFlippedBits$$' ./cluster/votes
 
-ledger: ## run random faults and commands against the queue ledger, TIMES (50) as many as in `make test` (minutes)
-	BALSA_LEDGER=$(or $(TIMES),50) $(GO) test -count=1 -timeout 60m -run 'Naive|Faults' ./queue/ledger
+ledger-tests: ## run random faults and commands against the queue ledger, TIMES (50) as many as in `make test` (minutes)
+	BALSA_LEDGER=$(or $(TIMES),50) $(GO) test -count=1 -timeout 60m -run 'Naive|Faults' ./service/queue/ledger
 
 deletions: ## in the simulation, create and delete each kind of object TIMES (2000) times, and check for leaks (minutes)
 	$(GO) test -count=1 -timeout 0 -v -run '^TestDeletedObjectsCostNothing$$' ./integration/simulation -deletions $(or $(TIMES),2000)
 
-operator: ## in the simulation, stop or wipe a broker as soon as a safety signal allows it, with TIMES (1000) seeds (minutes)
+restart-tests: ## in the simulation, stop or wipe a broker as soon as a safety signal allows it, with TIMES (1000) seeds (minutes)
 	$(GO) test -count=1 -timeout 0 -run '^TestImpatientOperator$$' ./integration/simulation -operators $(or $(TIMES),1000)
 
-drill: build ## back up under faults, delete all disks and restore, TIMES (50) times: in the simulation, then with real processes (half an hour)
+restore-tests: build ## back up under faults, delete all disks and restore, TIMES (50) times: in the simulation, then with real processes (half an hour)
 	$(GO) test -count=1 -timeout 0 -run '^TestDrill$$' ./integration/simulation -drills $(or $(TIMES),50)
 	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -tags integration -count=1 -timeout 0 -run '^TestDrill$$' ./integration/objectstore -drills $(or $(TIMES),50)
 
-walks: build ## run the model tests of shared object stores and of mirrors with TIMES (40) seeds from SEED (1) on (a quarter of an hour)
+model-tests: build ## run the model tests of shared object stores and of mirrors with TIMES (40) seeds from SEED (1) on (a quarter of an hour)
 	BALSA_BIN=$(or $(BALSA_BIN),$(CURDIR)/$(BALSA)) $(GO) test -tags integration -count=1 -timeout 0 -run '^TestModelOf' \
 	  ./integration/objectstore ./integration/mirrors -walk.seed $(or $(SEED),1) -walk.count $(or $(TIMES),40)
 
@@ -200,17 +200,17 @@ fuzz: ## fuzz every decoder for FUZZTIME (60s) each
 	  done; done
 
 ##@ Benchmarks
-.PHONY: bench figures verify console-bench
+.PHONY: bench benchmarks benchmarks-all console-bench
 
 bench: ## run the Go benchmarks of all packages (`balsa bench` measures a running cluster)
 	$(GO) test -run '^$$' -bench . -benchmem ./...
 
-figures: build ## compare Balsa with Kafka, RabbitMQ and RocketMQ in about WITHIN (54m), and write docs/benchmarks.md (ONLY=rates: repeat one section)
-	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags verify ./integration/verify -figures -out docs $(WITHIN:%=-within %) $(ONLY:%=-only %) $(VERIFY)
+benchmarks: build ## compare Balsa with Kafka, RabbitMQ and RocketMQ in about WITHIN (54m), and write docs/benchmarks.md (ONLY=rates: repeat one section)
+	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags benchmarks ./integration/benchmarks -figures -out docs $(WITHIN:%=-within %) $(ONLY:%=-only %) $(BENCHMARKS)
 
 # Both need Linux. Kafka and RocketMQ need java and mvn, and RabbitMQ needs micromamba; a product that cannot be installed is skipped.
-verify: build ## measure the figures, and check all performance targets; writes docs/benchmarks* (hours; VERIFY=-list)
-	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags verify ./integration/verify $(or $(VERIFY),-out docs)
+benchmarks-all: build ## measure the figures, and check all performance targets; writes docs/benchmarks* (hours; BENCHMARKS=-list)
+	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags benchmarks ./integration/benchmarks $(or $(BENCHMARKS),-out docs)
 
 console-bench: build ## measure the console's load times and CPU cost on a large cluster (ten minutes; BENCH=Beside: compare with RabbitMQ's UI)
 	cd integration/browser && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -run '^$$' -bench '$(or $(BENCH),Console)' -benchtime 1x -timeout 40m . -replicas $(or $(REPLICAS),3)
@@ -219,14 +219,14 @@ console-bench: build ## measure the console's load times and CPU cost on a large
 .PHONY: dist dist-check deploy-check image man console-picture clean
 
 dist: ## build a release in dist/: make dist VERSION=v0.1.0 (archives for six targets, deb, rpm, SBOM, SHA256SUMS)
-	$(GO) -C tools/dist run . -repository $(CURDIR) -out $(abspath $(DIST)) -version $(VERSION) $(if $(ONLY),-only $(ONLY))
+	$(GO) -C internal/tools/dist run . -repository $(CURDIR) -out $(abspath $(DIST)) -version $(VERSION) $(if $(ONLY),-only $(ONLY))
 
 .PHONY: manifests notices
 manifests: ## regenerate deploy/kubernetes and deploy/kubernetes-secure from the Helm chart (needs micromamba)
 	$(GO) -C deploy/kubernetes test -count=1 -run '^TestManifestsAreCurrent$$' . -update
 
 notices: ## regenerate NOTICES, the licences of the dependencies, after a change of go.mod
-	$(GO) -C tools run ./notices
+	$(GO) -C internal/tools run ./notices
 
 dist-check: ## check that a release is reproducible, then install the deb and run its broker (BALSA_DIST=full: all targets)
 	$(CHECK) $@ -- -timeout=30m

@@ -11,7 +11,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/balsa-broker/balsa/internal/testkit"
-	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
+	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
 )
 
 // The module examples/gotest tests this package from outside, with Kafka and AMQP clients.

@@ -17,10 +17,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/api"
-	"github.com/balsa-broker/balsa/auth"
+	"github.com/balsa-broker/balsa/cluster/api"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
+	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
+	"github.com/balsa-broker/balsa/service/auth"
 )
 
 var aclSeed = flag.Uint64("acl-seed", 1, "the seed of TestBrokerAndExplainAgreeAndDenyWins")

@@ -26,12 +26,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/balsa-broker/balsa/api"
-	"github.com/balsa-broker/balsa/console"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/certs"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
+	"github.com/balsa-broker/balsa/server/console"
+	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
 )
 
 // aclStage is a broker that enforces ACLs, with the users alice and bob and the super user root. They can use Kafka, AMQP, RocketMQ,

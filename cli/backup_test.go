@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/testkit"
-	"github.com/balsa-broker/balsa/remote"
+	"github.com/balsa-broker/balsa/segment/remote"
 )
 
 // withDirectory starts a broker whose object store is dir, and which makes backups only on request.

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/service/auth"
 )
 
 // cert runs a cert command and returns its exit code and output.
@@ -127,11 +127,11 @@ func TestCertShow(t *testing.T) {
 		{[]string{file, "--ca-file", ca}, base.ExitOK, "days left"},
 		{[]string{ca}, base.ExitOK, "signs other certificates"},
 		{[]string{late}, base.ExitUnhealthy, "expires in 2 days"},
-		{[]string{file, "--ca-file", "../auth/testdata/pem/ca.crt"}, base.ExitUnhealthy, "is not in --ca-file"},
+		{[]string{file, "--ca-file", "../service/auth/testdata/pem/ca.crt"}, base.ExitUnhealthy, "is not in --ca-file"},
 		{[]string{encrypted, "--ca-file", ca, "-o", "json"}, base.ExitOK, `"problems": []`},
 		{[]string{encrypted}, base.ExitUnhealthy, "use --ca-file to trust it"},
 		{[]string{plain}, base.ExitFailed, "does not speak TLS"},
-		{[]string{"../auth/testdata/pem/pkcs1.key"}, base.ExitFailed, "there is no certificate"},
+		{[]string{"../service/auth/testdata/pem/pkcs1.key"}, base.ExitFailed, "there is no certificate"},
 		{[]string{filepath.Join(dir, "nowhere")}, base.ExitFailed, "no such file"},
 		{[]string{file, "--ca-file", filepath.Join(dir, "nowhere")}, base.ExitUsage, "no such file"},
 	} {

@@ -29,7 +29,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/schema"
 	"github.com/balsa-broker/balsa/cli/serve"
 	"github.com/balsa-broker/balsa/cli/topic"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/operations"
 )
 
 // Version and Commit are set by the linker (-X). If they are not set, buildVersion reads them from the binary's build

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/testkit/loopback"
 )
 
 // front is a proxy for a broker, like a published port or a load balancer. While the broker is away, it accepts

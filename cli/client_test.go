@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/internal/testkit"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 // A frozen broker accepts connections but never responds. Even as the first seed, it does not block commands.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/testkit"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 // After a second broker joins, plan shows the moves, rebalance asks before it makes them, and the next plan is empty.
@@ -60,7 +60,7 @@ func TestRebalanceCommand(t *testing.T) {
 		c.must("partition reassign orders:0 --to "+to+" --wait", "all reassignments are done")
 		var states []operations.PartitionState
 		testkit.Must(t, json.Unmarshal([]byte(c.must("partition list orders -o json")), &states))
-		if s := states[0]; words.Ints(s.Replicas) != to || s.Leader < 0 {
+		if s := states[0]; humanize.Ints(s.Replicas) != to || s.Leader < 0 {
 			t.Errorf("%+v, want brokers %s", s, to)
 		}
 	}

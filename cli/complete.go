@@ -14,12 +14,12 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/schema"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loglevel"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 // completeTimeout bounds the requests to the cluster during tab completion.

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/api"
-	"github.com/balsa-broker/balsa/console"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/internal/testkit"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/server/console"
 )
 
 // parityCases are applied in order. Each has a command, and a console action with its fields as a query string.

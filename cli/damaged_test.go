@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/api"
 )
 
 // statusServer answers with these damaged replicas of broker 2.

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/admin"
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/server/admin"
 )
 
 // The commands work against the real HTTP handlers. --wait polls until the operation is complete, and prints what

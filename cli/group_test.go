@@ -11,8 +11,8 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
 	"github.com/balsa-broker/balsa/cli/records"
+	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/internal/testkit"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 func TestGroupCommands(t *testing.T) {

@@ -13,11 +13,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/auth"
-	"github.com/balsa-broker/balsa/auth/clientconf"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/neterr"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/auth/clientconf"
 )
 
 const storePassword = "sesame-42"
@@ -188,7 +188,7 @@ func advisedCommand(t *testing.T, message string) string {
 // Advice for another external tool must be added to TestAdvisedCommandsWork.
 func TestEveryAdvisedCommandIsTested(t *testing.T) {
 	tested := []string{"openssl pkey", "openssl pkcs12", "openssl rand", "keytool -importkeystore"}
-	sources := []string{"auth/advice.go", "cluster/gossip/keys.go"}
+	sources := []string{"service/auth/advice.go", "cluster/gossip/keys.go"}
 	command := regexp.MustCompile("[\"`]((?:openssl|keytool) -?\\w+)")
 	root := os.DirFS("..")
 	err := fs.WalkDir(root, ".", func(path string, d fs.DirEntry, err error) error {

@@ -70,7 +70,7 @@ func scrape(t *testing.T, url string) []metricFamily {
 // exercised starts a broker, triggers every metric once, and returns the broker's HTTP address.
 func exercised(t *testing.T) string {
 	t.Helper()
-	store := filepath.Join("..", "auth", "testdata", "pem", "bags.pem")
+	store := filepath.Join("..", "service", "auth", "testdata", "pem", "bags.pem")
 	address, r := runBroker(t, map[string]string{
 		"balsa.http.listen": "127.0.0.1:0", "balsa.amqp.listen": "SSL://127.0.0.1:0", "ssl.keystore.location": store, "ssl.truststore.location": store,
 		"balsa.remote.url": "file://" + filepath.ToSlash(t.TempDir()),

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/admin"
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/server/admin"
 )
 
 // Operators need one address: the commands work through the Kafka port of a broker without an HTTP server.

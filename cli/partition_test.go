@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/admin"
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/server/admin"
 )
 
 // The command works against the real HTTP handlers. A dry run only asks, a real run acts, and a refusal gives an exit

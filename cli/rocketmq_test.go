@@ -4,9 +4,9 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit/loopback"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
+	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
 )
 
 func TestCommandsRefuseWhatBelongsToRocketMQClients(t *testing.T) {

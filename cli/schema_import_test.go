@@ -13,14 +13,14 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/testkit/loopback"
 )
 
 // recordedExport exports the topic that Confluent's registry has written, with some more deletions and settings.
 func recordedExport(t *testing.T) string {
 	c := commands{t, testBroker(t, nil)}
-	records, err := os.ReadFile("../schema/testdata/schemas-topic.jsonl")
+	records, err := os.ReadFile("../service/schema/testdata/schemas-topic.jsonl")
 	testkit.Must(t, err)
 	c.must("topic create _schemas -p 1 -c cleanup.policy=compact")
 	c.feed("produce _schemas --input json", string(records))

@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
-	"github.com/balsa-broker/balsa/schema/frame"
+	"github.com/balsa-broker/balsa/internal/testkit/loopback"
+	"github.com/balsa-broker/balsa/service/schema/frame"
 )
 
 // printsOnly runs a command that must succeed with exactly this output, and without a warning.

@@ -8,7 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/edits"
+	"github.com/balsa-broker/balsa/internal/editdist"
 )
 
 // translator rewrites the words of one command line in that command's own spelling. It separates attached values and
@@ -156,7 +156,7 @@ func (t *translator) splitShort(word string) (separate []string) {
 func (t *translator) misspelled(name string) bool {
 	return len(name) > 5 && slices.ContainsFunc(t.command.Flags, func(f cli.Flag) bool {
 		long := f.Names()[0]
-		return long[0] == name[0] && !strings.HasPrefix(name[1:], long[:len(long)-1]) && edits.Distance(name, long) <= 2
+		return long[0] == name[0] && !strings.HasPrefix(name[1:], long[:len(long)-1]) && editdist.Distance(name, long) <= 2
 	})
 }
 

@@ -14,10 +14,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.etcd.io/bbolt"
 
-	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/internal/testkit"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 // snapshot maps each object that a command could change to its state. A missing key means that something was removed.

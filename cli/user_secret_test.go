@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
+	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
 )
 
 func TestUserSecret(t *testing.T) {

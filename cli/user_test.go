@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cli/access"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/service/auth"
 )
 
 func TestUsers(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"

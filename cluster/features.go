@@ -12,7 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // A new cluster starts with the feature levels that all its initial members support. A cluster that predates feature
@@ -109,7 +109,7 @@ func checkStreamPolicies(img *meta.Image, updates []meta.FeatureUpdate) error {
 // firstFew sorts the items and joins at most three of them for an error message.
 func firstFew(items []string) string {
 	slices.Sort(items)
-	return words.List(items, 3)
+	return humanize.List(items, 3)
 }
 
 // validateTopic checks a topic's settings, including whether every broker understands them. Brokers below balsa.version

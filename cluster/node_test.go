@@ -17,8 +17,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
-	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/testkit/loopback"
 )
 
 // testCluster forms a cluster of three.
@@ -310,7 +310,7 @@ func manyPartitions() int32 {
 	if n, err := strconv.Atoi(os.Getenv("BALSA_TEST_PARTITIONS")); err == nil {
 		return int32(n)
 	}
-	return 200 // the thousand of the promise is measured by `make verify`
+	return 200 // the thousand of the promise is measured by `make benchmarks-all`
 }
 
 // A broker that would found a cluster of one joins the one that it is pointed at (safety rule 3).

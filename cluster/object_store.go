@@ -7,7 +7,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/remote"
+	"github.com/balsa-broker/balsa/segment/remote"
 )
 
 var errNotTheController = errors.New("this broker is not the controller")

@@ -19,7 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
-	"github.com/balsa-broker/balsa/remote"
+	"github.com/balsa-broker/balsa/segment/remote"
 )
 
 // Options configures Start. NodeID, DataDir and the two listen addresses are required. Other zero values select

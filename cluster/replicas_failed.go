@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/partition"
 )
 

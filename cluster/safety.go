@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/api"
 )
 
 // Safety says which brokers can stop now, and what would stop with each (safety rule 25, docs/design/stopping.md). It

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // verdict is the result of a survey. It is immutable.
@@ -169,7 +169,7 @@ func (t *stopTally) finish() *verdict {
 	for id, b := range t.brokers {
 		if n := b.NeededBy.Partitions; n > 0 {
 			b.Reason = fmt.Sprintf("%s of %s would have too few confirmed replicas with disk space",
-				words.Plural(n, "partition"), b.NeededBy.Names())
+				humanize.Plural(n, "partition"), b.NeededBy.Names())
 		}
 		b.CanStop = b.Reason == ""
 		v.Brokers = append(v.Brokers, b.BrokerSafety)
@@ -179,7 +179,7 @@ func (t *stopTally) finish() *verdict {
 	}
 	slices.SortFunc(v.Brokers, func(a, b api.BrokerSafety) int { return cmp.Compare(a.ID, b.ID) })
 	if n := t.awaited.Partitions; n > 0 { // the probe needs no authentication, so it names no topic
-		v.unproven = "this broker has not caught up with " + words.Plural(n, "partition")
+		v.unproven = "this broker has not caught up with " + humanize.Plural(n, "partition")
 	}
 	return &v
 }

@@ -3,7 +3,7 @@ package cluster
 import (
 	"time"
 
-	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/api"
 )
 
 // Status summarizes the state of this broker.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
-	"github.com/balsa-broker/balsa/remote"
-	"github.com/balsa-broker/balsa/tiered"
+	"github.com/balsa-broker/balsa/segment/remote"
+	"github.com/balsa-broker/balsa/segment/tiered"
 )
 
 // concurrentEvictions limits the replicas that wait for the store's confirmation at one time.

@@ -14,7 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
-	"github.com/balsa-broker/balsa/remote"
+	"github.com/balsa-broker/balsa/segment/remote"
 )
 
 const (

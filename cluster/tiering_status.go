@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/remote"
+	"github.com/balsa-broker/balsa/segment/remote"
 )
 
 // TieringStatus describes a broker's part of the tiered topics. Sizes cover the partitions that the broker leads, so

@@ -15,9 +15,9 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
-	"github.com/balsa-broker/balsa/remote"
-	"github.com/balsa-broker/balsa/remote/remotetest"
-	"github.com/balsa-broker/balsa/tiered"
+	"github.com/balsa-broker/balsa/segment/remote"
+	"github.com/balsa-broker/balsa/segment/remote/remotetest"
+	"github.com/balsa-broker/balsa/segment/tiered"
 )
 
 // tieredCluster is a cluster whose brokers share an object store, and whose disks report the free space that a test

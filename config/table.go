@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/balsa-broker/balsa/internal/edits"
+	"github.com/balsa-broker/balsa/internal/editdist"
 )
 
 // The tables by name.
@@ -205,10 +205,10 @@ func nearest(scope Scope, name string) string {
 		if s.unused {
 			continue
 		}
-		d := edits.Distance(name, s.Name)
+		d := editdist.Distance(name, s.Name)
 		for _, prefix := range []string{"log.", "balsa."} {
 			if short, ok := strings.CutPrefix(s.Name, prefix); ok {
-				d = min(d, 1+edits.Distance(name, short))
+				d = min(d, 1+editdist.Distance(name, short))
 			}
 		}
 		if d < least {

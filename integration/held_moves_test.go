@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/testkit"
-	"github.com/balsa-broker/balsa/internal/words"
 )
 
 // moveSteps are the messages with which a leader begins the steps of a move. They need the setting logMoveSteps.
@@ -77,7 +77,7 @@ func (h *heldMoves) drawTarget(rng *rand.Rand) string {
 	omitted := shared[rng.IntN(len(shared))]
 	to := slices.DeleteFunc([]int32{1, 2, 3, 4}, func(id int32) bool { return id == omitted })
 	rng.Shuffle(len(to), func(i, j int) { to[i], to[j] = to[j], to[i] })
-	return words.Ints(to)
+	return humanize.Ints(to)
 }
 
 // strike causes a fault as soon as a leader has begun the step. The brokers are paused until the fault is in effect.

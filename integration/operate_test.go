@@ -123,7 +123,7 @@ func TestOperateUnderLoad(t *testing.T) {
 }
 
 // Three brokers are restarted in turn, by SIGTERM: no client sees an error, nothing is lost or doubled. The gap of each restart is
-// logged; make verify VERIFY="-only rolling" holds it to its promise.
+// logged; make benchmarks-all BENCHMARKS="-only rolling" holds it to its promise.
 func TestRollingRestart(t *testing.T) {
 	t.Parallel()
 	const partitions = 6

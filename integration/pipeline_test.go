@@ -11,7 +11,7 @@ import (
 )
 
 // TestPipeline takes records through three stages of consume, transform and produce in transactions while brokers are
-// killed: each comes out exactly once. `make verify VERIFY="-only pipeline"` does it with 500,000.
+// killed: each comes out exactly once. `make benchmarks-all BENCHMARKS="-only pipeline"` does it with 500,000.
 func TestPipeline(t *testing.T) {
 	t.Parallel()
 	c := harness.StartForTest(t, harness.Options{Nodes: 3, Set: harness.PipelineSettings})

@@ -15,10 +15,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/testkit"
-	"github.com/balsa-broker/balsa/schema/frame"
+	"github.com/balsa-broker/balsa/service/schema/frame"
 )
 
 // costlySchema is a valid schema, with a record, that needs far more memory or time than its size suggests.

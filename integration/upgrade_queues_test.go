@@ -12,11 +12,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/balsa-broker/balsa/amqp/client"
 	"github.com/balsa-broker/balsa/integration/deliveries"
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 // Brokers of the first release are upgraded one at a time, under load. A client that declares a queue is told which command makes that possible.

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/segment"
-	"github.com/balsa-broker/balsa/tiered"
+	"github.com/balsa-broker/balsa/segment/tiered"
 )
 
 // This file lets a backup read a replica's log (docs/design/backup.md). Nothing here wakes a sleeping partition.

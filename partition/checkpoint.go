@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/internal/binfields"
 	"github.com/balsa-broker/balsa/internal/raftconf"
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
@@ -63,7 +63,7 @@ func (s *sections) appendTo(b []byte) []byte {
 
 // decode reads sections up to the end of d. An unknown tag is an error, because ignoring state would make this replica
 // diverge from the others.
-func (s *sections) decode(d *fields.Reader) error {
+func (s *sections) decode(d *binfields.Reader) error {
 	for last := -1; !d.Bad && len(d.Rest) > 0; {
 		tag := int(d.Byte())
 		body := d.Bytes(int(d.Uint32()))
@@ -164,7 +164,7 @@ func (c *checkpoint) encode() []byte {
 }
 
 // decode reads the aborted transactions.
-func (s *txnState) decode(d *fields.Reader) error {
+func (s *txnState) decode(d *binfields.Reader) error {
 	s.floor = d.Int64()
 	s.aborted = make([]abortedTxn, d.Count(uint64(d.Uint32()), 32))
 	if d.Bad {
@@ -204,7 +204,7 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 	if crc32.Checksum(b[:len(b)-4], castagnoli) != binary.BigEndian.Uint32(b[len(b)-4:]) {
 		return nil, fmt.Errorf("%w: CRC", errBadCheckpoint)
 	}
-	d := fields.Reader{Rest: b[12 : len(b)-4]}
+	d := binfields.Reader{Rest: b[12 : len(b)-4]}
 	c := &checkpoint{
 		index: d.Uint64(), term: d.Uint64(), next: d.Int64(), logStart: d.Int64(), confIndex: d.Uint64(),
 		conf: slices.Clone(d.Bytes(int(d.Uint32()))), producers: map[int64]*producer{},

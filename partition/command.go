@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/internal/binfields"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -48,7 +48,7 @@ func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.B
 	if len(payload) == 0 {
 		return nil, fmt.Errorf("%w: empty command", ErrCorrupt)
 	}
-	d := fields.Reader{Rest: payload[1:]}
+	d := binfields.Reader{Rest: payload[1:]}
 	switch payload[0] {
 	case cmdLogStart:
 		// A record below the offset may have been requeued since the leader decided.
@@ -57,7 +57,7 @@ func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.B
 			p.moveLogStart(offset)
 		}
 	case cmdExpire:
-		ids := fields.Reader{Rest: d.Bytes(8 * int(d.Uint32()))}
+		ids := binfields.Reader{Rest: d.Bytes(8 * int(d.Uint32()))}
 		decided := int64(0)
 		if len(d.Rest) > 0 {
 			decided = d.Int64()

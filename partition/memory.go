@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/balsa-broker/balsa/internal/wake"
+	"github.com/balsa-broker/balsa/internal/timerslack"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/segment"
 )
@@ -94,7 +94,7 @@ func (p *Partition) applyMemory(o *proposal) AppendResult {
 	stored := memoryEntry{index: e.Index, kind: entryCommand}
 	body, appendTime := o.data, int64(-1)
 	if o.ticket.kind == kindBatch {
-		wake.Busy()
+		timerslack.Busy()
 		b := record.Batch(o.data)
 		b.SetBaseOffset(next)
 		b.SetLeaderEpoch(MemoryEpoch)

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/internal/binfields"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/segment"
 )
@@ -153,7 +153,7 @@ func (m *MemoryPool) entriesOf(b *memoryBlock) ([]memoryEntry, error) {
 		return nil, fmt.Errorf("read %s: %s", m.path(b.at.file), err.Error())
 	}
 	var entries []memoryEntry
-	for r := (fields.Reader{Rest: data}); len(r.Rest) > 0 && !r.Bad; {
+	for r := (binfields.Reader{Rest: data}); len(r.Rest) > 0 && !r.Bad; {
 		e := memoryEntry{kind: entryKind(r.Byte()), index: uint64(r.Int64())}
 		copy(e.header[:], r.Bytes(record.HeaderSize))
 		e.body = &sharedBytes{data: r.Bytes(int(r.Uint32()))}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/internal/binfields"
 )
 
 // The commands of a mirrored partition:
@@ -148,7 +148,7 @@ func encodeMirrored(generation uint64, now time.Time) []byte {
 
 // applyMirrorCommand applies one of the commands of this file, whose arguments are in d. The leader has checked that
 // the command is valid in this state (see checkMirrorWriter). mu must be held.
-func (p *Partition) applyMirrorCommand(command byte, d *fields.Reader) {
+func (p *Partition) applyMirrorCommand(command byte, d *binfields.Reader) {
 	s := &p.state.mirror
 	switch command {
 	case cmdMirrored:
@@ -248,7 +248,7 @@ func decodeMirrorState(b []byte) (mirrorState, error) {
 	if len(b) == 0 {
 		return mirrorState{}, nil
 	}
-	d := fields.Reader{Rest: b}
+	d := binfields.Reader{Rest: b}
 	if version := d.Byte(); version != mirrorSectionVersion {
 		return mirrorState{}, fmt.Errorf("%w: version %d of the mirror's state", errBadCheckpoint, version)
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/stopwatch"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/segment"
-	"github.com/balsa-broker/balsa/tiered"
+	"github.com/balsa-broker/balsa/segment/tiered"
 )
 
 // Errors of appends, reads and offset queries. Package kafka maps each to a Kafka error code.

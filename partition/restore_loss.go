@@ -5,7 +5,7 @@ import (
 
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/segment"
-	"github.com/balsa-broker/balsa/tiered"
+	"github.com/balsa-broker/balsa/segment/tiered"
 )
 
 // This file restores a log of which the backup has lost parts. The remaining records keep their offsets.

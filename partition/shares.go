@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/internal/binfields"
 	"github.com/balsa-broker/balsa/segment"
 )
 
@@ -43,7 +43,7 @@ func isSharesEntry(e segment.NewEntry) bool { return e.Type == segment.Command &
 
 // splitShares splits a share group command into its two parts. The frame is empty if the command is malformed.
 func splitShares(command []byte) (obsolete uint64, frame []byte) {
-	r := fields.Reader{Rest: command[1:]}
+	r := binfields.Reader{Rest: command[1:]}
 	obsolete = r.Uvarint()
 	return obsolete, r.Rest
 }

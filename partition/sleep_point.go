@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/internal/binfields"
 )
 
 // SleepPoint is the position at which a partition fell asleep. The leader of Term has stopped for good, and its log
@@ -67,7 +67,7 @@ func (s *SleepPoint) Append(b []byte) []byte {
 }
 
 // ReadSleepPoint is the inverse of SleepPoint.Append. If the data is malformed, it returns nil and sets r.Bad.
-func ReadSleepPoint(r *fields.Reader) *SleepPoint {
+func ReadSleepPoint(r *binfields.Reader) *SleepPoint {
 	s := &SleepPoint{Term: r.Uvarint(), Index: r.Uvarint(), Leader: int32(r.Uvarint()), InSync: VoterSet(r.Uvarint())}
 	n := r.Uvarint()
 	if n == 0 || n > maxSleepVoters {
@@ -98,7 +98,7 @@ func SavedSleepPoint(votes raft.StableStore) *SleepPoint {
 	if err != nil || len(b) == 0 || b[0] != asleepVersion {
 		return nil
 	}
-	at := ReadSleepPoint(&fields.Reader{Rest: b[1:]})
+	at := ReadSleepPoint(&binfields.Reader{Rest: b[1:]})
 	term, err := votes.GetUint64([]byte(keyCurrentTerm))
 	if at == nil || err != nil || term != at.Term {
 		return nil

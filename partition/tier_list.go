@@ -6,9 +6,9 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/internal/binfields"
 	"github.com/balsa-broker/balsa/segment"
-	"github.com/balsa-broker/balsa/tiered"
+	"github.com/balsa-broker/balsa/segment/tiered"
 )
 
 // A tiered partition keeps its older records in an object store (docs/design/tiered.md). This file has the list of
@@ -87,7 +87,7 @@ func decodeTierList(b []byte) (*tierList, error) {
 	if len(b) == 0 {
 		return nil, nil
 	}
-	d := fields.Reader{Rest: b}
+	d := binfields.Reader{Rest: b}
 	version, term, index := d.Byte(), d.Uint64(), d.Uint64()
 	if version != 1 {
 		return nil, fmt.Errorf("%w: version %d of the list of objects", errBadCheckpoint, version)

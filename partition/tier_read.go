@@ -9,9 +9,9 @@ import (
 	"os"
 
 	"github.com/balsa-broker/balsa/protocol/record"
-	"github.com/balsa-broker/balsa/remote"
 	"github.com/balsa-broker/balsa/segment"
-	"github.com/balsa-broker/balsa/tiered"
+	"github.com/balsa-broker/balsa/segment/remote"
+	"github.com/balsa-broker/balsa/segment/tiered"
 )
 
 // Every read tries the local files first, so a partition that is not tiered pays nothing. A read that finds its offset

@@ -7,8 +7,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/balsa-broker/balsa/remote"
-	"github.com/balsa-broker/balsa/tiered"
+	"github.com/balsa-broker/balsa/segment/remote"
+	"github.com/balsa-broker/balsa/segment/tiered"
 )
 
 // The list proves that an object was stored once, but not that the present store has it. This file checks objects

@@ -18,10 +18,10 @@ import (
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/record"
-	"github.com/balsa-broker/balsa/remote"
-	"github.com/balsa-broker/balsa/remote/remotetest"
 	"github.com/balsa-broker/balsa/segment"
-	"github.com/balsa-broker/balsa/tiered"
+	"github.com/balsa-broker/balsa/segment/remote"
+	"github.com/balsa-broker/balsa/segment/remote/remotetest"
+	"github.com/balsa-broker/balsa/segment/tiered"
 )
 
 // tierStore is the object store of a test cluster, and does for its replicas what package cluster does.

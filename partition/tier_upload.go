@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/remote"
 	"github.com/balsa-broker/balsa/segment"
-	"github.com/balsa-broker/balsa/tiered"
+	"github.com/balsa-broker/balsa/segment/remote"
+	"github.com/balsa-broker/balsa/segment/tiered"
 )
 
 // errListFull stops the uploads of a partition until retention has shortened its list.

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/vfs"
-	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -163,7 +163,7 @@ func (d *dumper) dump(t *tail, path string) error {
 	case d.recErr != "":
 		d.sum.Index = d.recErr
 	default:
-		d.sum.Index = words.Plural(d.recs, "record")
+		d.sum.Index = humanize.Plural(d.recs, "record")
 	}
 	if d.sum.Problem == "" && d.recErr != "" {
 		d.sum.Problem = "index: " + d.recErr
@@ -233,7 +233,7 @@ func (d *dumper) entry(pos int64, e Entry) error {
 	text := fmt.Sprintf("%12d %10d %10d %6d %-13s %d", pos, e.Size, e.Index, e.Term, e.Type, e.BaseOffset)
 	if e.Type == Batch {
 		text += fmt.Sprintf("..%d  %s, %s, timestamp %d", *v.LastOffset,
-			words.Plural(*v.Records, "record"), v.Codec, *v.MaxTimestamp)
+			humanize.Plural(*v.Records, "record"), v.Codec, *v.MaxTimestamp)
 		if *v.ProducerID >= 0 {
 			text += fmt.Sprintf(", producer %d epoch %d sequence %d", *v.ProducerID, *v.ProducerEpoch, *v.BaseSequence)
 		}
@@ -257,7 +257,7 @@ func (d *dumper) summary() error {
 		verdict = "DAMAGED: " + d.sum.Problem
 	}
 	_, err := fmt.Fprintf(d.w, "%s, %s, %d bytes and %d preallocated; index: %s; %s\n",
-		words.Plural(d.sum.Entries, "entry"),
-		words.Plural(d.sum.Batches, "batch"), d.sum.Size, d.sum.Preallocated, d.sum.Index, verdict)
+		humanize.Plural(d.sum.Entries, "entry"),
+		humanize.Plural(d.sum.Batches, "batch"), d.sum.Size, d.sum.Preallocated, d.sum.Index, verdict)
 	return err
 }

@@ -16,7 +16,7 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/internal/binfields"
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
@@ -242,7 +242,7 @@ func leadingBatch(b []byte) (batch []byte, gen, number uint64) {
 // parseBatch adds the records of the batch b, which was read from the given position of a file.
 func (s *journalScan) parseBatch(b []byte, from io.ReaderAt, at int64) error {
 	count := binary.BigEndian.Uint32(b[28:])
-	d := fields.Reader{Rest: b[journalHead:]}
+	d := binfields.Reader{Rest: b[journalHead:]}
 	for range count {
 		kind := d.Byte()
 		nameLen := int(d.Uint16())

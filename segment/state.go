@@ -9,7 +9,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/internal/binfields"
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
@@ -157,7 +157,7 @@ func decodeState(b []byte) (*state, error) {
 	if version < 1 || version > stateSparse {
 		return nil, fmt.Errorf("format version %d; this program knows %d", version, stateSparse)
 	}
-	d := fields.Reader{Rest: b[12:n]}
+	d := binfields.Reader{Rest: b[12:n]}
 	s := &state{
 		flags:       d.Uint32(),
 		startOffset: d.Int64(),

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/timerslack"
 	"github.com/balsa-broker/balsa/internal/vfs"
-	"github.com/balsa-broker/balsa/internal/wake"
 )
 
 // flushInterval and flushBytes limit how much a log leaves unsynced with flush.policy=replicated.
@@ -83,7 +83,7 @@ func (s *Syncer) syncAppend(l *Log, pos int64, data [][]byte, size int, whole bo
 	if vfs.DeferSync(l.file) {
 		return nil
 	}
-	defer wake.Busy() // deferred, because the goroutine may be on another thread after the wait
+	defer timerslack.Busy() // deferred, because the goroutine may be on another thread after the wait
 	if l.name == "" || s.journalFrom < 0 {
 		return s.Sync(Append{File: l.file, Pos: pos, Len: size})
 	}

@@ -5,10 +5,10 @@ import (
 	"net"
 	"sync"
 
-	"github.com/balsa-broker/balsa/amqp"
 	"github.com/balsa-broker/balsa/cluster"
-	"github.com/balsa-broker/balsa/kafka"
-	"github.com/balsa-broker/balsa/rocketmq"
+	"github.com/balsa-broker/balsa/server/amqp"
+	"github.com/balsa-broker/balsa/server/kafka"
+	"github.com/balsa-broker/balsa/server/rocketmq"
 )
 
 // namedSocket is an open socket, and the name of its listener in the configuration.

@@ -7,9 +7,9 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/service/auth"
 )
 
 // CheckFiles reads the files that a configuration names, as a starting broker would. The errors in mistakes would stop

@@ -3,8 +3,8 @@ package server
 import (
 	"strings"
 
-	"github.com/balsa-broker/balsa/amqp"
-	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/server/amqp"
 )
 
 // clients implements admin.Clients for the connections of all protocols.

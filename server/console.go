@@ -3,9 +3,9 @@ package server
 import (
 	"net/http"
 
-	"github.com/balsa-broker/balsa/admin"
-	"github.com/balsa-broker/balsa/console"
 	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/server/admin"
+	"github.com/balsa-broker/balsa/server/console"
 )
 
 // newConsole creates the web console, which is available before the node has started.

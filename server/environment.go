@@ -9,7 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/vfs"
-	"github.com/balsa-broker/balsa/remote"
+	"github.com/balsa-broker/balsa/segment/remote"
 )
 
 // Environment is the machine that a broker runs on. Tests and simulations replace parts of it; a zero field selects the

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/neterr"
+	"github.com/balsa-broker/balsa/service/auth"
 )
 
 // SettingError reports a setting that the user must change before the broker can start.

@@ -9,8 +9,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/loopback"
-	"github.com/balsa-broker/balsa/kafka"
+	"github.com/balsa-broker/balsa/internal/testkit/loopback"
+	"github.com/balsa-broker/balsa/server/kafka"
 )
 
 // In a rolling upgrade, brokers start with the setting before the cluster supports users. They must still serve their

@@ -7,7 +7,7 @@ import (
 	"runtime/metrics"
 	"time"
 
-	"github.com/balsa-broker/balsa/internal/wake"
+	"github.com/balsa-broker/balsa/internal/timerslack"
 )
 
 const (
@@ -82,7 +82,7 @@ func paceGC(ctx context.Context) {
 	var idle idleWatch
 	for now := 100; ; {
 		before, live := idle.allocated, liveBytes()
-		idle.step(!wake.Quiet(), allocatedBytes())
+		idle.step(!timerslack.Quiet(), allocatedBytes())
 		p := max(gcPercent(idle.quietFor), busyPercent(idle.allocated-before, live))
 		if p > now*5/4 || p < now*4/5 { // each change briefly stops the world
 			debug.SetGCPercent(p)

@@ -7,13 +7,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/admin"
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/tally"
-	"github.com/balsa-broker/balsa/kafka"
-	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/server/admin"
+	"github.com/balsa-broker/balsa/server/kafka"
+	"github.com/balsa-broker/balsa/service/queue"
 )
 
 // keepHistory records a sample for the console's charts every api.HistoryStep, until the broker stops.

@@ -7,16 +7,16 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/balsa-broker/balsa/admin"
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/server/admin"
 )
 
 var errStarting = errors.New("the broker is starting")
 
 // startHTTP creates the HTTP server, and listens if an address is configured. Its routes are available before the node
-// has started. Clients can also reach these routes by tunneling HTTP through a Kafka listener (kafka/operator.go).
+// has started. Clients can also reach these routes by tunneling HTTP through a Kafka listener (server/kafka/operator.go).
 func (s *Server) startHTTP() error {
 	encrypted, login := s.o.Config.HTTPSecurity()
 	security := admin.Security{Guard: s.guard, TLS: encrypted, Login: login}

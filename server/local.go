@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/listener"
+	"github.com/balsa-broker/balsa/server/listener"
 )
 
 // LocalSocket is the name of the Unix socket in a broker's data directory. It speaks Kafka's protocol, and anyone who

@@ -8,10 +8,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/admin/management"
-	"github.com/balsa-broker/balsa/amqp"
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/server/admin/management"
+	"github.com/balsa-broker/balsa/server/amqp"
 )
 
 // serveManagement enables the management API. The queue service must have started.

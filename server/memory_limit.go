@@ -9,9 +9,9 @@ import (
 	"runtime/metrics"
 	"sync/atomic"
 
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
-	"github.com/balsa-broker/balsa/internal/words"
 )
 
 const (
@@ -65,13 +65,13 @@ func (m *ProcessMemory) brokerHeap() int64 {
 
 // report logs the memory of each broker, with a warning if it is too little.
 func (m *ProcessMemory) report(logger *slog.Logger) {
-	heap := words.Bytes(m.brokerHeap())
+	heap := humanize.Bytes(m.brokerHeap())
 	if m.brokerHeap() >= heapWithin(leastMemory) {
 		logger.Info("The memory budget follows from the memory limit", "heap", heap)
 		return
 	}
 	logger.Warn("the broker has too little memory, and may be killed under load: raise the container's limit or --memory-limit",
-		"heap", heap, "least_limit", words.Bytes(leastMemory*m.brokers))
+		"heap", heap, "least_limit", humanize.Bytes(leastMemory*m.brokers))
 }
 
 // memoryUse is what the runtime counts against its limit, without garbage and free memory.

@@ -6,11 +6,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/balsa-broker/balsa/admin"
-	"github.com/balsa-broker/balsa/api"
-	"github.com/balsa-broker/balsa/console"
-	"github.com/balsa-broker/balsa/mirror"
-	"github.com/balsa-broker/balsa/mirror/verify"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/server/admin"
+	"github.com/balsa-broker/balsa/server/console"
+	"github.com/balsa-broker/balsa/service/mirror"
+	"github.com/balsa-broker/balsa/service/mirror/verify"
 )
 
 // mirrorChecks implements admin.MirrorChecks. Its methods are called only after the mirror service has started.

@@ -18,7 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/record"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
+	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
 )
 
 const promoteAdvice = "balsa mirror promote old"

@@ -4,10 +4,10 @@ import (
 	"context"
 	"net"
 
-	"github.com/balsa-broker/balsa/admin"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/internal/loglevel"
-	"github.com/balsa-broker/balsa/mirror"
+	"github.com/balsa-broker/balsa/server/admin"
+	"github.com/balsa-broker/balsa/service/mirror"
 )
 
 func (s *Server) startMirrors(node *cluster.Node) {

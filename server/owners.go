@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/server/admin"
 )
 
 // partitionOwners returns the ID of the member that each partition is assigned to, in a consumer group that this broker coordinates.

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // permissionAdvice explains why the broker may not use a file of its data directory, and names the command that helps.
@@ -21,7 +21,7 @@ func permissionAdvice(dataDir, file string) string {
 	if err != nil {
 		return ""
 	}
-	owner, dir := info.Sys().(*syscall.Stat_t), words.Shell(dataDir)
+	owner, dir := info.Sys().(*syscall.Stat_t), humanize.Shell(dataDir)
 	user := fmt.Sprintf("%d:%d", os.Geteuid(), os.Getegid())
 	command := "chown -R " + user + " " + dir
 	if _, err := os.Stat(dataDir); err != nil {

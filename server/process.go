@@ -6,7 +6,7 @@ import (
 	"os"
 	"runtime/debug"
 
-	"github.com/balsa-broker/balsa/internal/wake"
+	"github.com/balsa-broker/balsa/internal/timerslack"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 // goroutines keep tuning the timers and garbage collection until ctx ends. A memoryLimit of 0 selects that of the
 // machine or container.
 func PrepareProcess(ctx context.Context, logger *slog.Logger, memoryLimit int64, brokers int) (*ProcessMemory, error) {
-	go wake.Gather(ctx)
+	go timerslack.Gather(ctx)
 	go paceGC(ctx)
 	files, err := raiseFileLimit()
 	switch {

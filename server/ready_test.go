@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/cluster/testbed"
-	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit/loopback"
 )
 
 // unset is the value with which launch leaves a setting at its default.

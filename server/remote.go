@@ -3,15 +3,15 @@ package server
 import (
 	"time"
 
-	"github.com/balsa-broker/balsa/admin"
-	"github.com/balsa-broker/balsa/backup"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/vfs"
-	"github.com/balsa-broker/balsa/keeper"
-	"github.com/balsa-broker/balsa/remote"
-	"github.com/balsa-broker/balsa/remote/s3"
+	"github.com/balsa-broker/balsa/segment/remote"
+	"github.com/balsa-broker/balsa/segment/remote/s3"
+	"github.com/balsa-broker/balsa/server/admin"
+	"github.com/balsa-broker/balsa/service/backup"
+	"github.com/balsa-broker/balsa/service/storemaint"
 )
 
 // openRemote returns the client of the object store, or nil if none is configured. It does not access the store, so the
@@ -57,7 +57,7 @@ func (s *Server) startRemote(node *cluster.Node) {
 	})
 	s.registry.MustRegister(backups.Collector())
 	s.backups.Store(backups)
-	s.keeper.Store(keeper.Start(node, keeper.Options{Backups: backups, Logger: logger, Registerer: s.registry}))
+	s.storeMaintenance.Store(storemaint.Start(node, storemaint.Options{Backups: backups, Logger: logger, Registerer: s.registry}))
 }
 
 // backupRoutes provides /v1/backups and /v1/restore. It returns nil while the broker is starting.
@@ -70,14 +70,14 @@ func (s *Server) backupRoutes() admin.Backups {
 
 // remoteRoutes provides /v1/remote. It returns nil while the broker is starting.
 func (s *Server) remoteRoutes() admin.Remote {
-	if k := s.keeper.Load(); k != nil {
+	if k := s.storeMaintenance.Load(); k != nil {
 		return k
 	}
 	return nil
 }
 
 func (s *Server) closeRemote() {
-	if k := s.keeper.Load(); k != nil {
+	if k := s.storeMaintenance.Load(); k != nil {
 		k.Close()
 	}
 	if b := s.backups.Load(); b != nil {

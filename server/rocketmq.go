@@ -8,7 +8,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/rocketmq"
+	"github.com/balsa-broker/balsa/server/rocketmq"
 )
 
 // vipOffset is how far the port of the VIP channel is below the gateway's port. Java's client before 4.5.1 uses it.

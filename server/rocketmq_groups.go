@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/coordinator/group"
+	"github.com/balsa-broker/balsa/service/coordinator/group"
 )
 
 // rocketMQGroups implements admin.RocketMQ.

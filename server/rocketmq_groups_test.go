@@ -12,7 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
+	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
 )
 
 func TestKafkaClientCannotDeleteGroupWithRocketMQMembers(t *testing.T) {

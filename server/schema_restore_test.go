@@ -5,11 +5,11 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/record"
-	"github.com/balsa-broker/balsa/schema/frame"
+	"github.com/balsa-broker/balsa/service/schema/frame"
 )
 
 func (x *publishers) operator() api.Client { return api.Client{Root: "http://" + x.HTTPAddress()} }

@@ -22,10 +22,10 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/record"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/queue/message"
-	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
-	"github.com/balsa-broker/balsa/schema/frame"
+	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
 	"github.com/balsa-broker/balsa/server/servertest"
+	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/schema/frame"
 )
 
 const rejectsValue = "rejects the value"

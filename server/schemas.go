@@ -5,12 +5,13 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/internal/loglevel"
-	"github.com/balsa-broker/balsa/schema"
+	"github.com/balsa-broker/balsa/server/listener"
+	"github.com/balsa-broker/balsa/service/schema"
 )
 
 func (s *Server) startSchemas(node *cluster.Node) {
 	service := schema.New(s.ctx, schema.Options{
-		Node: node, Guard: s.guard, FindCoordinator: s.groups.Find,
+		Node: node, Guard: s.guard, FindCoordinator: s.groups.Find, Acquire: listener.Acquire,
 		Version: s.o.Version, Commit: s.o.Commit, Logger: loglevel.For(s.o.Logger, loglevel.Cluster),
 	})
 	s.schemas.Store(service)

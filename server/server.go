@@ -16,32 +16,32 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
-	"github.com/balsa-broker/balsa/admin"
-	"github.com/balsa-broker/balsa/admin/management"
-	"github.com/balsa-broker/balsa/amqp"
-	"github.com/balsa-broker/balsa/auth"
-	"github.com/balsa-broker/balsa/backup"
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/coordinator"
-	"github.com/balsa-broker/balsa/coordinator/group"
-	"github.com/balsa-broker/balsa/coordinator/lock"
-	"github.com/balsa-broker/balsa/coordinator/txn"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/logtail"
 	"github.com/balsa-broker/balsa/internal/memory"
-	"github.com/balsa-broker/balsa/kafka"
-	"github.com/balsa-broker/balsa/keeper"
-	"github.com/balsa-broker/balsa/listener"
-	"github.com/balsa-broker/balsa/mirror"
 	"github.com/balsa-broker/balsa/partition"
-	"github.com/balsa-broker/balsa/queue"
-	"github.com/balsa-broker/balsa/queue/share"
-	"github.com/balsa-broker/balsa/remote/s3"
-	"github.com/balsa-broker/balsa/rocketmq"
-	"github.com/balsa-broker/balsa/schema"
-	"github.com/balsa-broker/balsa/schema/validate"
+	"github.com/balsa-broker/balsa/segment/remote/s3"
+	"github.com/balsa-broker/balsa/server/admin"
+	"github.com/balsa-broker/balsa/server/admin/management"
+	"github.com/balsa-broker/balsa/server/amqp"
+	"github.com/balsa-broker/balsa/server/kafka"
+	"github.com/balsa-broker/balsa/server/listener"
+	"github.com/balsa-broker/balsa/server/rocketmq"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/backup"
+	"github.com/balsa-broker/balsa/service/coordinator"
+	"github.com/balsa-broker/balsa/service/coordinator/group"
+	"github.com/balsa-broker/balsa/service/coordinator/lock"
+	"github.com/balsa-broker/balsa/service/coordinator/txn"
+	"github.com/balsa-broker/balsa/service/mirror"
+	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/share"
+	"github.com/balsa-broker/balsa/service/schema"
+	"github.com/balsa-broker/balsa/service/schema/validate"
+	"github.com/balsa-broker/balsa/service/storemaint"
 )
 
 const (
@@ -72,31 +72,31 @@ type Options struct {
 
 // Server is a started broker. All methods may be called concurrently.
 type Server struct {
-	o          Options
-	env        Environment
-	addresses  Addresses
-	memory     *memory.Budget
-	registry   *prometheus.Registry
-	node       atomic.Pointer[cluster.Node] // nil until the node has started
-	groups     *group.Coordinator
-	txn        *txn.Coordinator
-	locks      *lock.Coordinator
-	queues     *queue.Service
-	shares     *share.Service
-	mirrors    atomic.Pointer[mirror.Service] // nil until the node has started
-	bucket     *s3.Store                      // nil unless the object store is a bucket
-	keeper     atomic.Pointer[keeper.Keeper]  // nil until the node has started
-	backups    atomic.Pointer[backup.Service] // nil until the node has started
-	schemas    atomic.Pointer[schema.Service] // nil until the node has started
-	guard      *auth.Guard
-	listener   *listener.Server
-	management atomic.Pointer[management.API] // nil until the queues have started
-	http       *admin.Server
-	history    admin.History
-	httpAt     string
-	kafkaAt    string
-	began      time.Time
-	startup    *provisioner // set before kafkaStarted is closed
+	o                Options
+	env              Environment
+	addresses        Addresses
+	memory           *memory.Budget
+	registry         *prometheus.Registry
+	node             atomic.Pointer[cluster.Node] // nil until the node has started
+	groups           *group.Coordinator
+	txn              *txn.Coordinator
+	locks            *lock.Coordinator
+	queues           *queue.Service
+	shares           *share.Service
+	mirrors          atomic.Pointer[mirror.Service]     // nil until the node has started
+	bucket           *s3.Store                          // nil unless the object store is a bucket
+	storeMaintenance atomic.Pointer[storemaint.Service] // nil until the node has started
+	backups          atomic.Pointer[backup.Service]     // nil until the node has started
+	schemas          atomic.Pointer[schema.Service]     // nil until the node has started
+	guard            *auth.Guard
+	listener         *listener.Server
+	management       atomic.Pointer[management.API] // nil until the queues have started
+	http             *admin.Server
+	history          admin.History
+	httpAt           string
+	kafkaAt          string
+	began            time.Time
+	startup          *provisioner // set before kafkaStarted is closed
 
 	ctx          context.Context // ends when the broker stops
 	cancel       context.CancelFunc

@@ -9,15 +9,15 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/balsa-broker/balsa/admin/management"
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/retry"
-	"github.com/balsa-broker/balsa/internal/text"
-	"github.com/balsa-broker/balsa/kafka"
-	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/internal/textfile"
+	"github.com/balsa-broker/balsa/server/admin/management"
+	"github.com/balsa-broker/balsa/server/kafka"
+	"github.com/balsa-broker/balsa/service/queue"
 )
 
 const (
@@ -67,7 +67,7 @@ func readStartupObjects(b *config.Broker) (startupObjects, error) {
 	}
 	content, err := readFile(o.file, definitionsSize)
 	if err == nil {
-		content, err = text.Document(content)
+		content, err = textfile.Document(content)
 	}
 	if err == nil {
 		o.definitions, err = management.ParseDefinitions(content)

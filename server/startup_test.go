@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/testkit/loopback"
 	"github.com/balsa-broker/balsa/server"
 	"github.com/balsa-broker/balsa/server/servertest"
 )

@@ -6,13 +6,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/coordinator/group"
 	"github.com/balsa-broker/balsa/internal/tally"
-	"github.com/balsa-broker/balsa/kafka"
-	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/server/kafka"
+	"github.com/balsa-broker/balsa/service/coordinator/group"
+	"github.com/balsa-broker/balsa/service/queue"
 )
 
 // Traffic holds a broker's cumulative counters and the groups that it coordinates. To compute rates, request it twice.

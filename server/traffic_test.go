@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/balsa-broker/balsa/admin"
+	"github.com/balsa-broker/balsa/server/admin"
 )
 
 func readyBroker(t *testing.T, set map[string]string) (context.Context, string, *Server) {

@@ -10,10 +10,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
-	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/service/auth"
 )
 
 // filterFlags returns the flags that select stored ACLs.

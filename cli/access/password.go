@@ -9,11 +9,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/auth"
-	"github.com/balsa-broker/balsa/auth/clientconf"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/text"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/textfile"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/auth/clientconf"
 )
 
 // passwordFlags returns the flags that choose a user's new password. Here --password-file holds the new password, so
@@ -212,7 +212,7 @@ func readCredentialFromStdin(c *cli.Context, what string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if b, err = text.Document(b); err != nil {
+	if b, err = textfile.Document(b); err != nil {
 		return "", base.AsUsage("--"+what+"-file -", err)
 	}
 	password := strings.TrimSpace(string(b))

@@ -13,10 +13,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // Command returns the commands of backups.
@@ -66,8 +66,8 @@ func showCreated(c *cli.Context, job *api.BackupJob) error {
 	}
 	err := base.ShowText(c, job, func(w io.Writer) error {
 		fmt.Fprintf(w, "backup %s is %s: %s, %s, %s (%s uploaded)\n", b.ID, operations.BackupState(b),
-			words.Plural(b.Topics, "topic"), words.Plural(b.Queues, "queue"),
-			words.Bytes(b.Bytes), words.Bytes(b.Uploaded))
+			humanize.Plural(b.Topics, "topic"), humanize.Plural(b.Queues, "queue"),
+			humanize.Bytes(b.Bytes), humanize.Bytes(b.Uploaded))
 		if b.ExcludedCount > 0 {
 			fmt.Fprintln(w, "excluded:", base.OneLine(excludedText(b)))
 		}
@@ -78,7 +78,7 @@ func showCreated(c *cli.Context, job *api.BackupJob) error {
 		return printProblems(w, missing, b.MissingCount)
 	})
 	if b.MissingCount > 0 {
-		missing := words.Plural(b.MissingCount, "partition")
+		missing := humanize.Plural(b.MissingCount, "partition")
 		return errors.Join(err, base.Errorf(base.ExitUnhealthy, "the backup lacks records of %s", missing))
 	}
 	return err
@@ -119,7 +119,7 @@ Examples:
 			for _, b := range list.Backups {
 				rows = append(rows, []string{
 					b.ID, timeText(b.Time), operations.BackupState(&b), strconv.Itoa(b.Topics), strconv.Itoa(b.Queues),
-					words.Bytes(b.Bytes), words.Bytes(b.Uploaded), b.Cluster,
+					humanize.Bytes(b.Bytes), humanize.Bytes(b.Uploaded), b.Cluster,
 				})
 			}
 			header := []string{"BACKUP", "TIME", "STATE", "TOPICS", "QUEUES", "SIZE", "UPLOADED", "CLUSTER"}
@@ -231,10 +231,10 @@ func settingRows(s *api.BackupStatus) (rows [][]string) {
 		rows = append(rows, []string{"excluded", s.Exclude})
 	}
 	if s.UploadRate > 0 {
-		rows = append(rows, []string{"upload limit", words.Bytes(s.UploadRate) + "/s for each broker"})
+		rows = append(rows, []string{"upload limit", humanize.Bytes(s.UploadRate) + "/s for each broker"})
 	}
 	if s.DownloadRate > 0 {
-		rows = append(rows, []string{"download limit", words.Bytes(s.DownloadRate) + "/s for each broker"})
+		rows = append(rows, []string{"download limit", humanize.Bytes(s.DownloadRate) + "/s for each broker"})
 	}
 	return rows
 }
@@ -270,11 +270,11 @@ func showVerified(c *cli.Context, job *api.BackupJob) error {
 	case job.ProblemCount > 0:
 		err := base.ShowText(c, job, func(w io.Writer) error { return printProblems(w, job.Problems, job.ProblemCount) })
 		return errors.Join(err, base.Errorf(base.ExitUnhealthy, "the backup cannot be restored completely: %s",
-			cmp.Or(base.OneLine(job.Error), words.Plural(job.ProblemCount, "problem"))))
+			cmp.Or(base.OneLine(job.Error), humanize.Plural(job.ProblemCount, "problem"))))
 	case job.State != api.JobDone || b == nil:
 		return showFailure(c, job, fmt.Errorf("the verification failed: %s", cmp.Or(job.Error, job.State)))
 	default:
 		return showLine(c, job, "backup %s is valid and %s: %s, %s, of cluster %s", b.ID, operations.BackupState(b),
-			words.Plural(b.Partitions, "partition"), words.Bytes(b.Bytes), b.Cluster)
+			humanize.Plural(b.Partitions, "partition"), humanize.Bytes(b.Bytes), b.Cluster)
 	}
 }

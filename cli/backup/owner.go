@@ -10,9 +10,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // claimsTimeout keeps a store that hangs from delaying the status for long.
@@ -56,7 +56,7 @@ func takeOver(c *cli.Context, other string, force bool) error {
 		*api.TakeOverPlan
 	}{Effect: fmt.Sprintf("this lets the cluster delete the expired backups of cluster %s, by this cluster's "+
 		"retention and including the newest, and so all its topics and queues that were not restored",
-		words.Name(other))}
+		humanize.Name(other))}
 	if c.Bool("dry-run") || base.ShouldPrompt(c) {
 		plan, err := callIfKnown(c, func(client api.Client) (*api.TakeOverPlan, error) {
 			return client.PlanTakeOver(c.Context, other, force)
@@ -97,11 +97,11 @@ func takeOverText(p *api.TakeOverPlan) string {
 	if p == nil {
 		return "the broker is too old to check the request in advance"
 	}
-	objects := words.Plural(p.Objects, "tiered object")
+	objects := humanize.Plural(p.Objects, "tiered object")
 	if p.Partial {
 		objects = "at least " + objects
 	}
-	text := fmt.Sprintf("%s, and %s with %s", words.Plural(p.Backups, "backup"), objects, words.Bytes(p.Bytes))
+	text := fmt.Sprintf("%s, and %s with %s", humanize.Plural(p.Backups, "backup"), objects, humanize.Bytes(p.Bytes))
 	if len(p.Clusters) > 1 {
 		text += ", including those of " + strings.Join(p.Clusters[1:], ", ")
 	}
@@ -111,7 +111,7 @@ func takeOverText(p *api.TakeOverPlan) string {
 func undoTakeOver(c *cli.Context, cluster string) error {
 	owner, err := checkAndChange(c, api.Client.UndoTakeOver, cluster, func(*api.RemoteOwner) string {
 		return fmt.Sprintf("this lets cluster %s delete its objects again, except those that other clusters have "+
-			"claimed; objects that were deleted since the take-over do not return", words.Name(cluster))
+			"claimed; objects that were deleted since the take-over do not return", humanize.Name(cluster))
 	})
 	if owner == nil {
 		return err
@@ -140,7 +140,7 @@ Examples:
 					objects += claim.Objects
 				}
 				return fmt.Sprintf("this lets the cluster delete %s that cluster %s and its backups need",
-					words.Plural(objects, "object"), words.Name(cluster))
+					humanize.Plural(objects, "object"), humanize.Name(cluster))
 			})
 			if released == nil {
 				return err
@@ -204,10 +204,10 @@ func (s storeStatus) printClaims(w io.Writer) {
 		if id == s.Cluster {
 			return "this cluster"
 		}
-		return "cluster " + words.Name(id)
+		return "cluster " + humanize.Name(id)
 	}
 	for _, claim := range s.Claims {
-		fmt.Fprintf(w, "%s claims %s of %s", name(claim.Claimant), words.Plural(claim.Objects, "object"), name(claim.Owner))
+		fmt.Fprintf(w, "%s claims %s of %s", name(claim.Claimant), humanize.Plural(claim.Objects, "object"), name(claim.Owner))
 		if claim.Claimant != s.Cluster && !claim.LastSeen.IsZero() {
 			fmt.Fprint(w, ", and was last seen "+timeText(claim.LastSeen))
 		}

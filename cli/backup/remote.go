@@ -10,11 +10,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
-	"github.com/balsa-broker/balsa/remote"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/segment/remote"
 )
 
 // RemoteCommand returns the commands of the object store.
@@ -61,7 +61,7 @@ func printRemoteStatus(c *cli.Context, w io.Writer, s storeStatus) error {
 	fmt.Fprintf(w, "object store %s\n", base.OneLine(s.Location))
 	if sweep := s.Sweep; sweep != nil && sweep.Error == "" {
 		fmt.Fprintf(w, "last sweep %s: kept %s, deleted %s\n",
-			timeText(sweep.Time), words.Bytes(sweep.KeptBytes), words.Bytes(sweep.DeletedBytes))
+			timeText(sweep.Time), humanize.Bytes(sweep.KeptBytes), humanize.Bytes(sweep.DeletedBytes))
 	} else if sweep != nil {
 		fmt.Fprintf(w, "last sweep %s: %s\n", timeText(sweep.Time), base.OneLine(sweep.Error))
 	}
@@ -74,7 +74,7 @@ func printRemoteStatus(c *cli.Context, w io.Writer, s storeStatus) error {
 			state = "not configured"
 		}
 		rows = append(rows, []string{
-			strconv.Itoa(int(b.Broker)), state, words.Bytes(b.Tiered.Bytes), words.Bytes(b.Tiered.PendingBytes),
+			strconv.Itoa(int(b.Broker)), state, humanize.Bytes(b.Tiered.Bytes), humanize.Bytes(b.Tiered.PendingBytes),
 			strconv.Itoa(b.Tiered.UnreadableCount),
 		})
 	}

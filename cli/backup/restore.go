@@ -9,10 +9,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func restoreCommand() *cli.Command {
@@ -136,7 +136,7 @@ func restore(c *cli.Context, client api.Client, request api.RestoreRequest) erro
 }
 
 func lostText(r *api.Restore) string {
-	return words.Plural(r.LostCount, "lost part") + " of the backup"
+	return humanize.Plural(r.LostCount, "lost part") + " of the backup"
 }
 
 func printRestorePlan(w io.Writer, r *api.Restore) {
@@ -146,7 +146,7 @@ func printRestorePlan(w io.Writer, r *api.Restore) {
 	}
 	plan := fmt.Sprintf("%s %s as of %s from backup %s: %s, %s",
 		verb, operations.RestoreSubject(r), timeText(r.BackupTime), r.Backup,
-		words.Plural(r.Progress.Partitions, "partition"), words.Bytes(r.Progress.Bytes))
+		humanize.Plural(r.Progress.Partitions, "partition"), humanize.Bytes(r.Progress.Bytes))
 	fmt.Fprintln(w, base.OneLine(plan))
 	for _, note := range r.Notes {
 		fmt.Fprintln(w, "note: "+base.OneLine(note))

@@ -5,9 +5,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // namesShown limits the topics that a line of the command resume names.
@@ -50,13 +50,13 @@ func resume(c *cli.Context) error {
 	}
 	if len(result.Skipped) > 0 {
 		fmt.Fprintln(c.App.ErrWriter, "balsa: warning: these queues stay on hold until --queue or --topic names them: "+
-			base.OneLine(words.List(result.Skipped, namesShown)))
+			base.OneLine(humanize.List(result.Skipped, namesShown)))
 	}
 	request.DryRun, result.DryRun = selected.DryRun, selected.DryRun
 	if len(result.Topics) == 0 {
 		return showLine(c, result, "nothing to resume")
 	}
-	names := words.List(result.Topics, namesShown)
+	names := humanize.List(result.Topics, namesShown)
 	if ok, err := base.ConfirmEffects(c, resumeEffects(result)...); !ok {
 		return err
 	}
@@ -66,12 +66,12 @@ func resume(c *cli.Context) error {
 	if result, err = base.CallAPI(c, send); err != nil {
 		return err
 	}
-	return showLine(c, result, "resumed %s", words.List(result.Topics, namesShown))
+	return showLine(c, result, "resumed %s", humanize.List(result.Topics, namesShown))
 }
 
 // resumeEffects describes the result of a dry run.
 func resumeEffects(r *api.Resumed) []string {
-	lines := []string{"this lets records and the offsets of idle groups expire in " + words.List(r.Topics, namesShown)}
+	lines := []string{"this lets records and the offsets of idle groups expire in " + humanize.List(r.Topics, namesShown)}
 	for _, e := range r.Effects[:min(len(r.Effects), namesShown)] {
 		lines = append(lines, e.Topic+": "+e.Effect)
 	}

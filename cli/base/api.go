@@ -14,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/internal/neterr"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 // Commands use the brokers' HTTP API for operations that the Kafka protocol has no request for. They reach it either

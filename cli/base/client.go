@@ -18,7 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/operations"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/auth/clientconf"
+	"github.com/balsa-broker/balsa/service/auth/clientconf"
 )
 
 // Connector holds the addresses, TLS configuration and credentials with which a command connects to brokers.

@@ -10,10 +10,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/internal/edits"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/editdist"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/units"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 func CommandPath(c *cli.Context) string {
@@ -120,7 +120,7 @@ func relativeTime(at, now time.Time) string {
 	d := now.Sub(at).Round(time.Second)
 	text := d.Abs().String()
 	if days := int(d.Abs() / (24 * time.Hour)); days >= 2 {
-		text = words.Plural(days, "day")
+		text = humanize.Plural(days, "day")
 	}
 	if d < 0 {
 		return "in " + text
@@ -132,7 +132,7 @@ func relativeTime(at, now time.Time) string {
 func Suggest(word string, known []string) string {
 	best, bestDistance := "", 3
 	for _, k := range known {
-		d := edits.Distance(word, k)
+		d := editdist.Distance(word, k)
 		if strings.HasPrefix(k, word) && len(word) > 1 {
 			d = 1
 		}

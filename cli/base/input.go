@@ -11,7 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/internal/text"
+	"github.com/balsa-broker/balsa/internal/textfile"
 )
 
 // Interruptible returns a reader that fails when ctx ends. A plain read from a terminal or a pipe would block the
@@ -66,18 +66,18 @@ func (r *interruptibleReader) Read(p []byte) (int, error) {
 // DecodeDocument decodes a JSON file that a person may have written. It rejects unknown fields, values of the wrong
 // type and text after the end of the document. Errors include the line and column.
 func DecodeDocument(b []byte, out any) error {
-	b, err := text.Document(b)
+	b, err := textfile.Document(b)
 	if err != nil {
 		return err
 	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	if err := d.Decode(out); err != nil {
-		return text.WithLocation(b, err)
+		return textfile.WithLocation(b, err)
 	}
 	if rest := b[d.InputOffset():]; len(bytes.TrimSpace(rest)) > 0 {
 		return fmt.Errorf("%s: unexpected text after the end of the document: %q",
-			text.Location(b, len(b)-len(bytes.TrimLeft(rest, " \t\r\n"))), Truncate(strings.TrimSpace(string(rest))))
+			textfile.Location(b, len(b)-len(bytes.TrimLeft(rest, " \t\r\n"))), Truncate(strings.TrimSpace(string(rest))))
 	}
 	return nil
 }
@@ -101,5 +101,5 @@ func ReadDocument(c *cli.Context, name string) (b []byte, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return text.Document(b)
+	return textfile.Document(b)
 }

@@ -13,10 +13,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/balsa-broker/balsa/auth"
-	"github.com/balsa-broker/balsa/auth/clientconf"
 	"github.com/balsa-broker/balsa/cli/container"
 	"github.com/balsa-broker/balsa/server"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/auth/clientconf"
 )
 
 // FindSocket returns the path of the local socket in a broker's data directory. If dir is empty, it tries the default

@@ -18,7 +18,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // OutputFlag returns --output, which every command that prints data has.
@@ -125,7 +125,7 @@ func PrintTable(w io.Writer, header []string, rows [][]string) error {
 func SortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
 
 // ShortList lists the first ten names, and counts the others.
-func ShortList(names []string) string { return words.List(names, 10) }
+func ShortList(names []string) string { return humanize.List(names, 10) }
 
 // OptionalNumber formats a number, or returns "-" for nil.
 func OptionalNumber(n *int64) string {
@@ -177,5 +177,5 @@ func OptionalBytes(n *int64) string {
 	if n == nil {
 		return "-"
 	}
-	return words.Bytes(*n)
+	return humanize.Bytes(*n)
 }

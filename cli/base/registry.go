@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
-	"github.com/balsa-broker/balsa/schema/serde"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/service/schema/serde"
 )
 
 // Registry returns a client for the schema registry of a broker. --timeout limits each request.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // RemovalHelp is a paragraph in the help of commands that use RemovalFlags.
@@ -65,11 +65,11 @@ func (n Contents) Text() string {
 		{n.Offsets, "offset"},
 	} {
 		if part.count != nil {
-			parts = append(parts, words.Plural(int(*part.count), part.noun))
+			parts = append(parts, humanize.Plural(int(*part.count), part.noun))
 		}
 	}
 	if len(n.Affected) > 0 {
-		parts = append(parts, "it applies to "+words.Plural(len(n.Affected), "queue")+": "+ShortList(n.Affected))
+		parts = append(parts, "it applies to "+humanize.Plural(len(n.Affected), "queue")+": "+ShortList(n.Affected))
 	}
 	if len(parts) == 0 {
 		return ""

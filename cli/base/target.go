@@ -9,7 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // Target says which cluster a command talks to, and with which credentials.
@@ -167,7 +167,7 @@ func repeatConnectFlags(c *cli.Context) string {
 	var b strings.Builder
 	add := func(flag, value string) {
 		if value != "" {
-			fmt.Fprintf(&b, " %s %s", flag, words.Shell(value))
+			fmt.Fprintf(&b, " %s %s", flag, humanize.Shell(value))
 		}
 	}
 	add("--profile", ProfileName(c))

@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/internal/pattern"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 // TopicSelector holds the topics of a command line: names, patterns with * and ?, or regular expressions. A pattern

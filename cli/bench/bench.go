@@ -13,7 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
 	"github.com/balsa-broker/balsa/internal/histogram"
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func Command() *cli.Command {
@@ -118,7 +118,7 @@ func (r *benchReport) print(c *cli.Context) error {
 	if r.Kind == "publish" || r.Kind == "deliver" {
 		noun = "messages"
 	}
-	fmt.Fprintf(c.App.Writer, "%d %s, %s in %.2f s: %.0f %s/s, %.1f MB/s", r.Records, noun, words.Bytes(r.Bytes), r.Seconds, r.RecordsPerSec, noun, r.MBPerSec)
+	fmt.Fprintf(c.App.Writer, "%d %s, %s in %.2f s: %.0f %s/s, %.1f MB/s", r.Records, noun, humanize.Bytes(r.Bytes), r.Seconds, r.RecordsPerSec, noun, r.MBPerSec)
 	if r.Failed > 0 {
 		fmt.Fprintf(c.App.Writer, "; %d failed (%s)", r.Failed, r.FirstError)
 	}
@@ -161,7 +161,7 @@ type payloads struct {
 
 func newPayloads(kind string, size int) (*payloads, error) {
 	if size > maxValueBytes {
-		return nil, base.Usagef("a record or message can have at most %s", words.Bytes(maxValueBytes))
+		return nil, base.Usagef("a record or message can have at most %s", humanize.Bytes(maxValueBytes))
 	}
 	block := make([]byte, size+1<<20)
 	switch kind {

@@ -12,11 +12,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/amqp/client"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/histogram"
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 func benchDeliverCommand() *cli.Command {
@@ -171,7 +171,7 @@ func (d *deliverTotal) setLimit(c *cli.Context, cl *client.Client, queues []stri
 	case c.Float64("rate") > 0 && ready > 0:
 		return refusal{base.Errorf(base.ExitFailed,
 			"%s: found %s, but --rate needs empty queues; use balsa queue purge", names,
-			words.Plural(ready, "message"))}
+			humanize.Plural(ready, "message"))}
 	case d.limit > 0:
 	case c.IsSet("duration"):
 		d.limit = 1 << 62

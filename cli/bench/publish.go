@@ -12,11 +12,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/amqp/client"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/histogram"
 	"github.com/balsa-broker/balsa/internal/openloop"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 // queueBenchFlags returns the flags of bench publish and bench deliver, followed by the command's own.

@@ -11,10 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/amqp/client"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/operations"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 // confirmed wraps a benchmark that changes the topic or queues in the flag named target. It asks before the benchmark

@@ -15,10 +15,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func ConnectionCommand() *cli.Command {
@@ -141,7 +141,7 @@ func connectionRows(all []api.Connection) (rows [][]string) {
 		}
 		rows = append(rows, []string{
 			k.Peer, strconv.Itoa(int(k.Broker)), protocol, cmp.Or(k.User, "-"), cmp.Or(k.Client, "-"), cmp.Or(k.Software, "-"), cmp.Or(k.VHost, "-"),
-			base.AgeText(new(k.Connected.Unix())), words.Bytes(k.Received), words.Bytes(k.Sent),
+			base.AgeText(new(k.Connected.Unix())), humanize.Bytes(k.Received), humanize.Bytes(k.Sent),
 		})
 	}
 	return rows
@@ -195,7 +195,7 @@ func closeConnections(c *cli.Context, s connections, names []string) error {
 		if err := base.PrintTable(c.App.ErrWriter, connectionHeader, connectionRows(all)); err != nil {
 			return err
 		}
-		if ok, err := base.ConfirmOn(c, c.App.ErrWriter, fmt.Sprintf("Close %s?", words.Plural(len(all), "connection"))); !ok {
+		if ok, err := base.ConfirmOn(c, c.App.ErrWriter, fmt.Sprintf("Close %s?", humanize.Plural(len(all), "connection"))); !ok {
 			return err
 		}
 	} else if len(all) > 0 && !c.Bool("dry-run") {

@@ -17,12 +17,12 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/vfs"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/segment"
 )
 
@@ -144,7 +144,7 @@ func debugBundle(c *cli.Context) error {
 		return err
 	}
 	if name != "-" {
-		fmt.Fprintf(c.App.Writer, "%s: %d of %s answered\n", name, answered, words.Plural(len(sources), "broker"))
+		fmt.Fprintf(c.App.Writer, "%s: %d of %s answered\n", name, answered, humanize.Plural(len(sources), "broker"))
 	}
 	return nil
 }
@@ -306,7 +306,7 @@ func segmentDump(c *cli.Context) error {
 		}
 	}
 	if len(failures) == 0 && damaged > 0 {
-		return base.Errorf(base.ExitUnhealthy, "%s damaged", words.Plural(damaged, "file"))
+		return base.Errorf(base.ExitUnhealthy, "%s damaged", humanize.Plural(damaged, "file"))
 	}
 	return errors.Join(failures...)
 }

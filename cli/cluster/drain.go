@@ -11,11 +11,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/retry"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 // brokerFlags returns the flags of drain and decommission.
@@ -184,7 +184,7 @@ func printRemainingClients(c *cli.Context, s *api.BrokerState) {
 		remaining := slices.DeleteFunc(all, func(k api.Connection) bool { return k.Broker != s.Broker })
 		if len(remaining) > 0 {
 			fmt.Fprintf(c.App.ErrWriter, "broker %d still has %s: balsa connection list --broker %d\n",
-				s.Broker, words.Plural(len(remaining), "client connection"), s.Broker)
+				s.Broker, humanize.Plural(len(remaining), "client connection"), s.Broker)
 		}
 		return err
 	})

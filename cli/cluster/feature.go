@@ -15,8 +15,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func FeatureCommand() *cli.Command {
@@ -94,9 +94,9 @@ func printOlderBrokers(w io.Writer, features []clusterFeature) (held bool) {
 			continue
 		}
 		held = true
-		older := "broker " + words.Ints(f.Older) + " runs"
+		older := "broker " + humanize.Ints(f.Older) + " runs"
 		if len(f.Older) > 1 {
-			older = "brokers " + words.Ints(f.Older) + " run"
+			older = "brokers " + humanize.Ints(f.Older) + " run"
 		}
 		fmt.Fprintf(w, "%s cannot be raised to level %d yet, because %s an older version. Upgrade every broker, then run balsa feature upgrade.\n",
 			f.Feature, f.Highest, older)

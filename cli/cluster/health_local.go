@@ -11,11 +11,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/container"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/text"
+	"github.com/balsa-broker/balsa/internal/textfile"
 )
 
 // localDialTimeout is shorter than the timeout of the image's health check.
@@ -25,7 +25,7 @@ const localDialTimeout = 3 * time.Second
 // Other settings do not matter here, even if they are invalid.
 func configuredHTTP() string {
 	file, _ := os.ReadFile(os.Getenv("BALSA_CONFIG_FILE"))
-	file, _ = text.Document(file)
+	file, _ = textfile.Document(file)
 	static, _ := config.Load(file, nil, nil)
 	address, set := os.LookupEnv("BALSA_HTTP_LISTEN")
 	if !set {

@@ -10,10 +10,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func PartitionCommand() *cli.Command {
@@ -191,9 +191,9 @@ func recoverPartitions(c *cli.Context) error {
 		}
 	}
 	if err == nil && refused > 0 {
-		count := words.Plural(refused, "partition")
+		count := humanize.Plural(refused, "partition")
 		if refused < len(plans) {
-			count = fmt.Sprintf("%d of %s", refused, words.Plural(len(plans), "partition"))
+			count = fmt.Sprintf("%d of %s", refused, humanize.Plural(len(plans), "partition"))
 		}
 		err = base.Errorf(base.ExitFailed, "%s cannot be recovered now", count)
 	}
@@ -228,7 +228,7 @@ func printPlans(c *cli.Context, plans []*api.RecoveryPlan) error {
 	}
 	if chosen > 0 {
 		fmt.Fprintf(w, "\nA log was chosen for %s, and leaders will be elected shortly. See balsa partition list "+
-			"--unhealthy\n", words.Plural(chosen, "partition"))
+			"--unhealthy\n", humanize.Plural(chosen, "partition"))
 	}
 	if open > 0 {
 		fmt.Fprintf(w, "\nRecords from the offset shown onward never reached the chosen broker and would be lost. "+

@@ -16,9 +16,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/retry"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 func partitionElectCommand() *cli.Command {
@@ -156,7 +156,7 @@ Examples:
 				m := &plan[0]
 				i := slices.Index(m.From, to)
 				if i < 0 {
-					return fmt.Errorf("broker %d holds no replica of %s, which is on %s", to, m.Name(), words.Ints(m.From))
+					return fmt.Errorf("broker %d holds no replica of %s, which is on %s", to, m.Name(), humanize.Ints(m.From))
 				}
 				if m.InProgress() {
 					return fmt.Errorf("%s is being reassigned; transfer its leadership after the reassignment "+

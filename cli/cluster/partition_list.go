@@ -10,8 +10,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func partitionListCommand() *cli.Command {
@@ -34,7 +34,7 @@ func partitionListCommand() *cli.Command {
 				var rows [][]string
 				for _, s := range states {
 					rows = append(rows, []string{
-						s.Topic, strconv.Itoa(int(s.Partition)), nodeText(s.Leader), words.Ints(s.Replicas), words.Ints(s.InSync),
+						s.Topic, strconv.Itoa(int(s.Partition)), nodeText(s.Leader), humanize.Ints(s.Replicas), humanize.Ints(s.InSync),
 						base.OptionalNumber(s.Start), base.OptionalNumber(s.End), s.SizeText(s.Leader), s.Health,
 					})
 				}

@@ -10,9 +10,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/cluster/plan"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // planFlags returns the flags that limit a plan.
@@ -102,7 +102,7 @@ func printBalance(w io.Writer, p plan.Plan) error {
 		a := p.After[i]
 		rows = append(rows, []string{
 			strconv.Itoa(int(b.Broker)), changeText(strconv.Itoa(b.Replicas), strconv.Itoa(a.Replicas)),
-			changeText(strconv.Itoa(b.Leaders), strconv.Itoa(a.Leaders)), changeText(words.Bytes(b.Bytes), words.Bytes(a.Bytes)),
+			changeText(strconv.Itoa(b.Leaders), strconv.Itoa(a.Leaders)), changeText(humanize.Bytes(b.Bytes), humanize.Bytes(a.Bytes)),
 		})
 	}
 	return base.PrintTable(w, []string{"BROKER", "REPLICAS", "PREFERRED", "BYTES"}, rows)

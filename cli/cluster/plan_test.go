@@ -8,10 +8,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // A plan leaves drained brokers alone, empties leaving brokers, and counts moving partitions at their target. partition
@@ -68,7 +68,7 @@ func TestParsePlan(t *testing.T) {
 		"in UTF-16":        "\xFF\xFE" + strings.Join(strings.Split(plan, ""), "\x00") + "\x00",
 	} {
 		moves, err := parsePlan([]byte(in))
-		if err != nil || len(moves) != 1 || moves[0].Name() != "t:2" || words.Ints(moves[0].To) != "1,3" {
+		if err != nil || len(moves) != 1 || moves[0].Name() != "t:2" || humanize.Ints(moves[0].To) != "1,3" {
 			t.Errorf("%s: %+v, %v", what, moves, err)
 		}
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/text"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/internal/textfile"
 )
 
 const maxPlanBytes = 64 << 20
@@ -46,7 +46,7 @@ func readMoves(c *cli.Context, file string) ([]operations.Move, error) {
 	}
 	b, err := io.ReadAll(io.LimitReader(in, maxPlanBytes+1))
 	if err == nil && len(b) > maxPlanBytes {
-		err = fmt.Errorf("the file is larger than %s", words.Bytes(maxPlanBytes))
+		err = fmt.Errorf("the file is larger than %s", humanize.Bytes(maxPlanBytes))
 	}
 	var moves []operations.Move
 	if err == nil {
@@ -59,7 +59,7 @@ func readMoves(c *cli.Context, file string) ([]operations.Move, error) {
 }
 
 func parsePlan(b []byte) ([]operations.Move, error) {
-	b, err := text.Document(b)
+	b, err := textfile.Document(b)
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +89,7 @@ func parsePlan(b []byte) ([]operations.Move, error) {
 			err = fmt.Errorf("%s is listed twice", m.Name())
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", text.Location(b, at), err)
+			return nil, fmt.Errorf("%s: %w", textfile.Location(b, at), err)
 		}
 		at += len(raw.Partitions[i])
 		seen[m.Name()] = true

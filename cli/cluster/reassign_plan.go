@@ -12,8 +12,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // This file has what partition reassign, cluster rebalance and cluster decommission do with their plans.
@@ -100,7 +100,7 @@ func printMoves(w io.Writer, p *operations.MovePlan, limit int) error {
 			header[len(header)-1] = "WHY"
 		}
 		rows = append(rows, []string{
-			m.Topic, strconv.Itoa(int(m.Partition)), words.Ints(m.From), m.ToText(),
+			m.Topic, strconv.Itoa(int(m.Partition)), humanize.Ints(m.From), m.ToText(),
 			m.BytesText(), m.FactorText(), m.RacksText(), strings.Join(why, ", "),
 		})
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // throttleChange is the JSON output of a command that only changes the throttle.
@@ -27,7 +27,7 @@ func (t throttleChange) show(c *cli.Context, line string) error {
 		line = "the throttle would be " + line
 	}
 	return base.ShowText(c, t, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "%s brokers %s\n", line, words.Ints(t.Brokers))
+		_, err := fmt.Fprintf(w, "%s brokers %s\n", line, humanize.Ints(t.Brokers))
 		return err
 	})
 }
@@ -38,7 +38,7 @@ func removeThrottle(ctx context.Context, c *cli.Context, adm operations.Client) 
 		return err
 	}
 	change := throttleChange{Topics: &topics, Brokers: brokers}
-	if err := change.show(c, "removed from "+words.Plural(topics, "topic")+" and"); err != nil {
+	if err := change.show(c, "removed from "+humanize.Plural(topics, "topic")+" and"); err != nil {
 		return err
 	}
 	return waitIfAsked(c, adm, nil)
@@ -59,7 +59,7 @@ func changeThrottle(ctx context.Context, c *cli.Context, adm operations.Client, 
 		err = throttler.Set(ctx, adm, th)
 	}
 	if err == nil {
-		err = throttleChange{Rate: &rate, Brokers: th.Brokers}.show(c, words.Bytes(rate)+"/s on")
+		err = throttleChange{Rate: &rate, Brokers: th.Brokers}.show(c, humanize.Bytes(rate)+"/s on")
 	}
 	if err == nil {
 		err = waitIfAsked(c, adm, nil)

@@ -14,8 +14,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func partitionReassignmentsCommand() *cli.Command {
@@ -142,7 +142,7 @@ func verifyPlan(c *cli.Context, adm operations.Client, moves []operations.Move) 
 	incomplete := 0
 	for _, s := range all {
 		rows = append(rows,
-			[]string{s.Topic, strconv.Itoa(int(s.Partition)), words.Ints(s.Replicas), words.Ints(s.To), s.Status})
+			[]string{s.Topic, strconv.Itoa(int(s.Partition)), humanize.Ints(s.Replicas), humanize.Ints(s.To), s.Status})
 		if s.Status != operations.MoveComplete {
 			incomplete++
 		}
@@ -151,14 +151,14 @@ func verifyPlan(c *cli.Context, adm operations.Client, moves []operations.Move) 
 		}
 	}
 	if len(offline) > 0 {
-		printPlanWarnings(c, []string{"replicas of " + words.List(offline, 3) + " are offline"})
+		printPlanWarnings(c, []string{"replicas of " + humanize.List(offline, 3) + " are offline"})
 	}
 	err = base.Show(c, all, []string{"TOPIC", "PARTITION", "REPLICAS", "TARGET", "STATUS"}, rows)
 	if err != nil || incomplete == 0 {
 		return err
 	}
 	return base.Errorf(base.ExitUnhealthy, "the plan is not complete for %d of %s",
-		incomplete, words.Plural(len(all), "partition"))
+		incomplete, humanize.Plural(len(all), "partition"))
 }
 
 // printProgress prints a line for each reassignment, with its progress, rate and remaining time.
@@ -167,14 +167,14 @@ func printProgress(c *cli.Context, all []operations.Progress) error {
 	for _, p := range all {
 		rate, eta := "-", "-"
 		if p.PerSecond != nil {
-			rate = words.Bytes(int64(*p.PerSecond)) + "/s"
+			rate = humanize.Bytes(int64(*p.PerSecond)) + "/s"
 		}
 		if p.ETA != nil && *p.ETA < 1e9 {
 			eta = (time.Duration(math.Ceil(*p.ETA)) * time.Second).String()
 		}
 		rows = append(rows, []string{
-			p.Topic, strconv.Itoa(int(p.Partition)), words.Ints(p.Adding), words.Ints(p.Removing),
-			operations.ProgressBar(p.Copied, p.Copied+p.Left), words.Bytes(p.Left), rate, eta, p.ThrottleText(), p.State,
+			p.Topic, strconv.Itoa(int(p.Partition)), humanize.Ints(p.Adding), humanize.Ints(p.Removing),
+			operations.ProgressBar(p.Copied, p.Copied+p.Left), humanize.Bytes(p.Left), rate, eta, p.ThrottleText(), p.State,
 		})
 	}
 	header := []string{

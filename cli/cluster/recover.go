@@ -13,7 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/container"
 	"github.com/balsa-broker/balsa/cluster/datadir"
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func clusterRecoverCommand() *cli.Command {
@@ -81,8 +81,8 @@ func printClusterRecovery(w io.Writer, p *datadir.Recovery, join bool, dir strin
 	if p.LastIndex > 0 {
 		others := slices.DeleteFunc(slices.Clone(p.Voters), func(id int32) bool { return id == p.Node })
 		fmt.Fprintf(w, "its metadata log ends in TERM %d at ENTRY %d: %s, %s, %s\n", p.LastTerm, p.LastIndex,
-			words.Plural(p.Brokers, "broker"), words.Plural(p.Topics, "topic"), words.Plural(p.Partitions, "partition"))
-		fmt.Fprintf(w, "other controller voters, according to this log: %s\n", words.Ints(others))
+			humanize.Plural(p.Brokers, "broker"), humanize.Plural(p.Topics, "topic"), humanize.Plural(p.Partitions, "partition"))
+		fmt.Fprintf(w, "other controller voters, according to this log: %s\n", humanize.Ints(others))
 	}
 	if p.Promised > 0 {
 		fmt.Fprintf(w, "THIS LOG WAS BEING REBUILT, and may lack committed entries up to entry %d: prefer another "+

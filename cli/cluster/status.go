@@ -12,11 +12,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/retry"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 func Command() *cli.Command {
@@ -77,7 +77,7 @@ func checkError(c *cli.Context, r *operations.Status) error {
 	}
 	return base.Errorf(base.ExitUnhealthy, "%s under-replicated, %d leaderless, %d damaged. %s",
 		// Diagnose sorts problems first, so the first finding is a problem.
-		words.Plural(len(r.UnderReplicated), "partition"), len(r.Leaderless), len(r.Damaged), r.Diagnosis[0].Says)
+		humanize.Plural(len(r.UnderReplicated), "partition"), len(r.Leaderless), len(r.Damaged), r.Diagnosis[0].Says)
 }
 
 // awaitCluster waits until --check passes. It prints the reason for waiting whenever that changes, and the full status
@@ -166,7 +166,7 @@ func printStatus(c *cli.Context, r *operations.Status) error {
 			label = "        "
 		}
 	}
-	fmt.Fprintf(w, "\ncluster %s  controller %s  %s  %s\n\n", cmp.Or(r.Cluster, "-"), nodeText(r.Controller), words.Plural(r.Topics, "topic"), words.Plural(r.Partitions, "partition"))
+	fmt.Fprintf(w, "\ncluster %s  controller %s  %s  %s\n\n", cmp.Or(r.Cluster, "-"), nodeText(r.Controller), humanize.Plural(r.Topics, "topic"), humanize.Plural(r.Partitions, "partition"))
 	var rows [][]string
 	for _, b := range r.Brokers {
 		rows = append(rows, []string{
@@ -190,7 +190,7 @@ func printStatus(c *cli.Context, r *operations.Status) error {
 		fmt.Fprintln(w, operations.BackupSummary(r.Remote, r.Backups, time.Now()))
 	}
 	for _, m := range r.Mirrors {
-		fmt.Fprintf(w, "mirror %s  %s  %s  lag %d\n", m.Name, m.State, words.Plural(m.TopicCount, "topic"), m.Lag)
+		fmt.Fprintf(w, "mirror %s  %s  %s  lag %d\n", m.Name, m.State, humanize.Plural(m.TopicCount, "topic"), m.Lag)
 	}
 	if a := r.Access; a != nil && (a.Authorizer != api.AuthorizerOff || a.Users > 0 || a.ACLs > 0) {
 		fmt.Fprintf(w, "users %d  ACLs %d  authorizer %s\n", a.Users, a.ACLs, a.Authorizer)
@@ -211,7 +211,7 @@ func printUnhealthy(c *cli.Context, r *operations.Status) error {
 	}
 	var rows [][]string
 	for _, p := range list[:min(maxListed, len(list))] {
-		rows = append(rows, []string{p.Topic, strconv.Itoa(int(p.Partition)), nodeText(p.Leader), words.Ints(p.Replicas), words.Ints(p.InSync)})
+		rows = append(rows, []string{p.Topic, strconv.Itoa(int(p.Partition)), nodeText(p.Leader), humanize.Ints(p.Replicas), humanize.Ints(p.InSync)})
 	}
 	fmt.Fprintln(c.App.Writer)
 	if err := base.PrintTable(c.App.Writer, []string{"TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN-SYNC"}, rows); err != nil {

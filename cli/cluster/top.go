@@ -15,11 +15,11 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/retry"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/kafka"
-	"github.com/balsa-broker/balsa/operations"
 	"github.com/balsa-broker/balsa/server"
+	"github.com/balsa-broker/balsa/server/kafka"
 )
 
 type topicTraffic = kafka.TopicTraffic
@@ -248,7 +248,7 @@ func allocateLines(lines int, need ...int) []int {
 }
 
 func (r *rates) columns() []string {
-	return []string{countText(r.Records), words.Bytes(int64(r.In)), words.Bytes(int64(r.Out))}
+	return []string{countText(r.Records), humanize.Bytes(int64(r.In)), humanize.Bytes(int64(r.Out))}
 }
 
 func countText(perSecond float64) string {

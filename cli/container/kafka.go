@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/text"
+	"github.com/balsa-broker/balsa/internal/textfile"
 )
 
 // kafkaFiles are the places at which users of Kafka's images mount their settings.
@@ -107,7 +107,7 @@ func (c *Container) kafkaFile() (name string, settings map[string]string, err er
 	}
 	file, err := fs.ReadFile(c.root, kafkaFiles[i][1:])
 	if err == nil {
-		file, err = text.Document(file)
+		file, err = textfile.Document(file)
 	}
 	if err == nil {
 		settings, err = config.Load(file, nil, nil)

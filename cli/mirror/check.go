@@ -9,9 +9,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func checkCommand() *cli.Command {
@@ -52,7 +52,7 @@ func check(c *cli.Context) error {
 		return err
 	}
 	if problems > 0 {
-		return base.Errorf(base.ExitUnhealthy, "the check found %s", words.Plural(problems, "problem"))
+		return base.Errorf(base.ExitUnhealthy, "the check found %s", humanize.Plural(problems, "problem"))
 	}
 	return nil
 }
@@ -60,9 +60,9 @@ func check(c *cli.Context) error {
 func printCheck(w io.Writer, r *api.MirrorCheck, problems int) error {
 	if r.ClusterID != "" {
 		fmt.Fprintf(w, "source %s  %s\nto copy: %s, %s, %s, %s, %s\n", base.OneLine(r.ClusterID),
-			words.Plural(r.Brokers, "broker"), words.Plural(len(r.Topics), "topic"),
-			words.Plural(r.Partitions, "partition"),
-			sizeText(r), words.Plural(r.Groups, "group"), words.Plural(r.ACLs, "ACL"))
+			humanize.Plural(r.Brokers, "broker"), humanize.Plural(len(r.Topics), "topic"),
+			humanize.Plural(r.Partitions, "partition"),
+			sizeText(r), humanize.Plural(r.Groups, "group"), humanize.Plural(r.ACLs, "ACL"))
 	}
 	topics := slices.Clone(r.Topics)
 	slices.SortStableFunc(topics, func(a, b api.CheckedTopic) int {
@@ -94,7 +94,7 @@ func printCheck(w io.Writer, r *api.MirrorCheck, problems int) error {
 
 func sizeText(r *api.MirrorCheck) string {
 	if r.Bytes == nil {
-		return words.Plural(r.Offsets, "offset")
+		return humanize.Plural(r.Offsets, "offset")
 	}
-	return words.Bytes(*r.Bytes)
+	return humanize.Bytes(*r.Bytes)
 }

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"net/http"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/config"
 )
 

@@ -9,11 +9,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/units"
-	"github.com/balsa-broker/balsa/internal/words"
 )
 
 // Command returns balsa mirror.
@@ -129,14 +129,14 @@ func topicsOf(c *cli.Context) (string, error) {
 
 // suggest returns the command line of a mirror command for the same mirror and cluster.
 func suggest(c *cli.Context, verb string, flags ...string) string {
-	return words.Command(formatter(c), "mirror "+verb, []string{c.Args().First()}, flags...)
+	return humanize.Command(formatter(c), "mirror "+verb, []string{c.Args().First()}, flags...)
 }
 
 // formatter is base.CommandFormatter, and also repeats --http.
 func formatter(c *cli.Context) func(string) string {
 	complete := base.CommandFormatter(c)
 	if address := c.String("http"); address != "" {
-		return func(command string) string { return complete(command) + " --http " + words.Shell(address) }
+		return func(command string) string { return complete(command) + " --http " + humanize.Shell(address) }
 	}
 	return complete
 }
@@ -152,5 +152,5 @@ func topicsText(topics []string) string {
 	if len(topics) == 0 {
 		return "no topic"
 	}
-	return fmt.Sprintf("%s (%s)", words.Plural(len(topics), "topic"), base.ShortList(topics))
+	return fmt.Sprintf("%s (%s)", humanize.Plural(len(topics), "topic"), base.ShortList(topics))
 }

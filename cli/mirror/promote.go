@@ -7,11 +7,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func forceFlag() cli.Flag {
@@ -157,7 +157,7 @@ func describeFailover(r *api.MirrorResult, preview bool) (outcome string, lines 
 		}
 	}
 	if waiting > 0 {
-		lines = append(lines, "Not writable until a leader is available: "+words.Plural(waiting, "partition")+".")
+		lines = append(lines, "Not writable until a leader is available: "+humanize.Plural(waiting, "partition")+".")
 	}
 	return outcome, lines
 }

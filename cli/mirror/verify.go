@@ -11,11 +11,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/retry"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 func verifyCommand() *cli.Command {
@@ -62,9 +62,9 @@ func verify(c *cli.Context) error {
 			suggest(c, "reset", "--topics", v.Differences[0].Topic))
 	case missing >= 0:
 		return base.Errorf(base.ExitUnhealthy, "the mirror does not copy %s %s; see %s",
-			v.LeftOut[missing].Kind, words.Name(v.LeftOut[missing].Name), suggest(c, "status"))
+			v.LeftOut[missing].Kind, humanize.Name(v.LeftOut[missing].Name), suggest(c, "status"))
 	case v.ErrorCount > 0:
-		return fmt.Errorf("%s could not be compared", words.Plural(v.ErrorCount, "partition"))
+		return fmt.Errorf("%s could not be compared", humanize.Plural(v.ErrorCount, "partition"))
 	}
 	return nil
 }
@@ -95,11 +95,11 @@ func followVerification(c *cli.Context, client api.Client, v *api.Verification) 
 
 func verificationProgress(v *api.Verification, took time.Duration) string {
 	if v.Compared == 0 || took < time.Second {
-		return "reading the offsets of " + words.Plural(v.Partitions, "partition")
+		return "reading the offsets of " + humanize.Plural(v.Partitions, "partition")
 	}
 	left := time.Duration(min(took.Seconds()*float64(v.Offsets-v.Compared)/float64(v.Compared), 1e9)) * time.Second
 	return fmt.Sprintf("%s  %s/s, %s left", operations.ProgressBar(min(v.Compared, v.Offsets), v.Offsets),
-		words.Bytes(int64(float64(v.Bytes)/took.Seconds())), left)
+		humanize.Bytes(int64(float64(v.Bytes)/took.Seconds())), left)
 }
 
 var differenceTexts = map[api.DifferenceKind]string{
@@ -110,8 +110,8 @@ var differenceTexts = map[api.DifferenceKind]string{
 }
 
 func printVerification(w io.Writer, v *api.Verification) error {
-	fmt.Fprintf(w, "%s in %s, %s\n", words.Plural(int(v.Records), "equal record"),
-		words.Plural(v.Partitions-v.ErrorCount, "partition"), words.Plural(int(v.DifferenceCount), "difference"))
+	fmt.Fprintf(w, "%s in %s, %s\n", humanize.Plural(int(v.Records), "equal record"),
+		humanize.Plural(v.Partitions-v.ErrorCount, "partition"), humanize.Plural(int(v.DifferenceCount), "difference"))
 	var skipped []string
 	for _, part := range []struct {
 		offsets int64

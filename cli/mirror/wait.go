@@ -10,11 +10,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/retry"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 // logInterval is the time between two lines of progress if standard error is not a terminal.
@@ -154,7 +154,7 @@ func firstCopyDone(c *cli.Context) func(*api.Mirror) (bool, error) {
 				return false, nil
 			}
 			return false, base.Errorf(base.ExitUnhealthy, "the copy cannot become complete without the %s %s: %s",
-				m.LeftOut[leftOut].Kind, words.Name(m.LeftOut[leftOut].Name), m.LeftOut[leftOut].Reason)
+				m.LeftOut[leftOut].Kind, humanize.Name(m.LeftOut[leftOut].Name), m.LeftOut[leftOut].Reason)
 		}
 		return m.AllPromoted() || (!m.CompleteUpTo.IsZero() && m.FirstCopy == 0), nil
 	}

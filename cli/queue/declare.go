@@ -11,14 +11,14 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/amqp/client"
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/server/amqp/client"
+	"github.com/balsa-broker/balsa/service/queue/message"
 )
 
 func queueDeclareCommand() *cli.Command {
@@ -217,7 +217,7 @@ Examples:
 			if base.JSONOutput(c) {
 				return base.PrintJSON(c.App.Writer, map[string]int64{"cancelled": cancelled})
 			}
-			fmt.Fprintf(c.App.Writer, "%s cancelled\n", words.Plural(int(cancelled), "message"))
+			fmt.Fprintf(c.App.Writer, "%s cancelled\n", humanize.Plural(int(cancelled), "message"))
 			return nil
 		},
 	}

@@ -6,9 +6,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func queueDeleteCommand() *cli.Command {
@@ -49,9 +49,9 @@ func queueContents(c *cli.Context, name string) (base.Contents, error) {
 	n := base.Contents{Messages: new(q.Waiting() + base.OrZero(q.Held)), Consumers: q.Consumers}
 	switch {
 	case c.Bool("if-empty") && q.Waiting() > 0:
-		err = fmt.Errorf("queue %s would not be deleted, because it has %s", name, words.Plural(int(q.Waiting()), "message"))
+		err = fmt.Errorf("queue %s would not be deleted, because it has %s", name, humanize.Plural(int(q.Waiting()), "message"))
 	case c.Bool("if-unused") && base.OrZero(q.Consumers) > 0:
-		err = fmt.Errorf("queue %s would not be deleted, because it has %s", name, words.Plural(int(*q.Consumers), "consumer"))
+		err = fmt.Errorf("queue %s would not be deleted, because it has %s", name, humanize.Plural(int(*q.Consumers), "consumer"))
 	}
 	return n, err
 }

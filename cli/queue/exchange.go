@@ -6,11 +6,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func ExchangeCommand() *cli.Command {
@@ -131,7 +131,7 @@ func exchangeContents(c *cli.Context, name string) (base.Contents, error) {
 		return base.Contents{}, base.ReplaceNotFound(err, noExchange(c, name))
 	}
 	if c.Bool("if-unused") && len(from) > 0 {
-		err = fmt.Errorf("exchange %s would not be deleted, because it has %s", name, words.Plural(len(from), "binding"))
+		err = fmt.Errorf("exchange %s would not be deleted, because it has %s", name, humanize.Plural(len(from), "binding"))
 	}
 	return base.Contents{Bindings: base.CountOf(append(from, to...))}, err
 }

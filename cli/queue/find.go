@@ -12,10 +12,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // searchFlags returns the flags that select messages for queue find and queue trace.
@@ -132,14 +132,14 @@ func searchQueue(c *cli.Context, route string, atOnce int, text func(io.Writer, 
 			}
 			if len(all) >= c.Int("count") {
 				fmt.Fprintf(c.App.ErrWriter, "balsa: there may be more than %s; raise --count to see them\n",
-					words.Plural(len(all), "message"))
+					humanize.Plural(len(all), "message"))
 				return nil
 			}
 			query.Set("cursor", answer.Cursor)
 		}
 	})
 	if len(all) == 0 && err == nil {
-		err = base.Errorf(base.ExitNotFound, "no such message in %s, among %s. %s", args[0], words.Plural(read, "message"), settledHelp)
+		err = base.Errorf(base.ExitNotFound, "no such message in %s, among %s. %s", args[0], humanize.Plural(read, "message"), settledHelp)
 	}
 	if len(all) == 0 {
 		return err

@@ -14,12 +14,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/amqp/client"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/schema/frame"
-	"github.com/balsa-broker/balsa/schema/serde"
+	"github.com/balsa-broker/balsa/server/amqp/client"
+	"github.com/balsa-broker/balsa/service/schema/frame"
+	"github.com/balsa-broker/balsa/service/schema/serde"
 )
 
 func GetCommand() *cli.Command {

@@ -10,11 +10,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func PolicyCommand() *cli.Command {
@@ -144,7 +144,7 @@ func policySet(c *cli.Context) error {
 	return base.ShowText(c, result, func(w io.Writer) error {
 		line := p.Name + ": " + result.Status
 		if len(result.Queues) > 0 {
-			line += fmt.Sprintf("; it %s to %s: %s", verb, words.Plural(len(result.Queues), "queue"), base.ShortList(result.Queues))
+			line += fmt.Sprintf("; it %s to %s: %s", verb, humanize.Plural(len(result.Queues), "queue"), base.ShortList(result.Queues))
 		} else if p.ApplyTo != "exchanges" {
 			line += fmt.Sprintf("; it %s to no existing queue", verb)
 		}

@@ -13,13 +13,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/amqp/client"
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/server/amqp/client"
+	"github.com/balsa-broker/balsa/service/queue/message"
 )
 
 func PublishCommand() *cli.Command {
@@ -217,7 +217,7 @@ func publish(c *cli.Context) error {
 			unknown-- // the error is the answer to one of them
 		}
 		err = base.WithUnknown(base.AMQPError(err), unknown, "message")
-		return fmt.Errorf("%w (%s %s)", err, words.Plural(int(p.stored), "message"), fate)
+		return fmt.Errorf("%w (%s %s)", err, humanize.Plural(int(p.stored), "message"), fate)
 	}
 	if note := lines.Warning(); note != "" {
 		fmt.Fprintf(c.App.ErrWriter, "balsa: %s\n", note)
@@ -225,7 +225,7 @@ func publish(c *cli.Context) error {
 	if base.JSONOutput(c) {
 		return base.PrintJSON(c.App.Writer, map[string]any{"exchange": exchange, "messages": p.stored})
 	}
-	fmt.Fprintf(c.App.ErrWriter, "%s published\n", words.Plural(int(p.stored), "message"))
+	fmt.Fprintf(c.App.ErrWriter, "%s published\n", humanize.Plural(int(p.stored), "message"))
 	return nil
 }
 

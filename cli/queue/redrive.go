@@ -7,10 +7,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func queueRedriveCommand() *cli.Command {
@@ -64,7 +64,7 @@ func redrive(c *cli.Context) error {
 	if c.IsSet("message-id") {
 		request.MessageIDs = c.StringSlice("message-id")
 	}
-	progress := func(moved int64) { fmt.Fprintf(c.App.ErrWriter, "%s so far\n", words.Plural(int(moved), "message")) }
+	progress := func(moved int64) { fmt.Fprintf(c.App.ErrWriter, "%s so far\n", humanize.Plural(int(moved), "message")) }
 	all, err := base.CallAPI(c, func(client api.Client) (api.RedriveResult, error) {
 		return operations.Redrive(c.Context, client, c.String("vhost"), args[0], c.Int64("count"), request, progress)
 	})
@@ -91,7 +91,7 @@ func printRedriven(w io.Writer, r *api.RedriveResult, dry bool) {
 		moved = "would be moved"
 	}
 	for _, target := range base.SortedKeys(r.Targets) {
-		fmt.Fprintf(w, "%s %s to %s\n", words.Plural(int(r.Targets[target]), "message"), moved, base.OneLine(target))
+		fmt.Fprintf(w, "%s %s to %s\n", humanize.Plural(int(r.Targets[target]), "message"), moved, base.OneLine(target))
 	}
 	if r.Moved == 0 {
 		fmt.Fprintf(w, "no message %s\n", moved)
@@ -101,10 +101,10 @@ func printRedriven(w io.Writer, r *api.RedriveResult, dry bool) {
 		if l.Target != "" {
 			target = " to " + l.Target
 		}
-		fmt.Fprintf(w, "%s not moved%s: %s\n", words.Plural(int(l.Count), "message"), base.OneLine(target), operations.LeftReason(l))
+		fmt.Fprintf(w, "%s not moved%s: %s\n", humanize.Plural(int(l.Count), "message"), base.OneLine(target), operations.LeftReason(l))
 	}
 	if r.Doubled > 0 {
 		fmt.Fprintf(w, "%s may also have been delivered to a consumer of the dead-letter queue\n",
-			words.Plural(int(r.Doubled), "moved message"))
+			humanize.Plural(int(r.Doubled), "moved message"))
 	}
 }

@@ -10,11 +10,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/amqp/client"
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/server/amqp/client"
+	"github.com/balsa-broker/balsa/service/queue"
 )
 
 func RequestCommand() *cli.Command {

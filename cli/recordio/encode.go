@@ -11,9 +11,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/text"
-	"github.com/balsa-broker/balsa/schema/frame"
-	"github.com/balsa-broker/balsa/schema/serde"
+	"github.com/balsa-broker/balsa/internal/textfile"
+	"github.com/balsa-broker/balsa/service/schema/frame"
+	"github.com/balsa-broker/balsa/service/schema/serde"
 )
 
 // ValueSchemaFlag returns --value-schema, which NewEncoders reads.
@@ -96,7 +96,7 @@ func (e *partEncoder) encode(r *kgo.Record, data []byte) ([]byte, error) {
 	if e == nil || data == nil {
 		return data, nil
 	}
-	if text.Check(data) != nil {
+	if textfile.Check(data) != nil {
 		return nil, fmt.Errorf("the %s is not UTF-8; name its encoding with --encoding", e.part)
 	}
 	encoded, err := e.Encode(data)

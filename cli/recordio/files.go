@@ -14,7 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/text"
+	"github.com/balsa-broker/balsa/internal/textfile"
 )
 
 // fileSource makes one record of each file, without changing a byte unless there is a schema. The name "-" stands for
@@ -88,7 +88,7 @@ func (s *fileSource) Next() (*kgo.Record, int, error) {
 	value, err := s.read(s.names[s.done])
 	s.done++
 	if err == nil && s.encoders.value != nil && len(value) > 0 {
-		value, err = text.Document(value)
+		value, err = textfile.Document(value)
 		if first, _, _ := bytes.Cut(value, []byte("\n")); json.Valid(first) && !json.Valid(value) {
 			err = errors.New("a FILE is one record; to send each of its lines, use < FILE")
 		}

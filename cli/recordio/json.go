@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/text"
+	"github.com/balsa-broker/balsa/internal/textfile"
 	"github.com/balsa-broker/balsa/internal/units"
 )
 
@@ -33,7 +33,7 @@ type jsonSource struct {
 func (s *jsonSource) Warning() string { return "" }
 
 func (s *jsonSource) Open(in io.Reader) error {
-	decoded, err := text.NewReader(in, "utf-8") // encoding/json would replace bytes that are not UTF-8
+	decoded, err := textfile.NewReader(in, "utf-8") // encoding/json would replace bytes that are not UTF-8
 	s.in = &lineCounter{in: decoded, line: 1}
 	s.decoder = json.NewDecoder(s.in)
 	s.decoder.DisallowUnknownFields()

@@ -18,7 +18,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/text"
+	"github.com/balsa-broker/balsa/internal/textfile"
 )
 
 // Source turns an input into records.
@@ -65,8 +65,8 @@ func NewLineSource(c *cli.Context, template kgo.Record, encoders Encoders) (Sour
 	if c.IsSet("key") && separator != "" {
 		return nil, base.Usagef("--key and --key-separator cannot be combined")
 	}
-	if name := c.String("encoding"); name != "" && name != text.Binary {
-		if _, err := text.Named(name); err != nil {
+	if name := c.String("encoding"); name != "" && name != textfile.Binary {
+		if _, err := textfile.Named(name); err != nil {
 			return nil, base.Usagef("--encoding: %v", err)
 		}
 	}
@@ -80,7 +80,7 @@ func NewLineSource(c *cli.Context, template kgo.Record, encoders Encoders) (Sour
 		base.Notef(c, "warning: --key-separator is empty, and has no effect; for an equals sign, write -K '='")
 	}
 	if encoding == "" && (strings.Contains(delimiter, "\x00") || !utf8.ValidString(delimiter)) {
-		encoding = text.Binary // Such a delimiter would mislead the detection of the encoding.
+		encoding = textfile.Binary // Such a delimiter would mislead the detection of the encoding.
 	}
 	return &lineSource{
 		template: template, encoding: encoding, separator: []byte(separator), delimiter: []byte(delimiter),
@@ -128,8 +128,8 @@ type lineSource struct {
 }
 
 func (s *lineSource) Open(in io.Reader) error {
-	decoded, err := text.NewReader(in, s.encoding)
-	if _, ok := errors.AsType[*text.NotUTF8](err); ok {
+	decoded, err := textfile.NewReader(in, s.encoding)
+	if _, ok := errors.AsType[*textfile.NotUTF8](err); ok {
 		return fmt.Errorf("%w; name its encoding, as in --encoding windows-1252, or send the bytes as they are with --encoding binary", err)
 	}
 	s.lines = bufio.NewReaderSize(decoded, 256<<10)
@@ -206,7 +206,7 @@ func (s *lineSource) record(line []byte) (*kgo.Record, error) {
 
 // textLines reports whether the input is text with ordinary line ends, which may include a carriage return.
 func (s *lineSource) textLines() bool {
-	return s.encoding != text.Binary && string(s.delimiter) == "\n"
+	return s.encoding != textfile.Binary && string(s.delimiter) == "\n"
 }
 
 // readLine returns a copy of the next line without its delimiter. The last line needs none. Editors and echo end a text
@@ -226,7 +226,7 @@ func (s *lineSource) readLine() ([]byte, error) {
 			return record, nil
 		case err == nil, errors.Is(err, bufio.ErrBufferFull):
 			continue
-		case s.encoding != text.Binary:
+		case s.encoding != textfile.Binary:
 			line = bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r"))
 		}
 		if len(line) == 0 || !errors.Is(err, io.EOF) {

@@ -17,8 +17,8 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func ConsumeCommand() *cli.Command {
@@ -220,7 +220,7 @@ func printNotes(c *cli.Context, notes []string) {
 		base.Notef(c, "%s", note)
 	}
 	if len(notes) > most {
-		base.Notef(c, "the start also differs in %s", words.Plural(len(notes)-most, "other partition"))
+		base.Notef(c, "the start also differs in %s", humanize.Plural(len(notes)-most, "other partition"))
 	}
 }
 

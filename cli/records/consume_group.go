@@ -18,8 +18,8 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // consumeAsMember runs balsa consume --group. It commits records after it has printed them. Without --follow, it stops
@@ -166,7 +166,7 @@ func unreadTopics(ctx context.Context, c *cli.Context, adm operations.Client, gr
 	if len(read) > 0 && c.IsSet("from") {
 		fmt.Fprintf(c.App.ErrWriter, "balsa: group %s continues at its offsets in %s, regardless of --from; use "+
 			"balsa group reset-offsets to move them\n",
-			words.Name(group), base.ShortList(read))
+			humanize.Name(group), base.ShortList(read))
 	}
 	return unread, nil
 }

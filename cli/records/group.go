@@ -15,10 +15,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func GroupCommand() *cli.Command {
@@ -111,7 +111,7 @@ func groupDescribeCommand() *cli.Command {
 
 func printGroup(w io.Writer, s *operations.GroupState) error {
 	fmt.Fprintf(w, "group %s  %s, %s  assignor %s  coordinator %d  %s\n",
-		base.OneLine(s.Group), s.Type, s.State, base.OneLine(cmp.Or(s.Assignor, "-")), s.Coordinator, words.Plural(len(s.Members), "member"))
+		base.OneLine(s.Group), s.Type, s.State, base.OneLine(cmp.Or(s.Assignor, "-")), s.Coordinator, humanize.Plural(len(s.Members), "member"))
 	if b := s.Backlog; b != nil {
 		fmt.Fprintf(w, "waiting for a retry: %d  dead letters: %d (queue %s)\n",
 			b.Retrying, b.DeadLetters, base.OneLine(api.DeadLetterPrefix+s.Group))

@@ -13,8 +13,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func groupCopyCommand() *cli.Command {
@@ -141,7 +141,7 @@ func copyGroup(ctx context.Context, from, to operations.Client, group string, ex
 		return result, err
 	}
 	if len(state.Members) > 0 {
-		return result, fmt.Errorf("group %s has %s: stop them first", group, words.Plural(len(state.Members), "member"))
+		return result, fmt.Errorf("group %s has %s: stop them first", group, humanize.Plural(len(state.Members), "member"))
 	}
 	target := operations.ResetTarget{
 		Flag: "to-group", Exact: operations.TableOf(offsets), Share: state.Type == operations.TypeShare,

@@ -10,8 +10,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func groupDeleteCommand() *cli.Command {
@@ -98,7 +98,7 @@ func previewDelete(ctx context.Context, c *cli.Context, adm operations.Client, n
 			failures = append(failures, err)
 			continue
 		}
-		done = append(done, groupStatus{s.Group, "would be deleted with " + words.Plural(len(offsets), "offset"), base.CountOf(offsets)})
+		done = append(done, groupStatus{s.Group, "would be deleted with " + humanize.Plural(len(offsets), "offset"), base.CountOf(offsets)})
 	}
 	return done, errors.Join(failures...)
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/retry"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 func printLag(w io.Writer, l *operations.GroupLag) error {
@@ -33,7 +33,7 @@ func printLag(w io.Writer, l *operations.GroupLag) error {
 	if l.Total != nil {
 		total = strconv.FormatInt(*l.Total, 10)
 		if l.Unknown > 0 {
-			total += ", and unknown in " + words.Plural(l.Unknown, "partition")
+			total += ", and unknown in " + humanize.Plural(l.Unknown, "partition")
 		}
 	}
 	_, err := fmt.Fprintf(w, "total lag: %s\n", total)
@@ -120,7 +120,7 @@ func showLag(ctx context.Context, c *cli.Context, adm operations.Client, groups 
 		return printLagJSON(c, lagReport{s.Group, s.State, len(s.Members), s.Lag})
 	}
 	if c.Bool("watch") {
-		fmt.Fprintf(c.App.Writer, "%s  %s: %s, %s\n", time.Now().Format(time.TimeOnly), base.OneLine(s.Group), s.State, words.Plural(len(s.Members), "member"))
+		fmt.Fprintf(c.App.Writer, "%s  %s: %s, %s\n", time.Now().Format(time.TimeOnly), base.OneLine(s.Group), s.State, humanize.Plural(len(s.Members), "member"))
 	}
 	return printLag(c.App.Writer, s.Lag)
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/text"
+	"github.com/balsa-broker/balsa/internal/textfile"
 )
 
 // fileOffset is one entry of an offsets file: a line of CSV, or a JSON object.
@@ -90,7 +90,7 @@ func parseJSONOffsets(b []byte) ([]fileOffset, error) {
 		list = slices.Concat(object.Offsets, object.Partitions)
 	}
 	if err != nil {
-		return nil, text.WithLocation(b, err)
+		return nil, textfile.WithLocation(b, err)
 	}
 	var rows []fileOffset
 	at := 0
@@ -108,15 +108,15 @@ func parseJSONOffsets(b []byte) ([]fileOffset, error) {
 		}
 		switch {
 		case err != nil:
-			return nil, text.WithLocation(b, err)
+			return nil, textfile.WithLocation(b, err)
 		case o.Topic == nil || *o.Topic == "":
-			return nil, fmt.Errorf("%s: topic is missing", text.Location(b, at))
+			return nil, fmt.Errorf("%s: topic is missing", textfile.Location(b, at))
 		case o.Partition == nil || *o.Partition < 0:
-			return nil, fmt.Errorf("%s: partition is missing", text.Location(b, at))
+			return nil, fmt.Errorf("%s: partition is missing", textfile.Location(b, at))
 		case o.Offset == nil || *o.Offset < 0:
-			return nil, fmt.Errorf("%s: offset is missing", text.Location(b, at))
+			return nil, fmt.Errorf("%s: offset is missing", textfile.Location(b, at))
 		}
-		rows = append(rows, fileOffset{o.Group, *o.Topic, *o.Partition, *o.Offset, o.Metadata, text.Location(b, at)})
+		rows = append(rows, fileOffset{o.Group, *o.Topic, *o.Partition, *o.Offset, o.Metadata, textfile.Location(b, at)})
 		at += len(entry)
 	}
 	return rows, nil

@@ -14,7 +14,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func ProduceCommand() *cli.Command {
@@ -177,7 +177,7 @@ func produce(c *cli.Context) error {
 		err = txn.run(c, cl, send)
 	} else if err = send(); err != nil {
 		records, _ := s.acknowledged()
-		err = fmt.Errorf("%w (%s acknowledged)", err, words.Plural(int(records), "record"))
+		err = fmt.Errorf("%w (%s acknowledged)", err, humanize.Plural(int(records), "record"))
 	}
 	if err != nil {
 		return err
@@ -219,7 +219,7 @@ func reportProduced(c *cli.Context, s *sender, source recordio.Source) error {
 		return base.PrintJSON(c.App.Writer, result)
 	}
 	if !c.Bool("quiet") {
-		fmt.Fprintf(c.App.ErrWriter, "%s to %s%s\n", words.Plural(int(records), "record"), c.Args().First(), outcome)
+		fmt.Fprintf(c.App.ErrWriter, "%s to %s%s\n", humanize.Plural(int(records), "record"), c.Args().First(), outcome)
 	}
 	return nil
 }

@@ -15,7 +15,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // sender sends records and tracks the result of each. The client's Flush is not enough for this, because it ignores
@@ -173,7 +173,7 @@ func (s *sender) progress(c *cli.Context) func() {
 			case <-tick.C:
 				if elapsed := time.Since(start); elapsed >= 2*time.Second {
 					n, bytes := s.acknowledged()
-					fmt.Fprintf(base.Unescaped(c.App.ErrWriter), "\r%d records, %s, %.0f records/s   ", n, words.Bytes(bytes), float64(n)/elapsed.Seconds())
+					fmt.Fprintf(base.Unescaped(c.App.ErrWriter), "\r%d records, %s, %.0f records/s   ", n, humanize.Bytes(bytes), float64(n)/elapsed.Seconds())
 					shown = true
 				}
 			case <-done:

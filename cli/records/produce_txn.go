@@ -15,8 +15,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/retry"
-	"github.com/balsa-broker/balsa/internal/words"
 )
 
 // interruptGrace delays a commit. Ctrl-C also stops the program that writes our input, and the end of the input can
@@ -80,7 +80,7 @@ func (t *transaction) run(c *cli.Context, cl *kgo.Client, send func() error) err
 		if !t.commitRefused(err) {
 			return fmt.Errorf("the outcome of the transaction is unknown, because its commit was not confirmed: %w; "+
 				"before you send the records again, check %s", err,
-				base.CommandFormatter(c)("txn describe "+words.Shell(t.id)))
+				base.CommandFormatter(c)("txn describe "+humanize.Shell(t.id)))
 		}
 	}
 	aborted := cl.AbortBufferedRecords(ctx) == nil && cl.EndTransaction(ctx, kgo.TryAbort) == nil

@@ -12,8 +12,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // openTransactions returns the producers that have an open transaction in these partitions. If it also returns an
@@ -116,7 +116,7 @@ func txnFindHanging(c *cli.Context) error {
 		}
 		err = errors.Join(base.Show(c, hanging, []string{"TOPIC", "PARTITION", "PRODUCER", "EPOCH", "START", "LAST WRITE", "TO ABORT IT"}, rows), err)
 		if err == nil && len(hanging) > 0 {
-			err = base.Errorf(base.ExitUnhealthy, "%s without a coordinator", words.Plural(len(hanging), "transaction"))
+			err = base.Errorf(base.ExitUnhealthy, "%s without a coordinator", humanize.Plural(len(hanging), "transaction"))
 		}
 		return err
 	})

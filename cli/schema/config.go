@@ -12,8 +12,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/schema/format"
-	"github.com/balsa-broker/balsa/schema/serde"
+	"github.com/balsa-broker/balsa/service/schema/format"
+	"github.com/balsa-broker/balsa/service/schema/serde"
 )
 
 // Levels lists the compatibility levels.

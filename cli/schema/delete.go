@@ -10,8 +10,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/schema/serde"
+	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/service/schema/serde"
 )
 
 func deleteCommand() *cli.Command {
@@ -58,7 +58,7 @@ func (d *deletion) String() string {
 	if len(d.Versions) == 1 {
 		return fmt.Sprintf("version %d of %s", d.Versions[0], d.Subject)
 	}
-	return words.Plural(len(d.Versions), "version") + " of " + d.Subject
+	return humanize.Plural(len(d.Versions), "version") + " of " + d.Subject
 }
 
 func (d *deletion) run(c *cli.Context, registry *sr.Client) error {
@@ -130,7 +130,7 @@ func (d *deletion) preview(c *cli.Context, registry *sr.Client, effect string) e
 		}
 		if len(ids) > 0 {
 			base.Notef(c, "warning: version %d cannot be deleted while these schema IDs reference it: %s",
-				n, words.Ints(ids))
+				n, humanize.Ints(ids))
 		}
 	}
 	return showLine(c, d, "%s", effect)

@@ -12,10 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/auth/clientconf"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/schema/serde"
+	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/service/auth/clientconf"
+	"github.com/balsa-broker/balsa/service/schema/serde"
 )
 
 // archiveFormat is the version of the format of exports.
@@ -117,7 +117,7 @@ func printArchive(c *cli.Context, registry *sr.Client) error {
 	if err := base.PrintJSON(c.App.Writer, a); err != nil {
 		return err
 	}
-	fmt.Fprintf(c.App.ErrWriter, "%s exported\n", words.Plural(len(a.Versions), "version"))
+	fmt.Fprintf(c.App.ErrWriter, "%s exported\n", humanize.Plural(len(a.Versions), "version"))
 	return nil
 }
 

@@ -15,10 +15,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/text"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/schema/format"
-	"github.com/balsa-broker/balsa/schema/serde"
+	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/internal/textfile"
+	"github.com/balsa-broker/balsa/service/schema/format"
+	"github.com/balsa-broker/balsa/service/schema/serde"
 )
 
 // maxFileBytes leaves room for the indentation and the encoding of a schema of the maximum size.
@@ -110,16 +110,16 @@ func readText(c *cli.Context, name string) ([]byte, error) {
 	case bytes.HasPrefix(b, []byte("Obj\x01")):
 		return nil, errors.New("this is an Avro data file, not a schema; avro-tools getschema prints its schema")
 	case len(b) > maxFileBytes:
-		return nil, fmt.Errorf("the file is too large; a schema may have %s", words.Bytes(format.MaxTextBytes))
+		return nil, fmt.Errorf("the file is too large; a schema may have %s", humanize.Bytes(format.MaxTextBytes))
 	case c.IsSet("encoding"):
-		if in, err = text.NewReader(bytes.NewReader(b), c.String("encoding")); err == nil {
+		if in, err = textfile.NewReader(bytes.NewReader(b), c.String("encoding")); err == nil {
 			b, err = io.ReadAll(in)
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
-	if b, err = text.Document(b); err != nil {
+	if b, err = textfile.Document(b); err != nil {
 		return nil, fmt.Errorf("%w; name its encoding, as in --encoding windows-1252", err)
 	}
 	if len(bytes.TrimSpace(b)) == 0 {
@@ -146,7 +146,7 @@ func detectType(name string, content []byte) (format.Type, error) {
 	err := json.Unmarshal(content, &document)
 	switch {
 	case err != nil && bytes.IndexAny(bytes.TrimSpace(content), `{["`) == 0:
-		return "", text.WithLocation(content, err)
+		return "", textfile.WithLocation(content, err)
 	case err != nil && protobufStatement.Match(content):
 		return format.Protobuf, nil
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/schema/store"
+	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/service/schema/store"
 )
 
 func importCommand() *cli.Command {
@@ -122,8 +122,8 @@ func (m *importer) run() error {
 		"versions": imported, "unchanged": p.unchanged, "settings": changed, "dry_run": m.c.Bool("dry-run"),
 	}
 	return showLine(m.c, result, "%s and %s %s; %s already present",
-		words.Plural(imported, "version"), words.Plural(changed, "setting"), outcome,
-		words.Plural(p.unchanged, "version"))
+		humanize.Plural(imported, "version"), humanize.Plural(changed, "setting"), outcome,
+		humanize.Plural(p.unchanged, "version"))
 }
 
 // apply executes a plan, and verifies the result.

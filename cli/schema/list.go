@@ -15,11 +15,11 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/schema/format"
-	"github.com/balsa-broker/balsa/schema/serde"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/service/schema/format"
+	"github.com/balsa-broker/balsa/service/schema/serde"
 )
 
 func deletedFlag() cli.Flag {
@@ -99,7 +99,7 @@ func warnAboutTopic(c *cli.Context, registry *sr.Client) {
 	}
 	if status.Unreadable > 0 {
 		base.Notef(c, "warning: schemas may be missing, because the topic %s has %s",
-			status.Topic, words.Plural(status.Unreadable, "unreadable record"))
+			status.Topic, humanize.Plural(status.Unreadable, "unreadable record"))
 	}
 }
 

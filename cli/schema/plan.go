@@ -11,9 +11,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/balsa-broker/balsa/schema/format"
-	"github.com/balsa-broker/balsa/schema/parser"
-	"github.com/balsa-broker/balsa/schema/serde"
+	"github.com/balsa-broker/balsa/service/schema/format"
+	"github.com/balsa-broker/balsa/service/schema/parser"
+	"github.com/balsa-broker/balsa/service/schema/serde"
 )
 
 // catalog indexes versions by SUBJECT:VERSION.

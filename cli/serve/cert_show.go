@@ -16,10 +16,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/auth"
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/neterr"
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/service/auth"
 )
 
 const (
@@ -141,7 +141,7 @@ func certificateProblems(chain []*x509.Certificate, host string, roots *x509.Cer
 				fmt.Sprintf("the certificate of %s is not valid before %s", name, one.NotBefore.Format(time.DateTime)))
 		case one.NotAfter.Sub(now) < expiryWarningDays*24*time.Hour:
 			out = append(out, fmt.Sprintf("the certificate of %s expires in %s", name,
-				words.Plural(daysUntil(one.NotAfter), "day")))
+				humanize.Plural(daysUntil(one.NotAfter), "day")))
 		}
 	}
 	if host != "" {
@@ -198,7 +198,7 @@ func printCertificates(c *cli.Context, chain []*x509.Certificate, problems []str
 				{"hosts", cmp.Or(strings.Join(s.Names, ", "), "none")},
 				{"issuer", s.Issuer},
 				{"valid", fmt.Sprintf("%s to %s, %s left", s.From.Format(time.DateOnly), s.Until.Format(time.DateOnly),
-					words.Plural(daysUntil(s.Until), "day"))},
+					humanize.Plural(daysUntil(s.Until), "day"))},
 			}
 			if s.CA {
 				rows[1] = []string{"authority", "signs other certificates"}

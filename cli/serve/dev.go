@@ -11,8 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/loglevel"
-	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/server"
 )
 
@@ -137,7 +137,7 @@ func printDevReady(w io.Writer, all []server.Options, dir, secured string) {
 		kafka = append(kafka, clientAddress(o.Config))
 		console = cmp.Or(console, consoleText(o.Config, o.Config.HTTPListen()))
 	}
-	fmt.Fprintf(w, "%s is ready: %s at %s, data in %s%s\n", nameAndVersion(), words.Plural(len(all), "broker"), strings.Join(kafka, ","), dir, console)
+	fmt.Fprintf(w, "%s is ready: %s at %s, data in %s%s\n", nameAndVersion(), humanize.Plural(len(all), "broker"), strings.Join(kafka, ","), dir, console)
 	if secured != "" {
 		printClientFiles(w, secured, all[0].Config.HTTPListen())
 	}
@@ -152,7 +152,7 @@ func printDevReady(w io.Writer, all []server.Options, dir, secured string) {
 	if secured != "" {
 		fmt.Fprintf(w, "\n  export BALSA_CLIENT_CONFIG=%s", filepath.Join(secured, ClientProperties))
 	} else if !base.ReachedByDefault(kafka[0]) {
-		fmt.Fprintf(w, "\n  export BALSA_BROKERS=%s", words.Shell(strings.Join(kafka, ",")))
+		fmt.Fprintf(w, "\n  export BALSA_BROKERS=%s", humanize.Shell(strings.Join(kafka, ",")))
 	}
 	fmt.Fprintf(w, "\n  %s cluster status\n", program)
 	fmt.Fprintf(w, "  %s topic create orders --partitions 6\n", program)

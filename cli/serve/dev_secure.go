@@ -10,8 +10,8 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // secureDev writes the certificates, first user and client configurations for brokers at the given Kafka addresses. The
@@ -85,7 +85,7 @@ func EnsureDevAdmin(ctx context.Context, secured, dataDir string) error {
 	}
 	complete := func(command string) string { return base.ProgramName() + " " + command }
 	return fmt.Errorf("the user %s exists with a password other than that in %s, so the client configurations there do not work. To set that password, run:\n  %s",
-		firstUser, passwordFile, words.Command(complete, "user password", []string{firstUser}, "--local", "--data-dir", dataDir, "--password-file", passwordFile))
+		firstUser, passwordFile, humanize.Command(complete, "user password", []string{firstUser}, "--local", "--data-dir", dataDir, "--password-file", passwordFile))
 }
 
 // createDevAdmin creates the first user through a broker's local socket, unless the user exists.

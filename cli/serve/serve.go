@@ -19,8 +19,8 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/container"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/units"
-	"github.com/balsa-broker/balsa/internal/words"
 	"github.com/balsa-broker/balsa/server"
 )
 
@@ -176,10 +176,10 @@ func printReady(w io.Writer, b *config.Broker, httpAddress, secured string) {
 	}
 	brokers := ""
 	if !base.ReachedByDefault(first) {
-		brokers = " --brokers " + words.Shell(first)
+		brokers = " --brokers " + humanize.Shell(first)
 	}
 	if secured != "" {
-		brokers += " --client-config " + words.Shell(filepath.Join(secured, ClientProperties))
+		brokers += " --client-config " + humanize.Shell(filepath.Join(secured, ClientProperties))
 	}
 	program := base.ProgramName()
 	fmt.Fprintf(w, "\n  %s topic create greetings%s\n", program, brokers)

@@ -13,7 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/container"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/text"
+	"github.com/balsa-broker/balsa/internal/textfile"
 	"github.com/balsa-broker/balsa/server"
 )
 
@@ -89,7 +89,7 @@ func staticSettings(c *cli.Context) (map[string]string, error) {
 		if file, err = os.ReadFile(name); err != nil {
 			return nil, base.Usagef("%s: %v", flagOrVariable("config-file", name), err)
 		}
-		if file, err = text.Document(file); err != nil {
+		if file, err = textfile.Document(file); err != nil {
 			return nil, base.Usagef("%s %s: %v", flagOrVariable("config-file", name), name, err)
 		}
 	}

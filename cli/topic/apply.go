@@ -11,9 +11,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func topicApplyCommand() *cli.Command {
@@ -111,7 +111,7 @@ func compare(d declaration, t *existingTopic) (*topicChange, error) {
 	case t == nil:
 		change.create, t = true, &existingTopic{}
 		if d.Partitions > 0 {
-			change.summary = append(change.summary, words.Plural(d.Partitions, "partition"))
+			change.summary = append(change.summary, humanize.Plural(d.Partitions, "partition"))
 		}
 		if d.Factor > 0 {
 			change.summary = append(change.summary, fmt.Sprint("replication factor ", d.Factor))
@@ -120,7 +120,7 @@ func compare(d declaration, t *existingTopic) (*topicChange, error) {
 		return nil, fmt.Errorf("the topic has %d partitions, which cannot be reduced to %d", t.partitions, d.Partitions)
 	case d.Factor > 0 && !slices.Equal(t.factors, []int{d.Factor}):
 		return nil, fmt.Errorf("the replication factor is %s, not %d; change it with balsa partition reassign",
-			words.Ints(t.factors), d.Factor)
+			humanize.Ints(t.factors), d.Factor)
 	case d.Partitions > t.partitions:
 		change.grow = true
 		change.summary = append(change.summary, fmt.Sprintf("partitions from %d to %d", t.partitions, d.Partitions))

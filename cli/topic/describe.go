@@ -11,8 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func topicDescribeCommand() *cli.Command {
@@ -155,7 +155,7 @@ func printDescriptions(c *cli.Context, descriptions []topicDescription) error {
 		if i > 0 {
 			fmt.Fprintln(w)
 		}
-		fmt.Fprintf(w, "topic %s  id %s  %s\n", d.Topic, d.ID, words.Plural(len(d.Partitions), "partition"))
+		fmt.Fprintf(w, "topic %s  id %s  %s\n", d.Topic, d.ID, humanize.Plural(len(d.Partitions), "partition"))
 		if d.Queue != nil {
 			fmt.Fprintln(w, "stores "+base.OneLine(queueNote(d.Queue)))
 		}
@@ -173,7 +173,7 @@ func printDescriptions(c *cli.Context, descriptions []topicDescription) error {
 			size := base.OptionalBytes(p.Bytes)
 			total += base.OrZero(p.Bytes)
 			rows = append(rows, []string{
-				strconv.Itoa(int(p.Partition)), leader, strconv.Itoa(int(p.LeaderEpoch)), words.Ints(p.Replicas), words.Ints(p.InSync),
+				strconv.Itoa(int(p.Partition)), leader, strconv.Itoa(int(p.LeaderEpoch)), humanize.Ints(p.Replicas), humanize.Ints(p.InSync),
 				base.OptionalNumber(p.Start), base.OptionalNumber(p.End), size, p.Error,
 			})
 		}
@@ -181,7 +181,7 @@ func printDescriptions(c *cli.Context, descriptions []topicDescription) error {
 		if err := base.PrintTable(w, header, rows); err != nil {
 			return err
 		}
-		fmt.Fprintf(w, "size of the leaders' logs: %s\n", words.Bytes(total))
+		fmt.Fprintf(w, "size of the leaders' logs: %s\n", humanize.Bytes(total))
 		rows = nil
 		for _, k := range d.Configs {
 			rows = append(rows, []string{k.Key, k.Value, k.Source})

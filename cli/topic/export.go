@@ -12,8 +12,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/operations"
 )
 
 func topicExportCommand() *cli.Command {

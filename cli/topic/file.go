@@ -15,8 +15,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/internal/text"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/textfile"
 )
 
 // The limits on a file also bound the work that YAML's aliases can cause.
@@ -88,7 +88,7 @@ func readFile(c *cli.Context, name string) ([]byte, error) {
 	if len(content) > maxFileBytes {
 		return nil, fmt.Errorf("the file is larger than %d MiB", maxFileBytes>>20)
 	}
-	return text.Document(content)
+	return textfile.Document(content)
 }
 
 func (all *declarations) addFile(content []byte) error {

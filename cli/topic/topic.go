@@ -15,9 +15,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func Command() *cli.Command {
@@ -122,7 +122,7 @@ func topicCreate(c *cli.Context) error {
 			if r.Partitions == 0 {
 				return r.Topic + ": " + r.Status
 			}
-			return fmt.Sprintf("%s: %s, %s, replication factor %d", r.Topic, r.Status, words.Plural(int(r.Partitions), "partition"), r.Factor)
+			return fmt.Sprintf("%s: %s, %s, replication factor %d", r.Topic, r.Status, humanize.Plural(int(r.Partitions), "partition"), r.Factor)
 		})
 		return errors.Join(append(failures, err)...)
 	})
@@ -182,7 +182,7 @@ func selectTopics(c *cli.Context, args []string, changes []kadm.AlterConfig) (to
 }
 
 func selectedTopicsText(topics []string, what string) string {
-	return fmt.Sprintf("%s %s: %s", words.Plural(len(topics), "topic"), what, strings.Join(topics, " "))
+	return fmt.Sprintf("%s %s: %s", humanize.Plural(len(topics), "topic"), what, strings.Join(topics, " "))
 }
 
 func topicAlterCommand() *cli.Command {

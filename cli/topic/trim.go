@@ -16,9 +16,9 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/words"
-	"github.com/balsa-broker/balsa/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func topicEmptyCommand() *cli.Command {
@@ -118,7 +118,7 @@ func topicTrim(c *cli.Context, before recordio.Position) error {
 		return printTrimmed(c, plan)
 	}
 	question := fmt.Sprintf("up to %s of %s would be deleted permanently",
-		words.Plural(int(offsets), "record"), base.ShortList(base.SortedKeys(topics)))
+		humanize.Plural(int(offsets), "record"), base.ShortList(base.SortedKeys(topics)))
 	if warnings := queueWarnings(plan); len(warnings) > 0 {
 		question += "; " + base.OneLine(base.ShortList(warnings))
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
-	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/testkit/loopback"
 )
 
 // Start starts a node on new addresses, and kills it when the test ends. It does not wait until the node is ready.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/balsa-broker/balsa/internal/text"
+	"github.com/balsa-broker/balsa/internal/textfile"
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
@@ -73,7 +73,7 @@ func (k *keyring) read() ([][]byte, error) {
 
 // parseKeys reads one key per line; # starts a comment. Errors give the line number, never its contents.
 func parseKeys(b []byte) ([][]byte, error) {
-	b, err := text.Document(b)
+	b, err := textfile.Document(b)
 	if err != nil {
 		return nil, errors.New("the file is not text")
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/balsa-broker/balsa/cluster/timing"
-	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/testkit/loopback"
 )
 
 // key is a valid line of a key file.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // Hard limits. They are not configurable, because Apply must give the same result on every broker. The configurable
@@ -221,7 +221,7 @@ func (i *Image) checkGrowth(name string, have, more, perTopic, perCluster int) e
 	case i.PartitionCount+more > perCluster:
 		return refuse(kerr.PolicyViolation,
 			"the cluster has %s, %d more would exceed the limit of %d (balsa.max.partitions)",
-			words.Plural(i.PartitionCount, "partition"), more, perCluster)
+			humanize.Plural(i.PartitionCount, "partition"), more, perCluster)
 	}
 	return nil
 }
@@ -259,7 +259,7 @@ func (c CreatePartitions) apply(e *edit) (any, error) {
 	}
 	if int(c.From) != len(t.Partitions) {
 		return nil, refuse(kerr.InvalidPartitions, "topic %s has %s, not %d: another request changed it", t.Name,
-			words.Plural(len(t.Partitions), "partition"), c.From)
+			humanize.Plural(len(t.Partitions), "partition"), c.From)
 	}
 	if err := CheckRegistryTopic(t.Configs, len(t.Partitions)+len(c.Partitions), t.Internal); err != nil {
 		return nil, err

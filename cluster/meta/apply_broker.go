@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func (c RegisterBroker) apply(e *edit) (any, error) {
@@ -178,7 +178,7 @@ func (c RemoveBroker) apply(e *edit) (any, error) {
 	}
 	if held := e.img.ReplicaCounts(c.ID); held.Replicas+held.Removing > 0 {
 		return nil, refuse(kerr.InvalidRequest, "broker %d still holds %s", c.ID,
-			words.Plural(held.Replicas+held.Removing, "replica"))
+			humanize.Plural(held.Replicas+held.Removing, "replica"))
 	}
 	brokers := maps.Clone(e.img.Brokers)
 	delete(brokers, c.ID)

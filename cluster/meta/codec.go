@@ -8,7 +8,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/internal/binfields"
 )
 
 // ErrCorrupt means that an encoding is truncated, too long, or has impossible counts.
@@ -78,11 +78,11 @@ func (w *writer) changes(m map[string]*string) { writeChanges(w, m, w.string) }
 // reader decodes untrusted input. It never panics, allocates at most a small multiple of the input's size, and keeps
 // the first error.
 type reader struct {
-	fields.Reader
+	binfields.Reader
 	what string // the first invalid field, if any
 }
 
-func newReader(b []byte) *reader { return &reader{Reader: fields.Reader{Rest: b}} }
+func newReader(b []byte) *reader { return &reader{Reader: binfields.Reader{Rest: b}} }
 
 func (r *reader) fail(what string) {
 	r.what = cmp.Or(r.what, what)

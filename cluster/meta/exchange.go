@@ -35,7 +35,7 @@ type compiled struct {
 }
 
 // Compiled calls compile once for this version of the exchange, and caches the result. compile also receives the result
-// for an earlier version, or nil. Package queue/router stores its routing tables here.
+// for an earlier version, or nil. Package service/queue/router stores its routing tables here.
 func (x *Exchange) Compiled(compile func(x *Exchange, before any) any) any {
 	c := x.compiled
 	if made := c.made.Load(); made != nil {

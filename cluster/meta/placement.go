@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/balsa-broker/balsa/internal/words"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // Policy holds the configured defaults and limits for new topics.
@@ -127,7 +127,7 @@ func ValidateReassign(img *Image, topic string, part int32, nodes []int32, facto
 	}
 	if !factorMayChange && len(nodes) != have {
 		return nil, refuse(kerr.InvalidReplicationFactor, "%s-%d has %s and would get %d", t.Name, p.ID,
-			words.Plural(have, "replica"), len(nodes))
+			humanize.Plural(have, "replica"), len(nodes))
 	}
 	return c, nil
 }
@@ -158,7 +158,7 @@ func ValidateGrow(img *Image, topic string, count int32, assignment [][]int32, a
 	switch {
 	case t.HasLedger(): // consumers hold messages of the existing partitions
 		return nil, refuse(kerr.InvalidPartitions, "queue '%s' keeps the %s that it was declared with: x-partitions", t.Queue.Name,
-			words.Plural(have, "partition"))
+			humanize.Plural(have, "partition"))
 	case more == 0:
 		return nil, refuse(kerr.InvalidPartitions, "Topic already has %d partition(s).", have)
 	case more < 0:

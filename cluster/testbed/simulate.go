@@ -12,9 +12,9 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/balsa-broker/balsa/internal/loopback"
-	"github.com/balsa-broker/balsa/internal/simnet"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/testkit/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit/simnet"
 )
 
 // networks maps each running simulated test to its *network.

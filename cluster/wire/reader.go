@@ -3,11 +3,11 @@ package wire
 import (
 	"errors"
 
-	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/internal/binfields"
 )
 
 // Reader reads the fields of a message.
-type Reader = fields.Reader
+type Reader = binfields.Reader
 
 // Int32 reads a number that was written as the unsigned varint of its 32 bits.
 func Int32(r *Reader) int32 {

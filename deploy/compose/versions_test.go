@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/internal/conda"
+	"github.com/balsa-broker/balsa/internal/testkit/conda"
 )
 
 func TestCompose1AcceptsEveryFile(t *testing.T) {

@@ -11,9 +11,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/balsa-broker/balsa/internal/conda"
-	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/testkit/conda"
+	"github.com/balsa-broker/balsa/internal/testkit/loopback"
 )
 
 // background runs a process until kill is called or the test ends. A failed test prints the end of its output.

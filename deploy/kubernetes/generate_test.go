@@ -11,8 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
 
-	"github.com/balsa-broker/balsa/internal/conda"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/testkit/conda"
 )
 
 var update = flag.Bool("update", false, "generate the plain manifests from the chart")

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/internal/conda"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/testkit/conda"
 )
 
 const (
@@ -22,7 +22,7 @@ const (
 
 var serverPackages = []string{"kubernetes-server==1.34.3", "kubernetes-client==1.34.3", "etcd==3.4.16"}
 
-// TestPrerequisites lets tools/check install the programs before it starts any test with timeouts.
+// TestPrerequisites lets internal/tools/check install the programs before it starts any test with timeouts.
 func TestPrerequisites(t *testing.T) {
 	conda.Bin(t, helmPackage)
 	conda.Bin(t, serverPackages...)

@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/integration/harness"
-	"github.com/balsa-broker/balsa/internal/conda"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/testkit/conda"
 )
 
 // pods stands in for the kubelet and the cluster's DNS. Each broker runs in its own network namespace, with the

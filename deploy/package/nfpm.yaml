@@ -1,4 +1,4 @@
-# tools/dist builds the .deb and the .rpm from this file (make dist VERSION=v0.1.0). Paths are relative to the root of
+# internal/tools/dist builds the .deb and the .rpm from this file (make dist VERSION=v0.1.0). Paths are relative to the root of
 # the repository, and build/ contains the files built for ${ARCH}.
 name: balsa
 arch: ${ARCH}

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cli"
-	"github.com/balsa-broker/balsa/internal/loopback"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/testkit/loopback"
 	"github.com/balsa-broker/balsa/server/servertest"
 )
 

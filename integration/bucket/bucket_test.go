@@ -13,9 +13,9 @@ import (
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/integration/peers"
 	"github.com/balsa-broker/balsa/internal/testkit"
-	"github.com/balsa-broker/balsa/remote"
-	"github.com/balsa-broker/balsa/remote/remotetest"
-	"github.com/balsa-broker/balsa/remote/s3"
+	"github.com/balsa-broker/balsa/segment/remote"
+	"github.com/balsa-broker/balsa/segment/remote/remotetest"
+	"github.com/balsa-broker/balsa/segment/remote/s3"
 )
 
 var bucketURL = flag.String("remote", "", "also test this s3:// URL, with the credentials in the environment")

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 
-	"github.com/balsa-broker/balsa/amqp/client"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 // message identifies a message. Each lane numbers its messages from 1.

@@ -121,9 +121,9 @@ var faultyPatches = slices.Concat(
 	disturbed("internal/vfs/syncall_linux.go", `return control(w.f, "syncfs", unix.Syncfs)`,
 		"if err := faulty.Sync(w.f.Name()); err != nil {\n\t\treturn err\n\t}\n\treturn control(w.f, \"syncfs\", unix.Syncfs)"),
 	disturbed("cluster/options.go", "o.Now = time.Now\n", "o.Now = faulty.Now\n"),
-	disturbed("kafka/server.go", "o.Now = time.Now\n", "o.Now = faulty.Now\n"),
-	disturbed("coordinator/group/coordinator.go", "o.Now = time.Now\n", "o.Now = faulty.Now\n"),
-	disturbed("coordinator/txn/coordinator.go", "o.Now = time.Now\n", "o.Now = faulty.Now\n"),
+	disturbed("server/kafka/server.go", "o.Now = time.Now\n", "o.Now = faulty.Now\n"),
+	disturbed("service/coordinator/group/coordinator.go", "o.Now = time.Now\n", "o.Now = faulty.Now\n"),
+	disturbed("service/coordinator/txn/coordinator.go", "o.Now = time.Now\n", "o.Now = faulty.Now\n"),
 	// bbolt stores the votes and the metadata log.
 	disturbed("bbolt/bolt_linux.go", `return syscall.Fdatasync(int(db.file.Fd()))`,
 		"if err := faulty.Sync(db.path); err != nil {\n\t\treturn err\n\t}\n\treturn syscall.Fdatasync(int(db.file.Fd()))"),

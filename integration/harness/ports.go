@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/balsa-broker/balsa/internal/loopback"
+	"github.com/balsa-broker/balsa/internal/testkit/loopback"
 )
 
 // ports holds the range of ports, from ports.next to ports.end, that this process may hand out. The process reserves

@@ -11,10 +11,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/client"
 	"github.com/balsa-broker/balsa/integration/deliveries"
 	"github.com/balsa-broker/balsa/integration/history"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 func value(publisher, seq, size int) []byte { return history.Value(publisher, seq, size) }

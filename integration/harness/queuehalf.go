@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/client"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 // decideFor publishes the commit and rollback decisions for a queue's half messages, and answers the broker's

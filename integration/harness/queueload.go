@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/client"
 	"github.com/balsa-broker/balsa/integration/deliveries"
 	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 // QueueLoad runs one publisher with confirms and two consumers with acknowledgements on each of several queues. A

@@ -9,9 +9,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/balsa-broker/balsa/amqp/client"
 	"github.com/balsa-broker/balsa/integration/history"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 // transactionsQueue is the AMQP consumer of a run whose transactions go into a queue.

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sr"
 
-	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -24,7 +24,7 @@ type storedSchema struct {
 // loadSchemas writes the recorded topic of Confluent's registry. It returns the schemas of the default context that
 // were not permanently deleted, and the highest ID that was ever used there.
 func (k *kafka) loadSchemas(t *testing.T) (schemas map[string]storedSchema, highest int) {
-	recorded, err := os.ReadFile("../../schema/testdata/schemas-topic.jsonl")
+	recorded, err := os.ReadFile("../../service/schema/testdata/schemas-topic.jsonl")
 	testkit.Must(t, err)
 	k.createTopic(t, "_schemas", 1, "cleanup.policy=compact")
 	schemas = map[string]storedSchema{}

@@ -14,10 +14,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/integration/bucket"
 	"github.com/balsa-broker/balsa/internal/testkit"
-	"github.com/balsa-broker/balsa/remote/s3/s3test"
+	"github.com/balsa-broker/balsa/segment/remote/s3/s3test"
 )
 
 // TestBucketFailures makes the bucket fail in each way. Meanwhile records are written and read, a leader is killed and

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/integration/peers"
 	"github.com/balsa-broker/balsa/internal/testkit"

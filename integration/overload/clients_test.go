@@ -18,7 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
+	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
 )
 
 // clients runs writers or readers until stop is called. Writers send as fast as the broker reads, up to a window that

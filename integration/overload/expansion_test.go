@@ -11,7 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
+	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
 )
 
 // Many RocketMQ clients each send a small request for which the broker must hold megabytes. All are served.

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/balsa-broker/balsa/internal/install"
+	"github.com/balsa-broker/balsa/internal/testkit/install"
 )
 
 // InstallJars installs Maven artifacts, given as GROUP:ARTIFACT:VERSION, with their dependencies. It returns the class

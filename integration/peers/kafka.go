@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
-	"github.com/balsa-broker/balsa/internal/install"
+	"github.com/balsa-broker/balsa/internal/testkit/install"
 )
 
 // The versions of Apache Kafka that the tests use.

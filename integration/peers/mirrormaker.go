@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/balsa-broker/balsa/internal/install"
+	"github.com/balsa-broker/balsa/internal/testkit/install"
 )
 
 const mirrorMakerVersion = "4.3.1"

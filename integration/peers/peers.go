@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
-	"github.com/balsa-broker/balsa/internal/install"
+	"github.com/balsa-broker/balsa/internal/testkit/install"
 )
 
 const nodes = 3

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/internal/conda"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/testkit/conda"
 )
 
 // onlyTools makes the given shell scripts the only programs in PATH, and empties the directory of installations.

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/balsa-broker/balsa/integration/harness"
-	"github.com/balsa-broker/balsa/internal/conda"
+	"github.com/balsa-broker/balsa/internal/testkit/conda"
 )
 
 const rabbitMQVersion = "4.2.5"

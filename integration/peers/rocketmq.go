@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
-	"github.com/balsa-broker/balsa/internal/install"
+	"github.com/balsa-broker/balsa/internal/testkit/install"
 )
 
 // RocketMQVersion is the version of the server that StartRocketMQ starts.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
-	"github.com/balsa-broker/balsa/internal/conda"
+	"github.com/balsa-broker/balsa/internal/testkit/conda"
 )
 
 const seaweedFSVersion = "4.18"

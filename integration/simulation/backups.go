@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
-	"github.com/balsa-broker/balsa/remote"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/segment/remote"
 )
 
 // This file has an operator's requests about backups.
@@ -110,14 +110,14 @@ func (c *Cluster) SweepAndVerify(takeOver ...string) (swept remote.Swept, err er
 		}},
 		{"take over", func(ctx context.Context, p *Process) error {
 			for _, id := range takeOver {
-				if _, err := p.Keeper.TakeOver(ctx, id); err != nil {
+				if _, err := p.StoreMaintenance.TakeOver(ctx, id); err != nil {
 					return err
 				}
 			}
 			return nil
 		}},
 		{"sweep", func(ctx context.Context, p *Process) (err error) {
-			swept, err = p.Keeper.Sweep(ctx)
+			swept, err = p.StoreMaintenance.Sweep(ctx)
 			return err
 		}},
 		{"verify", func(context.Context, *Process) error {

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
-	"github.com/balsa-broker/balsa/coordinator/group"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
-	"github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/server"
+	"github.com/balsa-broker/balsa/service/coordinator/group"
+	"github.com/balsa-broker/balsa/service/queue"
 )
 
 // Broker is one simulated machine with its disk. The broker process on it can be started and stopped many times.

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/balsa-broker/balsa/internal/simnet"
-	"github.com/balsa-broker/balsa/remote"
-	"github.com/balsa-broker/balsa/remote/remotetest"
+	"github.com/balsa-broker/balsa/internal/testkit/simnet"
+	"github.com/balsa-broker/balsa/segment/remote"
+	"github.com/balsa-broker/balsa/segment/remote/remotetest"
 )
 
 // The faults of the object store. Half of them affect only one broker.

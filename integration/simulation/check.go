@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/coordinator/group"
 	"github.com/balsa-broker/balsa/integration/history"
 	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/service/coordinator/group"
 )
 
 // CheckReplicated returns an error unless a topic is fully replicated: every broker is running, every replica is an open voter

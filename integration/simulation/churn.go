@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/coordinator/group"
 	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/service/coordinator/group"
 )
 
 const churnPrefix = "churn-"

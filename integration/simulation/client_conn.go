@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/internal/simnet"
+	"github.com/balsa-broker/balsa/internal/testkit/simnet"
 )
 
 // clientConn sends one request at a time in a protocol whose frames start with their length. It stays with its broker

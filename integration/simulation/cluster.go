@@ -15,7 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/timing"
-	"github.com/balsa-broker/balsa/internal/simnet"
+	"github.com/balsa-broker/balsa/internal/testkit/simnet"
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 

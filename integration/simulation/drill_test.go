@@ -66,7 +66,7 @@ func TestDrill(t *testing.T) {
 }
 
 // TestRulesT8AndT9SlowLinks makes backups while the links of each broker are slow in turn. That broker takes each step
-// of a backup later than the others, and clients complete work in between. `make rules` shows that the restored
+// of a backup later than the others, and clients complete work in between. `make mutation-tests` shows that the restored
 // clusters are inconsistent without either rule.
 func TestRulesT8AndT9SlowLinks(t *testing.T) {
 	wholeOnly(t)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/testkit"
-	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/service/queue"
 )
 
 // A message that comes back because its consumer's broker was cut off has not failed: the client may still work on it. If the client's channel

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/internal/simnet"
+	"github.com/balsa-broker/balsa/internal/testkit/simnet"
 )
 
 const (

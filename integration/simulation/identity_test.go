@@ -76,7 +76,7 @@ func (d *Disk) lose(gone func(name string) bool) error {
 // No acknowledged record is lost, replicas that lost their log or votes come back under new ids and others keep theirs,
 // and the cluster is whole again by itself. BALSA_SEED chooses the schedules, and which half of the matrix is the sample.
 func TestIdentityMatrix(t *testing.T) {
-	first, _ := strconv.ParseUint(os.Getenv("BALSA_SEED"), 10, 64) // 0: the half that `make rules` needs
+	first, _ := strconv.ParseUint(os.Getenv("BALSA_SEED"), 10, 64) // 0: the half that `make mutation-tests` needs
 	t.Logf("BALSA_SEED=%d", first)
 	seeds := uint64(1)
 	if os.Getenv("BALSA_SIM_HOURS") != "" || os.Getenv("BALSA_CRASH") != "" {

@@ -8,12 +8,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/api"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/queue"
-	"github.com/balsa-broker/balsa/queue/message"
-	"github.com/balsa-broker/balsa/queue/refusal"
+	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
 
 const fanout = "amq.fanout"

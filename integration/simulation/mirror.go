@@ -14,11 +14,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/internal/simnet"
-	"github.com/balsa-broker/balsa/mirror"
+	"github.com/balsa-broker/balsa/internal/testkit/simnet"
+	"github.com/balsa-broker/balsa/service/mirror"
 )
 
 const (

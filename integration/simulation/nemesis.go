@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/server"
 )

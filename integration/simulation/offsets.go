@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/coordinator/group"
 	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/service/coordinator/group"
 )
 
 // commits tracks one group's committed offset for one partition. A client that is not a group member commits the

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/simnet"
+	"github.com/balsa-broker/balsa/internal/testkit/simnet"
 	"github.com/balsa-broker/balsa/server"
 )
 

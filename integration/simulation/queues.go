@@ -14,8 +14,8 @@ import (
 
 	"github.com/balsa-broker/balsa/integration/deliveries"
 	"github.com/balsa-broker/balsa/integration/history"
-	"github.com/balsa-broker/balsa/queue"
-	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/message"
 )
 
 // QueueLoad runs a publisher with confirms and consumers with acknowledgements on one queue. Each client connects to a

@@ -6,8 +6,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/balsa-broker/balsa/queue"
-	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/message"
 )
 
 // ignoreConfirms discards publisher confirms. Decisions about half messages need none, because the broker asks again if

@@ -14,8 +14,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/protocol/record"
-	"github.com/balsa-broker/balsa/queue"
 	"github.com/balsa-broker/balsa/server"
+	"github.com/balsa-broker/balsa/service/queue"
 )
 
 // rest checks what must happen to sleeping partitions when no client wakes them. During the faults, the next request

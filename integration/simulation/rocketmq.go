@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
+	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
 )
 
 // NewRocketMQLoad returns a load of RocketMQ clients. Each group has one consumer for each queue, including the queue

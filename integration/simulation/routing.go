@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/queue"
-	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/message"
 )
 
 // RoutingLoad changes bindings, policies and ACLs through one broker while faults are injected. After each successful

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/api"
 )
 
 // registered is a version in the registry's responses.

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/timing"
-	"github.com/balsa-broker/balsa/internal/simnet"
+	"github.com/balsa-broker/balsa/internal/testkit/simnet"
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 

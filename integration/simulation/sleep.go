@@ -13,8 +13,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/partition"
-	"github.com/balsa-broker/balsa/queue"
-	"github.com/balsa-broker/balsa/queue/message"
+	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/message"
 )
 
 // This file has the loads and checks for the rules of sleeping replicas, L1 to L4 (docs/design/sleep.md). They run

@@ -12,7 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/queue"
+	"github.com/balsa-broker/balsa/service/queue"
 )
 
 // declareOwned declares exclusive queues of one connection.

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/balsa-broker/balsa/amqp/client"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 // amqpSession is an AMQP connection of a tenant.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/rocketmq/rocketmqtest"
+	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
 )
 
 // rocketMQGroup consumes a new topic with a new group, on a new connection.

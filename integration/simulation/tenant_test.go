@@ -8,9 +8,9 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/balsa-broker/balsa/api"
 	"github.com/balsa-broker/balsa/cluster"
-	"github.com/balsa-broker/balsa/internal/simnet"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/testkit/simnet"
 )
 
 // tenant is an application that creates, uses and deletes objects through the brokers' ports. It keeps its

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/partition"
-	"github.com/balsa-broker/balsa/remote"
+	"github.com/balsa-broker/balsa/segment/remote"
 )
 
 // topicConfigs returns the settings of the load's topic. A tiered topic keeps no uploaded segment, so that consumers

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/internal/binfields"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/segment"
@@ -69,7 +69,7 @@ func journaledRanges(t *testing.T, path string) map[string][]journaledRange {
 	testkit.Must(t, err)
 	logs := map[string][]journaledRange{}
 	for bytes.HasPrefix(b, []byte("BJNB")) {
-		d := fields.Reader{Rest: b[24:]}
+		d := binfields.Reader{Rest: b[24:]}
 		length := d.Uint32()
 		for range d.Uint32() {
 			kind, nameSize := d.Byte(), int(d.Uint16())

@@ -14,7 +14,7 @@ import (
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"github.com/balsa-broker/balsa/internal/text"
+	"github.com/balsa-broker/balsa/internal/textfile"
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
@@ -137,7 +137,7 @@ func readFile(path, profile string) (credentials.Value, error) {
 	if err != nil {
 		return credentials.Value{}, err
 	}
-	if content, err = text.Document(content); err != nil {
+	if content, err = textfile.Document(content); err != nil {
 		return credentials.Value{}, fmt.Errorf("%s: %w", path, err)
 	}
 	profile = cmp.Or(profile, os.Getenv("AWS_PROFILE"), "default")

@@ -1,13 +1,13 @@
 package rocketmq
 
-import "github.com/balsa-broker/balsa/internal/fields"
+import "github.com/balsa-broker/balsa/internal/binfields"
 
 // decodeBinary decodes a header with EncodingBinary:
 //
 //	code (2), language (1), version (2), opaque (4), flag (4), remark (4 + text), length of the fields (4),
 //	and for each field its name (2 + text) and value (4 + text)
 func (c *Command) decodeBinary(header []byte) error {
-	r := fields.Reader{Rest: header}
+	r := binfields.Reader{Rest: header}
 	c.Code = Code(int16(r.Uint16()))
 	c.Language = Language(r.Byte())
 	c.Version = int32(int16(r.Uint16()))

@@ -6,7 +6,7 @@ import (
 	"hash/crc32"
 	"net/netip"
 
-	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/internal/binfields"
 )
 
 const (
@@ -83,7 +83,7 @@ func (m *Message) Append(dst []byte) []byte {
 
 // ReadMessage decodes the first message in b. Its body and properties alias b.
 func ReadMessage(b []byte) (m Message, rest []byte, err error) {
-	r := fields.Reader{Rest: b}
+	r := binfields.Reader{Rest: b}
 	size, magic, checksum := r.Uint32(), r.Uint32(), r.Uint32()
 	m.Queue, m.Flag = int32(r.Uint32()), int32(r.Uint32())
 	m.Offset, m.Position = r.Int64(), Position(r.Int64())
@@ -120,7 +120,7 @@ func AppendHost(dst []byte, host netip.AddrPort) []byte {
 }
 
 // ReadHost reads what AppendHost wrote.
-func ReadHost(r *fields.Reader, v6 bool) netip.AddrPort {
+func ReadHost(r *binfields.Reader, v6 bool) netip.AddrPort {
 	size := 4
 	if v6 {
 		size = 16
@@ -146,7 +146,7 @@ func ReadBatch(dst []Message, batch []byte, common *Message) ([]Message, error) 
 	if len(batch) == 0 {
 		return dst, malformed("the batch is empty")
 	}
-	for r, count := (fields.Reader{Rest: batch}), 0; len(r.Rest) > 0; count++ {
+	for r, count := (binfields.Reader{Rest: batch}), 0; len(r.Rest) > 0; count++ {
 		if count == MaxBatch {
 			return dst, fmt.Errorf("%w: the batch has more than %d messages", ErrTooLarge, MaxBatch)
 		}

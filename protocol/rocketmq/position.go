@@ -5,7 +5,7 @@ import (
 	"encoding/hex"
 	"net/netip"
 
-	"github.com/balsa-broker/balsa/internal/fields"
+	"github.com/balsa-broker/balsa/internal/binfields"
 )
 
 // Position takes the place of an offset in RocketMQ's commit log, by which clients refer to a stored message. It is
@@ -100,7 +100,7 @@ func ParseMessageID(id string) (gateway netip.AddrPort, p Position, err error) {
 	if err != nil || (len(raw) != 16 && len(raw) != 28) {
 		return gateway, 0, malformed("%.60q is not an offset message ID", id)
 	}
-	r := fields.Reader{Rest: raw}
+	r := binfields.Reader{Rest: raw}
 	gateway = ReadHost(&r, len(raw) == 28)
 	return gateway, Position(r.Int64()), nil
 }

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/balsa-broker/balsa/api"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )

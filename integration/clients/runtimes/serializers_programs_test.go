@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/internal/install"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/testkit/install"
 )
 
 const pythonSerializers = "confluent-kafka[avro,json,protobuf]"

@@ -1,0 +1,72 @@
+package operations
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/humanize"
+)
+
+// BrokerLine describes the progress of a drain or decommission in one line.
+func BrokerLine(s *api.BrokerState) string {
+	line := fmt.Sprintf("broker %d: %s, leads %s, holds %s", s.Broker, s.State, humanize.Plural(s.Leads, "partition"), humanize.Plural(s.Replicas, "replica"))
+	switch s.State {
+	case api.StateDecommissioned:
+		return fmt.Sprintf("broker %d: %s", s.Broker, s.State)
+	case api.StateDecommissioning:
+		line += fmt.Sprintf(" (%d on their way out)", s.Moving)
+		if s.Voter {
+			line += ", votes in the controller group"
+		}
+	}
+	if s.Temporary > 0 {
+		line += fmt.Sprintf(", keeps %s until it stops", humanize.Plural(s.Temporary, "temporary queue"))
+	}
+	if !s.Alive {
+		line += ", is not alive"
+	}
+	if s.Waiting > 0 {
+		line += fmt.Sprintf("; %d blocked, the first: %s", s.Waiting, WaitLine(s, 0))
+	}
+	if s.Safety != nil {
+		line += "; it " + StopText(s.Safety)
+	}
+	return line
+}
+
+// WaitLine returns the reason why the i-th blocked step cannot continue.
+func WaitLine(s *api.BrokerState, i int) string {
+	w := s.Waits[i]
+	if w.Topic == "" {
+		return w.Reason
+	}
+	return fmt.Sprintf("%s:%d %s", w.Topic, w.Partition, w.Reason)
+}
+
+// ConfirmDrain sets s.Safety if an older broker has reported a finished drain without it. It asks the other brokers.
+// If none can tell, it objects while any partition is under-replicated, and returns true.
+func ConfirmDrain(ctx context.Context, client api.Client, s *api.BrokerState) (onlyInSyncSets bool) {
+	if s.Safety != nil || s.State != api.StateDrained || !s.Alive {
+		return false
+	}
+	known, err := client.Cluster(ctx)
+	if err != nil {
+		s.Safety = &api.BrokerSafety{ID: s.Broker, Reason: err.Error()}
+		return false
+	}
+	var others []api.Client
+	for _, b := range known.Brokers {
+		if b.Alive && client.Root == "http://"+api.AnyHost { // only a tunnel reaches other brokers
+			others = append(others, client.At(b.ID))
+		}
+	}
+	if safety, _ := readSafety(ctx, others...); safety != nil {
+		s.Safety = new(safety.Of(s.Broker))
+		return false
+	}
+	if n := known.UnderReplicated.Count; n > 0 {
+		s.Safety = &api.BrokerSafety{ID: s.Broker, Reason: areText(n, "partition") + " under-replicated"}
+	}
+	return true
+}

@@ -1,0 +1,315 @@
+package operations
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/balsa-broker/balsa/internal/humanize"
+)
+
+// Finding is one thing that an operator should know.
+type Finding struct {
+	Says string `json:"says"`
+	// Next lists the steps to take, mostly commands. It is empty if there is nothing to do, or if an earlier finding
+	// already lists the steps.
+	Next []string `json:"next,omitempty"`
+	// Trouble is true if this finding makes it unsafe to stop another broker.
+	Trouble bool `json:"trouble"`
+	// Warning is true if clients need attention although the brokers are healthy.
+	Warning bool `json:"warning,omitempty"`
+	// Well marks the finding that reports healthy brokers.
+	Well bool `json:"-"`
+	// Start is true if the first step is to start brokers, for which there is no balsa command.
+	Start bool `json:"-"`
+}
+
+// Diagnose sets r.Diagnosis and r.Healthy. The findings are ordered so that causes come before their effects. The
+// argument `program` is the name of the balsa executable, and the function `command` turns a subcommand into a command
+// line that reaches the same brokers.
+func (r *Status) Diagnose(now time.Time, program string, command func(string) string) {
+	slices.SortFunc(r.Brokers, func(a, b Broker) int { return cmp.Compare(a.ID, b.ID) })
+	r.applySafety()
+	if r.Outdated != "" {
+		r.Healthy, r.Diagnosis = false, []Finding{{
+			Says:    "The state of the cluster is not known, because " + r.Outdated + ". Its view may be out of date.",
+			Next:    []string{"ask another broker", "check this broker's log, its disk and its cluster port"},
+			Trouble: true,
+		}}
+		return
+	}
+	d := &diagnosis{r: r, now: now, program: program, command: command, up: map[int32]bool{}}
+	for _, b := range r.Brokers {
+		d.up[b.ID] = b.Up
+	}
+	d.controller()
+	d.brokersDown()
+	d.fullDisks()
+	d.leaderless()
+	d.damaged()
+	d.underReplicated()
+	d.unconfirmed()
+	d.underMinISR()
+	d.sharedAddresses()
+	d.security()
+	d.refusedPeers()
+	d.unauthenticated()
+	d.objectStore()
+	d.mirrorWarnings()
+	d.stuck()
+	r.Healthy = !slices.ContainsFunc(d.found, func(f Finding) bool { return f.Trouble })
+	if r.Healthy {
+		up := 0
+		for _, b := range r.Brokers {
+			if b.Up {
+				up++
+			}
+		}
+		well := areText(up, "broker") + " up, every replica is in sync."
+		if slices.ContainsFunc(d.found, func(f Finding) bool { return f.Warning }) {
+			d.found = append(d.found, Finding{Says: "The brokers are well: " + well, Well: true})
+		} else {
+			d.found = append([]Finding{{Says: "All is well: " + well, Well: true}}, d.found...)
+		}
+	}
+	if r.WeakEvidence != "" {
+		d.note(r.WeakEvidence)
+	}
+	d.inProgress()
+	d.tooFewReplicas()
+	d.cappedMinISR()
+	d.mirrorNotes()
+	r.Diagnosis = d.found
+}
+
+type diagnosis struct {
+	r        *Status
+	now      time.Time
+	program  string
+	command  func(string) string
+	up       map[int32]bool
+	noQuorum bool // the controller quorum has lost its majority
+	found    []Finding
+}
+
+func (d *diagnosis) trouble(says string, next ...string) {
+	d.found = append(d.found, Finding{Says: says, Next: next, Trouble: true})
+}
+
+func (d *diagnosis) note(says string, next ...string) {
+	d.found = append(d.found, Finding{Says: says, Next: next})
+}
+
+func (d *diagnosis) controller() {
+	var voters, down []int32
+	for _, b := range d.r.Brokers {
+		if b.Voter {
+			voters = append(voters, b.ID)
+			if !b.Up {
+				down = append(down, b.ID)
+			}
+		}
+	}
+	d.noQuorum = len(voters) > 0 && len(voters)-len(down) <= len(voters)/2
+	switch {
+	case d.noQuorum:
+		start := "start " + brokersText(down)
+		if missing := len(voters)/2 + 1 - (len(voters) - len(down)); missing < len(down) {
+			start = fmt.Sprintf("start %d of %s", missing, brokersText(down))
+		}
+		d.trouble(fmt.Sprintf("The controller has no majority: %s vote, and %s down. Partitions that have a leader keep working. Nothing can be created, moved or recovered.",
+			brokersText(voters), isAre(down)), start, "only if too many of their disks are lost for good: "+d.program+" cluster recover --help")
+		d.found[len(d.found)-1].Start = true
+	case d.r.Controller < 0 && d.r.Cluster == "" && len(voters) == 0: // waiting for a majority, or to bootstrap a cluster
+		d.trouble("This broker has started and knows no cluster yet: it looks for the others.", d.command("cluster status --watch"))
+	case d.r.Controller < 0 && len(voters) == 0: // older brokers do not report the voters
+		d.trouble("No controller is known. Nothing can be created, moved or recovered.", d.command("cluster status --watch"))
+	case d.r.Controller < 0:
+		d.trouble("No controller is known. A majority of its voters is up, so one is being elected.", d.command("cluster status --watch"))
+	}
+}
+
+func (d *diagnosis) brokersDown() {
+	// A user who sees no voters may not see all topics either, so any broker may be needed.
+	partial := d.r.WeakEvidence != "" && !slices.ContainsFunc(d.r.Brokers, func(b Broker) bool { return b.Voter })
+	for _, b := range d.r.Brokers {
+		if b.Up || b.Leaving {
+			continue
+		}
+		f := Finding{Says: fmt.Sprintf("Broker %d is down.", b.ID), Trouble: b.Voter || b.Replicas > 0 || partial}
+		if !b.Down.IsZero() {
+			f.Says = fmt.Sprintf("Broker %d is down, for %s.", b.ID, max(0, d.now.Sub(b.Down)).Truncate(time.Second))
+		}
+		if b.NotWorking {
+			f.Says = fmt.Sprintf("Broker %d runs, but has not shown that it works.", b.ID)
+			f.Next = []string{"unless it is just starting, check its log, its disk and its cluster port"}
+			if s := d.r.Safety; s != nil && s.Of(b.ID).Fault != "" {
+				f.Says = fmt.Sprintf("Broker %d runs, but does not work: %s.", b.ID, s.Of(b.ID).Fault)
+			}
+		} else if !d.noQuorum {
+			f.Start = true
+			f.Next = []string{
+				"start it at " + b.Address,
+				fmt.Sprintf("if it is lost, start a replacement with --node-id %d, --join and an empty disk", b.ID),
+				"or remove it from the cluster: " + d.command(fmt.Sprintf("cluster decommission %d", b.ID)),
+			}
+		}
+		d.found = append(d.found, f)
+	}
+}
+
+func (d *diagnosis) fullDisks() {
+	for _, b := range d.r.Brokers {
+		if !b.Up || !b.DiskFull {
+			continue
+		}
+		free := ""
+		if b.FreeBytes != nil {
+			free = fmt.Sprintf(" (%s free)", humanize.Bytes(*b.FreeBytes))
+		}
+		d.trouble(fmt.Sprintf("The disk of broker %d is full%s. It rejects records, and brokers with free space lead its partitions. Free some space before you restart any broker.",
+			b.ID, free), "find what is large: "+d.command("partition list"), "keep less of it: "+d.command("topic alter TOPIC -c retention.ms=3600000"))
+	}
+}
+
+func (d *diagnosis) leaderless() {
+	var offline, others []Partition
+	missing := map[int32]bool{}
+	for _, p := range d.r.Leaderless {
+		down := slices.DeleteFunc(slices.Clone(p.Replicas), func(id int32) bool { return d.up[id] })
+		if 2*len(down) < len(p.Replicas) {
+			others = append(others, p)
+			continue
+		}
+		offline = append(offline, p)
+		for _, id := range down {
+			missing[id] = true
+		}
+	}
+	if len(offline) > 0 {
+		var next []string
+		if !d.noQuorum {
+			next = []string{"start " + brokersText(sortedKeys(missing)), "if the disks are lost for good: " + d.command("partition recover --all")}
+		}
+		d.trouble(fmt.Sprintf("%s no leader, because half of their replicas or more are down: %s.", hasText(len(offline), "partition"), fewNames(offline)), next...)
+	}
+	others = d.leaderlessInRestore(others)
+	if len(others) > 0 {
+		first := fewNames(usersFirst(others)[:1])
+		next := []string{d.command("partition describe " + first)}
+		if !d.noQuorum && d.r.Controller >= 0 {
+			next = append(next, "if it stays so, see what recovery would lose: "+d.command("partition recover "+first))
+		}
+		d.trouble(fmt.Sprintf("%s no leader, though enough replicas are up: %s.", hasText(len(others), "partition"), fewNames(others)), next...)
+	}
+}
+
+func (d *diagnosis) damaged() {
+	if n := len(d.r.Damaged); n > 0 {
+		d.trouble(areText(n, "replica")+" out of service; the list below says what each waits for.", d.command("cluster status --watch"))
+	}
+}
+
+// underReplicated reports replicas that are out of sync. It distinguishes replicas that are catching up from replicas
+// on brokers that are down.
+func (d *diagnosis) underReplicated() {
+	behind, slow, short := 0, map[int32]bool{}, 0
+	for _, p := range d.r.UnderReplicated {
+		if p.Leader < 0 {
+			continue
+		}
+		late := false
+		for _, id := range p.Replicas {
+			if d.up[id] && !slices.Contains(p.InSync, id) && !slices.Contains(p.Adding, id) {
+				slow[id], late = true, true
+			}
+		}
+		if late {
+			behind++
+		} else {
+			short++
+		}
+	}
+	if behind > 0 {
+		d.trouble(fmt.Sprintf("%s replicas that are not in sync on %s: they are catching up.", hasText(behind, "partition"), brokersText(sortedKeys(slow))),
+			d.command("cluster status --check --wait"))
+	}
+	if short > 0 {
+		d.trouble(areText(short, "partition") + " under-replicated because brokers are down.")
+	}
+}
+
+// inProgress reports the drains, decommissions and reassignments in progress.
+func (d *diagnosis) inProgress() {
+	for _, b := range d.r.Brokers {
+		switch {
+		case b.Leaving:
+			d.note(fmt.Sprintf("Broker %d is being decommissioned.", b.ID), d.command(fmt.Sprintf("cluster decommission %d --wait", b.ID)))
+		case b.Drained:
+			d.note(fmt.Sprintf("Broker %d is drained.", b.ID), d.command(fmt.Sprintf("cluster undrain %d", b.ID)))
+		}
+	}
+	if n := len(d.r.Reassigning); n > 0 {
+		d.note(areText(n, "partition")+" being moved"+RaisedText(d.r.Reassigning)+".", d.command("partition reassignments --watch"))
+	}
+}
+
+// fewNames names up to three partitions and counts the rest. Partitions of internal topics come last.
+func fewNames(list []Partition) string {
+	const most = 3
+	list = usersFirst(list)
+	var names []string
+	for _, p := range list[:min(most, len(list))] {
+		names = append(names, fmt.Sprintf("%s:%d", p.Topic, p.Partition))
+	}
+	if rest := len(list) - len(names); rest > 0 {
+		names = append(names, fmt.Sprintf("%d more", rest))
+	}
+	return strings.Join(names, ", ")
+}
+
+// usersFirst returns a copy of the list with the partitions of internal topics at the end.
+func usersFirst(list []Partition) []Partition {
+	list = slices.Clone(list)
+	slices.SortStableFunc(list, func(a, b Partition) int {
+		switch {
+		case a.Internal == b.Internal:
+			return 0
+		case a.Internal:
+			return 1
+		}
+		return -1
+	})
+	return list
+}
+
+// brokersText returns "broker 2" or "brokers 1, 2 and 3".
+func brokersText(ids []int32) string {
+	return agree(len(ids), "broker ", "brokers ") + idsText(ids)
+}
+
+func idsText(ids []int32) string {
+	var words []string
+	for _, id := range ids {
+		words = append(words, strconv.Itoa(int(id)))
+	}
+	if len(words) < 2 {
+		return strings.Join(words, "")
+	}
+	return strings.Join(words[:len(words)-1], ", ") + " and " + words[len(words)-1]
+}
+
+// agree returns the form of a word that agrees with the number n.
+func agree(n int, singular, plural string) string {
+	if n == 1 {
+		return singular
+	}
+	return plural
+}
+
+func isAre(ids []int32) string          { return idsText(ids) + agree(len(ids), " is", " are") }
+func areText(n int, noun string) string { return humanize.Plural(n, noun) + agree(n, " is", " are") }
+func hasText(n int, noun string) string { return humanize.Plural(n, noun) + agree(n, " has", " have") }

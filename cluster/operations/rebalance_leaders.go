@@ -1,0 +1,112 @@
+package operations
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/balsa-broker/balsa/internal/humanize"
+)
+
+// leaderWait is how long a rebalance waits for a broker that is down or a partition that has no leader. After that
+// time, the rebalance finishes without them.
+const leaderWait = 10 * time.Second
+
+// maxPlans limits how many plans one rebalance makes while the cluster keeps changing.
+const maxPlans = 10
+
+// unpreferred finds the partitions whose preferred replica is available but is not the leader. It returns up to
+// maxOrders of those that have another leader, and the number of those that have no leader.
+func (o *PlanOptions) unpreferred(v *View) (set kadm.TopicsSet, leaderless int) {
+	up := map[int32]bool{}
+	for _, n := range v.Nodes {
+		up[n.ID] = n.Up && !n.Drained && !n.Leaving && !slices.Contains(o.Exclude, n.ID)
+	}
+	n := 0
+	for i := range v.Partitions {
+		p := &v.Partitions[i]
+		first := p.Replicas[0]
+		switch {
+		case p.Leader == first || !up[first] || len(o.Topics) > 0 && !slices.Contains(o.Topics, p.Topic):
+		case p.Leader < 0:
+			leaderless++
+		default:
+			n++
+			if n <= maxOrders {
+				set.Add(p.Topic, p.Partition)
+			}
+		}
+	}
+	return set, leaderless
+}
+
+// replan reports whether the rebalance has more to do before it elects the preferred leaders. It first waits up to
+// leaderWait for brokers that are down and for leaderless partitions, because a plan leaves these out. Then it makes a
+// new plan, because brokers may have returned and partitions or their sizes may have changed.
+func (r *Rebalancer) replan(v *View) (again bool, err error) {
+	if _, leaderless := r.Options.unpreferred(v); leaderless+v.down() > 0 && time.Since(r.progress) < leaderWait {
+		return true, nil
+	}
+	p, err := r.Options.Plan(v)
+	if err != nil || len(p.Moves) == 0 {
+		return false, err
+	}
+	if r.plans == maxPlans {
+		return false, fmt.Errorf("the cluster is unbalanced after %d plans, because it keeps changing; "+
+			"run it again later", maxPlans)
+	}
+	fmt.Fprintln(r.Out, "planned again: the cluster has changed since the last plan")
+	r.Follow(p)
+	return true, nil
+}
+
+// elect transfers leadership to the preferred replicas that are in sync. It is done when a new plan has no moves and no
+// election is needed.
+func (r *Rebalancer) elect(ctx context.Context) (done bool, err error) {
+	v, err := viewForMoves(ctx, r.Adm, nil)
+	if err != nil {
+		return false, err
+	}
+	again, err := r.replan(v)
+	if again || err != nil {
+		return err != nil, err // give up after an error, because a retry would fail in the same way
+	}
+	for i := range v.Partitions {
+		if p := &v.Partitions[i]; p.Moving && r.started[p.Name()] {
+			if len(p.waits()) == 0 {
+				return false, nil
+			}
+			return true, fmt.Errorf("the rebalance is incomplete, because %s %s", p.Name(), p.Step())
+		}
+	}
+	set, leaderless := r.Options.unpreferred(v)
+	if len(set) == 0 {
+		if leaderless > 0 {
+			fmt.Fprintf(r.Out, "done, but %s without a leader\n", humanize.Plural(leaderless, "partition"))
+			return true, nil
+		}
+		fmt.Fprintln(r.Out, "done: every preferred replica leads")
+		return true, nil
+	}
+	results, err := r.Adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, set)
+	if err != nil {
+		return false, err
+	}
+	r.refused = map[string]error{}
+	for topic, parts := range results {
+		for id, e := range parts {
+			if e.Err == nil || errors.Is(e.Err, kerr.ElectionNotNeeded) {
+				r.progress = time.Now()
+				continue
+			}
+			name := fmt.Sprintf("%s:%d", topic, id)
+			r.refused[name] = BrokerError(name, e.Err, e.ErrMessage)
+		}
+	}
+	return false, nil
+}

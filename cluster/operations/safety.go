@@ -1,0 +1,204 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/humanize"
+)
+
+// OnlyInSyncSets is the warning for a result that no broker could base on confirmed positions.
+const OnlyInSyncSets = "The brokers that were asked cannot confirm the replicas' positions, so this result relies " +
+	"only on the in-sync sets, which can be out of date."
+
+const onlyProbes = "This user lacks Describe on the cluster, so this result relies only on the brokers' readiness " +
+	"probes and on the topics that the user may describe."
+
+// readSafety asks which brokers can stop. During an upgrade only some brokers can tell, so it tries the clients in
+// turn. The result is nil if none supports the request, or if the user may not ask. Any other failure is an unknown
+// result.
+func readSafety(ctx context.Context, clients ...api.Client) (_ *api.Safety, forbidden bool) {
+	for _, client := range clients {
+		s, err := client.Safety(ctx)
+		switch {
+		case err == nil:
+			return s, false
+		case errors.Is(err, api.ErrUnsupported):
+			return nil, false
+		case api.HasStatus(err, http.StatusForbidden):
+			return nil, true
+		case !api.HasStatus(err, http.StatusNotFound):
+			return &api.Safety{Unknown: err.Error()}, false
+		}
+	}
+	return nil, false
+}
+
+// AskSafety sets r.Safety from the first client that can tell, or else r.WeakEvidence.
+func (r *Status) AskSafety(ctx context.Context, clients ...api.Client) {
+	var forbidden bool
+	r.Safety, forbidden = readSafety(ctx, clients...)
+	if forbidden {
+		r.WeakEvidence, r.unproven = onlyProbes, "It is not known whether all brokers are in sync."
+	} else if r.Safety == nil {
+		r.WeakEvidence = OnlyInSyncSets
+	}
+}
+
+// addSafety asks one of the given brokers. If the cluster is already known to be unhealthy, the answer is optional.
+func (r *Status) addSafety(ctx context.Context, adm Client, brokers []int32) {
+	if len(r.Leaderless)+len(r.UnderReplicated) > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, adm.optionalTimeout())
+		defer cancel()
+	}
+	clients := []api.Client{adm.API()}
+	for _, id := range brokers {
+		clients = append(clients, adm.API().At(id))
+	}
+	r.AskSafety(ctx, clients...)
+	switch {
+	case r.Safety != nil:
+		r.unproven = probeEach(ctx, adm, brokers, r.whyNotServing)
+	case r.WeakEvidence == onlyProbes && r.hasNodes:
+		r.unproven = probeEach(ctx, adm, brokers, whyNotInSync)
+	}
+}
+
+// probeEach probes the brokers concurrently, and returns the first objection.
+func probeEach(
+	ctx context.Context, adm Client, brokers []int32, probe func(context.Context, api.Client, int32) string,
+) string {
+	ctx, cancel := context.WithTimeout(ctx, adm.optionalTimeout())
+	defer cancel()
+	objections := make([]string, len(brokers))
+	var wg sync.WaitGroup
+	for i, id := range brokers {
+		wg.Go(func() { objections[i] = probe(ctx, adm.API().At(id), id) })
+	}
+	wg.Wait()
+	return cmp.Or(objections...)
+}
+
+// whyNotServing finds a broker that replicates, but lacks its configured topics or has not opened its client ports. In
+// the second case it rejects forwarded requests.
+func (r *Status) whyNotServing(ctx context.Context, client api.Client, id int32) string {
+	if !r.Safety.Of(id).HasMetadata {
+		return ""
+	}
+	switch err := client.Get(ctx, "/readyz", nil); {
+	case api.HasStatus(err, http.StatusBadGateway):
+		return fmt.Sprintf("Broker %d does not serve clients yet.", id)
+	case err != nil && strings.HasPrefix(err.Error(), "not ready: "+api.StartupReason):
+		return fmt.Sprintf("Broker %d is %s.", id, strings.TrimRight(err.Error(), ".\n"))
+	}
+	return ""
+}
+
+// whyNotInSync asks a broker's own probe, which needs no permission. An older broker has only /readyz.
+func whyNotInSync(ctx context.Context, client api.Client, id int32) string {
+	err := client.Get(ctx, api.InSyncProbe, nil)
+	if api.HasStatus(err, http.StatusNotFound) {
+		err = client.Get(ctx, "/readyz", nil)
+	}
+	if err == nil || strings.HasPrefix(err.Error(), "not ready: "+api.DrainedReason) {
+		return ""
+	}
+	return fmt.Sprintf("Broker %d has not shown that it is in sync (%v).", id, err)
+}
+
+// applySafety copies the answer for each broker to r.Brokers.
+func (r *Status) applySafety() {
+	if r.Safety == nil {
+		return
+	}
+	for i := range r.Brokers {
+		b := &r.Brokers[i]
+		s := r.Safety.Of(b.ID)
+		b.CanStop = &s.CanStop
+		if r.Safety.Unknown == "" {
+			b.Up, b.NotWorking = b.Up && s.Up, s.NotWorking
+		}
+	}
+}
+
+// CanStopText returns "yes", "no", or a dash if the brokers do not report it.
+func (b *Broker) CanStopText() string {
+	switch {
+	case b.CanStop == nil:
+		return "-"
+	case *b.CanStop:
+		return "yes"
+	}
+	return "no"
+}
+
+// unconfirmed reports the first reason why the replicas' positions do not allow a stop. It adds nothing to an earlier
+// problem, which is usually the cause.
+func (d *diagnosis) unconfirmed() {
+	if slices.ContainsFunc(d.found, func(f Finding) bool { return f.Trouble }) {
+		return
+	}
+	if says := cmp.Or(d.r.whyUnsafe(), d.r.unproven); says != "" {
+		d.trouble(says, d.command("cluster status --check --wait"))
+	}
+}
+
+func (r *Status) whyUnsafe() string {
+	if r.Safety == nil {
+		return ""
+	}
+	if r.Safety.Unknown != "" {
+		return "It is not known whether a broker can stop: " + r.Safety.Unknown + "."
+	}
+	for _, b := range r.Brokers {
+		switch s := r.Safety.Of(b.ID); {
+		case s.Unconfirmed.Partitions > 0:
+			return fmt.Sprintf("Broker %d has not confirmed that it is in sync with %s of %s.",
+				b.ID, humanize.Plural(s.Unconfirmed.Partitions, "partition"), s.Unconfirmed.Names())
+		case b.Voter && !s.HasMetadata:
+			return fmt.Sprintf("Broker %d has not confirmed that it has the current metadata.", b.ID)
+		}
+	}
+	for _, s := range r.Safety.Brokers {
+		if !s.CanStop {
+			return fmt.Sprintf("Broker %d %s.", s.ID, StopText(&s))
+		}
+	}
+	return ""
+}
+
+// tooFewReplicas names the topics that do not survive a stop. With a single broker, that is obvious.
+func (d *diagnosis) tooFewReplicas() {
+	if d.runningRestore() != nil {
+		return // its replicas do not count yet
+	}
+	if s := d.r.Safety; s != nil && s.TooFewReplicas.Partitions > 0 && len(d.r.Brokers) > 1 {
+		d.note(fmt.Sprintf("%s too few replicas to accept writes while a broker is stopped, in %s. "+
+			"A topic needs at least three replicas for that, and more than its min.insync.replicas.",
+			hasText(s.TooFewReplicas.Partitions, "partition"), s.TooFewReplicas.Names()))
+	}
+}
+
+// StopText says whether a broker can stop, and what would stop with it. It is the predicate of a sentence.
+func StopText(s *api.BrokerSafety) string {
+	if !s.CanStop {
+		return "cannot stop yet: " + s.Reason
+	}
+	text := "can stop"
+	if n := s.TooFewReplicas.Partitions; n > 0 {
+		text += fmt.Sprintf(", but %s of %s would stop with it for lack of replicas",
+			humanize.Plural(n, "partition"), s.TooFewReplicas.Names())
+	}
+	if s.StopsController {
+		text += "; the controller would stop with it"
+	}
+	return text
+}

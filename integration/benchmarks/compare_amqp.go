@@ -1,0 +1,201 @@
+//go:build benchmarks
+
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"time"
+
+	rabbit "github.com/rabbitmq/amqp091-go"
+
+	"github.com/balsa-broker/balsa/integration/peers"
+	"github.com/balsa-broker/balsa/internal/openloop"
+)
+
+const (
+	maxUnconfirmed = 2048
+	prefetch       = 2000
+	ackEvery       = 500
+)
+
+const rabbitMQName = "RabbitMQ"
+
+var queueNames = passNames{"Publish with confirms", "Consume with acknowledgements", "messages"}
+
+// balsaAndRabbitMQ start a new cluster for each trial. Erlang compiles its code when it loads it.
+func (r *Run) balsaAndRabbitMQ() []product {
+	return []product{r.currentBalsa(), {rabbitMQName, func(t trial) error {
+		dir, err := os.MkdirTemp(r.dir, "rabbitmq-")
+		if err != nil {
+			return err
+		}
+		defer removeData(dir)
+		start := func() (*peers.Cluster, error) { return peers.StartRabbitMQ(r.timeout(10*time.Minute), dir, false) }
+		return r.comparePeer(start, t)
+	}}}
+}
+
+func compareQueues(r *Run) error { return r.alternate(r.balsaAndRabbitMQ(), oneQueue) }
+
+// queueComparison measures a product through AMQP, with amqp091-go as the client.
+type queueComparison struct {
+	*comparison
+	created int // a counter for queue names
+}
+
+func oneQueue(turn *comparison) error {
+	c := &queueComparison{comparison: turn}
+	err := c.throughput(c.publishAndConsume, workload{name: "100 B", size: 100, count: 100_000},
+		workload{name: "1 KiB", size: 1024, count: 100_000, withCosts: true})
+	if err != nil {
+		return err
+	}
+	c.settle(5 * time.Second)
+	queue, leader, err := c.newQueue()
+	if err != nil {
+		return err
+	}
+	lightLoad := func(node, rate, seconds int) (latencies []float64, err error) {
+		err = withChannel(c.ctx, c.brokers.Bootstrap()[node], func(ch *rabbit.Channel) error {
+			latencies, err = publish(c.ctx, ch, queue, 1024, rate*seconds, float64(rate))
+			return err
+		})
+		return latencies, err
+	}
+	// The first message creates the queue's files, and waits for the disk to free those of the previous run.
+	if _, err := lightLoad(leader, latencyRate, c.rounds(2, 1)); err != nil {
+		return err
+	}
+	latencies, err := lightLoad(leader, latencyRate, c.rounds(5, 1))
+	if err != nil {
+		return err
+	}
+	c.add("Confirm latency, median", "ms", median(latencies))
+	c.add("Confirm latency, 99th percentile", "ms", percentile(latencies, 0.99))
+	return c.failover(leader, func(seconds int) ([]float64, error) {
+		return lightLoad((leader+1)%len(c.nodes), failoverRate, seconds)
+	})
+}
+
+// withChannel calls f with a channel on a new connection. The connection is closed if ctx ends first.
+func withChannel(ctx context.Context, addr string, f func(*rabbit.Channel) error) error {
+	conn, err := rabbit.Dial("amqp://guest:guest@" + addr + "/")
+	if err != nil {
+		return err
+	}
+	disconnect := func() { _ = conn.CloseDeadline(time.Now().Add(time.Second)) }
+	defer disconnect()
+	defer context.AfterFunc(ctx, disconnect)()
+	ch, err := conn.Channel()
+	if err != nil {
+		return err
+	}
+	return f(ch)
+}
+
+func declareQueue(ch *rabbit.Channel, name string) error {
+	_, err := ch.QueueDeclare(name, true, false, false, false, rabbit.Table{"x-queue-type": "quorum"})
+	return err
+}
+
+// newQueue declares a queue, and returns its name and the index of the node that leads it.
+func (c *queueComparison) newQueue() (string, int, error) {
+	c.created++
+	queue := fmt.Sprint("compare-", c.created)
+	err := withChannel(c.ctx, c.brokers.Bootstrap()[0], func(ch *rabbit.Channel) error { return declareQueue(ch, queue) })
+	if err != nil || !c.isBalsa {
+		return queue, 0, err // RabbitMQ places the leader on the node at which the queue is declared.
+	}
+	id, err := c.brokers.Leader(c.ctx, queue, 0)
+	return queue, int(id) - 1, err
+}
+
+func (c *queueComparison) publishAndConsume(w workload) error {
+	queue, leader, err := c.newQueue()
+	if err != nil {
+		return err
+	}
+	return withChannel(c.ctx, c.brokers.Bootstrap()[leader], func(ch *rabbit.Channel) error {
+		err := c.runPass(queueNames, w, func() (float64, error) {
+			start := time.Now()
+			_, err := publish(c.ctx, ch, queue, w.size, w.count, math.Inf(1))
+			return float64(w.count) / time.Since(start).Seconds(), err
+		}, func() (float64, error) {
+			start := time.Now()
+			err := consume(ch, queue, w.count)
+			return float64(w.count) / time.Since(start).Seconds(), err
+		})
+		if err == nil {
+			_, err = ch.QueueDelete(queue, false, false, false)
+		}
+		return err
+	})
+}
+
+// publish sends count persistent messages at a rate, which may be infinite, and waits for their confirms. It returns
+// the milliseconds from the time each message was due until its confirm.
+func publish(ctx context.Context, ch *rabbit.Channel, queue string, size, count int, rate float64) ([]float64, error) {
+	if err := ch.Confirm(false); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	confirms := ch.NotifyPublish(make(chan rabbit.Confirmation, maxUnconfirmed)) // The client delivers confirms in publish order.
+	unconfirmed := make(chan time.Time, maxUnconfirmed)
+	go func() {
+		message := rabbit.Publishing{DeliveryMode: rabbit.Persistent, Body: make([]byte, size)}
+		_, _ = rand.Read(message.Body)
+		openloop.Each(ctx, time.Now(), rate, 0, func(i int64, due time.Time) bool {
+			select {
+			case unconfirmed <- due:
+			case <-ctx.Done():
+				return false
+			}
+			if err := ch.PublishWithContext(context.Background(), "", queue, false, false, message); err != nil {
+				cancel(err)
+			}
+			return i+1 < int64(count)
+		})
+	}()
+	latencies := make([]float64, 0, count)
+	for range count {
+		select {
+		case confirm := <-confirms:
+			if !confirm.Ack {
+				return nil, errors.New("a message was rejected, or the channel was closed")
+			}
+			latencies = append(latencies, float64(time.Since(<-unconfirmed))/1e6)
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+	return latencies, nil
+}
+
+// consume receives and acknowledges count messages.
+func consume(ch *rabbit.Channel, queue string, count int) error {
+	if err := ch.Qos(prefetch, 0, false); err != nil {
+		return err
+	}
+	deliveries, err := ch.Consume(queue, "", false, false, false, false, nil)
+	if err != nil {
+		return err
+	}
+	for i := 1; i <= count; i++ {
+		delivery, open := <-deliveries
+		if !open {
+			return errors.New("the channel was closed")
+		}
+		if i%ackEvery == 0 || i == count {
+			if err := delivery.Ack(true); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

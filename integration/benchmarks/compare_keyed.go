@@ -1,0 +1,196 @@
+//go:build benchmarks
+
+package main
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"syscall"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/integration/benchmarks/report"
+	"github.com/balsa-broker/balsa/internal/keyedload"
+)
+
+const (
+	// lightRate is the rate at which CPU time and memory are compared, in records per second.
+	lightRate = 2000
+	// maxTopicRecords is the size at which a topic is replaced, so that warming up cannot fill the disk.
+	maxTopicRecords = 2_000_000
+)
+
+// The measurements at a fixed rate.
+const (
+	medianLatency = "median latency"
+	tailLatency   = "p99 latency"
+	usedCores     = "CPU"
+	usedMemory    = "memory"
+)
+
+func highestRateName(partitions int) string {
+	return "Highest rate of keyed records, " + report.Quantity(float64(partitions), "partitions")
+}
+
+func fixedRateName(partitions int, rate float64, what string) string {
+	return fmt.Sprintf("%s at %s, %s",
+		report.Quantity(float64(partitions), "partitions"), report.Quantity(rate, "records/s"), what)
+}
+
+func compareRates(r *Run) error {
+	defer r.headline(fixedRateName(100, 20_000, tailLatency))
+	return r.alternate(r.balsaAndKafka(), keyed(100, atRate(lightRate), atRate(10_000), atRate(20_000), atRate(40_000)))
+}
+
+func comparePartitions(r *Run) error {
+	defer r.headline(highestRateName(1000))
+	return r.alternate(r.balsaAndKafka(), keyed(16, highestRate), keyed(100, highestRate),
+		keyed(1000, atRate(lightRate), highestRate), keyed(4000, highestRate))
+}
+
+// keyedComparison measures a product with the load of `balsa bench keyed`.
+type keyedComparison struct {
+	*topicComparison
+	partitions int
+	topic      string
+	load       *keyedload.Load
+	records    int64   // in the topic
+	highest    float64 // the result of highestRate
+}
+
+// keyed returns a trial whose steps share a topic, because thousands of partitions take long to create.
+func keyed(partitions int, steps ...func(*keyedComparison) error) trial {
+	return withTopics(func(topics *topicComparison) error {
+		c := &keyedComparison{topicComparison: topics, partitions: partitions}
+		defer c.disconnect()
+		for _, step := range steps {
+			if err := step(c); err != nil {
+				return fmt.Errorf("%d partitions: %w", partitions, err)
+			}
+		}
+		return nil
+	})
+}
+
+func (c *keyedComparison) disconnect() {
+	if c.load != nil {
+		c.load.Close()
+		c.load = nil
+	}
+}
+
+// replaceTopic deletes the previous topic, if there is one, and connects the load to a new one.
+func (c *keyedComparison) replaceTopic() (err error) {
+	if c.load != nil {
+		c.disconnect()
+		if err := c.deleteTopics(c.topic); err != nil {
+			return err
+		}
+	}
+	c.topic, c.records = newTopicName(), 0
+	partitions := c.rounds(c.partitions, c.partitions/50+3)
+	if err := c.createTopic(c.topic, int32(partitions)); err != nil {
+		return err
+	}
+	payload := make([]byte, 1<<20)
+	_, _ = rand.Read(payload)
+	c.load, err = keyedload.Start(c.ctx, keyedload.Options{
+		Topic: c.topic, Partitions: partitions, Producers: keyedload.DefaultProducers,
+		Window: c.rounds(keyedload.DefaultWindow, 256), Payload: payload, RecordSize: 1024, Timeout: 3 * time.Minute,
+		Connect: func(opts ...kgo.Opt) (*kgo.Client, error) {
+			return kgo.NewClient(append(opts, kgo.SeedBrokers(c.brokers.Bootstrap()...),
+				kgo.ProducerLinger(keyedload.DefaultLinger), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
+		},
+	})
+	return err
+}
+
+// prepare makes sure that there is a topic with room for a run. A new topic first gets two seconds of load.
+func (c *keyedComparison) prepare(rate float64) error {
+	if c.load != nil && c.records < maxTopicRecords {
+		return nil
+	}
+	if err := c.replaceTopic(); err != nil {
+		return err
+	}
+	if rate == 0 && c.partitions > 1000 {
+		rate = lightRate // Draining full windows would take as long as the measurement.
+	}
+	c.records += c.load.Run(c.ctx, rate, c.length(2)).Acknowledged
+	return nil
+}
+
+// measure runs the load until the product is warm. It calls add with each result and the cores that the brokers used.
+func (c *keyedComparison) measure(rate float64, seconds int, add func(*keyedload.Result, float64)) error {
+	if err := c.prepare(rate); err != nil { // The first topic does not count as warm-up time.
+		return err
+	}
+	return c.whenWarm(func() error {
+		if err := c.prepare(rate); err != nil {
+			return err
+		}
+		syscall.Sync()
+		stop, start := c.observe(), time.Now()
+		result := c.load.Run(c.ctx, rate, c.length(seconds))
+		elapsed := time.Since(start)
+		cores := stop() / elapsed.Seconds()
+		c.records += result.Acknowledged
+		if err := c.ctx.Err(); err != nil {
+			return err
+		}
+		if result.Acknowledged == 0 {
+			return fmt.Errorf("no record was acknowledged: %w", result.WriteError)
+		}
+		add(result, cores)
+		if c.product == report.Balsa && result.Failed+result.Unread > 0 {
+			return errors.Join(errors.New(shortfall(result, rate)), result.WriteError, result.ReadError)
+		}
+		return nil
+	})
+}
+
+// shortfall describes what a run has left undone, or returns "".
+func shortfall(result *keyedload.Result, rate float64) string {
+	switch {
+	case result.Failed+result.Unread > 0:
+		return fmt.Sprintf("%d records failed, %d unread", result.Failed, result.Unread)
+	case result.NotSent > 0 || result.Rate() < 0.9*rate:
+		return "reached only " + report.Quantity(result.Rate(), "records/s")
+	}
+	return ""
+}
+
+func highestRate(c *keyedComparison) error {
+	return c.measure(0, 6, func(result *keyedload.Result, _ float64) {
+		c.highest = result.Rate()
+		c.addFigure(report.Figure{
+			Name: highestRateName(c.partitions), Unit: "records/s", Value: c.highest, Note: shortfall(result, 0),
+			X: float64(c.partitions),
+		})
+	})
+}
+
+func atRate(rate float64) func(*keyedComparison) error {
+	return func(c *keyedComparison) error {
+		return c.measure(rate, 5, func(result *keyedload.Result, cores float64) {
+			figure := func(what, unit string, value float64) report.Figure {
+				name := fixedRateName(c.partitions, rate, what)
+				return report.Figure{Name: name, Unit: unit, Value: value, Note: shortfall(result, rate)}
+			}
+			middle := figure(medianLatency, "ms", result.Ack.Quantile(0.5).Seconds()*1e3)
+			tail := figure(tailLatency, "ms", result.Ack.Quantile(0.99).Seconds()*1e3)
+			if c.partitions == 100 {
+				middle.X, middle.Line = rate, "median"
+				tail.X, tail.Line = rate, "99th percentile"
+			}
+			c.addFigure(middle)
+			c.addFigure(tail)
+			if rate == lightRate {
+				c.addFigure(figure(usedCores, "cores", cores))
+				c.addFigure(figure(usedMemory, "MiB", rssMiB(c.nodes...)))
+			}
+		})
+	}
+}

@@ -1,0 +1,212 @@
+//go:build benchmarks
+
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/balsa-broker/balsa/integration/benchmarks/report"
+	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/integration/peers"
+	"github.com/balsa-broker/balsa/internal/retry"
+)
+
+const rocketMQName = "RocketMQ"
+
+var (
+	rocketMQWorkloads = []workload{{name: "100 B", size: 100}, {name: "1 KiB", size: 1024}}
+	rocketMQNames     = passNames{"Send batches", "Receive with a push consumer", "messages"}
+)
+
+var rocketMQSettings = []string{
+	// By default, a busy broker refuses sends that have waited for 200 ms. Here they wait, as they do in Balsa.
+	"brokerFastFailureEnable=false", "osPageCacheBusyTimeOutMills=30000",
+	// This restores the default, which the package peers changes for its tests of filters.
+	"enablePropertyFilter=false",
+	// The replicas stay connected while they are frozen.
+	"haHousekeepingInterval=3600000",
+	// The warm-up would fill the disk. Full log files expire at once, but are deleted only on request,
+	// because there is no hour 24.
+	"fileReservedTime=0", "deleteWhen=24", "diskMaxUsedSpaceRatio=95", "cleanResourceInterval=100",
+}
+
+func rocketMQTargets(ratio float64) (targets []target) {
+	for _, w := range rocketMQWorkloads {
+		for _, verb := range []string{rocketMQNames.write, rocketMQNames.read} {
+			targets = append(targets, target{verb + ", " + w.name, rocketMQName, ratio})
+		}
+	}
+	return targets
+}
+
+// rocketMQ returns a section that measures Balsa and RocketMQ with RocketMQ's Java client.
+func rocketMQ(section string, syncFlush bool) func(*Run) error {
+	return func(r *Run) error {
+		if !harness.Isolated() {
+			return r.isolateRocketMQ(section)
+		}
+		if err := r.compareRocketMQ(syncFlush); err != nil || !syncFlush {
+			return err
+		}
+		return r.judge(r.result.Figures, rocketMQTargets(2)...)
+	}
+}
+
+// isolateRocketMQ installs RocketMQ and its client, and runs the section again in a namespace, because they must not
+// see the network.
+func (r *Run) isolateRocketMQ(section string) error {
+	if _, err := peers.InstallRocketMQ(r.ctx); err != nil {
+		return err
+	}
+	if _, err := peers.InstallRocketMQClient(r.ctx, peers.RocketMQVersion); err != nil {
+		return err
+	}
+	bin, err := harness.Build()
+	if err != nil {
+		return err
+	}
+	file := filepath.Join(r.dir, "result.json")
+	cmd, err := harness.Isolate(r.ctx, "-only", section, "-dir", r.dir, "-short="+strconv.FormatBool(r.short),
+		"-within", r.warmUp.String(), "-result", file)
+	if err != nil {
+		return fmt.Errorf("%w: %w", peers.ErrUnavailable, err)
+	}
+	cmd.Env = append(cmd.Env, "BALSA_BIN="+bin)
+	failure := cmd.Run()
+	result, err := os.ReadFile(file)
+	if err == nil {
+		err = json.Unmarshal(result, &r.result)
+	}
+	return errors.Join(failure, err)
+}
+
+func (r *Run) compareRocketMQ(syncFlush bool) error {
+	client, err := r.startRocketMQClient()
+	if err != nil {
+		return err
+	}
+	defer client.close()
+	progress("   starting RocketMQ")
+	o := peers.RocketMQOptions{
+		SyncFlush: syncFlush, JVM: []string{peers.KeepCompilerThreads}, Settings: rocketMQSettings,
+	}
+	if r.short { // Small files let a trial run reach trimRocketMQ.
+		o.Settings = append(o.Settings, "mappedFileSizeCommitLog=524288", "deleteCommitLogFilesInterval=0")
+	}
+	cluster, err := peers.StartRocketMQ(r.timeout(10*time.Minute), r.dir, o)
+	if err != nil {
+		return err
+	}
+	defer cluster.Close()
+	// Idle brokers poll their logs, so they are frozen during Balsa's turns.
+	peer := product{rocketMQName, func(t trial) error {
+		c := r.attach(cluster)
+		c.jvms = []*jvmGroup{{processes: c.nodes}}
+		var errs []error
+		for _, n := range cluster.Nodes {
+			errs = append(errs, n.Resume())
+		}
+		errs = append(errs, t(c))
+		for _, n := range cluster.Nodes {
+			errs = append(errs, n.Pause())
+		}
+		syscall.Sync()
+		return errors.Join(errs...)
+	}}
+	ours := r.balsaProduct(report.Balsa, harness.Options{RocketMQ: true, Set: []string{"default.replication.factor=3"}})
+	// RocketMQ is first, so that its brokers and the client warm up at the same time.
+	return r.alternate([]product{peer, ours}, func(c *comparison) error {
+		c.jvms = append(c.jvms, &jvmGroup{processes: []process{client}})
+		nameServers := cluster.NameServer
+		if c.isBalsa {
+			nameServers = c.brokers.NameServers()
+		}
+		if _, err := client.call(c.ctx, "connect", nameServers); err != nil {
+			return err
+		}
+		defer func() { _, _ = client.call(c.ctx, "disconnect") }()
+		// The first topic waits until the replicas have connected, which must not count as warm-up time.
+		if _, err := client.call(c.ctx, "create", newTopicName()); err != nil {
+			return err
+		}
+		for _, w := range rocketMQWorkloads {
+			if err := c.whenWarm(func() error { return c.sendAndReceive(client, w) }); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// sendAndReceive measures one pass through a new topic, and then frees its disk space.
+func (c *comparison) sendAndReceive(client *rocketMQClient, w workload) error {
+	topic := newTopicName()
+	if _, err := client.call(c.ctx, "create", topic); err != nil {
+		return err
+	}
+	err := c.runPass(rocketMQNames, w,
+		func() (float64, error) { return client.call(c.ctx, "send", topic, w.size, c.length(3).Milliseconds()) },
+		func() (float64, error) { return client.call(c.ctx, "consume", topic) })
+	if err != nil {
+		return err
+	}
+	if _, err := client.call(c.ctx, "unsubscribe"); err != nil {
+		return err
+	}
+	if c.isBalsa {
+		return withTopics(func(c *topicComparison) error { return c.deleteTopics(topic) })(c)
+	}
+	return c.trimRocketMQ(client)
+}
+
+// trimRocketMQ deletes the full files of the commit log. A broker also has the current file and the next one.
+func (c *comparison) trimRocketMQ(client *rocketMQClient) error {
+	count := func() int {
+		files, _ := filepath.Glob(filepath.Join(c.dir, "rocketmq-*", "commitlog", "*"))
+		return len(files)
+	}
+	before := count()
+	if before <= 2*len(c.nodes) {
+		return nil
+	}
+	// A broker starts to clean up a minute after its start.
+	err := harness.Until(c.timeout(90*time.Second), 500*time.Millisecond, "delete RocketMQ's log files", func() error {
+		left := count()
+		if left <= 2*len(c.nodes) {
+			return nil
+		}
+		for _, addr := range c.brokers.Bootstrap() {
+			if _, err := client.call(c.ctx, "trim", addr); err != nil {
+				return err
+			}
+		}
+		return fmt.Errorf("%d of %d are left", left, before)
+	})
+	if err != nil {
+		return err
+	}
+	progress("      deleted %d log files", before-count())
+	// The request applies to the next 20 clean-ups, which must not delete unread messages of the next pass.
+	defer syscall.Sync()
+	return retry.Sleep(c.ctx, 2*time.Second)
+}
+
+// runForParent runs the one selected section in a process from harness.Isolate, and saves its figures in o.resultFile.
+// The parent process judges them, and passes the time for the warm-up as -within.
+func runForParent(ctx context.Context, s section, o options) error {
+	r := &Run{ctx: ctx, dir: o.dir, options: o, warmUp: o.within}
+	failure := s.measure(r)
+	result, err := json.Marshal(r.result)
+	if err != nil {
+		return err
+	}
+	return errors.Join(failure, os.WriteFile(o.resultFile, result, 0o644))
+}

@@ -1,0 +1,284 @@
+//go:build benchmarks
+
+// Command verify compares Balsa with Kafka, RabbitMQ and RocketMQ, and measures Balsa against its performance targets.
+// It runs real processes, and fails if a section fails or a target is missed. docs/benchmarks.md describes the method.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/balsa-broker/balsa/integration/benchmarks/report"
+	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/integration/peers"
+)
+
+type section struct {
+	report.Section
+	seconds int // the usual duration on two cores, without the warm-up of JVMs
+	measure func(r *Run) error
+
+	warmUpWeight int  // its share of the time for warming up JVMs
+	keepsKafka   bool // it uses the sharedKafka of the previous section
+}
+
+func newSection(page report.Page, name, title string, seconds int, measure func(*Run) error) section {
+	return section{Section: report.Section{Name: name, Title: title, Page: page}, seconds: seconds, measure: measure}
+}
+
+func check(name, title string, seconds int, measure func(*Run) error) section {
+	return newSection(report.ChecksPage, name, title, seconds, measure)
+}
+
+func table(name, title string, seconds int, measure func(*Run) error) section {
+	return newSection(report.MainPage, name, title, seconds, measure)
+}
+
+func (s section) withJVM(warmUpWeight int) section {
+	s.warmUpWeight = warmUpWeight
+	return s
+}
+
+func (s section) withKafka(warmUpWeight int) section {
+	s.keepsKafka = true
+	return s.withJVM(warmUpWeight)
+}
+
+// figureSections are the sections of `make benchmarks`. Those with JVMs come last, and get the time that is left for their
+// warm-up. The section topics restarts Kafka's brokers, so it follows all others that need them warm.
+var figureSections = []section{
+	check("ready", "Startup of a single broker", 2, ready),
+	check("stop", "Graceful shutdown of all brokers in turn", 4, stopAll),
+	check("bytes", "Write amplification", 8, diskBytes),
+	table("sizing", "The cost of a replica", 70, sizing),
+	table("rabbitmq", "One queue, compared with RabbitMQ", 230, compareQueues),
+	table("shapes", "Many queues, short-lived clients and single messages, compared with RabbitMQ", 400, compareShapes),
+	table("rocketmq", "Compared with Apache RocketMQ", 170, rocketMQ("rocketmq", false)).withJVM(4),
+	table("rates", "Latency of keyed records, compared with Apache Kafka", 200, compareRates).withKafka(8),
+	table("single", "Single records, compared with Apache Kafka", 110, compareSingle).withKafka(3),
+	table("batches", "Large batches, compared with Apache Kafka", 160, compareBatches).withKafka(3),
+	table("partitions", "Rate of keyed records, compared with Apache Kafka", 850, comparePartitions).withKafka(5),
+	table("topics", "New topics and failover, compared with Apache Kafka", 180, compareTopics).withKafka(1),
+}
+
+var sections = slices.Concat(figureSections, []section{
+	newSection(report.Unpublished, "targets", "The targets for the figures of the sections above", 0, checkTargets),
+	newSection(report.Unpublished, "baseline", "The targets relative to an older build", 660, compareBaseline),
+	check("rocketmq-sync", "Compared with RocketMQ with SYNC_FLUSH", 170, rocketMQ("rocketmq-sync", true)).withJVM(5),
+	check("create", "Creation of topics, compared with Apache Kafka", 30, compareCreation),
+	check("mirror", "A move from Apache Kafka, compared with MirrorMaker 2", 300, compareMirrors),
+	check("standby", "A standby cluster: distance, idle cost and failover", 110, standby),
+	check("sleeping", "A cluster with 100,000 sleeping partitions", 40, sleepingPartitions),
+	check("overload", "One record each to 20,000 sleeping partitions at once", 60, overload),
+	check("subscribers", "30,000 clients, each with a temporary queue", 40, subscribers),
+	check("fleet", "100,000 queues, 2,000 of them busy, while a broker is killed, drained and replaced", 2700, fleet),
+	check("frozen", "Failover when the leader is frozen with SIGSTOP", 35, frozen),
+	check("rolling", "Rolling restart under load", 50, rolling),
+	check("many", "A topic with 1,000 partitions", 50, manyPartitions),
+	check("failover", "Failover after kill -9 of the leader, 50 times", 105, failover),
+	check("cut", "Failover when the leader is cut off from the network", 45, cut),
+	check("thousands", "A topic with 3,000 partitions", 115, thousands),
+	check("slow", "A leader that gets a tenth of the CPU time", 65, slowLeader),
+	check("slowdisk", "A leader whose every fsync takes 2 s longer", 120, slowDisk),
+	check("throughput", "Throughput with large records and with one partition", 80, throughput),
+	check("queues", "Throughput of a queue with `balsa bench`", 70, queues),
+	check("tls", "The cost of TLS for clients", 135, tlsCost),
+	check("journal", "Small batches to 1,000 partitions, with and without the journal", 155, journal),
+	check("delays", "A million delayed messages while brokers are killed", 265, delays),
+	check("memory", "Memory of a single broker as its log grows", 125, memory),
+	check("restart", "Restart of a single broker with 1,000 partitions and 10 GiB", 110, restart),
+	check("groups", "Rebalances of a group with 200 members and 400 partitions", 800, groups),
+	check("commits", "1,000 groups that each commit once a second", 640, commits),
+	check("coordinator", "Failover after kill -9 of a group's coordinator", 140, coordinator),
+	check("pipeline", "Exactly-once processing in three stages while brokers are killed", 155, pipeline),
+	check("compaction", "Compaction of 1,000 overwritten keys while brokers are killed", 260, compaction),
+	check("moves", "Reassignment, compared with Apache Kafka", 500, compareMoves),
+	check("rebuild", "Replacement of a disk with 10,000 small partitions", 100, rebuild),
+	check("move", "Throttled reassignment under load", 160, move),
+	check("tiered-upload", "Producing while segments are uploaded", 120, uploading),
+	check("tiered-read", "Reading from a bucket that takes 30 ms for each request", 60, tieredReads),
+	check("tiered-move", "Reassignment of a tiered partition of 20 GiB", 300, shortMove),
+	check("backup", "Transactions during a backup of 3,000 partitions", 90, backupPause),
+	check("restore", "Restore of 1,000 tiered partitions with 1 GiB that was not yet tiered", 120, restoreCluster),
+	check("fsync", "Proof by strace that batches are synced before they are acknowledged", 75, syncTrace),
+})
+
+type options struct {
+	out, only, dir string
+	resultFile     string
+	baseline       string
+	figures        bool
+	within         time.Duration
+	short          bool
+	size           int // overrides the number of queues, partitions or clients in the sections that call Run.sized
+	records        int // for the sections pipeline and compaction; 0 selects their defaults
+	historyMiB     int // for the sections of tiered topics; 0 selects their defaults
+	movedMiB       int // for the section move; 0 selects its default
+}
+
+func main() {
+	if job := os.Getenv(subscribersEnv); job != "" {
+		if err := runSubscribers(job); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
+		return
+	}
+	var o options
+	flag.StringVar(&o.out, "out", "", "the docs directory for the results (default: only print the figures)")
+	flag.StringVar(&o.only, "only", "", "comma-separated sections to run (default: all)")
+	flag.StringVar(&o.dir, "dir", "", "directory for the brokers' data (default: a temporary one)")
+	flag.DurationVar(&o.within, "within", 54*time.Minute,
+		"planned duration of the comparisons; JVMs may warm up for the time that the measurements leave")
+	flag.BoolVar(&o.figures, "figures", false, "without -only, run only the sections of make benchmarks")
+	flag.StringVar(&o.baseline, "baseline", "",
+		"the older binary for the section baseline (default: build "+baselineCommit+")")
+	flag.BoolVar(&o.short, "short", false, "a trial run with fewer rounds and less data")
+	flag.IntVar(&o.size, "size", 0,
+		"number of queues, partitions or clients for the sections sizing, shapes, create, sleeping, overload, "+
+			"subscribers, fleet, standby, moves, rebuild, backup and restore")
+	flag.IntVar(&o.records, "records", 0, "number of records for the sections pipeline and compaction")
+	flag.IntVar(&o.movedMiB, "move-mib", 0, "MiB to reassign in the section move")
+	flag.IntVar(&o.historyMiB, "tiered-mib", 0, "MiB to write in the sections tiered-upload, tiered-read and tiered-move")
+	flag.StringVar(&o.resultFile, "result", "", "for internal use: the file for the figures of a section that runs in a namespace")
+	list := flag.Bool("list", false, "list the sections")
+	flag.Parse()
+	if *list {
+		for _, s := range sections {
+			fmt.Printf("%-13s %4d s  %s\n", s.Name, s.seconds, s.Title)
+		}
+		for _, s := range shapes {
+			fmt.Printf("%-20s  Part of shapes: %s\n", s.name, s.title)
+		}
+		return
+	}
+	if err := verify(o); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+// selected returns the sections that -only names.
+func (o options) selected() ([]section, error) {
+	if o.only == "" && o.figures {
+		return figureSections, nil
+	}
+	if o.only == "" {
+		return sections, nil
+	}
+	var selected []section
+	for name := range strings.SplitSeq(o.only, ",") {
+		if isShape(name) { // The shapes share their clusters.
+			name = "shapes"
+		}
+		if slices.ContainsFunc(selected, func(s section) bool { return s.Name == name }) {
+			continue
+		}
+		i := slices.IndexFunc(sections, func(s section) bool { return s.Name == name })
+		if i < 0 {
+			return nil, fmt.Errorf("there is no section %q; -list shows them", name)
+		}
+		selected = append(selected, sections[i])
+	}
+	return selected, nil
+}
+
+var started = time.Now()
+
+// progress prints a line with the time since the start.
+func progress(format string, args ...any) {
+	seconds := int(time.Since(started).Seconds())
+	fmt.Printf("%2d:%02d  %s\n", seconds/60, seconds%60, fmt.Sprintf(format, args...))
+}
+
+// verify runs the selected sections. It writes the pages after each one, so that a failure loses no earlier figure.
+func verify(o options) error {
+	selected, err := o.selected()
+	if err != nil {
+		return err
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if o.resultFile != "" {
+		return runForParent(ctx, selected[0], o)
+	}
+	if _, err := harness.Build(); err != nil {
+		return err
+	}
+	defer harness.RemoveBuild()
+	results, err := openResults(o)
+	if err != nil {
+		return err
+	}
+	var layout []report.Section
+	for _, s := range sections {
+		layout = append(layout, s.Section)
+	}
+	var problems []error
+	var kafka sharedKafka
+	defer kafka.close()
+	for i, s := range selected {
+		if !s.keepsKafka {
+			kafka.close()
+		}
+		r := &Run{ctx: ctx, options: o, kafka: &kafka, published: results.Published(layout)}
+		r.warmUp = warmUpTime(selected[i:], o.within-time.Since(started))
+		if o.short {
+			r.warmUp = min(r.warmUp, 3*time.Second)
+		}
+		result, err := s.run(r)
+		problems = append(problems, err)
+		if ctx.Err() != nil {
+			break // Discard the partial result, because a figure must cover all of its repetitions.
+		}
+		if s.Page != report.Unpublished {
+			results.Sections[s.Name] = result
+		}
+		if o.out != "" && results.Cores > 0 { // Without a description of the machine, nothing was measured.
+			problems = append(problems, results.Write(o.out, layout))
+		}
+	}
+	return errors.Join(problems...)
+}
+
+// run measures the section in a temporary directory. The error lists its failure and the targets that it missed.
+func (s section) run(r *Run) (_ *report.Result, err error) {
+	progress("== %s (%s)", s.Name, s.Title)
+	if r.warmUp > 0 {
+		progress("   up to %v for warming up", r.warmUp.Round(time.Second))
+	}
+	if r.dir, err = os.MkdirTemp(r.options.dir, "balsa-verify-"); err != nil {
+		return &report.Result{Problem: report.Failed}, err
+	}
+	defer removeData(r.dir)
+	ctx := r.ctx
+	var problems []error
+	switch err := s.measure(r); {
+	case err == nil:
+	case errors.Is(err, peers.ErrUnavailable):
+		r.result.Problem = report.NotInstalled
+		progress("SKIP %s: %v", s.Name, err)
+	case ctx.Err() != nil:
+		r.result.Problem = report.Interrupted
+		return &r.result, fmt.Errorf("%s was interrupted: %w", s.Name, context.Cause(ctx))
+	default:
+		r.result.Problem = report.Failed
+		progress("FAIL %s: %v", s.Name, err)
+		problems = append(problems, fmt.Errorf("%s failed: %w", s.Name, err))
+	}
+	for _, f := range r.result.Figures {
+		if f.Missed() {
+			problems = append(problems, fmt.Errorf("%s missed a target: %s: %s, should be %s",
+				s.Name, f.Name, report.Quantity(f.Value, f.Unit), f.Target()))
+		}
+	}
+	return &r.result, errors.Join(problems...)
+}

@@ -1,0 +1,220 @@
+package report
+
+import (
+	"cmp"
+	"embed"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"text/template"
+)
+
+// Page says where the figures of a section appear.
+type Page int
+
+const (
+	ChecksPage  Page = iota // as rows of checks.md
+	MainPage                // as a table of benchmarks.md, where benchmarks.tmpl names the section
+	Unpublished             // only in the output of the run
+)
+
+// Section describes a part of `make benchmarks-all`.
+type Section struct {
+	Name, Title string
+	Page        Page
+}
+
+const notMeasured = "not measured"
+
+//go:embed *.tmpl
+var templates embed.FS
+
+// Write stores the results in the docs directory, and generates the pages and the charts. If the parent directory has a
+// README.md, Write also replaces its section "Performance".
+func (r *Results) Write(docs string, sections []Section) error {
+	write := func(file, text string) error { return os.WriteFile(filepath.Join(docs, file), []byte(text), 0o644) }
+	stored, err := json.MarshalIndent(r, "", " ")
+	if err := errors.Join(err, os.MkdirAll(filepath.Join(docs, "benchmarks"), 0o755)); err != nil {
+		return err
+	}
+	// Store the results first, so that they are not lost if a page cannot be updated.
+	if err := write(resultsFile, string(stored)+"\n"); err != nil {
+		return err
+	}
+	page, err := r.render("benchmarks.tmpl", sections)
+	if err != nil {
+		return err
+	}
+	errs := []error{write("benchmarks.md", page), write("benchmarks/checks.md", r.checks(sections))}
+	for section, c := range charts {
+		if points := chartPoints(r.section(section).Figures); len(points) > 0 {
+			errs = append(errs, write(c.file, c.svg(points)))
+		} else {
+			errs = append(errs, os.RemoveAll(filepath.Join(docs, c.file)))
+		}
+	}
+	return errors.Join(append(errs, r.updateReadme(filepath.Join(docs, "..", "README.md"), sections))...)
+}
+
+func (r *Results) updateReadme(path string, sections []Section) error {
+	readme, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	const heading, next = "\n## Performance\n\n", "\n## "
+	before, rest, _ := strings.Cut(string(readme), heading)
+	_, after, found := strings.Cut(rest, next)
+	if !found {
+		return fmt.Errorf("%s has no section Performance that another section follows", path)
+	}
+	text, err := r.render("readme.tmpl", sections)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, []byte(before+heading+text+next+after), 0o644)
+}
+
+func (r *Results) section(name string) *Result { return cmp.Or(r.Sections[name], &Result{}) }
+
+// Published returns the figures of the main page.
+func (r *Results) Published(sections []Section) (figures []Figure) {
+	for _, s := range sections {
+		if s.Page == MainPage {
+			figures = append(figures, r.section(s.Name).Figures...)
+		}
+	}
+	return figures
+}
+
+func (r *Results) render(name string, sections []Section) (string, error) {
+	t, err := template.New(name).Funcs(template.FuncMap{
+		"table":  r.sectionTable,
+		"chart":  r.chartLink,
+		"setup":  func() string { return r.setup(sections) },
+		"losses": func() string { return r.lossTable(sections) },
+		"noise":  func() string { return noise(r.Published(sections)) },
+		"headlines": func() string {
+			figures := slices.DeleteFunc(r.Published(sections), func(f Figure) bool { return !f.Headline })
+			return table(figures, notMeasured)
+		},
+	}).ParseFS(templates, name)
+	if err != nil {
+		return "", err
+	}
+	var b strings.Builder
+	err = t.Execute(&b, r)
+	return b.String(), err
+}
+
+// sectionTable returns the table of a section, with the points of its chart first.
+func (r *Results) sectionTable(name string) string {
+	result := r.section(name)
+	parts := groupBy(result.Figures, func(f Figure) string { return fmt.Sprint(f.X > 0) })
+	return table(slices.Concat(parts...), cmp.Or(string(result.Problem), notMeasured))
+}
+
+func (r *Results) chartLink(section, dir string) string {
+	if len(chartPoints(r.section(section).Figures)) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("![%s](%s)\n\n", charts[section].title, dir+charts[section].file)
+}
+
+func (r *Results) lossTable(sections []Section) string {
+	var rows []string
+	for _, s := range sections {
+		if s.Page == MainPage {
+			rows = append(rows, losses(r.section(s.Name).Figures)...)
+		}
+	}
+	if len(rows) == 0 {
+		return "No other product has a better figure in the tables above.\n"
+	}
+	return "These are all the rows above in which another product has a better figure.\n\n" +
+		header("Measurement", Balsa, "Best product") + strings.Join(rows, "")
+}
+
+// noise describes how much the runs of a figure differ.
+func noise(figures []Figure) string {
+	var spreads []float64
+	for _, f := range figures {
+		if f.Samples > 1 && f.Value > 0 {
+			spreads = append(spreads, 100*(f.Max-f.Min)/f.Value)
+		}
+	}
+	if len(spreads) == 0 {
+		return ""
+	}
+	slices.Sort(spreads)
+	return fmt.Sprintf("The best and the worst run of a figure typically differ by %.0f %%, "+
+		"and for a tenth of the figures by %.0f %% or more.\nSmaller differences between products can be noise. "+
+		"`docs/%s` has the range of each figure.\n",
+		spreads[len(spreads)/2], spreads[len(spreads)*9/10], resultsFile)
+}
+
+func row(cells ...string) string { return "| " + strings.Join(cells, " | ") + " |\n" }
+
+func header(cells ...string) string {
+	return row(cells...) + strings.Repeat("|---", len(cells)) + "|\n"
+}
+
+func (r *Results) setup(sections []Section) string {
+	software := []string{r.Software}
+	for _, s := range sections {
+		if result := r.Sections[s.Name]; result != nil && result.Version != "" && !slices.Contains(software, result.Version) {
+			software = append(software, result.Version)
+		}
+	}
+	run := fmt.Sprintf("commit %s, measured on %s", r.Commit, r.Date)
+	if r.Short {
+		run += "; **a shortened trial run, whose figures are not comparable**"
+	}
+	return header("Item", "Value") + row("Balsa", run) + row("Other software", strings.Join(software, "; ")) +
+		row("Machine", r.Machine) + row("Disk and network", r.Hardware) +
+		row("That disk rate, divided among three replicas", Quantity(r.DiskRate/3/1024, "records of 1 KiB per second"))
+}
+
+const checksIntroduction = `# Further measurements
+
+These figures come from the setup in [Benchmarks](../benchmarks.md#hardware-and-versions). Unless stated otherwise, a
+cluster has three brokers and three replicas, and CPU use is the sum over the brokers. Scenarios that are not listed
+were not measured on that setup; [Measuring performance](../design/performance.md) explains how to run them.
+
+`
+
+// checks returns the page checks.md. It mentions a target only if the target was missed.
+func (r *Results) checks(sections []Section) string {
+	var table, problems strings.Builder
+	table.WriteString(header("Scenario", "Measurement", "Value", "Range of the samples"))
+	for _, s := range sections {
+		if s.Page != ChecksPage {
+			continue
+		}
+		result := r.section(s.Name)
+		for _, f := range result.Figures {
+			if f.Missed() {
+				fmt.Fprintf(&problems, "\n**%s: %q missed its target of %s.**\n", s.Title, f.Name, f.Target())
+			}
+			table.WriteString(row(s.Title, f.Label(), f.Text(), sampleRange(f)))
+		}
+		if result.Problem != "" {
+			fmt.Fprintf(&problems, "\n**%s did not complete: %s.**\n", s.Title, result.Problem)
+		}
+	}
+	return checksIntroduction + table.String() + problems.String()
+}
+
+func sampleRange(f Figure) string {
+	if f.Samples <= 1 {
+		return ""
+	}
+	return Quantity(f.Min, "") + " to " + Quantity(f.Max, f.Unit)
+}

@@ -1,0 +1,126 @@
+package main
+
+import (
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"strings"
+)
+
+// A suite is either the tests of some packages of one module, or a command. Suites with the same name run together.
+type suite struct {
+	name   string
+	module string // the directory of the Go module; empty for the main one
+	env    []string
+	load   int // the average CPU use of each package or of the command, in percent of one core
+
+	packages string                // patterns for the go command
+	only     func(dir string) bool // selects among the packages; nil selects all
+	build    string                // build flags
+	flags    []string              // test flags, as for `go test`
+	loads    map[string]int        // replaces load for some packages
+
+	command string
+	prepare string // a command that compiles what command needs
+	lane    lane
+}
+
+var (
+	// slow lists the packages that start first, so that no long one is left for the end.
+	slow = []string{"integration/simulation", "cluster", "cli", "partition", "server/kafka", "integration/stored"}
+	// untimed lists the packages that need much CPU time and wait for nothing in real time.
+	untimed = []string{
+		"integration/simulation", "cluster/meta", "cluster/plan", "service/queue/ledger", "protocol/record",
+		"service/schema/format/avro", "service/schema/format/jsonschema", "service/schema/format/protobuf",
+	}
+	// onDisk lists the packages whose temporary files stay on a real file system, because they test how it is used.
+	onDisk = []string{
+		"internal/vfs", "segment", "cluster/votes", "cluster/datadir", "integration", "integration/overload", "internal/tools/dist",
+	}
+	// prerequisites lists the packages that build or download programs in TestPrerequisites or in TestMain.
+	prerequisites = []string{
+		"integration", "integration/objectstore", "integration/mirrors", "integration/overload",
+		"integration/clients/rocketmq", "integration/clients/runtimes", "deploy/kubernetes",
+	}
+)
+
+// sequential matches the packages that have little or no concurrency of their own, and are slow under the race detector.
+var sequential = regexp.MustCompile(
+	`^((docs|integration|protocol|service/schema/format)(/.*)?|config|cluster/(meta|plan)|service/queue/(ledger|message|router))$`)
+
+func concurrent(dir string) bool {
+	return dir == "integration/simulation" || !sequential.MatchString(dir)
+}
+
+// notIntegration matches the packages below integration that belong to the suites test and mirrors.
+var notIntegration = regexp.MustCompile(`/(simulation|stored|drill|mirrors)$`)
+
+// suites returns all suites, in the order in which they are compiled and started.
+func suites(bin string, seed uint64) []suite {
+	const clients, cgo = "integration/clients", "CGO_ENABLED=1"
+	const robustness = "go run -tags=robustness ./integration/robustness "
+	binary := "BALSA_BIN=" + filepath.Join(bin, "balsa")
+	broker := []string{binary}
+	flags := strings.Fields
+	// library runs the test suite of a client library.
+	library := func(name, arguments string, load int) suite {
+		return suite{
+			name: name, module: clients, env: broker, load: load,
+			prepare: "go run ./suite " + arguments + " -compile", command: "go run ./suite " + arguments,
+		}
+	}
+	race := func(name string, only func(string) bool) suite {
+		return suite{
+			name: name, packages: "./...", only: only, build: "-race", env: []string{cgo},
+			flags: flags("-short -parallel=4"), load: 65,
+		}
+	}
+	return []suite{
+		{name: "test", packages: "./...", flags: flags("-parallel=8 -timeout=15m"), load: 50},
+		{name: "test", module: "internal/tools", packages: "./check ./notices ./mutate", load: 50},
+		{name: "test", module: "examples/gotest", packages: ".", flags: flags("-parallel=20"), load: 100},
+		{
+			name: "integration", packages: "./integration/...", build: "-tags=integration,robustness",
+			only: func(dir string) bool { return !notIntegration.MatchString(dir) },
+			env:  []string{binary, fmt.Sprint("BALSA_SEED=", seed)}, flags: flags("-parallel=4"),
+			load: 50, loads: map[string]int{"integration": 100, "integration/objectstore": 100, "integration/overload": 150},
+		},
+		{
+			name: "mirrors", packages: "./integration/mirrors", build: "-tags=integration", env: broker,
+			flags: flags("-parallel=3 -short"), load: 100,
+		},
+		race("race", concurrent),
+		library("amqp091", "amqp091", 25),
+		{
+			name: "clients", module: clients, packages: ". ./queues ./logins", env: []string{binary, "CGO_ENABLED="},
+			flags: flags("-parallel=4"), load: 50,
+		},
+		{name: "runtimes", module: clients, packages: "./runtimes", env: []string{binary, "CGO_ENABLED="}, load: 100},
+		{name: "rocketmq", module: clients + "/rocketmq", packages: ".", env: broker, flags: flags("-parallel=4"), load: 150},
+		{
+			name: "browser", module: "integration/browser", packages: ".", env: broker,
+			flags: []string{"-parallel=3", "-pictures=" + filepath.Join(bin, "pictures")}, load: 100,
+		},
+		library("kgo", "kgo", 100),
+		library("kgo-share", "kgo -brokers=3 -moves=1s -timeout=5m -run=Share", 50),
+		library("watermill", "watermill -short", 50),
+		library("watermill-amqp", "watermill-amqp -short", 50),
+		library("rabbit-hole", "rabbit-hole", 25),
+		race("race-sequential", func(dir string) bool { return !concurrent(dir) }),
+		{
+			// The other suites include the test suites of docs/design/robustness.md. Share groups are left out, because
+			// waiting for their record locks would take most of so short a run. The suite integration has their faults.
+			// The liveness faults have time limits, which a saturated machine would miss. The simulation has them too.
+			name: "faults", prepare: robustness + "-compile", load: 200,
+			command: fmt.Sprint(robustness,
+				"-suites=false -shares=false -skip=liveness -clusters=8 -duration=1m -seed=", seed),
+		},
+		{name: "dist-check", module: "internal/tools/dist", packages: ".", load: 100},
+		{name: "deploy-check", module: "deploy/kubernetes", packages: ".", env: broker, load: 50},
+		{name: "deploy-check", module: "deploy/compose", packages: ".", env: broker, load: 50},
+		{name: "deploy-check", module: clients + "/rocketmq", packages: "./image", env: broker, load: 50},
+		{name: "lint", command: "make lint", lane: compiling, load: core},
+		{name: "vet", command: "make vet", lane: compiling, load: core},
+		{name: "cross", command: "make cross", lane: compiling, load: core},
+	}
+}

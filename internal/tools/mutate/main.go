@@ -1,0 +1,236 @@
+// Command mutate proves that the safety rules of docs/design/safety.md are tested. It removes each rule, or a part of
+// it, by replacing a piece of source code, and runs the tests that must then fail.
+//
+//	go -C internal/tools run ./mutate [-rule 15] [-packages REGEXP] [-list]
+//
+// The rules of queues have a Q before their number, here and in docs/design/queues.md. Those of share groups have an S.
+// Those of sleeping partitions have an L, those of RocketMQ an R, those of mirrors an M, and those of backups and
+// tiered storage a T. Those of the schema registry have a G.
+//
+// The source files are not modified: go test receives the changed file through -overlay. A removal passes if its tests
+// succeed with the rule and fail without it. A build failure, a missing test or a timeout proves nothing. The exit
+// status is 1 if a removal does not pass, or if a rule is unknown or has no removal.
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+)
+
+// removal describes how to remove one part of a rule from the code.
+type removal struct {
+	rule     rule
+	what     string // the part that is removed
+	file     string // relative to the module's root
+	old, new string // old occurs exactly once in file
+	pkg, run string // the package and the tests, separated by |, of which at least one must fail
+}
+
+// rule is the number of a rule. The rules of queues are offset by q, those of share groups by sh, those of
+// sleeping partitions by sl, those of RocketMQ by rq, those of mirrors by mi, those of object storage by ti, those
+// of leader epochs by ep, and those of the schema registry by sg.
+type rule int
+
+const (
+	q  rule = 100
+	sh rule = 200
+	sl rule = 300
+	rq rule = 400
+	mi rule = 500
+	ti rule = 600
+	ep rule = 700
+	sg rule = 800
+)
+
+// prefixes has the letter of each hundred of rules.
+var prefixes = []string{"", "Q", "S", "L", "R", "M", "T", "E", "G"}
+
+func (r rule) String() string { return prefixes[r/q] + strconv.Itoa(int(r%q)) }
+
+// Set parses the format of String.
+func (r *rule) Set(s string) error {
+	digits := strings.TrimLeft(s, strings.Join(prefixes, ""))
+	hundred := slices.Index(prefixes, strings.TrimSuffix(s, digits))
+	n, err := strconv.ParseUint(digits, 10, 8)
+	if err != nil || hundred < 0 || n == 0 || rule(n) >= q {
+		return errors.New("want a number such as 15, Q1, S1, L1, R1, M1, T1, E1 or G1")
+	}
+	*r = rule(hundred)*q + rule(n)
+	return nil
+}
+
+func main() {
+	var only rule
+	flag.Var(&only, "rule", "only this rule, such as 15 or Q1")
+	list := flag.Bool("list", false, "list the tests of each rule, and run nothing")
+	timeout := flag.Duration("timeout", 3*time.Minute, "timeout for one run of tests")
+	parallel := flag.Int("parallel", runtime.GOMAXPROCS(0)+1, "how many removals to try at once")
+	var packages regexp.Regexp
+	flag.TextVar(&packages, "packages", regexp.MustCompile(""), "only the removals whose tests are in a matching package")
+	flag.Parse()
+	root, err := moduleRoot()
+	if err == nil {
+		err = checkSelection(root, only)
+	}
+	switch {
+	case err != nil:
+	case *list:
+		err = printTables(os.Stdout, only)
+	default:
+		selected := slices.DeleteFunc(slices.Clone(removals), func(r removal) bool {
+			return (only != 0 && r.rule != only) || !packages.MatchString(r.pkg)
+		})
+		err = prove(context.Background(), root, selected, *parallel, *timeout)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+// moduleRoot returns the root of the repository, given the working directory of the tools module.
+func moduleRoot() (string, error) {
+	out, err := exec.CommandContext(context.Background(), "go", "env", "GOMOD").Output()
+	return filepath.Join(filepath.Dir(strings.TrimSpace(string(out))), "..", ".."), err
+}
+
+// printTables lists the tests of one rule or of all rules, starting with the tests that detect a removal.
+func printTables(w io.Writer, only rule) error {
+	out := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(out, "RULE\tPART\tPACKAGE\tTESTS THAT FAIL WITHOUT IT")
+	for _, r := range removals {
+		if only == 0 || r.rule == only {
+			fmt.Fprintf(out, "%s\t%s\t%s\t%s\n", r.rule, r.what, r.pkg, strings.ReplaceAll(r.run, "|", ", "))
+		}
+	}
+	fmt.Fprintln(out, "\t\t\t\nRULE\t\tPACKAGE\tFURTHER TESTS")
+	for _, f := range further {
+		if only == 0 || f.rule == only {
+			fmt.Fprintf(out, "%s\t\t%s\t%s\n", f.rule, f.pkg, strings.ReplaceAll(f.run, "|", ", "))
+		}
+	}
+	return out.Flush()
+}
+
+// mutate returns the source of r's file with the rule removed.
+func (r *removal) mutate(root string) ([]byte, error) {
+	src, err := os.ReadFile(filepath.Join(root, r.file))
+	if err != nil {
+		return nil, err
+	}
+	if k := bytes.Count(src, []byte(r.old)); k != 1 {
+		return nil, fmt.Errorf("the code of the rule occurs %d times in %s", k, r.file)
+	}
+	return bytes.Replace(src, []byte(r.old), []byte(r.new), 1), nil
+}
+
+// without runs the tests on the mutated source and returns those that fail.
+func without(ctx context.Context, root string, r *removal, timeout time.Duration) ([]string, error) {
+	src, err := r.mutate(root)
+	if err != nil {
+		return nil, err
+	}
+	tmp, err := os.MkdirTemp("", "rules")
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = os.RemoveAll(tmp) }()
+	changed := filepath.Join(tmp, filepath.Base(r.file))
+	overlay := filepath.Join(tmp, "overlay.json")
+	doc, err := json.Marshal(map[string]any{"Replace": map[string]string{filepath.Join(root, r.file): changed}})
+	if err != nil {
+		return nil, err
+	}
+	if err := errors.Join(os.WriteFile(changed, src, 0o600), os.WriteFile(overlay, doc, 0o600)); err != nil {
+		return nil, err
+	}
+	return runTests(ctx, root, r, overlay, timeout)
+}
+
+// runTests returns the names of the failed tests, or an error if the run is inconclusive.
+func runTests(ctx context.Context, root string, r *removal, overlay string, timeout time.Duration) (failed []string, err error) {
+	args := []string{"test", "-json", "-count=1", "-vet=off", "-timeout", timeout.String(), "-run", "^(" + r.run + ")$"}
+	// Compiling takes most of the time. Without optimizations, and with less garbage collection, it takes about half.
+	args = append(args, "-gcflags=./...=-N -l -dwarf=false", "-toolexec=env GOGC=400")
+	if overlay != "" {
+		args = append(args, "-overlay", overlay)
+	}
+	args = append(args, "./"+r.pkg)
+	if usesRapid(filepath.Join(root, r.pkg)) {
+		args = append(args, "-rapid.nofailfile") // The failures are expected.
+	}
+	cmd := exec.CommandContext(ctx, "go", args...)
+	cmd.Dir = root
+	// A test that waits for a condition must give up before go test ends the whole run.
+	cmd.Env = append(os.Environ(), "BALSA_TEST_TIMEOUT="+(timeout/3).String())
+	out, runErr := cmd.Output()
+	var exit *exec.ExitError
+	if runErr != nil && !errors.As(runErr, &exit) {
+		return nil, runErr
+	}
+	passed, late, panicked := 0, false, false
+	running := map[string]bool{}
+	var build []string
+	for line := range bytes.Lines(out) {
+		var e struct{ Action, Test, Output string }
+		if json.Unmarshal(line, &e) != nil {
+			continue
+		}
+		switch {
+		case e.Action == "build-output":
+			build = append(build, strings.TrimSpace(e.Output))
+		case e.Action == "build-fail":
+			return nil, fmt.Errorf("does not build: %s", strings.Join(build, "; "))
+		case strings.HasPrefix(e.Output, "panic: test timed out"):
+			late = true
+		case strings.HasPrefix(e.Output, "panic: "):
+			panicked = true
+		case e.Test == "" || strings.Contains(e.Test, "/"): // an event of the package or of a subtest
+		case e.Action == "run":
+			running[e.Test] = true
+		case e.Action == "fail":
+			delete(running, e.Test)
+			failed = append(failed, e.Test)
+		case e.Action == "pass":
+			delete(running, e.Test)
+			passed++
+		}
+	}
+	if panicked && len(failed) == 0 {
+		failed = slices.Collect(maps.Keys(running))
+	}
+	slices.Sort(failed)
+	switch {
+	case late:
+		return nil, fmt.Errorf("the tests did not end within %v", timeout)
+	case len(failed) == 0 && runErr != nil:
+		return nil, fmt.Errorf("go test: %w", runErr)
+	case len(failed) == 0 && passed == 0:
+		return nil, fmt.Errorf("no test %s in %s", r.run, r.pkg)
+	}
+	return failed, nil
+}
+
+func usesRapid(dir string) bool {
+	files, _ := filepath.Glob(filepath.Join(dir, "*_test.go"))
+	return slices.ContainsFunc(files, func(f string) bool {
+		b, err := os.ReadFile(f)
+		return err == nil && bytes.Contains(b, []byte("\"pgregory.net/rapid\""))
+	})
+}

@@ -1,0 +1,194 @@
+package main
+
+// ofMirrors holds the patches that disable the rules in docs/design/mirror.md, in the order of the rules.
+var ofMirrors = []removal{
+	{
+		mi + 1, "the log store checks the offset of a copied batch", "partition/logstore.go",
+		"if misplaced(k, l.Data, *next) {", "if false && misplaced(k, l.Data, *next) {",
+		"partition", "TestRuleM1BatchIsStoredOnlyAtItsOffset",
+	},
+	{
+		mi + 1, "a copy is appended only in the leadership that fetched it", "partition/mirror.go",
+		"inEpoch: w.epoch", "inEpoch: -1",
+		"partition", "TestRuleM1CopierEndsWithItsLeadership",
+	},
+	{
+		mi + 2, "the log decides who may write", "partition/mirror.go",
+		"return s.phase != mirrorOpen || (link", "return (link",
+		"partition", "TestRuleM2TheLogSaysWhoWrites",
+	},
+	{
+		mi + 2, "no batch is accepted while the writer changes", "partition/mirror.go",
+		"case p.leader.writerChange != nil:", "case false:",
+		"partition", "TestRuleM2NoClientsBatchFollowsTheClosing",
+	},
+	{
+		mi + 2, "a mirror begins only in an empty log", "partition/mirror.go",
+		"case w.role == roleBegin && p.state.next > 0:", "case false:",
+		"partition", "TestRuleM2MirrorNeverTakesOverClientsRecords",
+	},
+	{
+		mi + 3, "each connection of the fetcher checks the cluster ID", "service/mirror/fetcher/conn.go",
+		"return resp, c.source.checkCluster(about)", "_ = about\n\treturn resp, nil",
+		"service/mirror/fetcher", "TestRuleM3EveryConnectionChecksTheCluster",
+	},
+	{
+		mi + 3, "the fetcher checks the topic ID", "service/mirror/fetcher/source.go",
+		"t.TopicID != st.sourceID:", "false:",
+		"service/mirror/fetcher", "TestRuleM3TopicCreatedAgain",
+	},
+	{
+		mi + 3, "the rounds check the cluster ID", "service/mirror/source.go",
+		"case *resp.ClusterID != s.id:", "case false:",
+		"service/mirror", "TestRuleM3RoundsRefuseAnotherCluster|TestRuleM3EveryConnectionOfRoundIsChecked",
+	},
+	{
+		mi + 4, "the source is asked where the copied epoch ends", "service/mirror/fetcher/check.go",
+		"case q.epochEnd >= 0 && (q.epochEnd < st.end || q.foundEpoch < q.epoch):", "case false:",
+		"service/mirror/fetcher", "TestRuleM4SourceTruncates",
+	},
+	{
+		mi + 4, "without an epoch, the last batch is compared", "service/mirror/fetcher/check.go",
+		"st.offset = st.end - 1", "st.offset = st.end",
+		"service/mirror/fetcher", "TestRuleM4AdoptedLogMustBeAPrefix",
+	},
+	{
+		mi + 5, "offsets that the source has deleted are recorded", "service/mirror/fetcher/write.go",
+		"to.NoteLost(ctx, c.skipTo)", "",
+		"service/mirror/fetcher", "TestRuleM5RetentionOvertakesTheCopy",
+	},
+	{
+		mi + 5, "producers are forgotten after lost offsets", "partition/mirror_state.go",
+		"p.forgetProducers()             // rule M5", "",
+		"partition", "TestRuleM5LostOffsetsEndTransactions",
+	},
+	{
+		mi + 6, "a copy that may have missed tombstones is marked", "service/mirror/fetcher/write.go",
+		"to.NoteIncomplete(ctx)", "",
+		"service/mirror/fetcher", "TestRuleM6MissedTombstones",
+	},
+	{
+		mi + 6, "a marked partition is promoted only by force", "service/mirror/promote.go",
+		"at.MissedTombstones && !force", "false",
+		"service/mirror", "TestRuleM6MarkedPartitionNeedsForce",
+	},
+	{
+		mi + 7, "offsets wait for the records", "service/mirror/round.go",
+		"case !at.Current:\n\t\treturn fmt.Sprintf(\"%s can be fetched from the source\", " +
+			"partitionName(topic, partition))\n\tcase at.End < end:",
+		"case false:",
+		"service/mirror", "TestRuleM7OffsetsWaitForAllRecords",
+	},
+	{
+		mi + 7, "offsets wait for open transactions", "service/mirror/round.go",
+		"if txn.FirstOffset < end {", "if false {",
+		"service/mirror", "TestRuleM7OffsetsWaitForOpenTransactions",
+	},
+	{
+		mi + 8, "a copied offset has no leader epoch", "service/coordinator/group/mirrored.go",
+		"LeaderEpoch: -1,", "LeaderEpoch: 0,",
+		"service/coordinator/group", "TestRuleM8MirroredOffsetsHaveNoLeaderEpoch",
+	},
+	{
+		mi + 9, "a group with members is not changed", "service/coordinator/group/mirrored.go",
+		"l.members > 0 || ", "",
+		"service/coordinator/group", "TestRuleM9GroupWithMembersIsNotSetBack",
+	},
+	{
+		mi + 9, "a client's offset is not replaced", "service/coordinator/group/mirrored.go",
+		"case !have.Mirrored && !(t.Mirror.Adopted && t.Mirrored()):\n\t\t\treturn nil, ErrMoved",
+		"case !have.Mirrored && !(t.Mirror.Adopted && t.Mirrored()):",
+		"service/coordinator/group", "TestRuleM9OffsetOfClientIsNotReplaced",
+	},
+	{
+		mi + 10, "a read beyond the end of a mirror waits", "partition/read.go",
+		"r.Offset > res.HighWatermark && p.Mirrored()", "false",
+		"partition", "TestRuleM10ReadBeyondTheEndOfAMirrorWaits",
+	},
+	{
+		mi + 10, "OffsetFetch waits for the first round", "service/coordinator/group/mirrored.go",
+		"t.InFirstCopy(p.ID)", "false",
+		"service/coordinator/group", "TestRuleM10OffsetFetchWaitsForFirstRound",
+	},
+	{
+		mi + 11, "a promotion forgets the source's producers", "partition/mirror_state.go",
+		"p.forgetProducers() // the IDs are", "// the IDs are",
+		"partition", "TestRuleM11PromotionAbortsTransactionsAndForgetsProducers",
+	},
+	{
+		mi + 11, "a promotion ends open transactions", "partition/mirror.go",
+		"case w.role.changesWriter() && w.role != roleEnd && p.writesPending():", "case false:",
+		"partition", "TestRuleM11PromotionAbortsTransactionsAndForgetsProducers",
+	},
+	{
+		mi + 11, "a new mirror skips producer IDs", "cluster/meta/mirror_apply.go",
+		"img.NextProducerID += c.SkipProducerBlocks * ProducerIDBlock", "",
+		"cluster/meta", "TestRuleM11NewMirrorSkipsProducerIDs",
+	},
+	{
+		mi + 12, "the source's defaults are copied too", "service/mirror/settings.go",
+		"if from.Value == nil || ",
+		"if from.Value == nil || from.Source != kmsg.ConfigSourceDynamicTopicConfig || ",
+		"service/mirror", "TestRuleM12EffectiveSettingsAreCopied",
+	},
+	{
+		mi + 12, "a topic is not created without its settings", "service/mirror/topics.go",
+		"if settings[name] == nil {", "if false {",
+		"service/mirror", "TestRuleM12TopicWithoutSettingsIsNotCopied",
+	},
+	{
+		mi + 12, "a copy has no retention until its promotion", "cluster/image.go",
+		"if FollowsSourceRetention(n.Image(), t) {", "if false {",
+		"service/mirror", "TestRuleM12CopyExpiresOnlyWithItsSource",
+	},
+	{
+		mi + 13, "a mirror removes only its own ACLs", "service/mirror/acl_plan.go",
+		"case !owns(m, key):", "case false:",
+		"service/mirror", "TestRuleM13OnlyCopiedACLsAreRemoved",
+	},
+	{
+		mi + 13, "a reversal stops topics that have other records", "service/mirror/reverse.go",
+		"stopped = divergence(t, ends[t.ID], progress)", "_ = divergence(t, ends[t.ID], progress)",
+		"service/mirror", "TestRuleM13ReversalAfterFailoverKeepsOtherRecords",
+	},
+	{
+		mi + 14, "credentials go only to the addresses in their file", "service/mirror/credentials.go",
+		"return strings.EqualFold(a, address)", "return true",
+		"service/mirror", "TestRuleM14CredentialsGoOnlyToAddressesOfTheirFile",
+	},
+	{
+		mi + 14, "mirrors need their feature level", "cluster/meta/mirror_apply.go",
+		"img.NeedsMirrorLevel(), Check", "Check",
+		"cluster/meta", "TestRuleM14MirrorsNeedTheirLevel",
+	},
+	{
+		mi + 14, "creating a mirror needs ALTER on the cluster", "server/admin/access.go",
+		"\"POST /v1/mirrors\": kmsg.ACLOperationAlter", "\"POST /v1/mirrors\": kmsg.ACLOperationDescribe",
+		"server/admin", "TestRuleM14MirrorsNeedAlterOnCluster",
+	},
+	{
+		mi + 15, "a reversal hands over the ACLs and definitions", "service/mirror/ownership.go",
+		"case due <= done:", "case true:",
+		"service/mirror", "TestRuleM15RevokedUserStaysRevoked",
+	},
+	{
+		mi + 15, "the source does not control the ACLs of a promoted topic", "service/mirror/acl_plan.go",
+		"s.moved = append(s.moved, t.Name)", "",
+		"service/mirror", "TestRuleM15ACLsMoveWithTheirTopic",
+	},
+	{
+		mi + 16, "what a mirror lacks is stored", "service/mirror/gaps.go",
+		"img.Feature(meta.FeatureBalsa) < meta.MirrorGapsLevel", "true",
+		"service/mirror", "TestRuleM16FailoverNamesGapsAfterRestart",
+	},
+	{
+		mi + 16, "a promotion without something needs consent", "service/mirror/gaps.go",
+		"if n.Blocks() && ", "if false && ",
+		"service/mirror", "TestRuleM16PromotionNeedsGroupsAndACLs",
+	},
+	{
+		mi + 16, "the list of groups counts only if all coordinators are online", "service/mirror/gaps_groups.go",
+		"case problem == nil:", "case true:",
+		"service/mirror", "TestRuleM16OfflineCoordinatorIsNoticed",
+	},
+}

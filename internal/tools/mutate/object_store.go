@@ -1,0 +1,155 @@
+package main
+
+// ofObjectStore holds the patches that disable the rules in docs/design/object-store.md, in the order of the rules.
+var ofObjectStore = []removal{
+	{
+		ti + 4, "the sweep keeps referenced objects", "segment/remote/sweep.go",
+		"return s.referenced[o.Name] || ", "return ",
+		"segment/remote", "TestRuleT4SweepKeepsReferencedAndYoungObjects",
+	},
+	{
+		ti + 4, "the sweep keeps young objects", "segment/remote/sweep.go",
+		"now.Sub(o.Modified) < Grace", "now.Sub(o.Modified) < 0",
+		"segment/remote", "TestRuleT4SweepKeepsReferencedAndYoungObjects",
+	},
+	{
+		ti + 4, "ages are measured with the store's clock", "segment/remote/marker.go",
+		"	return m.renewed, err", "	_ = m\n	return time.Now(), err",
+		"segment/remote", "TestRuleT4AgesUseTheClockOfTheStore",
+	},
+	{
+		ti + 4, "incomplete references delete nothing", "segment/remote/sweep.go",
+		"s.clusters, s.keep); err != nil {", "s.clusters, s.keep); false {",
+		"segment/remote", "TestRuleT4NothingIsDeletedInDoubt",
+	},
+	{
+		ti + 4, "a sweep that would keep no backup deletes nothing", "segment/remote/sweep.go",
+		"found && !kept {", "found && !kept && false {",
+		"segment/remote", "TestRuleT4NothingIsDeletedInDoubt",
+	},
+	{
+		ti + 4, "a deposed controller stops deleting", "segment/remote/sweep.go",
+		"s.Confirm(ctx); err != nil {", "s.Confirm(ctx); false {",
+		"segment/remote", "TestRuleT4NothingIsDeletedInDoubt",
+	},
+	{
+		ti + 4, "tiered objects stay unless the partitions were asked", "segment/remote/sweep.go",
+		"	if !partitions {", "	if !partitions && false {",
+		"service/storemaint", "TestRuleT4TieredObjectsStayUnlessThePartitionsWereAsked",
+	},
+	{
+		ti + 4, "a list of manifests counts only with the marker", "service/backup/catalog.go",
+		"s.store.CheckMarker(ctx); err != nil {", "s.store.CheckMarker(ctx); false {",
+		"service/backup", "TestRuleT4BackupsOfAnotherClusterAreKept",
+	},
+	{
+		ti + 4, "a partition without a leader stops the sweep", "service/storemaint/objects.go",
+		`return fmt.Errorf("partition %s:%d has no leader", t.Name, p.ID)`, "continue",
+		"service/storemaint", "TestRuleT4SweepNeedsTheControllerAndEveryPartition",
+	},
+	{
+		ti + 4, "the objects of partitions are referenced", "service/storemaint/objects.go",
+		"				keep(name)", "				_ = name",
+		"service/storemaint", "TestRuleT4SweepKeepsTheObjectsOfPartitions",
+	},
+	{
+		ti + 4, "only a confirmed leader lists its objects", "service/storemaint/objects.go",
+		"partition.VerifyLeaders(ctx, replicas)", "[]error{ctx.Err()}",
+		"service/storemaint", "TestRuleT4OnlyAConfirmedLeaderListsObjects",
+	},
+	{
+		ti + 4, "a locked manifest keeps its objects", "segment/remote/sweep.go",
+		"s.Spared != nil {", "false {",
+		"segment/remote", "TestLockedBucketIsSwept",
+	},
+	{
+		ti + 5, "a write needs the marker", "segment/remote/marker.go",
+		"	if valid {", "	if valid || true {",
+		"segment/remote", "TestRuleT5WritesNeedTheMarker",
+	},
+	{
+		ti + 5, "a directory checks the marker before every write", "segment/remote/directory.go",
+		"if name != MarkerName(cluster) {", "if false {",
+		"segment/remote", "TestRuleT5UnmountedDirectoryTakesNoUpload",
+	},
+	{
+		ti + 5, "the marker is created only once", "service/storemaint/marker.go",
+		"err != nil || k.marked() {", "err != nil {",
+		"service/storemaint", "TestRuleT5MarkerIsCreatedOnlyOnce",
+	},
+	{
+		ti + 5, "the objects of other clusters are only read", "segment/remote/marker.go",
+		`if !strings.HasPrefix(name, c.ClusterID()+"/") {`, "if false {",
+		"segment/remote", "TestRuleT5OtherClustersAreOnlyRead",
+	},
+	{
+		ti + 5, "a running cluster is not taken over", "segment/remote/owner.go",
+		"m.found && age < TakeOverAfter {", "false {",
+		"segment/remote", "TestRuleT5TakeOverWaitsForAnHourOfSilence",
+	},
+	{
+		ti + 5, "a cluster that was taken over changes nothing", "segment/remote/marker.go",
+		"	case len(m.takenBy) > 0:", "	case false:",
+		"segment/remote", "TestRuleT5TakeOverWaitsForAnHourOfSilence",
+	},
+	{
+		ti + 5, "objects with two running owners are not deleted", "segment/remote/owner.go",
+		"if sole && ", "if (sole || true) && ",
+		"segment/remote", "TestRuleT5OnlyOneRunningClusterOwnsTheObjects",
+	},
+	{
+		ti + 5, "an unrelated cluster is not taken over", "service/storemaint/owner.go",
+		" && k.o.Backups.RestoredFrom(cluster) {", " {",
+		"service/storemaint", "TestRuleT5ClusterOwnsOnlyWhatItHasReplaced",
+	},
+	{
+		ti + 5, "a former ID that is still in use is not inherited", "segment/remote/owner.go",
+		"m.renewed.After(recovery.Modified)", "recovery.Size < 0",
+		"segment/remote", "TestRuleT5FormerIDIsInheritedOnlyIfItStaysUnused",
+	},
+	{
+		ti + 6, "every call has a deadline", "segment/remote/client.go",
+		"	k.timeout = c.o.Timeout() + extra", "	k.timeout = 1000 * time.Hour",
+		"segment/remote", "TestRuleT6EveryCallHasADeadline|TestRuleT6HungFileSystemEndsCalls",
+	},
+	{
+		ti + 12, "the sweep keeps claimed objects", "segment/remote/sweep.go",
+		"s.claimed[o.Name] || ", "",
+		"segment/remote", "TestRuleT12ClaimsLastUntilTheyShrinkOrAreReleased",
+	},
+	{
+		ti + 12, "a claim shrinks only if the partitions were asked", "segment/remote/claimant.go",
+		" || !s.knowsForeign {", " {",
+		"segment/remote", "TestRuleT12ClaimsLastUntilTheyShrinkOrAreReleased",
+	},
+	{
+		ti + 12, "a deposed controller deletes no claim", "segment/remote/claimant.go",
+		"s.confirmOwner(ctx); err != nil {", "s.confirmOwner(ctx); false {",
+		"segment/remote", "TestRuleT12ClaimsLastUntilTheyShrinkOrAreReleased",
+	},
+	{
+		ti + 12, "an unreadable claim stops the sweep", "segment/remote/claim_format.go",
+		"decodeClaim(b); err != nil {", "decodeClaim(b); false {",
+		"segment/remote", "TestRuleT12UnreadableClaimStopsTheSweep",
+	},
+	{
+		ti + 12, "a restore looks for its manifest after it has claimed", "segment/remote/claimant.go",
+		"\t_, err = Stat(ctx, c, backup)\n", "",
+		"segment/remote", "TestRuleT12RestoreDuringASweep",
+	},
+	{
+		ti + 12, "the restore of a topic claims the offsets log", "service/backup/claims.go",
+		"internal.objects(false)", "map[string]bool{}",
+		"service/backup", "TestRuleT12RestoreOfATopicClaimsTheOffsetsLog",
+	},
+	{
+		ti + 12, "a restore claims its objects", "service/backup/claims.go",
+		"\tif p.request.DryRun {", "\tif true {",
+		"service/backup", "TestRuleT12RestoredClusterKeepsItsRecords",
+	},
+	{
+		ti + 16, "a copy of the cluster stops the sweep", "service/storemaint/copies.go",
+		"return nil, errCopied", "return nil, nil",
+		"service/storemaint", "TestRuleT16CopiesOfAClusterDeleteNothing",
+	},
+}

@@ -1,0 +1,40 @@
+package main
+
+// ofOutcomes holds the patches that disable the rule for the outcomes of a write.
+var ofOutcomes = []removal{
+	{
+		27, "a batch that Raft has received is not reported as rejected", "partition/inflight.go",
+		"if o.ticket.n >= p.leader.submittedTickets {", "if true {",
+		"partition", "TestRule27OutcomesAgreeWithTheLog",
+	},
+	{
+		27, "an unknown outcome gets an uncertain code", "server/kafka/errors.go",
+		"if partition.NotStored(err) ||", "if true ||",
+		"server/kafka", "TestRule27UnknownOutcomeGetsAnUncertainCode",
+	},
+	{
+		27, "a full disk rejects no retry", "partition/append.go",
+		"w := p.joinOriginal(o, timeout); w != nil", "w := new(Pending); false",
+		"partition", "TestRule27FullDiskRejectsNoRetry",
+	},
+	{
+		27, "validation rejects no retry", "server/kafka/produce.go",
+		"s.answerRetry(c, p, all[i])", "",
+		"server/kafka", "TestRule27RetryOfAStoredBatchIsNotRejected",
+	},
+	{
+		27, "a duplicate has the records of its original", "partition/retry.go",
+		"if !o.retry {", "if true {",
+		"partition", "TestRule27ReusedSequenceIsNotAcknowledged",
+	},
+	{
+		27, "a queue's producer remembers an uncertain attempt", "service/queue/producer/producer.go",
+		"|| !out.uncertain ||", "|| true ||",
+		"service/queue/producer", "TestRule27RefusalAfterAnUncertainAttemptIsUnknown",
+	},
+	{
+		27, "an unknown outcome is not nacked", "server/amqp/confirms.go",
+		"unknown := c.on && errors.Is(", "unknown := false && errors.Is(",
+		"server/amqp", "TestRule27UnknownOutcomeIsNotNacked",
+	},
+}

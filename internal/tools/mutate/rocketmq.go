@@ -1,0 +1,190 @@
+package main
+
+// ofRocketMQ holds the patches that disable the rules in docs/design/rocketmq.md, in the order of the rules.
+var ofRocketMQ = []removal{
+	{
+		rq + 1, "a send is answered after its commit", "server/rocketmq/store.go",
+		"	s.queues.EnqueueRecords(p.key, e.Records, p, 0)\n", "	s.queues.EnqueueRecords(p.key, e.Records, p, 0)\n	done(0, nil)\n",
+		"server/rocketmq", "TestRuleR1SendIsAnsweredAfterItsCommit",
+	},
+	{
+		rq + 1, "a send to a deleted topic fails", "server/rocketmq/store.go",
+		"p.err == nil && p.stored < p.count:", "p.err == nil && p.stored < 0:",
+		"server/rocketmq", "TestRuleR1SendIsAnsweredAfterItsCommit",
+	},
+	{
+		rq + 2, "only one broker name has queues to read", "server/rocketmq/route.go",
+		"		if i == 0 {", "		if i >= 0 {",
+		"server/rocketmq", "TestRuleR2QueuesToReadNeverChange",
+	},
+	{
+		rq + 3, "a failed query of an offset gets no response", "server/rocketmq/dispatch.go",
+		"(*Server).committedOffset, silent: true}", "(*Server).committedOffset}",
+		"server/rocketmq", "TestRuleR3QueryOfAnOffsetGetsNoError",
+	},
+	{
+		rq + 3, "an error of the coordinator is not a missing offset", "server/rocketmq/offsets/coordinator.go",
+		"		if fetched.ErrorCode != 0 {", "		if fetched.ErrorCode < 0 {",
+		"server/rocketmq/offsets", "TestRuleR3FetchOutlastsAMovingCoordinator",
+	},
+	{
+		rq + 4, "a query of the last offset verifies the leader", "server/rocketmq/reader/bounds.go",
+		"p.VerifyLeader(ctx); err != nil", "ctx.Err(); err != nil",
+		"server/rocketmq/reader", "TestRuleR4OnlyAVerifiedLeaderTellsTheEnd",
+	},
+	{
+		rq + 4, "an offset below the start is out of range only after verification", "server/rocketmq/reader/reader.go",
+		"}, p.VerifyLeader(ctx)", "}, ctx.Err()",
+		"server/rocketmq/reader", "TestRuleR4OnlyAVerifiedLeaderTellsTheEnd",
+	},
+	{
+		rq + 4, "an offset above the end is out of range only after verification", "server/rocketmq/reader/reader.go",
+		"	if !errors.Is(err, partition.ErrOffsetOutOfRange) {", "	if err == nil {",
+		"server/rocketmq/reader", "TestRuleR4OnlyAVerifiedLeaderTellsTheEnd",
+	},
+	{
+		rq + 5, "headers with separators are left out", "server/rocketmq/records/decode.go",
+		" || !wire.Encodable(name) || !wire.Encodable(value) {", " {",
+		"server/rocketmq/records", "TestRuleR5OnlyDecodableProperties",
+	},
+	{
+		rq + 5, "headers above the limit are left out", "server/rocketmq/records/decode.go",
+		"+2 > room {", "+2 > 2*room {",
+		"server/rocketmq/records", "TestRuleR5OnlyDecodableProperties",
+	},
+	{
+		rq + 5, "a long topic name fails the pull", "server/rocketmq/pull.go",
+		"	if len(q.Topic) > wire.MaxTopic {", "	if len(q.Topic) > 2*wire.MaxTopic {",
+		"server/rocketmq", "TestRuleR5PullFailsAtWhatClientsCannotDecode",
+	},
+	{
+		rq + 5, "a record that fits in no frame fails the pull", "server/rocketmq/reader/scan.go",
+		"tooLarge := len(m.Body) > wire.MaxBody", "tooLarge := len(m.Body) > 2*wire.MaxBody",
+		"server/rocketmq", "TestRuleR5PullFailsAtWhatClientsCannotDecode",
+	},
+	{
+		rq + 6, "an older subscription is not used", "server/rocketmq/pull.go",
+		"	case ok && announced.Version >= p.subscription.Version:", "	case ok:",
+		"server/rocketmq", "TestRuleR6OldSubscriptionsFilterNothing",
+	},
+	{
+		rq + 6, "a pull with SQL needs a current subscription", "server/rocketmq/pull.go",
+		"	case p.subscription.Type == wire.ExpressionSQL:", "	case p.subscription.Version < 0:",
+		"server/rocketmq", "TestRuleR6OldSubscriptionsFilterNothing",
+	},
+	{
+		rq + 7, "a lock is logged before it is granted", "service/coordinator/lock/leader.go",
+		"if len(ended)+len(records) > 0 {", "if len(ended) > 0 {",
+		"service/coordinator/lock", "TestRuleR7LockOutlivesItsCoordinator",
+	},
+	{
+		rq + 7, "only a confirmed leader renews a lock", "service/coordinator/lock/leader.go",
+		"err = l.lead.Verify(ctx)", "err = ctx.Err()",
+		"service/coordinator/lock", "TestRuleR7LockOutlivesItsCoordinator",
+	},
+	{
+		rq + 7, "a new coordinator gives each lock its whole time", "service/coordinator/lock/leader.go",
+		"at = l.began", "at = time.Time{}",
+		"service/coordinator/lock", "TestRuleR7LockOutlivesItsCoordinator",
+	},
+	{
+		rq + 7, "an unlock ends only the lease of its gateway", "service/coordinator/lock/leader.go",
+		"x.client == q.Client && x.gateway == gateway && ", "x.client == q.Client && ",
+		"service/coordinator/lock", "TestRuleR7LateUnlockReleasesNothing",
+	},
+	{
+		rq + 7, "an unlock does not end a lease that a later request has renewed", "service/coordinator/lock/leader.go",
+		" && x.serial < q.Serial {", " {",
+		"service/coordinator/lock", "TestRuleR7LateUnlockReleasesNothing",
+	},
+	{
+		rq + 8, "a query of an offset waits for earlier commits", "server/rocketmq/offsets/offsets.go",
+		"s.Flush(ctx, name); err != nil", "ctx.Err(); err != nil",
+		"server/rocketmq/offsets", "TestRuleR8FetchAndFlushWaitForEarlierCommits",
+	},
+	{
+		rq + 8, "a flush waits for the commit in flight", "server/rocketmq/offsets/offsets.go",
+		"		return g.running\n", "		return nil\n",
+		"server/rocketmq/offsets", "TestRuleR8FetchAndFlushWaitForEarlierCommits",
+	},
+	{
+		rq + 8, "an unlock waits for earlier commits", "server/rocketmq/locks.go",
+		"s.offsets.Flush(r.ctx, body.Group)", "r.ctx.Err()",
+		"server/rocketmq", "TestRuleR8UnlockWaitsForEarlierCommits",
+	},
+	{
+		rq + 9, "an unchanged offset is committed again", "server/rocketmq/offsets/offsets.go",
+		" && now.Sub(last.at) < refreshTime {", " {",
+		"server/rocketmq/offsets", "TestRuleR9UnchangedOffsetIsCommittedEveryHour",
+	},
+	{
+		rq + 10, "clients cannot set the headers of brokers", "server/rocketmq/records/encode.go",
+		"		case !hidden(name):", "		default:",
+		"server/rocketmq/records", "TestRuleR10BrokerHeadersPassInNeitherDirection",
+	},
+	{
+		rq + 10, "clients do not see the headers of brokers", "server/rocketmq/records/decode.go",
+		"		case !hidden(h.Key):", "		default:",
+		"server/rocketmq/records", "TestRuleR10BrokerHeadersPassInNeitherDirection",
+	},
+	{
+		rq + 10, "only a queue of the brokers lets a message name its topic", "service/queue/leader/replica.go",
+		"brokerOnly: t.Queue.RefusesClients(),", "brokerOnly: true,",
+		"service/queue/leader", "TestRuleR10OnlyBrokersChooseTheTopic",
+	},
+	{
+		rq + 10, "a published message does not reach a queue of the brokers", "service/queue/producer/producers.go",
+		"p.queue.RefusesClients() && !m.FromBroker {", "p.queue.RefusesClients() && m == nil {",
+		"service/queue/leader", "TestRuleR10OnlyBrokersChooseTheTopic",
+	},
+	{
+		rq + 10, "a Kafka client does not write to a queue of the brokers", "server/kafka/produce.go",
+		" || p.topic.Queue.RefusesClients():", ":",
+		"server/rocketmq", "TestRuleR10ClientsCannotReachAnotherTopicThroughAHalfQueue",
+	},
+	{
+		rq + 10, "a check goes only to a client with the permission", "server/rocketmq/checks.go",
+		"return !s.guard.Permits(id, onProducerGroup(group))", "return id.Principal == \"\"",
+		"server/rocketmq", "TestRuleR10ClientsCannotReachAnotherTopicThroughAHalfQueue",
+	},
+	{
+		rq + 11, "a send-back needs the permission to read its topic", "server/rocketmq/positions.go",
+		"r.authorize(auth.OnRocketMQTopic(opRead, source))", "r.authorize(auth.OnRocketMQTopic(opRead, \"public\"))",
+		"server/rocketmq", "TestRuleR11SendBackCopiesOnlyWhatTheClientMayRead",
+	},
+	{
+		rq + 11, "a position must belong to the topic", "server/rocketmq/positions.go",
+		"return p.Fits(t.ID) && ", "return ",
+		"server/rocketmq", "TestRuleR11SendBackCopiesOnlyWhatTheClientMayRead",
+	},
+	{
+		rq + 12, "a decision settles one half message", "service/queue/leader/half.go",
+		"ok && l.brokerOnly {", "ok && offset < 0 {",
+		"server/rocketmq", "TestRuleR12DecisionSettlesOneHalfMessage",
+	},
+	{
+		rq + 13, "the deny rules of a group cover its queues", "service/auth/access_decide.go",
+		"owner.denies() {", "owner.denies() && owner.allows() {",
+		"server/rocketmq", "TestRuleR13DenyRulesCoverTheQueuesOfAGroup",
+	},
+	{
+		rq + 13, "a check goes to no client that is denied its topic", "server/rocketmq/checks.go",
+		"return !s.guard.Everything(id) &&", "return s.guard.Everything(id) &&",
+		"server/rocketmq", "TestRuleR13DeniedTopicCoversChecksAndDecisions",
+	},
+	{
+		rq + 13, "a client that is denied a topic decides nothing for it", "server/rocketmq/transaction.go",
+		"if !s.guard.HasWriteDenials(r.identity) {", "if id != \"\" {",
+		"server/rocketmq", "TestRuleR13DeniedTopicCoversChecksAndDecisions",
+	},
+	{
+		rq + 14, "the Go client gets no response to a failed send-back", "server/rocketmq/dispatch.go",
+		"== wire.LanguageGo)", "== wire.LanguageOther)",
+		"server/rocketmq", "TestRuleR14RefusedSendBackLosesNothing",
+	},
+	{
+		rq + 14, "the offset does not pass an owed message", "server/rocketmq/send_back.go",
+		"s.owed.add(group, position)", "false",
+		"server/rocketmq", "TestRuleR14RefusedSendBackLosesNothing",
+	},
+}

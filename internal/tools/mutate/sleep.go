@@ -1,0 +1,100 @@
+package main
+
+// ofSleep holds the patches that disable the rules in docs/design/sleep.md, in the order of the rules.
+var ofSleep = []removal{
+	{
+		sl + 1, "Raft is stopped before a sleep is announced", "partition/sleep.go",
+		"	g.stop()\n", "",
+		"partition", "TestRuleL1NoAppendInTheTermOfASleep",
+	},
+	{
+		sl + 1, "a leadership continues only over an unchanged log", "partition/wake.go",
+		"	return ok && next == term", "	return ok && next <= term",
+		"partition", "TestRuleL1HeldProposalsNeedAnUnchangedLog",
+	},
+	{
+		sl + 2, "a stand-in needs a majority for a final answer", "partition/stand_in.go",
+		"	case result == nil:", "	case true:",
+		"partition", "TestRuleL2StaleStandInIsSilent",
+	},
+	{
+		sl + 2, "a voter in a later term confirms nothing", "cluster/sleep_terms.go",
+		"	case saved > term:", "	case saved > term+1000:",
+		"cluster", "TestRuleL2VotersCompareTheirTerms",
+	},
+	{
+		sl + 2, "ListOffsets waits for the confirmation", "server/kafka/list_offsets.go",
+		"range partition.VerifyLeaders(ctx, e.partitions) {", "range make([]error, len(e.partitions)) {",
+		"server/kafka", "TestRuleL2SleepingLeaderConfirmsTheLatestOffset",
+	},
+	{
+		sl + 3, "a replica applies its whole log before it sleeps", "partition/sleep.go",
+		"	if p.applied.Load() < index {", "	if false {",
+		"partition", "TestRuleL3SleepersSurviveAPowerLoss",
+	},
+	{
+		sl + 3, "a log that was written without fsync is sealed before it sleeps", "segment/suspend.go",
+		"	case l.persisted.unsynced:", "	case false:",
+		"partition", "TestRuleL3SleepersSurviveAPowerLoss",
+	},
+	{
+		sl + 4, "a replica that may have voted is not unwritten", "cluster/sleep.go",
+		"r.found || s.node.store.mayHaveVoted(r) ||", "r.found ||",
+		"cluster", "TestRuleL4LostDirectoryIsNotUnwritten",
+	},
+	{
+		sl + 5, "a sleeping replica knows when retention is due", "partition/due.go",
+		"	if c.CleanupDelete {", "	if false {",
+		"partition", "TestRuleL5RetentionOfASleepingPartition",
+	},
+	{
+		sl + 5, "retention visits the sleeping replicas that are due", "cluster/retention.go",
+		"rt.replicas.maintained()", "rt.replicas.open()",
+		"cluster", "TestRuleL5RetentionAfterAFailover",
+	},
+	{
+		sl + 5, "a new leader checks what is due in a sleeping queue", "service/queue/leader/visits.go",
+		"	case l.needsNoMaintenance(r.img):", "	case asleep:",
+		"service/queue/leader", "TestRuleL5DueWorkWakesAQueue",
+	},
+	{
+		sl + 5, "a new policy reaches idle queues", "service/queue/leader/visits.go",
+		"lost || r.policies != s.visits.policies {", "lost {",
+		"service/queue/leader", "TestRuleL5PolicyWakesAQueueWithMessages",
+	},
+	{
+		sl + 5, "a new policy reaches queues that were never used", "cluster/replicas.go",
+		"rs.sleep.changedAll() // retention may be due", "// retention may be due",
+		"service/queue/leader", "TestRuleL5PolicyExpiresAnUnusedQueue",
+	},
+	{
+		sl + 5, "the loss of a gateway reaches idle queues", "service/queue/leader/gateways.go",
+		"	return lost\n", "	return false\n",
+		"service/queue/leader", "TestRuleL5LostGatewayWakesItsQueues",
+	},
+	{
+		sl + 5, "a sleeping queue wakes for a delivery that its gateway lacks", "service/queue/leader/sleep.go",
+		"	if unsent {", "	if unsent && ended {",
+		"service/queue/leader", "TestNewFeedOfASleepingQueue",
+	},
+	{
+		sl + 6, "a leader stays awake for a live follower that lags", "partition/sleep.go",
+		"		case p.o.Host.Alive(v):", "		case false:",
+		"partition", "TestLaggingFollowerKeepsTheGroupAwake",
+	},
+	{
+		sl + 6, "a sleeping replica that has missed entries wakes", "cluster/sleep.go",
+		"		s.starts.request(r, startInBackground)\n		return false\n", "		return false\n",
+		"cluster", "TestRuleL6SleepingReplicasAreRepaired",
+	},
+	{
+		sl + 6, "the scrubber checks sleeping replicas", "cluster/scrub.go",
+		"	all := s.replicas.all()", "	all := s.replicas.open()",
+		"cluster", "TestRuleL6SleepingReplicasAreRepaired",
+	},
+	{
+		sl + 7, "nothing sleeps below the feature level", "cluster/sleep.go",
+		">= meta.LightLevel }", ">= 0 }",
+		"cluster", "TestRuleL7NothingSleepsBeforeTheUpgrade",
+	},
+}

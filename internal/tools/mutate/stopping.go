@@ -1,0 +1,61 @@
+package main
+
+// ofStopping holds the patches that disable the rule of docs/design/stopping.md.
+var ofStopping = []removal{
+	{
+		25, "the probe waits for the broker's replicas", "server/safety.go",
+		"err = s.node.Load().CaughtUp(ctx)", "err = s.acceptsClients()",
+		"integration/simulation", "TestImpatientOperator",
+	},
+	{
+		25, "a drain waits until the broker can stop", "server/http.go",
+		"state.State == api.StateDrained && state.Alive {", "false {",
+		"integration/simulation", "TestImpatientOperator|TestRule25NewDiskHoldsTheNextStop",
+	},
+	{
+		25, "the check needs confirmed positions", "cluster/operations/safety.go",
+		"	r.AskSafety(ctx, clients...)", "	_ = clients",
+		"integration/simulation", "TestRule25CheckNeedsPositions",
+	},
+	{
+		25, "a check without the permission asks the probes", "cluster/operations/safety.go",
+		"probeEach(ctx, adm, brokers, whyNotInSync)", `""`,
+		"cli", "TestRule25CheckWithoutPermissionNeedsEvidence",
+	},
+	{
+		25, "a drain through an older broker asks the others", "cli/cluster/drain.go",
+		"action == api.Drain && ", "false && ",
+		"cli", "TestRule25DrainThroughAnOlderBroker",
+	},
+	{
+		25, "a stalled disk confirms nothing", "cluster/health.go",
+		" && !n.health.Stalled(id)", "",
+		"integration/simulation", "TestRule25StalledDiskConfirmsNothing",
+	},
+	{
+		25, "a replica must reach the most recent log", "cluster/survey_positions.go",
+		" && !r.end.Before(g.target)", "",
+		"cluster", "TestRule25PartitionsThatNeedABroker",
+	},
+	{
+		25, "the controller keeps its majority", "cluster/safety_tally.go",
+		"		if others < needed {", "		if others < min(needed, 0) {",
+		"cluster", "TestRule25ControllerNeedsItsVoters",
+	},
+	{
+		25, "a live voter is not in sync until it has caught up", "cluster/leading.go",
+		"p.InSync(), func(x partition.Replica) bool { return n.unconfirmed(r, p, x) }",
+		"p.Voters(), func(x partition.Replica) bool { return !n.Alive(x.Node) }",
+		"integration/simulation", "TestRule25ReturningReplicaIsNotInSync",
+	},
+	{
+		25, "a wake keeps the followers in sync", "cluster/leading.go",
+		"	if p.PresumedInSync(x) {", "	if false {",
+		"integration/simulation", "TestRule25WakeKeepsFollowersInSync",
+	},
+	{
+		25, "an empty in-sync set is not a full one", "server/kafka/metadata.go",
+		"case slices.Contains(inSync, node) ||", "case len(inSync) == 0 || slices.Contains(inSync, node) ||",
+		"integration/simulation", "TestRule25LeaderlessPartitionHasNoInSyncReplicas",
+	},
+}

@@ -1,0 +1,101 @@
+package main
+
+// ofTiering holds the patches that disable the rules in docs/design/tiered.md, in the order of the rules.
+var ofTiering = []removal{
+	{
+		ti + 1, "the active segment is not uploaded", "partition/tier_upload.go",
+		"	for len(segments) > 0 && segments[0].NextOffset <= u.from {",
+		"	segments = append(segments, segment.Segment{})\n	for len(segments) > 0 && segments[0].NextOffset <= u.from {",
+		"partition", "TestRuleT1OnlyClosedAndStableSegmentsAreUploaded",
+	},
+	{
+		ti + 1, "an open transaction is not uploaded", "partition/tier_upload.go",
+		" || segments[0].NextOffset > p.LastStableOffset() {", " {",
+		"partition", "TestRuleT1OnlyClosedAndStableSegmentsAreUploaded",
+	},
+	{
+		ti + 1, "the bytes that are sent are checked", "segment/tiered/upload.go",
+		"	if int64(len(buf)) != info.size() || checksum(buf) != info.crc {", "	if false {",
+		"segment/tiered", "TestRuleT1ChangedBytesAreNotUploaded",
+	},
+	{
+		ti + 1, "a downloaded block is checked", "segment/tiered/format.go",
+		" || checksum(b) != info.crc {", " {",
+		"segment/tiered", "TestRuleT1EveryFlippedByteIsDetected",
+	},
+	{
+		ti + 1, "a downloaded footer is checked", "segment/tiered/format.go",
+		" || checksum(b) != o.FooterCRC ||", " ||",
+		"segment/tiered", "TestRuleT1EveryFlippedByteIsDetected",
+	},
+	{
+		ti + 2, "an object continues the list", "partition/tier_list.go",
+		"	return o.From == l.end()", "	return true",
+		"partition", "TestRuleT2OnlyContinuingObjectsCount",
+	},
+	{
+		ti + 2, "the first object covers the log start", "partition/tier_list.go",
+		"		return o.From <= start", "		return true",
+		"partition", "TestRuleT2OnlyContinuingObjectsCount",
+	},
+	{
+		ti + 2, "a failed upload is not listed", "partition/tier_upload.go",
+		"		err = store.Put(", "		_ = store.Put(",
+		"partition", "TestRuleT2OnlyContinuingObjectsCount",
+	},
+	{
+		ti + 3, "only listed segments are evicted", "partition/tier_retain.go",
+		"		if !s.Active && s.NextOffset <= end {", "		if !s.Active && end >= 0 {",
+		"partition", "TestRuleT3OnlyUploadedSegmentsAreEvicted",
+	},
+	{
+		ti + 3, "the store confirms objects before an eviction", "partition/tier_retain.go",
+		"p.confirmStored(ctx, l, below)", "ctx.Err()",
+		"partition", "TestRuleT3LostObjectKeepsItsSegments",
+	},
+	{
+		ti + 3, "a cluster that was taken over evicts nothing", "cluster/tiering_evict.go",
+		"t.store.CheckCachedMarker(ctx)", "ctx.Err()",
+		"service/storemaint", "TestRuleT3ClusterThatWasTakenOverEvictsNothing",
+	},
+	{
+		ti + 3, "the store confirms objects before a short move", "partition/tier_snapshot.go",
+		"p.confirmStored(ctx, list, offset)", "ctx.Err()",
+		"partition", "TestRuleT3NewReplicaCopiesWhatTheStoreLacks",
+	},
+	{
+		ti + 3, "the list is synced before segments are evicted", "partition/tier_retain.go",
+		"	if err := p.log.Sync(); err != nil {", "	if err := p.failed(); err != nil {",
+		"partition", "TestRuleT3EvictedRecordsSurviveAPowerLoss",
+	},
+	{
+		ti + 3, "a snapshot carries the present list", "partition/tier_snapshot.go",
+		"	if err != nil || list == nil ||", "	if true || list == nil ||",
+		"partition", "TestRuleT3SnapshotCarriesThePresentList",
+	},
+	{
+		ti + 3, "a recovery cuts the list", "partition/fsm.go",
+		"		p.rewindTier(e)\n", "",
+		"partition", "TestRuleT3SnapshotCarriesThePresentList",
+	},
+	{
+		ti + 7, "a read stops at a block that fails", "segment/tiered/reader.go",
+		"		if done || err != nil {", "		if done && (err == nil || len(r.damaged) == 0) {",
+		"segment/tiered", "TestRuleT7DamageIsReportedAndNeverSkipped",
+	},
+	{
+		ti + 7, "a failed download is not out of range", "partition/tier_read.go",
+		"ErrRemote, offset, err)", "ErrOffsetOutOfRange, offset, err)",
+		"partition", "TestRuleT7UnreadableObjectIsNotOutOfRange",
+	},
+	{
+		ti + 7, "a follower with an old list defers to the leader", "partition/follower.go",
+		" && p.mayLackObjects(r.Offset):", " && false:",
+		"partition", "TestRuleT7FollowerWithAnOldListDoesNotResetReaders",
+	},
+	{
+		ti + 11, "tiering needs the feature level", "cluster/tiering.go",
+		"img.NeedsLevel(meta.RemoteLevel,", "img.NeedsLevel(0,",
+		"cluster", "TestRuleT11NoTieringBeforeTheFeatureLevel",
+	},
+}

@@ -1,0 +1,142 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/humanize"
+)
+
+const (
+	backupTimeout     = 35 * time.Second
+	maxRestoreRequest = 16 << 10
+)
+
+// Backups provides /v1/backups and /v1/restore. The methods of api.Client describe the operations.
+type Backups interface {
+	List(ctx context.Context, cluster string) (*api.BackupList, error)
+	Status(ctx context.Context) (*api.BackupStatus, error)
+	Create(ctx context.Context) (*api.BackupJob, error)
+	Verify(ctx context.Context, backup string) (*api.BackupJob, error)
+	Restore(ctx context.Context, r api.RestoreRequest) (*api.Restore, error)
+	CancelRestore(ctx context.Context) (*api.Restore, error)
+	ResumeRestored(ctx context.Context, r api.ResumeRequest) (*api.Resumed, error)
+}
+
+// backupRoutes adds the routes. Those that may read the object store share a limit on concurrent requests.
+func (s *Server) backupRoutes(mux *authorizingMux) {
+	slots := make(chan struct{}, maxStatusRequests)
+	limited := func(h http.HandlerFunc) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) {
+			select {
+			case slots <- struct{}{}:
+				defer func() { <-slots }()
+				h(w, r)
+			default:
+				writeText(w, http.StatusTooManyRequests, "too many requests for backups at once\n")
+			}
+		}
+	}
+	mux.HandleFunc("GET /v1/backups", limited(s.backups(func(b Backups, r *http.Request) (any, error) {
+		return b.List(r.Context(), r.URL.Query().Get("cluster"))
+	})))
+	mux.HandleFunc("GET /v1/backups/status", s.backups(func(b Backups, r *http.Request) (any, error) {
+		return b.Status(r.Context())
+	}))
+	mux.HandleFunc("POST /v1/backups", s.backups(func(b Backups, r *http.Request) (any, error) {
+		job, err := b.Create(r.Context())
+		s.auditURL(r, err)
+		return job, err
+	}))
+	mux.HandleFunc("POST /v1/backups/{backup}/verify", limited(s.backups(func(b Backups, r *http.Request) (any, error) {
+		job, err := b.Verify(r.Context(), r.PathValue("backup"))
+		s.auditURL(r, err)
+		return job, err
+	})))
+	mux.HandleFunc("POST /v1/restore", limited(s.restore))
+	mux.HandleFunc("POST /v1/restore/resume", limited(s.resumeRestored))
+	mux.HandleFunc("DELETE /v1/restore", s.backups(func(b Backups, r *http.Request) (any, error) {
+		result, err := b.CancelRestore(r.Context())
+		s.auditFailure(r, err)
+		if err == nil {
+			s.audit(r, "cancellation of the "+describeRestore(result))
+		}
+		return result, err
+	}))
+}
+
+// backups responds with the result of an operation.
+func (s *Server) backups(operation func(Backups, *http.Request) (any, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet && r.Method != http.MethodHead && r.Header.Get(api.BackupHeader) != "yes" {
+			writeText(w, http.StatusForbidden, "the header "+api.BackupHeader+": yes is missing\n")
+			return
+		}
+		b := s.o.Backups()
+		if b == nil {
+			writeText(w, http.StatusServiceUnavailable, "the broker is starting\n")
+			return
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), backupTimeout)
+		defer cancel()
+		result, err := operation(b, r.WithContext(ctx))
+		writeResult(w, result, err)
+	}
+}
+
+// readSelection rejects unknown fields, because a misspelled "topic" or "dry_run" would change what is affected.
+func readSelection(w http.ResponseWriter, r *http.Request, request any) (ok bool) {
+	body := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRestoreRequest))
+	body.DisallowUnknownFields()
+	if err := body.Decode(request); err != nil && r.Header.Get(api.BackupHeader) == "yes" {
+		writeText(w, http.StatusBadRequest, "the body must describe the request in JSON: "+err.Error()+"\n")
+		return false
+	}
+	return true
+}
+
+func (s *Server) resumeRestored(w http.ResponseWriter, r *http.Request) {
+	var request api.ResumeRequest
+	if !readSelection(w, r, &request) {
+		return
+	}
+	s.backups(func(b Backups, r *http.Request) (any, error) {
+		result, err := b.ResumeRestored(r.Context(), request)
+		s.auditFailure(r, err)
+		if err == nil && !request.DryRun && len(result.Topics) > 0 {
+			s.audit(r, "end of the hold on "+humanize.List(result.Topics, 10))
+		}
+		return result, err
+	})(w, r)
+}
+
+func (s *Server) restore(w http.ResponseWriter, r *http.Request) {
+	var request api.RestoreRequest
+	if !readSelection(w, r, &request) {
+		return
+	}
+	s.backups(func(b Backups, r *http.Request) (any, error) {
+		result, err := b.Restore(r.Context(), request)
+		s.auditFailure(r, err)
+		if err == nil && !request.DryRun {
+			s.audit(r, describeRestore(result))
+		}
+		return result, err
+	})(w, r)
+}
+
+// describeRestore names a restore in the audit log.
+func describeRestore(r *api.Restore) string {
+	target := "the cluster"
+	switch {
+	case r.Queue != "":
+		target = "queue " + r.Queue
+	case r.Topic != "":
+		target = "topic " + r.Topic
+	}
+	return fmt.Sprintf("restore of %s from backup %s of cluster %s", target, r.Backup, r.Cluster)
+}

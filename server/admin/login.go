@@ -1,0 +1,126 @@
+package admin
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/service/auth"
+)
+
+// Security configures encryption and authentication on the HTTP port. The zero value disables both.
+type Security struct {
+	Guard *auth.Guard // required if TLS or Login is set
+	TLS   bool
+	// Login requires authentication by password, OAuth token or certificate on every path except the probes.
+	// It requires TLS.
+	Login bool
+}
+
+// authenticate puts the client's identity into the context of each request, and rejects clients that fail to
+// authenticate.
+func (s Security) authenticate(next http.Handler, log *slog.Logger) http.Handler {
+	if s.Guard == nil {
+		return next
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if isProbe(r.URL.Path) {
+			next.ServeHTTP(w, r)
+			return
+		}
+		monitoring := r.URL.Path == "/metrics" // metrics must keep working on an isolated broker
+		var leaseErr error
+		if s.Login && !monitoring {
+			leaseErr = s.Guard.AwaitLease(r.Context()) // so that the password is checked against current metadata
+		}
+		id, err := s.Identity(r)
+		if err != nil {
+			log.Debug("refusing a request", "remote", r.RemoteAddr, "path", r.URL.Path, "err", err)
+			s.Challenge(w)
+			refuse(w, r, http.StatusUnauthorized, err.Error())
+			return
+		}
+		if !monitoring && s.Guard.NeedsLease(id) {
+			if err := cmp.Or(leaseErr, s.Guard.AwaitLease(r.Context())); err != nil {
+				refuse(w, r, http.StatusServiceUnavailable, err.Error())
+				return
+			}
+		}
+		r = r.WithContext(auth.WithIdentity(auth.FromHTTPPort(r.Context()), id))
+		// Requests that change something must pass AdmitHTTP here. The few GET routes that return messages or
+		// secrets call AdmitHTTP themselves.
+		if r.Method != http.MethodGet && r.Method != http.MethodHead {
+			if err := s.Guard.AdmitHTTP(r, id, auth.Tools); err != nil {
+				writeForbidden(w, r, err)
+				return
+			}
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// writeForbidden rejects a request that the guard does not admit. Clients of /api expect RabbitMQ's error format.
+func writeForbidden(w http.ResponseWriter, r *http.Request, err error) {
+	if !strings.HasPrefix(r.URL.Path, "/api/") {
+		refuse(w, r, http.StatusForbidden, err.Error())
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(http.StatusForbidden)
+	// Encode fails only if the client has disconnected.
+	_ = json.NewEncoder(w).Encode(map[string]string{"error": "Forbidden", "reason": err.Error()})
+}
+
+// Challenge sets the WWW-Authenticate headers for the supported authentication schemes.
+func (s Security) Challenge(w http.ResponseWriter) {
+	w.Header().Set("WWW-Authenticate", `Basic realm="Balsa", charset="UTF-8"`)
+	if s.acceptsTokens() {
+		w.Header().Add("WWW-Authenticate", `Bearer realm="Balsa"`)
+	}
+}
+
+var (
+	errNoLogin  = errors.New("this port asks for a user: a name and a password (Basic), or a client certificate")
+	errNoTokens = errors.New("this port accepts no tokens: sasl.enabled.mechanisms has no OAUTHBEARER")
+)
+
+// acceptsTokens reports whether clients may authenticate with OAuth tokens.
+func (s Security) acceptsTokens() bool {
+	return s.Login && slices.Contains(s.Guard.Mechanisms(config.HTTPName), "OAUTHBEARER")
+}
+
+// Identity authenticates the sender of a request. A password or a token takes precedence over a certificate.
+func (s Security) Identity(r *http.Request) (auth.Identity, error) {
+	id := auth.Identity{Principal: auth.Anonymous, Host: auth.HostOf(address(r.RemoteAddr))}
+	if name, password, ok := r.BasicAuth(); ok && s.Login {
+		return s.Guard.Password(r.Context(), r.RemoteAddr, name, password)
+	}
+	if scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") && s.Login {
+		if !s.acceptsTokens() {
+			return id, errNoTokens
+		}
+		who, _, err := s.Guard.Token(auth.WithIdentity(r.Context(), id), config.HTTPName, strings.TrimSpace(token))
+		return who, err
+	}
+	if r.TLS != nil {
+		var err error
+		if id.Principal, err = s.Guard.CertificatePrincipal(*r.TLS, config.HTTPName); err != nil {
+			return id, err
+		}
+	}
+	if s.Login && id.Principal == auth.Anonymous {
+		return id, errNoLogin
+	}
+	return id, nil
+}
+
+// address is the remote address of a request as a net.Addr.
+type address string
+
+func (address) Network() string  { return "tcp" }
+func (a address) String() string { return string(a) }

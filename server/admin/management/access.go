@@ -1,0 +1,252 @@
+package management
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/options"
+)
+
+// This file maps the routes of the API to permissions, which package auth checks.
+//
+// A route for one queue or exchange needs the same permissions as the corresponding AMQP method. The other routes need
+// Describe on the cluster to read, and Alter to make changes. Lists omit what the client may not see.
+
+const (
+	consume  = kmsg.ACLOperationRead
+	write    = kmsg.ACLOperationWrite
+	create   = kmsg.ACLOperationCreate
+	remove   = kmsg.ACLOperationDelete
+	describe = kmsg.ACLOperationDescribe
+	alter    = kmsg.ACLOperationAlter
+)
+
+// permissionFunc returns the permissions that a request needs.
+type permissionFunc func(r *http.Request) []auth.Right
+
+func noPermission(*http.Request) []auth.Right { return nil }
+
+func onCluster(op kmsg.ACLOperation) permissionFunc {
+	return func(*http.Request) []auth.Right { return []auth.Right{auth.OnCluster(op)} }
+}
+
+// on requires the operation op on a queue or an exchange. The argument at is the path parameter that holds its name.
+func on(op kmsg.ACLOperation, at string) permissionFunc {
+	return func(r *http.Request) []auth.Right {
+		if strings.HasPrefix(r.URL.Path, "/api/exchanges/") || at == "source" || (at == "target" && pathValue(r, "kind") == "e") {
+			return []auth.Right{auth.OnExchange(op, pathValue(r, "vhost"), pathValue(r, at))}
+		}
+		return []auth.Right{auth.OnQueue(op, pathValue(r, "vhost"), pathValue(r, at))}
+	}
+}
+
+// onBinding derives the permissions from the source and destination in the path.
+func onBinding(rights func(vhost, source, target string, toExchange bool) []auth.Right) permissionFunc {
+	return func(r *http.Request) []auth.Right {
+		return rights(pathValue(r, "vhost"), pathValue(r, "source"), pathValue(r, "target"), pathValue(r, "kind") == "e")
+	}
+}
+
+func both(a, b permissionFunc) permissionFunc {
+	return func(r *http.Request) []auth.Right { return append(a(r), b(r)...) }
+}
+
+// toPublish returns the permissions for publishing to the exchange in the path. The default exchange needs none here,
+// because the routing key selects the queue; authorizePublish checks the permission for that queue.
+func toPublish(r *http.Request) []auth.Right {
+	if exchangeName(r, "name") == "" {
+		return nil
+	}
+	return on(write, "name")(r)
+}
+
+// routePermissions maps each route to the permissions that it needs. Only super users may use a route that is not
+// listed.
+var routePermissions = func() map[string]permissionFunc {
+	all := map[string]permissionFunc{
+		"GET /api/whoami": noPermission, "GET /api/queue-totals": noPermission,
+
+		"GET /api/queues": noPermission, "GET /api/queues/{vhost}": noPermission, "GET /api/exchanges": noPermission, "GET /api/exchanges/{vhost}": noPermission,
+		"GET /api/bindings": noPermission, "GET /api/bindings/{vhost}": noPermission, "GET /api/consumers": noPermission, "GET /api/consumers/{vhost}": noPermission,
+
+		"GET /api/queues/{vhost}/{name}": on(describe, "name"), "GET /api/queues/{vhost}/{name}/bindings": on(describe, "name"),
+		"PUT /api/queues/{vhost}/{name}": on(create, "name"), "DELETE /api/queues/{vhost}/{name}": on(remove, "name"),
+		"GET /api/queues/{vhost}/{name}/peek": on(consume, "name"), "POST /api/queues/{vhost}/{name}/get": on(consume, "name"),
+		"DELETE /api/queues/{vhost}/{name}/contents": on(consume, "name"), "DELETE /api/queues/{vhost}/{name}/delayed": on(consume, "name"),
+
+		// The redrive handler also checks Write on each target queue.
+		"POST /api/queues/{vhost}/{name}/redrive": on(consume, "name"),
+		"GET /api/queues/{vhost}/{name}/find":     on(consume, "name"), "GET /api/queues/{vhost}/{name}/trace": on(consume, "name"),
+
+		"GET /api/exchanges/{vhost}/{name}": on(describe, "name"), "GET /api/exchanges/{vhost}/{name}/bindings/source": on(describe, "name"),
+		"GET /api/exchanges/{vhost}/{name}/bindings/destination": on(describe, "name"), "PUT /api/exchanges/{vhost}/{name}": on(create, "name"),
+		"DELETE /api/exchanges/{vhost}/{name}": on(remove, "name"), "POST /api/exchanges/{vhost}/{name}/publish": toPublish,
+
+		"PUT /api/vhosts/{vhost}": onCluster(alter), "DELETE /api/vhosts/{vhost}": onCluster(alter),
+		"PUT /api/policies/{vhost}/{name}": onCluster(alter), "DELETE /api/policies/{vhost}/{name}": onCluster(alter),
+		"POST /api/definitions": onCluster(alter), "POST /api/definitions/{vhost}": onCluster(alter), "DELETE /api/connections/{name}": onCluster(alter),
+
+		// Brokers use these routes among themselves.
+		"GET " + LocalQueues: onCluster(kmsg.ACLOperationClusterAction), "GET " + LocalQueues + "/{topic}/{partition}": onCluster(kmsg.ACLOperationClusterAction),
+		"GET " + LocalConnections: onCluster(kmsg.ACLOperationClusterAction), "DELETE " + LocalConnections + "/{name}": onCluster(kmsg.ACLOperationClusterAction),
+	}
+	const binding = " /api/bindings/{vhost}/e/{source}/{kind}/{target}"
+	all["GET"+binding], all["GET"+binding+"/{props}"] = both(on(describe, "source"), on(describe, "target")), both(on(describe, "source"), on(describe, "target"))
+	all["POST"+binding], all["DELETE"+binding+"/{props}"] = onBinding(auth.ToBind), onBinding(auth.ToUnbind)
+	for _, path := range []string{
+		"overview", "cluster-name", "nodes", "nodes/{name}", "vhosts", "vhosts/{vhost}", "policies", "policies/{vhost}", "policies/{vhost}/{name}",
+		"connections", "connections/{name}", "vhosts/{vhost}/connections", "channels", "definitions", "definitions/{vhost}",
+		"health/checks/alarms", "health/checks/local-alarms", "health/checks/virtual-hosts", "health/checks/node-is-quorum-critical",
+		"health/checks/port-listener/{port}", "health/checks/protocol-listener/{protocol}", "healthchecks/node", "healthchecks/node/{name}",
+		"aliveness-test/{vhost}",
+	} {
+		all["GET /api/"+path] = onCluster(describe)
+	}
+	for pattern := range new(handlers).clusterRoutes() {
+		all[pattern] = onCluster(alter)
+		if strings.HasPrefix(pattern, "GET ") {
+			all[pattern] = onCluster(describe)
+		}
+	}
+	return all
+}()
+
+// authorized wraps a handler. It checks the client's permissions, and removes from the response what the client may not
+// see.
+func (a *handlers) authorized(pattern string, f func(*http.Request) (any, error)) func(*http.Request) (any, error) {
+	rights := routePermissions[pattern]
+	f = a.audited(pattern, f)
+	return func(r *http.Request) (any, error) {
+		if rights != nil && slices.ContainsFunc(rights(r), readsMessages) {
+			if err := a.Guard.AdmitHTTP(r, auth.IdentityOfRequest(r), auth.Tools); err != nil {
+				return nil, &httpError{http.StatusForbidden, err.Error()}
+			}
+		}
+		if !a.Guard.Checks(auth.IdentityOfRequest(r)) {
+			return f(r)
+		}
+		if rights == nil {
+			return nil, &httpError{http.StatusForbidden, "only super users may do this"}
+		}
+		if err := a.authorize(r, rights(r)...); err != nil {
+			return nil, err
+		}
+		result, err := f(r)
+		switch result := result.(type) {
+		case []object:
+			return a.filterVisible(r, result), err
+		case object:
+			for _, list := range []string{"queues", "exchanges"} { // These are lists in an export of definitions.
+				if l, ok := result[list].([]object); ok {
+					result[list] = a.filterVisible(r, l)
+				}
+			}
+		}
+		return result, err
+	}
+}
+
+// readsMessages reports whether a permission lets a client read messages. ClusterAction does, because brokers use it to
+// peek at each other's queues.
+func readsMessages(r auth.Right) bool {
+	return r.Operation == consume || r.Operation == kmsg.ACLOperationClusterAction
+}
+
+// authorize returns an error unless the client has all of these permissions.
+func (a *handlers) authorize(r *http.Request, rights ...auth.Right) error {
+	if _, ok := a.Guard.Authorize(auth.IdentityOfRequest(r), r.Method+" "+r.URL.Path, rights...); !ok {
+		return accessRefused(r)
+	}
+	return nil
+}
+
+func accessRefused(r *http.Request) error {
+	return &httpError{http.StatusForbidden, "access refused for user '" + strings.TrimPrefix(auth.IdentityOfRequest(r).Principal, "User:") + "'"}
+}
+
+// authorizePublish checks that the client may publish to the message's destination and use its user_id property.
+func (a *handlers) authorizePublish(r *http.Request, vhost string, m *message.Message) error {
+	id := auth.IdentityOfRequest(r)
+	if _, ok := new(auth.Publisher).Check(a.Guard, id, r.Method+" "+r.URL.Path, vhost, m); !ok {
+		return accessRefused(r)
+	}
+	properties, _ := wire.ScanProperties(m.Properties) // malformed properties are refused by the caller
+	if claimed := properties[wire.UserID]; len(claimed) > 0 && !a.Guard.MayClaim(id, string(claimed)) {
+		user := strings.TrimPrefix(id.Principal, "User:")
+		return badRequest(fmt.Sprintf("user_id property set to '%s' but authenticated user was '%s'", claimed, user))
+	}
+	return nil
+}
+
+// visibility returns a function that reports whether the client may see a queue or an exchange. Its first argument is
+// auth.OnQueue or auth.OnExchange. The default exchange is visible to every user.
+func (a *handlers) visibility(r *http.Request) func(on resourceRight, vhost, name string) bool {
+	id := auth.IdentityOfRequest(r)
+	checks := a.Guard.Checks(id)
+	return func(on resourceRight, vhost, name string) bool {
+		return !checks || name == "" || a.Guard.Permits(id, on(describe, vhost, name))
+	}
+}
+
+// resourceRight is the type of auth.OnQueue and auth.OnExchange.
+type resourceRight func(op kmsg.ACLOperation, vhost, name string) auth.Right
+
+// filterVisible removes the queues, exchanges and consumers that the client may not see. It keeps other objects.
+func (a *handlers) filterVisible(r *http.Request, list []object) []object {
+	visible := a.visibility(r)
+	return slices.DeleteFunc(list, func(o object) bool {
+		vhost, _ := o["vhost"].(string)
+		if vhost == "" {
+			vhost = pathValue(r, "vhost")
+		}
+		sees := func(on resourceRight, name any) bool { return visible(on, vhost, name.(string)) }
+		switch {
+		case o["queue"] != nil:
+			vhost = field(o, "queue.vhost").(string)
+			return !sees(auth.OnQueue, field(o, "queue.name"))
+		case o["internal"] != nil:
+			return !sees(auth.OnExchange, o["name"])
+		case o["durable"] != nil:
+			return !sees(auth.OnQueue, o["name"])
+		}
+		return false
+	})
+}
+
+// authorizeDeclare checks that the client may set up the forwarding, such as dead-lettering, that the arguments of a
+// declaration ask for.
+func (a *handlers) authorizeDeclare(r *http.Request, d *declaration) error {
+	rights := auth.ToDeclareQueue
+	if strings.HasPrefix(r.URL.Path, "/api/exchanges/") {
+		rights = auth.ToDeclareExchange
+	}
+	return a.authorize(r, rights(pathValue(r, "vhost"), pathValue(r, "name"), options.PlainTable(table(d.Arguments)))...)
+}
+
+// userOf returns the name of the authenticated user, or "" for an anonymous client.
+func userOf(r *http.Request) string {
+	principal := auth.IdentityOfRequest(r).Principal
+	if principal == auth.Anonymous {
+		return ""
+	}
+	return strings.TrimPrefix(principal, "User:")
+}
+
+// whoami describes the user. For an anonymous client it returns RabbitMQ's default user.
+func (a *handlers) whoami(r *http.Request) (any, error) {
+	if userOf(r) == "" {
+		return guest, nil
+	}
+	tag := "administrator"
+	if a.Guard.Checks(auth.IdentityOfRequest(r)) {
+		tag = "management"
+	}
+	return object{"name": userOf(r), "tags": []string{tag}}, nil
+}

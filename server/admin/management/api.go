@@ -1,0 +1,259 @@
+// Package management implements the part of RabbitMQ's HTTP management API that common tools and the tests of client
+// libraries use: /api/overview, /api/queues and so on.
+//
+// A broker knows only its own connections and the state of the queues that it leads, so the handlers collect these from
+// all brokers (peers.go).
+package management
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/iolock"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/listener"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
+)
+
+const (
+	maxBody     = 16 << 20         // bytes in a request; definitions can be large
+	maxRequests = 16               // concurrent requests
+	timeout     = 60 * time.Second // per request; a change waits for all live brokers
+)
+
+// Options configure the API. Listeners, Guard and Logger are optional.
+type Options struct {
+	Node   *cluster.Node
+	Queues *queue.Service
+	// Connections lists the AMQP connections of this broker. Close closes one of them, and reports whether it existed.
+	Connections func() []Connection
+	Close       func(name, reason string) bool
+	// Listeners lists the ports of this broker that are not in the metadata: the AMQP-only ports and the HTTP port.
+	Listeners func() []Listener
+	// Peer returns a client for the HTTP API of another broker.
+	Peer    func(node int32) api.Client
+	Version string
+	Guard   *auth.Guard  // checks permissions; nil allows everything
+	Logger  *slog.Logger // nil discards the log
+}
+
+// handlers holds the state that the handlers of all routes share.
+type handlers struct {
+	Options
+	slots chan struct{}
+	// changingACLs serializes changes of users and ACLs on this broker. A handler holds it from the time it reads their
+	// current state until it has stored its change.
+	changingACLs iolock.Mutex
+}
+
+// object is a JSON object with RabbitMQ's field names.
+type object = map[string]any
+
+// API is the handler for /api/, LocalQueues and LocalConnections. It is safe for concurrent use.
+type API struct {
+	http.Handler
+	handlers *handlers
+}
+
+// New returns the API of a broker whose queue service has started.
+func New(o Options) *API {
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	if o.Guard == nil {
+		o.Guard = auth.Open()
+	}
+	if o.Listeners == nil {
+		o.Listeners = func() []Listener { return nil }
+	}
+	a := &handlers{Options: o, slots: make(chan struct{}, maxRequests)}
+	mux := http.NewServeMux()
+	a.routes(func(pattern string, f func(*http.Request) (any, error)) {
+		mux.Handle(pattern, a.handler(a.authorized(pattern, f)))
+	})
+	mux.Handle("/", a.handler(func(r *http.Request) (any, error) {
+		return nil, &httpError{http.StatusNotFound, "Balsa does not have " + r.Method + " " + r.URL.Path}
+	}))
+	// A page on another site can make a browser send requests here. Reject cross-origin requests that change something.
+	return &API{http.NewCrossOriginProtection().Handler(a.limited(keepEscapes(mux))), a}
+}
+
+// limited bounds the number of concurrent requests below /api/. Requests between brokers are exempt, because two
+// brokers could otherwise wait for each other.
+func (a *handlers) limited(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/api/") {
+			if listener.Acquire(r.Context(), a.slots) != nil {
+				return
+			}
+			defer func() { <-a.slots }()
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// keepEscapes prepares a path for http.ServeMux, which treats a final %2F as a trailing slash and would find no virtual
+// host in /api/queues/%2F. The mux receives the path escaped twice, and pathValue removes the second escaping. A
+// trailing slash is ignored, as in RabbitMQ.
+func keepEscapes(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		escaped := strings.TrimSuffix(r.URL.EscapedPath(), "/")
+		r = r.Clone(r.Context())
+		r.URL.Path, r.URL.RawPath = escaped, strings.ReplaceAll(escaped, "%", "%25")
+		next.ServeHTTP(w, r)
+	})
+}
+
+// pathValue returns an unescaped path parameter.
+func pathValue(r *http.Request, name string) string {
+	s, err := url.PathUnescape(r.PathValue(name))
+	if err != nil {
+		return r.PathValue(name)
+	}
+	return s
+}
+
+// status is a response without a body.
+type status int
+
+const (
+	created status = http.StatusCreated
+	noBody  status = http.StatusNoContent
+)
+
+// createdAt is a 201 response with this Location header.
+type createdAt string
+
+// putStatus returns the status of a successful PUT.
+func putStatus(isNew bool) status {
+	if isNew {
+		return created
+	}
+	return noBody
+}
+
+// httpError is an error with its HTTP status.
+type httpError struct {
+	status int
+	reason string
+}
+
+func (f *httpError) Error() string { return f.reason }
+
+var errNotFound = &httpError{http.StatusNotFound, "Not Found"}
+
+func badRequest(reason string) error { return &httpError{http.StatusBadRequest, reason} }
+
+// handler writes the result of f, which is a status or a value to encode as JSON.
+func (a *handlers) handler(f func(*http.Request) (any, error)) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), timeout)
+		defer cancel()
+		r = r.WithContext(ctx)
+		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
+		result, err := f(r)
+		if list, ok := result.([]object); ok && err == nil {
+			result, err = paginate(ctx, list, r.URL.Query())
+		} else if list, ok := result.(pageable); ok && err == nil {
+			result, err = list.paginate(ctx, r.URL.Query())
+		}
+		if err != nil {
+			a.writeError(w, r, err)
+			return
+		}
+		if location, ok := result.(createdAt); ok {
+			w.Header().Set("Location", string(location))
+			result = created
+		}
+		if s, ok := result.(status); ok {
+			w.WriteHeader(int(s))
+			return
+		}
+		a.writeJSON(w, http.StatusOK, result)
+	})
+}
+
+// writeError writes an error in RabbitMQ's format.
+func (a *handlers) writeError(w http.ResponseWriter, r *http.Request, err error) {
+	code, reason := http.StatusInternalServerError, err.Error()
+	left, partly := errors.AsType[*importError](err)
+	if partly {
+		code = http.StatusBadRequest
+	} else if f, ok := errors.AsType[*httpError](err); ok {
+		code = f.status
+	} else if _, ok := errors.AsType[*meta.Error](err); ok {
+		code = http.StatusBadRequest
+	} else if _, ok := errors.AsType[*wire.Error](err); ok { // the request has a value that is invalid in AMQP
+		code = http.StatusBadRequest
+	} else if q, ok := errors.AsType[*refusal.Error](err); ok {
+		switch q.Kind {
+		case refusal.NotFound:
+			code = http.StatusNotFound
+		case refusal.Unavailable:
+			code = http.StatusServiceUnavailable
+		default:
+			code = http.StatusBadRequest
+		}
+	}
+	names := map[int]string{http.StatusNotFound: "Object Not Found", http.StatusBadRequest: "bad_request"}
+	answer := object{"error": names[code], "reason": reason}
+	if names[code] == "" {
+		answer["error"] = http.StatusText(code)
+	}
+	if code == http.StatusServiceUnavailable && strings.HasPrefix(r.URL.Path, "/api/health") {
+		answer["status"] = "failed"
+	}
+	if partly {
+		answer["not_taken"] = left.what
+	}
+	if code >= http.StatusInternalServerError {
+		a.Logger.Warn("A request to the management API failed", "method", r.Method, "path", r.URL.Path, "err", err)
+	}
+	a.writeJSON(w, code, answer)
+}
+
+func (a *handlers) writeJSON(w http.ResponseWriter, code int, v any) {
+	body, encoded := v.(encodedJSON)
+	var err error
+	if !encoded {
+		body, err = json.Marshal(v)
+	}
+	if err != nil {
+		a.Logger.Error("Cannot encode a response of the management API", "err", err)
+		code, body = http.StatusInternalServerError, []byte(`{"error":"Internal Server Error"}`)
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(code)
+	_, _ = w.Write(body) // fails only if the client has disconnected
+}
+
+// decodeBody decodes the JSON body of a request into the argument `into`. An empty body is not an error and changes
+// nothing.
+func decodeBody(r *http.Request, into any) error {
+	d := json.NewDecoder(r.Body)
+	d.UseNumber()
+	err := d.Decode(into)
+	if err == nil || errors.Is(err, io.EOF) {
+		return nil
+	}
+	if _, ok := errors.AsType[*wire.Error](err); ok {
+		return err
+	}
+	if tooLarge, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return &httpError{http.StatusRequestEntityTooLarge, fmt.Sprintf("the request is larger than the limit of %d bytes", tooLarge.Limit)}
+	}
+	return badRequest("not_json: " + err.Error())
+}

@@ -1,0 +1,274 @@
+package management
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/base64"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue"
+)
+
+// binding is a binding as it appears in the API and in a definitions file. Unlike api.Binding, it has the virtual
+// host, and decoding validates its arguments.
+type binding struct {
+	Source     string `json:"source"`
+	VHost      string `json:"vhost,omitempty"`
+	Target     string `json:"destination"`
+	TargetType string `json:"destination_type"` // queue or exchange
+	Key        string `json:"routing_key"`
+	Arguments  fields `json:"arguments"`
+	// Properties distinguishes bindings that have the same source and target. It consists of the routing key, followed
+	// by a hash of the arguments if there are any.
+	Properties string `json:"properties_key,omitempty"`
+
+	stored *meta.Binding
+}
+
+func propertiesKey(key, arguments string) string {
+	out := strings.ReplaceAll(url.QueryEscape(key), "~", "%7E")
+	if len(storedArguments(arguments)) > 0 {
+		sum := sha256.Sum256([]byte(arguments))
+		return out + "~" + base64.RawURLEncoding.EncodeToString(sum[:6])
+	}
+	if out == "" {
+		return "~"
+	}
+	return out
+}
+
+// bindings calls f for each binding of a virtual host, or of all if vhost is empty. This includes the implicit binding
+// of each queue to the default exchange.
+func (a *handlers) bindings(vhost string, f func(*binding)) {
+	img := a.Node.Image()
+	for t := range img.Queues() {
+		if q := t.Queue; vhost == "" || q.VHost == vhost {
+			f(&binding{VHost: q.VHost, Target: q.Name, TargetType: "queue", Key: q.Name, Arguments: object{}, Properties: propertiesKey(q.Name, "")})
+		}
+	}
+	for name, x := range img.Exchanges() {
+		if vhost != "" && name.VHost != vhost {
+			continue
+		}
+		for stored := range x.Bindings.All() {
+			if b := describeBinding(img, name, stored); b != nil {
+				f(b)
+			}
+		}
+	}
+}
+
+// describeBinding describes a binding of an exchange. It returns nil if the destination is a topic that does not exist.
+func describeBinding(img *meta.Image, source meta.QueueName, stored *meta.Binding) *binding {
+	b := &binding{
+		Source: source.Name, VHost: source.VHost, Target: stored.Exchange, TargetType: "exchange", Key: stored.Key,
+		Arguments:  JSONTable(storedArguments(stored.Arguments)),
+		Properties: propertiesKey(stored.Key, stored.Arguments),
+		stored:     stored,
+	}
+	if stored.Exchange == "" {
+		t := img.TopicByID(stored.Topic)
+		if t == nil {
+			return nil
+		}
+		b.Target, b.TargetType = declared(t).Name, "queue"
+	}
+	return b
+}
+
+var bindingColumns = []column[*binding]{
+	{name: "arguments", value: func(b *binding) any { return object(b.Arguments) }},
+	{name: "destination", value: func(b *binding) any { return b.Target }},
+	{name: "destination_type", value: func(b *binding) any { return b.TargetType }},
+	{name: "properties_key", value: func(b *binding) any { return b.Properties }},
+	{name: "routing_key", value: func(b *binding) any { return b.Key }},
+	{name: "source", value: func(b *binding) any { return b.Source }},
+	{name: "vhost", value: func(b *binding) any { return b.VHost }},
+}
+
+func (b *binding) object() object { return (&largeList[*binding]{columns: bindingColumns}).object(b) }
+
+func compareBindings(a, b *binding) int {
+	if c := cmp.Or(strings.Compare(a.VHost, b.VHost), strings.Compare(a.Source, b.Source)); c != 0 {
+		return c
+	}
+	return cmp.Or(strings.Compare(a.TargetType, b.TargetType), strings.Compare(a.Target, b.Target),
+		strings.Compare(a.Properties, b.Properties))
+}
+
+// filterBindings lists the bindings of a virtual host that the client may see, and for which keep returns true.
+func (a *handlers) filterBindings(r *http.Request, vhost string, keep func(*binding) bool) *largeList[*binding] {
+	list := &largeList[*binding]{columns: bindingColumns}
+	sees := a.visibility(r)
+	a.bindings(vhost, func(b *binding) {
+		onTarget := auth.OnQueue
+		if b.TargetType == "exchange" {
+			onTarget = auth.OnExchange
+		}
+		if keep(b) && sees(auth.OnExchange, b.VHost, b.Source) && sees(onTarget, b.VHost, b.Target) {
+			list.rows = append(list.rows, b)
+		}
+	})
+	slices.SortFunc(list.rows, compareBindings)
+	return list
+}
+
+// listBindings lists bindings. The parameter destination_type, which is Balsa's addition, selects those to queues or
+// those to exchanges.
+func (a *handlers) listBindings(r *http.Request, vhost string) (any, error) {
+	kind := r.URL.Query().Get("destination_type")
+	return a.filterBindings(r, vhost, func(b *binding) bool { return kind == "" || b.TargetType == kind }), nil
+}
+
+// countBindings returns the number of bindings of an exchange whose destinations the client may see.
+func (a *handlers) countBindings(r *http.Request, img *meta.Image, vhost string, x *meta.Exchange) (n int) {
+	sees := a.visibility(r)
+	for b := range x.Bindings.All() {
+		if b.Exchange != "" {
+			if sees(auth.OnExchange, vhost, b.Exchange) {
+				n++
+			}
+		} else if t := img.TopicByID(b.Topic); t != nil && sees(auth.OnQueue, vhost, declared(t).Name) {
+			n++
+		}
+	}
+	return n
+}
+
+func (a *handlers) bindingsOfQueue(r *http.Request) (any, error) {
+	if _, err := a.queueOf(r); err != nil {
+		return nil, err
+	}
+	name := pathValue(r, "name")
+	return a.filterBindings(r, pathValue(r, "vhost"),
+		func(b *binding) bool { return b.TargetType == "queue" && b.Target == name }), nil
+}
+
+func (a *handlers) bindingsFromExchange(r *http.Request) (any, error) {
+	vhost, name, _, err := a.exchangeOf(r)
+	if err != nil {
+		return nil, err
+	}
+	return a.filterBindings(r, vhost, func(b *binding) bool { return b.Source == name }), nil
+}
+
+func (a *handlers) bindingsToExchange(r *http.Request) (any, error) {
+	vhost, name, _, err := a.exchangeOf(r)
+	if err != nil {
+		return nil, err
+	}
+	return a.filterBindings(r, vhost,
+		func(b *binding) bool { return b.TargetType == "exchange" && b.Target == name }), nil
+}
+
+// bindingEnds reads the source and the destination from the path. The kind of the destination is q or e.
+func (a *handlers) bindingEnds(r *http.Request) (*binding, error) {
+	b := &binding{VHost: pathValue(r, "vhost"), Source: exchangeName(r, "source"), Target: pathValue(r, "target"), TargetType: "queue"}
+	img := a.Node.Image()
+	target := img.Queue(b.VHost, b.Target) != nil
+	switch pathValue(r, "kind") {
+	case "q":
+	case "e":
+		b.TargetType = "exchange"
+		target = img.Exchange(b.VHost, b.Target) != nil
+	default:
+		return nil, errNotFound
+	}
+	if !target || img.Exchange(b.VHost, b.Source) == nil {
+		return nil, errNotFound
+	}
+	return b, nil
+}
+
+func (b *binding) sameEnds(o *binding) bool {
+	return b.Source == o.Source && b.Target == o.Target && b.TargetType == o.TargetType
+}
+
+func (a *handlers) bindingsBetween(r *http.Request) (any, error) {
+	ends, err := a.bindingEnds(r)
+	if err != nil {
+		return nil, err
+	}
+	return a.filterBindings(r, ends.VHost, ends.sameEnds), nil
+}
+
+// findBinding returns the binding that the path identifies by its properties key.
+func (a *handlers) findBinding(r *http.Request) (*binding, error) {
+	ends, err := a.bindingEnds(r)
+	if err != nil {
+		return nil, err
+	}
+	var found *binding
+	a.bindings(ends.VHost, func(b *binding) {
+		// The path was unescaped once. Some clients escape the properties key again and others do not, so accept both
+		// forms.
+		if props := pathValue(r, "props"); b.sameEnds(ends) && (b.Properties == props || b.stored != nil && b.stored.Arguments == "" && b.Key == props) {
+			found = b
+		}
+	})
+	if found == nil {
+		return nil, errNotFound
+	}
+	return found, nil
+}
+
+func (a *handlers) getBinding(r *http.Request) (any, error) {
+	b, err := a.findBinding(r)
+	if err != nil {
+		return nil, err
+	}
+	return b.object(), nil
+}
+
+func (a *handlers) bind(r *http.Request) (any, error) {
+	b, err := a.bindingEnds(r)
+	if err != nil {
+		return nil, err
+	}
+	var body struct {
+		Key       string `json:"routing_key"`
+		Arguments fields `json:"arguments"`
+	}
+	if err := decodeBody(r, &body); err != nil {
+		return nil, err
+	}
+	b.Key, b.Arguments = body.Key, body.Arguments
+	if err := a.addBinding(r.Context(), b); err != nil {
+		return nil, err
+	}
+	// The Location header is relative to the request's path. Tools read the binding's ID from that header.
+	key := propertiesKey(b.Key, string(fieldtable.Append(nil, table(b.Arguments))))
+	return createdAt(url.PathEscape(b.Target) + "/" + url.QueryEscape(key)), nil
+}
+
+func (a *handlers) addBinding(ctx context.Context, b *binding) error {
+	auditSettings(ctx, object{"routing_key": b.Key})
+	if err := wire.CheckShort("the routing key", b.Key); err != nil {
+		return err
+	}
+	return a.Queues.Bind(ctx, queue.Binding{
+		VHost: b.VHost, Source: b.Source, Target: b.Target, ToExchange: b.TargetType == "exchange", Key: b.Key, Arguments: table(b.Arguments),
+	}, "")
+}
+
+func (a *handlers) unbind(r *http.Request) (any, error) {
+	b, err := a.findBinding(r)
+	if err != nil {
+		return nil, err
+	}
+	if b.stored == nil {
+		return nil, badRequest("queues cannot be unbound from the default exchange")
+	}
+	return noBody, a.Queues.Unbind(r.Context(), queue.Binding{
+		VHost: b.VHost, Source: b.Source, Target: b.Target, ToExchange: b.TargetType == "exchange", Key: b.Key,
+		Arguments: storedArguments(b.stored.Arguments),
+	}, "")
+}

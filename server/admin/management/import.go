@@ -1,0 +1,396 @@
+package management
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/service/auth"
+)
+
+// importError lists the definitions that could not be imported. All others were imported.
+type importError struct{ what []string }
+
+func (n *importError) Error() string {
+	return fmt.Sprintf("%s could not be imported: %s",
+		humanize.Plural(len(n.what), "definition"), strings.Join(n.what, "; "))
+}
+
+// DefinitionLists names the lists in a definitions file, in dependency order.
+var DefinitionLists = []string{
+	"vhosts", "users", "permissions", "topic_permissions", "global_parameters", "parameters", "policies", "exchanges", "queues", "bindings",
+}
+
+// originFields are the fields of a definitions file that only describe where it was exported.
+var originFields = []string{
+	"rabbit_version", "rabbitmq_version", "product_name", "product_version", "rabbitmq_definition_format", "original_cluster_name",
+	"original_vhost_name", "explanation",
+}
+
+// vhostFields are the top-level fields that describe the virtual host in an export of a single virtual host.
+var vhostFields = []string{"metadata", "description", "tags", "default_queue_type", "limits"}
+
+// needsUpgrade is the reason given for skipping entries that the cluster cannot store at its current feature level.
+var needsUpgrade = skip(fmt.Sprintf("this needs balsa.version %d; run `balsa feature upgrade` and import the file again", meta.TrustLevel))
+
+// importConcurrency is the number of entries of a list that are imported concurrently.
+const importConcurrency = 16
+
+// ImportReport is the response to an import with the parameter report=true.
+type ImportReport struct {
+	NotTaken []string `json:"not_taken"` // one line for each entry that failed
+	Skipped  []string `json:"skipped"`   // one line for each entry that was omitted on purpose
+	Notes    []string `json:"notes"`     // remarks about entries that behave differently than in RabbitMQ
+}
+
+// importDefinitions declares everything in a definitions file. An entry that fails does not stop the others.
+func (a *handlers) importDefinitions(r *http.Request, vhost string) (any, error) {
+	parts := map[string]json.RawMessage{}
+	if err := decodeBody(r, &parts); err != nil {
+		return nil, err
+	}
+	if len(parts) == 0 {
+		return nil, badRequest("the request has no definitions")
+	}
+	first, err := strconv.ParseUint(cmp.Or(r.URL.Query().Get("first-index"), "0"), 10, 30)
+	if err != nil {
+		return nil, badRequest("first-index must be a whole number from 0 to 1073741823")
+	}
+	i := &importer{a: a, r: r, vhost: vhost, parts: parts, first: int(first)}
+	i.confined = vhost != "" && r.URL.Query().Get("keep-vhosts") != "true"
+	if err := i.run(); err != nil {
+		return nil, err
+	}
+	switch {
+	case r.URL.Query().Get("report") == "true":
+		return &i.report, nil
+	case len(i.report.NotTaken) > 0:
+		return nil, &importError{i.report.NotTaken}
+	}
+	return noBody, nil
+}
+
+// importer holds the state of one import of a definitions file.
+type importer struct {
+	a     *handlers
+	r     *http.Request
+	vhost string                     // the default for entries without a virtual host
+	parts map[string]json.RawMessage // the fields that are still to be imported
+	// first is the index that the first entry of each list has in the original file. It is not 0 when a client splits a
+	// large file into several requests.
+	first int
+	// confined imports every entry into vhost, whichever virtual host the entry names.
+	confined bool
+	// keepExisting skips the entries of existing queues and exchanges, instead of checking that they are equivalent.
+	keepExisting bool
+
+	mu     sync.Mutex // guards report
+	report ImportReport
+}
+
+// run imports all parts, and fills in the report.
+func (i *importer) run() error {
+	if err := i.ownVHost(); err != nil {
+		return err
+	}
+	importList(i, "vhosts", importConcurrency, i.virtualHost)
+	if i.a.Node.Image().Feature(meta.FeatureBalsa) < meta.TrustLevel {
+		for _, list := range []string{"users", "permissions", "topic_permissions"} {
+			importList(i, list, 1, func(*json.RawMessage) error { return needsUpgrade })
+		}
+	}
+	importList(i, "users", 1, i.user)
+	importList(i, "permissions", 1, i.permission) // in file order, because two permissions can conflict
+	importList(i, "topic_permissions", 1, (*topicPermission).check)
+	importList(i, "global_parameters", importConcurrency, i.globalParameter)
+	importList(i, "parameters", importConcurrency, i.parameter)
+	importList(i, "policies", importConcurrency, func(p *policy) error {
+		p.VHost = i.vhostOf(p.VHost)
+		return i.a.setPolicy(i.r.Context(), p)
+	})
+	importList(i, "exchanges", importConcurrency, i.exchange)
+	importList(i, "queues", importConcurrency, i.queue)
+	importList(i, "bindings", importConcurrency, i.binding)
+	for _, name := range slices.Sorted(maps.Keys(i.parts)) {
+		if !slices.Contains(originFields, name) {
+			i.add(&i.report.NotTaken, name+": Balsa does not have this")
+		}
+	}
+	slices.Sort(i.report.NotTaken)
+	return nil
+}
+
+func (i *importer) add(to *[]string, line string) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	*to = append(*to, line)
+}
+
+// vhostOf returns the virtual host for an entry that names the given one, or none.
+func (i *importer) vhostOf(named string) string {
+	if i.confined || named == "" {
+		return i.vhost
+	}
+	return named
+}
+
+// checkConfined skips an entry that describes another virtual host, or grants access to it.
+func (i *importer) checkConfined(named string) error {
+	if named != "" && i.vhostOf(named) != named {
+		return skip("this import changes only the virtual host " + i.vhost)
+	}
+	return nil
+}
+
+// ownVHost chooses the default virtual host for entries that do not name one. This is the virtual host in the URL path,
+// or else the virtual host that the file was exported from. ownVHost also applies the properties that the file gives
+// for that virtual host.
+func (i *importer) ownVHost() error {
+	var original string
+	_ = json.Unmarshal(i.parts["original_vhost_name"], &original) // most files lack this field
+	i.vhost = cmp.Or(i.vhost, original, meta.DefaultVHost)
+	described := map[string]json.RawMessage{}
+	for _, name := range vhostFields {
+		if value, ok := i.parts[name]; ok {
+			described[name] = value
+			delete(i.parts, name)
+		}
+	}
+	if len(described) == 0 && i.a.Node.Image().HasVHost(i.vhost) {
+		return nil
+	}
+	b, err := json.Marshal(described)
+	if err != nil {
+		return err
+	}
+	v := virtualHost{Name: i.vhost}
+	if err = decodeObject(b, &v); err == nil {
+		err = i.virtualHost(&v)
+	}
+	if err != nil {
+		i.add(&i.report.NotTaken, "vhosts "+i.vhost+": "+err.Error())
+	}
+	return nil
+}
+
+// skip is the error for an entry that is omitted on purpose.
+type skip string
+
+func (s skip) Error() string { return string(s) }
+
+// importList imports one list of the file. Entries are decoded separately, so that a malformed one does not fail the
+// others.
+func importList[T any](i *importer, list string, atOnce int, take func(*T) error) {
+	raw := i.parts[list]
+	delete(i.parts, list)
+	var entries []json.RawMessage
+	if raw != nil && json.Unmarshal(raw, &entries) != nil {
+		i.add(&i.report.NotTaken, list+": it is not a list")
+		return
+	}
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, atOnce)
+	for n, entry := range entries {
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			var one T
+			err := cmp.Or(i.r.Context().Err(), decodeObject(entry, &one))
+			if err == nil {
+				err = take(&one)
+			}
+			if err == nil {
+				return
+			}
+			to := &i.report.NotTaken
+			if _, skipped := errors.AsType[skip](err); skipped {
+				to = &i.report.Skipped
+			}
+			i.add(to, EntryName(list, i.first+n, entry)+": "+err.Error())
+		})
+	}
+	wg.Wait()
+}
+
+// EntryName identifies an entry of a definitions file in messages, even if the entry is malformed. An entry without a
+// name is identified by its index, not its text, which may contain a password.
+func EntryName(list string, index int, entry json.RawMessage) string {
+	var e struct {
+		Name, Component, User, Exchange, VHost, Source, Destination string
+		Key                                                         string `json:"routing_key"`
+	}
+	_ = json.Unmarshal(entry, &e) // on an error, use the fields that could be decoded
+	name := strings.TrimSpace(e.Component + " " + e.Name + e.User + " " + e.Exchange)
+	if e.Source != "" || e.Destination != "" {
+		name = fmt.Sprintf("%s -> %s (%s)", e.Source, e.Destination, e.Key)
+	}
+	if name == "" {
+		return fmt.Sprintf("%s[%d]", list, index)
+	}
+	if e.VHost != "" && e.VHost != meta.DefaultVHost {
+		name += " in vhost " + e.VHost
+	}
+	return fmt.Sprintf("%s %.1000s", list, name)
+}
+
+func (i *importer) virtualHost(v *virtualHost) error {
+	if err := i.checkConfined(v.Name); err != nil {
+		return err
+	}
+	skipped, err := i.a.setVHost(i.r, v)
+	if err != nil {
+		return err
+	}
+	if skipped {
+		i.add(&i.report.Notes, "vhosts "+v.Name+": its properties and limits are skipped: "+needsUpgrade.Error())
+	}
+	if v.Tracing {
+		i.add(&i.report.Notes, "vhosts "+v.Name+": tracing has no effect; `balsa queue trace` follows the messages of a queue")
+	}
+	return nil
+}
+
+// user creates a user. An existing user keeps the password and tags, so an import cannot lock out an administrator.
+func (i *importer) user(u *user) error {
+	if credentialsOf(i.a.Node.Image(), u.Name) != nil {
+		return nil
+	}
+	if u.isDefaultGuest() {
+		return skip("the password is guest, which RabbitMQ accepts only from localhost and Balsa would accept from anywhere")
+	}
+	if err := i.a.setUser(i.r, u); err != nil {
+		return err
+	}
+	if !auth.HasPassword(credentialsOf(i.a.Node.Image(), u.Name)) {
+		i.add(&i.report.Notes, "users "+u.Name+": the file has no password for this user; `balsa user password` sets one")
+	}
+	return nil
+}
+
+func (u *user) isDefaultGuest() bool {
+	switch {
+	case u.Name != "guest":
+		return false
+	case u.Password != nil && *u.Password != "":
+		return *u.Password == "guest"
+	case u.Hash == nil:
+		return false
+	}
+	c, err := auth.ImportedCredential(*u.Hash, u.Algorithm)
+	return err == nil && auth.ImportedPasswordIs(c, "guest")
+}
+
+func (i *importer) permission(p *permission) error {
+	if err := i.checkConfined(p.VHost); err != nil {
+		return err
+	}
+	if p.User == "guest" && credentialsOf(i.a.Node.Image(), p.User) == nil {
+		return skip("there is no user guest")
+	}
+	p.VHost = i.vhostOf(p.VHost)
+	notes, err := i.a.setPermission(i.r, p)
+	for _, note := range notes {
+		i.add(&i.report.Notes, fmt.Sprintf("permissions %s in vhost %s: %s", p.User, p.VHost, note))
+	}
+	return err
+}
+
+func (i *importer) globalParameter(p *globalParameter) error {
+	var list []any
+	switch {
+	case p.Name == clusterIDParameter, p.Name == clusterNameParameter, p.Name == "imported_definition_hash_value":
+		return nil // these describe the exporting cluster
+	case p.Name == "cluster_tags" && json.Unmarshal(p.Value, &list) == nil && len(list) == 0:
+		return nil // every export of RabbitMQ 4 contains this empty list
+	}
+	return i.a.setGlobalParameter(i.r.Context(), p)
+}
+
+// componentParameter is an entry of the list "parameters".
+type componentParameter struct {
+	Component string          `json:"component"`
+	VHost     string          `json:"vhost"`
+	Name      string          `json:"name"`
+	Value     json.RawMessage `json:"value"`
+}
+
+func (i *importer) parameter(p *componentParameter) error {
+	if p.Component == operatorPolicyComponent {
+		var bounds policy
+		if err := decodeObject(p.Value, &bounds); err != nil {
+			return err
+		}
+		bounds.VHost, bounds.Name, bounds.operator = i.vhostOf(p.VHost), p.Name, true
+		return i.a.setPolicy(i.r.Context(), &bounds)
+	}
+	if p.Component != meta.VHostLimit {
+		return errNoPlugin(p.Component)
+	}
+	var values fields
+	if err := json.Unmarshal(p.Value, &values); err != nil {
+		return err
+	}
+	list, err := vhostLimits.parameters(i.vhostOf(p.VHost), values)
+	if err != nil {
+		return err
+	}
+	return i.a.setParameters(i.r.Context(), list...)
+}
+
+var errNoName = badRequest("it has no name")
+
+func (i *importer) exchange(d *declaration) error {
+	if d.Name == "" && d.Type == "" {
+		return errNoName
+	}
+	if d.Name == "" {
+		return nil // the default exchange
+	}
+	d.VHost = i.vhostOf(d.VHost)
+	if i.keepExisting && i.a.Node.Image().Exchange(d.VHost, d.Name) != nil {
+		return nil
+	}
+	return i.a.declareExchange(i.r.Context(), d)
+}
+
+func (i *importer) queue(d *declaration) error {
+	if d.Name == "" {
+		return errNoName
+	}
+	d.VHost = i.vhostOf(d.VHost)
+	img := i.a.Node.Image()
+	if t := img.Queue(d.VHost, d.Name); i.keepExisting && t != nil && t.Queue != nil {
+		return nil
+	}
+	// A queue gets the type in the file, even if its virtual host has another default type.
+	usual := cmp.Or(img.VHostSettings(d.VHost).DefaultQueueType, i.a.Node.Config().AMQPDefaultQueueType())
+	if d.Type != "" && d.Type != usual && d.Arguments["x-queue-type"] == nil {
+		if d.Arguments == nil {
+			d.Arguments = fields{}
+		}
+		d.Arguments["x-queue-type"] = d.Type
+	}
+	return i.a.declareQueue(i.r.Context(), d)
+}
+
+func (i *importer) binding(b *binding) error {
+	switch {
+	case b.TargetType != "" && b.TargetType != "queue" && b.TargetType != "exchange":
+		return badRequest("destination_type must be queue or exchange")
+	case b.Target == "":
+		return badRequest("it has no destination")
+	case b.Source == "" && b.Key == b.Target && b.TargetType != "exchange":
+		return nil // every queue has this binding
+	}
+	b.VHost = i.vhostOf(b.VHost)
+	return i.a.addBinding(i.r.Context(), b)
+}

@@ -1,0 +1,59 @@
+package management
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+
+	textfile "github.com/balsa-broker/balsa/internal/textfile"
+	"github.com/balsa-broker/balsa/service/auth"
+)
+
+// Definitions holds the top-level fields of a definitions file.
+type Definitions map[string]json.RawMessage
+
+// ParseDefinitions parses the text of a definitions file. It does not validate the entries.
+func ParseDefinitions(b []byte) (Definitions, error) {
+	d := Definitions{}
+	if err := json.Unmarshal(b, &d); err != nil {
+		return nil, textfile.WithLocation(b, err)
+	}
+	if !slices.ContainsFunc(DefinitionLists, func(list string) bool { return d[list] != nil }) {
+		keys := slices.Sorted(maps.Keys(d)) // Report only keys, because values may be passwords.
+		return nil, fmt.Errorf("it has no queues, exchanges, users or similar lists; its keys include %.40q",
+			keys[:min(len(keys), 10)])
+	}
+	return d, nil
+}
+
+// IsComment reports whether a field is unknown and holds no list of entries, like "$schema".
+func (d Definitions) IsComment(name string) bool {
+	if slices.Contains(slices.Concat(DefinitionLists, originFields, vhostFields), name) {
+		return false
+	}
+	var entries []json.RawMessage
+	return json.Unmarshal(d[name], &entries) != nil || len(entries) == 0
+}
+
+// Load imports definitions on behalf of the broker. Unlike an import over HTTP, it does not compare existing queues and
+// exchanges with their entries, because a later change to one of them must not prevent a restart. If entries fail, it
+// imports the others and returns an error that lists the failed ones.
+func (a *API) Load(ctx context.Context, d Definitions) (*ImportReport, error) {
+	ctx = auth.WithIdentity(ctx, auth.Identity{Operator: true})
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "/api/definitions", http.NoBody)
+	if err != nil {
+		return nil, err
+	}
+	i := &importer{a: a.handlers, r: r, parts: maps.Clone(d), keepExisting: true}
+	maps.DeleteFunc(i.parts, func(name string, _ json.RawMessage) bool { return d.IsComment(name) })
+	if err := i.run(); err != nil {
+		return nil, err
+	}
+	if len(i.report.NotTaken) > 0 {
+		return nil, &importError{i.report.NotTaken}
+	}
+	return &i.report, nil
+}

@@ -1,0 +1,98 @@
+package management
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/service/queue"
+)
+
+// policy is a policy as it appears in the API and in a definitions file.
+type policy struct {
+	api.Policy
+	// These fields replace those of api.Policy, to accept the other encodings that RabbitMQ accepts.
+	Priority   json.Number `json:"priority"`
+	Definition fields      `json:"definition"`
+
+	operator bool
+}
+
+// operatorPolicyComponent is the component name of operator policies, which a definitions file lists as parameters.
+const operatorPolicyComponent = "operator_policy"
+
+// isOperator reports whether a request is about operator policies. They have the same form as ordinary ones.
+func isOperator(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, "/api/operator-policies") }
+
+func describePolicy(p *queue.Policy) object {
+	return object{"vhost": p.VHost, "name": p.Name, "pattern": p.Pattern, "apply-to": p.ApplyTo, "priority": p.Priority, "definition": p.Definition}
+}
+
+// policies lists the policies of a virtual host, or of all if vhost is empty.
+func (a *handlers) policies(vhost string, operator bool) []object {
+	list := []object{}
+	for _, v := range a.Queues.VHosts() {
+		if vhost != "" && v != vhost {
+			continue
+		}
+		for _, p := range a.Queues.Policies(v) {
+			if p.Operator == operator {
+				list = append(list, describePolicy(&p))
+			}
+		}
+	}
+	return list
+}
+
+func (a *handlers) listPolicies(r *http.Request, vhost string) (any, error) {
+	return a.policies(vhost, isOperator(r)), nil
+}
+
+func (a *handlers) getPolicy(r *http.Request) (any, error) {
+	for _, p := range a.Queues.Policies(pathValue(r, "vhost")) {
+		if p.Name == pathValue(r, "name") && p.Operator == isOperator(r) {
+			return describePolicy(&p), nil
+		}
+	}
+	return nil, errNotFound
+}
+
+func (a *handlers) putPolicy(r *http.Request) (any, error) {
+	var p policy
+	if err := decodeBody(r, &p); err != nil {
+		return nil, err
+	}
+	if _, err := a.vhostOf(r); err != nil {
+		return nil, err
+	}
+	_, missing := a.getPolicy(r)
+	p.VHost, p.Name, p.operator = pathValue(r, "vhost"), pathValue(r, "name"), isOperator(r)
+	if err := a.setPolicy(r.Context(), &p); err != nil {
+		return nil, err
+	}
+	return putStatus(missing != nil), nil
+}
+
+func (a *handlers) setPolicy(ctx context.Context, p *policy) error {
+	p.Definition.normalizeNumbers()
+	auditSettings(ctx, object{"pattern": p.Pattern, "definition": p.Definition})
+	priority, err := strconv.ParseInt(cmp.Or(p.Priority.String(), "0"), 10, 32)
+	if err != nil {
+		return badRequest("the priority must be a whole number")
+	}
+	return a.Queues.SetPolicy(ctx, queue.Policy{
+		VHost: p.VHost, Name: p.Name, Pattern: p.Pattern, ApplyTo: p.ApplyTo, Priority: int32(priority), Definition: p.Definition,
+		Operator: p.operator,
+	})
+}
+
+func (a *handlers) deletePolicy(r *http.Request) (any, error) {
+	if isOperator(r) {
+		return noBody, a.Queues.DeleteOperatorPolicy(r.Context(), pathValue(r, "vhost"), pathValue(r, "name"))
+	}
+	return noBody, a.Queues.DeletePolicy(r.Context(), pathValue(r, "vhost"), pathValue(r, "name"))
+}

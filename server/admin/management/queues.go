@@ -1,0 +1,185 @@
+package management
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strconv"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/queue"
+)
+
+// vhostOf returns the virtual host in the path, or "" if the path has none. It fails if the virtual host does not
+// exist.
+func (a *handlers) vhostOf(r *http.Request) (string, error) {
+	name := pathValue(r, "vhost")
+	if name != "" && !a.Node.Image().HasVHost(name) {
+		return "", errNotFound
+	}
+	return name, nil
+}
+
+// inVHost wraps a handler that needs the result of vhostOf.
+func (a *handlers) inVHost(f func(r *http.Request, vhost string) (any, error)) func(*http.Request) (any, error) {
+	return func(r *http.Request) (any, error) {
+		vhost, err := a.vhostOf(r)
+		if err != nil {
+			return nil, err
+		}
+		return f(r, vhost)
+	}
+}
+
+// queueOf returns the topic of the queue or stream in the path. The topic shop.orders counts as the stream orders only
+// if the virtual host shop exists.
+func (a *handlers) queueOf(r *http.Request) (*meta.Topic, error) {
+	if _, err := a.vhostOf(r); err != nil {
+		return nil, err
+	}
+	if t := a.Node.Image().Queue(pathValue(r, "vhost"), pathValue(r, "name")); t != nil {
+		return t, nil
+	}
+	return nil, errNotFound
+}
+
+// declared returns the AMQP declaration of a topic. A topic without one appears as a stream of the same name.
+func declared(t *meta.Topic) *meta.Queue {
+	if t.Queue != nil {
+		return t.Queue
+	}
+	return &meta.Queue{Name: t.Name, VHost: meta.DefaultVHost, Durable: true, Stream: true}
+}
+
+// sortBy sorts objects by the given fields.
+func sortBy(list []object, fields ...string) {
+	slices.SortFunc(list, func(a, b object) int {
+		for _, f := range fields {
+			if c := compare(a[f], b[f]); c != 0 {
+				return c
+			}
+		}
+		return 0
+	})
+}
+
+func (a *handlers) getQueue(r *http.Request) (any, error) {
+	t, err := a.queueOf(r)
+	if err != nil {
+		return nil, err
+	}
+	l := a.newQueueList(r)
+	l.rows = []queueRow{{t, declared(t)}}
+	o := l.object(l.rows[0])
+	o["consumer_details"] = slices.DeleteFunc(a.consumers(r.Context(), pathValue(r, "vhost")), func(k object) bool { return field(k, "queue.name") != o["name"] })
+	return o, nil
+}
+
+// arguments returns an empty object for nil, because clients do not expect null.
+func arguments(m map[string]any) object {
+	if m == nil {
+		return object{}
+	}
+	return m
+}
+
+// nodeName names a broker as RabbitMQ names its nodes.
+func nodeName(id int32) string { return "balsa@" + strconv.Itoa(int(id)) }
+
+// declaration is the body of a PUT for a queue or an exchange, and an entry of a definitions file.
+type declaration struct {
+	Name       string `json:"name"`
+	VHost      string `json:"vhost"`
+	Type       string `json:"type"`
+	Durable    *flag  `json:"durable"`
+	AutoDelete flag   `json:"auto_delete"`
+	Internal   flag   `json:"internal"`
+	Arguments  fields `json:"arguments"`
+}
+
+// isDurable returns the durable flag, which defaults to true.
+func (d *declaration) isDurable() bool { return d.Durable == nil || bool(*d.Durable) }
+
+func (a *handlers) putQueue(r *http.Request) (any, error) {
+	d := declaration{}
+	if err := decodeBody(r, &d); err != nil {
+		return nil, err
+	}
+	if err := a.authorizeDeclare(r, &d); err != nil {
+		return nil, err
+	}
+	if _, err := a.vhostOf(r); err != nil {
+		return nil, err
+	}
+	_, missing := a.queueOf(r)
+	d.VHost, d.Name = pathValue(r, "vhost"), pathValue(r, "name")
+	if err := a.declareQueue(r.Context(), &d); err != nil {
+		return nil, err
+	}
+	return putStatus(missing != nil), nil
+}
+
+func (a *handlers) declareQueue(ctx context.Context, d *declaration) error {
+	d.Arguments.normalizeNumbers()
+	auditSettings(ctx, d.Arguments)
+	_, err := a.Queues.DeclareQueue(ctx, queue.Declare{
+		VHost: d.VHost, Name: d.Name, Durable: d.isDurable(), AutoDelete: bool(d.AutoDelete), Arguments: table(d.Arguments),
+	})
+	return err
+}
+
+func (a *handlers) deleteQueue(r *http.Request) (any, error) {
+	t, err := a.queueOf(r)
+	if err != nil {
+		return nil, err
+	}
+	query := r.URL.Query()
+	messages, err := a.Queues.DeleteQueue(r.Context(), pathValue(r, "vhost"), pathValue(r, "name"), "", query.Get("if-unused") == "true", query.Get("if-empty") == "true")
+	if !t.HasLedger() { // deleting a stream does not count its records
+		return noBody, err
+	}
+	return removed(r, messages), err
+}
+
+// cancelDelayed removes the delayed message at the given offset, or all delayed messages with the given message ID.
+// RabbitMQ has no such request.
+func (a *handlers) cancelDelayed(r *http.Request) (any, error) {
+	query := r.URL.Query()
+	id, offset, partition := query.Get("message-id"), int64(-1), int64(0)
+	var err, wrong error
+	if query.Has("offset") {
+		offset, err = strconv.ParseInt(query.Get("offset"), 10, 63)
+	}
+	if query.Has("partition") {
+		partition, wrong = strconv.ParseInt(query.Get("partition"), 10, 32)
+	}
+	if err != nil || wrong != nil || query.Has("offset") == (id != "") || query.Has("offset") && offset < 0 {
+		return nil, badRequest("name a message by offset, with partition if the queue has several, or by message-id")
+	}
+	if _, err := a.vhostOf(r); err != nil {
+		return nil, err
+	}
+	// The Read permission is enough for a queue, because consumers of a queue can remove messages anyway. A stream also
+	// needs the Delete permission.
+	if q, ok := a.Queues.Queue(pathValue(r, "vhost"), pathValue(r, "name")); ok && !q.Topic.HasLedger() {
+		if err := a.authorize(r, on(remove, "name")(r)...); err != nil {
+			return nil, err
+		}
+	}
+	removed, err := a.Queues.CancelDelayed(r.Context(), pathValue(r, "vhost"), pathValue(r, "name"), int32(partition), offset, id)
+	return object{"cancelled": removed}, err
+}
+
+func (a *handlers) purgeQueue(r *http.Request) (any, error) {
+	messages, err := a.Queues.PurgeQueue(r.Context(), pathValue(r, "vhost"), pathValue(r, "name"), "")
+	return removed(r, messages), err
+}
+
+// removed returns the response to a purge or deletion of a queue. RabbitMQ's response has no body. With Balsa's
+// parameter count=true, the response has the number of removed messages.
+func removed(r *http.Request, messages int64) any {
+	if r.URL.Query().Get("count") == "true" {
+		return object{"messages": messages}
+	}
+	return noBody
+}

@@ -1,0 +1,267 @@
+package management
+
+import (
+	"encoding/json"
+	"errors"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/auth"
+)
+
+// userTagsComponent names the runtime parameters that store the list of tags of each user.
+const userTagsComponent = "user-tags"
+
+// hiddenHash replaces the password hash in responses. The API never reveals credentials.
+const hiddenHash = "(hidden)"
+
+// tagOperations maps a user tag to the operations that it grants on the cluster. A user counts as having the tag as
+// long as an ACL allows the first of these operations. Tags that are not listed here are stored but grant nothing.
+var tagOperations = map[string][]kmsg.ACLOperation{
+	"administrator": {kmsg.ACLOperationAlter, kmsg.ACLOperationAlterConfigs},
+	"monitoring":    {kmsg.ACLOperationDescribe},
+}
+
+// tags is a list of tags. Clients also send it as one string with commas.
+type tags []string
+
+func (t *tags) UnmarshalJSON(b []byte) error {
+	var joined string
+	if json.Unmarshal(b, &joined) != nil {
+		return json.Unmarshal(b, (*[]string)(t))
+	}
+	*t = tags{}
+	for tag := range strings.SplitSeq(joined, ",") {
+		if tag = strings.TrimSpace(tag); tag != "" {
+			*t = append(*t, tag)
+		}
+	}
+	return nil
+}
+
+// user is a user as it appears in a PUT and in a definitions file. Omitted fields stay unchanged.
+type user struct {
+	Name      string  `json:"name"`
+	Password  *string `json:"password"`
+	Hash      *string `json:"password_hash"`
+	Algorithm string  `json:"hashing_algorithm"`
+	Tags      *tags   `json:"tags"`
+	Limits    fields  `json:"limits"`
+}
+
+// credentials returns the changes that set the password, or nil if the request has none. An empty password or hash
+// leaves the user without a password.
+func (u *user) credentials() ([]meta.UserChange, error) {
+	switch {
+	case u.Password != nil && *u.Password != "":
+		var changes []meta.UserChange
+		for _, m := range []int8{meta.ScramSHA256, meta.ScramSHA512} {
+			changes = append(changes, meta.UserChange{Name: u.Name, Mechanism: m, Credential: new(auth.NewCredential(m, *u.Password))})
+		}
+		return changes, nil
+	case u.Hash != nil && *u.Hash == hiddenHash, u.Hash == nil && u.Password == nil:
+		return nil, nil
+	case u.Hash == nil || *u.Hash == "":
+		return withoutPassword(u.Name), nil
+	}
+	c, err := auth.ImportedCredential(*u.Hash, u.Algorithm)
+	if err != nil {
+		return nil, badRequest(err.Error())
+	}
+	return []meta.UserChange{{Name: u.Name, Mechanism: meta.PlainOnly, Credential: &c}}, nil
+}
+
+func withoutPassword(name string) []meta.UserChange {
+	return []meta.UserChange{{Name: name, Mechanism: meta.PlainOnly, Credential: new(auth.NoPassword())}}
+}
+
+// credentialsOf returns nil if there is no such user.
+func credentialsOf(img *meta.Image, name string) meta.User {
+	if img.Users == nil {
+		return nil
+	}
+	return img.Users.ByName[name]
+}
+
+func tagsKey(name string) meta.ParameterKey {
+	return meta.ParameterKey{Component: userTagsComponent, User: name}
+}
+
+func clusterRule(user string, op kmsg.ACLOperation) meta.ACL {
+	return meta.ACL{
+		ACLResource: meta.ACLResource{Type: kmsg.ACLResourceTypeCluster, Name: auth.ClusterName}, ACLRule: ruleFor(user, op, true),
+	}
+}
+
+// tagsOf returns the stored tags of a user. It adds or removes the tags in tagOperations so that they agree with the
+// user's ACLs.
+func (a *handlers) tagsOf(img *meta.Image, name string) []string {
+	list := append([]string{}, parameterValue[[]string](img, tagsKey(name))...)
+	rules := newACLChange(img)
+	for _, tag := range slices.Sorted(maps.Keys(tagOperations)) {
+		granted := rules.exists(clusterRule(name, tagOperations[tag][0]))
+		if tag == "administrator" {
+			super := slices.Contains(a.Node.Config().SuperUsers(), "User:"+name)
+			granted = granted || super || rules.exists(clusterRule(name, kmsg.ACLOperationAll))
+		}
+		if !granted {
+			list = slices.DeleteFunc(list, func(t string) bool { return t == tag })
+		} else if !slices.Contains(list, tag) {
+			list = append(list, tag)
+		}
+	}
+	return list
+}
+
+func (a *handlers) describeUser(img *meta.Image, name string) object {
+	hash := ""
+	if auth.HasPassword(credentialsOf(img, name)) {
+		hash = hiddenHash
+	}
+	return object{
+		"name": name, "tags": a.tagsOf(img, name), "password_hash": hash, "hashing_algorithm": "rabbit_password_hashing_sha256",
+		"limits": userLimits.values(img, name),
+	}
+}
+
+func (a *handlers) users() []object {
+	img, list := a.Node.Image(), []object{}
+	if img.Users != nil {
+		for _, name := range slices.Sorted(maps.Keys(img.Users.ByName)) {
+			list = append(list, a.describeUser(img, name))
+		}
+	}
+	return list
+}
+
+func (a *handlers) listUsers(*http.Request) (any, error) { return a.users(), nil }
+
+func (a *handlers) listUsersWithoutPermissions(*http.Request) (any, error) {
+	permitted := map[any]bool{}
+	for _, p := range permissions(a.Node.Image(), "", "") {
+		permitted[p["user"]] = true
+	}
+	return slices.DeleteFunc(a.users(), func(u object) bool { return permitted[u["name"]] }), nil
+}
+
+func (a *handlers) getUser(r *http.Request) (any, error) {
+	img, name := a.Node.Image(), pathValue(r, "user")
+	if credentialsOf(img, name) == nil {
+		return nil, errNotFound
+	}
+	return a.describeUser(img, name), nil
+}
+
+func (a *handlers) putUser(r *http.Request) (any, error) {
+	var u user
+	if err := decodeBody(r, &u); err != nil {
+		return nil, err
+	}
+	u.Name = pathValue(r, "user")
+	_, missing := a.getUser(r)
+	return putStatus(missing != nil), a.setUser(r, &u)
+}
+
+// setUser creates or changes a user. It checks everything before it changes anything.
+func (a *handlers) setUser(r *http.Request, u *user) error {
+	if err := meta.CheckUserName(u.Name); err != nil {
+		return err
+	}
+	changes, err := u.credentials()
+	if err != nil {
+		return err
+	}
+	parameters, err := userLimits.parameters(u.Name, u.Limits)
+	if err != nil {
+		return err
+	}
+	a.changingACLs.Lock()
+	defer a.changingACLs.Unlock()
+	img := a.Node.Image()
+	if err := img.NeedsLevel(meta.TrustLevel, "Changes of users through this API"); err != nil {
+		return err
+	}
+	if changes == nil && credentialsOf(img, u.Name) == nil {
+		changes = withoutPassword(u.Name)
+	}
+	if changes != nil {
+		if err := a.Node.ChangeUsers(r.Context(), changes); err != nil {
+			return err
+		}
+		a.audit(r, "set the password of user "+u.Name)
+	}
+	c := newACLChange(img)
+	if u.Tags != nil {
+		parameters = append(parameters, parameter(tagsKey(u.Name), *u.Tags))
+		c.setTags(u.Name, *u.Tags)
+	}
+	if err := a.setParameters(r.Context(), parameters...); err != nil {
+		return err
+	}
+	return a.commit(r, c)
+}
+
+// setTags adds and removes cluster ACLs for the tags that a user gains or loses.
+func (c *aclChange) setTags(user string, list []string) {
+	for tag, operations := range tagOperations {
+		wanted := slices.Contains(list, tag)
+		if wanted == c.exists(clusterRule(user, operations[0])) {
+			continue
+		}
+		for _, op := range operations {
+			if wanted {
+				c.add = append(c.add, clusterRule(user, op))
+			} else {
+				c.remove = append(c.remove, clusterRule(user, op))
+			}
+		}
+	}
+	if !slices.Contains(list, "administrator") {
+		c.remove = append(c.remove, clusterRule(user, kmsg.ACLOperationAll))
+	}
+}
+
+func (a *handlers) deleteUser(r *http.Request) (any, error) {
+	return noBody, a.removeUser(r, pathValue(r, "user"))
+}
+
+func (a *handlers) deleteUsers(r *http.Request) (any, error) {
+	var body struct {
+		Users []string `json:"users"`
+	}
+	if err := decodeBody(r, &body); err != nil {
+		return nil, err
+	}
+	for _, name := range body.Users {
+		if err := a.removeUser(r, name); err != nil && !errors.Is(err, errNotFound) {
+			return nil, err
+		}
+	}
+	return noBody, nil
+}
+
+// removeUser deletes a user with all permissions, so that a later user of the same name begins without any.
+func (a *handlers) removeUser(r *http.Request, name string) error {
+	a.changingACLs.Lock()
+	defer a.changingACLs.Unlock()
+	var changes []meta.UserChange
+	for mechanism := range credentialsOf(a.Node.Image(), name) {
+		changes = append(changes, meta.UserChange{Name: name, Mechanism: mechanism})
+	}
+	if changes == nil {
+		return errNotFound
+	}
+	if err := a.revokeAll(r, name); err != nil {
+		return err
+	}
+	if err := a.Node.ChangeUsers(r.Context(), changes); err != nil {
+		return err
+	}
+	a.audit(r, "deleted user "+name)
+	return nil
+}

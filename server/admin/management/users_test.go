@@ -1,0 +1,168 @@
+package management
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/service/auth"
+)
+
+// RabbitMQ's hashes of the passwords test12 and guest.
+const (
+	hashOfTest12 = "kI3GCqW5JLMJa4iX1lo7X4D6XbYqlLgxIs30+P6tENUV2POR"
+	hashOfGuest  = "c2FsdDRwMuw4kgNZhm0cEYx1m4NAR6BCdplxDdFbnDjbRIKq"
+)
+
+// judge decides by the users and ACLs of a node, as a broker with an authorizer does.
+type judge struct {
+	t     *testing.T
+	guard *auth.Guard
+}
+
+func newJudge(t *testing.T, n *cluster.Node) judge {
+	t.Helper()
+	settings, err := config.NewBroker(map[string]string{
+		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "connection.failed.authentication.delay.ms": "0",
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return judge{t, auth.New(auth.Options{Config: func() *config.Broker { return settings }, Image: n.Image, Logger: slog.New(slog.DiscardHandler)})}
+}
+
+// permits checks claims such as "alice read shop orders", or "alice !read / orders" for a refusal.
+func (j judge) permits(claims ...string) {
+	j.t.Helper()
+	for _, claim := range claims {
+		f := strings.Fields(claim)
+		name, refused := strings.CutPrefix(f[1], "!")
+		op, err := kmsg.ParseACLOperation(name)
+		if err != nil {
+			j.t.Fatal(err)
+		}
+		right := auth.OnCluster(op)
+		if len(f) > 2 {
+			right = auth.OnQueue(op, f[2], f[3])
+		}
+		if j.guard.Permits(auth.Identity{Principal: "User:" + f[0], Host: "127.0.0.1"}, right) == refused {
+			j.t.Errorf("not true: %s", claim)
+		}
+	}
+}
+
+func (j judge) logsIn(name, password string) bool {
+	_, err := j.guard.Password(j.t.Context(), "127.0.0.1", name, password)
+	return err == nil
+}
+
+func TestUsersAreThoseOfTheCluster(t *testing.T) {
+	server, n := startNode(t, nil)
+	j := newJudge(t, n)
+	expect(t, server, `GET /api/users`, 200, `[]`)
+	expect(t, server, `GET /api/users/guest`, 404, ``)
+	expect(t, server, `PUT /api/users/ann {"password": "first", "tags": "administrator, management"}`, 201, ``)
+	expect(t, server, `PUT /api/users/bob {"password_hash": "`+hashOfTest12+`", "tags": ["monitoring"]}`, 201, ``)
+	expect(t, server, `PUT /api/users/eve {"password_hash": "not base64"}`, 400, ``)
+	expect(t, server, `PUT /api/users/ANONYMOUS {"password": "x"}`, 400, ``)
+	expect(t, server, `GET /api/users`, 200, `[{"name": "ann", "tags": ["administrator", "management"]}, {"name": "bob", "password_hash": "(hidden)"}]`)
+	j.permits("ann alter", "bob describe", "bob !alter", "ann !read / orders")
+
+	expect(t, server, `PUT /api/users/ann {"tags": "management", "password_hash": "(hidden)"}`, 204, ``)
+	j.permits("ann !alter", "ann !describe")
+	if !j.logsIn("ann", "first") || !j.logsIn("bob", "test12") || j.logsIn("bob", "first") {
+		t.Error("the passwords are not those that were set")
+	}
+	expect(t, server, `PUT /api/users/ann {"password_hash": ""}`, 204, ``)
+	expect(t, server, `GET /api/users/ann`, 200, `{"password_hash": "", "tags": ["management"]}`)
+	if j.logsIn("ann", "first") || j.logsIn("ann", "") {
+		t.Error("a user without a password logs in")
+	}
+
+	expect(t, server, `PUT /api/permissions/%2F/bob {"configure": "", "write": "", "read": ".*"}`, 201, ``)
+	expect(t, server, `GET /api/users/without-permissions`, 200, `[{"name": "ann"}]`)
+	expect(t, server, `DELETE /api/users/bob`, 204, ``)
+	expect(t, server, `DELETE /api/users/bob`, 404, ``)
+	expect(t, server, `POST /api/users/bulk-delete {"users": ["ann", "bob"]}`, 204, ``)
+	if img := n.Image(); img.ACLs != nil || img.Parameters != nil || j.logsIn("bob", "test12") {
+		t.Errorf("deleted users have left %v and %v", img.ACLs, img.Parameters)
+	}
+}
+
+func TestPermissionsAreACLs(t *testing.T) {
+	server, n := startNode(t, nil)
+	j := newJudge(t, n)
+	expect(t, server, `PUT /api/vhosts/shop`, 201, ``)
+	const given = `{"configure": "^(tmp|cache)-", "write": "^orders$", "read": ".*"}`
+	expect(t, server, `PUT /api/permissions/shop/ann `+given, 201, ``)
+	expect(t, server, `GET /api/permissions/shop/ann`, 200, given)
+	j.permits("ann create shop tmp-1", "ann delete shop cache-", "ann !create shop orders", "ann write shop orders",
+		"ann !write shop orders2", "ann read shop any", "ann !read / any")
+
+	_, answer := expect(t, server, `PUT /api/permissions/shop/ann {"configure": "", "write": "-dlq$", "read": ""}`, 400, ``)
+	if !strings.Contains(answer, "the write pattern '-dlq$'") {
+		t.Errorf("the refusal does not name the pattern: %s", answer)
+	}
+	expect(t, server, `PUT /api/permissions/%2F/ann {"configure": "", "write": "", "read": "^shop\\.secret$"}`, 400, ``)
+	expect(t, server, `PUT /api/permissions/%2F/ann {"configure": "", "write": "", "read": "^\\*$"}`, 400, ``)
+	expect(t, server, `PUT /api/permissions/shop/ann {"read": ".*"}`, 400, ``)
+	expect(t, server, `PUT /api/permissions/none/ann `+given, 400, ``)
+	expect(t, server, `PUT /api/topic-permissions/shop/ann {"exchange": "amq.topic", "write": "^eu", "read": ".*"}`, 400, ``)
+	expect(t, server, `GET /api/users/ann/permissions`, 200, `[`+given+`]`)
+
+	// A rule from another tool shows, and the next PUT replaces it.
+	rule := meta.ACL{ACLResource: resourceOf("shop", selector{"a.b", true}), ACLRule: ruleFor("ann", write, true)}
+	if err := n.ChangeACLs(t.Context(), nil, []meta.ACL{rule}); err != nil {
+		t.Fatal(err)
+	}
+	expect(t, server, `GET /api/vhosts/shop/permissions`, 200, `[{"configure": "^(tmp|cache)-", "write": "^a\\.b.*|^orders$"}]`)
+	expect(t, server, `PUT /api/permissions/shop/ann {"configure": "", "write": "", "read": "^$"}`, 204, ``)
+	j.permits("ann !write shop a.b", "ann !read shop any")
+	expect(t, server, `GET /api/permissions`, 200, `[{"user": "ann", "vhost": "shop", "write": "", "read": "^$"}]`)
+	expect(t, server, `DELETE /api/permissions/shop/ann`, 204, ``)
+	expect(t, server, `GET /api/permissions/shop/ann`, 404, ``)
+}
+
+func TestPermissionInOneVHostGrantsNothingInAnother(t *testing.T) {
+	server, n := startNode(t, nil)
+	j := newJudge(t, n)
+	const all = ` {"configure": ".*", "write": ".*", "read": ".*"}`
+	expect(t, server, `PUT /api/vhosts/shop`, 201, ``)
+	expect(t, server, `PUT /api/permissions/%2F/ann`+all, 201, ``)
+	expect(t, server, `PUT /api/permissions/shop/bob`+all, 201, ``)
+	expect(t, server, `PUT /api/vhosts/shop.eu`, 201, ``)
+	expect(t, server, `PUT /api/vhosts/later`, 201, ``)
+	j.permits("ann read / q", "ann !read shop q", "ann !describe shop q", "ann !write later q", "bob read shop q", "bob !read shop.eu q")
+
+	expect(t, server, `PUT /api/permissions/later/ann {"configure": "", "write": "", "read": ".*"}`, 201, ``)
+	j.permits("ann read later q", "ann !write later q", "ann !create later q")
+	expect(t, server, `PUT /api/permissions/later/ann {"configure": "", "write": "^q$", "read": ".*"}`, 400, ``)
+	expect(t, server, `DELETE /api/permissions/later/ann`, 204, ``)
+	j.permits("ann !read later q", "ann read / q")
+
+	expect(t, server, `DELETE /api/vhosts/later`, 204, ``)
+	j.permits("ann read / later.q")
+	expect(t, server, `DELETE /api/permissions/%2F/ann`, 204, ``)
+	expect(t, server, `DELETE /api/vhosts/shop.eu`, 204, ``)
+	expect(t, server, `DELETE /api/vhosts/shop`, 204, ``)
+	if img := n.Image(); img.ACLs != nil || img.Parameters != nil {
+		t.Errorf("left: %v and %v", img.ACLs, img.Parameters)
+	}
+}
+
+func TestDenyRuleOfAnotherToolStays(t *testing.T) {
+	server, n := startNode(t, nil)
+	expect(t, server, `PUT /api/vhosts/shop`, 201, ``)
+	if err := n.ChangeACLs(t.Context(), nil, []meta.ACL{fence("shop", "ann", kmsg.ACLOperationAll)}); err != nil {
+		t.Fatal(err)
+	}
+	for _, vhost := range []string{"%2F", "shop"} {
+		expect(t, server, `PUT /api/permissions/`+vhost+`/ann {"configure": ".*", "write": ".*", "read": ".*"}`, 201, ``)
+	}
+	newJudge(t, n).permits("ann !read shop q")
+}

@@ -1,0 +1,124 @@
+package amqp
+
+import (
+	"cmp"
+	"math"
+	"time"
+
+	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/options"
+)
+
+const (
+	// requeued is the value of delivery.number for a delivery that was requeued after a consumer timeout.
+	requeued = math.MaxUint64
+	// overduePause is the minimum time between two checks of a channel for consumer timeouts. Each check scans all
+	// unacknowledged deliveries of the channel.
+	overduePause = 100 * time.Millisecond
+)
+
+// overdueTimer fires when the next delivery of a channel may exceed its consumer timeout. The connection's lock guards
+// it.
+type overdueTimer struct {
+	timer *time.Timer
+	at    time.Duration // when the timer fires, measured from the start of the connection; 0 if it is not running
+}
+
+func (o *overdueTimer) stop() {
+	if o.timer != nil {
+		o.timer.Stop()
+	}
+	o.at = 0
+}
+
+// checkOverdueBy ensures that the channel's deliveries are checked for timeouts no later than the given time. The
+// caller holds the lock.
+func (ch *channel) checkOverdueBy(at time.Duration) {
+	o := &ch.overdue
+	if o.at != 0 && o.at <= at {
+		return
+	}
+	o.stop()
+	o.at = at
+	o.timer = time.AfterFunc(at-time.Since(ch.c.started), func() {
+		ch.c.mu.Lock()
+		defer ch.c.mu.Unlock()
+		if !ch.closed && !ch.c.ended {
+			ch.refreshTimeouts()
+			ch.requeueOverdue()
+		}
+	})
+}
+
+// refreshTimeout reloads the consumer timeout, and reports whether it has changed.
+func (k *consumer) refreshTimeout() bool {
+	c, old := k.ch.c, k.timeout
+	k.timeout = cmp.Or(k.ownTimeout, c.s.q.ConsumerTimeout(c.vhost, k.name))
+	return k.timeout != old
+}
+
+// refreshTimeouts calls refreshTimeout for the consumers that must acknowledge. The caller holds the lock.
+func (ch *channel) refreshTimeouts() (changed bool) {
+	for k := range ch.open {
+		changed = (!k.noAck && k.refreshTimeout()) || changed
+	}
+	return changed
+}
+
+// applyTimeouts applies changes of policies and settings to the consumer timeouts of all channels. The caller holds the lock.
+func (c *conn) applyTimeouts() {
+	for _, ch := range c.channels {
+		if ch.refreshTimeouts() {
+			ch.requeueOverdue()
+		}
+	}
+}
+
+// requeueOverdue requeues the deliveries that have exceeded their consumer timeout, cancels their consumers, and plans the next check.
+// The client may still settle these deliveries, which then has no effect. The caller holds the lock.
+func (ch *channel) requeueOverdue() {
+	ch.overdue.stop()
+	now, next := time.Since(ch.c.started), options.NoTimeout
+	overdue := map[*consumer][]uint64{}
+	list := ch.unacked.list()
+	for i := range list {
+		d := &list[i]
+		switch {
+		case d.consumer == nil || d.number == requeued:
+		case now < d.at+d.consumer.timeout:
+			next = min(next, d.at+d.consumer.timeout)
+		default:
+			overdue[d.consumer] = append(overdue[d.consumer], d.number)
+			d.number = requeued
+		}
+	}
+	if next < options.NoTimeout {
+		ch.checkOverdueBy(max(next, now+overduePause))
+	}
+	for k, numbers := range overdue {
+		k.timedOut(numbers)
+	}
+}
+
+// timedOut requeues deliveries and cancels the consumer. The caller holds the lock.
+func (k *consumer) timedOut(numbers []uint64) {
+	c, timeout := k.ch.c, k.timeout
+	c.log.Warn("a client has not settled its messages in time", "channel", k.ch.id, "consumer", k.tag, "messages", len(numbers), "limit", timeout)
+	c.s.m.overdue.Add(float64(len(numbers)))
+	cancel := k.ch.consumers[k.tag] == k
+	if cancel {
+		k.active, k.stopped = false, true
+		k.ch.notifyCancelled(k)
+	}
+	go func() {
+		k.queue.Settle(queue.Released, numbers...)
+		if !cancel {
+			return
+		}
+		_ = k.queue.Cancel(c.ctx)
+		// A client that does not accept basic.cancel would wait for messages forever, so close its connection.
+		if wants, _ := c.capabilities["consumer_cancel_notify"].(bool); !wants {
+			c.stop(preconditionFailed("delivery acknowledgement on channel %d timed out. Timeout value used: %d ms", k.ch.id, timeout.Milliseconds()))
+		}
+	}()
+}

@@ -1,0 +1,296 @@
+package amqp
+
+import (
+	"context"
+	"time"
+
+	"github.com/balsa-broker/balsa/internal/memory"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/message"
+)
+
+const (
+	// maxMessage is the default and the minimum of balsa.amqp.message.max.bytes.
+	maxMessage = 16 << 20
+	// messageCost is the memory that a message needs in addition to its contents.
+	messageCost = 128
+	// maxTransaction is how many bytes a transaction may publish.
+	maxTransaction = 4 * maxMessage
+	// returnTime limits how long a returned message waits for memory. The acknowledgements that would free it may be
+	// behind that message.
+	returnTime = 3 * time.Second
+	// shutdownTime is how long a forced close waits for the confirms of published messages.
+	shutdownTime = 2 * time.Second
+)
+
+type contentState uint8
+
+const (
+	noContent contentState = iota
+	wantsHeader
+	wantsBody
+)
+
+// content is an incoming message: basic.publish, a header frame, and any number of body frames.
+type content struct {
+	state             contentState
+	exchange, key     string // kept between messages, because the next message often has the same values
+	mandatory         bool
+	properties        []byte
+	propertiesCharged int    // bytes charged to the budget for partial input
+	body              []byte // the received part of a body that spans several frames
+	missing           int    // the bytes of the body that are still to come
+}
+
+// beginPublish handles basic.publish.
+func (ch *channel) beginPublish(arguments []byte) error {
+	p, err := wire.ReadPublish(arguments)
+	if err != nil {
+		return err
+	}
+	if p.Immediate {
+		return notImplemented("immediate=true")
+	}
+	m := &ch.content
+	if m.exchange != string(p.Exchange) {
+		m.exchange = ch.c.cleanName(string(p.Exchange))
+	}
+	if m.key != string(p.RoutingKey) {
+		m.key = string(p.RoutingKey)
+	}
+	if m.exchange == "" { // the routing key is the name of a queue
+		m.key = ch.c.cleanName(m.key)
+	}
+	m.mandatory, m.state = p.Mandatory, wantsHeader
+	return nil
+}
+
+// handleContent handles a header or body frame. A body that arrives in one frame is not copied.
+func (ch *channel) handleContent(f wire.Frame) error {
+	m := &ch.content
+	switch {
+	case f.Kind == wire.FrameHeader && m.state == wantsHeader:
+		size, properties, err := wire.ReadHeader(f.Payload)
+		if err != nil {
+			return err
+		}
+		if size > maxMessage {
+			if limit := ch.c.s.q.MaxMessageBytes(); size > uint64(limit) {
+				return ch.fail(wire.IDPublish, preconditionFailed("message size %d is larger than max size %d (balsa.amqp.message.max.bytes, or the memory limit)", size, limit))
+			}
+		}
+		if err := ch.setProperties(properties); err != nil {
+			return err
+		}
+		if size > memory.Small && ch.tx == nil {
+			if err := ch.awaitTurn(int(size)); err != nil {
+				return err
+			}
+		}
+		if size > memory.Small { // the read buffer may have to wait for memory before the first part has arrived
+			ch.c.nc.Memory.Expect(int(size))
+		}
+		m.missing = int(size)
+		m.state = wantsBody
+		if size > 0 {
+			return nil
+		}
+		return ch.publishContent(nil)
+	case f.Kind == wire.FrameBody && m.state == wantsBody:
+		if len(f.Payload) > m.missing {
+			return &methodError{wire.IDPublish, &wire.Error{Code: wire.FrameError, Text: "the body is longer than its header says"}}
+		}
+		m.missing -= len(f.Payload)
+		ch.c.inBody = m.missing > 0
+		if m.missing == 0 && len(m.body) == 0 {
+			return ch.publishContent(f.Payload)
+		}
+		if err := ch.appendBody(f.Payload); err != nil || m.missing > 0 {
+			return err
+		}
+		return ch.publishContent(m.body)
+	case m.state == noContent:
+		return unexpectedFrame("a content frame without a method before it")
+	}
+	return &methodError{wire.IDPublish, unexpectedFrame("a frame of type %d may not come now", f.Kind)}
+}
+
+// publish publishes the incoming message, which is now complete.
+func (ch *channel) publish(body []byte) error {
+	m := &ch.content
+	m.state = noContent
+	ch.polling.expect()
+	if err := ch.allowedPublish(); err != nil {
+		return err
+	}
+	p, err := wire.ScanProperties(m.properties)
+	if err != nil {
+		return &methodError{wire.IDPublish, err}
+	}
+	if err := message.CheckPublished(&p, ch.c.user, ch.mailbox != ""); err != nil {
+		return err
+	}
+	if string(p[wire.ReplyTo]) == queue.ReplyTo {
+		if err := ch.setReplyTo(m); err != nil {
+			return err
+		}
+	}
+	out := &ch.c.message
+	*out = message.Message{Exchange: m.exchange, RoutingKey: m.key, Properties: m.properties, Body: body}
+	if ch.tx != nil {
+		return ch.tx.publish(ch.c, out, m.mandatory)
+	}
+	return ch.route(out, m.mandatory)
+}
+
+// setReplyTo replaces the reply-to property of a request by the name of the channel's mailbox.
+func (ch *channel) setReplyTo(m *content) error {
+	p, err := wire.ReadProperties(m.properties)
+	if err != nil {
+		return err
+	}
+	p.ReplyTo = ch.mailbox
+	m.properties = p.Append(nil)
+	return nil
+}
+
+// route passes a message to the queue engine. It waits while the connection or the broker has too many.
+func (ch *channel) route(m *message.Message, mandatory bool) error {
+	c := ch.c
+	size := m.Size() + messageCost
+	pool, reserved := &c.s.memory.Publishes, false
+	c.mu.Lock()
+	// A small message that need not wait needs no reservation.
+	if size > memory.Small || !c.published || c.windowFullLocked() || pool.Full() {
+		c.mu.Unlock()
+		if err := ch.admit(size); err != nil {
+			return err
+		}
+		reserved = true
+		c.mu.Lock()
+	}
+	c.unconfirmed += size
+	confirms := ch.confirms
+	tag := confirms.add(size)
+	c.mu.Unlock()
+
+	routed, err := c.s.q.Publish(c.vhost, m, confirms, tag)
+	if reserved {
+		pool.Release(int64(size))
+	}
+	if err == nil && routed {
+		c.s.m.published.Inc()
+		return nil
+	}
+	if err == nil && mandatory {
+		c.returnMessage(ch.id, m)
+	}
+	if err != nil {
+		c.mu.Lock()
+		confirms.on = false // the error closes the channel
+		c.mu.Unlock()
+	}
+	confirms.Confirmed([]uint64{tag}, nil)
+	return err
+}
+
+// returnMessage returns an unroutable mandatory message to its publisher.
+func (c *conn) returnMessage(channel uint16, m *message.Message) {
+	c.s.m.returned.Inc()
+	if pool := &c.s.memory.Deliveries; len(m.Body) > memory.Small && pool.Full() {
+		ctx, cancel := context.WithTimeout(c.waitCtx, returnTime)
+		defer cancel()
+		_ = pool.Await(ctx)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.awaitRoom()
+	if !c.final && !c.ended {
+		c.out = wire.AppendMethod(c.buffer(), channel, &wire.BasicReturn{
+			ReplyCode: wire.NoRoute, ReplyText: wire.ReplyName(wire.NoRoute), Exchange: m.Exchange, RoutingKey: m.RoutingKey,
+		})
+		c.out = wire.AppendContent(c.out, channel, m.Properties, m.Body, c.frameMax)
+		c.startWriter()
+	}
+}
+
+// awaitConfirms waits for up to shutdownTime until all published messages are confirmed to the client.
+func (c *conn) awaitConfirms() {
+	c.await(shutdownTime, func() bool { return c.unconfirmed == 0 && !c.writing })
+}
+
+// await waits on c.changed until done() returns true or the time limit has passed. It calls done() with the lock held.
+func (c *conn) await(limit time.Duration, done func() bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if done() {
+		return
+	}
+	late := false
+	timer := time.AfterFunc(limit, func() {
+		c.mu.Lock()
+		late = true
+		c.changed.Broadcast()
+		c.mu.Unlock()
+	})
+	defer timer.Stop()
+	for !done() && !late && !c.gone() {
+		c.changed.Wait()
+	}
+}
+
+// selectConfirms handles confirm.select. Earlier messages are not confirmed, and tags start at 1.
+func (ch *channel) selectConfirms(m *wire.ConfirmSelect) error {
+	if ch.tx != nil {
+		return preconditionFailed("cannot switch from tx to confirm mode")
+	}
+	ch.c.mu.Lock()
+	if !ch.confirms.on {
+		ch.confirms = newConfirms(ch, true)
+	}
+	ch.c.mu.Unlock()
+	ch.reply(m.NoWait, &wire.ConfirmSelectOk{})
+	return nil
+}
+
+// watchBlocked sends connection.blocked and connection.unblocked to publishers.
+func (s *Server) watchBlocked() {
+	for {
+		changed := s.q.BlockedChanged()
+		var now *string
+		if reason, blocked := s.q.Blocked(); blocked {
+			now = &reason
+		}
+		s.blocked.Store(now) // clients that start to publish after the loop below read this value
+		s.mu.Lock()
+		for c := range s.conns {
+			c.mu.Lock()
+			c.notifyBlocked(now)
+			c.mu.Unlock()
+		}
+		s.mu.Unlock()
+		select {
+		case <-changed:
+		case <-s.ctx.Done():
+			return
+		}
+	}
+}
+
+// notifyBlocked sends connection.blocked, or connection.unblocked if reason is nil. Only clients that have published
+// and have the capability connection.blocked are notified. The caller holds mu.
+func (c *conn) notifyBlocked(reason *string) {
+	if !c.published || c.blocked == (reason != nil) {
+		return
+	}
+	c.blocked = reason != nil
+	if wants, _ := c.capabilities["connection.blocked"].(bool); !wants {
+		return
+	}
+	if c.blocked {
+		c.sendNow(0, &wire.ConnectionBlocked{Reason: *reason})
+	} else {
+		c.sendNow(0, &wire.ConnectionUnblocked{})
+	}
+}

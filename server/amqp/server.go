@@ -1,0 +1,199 @@
+// Package amqp serves AMQP 0-9-1 clients as RabbitMQ does. It translates between their connections and package queue,
+// and stores nothing.
+//
+// A connection has a reader goroutine, which handles the client's frames, and a writer goroutine, which runs only while
+// there is something to write. One lock guards what they share.
+package amqp
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/internal/memory"
+	"github.com/balsa-broker/balsa/internal/tasks"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/listener"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/message"
+)
+
+// Options configures a Server.
+type Options struct {
+	Queues Queues
+	// Cluster says when the broker may serve clients. If it is nil, clients are always served.
+	Cluster Cluster
+	// Guard authenticates and authorizes clients. If it is nil, everything is allowed.
+	Guard *auth.Guard
+	// Listener has the quotas and the memory budget that all protocols share. If it is nil, the server creates a
+	// listener.Server with default settings.
+	Listener    *listener.Server
+	Logger      *slog.Logger          // nil: nothing is logged
+	Registry    prometheus.Registerer // for the metrics; may be nil
+	Version     string                // this broker's version, which clients are shown
+	ClusterName func() string         // for the handshake; may be nil
+	// Image returns the metadata, which has the limits of users and virtual hosts. If it is nil, there are no limits.
+	Image func() *meta.Image
+}
+
+// Server serves AMQP clients. All methods are safe for concurrent use.
+type Server struct {
+	o      Options
+	q      Queues
+	log    *slog.Logger
+	m      *metrics
+	memory *memory.Budget
+
+	ctx      context.Context // ends when Close gives up waiting
+	cancel   context.CancelFunc
+	serving  sync.WaitGroup
+	watching sync.WaitGroup
+	tasks    tasks.Pool             // runs the writers and the asynchronous methods of all connections
+	open     atomic.Int64           // the number of connections
+	blocked  atomic.Pointer[string] // why publishers are blocked, or nil
+
+	mu      sync.Mutex // guards the fields below
+	conns   map[*conn]struct{}
+	owners  map[string]*conn // the same connections, by conn.owner
+	closing bool
+}
+
+// New returns a server. It gets its clients from the listeners that use its Protocol.
+func New(o Options) (*Server, error) {
+	if o.Queues == nil {
+		return nil, errors.New("amqp: Options.Queues is missing")
+	}
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	if o.Image == nil {
+		empty := meta.NewImage()
+		o.Image = func() *meta.Image { return empty }
+	}
+	if o.Guard == nil {
+		o.Guard = auth.Open()
+	}
+	if o.Listener == nil {
+		o.Listener = listener.New(listener.Options{Guard: o.Guard, Logger: o.Logger})
+	}
+	s := &Server{
+		o: o, q: o.Queues, log: loglevel.For(o.Logger, loglevel.AMQP), m: newMetrics(), memory: o.Listener.Memory(),
+		conns: map[*conn]struct{}{}, owners: map[string]*conn{},
+	}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	if o.Registry != nil {
+		if err := s.m.register(o.Registry, s); err != nil {
+			return nil, fmt.Errorf("amqp: registering metrics: %w", err)
+		}
+	}
+	s.watching.Go(s.watchBlocked)
+	s.watching.Go(s.watchPermissions)
+	if o.Cluster != nil {
+		o.Cluster.OnOwnerLost(s.closeOwner)
+		s.watching.Go(s.watchIsolation)
+	}
+	return s, nil
+}
+
+// Protocol returns the hook with which a listener hands AMQP clients to the server. AMQP and Kafka can share a port,
+// because no Kafka request starts with the bytes "AMQP": they would be a request length of more than 1 GB.
+func (s *Server) Protocol() listener.Protocol {
+	return listener.Protocol{Magic: "AMQP", Serve: s.serveConn, Refused: func(time.Duration) { s.m.refused.Inc() }}
+}
+
+// serveConn serves one client, and closes its connection before it returns.
+func (s *Server) serveConn(link *listener.Conn) {
+	s.mu.Lock()
+	if s.closing {
+		s.mu.Unlock()
+		_ = link.Close()
+		return
+	}
+	c := newConn(s, link)
+	s.conns[c], s.owners[c.owner] = struct{}{}, c
+	s.serving.Add(1)
+	s.open.Add(1)
+	s.mu.Unlock()
+
+	defer s.serving.Done()
+	c.serve()
+	if c.unwatchUser != nil {
+		c.unwatchUser()
+	}
+	s.open.Add(-1)
+	s.mu.Lock()
+	delete(s.conns, c)
+	delete(s.owners, c.owner)
+	s.mu.Unlock()
+}
+
+// Close confirms the pending publishes of all clients and then asks them to connect to another broker. It kills the
+// connections that remain when ctx ends. All goroutines of the server have ended when it returns.
+func (s *Server) Close(ctx context.Context) error {
+	s.mu.Lock()
+	s.closing = true
+	for c := range s.conns {
+		c.stop(forced("shutdown"))
+	}
+	s.mu.Unlock()
+	done := make(chan struct{})
+	go func() { s.serving.Wait(); close(done) }()
+	var err error
+	select {
+	case <-done:
+	case <-ctx.Done():
+		err = fmt.Errorf("amqp: clients were cut off: %w", ctx.Err())
+	}
+	s.cancel()
+	s.mu.Lock()
+	for c := range s.conns {
+		c.kill()
+	}
+	s.mu.Unlock()
+	<-done
+	s.tasks.Close()
+	s.watching.Wait()
+	return err
+}
+
+// forced returns the error for a connection that the broker closes although the client did nothing wrong. Clients
+// reconnect after this error.
+func forced(reason string) error {
+	return &wire.Error{Code: wire.ConnectionForced, Text: fmt.Sprintf("broker forced connection closure with reason '%s'", reason)}
+}
+
+// Queues is the queue engine: a *queue.Service, or an in-memory fake in tests. Get, and the methods that count
+// messages, wait for the earlier publishes of this broker's clients.
+type Queues interface {
+	Publish(vhost string, m *message.Message, c queue.Confirmer, tag uint64) (routed bool, err error)
+	CheckPublish(vhost string, m *message.Message) error
+	Consume(ctx context.Context, c queue.Consume) (queue.Consumer, error)
+	Get(ctx context.Context, vhost, name, owner string) (d *queue.Delivery, c queue.Consumer, ready int64, err error)
+	MaxMessageBytes() int
+	ConsumerTimeout(vhost, name string) time.Duration
+	Blocked() (reason string, blocked bool)
+	BlockedChanged() <-chan struct{}
+
+	CleanName(vhost, name string) string
+	Queue(vhost, name string) (queue.Declared, bool)
+	DeclareQueue(ctx context.Context, d queue.Declare) (queue.Info, error)
+	DeleteQueue(ctx context.Context, vhost, name, owner string, ifUnused, ifEmpty bool) (messages int64, err error)
+	PurgeQueue(ctx context.Context, vhost, name, owner string) (messages int64, err error)
+	DeclareExchange(ctx context.Context, e queue.Exchange) error
+	DeleteExchange(ctx context.Context, vhost, name string, ifUnused bool) error
+	Bind(ctx context.Context, b queue.Binding, owner string) error
+	Unbind(ctx context.Context, b queue.Binding, owner string) error
+	CheckVHost(name string) error
+	ConnectionClosed(owner string)
+}
+
+var _ Queues = (*queue.Service)(nil)

@@ -1,0 +1,151 @@
+package amqp
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/message"
+)
+
+// transaction holds a channel's publishes and acknowledgements since the last tx.select, tx.commit or tx.rollback. A
+// commit applies the publishes first, so a crash during the commit can duplicate messages but cannot lose any.
+type transaction struct {
+	messages []txMessage
+	size     int // bytes of the messages, which are charged to the budget for partial input
+	settled  []txOutcome
+}
+
+type txMessage struct {
+	message   message.Message
+	mandatory bool
+}
+
+type txOutcome struct {
+	deliveries []delivery
+	outcome    queue.Outcome
+}
+
+func (tx *transaction) publish(c *conn, m *message.Message, mandatory bool) error {
+	size := m.Size() + messageCost
+	if tx.size+size > maxTransaction {
+		return preconditionFailed("a transaction may publish %d bytes", maxTransaction)
+	}
+	if err := c.reserve(size); err != nil {
+		return err
+	}
+	c.nc.Memory.Received(size)
+	tx.size += size
+	kept := *m
+	kept.Properties, kept.Body = bytes.Clone(m.Properties), bytes.Clone(m.Body)
+	tx.messages = append(tx.messages, txMessage{kept, mandatory})
+	return nil
+}
+
+// release returns the memory of the messages to the budget for partial input.
+func (tx *transaction) release(c *conn) {
+	c.nc.Memory.Release(tx.size)
+	c.nc.Memory.Consumed(tx.size)
+}
+
+func (ch *channel) selectTx() error {
+	if ch.confirms.on {
+		return preconditionFailed("cannot switch from confirm to tx mode")
+	}
+	if ch.tx == nil {
+		ch.tx = &transaction{}
+	}
+	ch.c.send(ch.id, &wire.TxSelectOk{})
+	return nil
+}
+
+// commit publishes the transaction's messages. Once the queues have stored them, it applies the transaction's
+// acknowledgements. It sends commit-ok when both steps are committed.
+func (ch *channel) commit(id wire.MethodID) error {
+	if ch.tx == nil {
+		return preconditionFailed("channel is not transactional")
+	}
+	tx := ch.tx
+	ch.tx = &transaction{}
+	ch.runAsync(id, func() error {
+		c := ch.c
+		defer tx.release(c)
+		if err := ch.allowedCommit(tx); err != nil {
+			return err
+		}
+		// No message may be stored if a later one lacks its schema. Publishing checks the first one in time.
+		for i := 1; i < len(tx.messages); i++ {
+			if err := c.s.q.CheckPublish(c.vhost, &tx.messages[i].message); err != nil {
+				return err
+			}
+		}
+		c.mu.Lock()
+		ch.confirms = newConfirms(ch, false)
+		c.mu.Unlock()
+		for i := range tx.messages {
+			if err := ch.route(&tx.messages[i].message, tx.messages[i].mandatory); err != nil {
+				return err
+			}
+			c.nc.Memory.Received(tx.messages[i].message.Size()) // a commit that advances has not stalled
+		}
+		c.mu.Lock()
+		for ch.confirms.unanswered() && !c.gone() {
+			c.changed.Wait()
+		}
+		failed := ch.confirms.failed || ch.confirms.unanswered()
+		c.mu.Unlock()
+		if failed {
+			return preconditionFailed("partial tx completion")
+		}
+		if err := ch.storeOutcomes(tx.settled); err != nil {
+			return err
+		}
+		c.send(ch.id, &wire.TxCommitOk{})
+		return nil
+	})
+	return nil
+}
+
+// rollback discards the transaction's messages. Its deliveries become unacknowledged again, and the client may settle
+// them anew.
+func (ch *channel) rollback() error {
+	if ch.tx == nil {
+		return preconditionFailed("channel is not transactional")
+	}
+	ch.c.mu.Lock()
+	for _, s := range ch.tx.settled {
+		ch.unacked.putBack(s.deliveries)
+	}
+	if len(ch.tx.settled) > 0 { // the consumer timeouts of these deliveries apply again
+		ch.checkOverdueBy(time.Since(ch.c.started) + overduePause)
+	}
+	ch.c.mu.Unlock()
+	ch.tx.release(ch.c)
+	ch.tx = &transaction{}
+	ch.c.send(ch.id, &wire.TxRollbackOk{})
+	return nil
+}
+
+// storeOutcomes settles the deliveries of a transaction and waits until their queues have stored the outcomes. It fails
+// if a queue has already requeued one of the messages, because that message is redelivered regardless of the
+// transaction.
+func (ch *channel) storeOutcomes(list []txOutcome) error {
+	numbers := map[*consumer][]uint64{}
+	for _, s := range list {
+		for _, d := range s.deliveries {
+			numbers[d.consumer] = append(numbers[d.consumer], d.number)
+		}
+		ch.settleWithQueues(s.deliveries, s.outcome, nil)
+	}
+	for k, settled := range numbers {
+		if err := k.queue.Flush(ch.c.ctx); err != nil {
+			return err
+		}
+		if slices.Contains(settled, requeued) || k.queue.Reclaimed(settled...) {
+			return preconditionFailed("partial tx completion: a message was requeued before the transaction settled it")
+		}
+	}
+	return nil
+}

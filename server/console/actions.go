@@ -1,0 +1,179 @@
+package console
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
+)
+
+const (
+	maxFieldBytes = 4 << 10
+	maxAreaBytes  = 1 << 20
+	maxFormBytes  = 8 << 20 // larger than maxAreaBytes, because form encoding expands the text
+	actionTime    = time.Minute
+	maxPreview    = 200 // the maximum number of table rows in a preview
+)
+
+// action is a change that the console can make. The user fills in its form, sees a preview, and confirms it.
+type action struct {
+	name    string
+	section string // the section of the navigation bar
+	list    string // the target of Cancel; by default the section's page
+	title   string
+	verb    string // the label of the confirmation button
+	danger  bool   // the action loses data or is hard to undo
+	fields  []field
+	// listsBrokers adds a table of the brokers to the form.
+	listsBrokers bool
+	// prepare validates the input and describes what would happen, without changing anything. It may replace relative
+	// values in the input, such as "an hour ago", by absolute ones.
+	prepare func(v *visit, in url.Values) (*Change, error)
+}
+
+// field is a parameter of a view or of an action.
+type field struct {
+	name, label, help string
+	kind              fieldKind
+	choices           []string // the allowed values, if any; the first is the default
+	descending        []string // for the parameter sort: the choices that sort in descending order
+	required          bool
+	isName            bool // a form ignores white space around the value; see field.typed
+}
+
+type fieldKind string
+
+const (
+	area  fieldKind = "area"  // a multi-line text area
+	fixed fieldKind = "fixed" // not editable; set by the previous page
+	// secret is a password. It is entered on the confirmation page, so that no page or URL ever contains it.
+	secret fieldKind = "secret"
+)
+
+// Change is what an action would do, or has done.
+type Change struct {
+	Says    string     `json:"says"`    // a description that is also logged, so it must not contain record data
+	Command string     `json:"command"` // the equivalent shell command
+	Columns []string   `json:"columns,omitempty"`
+	Rows    [][]string `json:"rows,omitempty"` // at most maxPreview
+	More    int        `json:"more_rows,omitempty"`
+	Done    string     `json:"done,omitempty"` // the outcome; empty in a preview
+
+	Warnings []string `json:"warnings,omitempty"`
+
+	back string // the URL of the page that shows the effect of the change
+	do   func() (done string, err error)
+}
+
+func (c *Change) row(cells ...any) {
+	if len(c.Rows) == maxPreview {
+		c.More++
+		return
+	}
+	var row []string
+	for _, cell := range cells {
+		row = append(row, fmt.Sprint(cell))
+	}
+	c.Rows = append(c.Rows, row)
+}
+
+func actions() []*action {
+	return slices.Concat(
+		topicActions(), partitionActions(), groupActions(), queueActions(), declareActions(), bindingActions(), policyActions(),
+		connectionActions(), userActions(), aclActions(), clusterActions(), settingActions(),
+		backupActions(), restoreActions(), mirrorActions(),
+	)
+}
+
+// checkFields checks required fields, allowed values and sizes.
+func checkFields(fields []field, in url.Values) error {
+	for _, f := range fields {
+		value, limit := in.Get(f.name), maxFieldBytes
+		if f.kind == area || f.name == "cursor" {
+			limit = maxAreaBytes
+		}
+		switch {
+		case value == "" && f.required:
+			return operations.Invalid("the field %s is empty", f.name)
+		case len(value) > limit:
+			return operations.Invalid("the field %s has more than %s", f.name, humanize.Bytes(int64(limit)))
+		case value != "" && f.choices != nil && !slices.Contains(f.choices, value):
+			return operations.Invalid("the field %s is one of %s", f.name, strings.Join(f.choices, ", "))
+		}
+	}
+	return nil
+}
+
+// auditedHere lists the actions for which the console writes the audit line. The others send requests that the brokers
+// audit under the user's name.
+var auditedHere = []string{"produce", "publish", "reset-offsets", "rebalance", "stop-rebalance"}
+
+// execute prepares the action, and applies it if the argument `do` is true. An applied action is logged whether it
+// succeeds or fails.
+func (a *action) execute(v *visit, in url.Values, do bool) (c *Change, err error) {
+	if err := checkFields(a.fields, in); err != nil {
+		return nil, err
+	}
+	for _, f := range a.fields {
+		if f.choices != nil && in.Get(f.name) == "" {
+			in.Set(f.name, f.choices[0])
+		}
+	}
+	err = v.run(actionTime, func() error {
+		if !v.serves() {
+			return errStarting
+		}
+		if c, err = a.prepare(v, in); err != nil || !do {
+			return err
+		}
+		if c.Done, err = c.do(); err != nil {
+			v.c.o.Logger.Warn("A change in the console failed", "user", v.id.Principal, "host", v.id.Host, "action", a.name, "what", c.Says, "err", err)
+			return err
+		}
+		if slices.Contains(auditedHere, a.name) {
+			v.c.o.Security.Guard.Changed(v.id, "console "+a.name, c.Says)
+		}
+		return nil
+	})
+	return c, err
+}
+
+// serveJSON runs the action with a JSON object of strings as its input.
+func (a *action) serveJSON(w http.ResponseWriter, v *visit) error {
+	if err := v.mayChange(); err != nil {
+		return err
+	}
+	if v.r.Header.Get(ChangeHeader) != "yes" {
+		return forbidden("the header %s: yes is missing", ChangeHeader)
+	}
+	var body map[string]string
+	if err := json.NewDecoder(http.MaxBytesReader(w, v.r.Body, maxFormBytes)).Decode(&body); err != nil && !errors.Is(err, io.EOF) {
+		return operations.Invalid("the body must be a JSON object whose values are strings: %v", err)
+	}
+	in := url.Values{}
+	for name, value := range body {
+		// Reject unknown fields. If a misspelled field were ignored, the action could affect more than the user
+		// intended.
+		if !slices.ContainsFunc(a.fields, func(f field) bool { return f.name == name }) {
+			return operations.Invalid("there is no field %q", name)
+		}
+		in.Set(name, value)
+	}
+	preview := v.query.Get("preview")
+	if v.query.Has("preview") && preview != "true" && preview != "false" {
+		return operations.Invalid("preview is true or false")
+	}
+	c, err := a.execute(v, in, preview != "true")
+	if err == nil {
+		writeJSON(w, http.StatusOK, c)
+	}
+	return err
+}

@@ -1,0 +1,179 @@
+package console
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"net/url"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/service/auth"
+)
+
+var throttleField = field{name: "throttle", label: "Throttle", help: "Bytes per second to and from each broker, such as 50MB. Empty: none."}
+
+func clusterActions() []*action {
+	const section = "operations"
+	ofBroker := []field{{name: "broker", label: "Broker", required: true, kind: fixed}}
+	ofPartitions := field{name: "partitions", label: "Partitions", help: "TOPIC:PARTITION, or TOPIC for all of its partitions.", required: true, kind: fixed}
+	return []*action{
+		{
+			name: "drain", section: section, title: "Drain a broker", verb: "Drain", fields: ofBroker,
+			prepare: onBroker(api.Drain, "Drain broker %d. It transfers the leadership of its partitions to other brokers, and keeps its replicas.", "cluster drain"),
+		},
+		{
+			name: "undrain", section: section, title: "Undrain a broker", verb: "Undrain", fields: ofBroker,
+			prepare: onBroker(api.Undrain, "Let broker %d lead partitions again.", "cluster undrain"),
+		},
+		{
+			name: "decommission", section: section, title: "Decommission a broker", verb: "Decommission", danger: true,
+			fields:  []field{ofBroker[0], throttleField},
+			prepare: decommission,
+		},
+		{
+			name: "cancel-decommission", section: section, title: "Cancel a decommission", verb: "Let it stay", fields: ofBroker,
+			prepare: onBroker(api.CancelDecommission, "Let broker %d stay. Moves in progress are cancelled. Replicas that have already moved stay where they are.", "cluster decommission", "--cancel"),
+		},
+		{
+			name: "reassign", section: section, title: "Move partitions", verb: "Move", prepare: reassign,
+			listsBrokers: true,
+			fields: []field{
+				ofPartitions,
+				{name: "to", label: "To the brokers", help: "One per replica, the preferred leader first: 2,3,4"},
+				{name: "spread", label: "Or spread over the brokers", help: "Keeps the number of replicas: 1,2,3,4"},
+				{name: "replication-factor", label: "Or set the replication factor", help: "Also with a spread."},
+				throttleField,
+			},
+		},
+		{
+			name: "cancel-reassignment", section: section, title: "Cancel a reassignment", verb: "Go back",
+			prepare: cancelReassignment, fields: []field{ofPartitions},
+		},
+		{name: "remove-throttle", section: section, title: "Remove the throttle", verb: "Remove", prepare: removeThrottle},
+		{
+			name: "rebalance", section: section, title: "Rebalance the cluster", verb: "Rebalance", prepare: rebalance,
+			fields: []field{
+				{name: "topic", label: "Only the topic", help: "Empty: all."},
+				{name: "exclude", label: "Leave alone", help: "Brokers: 3,4"},
+				{name: "max-moves", label: "Partitions at a time", help: "Empty: 10."},
+				throttleField,
+			},
+		},
+		{name: "stop-rebalance", section: section, title: "Stop the rebalance", verb: "Stop", prepare: stopRebalance},
+	}
+}
+
+// onBroker returns the prepare function for an action on a broker.
+func onBroker(action api.BrokerAction, says, verb string, flags ...string) func(*visit, url.Values) (*Change, error) {
+	return func(v *visit, in url.Values) (*Change, error) {
+		id, err := number(in, "broker", -1, 0, math.MaxInt32)
+		if err != nil {
+			return nil, err
+		}
+		var s api.BrokerState
+		if err := v.local(fmt.Sprintf("/v1/brokers/%d", id), &s); err != nil {
+			return nil, err
+		}
+		c := &Change{
+			Says: fmt.Sprintf(says, id), Command: v.command(verb, []string{fmt.Sprint(id)}, flags...), back: link("operations"),
+			Columns: []string{"Broker", "State now", "Leads", "Replicas"},
+			do: func() (string, error) {
+				after, err := v.adm.API().Broker(v.ctx, int32(id), action)
+				if err != nil {
+					return "", err
+				}
+				return sentence(operations.BrokerLine(after)), nil
+			},
+		}
+		if action == api.Drain {
+			var safety api.Safety
+			if err := v.local("/v1/safety", &safety); err != nil {
+				return nil, err
+			}
+			c.Says += " It " + operations.StopText(new(safety.Of(int32(id)))) + "."
+		}
+		c.row(id, s.State, s.Leads, s.Replicas)
+		return c, nil
+	}
+}
+
+func rateOf(in url.Values) (int64, error) {
+	if text := strings.TrimSpace(in.Get("throttle")); text != "" {
+		return operations.ParseRate(text)
+	}
+	return 0, nil
+}
+
+func removeThrottle(v *visit, _ url.Values) (*Change, error) {
+	return &Change{
+		Says: "Remove the throttle of all topics and brokers. Moves in progress continue at full speed.", back: link("operations"),
+		Command: v.command("partition reassign", nil, "--remove-throttle"),
+		do: func() (string, error) {
+			_, _, err := operations.RemoveThrottle(v.ctx, v.adm, false)
+			return "The throttle was removed.", err
+		},
+	}, nil
+}
+
+// mayMove checks in advance that the visitor may reassign partitions. The brokers check that permission for each
+// move too, but a rebalance's moves start only after the action has returned.
+func (v *visit) mayMove(action string) error {
+	guard := v.c.o.Security.Guard
+	if guard.Checks(v.id) &&
+		!guard.Check(v.id, "console "+action, kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster, auth.ClusterName) {
+		return forbidden("moving partitions needs alter on the cluster")
+	}
+	return nil
+}
+
+func rebalance(v *visit, in url.Values) (*Change, error) {
+	limit, err := number(in, "max-moves", operations.DefaultMoves, 1, operations.MaxMoves)
+	rate, other := rateOf(in)
+	if err := cmp.Or(err, other, v.mayMove("rebalance")); err != nil {
+		return nil, err
+	}
+	options, err := v.planOptions(in)
+	if err != nil {
+		return nil, err
+	}
+	p, reviewed, err := options.Review(v.ctx, v.adm, rate)
+	if err != nil {
+		return nil, err
+	}
+	flags := flagsOf(in, "exclude", "max-moves", "throttle")
+	for _, topic := range options.Topics {
+		flags = append(flags, "--topic", topic)
+	}
+	c := &Change{
+		Says:    "Rebalance the cluster: " + cmp.Or(operations.CostText(p.Moves), "no replica has to move") + ". In the end the preferred replicas lead.",
+		Command: v.command("cluster rebalance", nil, append(flags, "--wait")...), back: link("operations"),
+		do: func() (string, error) {
+			r := &operations.Rebalancer{Options: options, Limit: int(limit), Throttler: reviewed.Throttler}
+			return "The rebalance has begun. It continues when you close this page.", v.beginRebalance(r, p)
+		},
+	}
+	c.showPlan(reviewed)
+	return c, nil
+}
+
+func stopRebalance(v *visit, _ url.Values) (*Change, error) {
+	if err := v.mayMove("rebalance"); err != nil {
+		return nil, err
+	}
+	if r := v.c.moves.rebalance(); r == nil || !r.Running {
+		return nil, errors.New("this broker is not running a rebalance")
+	}
+	return &Change{
+		Says: "Start no further moves of the rebalance. Moves in progress continue, and the command below shows them.", back: link("operations"),
+		Command: v.command("partition reassignments", nil, "--watch"),
+		do: func() (string, error) {
+			v.c.moves.stopRebalance()
+			return "The rebalance was stopped.", nil
+		},
+	}, nil
+}

@@ -1,0 +1,130 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
+)
+
+// showPlan makes a plan's moves and warnings the preview.
+func (c *Change) showPlan(p *operations.MovePlan) {
+	c.Columns = []string{"Partition", "From", "To", "Copies", "Factor", "Racks"}
+	for _, m := range p.Moves {
+		c.row(m.Name(), humanize.Ints(m.From), m.ToText(), m.BytesText(), m.FactorText(), m.RacksText())
+	}
+	for _, warning := range p.Warnings {
+		c.Warnings = append(c.Warnings, "Warning: "+warning+".")
+	}
+}
+
+// planError reports a missing permission in place of an invalid plan, as a broker does.
+func (v *visit) planError(err error) error { return cmp.Or(v.mayMove("reassign"), err) }
+
+func moveRequestOf(in url.Values) (*operations.MoveRequest, error) {
+	to, toErr := operations.NodeIDs("to", in.Get("to"))
+	spread, spreadErr := operations.NodeIDs("spread", in.Get("spread"))
+	factor, factorErr := number(in, "replication-factor", 0, 1, math.MaxInt16)
+	rate, rateErr := rateOf(in)
+	return &operations.MoveRequest{
+		Partitions: []string{strings.TrimSpace(in.Get("partitions"))},
+		To:         to, Spread: spread, Factor: int(factor), Rate: rate,
+	}, cmp.Or(toErr, spreadErr, factorErr, rateErr)
+}
+
+func reassign(v *visit, in url.Values) (*Change, error) {
+	r, err := moveRequestOf(in)
+	if err != nil {
+		return nil, err
+	}
+	if generated := r.Spread != nil || r.Factor > 0; generated == (r.To != nil) {
+		return nil, operations.Invalid("give either the target brokers, or a spread or a replication factor")
+	}
+	p, err := r.Plan(v.ctx, v.adm)
+	if err != nil {
+		return nil, v.planError(err)
+	}
+	some, where := humanize.Plural(len(p.Moves), "partition"), ""
+	if r.To != nil || r.Spread != nil {
+		where = " to the brokers " + humanize.Ints(slices.Concat(r.To, r.Spread))
+	}
+	flags := flagsOf(in, "to", "spread", "replication-factor", "throttle")
+	c := &Change{
+		Says:    fmt.Sprintf("Move %s of %s%s: %s.", some, p.Moves[0].Topic, where, p.Summary()),
+		Command: v.command("partition reassign", r.Partitions, flags...), back: link("operations"),
+		do: func() (string, error) {
+			err := p.Start(v.ctx, v.adm)
+			return strings.TrimSpace("The move of " + some + " has begun. " + p.Throttler.Remaining()), err
+		},
+	}
+	c.showPlan(p)
+	return c, nil
+}
+
+func cancelReassignment(v *visit, in url.Values) (*Change, error) {
+	r := &operations.MoveRequest{Partitions: []string{strings.TrimSpace(in.Get("partitions"))}}
+	p, err := r.PlanCancellation(v.ctx, v.adm)
+	if err != nil {
+		return nil, v.planError(err)
+	}
+	some := humanize.Plural(len(p.Moves), "partition")
+	c := &Change{
+		Says:    fmt.Sprintf("Cancel the move of %s of %s.", some, p.Moves[0].Topic),
+		Command: v.command("partition reassign", r.Partitions, "--cancel"), back: link("operations"),
+		do: func() (string, error) {
+			if err := p.Start(v.ctx, v.adm); err != nil || len(p.Warnings) == 0 {
+				return "The move of " + some + " was cancelled.", err
+			}
+			return "Only some moves were cancelled. " + sentence(strings.Join(p.Warnings, "; ")), nil
+		},
+	}
+	c.showPlan(p)
+	return c, nil
+}
+
+func decommission(v *visit, in url.Values) (*Change, error) {
+	id, err := number(in, "broker", -1, 0, math.MaxInt32)
+	rate, other := rateOf(in)
+	if err := cmp.Or(err, other); err != nil {
+		return nil, err
+	}
+	d, err := operations.PlanDecommission(v.ctx, v.adm, int32(id), rate)
+	if err != nil {
+		return nil, v.planError(err)
+	}
+	c := &Change{
+		Says: fmt.Sprintf("Move all replicas away from broker %d (%s), and remove it from the cluster. "+
+			"Its data directory cannot rejoin.", id, d.Summary()),
+		Command: v.command("cluster decommission", []string{fmt.Sprint(id)}, flagsOf(in, "throttle")...),
+		back:    link("operations"),
+		do: func() (string, error) {
+			after, err := d.Start(v.ctx, v.adm)
+			if err != nil {
+				return "", err
+			}
+			return strings.TrimSpace(sentence(operations.BrokerLine(after)) + " " + d.Throttler.Remaining()), nil
+		},
+	}
+	c.showPlan(&d.MovePlan)
+	return c, nil
+}
+
+// brokersToChoose returns the brokers for a form. It ignores errors, because the form works without them.
+func (v *visit) brokersToChoose() (brokers []operations.Node) {
+	_ = v.run(actionTime, func() error {
+		if !v.serves() {
+			return errStarting
+		}
+		view, err := operations.ViewNodes(v.ctx, v.adm)
+		if err == nil {
+			brokers = view.Nodes
+		}
+		return err
+	})
+	return brokers
+}

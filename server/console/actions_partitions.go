@@ -1,0 +1,112 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net/url"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
+)
+
+// partitionActions returns the actions that add partitions to a topic and delete its records.
+func partitionActions() []*action {
+	return []*action{
+		{
+			name: "add-partitions", section: "topics", title: "Add partitions", verb: "Add", prepare: addPartitions,
+			fields: []field{topicParam, {name: "partitions", label: "Partitions in total", required: true, help: "More than the topic has now."}},
+		},
+		{name: "empty-topic", section: "topics", title: "Empty a topic", verb: "Empty", danger: true, prepare: emptyTopic, fields: []field{topicParam}},
+	}
+}
+
+func addPartitions(v *visit, in url.Values) (*Change, error) {
+	name := in.Get("topic")
+	m, err := v.topicOf(name)
+	if err != nil {
+		return nil, err
+	}
+	now := len(m.Topics[name].Partitions)
+	total, err := number(in, "partitions", 0, 1, math.MaxInt32)
+	if err != nil {
+		return nil, err
+	}
+	if int(total) <= now {
+		return nil, operations.Invalid("the topic has %s already, and partitions cannot be removed", humanize.Plural(now, "partition"))
+	}
+	update := func(how func(context.Context, int, ...string) (kadm.CreatePartitionsResponses, error)) error {
+		answers, err := how(v.ctx, int(total), name)
+		if err = cmp.Or(err, answers[name].Err); err != nil {
+			return operations.BrokerError("topic "+name, err, answers[name].ErrMessage)
+		}
+		return nil
+	}
+	return &Change{
+		Says: fmt.Sprintf("Add %s to the topic %s, for a total of %d. New records of a key may then go to another partition than its earlier ones. "+
+			"This cannot be undone.", humanize.Plural(int(total)-now, "partition"), name, total),
+		Command: v.command("topic alter", []string{name}, "--partitions", fmt.Sprint(total)), back: link("topic", "topic", name),
+		do: func() (string, error) {
+			return fmt.Sprintf("The topic %s has %d partitions now.", name, total), update(v.adm.UpdatePartitions)
+		},
+	}, update(v.adm.ValidateUpdatePartitions)
+}
+
+func emptyTopic(v *visit, in url.Values) (*Change, error) {
+	name := in.Get("topic")
+	m, err := v.topicOf(name)
+	if err != nil {
+		return nil, err
+	}
+	stored, err := v.storedQueueText(name)
+	if err != nil {
+		return nil, err
+	}
+	// Errors are ignored here. The loop below reports a partition whose leader did not respond.
+	starts, _ := v.adm.ListStartOffsets(v.ctx, name)
+	ends, _ := v.adm.ListEndOffsets(v.ctx, name)
+	c := &Change{
+		Command: v.command("topic empty", []string{name}), back: link("topic", "topic", name),
+		Columns: []string{"Partition", "Start", "New start"},
+	}
+	newStarts, records := kadm.Offsets{}, 0
+	for _, p := range m.Topics[name].Partitions.Sorted() {
+		start, end := operations.OffsetOf(starts, name, p.Partition), operations.OffsetOf(ends, name, p.Partition)
+		if start == nil || end == nil {
+			return nil, operations.BrokerError(fmt.Sprintf("%s:%d", name, p.Partition), kerr.LeaderNotAvailable, "")
+		}
+		newStarts.AddOffset(name, p.Partition, *end, -1)
+		records += int(*end - *start)
+		c.row(p.Partition, *start, *end)
+	}
+	c.Says = fmt.Sprintf("Delete all records of the topic %s, up to %s. Its partitions and settings stay.%s This cannot be undone.",
+		name, countText(float64(records)), stored)
+	c.do = func() (string, error) {
+		return fmt.Sprintf("The topic %s was emptied of up to %s.", name, pluralText(records, "record")), v.deleteRecords(name, newStarts)
+	}
+	return c, nil
+}
+
+// deleteRecords advances the log start offsets of a topic's partitions. It returns the first error.
+func (v *visit) deleteRecords(topic string, newStarts kadm.Offsets) error {
+	answers, err := v.adm.DeleteRecords(v.ctx, newStarts)
+	if err != nil {
+		return operations.BrokerError("topic "+topic, err, "")
+	}
+	for _, a := range answers.Sorted() {
+		if a.Err == nil {
+			continue
+		}
+		message := ""
+		if errors.Is(a.Err, kerr.PolicyViolation) {
+			message = "records cannot be deleted from a topic whose cleanup.policy is only compact, nor while consumers of a queue have not acknowledged them"
+		}
+		return operations.BrokerError(fmt.Sprintf("%s:%d", topic, a.Partition), a.Err, message)
+	}
+	return nil
+}

@@ -1,0 +1,135 @@
+package console
+
+import (
+	"cmp"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
+)
+
+func queueActions() []*action {
+	return []*action{
+		{
+			name: "publish", section: "queues", title: "Publish a message", verb: "Publish", prepare: publish,
+			fields: []field{
+				vhostParam,
+				{name: "exchange", label: "Exchange", help: "Empty: the default exchange, which sends to the queue that the routing key names."},
+				{name: "key", label: "Routing key"},
+				{name: "body", label: "Body", kind: area},
+				headersField,
+				{name: "content-type", label: "Content type", help: "Such as application/json."},
+			},
+		},
+		{
+			name: "redrive", section: "queues", title: "Move dead letters back", verb: "Move back", prepare: redrive,
+			fields: []field{
+				queueParam, vhostParam,
+				{name: "count", label: "At most", help: "The oldest first. Empty: all."},
+				{name: "where", label: "Only where", help: "A condition on headers and properties, such as region = 'eu'."},
+				{name: "to", label: "To the queue", help: "Empty: each message returns to its original queue."},
+			},
+		},
+	}
+}
+
+func vhostFlags(vhost string) []string {
+	if vhost == "/" {
+		return nil
+	}
+	return []string{"--vhost", vhost}
+}
+
+func publish(v *visit, in url.Values) (*Change, error) {
+	vhost, exchange, key, body := vhostOf(in), in.Get("exchange"), in.Get("key"), in.Get("body")
+	pairs, err := pairsOf(in, "headers")
+	if err != nil {
+		return nil, err
+	}
+	c := &Change{Says: fmt.Sprintf("Publish a message of %s to ", humanize.Bytes(int64(len(body))))}
+	var operands []string
+	flags := append(vhostFlags(vhost), flagsOf(in, "content-type")...)
+	switch {
+	case exchange != "":
+		c.Says += fmt.Sprintf("the exchange %s with the routing key %s.", humanize.Name(exchange), humanize.Name(key))
+		c.back, operands, flags = link("queues", "vhost", vhost), []string{exchange}, append(flags, flagsOf(in, "key")...)
+	case key == "":
+		return nil, operations.Invalid("name an exchange, or a queue as the routing key")
+	default:
+		c.Says += "the queue " + humanize.Name(key) + "."
+		c.back, flags = link("queue", "vhost", vhost, "queue", key), append(flags, "--queue", key)
+	}
+	headers := map[string]string{}
+	for _, h := range pairs {
+		headers[h[0]], flags = h[1], append(flags, "--header", h[0]+"="+h[1])
+	}
+	path := api.Path("exchanges", vhost, cmp.Or(exchange, "amq.default"), "publish")
+	request := map[string]any{
+		"routing_key": key, "payload": base64.StdEncoding.EncodeToString([]byte(body)), "payload_encoding": "base64",
+		"properties": map[string]any{"delivery_mode": 2, "headers": headers, "content_type": in.Get("content-type")},
+	}
+	c.Command = piped(body, v.command("publish", operands, flags...))
+	if !isLine(body) { // balsa publish would send each line as a message
+		c.Command = "curl --data " + humanize.Shell(jsonText(request)) + " " + humanize.Shell(v.origin()+path)
+	}
+	c.do = func() (string, error) {
+		var answer struct{ Routed bool }
+		if _, err := v.adm.API().Do(v.ctx, http.MethodPost, path, request, &answer); err != nil {
+			return "", missingIn(err, vhost, "exchange", exchange)
+		}
+		if !answer.Routed {
+			return "", errors.New("no queue takes a message with this routing key, so it was dropped")
+		}
+		return "The message was published.", nil
+	}
+	return c, nil
+}
+
+func redrive(v *visit, in url.Values) (*Change, error) {
+	vhost, name := vhostOf(in), in.Get("queue")
+	count, err := number(in, "count", 0, 1, math.MaxInt64)
+	if err != nil {
+		return nil, err
+	}
+	move := func(dryRun bool) (api.RedriveResult, error) {
+		request := api.RedriveRequest{Where: in.Get("where"), To: in.Get("to"), DryRun: dryRun}
+		all, err := operations.Redrive(v.ctx, v.adm.API(), vhost, name, count, request, func(int64) {})
+		return all, missingIn(err, vhost, "queue", name)
+	}
+	would, err := move(true)
+	if err != nil {
+		return nil, err
+	}
+	c := &Change{
+		Says:    fmt.Sprintf("Move %s out of the queue %s.", humanize.Plural(int(would.Moved), "dead letter"), humanize.Name(name)),
+		Command: v.command("queue redrive", []string{name}, append(vhostFlags(vhost), flagsOf(in, "count", "where", "to")...)...),
+		Columns: []string{"Messages", "Moved"}, back: link("queue", "vhost", vhost, "queue", name),
+	}
+	for _, target := range slices.Sorted(maps.Keys(would.Targets)) {
+		c.row(would.Targets[target], "to the queue "+humanize.Name(target))
+	}
+	for _, left := range would.Left {
+		c.row(left.Count, "nowhere: "+operations.LeftReason(left))
+	}
+	c.do = func() (string, error) {
+		done, err := move(false)
+		if err != nil {
+			return "", fmt.Errorf("after %s: %w", humanize.Plural(int(done.Moved), "message"), err)
+		}
+		says := []string{"Moved back: " + humanize.Plural(int(done.Moved), "dead letter") + "."}
+		for _, left := range done.Left[:min(len(done.Left), maxProblems)] {
+			says = append(says, fmt.Sprintf("%d stayed: %s.", left.Count, operations.LeftReason(left)))
+		}
+		return strings.Join(says, " "), nil
+	}
+	return c, nil
+}

@@ -1,0 +1,96 @@
+package console
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/balsa-broker/balsa/service/auth"
+)
+
+const maxLoginForm = 16 << 10
+
+// cookieName returns the name of the session cookie. The name includes the broker ID, because browsers send a host's
+// cookies to all of its ports.
+func (c *Console) cookieName() string { return fmt.Sprintf("balsa-session-%d", c.o.Config().NodeID()) }
+
+// setCookie sets the cookie of a session. A negative age removes it.
+func (c *Console) setCookie(w http.ResponseWriter, value string, age time.Duration) {
+	http.SetCookie(w, &http.Cookie{
+		Name: c.cookieName(), Value: value, Path: "/", MaxAge: int(age.Seconds()), HttpOnly: true, Secure: true, SameSite: http.SameSiteStrictMode,
+	})
+}
+
+// toLogin redirects to the login page, which returns to the current page afterwards.
+func (v *visit) toLogin(w http.ResponseWriter) {
+	next := v.r.URL.RequestURI()
+	if v.r.Method != http.MethodGet {
+		next = ""
+	}
+	http.Redirect(w, v.r, link("login", "next", next), http.StatusSeeOther)
+}
+
+// afterLogin returns the page to open after a login. It never returns a URL of another site.
+func afterLogin(next string) string {
+	u, err := url.Parse(next)
+	if err != nil || u.Scheme != "" || u.Host != "" || strings.Contains(next, `\`) || !strings.HasPrefix(next, "/") || path.Clean(u.Path) != u.Path {
+		return link("overview")
+	}
+	if at := u.Path + "/"; !strings.HasPrefix(at, pageRoot) && !strings.HasPrefix(at, "/docs/") {
+		return link("overview")
+	}
+	return u.RequestURI()
+}
+
+type loginForm struct{ Next, User, Error string }
+
+func (c *Console) loginPage(w http.ResponseWriter, r *http.Request) {
+	v := &visit{c: c, r: r, query: r.URL.Query()}
+	if !c.o.Security.Login {
+		http.Redirect(w, r, link("overview"), http.StatusSeeOther)
+		return
+	}
+	form := loginForm{Next: v.query.Get("next")}
+	if err := v.checkHost(); err != nil {
+		form.Error = sentence(err.Error())
+	}
+	v.render(w, http.StatusOK, &page{Template: "login", Title: "Log in", D: form})
+}
+
+func (c *Console) login(w http.ResponseWriter, r *http.Request) {
+	v := &visit{c: c, r: r}
+	var id auth.Identity
+	err := v.readForm(w, maxLoginForm)
+	switch {
+	case err != nil:
+	case !c.o.Security.Login:
+		err = forbidden("this port has no login")
+	default:
+		id, err = c.o.Security.Guard.Password(r.Context(), r.RemoteAddr, r.PostForm.Get("user"), r.PostForm.Get("password"))
+	}
+	if err != nil {
+		if errors.Is(err, auth.ErrLogin) {
+			err = errors.New("the name or the password is wrong")
+		}
+		v.render(w, http.StatusForbidden, &page{Template: "login", Title: "Log in", D: loginForm{r.PostForm.Get("next"), r.PostForm.Get("user"), sentence(err.Error())}})
+		return
+	}
+	age := c.o.Config().ConsoleSession()
+	c.setCookie(w, c.sessions.begin(id.Principal, time.Now().Add(age), c.o.Security.Guard.EndWithUser), age)
+	c.o.Logger.Info("A user has logged in to the console", "user", id.Principal, "host", id.Host)
+	http.Redirect(w, r, afterLogin(r.PostForm.Get("next")), http.StatusSeeOther)
+}
+
+func (c *Console) logout(w http.ResponseWriter, v *visit) error {
+	if err := v.readForm(w, maxLoginForm); err != nil {
+		return err
+	}
+	c.sessions.end(v.session)
+	c.setCookie(w, "", -time.Second)
+	http.Redirect(w, v.r, link("login"), http.StatusSeeOther)
+	return nil
+}

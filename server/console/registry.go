@@ -1,0 +1,104 @@
+package console
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/sr"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/service/schema/serde"
+)
+
+const (
+	// registryTime bounds one request to the registry, including its retries.
+	registryTime = 4 * time.Second
+	// maxSchemaVisits limits the visits that hold parsed schemas or long lists of subjects.
+	maxSchemaVisits = 2
+	// schemaWait is longer than a search, so that a visit outwaits the one before it.
+	schemaWait = readTime + time.Second
+)
+
+var errSchemasBusy = &statusError{http.StatusServiceUnavailable, "the console is busy with other schemas; try again"}
+
+// schemaGate bounds the memory that all visitors together use for schemas.
+type schemaGate struct {
+	places chan struct{} // a semaphore that a visit holds from its first conversion to its end
+	turn   chan struct{} // held during one conversion, which can need 150 MiB
+}
+
+func newSchemaGate() schemaGate {
+	return schemaGate{places: make(chan struct{}, maxSchemaVisits), turn: make(chan struct{}, 1)}
+}
+
+func enterGate(ctx context.Context, semaphore chan<- struct{}) error {
+	select {
+	case semaphore <- struct{}{}:
+		return nil
+	default: // Only a caller that has to wait pays for a timer.
+	}
+	select {
+	case semaphore <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+	case <-time.After(schemaWait):
+	}
+	return errSchemasBusy
+}
+
+// takePlace admits the visit to work on schemas until its view or action ends.
+func (v *visit) takePlace() (err error) {
+	if !v.hasPlace {
+		err = enterGate(v.ctx, v.c.schemas.places)
+		v.hasPlace = err == nil
+	}
+	return err
+}
+
+func (v *visit) leavePlace() {
+	if v.hasPlace {
+		v.hasPlace = false
+		<-v.c.schemas.places
+	}
+}
+
+// convert calls f while no other visit parses, decodes, encodes or compares.
+func (v *visit) convert(f func() error) error {
+	if err := v.takePlace(); err != nil {
+		return err
+	}
+	if err := enterGate(v.ctx, v.c.schemas.turn); err != nil {
+		return err
+	}
+	defer func() { <-v.c.schemas.turn }()
+	return f()
+}
+
+// hasRegistry reports whether the registry's topic exists. It sends no request.
+func (v *visit) hasRegistry() bool {
+	return v.c.o.Node().Image().Topic(v.c.o.Config().SchemaTopic()) != nil
+}
+
+// registry returns a client with the visitor's identity. The registry cannot see that a tunneled request comes from a
+// browser, so only actions and the views that set view.records may use it.
+func (v *visit) registry() *sr.Client {
+	tunnel := v.adm.API()
+	return serde.NewClient(tunnel.Transport, tunnel.Root+api.RegistryPath, registryTime)
+}
+
+// askRegistry reads the response to a GET into out. The path is given as its unescaped segments.
+func (v *visit) askRegistry(out any, query url.Values, segments ...string) error {
+	return v.registry().Do(sr.WithParams(v.ctx, sr.RawParams(query)), http.MethodGet, registryPath(segments), nil, out)
+}
+
+func registryPath(segments []string) string {
+	var path strings.Builder
+	for _, s := range segments {
+		// The client would resolve a subject that is called "..".
+		path.WriteString("/" + strings.ReplaceAll(url.PathEscape(s), ".", "%2E"))
+	}
+	return path.String()
+}

@@ -1,0 +1,190 @@
+package kafka
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/service/auth"
+)
+
+// Short names of operations and resources, for the table.
+const (
+	opRead            = kmsg.ACLOperationRead
+	opWrite           = kmsg.ACLOperationWrite
+	opCreate          = kmsg.ACLOperationCreate
+	opDelete          = kmsg.ACLOperationDelete
+	opAlter           = kmsg.ACLOperationAlter
+	opDescribe        = kmsg.ACLOperationDescribe
+	opClusterAction   = kmsg.ACLOperationClusterAction
+	opDescribeConfigs = kmsg.ACLOperationDescribeConfigs
+	opAlterConfigs    = kmsg.ACLOperationAlterConfigs
+	opIdempotentWrite = kmsg.ACLOperationIdempotentWrite
+
+	aTopic   = kmsg.ACLResourceTypeTopic
+	aGroup   = kmsg.ACLResourceTypeGroup
+	aCluster = kmsg.ACLResourceTypeCluster
+	aTxn     = kmsg.ACLResourceTypeTransactionalId
+)
+
+// accessOf lists the permissions that each API requires, as in Apache Kafka. The table in docs/access.md is generated
+// from it.
+var accessOf = map[int16][]accessRule{
+	protocol.Produce:              {inHandler("Write on each topic; Write on the transactional id, if there is one")},
+	protocol.Fetch:                {inHandler("Read on each topic")},
+	protocol.ListOffsets:          {onTopics(opDescribe)},
+	protocol.Metadata:             {{"Describe on each topic; Create on the cluster or the topic, to create it", checkMetadata}},
+	protocol.ApiVersions:          {},
+	protocol.SaslHandshake:        {},
+	protocol.SaslAuthenticate:     {},
+	protocol.DeleteRecords:        {onTopics(opDelete)},
+	protocol.InitProducerID:       {{"Write on the transactional id; without one, Write on any topic or IdempotentWrite on the cluster", checkInitProducerID}},
+	protocol.WriteTxnMarkers:      {onCluster(opAlter, opClusterAction)},
+	protocol.DescribeProducers:    {onTopics(opRead)},
+	protocol.OffsetForLeaderEpoch: {onTopics(opDescribe, auth.Right{Operation: opClusterAction, Type: aCluster, Name: auth.ClusterName})},
+	// If the request names no topics, the handler omits those that the client may not describe.
+	protocol.DescribeTopicPartitions: {onTopics(opDescribe)},
+
+	protocol.AddPartitionsToTxn:   {{"Write on the transactional id and each topic", checkAddPartitions}},
+	protocol.AddOffsetsToTxn:      {onTxn(opWrite), onGroup(opRead)},
+	protocol.EndTxn:               {onTxn(opWrite)},
+	protocol.DescribeTransactions: {onNamed("TransactionalIDs", "TransactionStates", aTxn, opDescribe), {"Describe on each topic shown", hideTopicsOfTransactions}},
+	protocol.ListTransactions:     {{"Describe on each transactional id shown", hideTransactions}},
+
+	protocol.OffsetCommit:           {onGroup(opRead), onTopics(opRead)},
+	protocol.OffsetFetch:            {{"Describe on the group and each topic", checkOffsetFetch}},
+	protocol.OffsetDelete:           {onGroup(opDelete), onTopics(opRead)},
+	protocol.TxnOffsetCommit:        {onTxn(opWrite), onGroup(opRead), onTopics(opRead)},
+	protocol.FindCoordinator:        {{"Describe on the group or the transactional id", checkFindCoordinator}},
+	protocol.JoinGroup:              {onGroup(opRead)},
+	protocol.Heartbeat:              {onGroup(opRead)},
+	protocol.LeaveGroup:             {onGroup(opRead)},
+	protocol.SyncGroup:              {onGroup(opRead)},
+	protocol.DescribeGroups:         {onNamed("Groups", "Groups", aGroup, opDescribe)},
+	protocol.ListGroups:             {{"Describe on the cluster, or on each group shown", hideGroups}},
+	protocol.DeleteGroups:           {onNamed("Groups", "Groups", aGroup, opDelete)},
+	protocol.ConsumerGroupHeartbeat: {onGroup(opRead), {"Describe on each topic", checkSubscription}},
+	protocol.ConsumerGroupDescribe:  {onNamed("Groups", "Groups", aGroup, opDescribe), {"Describe on each topic assigned", hideAssignments}},
+
+	protocol.ShareGroupHeartbeat:  {onShareGroup(opRead), {"Describe on each topic", checkSubscription}},
+	protocol.ShareGroupDescribe:   {onNamed("GroupIDs", "Groups", aGroup, opDescribe), {"Describe on each topic assigned", hideShareAssignments}},
+	protocol.ShareFetch:           {inHandler("Read on the group; Read on each topic")},
+	protocol.ShareAcknowledge:     {inHandler("Read on the group; Read on each topic")},
+	protocol.DescribeShareOffsets: {{"Describe on the group and each topic", checkShareOffsets}},
+	protocol.AlterShareOffsets:    {onShareGroup(opRead), onTopics(opRead)},
+	protocol.DeleteShareOffsets:   {onShareGroup(opDelete), onTopics(opRead)},
+
+	protocol.CreateTopics:            {{"Create on the cluster or the topic; DescribeConfigs on the topic, to see its settings", checkCreateTopics}},
+	protocol.DeleteTopics:            {{"Delete on the cluster or the topic", checkDeleteTopics}},
+	protocol.CreatePartitions:        {onTopics(opAlter)},
+	protocol.DescribeConfigs:         {onResources(opDescribeConfigs)},
+	protocol.AlterConfigs:            {onResources(opAlterConfigs), {"Alter on the cluster for authorizer settings", checkPrivilegeSettings}, onDeadLetterTopic},
+	protocol.IncrementalAlterConfigs: {onResources(opAlterConfigs), {"Alter on the cluster for authorizer settings", checkPrivilegeSettings}, onDeadLetterTopic},
+
+	protocol.DescribeACLs:         {onCluster(opDescribe)},
+	protocol.CreateACLs:           {onCluster(opAlter)},
+	protocol.DeleteACLs:           {onCluster(opAlter)},
+	protocol.DescribeUserSCRAM:    {onCluster(opDescribe)},
+	protocol.AlterUserSCRAM:       {onCluster(opAlter)},
+	protocol.DescribeClientQuotas: {onCluster(opDescribeConfigs)},
+	protocol.AlterClientQuotas:    {onCluster(opAlterConfigs)},
+	protocol.DescribeQuorum:       {onCluster(opDescribe)},
+	protocol.UnregisterBroker:     {onCluster(opAlter)},
+	protocol.UpdateFeatures:       {onCluster(opAlter)},
+	protocol.DescribeCluster:      {inHandler("none; Describe on the cluster for Balsa's extra broker details")},
+	protocol.DescribeLogDirs:      {onCluster(opDescribe)},
+	protocol.AlterReassignments:   {onCluster(opAlter)},
+	protocol.ListReassignments:    {onCluster(opDescribe)},
+	protocol.ElectLeaders:         {onCluster(opAlter)},
+	protocol.ListConfigResources:  {onCluster(opDescribeConfigs)},
+	protocol.AlterReplicaLogDirs:  {{"Alter on the cluster", checkAlterReplicaLogDirs}},
+
+	protocol.CreateDelegationToken:   {},
+	protocol.RenewDelegationToken:    {},
+	protocol.ExpireDelegationToken:   {},
+	protocol.DescribeDelegationToken: {},
+}
+
+// inHandler is the rule of an API whose handler does its own authorization.
+func inHandler(needs string) accessRule { return accessRule{needs, func(*accessCheck) {}} }
+
+// opName spells an operation as the manual does: DescribeConfigs.
+func opName(op kmsg.ACLOperation) string {
+	var b strings.Builder
+	for word := range strings.SplitSeq(op.String(), "_") {
+		b.WriteString(word[:1] + strings.ToLower(word[1:]))
+	}
+	return b.String()
+}
+
+// onCluster requires any one of the operations on the cluster.
+func onCluster(ops ...kmsg.ACLOperation) accessRule {
+	var rights []auth.Right
+	var names []string
+	for _, op := range ops {
+		rights, names = append(rights, auth.Right{Operation: op, Type: aCluster, Name: auth.ClusterName}), append(names, opName(op))
+	}
+	return accessRule{strings.Join(names, " or ") + " on the cluster", func(q *accessCheck) {
+		if !q.mayAny(rights...) {
+			q.refuse(protocol.ClusterAuthorizationFailed)
+		}
+	}}
+}
+
+// onOne requires op on the resource that a field of the request names.
+func onOne(field, what string, t kmsg.ACLResourceType, op kmsg.ACLOperation) accessRule {
+	return accessRule{opName(op) + " on the " + what, func(q *accessCheck) {
+		if !q.may(op, t, reflect.ValueOf(q.req).Elem().FieldByName(field).String()) {
+			q.refuse(authorizationFailed(t))
+		}
+	}}
+}
+
+func onGroup(op kmsg.ACLOperation) accessRule { return onOne("Group", "group", aGroup, op) }
+func onTxn(op kmsg.ACLOperation) accessRule {
+	return onOne("TransactionalID", "transactional id", aTxn, op)
+}
+
+// onNamed requires op on each resource in a list of names. For the arguments `list` and `into`, see filterList.
+func onNamed(list, into string, t kmsg.ACLResourceType, op kmsg.ACLOperation) accessRule {
+	what := map[kmsg.ACLResourceType]string{aGroup: "group", aTxn: "transactional id"}[t]
+	return accessRule{opName(op) + " on each " + what, func(q *accessCheck) {
+		q.filterList(list, into, func(name reflect.Value) int16 {
+			return q.codeFor(op, t, name.String())
+		})
+	}}
+}
+
+// onTopics requires op on each topic. Any of the permissions in the argument `or` is accepted instead. Topics that do
+// not exist are checked too, unless they are requested by ID.
+func onTopics(op kmsg.ACLOperation, or ...auth.Right) accessRule {
+	return accessRule{opName(op) + " on each topic", func(q *accessCheck) {
+		q.filterList("Topics", "Topics", func(entry reflect.Value) int16 {
+			name, known := q.topicName(entry)
+			if !known || q.mayAny(append(slices.Clone(or), auth.OnRecords(op, name))...) {
+				return 0
+			}
+			return protocol.TopicAuthorizationFailed
+		})
+	}}
+}
+
+// onResources requires op on each config resource. Resources other than topics and groups are checked against the
+// cluster.
+func onResources(op kmsg.ACLOperation) accessRule {
+	return accessRule{opName(op) + " on the topic, the group or, for other settings, the cluster", func(q *accessCheck) {
+		q.filterList("Resources", "Resources", func(entry reflect.Value) int16 {
+			t, name := aCluster, auth.ClusterName
+			switch kmsg.ConfigResourceType(entry.FieldByName("ResourceType").Int()) {
+			case kmsg.ConfigResourceTypeTopic:
+				t, name = aTopic, entry.FieldByName("ResourceName").String()
+			case kmsg.ConfigResourceTypeGroupConfig:
+				t, name = aGroup, entry.FieldByName("ResourceName").String()
+			}
+			return q.codeFor(op, t, name)
+		})
+	}}
+}

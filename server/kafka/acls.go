@@ -1,0 +1,219 @@
+package kafka
+
+// DescribeAcls (key 29), CreateAcls (key 30) and DeleteAcls (key 31), versions 1 to 3
+//
+// Any broker can serve them. Without an authorizer, Kafka returns SECURITY_DISABLED for all three. Balsa does so only
+// while no ACLs exist, which MirrorMaker and UIs expect. It always accepts CreateAcls, so that ACLs can be prepared
+// before the authorizer is enabled.
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/service/auth"
+)
+
+const noAuthorizer = "No Authorizer is configured on the broker"
+
+// withoutACLs returns SECURITY_DISABLED if the broker has neither an authorizer nor ACLs.
+func (s *Server) withoutACLs() error {
+	if on, _ := s.config().Authorizer(); on || s.node.Image().ACLs != nil {
+		return nil
+	}
+	return apiError(protocol.SecurityDisabled, noAuthorizer)
+}
+
+func handleDescribeACLs(s *Server, _ *requestContext, req *kmsg.DescribeACLsRequest, resp *kmsg.DescribeACLsResponse) {
+	f, err := newACLFilter(kmsg.DeleteACLsRequestFilter{
+		ResourceType: req.ResourceType, ResourceName: req.ResourceName, ResourcePatternType: req.ResourcePatternType,
+		Principal: req.Principal, Host: req.Host, Operation: req.Operation, PermissionType: req.PermissionType,
+	})
+	if disabled := s.withoutACLs(); disabled != nil {
+		err = disabled
+	}
+	if err != nil {
+		resp.ErrorCode, resp.ErrorMessage = adminError(err)
+		return
+	}
+	acls := s.node.Image().ACLs
+	for _, resource := range f.resources(acls) {
+		out := kmsg.NewDescribeACLsResponseResource()
+		out.ResourceType, out.ResourceName, out.ResourcePatternType = resource.Type, resource.Name, patternOf(resource)
+		for _, rule := range acls.ByResource[resource] {
+			if f.fits(rule) {
+				a := kmsg.NewDescribeACLsResponseResourceACL()
+				a.Principal, a.Host, a.Operation, a.PermissionType = rule.Principal, rule.Host, rule.Operation, permissionOf(rule)
+				out.ACLs = append(out.ACLs, a)
+			}
+		}
+		if len(out.ACLs) > 0 {
+			resp.Resources = append(resp.Resources, out)
+		}
+	}
+}
+
+func patternOf(r meta.ACLResource) kmsg.ACLResourcePatternType {
+	if r.Prefixed {
+		return kmsg.ACLResourcePatternTypePrefixed
+	}
+	return kmsg.ACLResourcePatternTypeLiteral
+}
+
+func permissionOf(r meta.ACLRule) kmsg.ACLPermissionType {
+	if r.Allow {
+		return kmsg.ACLPermissionTypeAllow
+	}
+	return kmsg.ACLPermissionTypeDeny
+}
+
+// handleCreateACLs adds all valid ACLs in one change, and returns an error for each invalid one.
+func handleCreateACLs(s *Server, r *requestContext, req *kmsg.CreateACLsRequest, resp *kmsg.CreateACLsResponse) {
+	var add []meta.ACL
+	errs := make([]error, len(req.Creations))
+	for i, c := range req.Creations {
+		var acl meta.ACL
+		if acl, errs[i] = newACL(c); errs[i] == nil {
+			errs[i] = s.node.Image().NeedsLevelFor(acl)
+		}
+		if errs[i] == nil {
+			add = append(add, acl)
+		}
+	}
+	err := s.changeACLs(r, "CreateAcls", nil, add)
+	for i := range errs {
+		if errs[i] == nil {
+			errs[i] = err
+		}
+		result := kmsg.NewCreateACLsResponseResult()
+		result.ErrorCode, result.ErrorMessage = adminError(errs[i])
+		resp.Results = append(resp.Results, result)
+	}
+}
+
+// newACL copies a rule out of the request.
+func newACL(c kmsg.CreateACLsRequestCreation) (meta.ACL, error) {
+	a := meta.ACL{
+		ACLResource: meta.ACLResource{Type: c.ResourceType, Name: detach(c.ResourceName), Prefixed: c.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed},
+		ACLRule: meta.ACLRule{
+			Principal: detach(c.Principal), Host: detach(auth.NormalHost(c.Host)), Operation: c.Operation, Allow: c.PermissionType == kmsg.ACLPermissionTypeAllow,
+		},
+	}
+	if !a.Prefixed && c.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral {
+		return a, apiError(protocol.InvalidRequest, "Invalid patternType: an ACL is LITERAL or PREFIXED")
+	}
+	if !a.Allow && c.PermissionType != kmsg.ACLPermissionTypeDeny {
+		return a, apiError(protocol.InvalidRequest, "Invalid permissionType: an ACL is ALLOW or DENY")
+	}
+	return a, a.CheckNew()
+}
+
+func handleDeleteACLs(s *Server, r *requestContext, req *kmsg.DeleteACLsRequest, resp *kmsg.DeleteACLsResponse) {
+	disabled := s.withoutACLs()
+	d := deletion{acls: s.node.Image().ACLs, claimed: map[meta.ACL]bool{}}
+	found := make([][]meta.ACL, len(req.Filters))
+	errs := make([]error, len(req.Filters))
+	for i := range req.Filters {
+		if errs[i] = disabled; disabled == nil {
+			found[i], errs[i] = d.match(req.Filters[i])
+		}
+	}
+	var err error
+	if len(d.all) > 0 {
+		err = s.changeACLs(r, "DeleteAcls", d.all, nil)
+	}
+	for i := range errs {
+		if errs[i] == nil {
+			errs[i] = err
+		}
+		result := kmsg.NewDeleteACLsResponseResult()
+		if result.ErrorCode, result.ErrorMessage = adminError(errs[i]); errs[i] == nil {
+			for _, a := range found[i] {
+				result.MatchingACLs = append(result.MatchingACLs, matchingACL(a))
+			}
+		}
+		resp.Results = append(resp.Results, result)
+	}
+}
+
+func matchingACL(a meta.ACL) kmsg.DeleteACLsResponseResultMatchingACL {
+	m := kmsg.NewDeleteACLsResponseResultMatchingACL()
+	m.ResourceType, m.ResourceName, m.ResourcePatternType = a.Type, a.Name, patternOf(a.ACLResource)
+	m.Principal, m.Host, m.Operation, m.PermissionType = a.Principal, a.Host, a.Operation, permissionOf(a.ACLRule)
+	return m
+}
+
+// deletion collects the ACLs that the filters of one request match. Each ACL is reported only for the first matching
+// filter, which bounds the size of the response.
+type deletion struct {
+	acls    *meta.ACLs
+	claimed map[meta.ACL]bool
+	all     []meta.ACL
+	walks   int // the number of filters without a name; each of them scans all ACLs
+}
+
+// maxWalks bounds the filters without a name in one request.
+const maxWalks = 100
+
+func (d *deletion) match(filter kmsg.DeleteACLsRequestFilter) ([]meta.ACL, error) {
+	f, err := newACLFilter(filter)
+	if err != nil {
+		return nil, err
+	}
+	if f.name == nil {
+		if d.walks++; d.walks > maxWalks {
+			return nil, apiError(protocol.InvalidRequest, "A request may have at most 100 filters without a resource name. Send the others separately.")
+		}
+	}
+	first := len(d.all)
+	for _, resource := range f.resources(d.acls) {
+		for _, rule := range d.acls.ByResource[resource] {
+			if a := (meta.ACL{ACLResource: resource, ACLRule: rule}); f.fits(rule) && !d.claimed[a] {
+				d.claimed[a] = true
+				d.all = append(d.all, a)
+			}
+		}
+	}
+	return d.all[first:], nil
+}
+
+// changeACLs applies a client's ACL changes and audits them.
+func (s *Server) changeACLs(r *requestContext, api string, remove, add []meta.ACL) error {
+	if len(remove)+len(add) == 0 {
+		return nil
+	}
+	ctx, cancel := r.adminTimeout(0)
+	defer cancel()
+	if err := s.node.ChangeACLs(ctx, remove, add); err != nil {
+		return s.withoutLevel(err)
+	}
+	s.logACLs(r, api, "removed", remove)
+	s.logACLs(r, api, "added", add)
+	return nil
+}
+
+// aclsInLine is the number of ACLs per audit log line. Logging 100,000 lines would take longer than the change itself.
+const aclsInLine = 50
+
+func (s *Server) logACLs(r *requestContext, api, done string, rules []meta.ACL) {
+	for some := range slices.Chunk(rules, aclsInLine) {
+		var texts []string
+		for _, a := range some {
+			texts = append(texts, a.String())
+		}
+		s.guard.Changed(r.identity, api, done+" "+strings.Join(texts, "; "))
+	}
+}
+
+// withoutLevel converts the error for a cluster whose feature level is too low for ACLs. If there is no authorizer, it
+// returns SECURITY_DISABLED, which clients tolerate and also received before the upgrade. The message still names the
+// command that raises the level.
+func (s *Server) withoutLevel(err error) error {
+	if disabled := s.withoutACLs(); disabled != nil && s.node.Image().NeedsSecurityLevel() != nil {
+		return apiError(protocol.SecurityDisabled, disabled.Error()+". "+err.Error())
+	}
+	return err
+}

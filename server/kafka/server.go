@@ -1,0 +1,315 @@
+// Package kafka serves Kafka's protocol. conn.go has the connections, apis.go the table of APIs, and each API has a
+// file that starts with its versions and its deviations from Kafka. See docs/design/kafka.md.
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/internal/memory"
+	"github.com/balsa-broker/balsa/internal/tally"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/server/listener"
+	"github.com/balsa-broker/balsa/server/listener/quota"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/coordinator/group"
+	"github.com/balsa-broker/balsa/service/coordinator/txn"
+	"github.com/balsa-broker/balsa/service/queue/share"
+	"github.com/balsa-broker/balsa/service/schema/validate"
+)
+
+// Node is what the server needs of the cluster. *cluster.Node implements it, and tests use simpler implementations.
+type Node interface {
+	Self() int32
+	Image() *meta.Image
+	Controller() int32
+	Alive(id int32) bool
+	Silent(id int32) bool
+	Outdated() bool
+	Fault() error
+	DownSince(id int32) (at time.Time, known bool)
+	DiskFull(id int32) bool
+	Security(id int32) api.Security
+	Voters() []int32
+	Partition(t meta.TopicID, p int32) (*partition.Partition, bool)
+	Unwritten(t meta.TopicID, p int32) bool
+	Leader(t meta.TopicID, p int32) (cluster.Leader, bool)
+	InSync(t meta.TopicID, p int32) []int32
+	Leadership(t *meta.Topic, p *meta.Partition) (leader cluster.Leader, inSync []int32)
+	// ClientLeader converts a leader to what a client may be told. While current is false, that is its predecessor.
+	ClientLeader(t *meta.Topic, p *meta.Partition, l cluster.Leader) (_ cluster.Leader, current bool)
+
+	CreateTopics(ctx context.Context, specs []cluster.TopicSpec, validateOnly bool) ([]*meta.Topic, []error)
+	DeleteTopics(ctx context.Context, ids []meta.TopicID) []error
+	CreatePartitions(ctx context.Context, topic string, count int32, assignment [][]int32, validateOnly bool) error
+	AlterConfigs(ctx context.Context, resourceType int8, resource string, set map[string]*string, replaceAll bool) error
+	UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate, validateOnly bool) error
+	AlterClientQuotas(ctx context.Context, changes []meta.SetClientQuotas, validateOnly bool) []error
+	ChangeUsers(ctx context.Context, changes []meta.UserChange) error
+	SetParameters(ctx context.Context, changes ...meta.Parameter) error
+	ChangeACLs(ctx context.Context, remove, add []meta.ACL) error
+	ProducerIDs(ctx context.Context) (first int64, count int, err error)
+	Reassign(ctx context.Context, factorMayChange bool, moves ...cluster.Reassignment) []error
+	ElectPreferred(ctx context.Context, t *meta.Topic, p int32) error
+	Forward(ctx context.Context, node int32, req kmsg.Request) (kmsg.Response, error)
+	Quorum(ctx context.Context) cluster.Quorum
+	Decommission(ctx context.Context, node int32, cancel bool) error
+}
+
+var _ Node = (*cluster.Node)(nil)
+
+// LocalListener is the name of the listener for the local socket. Its clients must use that socket for every address in the metadata.
+const LocalListener = listener.Local
+
+// Options of a Server.
+type Options struct {
+	Node Node
+	// Listener has the quotas and the memory budget that all protocols share. If it is nil, the server creates its own.
+	Listener *listener.Server
+	// Config returns the broker's current configuration. If it is nil, the defaults apply.
+	Config func() *config.Broker
+	Logger *slog.Logger
+	// Txn is the transaction coordinator. If it is nil, its APIs return COORDINATOR_NOT_AVAILABLE.
+	Txn *txn.Coordinator
+	// Registry receives the metrics. It may be nil.
+	Registry prometheus.Registerer
+	Now      func() time.Time
+	After    func(time.Duration) <-chan time.Time // the timer for throttled connections; default time.After
+	// Groups is the group coordinator. If it is nil, no coordinator is available.
+	Groups *group.Coordinator
+	// OtherMembers counts, by group, the members that use another protocol. It may be nil.
+	OtherMembers func(context.Context) map[string]int
+	// Shares delivers records to share groups. If it is nil, ShareFetch and ShareAcknowledge are rejected.
+	Shares *share.Service
+	// ShareTimeout overrides the timeouts of share requests for opening partitions (3 s) and committing (10 s).
+	ShareTimeout time.Duration
+	// ExpectTransaction is called before transactional records are appended to a queue's partition. It returns false if
+	// this broker does not lead the queue. It may be nil if no queue has consumers.
+	ExpectTransaction func(meta.PartitionKey) bool
+	// PrepareQueue is called before records are appended to a queue's partition. If it returns a channel, the append
+	// waits for its value, and is refused if that is false. It may be nil.
+	PrepareQueue func(meta.PartitionKey) <-chan bool
+	// Schemas validates the records of topics that require registered schemas.
+	Schemas *validate.Validator
+	// QueueTime is the clock for the timestamps and expiry of queue messages. The default is this broker's clock.
+	QueueTime func() cluster.TimeRange
+	// Transactions verifies a transaction's first batch in each partition. The default is Txn. If both are nil,
+	// transactional batches are rejected.
+	Transactions Transactions
+	// Operator serves HTTP requests that are tunneled through the Kafka port (operator.go). If it is nil, they get 404.
+	Operator http.Handler
+	// Guard authenticates and authorizes clients. If it is nil, everything is allowed.
+	Guard *auth.Guard
+}
+
+// Server serves Kafka clients. mu guards conns and closing.
+type Server struct {
+	node   Node
+	config func() *config.Broker
+	log    *slog.Logger
+	levels *loglevel.Levels // nil if log levels are fixed
+	now    func() time.Time
+	began  time.Time
+	m      *metrics
+
+	traffic tally.Topics[meta.TopicID]
+	clients clientList
+
+	transactions Transactions
+	operator     http.Handler
+	guard        *auth.Guard
+
+	listener *listener.Server
+	// The budgets for requests that are read but not yet answered. Produce has its own, so that a long wait for
+	// replication does not block other requests.
+	produceBudget, otherBudget *memory.Pool
+	sessions                   *sessionCache
+	topics                     atomic.Pointer[topicConfigs]
+	groups                     *group.Coordinator
+	otherMembers               func(context.Context) map[string]int
+	shares                     *share.Service
+	shareTimeout               time.Duration
+	expectTxn                  func(meta.PartitionKey) bool
+	schemas                    *validate.Validator
+	prepareQueue               func(meta.PartitionKey) <-chan bool
+	queueTime                  func() cluster.TimeRange
+	shareSessions              shareSessions
+	txn                        *txn.Coordinator
+	ids                        *txn.IDs
+	quotas                     *quota.Quotas
+	leaderless                 leaderless
+	after                      func(time.Duration) <-chan time.Time
+
+	ctx    context.Context // ends when Close gives up waiting
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
+
+	mu      sync.Mutex
+	conns   map[*conn]struct{}
+	closing bool
+}
+
+// New returns a server. Listeners pass connections to it through Protocol.
+func New(o Options) (*Server, error) {
+	if o.Node == nil {
+		return nil, errors.New("kafka: Options.Node is missing")
+	}
+	if o.Config == nil {
+		d := config.Default()
+		o.Config = func() *config.Broker { return d }
+	}
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	if o.Now == nil {
+		o.Now = time.Now
+	}
+	if o.Transactions == nil && o.Txn != nil {
+		o.Transactions = o.Txn
+	}
+	if o.After == nil {
+		o.After = time.After
+	}
+	if o.Guard == nil {
+		o.Guard = auth.Open()
+	}
+	if o.Groups == nil {
+		o.Groups = group.New(group.Options{})
+	}
+	if o.Listener == nil {
+		o.Listener = listener.New(listener.Options{Config: o.Config, Image: o.Node.Image, Guard: o.Guard, Logger: o.Logger, Now: o.Now, After: o.After})
+	}
+	c := o.Config()
+	s := &Server{
+		node: o.Node, config: o.Config, log: loglevel.For(o.Logger, loglevel.Broker), levels: loglevel.Of(o.Logger), now: o.Now, began: o.Now(), listener: o.Listener,
+		groups: o.Groups, shares: o.Shares, expectTxn: o.ExpectTransaction, queueTime: o.QueueTime,
+		prepareQueue: o.PrepareQueue, otherMembers: o.OtherMembers, schemas: o.Schemas,
+		transactions: o.Transactions, operator: o.Operator, guard: o.Guard, txn: o.Txn, ids: txn.NewIDs(o.Node.ProducerIDs),
+		m:        newMetrics(),
+		sessions: newSessionCache(c.FetchSessionSlots()),
+		conns:    map[*conn]struct{}{},
+		quotas:   o.Listener.Quotas(), after: o.After, shareTimeout: o.ShareTimeout,
+	}
+	s.produceBudget, s.otherBudget = &o.Listener.Memory().Produce, &o.Listener.Memory().Requests
+	s.produceBudget.SetCeiling(c.QueuedMaxBytes())
+	s.otherBudget.SetCeiling(c.QueuedMaxBytes())
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	if o.Registry != nil {
+		if err := s.m.register(o.Registry, s); err != nil {
+			return nil, fmt.Errorf("kafka: registering metrics: %w", err)
+		}
+	}
+	return s, nil
+}
+
+// uptime returns the nanoseconds since the server started. Unlike the wall clock, it never jumps.
+func (s *Server) uptime() int64 { return int64(s.now().Sub(s.began)) }
+
+// Protocol returns the callbacks through which a listener passes Kafka connections to the server.
+func (s *Server) Protocol() listener.Protocol {
+	return listener.Protocol{
+		Serve: s.serveConn,
+		Refused: func(throttle time.Duration) {
+			s.m.refused.Inc()
+			s.m.throttled(throttleConnection, throttle)
+		},
+		Failed: func(err error) {
+			if !isDisconnect(err) {
+				s.m.malformed.Inc()
+			}
+		},
+	}
+}
+
+// serveConn serves one client, and closes its connection before it returns.
+func (s *Server) serveConn(c *listener.Conn) {
+	s.mu.Lock()
+	if s.closing {
+		s.mu.Unlock()
+		_ = c.Close()
+		return
+	}
+	k := newConn(s, c)
+	s.conns[k] = struct{}{}
+	s.wg.Add(1)
+	s.mu.Unlock()
+	defer s.wg.Done()
+	k.serve()
+	s.mu.Lock()
+	delete(s.conns, k)
+	s.mu.Unlock()
+}
+
+// Close stops reading, finishes the requests already read until ctx ends, and then closes the connections. It returns
+// after all of the server's goroutines have ended.
+func (s *Server) Close(ctx context.Context) error {
+	s.mu.Lock()
+	s.closing = true
+	for k := range s.conns {
+		k.stopReading()
+	}
+	s.mu.Unlock()
+	done := make(chan struct{})
+	go func() { s.wg.Wait(); close(done) }()
+	var err error
+	select {
+	case <-done:
+	case <-ctx.Done():
+		err = fmt.Errorf("kafka: requests were cut off: %w", ctx.Err())
+	}
+	s.cancel()
+	s.mu.Lock()
+	for k := range s.conns {
+		k.kill()
+	}
+	s.mu.Unlock()
+	<-done
+	return err
+}
+
+// Connections is the number of open client connections.
+func (s *Server) Connections() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.conns)
+}
+
+// topicConfigs are the resolved configurations of one image's topics.
+type topicConfigs struct {
+	image  *meta.Image
+	broker *config.Broker
+	m      sync.Map // meta.TopicID -> *config.Topic
+}
+
+// topicConfig resolves a topic's configuration, once per version of the metadata.
+func (s *Server) topicConfig(img *meta.Image, t *meta.Topic) *config.Topic {
+	b := s.config()
+	c := s.topics.Load()
+	if c == nil || c.image != img || c.broker != b {
+		c = &topicConfigs{image: img, broker: b}
+		s.topics.Store(c)
+	}
+	if v, ok := c.m.Load(t.ID); ok {
+		return v.(*config.Topic)
+	}
+	tc, err := config.ResolveTopic(t.Configs, b)
+	if err != nil {
+		s.log.Warn("topic has settings that this version does not know", "topic", t.Name, "err", err)
+	}
+	c.m.Store(t.ID, &tc)
+	return &tc
+}

@@ -1,0 +1,147 @@
+package listener
+
+import (
+	"context"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/balsa-broker/balsa/internal/memory"
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/service/auth"
+)
+
+// Large messages fill the budget while they wait for a full pool. They lose their memory only when that pool is stuck,
+// and only to input for another pool.
+func TestInputThatWaitsForTheBrokerIsEvictedOnlyWhenStuck(t *testing.T) {
+	for _, samePool := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			b, full := budgetOf(16*mib), memory.NewPool(1)
+			full.Add(1)
+			for range 2 {
+				h := hold(t, b, 16*mib)
+				h.Feeds(full)
+				go func() { _ = h.Acquire(t.Context(), full, 16*mib) }()
+			}
+			other, served := hold(t, b, 0), make(chan error, 1)
+			if samePool {
+				other.Feeds(full)
+			}
+			go func() { served <- other.Take(t.Context(), mib) }()
+			time.Sleep(memory.StuckAfter - time.Second)
+			if n := b.evictions.Load(); n > 0 {
+				t.Errorf("%d clients of a slow broker were evicted", n)
+			}
+			time.Sleep(2 * time.Second)
+			if n := int(b.evictions.Load()); n != len(served) || (n == 0) != samePool {
+				t.Errorf("same pool: %v, evicted: %d, served: %d", samePool, n, len(served))
+			}
+		})
+	}
+}
+
+func TestOnlySmallMessagesOfIdleConnectionsPassAFullPool(t *testing.T) {
+	s := New(Options{})
+	c, pool := s.Adopt(nil, "AMQP", auth.Identity{}), &s.Memory().Publishes
+	pool.Add(pool.Limit())
+	if c.TryAdmit(100, false) || c.TryAdmit(mib, true) || !c.TryAdmit(100, true) {
+		t.Error("the wrong message has passed")
+	}
+	pool.Add(pool.Limit())
+	if c.TryAdmit(100, true) {
+		t.Error("clients that reconnect can take unlimited memory")
+	}
+}
+
+func TestClientThatDoesNotReadIsClosedOnlyForOtherConsumers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New(Options{})
+		pool := &s.Memory().Deliveries
+		pool.SetCeiling(mib)
+		nc, _ := net.Pipe()
+		go func() {
+			c := s.Adopt(nc, "AMQP", auth.Identity{})
+			defer c.Delivering(mib)()
+			_, _ = c.Write(make([]byte, mib))
+		}()
+		time.Sleep(time.Hour)
+		if !pool.Full() {
+			t.Fatal("the client was closed although nobody waits")
+		}
+		testkit.Must(t, pool.Await(t.Context()))
+	})
+}
+
+func TestConnectionsFitTheMemoryLimit(t *testing.T) {
+	s := New(Options{Memory: memory.NewBudget(32 * mib)})
+	for s.clients.add("", &s.o) == "" {
+	}
+	if n := s.Connections(); n != s.Memory().Connections() {
+		t.Errorf("%d clients are connected", n)
+	}
+}
+
+func TestSmallBudgetEvictsOnlyAfterALongStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, began := newBudget(memory.NewPool(8*mib), func() int64 { return 100 * mib }), time.Now()
+		for _, size := range []int{8 * mib, 60 * mib, mib} {
+			hold(t, b, size)
+		}
+		if waited := time.Since(began); waited.Truncate(time.Second) != congestedTimeout {
+			t.Errorf("the first eviction came after %v", waited)
+		}
+	})
+}
+
+// The pool stays full, and larger input keeps arriving for the overflow.
+func TestMediumInputDoesNotStarve(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBudget(memory.NewPool(8*mib), func() int64 { return 100 * mib })
+		hold(t, b, 8*mib).Pause(true)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		for range 3 {
+			go func() {
+				for large := b.open("", nil); ctx.Err() == nil && large.Take(ctx, 2*mib) == nil; {
+					_ = retry.Sleep(ctx, 100*time.Millisecond)
+					large.Release(2 * mib)
+				}
+			}()
+		}
+		synctest.Wait()
+		testkit.Must(t, b.open("", nil).Take(ctx, mib))
+		testkit.Must(t, ctx.Err()) // the load has not ended yet
+	})
+}
+
+// Publishers fill the budget and the overflow, and wait for a slow pool. Kafka requests need not wait for that pool.
+func TestInputDoesNotWaitForAnotherProtocolsPool(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, publishes := newBudget(memory.NewPool(8*mib), func() int64 { return 100 * mib }), memory.NewPool(1)
+		publishes.Add(1)
+		for range 30 {
+			publisher := hold(t, b, 0)
+			publisher.Feeds(publishes)
+			go func() {
+				if publisher.Take(t.Context(), mib) == nil {
+					_ = publisher.Acquire(t.Context(), publishes, mib)
+				}
+			}()
+			synctest.Wait()
+		}
+		producer := hold(t, b, 0)
+		producer.Feeds(memory.NewPool(mib))
+		ctx, cancel := context.WithTimeout(t.Context(), memory.StuckAfter/2)
+		defer cancel()
+		for range 100 {
+			testkit.Must(t, producer.Take(ctx, 4*mib))
+			producer.Release(4 * mib)
+			time.Sleep(arbitrationInterval)
+		}
+		if used, evicted := b.inUse(), b.evictions.Load(); used > 9*mib || evicted > 0 {
+			t.Errorf("publishers hold %d bytes, and %d were evicted", used, evicted)
+		}
+	})
+}

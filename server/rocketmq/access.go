@@ -1,0 +1,109 @@
+package rocketmq
+
+import (
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/config"
+	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/service/auth"
+)
+
+// The operations of Kafka's ACLs that most requests need.
+const (
+	opRead     = kmsg.ACLOperationRead
+	opWrite    = kmsg.ACLOperationWrite
+	opCreate   = kmsg.ACLOperationCreate
+	opDescribe = kmsg.ACLOperationDescribe
+)
+
+// maxGroup limits the name of a group, as in RocketMQ's clients.
+const maxGroup = 255
+
+func onGroup(op kmsg.ACLOperation, group string) auth.Right {
+	return auth.Right{Operation: op, Type: kmsg.ACLResourceTypeGroup, Name: group}
+}
+
+// onProducerGroup is the permission to take part in the transactions of a producer group.
+func onProducerGroup(group string) auth.Right {
+	return auth.Right{Operation: opWrite, Type: kmsg.ACLResourceTypeTransactionalId, Name: group}
+}
+
+func checkGroup(name string) error {
+	if name == "" || len(name) > maxGroup {
+		return refuse(wire.SystemError, "the name of a group must have 1 to %d bytes", maxGroup)
+	}
+	return nil
+}
+
+// authenticate sets r.identity. On a listener with SASL it checks the signature, which every request carries. A
+// connection belongs to the user who signed its first request.
+//
+// A refusal ends the connection, so that a client cannot try many secrets on it. The exception is an unsigned request
+// of a client that has authenticated before, which tries no secret.
+func (r *request) authenticate() error {
+	c := r.conn
+	r.identity = c.identity
+	if !c.signed {
+		return nil
+	}
+	user := r.Text(wire.FieldAccessKey)
+	if user == "" && asksNameServer(r.Code) && c.s.settings.UnsignedRoutes {
+		r.public, c.askedUnsigned = true, true // the limits on connections without a login still apply
+		return nil
+	}
+	err := r.checkSignature(user)
+	if err != nil && (user != "" || c.awaitsLogin()) {
+		c.stop() // the refusal is still written
+	}
+	return err
+}
+
+// asksNameServer reports whether a request only reads what RocketMQ's name server tells everyone.
+func asksNameServer(code wire.Code) bool {
+	return code == wire.GetRoute || code == wire.GetAllTopics || code == wire.GetClusterInfo
+}
+
+// awaitsLogin reports whether the client must authenticate and has not done so. Only the reader goroutine may call it.
+func (c *conn) awaitsLogin() bool { return c.signed && c.unwatchUser == nil }
+
+func (r *request) checkSignature(user string) error {
+	c := r.conn
+	id, err := c.s.guard.Signature(c.ctx, c.identity, user, r.SignedWith)
+	switch {
+	case err != nil && user == "" && asksNameServer(r.Code):
+		return refuse(wire.NoPermission, "this listener requires an AccessKey and a signature; "+
+			"for clients that do not sign their requests to the name server, set %s", config.RocketMQUnsignedRoutes)
+	case err != nil && user == "":
+		return refuse(wire.NoPermission, "this listener requires an AccessKey and a signature")
+	case err != nil:
+		return refuse(wire.NoPermission, "the AccessKey or the signature is wrong")
+	case c.unwatchUser != nil && id != c.identity:
+		return refuse(wire.NoPermission, "the connection belongs to another AccessKey")
+	case c.unwatchUser != nil:
+		return nil
+	}
+	if err := c.nc.EndLogin(); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	c.identity = id
+	c.mu.Unlock()
+	c.unwatchUser = c.s.guard.EndWithUser(user, c.kill)
+	r.identity = id
+	return nil
+}
+
+// authorize refuses a request unless its client has all the permissions.
+func (r *request) authorize(rights ...auth.Right) error {
+	if r.public {
+		return nil
+	}
+	missing, ok := r.conn.s.guard.Authorize(r.identity, r.handler.name, rights...)
+	if ok {
+		return nil
+	}
+	return refuse(wire.NoPermission, "the user %s lacks the permission %s",
+		strings.TrimPrefix(r.identity.Principal, "User:"), missing.Describe())
+}

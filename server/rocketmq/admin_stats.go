@@ -1,0 +1,124 @@
+package rocketmq
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/balsa-broker/balsa/internal/vfs"
+	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/server/rocketmq/traffic"
+	"github.com/balsa-broker/balsa/service/auth"
+)
+
+// Tools add up the statistics of all brokers, so each broker reports only the traffic of its own connections.
+
+// statisticKinds lists the statistics of ViewBrokerStats, without their suffixes _NUMS and _SIZE.
+var statisticKinds = map[string]traffic.Kind{
+	"TOPIC_PUT": traffic.Sends, "GROUP_GET": traffic.Pulls, "SNDBCK_PUT": traffic.SendBacks,
+	"BROKER_PUT": traffic.Sends, "BROKER_GET": traffic.Pulls,
+}
+
+// brokerStats serves ViewBrokerStats. The key is the name of the cluster, a topic, or TOPIC@GROUP.
+func (s *Server) brokerStats(r *request) (reply, error) {
+	name, inBytes := strings.CutSuffix(r.Text("statsName"), "_SIZE")
+	kind, known := statisticKinds[strings.TrimSuffix(name, "_NUMS")]
+	key, rights := traffic.Key{Kind: kind}, []auth.Right{auth.OnCluster(opDescribe)}
+	switch {
+	case !known || strings.HasPrefix(name, "BROKER_"):
+	case kind == traffic.Sends:
+		key.Topic = r.Text("statsKey")
+		rights, known = []auth.Right{auth.OnRocketMQTopic(opDescribe, key.Topic)}, key.Topic != ""
+	default:
+		key.Topic, key.Group, _ = strings.Cut(r.Text("statsKey"), "@")
+		rights = []auth.Right{auth.OnRocketMQTopic(opDescribe, key.Topic), onGroup(opDescribe, key.Group)}
+		known = key.Topic != ""
+	}
+	if err := r.authorize(rights...); err != nil {
+		return reply{}, err
+	}
+	stats, counted := s.traffic.Read(key)
+	if !known || !counted {
+		return reply{}, refuse(wire.SystemError, "the broker does not keep the statistic %.100q for %.400q",
+			r.Text("statsName"), r.Text("statsKey"))
+	}
+	item := func(x traffic.Sum) map[string]any {
+		sum := x.Messages
+		if inBytes {
+			sum = x.Bytes
+		}
+		return map[string]any{"sum": sum, "tps": x.PerSecond(sum), "avgpt": float64(sum) / float64(max(x.Requests, 1))}
+	}
+	return reply{body: wire.JSON(map[string]any{
+		"statsMinute": item(stats.Minute), "statsHour": item(stats.Hour), "statsDay": item(stats.Day),
+	})}, nil
+}
+
+// absentParts are values of the runtime information that describe thread pools, a shared commit log and a timer wheel.
+// Balsa has none of these, but mqadmin and rocketmq-exporter fail without the values.
+var absentParts = strings.Fields(`
+	sendThreadPoolQueueSize sendThreadPoolQueueCapacity sendThreadPoolQueueHeadWaitTimeMills
+	pullThreadPoolQueueSize pullThreadPoolQueueCapacity pullThreadPoolQueueHeadWaitTimeMills
+	queryThreadPoolQueueSize queryThreadPoolQueueCapacity queryThreadPoolQueueHeadWaitTimeMills
+	ackThreadPoolQueueSize ackThreadPoolQueueHeadWaitTimeMills startAcceptSendRequestTimeStamp
+	commitLogMinOffset commitLogMaxOffset dispatchBehindBytes dispatchMaxBuffer pageCacheLockTimeMills
+	remainTransientStoreBufferNumbs timerReadBehind timerOffsetBehind timerCongestNum timerEnqueueTps timerDequeueTps`)
+
+// runtimeInfo serves GetBrokerRuntimeInfo. rocketmq-exporter depends on the exact formats.
+func (s *Server) runtimeInfo(r *request) (reply, error) {
+	if err := r.authorize(auth.OnCluster(opDescribe)); err != nil {
+		return reply{}, err
+	}
+	free, total, err := vfs.OS().Free(s.node.Config().DataDir())
+	if err != nil {
+		return reply{}, err
+	}
+	used := fmt.Sprintf("%.4f", float64(total-free)/float64(max(total, 1)))
+	table := map[string]string{
+		"brokerActive": "true", "brokerVersion": strconv.Itoa(wire.BrokerVersion), "brokerVersionDesc": "V5_3_3",
+		"commitLogDiskRatio": used, "consumeQueueDiskRatio": used,
+		"commitLogDirCapacity": fmt.Sprintf("Total : %.1f GiB, Free : %.1f GiB.", float64(total)/(1<<30),
+			float64(free)/(1<<30)),
+		"remainHowManyDataToFlush": fmt.Sprint(s.backlog.size(), " B"),
+		"earliestMessageTimeStamp": strconv.FormatInt(s.features.oldest.time(s.userPartitions, s.firstTime), 10),
+	}
+	for _, name := range absentParts {
+		table[name] = "0"
+	}
+	for name, value := range describeTraffic(s.traffic.Broker()) {
+		table[name] = fmt.Sprint(value)
+	}
+	return reply{body: wire.JSON(map[string]any{"table": table})}, nil
+}
+
+func describeTraffic(b traffic.Broker) map[string]any {
+	rates := func(sums [3]traffic.Sum) string {
+		rate := func(i int) float64 { return sums[i].PerSecond(sums[i].Messages) }
+		return fmt.Sprintf("%.2f %.2f %.2f", rate(0), rate(1), rate(2))
+	}
+	var found, all [3]traffic.Sum // these count each pull as one message
+	for i, sum := range b.Pulls.Recent {
+		found[i] = traffic.Sum{Messages: sum.Requests, Span: sum.Span}
+		all[i] = traffic.Sum{Messages: sum.Requests + b.EmptyPulls[i].Messages, Span: sum.Span}
+	}
+	var latencies []string
+	for i, class := range traffic.LatencyClasses {
+		latencies = append(latencies, fmt.Sprintf("[%s]:%d", class.Name, b.Latencies[i]))
+	}
+	sent := b.Sends.Total
+	return map[string]any{
+		"bootTimestamp": b.Started.UnixMilli(), "runtime": time.Since(b.Started).Round(time.Second),
+		"putTps": rates(b.Sends.Recent), "getTransferredTps": rates(b.Pulls.Recent),
+		"getTransferedTps": rates(b.Pulls.Recent), // version 4 misspells the name
+		"getFoundTps":      rates(found), "getMissTps": rates(b.EmptyPulls), "getTotalTps": rates(all),
+		"msgPutTotalTodayNow": sent.Messages, "msgGetTotalTodayNow": b.Pulls.Total.Messages,
+		"msgPutTotalTodayMorning": b.Sends.BeforeToday, "msgPutTotalYesterdayMorning": b.Sends.BeforeYesterday,
+		"msgGetTotalTodayMorning": b.Pulls.BeforeToday, "msgGetTotalYesterdayMorning": b.Pulls.BeforeYesterday,
+		"putMessageTimesTotal": sent.Messages, "putMessageSizeTotal": sent.Bytes,
+		"putMessageAverageSize":    sent.Bytes / max(sent.Messages, 1),
+		"putMessageDistributeTime": strings.Join(latencies, " "),
+		"putMessageEntireTimeMax":  b.SlowestSend.Milliseconds(),
+		"getMessageEntireTimeMax":  b.SlowestRead.Milliseconds(),
+	}
+}

@@ -1,0 +1,254 @@
+package rocketmq
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue/options"
+	"github.com/balsa-broker/balsa/service/queue/topology"
+)
+
+const (
+	opAlter  = kmsg.ACLOperationAlter
+	opDelete = kmsg.ACLOperationDelete
+
+	// partitionsAtOnce limits the leaders that one request asks at the same time.
+	partitionsAtOnce = 16
+)
+
+// checkTopicSettings refuses the settings of UpdateAndCreateTopic that Balsa cannot apply.
+func checkTopicSettings(read, write, perm int64, attributes string) error {
+	switch {
+	case min(read, write) < 1 || max(read, write) > wire.MaxQueues:
+		return refuse(wire.SystemError, "readQueueNums and writeQueueNums must be from 1 to %d", wire.MaxQueues)
+	case perm&^wire.PermInherit != wire.PermRead|wire.PermWrite:
+		return refuse(wire.SystemError, "perm must be 6; use ACLs to restrict reading or writing")
+	}
+	for attribute := range strings.SplitSeq(attributes, ",") {
+		// Every topic accepts all types of messages.
+		if name, _, _ := strings.Cut(strings.TrimLeft(attribute, "+-"), "="); name != "" && name != "message.type" {
+			return refuse(wire.SystemError, "the attribute %.100q is not supported; use `balsa topic alter` instead",
+				name)
+		}
+	}
+	return nil
+}
+
+// updateTopic serves UpdateAndCreateTopic. It creates a topic or adds partitions to it. Only the queues for writing
+// can receive messages, so their number applies, and all of them are readable.
+func (s *Server) updateTopic(r *request) (reply, error) {
+	name, queues := r.Text("topic"), r.Int("writeQueueNums")
+	invalid := checkTopicSettings(r.Int("readQueueNums"), queues, r.IntOr("perm", 6), r.Text("attributes"))
+	t := s.topic(name)
+	right := auth.OnRocketMQTopic(opCreate, name)
+	if t != nil && int(queues) > len(t.Partitions) {
+		right.Operation = opAlter
+	}
+	// Operators run this request to make a dead-letter queue readable, which it always is. It keeps its one partition.
+	derived := strings.HasPrefix(name, wire.RetryPrefix) || strings.HasPrefix(name, wire.DLQPrefix)
+	if t == nil && strings.HasPrefix(name, wire.DLQPrefix) {
+		queues = 1
+	} else if derived {
+		right = auth.OnRocketMQTopic(opDescribe, name)
+	}
+	if err := cmp.Or(r.Err(), r.authorize(right), invalid); err != nil {
+		return reply{}, err
+	}
+	if read := r.Int("readQueueNums"); read != queues && !derived {
+		s.log.Warn("a topic has one number of queues, so writeQueueNums applies instead of readQueueNums",
+			"topic", name, "read_queues", read, "write_queues", queues)
+	}
+	switch {
+	case derived && (t != nil || strings.HasPrefix(name, wire.RetryPrefix)), t != nil &&
+		int(queues) == len(t.Partitions):
+		return reply{}, nil
+	case t == nil:
+		if err := cmp.Or(checkNewTopic(name), s.chargeMutations(r, "", int(queues))); err != nil {
+			return reply{}, err
+		}
+		if _, err := s.createTopic(r.ctx, name, int32(queues)); err != nil {
+			return reply{}, err
+		}
+		s.guard.Changed(r.identity, r.handler.name, "created topic "+name)
+		return reply{}, nil
+	case int(queues) < len(t.Partitions):
+		return reply{}, refuse(wire.SystemError, "the topic %q has %d queues, and their number cannot be reduced",
+			name, len(t.Partitions))
+	}
+	if err := s.chargeMutations(r, "", int(queues)-len(t.Partitions)); err != nil {
+		return reply{}, err
+	}
+	if err := s.node.CreatePartitions(r.ctx, t.Name, int32(queues), nil, false); err != nil {
+		return reply{}, err
+	}
+	s.guard.Changed(r.identity, r.handler.name, fmt.Sprintf("grew topic %s to %d partitions", name, queues))
+	return reply{}, s.node.Everywhere(r.ctx) // the client repeats the request on the next broker
+}
+
+// deleteTopic serves DeleteTopicInBroker. It also deletes the topic's delayed messages. A missing topic is no error.
+func (s *Server) deleteTopic(r *request) (reply, error) {
+	name := r.Text("topic")
+	if err := r.authorize(auth.OnRocketMQTopic(opDelete, name)); err != nil {
+		return reply{}, err
+	}
+	t := s.topic(name)
+	if t == nil {
+		return reply{}, nil
+	}
+	if !s.node.Config().DeleteTopics() {
+		return reply{}, refuse(wire.NoPermission, "topics cannot be deleted, because delete.topic.enable is false")
+	}
+	if err := t.CheckDeletion(); err != nil {
+		return reply{}, refuse(wire.NoPermission, "%v", err)
+	}
+	if err := s.chargeMutations(r, "", len(t.Partitions)); err != nil {
+		return reply{}, err
+	}
+	names := []string{name}
+	delayed := options.DerivedName(options.DelayPrefix, name)
+	if d := s.topic(delayed); d != nil && d.Queue.Forwards() && d.Queue.Arguments[meta.ForwardKey] == name {
+		names = []string{delayed, name}
+	}
+	for _, name := range names {
+		if _, err := s.queues.DeleteQueue(r.ctx, meta.DefaultVHost, name, "", false, false); err != nil {
+			return reply{}, err
+		}
+		s.guard.Changed(r.identity, r.handler.name, "deleted topic "+name)
+	}
+	return reply{}, nil
+}
+
+// deleteRoute serves DeleteTopicInNameServer. It does nothing, because a route ends with its topic.
+func (s *Server) deleteRoute(r *request) (reply, error) {
+	return reply{}, r.authorize(auth.OnRocketMQTopic(opDelete, r.Text("topic")))
+}
+
+// describedTopic returns the topic that a request describes. It is nil for a retry topic that does not exist yet.
+func (s *Server) describedTopic(r *request, name string) (t *meta.Topic, queues int, err error) {
+	if err := r.authorize(auth.OnRocketMQTopic(opDescribe, name)); err != nil {
+		return nil, 0, err
+	}
+	if t = s.topic(name); t != nil {
+		return t, len(t.Partitions), nil
+	}
+	if strings.HasPrefix(name, wire.RetryPrefix) {
+		return nil, 1, nil
+	}
+	return nil, 0, noTopic(name)
+}
+
+// topicConfig serves GetTopicConfig.
+func (s *Server) topicConfig(r *request) (reply, error) {
+	name := r.Text("topic")
+	_, queues, err := s.describedTopic(r, name)
+	return reply{body: wire.JSON(describeTopic(name, queues))}, err
+}
+
+func describeTopic(name string, queues int) map[string]any {
+	return map[string]any{
+		"topicName": name, "readQueueNums": queues, "writeQueueNums": queues, "perm": wire.PermRead | wire.PermWrite,
+		"topicFilterType": "SINGLE_TAG", "topicSysFlag": 0, "order": false, "attributes": map[string]string{},
+	}
+}
+
+// topicConfigs serves GetAllTopicConfigs.
+func (s *Server) topicConfigs(r *request) (reply, error) {
+	table := map[string]any{}
+	for _, name := range s.topicNames(r) {
+		queues := 1
+		if t := s.topic(name); t != nil {
+			queues = len(t.Partitions)
+		}
+		table[name] = describeTopic(name, queues)
+	}
+	return reply{body: wire.JSON(map[string]any{"topicConfigTable": table, "dataVersion": noDataVersion})}, nil
+}
+
+// systemTopics serves GetSystemTopics and GetBrokerSystemTopics. Tools use these names only to filter other lists.
+func (s *Server) systemTopics(*request) (reply, error) {
+	names := []string{wire.Cluster, wire.DefaultTopic, wire.ReplyTopic, wire.TraceTopic}
+	return reply{body: wire.JSON(map[string]any{"topicList": names})}, nil
+}
+
+// topicList serves GetAllTopics and GetTopicsOfCluster.
+func (s *Server) topicList(r *request) (reply, error) {
+	names := []string{}
+	if r.Code == wire.GetAllTopics || r.Text("cluster") == wire.Cluster {
+		names = s.topicNames(r)
+	}
+	return reply{body: wire.JSON(map[string]any{"topicList": names})}, nil
+}
+
+// topicNames returns the topics that the client may see. mqadmin finds the consumer groups by their retry topics, so
+// the list includes those that do not exist yet.
+func (s *Server) topicNames(r *request) []string {
+	names := []string{}
+	for t := range s.node.Image().Topics() {
+		name := topology.Name(t)
+		if s.topic(name) == t && len(name) <= wire.MaxTopic && !t.Temporary() && !t.Queue.Forwards() &&
+			!t.Queue.RefusesClients() {
+			names = append(names, name)
+		}
+	}
+	if !r.public {
+		for _, group := range s.groupNames(r, "") {
+			names = append(names, wire.RetryPrefix+group)
+		}
+	}
+	names = slices.DeleteFunc(names, func(name string) bool {
+		return !r.public && !s.guard.Permits(r.identity, auth.OnRocketMQTopic(opDescribe, name))
+	})
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// queueTable returns an object with one member for each queue of a topic, whose value the function describe returns.
+func queueTable(
+	ctx context.Context, name string, queues int, describe func(ctx context.Context, partition int32) (any, error),
+) (wire.Object, error) {
+	table := make(wire.Object, queues)
+	all, ctx := errgroup.WithContext(ctx)
+	all.SetLimit(partitionsAtOnce)
+	for i := range int32(queues) {
+		all.Go(func() (err error) {
+			table[i].Key = wire.MessageQueue{BrokerName: brokerName, QueueID: i, Topic: name}
+			table[i].Value, err = describe(ctx, i)
+			return err
+		})
+	}
+	return table, all.Wait()
+}
+
+// offsetTable returns a body whose only member is a result of queueTable.
+func offsetTable(table wire.Object) []byte {
+	return wire.JSON(wire.Object{{Key: "offsetTable", Value: table}})
+}
+
+// topicStats serves GetTopicStats.
+func (s *Server) topicStats(r *request) (reply, error) {
+	name := r.Text("topic")
+	t, queues, err := s.describedTopic(r, name)
+	if err != nil {
+		return reply{}, err
+	}
+	table, err := queueTable(r.ctx, name, queues, func(ctx context.Context, partition int32) (any, error) {
+		if t == nil {
+			return map[string]int64{"minOffset": 0, "maxOffset": 0, "lastUpdateTimestamp": 0}, nil
+		}
+		log, err := s.reader.Bounds(ctx, meta.PartitionKey{Topic: t.ID, Partition: partition})
+		return map[string]int64{
+			"minOffset": log.Start, "maxOffset": log.End,
+			"lastUpdateTimestamp": max(log.LastTime, 0),
+		}, err
+	})
+	return reply{body: offsetTable(table)}, err
+}

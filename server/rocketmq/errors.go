@@ -1,0 +1,78 @@
+package rocketmq
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/server/rocketmq/reader"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
+)
+
+// maxRemark limits the text of an error, which may quote the client.
+const maxRemark = 1000
+
+// codedError is an error with its response code.
+type codedError struct {
+	code wire.Code
+	text string
+}
+
+func (e *codedError) Error() string { return e.text }
+
+func refuse(code wire.Code, format string, args ...any) error {
+	return &codedError{code, fmt.Sprintf(format, args...)}
+}
+
+func noTopic(name string) error {
+	return refuse(wire.TopicNotExist, "the topic %.200q does not exist", name)
+}
+
+// refused converts an error to a response. If the client will not receive the response, the error is logged.
+func (r *request) refused(err error) reply {
+	s, text := r.conn.s, err.Error()
+	if errors.Is(err, context.DeadlineExceeded) {
+		text = "the cluster did not respond in time"
+	}
+	re := reply{code: codeOf(err, carriesMessages(r.Code)), remark: text[:min(len(text), maxRemark)]}
+	s.m.errors.WithLabelValues(strconv.Itoa(int(re.code))).Inc()
+	if (r.IsOneWay() || r.silent()) && s.unheard.Add(r.conn.remote.Addr().String()+" "+r.handler.name, "") {
+		s.log.Warn("a RocketMQ request failed, and its client receives no error",
+			"remote", r.conn.remote, "request", r.handler.name, "err", re.remark)
+	}
+	return re
+}
+
+// codeOf returns the response code of an error. It is never one that clients take for a stored message (rule R1).
+func codeOf(err error, sending bool) wire.Code {
+	invalid := wire.SystemError
+	if sending {
+		invalid = wire.MessageIllegal // clients do not repeat the send
+	}
+	if e, ok := errors.AsType[*codedError](err); ok {
+		return e.code
+	}
+	if e, ok := errors.AsType[*refusal.Error](err); ok {
+		switch e.Kind {
+		case refusal.NotFound:
+			return wire.TopicNotExist
+		case refusal.Forbidden:
+			return wire.NoPermission
+		case refusal.Invalid, refusal.Unsupported:
+			return invalid
+		}
+	}
+	if _, ok := errors.AsType[*meta.Error](err); ok {
+		return wire.SystemError
+	}
+	switch {
+	case errors.Is(err, wire.ErrMalformed), errors.Is(err, wire.ErrTooLarge):
+		return invalid
+	case errors.Is(err, reader.ErrNoPartition):
+		return wire.TopicNotExist
+	}
+	return wire.ServiceNotAvailable
+}

@@ -1,0 +1,79 @@
+package rocketmq
+
+import (
+	"errors"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/server/rocketmq/reader"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue/topology"
+)
+
+// A position holds only a part of its topic's ID, so several topics can have a message at the same position.
+
+// topicsAt returns all topics to which a position can refer.
+func (s *Server) topicsAt(p wire.Position) (topics []*meta.Topic) {
+	for t := range s.node.Image().Topics() {
+		if canHold(t, p) && s.topic(topology.Name(t)) == t {
+			topics = append(topics, t)
+		}
+	}
+	return topics
+}
+
+// messageIn returns the message at a position in those of the topics that the client may read (rule R11). If there are
+// several, the message must have the given ID. If there is none, the error is a refusal or reader.ErrNoMessage.
+func (s *Server) messageIn(r *request, topics []*meta.Topic, p wire.Position, id string) (wire.Message, error) {
+	var found []wire.Message
+	missing := reader.ErrNoMessage
+	for _, t := range topics {
+		source := topology.Name(t)
+		if err := r.authorize(auth.OnRocketMQTopic(opRead, source)); err != nil {
+			missing = refuse(wire.NoPermission, "the user may not read the topic of this message")
+			if source == r.Text("originTopic") { // the error reveals no name
+				missing = err
+			}
+			continue
+		}
+		m, err := s.messageAt(r, t, p)
+		switch {
+		case errors.Is(err, reader.ErrNoMessage):
+		case err != nil || m.Properties.Text(wire.PropertyID) == id:
+			return m, err
+		case len(found) < 2:
+			found = append(found, m)
+		}
+	}
+	switch len(found) {
+	case 0:
+		return wire.Message{}, missing
+	case 1:
+		return found[0], nil
+	}
+	return wire.Message{}, refuse(wire.SystemError, "the ID fits messages in the topics %q and %q: "+
+		"look the message up by its topic and its unique key", found[0].Topic, found[1].Topic)
+}
+
+// messageAt returns the message at a position in a topic that can hold it, or reader.ErrNoMessage.
+func (s *Server) messageAt(r *request, t *meta.Topic, p wire.Position) (wire.Message, error) {
+	log, err := s.reader.Range(r.ctx, meta.PartitionKey{Topic: t.ID, Partition: p.Partition()})
+	if err != nil {
+		return wire.Message{}, err
+	}
+	offset := p.Offset(log.End)
+	if offset < log.Start {
+		return wire.Message{}, reader.ErrNoMessage
+	}
+	release, err := s.reserveRead(r.ctx)
+	if err != nil {
+		return wire.Message{}, err
+	}
+	defer release()
+	return s.reader.Message(r.ctx, t, p.Partition(), offset, r.conn.gateway)
+}
+
+// canHold reports whether a position can refer to a record of a topic.
+func canHold(t *meta.Topic, p wire.Position) bool {
+	return p.Fits(t.ID) && p.Retry() == isRetryTopic(t) && int(p.Partition()) < len(t.Partitions)
+}

@@ -1,0 +1,116 @@
+package reader
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/binfields"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
+)
+
+// Range is the extent of a partition, according to a leader that a majority has confirmed (rule R4).
+type Range struct {
+	Start, End int64 // the readable offsets; End is the last stable offset
+	Bytes      int64
+}
+
+// Bounds is a Range with the timestamps of its first and its last record. They are -1 if there are no records.
+type Bounds struct {
+	Range
+	FirstTime, LastTime int64
+}
+
+// Range returns the extent of a partition. Like all queries, it follows the leader until ctx ends.
+func (r *Reader) Range(ctx context.Context, key meta.PartitionKey) (Range, error) {
+	n, err := r.query(ctx, key, opRange, 0, 3)
+	if err != nil {
+		return Range{}, err
+	}
+	return Range{n[0], n[1], n[2]}, nil
+}
+
+// Bounds is like Range, and also reads the first and the last batch.
+func (r *Reader) Bounds(ctx context.Context, key meta.PartitionKey) (Bounds, error) {
+	n, err := r.query(ctx, key, opBounds, 0, 5)
+	if err != nil {
+		return Bounds{}, err
+	}
+	return Bounds{Range{n[0], n[1], n[2]}, n[3], n[4]}, nil
+}
+
+// OffsetAt returns the offset of the first record at or after a time in Unix milliseconds, or else the end.
+func (r *Reader) OffsetAt(ctx context.Context, key meta.PartitionKey, millis int64) (int64, error) {
+	n, err := r.query(ctx, key, opOffsetAt, millis, 1)
+	if err != nil {
+		return 0, err
+	}
+	return n[0], nil
+}
+
+// query asks the leader for count numbers.
+func (r *Reader) query(
+	ctx context.Context, key meta.PartitionKey, op byte, argument int64, count int,
+) ([]int64, error) {
+	request := binary.AppendVarint(rpc.Request(key, op), argument)
+	var answer binfields.Reader
+	err := r.retry(ctx, key, func() (err error) {
+		leader, ok := r.node.Leader(key.Topic, key.Partition)
+		if !ok {
+			return errNoLeader
+		}
+		answer.Rest, err = r.call(ctx, leader.Node, request)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	numbers := make([]int64, count)
+	for i := range numbers {
+		numbers[i] = answer.Varint()
+	}
+	if answer.Bad {
+		return nil, clusterwire.ErrMalformed
+	}
+	return numbers, nil
+}
+
+// answerQuery runs on the leader.
+func answerQuery(ctx context.Context, p *partition.Partition, op byte, argument int64) ([]int64, error) {
+	if err := p.VerifyLeader(ctx); err != nil {
+		return nil, err
+	}
+	start, end := p.LogStart(), p.LastStableOffset()
+	switch op {
+	case opRange:
+		return []int64{start, end, p.Summary().Size}, nil
+	case opBounds:
+		_, first, _, err := p.OffsetForTime(ctx, 0)
+		if err != nil {
+			return nil, err
+		}
+		last, err := lastTime(p, end)
+		return []int64{start, end, p.Summary().Size, first, last}, err
+	case opOffsetAt:
+		offset, _, _, err := p.OffsetForTime(ctx, max(argument, 0))
+		if offset < 0 || offset > end {
+			offset = end
+		}
+		return []int64{offset}, err
+	}
+	return nil, clusterwire.ErrMalformed
+}
+
+func lastTime(p *partition.Partition, end int64) (int64, error) {
+	b, err := p.ReadBatch(end-1, end, nil)
+	if errors.Is(err, partition.ErrOffsetOutOfRange) {
+		return -1, nil
+	}
+	if err != nil {
+		return -1, err
+	}
+	return b.MaxTimestamp(), nil
+}

@@ -1,0 +1,207 @@
+// Package rocketmq serves the clients of RocketMQ's remoting protocol. Every broker is both name server and gateway: it
+// accepts any request, and asks the leader of the partition. docs/design/rocketmq.md explains the design.
+//
+// A connection has a reader goroutine, which starts the requests in order. Requests that wait continue on goroutines of
+// their own, and are answered in any order.
+package rocketmq
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/singleflight"
+
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/internal/refusals"
+	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/server/listener"
+	"github.com/balsa-broker/balsa/server/rocketmq/members"
+	"github.com/balsa-broker/balsa/server/rocketmq/offsets"
+	"github.com/balsa-broker/balsa/server/rocketmq/reader"
+	"github.com/balsa-broker/balsa/server/rocketmq/traffic"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue"
+)
+
+// Options configure a Server. Only Gateways, Logger and Registry are optional.
+type Options struct {
+	Node   *cluster.Node
+	Queues *queue.Service
+	// FindCoordinator returns the broker that coordinates a group.
+	FindCoordinator func(ctx context.Context, group string) (int32, error)
+	Guard           *auth.Guard
+	// Listener has the quotas that all protocols share.
+	Listener *listener.Server
+	// Gateways are the addresses that routes give for this broker. A broker without any still serves other gateways.
+	Gateways []Gateway
+	Logger   *slog.Logger
+	Registry prometheus.Registerer
+
+	FeatureOptions
+}
+
+// Server serves RocketMQ clients. All methods are safe for concurrent use.
+type Server struct {
+	o        Options
+	node     *cluster.Node
+	queues   *queue.Service
+	guard    *auth.Guard
+	log      *slog.Logger
+	m        *metrics
+	handlers map[wire.Code]*countedHandler
+	settings config.RocketMQClients
+	traffic  *traffic.Meter
+
+	reader    *reader.Reader
+	offsets   *offsets.Store
+	members   *members.Registry[*conn]
+	directory directory
+	backlog   backlog
+	owed      owedMessages
+	creating  singleflight.Group // by the name of the topic
+	unheard   refusals.List      // limits the logging of refusals that no client receives
+	features  features
+	metering  sync.Mutex // makes the check of a pull's quota and the counting of its bytes one step
+
+	ctx     context.Context // ends when Close stops waiting for clients
+	cancel  context.CancelFunc
+	serving sync.WaitGroup // the connections
+	tasks   sync.WaitGroup // see spawn
+
+	mu      sync.Mutex // guards the fields below
+	conns   map[*conn]struct{}
+	closing bool
+}
+
+// New returns a server, which serves other brokers at once. It gets its clients from the ports that use its Protocol.
+func New(o Options) (*Server, error) {
+	if o.Node == nil || o.Queues == nil || o.FindCoordinator == nil || o.Guard == nil || o.Listener == nil {
+		return nil, errors.New("rocketmq: a required option is missing")
+	}
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	s := &Server{
+		o: o, node: o.Node, queues: o.Queues, guard: o.Guard, log: loglevel.For(o.Logger, loglevel.RocketMQ),
+		m: newMetrics(), conns: map[*conn]struct{}{}, directory: directory{lock: make(chan struct{}, 1)},
+		settings: o.Node.Config().RocketMQClients(), traffic: traffic.New(),
+	}
+	if o.Registry != nil {
+		if err := s.m.register(o.Registry, s); err != nil {
+			return nil, fmt.Errorf("rocketmq: registering metrics: %w", err)
+		}
+	}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.handlers = s.m.count(coreHandlers, featureHandlers, monitoringHandlers)
+	s.reader = reader.New(s.node)
+	s.offsets = offsets.New(s.askCoordinator, s.log)
+	s.members = members.New[*conn](s.membersChanged)
+	s.startFeatures()
+	s.serveCalls()
+	s.spawn(s.watchIsolation)
+	s.spawn(s.sweep)
+	return s, nil
+}
+
+func (s *Server) askCoordinator(ctx context.Context, group string, request kmsg.Request) (kmsg.Response, error) {
+	node, err := s.o.FindCoordinator(ctx, group)
+	if err != nil {
+		return nil, err
+	}
+	return s.node.Forward(ctx, node, request)
+}
+
+// Protocol returns the hook with which a port hands its clients to the server. The protocol has no magic number, so it
+// needs ports of its own.
+func (s *Server) Protocol() listener.Protocol {
+	return listener.Protocol{Serve: s.serveConn, Refused: func(time.Duration) { s.m.refused.Inc() }}
+}
+
+// serveConn serves one client, and closes its connection before it returns.
+func (s *Server) serveConn(link *listener.Conn) {
+	c := newConn(s, link)
+	s.mu.Lock()
+	if s.closing {
+		s.mu.Unlock()
+		c.kill()
+		return
+	}
+	s.conns[c] = struct{}{}
+	s.serving.Add(1)
+	s.mu.Unlock()
+	defer s.serving.Done()
+	c.serve()
+	s.mu.Lock()
+	delete(s.conns, c)
+	s.mu.Unlock()
+}
+
+func (s *Server) connections() []*conn {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Keys(s.conns))
+}
+
+// spawn runs a task on a goroutine that Close waits for. The task must return soon after s.ctx ends. spawn returns
+// false, and does nothing, if s.ctx has ended.
+func (s *Server) spawn(task func()) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ctx.Err() != nil {
+		return false
+	}
+	s.tasks.Go(task)
+	return true
+}
+
+// watchIsolation closes all connections when the broker is cut off from the cluster, so that clients ask another name
+// server.
+func (s *Server) watchIsolation() {
+	for {
+		isolated, changed := s.node.Isolated()
+		if isolated {
+			for _, c := range s.connections() {
+				c.kill()
+			}
+		}
+		select {
+		case <-changed:
+		case <-s.ctx.Done():
+			return
+		}
+	}
+}
+
+// Close stops reading requests, answers those in progress except for waiting pulls, and commits pending offsets. When
+// ctx ends, it gives up on what remains. All goroutines of the server have ended when it returns.
+func (s *Server) Close(ctx context.Context) {
+	s.mu.Lock()
+	s.closing = true
+	s.mu.Unlock()
+	conns := s.connections()
+	for _, c := range conns {
+		c.stop()
+	}
+	defer context.AfterFunc(ctx, func() {
+		for _, c := range conns {
+			c.kill()
+		}
+	})()
+	s.serving.Wait()
+	s.offsets.Close(ctx)
+	s.mu.Lock()
+	s.cancel()
+	s.mu.Unlock()
+	s.tasks.Wait()
+	s.reader.Close()
+}

@@ -1,0 +1,86 @@
+package rocketmq
+
+import (
+	"context"
+	"strings"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/service/queue/options"
+	"github.com/balsa-broker/balsa/service/queue/topology"
+)
+
+// topic returns the topic, stream or queue that clients know by a name, or nil. The names are those of the default
+// virtual host, which may contain the characters % and |.
+func (s *Server) topic(name string) *meta.Topic { return s.node.Image().Queue(meta.DefaultVHost, name) }
+
+// partition returns a partition that a request names.
+func (s *Server) partition(name string, number int64) (*meta.Topic, meta.PartitionKey, error) {
+	t := s.topic(name)
+	switch {
+	case t == nil:
+		return nil, meta.PartitionKey{}, noTopic(name)
+	case number < 0 || number >= int64(len(t.Partitions)):
+		return nil, meta.PartitionKey{}, refuse(wire.SystemError, "the topic %.200q has no queue %d", name, number)
+	}
+	return t, meta.PartitionKey{Topic: t.ID, Partition: int32(number)}, nil
+}
+
+// awaitsFirstRetry reports whether a request names the queue of a retry topic that does not exist yet. Such a queue
+// reads as empty.
+func (s *Server) awaitsFirstRetry(name string, number int64) bool {
+	return number == 0 && strings.HasPrefix(name, wire.RetryPrefix) && s.topic(name) == nil
+}
+
+// reservedPrefixes start the names of the queues and topics that only brokers create.
+var reservedPrefixes = []string{
+	wire.RetryPrefix, wire.HalfPrefix, wire.CheckPrefix, options.DelayPrefix, "__", "amq.",
+}
+
+// checkNewTopic refuses a name that a client may not give to a new topic.
+func checkNewTopic(name string) error {
+	valid := func(c rune) bool {
+		return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
+			strings.ContainsRune("%|_-.", c)
+	}
+	if name == "" || len(name) > wire.MaxTopic || strings.ContainsFunc(name, func(c rune) bool { return !valid(c) }) {
+		return refuse(wire.MessageIllegal, "the name of a topic has 1 to %d letters, digits and characters of %%|_-.",
+			wire.MaxTopic)
+	}
+	reserved := name == wire.DefaultTopic || name == wire.Cluster || name == wire.ReplyTopic || name == wire.DLQPrefix
+	for _, prefix := range reservedPrefixes {
+		reserved = reserved || strings.HasPrefix(name, prefix)
+	}
+	if reserved {
+		return refuse(wire.NoPermission, "the topic name %q is reserved", name)
+	}
+	return nil
+}
+
+// createTopic creates a topic unless it exists, and returns it. It checks neither permissions nor reserved names.
+// Concurrent calls share one creation, which continues if ctx ends.
+func (s *Server) createTopic(ctx context.Context, name string, partitions int32) (*meta.Topic, error) {
+	if t := s.topic(name); t != nil {
+		return t, nil
+	}
+	created := s.creating.DoChan(name, func() (any, error) {
+		if strings.HasPrefix(name, wire.DLQPrefix) { // as for its first dead letter
+			return s.queues.Ensure(meta.DefaultVHost, name, nil)
+		}
+		ctx, cancel := context.WithTimeout(s.ctx, requestTime)
+		defer cancel()
+		return nil, topology.EnsureTopic(ctx, s.node, name, partitions)
+	})
+	select {
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case result := <-created:
+		if t := s.topic(name); t != nil {
+			return t, nil
+		}
+		if result.Err == nil {
+			return nil, noTopic(name) // it was deleted at once
+		}
+		return nil, result.Err
+	}
+}

@@ -1,0 +1,211 @@
+package auth
+
+// This file makes the authorization decision. Every protocol and `balsa acl explain` use evaluator.decide. See
+// docs/design/security.md.
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
+)
+
+// everybody is the wildcard principal.
+const everybody = "User:*"
+
+// evaluator authorizes one client that is not a super user, against one version of the metadata and settings.
+type evaluator struct {
+	g               *Guard
+	img             *meta.Image
+	principal, host string
+	open            bool // allow.everyone.if.no.acl.found
+}
+
+func (g *Guard) evaluatorFor(id Identity) evaluator {
+	return evaluator{g: g, img: g.o.Image(), principal: id.Principal, host: id.Host, open: g.o.Config().AllowWithoutACL()}
+}
+
+// ground is the reason for a verdict.
+type ground uint8
+
+const (
+	noRules      ground = iota // the resource has no ACLs
+	notAllowed                 // the resource has ACLs, but none allows the operation
+	deniedByRule               // verdict.rule denies the operation
+	// The following grounds allow the operation.
+	allowedByRule // verdict.rule allows the operation
+	openToAll     // the resource has no ACLs, and allow.everyone.if.no.acl.found is true
+	noResource    // the name belongs to direct reply-to, which stores nothing
+)
+
+// verdict is a decision with its reason.
+type verdict struct {
+	ground ground
+	rule   meta.ACL // for deniedByRule and allowedByRule
+	// target names the resource that the rule applies to, if that is not the requested resource but a queue to which a
+	// message could be routed.
+	target string
+}
+
+func (v verdict) allows() bool { return v.ground >= allowedByRule }
+func (v verdict) denies() bool { return v.ground == deniedByRule }
+
+// decide evaluates one permission. A deny rule always wins.
+func (q evaluator) decide(r Right) verdict {
+	res := r.resolve(q.img)
+	if r.kind == queueName && res.topic == nil && isReplyName(r) {
+		return verdict{ground: noResource}
+	}
+	var v verdict
+	if r.kind == exchangeName && r.Name == DefaultExchange && r.Operation == kmsg.ACLOperationWrite {
+		v = q.onDefaultExchange(r.vhost)
+	} else {
+		v = q.onResource(r.Operation, res)
+	}
+	if v.denies() {
+		return v
+	}
+	if r.retriesOf != "" {
+		v = q.decide(r.onOwnGroup())
+	}
+	if r.direct {
+		if x := q.onDefaultExchange(r.vhost); x.denies() || (x.allows() && !v.allows()) {
+			v = x
+		}
+	}
+	if !v.allows() && !v.denies() && r.retriesOf == "" {
+		if c := q.byCluster(r); c.allows() {
+			v = c
+		}
+	}
+	// For a message that is published directly to a queue, Publisher checks the further destinations, because they
+	// depend on the message.
+	if v.allows() && r.Operation == kmsg.ACLOperationWrite && !r.direct {
+		if further := q.beyond(r, res); further.denies() {
+			return further
+		}
+	}
+	return v
+}
+
+// isReplyName reports whether r concerns one of the pseudo-queues of direct reply-to, and an operation that its clients
+// need there.
+func isReplyName(r Right) bool {
+	if r.Name == queue.ReplyTo {
+		return r.Operation != kmsg.ACLOperationWrite
+	}
+	return r.Operation == kmsg.ACLOperationDescribe && rpc.IsMailbox(r.Name)
+}
+
+// byCluster returns the verdict of the ACLs on the cluster resource. They can grant some operations on every topic,
+// queue and exchange.
+func (q evaluator) byCluster(r Right) verdict {
+	cluster := resource{t: kmsg.ACLResourceTypeCluster, name: ClusterName}
+	switch {
+	case r.Type != kmsg.ACLResourceTypeTopic || r.contents:
+	case r.Operation == kmsg.ACLOperationCreate || r.Operation == kmsg.ACLOperationDelete:
+		return q.onResource(r.Operation, cluster)
+	case r.administrative:
+		if v := q.onResource(kmsg.ACLOperationAlter, cluster); v.ground == allowedByRule {
+			return v
+		}
+	}
+	return verdict{}
+}
+
+// onResource applies a resource's ACLs. A derived queue, such as %DLQ%orders, also inherits the deny rules of its
+// origin, the queue orders. If the derived queue has no ACLs and allow.everyone.if.no.acl.found is set, the origin's
+// verdict applies. The deny rules of a group that owns the queue, or one of its origins, apply too.
+func (q evaluator) onResource(op kmsg.ACLOperation, res resource) verdict {
+	v := verdict{ground: openToAll}
+	for from := range res.withOrigins(q.img) {
+		if owner := q.onOwner(op, from.queue); owner.denies() {
+			return owner
+		}
+		if own := q.onNames(op, from); own.denies() || v.ground == openToAll {
+			v = own
+		}
+		if v.denies() {
+			break
+		}
+	}
+	return v
+}
+
+// onNames applies the ACLs for a resource's name and for its alias as one set of rules.
+func (q evaluator) onNames(op kmsg.ACLOperation, res resource) verdict {
+	var v verdict
+	res.eachACL(q.img.ACLs, func(s meta.ACLResource) { q.applyACLs(&v, op, s) })
+	if v.ground == noRules && q.open {
+		v.ground = openToAll
+	}
+	return v
+}
+
+// onDefaultExchange evaluates Write on the default exchange, which reaches all queues of a virtual host. Only an
+// explicit ACL can grant this permission. A prefix that matches amq.default only by accident, such as "a", is ignored.
+func (q evaluator) onDefaultExchange(vhost string) verdict {
+	name := meta.QueueName{VHost: vhost, Name: DefaultExchange}.Resource()
+	start := len(name) - len(DefaultExchange)
+	v := verdict{ground: notAllowed}
+	for s := range q.img.ACLs.About(kmsg.ACLResourceTypeTopic, name) {
+		if accidental := s.Prefixed && len(s.Name) > start && len(s.Name) < start+len("amq."); !accidental {
+			q.applyACLs(&v, kmsg.ACLOperationWrite, s)
+		}
+	}
+	return v
+}
+
+// applyACLs adds the ACLs of one name or prefix to a verdict.
+func (q evaluator) applyACLs(v *verdict, op kmsg.ACLOperation, s meta.ACLResource) {
+	if q.img.ACLs == nil || v.denies() {
+		return
+	}
+	rules := q.img.ACLs.ByResource[s]
+	if len(rules) > 0 && v.ground == noRules {
+		v.ground = notAllowed
+	}
+	for _, principal := range [...]string{q.principal, everybody} {
+		for _, r := range rulesFor(rules, principal) {
+			switch {
+			case !hostMatches(r.Host, q.host):
+			case !r.Allow && (r.Operation == op || r.Operation == kmsg.ACLOperationAll):
+				*v = verdict{ground: deniedByRule, rule: meta.ACL{ACLResource: s, ACLRule: r}}
+				return
+			case r.Allow && implied(r.Operation).Has(op) && !v.allows():
+				*v = verdict{ground: allowedByRule, rule: meta.ACL{ACLResource: s, ACLRule: r}}
+			}
+		}
+	}
+}
+
+// rulesFor returns the rules for one principal. The list must be sorted by principal.
+func rulesFor(rules []meta.ACLRule, principal string) []meta.ACLRule {
+	from, _ := slices.BinarySearchFunc(rules, principal, func(r meta.ACLRule, p string) int { return strings.Compare(r.Principal, p) })
+	to := from
+	for to < len(rules) && rules[to].Principal == principal {
+		to++
+	}
+	return rules[from:to]
+}
+
+// hostMatches reports whether the host of a rule, which is "*", an address or a CIDR range, covers the address of a client.
+func hostMatches(rule, host string) bool {
+	if rule == "*" || rule == host {
+		return true
+	}
+	if !strings.Contains(rule, "/") {
+		return false
+	}
+	network, err := netip.ParsePrefix(rule)
+	if err != nil {
+		return false // older versions did not validate the host
+	}
+	address, err := netip.ParseAddr(host)
+	return err == nil && network.Contains(address.WithZone(""))
+}

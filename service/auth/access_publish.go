@@ -1,0 +1,136 @@
+package auth
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/options"
+	"github.com/balsa-broker/balsa/service/queue/router"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
+)
+
+// Publisher authorizes the messages of one client in one virtual host. It caches the last allowed exchange and routing
+// key until the metadata or settings change. The zero value is ready to use. It is not safe for concurrent use.
+type Publisher struct {
+	known         bool
+	rules         Rules
+	version       uint64 // metadata version, which determines a queue's names
+	exchange, key string
+	restricted    bool
+}
+
+// Check reports whether a client may publish a message, and logs a denial. After a denial, refused is the Write
+// permission on the exchange or queue that the client named.
+func (p *Publisher) Check(g *Guard, id Identity, api, vhost string, m *message.Message) (refused Right, ok bool) {
+	if !g.Checks(id) {
+		return Right{}, true
+	}
+	refused, v := p.decide(g, id, vhost, m)
+	return refused, g.enforce(id, api, refused, v)
+}
+
+func (p *Publisher) decide(g *Guard, id Identity, vhost string, m *message.Message) (Right, verdict) {
+	settings, img := g.o.Config(), g.o.Image()
+	q := evaluator{g: g, img: img, principal: id.Principal, host: id.Host}
+	entrance := OnExchange(kmsg.ACLOperationWrite, vhost, m.Exchange)
+	if m.Exchange == "" {
+		if rpc.IsMailbox(m.RoutingKey) { // a reply address cannot be guessed, so any client that knows it may reply
+			return Right{}, verdict{ground: noResource}
+		}
+		entrance = directly(vhost, m.RoutingKey)
+	}
+	v := verdict{ground: allowedByRule}
+	now := Publisher{known: true, rules: Rules{img.ACLs, settings}, version: img.Version, exchange: m.Exchange, restricted: p.restricted}
+	if m.Exchange == "" {
+		now.key = m.RoutingKey
+	}
+	if *p != now {
+		q.open = settings.AllowWithoutACL()
+		if v = q.decide(entrance); !v.allows() {
+			return entrance, v
+		}
+		now.restricted = q.restricted(vhost)
+		*p = now
+	}
+	if m.Exchange == "" {
+		more, _ := router.MoreKeys(m.Properties) // malformed headers are refused when the message is routed
+		for _, key := range more {
+			q.open = settings.AllowWithoutACL()
+			if v := q.decide(directly(vhost, key)); !v.allows() {
+				return directly(vhost, key), v
+			}
+		}
+	}
+	if p.restricted {
+		further := q.walk(vhost, m.Properties, func(w *walk) { w.route(step{exchange: m.Exchange, key: m.RoutingKey}) })
+		if further.denies() {
+			return entrance, further
+		}
+	}
+	return entrance, v
+}
+
+// directly returns the permission to publish to a queue through the default exchange.
+func directly(vhost, name string) Right {
+	r := OnQueue(kmsg.ACLOperationWrite, vhost, name)
+	r.direct = true
+	return r
+}
+
+// ChecksRecords reports whether each of a client's records must pass CheckRecord. This is necessary if the topic is a
+// queue that can route messages onward, and a rule denies the client Write somewhere in the queue's virtual host.
+func (g *Guard) ChecksRecords(id Identity, t *meta.Topic) bool {
+	if !t.HasLedger() || !g.Checks(id) {
+		return false
+	}
+	q := g.evaluatorFor(id)
+	return q.restricted(t.Queue.VHost) && len(options.Routes(q.img, t)) > 0
+}
+
+// CheckRecord reports whether a client may write a message directly to a queue's topic. It checks the deny rules of
+// every queue to which the message can be routed from there.
+func (g *Guard) CheckRecord(id Identity, api string, t *meta.Topic, m *message.Message) bool {
+	q := g.evaluatorFor(id)
+	v := q.walk(t.Queue.VHost, m.Properties, func(w *walk) {
+		w.arrive(step{topic: t, exchange: m.Exchange, key: m.RoutingKey})
+		if keys, hidden := m.BCC.([]any); hidden { // BCC keys also route a dead-lettered message
+			for _, key := range keys {
+				if key, ok := key.(string); ok {
+					w.arrive(step{topic: t, exchange: m.Exchange, key: key})
+				}
+			}
+		}
+	})
+	return !v.denies() || g.enforce(id, api, OnRecords(kmsg.ACLOperationWrite, t.Name), v)
+}
+
+// MayClaim reports whether a client may set a message's user_id to user. Consumers trust that property, so an
+// authenticated client may use only its own name. An anonymous client may not set user_id if all listeners require
+// authentication. If ACLs are enforced, it may not use the name of an existing user.
+func (g *Guard) MayClaim(id Identity, user string) bool {
+	if id.Operator {
+		return true
+	}
+	if id.Principal != Anonymous {
+		return strings.TrimPrefix(id.Principal, "User:") == user
+	}
+	settings := g.o.Config()
+	if !slices.ContainsFunc(settings.ClientListeners(), settings.IsOpen) {
+		return false
+	}
+	if g.Everything(id) {
+		return true
+	}
+	users := g.o.Image().Users
+	return !g.super(Identity{Principal: "User:" + user}) && (users == nil || users.ByName[user] == nil)
+}
+
+// MayCopy reports whether a client may write records with other users' names in user_id, as a tool that mirrors topics
+// does.
+func (g *Guard) MayCopy(id Identity) bool {
+	return g.super(id) || (id.Principal == Anonymous && g.Everything(id))
+}

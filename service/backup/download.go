@@ -1,0 +1,262 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/memory"
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/partition"
+)
+
+// This file downloads the logs of this broker's replicas during a restore.
+
+const (
+	parallelDownloads = 32
+)
+
+// downloadReport is one broker's progress in a restore.
+type downloadReport struct {
+	Started bool `json:"started"` // the broker knows its work, so the totals are valid
+	Done    bool `json:"done"`
+	// A partition is counted by the broker of its first replica. Bytes are counted for every replica.
+	Partitions     int                 `json:"partitions"`
+	PartitionsDone int                 `json:"partitions_done"`
+	Bytes          int64               `json:"bytes"`
+	BytesDone      int64               `json:"bytes_done"`
+	Problems       []api.BackupProblem `json:"problems,omitempty"`
+	// RoomBytes is the only field of the response to an empty restore ID. Older brokers omit it.
+	RoomBytes *int64 `json:"room_bytes,omitempty"`
+}
+
+// downloadState is the progress of the restore with the ID id.
+type downloadState struct {
+	mu       sync.Mutex // guards all fields
+	id       string
+	report   downloadReport
+	problems map[uint64]api.BackupProblem // by replica ID; 0 stands for the backup as a whole
+}
+
+func (d *downloadState) update(change func(*downloadReport)) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	change(&d.report)
+}
+
+// setProblem records the outcome of an attempt, and reports whether its error is new.
+func (d *downloadState) setProblem(replica uint64, problem api.BackupProblem) (changed bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	changed = d.problems[replica] != problem
+	d.problems[replica] = problem
+	if problem.Problem == "" {
+		delete(d.problems, replica)
+	}
+	return changed && problem.Problem != ""
+}
+
+// downloadStatus serves the controller's request for the progress of a restore.
+func (s *Service) downloadStatus(_ context.Context, restore string) (downloadReport, error) {
+	if err := s.unavailable(); err != nil {
+		return downloadReport{}, err
+	}
+	if restore == "" {
+		return downloadReport{RoomBytes: new(s.o.room())}, nil
+	}
+	d := &s.downloads
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.id != restore {
+		return downloadReport{}, nil
+	}
+	report := d.report
+	for _, replica := range slices.Sorted(maps.Keys(d.problems))[:min(len(d.problems), maxListed)] {
+		report.Problems = append(report.Problems, d.problems[replica])
+	}
+	return report, nil
+}
+
+// followRestores downloads this broker's replicas for each restore that the metadata announces.
+func (s *Service) followRestores() {
+	var current string
+	var running sync.WaitGroup
+	stop := func() {}
+	defer running.Wait()
+	for {
+		changed := s.node.Changed()
+		wanted := ""
+		img := s.node.Image()
+		r := img.Restore
+		if r.Running() && r.State == meta.RestoreLoading && !recordOf(img, r.ID).FindingHoles {
+			wanted = r.ID
+		}
+		if wanted != current {
+			stop()
+			running.Wait()
+			current = wanted
+			if wanted != "" {
+				stop = s.startDownloads(&running, r)
+			}
+		}
+		select {
+		case <-changed:
+		case <-s.ctx.Done():
+			stop()
+			return
+		}
+	}
+}
+
+func (s *Service) startDownloads(running *sync.WaitGroup, r *meta.Restore) (stop func()) {
+	ctx, cancel := context.WithCancel(s.ctx)
+	d := &s.downloads
+	d.mu.Lock()
+	d.id, d.report, d.problems = r.ID, downloadReport{}, map[uint64]api.BackupProblem{}
+	d.mu.Unlock()
+	running.Go(func() {
+		(&downloader{s: s, restore: r, memory: &s.node.Memory().Copies}).run(ctx)
+	})
+	return cancel
+}
+
+// downloader restores this broker's replicas for one restore.
+type downloader struct {
+	s          *Service
+	restore    *meta.Restore
+	committing []int64
+	memory     *memory.Pool
+	writing    atomic.Int64 // the bytes for which room on the disk is reserved
+}
+
+// download is the restore of one replica.
+type download struct {
+	restoredPartition
+	topic   *meta.Topic
+	replica uint64
+	entry   *entry
+	counted bool // this replica counts as its partition in the progress
+	done    bool
+	loss    *partition.Loss
+	// stopped is the extent at which the last attempt has failed, or nil.
+	stopped *extent
+}
+
+// run retries until all replicas are restored or ctx ends. A replica that fails does not delay the others.
+func (w *downloader) run(ctx context.Context) {
+	backoff := retry.Backoff{Min: 100 * time.Millisecond, Max: 10 * time.Second}
+	downloads, err := w.plan(ctx)
+	for ; err != nil; downloads, err = w.plan(ctx) {
+		w.noteOutcome(ctx, 0, api.BackupProblem{Partition: -1}, err)
+		if backoff.Wait(ctx) != nil {
+			return
+		}
+	}
+	w.noteOutcome(ctx, 0, api.BackupProblem{}, nil)
+	for backoff.Reset(); ; {
+		var workers errgroup.Group
+		workers.SetLimit(parallelDownloads)
+		for _, d := range downloads {
+			workers.Go(func() error {
+				err := w.restoreReplica(ctx, d)
+				d.done = err == nil
+				w.noteReplica(ctx, d, err)
+				return nil
+			})
+		}
+		_ = workers.Wait() // the workers return no errors
+		if downloads = slices.DeleteFunc(downloads, func(d *download) bool { return d.done }); len(downloads) == 0 {
+			w.s.downloads.update(func(r *downloadReport) { r.Done = true })
+			return
+		}
+		if backoff.Wait(ctx) != nil {
+			return
+		}
+	}
+}
+
+func (w *downloader) noteReplica(ctx context.Context, d *download, err error) {
+	if isLoss(err) && !d.topic.Internal {
+		err = fmt.Errorf("%w; %s", err, lossAdvice(w.restore, w.selection(d.topic)))
+	}
+	w.noteOutcome(ctx, d.replica, api.BackupProblem{Topic: d.topic.Name, Partition: d.key.Partition}, err)
+}
+
+// selection returns the flags that restore a topic again.
+func (w *downloader) selection(t *meta.Topic) string {
+	return cmp.Or(recordOf(w.s.node.Image(), w.restore.ID).Selection, "--topic "+t.Name)
+}
+
+func (w *downloader) noteOutcome(ctx context.Context, replica uint64, problem api.BackupProblem, err error) {
+	if err != nil && ctx.Err() == nil && !errors.Is(err, cluster.ErrNotPlaced) {
+		problem.Problem = fmt.Sprintf("broker %d: %v", w.s.node.Self(), err)
+	}
+	if w.s.downloads.setProblem(replica, problem) {
+		w.s.log.Error("A download for a restore failed, and is retried",
+			"topic", problem.Topic, "partition", problem.Partition, "err", err)
+	}
+}
+
+// plan lists this broker's replicas. The groups' offsets come first, because every consumer needs them. The others are
+// in the same order on all brokers, so that partitions get their majorities one after another.
+func (w *downloader) plan(ctx context.Context) (downloads []*download, err error) {
+	s := w.s
+	m, err := s.open(ctx, w.restore.Cluster, w.restore.Backup)
+	if err != nil {
+		return nil, err
+	}
+	t, err := m.readTable(ctx, s.store)
+	if err != nil {
+		return nil, err
+	}
+	w.committing = slices.Sorted(slices.Values(m.Committing))
+	img := s.node.Image()
+	if img.Restore == nil || img.Restore.ID != w.restore.ID {
+		return nil, cluster.ErrNotPlaced
+	}
+	losses, err := skipHoles(img, t)
+	if err != nil {
+		return nil, err
+	}
+	report := downloadReport{Started: true}
+	for p := range restoredPartitions(img) {
+		i := slices.IndexFunc(p.present, func(v meta.Replica) bool { return v.Node == s.node.Self() })
+		if i < 0 {
+			continue
+		}
+		d := &download{
+			restoredPartition: p, topic: img.TopicByID(p.key.Topic), replica: p.present[i].ID, entry: t[p.from],
+			counted: i == 0, loss: losses[p.from],
+		}
+		if d.entry == nil || d.entry.Last == 0 {
+			return nil, fmt.Errorf("%s: %w: it lacks %s-%d", m.Table.Object, errDamaged, d.topic.Name, p.key.Partition)
+		}
+		downloads = append(downloads, d)
+		report.Bytes += d.entry.size()
+		if d.counted {
+			report.Partitions++
+		}
+	}
+	slices.SortFunc(downloads, func(a, b *download) int {
+		if a.topic.Internal != b.topic.Internal {
+			if a.topic.Internal {
+				return -1
+			}
+			return 1
+		}
+		return cmp.Or(cmp.Compare(a.topic.Name, b.topic.Name), cmp.Compare(a.key.Partition, b.key.Partition))
+	})
+	s.downloads.update(func(r *downloadReport) { *r = report })
+	return downloads, nil
+}

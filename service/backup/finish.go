@@ -1,0 +1,112 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+)
+
+// A shared object is copied when the backup needs less than a quarter of it, unless it is smaller than minRepackBytes.
+const minRepackBytes = 64 << 10
+
+// finish writes the image, the table and, last, the manifest.
+func (a *attempt) finish(ctx context.Context, began time.Time) (*manifest, error) {
+	s := a.s
+	partitions := len(a.entries)
+	a.report(api.BackupProgress{Step: "writing the manifest", Partitions: partitions, PartitionsDone: partitions})
+	slices.Sort(a.committing)
+	m := &manifest{
+		ID: newID(a.time), Cluster: a.image.ClusterID, Time: a.time, Version: s.o.Version,
+		Committing: slices.Compact(a.committing), PauseMillis: a.pause.Milliseconds(),
+		Excluded: a.excluded,
+	}
+	a.noteMissing(m)
+	m.Settings = settingsOf(s.node.Config())
+	img := m.countTopics(a.image)
+	maps.DeleteFunc(a.entries, func(_ meta.PartitionKey, e *entry) bool { return e.Last == 0 && e.Missing == "" })
+	for _, e := range a.entries {
+		m.Bytes += e.size()
+	}
+
+	k := s.newPacker(ctx)
+	err := a.repack(ctx, k)
+	if err == nil {
+		m.Image, err = k.addDocument(meta.EncodeImage(img), a.before.Image)
+	}
+	if err == nil {
+		m.Table, err = k.addDocument(a.entries.encode(), a.before.Table)
+	}
+	if err := cmp.Or(k.flush(), err); err != nil {
+		return nil, err
+	}
+	m.Uploaded, m.TookMillis = a.uploaded+k.uploaded.Load(), time.Since(began).Milliseconds()
+	encoded, err := m.encode()
+	if err != nil {
+		return nil, err
+	}
+	// Only this broker's own sweep is known to have spared the new objects.
+	if !s.node.IsController() {
+		return nil, errNotController
+	}
+	return m, s.put(ctx, m.name(), encoded)
+}
+
+// countTopics counts the topics that the backup includes, and returns the image to store. That image has no version,
+// so that it stays the same while nothing changes.
+func (m *manifest) countTopics(img *meta.Image) *meta.Image {
+	var temporary []meta.TopicID
+	for t := range img.Topics() {
+		switch {
+		case t.Temporary():
+			temporary = append(temporary, t.ID)
+		case t.HasLedger():
+			m.Queues++
+		case !t.Internal:
+			m.Topics++
+		}
+		if included(t) {
+			m.Partitions += len(t.Partitions)
+		}
+	}
+	stored := img.WithoutTopics(temporary...) // a private copy
+	stored.Version = 0
+	return stored
+}
+
+// repack copies the extents of mostly obsolete objects to new objects. Otherwise one idle partition would keep the
+// deleted records of all partitions with which it once shared an object.
+func (a *attempt) repack(ctx context.Context, k *packer) error {
+	needed := map[string][]*extent{}
+	for _, e := range a.entries {
+		for x := range e.extents() {
+			if a.sizes[x.Object] >= minRepackBytes {
+				needed[x.Object] = append(needed[x.Object], x)
+			}
+		}
+	}
+	for name, extents := range needed {
+		used := int64(0)
+		for _, x := range extents {
+			used += x.Size
+		}
+		if 4*used >= a.sizes[name] {
+			continue
+		}
+		object, err := a.s.readExtents(ctx, a.image.ClusterID, name, extents)
+		if err == nil {
+			err = a.s.uploads.Wait(ctx, used)
+		}
+		if err != nil {
+			return err
+		}
+		for _, x := range extents {
+			*x = k.add(object[x.Offset:x.end()])
+		}
+	}
+	return nil
+}

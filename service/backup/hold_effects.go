@@ -1,0 +1,221 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/service/queue/options"
+)
+
+// This file asks the leaders what a hold protects, and describes what its end would remove.
+
+const (
+	// countTimeout is how long a broker counts. The remaining partitions are reported as unknown.
+	countTimeout   = 5 * time.Second
+	parallelCounts = 16
+)
+
+// heldCount describes some partitions of a topic on hold.
+type heldCount struct {
+	Partitions []int32 `json:"partitions,omitempty"`
+	// Records counts the offsets that are older than the retention time. For a queue, see Leaders.RestoredBacklog.
+	Records   int64 `json:"records,omitempty"`
+	Consumers int   `json:"consumers,omitempty"`
+}
+
+func (c *heldCount) add(other heldCount) {
+	c.Partitions = append(c.Partitions, other.Partitions...)
+	c.Records += other.Records
+	c.Consumers += other.Consumers
+}
+
+// covers reports whether all partitions were counted. During an election, two brokers may count the same one.
+func (c *heldCount) covers(t *meta.Topic) bool {
+	return len(slices.Compact(slices.Sorted(slices.Values(c.Partitions)))) == len(t.Partitions)
+}
+
+// countHeld returns a count for each topic.
+func (s *Service) countHeld(ctx context.Context, img *meta.Image, topics []*meta.Topic) []heldCount {
+	if len(topics) == 0 {
+		return nil
+	}
+	q := request{Action: actionCountHeld}
+	for _, t := range topics {
+		q.Held = append(q.Held, t.ID)
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*countTimeout)
+	defer cancel()
+	brokers := slices.DeleteFunc(slices.Collect(maps.Keys(img.Brokers)), func(id int32) bool { return !s.node.Alive(id) })
+	counts := make([]heldCount, len(topics))
+	for _, o := range methodRequest.CallAll(ctx, s.node, brokers, q) {
+		for i := range min(len(o.Result.Held), len(counts)) {
+			counts[i].add(o.Result.Held[i])
+		}
+	}
+	return counts
+}
+
+// serveCountHeld is countHeld for the partitions that this broker leads.
+func (s *Service) serveCountHeld(ctx context.Context, topics []meta.TopicID) []heldCount {
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
+	defer cancel()
+	img, counts := s.node.Image(), make([]heldCount, len(topics))
+	var workers errgroup.Group
+	workers.SetLimit(parallelCounts)
+	for i, id := range topics {
+		switch t := img.TopicByID(id); {
+		case t == nil || ctx.Err() != nil:
+		case !t.HasLedger():
+			workers.Go(func() error {
+				counts[i] = s.countExpired(ctx, img, t)
+				return nil
+			})
+		case s.o.Queues != nil:
+			counts[i] = s.countRestored(t)
+		}
+	}
+	_ = workers.Wait() // the workers return no errors
+	return counts
+}
+
+func (s *Service) countRestored(t *meta.Topic) (c heldCount) {
+	_, restored := config.HoldOf(t.Configs)
+	for i := range int32(len(t.Partitions)) {
+		key := meta.PartitionKey{Topic: t.ID, Partition: i}
+		if messages, consumers, leads := s.o.Queues.RestoredBacklog(key, restored); leads {
+			c.add(heldCount{[]int32{i}, messages, consumers})
+		}
+	}
+	return c
+}
+
+func (s *Service) countExpired(ctx context.Context, img *meta.Image, t *meta.Topic) (c heldCount) {
+	settings := s.resumedSettings(img, t)
+	if !settings.CleanupDelete || settings.RetentionTime < 0 {
+		return c
+	}
+	oldest := max(s.now().Add(-settings.RetentionTime).UnixMilli(), 0)
+	for i := int32(0); int(i) < len(t.Partitions) && ctx.Err() == nil; i++ {
+		if leader, ok := s.node.Leader(t.ID, i); !ok || leader.Node != s.node.Self() {
+			continue
+		}
+		if n, ok := s.countBefore(ctx, t.ID, i, oldest); ok {
+			c.add(heldCount{Partitions: []int32{i}, Records: n})
+		}
+	}
+	return c
+}
+
+// countBefore counts the offsets before the first record that has at least the given timestamp.
+func (s *Service) countBefore(ctx context.Context, topic meta.TopicID, id int32, timestamp int64) (n int64, ok bool) {
+	if s.node.Unwritten(topic, id) {
+		return 0, true
+	}
+	p, ok := s.node.Partition(topic, id)
+	if !ok {
+		return 0, false
+	}
+	kept, _, _, err := p.OffsetForTime(ctx, timestamp)
+	if kept < 0 {
+		kept = p.HighWatermark()
+	}
+	return max(kept-p.LogStart(), 0), err == nil
+}
+
+// resumedSettings returns the settings that a topic has without its hold.
+func (s *Service) resumedSettings(img *meta.Image, t *meta.Topic) config.Topic {
+	overrides := maps.Clone(img.EffectiveConfigs(t))
+	delete(overrides, config.RestoreHold)
+	c, _ := config.ResolveTopic(overrides, s.node.Config()) // the result is usable even with an error
+	return c
+}
+
+// effectsOfResume describes the topics that can lose something, those with the most records first.
+func (s *Service) effectsOfResume(ctx context.Context, img *meta.Image, topics []*meta.Topic) (all []api.ResumeEffect) {
+	for i, c := range s.countHeld(ctx, img, topics) {
+		t, describe := topics[i], s.topicEffects
+		if t.HasLedger() {
+			describe = queueEffects
+		}
+		if effects := describe(img, t, c); len(effects) > 0 {
+			all = append(all, api.ResumeEffect{Topic: t.Name, Records: c.Records, Effect: strings.Join(effects, "; ")})
+		}
+	}
+	slices.SortFunc(all, func(a, b api.ResumeEffect) int {
+		return cmp.Or(cmp.Compare(b.Records, a.Records), cmp.Compare(a.Topic, b.Topic))
+	})
+	return all
+}
+
+// amount describes c.Records. It returns "" if there are certainly none.
+func (c *heldCount) amount(t *meta.Topic, noun string) string {
+	switch {
+	case !c.covers(t):
+		return "an unknown number of " + noun + "s"
+	case c.Records > 0:
+		return "up to " + humanize.Plural(c.Records, noun)
+	}
+	return ""
+}
+
+func (s *Service) topicEffects(img *meta.Image, t *meta.Topic, c heldCount) (effects []string) {
+	own, settings := img.EffectiveConfigs(t), s.resumedSettings(img, t)
+	add := func(name, effect string) {
+		value, set := own[name]
+		if !set { // the backups of older versions do not record the original default
+			value = config.InheritedByTopic(name, s.node.Config()) + " (this cluster's default)"
+		}
+		effects = append(effects, name+"="+value+" "+effect)
+	}
+	if records := c.amount(t, "record"); records != "" && settings.CleanupDelete && settings.RetentionTime >= 0 {
+		add("retention.ms", "deletes "+records)
+	}
+	if settings.CleanupDelete && settings.RetentionBytes >= 0 {
+		add("retention.bytes", "deletes the oldest records of any larger partition")
+	}
+	if settings.CleanupCompact {
+		add("cleanup.policy", "removes old tombstones and replaced values")
+	}
+	return effects
+}
+
+func queueEffects(img *meta.Image, t *meta.Topic, c heldCount) (effects []string) {
+	o, fate := options.ForQueue(img, t.ID), "deleted"
+	if o.DeadLetters && lacksDeadLetterTarget(img, t.Queue.VHost, o) {
+		fate = "lost (the dead-letter target does not exist)"
+	} else if o.DeadLetters {
+		fate = "dead-lettered"
+	}
+	switch messages := c.amount(t, "message"); {
+	case messages == "":
+	case o.Forwarding != nil:
+		effects = append(effects, messages+" can be forwarded or dead-lettered")
+	case o.TTL >= 0:
+		effects = append(effects, fmt.Sprintf("%s can be %s, because the TTL is %d ms", messages, fate, o.TTL))
+	default:
+		effects = append(effects, fmt.Sprintf("%s can be %s, but only by their own TTL or a limit", messages, fate))
+	}
+	if c.Consumers == 0 && deletedWhenUnused(img, t) {
+		effects = append(effects, "the queue has no consumer, and can be deleted with its messages for being unused")
+	}
+	return effects
+}
+
+func lacksDeadLetterTarget(img *meta.Image, vhost string, o *options.Queue) bool {
+	if o.DeadLetterExchange != "" {
+		return img.Exchange(vhost, o.DeadLetterExchange) == nil
+	}
+	key := o.DeadLetterKey
+	return !o.OwnDLQ && key != nil && img.Queue(vhost, *key) == nil
+}

@@ -1,0 +1,110 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/retry"
+)
+
+// This file ends holds: on request, and when a queue no longer needs its hold.
+
+func heldTopics(img *meta.Image) (held []*meta.Topic) {
+	for t := range img.Topics() {
+		if t.OnHold() {
+			held = append(held, t)
+		}
+	}
+	return held
+}
+
+// ResumeRestored ends the hold of restored topics and queues. It needs no object store.
+func (s *Service) ResumeRestored(ctx context.Context, r api.ResumeRequest) (*api.Resumed, error) {
+	if err := checkRequest(api.RestoreRequest{Topic: r.Topic, Queue: r.Queue, VHost: r.VHost}); err != nil {
+		return nil, err
+	}
+	img, err := s.node.LatestImage(ctx)
+	if err != nil {
+		return nil, err
+	}
+	named := findNamed(img, r.Topic, r.VHost, r.Queue)
+	switch {
+	case named == nil && r.Topic+r.Queue != "":
+		return nil, fmt.Errorf("%q does not exist", r.Topic+r.Queue)
+	case named == nil && img.Restore.Running():
+		return nil, errors.New("a restore is running: wait for it with `balsa backup status --wait`, or name a topic")
+	}
+	result := &api.Resumed{Topics: []string{}, DryRun: r.DryRun}
+	var selected []*meta.Topic
+	for _, t := range heldTopics(img) {
+		switch {
+		case named == nil && t.HasLedger() && t.Hold() == config.HoldAll:
+			result.Skipped = append(result.Skipped, t.Name)
+		case named == nil || named.ID == t.ID:
+			result.Topics = append(result.Topics, t.Name)
+			selected = append(selected, t)
+		}
+	}
+	slices.Sort(result.Topics)
+	slices.Sort(result.Skipped)
+	if r.DryRun {
+		result.Effects = s.effectsOfResume(ctx, img, selected)
+		return result, nil
+	}
+	if err := s.endHolds(ctx, selected); err != nil {
+		return nil, fmt.Errorf("not everything was resumed: try again: %w", err)
+	}
+	return result, s.node.Everywhere(ctx)
+}
+
+func (s *Service) endHolds(ctx context.Context, topics []*meta.Topic) error {
+	var commands []meta.Command
+	for _, t := range topics {
+		commands = append(commands, meta.SetTopicConfigs{Topic: t.ID, Set: map[string]*string{config.RestoreHold: nil}})
+	}
+	return cmp.Or(s.node.Change(ctx, commands...)...)
+}
+
+// watchHolds runs on the controller. It checks less often as the last restore gets older.
+func (s *Service) watchHolds(ctx context.Context) {
+	const shortestPause, longestPause = 5 * time.Second, 5 * time.Minute
+	var checked time.Time
+	for retry.Sleep(ctx, shortestPause) == nil {
+		img := s.node.Image()
+		r := img.Restore
+		if r == nil || r.Running() || time.Since(checked) < min(s.now().Sub(time.UnixMilli(r.Finished))/10, longestPause) {
+			continue
+		}
+		checked = time.Now()
+		if err := s.resumeDrained(ctx, img); err != nil && ctx.Err() == nil {
+			s.log.Warn("Restored queues could not be resumed, which is retried", "err", err)
+		}
+	}
+}
+
+// resumeDrained ends the hold of the queues that have no restored message left, unless that could delete them.
+func (s *Service) resumeDrained(ctx context.Context, img *meta.Image) error {
+	queues := slices.DeleteFunc(heldTopics(img), func(t *meta.Topic) bool {
+		_, restored := config.HoldOf(t.Configs)
+		return !t.HasLedger() || restored == math.MaxInt64 // an operator has set it
+	})
+	var drained []*meta.Topic
+	for i, c := range s.countHeld(ctx, img, queues) {
+		if t := queues[i]; c.covers(t) && c.Records == 0 && (c.Consumers > 0 || !deletedWhenUnused(img, t)) {
+			drained = append(drained, t)
+		}
+	}
+	if len(drained) == 0 {
+		return nil
+	}
+	s.log.Info("Resuming the queues that have no restored message left", "queues", len(drained))
+	return s.endHolds(ctx, drained)
+}

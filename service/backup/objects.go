@@ -1,0 +1,195 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/balsa-broker/balsa/segment/remote"
+	"github.com/balsa-broker/balsa/segment/tiered"
+)
+
+// Every object of a backup except its manifest is named CLUSTER/pieces/DATE/RANDOM, and has this format:
+//
+//	offset size field
+//	     0    8 "BALSABAK"
+//	     8    2 format version = 1
+//	    10      extents, without separators
+//
+// The table or the manifest that refers to an extent has its position, size and checksum.
+const objectHeader = "BALSABAK\x00\x01"
+
+const (
+	// pieceBytes limits a piece of a log, unless a single entry is larger.
+	pieceBytes = 8 << 20
+	// Extents below smallBytes share an object of about packBytes, so that small partitions need few requests.
+	smallBytes = 1 << 20
+	packBytes  = 4 << 20
+
+	parallelPuts  = 4
+	parallelLists = 16
+	storeAttempts = 4
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// errDamaged means that an object does not have the content that was written.
+var errDamaged = errors.New("the object is damaged")
+
+// extent is a range of bytes in an object. The zero value stands for no data.
+type extent struct {
+	Object string `json:"object"`
+	Offset int64  `json:"offset"`
+	Size   int64  `json:"size"`
+	CRC    uint32 `json:"crc32c"`
+}
+
+func (x extent) end() int64 { return x.Offset + x.Size }
+
+// check verifies the extent's content.
+func (x extent) check(content []byte) error {
+	if crc32.Checksum(content, castagnoli) != x.CRC {
+		return fmt.Errorf("%s: %w: wrong checksum of the bytes %d to %d", x.Object, errDamaged, x.Offset, x.end())
+	}
+	return nil
+}
+
+// read downloads and verifies the extent.
+func (x extent) read(ctx context.Context, store remote.Store) ([]byte, error) {
+	content := make([]byte, x.Size)
+	if err := store.Get(ctx, x.Object, x.Offset, content); err != nil {
+		return nil, err
+	}
+	if err := x.check(content); err != nil {
+		return nil, err
+	}
+	return content, nil
+}
+
+// isLoss reports whether err means that an object is missing, damaged or archived, and not that the store has failed.
+func isLoss(err error) bool {
+	return errors.Is(err, errDamaged) || errors.Is(err, tiered.ErrDamaged) ||
+		errors.Is(err, remote.ErrUnreadable) || isAbsence(err)
+}
+
+// isAbsence reports whether err is a loss that a listing shows too.
+func isAbsence(err error) bool {
+	return errors.Is(err, remote.ErrNotFound) || errors.Is(err, remote.ErrTruncated)
+}
+
+// packer stores extents in new objects, in the background. An extent is durable only after a successful flush. A packer
+// is used by one goroutine, which must call flush last.
+type packer struct {
+	s      *Service
+	ctx    context.Context
+	prefix string
+
+	name string // of the object that small extents are added to
+	pack []byte
+	puts errgroup.Group
+
+	failure  atomic.Pointer[error] // the first failed upload
+	uploaded atomic.Int64
+}
+
+func (s *Service) newPacker(ctx context.Context) *packer {
+	k := &packer{s: s, ctx: ctx, prefix: remote.PiecesPrefix(s.node.ClusterID()) + s.now().Format("20060102") + "/"}
+	k.puts.SetLimit(parallelPuts)
+	return k
+}
+
+func (k *packer) newName() string {
+	return fmt.Sprintf("%s%016x%016x", k.prefix, remote.Random(), remote.Random())
+}
+
+// add stores content, which it does not keep. It blocks while too many uploads are running.
+func (k *packer) add(content []byte) extent {
+	if len(content) >= smallBytes {
+		return k.addAlone(content)
+	}
+	if k.pack == nil {
+		k.name, k.pack = k.newName(), []byte(objectHeader)
+	}
+	x := extent{k.name, int64(len(k.pack)), int64(len(content)), crc32.Checksum(content, castagnoli)}
+	k.pack = append(k.pack, content...)
+	if len(k.pack) >= packBytes {
+		k.seal()
+	}
+	return x
+}
+
+// addAlone is add for content that gets an object of its own.
+func (k *packer) addAlone(content []byte) extent {
+	x := extent{k.newName(), int64(len(objectHeader)), int64(len(content)), crc32.Checksum(content, castagnoli)}
+	k.put(x.Object, append([]byte(objectHeader), content...))
+	return x
+}
+
+func (k *packer) seal() {
+	if k.pack != nil {
+		k.put(k.name, k.pack)
+		k.pack = nil
+	}
+}
+
+func (k *packer) put(name string, object []byte) {
+	k.puts.Go(func() error {
+		if k.err() != nil {
+			return nil //nolint:nilerr // flush returns the first error
+		}
+		if err := k.s.put(k.ctx, name, object); err != nil {
+			k.failure.CompareAndSwap(nil, &err)
+		} else {
+			k.uploaded.Add(int64(len(object)))
+		}
+		return nil
+	})
+}
+
+// err returns the error of the first upload that has failed so far.
+func (k *packer) err() error {
+	if err := k.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// flush returns nil when all extents that were added are durable.
+func (k *packer) flush() error {
+	k.seal()
+	_ = k.puts.Wait() // the error is in k.failure
+	return k.err()
+}
+
+// put stores an object, with retries. A retry has the same content, so it may use the same name.
+func (s *Service) put(ctx context.Context, name string, object []byte) error {
+	err := withRetries(ctx, func() error { return s.store.Put(ctx, name, remote.Bytes(object)) })
+	if err == nil {
+		s.uploadedBytes.Add(int64(len(object)))
+	}
+	return err
+}
+
+// inventory has the size of each object that exists in some directories of the store.
+type inventory map[string]int64
+
+// takeInventory lists the directories of the named objects.
+func takeInventory(ctx context.Context, store remote.Store, names map[string]bool) (inventory, error) {
+	return remote.Sizes(ctx, store, names)
+}
+
+// check returns an error unless the extent's object exists and is long enough.
+func (in inventory) check(x extent) error {
+	size, exists := in[x.Object]
+	switch {
+	case !exists:
+		return fmt.Errorf("%s: %w", x.Object, remote.ErrNotFound)
+	case size < x.end():
+		return fmt.Errorf("%s: %w", x.Object, remote.ErrTruncated)
+	}
+	return nil
+}

@@ -1,0 +1,147 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/segment"
+	"github.com/balsa-broker/balsa/service/coordinator"
+	"github.com/balsa-broker/balsa/service/coordinator/group"
+)
+
+// This file brings back the groups' offsets for a topic that is restored alone. Until it has done so, the coordinators
+// make consumers wait, which would otherwise reset their positions.
+
+const parallelCommits = 16
+
+// offsetCommit asks the coordinator of a group to commit offsets for the topic of the running restore.
+type offsetCommit struct {
+	Version uint64                 `json:"version"` // of the metadata that has the topic
+	Topic   meta.TopicID           `json:"topic"`
+	Group   []byte                 `json:"group"` // not a string, because JSON would replace invalid UTF-8
+	Offsets []group.RestoredOffset `json:"offsets"`
+}
+
+// planOffsets decides whether the offsets are restored. Offsets for a copy would add lag to the original's groups.
+func (p *restorePlan) planOffsets(img *meta.Image) {
+	switch {
+	case p.image.Topic(group.Topic) == nil:
+	case p.renames():
+		p.note("Groups have no offsets for the new name. A restore under the original name brings them back.")
+	case !canHold(img):
+		p.note("The offsets of groups are not restored, because that needs balsa.version %d.", meta.RestoreHoldLevel)
+	default:
+		p.offsets = true
+		p.note("Consumer groups continue from their offsets in the backup. Share groups start as in a new topic.")
+	}
+}
+
+// restoreOffsets commits the offsets from the backup. It can be repeated after a failure.
+func (s *Service) restoreOffsets(ctx context.Context, img *meta.Image) error {
+	r := img.Restore
+	b, err := s.openContents(ctx, r)
+	if err != nil {
+		return err
+	}
+	var lost []api.BackupProblem
+	log := b.image.Topic(group.Topic)
+	for i := range int32(len(log.Partitions)) {
+		state, damage, err := s.readGroups(ctx, r, b.table[meta.PartitionKey{Topic: log.ID, Partition: i}])
+		if err != nil {
+			return err
+		}
+		if damage != "" {
+			text := "the offsets of its groups may be missing or older: " + damage
+			lost = append(lost, api.BackupProblem{Topic: group.Topic, Partition: i, Problem: text})
+		}
+		for _, producer := range b.manifest.Committing {
+			state.EndTxn(producer, 0, damage == "")
+		}
+		for id, t := range r.Topics() {
+			if err := s.commitOffsets(ctx, img, id, t, state.OffsetsOf(b.image.TopicByID(t.From))); err != nil {
+				return err
+			}
+		}
+	}
+	s.logLosses(lost)
+	done := meta.Parameter{ParameterKey: meta.PendingOffsetsKey(r.ID)}
+	return s.changeParameters(ctx, recordOf(img, r.ID).with(r.ID, lost...), done)
+}
+
+// readGroups replays a partition of __consumer_offsets, whose entry may be nil. It skips lost parts, and describes the
+// first in the result damage.
+func (s *Service) readGroups(ctx context.Context, r *meta.Restore, e *entry) (_ *group.State, damage string, _ error) {
+	state := group.NewState()
+	if e == nil {
+		return state, "", nil
+	}
+	damage = e.Missing
+	for x, first := range e.parts() {
+		content, err := s.readOrConfirmLoss(ctx, r, x)
+		switch {
+		case isLoss(err):
+			damage, err = cmp.Or(damage, err.Error()), nil
+		case err != nil:
+		case first == 0:
+			_, snapshot, readErr := partition.ReadCheckpoint(content)
+			err = cmp.Or(readErr, state.Restore(snapshot))
+		default:
+			err = segment.ParseFrames(first, content, func(at segment.Entry, frame []byte) error {
+				if at.Type != segment.Batch || at.Index <= e.Base {
+					return nil
+				}
+				return coordinator.ReplayBatch(state, frame)
+			})
+		}
+		if err != nil {
+			return nil, "", err
+		}
+	}
+	return state, damage, nil
+}
+
+func (s *Service) commitOffsets(
+	ctx context.Context, img *meta.Image, id meta.TopicID, t *meta.RestoredTopic,
+	groups map[string][]group.RestoredOffset,
+) error {
+	commits, ctx := errgroup.WithContext(ctx)
+	commits.SetLimit(parallelCommits)
+	for name, offsets := range groups {
+		// A partition that the backup lacks starts again at offset 0.
+		offsets = slices.DeleteFunc(offsets, func(o group.RestoredOffset) bool {
+			return int(o.Partition) >= len(t.Voters) || (len(t.Voters[o.Partition]) == 0 && o.Offset > 0)
+		})
+		q := request{Action: actionCommit, Commit: offsetCommit{img.Version, id, []byte(name), offsets}}
+		commits.Go(func() error {
+			ctx, cancel := context.WithTimeout(ctx, s.timeout(callTimeout))
+			defer cancel()
+			node, err := s.o.Groups.Find(ctx, name)
+			if err == nil {
+				_, err = methodRequest.Call(ctx, s.node, node, q)
+			}
+			if err != nil {
+				return fmt.Errorf("committing the offsets of group %.100q: %w", name, err)
+			}
+			return nil
+		})
+	}
+	return commits.Wait()
+}
+
+func (s *Service) serveCommit(ctx context.Context, c offsetCommit) error {
+	if err := s.node.AwaitVersion(ctx, c.Version); err != nil {
+		return err
+	}
+	t := s.node.Image().TopicByID(c.Topic)
+	if t == nil {
+		return nil // the restore is cancelled
+	}
+	return s.o.Groups.CommitRestored(ctx, string(c.Group), t, c.Offsets)
+}

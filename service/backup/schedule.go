@@ -1,0 +1,123 @@
+package backup
+
+import (
+	"context"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/retry"
+)
+
+const (
+	// settleTime is how long a new controller waits before a scheduled backup, so that the elections that follow a
+	// failure or a start can end.
+	settleTime = time.Minute
+	// retryTime is the pause after a backup that failed or is partial.
+	retryTime = 5 * time.Minute
+	// reloadTime is the pause after the list of backups could not be read.
+	reloadTime = 10 * time.Second
+)
+
+// schedule decides when the next backup is due. Its times are readings of this broker's monotonic clock.
+type schedule struct {
+	leading  time.Time // when this broker became the controller
+	complete time.Time // when the newest complete backup was made; zero if there is none
+	failed   time.Time // when a later backup failed or turned out partial; zero if none has
+	// lossy counts the consecutive backups that lack tiered objects. Such a loss may be permanent, so the pause doubles.
+	lossy int
+}
+
+// next returns the time of the next scheduled backup, or zero if there is none.
+func (c *schedule) next(interval time.Duration) time.Time {
+	if interval < 0 {
+		return time.Time{}
+	}
+	due := c.leading.Add(min(interval, settleTime))
+	switch {
+	case !c.failed.IsZero():
+		return c.failed.Add(min(interval, retryTime<<min(max(c.lossy-1, 0), 10)))
+	case !c.complete.IsZero() && c.complete.Add(interval).After(due):
+		return c.complete.Add(interval)
+	}
+	return due
+}
+
+// runBackups makes the requested and the scheduled backups, one at a time, while this broker is the controller.
+func (s *Service) runBackups(ctx context.Context) {
+	plan := schedule{leading: time.Now()}
+	loaded, reload := false, time.Time{}
+	for ; ctx.Err() == nil; _ = retry.Sleep(ctx, tick) {
+		if s.newestStale.Swap(false) {
+			loaded, reload = false, time.Time{}
+		}
+		if !loaded && !time.Now().Before(reload) {
+			loaded = s.loadNewest(ctx, &plan)
+			reload = time.Now().Add(reloadTime)
+		}
+		next := plan.next(s.node.Config().BackupInterval())
+		if r := s.node.Image().Restore; r.Running() && r.Topic == "" {
+			next = time.Time{}          // the backup would lack the partitions that are not restored yet
+			plan.complete = time.Time{} // that was a backup of the empty cluster
+		}
+		s.jobs.setNext(next)
+		if !next.IsZero() && !time.Now().Before(next) {
+			s.jobs.queue(api.JobBackup, nil)
+		}
+		if j := s.jobs.start(api.JobBackup, s.now()); j != nil {
+			s.runBackup(ctx, j, &plan)
+		}
+	}
+}
+
+// loadNewest finds the newest backup, and the newest that is complete and undamaged. It reports whether it succeeded.
+func (s *Service) loadNewest(ctx context.Context, plan *schedule) bool {
+	known := s.knownDamage()
+	last, complete, err := s.newestWhere(ctx, func(m *manifest) bool { return m.complete() && known.of(m) == nil })
+	s.jobs.setNewest(last, complete, err)
+	if err != nil {
+		return false
+	}
+	plan.complete = time.Time{}
+	if complete != nil {
+		plan.complete = time.Now().Add(-max(s.now().Sub(complete.Time), 0))
+	}
+	return true
+}
+
+func (s *Service) runBackup(ctx context.Context, j *job, plan *schedule) {
+	began := time.Now()
+	m, err := s.create(ctx, func(p api.BackupProgress) {
+		s.jobs.update(j, func(j *api.BackupJob) { j.Progress = p })
+	})
+	err = interruption(ctx, err)
+	s.jobs.setOutcome(m, err)
+	s.surveyIfDue(ctx)
+	plan.failed = time.Now()
+	plan.lossy++
+	if err != nil || m.LostObjects == 0 {
+		plan.lossy = 0
+	}
+	switch {
+	case err != nil:
+		s.failures.Add(1)
+		s.log.Error("Backup failed", "err", err)
+	case !m.complete():
+		first := m.Missing[0]
+		s.log.Error("Backup is partial", "backup", m.ID, "missing_partitions", m.MissingCount,
+			"topic", first.Topic, "partition", first.Partition, "because", first.Reason)
+		s.newestStale.Store(true) // a store that was replaced lacks the last complete backup too
+	default:
+		s.log.Info("Backup complete", "backup", m.ID, "partitions", m.Partitions, "bytes", m.Bytes,
+			"uploaded_bytes", m.Uploaded, "took_ms", m.TookMillis, "pause_ms", m.PauseMillis)
+		plan.complete, plan.failed = began, time.Time{}
+	}
+	if err == nil {
+		s.jobs.update(j, func(j *api.BackupJob) {
+			j.Backup = m.describe()
+			j.Progress = api.BackupProgress{
+				Partitions: m.Partitions, PartitionsDone: m.Partitions, Bytes: m.Uploaded, BytesDone: m.Uploaded,
+			}
+		})
+	}
+	s.jobs.finish(j, s.now(), err)
+}

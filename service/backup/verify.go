@@ -1,0 +1,283 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/segment/tiered"
+)
+
+const parallelChecks = 4
+
+func (s *Service) queueVerification(ctx context.Context, id string) (*api.BackupJob, error) {
+	m, err := s.findToVerify(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	j := s.jobs.queue(api.JobVerify, m)
+	if j == nil {
+		return nil, fmt.Errorf("%d verifications are waiting already, which is the limit", maxQueuedJobs)
+	}
+	return j, nil
+}
+
+// findToVerify finds a backup of any cluster by its ID. The latest backup is this cluster's, unless that is empty: a
+// cluster that was started for a restore verifies the backup that the restore would use.
+func (s *Service) findToVerify(ctx context.Context, id string) (*manifest, error) {
+	if id != api.LatestBackup {
+		return s.open(ctx, "", id)
+	}
+	last, complete, err := s.newest(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case last != nil && last.err != nil:
+		return nil, last.err
+	case complete != nil && (!complete.empty() || complete.Excluded.Count > 0):
+		return complete, nil
+	case last != nil && !last.empty():
+		return last, nil
+	}
+	others, err := s.newestOfOthers(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(others) == 1:
+		return others[0], nil
+	case len(others) > 1:
+		var ids []string
+		for _, m := range others {
+			ids = append(ids, fmt.Sprintf("%s (cluster %s)", m.ID, m.Cluster))
+		}
+		return nil, fmt.Errorf("this cluster has no backup with a topic or a queue, but several others have. "+
+			"Name the backup to verify: %s", some(ids))
+	case last == nil:
+		return s.chooseForCluster(ctx, api.RestoreRequest{})
+	}
+	return cmp.Or(complete, last), nil
+}
+
+// newestOfOthers returns for each other cluster the backup that a restore would use, unless it is empty.
+func (s *Service) newestOfOthers(ctx context.Context) (found []*manifest, err error) {
+	clusters, err := s.store.Clusters(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range slices.DeleteFunc(clusters, func(id string) bool { return id == s.node.ClusterID() }) {
+		objects, err := s.listManifests(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		m, err := s.newestUsable(ctx, objects, api.RestoreRequest{})
+		if err != nil {
+			return nil, err
+		}
+		if m != nil && !m.empty() {
+			found = append(found, m)
+		}
+	}
+	return found, nil
+}
+
+// runVerifications runs the queued verifications, one at a time, while this broker is the controller.
+func (s *Service) runVerifications(ctx context.Context) {
+	for retry.Sleep(ctx, tick) == nil {
+		if j := s.jobs.start(api.JobVerify, s.now()); j != nil {
+			err := s.runVerification(ctx, j)
+			s.jobs.finish(j, s.now(), interruption(ctx, err))
+		}
+	}
+}
+
+func (s *Service) runVerification(ctx context.Context, j *job) error {
+	v, m := &verification{s: s, job: j}, j.manifest
+	err := v.run(ctx)
+	if err == nil && v.lost > 0 {
+		err = fmt.Errorf("%d of the backup's objects are missing or damaged", v.lost)
+		if m.Cluster != s.node.ClusterID() {
+			err = fmt.Errorf("%w. If cluster %s still runs, verify the backup there now: until then it does not know "+
+				"of the damage, and may delete its own copy of the records", err, m.Cluster)
+		}
+	}
+	if err != nil {
+		s.log.Error("A backup failed its verification", "backup", m.ID, "err", err)
+	}
+	if v.lost > 0 || len(s.knownDamage().backups) > 0 {
+		s.surveyIfDue(ctx, m.Cluster)
+	}
+	s.jobs.update(j, func(j *api.BackupJob) { j.Backup = s.knownDamage().describe(m) })
+	// The next backup uploads the affected partitions again.
+	if v.lost > 0 && m.Cluster == s.node.ClusterID() {
+		s.jobs.queue(api.JobBackup, nil)
+	}
+	return err
+}
+
+// verification downloads every object of one backup, and compares it with its checksums.
+type verification struct {
+	s   *Service
+	job *job
+
+	mu       sync.Mutex // guards the fields below
+	progress api.BackupProgress
+	estimate estimate
+	left     map[meta.PartitionKey]int // the objects of each partition that are not checked yet
+	lost     int
+}
+
+// objectUse says what a backup needs of one object.
+type objectUse struct {
+	tiered     *tiered.Object // nil for an object that a backup has written
+	extents    []*extent
+	partitions []meta.PartitionKey
+}
+
+// uses returns the use of each object of a table.
+func (t table) uses() map[string]*objectUse {
+	uses := map[string]*objectUse{}
+	add := func(key meta.PartitionKey, x *extent, o *tiered.Object) {
+		use := uses[x.Object]
+		if use == nil {
+			use = &objectUse{tiered: o}
+			uses[x.Object] = use
+		}
+		use.extents = append(use.extents, x)
+		if n := len(use.partitions); n == 0 || use.partitions[n-1] != key {
+			use.partitions = append(use.partitions, key)
+		}
+	}
+	for _, key := range t.keys() {
+		for x := range t[key].extents() {
+			add(key, x, nil)
+		}
+		for i := range t[key].Tiered {
+			o := &t[key].Tiered[i]
+			add(key, &extent{Object: o.Key(), Size: o.Size}, o)
+		}
+	}
+	return uses
+}
+
+func (u *objectUse) size() (total int64) {
+	for _, x := range u.extents {
+		total += x.Size
+	}
+	return total
+}
+
+// run returns an error if the verification cannot be completed. Missing and damaged objects are added to the job.
+func (v *verification) run(ctx context.Context) error {
+	s, m := v.s, v.job.manifest
+	if err := s.users.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer s.users.Release(1)
+	for _, d := range []*document{&m.Image, &m.Table} {
+		err := v.check(ctx, d.Object, &objectUse{extents: []*extent{&d.extent}})
+		if isLoss(err) {
+			v.noteLoss([]api.BackupProblem{{Partition: -1, Problem: err.Error()}})
+		} else if err != nil {
+			return err
+		}
+	}
+	if v.lost > 0 {
+		return nil
+	}
+	img, err := m.readImage(ctx, s.store)
+	if err != nil {
+		return err
+	}
+	t, err := m.readTable(ctx, s.store)
+	if err != nil {
+		return err
+	}
+	uses := t.uses()
+	v.begin(uses)
+	checks, ctx := errgroup.WithContext(ctx)
+	checks.SetLimit(parallelChecks)
+	for _, name := range slices.Sorted(maps.Keys(uses)) {
+		checks.Go(func() error {
+			use := uses[name]
+			err := v.check(ctx, name, use)
+			if isLoss(err) {
+				v.noteLoss(problemsOf(img, use.partitions, err))
+			} else if err != nil {
+				return err
+			}
+			v.noteChecked(use)
+			return nil
+		})
+	}
+	return checks.Wait()
+}
+
+// check verifies one object. It reports a loss only while the backup's manifest is in the store.
+func (v *verification) check(ctx context.Context, name string, use *objectUse) error {
+	m := v.job.manifest
+	err := v.s.verifyObject(ctx, m.Cluster, name, use)
+	if isLoss(err) {
+		return cmp.Or(v.s.checkPresent(ctx, m.name()), err)
+	}
+	return err
+}
+
+// problemsOf describes a problem for each of the first few partitions that it affects.
+func problemsOf(img *meta.Image, partitions []meta.PartitionKey, err error) (problems []api.BackupProblem) {
+	for _, key := range partitions[:min(len(partitions), maxListed)] {
+		problem := api.BackupProblem{Topic: key.Topic.String(), Partition: key.Partition, Problem: err.Error()}
+		if t := img.TopicByID(key.Topic); t != nil {
+			problem.Topic = t.Name
+		}
+		problems = append(problems, problem)
+	}
+	return problems
+}
+
+func (v *verification) begin(uses map[string]*objectUse) {
+	v.left = map[meta.PartitionKey]int{}
+	for _, use := range uses {
+		v.progress.Bytes += use.size()
+		for _, key := range use.partitions {
+			v.left[key]++
+		}
+	}
+	v.progress.Step, v.progress.Partitions = "verifying", v.job.manifest.Partitions
+	v.progress.PartitionsDone = v.progress.Partitions - len(v.left)
+	v.estimate = newEstimate(v.progress)
+	v.noteChecked(&objectUse{})
+}
+
+func (v *verification) noteChecked(use *objectUse) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.progress.BytesDone += use.size()
+	for _, key := range use.partitions {
+		v.left[key]--
+		if v.left[key] == 0 {
+			v.progress.PartitionsDone++
+		}
+	}
+	v.s.jobs.update(v.job, func(j *api.BackupJob) { j.Progress = v.estimate.of(v.progress) })
+}
+
+func (v *verification) noteLoss(problems []api.BackupProblem) {
+	v.s.log.Error("An object of a backup is missing or damaged", "backup", v.job.manifest.ID,
+		"err", problems[0].Problem)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.lost++
+	v.s.jobs.update(v.job, func(j *api.BackupJob) {
+		j.ProblemCount = v.lost
+		// The list is copied, because earlier responses share it.
+		j.Problems = slices.Concat(j.Problems, problems[:min(len(problems), maxListed-len(j.Problems))])
+	})
+}

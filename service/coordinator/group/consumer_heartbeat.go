@@ -1,0 +1,329 @@
+package group
+
+import (
+	"encoding/base64"
+	"slices"
+	"strings"
+
+	"github.com/google/uuid"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/internal/pattern"
+	"github.com/balsa-broker/balsa/service/coordinator/group/assignor"
+)
+
+// newConsumerID returns a member id in Kafka's format: a random UUID in base64.
+func newConsumerID() string {
+	id := uuid.New()
+	return base64.RawURLEncoding.EncodeToString(id[:])
+}
+
+// Special member epochs. A static member that leaves temporarily sends leaveStaticEpoch, and keeps that epoch until it
+// returns.
+const (
+	joinEpoch        = 0
+	leaveEpoch       = -1
+	leaveStaticEpoch = -2
+)
+
+// heartbeat is a ConsumerGroupHeartbeat request and its result.
+type heartbeat struct {
+	req    *kmsg.ConsumerGroupHeartbeatRequest
+	client Client
+
+	before *Member // the member before the request, or nil if it is new
+	after  *Member // the member afterwards, or nil if it was removed
+	member string
+	resp   *kmsg.ConsumerGroupHeartbeatResponse
+	err    error
+}
+
+// handleHeartbeats handles a batch with at most one heartbeat per member. It admits all members, computes the target
+// assignment once, and then reconciles each member.
+func (d *draft) handleHeartbeats(all []*heartbeat) {
+	for _, h := range all {
+		if h.err = d.admit(h); h.err == nil && h.resp == nil && !d.c.hasEpoch {
+			d.bump = true // a new group needs an epoch even if it has no topics
+		}
+	}
+	d.finish()
+	for _, h := range all {
+		if h.err == nil && h.resp == nil {
+			d.respond(h)
+		}
+		d.final = d.final || h.err != nil || h.resp.Assignment != nil
+	}
+}
+
+// checkHeartbeat checks what can be checked without the group.
+func (d *draft) checkHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest) error {
+	empty := func(s *string) bool { return s != nil && strings.TrimSpace(*s) == "" }
+	switch {
+	case strings.TrimSpace(r.Group) == "":
+		return refuse(kerr.InvalidRequest, "GroupId can't be empty.")
+	case empty(r.InstanceID):
+		return refuse(kerr.InvalidRequest, "InstanceId can't be empty.")
+	case empty(r.RackID):
+		return refuse(kerr.InvalidRequest, "RackId can't be empty.")
+	case r.MemberEpoch < leaveStaticEpoch:
+		return refuse(kerr.InvalidRequest, "MemberEpoch is invalid.")
+	case r.MemberID == "" && (r.Version > 0 || r.MemberEpoch != joinEpoch):
+		return refuse(kerr.InvalidRequest, "MemberId can't be empty.")
+	case r.MemberEpoch == leaveStaticEpoch && r.InstanceID == nil:
+		return refuse(kerr.InvalidRequest, "InstanceId can't be null.")
+	}
+	if r.MemberEpoch == joinEpoch {
+		switch {
+		case r.RebalanceTimeoutMillis == -1:
+			return refuse(kerr.InvalidRequest, "RebalanceTimeoutMs must be provided in first request.")
+		case r.Topics == nil || len(r.Topics) > 0:
+			return refuse(kerr.InvalidRequest, "TopicPartitions must be empty when (re-)joining.")
+		case r.SubscribedTopicNames == nil && r.SubscribedTopicRegex == nil:
+			return refuse(kerr.InvalidRequest, "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.")
+		}
+	}
+	if r.RebalanceTimeoutMillis < -1 {
+		return refuse(kerr.InvalidRequest, "RebalanceTimeoutMs is invalid.")
+	}
+	if a := r.ServerAssignor; a != nil && !slices.Contains(d.assignors, *a) {
+		return refuse(kerr.UnsupportedAssignor, "ServerAssignor %s is not supported. Supported assignors: %s.", *a, strings.Join(d.assignors, ", "))
+	}
+	if r.SubscribedTopicRegex != nil && *r.SubscribedTopicRegex != "" {
+		if _, err := pattern.Compile(*r.SubscribedTopicRegex); err != nil {
+			return refuse(kerr.InvalidRegularExpression, "SubscribedTopicRegex `%s` is not a valid regular expression: %v.", *r.SubscribedTopicRegex, err)
+		}
+	}
+	return nil
+}
+
+// admit finds or creates the member, checks its epoch and updates its metadata. It also handles a leave.
+func (d *draft) admit(h *heartbeat) error {
+	r := h.req
+	if err := d.checkHeartbeat(r); err != nil {
+		return err
+	}
+	join := r.MemberEpoch == joinEpoch
+	switch {
+	case d.share:
+		return refuse(kerr.GroupIDNotFound, "Group %s is not a consumer group.", d.id)
+	case r.MemberEpoch < 0:
+		return d.leave(h)
+	case d.c.empty() && !join:
+		return refuse(kerr.GroupIDNotFound, "Group %s not found.", d.id)
+	case d.c.empty() && d.classic == nil && d.groups >= maxGroups:
+		return refuse(kerr.PolicyViolation, "The coordinator has its maximum of %d groups.", maxGroups)
+	case d.classic == nil && d.c.Members[r.MemberID] == nil && len(d.c.Members) >= d.maxSize:
+		return refuse(kerr.GroupMaxSizeReached, "The consumer group has reached its maximum capacity of %d members.", d.maxSize)
+	}
+	if d.classic != nil && !d.upgraded {
+		if err := d.upgrade(); err != nil {
+			return err
+		}
+	}
+	h.member = r.MemberID
+	if h.member == "" { // in version 0 the coordinator assigns the id
+		h.member = newConsumerID()
+	}
+	m, err := d.find(h, join)
+	if err != nil {
+		return err
+	}
+	metadata := memberMetadata{RebalanceTimeoutMillis: -1}
+	if m != nil {
+		h.before, metadata = m, m.memberMetadata
+	}
+	if r.InstanceID != nil {
+		metadata.InstanceID = r.InstanceID
+	}
+	if r.RackID != nil {
+		metadata.RackID = r.RackID
+	}
+	if r.RebalanceTimeoutMillis != -1 {
+		metadata.RebalanceTimeoutMillis = r.RebalanceTimeoutMillis
+	}
+	if r.ServerAssignor != nil {
+		metadata.Assignor = r.ServerAssignor
+	}
+	if r.SubscribedTopicNames != nil {
+		metadata.Topics = slices.Compact(slices.Sorted(slices.Values(r.SubscribedTopicNames)))
+	}
+	if r.SubscribedTopicRegex != nil {
+		metadata.Regex = r.SubscribedTopicRegex
+	}
+	metadata.ClientID, metadata.ClientHost, metadata.Classic = h.client.ID, h.client.Host, nil
+	if regex := deref(metadata.Regex); regex != "" {
+		d.refresh = d.refresh || d.sees[regex] == nil
+		d.sees[regex] = h.client.sees
+	}
+	d.updateMember(h.member, m, &metadata)
+	return nil
+}
+
+// updateMember records a member's metadata if it has changed. m is the existing member, or nil.
+func (d *draft) updateMember(id string, m *Member, metadata *memberMetadata) {
+	record := memberRecord(d.id, id, metadata)
+	if m == nil || !slices.Equal(record.Value, memberRecord(d.id, id, &m.memberMetadata).Value) {
+		d.put(record)
+	}
+	if m == nil || !slices.Equal(m.Topics, metadata.Topics) || deref(m.Regex) != deref(metadata.Regex) {
+		d.dropRegexes()
+		d.bump = true
+	}
+}
+
+func (c Client) sees(topic string) bool { return c.Sees == nil || c.Sees(topic) }
+
+func deref(s *string) string {
+	if s == nil {
+		return ""
+	}
+	return *s
+}
+
+// find returns the member that sent a heartbeat, or nil for a new member. If the sender replaces a static member that
+// left temporarily, it inherits that member's state.
+func (d *draft) find(h *heartbeat, join bool) (*Member, error) {
+	r := h.req
+	m := d.c.Members[h.member]
+	if r.InstanceID != nil {
+		holder := d.c.Members[d.c.static[*r.InstanceID]]
+		switch {
+		case holder == nil && !join:
+			return nil, refuse(kerr.UnknownMemberID, "Instance id %s is unknown.", *r.InstanceID)
+		case holder == nil && m != nil && m.InstanceID != nil:
+			return nil, refuse(kerr.InvalidRequest, "Member %s has another instance id.", h.member)
+		case holder == nil:
+		case holder.ID == h.member:
+			m = holder
+		case !join:
+			return nil, refuse(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.", h.member, *r.InstanceID, holder.ID)
+		case holder.Epoch != leaveStaticEpoch && holder.Classic == nil:
+			return nil, refuse(kerr.UnreleasedInstanceID, "Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.", h.member, *r.InstanceID, holder.ID)
+		case m != nil:
+			return nil, refuse(kerr.InvalidRequest, "Member %s has another instance id.", h.member)
+		default:
+			m = d.replace(holder, h.member)
+		}
+	}
+	if join {
+		return m, nil
+	}
+	if m == nil {
+		return nil, refuse(kerr.UnknownMemberID, "Member %s is not a member of group %s.", h.member, d.id)
+	}
+	return m, checkEpoch(m, r)
+}
+
+// replace transfers a static member's state to a new member id.
+func (d *draft) replace(old *Member, id string) *Member {
+	target := d.c.Target[old.ID]
+	d.drop(kindConsumerCurrent, old.ID)
+	d.drop(kindConsumerTargetOf, old.ID)
+	d.drop(kindConsumerMember, old.ID)
+	d.put(memberRecord(d.id, id, &old.memberMetadata))
+	d.put(targetRecord(d.id, id, target))
+	current := old.currentAssignment
+	current.Epoch, current.PreviousEpoch = joinEpoch, joinEpoch
+	d.put(currentRecord(d.id, id, &current))
+	return d.c.Members[id]
+}
+
+// checkEpoch validates the epoch that a member sent. The previous epoch is accepted, because a response may have been
+// lost, provided that the member owns only partitions of its current assignment.
+func checkEpoch(m *Member, r *kmsg.ConsumerGroupHeartbeatRequest) error {
+	switch {
+	case r.MemberEpoch > m.Epoch:
+		return refuse(kerr.FencedMemberEpoch, "The consumer group member has a greater member epoch (%d) than the one known by the group coordinator (%d). The member must abandon all its partitions and rejoin.", r.MemberEpoch, m.Epoch)
+	case r.MemberEpoch < m.Epoch && (r.MemberEpoch != m.PreviousEpoch || r.Topics == nil || !m.Assigned.contains(ownedOf(r))):
+		return refuse(kerr.FencedMemberEpoch, "The consumer group member has a smaller member epoch (%d) than the one known by the group coordinator (%d). The member must abandon all its partitions and rejoin.", r.MemberEpoch, m.Epoch)
+	case (m.State < stable || m.State > unreleased) && (r.Topics == nil || len(r.Topics) > 0):
+		return refuse(kerr.FencedMemberEpoch, "The consumer group member is in an unknown state. The member must abandon all its partitions and rejoin.")
+	}
+	return nil
+}
+
+// ownedOf returns the partitions that a member reports as owned, or nil if it sent no list.
+func ownedOf(r *kmsg.ConsumerGroupHeartbeatRequest) assignor.Partitions {
+	if r.Topics == nil {
+		return nil
+	}
+	owned := assignor.Partitions{}
+	for _, t := range r.Topics {
+		if len(t.Partitions) > 0 {
+			owned[t.TopicID] = append(owned[t.TopicID], t.Partitions...)
+		}
+	}
+	for _, partitions := range owned {
+		slices.Sort(partitions)
+	}
+	return owned
+}
+
+// leave removes a member, or marks a static member as temporarily absent until its session ends.
+func (d *draft) leave(h *heartbeat) error {
+	r := h.req
+	if d.c.empty() {
+		return refuse(kerr.GroupIDNotFound, "Group %s not found.", d.id)
+	}
+	m := d.c.Members[r.MemberID]
+	if r.InstanceID != nil {
+		holder := d.c.Members[d.c.static[*r.InstanceID]]
+		switch {
+		case holder == nil:
+			return refuse(kerr.UnknownMemberID, "Instance id %s is unknown.", *r.InstanceID)
+		case holder.ID != r.MemberID:
+			return refuse(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.", r.MemberID, *r.InstanceID, holder.ID)
+		}
+		m = holder
+	}
+	if m == nil {
+		return refuse(kerr.UnknownMemberID, "Member %s is not a member of group %s.", r.MemberID, d.id)
+	}
+	if r.MemberEpoch == leaveStaticEpoch {
+		gone := m.currentAssignment
+		gone.Epoch, gone.Revoking = leaveStaticEpoch, partitionEpochs{}
+		if m.State == unrevoked {
+			gone.State = stable // the member that replaces it will have nothing to revoke
+		}
+		d.put(currentRecord(d.id, m.ID, &gone))
+	} else {
+		d.remove(m)
+	}
+	h.member, h.before = m.ID, m
+	h.resp = response(r)
+	h.resp.MemberID, h.resp.MemberEpoch = &h.member, r.MemberEpoch
+	return nil
+}
+
+func response(r *kmsg.ConsumerGroupHeartbeatRequest) *kmsg.ConsumerGroupHeartbeatResponse {
+	resp := r.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
+	resp.Default()
+	return resp
+}
+
+// respond reconciles the member and builds its response. The response includes the assignment if the assignment has
+// changed or the member sent a full heartbeat.
+func (d *draft) respond(h *heartbeat) {
+	r := h.req
+	if d.c.Members[h.member] == nil { // another heartbeat in the batch removed the member
+		h.err = refuse(kerr.UnknownMemberID, "Member %s is not a member of group %s.", h.member, d.id)
+		return
+	}
+	d.advance(h.member, ownedOf(r))
+	m := d.c.Members[h.member]
+	h.resp = response(r)
+	h.resp.MemberID, h.resp.MemberEpoch = &h.member, m.Epoch
+	h.resp.HeartbeatIntervalMillis = int32(d.group.ConsumerHeartbeatInterval.Milliseconds())
+	full := r.RebalanceTimeoutMillis != -1 && (r.SubscribedTopicNames != nil || r.SubscribedTopicRegex != nil) && r.Topics != nil
+	if full || r.MemberEpoch == joinEpoch || h.before == nil || !equalPartitions(h.before.Assigned.partitions(), m.Assigned.partitions()) {
+		a := kmsg.NewConsumerGroupHeartbeatResponseAssignment()
+		partitions := m.Assigned.partitions()
+		for _, id := range sortedTopics(partitions) {
+			t := kmsg.NewConsumerGroupHeartbeatResponseAssignmentTopic()
+			t.TopicID, t.Partitions = id, partitions[id]
+			a.Topics = append(a.Topics, t)
+		}
+		h.resp.Assignment = &a
+	}
+}

@@ -1,0 +1,321 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+)
+
+// The operations of the API. Any broker accepts them, and the controller's leader runs them. Only older
+// brokers call methodCreate.
+var (
+	methodCreate = method[api.NewMirror, *api.Mirror]("create")
+	methodChange = method[changeRequest, *api.MirrorResult]("change")
+)
+
+// Create checks that the source can be reached, and creates a mirror. It runs on this broker, which repeats the
+// command if the controller fails.
+func (s *Service) Create(ctx context.Context, m api.NewMirror) (*api.Mirror, error) {
+	if err := s.node.Image().NeedsMirrorLevel(); err != nil {
+		return nil, err
+	}
+	return s.create(ctx, m)
+}
+
+// Change applies an action to a mirror.
+func (s *Service) Change(
+	ctx context.Context, name string, do api.MirrorAction, change api.MirrorChange,
+) (*api.MirrorResult, error) {
+	if err := s.node.Image().NeedsMirrorLevel(); err != nil {
+		return nil, err
+	}
+	req := changeRequest{Name: name, Do: do, MirrorChange: change}
+	return methodChange.CallController(ctx, peers{s.node}, electionWait, req, nil)
+}
+
+func (s *Service) create(ctx context.Context, m api.NewMirror) (*api.Mirror, error) {
+	addresses, err := s.createMirror(ctx, m, "", false)
+	if err != nil {
+		return nil, err
+	}
+	img := s.node.Image()
+	created, err := img.FindMirror(m.Name)
+	if err != nil {
+		return nil, err
+	}
+	status := new(view).describe(img, created, false)
+	status.Source = strings.Join(addresses, ",")
+	return status, nil
+}
+
+// createMirror returns the bootstrap addresses of the new mirror. If clusterID is empty, any source is accepted.
+func (s *Service) createMirror(ctx context.Context, m api.NewMirror, clusterID string, dryRun bool) ([]string, error) {
+	c := meta.CreateMirror{
+		Name: m.Name, SourceClusterID: "unknown", Settings: m.Settings, At: time.Now().UnixMilli(),
+		// A cluster has allocated far fewer producer IDs than this, unless it has skipped a random number too (rule M11).
+		SkipProducerBlocks: 1<<30 + rand.Int64N(1<<33),
+	}
+	switch old := s.node.Image().Mirror(m.Name); {
+	case old == nil && time.Since(time.UnixMilli(m.At)).Abs() < time.Minute: // unless the client's clock is wrong
+		c.At = m.At
+	case old != nil && old.CreatedAt == m.At && maps.Equal(old.Settings, m.Settings): // the response was lost
+		c.At, c.SourceClusterID = m.At, old.SourceClusterID
+	}
+	if err := checkAcceptedLevel(s.node.Image(), m.Settings); err != nil {
+		return nil, err
+	}
+	if _, err := meta.NewDraft(s.node.Image()).Apply(c); err != nil {
+		return nil, err
+	}
+	src, err := s.tryConnection(ctx, m.Name, m.Settings, clusterID)
+	if err != nil {
+		return nil, err
+	}
+	src.Close()
+	c.SourceClusterID = src.id
+	if _, err := meta.NewDraft(s.node.Image()).Apply(c); err != nil || dryRun {
+		return src.addresses, err
+	}
+	return src.addresses, s.node.Change(ctx, c)[0]
+}
+
+// tryConnection checks the settings of a mirror, and connects to its source with them.
+func (s *Service) tryConnection(
+	ctx context.Context, name string, settings map[string]string, clusterID string,
+) (*source, error) {
+	if err := config.ValidateMirror(settings); err != nil {
+		return nil, err
+	}
+	if err := s.checkFiles(ctx, name, settings); err != nil {
+		return nil, err
+	}
+	return s.connect(ctx, name, settings, clusterID)
+}
+
+type changeRequest struct {
+	Name             string           `json:"mirror"`
+	Do               api.MirrorAction `json:"action"`
+	api.MirrorChange `json:"change"`
+}
+
+// action is a changeRequest in progress.
+type action struct {
+	changeRequest
+	result api.MirrorResult
+}
+
+// whole reports whether the action applies to the whole mirror.
+func (a *action) whole() bool { return a.Topics == "" }
+
+// selectTopics returns the mirror's topics that match the action's pattern and are eligible, and notes them in the
+// result. A pattern that matches none of the mirror's topics is an error.
+func (a *action) selectTopics(img *meta.Image, eligible func(*meta.Topic) bool) (topics []*meta.Topic, err error) {
+	patterns, err := config.CompilePatterns(cmp.Or(a.Topics, ".*"))
+	if err != nil {
+		return nil, err
+	}
+	a.result.Topics = []string{}
+	matched := a.whole()
+	for t := range img.MirrorTopics(a.Name) {
+		if !patterns.Match(t.Name) {
+			continue
+		}
+		matched = true
+		if eligible(t) {
+			topics, a.result.Topics = append(topics, t), append(a.result.Topics, t.Name)
+		}
+	}
+	if !matched {
+		return nil, a.noMatch()
+	}
+	return topics, nil
+}
+
+func (a *action) noMatch() error {
+	return fmt.Errorf("no topic of mirror %s matches %.100q; `balsa mirror status %[1]s` lists the topics",
+		a.Name, a.Topics)
+}
+
+// apply is like update, but only calls edit in a dry run.
+func (s *Service) apply(ctx context.Context, a *action, edit editor) error {
+	return s.update(ctx, a.Name, func(img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) error {
+		if err := edit(img, m, c); err != nil || !a.DryRun {
+			return err
+		}
+		return errUnchanged
+	})
+}
+
+func (s *Service) change(ctx context.Context, req changeRequest) (*api.MirrorResult, error) {
+	run := map[api.MirrorAction]func(context.Context, *action) error{
+		api.MirrorAlter: s.alter, api.MirrorPause: s.pause, api.MirrorResume: s.pause, api.MirrorPromote: s.promote,
+		api.MirrorCancel: s.cancelPromotion, api.MirrorFailover: s.failover, api.MirrorReverse: s.reverse,
+		api.MirrorReset: s.reset, api.MirrorDelete: s.delete,
+	}[req.Do]
+	if run == nil {
+		return nil, fmt.Errorf("a mirror has no action %.100q", req.Do)
+	}
+	if _, err := s.node.Image().FindMirror(req.Name); err != nil {
+		return nil, err
+	}
+	selects := []api.MirrorAction{api.MirrorPromote, api.MirrorCancel, api.MirrorFailover, api.MirrorReset}
+	if req.Topics != "" && !slices.Contains(selects, req.Do) {
+		return nil, fmt.Errorf("%s applies to the whole mirror, so it accepts no --topics", req.Do)
+	}
+	a := &action{changeRequest: req, result: api.MirrorResult{Topics: []string{}}}
+	if err := run(ctx, a); err != nil {
+		return nil, err
+	}
+	s.worker(a.Name).kick()
+	if req.Do != api.MirrorDelete {
+		status, err := s.status(ctx, statusRequest{Name: a.Name})
+		if err != nil {
+			return nil, err
+		}
+		a.result.Mirror = *status
+	}
+	return &a.result, nil
+}
+
+// alter changes settings. It tries the connection only if that has changed, so it also works while the source is down.
+func (s *Service) alter(ctx context.Context, a *action) error {
+	return s.apply(ctx, a, func(img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) error {
+		c.State.Settings = meta.Altered(m.Settings, a.Settings, false)
+		if err := checkAcceptedLevel(img, c.State.Settings); err != nil {
+			return err
+		}
+		if maps.Equal(connectionSettings(m.Settings), connectionSettings(c.State.Settings)) {
+			return config.ValidateMirror(c.State.Settings)
+		}
+		src, err := s.tryConnection(ctx, m.Name, c.State.Settings, m.SourceClusterID)
+		if err == nil {
+			src.Close()
+		}
+		return err
+	})
+}
+
+// connectionSettings returns the settings of a mirror that concern the connection to its source.
+func connectionSettings(settings map[string]string) map[string]string {
+	settings = maps.Clone(settings)
+	maps.DeleteFunc(settings, func(name, _ string) bool { return strings.HasPrefix(name, "mirror.") })
+	return settings
+}
+
+// pause pauses or resumes a mirror. When it returns, no broker starts another fetch for a paused mirror.
+func (s *Service) pause(ctx context.Context, a *action) error {
+	err := s.apply(ctx, a, func(_ *meta.Image, _ *meta.Mirror, c *meta.UpdateMirror) error {
+		c.State.Paused = a.Do != api.MirrorResume
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return s.node.Everywhere(ctx)
+}
+
+// reset deletes copies, so that the next round creates them again.
+func (s *Service) reset(ctx context.Context, a *action) error {
+	if a.whole() {
+		return errors.New("name the topics to copy again with --topics; '.*' selects all")
+	}
+	patterns, err := config.CompilePatterns(a.Topics)
+	if err != nil {
+		return err
+	}
+	m, err := s.node.Image().FindMirror(a.Name)
+	if err != nil {
+		return err
+	}
+	if !m.Phase.Copies() {
+		return fmt.Errorf("mirror %s is promoted, and copies no topics; `balsa mirror create` makes a new one", m.Name)
+	}
+	// A copy may be all that is left of a topic, so it is deleted only if the source has the topic.
+	src, err := s.connect(ctx, m.Name, m.Settings, m.SourceClusterID)
+	if err != nil {
+		return fmt.Errorf("nothing was deleted, because it could not be copied again: %w", err)
+	}
+	defer src.Close()
+	r := &round{config: config.ResolveMirror(m.Settings)}
+	if r.source, err = src.topics(ctx); err != nil {
+		return src.explain(err)
+	}
+	var ids []meta.TopicID
+	for t := range s.node.Image().Topics() {
+		linked := t.Mirror != nil && t.Mirror.Name == m.Name
+		switch {
+		case !patterns.Match(t.Name), t.Internal, t.HasLedger(), !linked && !r.selects(t.Name):
+			continue
+		case linked && t.Mirror.Phase != meta.MirrorCopying:
+			return fmt.Errorf("topic %s is promoted or about to be, so it is not reset; `balsa mirror cancel %s` takes "+
+				"back a promotion that is waiting", t.Name, m.Name)
+		case linked && !r.selects(t.Name):
+			return fmt.Errorf("topic %s would not be copied again, because the source lacks it or the mirror excludes "+
+				"it. Keep it with `balsa mirror failover %s --topics %[1]s`, or run `balsa topic delete %[1]s`", t.Name, m.Name)
+		case !linked && t.Mirrored():
+			return fmt.Errorf("topic %s is a copy in mirror %s; exclude it from one of the mirrors", t.Name, t.Mirror.Name)
+		case !linked && t.HoldsRegistry():
+			return fmt.Errorf("topic %s holds the schema registry of this cluster. %s", t.Name, ownRegistryAdvice(t.Name))
+		case !linked && !s.node.Config().DeleteTopics():
+			return fmt.Errorf("topic %s is not a copy, and cannot be deleted because delete.topic.enable is false", t.Name)
+		case !linked && !a.Force:
+			return fmt.Errorf("topic %s is not a copy, so its records would be lost; add --force to replace it", t.Name)
+		}
+		ids, a.result.Topics = append(ids, t.ID), append(a.result.Topics, t.Name)
+	}
+	if len(ids) == 0 {
+		return a.noMatch()
+	}
+	if a.DryRun {
+		return nil
+	}
+	return cmp.Or(s.node.DeleteTopics(ctx, ids)...)
+}
+
+// delete deletes a mirror. Its ACLs and definitions stay.
+func (s *Service) delete(ctx context.Context, a *action) error {
+	status, err := s.status(ctx, statusRequest{Name: a.Name})
+	if err != nil {
+		return err
+	}
+	a.result.Mirror = *status
+	var copies []meta.TopicID
+	err = s.apply(ctx, a, func(img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) error {
+		if m.Reverse != "" {
+			return fmt.Errorf("mirror %s is being reversed; wait for that, or run `balsa mirror cancel %[1]s`", m.Name)
+		}
+		topics, _ := a.selectTopics(img, func(t *meta.Topic) bool { return a.DeleteTopics && t.Mirrored() })
+		draft := meta.NewDraft(img)
+		copies = nil
+		for _, t := range topics {
+			copies = append(copies, t.ID)
+			_, _ = draft.Apply(meta.DeleteTopic{ID: t.ID}) // the topic is in the image
+		}
+		_, err := draft.Apply(meta.DeleteMirror{Name: m.Name})
+		c.State.Paused = true // so that no round creates or promotes topics meanwhile
+		return err
+	})
+	if err != nil || a.DryRun {
+		return err
+	}
+	if err := cmp.Or(s.node.DeleteTopics(ctx, copies)...); err != nil {
+		return err
+	}
+	return s.node.Change(ctx, meta.DeleteMirror{Name: a.Name})[0]
+}
+
+// sentence turns an error into a sentence for the status.
+func sentence(err error) string {
+	text := err.Error()
+	return strings.ToUpper(text[:1]) + text[1:] + "."
+}

@@ -1,0 +1,66 @@
+package mirror
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/retry"
+)
+
+// surveyPatience is how long a check waits for the source's group coordinators.
+const surveyPatience = 5 * time.Second
+
+// surveyGroups reads the source's groups as a round would. It tries again after an error, because Kafka before 2.8
+// creates __consumer_offsets when it is first asked about that topic.
+func (c *checker) surveyGroups(ctx context.Context) (*round, map[string]*sourceGroup, error) {
+	began := time.Now()
+	for pause := (retry.Backoff{Min: 100 * time.Millisecond, Max: time.Second}); ; {
+		r := newRound(c.config, nil)
+		r.source = c.all
+		groups, err := r.surveyGroups(ctx, c.source)
+		if err == nil || time.Since(began) >= surveyPatience || pause.Wait(ctx) != nil {
+			return r, groups, err
+		}
+	}
+}
+
+// lacks reports that the mirror would lack the named things of one kind. That is a problem if the status of the mirror
+// would list one of them as missing, and otherwise a warning.
+func (c *checker) lacks(kind string, names []string, remedy, format string, args ...any) {
+	c.warn(remedy, format, args...)
+	c.report.Findings[len(c.report.Findings)-1].Problem = slices.ContainsFunc(names, func(name string) bool {
+		return severityOf(api.MirrorNotice{Kind: kind, Name: name}, c.config, false) == api.SeverityMissing
+	})
+}
+
+// reportGaps reports the notices that a round would raise, in one finding for each reason.
+func (c *checker) reportGaps(notices []api.MirrorNotice) {
+	kinds, names := map[string]string{}, map[string][]string{}
+	for _, n := range notices {
+		if n.Kind == api.NoticeCoordinators {
+			c.warn("", "The mirror would work, but %s.", n.Reason)
+			continue
+		}
+		kinds[n.Reason], names[n.Reason] = n.Kind, append(names[n.Reason], n.Name)
+	}
+	for _, reason := range sortedKeys(names) {
+		c.lacks(kinds[reason], names[reason], "", "The mirror would not copy %s %s: %s.",
+			kinds[reason], firstNames(names[reason]), reason)
+	}
+}
+
+// checkQuotas warns of the client quotas of a source whose definitions are not copied.
+func (c *checker) checkQuotas(ctx context.Context) {
+	const remedy = "Set them in this cluster before clients move; see balsa quota --help."
+	answer, err := c.source.askAny(ctx, kmsg.NewPtrDescribeClientQuotasRequest())
+	switch resp, _ := answer.(*kmsg.DescribeClientQuotasResponse); {
+	case err != nil || resp.ErrorCode != 0:
+		c.warn(remedy, "Client quotas are not copied, and the source does not show whether it has any.")
+	case len(resp.Entries) > 0:
+		c.warn(remedy, "Client quotas are not copied, and the source has %d.", len(resp.Entries))
+	}
+}

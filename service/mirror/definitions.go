@@ -1,0 +1,371 @@
+package mirror
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+)
+
+// The stages in which definitions are created. A definition depends only on those of earlier stages.
+const (
+	stageOwners = iota // virtual hosts and users
+	stageContents
+	stageBindings
+	stages
+)
+
+// definition is a user, quota, virtual host, exchange, binding, policy or parameter, as the command that creates it.
+type definition struct {
+	key, name string // for meta.Mirror.Owned, and for people
+	stage     int
+	create    meta.Command
+	remove    meta.Command // nil if it is never removed
+	recreate  bool         // a change needs remove before create
+	topic     string       // the target of a binding
+	user      string       // the user that a parameter belongs to
+}
+
+// define describes a command. It returns false for a command that a mirror does not copy, whatever the source sends.
+func define(c meta.Command, topic string) (d definition, ok bool) {
+	d = definition{create: c, stage: stageContents}
+	identify := func(kind string, parts ...string) {
+		d.key = ownedKey(ownedDefinition, append([]string{kind}, parts...)...)
+		d.name = fmt.Sprintf("%s %q", kind, parts)
+	}
+	switch c := c.(type) {
+	case meta.SetVHost: // never removed, because its queues would be deleted with it (rule M13)
+		identify("vhost", c.Name)
+		d.stage = stageOwners
+		return d, c.Exists
+	case meta.SetUsers:
+		if len(c.Changes) == 0 {
+			return d, false
+		}
+		name := c.Changes[0].Name
+		identify("user", name)
+		d.stage, d.remove = stageOwners, setUser(name, nil)
+		return d, !slices.ContainsFunc(c.Changes, func(u meta.UserChange) bool { return u.Name != name })
+	case meta.SetClientQuotas:
+		e := c.Entity
+		identify("quota", e.User.Name, e.ClientID.Name, e.IP.Name, fmt.Sprint(e.User.Kind, e.ClientID.Kind, e.IP.Kind))
+		unset := map[string]*float64{}
+		for key := range c.Set {
+			unset[key] = nil
+		}
+		d.remove, d.recreate = meta.SetClientQuotas{Entity: e, Set: unset}, true
+	case meta.SetExchange:
+		identify("exchange", c.Name.VHost, c.Name.Name)
+		d.remove, d.recreate = meta.DeleteExchange{Name: c.Name}, true
+	case meta.SetPolicy:
+		identify("policy", c.Name.VHost, c.Name.Name)
+		d.remove = meta.SetPolicy{Name: c.Name}
+		return d, c.Policy.Check() == nil
+	case meta.SetParameters:
+		if len(c.Changes) != 1 {
+			return d, false
+		}
+		p := c.Changes[0].ParameterKey
+		identify("parameter", p.Component, p.VHost, p.User, p.Name)
+		d.user, d.remove = p.User, meta.SetParameters{Changes: []meta.Parameter{{ParameterKey: p}}}
+		// Global parameters describe one cluster, and RocketMQ's secrets never leave it.
+		return d, (p.VHost != "" || p.User != "") && p.Component != meta.SigningParameter("", nil).Component
+	case meta.Bind:
+		identify("binding", c.Source.VHost, c.Source.Name, c.Binding.Exchange, topic, c.Binding.Key, c.Binding.Arguments)
+		d.stage, d.topic, d.remove = stageBindings, topic, meta.Unbind(c)
+	default:
+		return d, false
+	}
+	return d, true
+}
+
+// setUser returns the command that gives a user exactly these credentials.
+func setUser(name string, user meta.User) meta.SetUsers {
+	var c meta.SetUsers
+	for _, mechanism := range []int8{meta.ScramSHA256, meta.ScramSHA512, meta.PlainOnly} {
+		change := meta.UserChange{Name: name, Mechanism: mechanism}
+		if credential, ok := user[mechanism]; ok {
+			change.Credential = &credential
+		}
+		c.Changes = append(c.Changes, change)
+	}
+	return c
+}
+
+// definitionsOf returns the definitions of a cluster by their keys.
+func definitionsOf(img *meta.Image) map[string]definition {
+	all := map[string]definition{}
+	add := func(c meta.Command, topic string) {
+		if d, ok := define(c, topic); ok {
+			all[d.key] = d
+		}
+	}
+	for name := range img.VHosts {
+		add(meta.SetVHost{Name: name, Exists: true}, "")
+	}
+	if img.Users != nil {
+		for name, user := range img.Users.ByName {
+			add(setUser(name, user), "")
+		}
+	}
+	if img.ClientQuotas != nil {
+		for entity, values := range img.ClientQuotas.Values {
+			c := meta.SetClientQuotas{Entity: entity, Set: map[string]*float64{}}
+			for key, value := range values {
+				c.Set[key] = &value
+			}
+			add(c, "")
+		}
+	}
+	for _, name := range img.Policies.Names() {
+		add(meta.SetPolicy{Name: name, Policy: *img.Policies.Get(name)}, "")
+	}
+	for _, p := range img.Parameters.All() {
+		add(meta.SetParameters{Changes: []meta.Parameter{p}}, "")
+	}
+	for name, x := range img.Exchanges() {
+		if !meta.Predeclared(name.Name) {
+			add(meta.SetExchange{Name: name, Exchange: meta.Exchange{
+				Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: x.Arguments,
+			}}, "")
+		}
+		for b := range x.Bindings.All() {
+			if t := img.TopicByID(b.Topic); t == nil {
+				add(meta.Bind{Source: name, Binding: *b}, "")
+			} else if !t.Temporary() {
+				add(meta.Bind{Source: name, Binding: *b}, t.Name)
+			}
+		}
+	}
+	return all
+}
+
+// Definitions returns this cluster's definitions for a mirror in another cluster. They include the users' SCRAM keys.
+// If asker is the ID of that cluster, the result also says what was copied from it.
+func (s *Service) Definitions(since uint64, asker string) *api.MirrorDefinitions {
+	img := s.node.Image()
+	out := &api.MirrorDefinitions{Version: img.Version, Definitions: []api.MirrorDefinition{}}
+	out.Copied = copiedFrom(img, asker)
+	if img.Version <= since {
+		return out
+	}
+	out.SigningUsers = signingUsers(img)
+	all := definitionsOf(img)
+	for _, key := range sortedKeys(all) {
+		out.Definitions = append(out.Definitions,
+			api.MirrorDefinition{Command: meta.EncodeCommand(all[key].create), Topic: all[key].topic})
+	}
+	return out
+}
+
+// definitionCopy is what a worker remembers about the source's definitions, so that idle rounds cost nothing.
+type definitionCopy struct {
+	source  api.MirrorDefinitions // the newest that were read
+	applied uint64                // the version of the local metadata when they were last compared
+	leftOut []api.MirrorNotice
+}
+
+// copyMetadata copies the definitions and ACLs, and creates new topics and queues. A failed step stops no other.
+func (w *worker) copyMetadata(ctx context.Context, r *round, m *meta.Mirror) (err error) {
+	r.handover, err = w.takeOver(ctx, r, m)
+	ok, unread := w.readDefinitions(ctx, r)
+	if !ok {
+		return cmp.Or(err, unread, w.copyACLs(ctx, r), w.createTopics(ctx, r))
+	}
+	// A queue needs its virtual host, and a binding needs its queue. This round may be the last before a promotion.
+	err = cmp.Or(err, w.copyDefinitions(ctx, r), w.copyACLs(ctx, r), w.createTopics(ctx, r), w.copyDefinitions(ctx, r))
+	r.leftOut = slices.Concat(r.leftOut, w.definitions.leftOut, secretGaps(w.node.Image(), &w.definitions.source))
+	return err
+}
+
+// readDefinitions reads the definitions of a Balsa source, and reports whether they can be copied.
+func (w *worker) readDefinitions(ctx context.Context, r *round) (bool, error) {
+	if !w.source.balsa || !r.config.Definitions {
+		return false, nil
+	}
+	state := &w.definitions
+	read, err := w.source.api().MirrorDefinitions(ctx, state.source.Version)
+	switch {
+	case api.HasStatus(err, http.StatusForbidden):
+		r.leaveOut("definition", "*", "the source's user needs ALTER on the cluster to read users, quotas and exchanges")
+		return false, nil
+	case api.HasStatus(err, http.StatusNotFound), errors.Is(err, api.ErrUnsupported):
+		r.leaveOut("definition", "*", "the source must be upgraded before its users, quotas and exchanges are copied")
+		return false, nil
+	case err != nil:
+		return false, fmt.Errorf("reading the source's definitions: %w", err)
+	case read.Version > state.source.Version:
+		*state = definitionCopy{source: *read}
+	}
+	return true, nil
+}
+
+// copyDefinitions applies the definitions that were read. It changes and removes only those that the mirror owns.
+func (w *worker) copyDefinitions(ctx context.Context, r *round) (err error) {
+	state := &w.definitions
+	if img := w.node.Image(); img.Version != state.applied {
+		if state.leftOut, err = w.applyDefinitions(ctx, img, r, state.source.Definitions); err != nil {
+			return fmt.Errorf("copying definitions: %w", err)
+		}
+		state.applied = img.Version
+	}
+	return nil
+}
+
+// definitionPlan holds the changes that bring the local definitions up to date.
+type definitionPlan struct {
+	remove, create []definition
+	claimed        []string // the keys to record for definitions that both clusters have
+	gone           []string // the keys to disown afterwards
+	leftOut        []api.MirrorNotice
+}
+
+func (p *definitionPlan) leaveOut(name, reason string) {
+	p.leftOut = append(p.leftOut, api.MirrorNotice{Kind: "definition", Name: name, Reason: reason})
+}
+
+// decodeDefinitions returns the source's definitions by their keys, and reports whether any has an unknown form.
+func decodeDefinitions(img *meta.Image, source []api.MirrorDefinition) (wanted map[string]definition, unknown bool) {
+	wanted = map[string]definition{}
+	for _, from := range source {
+		c, err := meta.DecodeCommand(from.Command)
+		if bind, ok := c.(meta.Bind); ok && from.Topic != "" {
+			t := img.Topic(from.Topic)
+			if t == nil { // its queue is not copied, or not yet
+				continue
+			}
+			bind.Binding.Topic = t.ID
+			c = bind
+		}
+		d, ok := define(c, from.Topic)
+		if err != nil || !ok {
+			unknown = true
+			continue
+		}
+		wanted[d.key] = d
+	}
+	return wanted, unknown
+}
+
+// equal reports whether both definitions exist, and have the same content.
+func (d definition) equal(other definition) bool {
+	return d.create != nil && other.create != nil &&
+		bytes.Equal(meta.EncodeCommand(d.create), meta.EncodeCommand(other.create))
+}
+
+func userKey(name string) string { return ownedKey(ownedDefinition, "user", name) }
+
+func planDefinitions(img *meta.Image, m *meta.Mirror, h handover, source []api.MirrorDefinition) (p definitionPlan) {
+	wanted, unknown := decodeDefinitions(img, source)
+	have := definitionsOf(img)
+	foreign := func(key string) bool {
+		_, exists := have[key]
+		return exists && !owns(m, key)
+	}
+	for _, key := range sortedKeys(wanted) {
+		d := wanted[key]
+		old, exists := have[key]
+		switch {
+		case d.equal(old):
+			if user := userKey(d.user); !foreign(user) || have[user].equal(wanted[user]) {
+				p.claimed = h.claim(p.claimed, m, key)
+			}
+		case foreign(key):
+			p.leaveOut(d.name, "this cluster has a different one that the mirror did not create")
+		case d.user != "" && foreign(userKey(d.user)):
+			p.leaveOut(d.name, "it belongs to a user that the mirror did not create")
+		case exists && d.recreate:
+			p.remove, p.create = append(p.remove, old), append(p.create, d)
+		default:
+			p.create = append(p.create, d)
+		}
+	}
+	if unknown { // it may be a newer form of something that the mirror owns, so nothing counts as deleted
+		p.leaveOut("*", "the source has definitions that this version does not know; upgrade this cluster")
+		return p
+	}
+	if h != neverReversed && img.Users != nil {
+		for _, name := range sortedKeys(img.Users.ByName) {
+			if key := userKey(name); foreign(key) && wanted[key].create == nil {
+				p.leftOut = append(p.leftOut, h.notice("definition", "User:"+name))
+			}
+		}
+	}
+	p.gone = unwanted(m, ownedDefinition, wanted)
+	for _, key := range p.gone {
+		if old := have[key]; old.remove != nil {
+			p.remove = append(p.remove, old)
+		}
+	}
+	return p
+}
+
+func (w *worker) applyDefinitions(
+	ctx context.Context, img *meta.Image, r *round, source []api.MirrorDefinition,
+) ([]api.MirrorNotice, error) {
+	m := w.mirror(img)
+	if m == nil || m.Paused || !m.Phase.Copies() {
+		return nil, nil
+	}
+	p := planDefinitions(img, m, r.handover, source)
+	p.keepMovedUsers(img, m, r)
+	if err := w.setOwned(ctx, p.claimed, true); err != nil {
+		return nil, err
+	}
+	var removals []meta.Command
+	for _, d := range p.remove {
+		removals = append(removals, d.remove)
+	}
+	if err := errors.Join(w.node.Change(ctx, removals...)...); err != nil {
+		return nil, err
+	}
+	changed := len(removals)
+	for stage := range stages {
+		n, err := w.createDefinitions(ctx, &p, stage)
+		if err != nil {
+			return nil, err
+		}
+		changed += n
+	}
+	if changed > 0 {
+		w.log.Info("security", "audit", "change", "api", "mirror", "what",
+			fmt.Sprintf("changed %d users, quotas and other definitions", changed))
+		if err := w.node.Everywhere(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return p.leftOut, w.setOwned(ctx, p.gone, false)
+}
+
+// createDefinitions creates the definitions of one stage, and returns their number. It tries each on a draft first, so
+// that a definition that the metadata rejects does not cost an entry of the log in every round.
+func (w *worker) createDefinitions(ctx context.Context, p *definitionPlan, stage int) (int, error) {
+	draft := meta.NewDraft(w.node.Image())
+	accepted := map[string]meta.Command{}
+	for _, d := range p.create {
+		if d.stage != stage {
+			continue
+		}
+		if users, ok := d.create.(meta.SetUsers); ok {
+			users.Secret = rand.Text() // used only if these are the first users
+			d.create = users
+		}
+		if _, err := draft.Apply(d.create); err != nil {
+			p.leaveOut(d.name, err.Error())
+			continue
+		}
+		accepted[d.key] = d.create
+	}
+	if err := w.setOwned(ctx, sortedKeys(accepted), true); err != nil {
+		return 0, err
+	}
+	return len(accepted), errors.Join(w.node.Change(ctx, slices.Collect(maps.Values(accepted))...)...)
+}

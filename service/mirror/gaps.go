@@ -1,0 +1,241 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/humanize"
+)
+
+// This file keeps the list of what a mirror lacks (rule M16). Rounds add to it with round.leaveOut.
+
+const (
+	// maxNotices limits the entries that are listed by name. One entry for each kind stands for the others.
+	maxNotices = 1000
+	// othersName is the name of such an entry.
+	othersName = "..."
+	// maxNoticeText limits the bytes of a name and of a reason.
+	maxNoticeText = 500
+)
+
+// severityOf says what follows from an entry. A promotion or failover has settled the entries that it reported.
+func severityOf(n api.MirrorNotice, settings *config.Mirror, promoted bool) string {
+	all := n.Name == api.NoticeAll
+	excluded := (n.IsTopic() && !settings.CopiesTopic(n.Name)) || (n.IsGroup() && !settings.CopiesGroup(n.Name))
+	switch {
+	case settings.Accepts(n.ID()), excluded && !all && n.Name != othersName && len(n.Name) < maxNoticeText:
+		return api.SeverityAccepted
+	case n.Kind == api.NoticeNewTopic, n.Kind == api.NoticeMovedGroup, n.Kind == api.NoticeLateMessages:
+		return api.SeverityMissing
+	case promoted:
+		return api.SeverityNote
+	case n.Kind == api.NoticeTopic, n.Kind == api.NoticeGroup, n.Kind == api.NoticeACL && all,
+		n.Kind == api.NoticeACLConflict, n.Kind == api.NoticeQueue:
+		return api.SeverityMissing
+	case n.Kind == api.NoticeShareGroup, n.Kind == api.NoticeMessages, n.Kind == api.NoticeSetting && all,
+		n.Kind == api.NoticeRevoked:
+		return api.SeverityBlocking
+	}
+	return api.SeverityNote
+}
+
+// rank sets the severities of notices, and sorts them with the most severe first.
+func rank(notices []api.MirrorNotice, m *meta.Mirror) []api.MirrorNotice {
+	if len(notices) == 0 {
+		return nil
+	}
+	settings := config.ResolveMirror(m.Settings)
+	for i, n := range notices {
+		notices[i].Severity = severityOf(n, settings, !m.Phase.Copies())
+	}
+	order := []string{api.SeverityMissing, api.SeverityBlocking, api.SeverityNote, api.SeverityAccepted}
+	slices.SortFunc(notices, func(a, b api.MirrorNotice) int {
+		return cmp.Or(slices.Index(order, a.Severity)-slices.Index(order, b.Severity),
+			strings.Compare(b.Kind, a.Kind), // topics come first
+			strings.Compare(a.Name, b.Name), strings.Compare(a.Reason, b.Reason))
+	})
+	return slices.Compact(notices)
+}
+
+// storedForm limits the size of a ranked list.
+func storedForm(notices []api.MirrorNotice) (entries []meta.MirrorGap) {
+	others := map[string]bool{}
+	for _, n := range notices {
+		switch {
+		case len(entries) < maxNotices && n.Name != othersName:
+			entries = append(entries, meta.MirrorGap{Kind: n.Kind, Name: shorten(n.Name), Reason: shorten(n.Reason)})
+		case n.Severity != api.SeverityAccepted:
+			others[n.Kind] = true
+		}
+	}
+	for _, kind := range sortedKeys(others) {
+		entries = append(entries, meta.MirrorGap{Kind: kind, Name: othersName, Reason: "there are too many to list"})
+	}
+	return entries
+}
+
+func shorten(text string) string { return text[:min(len(text), maxNoticeText)] }
+
+// recorded returns the list from the metadata, or from memory if the metadata cannot hold it yet.
+func (v *view) recorded(m *meta.Mirror) meta.MirrorGaps {
+	if m.Gaps.IsZero() {
+		return v.unstored
+	}
+	return m.Gaps
+}
+
+// listed returns the names of the recorded entries of one kind.
+func (v *view) listed(m *meta.Mirror, kind string) map[string]bool {
+	names := map[string]bool{}
+	for _, g := range v.recorded(m).Entries {
+		if g.Kind == kind {
+			names[g.Name] = true
+		}
+	}
+	return names
+}
+
+// gaps returns what a mirror lacks, the most severe first.
+func (v *view) gaps(m *meta.Mirror) (notices []api.MirrorNotice) {
+	for _, g := range v.recorded(m).Entries {
+		notices = append(notices, api.MirrorNotice{Kind: g.Kind, Name: g.Name, Reason: g.Reason})
+	}
+	return rank(notices, m)
+}
+
+// recordGaps brings the list up to date with the latest round. The argument included is that of worker.finish, or nil.
+func (w *worker) recordGaps(ctx context.Context, included map[meta.TopicID]int32) error {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	for {
+		changed := w.node.Changed()
+		img, v := w.node.Image(), w.snapshot()
+		m := w.mirror(img)
+		if m == nil || m.Paused || v.latest == nil || v.latest.watches == m.Phase.Copies() {
+			return nil // the mirror has changed during the round, whose findings may result from that
+		}
+		next := v.nextGaps(img, m, included)
+		if img.Feature(meta.FeatureBalsa) < meta.MirrorGapsLevel {
+			w.publish(func(v *view) { v.unstored = next })
+			return nil
+		}
+		if next.Known == m.Gaps.Known && slices.Equal(next.Entries, m.Gaps.Entries) {
+			return nil
+		}
+		switch err := w.node.Change(ctx, meta.SetMirrorGaps{Name: m.Name, Revision: m.Revision, Gaps: next})[0]; {
+		case err == nil:
+			w.publish(func(v *view) { v.unstored = meta.MirrorGaps{} })
+			return nil
+		case !errors.Is(err, meta.ErrMirrorChanged):
+			return fmt.Errorf("storing what the mirror lacks: %w", err)
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-changed:
+		}
+	}
+}
+
+// nextGaps returns the findings of the latest round, and the earlier entries that it could not check.
+func (v *view) nextGaps(img *meta.Image, m *meta.Mirror, included map[meta.TopicID]int32) meta.MirrorGaps {
+	r := v.latest
+	notices := slices.Concat(r.leftOut, v.groupGaps(img, included), v.partitionGaps(img, m))
+	found := map[[2]string]bool{}
+	for _, n := range notices {
+		found[[2]string{n.Kind, shorten(n.Name)}] = true
+	}
+	for _, n := range v.gaps(m) {
+		if !found[[2]string{n.Kind, n.Name}] && !v.rechecked(n) {
+			notices = append(notices, n)
+		}
+	}
+	return meta.MirrorGaps{Known: v.recorded(m).Known || (r.whole && !r.watches), Entries: storedForm(rank(notices, m))}
+}
+
+// rechecked reports whether the latest round would have found an entry again if it still applied.
+func (v *view) rechecked(n api.MirrorNotice) bool {
+	r := v.latest
+	switch {
+	case !r.whole:
+		return false
+	case n.Kind == api.NoticeGroup && r.groups[n.Name] != nil: // its offsets arrive only when a round finishes
+		return v.groups[n.Name].offsets != nil
+	case n.Kind == api.NoticeGroup && n.Name == api.NoticeAll:
+		return !r.watches && len(v.groups) >= len(r.groups)
+	case n.Kind == api.NoticeMovedGroup:
+		return v.groups != nil
+	case n.Kind == api.NoticeDeletedGroup:
+		return r.comparedGroups
+	case n.Kind == api.NoticeTopic && r.postponed[n.Name]:
+		return false
+	}
+	return !r.watches || n.Kind == api.NoticeNewTopic || n.Kind == api.NoticeMessages || n.Kind == api.NoticeLateMessages
+}
+
+// partitionGaps returns a notice for each topic that is known to lack records.
+func (v *view) partitionGaps(img *meta.Image, m *meta.Mirror) (notices []api.MirrorNotice) {
+	for t := range img.MirrorTopics(m.Name) {
+		reason := cmp.Or(t.Mirror.Stopped, v.progress.firstStop(t))
+		for p := int32(0); reason == "" && int(p) < len(t.Partitions); p++ {
+			switch at := v.progress.of(t, p); {
+			case m.Phase.Copies() && v.latest.copies[t.ID].stray(img, t, p) != nil:
+				reason = "the source has records that were not copied before the topic's promotion"
+			case at == nil:
+			case at.Lost != nil:
+				reason = "the source deleted records before they were copied"
+			case at.MissedTombstones:
+				reason = "the copy may have missed tombstones"
+			}
+		}
+		if reason != "" {
+			notices = append(notices, api.MirrorNotice{Kind: api.NoticeRecords, Name: t.Name, Reason: reason})
+		}
+	}
+	return notices
+}
+
+// checkNothingLacks returns an error if the list prevents a promotion. The function promoted selects the topics of the
+// promotion, and is nil for the whole mirror.
+func (v *view) checkNothingLacks(m *meta.Mirror, promoted func(topic string) bool) error {
+	var names []string
+	reason := ""
+	for _, n := range v.gaps(m) {
+		if n.Blocks() && (promoted == nil || v.concerns(n, promoted)) {
+			names, reason = append(names, n.Kind+" "+humanize.Name(n.Name)), cmp.Or(reason, n.Reason)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the mirror does not copy %s (%s). `balsa mirror status %s` lists what this cluster lacks. "+
+		"Remove the causes, accept entries with `balsa mirror alter %[3]s --accept KIND:NAME,...` (name them all), "+
+		"or add --force",
+		humanize.List(names, 10), reason, m.Name)
+}
+
+// concerns reports whether an entry may matter to the applications of the selected topics.
+func (v *view) concerns(n api.MirrorNotice, selected func(topic string) bool) bool {
+	switch {
+	case n.IsTopic(), n.Kind == api.NoticeMessages, n.Kind == api.NoticeQueue:
+		return selected(n.Name)
+	case n.IsGroup() && v.latest != nil && len(v.latest.groupTopics[n.Name]) > 0:
+		return slices.ContainsFunc(v.latest.groupTopics[n.Name], selected)
+	}
+	return n.Kind != api.NoticeSetting
+}
+
+// checkAcceptedLevel refuses the setting mirror.accepted while an older controller might ignore it.
+func checkAcceptedLevel(img *meta.Image, settings map[string]string) error {
+	if _, set := settings[config.MirrorAccepted]; !set {
+		return nil
+	}
+	return img.NeedsLevel(meta.MirrorGapsLevel, "Accepted entries (mirror.accepted)")
+}

@@ -1,0 +1,331 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+)
+
+const (
+	// storeCompleteness is how often the time of completeness is written to the metadata.
+	storeCompleteness = time.Minute
+	// delayedAfter is the age from which the status says what a round is waiting for.
+	delayedAfter = 30 * time.Second
+)
+
+// round is one reading of the source. It is finished once this cluster has all records that the source had at that
+// time, and the groups' offsets are committed. A round is immutable after worker.read has returned it.
+type round struct {
+	began  time.Time
+	config *config.Mirror
+	whole  bool // everything was read, so the round can be finished
+	// promotesAll is set if the whole mirror was being promoted when the round began.
+	promotesAll bool
+	handover    handover
+	source      map[string]*sourceTopic
+	copies      map[meta.TopicID]*copyRead // the linked topics whose source topic was found
+	groups      map[string]*sourceGroup
+	closing     []string // for a reversal: why the source's partitions are not closed yet
+	closed      bool     // for a reversal: the source has confirmed that they are closed
+	watches     bool     // the mirror was promoted when the round began
+
+	acls          []meta.ACL      // the source's, if they are copied
+	sourceMirrors map[string]bool // the source's mirrors, as far as the settings that were read name them
+	abandoned     string          // the one of them that waits for a cancelled reversal
+
+	leftOut        []api.MirrorNotice
+	groupTopics    map[string][]string // the sorted topics of each group, as far as they are known
+	lacksGroups    bool                // the source has not listed all groups
+	comparedGroups bool                // all local groups were compared with the source's
+	postponed      map[string]bool     // the topics in their first copy that cannot be read at the moment
+	// outages says since when the source cannot serve something, by api.MirrorNotice.ID. earlierOutages is that map of
+	// the previous round.
+	outages, earlierOutages map[string]time.Time
+}
+
+// newRound begins a round. The argument previous may be nil.
+func newRound(settings *config.Mirror, previous *round) *round {
+	r := &round{
+		began: time.Now(), config: settings, copies: map[meta.TopicID]*copyRead{}, groupTopics: map[string][]string{},
+		postponed: map[string]bool{}, outages: map[string]time.Time{}, sourceMirrors: map[string]bool{},
+	}
+	if previous != nil {
+		r.earlierOutages = previous.outages
+	}
+	return r
+}
+
+// copyRead is what a round has read about the source of one linked topic.
+type copyRead struct {
+	promoting    bool      // the topic was being promoted when its settings were read
+	starts, ends []int64   // by partition; -1 if unknown. starts is read only during the first copy
+	before       []int64   // the ends in the previous round, or nil
+	still        time.Time // since when the ends have not changed
+}
+
+// leaveOut adds an entry to the list of what the mirror lacks; severityOf says what follows from it. The list is stored
+// whenever it changes, so the reason should be the same in every round.
+func (r *round) leaveOut(kind, name, reason string) {
+	r.leftOut = append(r.leftOut, api.MirrorNotice{Kind: kind, Name: name, Reason: reason})
+}
+
+// lacksTopics reports whether the round has left out a topic without the operator's consent.
+func (r *round) lacksTopics() bool {
+	return slices.ContainsFunc(r.leftOut, func(n api.MirrorNotice) bool {
+		return n.Kind == api.NoticeTopic && severityOf(n, r.config, false) == api.SeverityMissing
+	})
+}
+
+// isComplete reports whether the round may advance the time of completeness when it is finished.
+func (r *round) isComplete() bool {
+	return !r.lacksTopics() && (!r.lacksGroups || r.config.Accepts(api.NoticeGroup))
+}
+
+// read does the part of a round that needs the source. It returns nil if the source cannot be reached. If only a part
+// fails, it returns both the round, which serves the status, and an error.
+func (w *worker) read(ctx context.Context, m *meta.Mirror, settings *config.Mirror) (*round, error) {
+	r := newRound(settings, w.snapshot().latest)
+	r.promotesAll, r.watches = m.Phase == meta.MirrorPromoting, !m.Phase.Copies()
+	err := w.connect(ctx, m)
+	if err != nil {
+		return nil, err
+	}
+	if r.source, err = w.source.topics(ctx); err != nil {
+		return nil, w.source.explain(err)
+	}
+	changes, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	var errs []error
+	if m.Phase.Copies() {
+		errs = append(errs, w.copyMetadata(changes, r, m), w.compareQueues(changes, r), w.findHiddenTopics(ctx, r, m))
+	}
+	errs = append(errs, w.followTopics(changes, r))
+	w.findAbandonedReversal(ctx, r, m)
+	if m.Reverse != "" {
+		errs = append(errs, w.continueReversal(changes, r))
+	}
+	// The order is rule M7: whatever a group had consumed or produced when it committed lies below the ends.
+	errs = append(errs, w.readGroups(ctx, r))
+	errs = append(errs, w.readEnds(ctx, r), w.findMessages(ctx, r, m))
+	if r.watches {
+		errs = append(errs, w.findNewTopics(ctx, r, m))
+	}
+	err = cmp.Or(errs...)
+	r.whole = err == nil
+	w.publish(func(v *view) { v.latest = r })
+	unrecorded := w.recordGaps(ctx, nil)
+	if err != nil {
+		return r, w.source.explain(err)
+	}
+	if unrecorded != nil { // nothing may be decided on an outdated list
+		return nil, unrecorded
+	}
+	return r, nil
+}
+
+// readEnds reads the offsets of the source's partitions.
+func (w *worker) readEnds(ctx context.Context, r *round) error {
+	img := w.node.Image()
+	var all, first []*sourceTopic
+	for id := range r.copies {
+		t := img.TopicByID(id)
+		if t == nil {
+			delete(r.copies, id)
+			continue
+		}
+		all = append(all, r.source[t.Name])
+		if t.Mirrored() && int(t.Mirror.Synced) < len(t.Partitions) {
+			first = append(first, r.source[t.Name])
+		}
+	}
+	starts, _ := w.source.offsets(ctx, first, logStart) // they serve only the status
+	ends, err := w.source.offsets(ctx, all, logEnd)
+	now, needed := time.Now(), false
+	for id, c := range r.copies {
+		t, memory := img.TopicByID(id), w.topics[id]
+		c.starts, c.ends, c.before = starts[t.Name], ends[t.Name], memory.ends
+		if p := slices.Index(c.ends, -1); p >= 0 {
+			c.still = now
+			cause := fmt.Errorf("the source does not report the end of partition %d", p)
+			if t.Mirrored() && (errors.Is(err, errWrongCluster) || r.skipTopic(t, w.name, cause) != nil) {
+				needed = true
+			}
+			continue
+		}
+		if !slices.Equal(c.ends, memory.ends) {
+			memory.ends, memory.still = c.ends, now
+		}
+		c.still = memory.still
+	}
+	if !needed { // a topic that is only watched does not hold up the round
+		return nil
+	}
+	return fmt.Errorf("reading the ends of the source's partitions: %w", err)
+}
+
+// settle finishes the rounds whose records have arrived, and then decides about promotions. latest is the round that
+// has just been read, or nil. It returns what the mirror is waiting for.
+func (w *worker) settle(ctx context.Context, latest *round, progress progressMap) (waiting []string, err error) {
+	for w.pending != nil {
+		r := w.pending
+		included, lacking := r.arrived(w.node.Image(), progress)
+		if lacking != "" {
+			if time.Since(r.began) > delayedAfter || latest.promotes() {
+				waiting = append(waiting, "Group offsets are not copied until "+lacking+".")
+			}
+			break
+		}
+		w.pending = nil // if it cannot be finished, a later round takes its place
+		if err := w.finish(ctx, r, included, progress); err != nil {
+			return nil, err
+		}
+		if latest != nil && latest != r && latest.whole {
+			w.pending = latest
+		}
+	}
+	if latest == nil {
+		return waiting, nil
+	}
+	obstacles, err := w.decidePromotion(ctx, latest, progress, w.pending == nil && latest.whole)
+	return append(obstacles, waiting...), err
+}
+
+// isAhead reports whether a later round has found a lower end. The source has then lost records after an unclean
+// election, so the copies may never reach the ends of r, and its offsets may point past the records.
+func (r *round) isAhead(later *round) bool {
+	for id, c := range r.copies {
+		now := later.copies[id]
+		for p := 0; now != nil && p < min(len(c.ends), len(now.ends)); p++ {
+			if now.ends[p] >= 0 && now.ends[p] < c.ends[p] {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// awaitsSkipped reports whether r has a topic that a later round has left out, and whose records may never arrive.
+func (r *round) awaitsSkipped(later *round) bool {
+	for id := range r.copies {
+		if later.copies[id] == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// arrived returns, for each topic, the number of partitions that take part in the round. If one of them lacks records
+// of the round, lacking says so. Stopped partitions are not waited for.
+func (r *round) arrived(img *meta.Image, progress progressMap) (included map[meta.TopicID]int32, lacking string) {
+	included = map[meta.TopicID]int32{}
+	for id, c := range r.copies {
+		t := img.TopicByID(id)
+		if t == nil || !t.Mirrored() || t.Mirror.Stopped != "" {
+			continue
+		}
+		n := min(t.Mirror.Synced, int32(len(c.ends)))
+		if c.leavesFirstCopy(t, progress) {
+			n = int32(len(c.ends))
+		}
+		included[id] = n
+		for p := range n {
+			if why := progress.of(t, p).lacks(t.Name, p, c.ends[p]); why != "" && (lacking == "" || why < lacking) {
+				lacking = why
+			}
+		}
+	}
+	return included, lacking
+}
+
+// leavesFirstCopy reports whether the partitions in their first copy are at most one round behind the source.
+func (c *copyRead) leavesFirstCopy(t *meta.Topic, progress progressMap) bool {
+	for p := t.Mirror.Synced; int(p) < len(c.ends); p++ {
+		end := c.ends[p]
+		if int(p) < len(c.before) {
+			end = c.before[p]
+		}
+		if at := progress.of(t, p); at == nil || at.Stopped != "" || at.End < end {
+			return false
+		}
+	}
+	return true
+}
+
+// lacks says what a partition is missing of the records below end, or returns "". A transaction that began below end
+// must have ended too: its offsets may already be visible in the source, and a failover would abort its records.
+func (at *progress) lacks(topic string, partition int32, end int64) string {
+	switch {
+	case at == nil:
+		return fmt.Sprintf("the leader of %s in this cluster responds", partitionName(topic, partition))
+	case at.Stopped != "":
+		return ""
+	case !at.Current:
+		return fmt.Sprintf("%s can be fetched from the source", partitionName(topic, partition))
+	case at.End < end:
+		return fmt.Sprintf("%s is copied up to offset %d", partitionName(topic, partition), end)
+	}
+	for _, txn := range at.Open {
+		if txn.FirstOffset < end {
+			return fmt.Sprintf("the transaction of producer %d at offset %d of %s has ended",
+				txn.ProducerID, txn.FirstOffset, partitionName(topic, partition))
+		}
+	}
+	return ""
+}
+
+// finish commits the offsets of a round whose records have arrived, and records that in the metadata.
+func (w *worker) finish(ctx context.Context, r *round, included map[meta.TopicID]int32, progress progressMap) error {
+	outcomes, err := w.commitGroups(ctx, r, included, progress)
+	if err != nil {
+		return err
+	}
+	w.publish(func(v *view) { v.groups, v.progress = outcomes, progress })
+	if err := w.recordGaps(ctx, included); err != nil { // before the time of completeness, which the list qualifies
+		return err
+	}
+	// While all topics are in their first copy, nothing is complete. After the promotion, the time no longer advances.
+	complete := false
+	for _, n := range included {
+		complete = complete || n > 0
+	}
+	skipped := map[meta.TopicID]bool{}
+	for t := range w.node.Image().MirrorTopics(w.name) {
+		if t.Mirrored() && (int(included[t.ID]) < len(t.Partitions) || progress.firstStop(t) != "") {
+			skipped[t.ID] = true
+		}
+	}
+	err = w.update(ctx, func(img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) error {
+		complete = complete || (len(skipped) == 0 && m.Phase.Copies()) // there is nothing to copy
+		complete = complete && r.isComplete()
+		for id, n := range included {
+			if t := img.TopicByID(id); t != nil && t.Mirrored() && n > t.Mirror.Synced {
+				relink(c, t, func(link *meta.TopicMirror) { link.Synced = n })
+			}
+		}
+		due := complete && r.began.Sub(time.UnixMilli(m.CompleteAt)) >= storeCompleteness
+		if len(c.Links) == 0 && !due {
+			return errUnchanged
+		}
+		if complete {
+			c.State.CompleteAt = r.began.UnixMilli()
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	w.publish(func(v *view) {
+		v.skipped = skipped
+		if complete {
+			v.completeAt = r.began
+		}
+	})
+	return nil
+}

@@ -1,0 +1,134 @@
+package mirror
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+)
+
+// pinnedSettings decide which records a topic keeps and accepts. They become overrides even where both clusters have
+// the same default, because the default here may change, or may differ from broker to broker.
+var pinnedSettings = []string{
+	"cleanup.policy", "delete.retention.ms", "max.message.bytes", "message.timestamp.type", "min.compaction.lag.ms",
+	"retention.bytes", "retention.ms",
+}
+
+// keepsAll has the values that delete no records. A copy gets them where the source does not show its own.
+var keepsAll = map[string]string{"cleanup.policy": "", "retention.bytes": "-1", "retention.ms": "-1"}
+
+// copySettings returns the overrides with which a topic in this cluster has the effective settings that it has in the
+// source (rule M12). The notices name the settings that cannot be copied, except unknown ones with their defaults.
+func copySettings(
+	source []sourceSetting, m *config.Mirror, b *config.Broker,
+) (overrides map[string]string, leftOut []api.MirrorNotice) {
+	overrides = map[string]string{}
+	for _, name := range hiddenSettings(source, m) {
+		reason := "the source does not show it, so the value in this cluster applies"
+		if value, ok := keepsAll[name]; ok {
+			overrides[name] = value
+			reason = "the source does not show it, so it deletes no records unless it is set in this cluster"
+		}
+		leftOut = append(leftOut, api.MirrorNotice{Kind: "setting", Name: name, Reason: reason})
+	}
+	for _, from := range withTimestampLimits(source) {
+		if from.Value == nil || from.Name == config.MirrorName {
+			continue
+		}
+		name, value := from.Name, *from.Value
+		if isDeclaration(name) {
+			overrides[name] = value
+			continue
+		}
+		if name == config.RestoreHold && value != config.HoldNone && !hasSetting(source, meta.QueueConfig) {
+			const reason = "the source holds restored records, which can expire in this cluster after a promotion"
+			leftOut = append(leftOut, api.MirrorNotice{Kind: api.NoticeSetting, Name: name, Reason: reason})
+		}
+		if !m.CopiesProperty(name) {
+			continue
+		}
+		reason := ""
+		switch s := config.Lookup(config.ScopeTopic, name); {
+		case s == nil && from.Source == kmsg.ConfigSourceDefaultConfig:
+		case s == nil:
+			reason = "Balsa has no such setting"
+		case s.NoEffect():
+		case s.Check(value) != nil:
+			reason = s.Check(value).Error()
+		case from.Source == kmsg.ConfigSourceDynamicTopicConfig, slices.Contains(pinnedSettings, name),
+			value != config.InheritedByTopic(name, b):
+			overrides[name] = value
+		}
+		if reason != "" {
+			leftOut = append(leftOut, api.MirrorNotice{Kind: "setting", Name: name, Reason: reason})
+		}
+	}
+	return overrides, leftOut
+}
+
+// valueOf returns the value of a setting, and whether the source shows it.
+func valueOf(source []sourceSetting, name string) (string, bool) {
+	for i := range source {
+		if s := &source[i]; s.Name == name && s.Value != nil {
+			return *s.Value, true
+		}
+	}
+	return "", false
+}
+
+// hiddenSettings returns the pinned settings that affect a topic, but that the source omits or shows as null.
+func hiddenSettings(source []sourceSetting, m *config.Mirror) []string {
+	policy, known := valueOf(source, "cleanup.policy")
+	uncompacted := known && !strings.Contains(policy, "compact")
+	return slices.DeleteFunc(slices.Clone(pinnedSettings), func(name string) bool {
+		_, shown := valueOf(source, name)
+		ofCompaction := name == "delete.retention.ms" || name == "min.compaction.lag.ms"
+		return shown || !m.CopiesProperty(name) || (ofCompaction && uncompacted)
+	})
+}
+
+// withTimestampLimits replaces message.timestamp.difference.max.ms by the two settings that succeeded it in Kafka 3.6.
+// Until Kafka 4.0, it applies wherever they are unlimited. A source without any of them accepts every timestamp.
+func withTimestampLimits(source []sourceSetting) []sourceSetting {
+	const legacy, unlimited = "message.timestamp.difference.max.ms", "9223372036854775807"
+	difference, _ := valueOf(source, legacy)
+	difference = cmp.Or(difference, unlimited)
+	out := slices.DeleteFunc(slices.Clone(source), func(s sourceSetting) bool { return s.Name == legacy })
+	for _, name := range []string{"message.timestamp.after.max.ms", "message.timestamp.before.max.ms"} {
+		if value, shown := valueOf(source, name); !shown || (value == unlimited && difference != unlimited) {
+			out = slices.DeleteFunc(out, func(s sourceSetting) bool { return s.Name == name })
+			out = append(out, sourceSetting{Name: name, Value: &difference})
+		}
+	}
+	return out
+}
+
+// isDeclaration reports whether a setting marks a topic as a queue or a stream. Such a setting never changes.
+func isDeclaration(name string) bool { return name == meta.QueueConfig || name == meta.StreamConfig }
+
+// settingChanges returns the changes that give a topic the wanted overrides. It keeps the overrides of settings that
+// are not copied, and of those that the source hides.
+func settingChanges(have, want map[string]string, hidden []string, m *config.Mirror) map[string]*string {
+	changes := map[string]*string{}
+	for name, value := range want {
+		if old, ok := have[name]; !ok || old != value {
+			changes[name] = &value
+		}
+	}
+	for name := range have {
+		if _, wanted := want[name]; !wanted && m.CopiesProperty(name) {
+			changes[name] = nil
+		}
+	}
+	maps.DeleteFunc(changes, func(name string, _ *string) bool {
+		_, set := have[name]
+		return isDeclaration(name) || (set && slices.Contains(hidden, name))
+	})
+	return changes
+}

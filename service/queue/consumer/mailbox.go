@@ -1,0 +1,178 @@
+package consumer
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/base64"
+	"strconv"
+	"sync"
+	"time"
+
+	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/binfields"
+	"github.com/balsa-broker/balsa/internal/memory"
+	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
+)
+
+const (
+	// A mailbox can normally buffer mailboxBytes, and more while the broker has memory to spare (see fullLocked). A reply
+	// to a full mailbox waits for up to mailboxWait.
+	mailboxBytes = 4 << 20
+	mailboxWait  = time.Second
+)
+
+// Mailbox is a client's consumer of direct replies (amq.rabbitmq.reply-to). There is no queue. The front end writes the
+// name of the mailbox, which includes this broker's ID, into the reply-to property of the client's requests. A server
+// publishes its reply to that name through the default exchange. Nothing is stored, so a reply is delivered at most
+// once.
+type Mailbox struct {
+	s    *Consumers
+	o    Consume
+	name string
+
+	mu      sync.Mutex // guards the fields below
+	waiting []rpc.Delivery
+	bytes   int
+	last    uint64
+	slow    bool // the client is not reading, so replies that do not fit are dropped
+	closed  bool
+	drained chan struct{} // closed when the client takes a reply or the mailbox closes
+}
+
+// Name returns the routing key with which servers reach the client.
+func (m *Mailbox) Name() string { return m.name }
+
+// openMailbox implements Consume for the pseudo-queue message.ReplyTo.
+func (s *Consumers) openMailbox(o Consume) (*Mailbox, error) {
+	if !o.NoAck {
+		return nil, refusal.Errorf(refusal.Invalid, "reply consumer cannot acknowledge")
+	}
+	var token [16]byte
+	_, _ = rand.Read(token[:])
+	m := &Mailbox{
+		s: s, o: o, drained: make(chan struct{}),
+		name: rpc.MailboxPrefix + strconv.Itoa(int(s.Self)) + "." + base64.RawURLEncoding.EncodeToString(token[:]),
+	}
+	s.mailboxes.Store(m.name, m)
+	return m, nil
+}
+
+// receive buffers a reply for the client. If the mailbox is full, it waits briefly for space, and drops the reply if
+// none becomes free.
+func (m *Mailbox) receive(ctx context.Context, x message.Message) {
+	timer := time.NewTimer(mailboxWait)
+	defer timer.Stop()
+	m.mu.Lock()
+	for m.fullLocked() && !m.slow && !m.closed {
+		room := m.drained
+		m.mu.Unlock()
+		late := false
+		select {
+		case <-room:
+		case <-timer.C:
+			late = true
+		case <-ctx.Done():
+			late = true
+		}
+		m.mu.Lock()
+		if late && !m.slow && !m.closed {
+			m.slow = true
+			m.s.Log.Warn("Dropping direct replies because the client is not reading them", "mailbox", m.name)
+		}
+	}
+	keep := !m.fullLocked() && !m.closed
+	if keep {
+		m.last++
+		d := rpc.Delivery{Number: m.last, Count: 1, Message: x}
+		m.waiting = append(m.waiting, d)
+		m.countLocked(d.Message.Size())
+	}
+	m.mu.Unlock()
+	if keep {
+		m.o.Wake()
+	}
+}
+
+// fullLocked reports whether the mailbox is full. Mailboxes may use up to half of the broker's delivery buffer, so that
+// a client can pause without losing replies. The other half remains for the consumers of queues.
+func (m *Mailbox) fullLocked() bool {
+	return (m.bytes > mailboxBytes && m.s.spare() <= 0) || (m.bytes > memory.Small && m.s.buffered.Full())
+}
+
+func (m *Mailbox) countLocked(bytes int) {
+	m.bytes += bytes
+	m.s.buffered.Release(-int64(bytes))
+}
+
+// Take implements Consumer.
+func (m *Mailbox) Take(limit int) []rpc.Delivery {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	n := min(limit, len(m.waiting))
+	if n <= 0 {
+		return nil
+	}
+	list := m.waiting[:n:n]
+	if m.waiting = m.waiting[n:]; len(m.waiting) == 0 {
+		m.waiting = nil
+	}
+	for i := range list {
+		m.countLocked(-list[i].Message.Size())
+	}
+	m.slow = false
+	m.signalDrainedLocked()
+	return list
+}
+
+func (m *Mailbox) signalDrainedLocked() {
+	close(m.drained)
+	m.drained = make(chan struct{})
+}
+
+// Close implements Consumer.
+func (m *Mailbox) Close() {
+	m.s.mailboxes.Delete(m.name)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.closed {
+		m.closed, m.waiting = true, nil
+		m.countLocked(-m.bytes)
+		m.signalDrainedLocked()
+	}
+}
+
+// Cancel implements Consumer.
+func (m *Mailbox) Cancel(context.Context) error {
+	m.Close()
+	return nil
+}
+
+// Settle, Limit, Reclaimed and Flush do nothing, because replies are not acknowledged.
+func (m *Mailbox) Settle(Outcome, ...uint64) {}
+
+func (m *Mailbox) Limit(int) {}
+
+func (m *Mailbox) Reclaimed(...uint64) bool { return false }
+
+func (m *Mailbox) Flush(context.Context) error { return nil }
+
+func (s *Consumers) serveReply(ctx context.Context, _ int32, b []byte) ([]byte, error) {
+	if len(b) == 0 {
+		return nil, clusterwire.ErrMalformed
+	}
+	if b[0] == rpc.OpMailboxExists {
+		if _, ok := s.mailboxes.Load(string(b[1:])); ok {
+			return []byte{1}, nil
+		}
+		return []byte{0}, nil
+	}
+	list, err := rpc.ReadDeliveries(&binfields.Reader{Rest: b[1:]})
+	for _, d := range list {
+		if m, ok := s.mailboxes.Load(d.Message.RoutingKey); ok {
+			m.(*Mailbox).receive(ctx, d.Message)
+		}
+	}
+	return nil, err
+}

@@ -1,0 +1,449 @@
+package leader
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/binfields"
+	"github.com/balsa-broker/balsa/service/queue/host"
+	"github.com/balsa-broker/balsa/service/queue/ledger"
+	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
+)
+
+const (
+	// answerBytes is the size at which no more deliveries are added to the answer to a poll.
+	answerBytes = 64 << 10
+	// deliverAtOnce bounds the deliveries that an answer takes from one queue before it turns to the next.
+	deliverAtOnce = 1000
+	// deliveryOverhead estimates the bytes that an answer needs for each message, apart from its content.
+	deliveryOverhead = 16
+)
+
+// deliveryFeed tracks what this broker has sent to one gateway in answer to its polls, which arrive one at a time.
+// Package rpc describes the protocol.
+type deliveryFeed struct {
+	broker      int32
+	id          uint64
+	incarnation uint64
+	began       time.Time
+
+	poll uint64 // the number of the last poll; guarded by Leaders.mu
+
+	// replaced is set when the gateway has opened a newer feed. This feed must then stop calling Ledger.DrainAssigned,
+	// which reports each new assignment only once.
+	replaced atomic.Bool
+
+	mu      sync.Mutex    // guards dirty, queued and credits
+	dirty   []*Leadership // partitions that may have something to send
+	queued  map[*Leadership]bool
+	wake    chan struct{}
+	credits []credit // granted by the gateway and not yet applied
+
+	// Only the goroutine that answers a poll uses the fields below.
+	queues  map[*Leadership]*feedState
+	scratch []assigned // reused by deliver
+}
+
+// credit is a gateway's permission to send more deliveries to a consumer, starting after the last delivery that the
+// gateway has received.
+type credit struct {
+	l                           *Leadership
+	session, consumer, received uint64
+}
+
+// feedState is what a feed has sent about one partition.
+type feedState struct {
+	session   uint64
+	open      bool
+	asleep    bool                 // the gateway was told not to deliver, because the partition sleeps
+	sent      map[uint64]sentState // by consumer
+	pending   []uint64             // consumers with unsent deliveries, without duplicates
+	isPending map[uint64]bool
+	pruneAt   int // prune runs when t.sent has this many entries
+}
+
+// sentState is the number of the last delivery sent to a consumer, and the bytes sent since its last credit.
+type sentState struct {
+	number uint64
+	bytes  int
+	full   bool // ItemWindowFull was sent
+}
+
+// appendFull tells the gateway that a consumer has used up its byte limit (window), unless the gateway was already
+// told.
+func (t *feedState) appendFull(b []byte, consumer uint64, window int) []byte {
+	was := t.sent[consumer]
+	if was.full || window >= rpc.WindowBytes {
+		return b
+	}
+	was.full = true
+	t.sent[consumer] = was
+	return binary.AppendUvarint(append(b, rpc.ItemWindowFull), consumer)
+}
+
+func newFeedState(session uint64) *feedState {
+	return &feedState{session: session, sent: map[uint64]sentState{}, isPending: map[uint64]bool{}, pruneAt: pruneSent}
+}
+
+// pruneSent is how many entries feedState.sent may gain between two calls of prune. The map keeps growing because every
+// basic.get is a new consumer.
+const pruneSent = 1000
+
+// prune forgets the consumers that the ledger no longer has.
+func (t *feedState) prune(state *ledger.Ledger, broker int32) {
+	if len(t.sent) < t.pruneAt {
+		return
+	}
+	kept := map[uint64]sentState{}
+	state.EachConsumer(broker, func(id uint64) {
+		if n, ok := t.sent[id]; ok {
+			kept[id] = n
+		}
+	})
+	t.sent, t.pruneAt = kept, 2*len(kept)+pruneSent
+}
+
+func (t *feedState) add(consumer uint64) {
+	if !t.isPending[consumer] {
+		t.isPending[consumer] = true
+		t.pending = append(t.pending, consumer)
+	}
+}
+
+func newFeed(broker int32, run, id uint64) *deliveryFeed {
+	return &deliveryFeed{
+		broker: broker, incarnation: run, id: id, poll: 1, began: time.Now(),
+		queued: map[*Leadership]bool{}, wake: make(chan struct{}, 1), queues: map[*Leadership]*feedState{},
+	}
+}
+
+// markDirty makes the feed check l for something to send.
+func (w *deliveryFeed) markDirty(l *Leadership) {
+	w.mu.Lock()
+	if !w.queued[l] {
+		w.queued[l] = true
+		w.dirty = append(w.dirty, l)
+	}
+	w.mu.Unlock()
+	select {
+	case w.wake <- struct{}{}:
+	default:
+	}
+}
+
+// next applies the credits, and takes the first partition from w.dirty. That is one step, because a partition whose
+// credit arrived in between would get no further turn.
+func (w *deliveryFeed) next() *Leadership {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.applyCreditsLocked()
+	if len(w.dirty) == 0 {
+		return nil
+	}
+	l := w.dirty[0]
+	w.dirty[0] = nil
+	w.dirty = w.dirty[1:]
+	delete(w.queued, l)
+	return l
+}
+
+// serveDeliver answers a gateway's poll.
+func (s *Leaders) serveDeliver(ctx context.Context, from int32, request []byte) ([]byte, error) {
+	if len(request) < 16 {
+		return nil, clusterwire.ErrMalformed
+	}
+	run, id := binary.BigEndian.Uint64(request), binary.BigEndian.Uint64(request[8:])
+	r := binfields.Reader{Rest: request[16:]}
+	number, window := r.Uvarint(), rpc.WindowBytes
+	if len(r.Rest) > 0 {
+		window = int(min(r.Uvarint(), rpc.WindowBytes))
+	}
+	if r.Bad {
+		return nil, clusterwire.ErrMalformed
+	}
+	latest := s.noteContact(from, run)
+	again := binary.BigEndian.AppendUint64([]byte{rpc.ItemRestart}, latest)
+	if run < latest {
+		return again, nil
+	}
+	w := s.feedOf(from, run, id, number)
+	if w == nil {
+		return again, nil
+	}
+	timer := time.NewTimer(rpc.PollTime)
+	defer timer.Stop()
+	for {
+		answer := w.collect(nil, window)
+		if s.predatesPause(w) {
+			return again, nil
+		}
+		if len(answer) > 0 {
+			return answer, nil
+		}
+		select {
+		case <-w.wake:
+		case <-timer.C:
+			return nil, nil
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-s.Ctx.Done():
+			return nil, host.ErrStopping
+		}
+	}
+}
+
+// grantCredit passes a credit to the gateway's feed.
+func (s *Leaders) grantCredit(broker int32, r credit) {
+	for _, w := range s.allFeeds() {
+		if w.broker == broker {
+			w.mu.Lock()
+			w.credits = append(w.credits, r)
+			w.mu.Unlock()
+			w.markDirty(r.l)
+		}
+	}
+}
+
+func (w *deliveryFeed) applyCreditsLocked() {
+	for _, r := range w.credits {
+		if t := w.queues[r.l]; t != nil && t.session == r.session {
+			t.sent[r.consumer] = sentState{number: max(t.sent[r.consumer].number, r.received)}
+			t.add(r.consumer)
+		}
+	}
+	w.credits = nil
+}
+
+// collect appends the unsent deliveries of all partitions in w.dirty to an answer. The argument `window` limits the
+// bytes for each consumer.
+func (w *deliveryFeed) collect(b []byte, window int) []byte {
+	var again []*Leadership
+	for len(b) < answerBytes {
+		l := w.next()
+		if l == nil {
+			break
+		}
+		if !l.Active() {
+			if w.queues[l] != nil {
+				delete(w.queues, l)
+				b = appendLeaderItem(b, rpc.ItemNotLeader, l)
+			}
+			continue
+		}
+		if l.log.Asleep() {
+			b = w.reportAsleep(b, l)
+			continue
+		}
+		if !l.verifiedSince(l.s.pauses.tick()) {
+			l.s.Go(func() {
+				if l.verify(l.ctx) == nil {
+					w.markDirty(l)
+				}
+			})
+			continue
+		}
+		var more bool
+		if b, more = w.deliver(b, l, window); more {
+			again = append(again, l)
+		}
+	}
+	for _, l := range again {
+		w.markDirty(l)
+	}
+	return b
+}
+
+func appendLeaderItem(b []byte, item byte, l *Leadership) []byte {
+	b = rpc.AppendKey(append(b, item), l.key)
+	return binary.AppendUvarint(b, uint64(l.electedEpoch()))
+}
+
+// assigned is a delivery to a consumer.
+type assigned struct {
+	consumer uint64
+	ledger.Delivery
+}
+
+// deliver appends the unsent deliveries of one partition. The result `more` reports whether some deliveries did not
+// fit.
+func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, more bool) {
+	t := w.queues[l]
+	var full []uint64
+	list := w.scratch[:0]
+	var session uint64
+	var open bool
+	var end int64
+	l.View(func(state *ledger.Ledger) {
+		session, _, open = state.Session(w.broker)
+		if w.replaced.Load() || session == 0 || rpc.IncarnationOf(session) != w.incarnation {
+			t = nil
+			return
+		}
+		if t == nil || t.session != session {
+			t = newFeedState(session)
+			state.EachConsumer(w.broker, t.add)
+		}
+		t.prune(state, w.broker)
+		end = state.End()
+		state.DrainAssigned(w.broker, t.add)
+		for len(t.pending) > 0 && len(list) < deliverAtOnce {
+			id := t.pending[0]
+			t.pending = t.pending[1:]
+			delete(t.isPending, id)
+			if t.sent[id].bytes >= window {
+				full = append(full, id)
+				continue // the window is full; a credit puts the consumer back in t.pending
+			}
+			consumer := ledger.Consumer{Session: ledger.Session{Broker: w.broker, Number: session}, ID: id}
+			state.EachUnacked(consumer, t.sent[id].number, func(d ledger.Delivery) bool {
+				if len(list) == deliverAtOnce {
+					t.add(id)
+					return false
+				}
+				list = append(list, assigned{id, d})
+				return true
+			})
+		}
+	})
+	w.scratch = list
+	if t == nil {
+		delete(w.queues, l)
+		return b, false
+	}
+	l.touch() // Maintain tells the gateway if the leader's disk hangs
+	header := len(b)
+	b = appendLeaderItem(b, rpc.ItemLeader, l)
+	b = binary.AppendUvarint(b, session)
+	if open {
+		b = append(b, 1)
+	} else {
+		b = append(b, 0)
+	}
+	start := len(b)
+	var skipped []ledger.Command
+	unreadable := false
+	delivered := 0 // bytes
+	for _, id := range full {
+		b = t.appendFull(b, id, window)
+	}
+	for i, a := range list {
+		if t.sent[a.consumer].bytes >= window {
+			b = t.appendFull(b, a.consumer, window)
+			continue
+		}
+		if len(b) >= answerBytes {
+			t.resume(list[i:])
+			more = true
+			break
+		}
+		m, err := l.messages.read(l, a.Offset, end)
+		if expired := err == nil && l.expired(&a.Delivery, &m); expired || errors.Is(err, rpc.ErrNoMessage) {
+			outcome := ledger.Acked
+			if expired {
+				outcome = ledger.Expired
+			}
+			skipped = append(skipped, ledger.Command{
+				Kind: ledger.Settle, Session: ledger.Session{Broker: w.broker, Number: session}, Consumer: a.consumer, Outcome: outcome,
+				Ranges: []ledger.Range{{First: a.Number, Last: a.Number}},
+			})
+			m = stored{}
+			b = binary.AppendUvarint(append(b, rpc.ItemSkipped), a.consumer)
+			b = binary.AppendUvarint(b, a.Number)
+		} else if err != nil {
+			l.s.Log.Error("A message cannot be read", "queue", l.queue, "offset", a.Offset, "err", err)
+			t.resume(list[i:])
+			unreadable = true
+			time.AfterFunc(time.Second, func() { w.markDirty(l) })
+			break
+		} else {
+			b = reserve(b, &m.message, len(list)-i, window)
+			b = rpc.AppendDelivery(b, a.consumer, &a.Delivery, &m.message)
+			delivered += m.message.Size()
+		}
+		was := t.sent[a.consumer]
+		t.sent[a.consumer] = sentState{number: a.Number, bytes: was.bytes + m.message.Size()}
+	}
+	l.s.volumes.delivered(l.key.Topic, delivered)
+	if len(skipped) > 0 {
+		// If the proposal fails, the next leader skips these messages again.
+		l.s.Go(func() { _ = l.propose(&proposal{commands: skipped}) })
+	}
+	known := w.queues[l]
+	w.queues[l] = t
+	more = (more || len(t.pending) > 0) && !unreadable
+	if len(b) == start && known == t && t.open == open && !t.asleep {
+		return b[:header], more // nothing has changed, so omit the partition
+	}
+	t.open, t.asleep = open, false
+	return b, more
+}
+
+// reserve makes room in a full answer for n more messages, on the assumption that they all have the size of m. Growing
+// the answer with append alone would allocate four times its final size.
+func reserve(b []byte, m *message.Message, n, window int) []byte {
+	size := m.Size() + len(m.Exchange) + len(m.RoutingKey) + deliveryOverhead
+	if cap(b)-len(b) >= size {
+		return b
+	}
+	return slices.Grow(b, min(n*size, min(answerBytes-len(b), window)+size))
+}
+
+// resume marks the consumers of unsent deliveries as pending, so that the next answer includes those deliveries.
+func (t *feedState) resume(rest []assigned) {
+	for _, a := range rest {
+		t.add(a.consumer)
+	}
+}
+
+// notifyFeeds tells the feeds of all gateways to check the partition, for example after a change of leader.
+func (l *Leadership) notifyFeeds() {
+	for _, w := range l.s.allFeeds() {
+		w.markDirty(l)
+	}
+}
+
+// notifySessions is like notifyFeeds, but skips the gateways that have never had a session in the ledger. Their feeds
+// have nothing to send, and waking them for each log entry would cost more with every broker of the cluster.
+func (l *Leadership) notifySessions() {
+	for _, w := range l.s.allFeeds() {
+		var session uint64
+		l.View(func(state *ledger.Ledger) { session, _, _ = state.Session(w.broker) })
+		if session != 0 {
+			w.markDirty(l)
+		}
+	}
+}
+
+// feedOf returns the feed to which a poll belongs, or nil if the gateway must open a new one.
+func (s *Leaders) feedOf(broker int32, run, id, request uint64) *deliveryFeed {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	w := s.feeds[broker]
+	switch {
+	case w != nil && w.id == id && w.poll+1 == request:
+		w.poll = request
+		return w
+	case request != 1:
+		return nil
+	}
+	if w != nil {
+		w.replaced.Store(true)
+	}
+	w = newFeed(broker, run, id)
+	s.feeds[broker] = w
+	s.feedList.Store(new(slices.Collect(maps.Values(s.feeds))))
+	for _, l := range s.leaderships {
+		w.markDirty(l)
+	}
+	return w
+}
+
+func (s *Leaders) allFeeds() []*deliveryFeed { return *s.feedList.Load() }

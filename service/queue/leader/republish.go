@@ -1,0 +1,437 @@
+package leader
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/memory"
+	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/service/queue/deadletter"
+	"github.com/balsa-broker/balsa/service/queue/ledger"
+	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/options"
+	"github.com/balsa-broker/balsa/service/queue/router"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
+)
+
+const (
+	// maxInFlight bounds the messages of one partition that are being republished.
+	maxInFlight = 1000
+	// A partition stops republishing when its unconfirmed messages reach maxInFlightBytes. The limit is needed because
+	// a target without a leader may not confirm messages for a long time.
+	maxInFlightBytes = 16 << 20
+	// republishRetry is the pause before a failed attempt is repeated.
+	republishRetry = time.Second
+)
+
+// republisher publishes the messages that must be dead-lettered or forwarded. The ledger assigns these messages to the
+// built-in consumer ledger.Republisher. A message is settled when all its targets have confirmed it. If the leader
+// fails before that, the next leader publishes the message again.
+type republisher struct {
+	inFlight atomic.Int64 // messages taken from the ledger and not yet settled
+	bytes    atomic.Int64 // the size of the messages that are published and not yet confirmed
+	warned   atomic.Bool  // the warning about an oversized message was already logged
+	// warnedOfTopic is set once the warning about a half message without a topic was logged.
+	warnedOfTopic  atomic.Bool
+	warnedOfSchema atomic.Bool               // a message that schema validation rejects has been logged
+	registryFailed atomic.Pointer[time.Time] // when a wait for the schema registry last failed
+
+	mu      sync.Mutex // guards the fields below
+	after   uint64     // the delivery number of the last message taken
+	done    []ledger.Range
+	logging bool
+}
+
+// publishDeadLetters starts to republish the messages that are to be dead-lettered or forwarded.
+func (l *Leadership) publishDeadLetters(limits *options.Queue) {
+	if limits.NoRepublish {
+		return
+	}
+	b := &l.republisher
+	var list []ledger.Delivery
+	var end int64
+	l.View(func(state *ledger.Ledger) {
+		end = state.End()
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		room := maxInFlight - int(b.inFlight.Load())
+		state.EachUnacked(ledger.Republisher, b.after, func(d ledger.Delivery) bool {
+			if room--; room < 0 {
+				return false
+			}
+			list = append(list, d)
+			b.after = d.Number
+			return true
+		})
+		b.inFlight.Add(int64(len(list)))
+	})
+	// Forwarded messages are ordered by due time and scattered over many batches, so read them in one pass.
+	if limits.Forwarding != nil && !l.half {
+		offsets := make([]int64, len(list))
+		for i := range list {
+			offsets[i] = list[i].Offset
+		}
+		l.cacheMessages(offsets, end)
+	}
+	for i := range list {
+		if l.republisherFull() {
+			b.mu.Lock()
+			b.after = list[i].Number - 1
+			b.mu.Unlock()
+			b.inFlight.Add(-int64(len(list) - i))
+			l.schedule(republishRetry)
+			return
+		}
+		confirm := &republication{l: l, delivery: list[i], end: end, destination: toExchange}
+		if list[i].Reason == ledger.ReasonForward && limits.Forwarding != nil {
+			confirm.destination = toTarget
+		}
+		l.republish(limits, confirm)
+	}
+}
+
+// republisherFull reports whether republishing must wait for earlier messages. While the broker's memory for messages
+// is full, each partition republishes only a little, and nothing once the pool holds twice its limit.
+func (l *Leadership) republisherFull() bool {
+	bytes, pool := l.republisher.bytes.Load(), &l.s.Memory.Publishes
+	return bytes >= maxInFlightBytes || (bytes > memory.Small && pool.Full()) || pool.Used() >= 2*pool.Limit()
+}
+
+// republish makes one attempt to forward or dead-letter a message, and reports the outcome to the given republication.
+func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
+	if l.ctx.Err() != nil {
+		return
+	}
+	if confirm.destination == toOwnQueue {
+		limits = limits.WithOwnDLQ(l.name().Name)
+	}
+	d := &confirm.delivery
+	confirm.limits = limits
+	if l.republisherFull() || !l.s.Node.Leased() {
+		confirm.retry()
+		return
+	}
+	m, err := l.messages.read(l, d.Offset, confirm.end)
+	if errors.Is(err, rpc.ErrNoMessage) || (err == nil && !limits.DeadLetters) {
+		confirm.settle()
+		return
+	}
+	if err != nil {
+		l.s.Log.Error("A message that is to be dead-lettered or forwarded cannot be read", "queue", l.queue, "offset",
+			d.Offset, "err", err)
+		confirm.retry()
+		return
+	}
+	// Many queues may have been reading at the same time.
+	pool, size := &l.s.Memory.Publishes, int64(m.message.Size())
+	if l.republisherFull() {
+		confirm.retry()
+		return
+	}
+	pool.Add(size)
+	defer pool.Release(size) // the producer counts its copy from then on
+	confirm.size = inFlightSize(&m.message)
+	l.republisher.bytes.Add(confirm.size)
+	if confirm.destination == toTarget {
+		if err := l.forward(limits.Forwarding, &m, confirm); err != nil {
+			confirm.Confirmed(nil, err)
+		}
+		return
+	}
+	vhost := l.name().VHost
+	publish := func() {
+		letter, err := l.deadLetter(&m.message, d.Reason, limits)
+		routed := false
+		if err == nil {
+			routed, err = l.s.publisher.Route(vhost, &letter.Message, letter.Cycles, confirm, d.Number)
+		}
+		if !routed {
+			// Unroutable messages would pile up and block forwarding, so send them to the queue's own dead-letter
+			// queue.
+			if limits.Forwarding != nil {
+				confirm.destination = toOwnQueue
+			}
+			confirm.Confirmed(nil, errors.Join(err, errNoRoute))
+		}
+	}
+	if !limits.OwnDLQ || l.s.Node.Image().Queue(vhost, *limits.DeadLetterKey) != nil {
+		publish()
+		return
+	}
+	l.s.Go(func() { // the declaration may be slow, and must not block the queue's other work
+		if _, err := l.s.topology.Ensure(vhost, *limits.DeadLetterKey, nil); err != nil {
+			l.s.Log.Debug("A dead-letter queue cannot be declared", "queue", *limits.DeadLetterKey, "err", err)
+		}
+		publish()
+	})
+}
+
+// deadLetterRefused dead-letters the messages that a full queue with reject-publish-dlx has refused. Their publishers
+// receive a nack, so each message is tried only once, and is dropped if too many bytes are in flight.
+func (l *Leadership) deadLetterRefused(b record.Batch) {
+	limits := l.maintenance.limits.Load()
+	if limits == nil || !limits.DeadLetterRejected || !limits.DeadLetters {
+		return
+	}
+	parser := l.parser()
+	_ = record.ForEach(b, record.Limits{}, func(r *record.Record) bool { // already validated
+		m := parser.Parse(r)
+		if l.republisher.bytes.Load() >= maxInFlightBytes {
+			return false
+		}
+		if letter, err := l.deadLetter(&m, ledger.ReasonMaxLength, limits); err == nil {
+			size := refusedConfirmer{&l.republisher, inFlightSize(&m)}
+			l.republisher.bytes.Add(size.bytes)
+			if routed, _ := l.s.publisher.Route(l.name().VHost, &letter.Message, letter.Cycles, size, 0); !routed {
+				size.Confirmed(nil, nil)
+			}
+		}
+		return true
+	})
+}
+
+// inFlightSize estimates the memory that a republished message needs.
+func inFlightSize(m *message.Message) int64 { return int64(m.Size() + 1<<10) }
+
+// refusedConfirmer releases the in-flight bytes of a refused message. It ignores the outcome.
+type refusedConfirmer struct {
+	republisher *republisher
+	bytes       int64
+}
+
+func (r refusedConfirmer) Confirmed([]uint64, error) { r.republisher.bytes.Add(-r.bytes) }
+
+// name returns the virtual host and the name of the queue.
+func (l *Leadership) name() meta.QueueName {
+	if t := l.s.Node.Image().TopicByID(l.key.Topic); t != nil && t.Queue != nil {
+		return t.Queue.Key()
+	}
+	return meta.QueueName{VHost: meta.DefaultVHost, Name: l.queue}
+}
+
+func (l *Leadership) deadLetter(
+	m *message.Message, reason ledger.Reason, limits *options.Queue,
+) (*deadletter.Letter, error) {
+	now, _ := l.s.Clock()
+	return deadletter.New(m, deadletter.Death{
+		Queue: l.name().Name, Reason: reason, Time: time.UnixMilli(now), Exchange: limits.DeadLetterExchange, Key: limits.DeadLetterKey,
+	})
+}
+
+var errNoRoute = errors.New("queue: the dead-lettered message is unroutable")
+
+// destination is where a message is republished. A forwarding queue tries the destinations in this order.
+type destination int
+
+const (
+	toTarget   destination = iota // forward the message
+	toExchange                    // dead-letter it to the dead-letter exchange
+	toOwnQueue                    // dead-letter it to the queue's own dead-letter queue
+)
+
+// republication is the state of republishing one message, across all attempts. The attempts are sequential.
+type republication struct {
+	l           *Leadership
+	limits      *options.Queue
+	delivery    ledger.Delivery
+	end         int64
+	size        int64       // the bytes that this message has added to republisher.bytes
+	destination destination // where the current attempt sends the message
+
+	storedIn sync.Map // the IDs of the target topics that have stored the message; retries skip them
+}
+
+// targetConfirmer records that one of several targets has stored a message.
+type targetConfirmer struct {
+	all      message.Confirmer
+	storedIn *sync.Map
+	topic    meta.TopicID
+}
+
+// Confirmed is called by the target's producer.
+func (c targetConfirmer) Confirmed(tags []uint64, err error) {
+	if err == nil {
+		c.storedIn.Store(c.topic, nil)
+	}
+	c.all.Confirmed(tags, err)
+}
+
+// ForTarget implements message.RetryConfirmer.
+func (c *republication) ForTarget(target [16]byte, all message.Confirmer) message.Confirmer {
+	if _, ok := c.storedIn.Load(meta.TopicID(target)); ok {
+		return nil
+	}
+	return targetConfirmer{all, &c.storedIn, target}
+}
+
+// Confirmed settles the message or schedules a retry. Dead-lettering is retried only with the at-least-once strategy.
+// Forwarding is always retried, and falls back to dead-lettering if it can never succeed.
+func (c *republication) Confirmed(_ []uint64, err error) {
+	c.l.republisher.bytes.Add(-c.size)
+	switch {
+	case c.destination == toTarget && err == nil:
+		c.l.s.Counters.Forwarded.Add(1)
+	case c.destination == toTarget:
+		if errors.Is(err, errNoTarget) || errors.Is(err, rpc.ErrTooLarge) {
+			c.destination = toExchange
+			c.storedIn.Clear() // no target has the dead-lettered form of the message yet
+		}
+		c.retry()
+		return
+	case err == nil:
+		c.l.s.Counters.DeadLettersStored.Add(1)
+	case c.limits.AtLeastOnce:
+		if errors.Is(err, rpc.ErrTooLarge) && !c.l.republisher.warned.Swap(true) {
+			c.l.s.Log.Warn("A dead-lettered message waits because it is too large: raise max.message.bytes of the dead-letter queue's topic",
+				"queue", c.l.queue, "offset", c.delivery.Offset, "bytes", c.size)
+		}
+		c.retry()
+		return
+	default:
+		c.l.s.Counters.DeadLettersDropped.Add(1)
+	}
+	c.settle()
+}
+
+func (c *republication) retry() {
+	time.AfterFunc(republishRetry, func() {
+		c.l.s.Go(func() {
+			if limits := c.l.maintenance.limits.Load(); limits != nil { // the options may have changed
+				c.l.republish(limits, c)
+			}
+		})
+	})
+}
+
+func (c *republication) settle() {
+	b, n := &c.l.republisher, c.delivery.Number
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if last := len(b.done) - 1; last >= 0 && b.done[last].Last+1 == n {
+		b.done[last].Last = n
+	} else {
+		b.done = append(b.done, ledger.Range{First: n, Last: n})
+	}
+	if !b.logging {
+		b.logging = true
+		c.l.s.Go(c.l.settleRepublished)
+	}
+}
+
+// settleRepublished logs the settlement of republished messages until none is left.
+func (l *Leadership) settleRepublished() {
+	b := &l.republisher
+	for {
+		b.mu.Lock()
+		done := b.done
+		b.done = nil
+		if len(done) == 0 || l.ctx.Err() != nil {
+			b.logging = false
+			b.mu.Unlock()
+			return
+		}
+		b.mu.Unlock()
+		var count int64
+		var commands []ledger.Command
+		for some := range slices.Chunk(done, ledger.MaxRanges) {
+			commands = append(commands, ledger.Command{Kind: ledger.Settle, Ranges: some})
+		}
+		for _, r := range done {
+			count += int64(r.Last - r.First + 1)
+		}
+		if l.propose(&proposal{commands: commands}) != nil {
+			b.mu.Lock()
+			b.done = append(done, b.done...)
+			b.mu.Unlock()
+			if l.s.Sleep(republishRetry) != nil {
+				return
+			}
+			continue
+		}
+		b.inFlight.Add(-count)
+		l.schedule(0) // more messages may be waiting
+	}
+}
+
+// errNoTarget means that a message that is to be forwarded has no target.
+var errNoTarget = errors.New("queue: the forwarded message is unroutable")
+
+// forward publishes a message that is due or committed, with the key and headers of its record. If forward returns an
+// error, the confirmer is not called.
+func (l *Leadership) forward(f *options.Forwarding, from *stored, c message.Confirmer) (err error) {
+	vhost, m := l.name().VHost, &message.Message{}
+	*m = from.message
+	var to []router.Target
+	if l.brokerOnly {
+		to = l.s.namedTarget(m)
+		if to == nil && !l.republisher.warnedOfTopic.Swap(true) {
+			l.s.Log.Warn("Committed half messages become dead letters, because their topic was deleted or replaced: "+
+				"deliver them with `balsa queue redrive --to TOPIC`", "queue", l.name().Name)
+		}
+	} else if f.Exchange == "" {
+		to = l.s.queueTarget(vhost, *f.Key)
+		if m.Exchange == "" {
+			m.RoutingKey = *f.Key
+		}
+	} else {
+		m.Exchange = f.Exchange
+		if f.Key != nil {
+			m.RoutingKey = *f.Key
+		}
+		if to, err = router.RouteLetter(l.s.Node.Image(), vhost, m, nil); err != nil {
+			return errors.Join(errNoTarget, err)
+		}
+		to = slices.DeleteFunc(to, forwards) // another forwarding queue could form an endless loop
+	}
+	// The message stays marked as dead-lettered, so that the next queue can also detect cycles.
+	if m.Letter {
+		letter := deadletter.Of(m)
+		to = slices.DeleteFunc(to, func(t router.Target) bool { return t.Topic.Queue != nil && letter.Cycles(t.Topic.Queue.Name) })
+	}
+	to = slices.DeleteFunc(to, holdsRegistry)
+	if len(to) == 0 {
+		return errNoTarget
+	}
+	if from.key != nil {
+		for i := range to {
+			to[i].Key, to[i].Keyed = string(from.key), true
+		}
+	}
+	validated := l.brokerOnly || (f.Exchange == "" && !l.half) // when it was published; see validate.FixedTarget
+	if !validated && !m.Letter {
+		if err := l.checkForwarded(to, m); err != nil {
+			return err
+		}
+	}
+	if due := from.message.StoredDelay(from.time, true); due > 0 {
+		// A Kafka client gave a relative delay, which must not start again at the target.
+		if m.StoredDelay(from.time, false) != due {
+			m = m.With(message.HeaderDeliverAt, due)
+		}
+		if now, trusted := l.clock(); l.half && (due > now || !trusted) {
+			m.Delayed = true
+			if err := l.s.topology.RedirectDelayed(vhost, to); err != nil {
+				return err
+			}
+		}
+	}
+	l.s.sendForwarded(to, from.key, m, c)
+	return nil
+}
+
+// queueTarget returns the named queue or stream as the only target. It returns nil if the queue is missing or is itself
+// a forwarding queue. It bypasses the default exchange, which would also route by the header CC, to queues for which no
+// permission was checked.
+func (s *Leaders) queueTarget(vhost, name string) []router.Target {
+	t := s.Node.Image().Queue(vhost, name)
+	if t == nil || t.Queue.Forwards() {
+		return nil
+	}
+	return []router.Target{{Topic: t}}
+}
+
+func forwards(t router.Target) bool { return t.Topic.Queue.Forwards() }

@@ -1,0 +1,176 @@
+package leader
+
+import (
+	"context"
+	"sync"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/queue/ledger"
+	"github.com/balsa-broker/balsa/service/queue/options"
+)
+
+// This file keeps the settings of a ledger in line with the options of its queue. The settings do not matter to a queue
+// without messages, so such a queue is not woken for them. They are logged before its next message or consumer instead
+// (rule Q22).
+
+// noPolicies stands for the nil value of meta.Image.Policies.
+var noPolicies = new(meta.Policies)
+
+// policiesOf returns a value that changes whenever the policies change, and is never nil.
+func policiesOf(img *meta.Image) *meta.Policies {
+	if img.Policies == nil {
+		return noPolicies
+	}
+	return img.Policies
+}
+
+// limits returns the options of the queue. It returns nil if the queue is being deleted or l is nil.
+func (l *Leadership) limits() *options.Queue {
+	if l == nil {
+		return nil
+	}
+	if known := l.maintenance.limits.Load(); known != nil {
+		return known
+	}
+	return options.ForQueue(l.s.Node.Image(), l.key.Topic) // the options were not needed yet
+}
+
+// initSettings logs the ledger settings of a new queue that is awake, before its first leader logs any other command.
+func (l *Leadership) initSettings() {
+	if !l.s.Serving() || l.log.Asleep() {
+		return // before the broker serves, a queue is being reopened, so it is not new
+	}
+	limits := options.ForQueue(l.s.Node.Image(), l.key.Topic)
+	if limits == nil {
+		return
+	}
+	l.maintenance.limits.Store(limits)
+	var commands []ledger.Command
+	l.View(func(state *ledger.Ledger) { commands = limits.Changes(state) })
+	if len(commands) > 0 {
+		l.submit(&proposal{commands: commands})
+	}
+}
+
+// settingsLogged reports whether the ledger's settings reflect the newest policies that this broker knows.
+func (l *Leadership) settingsLogged() bool {
+	return l.maintenance.logged.Load() == policiesOf(l.s.Node.Image())
+}
+
+// syncSettings returns the current options of the queue, and logs commands that update the ledger's settings to match.
+func (l *Leadership) syncSettings() *options.Queue {
+	t := &l.maintenance
+	if l.settingsLogged() {
+		return t.limits.Load()
+	}
+	t.settingsMu.Lock()
+	defer t.settingsMu.Unlock()
+	limits, policies := l.parseOptionsLocked()
+	if policies == nil || t.logged.Load() == policies {
+		return limits
+	}
+	var commands []ledger.Command
+	l.View(func(state *ledger.Ledger) { commands = limits.Changes(state) })
+	if len(commands) == 0 || l.propose(&proposal{commands: commands}) == nil {
+		t.logged.Store(policies)
+	}
+	return limits
+}
+
+// currentLimits is like syncSettings, but does not wake a queue without messages.
+func (l *Leadership) currentLimits() *options.Queue {
+	if l.settingsLogged() || !l.asleepAndEmpty() {
+		return l.syncSettings()
+	}
+	l.maintenance.settingsMu.Lock()
+	defer l.maintenance.settingsMu.Unlock()
+	limits, _ := l.parseOptionsLocked()
+	return limits
+}
+
+// parseOptionsLocked parses the queue's options again if the policies have changed. It returns the options and the
+// policies that they reflect. If the queue is being deleted, it returns the last known options and no policies. The
+// caller holds settingsMu, so that older options never replace newer ones.
+func (l *Leadership) parseOptionsLocked() (*options.Queue, *meta.Policies) {
+	t, img := &l.maintenance, l.s.Node.Image()
+	policies := policiesOf(img)
+	if t.parsed.Load() != policies {
+		limits := options.ForQueue(img, l.key.Topic)
+		if limits == nil {
+			return t.limits.Load(), nil
+		}
+		t.logged.Store(nil)
+		t.limits.Store(limits)
+		t.parsed.Store(policies)
+	}
+	return t.limits.Load(), policies
+}
+
+// applyPolicies logs the settings from the newest policies in the busy queues that this broker leads. A request that
+// changes a policy waits for this function. The other queues log their settings before they store a message or report
+// their length, or when Maintain notices the change.
+func (s *Leaders) applyPolicies(ctx context.Context) {
+	policies := policiesOf(s.Node.Image())
+	if s.policiesApplied.Load() == policies {
+		return
+	}
+	leads := s.visits.list()
+	done := make(chan struct{})
+	s.Go(func() {
+		defer close(done)
+		var all sync.WaitGroup
+		for _, l := range leads {
+			if !l.log.Asleep() {
+				all.Go(func() { l.syncSettings() })
+			}
+		}
+		all.Wait()
+		s.policiesApplied.Store(policies)
+	})
+	select {
+	case <-done:
+	case <-ctx.Done():
+	case <-s.Ctx.Done():
+	}
+}
+
+// acceptsAppends reports whether the ledger's settings reflect every completed policy change. If they do not, a limit
+// that has been removed could still drop a new message.
+func (l *Leadership) acceptsAppends() bool {
+	if !l.s.Node.Leased() {
+		return false
+	}
+	l.syncSettings()
+	return l.settingsLogged()
+}
+
+// PrepareAppend must be called before a front end appends directly to a partition of a queue. It returns nil if the
+// append may follow immediately. Otherwise it starts to log the ledger's settings, and the result reports whether that
+// has succeeded.
+func (s *Leaders) PrepareAppend(key meta.PartitionKey) <-chan bool {
+	l := s.LeadershipOf(key)
+	if l != nil && l.settingsLogged() {
+		return nil
+	}
+	done := make(chan bool, 1)
+	if l == nil {
+		done <- false
+		return done
+	}
+	s.Go(func() {
+		l.syncSettings()
+		done <- l.settingsLogged()
+	})
+	return done
+}
+
+// limitsCurrent reports whether the given options reflect every completed policy change. Call it after choosing the
+// messages that exceed a limit, and before logging their removal. This ensures that a limit never removes a message
+// that was confirmed after the limit was deleted.
+func (l *Leadership) limitsCurrent(limits *options.Queue) bool {
+	if l.s.Node.Leased() && l.syncSettings() == limits {
+		return true
+	}
+	l.retrySoon()
+	return false
+}

@@ -1,0 +1,264 @@
+package producer
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/memory"
+	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
+	"github.com/balsa-broker/balsa/service/queue/router"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
+)
+
+// Publish routes a message to queues and streams, and later reports the outcome to c. If the message is unroutable or
+// there is an error, c is not called. The message is copied. Messages from one goroutine keep their order in each
+// partition. Publish waits while the broker has no metadata lease.
+func (s *Producers) Publish(
+	vhost string, m *message.Message, c message.Confirmer, tag uint64,
+) (routed bool, err error) {
+	if err := s.AwaitLease(s.Ctx); err != nil {
+		return false, err
+	}
+	return s.Route(vhost, m, nil, c, tag)
+}
+
+// Route is like Publish, but does not wait for the metadata lease. If the function `without` is not nil, Route skips
+// the queues for which it returns true.
+func (s *Producers) Route(
+	vhost string, m *message.Message, without func(queue string) bool, c message.Confirmer, tag uint64,
+) (routed bool, err error) {
+	if err := s.checkSize(m); err != nil {
+		return false, err
+	}
+	if id, ok := rpc.MailboxBroker(m.RoutingKey); ok && m.Exchange == "" {
+		known := s.Node.Image().Brokers[id] != nil
+		if known {
+			s.sendReply(id, m, c, tag)
+		}
+		return known, nil
+	}
+	list := targets.Get().(*[]router.Target)
+	to, err := (*list)[:0], error(nil)
+	defer func() {
+		clear(to) // a pooled list must not keep old metadata alive
+		*list = to
+		targets.Put(list)
+	}()
+	if m.Letter {
+		to, err = router.RouteLetter(s.Node.Image(), vhost, m, to)
+	} else {
+		to, err = router.Route(s.Node.Image(), vhost, m, to)
+	}
+	if err != nil {
+		return false, routingError(err, vhost, m.Exchange)
+	}
+	to = slices.DeleteFunc(to, func(t router.Target) bool {
+		return s.OwnerStopped(t.Topic) || (m.Letter && t.Topic.HoldsRegistry()) ||
+			(without != nil && t.Topic.Queue != nil && without(t.Topic.Queue.Name))
+	})
+	if m, err = s.prepare(vhost, m, to); err != nil {
+		return false, err
+	}
+	s.Send(to, m, c, tag)
+	return len(to) > 0, nil
+}
+
+// PublishTo is like Publish, but sends the message to one given partition of a queue or stream, without routing. The
+// record key may be nil. To learn the offset, pass a message.OffsetConfirmer.
+func (s *Producers) PublishTo(
+	vhost, queue string, partition int32, key []byte, m *message.Message, c message.Confirmer, tag uint64,
+) error {
+	if err := cmp.Or(s.AwaitLease(s.Ctx), s.checkSize(m)); err != nil {
+		return err
+	}
+	t := s.Node.Image().Queue(vhost, queue)
+	if t == nil || s.OwnerStopped(t) {
+		return refusal.NoQueue(vhost, queue)
+	}
+	if partition < 0 || int(partition) >= len(t.Partitions) {
+		return refusal.Errorf(refusal.Invalid, "queue '%s' has no partition %d", queue, partition)
+	}
+	if !t.HasLedger() && message.MayDelay(m.Properties) {
+		if at, _ := s.deliverAt(m, false); at > 0 { // s.prepare below reports any error
+			return refusal.Errorf(refusal.Unsupported, "a delayed message cannot choose its partition in stream '%s'",
+				queue)
+		}
+	}
+	to := []router.Target{{Topic: t, Key: string(key), Keyed: key != nil}}
+	m, err := s.prepare(vhost, m, to)
+	if err == nil {
+		s.Enqueue(meta.PartitionKey{Topic: t.ID, Partition: partition}, key, forTarget(t, cmp.Or(to[0].Message, m)), c,
+			tag)
+	}
+	return err
+}
+
+// prepare checks a message against the schema rules of its targets, applies its delay headers to them, and validates
+// the message for half queues.
+func (s *Producers) prepare(vhost string, m *message.Message, to []router.Target) (*message.Message, error) {
+	if !m.Letter {
+		if err := s.CheckSchemas(s.Ctx, to, m); err != nil {
+			return nil, err
+		}
+	}
+	if len(to) > 0 && message.MayDelay(m.Properties) {
+		if err := s.applyDelays(vhost, m, to); err != nil {
+			return nil, err
+		}
+	}
+	if !m.Letter && slices.ContainsFunc(to, func(t router.Target) bool { return t.Topic.Queue.Half() }) {
+		return CheckHalf(m)
+	}
+	return m, nil
+}
+
+// CheckHalf validates a message for a half queue. It returns a copy in which Undecided is set, unless the message is a
+// commit or rollback. The distinction matters because commits and rollbacks do not count against x-max-delayed.
+func CheckHalf(m *message.Message) (*message.Message, error) {
+	_, decision, err := m.Half()
+	if err != nil {
+		return nil, refusal.Errorf(refusal.Invalid, "a queue of half messages refuses the message: %v", err)
+	}
+	counted := *m
+	counted.Undecided = decision == ""
+	return &counted, nil
+}
+
+// Send chooses a partition in each target and hands the message to its producer. c is called once, when all targets
+// have answered (rule Q8).
+func (s *Producers) Send(to []router.Target, m *message.Message, c message.Confirmer, tag uint64) {
+	var retried message.RetryConfirmer
+	many := len(to) >= fanoutTargets && s.Node.Image().Feature(meta.FeatureBalsa) >= meta.LightLevel
+	if len(to) > 1 {
+		retried, _ = c.(message.RetryConfirmer)
+		all := &fanoutConfirmer{c: c, tag: [1]uint64{tag}, memory: &s.Memory.Publishes}
+		if many {
+			all.sharedBytes = int64(m.Size())
+			all.memory.Add(all.sharedBytes)
+		}
+		all.left.Store(int32(len(to)))
+		c = all
+	}
+	shared := fanout{s: s}
+	for i := range to {
+		t, c := &to[i], c
+		if retried != nil {
+			wrapped := retried.ForTarget(t.Topic.ID, c)
+			if wrapped == nil {
+				c.Confirmed([]uint64{tag}, nil)
+				continue
+			}
+			c = wrapped
+		}
+		key := meta.PartitionKey{Topic: t.Topic.ID}
+		var recordKey []byte
+		if t.Keyed {
+			recordKey = []byte(t.Key)
+		}
+		if n := len(t.Topic.Partitions); n > 1 && t.Keyed {
+			key.Partition = router.Partition(t.Key, n)
+		} else if n > 1 {
+			key.Partition = int32(s.keyless.Add(1) / StickyMessages % uint64(n))
+		}
+		if m := forTarget(t.Topic, cmp.Or(t.Message, m)); many {
+			shared.enqueue(key, recordKey, m, c, tag)
+		} else {
+			s.Enqueue(key, recordKey, m, c, tag)
+		}
+	}
+	if len(shared.started) > 0 {
+		s.dispatch(shared.started)
+	}
+}
+
+// forTarget returns the version of a message for one target. A half message (Message.Undecided) is marked as delayed
+// only if the target is a half queue.
+func forTarget(t *meta.Topic, m *message.Message) *message.Message {
+	if !m.Undecided || !t.Queue.Half() {
+		return m
+	}
+	waiting := *m
+	waiting.Delayed = true
+	return &waiting
+}
+
+// targets pools the router's result lists, so that routing does not allocate.
+var targets = sync.Pool{New: func() any { return new([]router.Target) }}
+
+// StickyMessages is how many consecutive messages without a key go to the same partition, which keeps batches large.
+const StickyMessages = 64
+
+// routingError converts an error of the router into a refusal.
+func routingError(err error, vhost, exchange string) error {
+	switch {
+	case errors.Is(err, router.ErrNoExchange):
+		return refusal.NoExchange(vhost, exchange)
+	case errors.Is(err, router.ErrInternal):
+		return refusal.Errorf(refusal.Forbidden, "cannot publish to internal exchange '%s' in vhost '%s'", exchange,
+			vhost)
+	}
+	return refusal.Errorf(refusal.Invalid, "%v", err)
+}
+
+// recordOverhead is reserved for the exchange name, the routing key, and the headers of the record and batch.
+const recordOverhead = 2 << 10
+
+// deathHeadroom is reserved for x-death headers, so that a published message still fits when it is dead-lettered.
+const deathHeadroom = 64 << 10
+
+// fanoutConfirmer confirms a message to its publisher once all its targets have answered.
+type fanoutConfirmer struct {
+	c    message.Confirmer
+	tag  [1]uint64
+	left atomic.Int32
+	err  atomic.Pointer[error]
+
+	memory      *memory.Pool
+	sharedBytes int64 // the size of the record that the targets share, or 0
+}
+
+// Confirmed is called by the producer of each target.
+func (s *fanoutConfirmer) Confirmed(tags []uint64, err error) {
+	if err != nil {
+		s.err.Store(&err)
+	}
+	if s.left.Add(-int32(len(tags))) > 0 {
+		return
+	}
+	if s.sharedBytes > 0 {
+		s.memory.Release(s.sharedBytes)
+	}
+	if failed := s.err.Load(); failed != nil {
+		err = *failed
+	}
+	s.c.Confirmed(s.tag[:], err)
+}
+
+// MaxMessageBytes returns the setting balsa.amqp.message.max.bytes, as far as the memory limit allows. The setting has
+// no effect below the feature level meta.TrustLevel, because older brokers refuse requests that are large enough for
+// such messages.
+func (s *Producers) MaxMessageBytes() int {
+	if s.Node.Image().Feature(meta.FeatureBalsa) < meta.TrustLevel {
+		return rpc.MaxMessage
+	}
+	return int(min(int64(s.Node.Config().AMQPMaxMessageBytes()), max(s.Memory.LargestMessage(), rpc.MaxMessage)))
+}
+
+// checkSize refuses a message that is too large to be published. A dead-lettered message is limited only by its target.
+func (s *Producers) checkSize(m *message.Message) error {
+	const reserve = recordOverhead + deathHeadroom
+	size := m.Size()
+	if size <= rpc.MaxMessage-reserve || m.Letter { // the setting is never below MaxMessage
+		return nil
+	}
+	if limit := s.MaxMessageBytes() - reserve; size > limit {
+		return refusal.Errorf(refusal.Invalid,
+			"message size %d is larger than the limit of %d (balsa.amqp.message.max.bytes, or the memory limit)", size, limit)
+	}
+	return nil
+}

@@ -1,0 +1,79 @@
+package producer
+
+import (
+	"context"
+	"sync"
+
+	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/service/queue/ledger"
+	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
+)
+
+// repliesBytes is the size at which a batch of direct replies is closed.
+const repliesBytes = 1 << 20
+
+// replySender sends direct replies to one broker. One request is in flight at a time, and replies that arrive meanwhile
+// form the next request.
+type replySender struct {
+	s  *Producers
+	to int32
+
+	mu      sync.Mutex
+	waiting []replyBatch
+	sending bool
+}
+
+// replyBatch is one request of direct replies, with the publishers that wait for it.
+type replyBatch struct {
+	payload  []byte
+	confirms []confirmation
+}
+
+type confirmation struct {
+	c   message.Confirmer
+	tag uint64
+}
+
+// sendReply publishes a message to a mailbox. The message is confirmed whether it arrives or is lost.
+func (s *Producers) sendReply(to int32, m *message.Message, c message.Confirmer, tag uint64) {
+	v, ok := s.replies.Load(to)
+	if !ok {
+		v, _ = s.replies.LoadOrStore(to, &replySender{s: s, to: to})
+	}
+	r := v.(*replySender)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if n := len(r.waiting); n == 0 || len(r.waiting[n-1].payload) > repliesBytes {
+		r.waiting = append(r.waiting, replyBatch{payload: []byte{rpc.OpReply}})
+	}
+	last := &r.waiting[len(r.waiting)-1]
+	last.payload = rpc.AppendDelivery(last.payload, 0, &ledger.Delivery{Count: 1}, m)
+	last.confirms = append(last.confirms, confirmation{c, tag})
+	if !r.sending {
+		r.sending = true
+		s.Go(r.send)
+	}
+}
+
+func (r *replySender) send() {
+	for {
+		r.mu.Lock()
+		if len(r.waiting) == 0 {
+			r.sending = false
+			r.mu.Unlock()
+			return
+		}
+		next := r.waiting[0]
+		r.waiting = r.waiting[1:]
+		r.mu.Unlock()
+		ctx, cancel := context.WithTimeout(r.s.Ctx, rpc.AttemptTimeout)
+		if _, err := r.s.Node.Call(ctx, r.to, clusterwire.KindReply, next.payload); err != nil {
+			r.s.Log.Debug("Direct replies were lost", "peer", r.to, "messages", len(next.confirms), "err", err)
+		}
+		cancel()
+		for _, h := range next.confirms {
+			h.c.Confirmed([]uint64{h.tag}, nil)
+		}
+	}
+}

@@ -1,0 +1,221 @@
+// Package queuetest starts clusters of queue engines without front ends, for the tests of the engine's parts.
+package queuetest
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/clustertest"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
+	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
+	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/leader"
+)
+
+// Broker is a cluster node with a queue engine, but without protocol listeners.
+type Broker struct {
+	*queue.Service
+	ID   int32
+	dir  string
+	Join []string
+	now  func() time.Time // default: time.Now
+
+	options queue.Options
+
+	SetBack uint64 // simulates a clock that was set back by this many ms before the start
+}
+
+// Hangs is the timeout after which a test assumes that an operation hangs.
+const Hangs = 90 * time.Second
+
+func (b *Broker) Boot(t testing.TB, expect int) {
+	t.Helper()
+	b.options.Logger = testbed.Logger(t, b.ID)
+	s := queue.New(b.options)
+	s.Incarnation.Store(s.Incarnation.Load() - b.SetBack)
+	n := clustertest.Start(t, cluster.Options{
+		NodeID: b.ID, DataDir: b.dir, Join: b.Join, BootstrapExpect: expect,
+		Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9000 + b.ID}}, Now: b.now,
+		Machine: func(t *meta.Topic, p int32) partition.StateMachine { return s.Machine(t, p) },
+	})
+	s.Start(n)
+	b.Service = s
+	t.Cleanup(b.Kill)
+}
+
+// Kill ends the broker as a crash would.
+func (b *Broker) Kill() {
+	b.Stop()
+	b.Node.Kill()
+	b.Close()
+}
+
+// Cluster starts a cluster and waits until its brokers are ready.
+func Cluster(t testing.TB, size int, options ...queue.Options) []*Broker {
+	return ClusterWith(t, size, nil, options...)
+}
+
+// ClusterWith starts a cluster whose last broker uses the given clock.
+func ClusterWith(t testing.TB, size int, now func() time.Time, options ...queue.Options) []*Broker {
+	t.Helper()
+	var brokers []*Broker
+	var nodes []*cluster.Node
+	for i := range size {
+		b := &Broker{ID: int32(i + 1), dir: t.TempDir(), Join: clustertest.Join(nodes...)}
+		if len(options) > 0 {
+			b.options = options[0]
+		}
+		if i == size-1 {
+			b.now = now
+		}
+		b.Boot(t, size)
+		brokers, nodes = append(brokers, b), append(nodes, b.Node)
+	}
+	for _, b := range brokers {
+		b.Join = clustertest.Join(nodes...)
+	}
+	clustertest.WaitReady(t, nodes...)
+	return brokers
+}
+
+// OneBroker starts a cluster of one broker at the given feature level.
+func OneBroker(t testing.TB, level int16, options ...queue.Options) *queue.Service {
+	t.Helper()
+	o := append(options, queue.Options{})[0]
+	o.Logger = testbed.Logger(t, 1)
+	s := queue.New(o)
+	n := clustertest.Start(t, cluster.Options{
+		Features: map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: level}},
+		Machine: func(t *meta.Topic, p int32) partition.StateMachine {
+			if t.HasLedger() {
+				return s.Machine(t, p)
+			}
+			return nil
+		},
+	})
+	s.Start(n)
+	t.Cleanup(func() {
+		s.Stop()
+		n.Kill()
+		s.Close()
+	})
+	clustertest.WaitReady(t, n)
+	return s
+}
+
+func Succeeds(t *testing.T, errs ...error) {
+	t.Helper()
+	testkit.Must(t, errors.Join(errs...))
+}
+
+func LeaderOf(t *testing.T, brokers []*Broker, key meta.PartitionKey) (leader *Broker) {
+	t.Helper()
+	testkit.Until(t, "the queue has a leader", func() bool {
+		for _, b := range brokers {
+			if l := b.LeadershipOf(key); l != nil && l.Active() {
+				leader = b
+				return true
+			}
+		}
+		return false
+	})
+	return leader
+}
+
+func LeadershipNamed(t *testing.T, s *queue.Service, name string) (l *leader.Leadership) {
+	t.Helper()
+	testkit.Until(t, name+" is declared and led", func() bool {
+		if topic := s.Node.Image().Queue("/", name); topic != nil {
+			l = s.LeadershipOf(meta.PartitionKey{Topic: topic.ID})
+		}
+		return l != nil
+	})
+	return l
+}
+
+func KeyOf(s *queue.Service, name string) meta.PartitionKey {
+	return meta.PartitionKey{Topic: s.Node.Image().Queue("/", name).ID}
+}
+
+// Configure changes a setting of a topic.
+func Configure(t *testing.T, s *queue.Service, topic, name, value string) {
+	t.Helper()
+	if err := s.Node.AlterConfigs(t.Context(), cluster.ResourceTopic, topic, map[string]*string{name: &value}, false); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// SetForCluster changes a setting of all brokers, and waits until it applies.
+func SetForCluster(t *testing.T, s *queue.Service, name, value string) {
+	t.Helper()
+	before := s.Node.Config()
+	Succeeds(t, s.Node.Change(t.Context(), meta.SetBrokerConfigs{Node: -1, Set: map[string]*string{name: &value}})...)
+	testkit.Until(t, name+" applies", func() bool { return s.Node.Config() != before })
+}
+
+// NewQueue declares a queue with one replica on each broker.
+func NewQueue(t testing.TB, b *Broker, name string) meta.PartitionKey {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), Hangs)
+	defer cancel()
+	if _, err := b.DeclareQueue(ctx, queue.Declare{VHost: "/", Name: name, Durable: true}); err != nil {
+		t.Fatal(err)
+	}
+	return meta.PartitionKey{Topic: b.Node.Image().Queue("/", name).ID}
+}
+
+// LedQueue declares a queue on a single broker, waits until it has a leader, and returns its partition.
+func LedQueue(t *testing.T, s *queue.Service, name string) meta.PartitionKey {
+	t.Helper()
+	DeclareWithDLQ(t, s, name, fieldtable.Table{})
+	key := meta.PartitionKey{Topic: s.Node.Image().Queue("/", name).ID}
+	LeaderOf(t, []*Broker{{Service: s}}, key)
+	return key
+}
+
+func DeclareQueues(t testing.TB, s *queue.Service, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		if _, err := s.DeclareQueue(t.Context(), queue.Declare{VHost: "/", Name: name, Durable: true}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func DeclareDurable(t *testing.T, s *queue.Service, name string, arguments fieldtable.Table) {
+	t.Helper()
+	if _, err := s.DeclareQueue(t.Context(), queue.Declare{VHost: "/", Name: name, Durable: true, Arguments: arguments}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// DeclareWithDLQ declares a queue whose dead-lettered messages go to the queue "dead".
+func DeclareWithDLQ(t *testing.T, s *queue.Service, name string, arguments fieldtable.Table) {
+	t.Helper()
+	for _, d := range []queue.Declare{{Name: "dead"}, {Name: name, Arguments: arguments}} {
+		d.VHost, d.Durable = "/", true
+		if d.Name != "dead" && d.Arguments["x-dead-letter-exchange"] == nil {
+			d.Arguments["x-dead-letter-exchange"], d.Arguments["x-dead-letter-routing-key"] = "", "dead"
+		}
+		if _, err := s.DeclareQueue(t.Context(), d); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+var StreamType = fieldtable.Table{"x-queue-type": "stream"}
+
+func BindAll(t *testing.T, s *queue.Service, exchange string, queues ...string) {
+	t.Helper()
+	for _, name := range queues {
+		if err := s.Bind(t.Context(), queue.Binding{VHost: "/", Source: exchange, Target: name}, ""); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

@@ -1,0 +1,63 @@
+package rpc
+
+import (
+	"encoding/binary"
+	"errors"
+
+	"github.com/balsa-broker/balsa/service/queue/refusal"
+)
+
+// A producer sends a batch to the leader of a partition:
+//
+//	request: topic (16), partition (4), flags (1), batch
+//	answer:  outcome (1), and a varint after AppendSplit, or after AppendStored with FlagWantsOffset
+
+const (
+	// MaxMessage bounds a message with its properties, unless balsa.amqp.message.max.bytes is raised. It is also the
+	// max.message.bytes of a new queue.
+	MaxMessage = 16 << 20
+	// BatchBytes bounds a batch, unless a single record is larger. It is below Kafka's default max.message.bytes.
+	BatchBytes = 512 << 10
+)
+
+// AppendOutcome is the leader's answer to an append.
+type AppendOutcome byte
+
+const (
+	AppendStored          AppendOutcome = iota
+	AppendRetry                         // the batch may or may not be stored; resend it, perhaps to another leader
+	AppendUnknownProducer               // the partition has forgotten the producer ID; resend with a new ID
+	AppendTooLarge                      // the batch can never be stored
+	AppendDiskFull                      // resend when the leader's disk has room
+	AppendRefused                       // the queue is full (reject-publish or x-max-delayed)
+	AppendSplit                         // nothing was stored; the answer says where to split the batch
+	AppendNotStored                     // this attempt stored nothing; resend without adding FlagResent
+)
+
+// Flags of an append.
+const (
+	FlagResent       = 1  // the batch may already be stored
+	FlagDelayed      = 2  // the batch has delayed messages
+	FlagHighPriority = 4  // the batch has messages above the normal priority
+	FlagSplittable   = 8  // the sender understands AppendSplit and AppendNotStored
+	FlagWantsOffset  = 16 // the sender wants the offset of the first record
+)
+
+// Answer encodes an outcome in a form that a sender with these flags understands.
+func (o AppendOutcome) Answer(flags byte) []byte {
+	if o == AppendNotStored && flags&FlagSplittable == 0 {
+		o = AppendRetry
+	}
+	return []byte{byte(o)}
+}
+
+func SplitAnswer(count int32) []byte {
+	return binary.AppendUvarint([]byte{byte(AppendSplit)}, uint64(count))
+}
+
+var (
+	ErrQueueFull = errors.New("queue: the queue is full, and refuses new messages")
+	ErrTooLarge  = refusal.Errorf(refusal.Invalid, "message is larger than the queue's topic takes")
+	// ErrUnknownOutcome means that a producer has given up on a message after an attempt that may have stored it.
+	ErrUnknownOutcome = refusal.Errorf(refusal.Unavailable, "the message may or may not have been stored")
+)

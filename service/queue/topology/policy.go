@@ -1,0 +1,87 @@
+package topology
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"strings"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
+)
+
+// Policy gives settings to the queues or exchanges of a vhost whose names match its pattern.
+type Policy struct {
+	VHost, Name string
+	Pattern     string // a regular expression
+	ApplyTo     string // queues, classic_queues, quorum_queues, streams, exchanges or all; empty: all
+	Priority    int32  // of several matching policies, the highest priority wins
+	Definition  map[string]any
+	Operator    bool // an operator policy limits the values from arguments and ordinary policies
+}
+
+// policyKey returns the key under which the metadata stores a policy.
+func policyKey(vhost, name string, operator bool) meta.QueueName {
+	if operator {
+		name = meta.OperatorPrefix + name
+	}
+	return meta.QueueName{VHost: vhost, Name: name}
+}
+
+// SetPolicy creates or replaces a policy.
+func (s *Topology) SetPolicy(ctx context.Context, p Policy) error {
+	definition, err := json.Marshal(p.Definition)
+	if err != nil {
+		return refusal.Errorf(refusal.Invalid, "the definition of policy '%s': %v", p.Name, err)
+	}
+	if p.ApplyTo == "" {
+		p.ApplyTo = "all"
+	}
+	policy := meta.QueuePolicy{Pattern: p.Pattern, ApplyTo: p.ApplyTo, Priority: p.Priority, Definition: string(definition)}
+	if err := cmp.Or(policy.Check(), policy.CheckLevel(s.Node.Image())); err != nil {
+		return refusal.Of(err)
+	}
+	if p.Name == "" || strings.HasPrefix(p.Name, meta.OperatorPrefix) {
+		return refusal.Errorf(refusal.Invalid, "%q is not a valid name for a policy", p.Name)
+	}
+	if p.Operator {
+		if err := policy.CheckOperator(s.Node.Image()); err != nil {
+			return refusal.Of(err)
+		}
+	}
+	return s.change(ctx, meta.SetPolicy{Name: policyKey(p.VHost, p.Name, p.Operator), Policy: policy})
+}
+
+// DeletePolicy deletes a policy.
+func (s *Topology) DeletePolicy(ctx context.Context, vhost, name string) error {
+	return s.deletePolicy(ctx, vhost, name, false)
+}
+
+// DeleteOperatorPolicy deletes an operator policy.
+func (s *Topology) DeleteOperatorPolicy(ctx context.Context, vhost, name string) error {
+	return s.deletePolicy(ctx, vhost, name, true)
+}
+
+func (s *Topology) deletePolicy(ctx context.Context, vhost, name string, operator bool) error {
+	key := policyKey(vhost, name, operator)
+	if s.Node.Image().Policies.Get(key) == nil {
+		return refusal.Errorf(refusal.NotFound, "no policy '%s' in vhost '%s'", name, vhost)
+	}
+	return s.change(ctx, meta.SetPolicy{Name: key})
+}
+
+// Policies lists the policies and operator policies of a vhost in the order of their names.
+func (s *Topology) Policies(vhost string) []Policy {
+	all := s.Node.Image().Policies
+	var list []Policy
+	for _, name := range all.Names() {
+		if name.VHost == vhost {
+			p := all.Get(name)
+			own, operator := strings.CutPrefix(name.Name, meta.OperatorPrefix)
+			list = append(list, Policy{
+				VHost: vhost, Name: own, Pattern: p.Pattern, ApplyTo: p.ApplyTo, Priority: p.Priority, Definition: p.Values(), Operator: operator,
+			})
+		}
+	}
+	return list
+}

@@ -1,0 +1,51 @@
+package topology
+
+import (
+	"context"
+	"errors"
+	"strconv"
+
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
+)
+
+// EnsureTopic creates a topic for RocketMQ clients in the default virtual host, unless its name exists there.
+func EnsureTopic(ctx context.Context, node *cluster.Node, name string, partitions int32) error {
+	for {
+		changed := node.Changed()
+		if node.Image().Queue(meta.DefaultVHost, name) != nil {
+			return nil
+		}
+		_, errs := node.CreateTopics(ctx, []cluster.TopicSpec{rocketMQSpec(node.Image(), name, partitions)}, false)
+		if !errors.Is(errs[0], meta.ErrTopicExists) {
+			return errs[0]
+		}
+		select { // another broker has just created the topic, and this broker's metadata may not show it yet
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// rocketMQSpec describes a plain topic if Kafka's rules allow the name, and otherwise a declared stream. Both have the
+// broker's retention.
+func rocketMQSpec(img *meta.Image, name string, partitions int32) cluster.TopicSpec {
+	stream := meta.Queue{
+		Name: name, VHost: meta.DefaultVHost, Durable: true, Stream: true,
+		Arguments: map[string]any{"x-queue-type": "stream"},
+	}
+	spec := cluster.TopicSpec{
+		Name: img.NewTopicName(stream.Key()), Partitions: partitions, ReplicationFactor: -1,
+		Configs: map[string]string{"max.message.bytes": strconv.Itoa(rpc.MaxMessage)},
+	}
+	if spec.Name != name {
+		if partitions > 1 {
+			stream.Arguments["x-partitions"] = int64(partitions)
+		}
+		setting, declaration := stream.Config()
+		spec.Configs[setting] = declaration
+	}
+	return spec
+}

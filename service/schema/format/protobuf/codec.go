@@ -1,0 +1,142 @@
+package protobuf
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/dynamicpb"
+
+	"github.com/balsa-broker/balsa/service/schema/format"
+)
+
+// Decode uses Protobuf's JSON mapping with the field names of the .proto file. No indexes mean the first message.
+func (s *schema) Decode(payload []byte, indexes []int) (_ []byte, err error) {
+	defer recoverTo(&err)
+	desc, err := s.messageAt(indexes)
+	if err != nil {
+		return nil, err
+	}
+	types := anyTypes{s.types}
+	m := meter{extensions: types, messages: types}
+	if err := m.message(payload, desc, 1); err != nil {
+		return nil, err
+	}
+	value := dynamicpb.NewMessage(desc)
+	if err := (proto.UnmarshalOptions{Resolver: types, DiscardUnknown: true}).Unmarshal(payload, value); err != nil {
+		return nil, plain(err)
+	}
+	writer := protojson.MarshalOptions{Resolver: types, UseProtoNames: true, AllowPartial: true}
+	spaced, err := writer.MarshalAppend(make([]byte, 0, m.textBytes+m.textBytes/8+64), value)
+	if err != nil {
+		return nil, plain(err)
+	}
+	var line bytes.Buffer // protojson adds spaces that vary between builds
+	if err := json.Compact(&line, spaced); err != nil {
+		return nil, err
+	}
+	if line.Len() > format.MaxDecodedBytes {
+		return nil, errValueSize
+	}
+	return line.Bytes(), nil
+}
+
+// Encode also accepts the JSON names of fields. The indexes of the first message are [0].
+func (s *schema) Encode(text []byte, message string) (payload []byte, indexes []int, err error) {
+	defer recoverTo(&err)
+	desc, err := s.messageNamed(message)
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := s.measureJSON(text); err != nil {
+		return nil, nil, err
+	}
+	value := dynamicpb.NewMessage(desc)
+	if err := (protojson.UnmarshalOptions{Resolver: anyTypes{s.types}}).Unmarshal(text, value); err != nil {
+		// The caller knows the line. The runtime's line number is relative to this value.
+		return nil, nil, fmt.Errorf("%s: %s", desc.FullName(), withoutPosition(plain(err).Error()))
+	}
+	if payload, err = (proto.MarshalOptions{Deterministic: true}).Marshal(value); err != nil {
+		return nil, nil, plain(err)
+	}
+	for d := protoreflect.Descriptor(desc); d.Parent() != nil; d = d.Parent() {
+		indexes = append(indexes, d.Index())
+	}
+	slices.Reverse(indexes)
+	return payload, indexes, nil
+}
+
+func withoutPosition(message string) string {
+	_, rest, _ := strings.Cut(message, "(line ")
+	if _, reason, ok := strings.Cut(rest, "): "); ok {
+		return reason
+	}
+	return message
+}
+
+func (s *schema) messageAt(indexes []int) (m protoreflect.MessageDescriptor, _ error) {
+	if len(indexes) == 0 {
+		indexes = []int{0}
+	}
+	list := s.file.Messages()
+	for n, i := range indexes {
+		if m = messageIn(list, i); m == nil {
+			return nil, fmt.Errorf("the schema has no message with the indexes %v", indexes[:n+1])
+		}
+		list = m.Messages()
+	}
+	return m, nil
+}
+
+// messageIn returns the message with an index, or nil. No record is a map entry, so the index of one comes from a
+// serializer that counts differently: Confluent's for JavaScript skips map entries, and that for Go counts the implied
+// ones where their fields are, which is before the nested messages.
+func messageIn(list protoreflect.MessageDescriptors, i int) protoreflect.MessageDescriptor {
+	if i < 0 || i >= list.Len() {
+		return nil
+	}
+	if !list.Get(i).IsMapEntry() {
+		return list.Get(i)
+	}
+	messages := slices.DeleteFunc(slices.Collect(each(list)), protoreflect.MessageDescriptor.IsMapEntry)
+	if i >= len(messages) {
+		i -= list.Len() - len(messages)
+	}
+	if i < 0 {
+		return nil
+	}
+	return messages[i]
+}
+
+func (s *schema) messageNamed(name string) (protoreflect.MessageDescriptor, error) {
+	if s.file.Messages().Len() == 0 {
+		return nil, errors.New("the schema has no messages")
+	}
+	if name == "" {
+		return s.file.Messages().Get(0), nil
+	}
+	var matches []protoreflect.MessageDescriptor
+	suffix := "." + name
+	for _, m := range s.messages() {
+		if string(m.FullName()) == strings.TrimPrefix(name, ".") {
+			return m, nil
+		}
+		if strings.HasSuffix(string(m.FullName()), suffix) {
+			matches = append(matches, m)
+		}
+	}
+	switch len(matches) {
+	case 0:
+		return nil, fmt.Errorf("the schema has no message %.200q; it has %.500s", name, strings.Join(s.Names(), ", "))
+	case 1:
+		return matches[0], nil
+	}
+	return nil, fmt.Errorf("the message name %q is ambiguous: it matches %s and %s",
+		name, matches[0].FullName(), matches[1].FullName())
+}

@@ -1,0 +1,20 @@
+package storemaint
+
+import (
+	"testing"
+
+	"github.com/balsa-broker/balsa/cluster/calls"
+)
+
+// Older brokers use these routes during a rolling upgrade.
+func TestMethodsKeepTheirRoutes(t *testing.T) {
+	for _, c := range [][2]calls.Route{
+		{calls.Route(methodStatus), {Kind: 120, Envelope: calls.Plain}},
+		{calls.Route(methodCheck), {Kind: 121, Envelope: calls.Plain}},
+		{calls.Route(methodObjects), {Kind: 122, Envelope: calls.Plain}},
+	} {
+		if got, want := c[0], c[1]; got != want {
+			t.Errorf("got %+v, want %+v", got, want)
+		}
+	}
+}

@@ -1,0 +1,145 @@
+package storemaint
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/segment/remote"
+)
+
+// This file serves the operator's requests about the owners of objects and the claims on them. They run on any broker.
+
+// TakeOver makes this cluster the owner of the objects of a stopped cluster from which it was restored or recovered.
+func (k *Service) TakeOver(ctx context.Context, cluster string) (*api.RemoteOwner, error) {
+	if err := k.ready(ctx); err != nil {
+		return nil, err
+	}
+	if err := k.checkRelated(ctx, cluster); err != nil {
+		return nil, err
+	}
+	return k.ForceTakeOver(ctx, cluster)
+}
+
+// ForceTakeOver is TakeOver for any stopped cluster.
+func (k *Service) ForceTakeOver(ctx context.Context, cluster string) (*api.RemoteOwner, error) {
+	if err := k.ready(ctx); err != nil {
+		return nil, err
+	}
+	if err := k.store.TakeOver(ctx, cluster); err != nil {
+		return nil, err
+	}
+	k.o.Logger.Warn("took over the objects of another cluster", "cluster", cluster)
+	return k.owner(ctx)
+}
+
+// PlanTakeOver makes the checks of TakeOver or ForceTakeOver, and describes what the sweep could then delete.
+func (k *Service) PlanTakeOver(ctx context.Context, cluster string, force bool) (*api.TakeOverPlan, error) {
+	if err := k.ready(ctx); err != nil {
+		return nil, err
+	}
+	if !force {
+		if err := k.checkRelated(ctx, cluster); err != nil {
+			return nil, err
+		}
+	}
+	p, err := k.store.PlanTakeOver(ctx, cluster)
+	if err != nil {
+		return nil, err
+	}
+	return new(api.TakeOverPlan(p)), nil
+}
+
+// checkRelated refuses a cluster that this one has not replaced, and that may only be switched off (safety rule T5).
+func (k *Service) checkRelated(ctx context.Context, cluster string) error {
+	if k.o.Backups != nil && k.o.Backups.RestoredFrom(cluster) {
+		return nil
+	}
+	former, err := k.node.FormerIDs(ctx)
+	if err != nil || slices.Contains(former, cluster) {
+		return err
+	}
+	owned, err := k.store.Owned(ctx)
+	if err != nil || slices.Contains(owned, cluster) {
+		return err
+	}
+	// The source of a restore may itself have been restored, and an earlier version kept only the last source.
+	claims, err := k.store.Dependencies(ctx)
+	if err != nil || slices.ContainsFunc(claims, func(d remote.Dependency) bool { return d.Owner == cluster }) {
+		return err
+	}
+	return fmt.Errorf("this cluster has no record of a restore from cluster %.128q: check the ID, or pass --force "+
+		"to give up all backups and tiered records of that cluster", cluster)
+}
+
+// UndoTakeOver returns its objects to a cluster that was taken over, which may be this one.
+func (k *Service) UndoTakeOver(ctx context.Context, cluster string, dryRun bool) (*api.RemoteOwner, error) {
+	if err := k.ready(ctx); err != nil {
+		return nil, err
+	}
+	if err := k.store.UndoTakeOver(ctx, cluster, dryRun); err != nil {
+		return nil, err
+	}
+	if dryRun {
+		return &api.RemoteOwner{Location: k.store.Location(), Cluster: k.store.ClusterID()}, nil
+	}
+	k.o.Logger.Warn("undid a take-over", "cluster", cluster)
+	return k.owner(ctx)
+}
+
+// Claims reads from the store which clusters depend on this one's objects, and the reverse.
+func (k *Service) Claims(ctx context.Context) (*api.RemoteClaims, error) {
+	if err := k.ready(ctx); err != nil {
+		return nil, err
+	}
+	list, err := k.store.Dependencies(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return k.describeClaims(ctx, list)
+}
+
+// Release deletes the claims of a stopped cluster on this one's objects, and returns them.
+func (k *Service) Release(ctx context.Context, cluster string, dryRun bool) (*api.RemoteClaims, error) {
+	if err := k.ready(ctx); err != nil {
+		return nil, err
+	}
+	list, err := k.store.Release(ctx, cluster, dryRun)
+	if err != nil {
+		return nil, err
+	}
+	if !dryRun {
+		k.o.Logger.Warn("released the claims of another cluster", "cluster", cluster)
+	}
+	return k.describeClaims(ctx, list)
+}
+
+func (k *Service) describeClaims(ctx context.Context, list []remote.Dependency) (*api.RemoteClaims, error) {
+	owner, err := k.owner(ctx)
+	if err != nil {
+		return nil, err
+	}
+	out := &api.RemoteClaims{Cluster: owner.Cluster, TakenOver: owner.TakenOver, Claims: []api.RemoteClaim{}}
+	for _, d := range list {
+		out.Claims = append(out.Claims, api.RemoteClaim(d))
+	}
+	return out, nil
+}
+
+func (k *Service) owner(ctx context.Context) (*api.RemoteOwner, error) {
+	owned, err := k.store.Owned(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &api.RemoteOwner{Location: k.store.Location(), Cluster: owned[0], TakenOver: owned[1:]}, nil
+}
+
+// ready is like available, but first gives a new cluster time to create its marker.
+func (k *Service) ready(ctx context.Context) error {
+	err := k.available()
+	if err == nil {
+		k.awaitMarker(ctx)
+	}
+	return err
+}
