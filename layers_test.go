@@ -32,7 +32,7 @@ var layers = map[string]string{
 
 // exceptions maps a directory to one package that it may import despite the inner order.
 var exceptions = map[string]string{
-	"server/admin":  "server/rocketmq/records", // shows message IDs
+	"server/admin":  "server/rocketmq/records", // resets the retries of a redriven message
 	"service/queue": "service/schema/validate", // checks published messages
 }
 

@@ -3,37 +3,37 @@ package main
 // ofDisks holds the patches that disable the handling of full followers and of truncated files.
 var ofDisks = []removal{
 	{
-		12, "a file that has lost its end is not written", "segment/append.go",
+		12, "a file that has lost its end is not written", "segment",
 		"err = s.checkSize(size)", "_ = size",
 		"segment", "TestRule12TruncatedFileIsNotExtended",
 	},
 	{
-		14, "a full follower stores a backlog that blocks its group", "cluster/disk_reserve.go",
-		"		l.p.Admit(l.backlog)\n", "",
+		14, "a full follower stores a backlog that blocks its group", "cluster",
+		"l.p.Admit(l.backlog)", "",
 		"cluster", "TestRule14FullFollowerUnblocksCommands",
 	},
 	{
-		14, "a backlog is stored only if it fits", "cluster/disk_reserve.go",
+		14, "a backlog is stored only if it fits", "cluster",
 		"l.backlog.Bytes > spaceBytes", "false",
 		"cluster", "TestRule14BacklogMustFit",
 	},
 	{
-		14, "a leader resends as soon as the follower has space", "partition/resend.go",
-		"	case <-f.ready:\n", "",
+		14, "a leader resends as soon as the follower has space", "partition",
+		"case <-f.ready:", "",
 		"cluster", "TestRule14BacklogMustFit",
 	},
 	{
-		sl + 6, "a replica checks the sizes of its files when it wakes", "partition/wake.go",
+		sl + 6, "a replica checks the sizes of its files when it wakes", "partition",
 		"err = p.log.CheckSizes()", "err = nil",
 		"cluster", "TestRuleL6WakeFindsTruncatedSegments",
 	},
 	{
-		sl + 6, "a leader sleeps without a full follower", "partition/resend.go",
+		sl + 6, "a leader sleeps without a full follower", "partition",
 		"return f != nil && f.full.Load()", "return f != nil && false",
 		"cluster", "TestRuleL6GroupSleepsWithoutAFullFollower",
 	},
 	{
-		sl + 6, "a full follower wakes when it has space", "cluster/sleep.go",
+		sl + 6, "a full follower wakes when it has space", "cluster",
 		"!at.IsInSync(r.Self) && s.node.disk.full.Load()", "!at.IsInSync(r.Self)",
 		"cluster", "TestRuleL6GroupSleepsWithoutAFullFollower",
 	},

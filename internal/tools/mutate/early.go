@@ -3,19 +3,19 @@ package main
 // ofEarlySends holds the patches that disable the rule for entries that a leader sends before its sync.
 var ofEarlySends = []removal{
 	{
-		26, "an early response counts only after the leader's sync", "cluster/transport/early.go",
-		"\trequested := a.future != nil\n",
-		"\trequested := a.future != nil\n\tp.t.follower.matched(a.part.term, a.end())\n",
+		26, "an early response counts only after the leader's sync", "cluster/transport",
+		"requested := a.future != nil",
+		"requested := a.future != nil\np.t.follower.matched(a.part.term, a.end())",
 		"cluster/transport", "TestRule26EarlyResponseWaitsForTheLeader",
 	},
 	{
-		26, "an early response covers only its own entries", "cluster/transport/early.go",
-		"\tif len(q.Entries) > n {", "\tif false {",
+		26, "an early response covers only its own entries", "cluster/transport",
+		"if len(q.Entries) > n {", "if false {",
 		"cluster/transport", "TestRule26EarlyResponseCoversOnlyItsEntries",
 	},
 	{
-		26, "entries that were sent are not reported as rejected", "partition/logstore.go",
-		"\tif errors.Is(err, segment.ErrFailed) ||", "\tif false ||",
+		26, "entries that were sent are not reported as rejected", "partition",
+		"if errors.Is(err, segment.ErrFailed) ||", "if false ||",
 		"partition", "TestRule26SentEntriesAreNotReportedAsRejected",
 	},
 }

@@ -3,43 +3,43 @@ package main
 // ofEpochs holds the patches that disable the rules in docs/design/epochs.md, in the order of the rules.
 var ofEpochs = []removal{
 	{
-		ep + 1, "a new stand-in is appointed", "cluster/epochs.go",
-		"	case last.Node == l.Node && !contested:\n		return last, true", "	case !contested:\n		return l, true",
+		ep + 1, "a new stand-in is appointed", "cluster",
+		"case last.Node == l.Node && !contested:\nreturn last, true", "case !contested:\nreturn l, true",
 		"cluster", "TestRuleE1EveryStandInHasItsOwnEpoch",
 	},
 	{
-		ep + 1, "Metadata waits for the appointment", "server/kafka/metadata.go",
-		"	who, current := x.s.node.ClientLeader(t, p, who)", "	current := true",
+		ep + 1, "Metadata waits for the appointment", "server/kafka",
+		"who, current := x.s.node.ClientLeader(t, p, who)", "current := true",
 		"server/kafka", "TestRuleE1MetadataNamesAStandInWithANewEpoch",
 	},
 	{
-		ep + 2, "an election skips the appointed epochs", "cluster/epochs.go",
+		ep + 2, "an election skips the appointed epochs", "cluster",
 		"ra != nil && ra.CurrentTerm() < before {", "ra == nil {",
 		"cluster", "TestRuleE2WakeReachesTheAppointedEpoch",
 	},
 	{
-		ep + 2, "a leader whose term was appointed campaigns again", "cluster/epochs.go",
+		ep + 2, "a leader whose term was appointed campaigns again", "cluster",
 		"|| r.repeating.Swap(true) {", "|| true {",
 		"cluster", "TestRuleE2LateAppointmentIsOvertaken",
 	},
 	{
-		ep + 3, "a deletion records the topic's last epoch", "cluster/epochs.go",
-		"	return epoch + deletionMargin", "	return deletionMargin",
+		ep + 3, "a deletion records the topic's last epoch", "cluster",
+		"return epoch + deletionMargin", "return deletionMargin",
 		"cluster", "TestRuleE3RecreatedTopicHasHigherEpochs",
 	},
 	{
-		ep + 4, "a follower accepts the epoch from before a wake", "server/kafka/fetch_follower.go",
-		" && (local == nil || !local.OnlyWokenSince(p.currentEpoch, leader.Epoch))", "",
+		ep + 4, "a follower accepts the epoch from before a wake", "server/kafka",
+		"&& (local == nil || !local.OnlyWokenSince(p.currentEpoch, leader.Epoch))", "",
 		"server/kafka", "TestFetchFromFollower",
 	},
 	{
-		ep + 4, "any other election fences the readers of a follower", "partition/epochs.go",
+		ep + 4, "any other election fences the readers of a follower", "partition",
 		"|| p.unchangedUntil(at, uint64(term))", "|| true",
 		"cluster", "TestRuleE4OnlyWakesFenceNobody",
 	},
 	{
-		ep + 5, "a validation that a fetch has overtaken covers its records", "server/kafka/fetch.go",
-		"		c.k.noteRead(t, r, local)\n", "",
+		ep + 5, "a validation that a fetch has overtaken covers its records", "server/kafka",
+		"c.k.noteRead(t, r, local)", "",
 		"server/kafka", "TestRuleE5OvertakenValidationFindsNoTruncation",
 	},
 }

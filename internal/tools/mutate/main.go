@@ -37,8 +37,8 @@ import (
 type removal struct {
 	rule     rule
 	what     string // the part that is removed
-	file     string // relative to the module's root
-	old, new string // old occurs exactly once in file
+	where    string // the package's directory, followed by a colon and a function if old is ambiguous without it
+	old, new string // source code; see mutate
 	pkg, run string // the package and the tests, separated by |, of which at least one must fail
 }
 
@@ -128,18 +128,6 @@ func printTables(w io.Writer, only rule) error {
 	return out.Flush()
 }
 
-// mutate returns the source of r's file with the rule removed.
-func (r *removal) mutate(root string) ([]byte, error) {
-	src, err := os.ReadFile(filepath.Join(root, r.file))
-	if err != nil {
-		return nil, err
-	}
-	if k := bytes.Count(src, []byte(r.old)); k != 1 {
-		return nil, fmt.Errorf("the code of the rule occurs %d times in %s", k, r.file)
-	}
-	return bytes.Replace(src, []byte(r.old), []byte(r.new), 1), nil
-}
-
 // without runs the tests on the mutated source and returns those that fail.
 func without(ctx context.Context, root string, r *removal, timeout time.Duration) ([]string, error) {
 	src, err := r.mutate(root)
@@ -151,13 +139,13 @@ func without(ctx context.Context, root string, r *removal, timeout time.Duration
 		return nil, err
 	}
 	defer func() { _ = os.RemoveAll(tmp) }()
-	changed := filepath.Join(tmp, filepath.Base(r.file))
+	changed := filepath.Join(tmp, filepath.Base(src.file))
 	overlay := filepath.Join(tmp, "overlay.json")
-	doc, err := json.Marshal(map[string]any{"Replace": map[string]string{filepath.Join(root, r.file): changed}})
+	doc, err := json.Marshal(map[string]any{"Replace": map[string]string{src.file: changed}})
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(os.WriteFile(changed, src, 0o600), os.WriteFile(overlay, doc, 0o600)); err != nil {
+	if err := errors.Join(os.WriteFile(changed, []byte(src.source), 0o600), os.WriteFile(overlay, doc, 0o600)); err != nil {
 		return nil, err
 	}
 	return runTests(ctx, root, r, overlay, timeout)

@@ -3,37 +3,37 @@ package main
 // ofOutcomes holds the patches that disable the rule for the outcomes of a write.
 var ofOutcomes = []removal{
 	{
-		27, "a batch that Raft has received is not reported as rejected", "partition/inflight.go",
+		27, "a batch that Raft has received is not reported as rejected", "partition",
 		"if o.ticket.n >= p.leader.submittedTickets {", "if true {",
 		"partition", "TestRule27OutcomesAgreeWithTheLog",
 	},
 	{
-		27, "an unknown outcome gets an uncertain code", "server/kafka/errors.go",
+		27, "an unknown outcome gets an uncertain code", "server/kafka",
 		"if partition.NotStored(err) ||", "if true ||",
 		"server/kafka", "TestRule27UnknownOutcomeGetsAnUncertainCode",
 	},
 	{
-		27, "a full disk rejects no retry", "partition/append.go",
+		27, "a full disk rejects no retry", "partition",
 		"w := p.joinOriginal(o, timeout); w != nil", "w := new(Pending); false",
 		"partition", "TestRule27FullDiskRejectsNoRetry",
 	},
 	{
-		27, "validation rejects no retry", "server/kafka/produce.go",
+		27, "validation rejects no retry", "server/kafka",
 		"s.answerRetry(c, p, all[i])", "",
 		"server/kafka", "TestRule27RetryOfAStoredBatchIsNotRejected",
 	},
 	{
-		27, "a duplicate has the records of its original", "partition/retry.go",
+		27, "a duplicate has the records of its original", "partition",
 		"if !o.retry {", "if true {",
 		"partition", "TestRule27ReusedSequenceIsNotAcknowledged",
 	},
 	{
-		27, "a queue's producer remembers an uncertain attempt", "service/queue/producer/producer.go",
+		27, "a queue's producer remembers an uncertain attempt", "service/queue/producer",
 		"|| !out.uncertain ||", "|| true ||",
 		"service/queue/producer", "TestRule27RefusalAfterAnUncertainAttemptIsUnknown",
 	},
 	{
-		27, "an unknown outcome is not nacked", "server/amqp/confirms.go",
+		27, "an unknown outcome is not nacked", "server/amqp",
 		"unknown := c.on && errors.Is(", "unknown := false && errors.Is(",
 		"server/amqp", "TestRule27UnknownOutcomeIsNotNacked",
 	},

@@ -41,7 +41,7 @@ func prove(ctx context.Context, root string, selected []removal, parallel int, t
 			}
 			if err != nil {
 				bad.Add(1)
-				fmt.Fprintf(os.Stdout, "BAD  rule %s: %s (%s): %v\n", r.rule, r.what, r.file, err)
+				fmt.Fprintf(os.Stdout, "BAD  rule %s: %s (%s): %v\n", r.rule, r.what, r.where, err)
 			} else {
 				fmt.Fprintf(os.Stdout, "ok   rule %s: %s: %s\n", r.rule, r.what, strings.Join(failed, " "))
 			}
