@@ -100,7 +100,7 @@ func (c *cleaner) dirtiest() *replica {
 		if p == nil {
 			continue
 		}
-		d := p.CompactionStatus()
+		d := p.Compactor().Status()
 		ratio = max(ratio, d.Ratio())
 		c.mu.Lock()
 		busy := c.at[r.Self.ID] || time.Now().Before(c.waits[r.Self.ID])
@@ -129,7 +129,7 @@ func (c *cleaner) clean(ctx context.Context, r *replica, backoff time.Duration) 
 	if p != nil {
 		defer c.replicas.maintenanceDone(r, p)
 		conf := c.node.Config()
-		done, err := p.Clean(partition.Cleaner{
+		done, err := p.Compactor().Clean(partition.Cleaner{
 			BufferBytes: min(conf.CleanerBufferBytes(), c.node.Memory().KeyMaps()) / int64(conf.CleanerThreads()),
 			Load:        conf.CleanerLoad(), Pace: c.pacer(ctx),
 		})
@@ -196,7 +196,7 @@ func (c *cleaner) maintain(ctx context.Context) {
 		if p == nil {
 			continue
 		}
-		if err := p.RollForCompaction(); err != nil {
+		if err := p.Compactor().Roll(); err != nil {
 			c.log.Warn("Rolling a segment for compaction", "topic", r.topic, "partition", r.key.Partition, "err", err)
 		}
 		if p.Config().CleanupCompact {
@@ -206,7 +206,7 @@ func (c *cleaner) maintain(ctx context.Context) {
 			continue
 		}
 		leaders = append(leaders, r)
-		for _, other := range p.PurgePeers() {
+		for _, other := range p.Compactor().PurgePeers() {
 			asks[other.Node] = append(asks[other.Node], other)
 		}
 	}
@@ -218,7 +218,7 @@ func (c *cleaner) maintain(ctx context.Context) {
 		}
 		// A partition without a quorum must not block the others.
 		pctx, cancel := context.WithTimeout(ctx, recoveryCallTimeout)
-		err := p.Purge(pctx, func(r partition.Replica) (int64, bool) {
+		err := p.Compactor().Purge(pctx, func(r partition.Replica) (int64, bool) {
 			at, ok := cleaned[r]
 			return at, ok
 		})
@@ -261,7 +261,7 @@ func (c *cleaner) answerCleaned(payload []byte) ([]byte, error) {
 		}
 		at := uint64(0)
 		if p := c.replicas.byReplica(id); p != nil && p.Err() == nil {
-			at = uint64(p.CleanedOffset()) + 1
+			at = uint64(p.Compactor().CleanedOffset()) + 1
 		}
 		out = binary.AppendUvarint(out, at)
 	}

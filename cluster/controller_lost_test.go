@@ -185,7 +185,7 @@ func testControllerGoesOnWithoutItsMajority(t *testing.T) {
 	for _, topic := range []*meta.Topic{survives, falls, early} {
 		testkit.Until(t, topic.Name+" is whole", func() bool {
 			_, p := leaderOf(t, nodes, topic, 0)
-			return len(p.Status().Voters) == 3 && len(p.InSync()) == 3
+			return len(p.Status().Voters) == 3 && len(p.Followers().InSync()) == 3
 		})
 		check(nodes, topic)
 	}

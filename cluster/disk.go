@@ -173,7 +173,7 @@ func (d *diskGuard) majorityHasSpace(node clusterView, r *replica) (full []int32
 			continue
 		}
 		match, _, heard := r.progress(v.ID)
-		caughtUp := (heard && match+maxLagEntries >= p.Committed()) || p.PresumedInSync(v)
+		caughtUp := (heard && match+maxLagEntries >= p.Group().Committed()) || p.Followers().PresumedInSync(v)
 		if v == r.Self || (node.Alive(v.Node) && caughtUp) {
 			room++
 		}

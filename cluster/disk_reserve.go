@@ -45,7 +45,7 @@ func (n *Node) tendFullFollowers(ctx context.Context) {
 			continue
 		}
 		followers[r.key] = p
-		lag, lags := p.Lag()
+		lag, lags := p.Reserve().Lag()
 		if !lags {
 			continue
 		}
@@ -62,7 +62,7 @@ func (n *Node) tendFullFollowers(ctx context.Context) {
 	for k, o := range n.Offsets(ctx, slices.Collect(maps.Keys(followers))) {
 		followers[k].FollowStart(o.Start)
 		if at := points[k]; at != nil {
-			followers[k].FollowToSleep(at)
+			followers[k].Sleep().Follow(at)
 		}
 	}
 }
@@ -74,7 +74,7 @@ func admitBacklogs(laggards []*laggard, spaceBytes int64) (admitted []*laggard) 
 	for _, l := range laggards {
 		if l.lag.Accepts {
 			spaceBytes -= l.backlog.Bytes
-		} else if l.p.Blocks(l.backlog) {
+		} else if l.p.Reserve().Blocks(l.backlog) {
 			blocking = append(blocking, l)
 		}
 	}
@@ -84,7 +84,7 @@ func admitBacklogs(laggards []*laggard, spaceBytes int64) (admitted []*laggard) 
 			break
 		}
 		spaceBytes -= l.backlog.Bytes
-		l.p.Admit(l.backlog)
+		l.p.Reserve().Admit(l.backlog)
 		l.lag.Accepts = true
 		admitted = append(admitted, l)
 	}
@@ -124,7 +124,7 @@ func (n *Node) answerLags(_ context.Context, lags []partition.Lag) ([]partition.
 	for i, lag := range lags {
 		if r, ok := n.replicas.get(lag.Leader.ID); ok {
 			if p := r.Partition(); p != nil {
-				backlogs[i] = p.AnswerLag(lag)
+				backlogs[i] = p.Followers().AnswerLag(lag)
 			}
 		}
 	}

@@ -117,7 +117,7 @@ func TestRuleL6GroupSleepsWithoutAFullFollower(t *testing.T) {
 		staysAsleep("after a write")
 		deleteRecords(t, c.nodes, topic, 10)
 		staysAsleep("after a deletion")
-		if c.follower(topic).FirstIndex() == 1 {
+		if c.follower(topic).Group().FirstIndex() == 1 {
 			t.Error("the full follower has deleted no segment")
 		}
 		votes := c.nodes[2].store.votes.Replica(topic.Partitions[0].Replicas[2].ID)

@@ -236,7 +236,7 @@ func testRule14FullFollowerMakesRoom(t *testing.T) {
 	had := q.Status().LogEnd // an election adds entries without records
 	want = append(want, produce(t, nodes, topic, 0, 1)...)
 	deleteRecords(t, nodes, topic, 10)
-	testkit.Until(t, "the full follower has room", func() bool { return q.FirstIndex() > 1 })
+	testkit.Until(t, "the full follower has room", func() bool { return q.Group().FirstIndex() > 1 })
 	if start, end := q.LogStart(), q.Status().LogEnd; start > 10 || end != had {
 		t.Errorf("its log begins at offset %d and went on from offset %d to %d", start, had, end)
 	}
@@ -292,7 +292,10 @@ func testRule14FullFollowerKeepsRoom(t *testing.T) {
 	q, _ := nodes[2].Partition(busy.ID, 0)
 	had := q.Status().LogEnd // an election adds entries without records
 	want := append([]string{"x"}, produce(t, nodes, busy, 0, 5)...)
-	testkit.Until(t, "the other follower has it", func() bool { o, _ := nodes[0].Partition(busy.ID, 0); return o.LastIndex() == p.LastIndex() })
+	testkit.Until(t, "the other follower has it", func() bool {
+		o, _ := nodes[0].Partition(busy.ID, 0)
+		return o.Group().LastIndex() == p.Group().LastIndex()
+	})
 	nodes[1].Kill()
 	left := []*Node{nodes[0], nodes[2]}
 	for _, topic := range topics[1:] {

@@ -114,7 +114,7 @@ func (b *Balancer) drainOnce(ctx context.Context, retryAt map[meta.PartitionKey]
 		if now.Before(retryAt[r.key]) {
 			return target, false
 		}
-		among := leaderTiers(b.node, p.InSync())[:2]
+		among := leaderTiers(b.node, p.Followers().InSync())[:2]
 		if onlyFull {
 			if _, enough := b.disk.majorityHasSpace(b.node, r); !enough {
 				return target, false // no leader could accept produce requests
@@ -177,7 +177,7 @@ func leaderTiers(node clusterView, list []partition.Replica) [][]partition.Repli
 
 // shutdownTarget chooses the next leader when this broker shuts down. It prefers in-sync replicas.
 func (b *Balancer) shutdownTarget(r *replica, p *partition.Partition) (partition.Replica, bool) {
-	return transferTarget(b.node, r, append(leaderTiers(b.node, p.InSync()), r.Voters())...)
+	return transferTarget(b.node, r, append(leaderTiers(b.node, p.Followers().InSync()), r.Voters())...)
 }
 
 // transferTarget chooses the next leader from the first list that has a suitable replica.

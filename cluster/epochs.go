@@ -188,7 +188,7 @@ func (n *Node) repeatOutdatedElection(r *replica, term int32) {
 	}
 	n.wg.Go(func() {
 		defer r.repeating.Store(false)
-		if p := r.Partition(); p == nil || !p.Leads(uint64(term)) {
+		if p := r.Partition(); p == nil || !p.Group().Leads(uint64(term)) {
 			return
 		}
 		if err := (campaigner{n.mux, n}).TimeoutNow(r.Self.ID); err != nil {

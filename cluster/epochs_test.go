@@ -178,7 +178,7 @@ func TestRuleE4OnlyWakesFenceNobody(t *testing.T) {
 		first := c.agreed()
 		accepts := func() bool {
 			follower, _ := c.nodes[2].Partition(topic.ID, 0)
-			return follower.OnlyWokenSince(first.Epoch, c.agreed().Epoch)
+			return follower.Sleep().OnlyWokenSince(first.Epoch, c.agreed().Epoch)
 		}
 		for i, sleep := range []time.Duration{time.Millisecond, time.Millisecond, time.Hour} {
 			setSleepTime(t, c.nodes[0], 100*sleep)

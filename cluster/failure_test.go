@@ -31,7 +31,7 @@ func TestFailedVotesEndTheBroker(t *testing.T) {
 	defer cancel()
 	_, _ = n.CreateTopics(ctx, []TopicSpec{{Name: "t", Partitions: 1, ReplicationFactor: 1}}, false)
 	_, p := leaderOf(t, []*Node{n}, n.Image().Topic("t"), 0)
-	_ = p.Wake(ctx) // its replica votes for itself
+	_ = p.Sleep().Wake(ctx) // its replica votes for itself
 	select {
 	case err := <-failed:
 		t.Log(err)

@@ -13,7 +13,7 @@ import (
 // onLeader is called when a local replica gains or loses leadership. A stand-in is not announced, because every broker
 // computes it.
 func (n *Node) onLeader(r *replica, p *partition.Partition, leading bool, epoch int32) {
-	if p.SleptIn(epoch) {
+	if p.Sleep().SleptIn(epoch) {
 		return
 	}
 	n.log.Debug("Leadership of a partition", "topic", r.topic, "partition", r.key.Partition, "term", epoch, "leading", leading)
@@ -55,11 +55,11 @@ const (
 func (n *Node) announceUntilInSync(r *replica, p *partition.Partition, epoch int32, pause time.Duration) {
 	nodes := n.announceInSync(r, p, epoch)
 	missing := func(v partition.Replica) bool { return n.Alive(v.Node) && !slices.Contains(nodes, v.Node) }
-	if pause > lastRecheck || !slices.ContainsFunc(p.Voters(), missing) {
+	if pause > lastRecheck || !slices.ContainsFunc(p.Group().Voters(), missing) {
 		return
 	}
 	time.AfterFunc(pause, func() {
-		if now, leading := p.Leading(); leading && now == epoch && !p.Asleep() && n.ctx.Err() == nil {
+		if now, leading := p.Leading(); leading && now == epoch && !p.Sleep().Asleep() && n.ctx.Err() == nil {
 			n.announceUntilInSync(r, p, epoch, 2*pause)
 		}
 	})
@@ -70,7 +70,7 @@ func (n *Node) announceUntilInSync(r *replica, p *partition.Partition, epoch int
 func (n *Node) announceInSync(r *replica, p *partition.Partition, epoch int32) []int32 {
 	// The entry is read first, so that a concurrent call with a newer set is not overruled.
 	l, ok := n.leaders.Get(r.key)
-	inSync := slices.DeleteFunc(p.InSync(), func(x partition.Replica) bool { return n.unconfirmed(r, p, x) })
+	inSync := slices.DeleteFunc(p.Followers().InSync(), func(x partition.Replica) bool { return n.unconfirmed(r, p, x) })
 	nodes, seq := inSyncNodes(r, inSync), uint32(1)
 	if ok && l.Epoch == epoch {
 		if l.Node == n.self && slices.Equal(l.InSync, nodes) {
@@ -112,7 +112,7 @@ func (n *Node) announceChanges(r *replica) {
 		return
 	}
 	epoch, leading := p.Leading()
-	if won := r.elected.Load(); leading && !p.Asleep() && won != nil && won.epoch == epoch {
+	if won := r.elected.Load(); leading && !p.Sleep().Asleep() && won != nil && won.epoch == epoch {
 		n.repeatOutdatedElection(r, epoch)
 		n.announceInSync(r, p, epoch)
 	}
@@ -128,7 +128,7 @@ func (n *Node) unconfirmed(r *replica, p *partition.Partition, x partition.Repli
 	if x == r.Self {
 		return false
 	}
-	if p.PresumedInSync(x) {
+	if p.Followers().PresumedInSync(x) {
 		_, mp, ok := n.Image().Lookup(r.key.Topic, r.key.Partition)
 		view := n.sleep.brokers.view()
 		if ok {

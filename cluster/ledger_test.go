@@ -135,7 +135,7 @@ func testSettledSegmentsGoAtOnce(t *testing.T) {
 		}
 		return err == nil
 	})
-	testkit.Until(t, "two segments are gone", func() bool { return p.FirstIndex() > 10 })
+	testkit.Until(t, "two segments are gone", func() bool { return p.Group().FirstIndex() > 10 })
 	if at := p.LogStart(); at < 8 || at > 12 {
 		t.Errorf("the log begins at %d", at)
 	}

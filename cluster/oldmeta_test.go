@@ -89,7 +89,7 @@ func testOldMetadataDeletesNothing(t *testing.T, state sleepState) {
 		leaderOf(t, []*Node{one}, topic, 0)
 	}
 	p, ok := one.Partition(topic.ID, 0)
-	if !ok || p.Asleep() != (state == whileAsleep) {
+	if !ok || p.Sleep().Asleep() != (state == whileAsleep) {
 		t.Fatalf("the replica is not %s:%s", state, describeReplicas([]*Node{one}, topic, 0))
 	}
 	for range 30 {

@@ -91,7 +91,7 @@ func (m *reassigner) plan(r *replica) (p *partition.Partition, step memberStep, 
 	if !ok || hasInitialMembers(mp) {
 		return nil, memberStep{}, 0
 	}
-	ra, index := p.Raft(), p.ConfigurationIndex()
+	ra, index := p.Group().Raft(), p.ConfigurationIndex()
 	if ra == nil {
 		return nil, memberStep{}, 0 // it sleeps, and the sleeper wakes it
 	}
@@ -162,7 +162,7 @@ const (
 // caughtUp reports whether a follower is close enough to the local leader to become a voter or the leader.
 func caughtUp(r *replica, p *partition.Partition, learner partition.Replica) bool {
 	match, whole, ok := r.progress(learner.ID)
-	return ok && nearlyCaughtUp(match, p.LastIndex(), whole, p.SizeFrom)
+	return ok && nearlyCaughtUp(match, p.Group().LastIndex(), whole, p.SizeFrom)
 }
 
 // nearlyCaughtUp applies the catch-up limits to a follower's match index. The argument last is the leader's last index.
@@ -187,7 +187,7 @@ func (m *reassigner) takeStep(
 	runs := func(x partition.Replica) bool { return m.probe.isRunning(ctx, x) }
 	change := func(f func(ra *raft.Raft) raft.IndexFuture) error {
 		defer m.announce(r) // clients must not see a finished move with its old in-sync set
-		return p.ChangeMembers(ctx, f)
+		return p.Group().ChangeMembers(ctx, f)
 	}
 	switch s.do {
 	case memberAddLearner:

@@ -109,7 +109,7 @@ func (rp *Repairer) run(ctx context.Context) {
 				if !errors.Is(p.Err(), votes.ErrFailed) {
 					rp.replicas.stopFailed(r, p)
 				}
-			case refill && p.LacksFirstCheckpoint():
+			case refill && p.Integrity().LacksFirstCheckpoint():
 				ask(r, rp.rebuildUnusableSource)
 			}
 		}
@@ -280,7 +280,7 @@ func (rp *Repairer) noteRebuilt() {
 	whole := func(r *replica) bool { // reports whether r is a voter and its predecessor has been removed
 		p := r.Partition()
 		_, mp, ok := img.Lookup(r.key.Topic, r.key.Partition)
-		return ok && p != nil && p.Err() == nil && slices.Contains(p.Voters(), r.Self) &&
+		return ok && p != nil && p.Err() == nil && slices.Contains(p.Group().Voters(), r.Self) &&
 			!slices.ContainsFunc(mp.Removing, func(x meta.Replica) bool { return x.Node == rp.self })
 	}
 	rp.mu.Lock()

@@ -183,7 +183,7 @@ func (rp *Repairer) checkRebuild(
 		return nil, nil, fmt.Errorf("replica %s is not a voter yet: only one replica is rebuilt or moved at a time",
 			other)
 	}
-	inSync := p.InSync()
+	inSync := p.Followers().InSync()
 	for _, x := range mp.Replicas {
 		if x.ID == old.ID {
 			continue

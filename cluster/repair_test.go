@@ -168,15 +168,15 @@ func sameFrames(t *testing.T, nodes []*Node, topic *meta.Topic, part int32) {
 				return false
 			}
 			_, leader = leaderOf(t, nodes, topic, part)
-			last = leader.LastIndex()
-			mine, _ := p.Term(last)
-			theirs, ok := leader.Term(last)
-			return p.LastIndex() == last && ok && mine == theirs // one that was deposed may have as many entries
+			last = leader.Group().LastIndex()
+			mine, _ := p.Group().Term(last)
+			theirs, ok := leader.Group().Term(last)
+			return p.Group().LastIndex() == last && ok && mine == theirs // one that was deposed may have as many entries
 		})
-		for i := max(p.FirstIndex(), leader.FirstIndex()); i <= last; i++ {
-			a, leaderErr := leader.Frame(i)
-			b, err := p.Frame(i)
-			if i < max(p.FirstIndex(), leader.FirstIndex()) { // deleted meanwhile
+		for i := max(p.Group().FirstIndex(), leader.Group().FirstIndex()); i <= last; i++ {
+			a, leaderErr := leader.Group().Frame(i)
+			b, err := p.Group().Frame(i)
+			if i < max(p.Group().FirstIndex(), leader.Group().FirstIndex()) { // deleted meanwhile
 				continue
 			}
 			if leaderErr != nil {
@@ -278,7 +278,7 @@ func testReplicaThatFillsNoneIsRebuilt(t *testing.T, state sleepState) {
 	})
 	n := nodes[leader.self%3]
 	q, _ := n.Partition(topic.ID, 0)
-	testkit.Until(t, "the log begins later", func() bool { return q.FirstIndex() > 1 })
+	testkit.Until(t, "the log begins later", func() bool { return q.Group().FirstIndex() > 1 })
 	old := replicaOn(&topic.Partitions[0], n.self)
 	replaced := func() bool {
 		return slices.ContainsFunc(nodes, func(o *Node) bool { // the controller knows first
@@ -289,7 +289,7 @@ func testReplicaThatFillsNoneIsRebuilt(t *testing.T, state sleepState) {
 	state.enter(t, nodes, topic)
 	disks[n.self-1].free.Store(noRoom)
 	known(t, nodes, n.self)
-	first := fmt.Sprintf("%020d.checkpoint", q.FirstIndex()-1)
+	first := fmt.Sprintf("%020d.checkpoint", q.Group().FirstIndex()-1)
 	if err := os.Remove(filepath.Join(n.opt.DataDir, datadir.TopicsDir, replicaDirName("t", 0, old.ID), first)); err != nil {
 		t.Fatal(err)
 	}

@@ -59,7 +59,7 @@ func (n *Node) openPartition(r *replica, t *meta.Topic, bootstrap []partition.Re
 	// Commit the staging directory before the replica gets a transport. Without a transport the replica has
 	// acknowledged nothing to other replicas, so losing it in a crash is safe. Each wake gets a new transport.
 	transport, commit := o.NewTransport, sync.OnceValue(made.Commit)
-	o.NewTransport = func(p *partition.Partition) (raft.Transport, error) {
+	o.NewTransport = func(p *partition.Group) (raft.Transport, error) {
 		if err := commit(); err != nil {
 			return nil, err
 		}
@@ -108,7 +108,7 @@ func (n *Node) partitionOptions(r *replica, t *meta.Topic, fsys vfs.FS, cfg func
 			return 0
 		},
 		DiskReserved: &n.disk.reserved, DiskExhausted: &n.disk.exhausted,
-		NewTransport: func(p *partition.Partition) (raft.Transport, error) {
+		NewTransport: func(p *partition.Group) (raft.Transport, error) {
 			e, err := n.mux.Register(r.Self.Node, r.Self.ID, p)
 			if err != nil {
 				return nil, err

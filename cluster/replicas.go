@@ -405,7 +405,7 @@ func (rs *replicaTable) openOne(r *replica, t *meta.Topic, bootstrap []partition
 		if err != nil {
 			return err
 		}
-		if p.Sleeping() != nil {
+		if p.Sleep().Point() != nil {
 			rs.sleep.beforeUse(r, p)
 		}
 		r.Running.Store(p)

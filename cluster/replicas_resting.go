@@ -67,12 +67,12 @@ func (rs *replicaTable) track(r *replica) {
 func (rs *replicaTable) trackLocked(r *replica) {
 	p, listed := r.Running.Load(), rs.byID[r.Self.ID] == r
 	open := listed && p != nil
-	awake := open && p.Sleeping() == nil
+	awake := open && p.Sleep().Point() == nil
 	sleeping := listed && !awake && (open || r.rest.sleeps())
 	deferred := listed && !rs.seenCurrent && !r.classified && !r.found && !r.internal && !r.unwanted
 	rs.deferred.set(r, deferred)
 	rs.pending.set(r, listed && !deferred && (r.unwanted || (p == nil && r.rest == restNone)))
-	rs.active.set(r, awake || (open && (p.Err() != nil || p.LacksFirstCheckpoint())))
+	rs.active.set(r, awake || (open && (p.Err() != nil || p.Integrity().LacksFirstCheckpoint())))
 	if !open {
 		delete(rs.due, r)
 	}
@@ -230,7 +230,7 @@ func (rs *replicaTable) maintained() []*replica {
 
 // maintenanceDone is called after retention or compaction has visited a replica, which may no longer be due.
 func (rs *replicaTable) maintenanceDone(r *replica, p *partition.Partition) {
-	if p.Sleeping() != nil {
+	if p.Sleep().Point() != nil {
 		rs.sleep.changed(r)
 	}
 }

@@ -56,12 +56,12 @@ func (s *scrubber) pass(ctx context.Context) error {
 		if s.replicas.stateOf(r).rest == restStored {
 			s.replicas.load(r)
 		}
-		if p := r.Partition(); p != nil && !p.Unwritten() {
-			if err := p.Scrub(pace); err != nil && ctx.Err() == nil && !errors.Is(err, partition.ErrClosed) {
+		if p := r.Partition(); p != nil && !p.Sleep().Unwritten() {
+			if err := p.Integrity().Scrub(pace); err != nil && ctx.Err() == nil && !errors.Is(err, partition.ErrClosed) {
 				s.log.Warn("Scrubbing a replica",
 					"topic", r.topic, "partition", r.key.Partition, "replica", r.Self.String(), "err", err)
 			}
-			if p.Sleeping() != nil {
+			if p.Sleep().Point() != nil {
 				s.replicas.track(r) // it may need a repair now
 				_ = retry.Sleep(ctx, sleepingScrubPause)
 			}

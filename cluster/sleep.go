@@ -247,7 +247,7 @@ func (s *sleeper) settle(r *replica) {
 	at := state.point
 	switch {
 	case p != nil:
-		at = p.Sleeping()
+		at = p.Sleep().Point()
 	case state.rest == restUnwritten:
 		at = partition.UnwrittenPoint(initialVoters(mp))
 	}
@@ -266,7 +266,7 @@ func (s *sleeper) settle(r *replica) {
 	r.stands.Store(stands)
 	switch {
 	case p != nil && at != nil:
-		p.Stand(stands)
+		p.Sleep().Stand(stands)
 		s.schedule(r, p)
 	case stands && state.rest == restUnwritten && img.MayExpire(t):
 		s.node.replicas.loadSettling(r) // its leader must set a timer, although the queue was never used (rule L5)
@@ -305,9 +305,9 @@ func (s *sleeper) settleAsleep(
 // beforeUse is called with a replica that was opened asleep, before anybody else can use it. r.settling is held.
 func (s *sleeper) beforeUse(r *replica, p *partition.Partition) {
 	_, mp, ok := s.node.Image().Lookup(r.key.Topic, r.key.Partition)
-	if at := p.Sleeping(); ok && at != nil {
+	if at := p.Sleep().Point(); ok && at != nil {
 		entry, _ := s.node.leaders.Get(r.key)
-		p.Stand(s.settleAsleep(r, mp, entry, at))
+		p.Sleep().Stand(s.settleAsleep(r, mp, entry, at))
 	}
 }
 
@@ -343,7 +343,7 @@ func (s *sleeper) settleAwake(r *replica, p *partition.Partition, entry *leaders
 	case entry == nil && found:
 		s.announceWritten(r)
 	case entry != nil && entry.Asleep != nil && p != nil && canFollow(r, entry):
-		p.FollowToSleep(entry.Asleep)
+		p.Sleep().Follow(entry.Asleep)
 	}
 }
 
@@ -413,7 +413,7 @@ func (s *sleeper) schedule(r *replica, p *partition.Partition) {
 // standIfDue makes a sleeping replica stand in without waiting for its turn, if this broker already sends clients to it.
 // After a failover, settling all replicas takes a while.
 func (s *sleeper) standIfDue(r *replica, p *partition.Partition) {
-	if p.Sleeping() == nil || r.stands.Load() {
+	if p.Sleep().Point() == nil || r.stands.Load() {
 		return
 	}
 	if _, leads := p.Leading(); leads {

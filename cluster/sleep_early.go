@@ -29,8 +29,8 @@ type idleLeader struct {
 // electedLeaders lists the running replicas that lead.
 func (st *starter) electedLeaders() (leaders []idleLeader) {
 	for _, r := range st.s.node.replicas.open() {
-		if p, leads := r.led(); leads && !p.Asleep() {
-			leaders = append(leaders, idleLeader{r, p, p.IdleSince()})
+		if p, leads := r.led(); leads && !p.Sleep().Asleep() {
+			leaders = append(leaders, idleLeader{r, p, p.Sleep().IdleSince()})
 		}
 	}
 	return leaders
@@ -53,7 +53,7 @@ func (st *starter) limitAwake() {
 		if quota == 0 || !urgent && time.Since(l.since) < crowdedIdle {
 			return
 		}
-		if l.p.SleepEarly() {
+		if l.p.Sleep().Early() {
 			quota--
 		}
 	}
@@ -70,7 +70,7 @@ func (st *starter) yieldToBacklog(now time.Time) (asked int) {
 		return 0
 	}
 	for _, l := range st.electedLeaders() {
-		if now.Sub(l.since) >= backlogIdle && now.UnixNano() >= l.r.nextYield.Load() && l.p.SleepEarly() {
+		if now.Sub(l.since) >= backlogIdle && now.UnixNano() >= l.r.nextYield.Load() && l.p.Sleep().Early() {
 			l.r.nextYield.Store(now.Add(yieldEvery).UnixNano())
 			asked++
 		}

@@ -160,13 +160,13 @@ func (st *starter) start(r *replica, why startReason) {
 	st.beginnings[began] = struct{}{}
 	st.mu.Unlock()
 	p := n.replicas.load(r)
-	started := p != nil && p.Start()
+	started := p != nil && p.Sleep().Start()
 	var elected chan struct{}
 	st.mu.Lock()
 	delete(st.beginnings, began)
 	closeAndDelete(st.started, r)
 	r.Starting.Store(false)
-	if started && p.Sleeping() == nil {
+	if started && p.Sleep().Point() == nil {
 		r.wanted &^= 1 << startInBackground // a request from during the start would wake the group again later
 	}
 	if started && why != startForPeer {
@@ -221,7 +221,7 @@ func (st *starter) awaitElection(r *replica, elected <-chan struct{}) {
 
 // leaderless reports whether a replica runs, and no elected leader of its group has been announced.
 func (st *starter) leaderless(r *replica) bool {
-	if p := r.Partition(); p == nil || p.Sleeping() != nil || p.Err() != nil {
+	if p := r.Partition(); p == nil || p.Sleep().Point() != nil || p.Err() != nil {
 		return false
 	}
 	entry, ok := st.s.node.leaders.Get(r.key)
@@ -268,8 +268,8 @@ func (st *starter) review(r *replica) {
 	p, leads := r.led()
 	recent := time.Since(since) < maxBackgroundWait
 	var finished, over bool
-	if recent && leads && p.Sleeping() == nil {
-		p.SleepEarly() // repeated, because each append cancels it
+	if recent && leads && p.Sleep().Point() == nil {
+		p.Sleep().Early() // repeated, because each append cancels it
 		finished = st.isComplete(r, p)
 	} else {
 		over = !recent || !st.leaderless(r)
@@ -359,7 +359,7 @@ func (st *starter) polled(polls []failover.Poll) {
 func (st *starter) sleeps(r *replica, polledBy partition.Replica) bool {
 	state := st.s.node.replicas.stateOf(r)
 	if p := r.Partition(); p != nil {
-		return !p.Polled(polledBy)
+		return !p.Sleep().Polled(polledBy)
 	}
 	return state.rest.sleeps()
 }

@@ -173,7 +173,7 @@ func testSleepingLeaderMovesWithoutElections(t *testing.T) {
 		t.Helper()
 		p := c.untilLedBy(topic, node)
 		testkit.Until(t, "verified", func() bool { return p.VerifyLeader(ctxFor(t)) == nil })
-		if now, _ := p.Leading(); now != epoch || !p.Asleep() || p.HighWatermark() != 1 {
+		if now, _ := p.Leading(); now != epoch || !p.Sleep().Asleep() || p.HighWatermark() != 1 {
 			t.Fatalf("broker %d leads as %+v, after a sleep in epoch %d", node, p.Status(), epoch)
 		}
 	}
@@ -205,7 +205,7 @@ func testRuleL2VotersCompareTheirTerms(t *testing.T) {
 	topic := c.written("t")
 	n := c.nodes[0]
 	r, _ := n.replicas.find(meta.PartitionKey{Topic: topic.ID})
-	old := c.untilLedBy(topic, 1).Sleeping()
+	old := c.untilLedBy(topic, 1).Sleep().Point()
 	produceOne(t, c.nodes, topic, 0, "second")
 	c.untilAsleep(topic)
 	confirmed := n.sleep.terms.confirm(r, old)
@@ -557,7 +557,7 @@ func wake(t *testing.T, nodes []*Node, topic *meta.Topic) {
 	for i := range topic.Partitions {
 		testkit.Until(t, "the partition is awake", func() bool {
 			_, p := leaderOf(t, nodes, topic, int32(i))
-			return p.Wake(ctxFor(t)) == nil
+			return p.Sleep().Wake(ctxFor(t)) == nil
 		})
 	}
 }

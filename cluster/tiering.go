@@ -154,7 +154,7 @@ func (t *tierer) pass(ctx context.Context) (found bool) {
 				t.closeForSpace(r)
 			}
 		}
-		if p.UploadDue(t.urgent()) {
+		if p.Tier().UploadDue(t.urgent()) {
 			due = append(due, r)
 		}
 	}
@@ -178,7 +178,7 @@ func (t *tierer) closeForSpace(r *replica) {
 			return
 		}
 	}
-	closed, err := p.CloseForSpace()
+	closed, err := p.Tier().CloseForSpace()
 	if err != nil {
 		t.log.Debug("Cannot close a segment", "topic", r.topic, "partition", r.key.Partition, "err", err)
 	}
@@ -236,7 +236,7 @@ func (t *tierer) upload(ctx context.Context, r *replica, s *uploadState) {
 	var size int64
 	var err error
 	if p := r.Partition(); p != nil {
-		size, err = p.Upload(ctx, t.throttled, t.store.ClusterID(), t.urgent())
+		size, err = p.Tier().Upload(ctx, t.throttled, t.store.ClusterID(), t.urgent())
 		t.replicas.maintenanceDone(r, p)
 	}
 	t.mu.Lock()

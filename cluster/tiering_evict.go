@@ -32,8 +32,8 @@ func planEvictions(replicas []*replica, short int64) (plan []eviction) {
 		if p := r.Partition(); p != nil {
 			plan = append(plan, eviction{r: r, p: p})
 			if short > 0 {
-				short -= p.EvictableBytes(0)
-				plan[len(plan)-1].most = p.EvictableBytes(math.MaxInt64)
+				short -= p.Tier().EvictableBytes(0)
+				plan[len(plan)-1].most = p.Tier().EvictableBytes(math.MaxInt64)
 			}
 		}
 	}
@@ -44,10 +44,10 @@ func planEvictions(replicas []*replica, short int64) (plan []eviction) {
 	}
 	for i := 0; i < len(plan) && short > 0; i++ {
 		e := &plan[i]
-		e.atLeast = e.p.EvictableBytes(0) + short
-		short = e.atLeast - e.p.EvictableBytes(e.atLeast)
+		e.atLeast = e.p.Tier().EvictableBytes(0) + short
+		short = e.atLeast - e.p.Tier().EvictableBytes(e.atLeast)
 	}
-	return slices.DeleteFunc(plan, func(e eviction) bool { return !e.p.EvictionDue(e.atLeast) })
+	return slices.DeleteFunc(plan, func(e eviction) bool { return !e.p.Tier().EvictionDue(e.atLeast) })
 }
 
 // startEvictions evicts segments in the background, because that waits for the store. It does nothing while the
@@ -81,7 +81,7 @@ func (t *tierer) evict(ctx context.Context, plan []eviction) error {
 	group.SetLimit(concurrentEvictions)
 	for _, e := range plan {
 		group.Go(func() error {
-			_, err := e.p.Evict(ctx, e.atLeast)
+			_, err := e.p.Tier().Evict(ctx, e.atLeast)
 			t.replicas.maintenanceDone(e.r, e.p)
 			if remote.CauseOf(err) != "" {
 				return err // the client has logged it

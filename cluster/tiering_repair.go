@@ -74,7 +74,7 @@ func (t *tierer) audit(ctx context.Context) (err error) {
 	objects := 0
 	for r := range t.tieredReplicas() {
 		if p := r.Partition(); p != nil {
-			batch, objects = append(batch, p), objects+len(p.TieredObjects())
+			batch, objects = append(batch, p), objects+len(p.Tier().Objects())
 		}
 		if objects >= auditBatch {
 			if err := t.auditTogether(ctx, batch); err != nil {
@@ -90,7 +90,7 @@ func (t *tierer) audit(ctx context.Context) (err error) {
 func (t *tierer) auditTogether(ctx context.Context, batch []*partition.Partition) error {
 	suspects, want := map[string]bool{}, map[string]int64{}
 	for _, p := range batch {
-		for _, o := range p.TieredObjects() {
+		for _, o := range p.Tier().Objects() {
 			name := o.Key()
 			suspects[name], want[name] = true, o.Size
 		}
@@ -101,7 +101,7 @@ func (t *tierer) auditTogether(ctx context.Context, batch []*partition.Partition
 	}
 	maps.DeleteFunc(suspects, func(name string, _ bool) bool { return found[name] == want[name] })
 	for _, p := range batch {
-		if err := p.CheckTier(ctx, suspects); err != nil {
+		if err := p.Tier().Check(ctx, suspects); err != nil {
 			return err
 		}
 	}
@@ -142,12 +142,12 @@ func (t *tierer) repair(ctx context.Context) bool {
 	group.SetLimit(t.node.Config().RemoteUploads())
 	for r := range t.tieredReplicas() {
 		p := r.Partition()
-		if p == nil || (len(p.TierDamage()) == 0 && !t.damaged[r]) {
+		if p == nil || (len(p.Tier().Damage()) == 0 && !t.damaged[r]) {
 			continue
 		}
 		visited[r] = p
 		group.Go(func() error {
-			err := p.RepairTier(ctx, t.throttled, t.store.ClusterID(), mayReplace)
+			err := p.Tier().Repair(ctx, t.throttled, t.store.ClusterID(), mayReplace)
 			if err != nil && ctx.Err() == nil && remote.CauseOf(err) == "" {
 				t.log.Warn("Cannot upload lost records again", "topic", r.topic, "partition", r.key.Partition, "err", err)
 			}
@@ -157,7 +157,7 @@ func (t *tierer) repair(ctx context.Context) bool {
 	_ = group.Wait()
 	t.damaged = map[*replica]bool{}
 	for r, p := range visited {
-		if len(p.TierDamage()) > 0 {
+		if len(p.Tier().Damage()) > 0 {
 			t.damaged[r] = true
 		}
 		t.replicas.maintenanceDone(r, p) // an eviction may have waited for the repair
@@ -174,7 +174,7 @@ func (n *Node) RepairTiered(ctx context.Context, names map[string]bool) error {
 	}
 	for r := range t.tieredReplicas() {
 		if p := r.Partition(); p != nil {
-			if err := p.CheckTier(ctx, names); err != nil {
+			if err := p.Tier().Check(ctx, names); err != nil {
 				return err
 			}
 		}

@@ -79,7 +79,7 @@ func (s *TieringStatus) add(r *replica) {
 	if p == nil {
 		return
 	}
-	own := p.TierStatus()
+	own := p.Tier().Status()
 	for _, d := range own.Damaged {
 		s.Damaged = append(s.Damaged, DamagedObject{r.topic, r.key.Partition, d.Key, d.From, d.To, d.Err.Error()})
 	}

@@ -213,7 +213,7 @@ func testReplacedStoreIsFilledAgain(t *testing.T) {
 	topic := createTopic(t, n, tieredSpec(1))
 	c.write(topic, 4)
 	c.untilReplicas(topic, "the segments are uploaded", func(s partition.Status) bool { return s.TieredEnd == 3 })
-	objects := c.untilLedBy(topic, 1).TieredObjects()
+	objects := c.untilLedBy(topic, 1).Tier().Objects()
 	replace := func() {
 		testkit.Must(t, c.store.Delete(t.Context(), remote.MarkerName(n.ClusterID())))
 		for _, o := range objects {

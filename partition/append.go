@@ -160,7 +160,7 @@ func (p *Partition) appendBatch(o *proposal, timeout time.Duration) *Pending {
 		_, _, o.seq = headerOf(b)
 	}
 	if err := cmp.Or(p.requireSpace(o), p.requireInSync(o)); err != nil {
-		p.wakeForLaggards()
+		p.sleep.wakeForLaggards()
 		if w := p.joinOriginal(o, timeout); w != nil {
 			return w
 		}
@@ -185,30 +185,17 @@ func (p *Partition) requireInSync(o *proposal) error {
 	if o.acks != -1 {
 		return nil
 	}
-	least := p.minInSync()
+	least := p.followers.minInSync()
 	if least <= 1 {
 		return nil
 	}
 	if least > int(p.quorum.Load()) {
 		o.minReplicas = least
 	}
-	if p.inSyncCount() < least {
+	if p.followers.inSyncCount() < least {
 		return ErrNotEnoughReplicas
 	}
 	return nil
-}
-
-// minInSync returns min.insync.replicas, capped at the replication factor as in Kafka. The number of voters alone must
-// not lower it, because a repair or a recovery removes voters. It does raise the cap, because the metadata may be old.
-func (p *Partition) minInSync() int {
-	least := p.o.Config().MinInsyncReplicas
-	if least <= 1 || p.o.ReplicationFactor == nil {
-		return least
-	}
-	if factor := p.o.ReplicationFactor(); factor > 0 && factor < least {
-		return min(least, max(factor, len(p.Voters())))
-	}
-	return least
 }
 
 // Propose logs a state machine command and returns the result of its Apply. If ctx ends first, the command may still be
@@ -262,43 +249,7 @@ func (p *Partition) propose(ctx context.Context, data []byte) (any, error) {
 // submit waits for capacity, assigns the proposal a ticket (its sequence number), and submits it to Raft. It gives up
 // when the channel stop is closed.
 func (p *Partition) submit(o *proposal, timeout time.Duration, stop <-chan struct{}) *Pending {
-	if p.mem != nil {
-		return p.submitMemory(o)
-	}
-	o.since = time.Now()
-	o.deadline = o.since.Add(timeout)
-	w := &Pending{done: make(chan struct{})}
-	var timer *time.Timer
-	for {
-		select {
-		case <-stop:
-			return failedPending(ErrOverloaded)
-		default:
-		}
-		room, err := p.trySubmit(o, w)
-		if isFinal(err) {
-			go p.completeAfterVerify(w, err, o.deadline)
-			return w
-		}
-		if err != nil {
-			return failedPending(err)
-		}
-		if room == nil {
-			return w
-		}
-		if timer == nil {
-			timer = time.NewTimer(time.Until(o.deadline))
-			defer timer.Stop()
-		}
-		select {
-		case <-room:
-		case <-timer.C:
-			return failedPending(ErrOverloaded)
-		case <-stop:
-		case <-p.life.closing:
-			return failedPending(ErrClosed)
-		}
-	}
+	return p.engine.submit(o, timeout, stop)
 }
 
 // isFinal reports whether a client treats err as the final verdict on its producer. A stale leader must not return such
@@ -343,7 +294,7 @@ func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, er
 		p.mu.Unlock()
 		return nil, ErrNotLeader
 	}
-	if v := p.checkWriter(o); v.err != nil || v.done {
+	if v := p.mirror.checkWriter(o); v.err != nil || v.done {
 		defer p.mu.Unlock()
 		p.answerDuplicate(v, o, w)
 		return nil, v.err
@@ -353,7 +304,7 @@ func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, er
 		defer p.mu.Unlock()
 		p.answerDuplicate(v, o, w)
 		if errors.Is(v.err, ErrOverloaded) {
-			p.wakeLoop() // the loop expires producers
+			p.wakeup.signal() // the loop expires producers
 		}
 		return nil, v.err
 	}
@@ -368,16 +319,16 @@ func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, er
 	p.leader.inflightBytes += int64(len(o.data))
 	p.o.Memory.Appends.Add(int64(len(o.data)))
 	if o.mirror != nil && o.mirror.role.changesWriter() {
-		p.leader.writerChange = o
+		p.mirror.writerChange = o
 	}
 	if o.producerID >= 0 {
 		st = p.admitProducer(o, st)
 		st.inflight = append(st.inflight, o)
 	}
 	p.await(o, w)
-	if p.sleep.held.Load() { // see resume
+	if p.sleep.standsIn() { // see resume
 		p.mu.Unlock()
-		p.requestWake()
+		p.sleep.requestWake()
 		return nil, nil
 	}
 	round := p.dueRound()
@@ -404,7 +355,7 @@ func (p *Partition) checkProducer(o *proposal) (st *producer, v checkResult) {
 		}
 	}
 	if o.marker != nil && v.err == nil && st != nil {
-		p.voidGuards(st)
+		p.leader.voidGuards(st)
 	}
 	if v.isNew() && st == nil && len(p.state.producers) >= 2*p.o.MaxProducers {
 		v.err = ErrOverloaded
@@ -419,7 +370,7 @@ func (p *Partition) admitProducer(o *proposal, st *producer) *producer {
 		st = newProducer()
 		p.state.producers[o.producerID] = st
 		if o.marker != nil {
-			p.voidGuards(st)
+			p.leader.voidGuards(st)
 		}
 	}
 	st.used = p.o.Now().UnixMilli()
@@ -463,7 +414,7 @@ func (p *Partition) answerDuplicate(v checkResult, o *proposal, w *Pending) {
 	case v.applied != nil:
 		o.result = v.applied.result(p.LogStart())
 		// While the group sleeps, every replica that counts as in sync has the whole log.
-		if o.minReplicas == 0 || p.sleep.held.Load() {
+		if o.minReplicas == 0 || p.sleep.standsIn() {
 			w.complete(o.result)
 			return
 		}
@@ -471,21 +422,6 @@ func (p *Partition) answerDuplicate(v checkResult, o *proposal, w *Pending) {
 		o.committed.Store(true)
 		p.await(o, w)
 		p.leader.awaitingISR = append(p.leader.awaitingISR, o)
-		p.wakeLoop()
+		p.wakeup.signal()
 	}
-}
-
-// servingLocked returns nil if this replica is the serving leader, and otherwise the reason. mu must be held.
-func (p *Partition) servingLocked() error {
-	switch {
-	case p.isClosing():
-		return ErrClosed
-	case p.failed() != nil:
-		return ErrStorage
-	case p.leader.term == 0 || p.Stalled() || p.Deposed():
-		return ErrNotLeader
-	case p.leading.Load() < 0:
-		return ErrLeaderNotReady
-	}
-	return nil
 }

@@ -11,8 +11,9 @@ import (
 
 // This file lets a backup read a replica's log (docs/design/backup.md). Nothing here wakes a sleeping partition.
 
-// holdState counts the open Holds of a replica.
-type holdState struct {
+// holdSet counts the open Holds of a replica.
+type holdSet struct {
+	*env
 	count   atomic.Int32
 	delayed atomic.Bool // a deletion of segments has waited for a Hold
 }
@@ -31,7 +32,7 @@ var ErrHoldLost = errors.New("partition: the log was deleted or replaced during 
 // Hold returns a Hold on the log, or nil if this replica is not the serving leader. The caller must release it.
 func (p *Partition) Hold() *Hold {
 	epoch, leads := p.Leading()
-	if !leads || p.mem != nil {
+	if !leads || !p.engine.durable() {
 		return nil
 	}
 	p.holds.count.Add(1)
@@ -44,22 +45,22 @@ func (h *Hold) Release() {
 	if h.released.Swap(true) || p.holds.count.Add(-1) > 0 || !p.holds.delayed.Swap(false) {
 		return
 	}
-	p.wakeLoop()
+	p.wakeup.signal()
 	p.tidy()
 }
 
 // held reports whether a backup is reading the log. A compaction must check this after it has chosen its segments. Then
 // no record is removed in favor of a record that was committed after the Hold began.
-func (p *Partition) held() bool { return p.holds.count.Load() > 0 }
+func (h *holdSet) held() bool { return h.count.Load() > 0 }
 
 // deletionHeld reports whether the deletion of segments must wait for a backup. It must be called after the segments
 // were chosen.
-func (p *Partition) deletionHeld() bool {
-	if !p.held() || p.o.DiskTight() {
+func (h *holdSet) deletionHeld() bool {
+	if !h.held() || h.o.DiskTight() {
 		return false
 	}
-	p.holds.delayed.Store(true)
-	return p.held() // a Release in between may have missed the flag
+	h.delayed.Store(true)
+	return h.held() // a Release in between may have missed the flag
 }
 
 // Mark is the applied state of a replica at one moment, as far as a backup needs it.
@@ -81,7 +82,7 @@ func (h *Hold) Mark() Mark {
 	}
 	p.applyMu.Lock()
 	defer p.applyMu.Unlock()
-	return Mark{Index: p.applied.Load(), Tiered: p.TieredObjects(), needed: max(m.needed, p.tier.list.Load().end())}
+	return Mark{Index: p.applied.Load(), Tiered: p.tier.Objects(), needed: max(m.needed, p.tier.list.Load().end())}
 }
 
 // Partition returns the replica.
@@ -99,11 +100,8 @@ func (h *Hold) Term(index uint64) (uint64, bool) { return h.p.log.Term(index) }
 func (h *Hold) Base(m Mark) uint64 {
 	p := h.p
 	base := max(p.log.FirstIndex(), 1) - 1
-	segments := p.log.Segments()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, s := range segments {
-		if index := s.FirstIndex - 1; index <= m.Index && s.BaseOffset <= m.needed && p.checkpoints.durable[index] {
+	for _, s := range p.log.Segments() {
+		if index := s.FirstIndex - 1; index <= m.Index && s.BaseOffset <= m.needed && p.checkpoints.has(index) {
 			base = max(base, index)
 		}
 	}
@@ -123,10 +121,9 @@ func (h *Hold) Checkpoint(index uint64) ([]byte, error) {
 // up to the second, because the tombstones below it are being removed (safety rule 20).
 func (h *Hold) Compacted() (own, required int64) {
 	p := h.p
-	p.mu.Lock()
-	required = max(p.state.purge.horizon, p.state.purge.pending)
-	p.mu.Unlock()
-	return max(p.CleanedOffset(), required), required
+	purge := p.compactor.purgeState()
+	required = max(purge.horizon, purge.pending)
+	return max(p.compactor.CleanedOffset(), required), required
 }
 
 // SizeBetween returns the approximate size in bytes of the entries in (after, last].
@@ -150,12 +147,12 @@ func (h *Hold) ReadFrames(first, last uint64, maxBytes int) (frames []byte, upTo
 	switch {
 	case err == nil:
 		return frames, first + uint64(n) - 1, nil
-	case p.isClosing():
+	case p.life.isClosing():
 		return nil, 0, ErrClosed
 	case errors.Is(err, segment.ErrNotFound):
 		return nil, 0, h.lost()
 	}
-	return nil, 0, fmt.Errorf("read entry %d: %w", first, p.checkReadError(err))
+	return nil, 0, fmt.Errorf("read entry %d: %w", first, p.life.checkReadError(err))
 }
 
 func (h *Hold) lost() error {

@@ -71,7 +71,7 @@ func (it *BatchIterator) Seek(ctx context.Context, offset int64) (*Batch, error)
 			err = it.read(offset)
 		}
 		if err != nil && !it.NoWait && errors.Is(err, ErrDownloading) {
-			err = it.Log.awaitTier(ctx, func() error { return it.read(offset) })
+			err = it.Log.tier.await(ctx, func() error { return it.read(offset) })
 		}
 		if err != nil || it.current.Size == 0 {
 			return nil, err
@@ -213,8 +213,8 @@ func (p *Partition) Aborted(b record.Batch) (bool, error) {
 	}
 	from := max(b.BaseOffset(), p.LogStart())
 	list, err := p.AbortedTxns(from, b.NextOffset())
-	if err != nil && p.evicted(from, nil, err) {
-		list, err = p.abortedInTier(from)
+	if err != nil && p.tier.evicted(from, nil, err) {
+		list, err = p.tier.aborted(from)
 	}
 	return indexAborted(list, b) >= 0, err
 }

@@ -100,7 +100,7 @@ func BenchmarkClean(b *testing.B) {
 				p.life.bg.Wait()
 				b.SetBytes(int64(size))
 				b.StartTimer()
-				_, err = p.Clean(cleaner(64 << 20))
+				_, err = p.Compactor().Clean(cleaner(64 << 20))
 				b.StopTimer()
 				testkit.Must(b, err)
 				testkit.Must(b, p.Close())

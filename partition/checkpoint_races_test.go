@@ -66,7 +66,7 @@ func TestNoCheckpointBeginsDuringTheWait(t *testing.T) {
 				c.startAll()
 				p = c.leader().p
 				c.fill(c.members[0], 1, 0, 3)
-				testkit.Must(t, p.roll())
+				testkit.Must(t, p.store.roll())
 				idle.Store(true)
 				p.captureIdle()
 				idle.Store(false)
@@ -77,12 +77,12 @@ func TestNoCheckpointBeginsDuringTheWait(t *testing.T) {
 
 				written := make(chan struct{})
 				p.life.bg.Go(func() { <-written }) // a checkpoint on a slow disk
-				before := p.group.Load()
+				before := p.group.running.Load()
 				closed := make(chan error, 1)
 				if what == "close" {
 					go func() { closed <- p.Close() }()
 				} else {
-					p.requestRestart(restartRequest{why: "a test"})
+					p.group.requestRestart(restartRequest{why: "a test"})
 				}
 				synctest.Wait()
 				if isFree(&p.applyMu) {
@@ -93,7 +93,7 @@ func TestNoCheckpointBeginsDuringTheWait(t *testing.T) {
 					testkit.Must(t, <-closed)
 					return
 				}
-				c.until("the restart", func() bool { return p.group.Load() != before })
+				c.until("the restart", func() bool { return p.group.running.Load() != before })
 				c.stopAll()
 			})
 		})
@@ -112,8 +112,8 @@ func TestNoCheckpointBeginsDuringAWipe(t *testing.T) {
 		c.converge()
 		c.isolate(l, true)
 		l.p.Append(batch(1, 1, 0, 5, "only here"), -1, 0)
-		c.until("an entry that is not committed", func() bool { return l.p.LastIndex() > l.p.Committed() })
-		last := l.p.LastIndex()
+		c.until("an entry that is not committed", func() bool { return l.p.Group().LastIndex() > l.p.Group().Committed() })
+		last := l.p.Group().LastIndex()
 		wiped := 0
 		disks[l].SetHook(func(op crashfs.Op, name string) error {
 			if op == crashfs.OpRemove && strings.HasSuffix(name, "/"+wipeName) {
@@ -123,10 +123,10 @@ func TestNoCheckpointBeginsDuringAWipe(t *testing.T) {
 			}
 			return nil
 		})
-		if err := l.p.WipeForSnapshot(last, 1000); !errors.Is(err, ErrRestarting) {
+		if err := l.p.Group().WipeForSnapshot(last, 1000); !errors.Is(err, ErrRestarting) {
 			t.Fatal(err)
 		}
-		c.until("the wipe", func() bool { return l.p.LastIndex() < last })
+		c.until("the wipe", func() bool { return l.p.Group().LastIndex() < last })
 		c.isolate(l, false)
 		c.converge()
 		synctest.Wait()
@@ -150,7 +150,7 @@ func TestLogStartHoldsTheCheckpoints(t *testing.T) {
 		moves := 0
 		disk.SetHook(func(_ crashfs.Op, name string) error {
 			if strings.Contains(name, "state") && l.p.log.StartOffset() > 0 && moves == 0 {
-				if moves++; isFree(&l.p.ckptMu) {
+				if moves++; isFree(&l.p.checkpoints.filesMu) {
 					t.Error("a checkpoint may go while the log start moves")
 				}
 			}
@@ -159,7 +159,7 @@ func TestLogStartHoldsTheCheckpoints(t *testing.T) {
 		if _, err := l.p.DeleteRecords(t.Context(), 20); err != nil {
 			t.Fatal(err)
 		}
-		c.until("segments to go", func() bool { return l.p.FirstIndex() > 1 })
+		c.until("segments to go", func() bool { return l.p.Group().FirstIndex() > 1 })
 		synctest.Wait()
 		if moves == 0 {
 			t.Error("the move was not seen")
@@ -181,13 +181,13 @@ func TestCompactionHoldsTheCheckpoints(t *testing.T) {
 		removed := 0
 		disk.SetHook(func(op crashfs.Op, name string) error {
 			if op == crashfs.OpRemove && strings.HasSuffix(name, checkpointSuffix) {
-				if removed++; isFree(&l.p.ckptMu) {
+				if removed++; isFree(&l.p.checkpoints.filesMu) {
 					t.Error("the log start may move to a segment whose checkpoint goes")
 				}
 			}
 			return nil
 		})
-		testkit.Must(t, l.p.dropCheckpoints(&compactionPass{p: l.p, purging: true, upTo: l.p.LastIndex()}))
+		testkit.Must(t, l.p.compactor.dropCheckpoints(&compactionPass{log: l.p.log, purging: true, upTo: l.p.Group().LastIndex()}))
 		if removed == 0 {
 			t.Error("no checkpoint went")
 		}
@@ -208,15 +208,15 @@ func TestFailedMoveKeepsTheCheckpoints(t *testing.T) {
 		if _, err := l.p.DeleteRecords(t.Context(), 10); err != nil {
 			t.Fatal(err)
 		}
-		c.until("segments to go", func() bool { return l.p.FirstIndex() > 1 })
+		c.until("segments to go", func() bool { return l.p.Group().FirstIndex() > 1 })
 		synctest.Wait()
-		first := l.p.FirstIndex()
+		first := l.p.Group().FirstIndex()
 		removed := ""
 		disk.SetHook(func(op crashfs.Op, name string) error {
 			if op == crashfs.OpRemove && strings.HasSuffix(name, checkpointSuffix) {
 				removed = name
 			}
-			if op == crashfs.OpSyncDir && l.p.FirstIndex() > first {
+			if op == crashfs.OpSyncDir && l.p.Group().FirstIndex() > first {
 				return syscall.EIO
 			}
 			return nil
@@ -227,9 +227,9 @@ func TestFailedMoveKeepsTheCheckpoints(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		l.p.ckptMu.Lock()
-		l.p.prune()
-		l.p.ckptMu.Unlock()
+		l.p.checkpoints.filesMu.Lock()
+		l.p.checkpoints.prune()
+		l.p.checkpoints.filesMu.Unlock()
 		if removed != "" {
 			t.Errorf("%s has gone", removed)
 		}

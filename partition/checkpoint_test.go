@@ -212,7 +212,7 @@ func TestRule19LogStartAndCatchUpFromEmpty(t *testing.T) {
 		c.until("segments to go", func() bool {
 			ok := true
 			for _, m := range c.members {
-				ok = ok && (m.p == nil || m.p.FirstIndex() > 1 && m.p.LogStart() == 25)
+				ok = ok && (m.p == nil || m.p.Group().FirstIndex() > 1 && m.p.LogStart() == 25)
 			}
 			return ok
 		})
@@ -223,8 +223,8 @@ func TestRule19LogStartAndCatchUpFromEmpty(t *testing.T) {
 			if s := m.p.log.StartOffset(); s > 25 {
 				t.Errorf("%s lost retained records: files begin at %d", m.r, s)
 			}
-			if !slices.Contains(checkpointFiles(t, m.dir), m.p.FirstIndex()-1) {
-				t.Errorf("%s has no checkpoint below entry %d", m.r, m.p.FirstIndex())
+			if !slices.Contains(checkpointFiles(t, m.dir), m.p.Group().FirstIndex()-1) {
+				t.Errorf("%s has no checkpoint below entry %d", m.r, m.p.Group().FirstIndex())
 			}
 		}
 		if _, err := l.p.DeleteRecords(t.Context(), 1000); !errors.Is(err, ErrOffsetOutOfRange) {
@@ -241,16 +241,16 @@ func TestRule19LogStartAndCatchUpFromEmpty(t *testing.T) {
 		c.members = append(c.members, learner)
 		c.start(learner)
 		l = c.leader()
-		if learner.p.HasConfiguration() {
+		if learner.p.Group().HasConfiguration() {
 			t.Error("an empty learner would vote")
 		}
-		if err := l.p.Raft().AddNonvoter(learner.r.ServerID(), raft.ServerAddress(learner.r.String()), 0, 0).Error(); err != nil {
+		if err := l.p.Group().Raft().AddNonvoter(learner.r.ServerID(), raft.ServerAddress(learner.r.String()), 0, 0).Error(); err != nil {
 			t.Fatal(err)
 		}
 		c.converge()
 		c.sameState()
-		if learner.p.FirstIndex() != l.p.FirstIndex() || learner.p.LogStart() != 25 {
-			t.Errorf("the learner begins at entry %d, offset %d", learner.p.FirstIndex(), learner.p.LogStart())
+		if learner.p.Group().FirstIndex() != l.p.Group().FirstIndex() || learner.p.LogStart() != 25 {
+			t.Errorf("the learner begins at entry %d, offset %d", learner.p.Group().FirstIndex(), learner.p.LogStart())
 		}
 		for _, m := range c.members {
 			if got := values(t, m.p); len(got) != 15 {
@@ -469,7 +469,7 @@ func TestLeftoversOfCheckpoints(t *testing.T) {
 		c.stop(l)
 		disks[l].SetHook(nil)
 		c.start(l)
-		first := filepath.Base(checkpointPath(l.dir, l.p.FirstIndex()-1, checkpointSuffix))
+		first := filepath.Base(checkpointPath(l.dir, l.p.Group().FirstIndex()-1, checkpointSuffix))
 		if got := files(); got[0] != first || strings.Contains(strings.Join(got, " "), ".tmp") {
 			t.Errorf("there are %v, the first of use is %s", got, first)
 		}
@@ -489,9 +489,9 @@ func TestRetentionAfterACutSegment(t *testing.T) {
 		c.converge()
 		c.isolate(l, true)
 		for i := range 20 {
-			last := l.p.LastIndex()
+			last := l.p.Group().LastIndex()
 			l.p.Append(batch(1, 2, 0, int32(i), strings.Repeat("y", 100)), -1, time.Second)
-			c.until("the append to be stored", func() bool { return l.p.LastIndex() > last })
+			c.until("the append to be stored", func() bool { return l.p.Group().LastIndex() > last })
 		}
 		if n := len(l.p.log.Segments()); n < 3 {
 			t.Fatalf("%d segments", n)
@@ -536,21 +536,21 @@ func TestRule6DivergentLogIsWiped(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.until("segments to go", func() bool {
-			return !slices.ContainsFunc(others, func(m *member) bool { return m.p.FirstIndex() <= 20 })
+			return !slices.ContainsFunc(others, func(m *member) bool { return m.p.Group().FirstIndex() <= 20 })
 		})
-		if l.p.LastIndex() <= n.p.FirstIndex() {
-			t.Fatalf("the old leader's log ends at %d, the other begins at %d", l.p.LastIndex(), n.p.FirstIndex())
+		if l.p.Group().LastIndex() <= n.p.Group().FirstIndex() {
+			t.Fatalf("the old leader's log ends at %d, the other begins at %d", l.p.Group().LastIndex(), n.p.Group().FirstIndex())
 		}
-		before := l.p.LastIndex()
+		before := l.p.Group().LastIndex()
 		for _, m := range c.members {
 			c.net.setCut(l.r, m.r, false)
 		}
 		c.converge()
 		c.sameState()
-		if l.p.identity.voteFloor == 0 || l.p.identity.voteFloor > before {
-			t.Errorf("vote floor %d", l.p.identity.voteFloor)
+		if l.p.integrity.identity.voteFloor == 0 || l.p.integrity.identity.voteFloor > before {
+			t.Errorf("vote floor %d", l.p.integrity.identity.voteFloor)
 		}
-		if !l.p.HasConfiguration() {
+		if !l.p.Group().HasConfiguration() {
 			t.Error("still without a vote")
 		}
 		if hw := l.p.HighWatermark(); hw != 65 {
@@ -571,13 +571,13 @@ func TestRule6WipeOfALogPutRightMeanwhile(t *testing.T) {
 		c.startAll()
 		l := c.leader()
 		c.fill(l, 1, 0, 5)
-		last := l.p.LastIndex()
-		term, _ := l.p.Term(last)
-		before := l.p.group.Load()
-		l.p.requestRestart(restartRequest{floor: last, term: term, why: "a snapshot that the log matches by now"})
-		c.until("the restart", func() bool { return l.p.group.Load() != before })
+		last := l.p.Group().LastIndex()
+		term, _ := l.p.Group().Term(last)
+		before := l.p.group.running.Load()
+		l.p.group.requestRestart(restartRequest{floor: last, term: term, why: "a snapshot that the log matches by now"})
+		c.until("the restart", func() bool { return l.p.group.running.Load() != before })
 		c.leader()
-		if got := l.p.LastIndex(); got < last || l.p.HighWatermark() != 5 {
+		if got := l.p.Group().LastIndex(); got < last || l.p.HighWatermark() != 5 {
 			t.Errorf("the log ends at %d, had %d; high watermark %d", got, last, l.p.HighWatermark())
 		}
 		if got := c.append(l, batch(1, 1, 0, 5, "x")); got != 5 {
@@ -608,7 +608,7 @@ func TestRule6CrashDuringWipeAndInstall(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.start(l)
-		if l.p.LastIndex() < far.index || l.p.HighWatermark() != far.next || l.p.FirstIndex() != far.index+1 {
+		if l.p.Group().LastIndex() < far.index || l.p.HighWatermark() != far.next || l.p.Group().FirstIndex() != far.index+1 {
 			t.Fatalf("after the install: %+v", l.p.Status())
 		}
 		c.leader()
@@ -623,15 +623,14 @@ func TestRule6CrashDuringWipeAndInstall(t *testing.T) {
 		if _, err := Open(c.options(l)); !errors.Is(err, ErrCorrupt) {
 			t.Fatalf("a damaged mark: %v", err)
 		}
-		p := &Partition{o: c.options(l)}
-		p.o.setDefaults()
-		p.identity, _, _ = readIdentity(vfs.OS(), l.dir)
+		p := newPartition(c.options(l))
+		p.integrity.identity, _, _ = readIdentity(vfs.OS(), l.dir)
 		func() {
 			defer func() { _ = recover() }() // there is no log to reset: the crash
-			_ = p.startWipe(9)
+			_ = p.integrity.startWipe(9)
 		}()
 		c.start(l)
-		if l.p.LastIndex() != 0 || l.p.HasConfiguration() || l.p.identity.voteFloor != 9 {
+		if l.p.Group().LastIndex() != 0 || l.p.Group().HasConfiguration() || l.p.integrity.identity.voteFloor != 9 {
 			t.Errorf("after the wipe: %+v", l.p.Status())
 		}
 		if _, err := os.Stat(filepath.Join(l.dir, wipeName)); !os.IsNotExist(err) {
@@ -904,19 +903,19 @@ func TestFirstCheckpointIsLost(t *testing.T) {
 					t.Fatal(err)
 				}
 				c.until("segments to go", func() bool {
-					return !slices.ContainsFunc(c.members, func(m *member) bool { return m.p != nil && m.p.FirstIndex() == 1 })
+					return !slices.ContainsFunc(c.members, func(m *member) bool { return m.p != nil && m.p.Group().FirstIndex() == 1 })
 				})
 				lose := func(m *member) {
-					testkit.Must(t, os.Remove(checkpointPath(m.dir, m.p.FirstIndex()-1, checkpointSuffix)))
+					testkit.Must(t, os.Remove(checkpointPath(m.dir, m.p.Group().FirstIndex()-1, checkpointSuffix)))
 				}
 				switch name {
 				case "leader":
 					learner := &member{r: Replica{Node: 4, ID: 200}, dir: filepath.Join(t.TempDir(), "node-4", "topic-0"), votes: raft.NewInmemStore()}
-					testkit.Must(t, l.p.Raft().AddNonvoter(learner.r.ServerID(), raft.ServerAddress(learner.r.String()), 0, 0).Error()) // the leader stops when it must send a snapshot
+					testkit.Must(t, l.p.Group().Raft().AddNonvoter(learner.r.ServerID(), raft.ServerAddress(learner.r.String()), 0, 0).Error()) // the leader stops when it must send a snapshot
 					lose(l)
 					c.members = append(c.members, learner)
 					c.start(learner)
-					c.until("the learner to be filled", func() bool { return learner.p.FirstIndex() > 1 })
+					c.until("the learner to be filled", func() bool { return learner.p.Group().FirstIndex() > 1 })
 					if !errors.Is(l.p.Err(), errFirstCheckpoint) || !IsDamage(l.p.Err()) {
 						t.Errorf("the leader: %v", l.p.Err())
 					}
@@ -936,29 +935,29 @@ func TestFirstCheckpointIsLost(t *testing.T) {
 					behind := c.other(l, away)
 					c.stop(behind)
 					c.fill(l, 1, 10, 3)
-					c.until("all to be on two", func() bool { return away.p.Committed() == l.p.Committed() })
+					c.until("all to be on two", func() bool { return away.p.Group().Committed() == l.p.Group().Committed() })
 					want := values(t, l.p)
 					lose(away)
 					c.stop(away)
 					c.stop(l) // for good
 					c.start(away)
 					c.start(behind)
-					if n := c.leader(); n != away || !away.p.LacksFirstCheckpoint() || !slices.Equal(values(t, away.p), want) {
+					if n := c.leader(); n != away || !away.p.Integrity().LacksFirstCheckpoint() || !slices.Equal(values(t, away.p), want) {
 						t.Errorf("%s leads, with %d of %d records", n.r, len(values(t, n.p)), len(want))
 					}
 				case "scrub":
 					lose(away)
-					if away.p.LacksFirstCheckpoint() {
+					if away.p.Integrity().LacksFirstCheckpoint() {
 						t.Error("it is not known yet")
 					}
-					if err := away.p.Scrub(func(int) error { return nil }); err != nil || away.p.Err() != nil || !away.p.LacksFirstCheckpoint() {
+					if err := away.p.Integrity().Scrub(func(int) error { return nil }); err != nil || away.p.Err() != nil || !away.p.Integrity().LacksFirstCheckpoint() {
 						t.Errorf("scrubbed: %v, %v", err, away.p.Err())
 					}
 					c.fill(l, 1, 10, 3)
 					c.converge()
 				case "single":
 					lose(l)
-					testkit.Must(t, l.p.Scrub(func(int) error { return nil }))
+					testkit.Must(t, l.p.Integrity().Scrub(func(int) error { return nil }))
 					c.stop(l)
 					c.start(l)
 					c.fill(c.leader(), 1, 10, 3)
@@ -990,13 +989,13 @@ func TestFirstCheckpointIsLostAndNobodyLeads(t *testing.T) {
 		c.fill(l, 1, 0, 3)
 		c.converge()
 		behind.Store(true)
-		l.p.firstCheckpointLost(errBadCheckpoint)
+		(&snapshotStore{p: l.p}).firstCheckpointLost(errBadCheckpoint)
 		time.Sleep(2 * time.Minute)
 		if l.p.Err() != nil || c.leader() != l {
 			t.Fatalf("it gave way to a replica that lags: %v", l.p.Err())
 		}
 		behind.Store(false)
-		l.p.firstCheckpointLost(errBadCheckpoint)
+		(&snapshotStore{p: l.p}).firstCheckpointLost(errBadCheckpoint)
 		c.until("another leader", func() bool { return c.leader() != l })
 		if l.p.Err() != nil {
 			t.Error(l.p.Err())
@@ -1071,7 +1070,7 @@ func TestReplacedLogLacksNoCheckpoint(t *testing.T) {
 		if _, err := l.p.DeleteRecords(t.Context(), 35); err != nil {
 			t.Fatal(err)
 		}
-		c.until("segments to go", func() bool { return l.p.FirstIndex() > 20 })
+		c.until("segments to go", func() bool { return l.p.Group().FirstIndex() > 20 })
 		var installs, removals atomic.Int64
 		c.start(away)
 		disks[away].SetHook(func(op crashfs.Op, name string) error {
@@ -1083,15 +1082,15 @@ func TestReplacedLogLacksNoCheckpoint(t *testing.T) {
 			default:
 				return nil
 			}
-			if away.p.LacksFirstCheckpoint() {
+			if away.p.Integrity().LacksFirstCheckpoint() {
 				t.Errorf("%s %s: the first checkpoint is lost", op, name)
 			}
 			return nil
 		})
 		c.converge()
-		away.p.group.Load().stop()
+		away.p.group.running.Load().stop()
 		synctest.Wait()
-		testkit.Must(t, away.p.startWipe(away.p.LastIndex()))
+		testkit.Must(t, away.p.integrity.startWipe(away.p.Group().LastIndex()))
 		testkit.Must(t, away.p.wipeState())
 		testkit.Must(t, away.p.startRaft())
 		c.converge()

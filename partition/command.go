@@ -7,6 +7,8 @@ import (
 
 	"github.com/balsa-broker/balsa/internal/binfields"
 	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/segment"
+	"github.com/balsa-broker/balsa/segment/tiered"
 )
 
 // The first byte of a Command frame's payload is the command type. The leader decides on the partition's own commands
@@ -67,16 +69,10 @@ func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.B
 		}
 	case cmdRestored:
 		ended = p.applyRestored()
-	case cmdHorizon:
-		if offset, at := d.Int64(), d.Int64(); !d.Bad && offset > p.state.purge.horizon {
-			p.state.purge.pending, p.state.purge.at = offset, at
-		}
-	case cmdPurge:
-		if offset := d.Int64(); !d.Bad && offset == p.state.purge.pending {
-			p.state.purge = purge{horizon: offset}
-		}
+	case cmdHorizon, cmdPurge:
+		p.compactor.apply(payload[0], &d)
 	case cmdMirrored, cmdMirrorNote, cmdCopyEnded, cmdPromoted:
-		p.applyMirrorCommand(payload[0], &d)
+		p.mirror.apply(payload[0], &d)
 	default:
 		return nil, fmt.Errorf("%w: command %d", ErrCorrupt, payload[0])
 	}
@@ -86,26 +82,25 @@ func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.B
 	return ended, nil
 }
 
-// expireProducer removes a producer's state, unless the producer has written since the leader decided to expire it. The
-// argument decided is the log's next offset at the time of that decision. mu must be held.
-//
-// On the leader, all of the producer's earlier transactions had ended. A transaction can still be open here if this
-// replica received its batch from one leader, and the following entries from another leader that had already compacted
-// the marker away. Compaction removes an abort marker only when no record of the transaction is left, so this
-// transaction was committed. expireProducer then appends a commit marker to the slice ended.
-func (p *Partition) expireProducer(id, decided int64, ended []record.Batch) []record.Batch {
-	s := p.state.producers[id]
-	if s == nil || s.txnFirst >= decided || decided > 0 && s.n > 0 && s.batches[s.n-1].offset >= decided {
-		return ended
+// applyTierCommand applies a command for which isTierCommand is true.
+func (p *Partition) applyTierCommand(e segment.Entry) error {
+	var objects []tiered.Object
+	var err error
+	if e.Payload[0] != cmdUntiered {
+		objects, err = tiered.ParseList(e.Payload[1:])
+	} else if len(e.Payload) != 9 {
+		err = fmt.Errorf("%d bytes", len(e.Payload))
 	}
-	if s.txnFirst >= 0 {
-		p.state.txns.end(id, s.txnFirst, p.state.next, false)
-		s.txnFirst = -1
-		ended = append(ended, record.BuildControl(id, s.epoch, s.lastTime, true, s.coordinator))
+	if err != nil {
+		return fmt.Errorf("%w: command %d: %w", ErrCorrupt, e.Payload[0], err)
 	}
-	s.known, s.epoch, s.n, s.coordinator, s.lastTime = false, 0, 0, -1, -1
-	if len(s.inflight) == 0 {
-		p.dropProducer(id, s)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if e.Payload[0] == cmdUntiered {
+		p.moveLogStart(int64(binary.BigEndian.Uint64(e.Payload[1:])))
 	}
-	return ended
+	if p.tier.apply(e, objects, p.state.next) {
+		p.watches.mark()
+	}
+	return nil
 }

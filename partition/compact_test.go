@@ -99,7 +99,7 @@ func (m *keyModel) check(t *testing.T, p *Partition) {
 	end := p.LastStableOffset()
 	got := visible(t, p, end)
 	left := map[string]keyed{}
-	cleaned := p.CleanedOffset()
+	cleaned := p.Compactor().CleanedOffset()
 	below := map[string]int{}
 	for _, r := range got {
 		want, ok := m.at(r.offset)
@@ -168,7 +168,7 @@ func (c *testCluster) clean(m *member) Cleaned {
 	m.p.applyMu.Lock() // a replica that catches up starts checkpoints, which must not race with Wait
 	m.p.life.bg.Wait()
 	m.p.applyMu.Unlock()
-	done, err := m.p.Clean(cleaner(1))
+	done, err := m.p.Compactor().Clean(cleaner(1))
 	if err != nil {
 		c.t.Fatalf("clean %s: %v", m.r, err)
 	}
@@ -184,10 +184,10 @@ func (c *testCluster) purge() {
 	}
 	ctx, cancel := context.WithTimeout(c.t.Context(), 10*time.Second)
 	defer cancel()
-	_ = p.Purge(ctx, func(r Replica) (int64, bool) {
+	_ = p.Compactor().Purge(ctx, func(r Replica) (int64, bool) {
 		for _, m := range c.members {
 			if m.r == r && m.p != nil {
-				return m.p.CleanedOffset(), true
+				return m.p.Compactor().CleanedOffset(), true
 			}
 		}
 		return 0, false
@@ -205,7 +205,7 @@ func (c *testCluster) joinNew() *member {
 	c.start(m)
 	c.until("the new replica to be a member", func() bool {
 		l := c.leader()
-		return l.p.Raft().AddVoter(m.r.ServerID(), raft.ServerAddress(m.r.String()), 0, 10*time.Second).Error() == nil
+		return l.p.Group().Raft().AddVoter(m.r.ServerID(), raft.ServerAddress(m.r.String()), 0, 10*time.Second).Error() == nil
 	})
 	return m
 }
@@ -548,7 +548,7 @@ func TestCompactionAfterAFailedSync(t *testing.T) {
 		l.p.applyMu.Lock()
 		l.p.life.bg.Wait()
 		l.p.applyMu.Unlock()
-		if _, err := l.p.Clean(cleaner(1)); err == nil || refused == 0 {
+		if _, err := l.p.Compactor().Clean(cleaner(1)); err == nil || refused == 0 {
 			t.Fatalf("%v after %d failures", err, refused)
 		}
 		if err := l.p.Err(); err != nil {
@@ -590,7 +590,7 @@ func TestCompactionInPasses(t *testing.T) {
 				t.Fatalf("%+v", r)
 			}
 		}
-		if d := l.p.CompactionStatus(); d.Due || d.Dirty != 0 {
+		if d := l.p.Compactor().Status(); d.Due || d.Dirty != 0 {
 			t.Errorf("%+v", d)
 		}
 	})
@@ -613,8 +613,8 @@ func TestCompactionReadsWhatFits(t *testing.T) {
 		c.roll(l)
 		l.p.captureIdle()
 		synctest.Wait()
-		r := l.p.cleanable()
-		f, err := l.p.newCompactionPass(r, cleaner(1))
+		r := l.p.compactor.cleanable()
+		f, err := l.p.compactor.newPass(r, cleaner(1))
 		testkit.Must(t, err)
 		read := int64(0)
 		testkit.Must(t, f.readKeys(func(n int) error {
@@ -659,28 +659,28 @@ func TestCompactionLags(t *testing.T) {
 		add("1")
 		add("2")
 		add("3")
-		testkit.Must(t, l.p.RollForCompaction())
-		if d := l.p.CompactionStatus(); d.Due || len(l.p.log.Segments()) != 1 {
+		testkit.Must(t, l.p.Compactor().Roll())
+		if d := l.p.Compactor().Status(); d.Due || len(l.p.log.Segments()) != 1 {
 			t.Fatalf("%+v", d)
 		}
 		c.roll(l)
 		l.p.captureIdle()
 		l.p.life.bg.Wait()
-		if d := l.p.CompactionStatus(); d.Due || d.Dirty != 0 {
+		if d := l.p.Compactor().Status(); d.Due || d.Dirty != 0 {
 			t.Fatalf("younger than the minimum: %+v", d)
 		}
 		jump.Store(int64(25 * time.Hour))
-		if d := l.p.CompactionStatus(); d.Due || d.Dirty != 0 {
+		if d := l.p.Compactor().Status(); d.Due || d.Dirty != 0 {
 			t.Fatalf("younger than the minimum, by a clock that nobody trusts: %+v", d)
 		}
 		jump.Store(0)
 		time.Sleep(2 * time.Hour)
-		if d := l.p.CompactionStatus(); d.Due || d.Dirty == 0 || d.Overdue {
+		if d := l.p.Compactor().Status(); d.Due || d.Dirty == 0 || d.Overdue {
 			t.Fatalf("older than the minimum: %+v", d)
 		}
 		time.Sleep(2 * time.Hour)
 		add("4")
-		if d := l.p.CompactionStatus(); !d.Due || !d.Overdue {
+		if d := l.p.Compactor().Status(); !d.Due || !d.Overdue {
 			t.Fatalf("older than the maximum: %+v", d)
 		}
 		c.clean(l)
@@ -688,10 +688,10 @@ func TestCompactionLags(t *testing.T) {
 			t.Fatalf("%+v", got)
 		}
 		time.Sleep(4 * time.Hour)
-		testkit.Must(t, l.p.RollForCompaction())
-		l.p.CompactionStatus()
+		testkit.Must(t, l.p.Compactor().Roll())
+		l.p.Compactor().Status()
 		l.p.life.bg.Wait()
-		if d := l.p.CompactionStatus(); !d.Overdue || l.p.log.Segments()[0].Active {
+		if d := l.p.Compactor().Status(); !d.Overdue || l.p.log.Segments()[0].Active {
 			t.Fatalf("%+v", d)
 		}
 	})
@@ -762,14 +762,14 @@ func (c *testCluster) copyLog(from, to *member, last uint64) {
 		var logs []*raft.Log
 		for i := at; i <= last; i++ {
 			var l raft.Log
-			testkit.Must(c.t, (*logStore)(from.p).GetLog(i, &l))
+			testkit.Must(c.t, from.p.store.GetLog(i, &l))
 			logs = append(logs, &l)
 		}
-		frames, n, err := from.p.EncodeEntries(nil, logs, 1<<20)
+		frames, n, err := from.p.Group().EncodeEntries(nil, logs, 1<<20)
 		testkit.Must(c.t, err)
-		got, err := p.DecodeEntries(at, n, frames)
+		got, err := p.Group().DecodeEntries(at, n, frames)
 		testkit.Must(c.t, err)
-		testkit.Must(c.t, (*logStore)(p).StoreLogs(got))
+		testkit.Must(c.t, p.store.StoreLogs(got))
 		at += uint64(n)
 	}
 	term, _ := p.log.Term(p.log.LastIndex())
@@ -821,7 +821,7 @@ func TestRule20MarkerGoneBehindItsBatch(t *testing.T) {
 		c.mod = func(o *Options) { o.Machine = machine }
 		c.members = append(c.members, late)
 		c.start(late)
-		testkit.Must(t, fast.p.Raft().AddVoter(late.r.ServerID(), raft.ServerAddress(late.r.String()), 0, 10*time.Second).Error())
+		testkit.Must(t, fast.p.Group().Raft().AddVoter(late.r.ServerID(), raft.ServerAddress(late.r.String()), 0, 10*time.Second).Error())
 		c.append(fast, keyedBatch("end", "x"))
 		c.converge()
 		if got, want := late.p.LastStableOffset(), fast.p.LastStableOffset(); got != want {
@@ -924,18 +924,18 @@ func TestCompactionNeverForgetsItsEnd(t *testing.T) {
 			l.p.life.bg.Wait()
 		}
 		c.clean(l)
-		end, first := l.p.CleanedOffset(), l.p.log.Segments()[0]
+		end, first := l.p.Compactor().CleanedOffset(), l.p.log.Segments()[0]
 		if end <= first.NextOffset {
 			t.Fatalf("compacted up to offset %d, the first segment ends at %d", end, first.NextOffset)
 		}
-		l.p.mu.Lock()
+		l.p.checkpoints.mu.Lock()
 		clear(l.p.checkpoints.durable)
 		l.p.checkpoints.durable[first.LastIndex] = true
-		l.p.mu.Unlock()
-		if _, err := l.p.cleanPass(cleaner(1), &Cleaned{}); err != nil {
+		l.p.checkpoints.mu.Unlock()
+		if _, err := l.p.compactor.cleanPass(cleaner(1), &Cleaned{}); err != nil {
 			t.Fatal(err)
 		}
-		if now := l.p.CleanedOffset(); now < end {
+		if now := l.p.Compactor().CleanedOffset(); now < end {
 			t.Errorf("compacted up to offset %d, then %d", end, now)
 		}
 	})

@@ -259,12 +259,12 @@ func (r *crashRun) check() {
 		// The replica may notice the loss only when it reads the missing data, and stops then.
 		r.until("the disk that lied to be noticed, or sound", func() bool {
 			l := r.leader()
-			return m.p.failed() != nil || m.p.applied.Load() >= l.p.LastIndex()
+			return m.p.life.failed() != nil || m.p.applied.Load() >= l.p.Group().LastIndex()
 		})
-		if err := m.p.Scrub(func(int) error { return nil }); err != nil && m.p.failed() == nil {
+		if err := m.p.Integrity().Scrub(func(int) error { return nil }); err != nil && m.p.life.failed() == nil {
 			r.t.Errorf("the disk that lied is read: %v, and its replica goes on", err)
 		}
-		if m.p.failed() != nil {
+		if m.p.life.failed() != nil {
 			m.dead = true
 			r.stop(m)
 		}

@@ -9,12 +9,12 @@ type EarlySender interface {
 
 // appendToLog appends entries to the log. If they are this leader's proposals, it offers them to the transport before
 // the sync. Proposals follow Raft's no-op, so the preceding entry has their term.
-func (p *Partition) appendToLog(entries []segment.NewEntry, proposals bool) error {
-	g := p.group.Load()
+func (s *logStore) appendToLog(entries []segment.NewEntry, proposals bool) error {
+	g := s.group.running.Load()
 	if !proposals || g == nil || g.early == nil || len(entries) > maxAppendEntries {
-		return p.log.Append(entries)
+		return s.log.Append(entries)
 	}
-	return p.log.AppendNotify(entries, func(frames [][]byte) {
+	return s.log.AppendNotify(entries, func(frames [][]byte) {
 		g.early.SendEarly(entries[0].Term, entries[0].Index-1, g.raft.CommitIndex(), frames)
 	})
 }

@@ -34,12 +34,12 @@ func TestRule26SentEntriesAreNotReportedAsRejected(t *testing.T) {
 			disks := c.disks()
 			var sent atomic.Pointer[[]byte]
 			c.mod = func(o *Options) {
-				o.NewTransport = func(p *Partition) (raft.Transport, error) { return earlyEndpoint{c.net.join(p), &sent}, nil }
+				o.NewTransport = func(p *Group) (raft.Transport, error) { return earlyEndpoint{c.net.join(p), &sent}, nil }
 			}
 			c.startAll()
 			l := c.leader()
 			c.fill(l, 1, 0, 3)
-			if stored, err := l.p.Frame(l.p.LastIndex()); err != nil || !bytes.Equal(stored, *sent.Swap(nil)) {
+			if stored, err := l.p.Group().Frame(l.p.Group().LastIndex()); err != nil || !bytes.Equal(stored, *sent.Swap(nil)) {
 				t.Fatalf("the sent frame is not the stored one (%v)", err)
 			}
 			disks[l].SetHook(func(op crashfs.Op, name string) error {

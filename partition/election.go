@@ -16,35 +16,35 @@ type Elections interface {
 }
 
 // SavingVote reports whether Raft is writing a term or a vote.
-func (p *Partition) SavingVote() bool {
-	g := p.group.Load()
+func (gr *Group) SavingVote() bool {
+	g := gr.running.Load()
 	return g != nil && g.elections != nil && g.elections.Saving()
 }
 
 var errYielding = errors.New("partition: another election is in progress")
 
 // YieldToElection keeps Raft's own timer from starting a rival election, for the time of a leader lease.
-func (p *Partition) YieldToElection() {
-	if g := p.group.Load(); g != nil {
+func (gr *Group) YieldToElection() {
+	if g := gr.running.Load(); g != nil {
 		g.yielded.Store(new(time.Now()))
 	}
 }
 
 // beginPreVote records a pre-vote request for a term. It returns an error if the request must not be sent.
-func (p *Partition) beginPreVote(term uint64) error {
-	g := p.group.Load()
+func (gr *Group) beginPreVote(term uint64) error {
+	g := gr.running.Load()
 	if g == nil {
 		return nil
 	}
 	g.preVoteTerm.Store(term)
-	if since := g.yielded.Load(); since != nil && time.Since(*since) < p.o.Timing.Lease {
+	if since := g.yielded.Load(); since != nil && time.Since(*since) < gr.o.Timing.Lease {
 		return errYielding
 	}
 	return nil
 }
 
 // PreVoting reports whether Raft is a candidate that has only asked for pre-votes so far.
-func (p *Partition) PreVoting() bool {
-	g := p.group.Load()
-	return g != nil && g.raft.State() == raft.Candidate && !p.SavingVote() && g.raft.CurrentTerm() < g.preVoteTerm.Load()
+func (gr *Group) PreVoting() bool {
+	g := gr.running.Load()
+	return g != nil && g.raft.State() == raft.Candidate && !gr.SavingVote() && g.raft.CurrentTerm() < g.preVoteTerm.Load()
 }

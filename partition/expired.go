@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"log/slog"
 	"strings"
 	"time"
 
@@ -24,7 +25,7 @@ func (e *expired) add(s *segment.Segment, tooOld, tooLarge bool) {
 }
 
 // log reports that the offsets [from, to) were deleted.
-func (e *expired) log(p *Partition, from, to int64) {
+func (e *expired) log(logger *slog.Logger, from, to int64) {
 	var rules []string
 	if e.tooOld {
 		rules = append(rules, "retention.ms")
@@ -32,6 +33,6 @@ func (e *expired) log(p *Partition, from, to int64) {
 	if e.tooLarge {
 		rules = append(rules, "retention.bytes")
 	}
-	p.logger.Info("Retention deleted records", "from", from, "to", to-1, "rule", strings.Join(rules, " and "),
+	logger.Info("Retention deleted records", "from", from, "to", to-1, "rule", strings.Join(rules, " and "),
 		"newest_timestamp", time.UnixMilli(e.newest).UTC().Format(time.RFC3339), "segments", e.segments)
 }

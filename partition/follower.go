@@ -35,24 +35,15 @@ func (p *Partition) ReadReplicas(offset int64, epoch int32) (ReadResult, []ReadR
 		return res, nil
 	}
 	var out []ReadReplica
-	for _, r := range p.InSync() {
+	for _, r := range p.followers.InSync() {
 		if r == p.o.Self {
 			continue
 		}
-		if _, match, ok := p.replicaLag(r); ok && p.reaches(match, offset) {
+		if _, match, ok := p.followers.lag(r); ok && p.followers.reaches(match, offset) {
 			out = append(out, ReadReplica{r, match})
 		}
 	}
 	return res, out
-}
-
-// reaches reports whether a log that matches this one up to index contains all records below offset.
-func (p *Partition) reaches(index uint64, offset int64) bool {
-	if index >= p.applied.Load() {
-		return true // the other replica has every committed entry
-	}
-	e, err := p.log.Entry(index)
-	return err == nil && e.NextOffset >= offset
 }
 
 // followerState is a consistent view of what a follower has applied.
@@ -63,9 +54,9 @@ type followerState struct {
 
 // follows reports whether this replica has a leader, or sleeps and is not the stand-in.
 func (p *Partition) follows() bool {
-	r := p.Raft()
-	if r == nil || p.Asleep() {
-		return p.Asleep() && !p.sleep.held.Load()
+	r := p.group.Raft()
+	if r == nil || p.sleep.Asleep() {
+		return p.sleep.Asleep() && !p.sleep.standsIn()
 	}
 	leader, _ := r.LeaderWithID()
 	return r.State() == raft.Follower && leader != ""
@@ -73,16 +64,16 @@ func (p *Partition) follows() bool {
 
 // followerView returns the offsets that this follower may serve, or ErrNotServing.
 func (p *Partition) followerView() (followerState, error) {
-	if err := p.failed(); err != nil {
+	if err := p.life.failed(); err != nil {
 		return followerState{}, fmt.Errorf("%w: %w", ErrNotServing, err)
 	}
-	if p.isClosing() || !p.follows() {
+	if p.life.isClosing() || !p.follows() {
 		return followerState{}, ErrNotServing
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	hw, start := p.hw.Load(), p.LogStart()
-	if p.state.next < hw || p.restart != nil {
+	if p.state.next < hw || p.group.restarting() {
 		// The log was wiped and is catching up. Until it has, the open and aborted transactions are not known.
 		return followerState{}, ErrNotServing
 	}
@@ -106,7 +97,7 @@ func (p *Partition) ReadFollower(r ReadRequest) (ReadResult, error) {
 	}
 	res := f.offsets
 	switch {
-	case r.Offset < res.LogStartOffset && p.mayLackObjects(r.Offset):
+	case r.Offset < res.LogStartOffset && p.tier.mayLackObjects(r.Offset):
 		return ReadResult{}, ErrNotServing
 	case r.Offset < res.LogStartOffset:
 		return res, ErrOffsetOutOfRange

@@ -4,12 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/balsa-broker/balsa/internal/raftconf"
-	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/segment"
 )
@@ -34,7 +32,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	var done []*proposal
 	kick := false
 	for _, l := range logs {
-		if p.failed() != nil {
+		if p.life.failed() != nil {
 			break // Raft considers the remaining entries applied, but this replica is stopping
 		}
 		e, data, t, own, err := p.entryOf(l)
@@ -58,7 +56,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 			}
 		}
 		if err != nil {
-			p.failStop(fmt.Errorf("apply entry %d: %w", l.Index, err))
+			p.life.failStop(fmt.Errorf("apply entry %d: %w", l.Index, err))
 			break
 		}
 	}
@@ -69,9 +67,9 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		}
 	}
 	if kick {
-		p.wakeLoop()
+		p.wakeup.signal()
 	}
-	p.wakeLoopSoon()
+	p.wakeup.signalSoon()
 	return out
 }
 
@@ -112,9 +110,6 @@ func (p *Partition) wantsData(e segment.Entry) bool {
 	return e.Type == segment.Batch && (p.ownRecords() || record.Batch(e.Header).Control())
 }
 
-// ownRecords reports whether the state machine is built from the records, as on an internal topic.
-func (p *Partition) ownRecords() bool { return p.o.Machine != nil && p.ledger == nil }
-
 // apply applies one committed entry, with the same result on every replica. The FSM calls it, and so does the replay
 // before Raft starts.
 func (p *Partition) apply(e segment.Entry, data []byte) (resp any, err error) {
@@ -133,7 +128,7 @@ func (p *Partition) apply(e segment.Entry, data []byte) (resp any, err error) {
 		} else {
 			p.state.next = e.NextOffset
 			if b.ProducerID() >= 0 {
-				p.applyProducer(b, data)
+				p.state.applyProducer(b, data)
 			}
 		}
 		p.mu.Unlock()
@@ -174,7 +169,9 @@ func (p *Partition) apply(e segment.Entry, data []byte) (resp any, err error) {
 	case segment.Configuration:
 		p.mu.Lock()
 		p.state.conf, p.state.confIndex = append([]byte(nil), e.Payload...), e.Index
-		p.rewindTier(e)
+		if p.tier.rewind(e, p.state.next) {
+			p.watches.mark()
+		}
 		p.mu.Unlock()
 		p.setQuorum(e.Payload)
 	}
@@ -245,166 +242,6 @@ func (p *Partition) notifyChanged() {
 	p.mu.Unlock()
 }
 
-// rolled is called by the log when a new segment begins at the given index. It requests a checkpoint of the state
-// before that index.
-func (p *Partition) rolled(base uint64) {
-	p.mu.Lock()
-	p.checkpoints.rolls = append(p.checkpoints.rolls, base)
-	p.mu.Unlock()
-}
-
-// captureBefore writes the requested checkpoints that lie before index, the next entry to be applied. If the argument
-// all is false, it skips checkpoints for which worthCapture returns false.
-func (p *Partition) captureBefore(index uint64, all bool) {
-	for {
-		p.mu.Lock()
-		if len(p.checkpoints.rolls) == 0 || p.checkpoints.rolls[0] > index {
-			p.mu.Unlock()
-			return
-		}
-		at := p.checkpoints.rolls[0] - 1
-		p.checkpoints.rolls = p.checkpoints.rolls[1:]
-		p.mu.Unlock()
-		if at < p.applied.Load() {
-			continue // that segment was truncated and rolled again
-		}
-		if !all && !p.worthCapture() {
-			continue
-		}
-		p.writeCapture(at)
-	}
-}
-
-// writeCapture writes the current state as the checkpoint at index, in the background if Raft runs. See capture.
-func (p *Partition) writeCapture(index uint64) {
-	c, body, err := p.capture(index)
-	if err != nil {
-		p.logger.Error("cannot write a checkpoint", "index", index, "error", err)
-		return
-	}
-	p.captured = captured{index, int64(len(c.machine))}
-	keep := func() { p.saveOrDefer(c.index, body) }
-	if p.group.Load() == nil {
-		keep()
-		return
-	}
-	p.life.bg.Go(keep)
-}
-
-// capture encodes the current state as the checkpoint at index. Any entries up to index that are not yet applied must
-// be entries that leave the state unchanged.
-func (p *Partition) capture(index uint64) (*checkpoint, []byte, error) {
-	term, ok := p.log.Term(index)
-	if !ok {
-		return nil, nil, fmt.Errorf("entry %d is not in the log", index)
-	}
-	c := &checkpoint{index: index, term: term, logStart: p.logStart.Load()}
-	if p.o.Machine != nil {
-		c.machine = p.o.Machine.Snapshot()
-	}
-	if p.o.Shares != nil {
-		c.shares = p.o.Shares.Snapshot()
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	s := &p.state
-	c.tier = p.tier.list.Load()
-	c.sections[sectionTier] = c.tier.encode()
-	c.next, c.confIndex, c.conf = s.next, s.confIndex, s.conf
-	c.producers, c.txns, c.purge = s.producers, s.txns, s.purge
-	c.sections[sectionMirror] = s.mirror.encode()
-	body := c.encode()
-	if len(body) > maxCheckpoint {
-		return nil, nil, fmt.Errorf("the state is too large: %d bytes", len(body))
-	}
-	return c, body, nil
-}
-
-// unsavedCheckpoint is a checkpoint that could not be written, with the time of the next attempt.
-type unsavedCheckpoint struct {
-	index uint64
-	body  []byte
-	due   time.Time
-}
-
-// saveOrDefer writes a checkpoint. If the write fails, it keeps the newest unsaved checkpoint for a retry. Segments
-// cannot be deleted without a checkpoint, and an idle partition produces no new checkpoint.
-func (p *Partition) saveOrDefer(index uint64, body []byte) {
-	err := p.saveCheckpoint(index, body)
-	if err == nil {
-		return
-	}
-	p.logger.Error("cannot write a checkpoint", "index", index, "error", err)
-	p.mu.Lock()
-	if p.checkpoints.unsaved == nil || p.checkpoints.unsaved.index < index {
-		p.checkpoints.unsaved = &unsavedCheckpoint{index, body, time.Now().Add(reconcileEvery)}
-	}
-	p.mu.Unlock()
-}
-
-// retrySave retries the unsaved checkpoint when it is due, unless a newer one is durable. Compaction may already rely
-// on the newer one.
-func (p *Partition) retrySave(now time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	u := p.checkpoints.unsaved
-	if u == nil || now.Before(u.due) {
-		return
-	}
-	p.checkpoints.unsaved = nil
-	if p.checkpoints.newest() < u.index {
-		p.life.bg.Go(func() { p.saveOrDefer(u.index, u.body) })
-	}
-}
-
-// saveCheckpoint writes a checkpoint durably and removes the obsolete ones.
-func (p *Partition) saveCheckpoint(index uint64, body []byte) error {
-	p.ckptMu.Lock()
-	defer p.ckptMu.Unlock()
-	if err := writeCheckpoint(p.o.FS, p.o.Dir, index, checkpointSuffix, body); err != nil {
-		return err
-	}
-	p.mu.Lock()
-	p.checkpoints.durable[index] = true
-	p.mu.Unlock()
-	p.prune()
-	p.wakeLoop() // the deletion of segments may be waiting for this checkpoint
-	return nil
-}
-
-// prune removes every checkpoint except the newest and those directly below a segment. ckptMu must be held.
-func (p *Partition) prune() {
-	if p.failed() != nil {
-		return // the files may begin earlier than the in-memory state says
-	}
-	needed := map[uint64]bool{}
-	for _, s := range p.log.Segments() {
-		if s.FirstIndex > 0 {
-			needed[s.FirstIndex-1] = true
-		}
-	}
-	p.mu.Lock()
-	var drop []uint64
-	newest := p.checkpoints.newest()
-	for i := range p.checkpoints.durable {
-		if i != newest && !needed[i] {
-			drop = append(drop, i)
-			delete(p.checkpoints.durable, i)
-		}
-	}
-	p.mu.Unlock()
-	for _, i := range drop {
-		p.removeOldCheckpoint(i, checkpointSuffix)
-	}
-}
-
-// removeOldCheckpoint removes an obsolete checkpoint file. A leftover is harmless, so an error is only logged.
-func (p *Partition) removeOldCheckpoint(index uint64, suffix string) {
-	if err := vfs.Remove(p.o.FS, checkpointPath(p.o.Dir, index, suffix)); err != nil {
-		p.logger.Warn("cannot remove an old checkpoint", "index", index, "error", err)
-	}
-}
-
 // Snapshot is never called: checkpoints are written at segment boundaries instead.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	return nil, errors.New("partition: Raft takes no snapshots")
@@ -421,35 +258,32 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	if err != nil {
 		return fmt.Errorf("restore: %w", err)
 	}
-	p.ckptMu.Lock()
-	defer p.ckptMu.Unlock()
+	p.checkpoints.filesMu.Lock()
+	defer p.checkpoints.filesMu.Unlock()
 	p.store.mu.Lock()
 	defer p.store.mu.Unlock()
-	if c.index <= p.log.LastIndex() || c.index <= p.Committed() {
+	if c.index <= p.log.LastIndex() || c.index <= p.group.Committed() {
 		return fmt.Errorf("restore: the log already reaches entry %d", c.index)
 	}
 	if len(c.shares) > 0 {
-		if err := p.enableShares(); err != nil {
+		if err := p.store.enableShares(); err != nil {
 			return fmt.Errorf("restore: %w", err)
 		}
 	}
-	if err := p.install(c, body); err != nil {
-		p.failStop(err)
+	if err := p.checkpoints.install(c, body); err != nil {
+		p.life.failStop(err)
 		return err
 	}
-	p.mu.Lock()
-	old := p.checkpoints.durable
-	p.checkpoints = checkpointSet{durable: map[uint64]bool{c.index: true}}
-	p.mu.Unlock()
+	old := p.checkpoints.reset(c.index)
 	if err := p.load(c); err != nil {
-		p.failStop(err)
+		p.life.failStop(err)
 		return err
 	}
-	p.hasConf.Store(c.confIndex > 0)
+	p.group.hasConf.Store(c.confIndex > 0)
 	for i := range old {
-		p.removeOldCheckpoint(i, checkpointSuffix)
+		p.checkpoints.removeOld(i, checkpointSuffix)
 	}
 	p.logger.Info("log replaced by the leader's checkpoint", "index", c.index, "offset", c.next)
-	p.wakeLoopSoon()
+	p.wakeup.signalSoon()
 	return nil
 }

@@ -19,10 +19,10 @@ func TestStoppedGroupLeavesNoGoroutineWaiting(t *testing.T) {
 		_, transport := raft.NewInmemTransport("1")
 		r, err := raft.NewRaft(settings, &raft.MockFSM{}, store, store, raft.NewInmemSnapshotStore(), transport)
 		testkit.Must(t, err)
-		g := &group{raft: r, ended: make(chan struct{})}
+		g := &instance{raft: r, ended: make(chan struct{})}
 		g.stop()
 		for range 50 {
-			if new(Partition).verifyOnce(g) == nil {
+			if new(verifier).verifyOnce(g) == nil {
 				t.Error("a stopped group has a verified leader")
 			}
 		}

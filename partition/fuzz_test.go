@@ -146,7 +146,8 @@ func FuzzApplyCommand(f *testing.F) {
 	f.Add(encodeLogStart(7))
 	f.Add(encodeExpire([]int64{1, 2, 3}, 9))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		p := &Partition{state: appliedState{next: 10, producers: map[int64]*producer{}}}
+		p := newPartition(Options{})
+		p.state.next = 10
 		for id := range int64(4) {
 			p.state.producers[id] = newProducer()
 			p.state.producers[id].enter(0)
@@ -194,9 +195,9 @@ func FuzzOpen(f *testing.F) {
 		fsys := crashfs.New(1)
 		testkit.Must(t, vfs.MakeDir(fsys, dir))
 		testkit.Must(t, writeIdentity(fsys, dir, id))
-		p := &Partition{o: options(fsys), loop: loopState{mark: &hwFile{}}}
-		p.o.setDefaults()
-		l, err := segment.Open(p.segmentOptions())
+		p := newPartition(options(fsys))
+		p.marks.file = &hwFile{}
+		l, err := segment.Open(p.integrity.segmentOptions(nil))
 		testkit.Must(t, err)
 		testkit.Must(t, l.Append([]segment.NewEntry{{Index: 1, Term: 1, Type: segment.Configuration, Data: c.conf}}))
 		testkit.Must(t, l.Append([]segment.NewEntry{{Index: 2, Term: 2, Type: segment.Noop}}))

@@ -33,7 +33,7 @@ func gapLogs(e segment.Entry, frame []byte, next uint64, n int) ([]*raft.Log, er
 
 // gapStore tracks gaps during one call of StoreLogs.
 type gapStore struct {
-	p    *Partition
+	log  *segment.Log
 	next uint64           // the next index that the log expects
 	gap  *segment.GapInfo // the latest gap that this call has added
 }
@@ -47,8 +47,8 @@ func (s *gapStore) stored(l *raft.Log) (bool, error) {
 		if s.gap.TermAt(l.Index) == l.Term {
 			return true, nil
 		}
-	} else if t, _, ok := s.p.log.Type(l.Index); ok && t == segment.Gap {
-		if term, _ := s.p.log.Term(l.Index); term == l.Term {
+	} else if t, _, ok := s.log.Type(l.Index); ok && t == segment.Gap {
+		if term, _ := s.log.Term(l.Index); term == l.Term {
 			return true, nil
 		}
 	}

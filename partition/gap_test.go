@@ -32,7 +32,7 @@ func feed(t *testing.T, p *Partition, first uint64, count int, frames ...[]byte)
 	for _, b := range frames {
 		payload = append(payload, b...)
 	}
-	logs, err := p.DecodeEntries(first, count, payload)
+	logs, err := p.Group().DecodeEntries(first, count, payload)
 	testkit.Must(t, err)
 	if len(logs) != count {
 		t.Fatalf("%d logs of %d entries", len(logs), count)
@@ -54,7 +54,7 @@ func TestGapStored(t *testing.T) {
 			c := newTestCluster(t, 1)
 			c.members[0].boot = false
 			p := c.start(c.members[0])
-			store := (*logStore)(p)
+			store := &p.store
 			testkit.Must(t, store.StoreLogs(feed(t, p, 1, 2, before)))
 			offset := int64(2)
 			for i := uint64(3); i <= ownUpTo; i++ {
@@ -105,7 +105,7 @@ func TestGapFromAnother(t *testing.T) {
 		c := newTestCluster(t, 1)
 		c.members[0].boot = false
 		p := c.start(c.members[0])
-		store := (*logStore)(p)
+		store := &p.store
 		testkit.Must(t, store.StoreLogs(feed(t, p, 1, 2, before)))
 		testkit.Must(t, store.StoreLogs(feed(t, p, 3, 5, gap)))
 		noop := segment.AppendFrame(nil, segment.NewEntry{Index: 8, Term: 2, Type: segment.Noop}, 10)

@@ -1,30 +1,50 @@
 package partition
 
 import (
-	"errors"
+	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// The first methods of this file implement transport.Group.
+// Group is the replica as a member of its Raft group. It holds the running Raft instance, and implements
+// transport.Group.
+type Group struct {
+	*env
+	replica interface {
+		replicaView
+		ConfigurationIndex() uint64
+	}
+	integrity *Integrity
+	reserve   *Reserve
+	store     *logStore
+	verify    *verifier
+
+	running atomic.Pointer[instance] // nil while the replica sleeps
+	hasConf atomic.Bool
+
+	mu      sync.Mutex // guards restart
+	restart *restartRequest
+}
 
 // FirstIndex returns the first index of the local log, or 0 if it never had an entry.
-func (p *Partition) FirstIndex() uint64 { return p.log.FirstIndex() }
+func (gr *Group) FirstIndex() uint64 { return gr.log.FirstIndex() }
 
 // LastIndex returns the last index of the local log, or 0 if it never had an entry.
-func (p *Partition) LastIndex() uint64 { return p.log.LastIndex() }
+func (gr *Group) LastIndex() uint64 { return gr.log.LastIndex() }
 
 // Term returns the term of a local entry, or of FirstIndex-1 if that is known.
-func (p *Partition) Term(index uint64) (uint64, bool) { return p.log.Term(index) }
+func (gr *Group) Term(index uint64) (uint64, bool) { return gr.log.Term(index) }
 
 // Committed returns the highest local index that is known to be committed.
-func (p *Partition) Committed() uint64 {
-	c := p.applied.Load()
-	if g := p.group.Load(); g != nil {
+func (gr *Group) Committed() uint64 {
+	c := gr.replica.Applied()
+	if g := gr.running.Load(); g != nil {
 		c = max(c, g.raft.AppliedIndex())
 	}
 	return c
@@ -33,20 +53,11 @@ func (p *Partition) Committed() uint64 {
 // HasConfiguration reports whether this replica may vote. The replica must have a Raft configuration. If its log was
 // emptied to install a snapshot, it must also have regained the entries that it had acknowledged (safety rules 1 and
 // 6).
-func (p *Partition) HasConfiguration() bool { return p.hasConf.Load() && p.mayVote() }
-
-// ConfigurationIndex returns the index of the last committed configuration. To change the members, read this index
-// first, then read the configuration, and pass the index to Raft. Raft rejects the change if the configuration has
-// changed in between.
-func (p *Partition) ConfigurationIndex() uint64 {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.state.confIndex
-}
+func (gr *Group) HasConfiguration() bool { return gr.hasConf.Load() && gr.integrity.mayVote() }
 
 // Voter implements transport.Group.
-func (p *Partition) Voter() raft.ServerID {
-	if g := p.group.Load(); g != nil {
+func (gr *Group) Voter() raft.ServerID {
+	if g := gr.running.Load(); g != nil {
 		if voters, _ := split(g.raft.GetConfiguration().Configuration()); len(voters) > 0 {
 			return voters[0].ServerID()
 		}
@@ -55,49 +66,38 @@ func (p *Partition) Voter() raft.ServerID {
 }
 
 // Stalled implements transport.Group.
-func (p *Partition) Stalled() bool { return p.store.storing.Longer(p.o.Timing.Heartbeat) }
+func (gr *Group) Stalled() bool { return gr.store.stalled() }
 
 // Verifying implements transport.Group.
-func (p *Partition) Verifying() bool {
-	p.verify.mu.Lock()
-	defer p.verify.mu.Unlock()
-	return p.verify.running != nil
-}
+func (gr *Group) Verifying() bool { return gr.verify.busy() }
 
 // Leads implements transport.Group.
-func (p *Partition) Leads(term uint64) bool {
-	g := p.group.Load()
+func (gr *Group) Leads(term uint64) bool {
+	g := gr.running.Load()
 	return g != nil && leadingTerm(g.raft) == term
 }
 
 // ResumeReplication implements transport.Resumer. See fenceWanted.
-func (p *Partition) ResumeReplication() {
-	p.wakeup.resume.Store(true)
-	p.wakeLoop()
-}
-
-func (p *Partition) mayVote() bool {
-	p.mu.Lock()
-	floor := p.identity.voteFloor
-	p.mu.Unlock()
-	return p.failed() == nil && p.log.LastIndex() >= floor
+func (gr *Group) ResumeReplication() {
+	gr.wakeup.resume.Store(true)
+	gr.wakeup.signal()
 }
 
 // EncodeEntries appends the stored frames of the first n entries to buf, and returns n. The frames are verified first:
 // a corrupt one is not sent, and stops this replica.
-func (p *Partition) EncodeEntries(buf []byte, entries []*raft.Log, maxBytes int) ([]byte, int, error) {
+func (gr *Group) EncodeEntries(buf []byte, entries []*raft.Log, maxBytes int) ([]byte, int, error) {
 	if len(entries) == 0 {
 		return buf, 0, nil
 	}
 	first := entries[0].Index
 	at := len(buf)
-	buf, n, err := p.log.ReadFrames(buf, first, first+uint64(len(entries))-1, maxBytes)
+	buf, n, err := gr.log.ReadFrames(buf, first, first+uint64(len(entries))-1, maxBytes)
 	if err != nil {
-		return buf, 0, fmt.Errorf("encode entry %d: %w", first, p.checkReadError(err))
+		return buf, 0, fmt.Errorf("encode entry %d: %w", first, gr.life.checkReadError(err))
 	}
 	// The log may have been truncated meanwhile. An entry with the same index and term is still the same entry.
 	for _, e := range entries[:n] {
-		if term, ok := p.log.Term(e.Index); !ok || term != e.Term {
+		if term, ok := gr.log.Term(e.Index); !ok || term != e.Term {
 			return buf[:at], 0, fmt.Errorf("encode entry %d of term %d: %w", e.Index, e.Term, segment.ErrNotFound)
 		}
 	}
@@ -105,12 +105,12 @@ func (p *Partition) EncodeEntries(buf []byte, entries []*raft.Log, maxBytes int)
 }
 
 // Frame reads and verifies the stored bytes of one entry.
-func (p *Partition) Frame(index uint64) ([]byte, error) { return p.readFrame(index) }
+func (gr *Group) Frame(index uint64) ([]byte, error) { return gr.readFrame(index) }
 
 // DecodeEntries converts the leader's frames to Raft log entries, whose data aliases payload. A gap becomes one entry
 // for each requested index in it, each carrying the whole gap frame. Raft compares their terms one by one, and
 // StoreLogs stores the gap once.
-func (p *Partition) DecodeEntries(first uint64, count int, payload []byte) ([]*raft.Log, error) {
+func (gr *Group) DecodeEntries(first uint64, count int, payload []byte) ([]*raft.Log, error) {
 	var out []*raft.Log
 	err := segment.ParseFrames(first, payload, func(e segment.Entry, frame []byte) error {
 		if e.Type == segment.Gap {
@@ -147,152 +147,109 @@ func (p *Partition) DecodeEntries(first uint64, count int, payload []byte) ([]*r
 	return out, nil
 }
 
-// guardedTransport wraps Raft's transport. It blocks vote requests while this replica's log lacks entries that it has
-// acknowledged (safety rule 6). It also records which requests the followers have accepted (rule 16), paces the
-// requests to full followers (rule 14), and makes Close idempotent.
-type guardedTransport struct {
-	raft.Transport
-	resender
-	p    *Partition
-	once sync.Once
+// restartRequest asks the loop to restart the Raft group. If floor > 0, the loop first empties the log, and the replica
+// does not vote until its log reaches that index again.
+type restartRequest struct {
+	floor uint64
+	term  uint64 // the term of the leader's entry at index floor
+	why   string
 }
 
-// guardedPreVote is a guardedTransport over a transport that supports pre-votes.
-type guardedPreVote struct {
-	*guardedTransport
-	pre raft.WithPreVote
+// LeaderCommitted implements transport.CommitObserver.
+func (gr *Group) LeaderCommitted(index uint64) {
+	if index > gr.reserve.leaderCommit.Load() {
+		gr.reserve.leaderCommit.Store(index)
+	}
 }
 
-var errMayNotVote = errors.New("partition: the log does not reach what this replica acknowledged")
-
-// guarded is a guardedTransport or a guardedPreVote.
-type guarded interface {
-	raft.Transport
-	failing(follower Replica) *failingFollower
+// WipeForSnapshot handles the transport's request to empty a log that provably differs from the leader's at lastIndex
+// (safety rule 6). Raft caches the last index, so the whole group must restart. WipeForSnapshot schedules that and
+// returns ErrRestarting, and the leader's next attempt finds an empty log. This replica may have acknowledged entries
+// below lastIndex, so it neither grants nor requests votes until its log reaches that index again.
+func (gr *Group) WipeForSnapshot(lastIndex, lastTerm uint64) error {
+	if !gr.differs(lastIndex, lastTerm) {
+		return fmt.Errorf("wipe for snapshot at entry %d of term %d: the log does not differ there", lastIndex, lastTerm)
+	}
+	gr.requestRestart(restartRequest{floor: lastIndex, term: lastTerm, why: "the log differs from the leader's snapshot"})
+	return ErrRestarting
 }
 
-func guardTransport(p *Partition, t raft.Transport) guarded {
-	g := &guardedTransport{Transport: t, p: p, resender: resender{closed: make(chan struct{})}}
-	if pre, ok := t.(raft.WithPreVote); ok {
-		return &guardedPreVote{g, pre}
-	}
-	return g
+// differs reports whether the log has an uncommitted entry at index with a different term.
+func (gr *Group) differs(index, term uint64) bool {
+	have, ok := gr.log.Term(index)
+	return ok && have != term && index > gr.Committed() && index <= gr.log.LastIndex()
 }
 
-// AppendEntries records accepted requests, including heartbeats, for VerifyLeader.
-func (g *guardedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest,
-	resp *raft.AppendEntriesResponse,
-) error {
-	n := g.p.acks.asked.Add(1)
-	err := g.Transport.AppendEntries(id, to, args, resp)
-	if err == nil && resp.Success {
-		g.p.acks.accept(id, args.Term, n)
+func (gr *Group) requestRestart(r restartRequest) {
+	gr.mu.Lock()
+	if gr.restart == nil || r.floor > gr.restart.floor {
+		gr.restart = &r
 	}
-	if err == nil && !resp.Success {
-		err = g.sendShortSnapshot(id, to, args, resp)
-	}
-	if err == nil {
-		err = g.pace(id, args, resp)
-	}
-	return err
+	gr.mu.Unlock()
+	gr.wakeup.signal()
 }
 
-func (g *guardedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest,
-	resp *raft.RequestVoteResponse,
-) error {
-	if !g.p.mayVote() {
-		return errMayNotVote
+// ChangeMembers submits one membership change to Raft, and returns when it is committed. It also returns when the group
+// stops, because Raft may then never complete the future.
+func (gr *Group) ChangeMembers(ctx context.Context, change func(*raft.Raft) raft.IndexFuture) error {
+	g := gr.running.Load()
+	if g == nil {
+		return ErrNotLeader
 	}
-	return g.Transport.RequestVote(id, to, args, resp)
-}
-
-func (g *guardedPreVote) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest,
-	resp *raft.RequestPreVoteResponse,
-) error {
-	if !g.p.mayVote() {
-		return errMayNotVote
-	}
-	if err := g.p.beginPreVote(args.Term); err != nil {
+	done := make(chan error, 1)
+	go func() { done <- g.await(change(g.raft)) }()
+	select {
+	case err := <-done:
 		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-g.ended:
+		return ErrClosed
 	}
-	return g.pre.RequestPreVote(id, to, args, resp)
 }
 
-func (g *guardedTransport) Close() (err error) {
-	g.once.Do(func() {
-		close(g.closed)
-		if c, ok := g.Transport.(raft.WithClose); ok {
-			err = c.Close()
-		}
-	})
-	return err
+// findConfiguration sets hasConf from the applied state and the unapplied part of the log.
+func (gr *Group) findConfiguration() {
+	has := gr.replica.ConfigurationIndex() > 0
+	for i, last := gr.replica.Applied()+1, gr.log.LastIndex(); !has && i <= last; i++ {
+		t, _, ok := gr.log.Type(i)
+		has = ok && t == segment.Configuration
+	}
+	gr.hasConf.Store(has)
 }
 
-// Heartbeats is a transport that delivers heartbeats outside Raft's main goroutine. It wraps the stable store, so that
-// it sees each new term before the term is saved.
-type Heartbeats interface {
-	Stable(s raft.StableStore) raft.StableStore
-}
-
-// voteStore is the group's stable store. Raft panics if it cannot save a term, and it saves a heartbeat's term on the
-// transport's goroutine. So voteStore hides such a failure from Raft and stops this group instead (safety rule 7). That
-// is safe: the replica then stores nothing and grants no vote, and it may forget a term in which it has not voted.
-//
-// Raft handles heartbeats concurrently with its main goroutine, and that race could lower the term. The transport
-// prevents the race (see Heartbeats). If it happens anyway, voteStore keeps the newer term and restarts the group. The
-// heartbeat blocks until Raft has stopped, because in the older term Raft would accept entries from a leader that this
-// replica has voted out.
-type voteStore struct {
-	raft.StableStore
-	p *Partition
-
-	mu   sync.Mutex
-	high uint64 // the highest term that Raft has asked to save
-}
-
-func (v *voteStore) SetUint64(key []byte, val uint64) error {
-	if string(key) == keyCurrentTerm && v.termBack(val) {
-		g := v.p.group.Load()
-		v.p.requestRestart(restartRequest{why: "the term was about to be set back"})
-		if g != nil {
-			<-g.ended
-		}
-		return nil
-	}
-	err := v.p.failed()
-	if err == nil {
-		if err = v.StableStore.SetUint64(key, val); err != nil {
-			err = fmt.Errorf("save %s: %w", key, err)
-			v.p.failStop(err)
-		}
-	}
-	if string(key) == keyCurrentTerm {
-		return nil
-	}
-	return err
-}
-
-func (v *voteStore) termBack(val uint64) bool {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if v.high == 0 {
-		v.high, _ = v.GetUint64([]byte(keyCurrentTerm))
-	}
-	if val < v.high {
-		return true
-	}
-	v.high = val
-	return false
-}
-
-func (v *voteStore) Set(key, val []byte) error {
-	if err := v.p.failed(); err != nil {
-		return err
-	}
-	if err := v.StableStore.Set(key, val); err != nil {
-		err = fmt.Errorf("save %s: %w", key, err)
-		v.p.failStop(err)
-		return err
+// Raft returns the Raft instance, for membership changes and elections. It is nil while the replica sleeps. Do not keep
+// it: a restart of the group replaces it. Use only TransferLeadership to transfer the leadership.
+func (gr *Group) Raft() *raft.Raft {
+	if g := gr.running.Load(); g != nil {
+		return g.raft
 	}
 	return nil
+}
+
+func (gr *Group) restarting() bool {
+	gr.mu.Lock()
+	defer gr.mu.Unlock()
+	return gr.restart != nil
+}
+
+// takeRestart removes and returns the request for a restart, or returns nil.
+func (gr *Group) takeRestart() (r *restartRequest) {
+	gr.mu.Lock()
+	defer gr.mu.Unlock()
+	r, gr.restart = gr.restart, nil
+	return r
+}
+
+// Voters returns the voters of the latest configuration.
+func (gr *Group) Voters() []Replica {
+	voters, _ := gr.replica.members()
+	return voters
+}
+
+// Writable reports whether the log has had no failed append in the last ten seconds. If an append has failed, another
+// replica should lead, because a replica that wins elections but cannot store entries blocks the whole group.
+func (gr *Group) Writable() bool {
+	at := gr.store.lastFailure.Load()
+	return at == nil || time.Since(*at) > 10*time.Second
 }

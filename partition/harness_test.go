@@ -42,7 +42,7 @@ func newNetwork() *network {
 type endpoint struct {
 	n      *network
 	addr   raft.ServerAddress
-	p      *Partition
+	p      *Group
 	ch     chan raft.RPC
 	mu     sync.Mutex
 	beat   func(raft.RPC)
@@ -50,7 +50,7 @@ type endpoint struct {
 	closed chan struct{}
 }
 
-func (n *network) join(p *Partition) *endpoint {
+func (n *network) join(p *Group) *endpoint {
 	e := &endpoint{
 		n: n, addr: raft.ServerAddress(p.o.Self.String()), p: p, ch: make(chan raft.RPC, 300),
 		closed: make(chan struct{}),
@@ -331,7 +331,7 @@ func (c *testCluster) voters() []Replica {
 func (c *testCluster) options(m *member) Options {
 	o := Options{
 		Topic: "topic", TopicID: [16]byte{1}, ID: 0, Self: m.r, Dir: m.dir, FS: vfs.OS(), Sync: c.sync, Votes: m.votes,
-		NewTransport: func(p *Partition) (raft.Transport, error) { return c.net.join(p), nil },
+		NewTransport: func(p *Group) (raft.Transport, error) { return c.net.join(p), nil },
 		Config: func() config.Topic {
 			c.mu.Lock()
 			defer c.mu.Unlock()
@@ -550,7 +550,7 @@ func (c *testCluster) converge() {
 		l := c.leader()
 		end := l.p.log.NextOffset()
 		for _, m := range c.members {
-			if m.p != nil && (m.p.HighWatermark() != end || m.p.LastIndex() != l.p.LastIndex() || m.p.applied.Load() != l.p.applied.Load()) {
+			if m.p != nil && (m.p.HighWatermark() != end || m.p.Group().LastIndex() != l.p.Group().LastIndex() || m.p.applied.Load() != l.p.applied.Load()) {
 				return false
 			}
 		}

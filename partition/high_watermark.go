@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
@@ -123,4 +124,74 @@ func (m *hwFile) reset() error {
 		return fmt.Errorf("reset high watermark: %w", err)
 	}
 	return m.fsys.SyncDir(m.dir)
+}
+
+// markWriter keeps the high watermark file current. It belongs to the loop's goroutine. Open uses it before the loop
+// starts, and Close after it has ended. While the replica sleeps, it is guarded by Sleep.transition.
+type markWriter struct {
+	*env
+	replica replicaView
+
+	file    *hwFile
+	fsynced bool // the existing entries are known to satisfy flush.policy=fsync
+	due     time.Time
+	syncing bool // the file must be synced at syncDue
+	syncDue time.Time
+}
+
+// followPolicy syncs the existing entries after a switch to flush.policy=fsync, without waiting for an append.
+func (w *markWriter) followPolicy() {
+	fsync := w.o.Config().Fsync
+	if fsync && !w.fsynced {
+		if err := w.log.ApplyPolicy(); err != nil {
+			w.logger.Warn("cannot sync what was appended under flush.policy replicated", "error", err)
+			return
+		}
+	}
+	w.fsynced = fsync
+}
+
+func (w *markWriter) save(sync bool) {
+	if err := w.write(sync); err != nil {
+		w.logger.Warn("cannot write the high watermark", "error", err)
+	}
+}
+
+// write writes the applied index and the high watermark to the high watermark file.
+func (w *markWriter) write(sync bool) error {
+	index := w.replica.Applied()
+	term, ok := w.log.Term(index)
+	if index == 0 || !ok {
+		return nil
+	}
+	k := hwMark{index: index, term: term, durable: w.log.Durable(index), offset: w.replica.HighWatermark()}
+	if t := w.log.Flushed(); !t.IsZero() {
+		k.flushed = t.UnixMilli()
+	}
+	return w.file.write(k, sync)
+}
+
+// step writes and syncs the file if that is due. Otherwise it passes the remaining time to soon.
+func (w *markWriter) step(now time.Time, soon func(time.Duration)) {
+	w.followPolicy()
+	if w.replica.Applied() != w.file.last.index {
+		if d := w.due.Sub(now); d > 0 {
+			soon(d)
+		} else {
+			w.save(false)
+			w.due = now.Add(markEvery)
+			if !w.fsynced {
+				w.due, w.syncing = now.Add(markSoonEvery), true
+			}
+		}
+	}
+	if w.syncing {
+		if d := w.syncDue.Sub(now); d > 0 {
+			soon(d)
+		} else {
+			w.syncing = false
+			w.save(true)
+			w.syncDue = now.Add(markSyncEvery)
+		}
+	}
 }

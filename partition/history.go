@@ -3,7 +3,6 @@ package partition
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/balsa-broker/balsa/segment"
 )
@@ -13,24 +12,7 @@ import (
 
 // Checkpoints returns, in ascending order, the indexes after which a replay can begin. Index 0 stands for the empty
 // state before entry 1.
-func (p *Partition) Checkpoints() (indexes []uint64) {
-	if p.mem != nil {
-		return p.mem.checkpoints()
-	}
-	first, applied := p.log.FirstIndex(), p.applied.Load()
-	if first <= 1 {
-		indexes = append(indexes, 0)
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for i := range p.checkpoints.durable {
-		if i > 0 && i+1 >= first && i <= applied {
-			indexes = append(indexes, i)
-		}
-	}
-	slices.Sort(indexes)
-	return indexes
-}
+func (p *Partition) Checkpoints() (indexes []uint64) { return p.engine.checkpoints() }
 
 // LedgerAt returns the ledger's snapshot at an index from Checkpoints. It fails if that checkpoint has been removed
 // since.
@@ -38,14 +20,7 @@ func (p *Partition) LedgerAt(index uint64) ([]byte, error) {
 	if index == 0 {
 		return nil, nil
 	}
-	if p.mem != nil {
-		return p.mem.ledgerAt(index)
-	}
-	c, _, err := readCheckpoint(p.o.FS, p.o.Dir, index, checkpointSuffix)
-	if err != nil {
-		return nil, err
-	}
-	return c.machine, nil
+	return p.engine.ledgerAt(index)
 }
 
 // ReplayLedger calls f for each entry in the index range (after, upTo] that the ledger has applied, until f returns
@@ -56,7 +31,7 @@ func (p *Partition) ReplayLedger(after, upTo uint64, f func(e segment.Entry, com
 	if after >= upTo {
 		return nil
 	}
-	err := p.records().Scan(after+1, func(e segment.Entry) bool {
+	err := p.records.Scan(after+1, func(e segment.Entry) bool {
 		more := true
 		switch {
 		case e.Index > upTo:
@@ -76,5 +51,5 @@ func (p *Partition) ReplayLedger(after, upTo uint64, f func(e segment.Entry, com
 	case errors.Is(err, segment.ErrNotFound), errors.Is(err, segment.ErrMoved):
 		return ErrOffsetOutOfRange
 	}
-	return fmt.Errorf("%w: replay after entry %d: %w", ErrStorage, after, p.checkReadError(err))
+	return fmt.Errorf("%w: replay after entry %d: %w", ErrStorage, after, p.life.checkReadError(err))
 }

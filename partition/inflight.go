@@ -2,6 +2,7 @@ package partition
 
 import (
 	"slices"
+	"time"
 
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/segment"
@@ -58,8 +59,8 @@ func (p *Partition) untrack(o *proposal) {
 	if o.slot != nil {
 		p.leader.slots--
 	}
-	if o == p.leader.writerChange {
-		p.leader.writerChange = nil
+	if o == p.mirror.writerChange {
+		p.mirror.writerChange = nil
 	}
 	if o.producerID < 0 {
 		return
@@ -97,7 +98,7 @@ func (p *Partition) newEpoch() {
 	p.leader.epoch++
 	p.leader.submittedTickets = 0
 	p.leader.nextTicket, p.leader.storedTickets, p.leader.broken = 0, 0, false
-	p.wakeLoop()
+	p.wakeup.signal()
 }
 
 // breakEpoch fails the proposals of a ticket epoch whose ticket number is n or higher, because the log has rejected
@@ -140,4 +141,62 @@ func (p *Partition) failInflight(chosen func(*proposal) bool, err error) {
 		o.complete()
 	}
 	p.signalCapacity()
+}
+
+// stored copies the number of stored proposals to p.leader. If the gate has rejected a proposal of the current ticket
+// epoch, stored fails that proposal and all later ones. Rejections in older epochs are ignored.
+func (p *Partition) stored(gate ticketGate) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if gate.epoch == p.leader.epoch {
+		p.leader.storedTickets = gate.next
+	}
+	if gate.void {
+		p.breakEpoch(gate.epoch, gate.next, ErrNotLeader)
+	}
+}
+
+// rejectFrom fails the proposal with a ticket that the log could not store, and all later ones.
+func (p *Partition) rejectFrom(t ticket, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.breakEpoch(t.epoch, t.n, err)
+}
+
+// writesPending reports whether a transaction is open, or whether an entry that takes offsets is in flight. mu must be
+// held.
+func (p *Partition) writesPending() bool {
+	takesOffsets := func(o *proposal) bool { return o.ticket.kind != kindCommand }
+	return len(p.state.txns.open) > 0 || slices.ContainsFunc(p.leader.inflight, takesOffsets)
+}
+
+// completeAwaitingISR completes each committed proposal that min.insync.replicas replicas have stored, or that can no
+// longer reach that number in time. It reports whether any proposals are still waiting.
+func (p *Partition) completeAwaitingISR(now time.Time) bool {
+	p.mu.Lock()
+	late := p.leader.awaitingISR
+	p.leader.awaitingISR = nil
+	p.mu.Unlock()
+	var wait []*proposal
+	for _, o := range late {
+		switch {
+		case p.followers.replicasWith(o.index) >= o.minReplicas:
+			o.complete()
+		case now.After(o.deadline) || p.followers.inSyncCount() < o.minReplicas:
+			// A coordinator's write succeeds regardless: it is committed, so the next leader has it too.
+			if o.inEpoch < 0 {
+				o.result.Err = ErrNotEnoughAfterAppend
+			}
+			o.complete()
+		default:
+			wait = append(wait, o)
+		}
+	}
+	if len(wait) == 0 {
+		return false
+	}
+	p.mu.Lock()
+	p.leader.awaitingISR = append(wait, p.leader.awaitingISR...)
+	p.mu.Unlock()
+	return true
 }

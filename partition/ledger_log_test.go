@@ -56,7 +56,7 @@ func TestCommandsFillSegments(t *testing.T) {
 		c.settle(l, l.p.HighWatermark())
 		c.until("the segments to go", func() bool {
 			c.retainAll()
-			return l.p.FirstIndex() >= last
+			return l.p.Group().FirstIndex() >= last
 		})
 		c.stopAll()
 	})

@@ -5,18 +5,45 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/balsa-broker/balsa/internal/iolock"
+	"github.com/balsa-broker/balsa/internal/stopwatch"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// logStore adapts the Partition to Raft's LogStore. Raft never sees records: GetLog returns only index, term and type,
-// and the data of configurations. The transport gets the frames from EncodeEntries.
-type logStore Partition
+// logStore writes the log, and is Raft's LogStore. Raft never sees records: GetLog returns only index, term and type,
+// and the data of configurations. The transport gets the frames from Group.EncodeEntries.
+type logStore struct {
+	*env
+	replica interface {
+		stored(gate ticketGate)
+		rejectFrom(t ticket, err error)
+	}
+	checkpoints *checkpointSet
+	group       *Group
+	reserve     *Reserve
+
+	mu        iolock.Mutex // serializes changes of the log, and guards the fields in this block
+	gate      ticketGate
+	truncated bool // a suffix was truncated, and nothing has been stored since (safety rule 7)
+	scratch   []segment.NewEntry
+
+	sharesEnabled atomic.Bool               // enableShares has succeeded
+	storing       stopwatch.Watch           // times the running StoreLogs
+	lastFailure   atomic.Pointer[time.Time] // when an append to the log last failed
+	// stalledEntry is the last entry of a write that stalled. Another replica may have been elected during the stall.
+	// This replica cannot rule that out until it applies this entry or an entry of a later term.
+	stalledEntry atomic.Pointer[raft.Log]
+}
+
+// stalled reports whether the running write has taken so long that the followers may elect another leader.
+func (s *logStore) stalled() bool { return s.storing.Longer(s.o.Timing.Heartbeat) }
 
 // IsMonotonic tells Raft that the log cannot skip indexes.
 func (s *logStore) IsMonotonic() bool { return true }
@@ -58,11 +85,10 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 // missing returns the error for an entry that the log does not have. If the entry should exist, Raft would panic and
 // take down the whole broker. In that case this method stops the group and ends the calling goroutine (safety rule 7).
 func (s *logStore) missing(index uint64) error {
-	p := (*Partition)(s)
-	if first, last := p.log.FirstIndex(), p.log.LastIndex(); index >= first && index <= last && first > 0 {
-		_, okTerm := p.log.Term(index)
-		if _, _, okType := p.log.Type(index); !okTerm || !okType {
-			p.failStop(fmt.Errorf("%w: entry %d of %d..%d is not known", ErrCorrupt, index, first, last))
+	if first, last := s.log.FirstIndex(), s.log.LastIndex(); index >= first && index <= last && first > 0 {
+		_, okTerm := s.log.Term(index)
+		if _, _, okType := s.log.Type(index); !okTerm || !okType {
+			s.life.failStop(fmt.Errorf("%w: entry %d of %d..%d is not known", ErrCorrupt, index, first, last))
 			runtime.Goexit()
 		}
 	}
@@ -76,31 +102,30 @@ func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{
 // (segment.Void) for any other proposal (safety rule 15). On a follower it checks the fields that the batch CRC does
 // not cover.
 func (s *logStore) StoreLogs(logs []*raft.Log) error {
-	p := (*Partition)(s)
-	p.store.storing.Begin()
+	s.storing.Begin()
 	defer func() {
-		if p.Stalled() {
+		if s.stalled() {
 			last := logs[len(logs)-1]
-			p.store.stalledEntry.Store(&raft.Log{Index: last.Index, Term: last.Term})
+			s.stalledEntry.Store(&raft.Log{Index: last.Index, Term: last.Term})
 		}
-		p.store.storing.End()
+		s.storing.End()
 	}()
-	p.store.mu.Lock()
-	defer p.store.mu.Unlock()
-	if err := p.failed(); err != nil {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.life.failed(); err != nil {
 		return err
 	}
-	entries := p.store.scratch[:0]
+	entries := s.scratch[:0]
 	defer func() {
 		clear(entries)
-		p.store.scratch = entries[:0]
+		s.scratch = entries[:0]
 	}()
-	next := p.log.NextOffset()
+	next := s.log.NextOffset()
 	var firstOwn *ticket
-	gaps := gapStore{p: p, next: p.log.LastIndex() + 1}
+	gaps := gapStore{log: s.log, next: s.log.LastIndex() + 1}
 	for _, l := range logs {
 		if held, err := gaps.stored(l); err != nil {
-			p.failStop(err)
+			s.life.failStop(err)
 			return err
 		} else if held {
 			continue
@@ -108,15 +133,15 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 		if len(l.Extensions) == 1 && kind(l.Extensions[0]) == kindGap {
 			e, err := gaps.entry(l, &next)
 			if err != nil {
-				p.failStop(err)
+				s.life.failStop(err)
 				return err
 			}
 			entries = append(entries, e)
 			continue
 		}
-		e, t, err := p.frame(l, &next)
+		e, t, err := s.frame(l, &next)
 		if err != nil {
-			p.failStop(err)
+			s.life.failStop(err)
 			return err
 		}
 		if t != nil && firstOwn == nil {
@@ -128,32 +153,32 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	if firstOwn == nil && !p.ownRecords() && p.o.DiskReserved.Load() && p.rejectsInReserve(entries) {
-		return p.storeFailed(errReserved, nil, false)
+	if firstOwn == nil && !s.ownRecords() && s.o.DiskReserved.Load() && s.reserve.rejects(entries) {
+		return s.storeFailed(errReserved, nil, false)
 	}
 	conf := slices.ContainsFunc(entries, func(e segment.NewEntry) bool { return e.Type == segment.Configuration })
-	if !p.sharesEnabled.Load() && slices.ContainsFunc(entries, isSharesEntry) {
-		if err := p.enableShares(); err != nil {
-			return p.storeFailed(err, firstOwn, conf)
+	if !s.sharesEnabled.Load() && slices.ContainsFunc(entries, isSharesEntry) {
+		if err := s.enableShares(); err != nil {
+			return s.storeFailed(err, firstOwn, conf)
 		}
 	}
-	err := p.appendToLog(entries, firstOwn != nil && !conf)
+	err := s.appendToLog(entries, firstOwn != nil && !conf)
 	if err == nil && slices.ContainsFunc(entries, isMarker) {
 		// The coordinator never resends a marker. If one were lost, the producer's next marker would end this
 		// transaction too.
-		if err = p.log.Sync(); err != nil {
-			p.failStop(err) // the entries are appended, so storeFailed must not reject them
+		if err = s.log.Sync(); err != nil {
+			s.life.failStop(err) // the entries are appended, so storeFailed must not reject them
 		}
 	}
 	if err != nil {
-		return p.storeFailed(err, firstOwn, conf)
+		return s.storeFailed(err, firstOwn, conf)
 	}
-	p.store.truncated = false
+	s.truncated = false
 	if conf {
-		p.hasConf.Store(true)
+		s.group.hasConf.Store(true)
 	}
 	if firstOwn != nil {
-		p.stored()
+		s.replica.stored(s.gate)
 	}
 	return nil
 }
@@ -167,7 +192,7 @@ func isMarker(e segment.NewEntry) bool {
 
 // frame converts a Raft log entry to a segment entry. It also returns the entry's ticket, if it has one, and advances
 // *next, the offset of the next record.
-func (p *Partition) frame(l *raft.Log, next *int64) (segment.NewEntry, *ticket, error) {
+func (s *logStore) frame(l *raft.Log, next *int64) (segment.NewEntry, *ticket, error) {
 	e := segment.NewEntry{Index: l.Index, Term: l.Term, Data: l.Data}
 	if l.Term > 1<<31-1 {
 		return e, nil, fmt.Errorf("%w: term %d is too large for a leader epoch", ErrCorrupt, l.Term)
@@ -188,9 +213,9 @@ func (p *Partition) frame(l *raft.Log, next *int64) (segment.NewEntry, *ticket, 
 	}
 	k, t, own := parseExt(l.Extensions)
 	if misplaced(k, l.Data, *next) { // rule M1
-		p.store.gate.refuse(t, l.Term)
+		s.gate.refuse(t, l.Term)
 	}
-	if own && !p.store.gate.admit(t, l.Term) {
+	if own && !s.gate.admit(t, l.Term) {
 		k = kindVoid
 	}
 	switch k {
@@ -225,37 +250,17 @@ func (p *Partition) frame(l *raft.Log, next *int64) (segment.NewEntry, *ticket, 
 	return e, nil, nil
 }
 
-// stored copies the number of stored proposals to p.leader. If the gate has rejected a proposal of the current ticket
-// epoch, stored fails that proposal and all later ones. Rejections in older epochs are ignored.
-func (p *Partition) stored() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.store.gate.epoch == p.leader.epoch {
-		p.leader.storedTickets = p.store.gate.next
-	}
-	if p.store.gate.void {
-		p.breakEpoch(p.store.gate.epoch, p.store.gate.next, ErrNotLeader)
-	}
-}
-
-// Writable reports whether the log has had no failed append in the last ten seconds. If an append has failed, another
-// replica should lead, because a replica that wins elections but cannot store entries blocks the whole group.
-func (p *Partition) Writable() bool {
-	at := p.store.lastFailure.Load()
-	return at == nil || time.Since(*at) > 10*time.Second
-}
-
 // storeFailed handles an error from appending to the log: it fails the affected proposals, and stops or restarts the
 // group if necessary.
-func (p *Partition) storeFailed(err error, own *ticket, conf bool) error {
+func (s *logStore) storeFailed(err error, own *ticket, conf bool) error {
 	if !errors.Is(err, errReserved) {
 		now := time.Now()
-		p.store.lastFailure.Store(&now)
+		s.lastFailure.Store(&now)
 	}
 	// The append was not rolled back, and the followers may have its entries. The next leader may commit them, so no
 	// caller may be told that they were rejected (safety rule 26).
 	if errors.Is(err, segment.ErrFailed) || errors.Is(err, segment.ErrCorrupt) {
-		p.failStop(err)
+		s.life.failStop(err)
 		return fmt.Errorf("%w: %w", ErrStorage, err)
 	}
 	answer := ErrStorage
@@ -263,18 +268,16 @@ func (p *Partition) storeFailed(err error, own *ticket, conf bool) error {
 		answer = ErrDiskFull
 	}
 	if own != nil {
-		p.store.gate.void = true
-		p.mu.Lock()
-		p.breakEpoch(own.epoch, own.n, fmt.Errorf("%w: %w", answer, err))
-		p.mu.Unlock()
+		s.gate.void = true
+		s.replica.rejectFrom(*own, fmt.Errorf("%w: %w", answer, err))
 	}
 	switch {
-	case p.store.truncated:
+	case s.truncated:
 		// The log has rolled this append back, but Raft still believes that the truncated entries exist.
-		p.requestRestart(restartRequest{why: "a store failed after a truncation"})
+		s.group.requestRestart(restartRequest{why: "a store failed after a truncation"})
 	case conf:
 		// A leader assumes that its new configuration was stored.
-		p.requestRestart(restartRequest{why: "a configuration was not stored"})
+		s.group.requestRestart(restartRequest{why: "a configuration was not stored"})
 	}
 	return fmt.Errorf("%w: %w", answer, err)
 }
@@ -282,31 +285,51 @@ func (p *Partition) storeFailed(err error, own *ticket, conf bool) error {
 // DeleteRange truncates a conflicting suffix. Raft also calls it to compact a prefix. Such calls are ignored, because
 // only retention may move the log start (safety rule 19).
 func (s *logStore) DeleteRange(lo, hi uint64) error {
-	p := (*Partition)(s)
-	p.store.mu.Lock()
-	defer p.store.mu.Unlock()
-	if err := p.failed(); err != nil {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.life.failed(); err != nil {
 		return err
 	}
-	first, last := p.log.FirstIndex(), p.log.LastIndex()
+	first, last := s.log.FirstIndex(), s.log.LastIndex()
 	if lo > hi || lo > last || hi < last {
 		return nil
 	}
-	if lo < first || lo <= p.Committed() {
+	if lo < first || lo <= s.group.Committed() {
 		err := fmt.Errorf("%w: Raft truncates %d..%d of a log %d..%d that is committed to %d", ErrCorrupt,
-			lo, hi, first, last, p.Committed())
-		p.failStop(err)
+			lo, hi, first, last, s.group.Committed())
+		s.life.failStop(err)
 		return err
 	}
-	if err := p.log.TruncateSuffix(lo); err != nil {
-		p.failStop(err)
+	if err := s.log.TruncateSuffix(lo); err != nil {
+		s.life.failStop(err)
 		return fmt.Errorf("%w: %w", ErrStorage, err)
 	}
-	p.store.truncated = true
-	p.mu.Lock()
-	// The segments that began after lo are deleted, so they need no checkpoints.
-	p.checkpoints.rolls = slices.DeleteFunc(p.checkpoints.rolls, func(base uint64) bool { return base > lo })
-	p.mu.Unlock()
-	p.findConfiguration()
+	s.truncated = true
+	s.checkpoints.truncated(lo)
+	s.group.findConfiguration()
+	return nil
+}
+
+// roll closes the active segment.
+func (s *logStore) roll() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.life.failed(); err != nil {
+		return err
+	}
+	if err := s.log.Roll(); err != nil {
+		return s.life.checkWriteError(err)
+	}
+	return nil
+}
+
+// enableShares prepares the data directory and the log for the first command or checkpoint with share group state (rule
+// S1).
+func (s *logStore) enableShares() error {
+	if err := s.o.BeforeShares(); err != nil {
+		return err
+	}
+	s.log.ExpectCommands()
+	s.sharesEnabled.Store(true)
 	return nil
 }

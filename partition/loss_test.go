@@ -169,8 +169,8 @@ func TestRule12StartFromTheKeptHighWatermark(t *testing.T) {
 		if hw := l.p.HighWatermark(); hw != 5 {
 			t.Errorf("high watermark %d after the restart", hw)
 		}
-		if a := l.p.Raft().AppliedIndex(); a != applied || l.p.LastIndex() <= a {
-			t.Errorf("applied %d of %d, was %d", a, l.p.LastIndex(), applied)
+		if a := l.p.Group().Raft().AppliedIndex(); a != applied || l.p.Group().LastIndex() <= a {
+			t.Errorf("applied %d of %d, was %d", a, l.p.Group().LastIndex(), applied)
 		}
 		for _, m := range c.members {
 			c.net.setCut(l.r, m.r, false)
@@ -239,11 +239,11 @@ func TestRule7TermDoesNotGoBack(t *testing.T) {
 		c.startAll()
 		l := c.leader()
 		c.fill(l, 1, 0, 3)
-		before := l.p.group.Load()
+		before := l.p.group.running.Load()
 		term := before.raft.CurrentTerm()
 		saved := make(chan error, 1)
 		go func() {
-			saved <- (&voteStore{StableStore: l.p.o.Votes, p: l.p}).SetUint64([]byte(keyCurrentTerm), term-1)
+			saved <- (&voteStore{StableStore: l.p.o.Votes, group: &l.p.group, life: &l.p.life}).SetUint64([]byte(keyCurrentTerm), term-1)
 		}()
 		select {
 		case err := <-saved:
@@ -263,7 +263,7 @@ func TestRule7TermDoesNotGoBack(t *testing.T) {
 		if v, err := l.p.o.Votes.GetUint64([]byte(keyCurrentTerm)); err != nil || v != term {
 			t.Errorf("term %d was set back to %d, %v", term, v, err)
 		}
-		c.until("the restart", func() bool { return l.p.group.Load() != before })
+		c.until("the restart", func() bool { return l.p.group.running.Load() != before })
 		c.leader()
 		c.fill(l, 1, 3, 3)
 		c.stopAll()
@@ -467,7 +467,7 @@ func TestPowerLoss(t *testing.T) {
 				c.sameState()
 				for _, m := range c.members {
 					if retention {
-						t.Logf("%s: entries %d..%d", m.r, m.p.FirstIndex(), m.p.LastIndex())
+						t.Logf("%s: entries %d..%d", m.r, m.p.Group().FirstIndex(), m.p.Group().LastIndex())
 						continue
 					}
 					checkProducers(t, m.p, clients)

@@ -17,7 +17,7 @@ func TestChangeOfAnOlderConfigurationIsRefused(t *testing.T) {
 		l := c.leader()
 		add := func(id uint64, index uint64) error {
 			r := Replica{Node: 7, ID: id}
-			return l.p.ChangeMembers(t.Context(), func(ra *raft.Raft) raft.IndexFuture {
+			return l.p.Group().ChangeMembers(t.Context(), func(ra *raft.Raft) raft.IndexFuture {
 				return ra.AddNonvoter(r.ServerID(), raft.ServerAddress(r.String()), index, 0)
 			})
 		}

@@ -1,8 +1,12 @@
 package partition
 
 import (
+	"context"
 	"fmt"
 	"math"
+	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/balsa-broker/balsa/internal/timerslack"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -16,57 +20,43 @@ import (
 // MemoryEpoch is the leader epoch of every in-memory partition.
 const MemoryEpoch = 1
 
-// recordLog is what readers need from a log. *segment.Log documents the methods.
-type recordLog interface {
-	StartOffset() int64
-	NextOffset() int64
-	Cleaned() segment.Cleaned
-	ReadOffsets(offset, limit int64, maxBytes int, minOne bool) ([]segment.Range, error)
-	ReadRecords(offset, limit int64, maxBytes int, minOne bool) ([]segment.Range, error)
-	ReadFrames(buf []byte, first, last uint64, maxBytes int) ([]byte, int, error)
-	Scan(first uint64, f func(segment.Entry) bool) error
-	OffsetForTime(ts int64) (offset int64, ok bool, err error)
-	MaxTimestamp(from int64) (ts, offset int64)
-	EpochAt(offset int64) (int32, bool)
-	EpochEnd(epoch int32) (int32, int64)
-}
-
-// records returns the log of either kind of partition.
-func (p *Partition) records() recordLog {
-	if p.mem != nil {
-		return p.mem
-	}
-	return p.log
+// memoryEngine is the engine of an in-memory partition.
+type memoryEngine struct {
+	p   *Partition
+	log *memoryLog
 }
 
 // OpenMemory returns an empty in-memory partition, which leads until it is closed. o.Machine must be a Ledger. The
 // options that concern Raft and files are ignored, and so is OnLeader.
 func OpenMemory(o Options, pool *MemoryPool) *Partition {
 	o.setDefaults()
+	log := newMemoryLog(pool)
 	p := &Partition{
-		o: o, logger: o.Logger, ledger: o.Machine.(Ledger), mem: newMemoryLog(pool),
+		env:    env{o: o, logger: o.Logger, ledger: o.Machine.(Ledger), records: log},
 		state:  appliedState{producers: map[int64]*producer{}},
 		leader: leaderState{term: MemoryEpoch, ready: true, since: o.Now().UnixMilli()},
-		life:   lifecycle{closing: make(chan struct{})},
 	}
+	p.assemble(&memoryEngine{p, log})
 	p.quorum.Store(1)
 	p.leading.Store(MemoryEpoch)
 	return p
 }
 
-// submitMemory stores and applies a proposal, and returns its completed Pending.
-func (p *Partition) submitMemory(o *proposal) *Pending {
+// submit stores and applies a proposal, and returns its completed Pending.
+func (m *memoryEngine) submit(o *proposal, _ time.Duration, _ <-chan struct{}) *Pending {
+	p := m.p
 	p.applyMu.Lock()
 	defer p.applyMu.Unlock()
-	result, isNew := p.checkMemory(o)
+	result, isNew := m.check(o)
 	if isNew {
-		result = p.applyMemory(o)
+		result = m.apply(o)
 	}
 	return &Pending{done: alwaysClosed, res: result}
 }
 
-// checkMemory reports whether a proposal must be stored. If not, it returns the answer to the proposal.
-func (p *Partition) checkMemory(o *proposal) (answer AppendResult, isNew bool) {
+// check reports whether a proposal must be stored. If not, it returns the answer to the proposal.
+func (m *memoryEngine) check(o *proposal) (answer AppendResult, isNew bool) {
+	p := m.p
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.servingLocked(); err != nil {
@@ -87,8 +77,9 @@ func (p *Partition) checkMemory(o *proposal) (answer AppendResult, isNew bool) {
 	return answer, true
 }
 
-// applyMemory stores and applies a proposal that has passed checkMemory. applyMu must be held.
-func (p *Partition) applyMemory(o *proposal) AppendResult {
+// apply stores and applies a proposal that has passed check. applyMu must be held.
+func (m *memoryEngine) apply(o *proposal) AppendResult {
+	p := m.p
 	next := p.HighWatermark()
 	e := segment.Entry{Index: p.applied.Load() + 1, Term: MemoryEpoch, BaseOffset: next, NextOffset: next}
 	stored := memoryEntry{index: e.Index, kind: entryCommand}
@@ -107,28 +98,28 @@ func (p *Partition) applyMemory(o *proposal) AppendResult {
 	} else {
 		e.Type, e.Payload = segment.Command, o.data
 	}
-	p.trimMemory(len(body))
-	if err := p.mem.append(stored, body); err != nil {
+	m.trim(len(body))
+	if err := m.log.append(stored, body); err != nil {
 		// Commands and markers are never refused: commands free space, and a transaction must be able to end.
 		switch {
 		case o.marker != nil:
-			p.mem.keep(stored, body)
+			m.log.keep(stored, body)
 		case e.Type == segment.Command:
-			p.mem.skip(e.Index)
+			m.log.skip(e.Index)
 		default:
 			return p.noAppend(rejected(fmt.Errorf("%w: %w", ErrDiskFull, err)))
 		}
 	}
 	response, err := p.apply(e, o.data)
 	if err != nil {
-		p.failStop(fmt.Errorf("apply entry %d of %s: %w", e.Index, p.o.Topic, err))
+		p.life.failStop(fmt.Errorf("apply entry %d of %s: %w", e.Index, p.o.Topic, err))
 		return p.noAppend(ErrStorage)
 	}
 	p.raiseHighWatermark(e.NextOffset)
-	if p.mem.needsCheckpoint(p.ledger.Start() >= e.NextOffset) {
-		p.checkpointMemory()
+	if m.log.needsCheckpoint(p.ledger.Start() >= e.NextOffset) {
+		m.checkpoint()
 	}
-	p.trimMemory(0)
+	m.trim(0)
 	if len(p.state.producers) > p.o.MaxProducers {
 		p.expireProducers(p.o.Now())
 	}
@@ -137,28 +128,31 @@ func (p *Partition) applyMemory(o *proposal) AppendResult {
 	}
 }
 
-// checkpointMemory adds a snapshot of the ledger to the log. The log can be cut only at a checkpoint, because tracing
+// checkpoint adds a snapshot of the ledger to the log. The log can be cut only at a checkpoint, because tracing
 // replays the ledger from there. applyMu must be held.
-func (p *Partition) checkpointMemory() {
+func (m *memoryEngine) checkpoint() {
+	p := m.p
 	e, state := memoryEntry{index: p.applied.Load(), kind: entryCheckpoint}, p.ledger.Snapshot()
-	if p.mem.append(e, state) != nil {
-		p.mem.keep(e, state) // without a checkpoint, no space could be freed
+	if m.log.append(e, state) != nil {
+		m.log.keep(e, state) // without a checkpoint, no space could be freed
 	}
 }
 
-// trimMemory deletes settled records if their space is needed, for example for a new entry of the given size. Until
+// trim deletes settled records if their space is needed, for example for a new entry of the given size. Until
 // then they are kept for Kafka consumers and for tracing. applyMu must be held.
-func (p *Partition) trimMemory(size int) {
-	if p.mem.crowded(size) && p.deletesSettled() {
+func (m *memoryEngine) trim(size int) {
+	p := m.p
+	if m.log.crowded(size) && p.deletesSettled() {
 		settled := p.ledger.Start()
-		p.cutMemory(func(s memorySpan) bool { return s.next <= settled && p.mem.crowded(size) })
+		m.cut(func(s memorySpan) bool { return s.next <= settled && m.log.crowded(size) })
 	}
 }
 
-// cutMemory deletes the oldest spans of the log for as long as expired returns true. applyMu must be held.
-func (p *Partition) cutMemory(expired func(memorySpan) bool) {
+// cut deletes the oldest spans of the log for as long as expired returns true. applyMu must be held.
+func (m *memoryEngine) cut(expired func(memorySpan) bool) {
+	p := m.p
 	for {
-		s, ok := p.mem.oldestSpan()
+		s, ok := m.log.oldestSpan()
 		if !ok || !expired(s) {
 			return
 		}
@@ -168,18 +162,19 @@ func (p *Partition) cutMemory(expired func(memorySpan) bool) {
 		p.state.txns.prune(s.next)
 		p.watches.mark()
 		p.mu.Unlock()
-		p.mem.drop(s.blocks)
+		m.log.drop(s.blocks)
 	}
 }
 
-// retainMemory implements Retain.
-func (p *Partition) retainMemory() {
+// retain implements Retain.
+func (m *memoryEngine) retain(context.Context) (more bool, err error) {
+	p := m.p
 	c, now := p.o.Config(), p.o.Now()
 	p.expireProducers(now)
 	p.applyMu.Lock()
 	defer p.applyMu.Unlock()
-	if p.isClosing() {
-		return
+	if p.life.isClosing() {
+		return false, nil
 	}
 	oldest := int64(math.MinInt64)
 	if c.RetentionTime == 0 {
@@ -188,44 +183,66 @@ func (p *Partition) retainMemory() {
 		oldest = now.Add(-c.RetentionTime).UnixMilli()
 	}
 	settled := p.ledger.Start()
-	if settled >= p.HighWatermark() && p.mem.grown > 0 {
-		p.checkpointMemory()
+	if settled >= p.HighWatermark() && m.log.grown > 0 {
+		m.checkpoint()
 	}
-	size := p.mem.sizeBelow(settled) // only settled records count toward retention.bytes
-	p.cutMemory(func(s memorySpan) bool {
+	size := m.log.sizeBelow(settled) // only settled records count toward retention.bytes
+	m.cut(func(s memorySpan) bool {
 		size -= s.size
 		tooMuch := c.RetentionBytes >= 0 && size >= c.RetentionBytes
 		return s.next <= settled && (s.next <= p.LogStart() || s.maxTime < oldest || tooMuch)
 	})
+	return false, nil
 }
 
-// memoryStatus implements Status.
-func (p *Partition) memoryStatus() Status {
+// status implements Status.
+func (m *memoryEngine) status() Status {
+	p := m.p
 	self, last := []Replica{p.o.Self}, p.applied.Load()
 	s := Status{
-		State: "leader", Term: MemoryEpoch, Leader: p.o.Self, FirstIndex: p.mem.firstIndex(), LastIndex: last,
+		State: "leader", Term: MemoryEpoch, Leader: p.o.Self, FirstIndex: m.log.firstIndex(), LastIndex: last,
 		CommitIndex: last, LastTerm: MemoryEpoch, LogStart: p.LogStart(), HighWatermark: p.HighWatermark(),
-		LastStable: p.LastStableOffset(), LogEnd: p.mem.NextOffset(), Size: p.mem.Size(), Voters: self, InSync: self,
+		LastStable: p.LastStableOffset(), LogEnd: m.log.NextOffset(), Size: m.log.Size(), Voters: self, InSync: self,
 	}
 	s.Epoch, s.Serving = p.Leading()
-	if err := p.failed(); err != nil {
+	if err := p.life.failed(); err != nil {
 		s.State, s.Err = "damaged", err.Error()
 	}
-	if p.isClosing() {
+	if p.life.isClosing() {
 		s.State = "closed"
 	}
 	return s
 }
 
-// closeMemory ends the partition, and frees its memory and its files.
-func (p *Partition) closeMemory() {
+// close ends the partition, and frees its memory and its files.
+func (m *memoryEngine) close(func() error) error {
+	p := m.p
 	if p.life.stopping.Swap(true) {
-		return
+		return nil
 	}
 	p.leading.Store(-1)
 	close(p.life.closing)
 	p.applyMu.Lock()
-	p.mem.drop(len(p.mem.blocks))
+	m.log.drop(len(m.log.blocks))
 	p.applyMu.Unlock()
 	p.notifyChanged()
+	return nil
 }
+
+func (m *memoryEngine) verifyLeader(context.Context) error {
+	_, err := m.p.serving()
+	return err
+}
+
+func (m *memoryEngine) summary() Summary {
+	return Summary{Size: m.log.Size(), Leading: m.p.leading.Load() >= 0}
+}
+
+func (m *memoryEngine) configuration() raft.Configuration {
+	return UnwrittenPoint([]Replica{m.p.o.Self}).configuration()
+}
+
+func (m *memoryEngine) members() (voters, learners []Replica) { return []Replica{m.p.o.Self}, nil }
+func (m *memoryEngine) checkpoints() []uint64                 { return m.log.checkpoints() }
+func (m *memoryEngine) ledgerAt(index uint64) ([]byte, error) { return m.log.ledgerAt(index) }
+func (m *memoryEngine) durable() bool                         { return false }

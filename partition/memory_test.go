@@ -160,8 +160,8 @@ func TestMemoryPartitionsAreLikeSlices(t *testing.T) {
 				q.checkReplays()
 			}
 			memory, files := pool.Usage()
-			if q.mem.inMemory > partitionBytes || memory > brokerBytes+int64(len(queues))*guaranteedBytes {
-				t.Fatalf("seed %d: the queue has %d bytes in memory, and the pool %d", seed, q.mem.inMemory, memory)
+			if q.records.(*memoryLog).inMemory > partitionBytes || memory > brokerBytes+int64(len(queues))*guaranteedBytes {
+				t.Fatalf("seed %d: the queue has %d bytes in memory, and the pool %d", seed, q.records.(*memoryLog).inMemory, memory)
 			}
 			spilled = spilled || files > 0
 		}
@@ -310,7 +310,7 @@ func TestMemoryPartitionChecksProducersAndTransactions(t *testing.T) {
 	}
 	testkit.Must(t, q.AppendMarker(t.Context(), Marker{ProducerID: 2}, 0).Result().Err)
 	want := fmt.Sprint([]AbortedTxn{{2, 2}})
-	for _, find := range []func(int64, int64) ([]AbortedTxn, error){q.AbortedTxns, q.walkAborted} {
+	for _, find := range []func(int64, int64) ([]AbortedTxn, error){q.AbortedTxns, q.search.walkAborted} {
 		if got, err := find(0, 4); err != nil || fmt.Sprint(got) != want || q.LastStableOffset() != 4 {
 			t.Errorf("aborted transactions: %v, want %s: %v", got, want, err)
 		}
@@ -334,7 +334,7 @@ func TestMemoryPartitionIsReadWhileItChanges(t *testing.T) {
 					offset++
 				case errors.Is(err, ErrOffsetOutOfRange):
 					<-changed
-				case q.isClosing():
+				case q.life.isClosing():
 					return
 				default:
 					t.Errorf("reading offset %d: %v", offset, err)
@@ -363,13 +363,13 @@ func TestMemoryPartitionDescribesItself(t *testing.T) {
 	q.settings.MinInsyncReplicas = 1
 	q.add(batchWith(0, 3, nil))
 	testkit.Must(t, q.VerifyLeader(t.Context()))
-	backlogs, err := q.ReplicaBacklogs()
+	backlogs, err := q.Followers().Backlogs()
 	testkit.Must(t, err)
 	_, followers := q.ReadReplicas(0, -1)
 	epoch, end, err := q.EpochEnd(t.Context(), MemoryEpoch)
 	testkit.Must(t, err)
 	s := q.Status()
-	if !s.Serving || s.State != "leader" || s.LogEnd != 3 || s.Size == 0 || len(q.InSync()) != 1 ||
+	if !s.Serving || s.State != "leader" || s.LogEnd != 3 || s.Size == 0 || len(q.Followers().InSync()) != 1 ||
 		!q.Summary().Leading || len(backlogs)+len(followers) > 0 || epoch != MemoryEpoch || end != 3 ||
 		q.EpochAt(1) != MemoryEpoch {
 		t.Errorf("%+v; epoch %d ends at %d", s, epoch, end)

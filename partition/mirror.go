@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"sync"
 	"time"
 
 	"github.com/balsa-broker/balsa/config"
@@ -14,6 +14,25 @@ import (
 // A mirrored partition receives its batches from another cluster instead of from clients (docs/design/mirror.md). This
 // file decides who may write. mirror_copy.go appends the source's batches, and mirror_state.go has the replicated
 // state.
+
+// Mirror is the part of a replica that lets a mirror write instead of the clients.
+type Mirror struct {
+	*env
+	replica interface {
+		replicaView
+		LeadsSince(epoch int32) bool
+		submit(o *proposal, timeout time.Duration, stop <-chan struct{}) *Pending
+		writesPending() bool
+		forgetProducers()
+	}
+
+	// mu is Partition.mu, because the writer must be checked in the same step in which a proposal gets its place in
+	// the log (rule M2). It guards the fields below.
+	mu           *sync.Mutex
+	applied      *appliedState // only read here
+	state        mirrorState
+	writerChange *proposal // the in-flight command that closes or opens the partition for clients, or nil
+}
 
 var (
 	// ErrMirrored rejects a client's write to a partition that a mirror writes.
@@ -51,26 +70,26 @@ func (r mirrorRole) changesWriter() bool { return r != roleCopy && r != roleAbor
 // mirrorWriter submits a sequence of proposals for a mirror. No proposal is stored unless all earlier ones are. It is
 // not safe for concurrent use.
 type mirrorWriter struct {
-	p          *Partition
+	m          *Mirror
 	epoch      int32 // the proposals are valid while LeadsSince(epoch) holds
 	generation uint64
 	role       mirrorRole
 	last       *Pending // the latest proposal, or nil
 }
 
-func (p *Partition) newMirrorWriter(generation uint64, role mirrorRole) (*mirrorWriter, error) {
-	if p.mem != nil || p.o.Machine != nil || generation == 0 {
+func (m *Mirror) newWriter(generation uint64, role mirrorRole) (*mirrorWriter, error) {
+	if m.o.Machine != nil || generation == 0 {
 		return nil, fmt.Errorf("%w: only the partitions of ordinary topics can be mirrored", ErrNotMirrored)
 	}
-	epoch, err := p.serving()
-	return &mirrorWriter{p: p, epoch: epoch, generation: generation, role: role}, err
+	epoch, err := m.replica.serving()
+	return &mirrorWriter{m: m, epoch: epoch, generation: generation, role: role}, err
 }
 
 // submit blocks for back-pressure. Errors are reported by wait.
 func (w *mirrorWriter) submit(ctx context.Context, k kind, data []byte) {
 	o := &proposal{data: data, acks: 1, inEpoch: w.epoch, producerID: -1, mirror: w}
 	o.ticket.kind = k
-	w.last = w.p.submit(o, mirrorTimeout, ctx.Done())
+	w.last = w.m.replica.submit(o, mirrorTimeout, ctx.Done())
 }
 
 // wait returns nil when all submitted proposals are applied.
@@ -97,39 +116,39 @@ func (w *mirrorWriter) failure() error {
 
 // checkWriter decides whether the proposal's author may write now (rule M2). It runs under the lock that issues
 // tickets, so the answer holds at the proposal's place in the log. mu must be held.
-func (p *Partition) checkWriter(o *proposal) checkResult {
+func (m *Mirror) checkWriter(o *proposal) checkResult {
 	switch {
 	case o.mirror == nil && o.ticket.kind == kindCommand:
 		return checkResult{}
-	case p.leader.writerChange != nil:
+	case m.writerChange != nil:
 		return checkResult{err: ErrLeaderNotReady}
 	case o.mirror != nil:
-		return checkResult{err: p.checkMirrorWriter(o.mirror)}
+		return checkResult{err: m.checkMirrorWriter(o.mirror)}
 	}
-	link := p.o.Config().Mirror
-	if !p.mirroredLocked(link) {
+	link := m.o.Config().Mirror
+	if !m.mirroredLocked(link) {
 		return checkResult{}
 	}
 	switch {
-	case o.marker != nil && link.Phase == config.MirrorClosing && p.state.mirror.phase == mirrorOpen:
+	case o.marker != nil && link.Phase == config.MirrorClosing && m.state.phase == mirrorOpen:
 		return checkResult{} // the transaction must end before the partition can be closed
 	case o.marker != nil && !o.marker.Client:
 		// A producer has added the partition to its transaction, but cannot have written to it.
 		return checkResult{done: true}
 	}
-	return checkResult{err: p.readOnlyError(link)}
+	return checkResult{err: m.readOnlyError(link)}
 }
 
 // mirroredLocked reports whether clients may not write. The log decides, unless the metadata has a newer link than the
 // log. mu must be held.
-func (p *Partition) mirroredLocked(link config.MirrorLink) bool {
-	s := &p.state.mirror
+func (m *Mirror) mirroredLocked(link config.MirrorLink) bool {
+	s := &m.state
 	return s.phase != mirrorOpen || (link.ReadOnly() && link.Generation > s.generation)
 }
 
 // readOnlyError returns the error for a client's write to a mirrored partition. mu must be held.
-func (p *Partition) readOnlyError(link config.MirrorLink) error {
-	s := &p.state.mirror
+func (m *Mirror) readOnlyError(link config.MirrorLink) error {
+	s := &m.state
 	switch {
 	case link.Generation < s.generation:
 		return fmt.Errorf("%w, because it is mirrored from another cluster", ErrMirrored)
@@ -147,18 +166,18 @@ func MirrorAdvice(mirror string) string {
 }
 
 // checkMirrorWriter is checkWriter for a proposal of a mirror. mu must be held.
-func (p *Partition) checkMirrorWriter(w *mirrorWriter) error {
+func (m *Mirror) checkMirrorWriter(w *mirrorWriter) error {
 	if err := w.failure(); err != nil {
 		return err
 	}
-	s := &p.state.mirror
+	s := &m.state
 	var valid bool
 	switch w.role {
 	case roleCopy:
 		valid = s.phase == mirrorCopying && s.generation == w.generation && s.stopped == ""
 	case roleBegin, roleAdopt:
 		// The promotion of a partition that has never been closed is not logged, so the metadata must be checked too.
-		link := p.o.Config().Mirror
+		link := m.o.Config().Mirror
 		promoted := link.Generation == w.generation && link.Phase == config.MirrorPromoted
 		valid = s.phase == mirrorOpen && s.generation < w.generation && !promoted
 	case roleAbort:
@@ -169,88 +188,81 @@ func (p *Partition) checkMirrorWriter(w *mirrorWriter) error {
 	switch {
 	case !valid:
 		return ErrNotMirrored
-	case w.role == roleBegin && p.state.next > 0:
+	case w.role == roleBegin && m.applied.next > 0:
 		return ErrHasRecords
-	case w.role.changesWriter() && w.role != roleEnd && p.writesPending():
+	case w.role.changesWriter() && w.role != roleEnd && m.replica.writesPending():
 		return ErrWritesPending
 	}
 	return nil
 }
 
-// writesPending reports whether a transaction is open, or whether an entry that takes offsets is in flight. mu must be
-// held.
-func (p *Partition) writesPending() bool {
-	takesOffsets := func(o *proposal) bool { return o.ticket.kind != kindCommand }
-	return len(p.state.txns.open) > 0 || slices.ContainsFunc(p.leader.inflight, takesOffsets)
-}
-
 // ReadOnly returns nil if clients may write to the partition. Otherwise it returns the error that an append would get,
 // which wraps ErrMirrored or ErrPromoting.
-func (p *Partition) ReadOnly() error {
-	link := p.o.Config().Mirror
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.mirroredLocked(link) {
+func (m *Mirror) ReadOnly() error {
+	link := m.o.Config().Mirror
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.mirroredLocked(link) {
 		return nil
 	}
-	return p.readOnlyError(link)
+	return m.readOnlyError(link)
 }
 
 // Mirrored reports whether the partition is closed for clients' writes, because its records come from another cluster.
-func (p *Partition) Mirrored() bool {
-	link := p.o.Config().Mirror
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.mirroredLocked(link)
+func (m *Mirror) Mirrored() bool {
+	link := m.o.Config().Mirror
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.mirroredLocked(link)
 }
 
 // emptiedBySource reports whether a mirror has moved the log start past all records. A copy has no retention that would
 // close its active segment, so the deleted records would otherwise stay on the disk.
-func (p *Partition) emptiedBySource(c *config.Topic) bool {
+func (m *Mirror) emptiedBySource(c *config.Topic) bool {
 	if !c.Mirror.ReadOnly() {
 		return false
 	}
-	start := p.LogStart()
-	return start > 0 && start >= p.HighWatermark()
+	start := m.replica.LogStart()
+	return start > 0 && start >= m.replica.HighWatermark()
 }
 
 // Adopt closes the partition for clients and keeps its records, so that a mirror can continue at its end. It fails with
 // ErrWritesPending until all transactions have ended. It does nothing if the log has that generation or a later one.
-func (p *Partition) Adopt(ctx context.Context, generation uint64) error {
-	if p.mirrorState().generation >= generation {
+func (m *Mirror) Adopt(ctx context.Context, generation uint64) error {
+	if m.current().generation >= generation {
 		return nil
 	}
-	if err := p.Promote(ctx, generation-1); err != nil { // an earlier promotion may be unfinished
+	if err := m.Promote(ctx, generation-1); err != nil { // an earlier promotion may be unfinished
 		return err
 	}
-	return p.changeWriter(ctx, generation, roleAdopt, encodeMirrored(generation, p.o.Now()))
+	return m.changeWriter(ctx, generation, roleAdopt, encodeMirrored(generation, m.o.Now()))
 }
 
 // Promote ends the copy of a mirror with at most the given generation, and opens the partition for clients. It aborts
 // the open transactions first, and then forgets all producers (rule M11). After an error or a change of leader, another
 // call continues the promotion. It does nothing if the log is not closed by such a mirror.
-func (p *Partition) Promote(ctx context.Context, generation uint64) error {
-	if s := p.mirrorState(); s.phase == mirrorOpen || s.generation > generation {
+func (m *Mirror) Promote(ctx context.Context, generation uint64) error {
+	if s := m.current(); s.phase == mirrorOpen || s.generation > generation {
 		return nil
 	}
-	err := p.changeWriter(ctx, generation, rolePromote, []byte{cmdPromoted})
+	err := m.changeWriter(ctx, generation, rolePromote, []byte{cmdPromoted})
 	if !errors.Is(err, ErrWritesPending) {
 		return err
 	}
 	// The markers take offsets that the source uses for other records. So the log must first say that the copy has
 	// ended.
-	if err := p.changeWriter(ctx, generation, roleEnd, []byte{cmdCopyEnded}); err != nil {
+	if err := m.changeWriter(ctx, generation, roleEnd, []byte{cmdCopyEnded}); err != nil {
 		return err
 	}
-	if err := p.abortOpen(ctx, generation); err != nil {
+	if err := m.abortOpen(ctx, generation); err != nil {
 		return err
 	}
-	return p.changeWriter(ctx, generation, rolePromote, []byte{cmdPromoted})
+	return m.changeWriter(ctx, generation, rolePromote, []byte{cmdPromoted})
 }
 
 // changeWriter logs a command that changes who may write, and waits until it is applied.
-func (p *Partition) changeWriter(ctx context.Context, generation uint64, role mirrorRole, command []byte) error {
-	w, err := p.newMirrorWriter(generation, role)
+func (m *Mirror) changeWriter(ctx context.Context, generation uint64, role mirrorRole, command []byte) error {
+	w, err := m.newWriter(generation, role)
 	if err != nil {
 		return err
 	}
@@ -259,19 +271,19 @@ func (p *Partition) changeWriter(ctx context.Context, generation uint64, role mi
 }
 
 // abortOpen appends an abort marker for each open transaction.
-func (p *Partition) abortOpen(ctx context.Context, generation uint64) error {
-	w, err := p.newMirrorWriter(generation, roleAbort)
+func (m *Mirror) abortOpen(ctx context.Context, generation uint64) error {
+	w, err := m.newWriter(generation, roleAbort)
 	if err != nil {
 		return err
 	}
-	now := p.o.Now().UnixMilli()
+	now := m.o.Now().UnixMilli()
 	var markers []record.Batch
-	p.mu.Lock()
-	for _, t := range p.state.txns.open {
-		st := p.state.producers[t.producerID]
+	m.mu.Lock()
+	for _, t := range m.applied.txns.open {
+		st := m.applied.producers[t.producerID]
 		markers = append(markers, record.BuildControl(t.producerID, st.epoch, now, false, max(st.coordinator, 0)))
 	}
-	p.mu.Unlock()
+	m.mu.Unlock()
 	for _, b := range markers {
 		w.submit(ctx, kindBatch, b)
 	}

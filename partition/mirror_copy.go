@@ -29,12 +29,12 @@ type Copier struct {
 //
 // It fails with ErrHasRecords if the partition has records and was not closed by the mirror of this generation, and
 // with ErrNotMirrored if that mirror has been promoted or replaced.
-func (p *Partition) NewCopier(generation uint64) (*Copier, MirrorStatus, error) {
-	w, err := p.newMirrorWriter(generation, roleCopy)
+func (m *Mirror) NewCopier(generation uint64) (*Copier, MirrorStatus, error) {
+	w, err := m.newWriter(generation, roleCopy)
 	if err != nil {
 		return nil, MirrorStatus{}, err
 	}
-	s := p.MirrorStatus()
+	s := m.Status()
 	switch {
 	case s.Generation > generation, s.Generation == generation && !s.Copying:
 		return nil, s, ErrNotMirrored
@@ -43,13 +43,13 @@ func (p *Partition) NewCopier(generation uint64) (*Copier, MirrorStatus, error) 
 	}
 	c := &Copier{w: w, closed: s.Generation == generation, next: s.End, start: s.Start, sourceEpoch: -1}
 	if c.closed {
-		c.sourceEpoch = p.mirrorState().epoch
+		c.sourceEpoch = m.current().epoch
 	}
-	return c, s, p.o.DiskFull()
+	return c, s, m.o.DiskFull()
 }
 
 // Leads reports whether the leadership in which the Copier was created still lasts. It is safe for concurrent use.
-func (c *Copier) Leads() bool { return c.w.p.LeadsSince(c.w.epoch) }
+func (c *Copier) Leads() bool { return c.w.m.replica.LeadsSince(c.w.epoch) }
 
 // Next returns the offset at which the next batch is expected.
 func (c *Copier) Next() int64 { return c.next }
@@ -70,7 +70,7 @@ func (c *Copier) Append(ctx context.Context, b record.Batch) {
 		c.fail(fmt.Errorf("%w: not a whole record batch", record.ErrCorrupt))
 		return
 	}
-	if err := c.w.p.o.DiskFull(); err != nil {
+	if err := c.w.m.o.DiskFull(); err != nil {
 		c.fail(err)
 		return
 	}
@@ -95,7 +95,7 @@ func (c *Copier) Skip(ctx context.Context, to int64) {
 // MoveStart moves the log start up to the given offset, but not beyond Next.
 func (c *Copier) MoveStart(ctx context.Context, offset int64) {
 	offset = min(offset, c.next)
-	if offset > max(c.start, c.w.p.LogStart()) {
+	if offset > max(c.start, c.w.m.replica.LogStart()) {
 		c.submit(ctx, kindCommand, encodeLogStart(offset))
 		c.start = offset
 	}
@@ -132,7 +132,7 @@ func (c *Copier) submit(ctx context.Context, k kind, data []byte) {
 		c.closed = true
 		begin := *c.w
 		begin.role = roleBegin
-		begin.submit(ctx, kindCommand, encodeMirrored(c.w.generation, c.w.p.o.Now()))
+		begin.submit(ctx, kindCommand, encodeMirrored(c.w.generation, c.w.m.o.Now()))
 		if err := begin.wait(ctx); err != nil {
 			c.fail(err)
 		}

@@ -18,7 +18,7 @@ func TestCopyClosesSegmentWhoseRecordsTheSourceHasDeleted(t *testing.T) {
 			w := c.copier(m)
 			w.MoveStart(t.Context(), step.start)
 			testkit.Must(t, w.Wait(t.Context()))
-			if due := m.p.retentionDue(m.p.o.Config(), m.p.o.Now(), true); due.IsZero() != (step.active == 0) {
+			if due := m.p.retention.due(m.p.o.Config(), m.p.o.Now(), true); due.IsZero() != (step.active == 0) {
 				t.Errorf("with the log start at %d, retention is due at %v", step.start, due)
 			}
 			_, err := m.p.Retain(t.Context())

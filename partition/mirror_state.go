@@ -101,29 +101,29 @@ type MirrorStatus struct {
 	AbortedCount int
 }
 
-// MirrorStatus returns the applied state. It does not wake the partition.
-func (p *Partition) MirrorStatus() MirrorStatus {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	s := &p.state.mirror
-	out := MirrorStatus{Start: p.LogStart(), End: p.state.next, SourceEpoch: -1, IncompleteFrom: -1}
+// Status returns the applied state. It does not wake the partition.
+func (m *Mirror) Status() MirrorStatus {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s := &m.state
+	out := MirrorStatus{Start: m.replica.LogStart(), End: m.applied.next, SourceEpoch: -1, IncompleteFrom: -1}
 	if s.generation == 0 {
 		return out
 	}
 	out.Generation, out.Closed, out.Copying = s.generation, s.phase != mirrorOpen, s.phase == mirrorCopying
-	out.SourceEpoch, out.Complete = s.epochBelow(p.state.next), time.UnixMilli(s.complete)
+	out.SourceEpoch, out.Complete = s.epochBelow(m.applied.next), time.UnixMilli(s.complete)
 	out.IncompleteFrom, out.Lost, out.Stopped = s.incomplete, s.lost, s.stopped
 	out.PromotedAt, out.Aborted, out.AbortedCount = s.promotedAt, slices.Clone(s.aborted), s.abortedCount
 	if out.Closed {
-		out.Open, out.OpenCount = listTxns(p.state.txns.open), len(p.state.txns.open)
+		out.Open, out.OpenCount = listTxns(m.applied.txns.open), len(m.applied.txns.open)
 	}
 	return out
 }
 
-func (p *Partition) mirrorState() mirrorState {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.state.mirror
+func (m *Mirror) current() mirrorState {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.state
 }
 
 // epochBelow returns the source's leader epoch of the last batch, in a log that ends at the offset next. A leader may
@@ -146,10 +146,10 @@ func encodeMirrored(generation uint64, now time.Time) []byte {
 	return appendInt64s([]byte{cmdMirrored}, int64(generation), now.UnixMilli())
 }
 
-// applyMirrorCommand applies one of the commands of this file, whose arguments are in d. The leader has checked that
+// apply applies one of the commands of this file, whose arguments are in d. The leader has checked that
 // the command is valid in this state (see checkMirrorWriter). mu must be held.
-func (p *Partition) applyMirrorCommand(command byte, d *binfields.Reader) {
-	s := &p.state.mirror
+func (m *Mirror) apply(command byte, d *binfields.Reader) {
+	s := &m.state
 	switch command {
 	case cmdMirrored:
 		generation, at := d.Uint64(), d.Int64()
@@ -158,29 +158,29 @@ func (p *Partition) applyMirrorCommand(command byte, d *binfields.Reader) {
 		}
 		*s = mirrorState{generation: generation, phase: mirrorCopying, epoch: -1, epochBefore: -1, incomplete: -1}
 		s.complete = at
-		p.forgetProducers()
+		m.replica.forgetProducers()
 	case cmdMirrorNote:
 		what, at, value := d.Byte(), d.Int64(), d.Int64()
 		d.Bad = d.Bad || what > noteStopped
-		if !d.Bad && at == p.state.next {
-			p.applyNote(what, value, string(d.Rest))
+		if !d.Bad && at == m.applied.next {
+			m.applyNote(what, value, string(d.Rest))
 		}
 	case cmdCopyEnded:
 		if s.phase == mirrorCopying {
-			s.phase, s.promotedAt = mirrorEnded, p.state.next
-			s.aborted, s.abortedCount = listTxns(p.state.txns.open), len(p.state.txns.open)
+			s.phase, s.promotedAt = mirrorEnded, m.applied.next
+			s.aborted, s.abortedCount = listTxns(m.applied.txns.open), len(m.applied.txns.open)
 		}
 	case cmdPromoted:
 		if s.phase == mirrorCopying {
-			s.promotedAt = p.state.next
+			s.promotedAt = m.applied.next
 		}
 		s.phase = mirrorOpen
-		p.forgetProducers() // the IDs are the source's, and a producer of this cluster may get one of them (rule M11)
+		m.replica.forgetProducers() // the IDs are the source's, and a producer of this cluster may get one of them (rule M11)
 	}
 }
 
-func (p *Partition) applyNote(what byte, value int64, text string) {
-	s, next := &p.state.mirror, p.state.next
+func (m *Mirror) applyNote(what byte, value int64, text string) {
+	s, next := &m.state, m.applied.next
 	switch what {
 	case noteSourceEpoch:
 		s.epochBefore = s.epochBelow(next)
@@ -191,7 +191,7 @@ func (p *Partition) applyNote(what byte, value int64, text string) {
 		}
 		s.lost = LostOffsets{From: next, To: value, Total: s.lost.Total + value - next}
 		s.epoch, s.epochBefore = -1, -1 // no record is left to compare with the source
-		p.forgetProducers()             // rule M5
+		m.replica.forgetProducers()     // rule M5
 	case noteComplete:
 		s.complete = value
 	case noteIncomplete:
@@ -201,18 +201,6 @@ func (p *Partition) applyNote(what byte, value int64, text string) {
 	case noteStopped:
 		s.stopped = text
 	}
-}
-
-// forgetProducers removes the state of all producers, and invalidates all TxnGuards. No client's batch may be in
-// flight.
-//
-// On the leader, any transaction that is still open has no records left. Another replica may lack the marker of a
-// committed transaction (see expireProducer). In both cases it is correct to end the transaction without aborting it.
-// mu must be held.
-func (p *Partition) forgetProducers() {
-	p.state.producers, p.state.txns.open = map[int64]*producer{}, nil
-	p.leader.markers++
-	p.leader.droppedMarker = p.leader.markers
 }
 
 const mirrorSectionVersion = 1

@@ -50,7 +50,7 @@ func plainAt(offset int64, n int) record.Batch { return placed(offset, 0, batch(
 
 func (c *testCluster) copier(m *member) *Copier {
 	c.t.Helper()
-	w, _, err := m.p.NewCopier(testGeneration)
+	w, _, err := m.p.Mirror().NewCopier(testGeneration)
 	testkit.Must(c.t, err)
 	return w
 }
@@ -168,7 +168,7 @@ func TestMirrorKeepsOffsetsAndBytes(t *testing.T) {
 // copySome lets the leader continue the copy, perhaps with a fault. It reports whether the copy is complete.
 func copySome(c *testCluster, rnd *rand.Rand, source []record.Batch) bool {
 	l, ctx := c.leader(), c.t.Context()
-	w, status, err := l.p.NewCopier(testGeneration)
+	w, status, err := l.p.Mirror().NewCopier(testGeneration)
 	if err != nil {
 		return false
 	}
@@ -285,7 +285,7 @@ func TestRuleM2TheLogSaysWhoWrites(t *testing.T) {
 		c.link(0, 0)
 		wantError(t, "a client, with metadata from before the link", produce(l.p).Err, ErrMirrored)
 		c.link(testGeneration-1, config.MirrorPromoted)
-		testkit.Must(t, l.p.Promote(ctx, testGeneration-1))
+		testkit.Must(t, l.p.Mirror().Promote(ctx, testGeneration-1))
 		wantError(t, "a client, after the promotion of an earlier link", produce(l.p).Err, ErrMirrored)
 		for _, phase := range []config.MirrorPhase{config.MirrorPromoting, config.MirrorPromoted} {
 			c.link(testGeneration, phase)
@@ -293,13 +293,13 @@ func TestRuleM2TheLogSaysWhoWrites(t *testing.T) {
 		}
 
 		w := c.copier(l)
-		testkit.Must(t, l.p.Promote(ctx, testGeneration))
+		testkit.Must(t, l.p.Mirror().Promote(ctx, testGeneration))
 		c.link(testGeneration, config.MirrorCopying) // outdated metadata
 		w.Append(ctx, plainAt(2, 1))
 		wantError(t, "the mirror after the promotion", w.Wait(ctx), ErrNotMirrored)
-		_, _, err = l.p.NewCopier(testGeneration)
+		_, _, err = l.p.Mirror().NewCopier(testGeneration)
 		wantError(t, "a new copier after the promotion", err, ErrNotMirrored)
-		testkit.Must(t, l.p.Adopt(ctx, testGeneration))
+		testkit.Must(t, l.p.Mirror().Adopt(ctx, testGeneration))
 		if r := produce(l.p); r.Err != nil || r.BaseOffset != 2 {
 			t.Errorf("a client after the promotion: %+v", r)
 		}
@@ -323,9 +323,9 @@ func TestRuleM2MirrorNeverTakesOverClientsRecords(t *testing.T) {
 		c.link(testGeneration, config.MirrorCopying) // outdated metadata
 		second.Append(ctx, plainAt(1, 1))
 		wantError(t, "a copier from before the client's batch", second.Wait(ctx), ErrHasRecords)
-		_, _, err := l.p.NewCopier(testGeneration)
+		_, _, err := l.p.Mirror().NewCopier(testGeneration)
 		wantError(t, "a new copier", err, ErrHasRecords)
-		if s := l.p.MirrorStatus(); s.Closed || s.End != 1 {
+		if s := l.p.Mirror().Status(); s.Closed || s.End != 1 {
 			t.Errorf("%+v", s)
 		}
 		c.stopAll()
@@ -341,7 +341,7 @@ func TestRuleM2NoClientsBatchFollowsTheClosing(t *testing.T) {
 		testkit.Must(t, produce(l.p).Err)
 		c.cutOff(l, true)
 		adopted := make(chan error)
-		go func() { adopted <- l.p.Adopt(t.Context(), testGeneration) }()
+		go func() { adopted <- l.p.Mirror().Adopt(t.Context(), testGeneration) }()
 		synctest.Wait()
 		late := l.p.Append(batch(1, -1, 0, 0, "late"), 1, time.Minute)
 		c.cutOff(l, false)
@@ -361,11 +361,11 @@ func TestAdoptedPartitionContinuesAtItsEnd(t *testing.T) {
 		c.appendTxn(l, txnBatch(2, 5, 0, 0, "own"))
 		c.link(testGeneration, config.MirrorClosing)
 		wantError(t, "a client", produce(l.p).Err, ErrMirrored)
-		wantError(t, "closing with an open transaction", l.p.Adopt(ctx, testGeneration), ErrWritesPending)
+		wantError(t, "closing with an open transaction", l.p.Mirror().Adopt(ctx, testGeneration), ErrWritesPending)
 		if at := c.mark(l, Marker{ProducerID: 5, Commit: true}); at != 2 {
 			t.Fatalf("the marker is at offset %d", at)
 		}
-		testkit.Must(t, l.p.Adopt(ctx, testGeneration))
+		testkit.Must(t, l.p.Mirror().Adopt(ctx, testGeneration))
 		if at := c.mark(l, Marker{ProducerID: 6}); at != -1 {
 			t.Errorf("a marker was stored at offset %d of the closed log", at)
 		}
@@ -394,7 +394,7 @@ func TestRuleM5LostOffsetsEndTransactions(t *testing.T) {
 		w.Skip(ctx, 100)
 		w.MoveStart(ctx, 101)
 		testkit.Must(t, w.Wait(ctx))
-		if s := l.p.MirrorStatus(); s.Lost != (LostOffsets{2, 100, 98}) || s.Start != 100 || s.SourceEpoch != -1 {
+		if s := l.p.Mirror().Status(); s.Lost != (LostOffsets{2, 100, 98}) || s.Start != 100 || s.SourceEpoch != -1 {
 			t.Errorf("%+v", s)
 		}
 		c.copy(l, plainAt(100, 3))
@@ -416,7 +416,7 @@ func TestRuleM10ReadBeyondTheEndOfAMirrorWaits(t *testing.T) {
 		wantError(t, "before the first batch", readAt(l.p, 50, -1), nil)
 		c.copy(l, plainAt(0, 2))
 		wantError(t, "during the copy", readAt(l.p, 50, -1), nil)
-		testkit.Must(t, l.p.Promote(t.Context(), testGeneration))
+		testkit.Must(t, l.p.Mirror().Promote(t.Context(), testGeneration))
 		wantError(t, "after the promotion", readAt(l.p, 50, -1), ErrOffsetOutOfRange)
 		c.stopAll()
 	})
@@ -430,15 +430,15 @@ func TestRuleM11PromotionAbortsTransactionsAndForgetsProducers(t *testing.T) {
 			c.copy(l, placed(0, 0, batch(2, 4, 0, 0, "idempotent")), placed(2, 0, txnBatch(2, 5, 3, 0, "open")),
 				placed(4, 0, txnBatch(1, 6, 0, 0, "open")), plainAt(5, 1))
 			if interrupted {
-				testkit.Must(t, l.p.changeWriter(ctx, testGeneration, roleEnd, []byte{cmdCopyEnded}))
+				testkit.Must(t, l.p.mirror.changeWriter(ctx, testGeneration, roleEnd, []byte{cmdCopyEnded}))
 				c.stop(l)
 				c.start(l)
 				l = c.leader()
-				_, _, err := l.p.NewCopier(testGeneration)
+				_, _, err := l.p.Mirror().NewCopier(testGeneration)
 				wantError(t, "a copier after the promotion has begun", err, ErrNotMirrored)
 				wantError(t, "a client before it has ended", produce(l.p).Err, ErrPromoting)
 			}
-			testkit.Must(t, l.p.Promote(ctx, testGeneration))
+			testkit.Must(t, l.p.Mirror().Promote(ctx, testGeneration))
 			// The new producer has the ID and the sequence numbers of a producer of the source.
 			if at := c.append(l, batch(2, 4, 0, 0, "new")); at != 8 {
 				t.Errorf("the first batch of a new producer got offset %d, want 8", at)
@@ -448,7 +448,7 @@ func TestRuleM11PromotionAbortsTransactionsAndForgetsProducers(t *testing.T) {
 				if got := readCommitted(t, m.p); !slices.Equal(got, []int64{0, 1, 5, 8, 9}) {
 					t.Errorf("%s: the committed offsets are %v", m.r, got)
 				}
-				s := m.p.MirrorStatus()
+				s := m.p.Mirror().Status()
 				aborted := []MirrorTxn{{5, 2}, {6, 4}}
 				if s.Closed || s.PromotedAt != 6 || s.AbortedCount != 2 || !slices.Equal(s.Aborted, aborted) {
 					t.Errorf("%s: %+v", m.r, s)
@@ -475,7 +475,7 @@ func TestMirrorStateIsInCheckpoints(t *testing.T) {
 		w.MoveStart(ctx, 12)
 		w.Stop(ctx, "diverged")
 		testkit.Must(t, w.Wait(ctx))
-		c.until("the first segment to be deleted", func() bool { return l.p.FirstIndex() > 1 })
+		c.until("the first segment to be deleted", func() bool { return l.p.Group().FirstIndex() > 1 })
 		c.stop(l)
 		c.start(l)
 		c.joinNew()
@@ -485,7 +485,7 @@ func TestMirrorStateIsInCheckpoints(t *testing.T) {
 			Complete: time.UnixMilli(5000), IncompleteFrom: 12, Stopped: "diverged",
 		}
 		for _, m := range c.members {
-			if got := m.p.MirrorStatus(); !reflect.DeepEqual(got, want) {
+			if got := m.p.Mirror().Status(); !reflect.DeepEqual(got, want) {
 				t.Errorf("%s: got %+v, want %+v", m.r, got, want)
 			}
 		}
@@ -531,12 +531,12 @@ func TestSourceEpochBelongsToTheLastBatch(t *testing.T) {
 			w := c.copier(l)
 			w.note(t.Context(), noteSourceEpoch, epoch, "")
 			testkit.Must(t, w.Wait(t.Context()))
-			if got := l.p.MirrorStatus().SourceEpoch; got != 4 {
+			if got := l.p.Mirror().Status().SourceEpoch; got != 4 {
 				t.Errorf("after the note of epoch %d, the last batch has epoch %d", epoch, got)
 			}
 		}
 		c.copy(l, placed(2, 4, batch(1, -1, 0, 0, "v")))
-		if got := l.p.MirrorStatus().SourceEpoch; got != 4 {
+		if got := l.p.Mirror().Status().SourceEpoch; got != 4 {
 			t.Errorf("after another batch of epoch 4, the last batch has epoch %d", got)
 		}
 		c.stopAll()
@@ -550,7 +550,7 @@ func TestMirroredPartitionSleepsAndWakes(t *testing.T) {
 		w := c.copier(l)
 		w.MoveStart(ctx, 0)
 		wantError(t, "a read beyond the end", readAt(l.p, 50, -1), nil)
-		if !l.p.Unwritten() {
+		if !l.p.Sleep().Unwritten() {
 			t.Error("a mirrored partition without records has been woken")
 		}
 		for _, offset := range []int64{5, 7, 20} { // one Copier outlasts sleeping and waking
@@ -559,7 +559,7 @@ func TestMirroredPartitionSleepsAndWakes(t *testing.T) {
 			c.untilAsleep(c.members...)
 			wantError(t, "a client of the stand-in", produce(l.p).Err, ErrMirrored)
 		}
-		testkit.Must(t, l.p.Promote(ctx, testGeneration))
+		testkit.Must(t, l.p.Mirror().Promote(ctx, testGeneration))
 		if r := produce(l.p); r.Err != nil || r.BaseOffset != 22 {
 			t.Errorf("%+v", r)
 		}
@@ -577,12 +577,12 @@ func TestGapOfAMirrorCanBeTruncated(t *testing.T) {
 		w := c.copier(l)
 		w.Append(t.Context(), plainAt(50, 1))
 		synctest.Wait()
-		if typ, _, _ := l.p.log.Type(l.p.LastIndex() - 1); typ != segment.Gap || l.p.log.NextOffset() != 51 {
+		if typ, _, _ := l.p.log.Type(l.p.Group().LastIndex() - 1); typ != segment.Gap || l.p.log.NextOffset() != 51 {
 			t.Fatalf("the old leader has a %v, and ends at offset %d", typ, l.p.log.NextOffset())
 		}
 		next := c.leader(c.without(l)...)
 		c.copy(next, plainAt(2, 3), plainAt(9, 1))
-		c.until("the old leader to step down", func() bool { return l.p.Raft().State() != raft.Leader })
+		c.until("the old leader to step down", func() bool { return l.p.Group().Raft().State() != raft.Leader })
 		c.cutOff(l, false)
 		c.converge()
 		if got := readCommitted(t, l.p); !slices.Equal(got, []int64{0, 1, 2, 3, 4, 9}) {
@@ -611,8 +611,8 @@ func TestMirrorIsCompacted(t *testing.T) {
 		c.converge()
 		for _, m := range c.members {
 			want := []string{"271=57", "274=58", "277=59", "500=v"}
-			if got := values(t, m.p); !slices.Equal(got, want) || m.p.MirrorStatus().SourceEpoch != 2 {
-				t.Errorf("%s has %v, and %+v", m.r, got, m.p.MirrorStatus())
+			if got := values(t, m.p); !slices.Equal(got, want) || m.p.Mirror().Status().SourceEpoch != 2 {
+				t.Errorf("%s has %v, and %+v", m.r, got, m.p.Mirror().Status())
 			}
 		}
 		c.sameState()

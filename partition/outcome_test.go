@@ -27,7 +27,7 @@ func TestRule27OnlyAnUnsubmittedBatchIsNotStored(t *testing.T) {
 		"closed":          (*testCluster).stop,
 		"failed": func(_ *testCluster, l *member) {
 			l.dead = true
-			l.p.failStop(errors.New("injected"))
+			l.p.life.failStop(errors.New("injected"))
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -428,7 +428,7 @@ func TestRule16VotersConfirm(t *testing.T) {
 		c.members = append(c.members, learner)
 		c.start(learner)
 		old := c.leader()
-		if err := old.p.Raft().AddNonvoter(learner.r.ServerID(), raft.ServerAddress(learner.r.String()), 0, 0).Error(); err != nil {
+		if err := old.p.Group().Raft().AddNonvoter(learner.r.ServerID(), raft.ServerAddress(learner.r.String()), 0, 0).Error(); err != nil {
 			t.Fatal(err)
 		}
 		c.fill(old, 1, 0, 5)
@@ -501,7 +501,7 @@ func TestEpochEndOfDeletedRecords(t *testing.T) {
 		if _, err := l.p.Retain(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		c.until("the records to go", func() bool { return l.p.FirstIndex() > 6 })
+		c.until("the records to go", func() bool { return l.p.Group().FirstIndex() > 6 })
 		c.append(l, batch(1, -1, 0, 0, "not read yet"))
 		for _, epoch := range []int32{read, read - 1} {
 			if e, end, err := l.p.EpochEnd(t.Context(), epoch); err != nil || e != epoch || end != 5 {

@@ -9,7 +9,7 @@ func TestCheckingAKnownProducerDoesNotAllocate(t *testing.T) {
 	known := newProducer()
 	known.apply(0, seqBatch{})
 	p := &Partition{
-		o:     Options{MaxProducers: 1, Now: time.Now},
+		env:   env{o: Options{MaxProducers: 1, Now: time.Now}},
 		state: appliedState{producers: map[int64]*producer{7: known}},
 	}
 	o := &proposal{producerID: 7, seq: seqBatch{first: 1, last: 1}}

@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/segment"
+	"github.com/balsa-broker/balsa/segment/tiered"
 )
 
 // ReadRequest asks for batches from Offset on.
@@ -70,7 +72,7 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 			}
 		}
 	}
-	if r.Offset > res.HighWatermark && p.Mirrored() {
+	if r.Offset > res.HighWatermark && p.mirror.Mirrored() {
 		return res, nil // the consumer has read further at the source (rule M10)
 	}
 	if r.Offset > res.HighWatermark {
@@ -81,7 +83,7 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 			return res, err
 		}
 		res = p.offsets()
-		if r.Offset > p.records().NextOffset() {
+		if r.Offset > p.records.NextOffset() {
 			return res, ErrOffsetOutOfRange
 		}
 		if r.Offset > res.HighWatermark {
@@ -104,9 +106,9 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 // readConsistent calls readRanges until the ranges and the aborted transactions come from the same compaction state.
 func (p *Partition) readConsistent(r ReadRequest, res ReadResult, limit int64) (ReadResult, error) {
 	for {
-		cleaned := p.records().Cleaned().Offset
+		cleaned := p.records.Cleaned().Offset
 		out, err := p.readRanges(r, res, limit)
-		if err != nil || !r.ReadCommitted || p.records().Cleaned().Offset == cleaned {
+		if err != nil || !r.ReadCommitted || p.records.Cleaned().Offset == cleaned {
 			return out, err
 		}
 		out.Release() // a compaction finished between reading the ranges and the aborted transactions
@@ -116,15 +118,15 @@ func (p *Partition) readConsistent(r ReadRequest, res ReadResult, limit int64) (
 // readRanges adds the ranges to res, and with ReadCommitted their aborted transactions.
 func (p *Partition) readRanges(r ReadRequest, res ReadResult, limit int64) (ReadResult, error) {
 	var err error
-	res.Ranges, err = p.records().ReadRecords(r.Offset, limit, r.MaxBytes, r.MinOne)
-	if p.evicted(r.Offset, res.Ranges, err) {
+	res.Ranges, err = p.records.ReadRecords(r.Offset, limit, r.MaxBytes, r.MinOne)
+	if p.tier.evicted(r.Offset, res.Ranges, err) {
 		return p.readEvicted(r, res, limit)
 	}
 	if err != nil {
 		if errors.Is(err, segment.ErrNotFound) && r.Offset < p.LogStart() {
 			return p.offsets(), ErrOffsetOutOfRange
 		}
-		return res, fmt.Errorf("%w: read at offset %d: %w", ErrStorage, r.Offset, p.checkReadError(err))
+		return res, fmt.Errorf("%w: read at offset %d: %w", ErrStorage, r.Offset, p.life.checkReadError(err))
 	}
 	for i := range res.Ranges {
 		res.Bytes += res.Ranges[i].Len
@@ -155,14 +157,14 @@ func (p *Partition) readRanges(r ReadRequest, res ReadResult, limit int64) (Read
 // start, or if there is no batch in [offset, end). It does not wait for the object store: see ErrDownloading.
 func (p *Partition) ReadBatch(offset, end int64, buf []byte) (record.Batch, error) {
 	switch {
-	case p.isClosing():
+	case p.life.isClosing():
 		return nil, ErrClosed
 	case offset < p.LogStart() || offset >= end:
 		return nil, ErrOffsetOutOfRange
 	}
-	ranges, err := p.records().ReadOffsets(offset, end, 1, true)
-	if p.evicted(offset, ranges, err) {
-		return p.readEvictedBatch(offset, end, min(end, p.LocalStart()), buf)
+	ranges, err := p.records.ReadOffsets(offset, end, 1, true)
+	if p.tier.evicted(offset, ranges, err) {
+		return p.tier.readEvictedBatch(offset, end, min(end, p.LocalStart()), buf)
 	}
 	if err == nil && len(ranges) == 0 {
 		return nil, ErrOffsetOutOfRange
@@ -181,7 +183,7 @@ func (p *Partition) ReadBatch(offset, end int64, buf []byte) (record.Batch, erro
 	case errors.Is(err, segment.ErrNotFound) && offset < p.LogStart(): // the log start moved meanwhile
 		return nil, ErrOffsetOutOfRange
 	}
-	return nil, fmt.Errorf("%w: read at offset %d: %w", ErrStorage, offset, p.checkReadError(err))
+	return nil, fmt.Errorf("%w: read at offset %d: %w", ErrStorage, offset, p.life.checkReadError(err))
 }
 
 // readRange reads r into buf, or into a new buffer if buf is too small.
@@ -214,53 +216,12 @@ func (p *Partition) offsets() ReadResult {
 	return ReadResult{HighWatermark: p.HighWatermark(), LastStableOffset: stable, LogStartOffset: p.LogStart()}
 }
 
-func checkEpoch(asked, epoch int32) error {
-	switch {
-	case asked < 0 || asked == epoch:
-		return nil
-	case asked < epoch:
-		return ErrFencedEpoch
-	default:
-		return ErrUnknownEpoch
-	}
-}
-
-// serving returns the leader epoch if this replica is the serving leader, and otherwise the reason why not.
-func (p *Partition) serving() (int32, error) {
-	if e, ok := p.Leading(); ok && !p.isClosing() {
-		return e, nil
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if err := p.servingLocked(); err != nil {
-		return -1, err
-	}
-	return p.leading.Load(), nil
-}
-
-// Leading reports whether this replica is the serving leader, and its epoch. It takes no lock.
-func (p *Partition) Leading() (epoch int32, ok bool) {
-	e := p.leading.Load()
-	return e, e >= 0 && p.failed() == nil && !p.Deposed()
-}
-
-// DeposedPoll is how often a waiting request checks Deposed. No event announces that state, because the replica's
-// goroutines may all be blocked on the disk.
-const DeposedPoll = time.Second
-
-// Deposed reports whether the other replicas may have elected a new leader while this replica's disk was stalled. Raft
-// does not notice such an election, because it is blocked on the disk. The replica counts as deposed until it commits
-// an entry again.
-func (p *Partition) Deposed() bool {
-	return (p.Stalled() || p.store.stalledEntry.Load() != nil || p.standInHangs()) && p.quorum.Load() > 1
-}
-
 // Changed returns a channel that is closed when the high watermark or the last stable offset moves, when the leadership
 // changes, or when the replica closes. Call it before Read, so that no change is missed.
 func (p *Partition) Changed() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.isClosing() || p.failed() != nil {
+	if p.life.isClosing() || p.life.failed() != nil {
 		return alwaysClosed
 	}
 	if p.changed == nil {
@@ -275,8 +236,36 @@ var alwaysClosed = func() chan struct{} {
 	return c
 }()
 
-// LogStart returns the lowest offset that may be read, from the local files or from the object store.
-func (p *Partition) LogStart() int64 { return max(p.storedStart(), p.logStart.Load()) }
-
 // HighWatermark returns the offset after the last record that this replica knows to be committed. It never decreases.
 func (p *Partition) HighWatermark() int64 { return p.hw.Load() }
+
+// readEvicted is readRanges for an offset that is only in the object store.
+func (p *Partition) readEvicted(r ReadRequest, res ReadResult, limit int64) (ReadResult, error) {
+	if r.MaxBytes <= 0 && !r.MinOne {
+		res.More = true
+		return res, nil
+	}
+	read, err := p.tier.read(tiered.Query{
+		Offset: r.Offset, Limit: limit, MaxBytes: r.MaxBytes, MinOne: r.MinOne, Aborted: r.ReadCommitted,
+		AheadUntil: p.LocalStart(),
+	})
+	switch {
+	case errors.Is(err, ErrDownloading):
+		res.Downloading = true
+		return res, nil
+	case err != nil:
+		return p.offsets(), err
+	case len(read.Parts) == 0 && read.Next > r.Offset && read.Next < limit:
+		r.Offset = read.Next
+		return p.readRanges(r, res, limit)
+	}
+	for _, part := range read.Parts {
+		res.Ranges = append(res.Ranges, segment.Range{
+			File: blockFile{bytes.NewReader(part.Data)}, Len: len(part.Data),
+			Release: part.Release, NextOffset: part.Next,
+		})
+		res.Bytes += len(part.Data)
+	}
+	res.Aborted, res.More = abortedOf(read), read.Next < limit && (res.Bytes > 0 || !r.MinOne)
+	return res, nil
+}

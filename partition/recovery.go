@@ -38,57 +38,43 @@ type LogPosition struct {
 	Voters  []Replica // of the last configuration in its log
 }
 
-// LogPosition returns the position of an open replica. The fields are not read atomically.
-func (p *Partition) LogPosition() LogPosition {
-	s := LogPosition{
-		Term: p.currentTerm(), LastIndex: p.log.LastIndex(), LogEnd: p.log.NextOffset(), Known: p.HighWatermark(),
-		Flushed: p.o.Now(),
-	}
-	s.LastTerm, _ = p.log.Term(s.LastIndex)
-	if s.LastIndex == 0 && p.Unwritten() {
-		s.LastTerm, s.LastIndex = UnwrittenEpoch, 1 // the initial configuration
-	}
-	s.Voters, _ = p.members()
-	return s
-}
-
 // checkClean determines whether the log may have lost its last entries in a crash. It saves the result in the identity
 // file before anything else is written, because a write to the log would erase the evidence of the crash.
-func (p *Partition) checkClean(voted bool) error {
-	rec, was := p.log.Recovery(), p.identity
-	if p.endsAt(p.sleep.point.Load()) {
+func (in *Integrity) checkClean(voted bool, asleep *SleepPoint) error {
+	rec, was := in.log.Recovery(), in.identity
+	if in.endsAt(asleep) {
 		rec.Clean = true // the replica has acknowledged nothing since it fell asleep
 	}
 	if voted && !rec.Clean && (was.suspect || rec.Unsynced && !rec.SameBoot) {
-		p.identity.unclean = true
+		in.identity.unclean = true
 	}
-	p.identity.suspect = false
-	if p.identity == was {
+	in.identity.suspect = false
+	if in.identity == was {
 		return nil
 	}
-	return writeIdentity(p.o.FS, p.o.Dir, p.identity)
+	return writeIdentity(in.o.FS, in.o.Dir, in.identity)
 }
 
 // storedPosition returns the position of a replica whose log is open but whose Raft group is not running.
-func (p *Partition) storedPosition() LogPosition {
-	last := p.log.LastIndex()
-	s := LogPosition{LastIndex: last, LogEnd: p.log.NextOffset(), Known: -1}
-	if p.loop.mark.last.index > 0 {
-		s.Known = p.loop.mark.last.offset
+func (in *Integrity) storedPosition() LogPosition {
+	last := in.log.LastIndex()
+	s := LogPosition{LastIndex: last, LogEnd: in.log.NextOffset(), Known: -1}
+	if in.marks.file.last.index > 0 {
+		s.Known = in.marks.file.last.offset
 	}
-	s.LastTerm, _ = p.log.Term(last)
+	s.LastTerm, _ = in.log.Term(last)
 	s.Term = s.LastTerm
-	if term, err := p.o.Votes.GetUint64([]byte(keyCurrentTerm)); err == nil {
+	if term, err := in.o.Votes.GetUint64([]byte(keyCurrentTerm)); err == nil {
 		s.Term = max(s.Term, term)
 	}
-	if ms := p.loop.mark.last.flushed; ms > 0 {
+	if ms := in.marks.file.last.flushed; ms > 0 {
 		s.Flushed = time.UnixMilli(ms)
 	}
-	_, conf := p.log.ConfigurationAt(last)
+	_, conf := in.log.ConfigurationAt(last)
 	if conf == nil { // the configuration was deleted with the start of the log
-		if indexes, err := listCheckpoints(p.o.FS, p.o.Dir, checkpointSuffix); err == nil {
+		if indexes, err := listCheckpoints(in.o.FS, in.o.Dir, checkpointSuffix); err == nil {
 			for _, i := range indexes {
-				if c, _, err := readCheckpoint(p.o.FS, p.o.Dir, i, checkpointSuffix); err == nil && i <= last {
+				if c, _, err := readCheckpoint(in.o.FS, in.o.Dir, i, checkpointSuffix); err == nil && i <= last {
 					conf = c.conf
 				}
 			}
@@ -112,7 +98,7 @@ var ErrLogChanged = errors.New("partition: the replica's log has changed since i
 // ErrChosen). Recover is idempotent, so it can be called again after a crash.
 func Recover(o Options, term, wantTerm, wantIndex uint64) error {
 	p := newPartition(o)
-	err := p.recoverAlone(term, wantTerm, wantIndex)
+	err := p.integrity.recoverAlone(term, wantTerm, wantIndex)
 	if p.log != nil {
 		err = errors.Join(err, p.log.Close())
 	}
@@ -122,25 +108,25 @@ func Recover(o Options, term, wantTerm, wantIndex uint64) error {
 	return nil
 }
 
-func (p *Partition) recoverAlone(term, wantTerm, wantIndex uint64) error {
-	voted, _, err := participation(p.o)
+func (in *Integrity) recoverAlone(term, wantTerm, wantIndex uint64) error {
+	voted, _, err := participation(in.o)
 	if err != nil {
 		return err
 	}
-	if err := p.openLog(voted); err != nil {
+	if err := in.openLog(voted, nil); err != nil {
 		return err
 	}
-	if p.log.LastIndex() == 0 && wantIndex > 0 && len(p.o.Bootstrap) > 0 && !voted { // it was never written
-		if err := p.bootstrap(); err != nil {
+	if in.log.LastIndex() == 0 && wantIndex > 0 && len(in.o.Bootstrap) > 0 && !voted { // it was never written
+		if err := in.bootstrap(); err != nil {
 			return err
 		}
 	}
-	last := p.log.LastIndex()
-	lastTerm, _ := p.log.Term(last)
+	last := in.log.LastIndex()
+	lastTerm, _ := in.log.Term(last)
 	alone := raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{
-		Suffrage: raft.Voter, ID: p.o.Self.ServerID(), Address: raft.ServerAddress(p.o.Self.String()),
+		Suffrage: raft.Voter, ID: in.o.Self.ServerID(), Address: raft.ServerAddress(in.o.Self.String()),
 	}}})
-	command, told, err := p.recoveryCommand(last)
+	command, told, err := in.recoveryCommand(last)
 	if err != nil {
 		return err
 	}
@@ -148,7 +134,7 @@ func (p *Partition) recoverAlone(term, wantTerm, wantIndex uint64) error {
 	if told {
 		conf--
 	}
-	typ, payload, _ := p.log.Type(conf)
+	typ, payload, _ := in.log.Type(conf)
 	configured := lastTerm >= term && typ == segment.Configuration && bytes.Equal(payload, alone)
 	done := configured && (told || command == nil)
 	switch {
@@ -159,15 +145,15 @@ func (p *Partition) recoverAlone(term, wantTerm, wantIndex uint64) error {
 	if !done {
 		// Keep the replica marked as unclean until the recovery is complete, in case a crash interrupts the following
 		// writes.
-		p.identity.unclean = true
-		if err := writeIdentity(p.o.FS, p.o.Dir, p.identity); err != nil {
+		in.identity.unclean = true
+		if err := writeIdentity(in.o.FS, in.o.Dir, in.identity); err != nil {
 			return err
 		}
-		if err := p.forgetBeyond(last); err != nil {
+		if err := in.forgetBeyond(last); err != nil {
 			return err
 		}
 	}
-	now, err := p.o.Votes.GetUint64([]byte(keyCurrentTerm))
+	now, err := in.o.Votes.GetUint64([]byte(keyCurrentTerm))
 	if err != nil && err.Error() != "not found" {
 		return fmt.Errorf("read %s: %w", keyCurrentTerm, err)
 	}
@@ -177,7 +163,7 @@ func (p *Partition) recoverAlone(term, wantTerm, wantIndex uint64) error {
 		term = now + 1
 	}
 	if now < term {
-		if err := p.o.Votes.SetUint64([]byte(keyCurrentTerm), term); err != nil {
+		if err := in.o.Votes.SetUint64([]byte(keyCurrentTerm), term); err != nil {
 			return fmt.Errorf("save %s: %w", keyCurrentTerm, err)
 		}
 	}
@@ -189,55 +175,55 @@ func (p *Partition) recoverAlone(term, wantTerm, wantIndex uint64) error {
 	if !done && command != nil {
 		entries = append(entries, segment.NewEntry{Index: last + 1, Term: term, Type: segment.Command, Data: command})
 	}
-	if err := p.log.Append(entries); err != nil {
+	if err := in.log.Append(entries); err != nil {
 		return err
 	}
-	if err := p.log.Sync(); err != nil {
+	if err := in.log.Sync(); err != nil {
 		return err
 	}
-	p.identity.unclean, p.identity.emptyOK, p.identity.voteFloor, p.identity.chosen = false, false, 0, true
-	return errors.Join(p.log.Close(), writeIdentity(p.o.FS, p.o.Dir, p.identity))
+	in.identity.unclean, in.identity.emptyOK, in.identity.voteFloor, in.identity.chosen = false, false, 0, true
+	return errors.Join(in.log.Close(), writeIdentity(in.o.FS, in.o.Dir, in.identity))
 }
 
 // recoveryCommand returns the command that notifies the Ledger of a recovery, or nil if there is no Ledger. The result
 // told is true if the command is already the last entry. Recover appends the command directly to the log, so that it
 // precedes everything that a new leader logs.
-func (p *Partition) recoveryCommand(last uint64) (command []byte, told bool, err error) {
-	if p.ledger == nil {
+func (in *Integrity) recoveryCommand(last uint64) (command []byte, told bool, err error) {
+	if in.ledger == nil {
 		return nil, false, nil
 	}
-	command = append([]byte{cmdMachine}, p.ledger.Recovered()...)
-	if last < p.log.FirstIndex() || last == 0 {
+	command = append([]byte{cmdMachine}, in.ledger.Recovered()...)
+	if last < in.log.FirstIndex() || last == 0 {
 		return command, false, nil
 	}
-	e, err := p.log.Entry(last)
+	e, err := in.log.Entry(last)
 	return command, e.Type == segment.Command && bytes.Equal(e.Payload, command), err
 }
 
 // checkChosen returns ErrChosen if Recover has made this replica the only voter and the metadata may be outdated. If
 // the replica started, it would lead and accept appends at once, so its log would differ from the log that the recovery
 // chose. The recovery would never finish, and the other replicas would stay offline.
-func (p *Partition) checkChosen() error {
-	if !p.identity.chosen {
+func (in *Integrity) checkChosen() error {
+	if !in.identity.chosen {
 		return nil
 	}
-	if p.o.OldMetadata {
+	if in.o.OldMetadata {
 		return ErrChosen
 	}
-	p.identity.chosen = false
-	return writeIdentity(p.o.FS, p.o.Dir, p.identity)
+	in.identity.chosen = false
+	return writeIdentity(in.o.FS, in.o.Dir, in.identity)
 }
 
 // forgetBeyond removes the high watermark and the checkpoints if they refer to entries after the given index. Those
 // entries are lost, and new entries will reuse their indexes.
-func (p *Partition) forgetBeyond(last uint64) error {
-	kept := p.loop.mark.last
-	if term, ok := p.log.Term(kept.index); kept.index > 0 && (!ok || term != kept.term) {
-		if err := p.loop.mark.reset(); err != nil {
+func (in *Integrity) forgetBeyond(last uint64) error {
+	kept := in.marks.file.last
+	if term, ok := in.log.Term(kept.index); kept.index > 0 && (!ok || term != kept.term) {
+		if err := in.marks.file.reset(); err != nil {
 			return err
 		}
 	}
-	indexes, err := listCheckpoints(p.o.FS, p.o.Dir, checkpointSuffix)
+	indexes, err := listCheckpoints(in.o.FS, in.o.Dir, checkpointSuffix)
 	if err != nil {
 		return err
 	}
@@ -245,9 +231,9 @@ func (p *Partition) forgetBeyond(last uint64) error {
 		if i <= last {
 			continue
 		}
-		if err := vfs.Remove(p.o.FS, checkpointPath(p.o.Dir, i, checkpointSuffix)); err != nil {
+		if err := vfs.Remove(in.o.FS, checkpointPath(in.o.Dir, i, checkpointSuffix)); err != nil {
 			return err
 		}
 	}
-	return p.o.FS.SyncDir(p.o.Dir)
+	return in.o.FS.SyncDir(in.o.Dir)
 }

@@ -45,7 +45,7 @@ func TestRule12SwitchToFsyncIsNoDamage(t *testing.T) {
 				}
 				return mf.last
 			}
-			m.p.wakeLoop() // otherwise the loop runs within a second, after a flush
+			m.p.wakeup.signal() // otherwise the loop runs within a second, after a flush
 			c.until("the mark to be written", func() bool { return kept().index == index })
 			f, err := disk.OpenFile(filepath.Join(m.dir, markName), os.O_RDWR, 0)
 			if err != nil {

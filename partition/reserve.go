@@ -23,8 +23,11 @@ var (
 	notExhausted atomic.Bool
 )
 
-// reserveState is the state of a follower that rejects client batches for lack of disk space.
-type reserveState struct {
+// Reserve decides which client batches a follower stores while its remaining disk space is reserved for commands.
+type Reserve struct {
+	*env
+	group *Group
+
 	leaderCommit atomic.Uint64              // the highest commit index that a leader has sent
 	admitted     atomic.Uint64              // the end of the last backlog that may use the reserve
 	rejected     atomic.Pointer[indexSince] // the client batch that was last rejected
@@ -61,55 +64,48 @@ type Backlog struct {
 	Bytes     int64  `json:"bytes"` // of the entries that the follower lacks
 }
 
-// LeaderCommitted implements transport.CommitObserver.
-func (p *Partition) LeaderCommitted(index uint64) {
-	if index > p.store.reserve.leaderCommit.Load() {
-		p.store.reserve.leaderCommit.Store(index)
-	}
-}
-
-// rejectsInReserve reports whether a follower whose disk is reserved for commands must reject these entries (safety rule
+// rejects reports whether a follower whose disk is reserved for commands must reject these entries (safety rule
 // 14). It rejects client batches, except for two kinds that would block every later command, including those that free
 // space. One is an admitted backlog. The other is batches that the other replicas have failed to commit, because they
 // were in flight when the disks became full. Their number is limited, because the leader accepts no more. The caller
-// holds p.store.mu.
-func (p *Partition) rejectsInReserve(entries []segment.NewEntry) bool {
+// holds logStore.mu.
+func (rs *Reserve) rejects(entries []segment.NewEntry) bool {
 	i := slices.IndexFunc(entries, isClientBatch)
 	if i < 0 {
 		return false
 	}
-	index, r := entries[i].Index, &p.store.reserve
-	inFlight := unchangedFor(&r.rejected, index) >= uncommittedFor && index > r.leaderCommit.Load()
-	return p.o.DiskExhausted.Load() || !(inFlight || index <= r.admitted.Load())
+	index := entries[i].Index
+	inFlight := unchangedFor(&rs.rejected, index) >= uncommittedFor && index > rs.leaderCommit.Load()
+	return rs.o.DiskExhausted.Load() || !(inFlight || index <= rs.admitted.Load())
 }
 
 // lacksRejected reports whether this follower has rejected a batch since it woke, and has not stored it since.
-func (p *Partition) lacksRejected() bool {
-	r := p.store.reserve.rejected.Load()
-	return r != nil && r.index > p.log.LastIndex()
+func (rs *Reserve) lacksRejected() bool {
+	r := rs.rejected.Load()
+	return r != nil && r.index > rs.log.LastIndex()
 }
 
 // Lag returns the report for the leader. ok is false unless this replica is a running follower that lacks batches which
 // it has rejected or admitted.
-func (p *Partition) Lag() (lag Lag, ok bool) {
-	r, last := p.Raft(), p.log.LastIndex()
-	admitted := p.store.reserve.admitted.Load() > last
-	if r == nil || !(admitted || p.lacksRejected()) {
+func (rs *Reserve) Lag() (lag Lag, ok bool) {
+	r, last := rs.group.Raft(), rs.log.LastIndex()
+	admitted := rs.admitted.Load() > last
+	if r == nil || !(admitted || rs.lacksRejected()) {
 		return Lag{}, false
 	}
 	_, leader := r.LeaderWithID()
-	accepts := !p.o.DiskReserved.Load() || (admitted && !p.o.DiskExhausted.Load())
-	return Lag{Leader: ReplicaOf(leader), Follower: p.o.Self, Last: last, Accepts: accepts}, leader != ""
+	accepts := !rs.o.DiskReserved.Load() || (admitted && !rs.o.DiskExhausted.Load())
+	return Lag{Leader: ReplicaOf(leader), Follower: rs.o.Self, Last: last, Accepts: accepts}, leader != ""
 }
 
 // Blocks records the leader's latest response, and reports whether the group commits nothing without this follower.
-func (p *Partition) Blocks(b Backlog) bool {
+func (rs *Reserve) Blocks(b Backlog) bool {
 	if b.Committed >= b.Last {
-		p.store.reserve.blocked.Store(nil)
+		rs.blocked.Store(nil)
 		return false
 	}
-	return unchangedFor(&p.store.reserve.blocked, b.Committed) >= blockedFor && slices.Contains(p.Voters(), p.o.Self)
+	return unchangedFor(&rs.blocked, b.Committed) >= blockedFor && slices.Contains(rs.group.Voters(), rs.o.Self)
 }
 
 // Admit lets this follower store a backlog in the disk reserve.
-func (p *Partition) Admit(b Backlog) { p.store.reserve.admitted.Store(b.Last) }
+func (rs *Reserve) Admit(b Backlog) { rs.admitted.Store(b.Last) }

@@ -100,10 +100,10 @@ func (w *restorer) run() (*SleepPoint, error) {
 	if at == nil || s.Term > math.MaxInt32-2*restoredTermGap {
 		return nil, fmt.Errorf("cannot continue term %d with %d voters", s.Term, len(s.Voters))
 	}
-	if err := p.openLog(false); err != nil {
+	if err := p.integrity.openLog(false, nil); err != nil {
 		return nil, err
 	}
-	p.log.OnRoll(p.rolled)
+	p.log.OnRoll(p.checkpoints.rolled)
 	if err := w.installCheckpoint(s.Checkpoint); err != nil {
 		return nil, err
 	}
@@ -147,11 +147,11 @@ func (w *restorer) installCheckpoint(body []byte) error {
 		return err
 	}
 	if len(c.shares) > 0 {
-		if err := p.enableShares(); err != nil {
+		if err := p.store.enableShares(); err != nil {
 			return err
 		}
 	}
-	if err := p.install(c, body); err != nil {
+	if err := p.checkpoints.install(c, body); err != nil {
 		return err
 	}
 	p.checkpoints.durable[c.index] = true
@@ -184,8 +184,8 @@ func (w *restorer) copyEntry(e segment.Entry, frame []byte) error {
 			entry.Type = segment.Void
 		}
 	}
-	if isSharesEntry(entry) && !w.p.sharesEnabled.Load() {
-		if err := w.p.enableShares(); err != nil {
+	if isSharesEntry(entry) && !w.p.store.sharesEnabled.Load() {
+		if err := w.p.store.enableShares(); err != nil {
 			return err
 		}
 	}
@@ -242,7 +242,7 @@ func (w *restorer) addEnding(at *SleepPoint) {
 	}
 	for _, t := range p.state.txns.open {
 		// The producers of a mirrored partition belong to the mirror's source.
-		commit := p.state.mirror.phase == mirrorOpen && w.source.Commits(t.producerID)
+		commit := p.mirror.state.phase == mirrorOpen && w.source.Commits(t.producerID)
 		add(segment.Batch, w.marker(t.producerID, commit))
 	}
 	if loss := w.source.Loss; loss != nil && len(loss.Tiered) > 0 {
@@ -281,7 +281,7 @@ func (w *restorer) flush() error {
 // their IDs may belong to another cluster. A mirrored partition becomes an ordinary one. It returns markers as
 // applyCommand does. mu must be held.
 func (p *Partition) applyRestored() (ended []record.Batch) {
-	p.state.mirror = mirrorState{}
+	p.mirror.state = mirrorState{}
 	for _, id := range slices.Sorted(maps.Keys(p.state.producers)) {
 		ended = p.expireProducer(id, math.MaxInt64, ended)
 	}

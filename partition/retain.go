@@ -3,98 +3,64 @@ package partition
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math"
+	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// DeleteRecords moves the log start to offset (-1: the high watermark) by a replicated command, and returns the new
-// start. With a ledger, it first purges the records below offset. If one of them is unacknowledged, the others are
-// still purged, but the log start does not move and the error is ErrUnsettled.
-func (p *Partition) DeleteRecords(ctx context.Context, offset int64) (int64, error) {
-	if _, err := p.serving(); err != nil {
-		return -1, err
+// retention is the part of a replica that moves the log start past expired records, and deletes the segments below it.
+type retention struct {
+	*env
+	replica interface {
+		housekeeper
+		deleteFilesBelow(offset int64, first uint64) error
 	}
-	if err := p.ReadOnly(); err != nil {
-		return -1, err
-	}
-	if offset == -1 {
-		offset = p.HighWatermark()
-	}
-	if offset < 0 || offset > p.HighWatermark() {
-		if err := p.VerifyLeader(ctx); err != nil {
-			return -1, err
-		}
-		return -1, ErrOffsetOutOfRange
-	}
-	if offset > p.ledgerStart() {
-		if purge := p.ledger.Purge(offset); purge != nil {
-			if _, err := p.Propose(ctx, purge); err != nil {
-				return -1, err
-			}
-		}
-	}
-	if needed := p.ledgerStart(); offset > needed {
-		return -1, fmt.Errorf("%w: the first one is at offset %d", ErrUnsettled, needed)
-	}
-	if offset > p.LogStart() {
-		if _, err := p.propose(ctx, encodeLogStart(offset)); err != nil {
-			return -1, err
-		}
-	}
-	start := p.LogStart()
-	if start < offset { // a record below offset was requeued meanwhile
-		return -1, fmt.Errorf("%w: the first one is at offset %d", ErrUnsettled, start)
-	}
-	return start, nil
+	checkpoints *checkpointSet
+	followers   *Followers
+	holds       *holdSet
+	mirror      *Mirror
+	store       *logStore
+	tier        *Tier
+
+	leaderStart atomic.Int64 // the leader's log start, from FollowStart
 }
 
 // retainStep limits how many segments one call of Retain deletes (safety rule 19).
 const retainStep = 32
 
-// Retain applies retention by time and size. It is called periodically on every replica. The leader moves the log start
-// past closed segments that are fully committed (safety rule 19). Each replica closes its active segment when all of
-// its records have expired, or with retention.bytes=0, because an idle partition would otherwise keep them forever. The
-// result more is true if another call may delete further segments.
-//
-// With a Ledger, only settled records (those that it no longer needs) are deleted, and only they count toward
-// retention.bytes (rule Q13). With retention.ms=0 they are deleted regardless of the clock, but not before all in-sync
-// replicas have them: a follower that lacked them would need a snapshot.
-func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
-	if p.mem != nil {
-		p.retainMemory()
+// retain implements Partition.Retain.
+func (rt *retention) retain(ctx context.Context) (more bool, err error) {
+	c := rt.o.Config()
+	if rt.life.failed() != nil || rt.life.isClosing() {
 		return false, nil
 	}
-	c := p.o.Config()
-	if p.failed() != nil || p.isClosing() {
-		return false, nil
-	}
-	defer p.tidy()
-	if err := p.closeLocallyExpired(&c); err != nil {
+	defer rt.replica.tidy()
+	if err := rt.tier.closeLocallyExpired(&c); err != nil {
 		return false, err
 	}
 	if !c.CleanupDelete {
 		// There is no retention, but segments below a DeleteRecords offset may be waiting for a checkpoint.
 		if !c.CleanupCompact {
-			p.captureIdle()
+			rt.replica.captureIdle()
 		}
 		return false, nil
 	}
-	now := p.o.Now()
-	byTime := c.RetentionTime >= 0 && p.o.ClockTrusted(now) == nil // the clock monitor logs the error
+	now := rt.o.Now()
+	byTime := c.RetentionTime >= 0 && rt.o.ClockTrusted(now) == nil // the clock monitor logs the error
 	oldest := now.Add(-c.RetentionTime).UnixMilli()
-	if p.deletesSettled() {
+	if rt.deletesSettled() {
 		byTime, oldest = true, math.MaxInt64
 	}
 	closeBefore := oldest
-	keepsNothing := c.RetentionBytes == 0 || p.emptiedBySource(&c)
+	keepsNothing := c.RetentionBytes == 0 || rt.mirror.emptiedBySource(&c)
 	if keepsNothing {
 		closeBefore = math.MaxInt64 // nothing is kept, however new it is
 	}
 	if byTime || keepsNothing {
-		if err := p.closeExpired(closeBefore); errors.Is(err, segment.ErrClosed) {
+		if err := rt.closeExpired(closeBefore); errors.Is(err, segment.ErrClosed) {
 			return false, nil
 		} else if err != nil {
 			return false, err
@@ -102,24 +68,24 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 	}
 	// A closed segment cannot be deleted until its checkpoint is written, which an idle partition does not do by
 	// itself.
-	p.captureIdle()
-	if _, ok := p.Leading(); !ok {
+	rt.replica.captureIdle()
+	if _, ok := rt.replica.Leading(); !ok {
 		return false, nil
 	}
-	if list := p.tier.list.Load(); !list.empty() {
+	if list := rt.tier.list.Load(); !list.empty() {
 		if !byTime {
 			oldest = math.MinInt64
 		}
-		return p.retainTiered(ctx, &c, list, oldest)
+		return rt.tier.retain(ctx, &c, list, oldest)
 	}
-	segments, needed := p.log.Segments(), p.ledgerStart()
+	segments, needed := rt.log.Segments(), rt.ledgerStart()
 	size := int64(0)
 	for _, s := range segments {
 		if s.NextOffset <= needed {
 			size += s.Size
 		}
 	}
-	end, from := min(p.HighWatermark(), needed), p.LogStart()
+	end, from := min(rt.replica.HighWatermark(), needed), rt.replica.LogStart()
 	to, gone, steps := from, expired{}, 0
 	for i := 0; i < len(segments)-1; i++ {
 		s := segments[i]
@@ -127,7 +93,7 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 		tooOld := byTime && newestIn(&s) < oldest
 		tooMuch := c.RetentionBytes >= 0 && size-s.Size >= c.RetentionBytes
 		if s.Active || s.NextOffset > end || !(waits || tooOld || tooMuch) ||
-			(p.ledger != nil && p.replicasWith(s.LastIndex) < p.inSyncCount()) {
+			(rt.ledger != nil && rt.followers.replicasWith(s.LastIndex) < rt.followers.inSyncCount()) {
 			break
 		}
 		if more = steps == retainStep; more {
@@ -135,7 +101,7 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 		}
 		// With a large ledger, many segments below the log start may be waiting for a checkpoint. They do not count
 		// toward retainStep.
-		if !waits || p.ledger == nil {
+		if !waits || rt.ledger == nil {
 			steps++
 		}
 		size -= s.Size
@@ -144,7 +110,7 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 			to = s.NextOffset
 		}
 	}
-	if p.deletesSettled() {
+	if rt.deletesSettled() {
 		more = false // OnSettled triggers the next call as soon as the new log start is applied
 	}
 	if to <= from {
@@ -152,48 +118,34 @@ func (p *Partition) Retain(ctx context.Context) (more bool, err error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	if _, err = p.propose(ctx, encodeLogStart(to)); errors.Is(err, ErrNotLeader) || errors.Is(err, ErrClosed) {
+	if _, err = rt.replica.propose(ctx, encodeLogStart(to)); errors.Is(err, ErrNotLeader) || errors.Is(err, ErrClosed) {
 		return false, nil
 	}
-	if err == nil && !p.deletesSettled() { // a queue deletes segments every second, too often to log
-		gone.log(p, from, to)
+	if err == nil && !rt.deletesSettled() { // a queue deletes segments every second, too often to log
+		gone.log(rt.logger, from, to)
 	}
 	return more, err
 }
 
-// ledgerStart returns the lowest offset that the ledger still needs, or MaxInt64 without a ledger.
-func (p *Partition) ledgerStart() int64 {
-	if p.ledger == nil {
-		return math.MaxInt64
-	}
-	return p.ledger.Start()
-}
-
-// deletesSettled reports whether records are deleted as soon as the Ledger no longer needs them.
-func (p *Partition) deletesSettled() bool {
-	c := p.o.Config()
-	return p.ledger != nil && c.CleanupDelete && c.RetentionTime == 0
-}
-
-// requestRetention calls OnSettled if this replica leads and a segment can be deleted immediately.
-func (p *Partition) requestRetention() {
-	if _, ok := p.Leading(); ok && p.deletesSettled() && p.log.EndsWithin(p.LogStart(), p.ledgerStart()) {
-		p.o.OnSettled()
+// request calls OnSettled if this replica leads and a segment can be deleted immediately.
+func (rt *retention) request() {
+	if _, ok := rt.replica.Leading(); ok && rt.deletesSettled() && rt.log.EndsWithin(rt.replica.LogStart(), rt.ledgerStart()) {
+		rt.o.OnSettled()
 	}
 }
 
 // closeExpired closes the active segment if it is not empty, all of its records are older than the given time (Unix
 // ms), and no Ledger needs them.
-func (p *Partition) closeExpired(oldest int64) error {
-	segments := p.log.Segments()
+func (rt *retention) closeExpired(oldest int64) error {
+	segments := rt.log.Segments()
 	if len(segments) == 0 {
 		return nil
 	}
 	s := &segments[len(segments)-1]
-	if s.NextOffset == s.BaseOffset || newestIn(s) >= oldest || s.NextOffset > p.ledgerStart() {
+	if s.NextOffset == s.BaseOffset || newestIn(s) >= oldest || s.NextOffset > rt.ledgerStart() {
 		return nil
 	}
-	return p.roll()
+	return rt.store.roll()
 }
 
 // newestIn returns the time in ms that retention uses for a segment.
@@ -202,4 +154,83 @@ func newestIn(s *segment.Segment) int64 {
 		return s.Created.UnixMilli()
 	}
 	return s.MaxTimestamp
+}
+
+// due returns when Retain will close the active segment or, on the leader, delete the oldest segment.
+func (rt *retention) due(c config.Topic, now time.Time, leads bool) time.Time {
+	segments, start, needed := rt.log.Segments(), rt.replica.LogStart(), rt.ledgerStart()
+	size := int64(0)
+	for _, s := range segments {
+		if s.NextOffset > start && s.NextOffset <= needed {
+			size += s.Size
+		}
+	}
+	var due earliest
+	if list := rt.tier.list.Load(); leads && !list.empty() {
+		due.add(rt.tier.retentionDue(&c, list, now))
+		leads = false // the oldest segment expires only after the objects
+	}
+	for _, s := range segments {
+		oldest := leads && !s.Active && s.BaseOffset <= start && start < s.NextOffset
+		switch {
+		case s.NextOffset == s.BaseOffset || s.NextOffset > needed || !(oldest || s.Active):
+		case rt.deletesSettled() || c.RetentionBytes == 0, rt.mirror.emptiedBySource(&c),
+			oldest && c.RetentionBytes > 0 && size-s.Size >= c.RetentionBytes:
+			return now
+		case c.RetentionTime >= 0:
+			due.add(time.UnixMilli(newestIn(&s)).Add(c.RetentionTime))
+		}
+	}
+	return due.Time
+}
+
+// deleteSegments deletes a limited number of segments below the log start. The first remaining segment must have a
+// durable checkpoint directly before it (safety rule 19).
+func (rt *retention) deleteSegments() {
+	if to, _ := rt.deletableUpTo(); to < 0 {
+		return
+	}
+	rt.checkpoints.filesMu.Lock() // keeps the checkpoint for the new log start from being removed meanwhile
+	defer rt.checkpoints.filesMu.Unlock()
+	to, first := rt.deletableUpTo()
+	if to < 0 || rt.holds.deletionHeld() {
+		return
+	}
+	err := rt.replica.deleteFilesBelow(to, first)
+	if errors.Is(err, segment.ErrFailed) {
+		rt.life.failStop(err) // the files may still begin at the old start, so no checkpoint may be removed
+	}
+	if errors.Is(err, segment.ErrMoved) {
+		return // a later step retries
+	}
+	if err != nil {
+		rt.logger.Error("cannot delete segments below the log start", "offset", to, "error", err)
+		return
+	}
+	rt.checkpoints.prune()
+	rt.logger.Debug("segments deleted", "offset", to, "first", rt.log.FirstIndex())
+	rt.wakeup.signal()
+}
+
+// deletableUpTo returns the offset below which segments may be deleted now, and the log's first index after that
+// deletion. The offset is -1 if no segment may be deleted.
+func (rt *retention) deletableUpTo() (to int64, first uint64) {
+	start := max(rt.replica.replicatedStart(), rt.leaderStart.Load(), rt.tier.evictedBelow())
+	const step = 16
+	to = -1
+	if start <= rt.replica.firstFileOffset() || !rt.log.Expired(start) {
+		return to, 0
+	}
+	segments := rt.log.Segments()
+	for i := 1; i < len(segments) && segments[i].BaseOffset <= start && (i <= step || to < 0); i++ {
+		// Find the first segment that remains. A segment without records is deleted with its predecessor.
+		k := i
+		for k < len(segments)-1 && segments[k].NextOffset <= segments[i].BaseOffset {
+			k++
+		}
+		if f := segments[k].FirstIndex; f > 0 && rt.checkpoints.has(f-1) {
+			to, first = segments[i].BaseOffset, f
+		}
+	}
+	return to, first
 }

@@ -40,7 +40,7 @@ func TestRuleQ13UnsettledRecordsStay(t *testing.T) {
 		c.settle(l, 20)
 		c.until("settled segments to go", func() bool {
 			c.retainAll()
-			return l.p.LogStart() > 10 && l.p.FirstIndex() > 10
+			return l.p.LogStart() > 10 && l.p.Group().FirstIndex() > 10
 		})
 		before := l.p.LogStart()
 		for _, offset := range []int64{21, 40, -1} {
@@ -200,7 +200,7 @@ func TestLedgerKeepsWhatItNeeds(t *testing.T) {
 						}
 					}
 				}
-				if !slices.ContainsFunc(c.members, func(m *member) bool { return m.p.FirstIndex() > 1 }) {
+				if !slices.ContainsFunc(c.members, func(m *member) bool { return m.p.Group().FirstIndex() > 1 }) {
 					t.Log("nothing was deleted")
 				}
 				c.stopAll()
@@ -230,15 +230,15 @@ func TestRuleQ15LedgerTravelsWithTheLog(t *testing.T) {
 		c.settle(l, 30)
 		c.until("the log to begin later", func() bool {
 			c.retainAll()
-			return l.p.FirstIndex() > 20
+			return l.p.Group().FirstIndex() > 20
 		})
 		for _, m := range c.members {
 			c.net.setCut(away.r, m.r, false)
 		}
 		c.start(away)
 		c.converge()
-		if away.p.FirstIndex() != l.p.FirstIndex() {
-			t.Fatalf("no checkpoint was sent: the logs begin at %d and %d", away.p.FirstIndex(), l.p.FirstIndex())
+		if away.p.Group().FirstIndex() != l.p.Group().FirstIndex() {
+			t.Fatalf("no checkpoint was sent: the logs begin at %d and %d", away.p.Group().FirstIndex(), l.p.Group().FirstIndex())
 		}
 		c.sameState()
 		if got, want := string(away.p.ledger.Snapshot()), string(l.p.ledger.Snapshot()); got != want {
@@ -334,7 +334,7 @@ func TestLedgerPowerLoss(t *testing.T) {
 						}
 					}
 				}
-				t.Logf("settled to %d of %d, entries %d..%d", settled, appended, c.members[0].p.FirstIndex(), c.members[0].p.LastIndex())
+				t.Logf("settled to %d of %d, entries %d..%d", settled, appended, c.members[0].p.Group().FirstIndex(), c.members[0].p.Group().LastIndex())
 				c.stopAll()
 			})
 		})

@@ -18,7 +18,7 @@ func TestRetentionOfNoBytes(t *testing.T) {
 			if _, err := l.p.Retain(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			return l.p.LogStart() == 5 && l.p.FirstIndex() > 6
+			return l.p.LogStart() == 5 && l.p.Group().FirstIndex() > 6
 		})
 		segments := len(l.p.log.Segments())
 		if _, err := l.p.Retain(t.Context()); err != nil || len(l.p.log.Segments()) != segments {
@@ -39,13 +39,13 @@ func TestNoCleanupPolicy(t *testing.T) {
 		if _, err := l.p.Retain(t.Context()); err != nil || l.p.LogStart() != 0 {
 			t.Fatalf("the log begins at %d (%v)", l.p.LogStart(), err)
 		}
-		first := l.p.FirstIndex()
+		first := l.p.Group().FirstIndex()
 		if at, err := l.p.DeleteRecords(t.Context(), 15); err != nil || at != 15 {
 			t.Fatal(at, err)
 		}
 		c.until("the segments to go", func() bool {
 			_, err := l.p.Retain(t.Context())
-			return err == nil && l.p.FirstIndex() > first+5
+			return err == nil && l.p.Group().FirstIndex() > first+5
 		})
 		c.stopAll()
 	})

@@ -72,7 +72,7 @@ func (p *Partition) takeTurn(x *slot) {
 
 // useSlot returns the waiting proposals, the last of which holds the slot. appendMu and mu must be held.
 func (p *Partition) useSlot(x *slot) (round []*proposal) {
-	if !p.sleep.held.Load() {
+	if !p.sleep.standsIn() {
 		round = p.leader.takeWaiting(x.began)
 	}
 	if len(round) == 0 || p.leader.slots == maxSlots {
@@ -90,11 +90,11 @@ func (p *Partition) useSlot(x *slot) (round []*proposal) {
 // reports rejected entries. If Raft drops an entry, ticketGate sees the missing number when the next entry arrives. The
 // loop sends an empty entry (a fence) if no other entry follows.
 func (p *Partition) submitRound(round []*proposal) {
-	r := p.Raft()
+	r := p.group.Raft()
 	if len(round) == 0 || r == nil { // without Raft, the proposals have failed
 		return
 	}
-	p.wakeLoopSoon()
+	p.wakeup.signalSoon()
 	for _, o := range round {
 		r.ApplyLog(raft.Log{Data: o.data, Extensions: o.ticket.put(&o.ext)}, 0)
 	}

@@ -73,13 +73,13 @@ func TestRule7StoreFailureAfterTruncation(t *testing.T) {
 			}
 			return nil
 		})
-		before := l.p.group.Load()
+		before := l.p.group.running.Load()
 		c.isolate(l, false)
-		c.until("the store to fail", func() bool { return failed > 0 || l.p.group.Load() != before })
+		c.until("the store to fail", func() bool { return failed > 0 || l.p.group.running.Load() != before })
 		disks[l].SetHook(nil)
 		c.converge()
 		c.sameState()
-		if l.p.group.Load() == before {
+		if l.p.group.running.Load() == before {
 			t.Error("the group went on with Raft's idea of the last entry")
 		}
 		c.stopAll()
@@ -96,15 +96,15 @@ func TestRule13OverruledLeaderTakesNothing(t *testing.T) {
 		l := c.leader()
 		c.fill(l, 1, 0, 3)
 		overruled.Store(true)
-		last := l.p.LastIndex()
+		last := l.p.Group().LastIndex()
 		epoch, _ := l.p.Leading()
 		for _, w := range []*Pending{l.p.Append(batch(1, 1, 0, 3, "x"), -1, time.Second), l.p.AppendIn(epoch, batch(1, -1, 0, 0, "decision"), time.Second)} {
 			if r := w.Result(); !errors.Is(r.Err, ErrLeaderNotReady) {
 				t.Errorf("%+v", r)
 			}
 		}
-		if l.p.LastIndex() != last || len(values(t, l.p)) != 3 {
-			t.Errorf("the log ends at %d, not %d: %v", l.p.LastIndex(), last, values(t, l.p))
+		if l.p.Group().LastIndex() != last || len(values(t, l.p)) != 3 {
+			t.Errorf("the log ends at %d, not %d: %v", l.p.Group().LastIndex(), last, values(t, l.p))
 		}
 		overruled.Store(false)
 		c.append(l, batch(1, 1, 0, 3, "x"))
@@ -123,11 +123,11 @@ func TestRule14FullDiskRefusesProduce(t *testing.T) {
 		l := c.leader()
 		c.fill(l, 1, 0, 3)
 		full = ErrDiskFull
-		last := l.p.LastIndex()
+		last := l.p.Group().LastIndex()
 		if r := l.p.Append(batch(1, 1, 0, 3, "x"), -1, time.Second).Result(); !errors.Is(r.Err, ErrDiskFull) {
 			t.Errorf("%+v", r)
 		}
-		if l.p.LastIndex() != last {
+		if l.p.Group().LastIndex() != last {
 			t.Error("something was stored")
 		}
 		if got := values(t, l.p); len(got) != 3 {
@@ -158,7 +158,7 @@ func TestRule14FullFollowersStoreRecordsInFlight(t *testing.T) {
 		c.elect(l)
 		c.fill(l, 1, 0, 3)
 		c.converge()
-		had := l.p.LastIndex()
+		had := l.p.Group().LastIndex()
 		reserved.Store(true)
 		exhausted.Store(true)
 		epoch, _ := l.p.Leading()
@@ -166,8 +166,8 @@ func TestRule14FullFollowersStoreRecordsInFlight(t *testing.T) {
 		marker := l.p.AppendMarker(t.Context(), Marker{ProducerID: 2, Commit: true}, time.Hour)
 		time.Sleep(time.Minute)
 		for _, m := range c.members[1:] {
-			if m.p.LastIndex() != had {
-				t.Errorf("a follower without any space went from entry %d to %d", had, m.p.LastIndex())
+			if m.p.Group().LastIndex() != had {
+				t.Errorf("a follower without any space went from entry %d to %d", had, m.p.Group().LastIndex())
 			}
 		}
 		exhausted.Store(false)
@@ -202,19 +202,19 @@ func TestRule14FollowerKeepsRoom(t *testing.T) {
 		if r := l.p.AppendMarker(t.Context(), Marker{ProducerID: 2, Commit: true}, time.Minute).Result(); r.Err != nil {
 			t.Fatal(r.Err)
 		}
-		c.until("a marker is stored", func() bool { return full.p.LastIndex() == l.p.LastIndex() })
-		had := full.p.LastIndex()
+		c.until("a marker is stored", func() bool { return full.p.Group().LastIndex() == l.p.Group().LastIndex() })
+		had := full.p.Group().LastIndex()
 		c.fill(l, 1, 3, 3)
-		c.until("the other follower has them", func() bool { return c.members[1].p.LastIndex() == l.p.LastIndex() })
+		c.until("the other follower has them", func() bool { return c.members[1].p.Group().LastIndex() == l.p.Group().LastIndex() })
 		c.stop(l)
 		next := c.members[1]
-		c.until("another leads", func() bool { return next.p.Raft().State() == raft.Leader })
-		last := next.p.LastIndex()
+		c.until("another leads", func() bool { return next.p.Group().Raft().State() == raft.Leader })
+		last := next.p.Group().LastIndex()
 		time.Sleep(10 * time.Minute)
-		if full.p.LastIndex() != had || full.p.Err() != nil || next.p.Raft().State() != raft.Leader {
-			t.Errorf("entries %d to %d, %v; the other is %s", had, full.p.LastIndex(), full.p.Err(), next.p.Raft().State())
+		if full.p.Group().LastIndex() != had || full.p.Err() != nil || next.p.Group().Raft().State() != raft.Leader {
+			t.Errorf("entries %d to %d, %v; the other is %s", had, full.p.Group().LastIndex(), full.p.Err(), next.p.Group().Raft().State())
 		}
-		if n := next.p.LastIndex() - last; n > 150 { // one every 200 ms would be 3000
+		if n := next.p.Group().LastIndex() - last; n > 150 { // one every 200 ms would be 3000
 			t.Errorf("the leader logged %d fences", n)
 		}
 		reserved.Store(false)
@@ -241,7 +241,7 @@ func TestRule16NotServingBeforeTheBarrier(t *testing.T) {
 		e := c.net.nodes[raft.ServerAddress(n.r.String())]
 		c.net.mu.Unlock()
 		e.ch <- raft.RPC{Command: &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: 3}}, RespChan: make(chan raft.RPCResponse, 1)}
-		c.until("the election", func() bool { return n.p.Raft().State() == raft.Leader })
+		c.until("the election", func() bool { return n.p.Group().Raft().State() == raft.Leader })
 		time.Sleep(100 * time.Millisecond)
 		if _, ok := n.p.Leading(); ok {
 			t.Error("it serves, and nothing of its term is committed")
@@ -289,7 +289,7 @@ func TestRule16HighWatermarkBeforeServing(t *testing.T) {
 		l.p.leader.ready = false // as after an election
 		fence := ticket{kind: kindFence, term: l.p.leader.term, epoch: l.p.leader.epoch, n: l.p.leader.nextTicket}
 		l.p.mu.Unlock()
-		last := l.p.LastIndex()
+		last := l.p.Group().LastIndex()
 		entry := func(i uint64, t ticket, offset int64) *raft.Log {
 			e := &raft.Log{Index: last + i, Term: fence.term, Type: raft.LogCommand, Extensions: t.put(new([ticketSize]byte))}
 			if t.kind == kindBatch {
@@ -346,7 +346,7 @@ func TestRule16RoundsBeginAfterTheCall(t *testing.T) {
 		next := p.verify.next
 		p.verify.running, p.verify.next = next, nil
 		p.verify.mu.Unlock()
-		go p.verifyRounds(next)
+		go p.verify.verifyRounds(next)
 		if err := <-answer; err != nil {
 			t.Error(err)
 		}
@@ -362,11 +362,11 @@ func TestRule17PreVoteIsKept(t *testing.T) {
 		l := c.leader()
 		c.fill(l, 1, 0, 3)
 		c.converge()
-		term := l.p.Raft().CurrentTerm()
+		term := l.p.Group().Raft().CurrentTerm()
 		away := c.others(l)[0]
 		c.isolate(away, true)
 		time.Sleep(5 * time.Minute)
-		if got := away.p.Raft().CurrentTerm(); got != term {
+		if got := away.p.Group().Raft().CurrentTerm(); got != term {
 			t.Errorf("it has raised the term from %d to %d all by itself", term, got)
 		}
 		c.isolate(away, false)
@@ -400,7 +400,7 @@ func TestRule19LogStartWaitsForTheCheckpoint(t *testing.T) {
 			t.Fatalf("%d, %v", start, err)
 		}
 		time.Sleep(time.Minute)
-		if first := l.p.FirstIndex(); first != 1 {
+		if first := l.p.Group().FirstIndex(); first != 1 {
 			t.Errorf("the log begins at entry %d, and no checkpoint could be kept", first)
 		}
 		disks[l].SetHook(nil)
@@ -421,7 +421,7 @@ func TestRule19FollowedStartIsOfWhatIsThere(t *testing.T) {
 		l := c.leader()
 		c.fill(l, 1, 0, 20)
 		l.p.FollowStart(1000)
-		c.until("segments to go", func() bool { return l.p.FirstIndex() > 1 })
+		c.until("segments to go", func() bool { return l.p.Group().FirstIndex() > 1 })
 		c.fill(l, 1, 20, 40)
 		time.Sleep(time.Minute)
 		if start := l.p.LogStart(); start > 20 {
@@ -440,12 +440,12 @@ func TestRule19CompactionIsRetentionsBusiness(t *testing.T) {
 		c.startAll()
 		l := c.leader()
 		c.fill(l, 1, 0, 5)
-		first, last := l.p.FirstIndex(), l.p.LastIndex()
-		if err := (*logStore)(l.p).DeleteRange(first, last-2); err != nil || l.p.failed() != nil {
-			t.Errorf("%v, %v", err, l.p.failed())
+		first, last := l.p.Group().FirstIndex(), l.p.Group().LastIndex()
+		if err := l.p.store.DeleteRange(first, last-2); err != nil || l.p.life.failed() != nil {
+			t.Errorf("%v, %v", err, l.p.life.failed())
 		}
-		if l.p.FirstIndex() != first || l.p.LastIndex() != last {
-			t.Errorf("%d..%d became %d..%d", first, last, l.p.FirstIndex(), l.p.LastIndex())
+		if l.p.Group().FirstIndex() != first || l.p.Group().LastIndex() != last {
+			t.Errorf("%d..%d became %d..%d", first, last, l.p.Group().FirstIndex(), l.p.Group().LastIndex())
 		}
 		c.stopAll()
 	})
@@ -490,10 +490,10 @@ func TestRule6CommittedEntriesStay(t *testing.T) {
 		c.startAll()
 		l := c.leader()
 		c.fill(l, 1, 0, 5)
-		last := l.p.LastIndex()
-		term, _ := l.p.Term(last)
+		last := l.p.Group().LastIndex()
+		term, _ := l.p.Group().Term(last)
 		for _, s := range []struct{ index, term uint64 }{{last - 2, term + 1}, {last, term + 1}, {last, term}, {last + 1, term + 1}} {
-			if err := l.p.WipeForSnapshot(s.index, s.term); err == nil || errors.Is(err, ErrRestarting) {
+			if err := l.p.Group().WipeForSnapshot(s.index, s.term); err == nil || errors.Is(err, ErrRestarting) {
 				t.Errorf("a log committed to entry %d of term %d is wiped for a snapshot at %d of %d: %v", last, term, s.index, s.term, err)
 			}
 		}
@@ -511,18 +511,18 @@ func TestRule6NoVoteBelowTheFloor(t *testing.T) {
 		c.fill(l, 1, 0, 5)
 		c.converge()
 		m := c.others(l)[0]
-		m.p.mu.Lock()
-		m.p.identity.voteFloor = m.p.LastIndex() + 3
-		m.p.mu.Unlock()
+		m.p.integrity.mu.Lock()
+		m.p.integrity.identity.voteFloor = m.p.Group().LastIndex() + 3
+		m.p.integrity.mu.Unlock()
 		ask := func() error {
-			return guardTransport(m.p, c.net.join(l.p)).RequestVote("", "", &raft.RequestVoteRequest{}, &raft.RequestVoteResponse{})
+			return guardTransport(m.p, c.net.join(l.p.Group())).RequestVote("", "", &raft.RequestVoteRequest{}, &raft.RequestVoteResponse{})
 		}
-		if m.p.HasConfiguration() || !errors.Is(ask(), errMayNotVote) {
+		if m.p.Group().HasConfiguration() || !errors.Is(ask(), errMayNotVote) {
 			t.Error("it votes, and lacks what it acknowledged")
 		}
 		c.fill(l, 1, 5, 5)
 		c.converge()
-		if !m.p.HasConfiguration() || errors.Is(ask(), errMayNotVote) {
+		if !m.p.Group().HasConfiguration() || errors.Is(ask(), errMayNotVote) {
 			t.Error("it has caught up and does not vote")
 		}
 		c.stopAll()
@@ -542,8 +542,8 @@ func TestRule15FailedStoreVoidsTheEpoch(t *testing.T) {
 		p.store.mu.Lock()
 		epoch, next := p.store.gate.epoch, p.store.gate.next
 		stored := func(n uint64, b []byte) *raft.Log {
-			ticket := ticket{kindBatch, p.Raft().CurrentTerm(), epoch, n}
-			return &raft.Log{Index: p.LastIndex() + 1, Term: p.Raft().CurrentTerm(), Data: b, Extensions: ticket.put(new([ticketSize]byte))}
+			ticket := ticket{kindBatch, p.Group().Raft().CurrentTerm(), epoch, n}
+			return &raft.Log{Index: p.Group().LastIndex() + 1, Term: p.Group().Raft().CurrentTerm(), Data: b, Extensions: ticket.put(new([ticketSize]byte))}
 		}
 		lost := stored(next, batch(1, 1, 0, 3, "lost"))
 		p.store.mu.Unlock()
@@ -553,12 +553,12 @@ func TestRule15FailedStoreVoidsTheEpoch(t *testing.T) {
 			}
 			return nil
 		})
-		if err := (*logStore)(p).StoreLogs([]*raft.Log{lost}); !errors.Is(err, ErrDiskFull) {
+		if err := p.store.StoreLogs([]*raft.Log{lost}); !errors.Is(err, ErrDiskFull) {
 			t.Fatal(err)
 		}
 		disks[l].SetHook(nil)
 		p.store.mu.Lock()
-		admitted := p.store.gate.admit(ticket{kindBatch, p.Raft().CurrentTerm(), epoch, next + 1}, p.Raft().CurrentTerm())
+		admitted := p.store.gate.admit(ticket{kindBatch, p.Group().Raft().CurrentTerm(), epoch, next + 1}, p.Group().Raft().CurrentTerm())
 		p.store.mu.Unlock()
 		if admitted {
 			t.Error("an append behind the one that was not stored is let in")
@@ -575,7 +575,7 @@ func TestRule15OutOfTurnIsVoid(t *testing.T) {
 		l := c.leader()
 		c.fill(l, 1, 0, 3)
 		p := l.p
-		term := p.Raft().CurrentTerm()
+		term := p.Group().Raft().CurrentTerm()
 		p.store.mu.Lock()
 		epoch, next := p.store.gate.epoch, p.store.gate.next
 		p.store.mu.Unlock()
@@ -591,9 +591,9 @@ func TestRule15OutOfTurnIsVoid(t *testing.T) {
 			{ticket{kindBatch, term, epoch + 1, 0}, segment.Batch},
 			{ticket{kindBatch, term, epoch, next + 4}, segment.Void},
 		} {
-			index, end := p.LastIndex()+1, p.log.NextOffset()
+			index, end := p.Group().LastIndex()+1, p.log.NextOffset()
 			e := &raft.Log{Index: index, Term: term, Data: batch(1, -1, 0, 0, "x"), Extensions: k.t.put(new([ticketSize]byte))}
-			if err := (*logStore)(p).StoreLogs([]*raft.Log{e}); err != nil {
+			if err := p.store.StoreLogs([]*raft.Log{e}); err != nil {
 				t.Fatal(err)
 			}
 			typ, _, _ := p.log.Type(index)
@@ -617,8 +617,8 @@ func TestRule15LateTicketEndsNoEpoch(t *testing.T) {
 		late := ticket{kindBatch, p.leader.term, p.leader.epoch - 1, 0}
 		p.leader.nextTicket++
 		p.mu.Unlock()
-		e := &raft.Log{Index: p.LastIndex() + 1, Term: late.term, Data: batch(1, -1, 0, 0, "x"), Extensions: late.put(new([ticketSize]byte))}
-		if err := (*logStore)(p).StoreLogs([]*raft.Log{e}); err != nil {
+		e := &raft.Log{Index: p.Group().LastIndex() + 1, Term: late.term, Data: batch(1, -1, 0, 0, "x"), Extensions: late.put(new([ticketSize]byte))}
+		if err := p.store.StoreLogs([]*raft.Log{e}); err != nil {
 			t.Fatal(err)
 		}
 		p.mu.Lock()
@@ -671,10 +671,10 @@ func TestLogStartWithinASegmentCostsNothing(t *testing.T) {
 		}
 		c.until("segments to go", func() bool { return l.p.log.StartOffset() == start })
 		synctest.Wait()
-		if to, _ := l.p.deletableUpTo(); to >= 0 {
+		if to, _ := l.p.retention.deletableUpTo(); to >= 0 {
 			t.Fatalf("files may go up to offset %d", to)
 		}
-		if n := testing.AllocsPerRun(100, func() { l.p.deletableUpTo() }); n > 0 {
+		if n := testing.AllocsPerRun(100, func() { l.p.retention.deletableUpTo() }); n > 0 {
 			t.Errorf("a look takes %v allocations", n)
 		}
 		c.stopAll()

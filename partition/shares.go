@@ -27,9 +27,6 @@ var errNoShares = errors.New("partition: this replica keeps no share groups")
 // Shares returns Options.Shares.
 func (p *Partition) Shares() Shares { return p.o.Shares }
 
-// Applied returns the index of the last applied entry.
-func (p *Partition) Applied() uint64 { return p.applied.Load() }
-
 // ProposeShares is ProposeIn for a share group command. The argument obsolete is an index after which the caller has
 // logged the whole share group state again. Compaction may remove the share group commands up to that index. 0 allows
 // no removal.
@@ -64,29 +61,4 @@ func (p *Partition) restoreShares(state []byte) error {
 		return errNoShares
 	}
 	return nil
-}
-
-// enableShares prepares the data directory and the log for the first command or checkpoint with share group state (rule
-// S1).
-func (p *Partition) enableShares() error {
-	if err := p.o.BeforeShares(); err != nil {
-		return err
-	}
-	p.log.ExpectCommands()
-	p.sharesEnabled.Store(true)
-	return nil
-}
-
-// noteShares is called with each command in the segments that are being compacted. Only these commands may make earlier
-// commands obsolete, because a crash that loses the end of the log cannot lose them (rule S5).
-func (f *compactionPass) noteShares(command []byte) {
-	if isShares(command) {
-		upTo, _ := splitShares(command)
-		f.sharesUpTo = max(f.sharesUpTo, upTo)
-	}
-}
-
-// obsolete reports whether e is a share group command that compaction may remove.
-func (f *compactionPass) obsolete(e segment.Entry) bool {
-	return e.Index <= f.sharesUpTo && isShares(e.Payload)
 }

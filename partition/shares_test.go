@@ -108,7 +108,7 @@ func TestRuleS1SharesTravelInCheckpoints(t *testing.T) {
 		c.fill(l, 1, 0, 40)
 		c.until("the frame to be deleted", func() bool {
 			c.retainAll()
-			return l.p.FirstIndex() > logged
+			return l.p.Group().FirstIndex() > logged
 		})
 		added := c.joinNew()
 		c.converge()

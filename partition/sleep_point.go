@@ -105,12 +105,3 @@ func SavedSleepPoint(votes raft.StableStore) *SleepPoint {
 	}
 	return at
 }
-
-// endsAt reports whether the log ends exactly at a point, which may be nil.
-func (p *Partition) endsAt(at *SleepPoint) bool {
-	if at == nil || p.log.LastIndex() != at.Index {
-		return false
-	}
-	term, ok := p.log.Term(at.Index)
-	return ok && term == at.Term
-}

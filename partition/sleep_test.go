@@ -50,7 +50,7 @@ func newSleepyCluster(t *testing.T, configure func(*sleepyCluster)) *sleepyClust
 		m.p = OpenUnwritten(c.options(m))
 		m.live.Store(m.p)
 	}
-	c.members[0].p.Stand(true)
+	c.members[0].p.Sleep().Stand(true)
 	return c
 }
 
@@ -70,7 +70,7 @@ func (c *sleepyCluster) reachable(m *member) (peers []*member) {
 // campaign starts the replicas that m can reach, and then an election on m.
 func (c *sleepyCluster) campaign(m *member) {
 	for _, other := range c.reachable(m) {
-		if p := other.live.Load(); p != nil && p.Start() {
+		if p := other.live.Load(); p != nil && p.Sleep().Start() {
 			c.wakes.Add(1)
 		}
 	}
@@ -84,7 +84,7 @@ func (c *sleepyCluster) campaign(m *member) {
 func (c *sleepyCluster) untilAsleep(members ...*member) {
 	c.t.Helper()
 	c.until("the replicas to sleep", func() bool {
-		return !slices.ContainsFunc(members, func(m *member) bool { return m.p.Sleeping() == nil })
+		return !slices.ContainsFunc(members, func(m *member) bool { return m.p.Sleep().Point() == nil })
 	})
 }
 
@@ -127,7 +127,7 @@ func (h *testHost) Slept(at *SleepPoint) {
 	h.c.manual.Store(false)
 	for _, m := range h.c.reachable(h.m) {
 		if p := m.live.Load(); p != nil && m != h.m {
-			p.FollowToSleep(at)
+			p.Sleep().Follow(at)
 		}
 	}
 }
@@ -191,7 +191,7 @@ func TestRuleL1NoAppendInTheTermOfASleep(t *testing.T) {
 		m := c.members[0]
 		c.append(m, batch(1, 7, 0, 0, "before"))
 		before, _ := m.p.Leading()
-		old := m.p.Raft()
+		old := m.p.Group().Raft()
 		guard := m.p.BeginTxnVerification(9, 0)
 		c.untilAsleep(c.members...)
 		if old.State() != raft.Shutdown {
@@ -201,7 +201,7 @@ func TestRuleL1NoAppendInTheTermOfASleep(t *testing.T) {
 		if r := m.p.Append(batch(1, 7, 0, 0, "before"), -1, time.Minute).Result(); r.Err != nil || r.BaseOffset != 0 {
 			t.Errorf("a duplicate: %+v", r)
 		}
-		if m.p.Sleeping() == nil {
+		if m.p.Sleep().Point() == nil {
 			t.Error("a duplicate woke the partition")
 		}
 		testkit.Must(t, m.p.ProposeIn(UnwrittenEpoch, []byte{5}, time.Minute).Result().Err)
@@ -228,13 +228,13 @@ func TestRuleL1HeldProposalsNeedAnUnchangedLog(t *testing.T) {
 		stale, other := c.members[0], c.members[1]
 		c.append(stale, batch(1, 7, 0, 0, "first"))
 		c.untilAsleep(c.members...)
-		at := stale.p.Sleeping()
+		at := stale.p.Sleep().Point()
 		c.isolate(stale, true)
-		other.p.Stand(true)
+		other.p.Sleep().Stand(true)
 		c.append(other, batch(1, 7, 0, 1, "second"))
 		held := stale.p.Append(batch(1, 7, 0, 1, "second"), -1, time.Minute)
 		c.isolate(stale, false)
-		stale.p.Start()
+		stale.p.Sleep().Start()
 		if err := held.Result().Err; !errors.Is(err, ErrNotLeader) {
 			t.Fatalf("the held append: %v", err)
 		}
@@ -261,7 +261,7 @@ func TestRuleL2StaleStandInIsSilent(t *testing.T) {
 			t.Errorf("the stand-in and a follower were verified with %v", errs)
 		}
 		c.isolate(stale, true)
-		other.p.Stand(true)
+		other.p.Sleep().Stand(true)
 		c.append(other, batch(5, -1, 0, 0, "more"))
 		c.isolate(stale, false)
 		if err := readAt(stale.p, 4, -1); !errors.Is(err, ErrNotLeader) {
@@ -297,11 +297,11 @@ func TestRuleL3SleepersSurviveAPowerLoss(t *testing.T) {
 				m.dead = true
 				c.stop(m)
 				m.dead, c.disks[m] = false, next
-				if p := c.start(m); p.Sleeping() == nil || len(values(t, p)) != 3 || !p.log.Recovery().Clean && !fsync {
+				if p := c.start(m); p.Sleep().Point() == nil || len(values(t, p)) != 3 || !p.log.Recovery().Clean && !fsync {
 					t.Errorf("fsync %v: %s opened as %+v, %+v", fsync, m.r, p.Status(), p.log.Recovery())
 				}
 			}
-			c.members[2].p.Stand(true)
+			c.members[2].p.Sleep().Stand(true)
 			if offset := c.append(c.members[2], batch(1, 7, 0, 3, "y")); offset != 3 {
 				t.Errorf("the next record has offset %d", offset)
 			}
@@ -316,15 +316,15 @@ func TestLaggingFollowerKeepsTheGroupAwake(t *testing.T) {
 		leader, behind := c.members[0], c.members[2]
 		c.append(leader, batch(1, -1, 0, 0, "x"))
 		c.converge()
-		behind.p.group.Load().stop()
+		behind.p.group.running.Load().stop()
 		c.append(leader, batch(1, -1, 0, 0, "y"))
 		time.Sleep(4 * testSleepAfter)
-		if leader.p.Asleep() {
+		if leader.p.Sleep().Asleep() {
 			t.Fatal("the leader sleeps although a live follower lags")
 		}
 		c.stop(behind)
 		c.untilAsleep(c.members[:2]...)
-		if at := leader.p.Sleeping(); at.IsInSync(behind.r) || !at.IsInSync(c.members[1].r) {
+		if at := leader.p.Sleep().Point(); at.IsInSync(behind.r) || !at.IsInSync(c.members[1].r) {
 			t.Errorf("it sleeps at %+v", at)
 		}
 	})

@@ -39,7 +39,7 @@ func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 		c := checkpoint{index: index, term: term, conf: p.state.conf, confIndex: p.state.confIndex}
 		return []*raft.SnapshotMeta{c.meta("start", 0)}, nil
 	}
-	c, body, err := p.baseCheckpoint(p.o.ShortMoves())
+	c, body, err := s.baseCheckpoint(p.o.ShortMoves())
 	if err != nil || c == nil {
 		return nil, err
 	}
@@ -49,11 +49,12 @@ func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 // firstCheckpointLost handles a leader that cannot send a snapshot because the checkpoint below its first entry is
 // lost. If the other in-sync replicas are a majority, this replica stops so that it is rebuilt. Otherwise it tries to
 // transfer the leadership, at most once a minute.
-func (p *Partition) firstCheckpointLost(err error) {
+func (s *snapshotStore) firstCheckpointLost(err error) {
+	p := s.p
 	err = errors.Join(errFirstCheckpoint, err)
 	voters := p.lastVoters()
-	if others := len(p.inSyncVoters(voters)) - 1; others > len(voters)/2 {
-		p.failStop(err)
+	if others := len(p.followers.inSyncVoters(voters)) - 1; others > len(voters)/2 {
+		p.life.failStop(err)
 		return
 	}
 	if p.transferTried.Swap(true) {
@@ -78,7 +79,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	if err != nil {
 		return nil, nil, fmt.Errorf("partition: no snapshot %q", id)
 	}
-	c, body, err := s.p.checkpointWith(index, s.p.tier.list.Load())
+	c, body, err := s.p.checkpoints.readWith(index, s.p.tier.list.Load())
 	if err != nil {
 		return nil, nil, err
 	}
@@ -91,7 +92,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 func (s *snapshotStore) Create(_ raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64,
 	_ raft.Transport,
 ) (raft.SnapshotSink, error) {
-	if last := s.p.log.LastIndex(); index <= last || index <= s.p.Committed() {
+	if last := s.p.log.LastIndex(); index <= last || index <= s.p.group.Committed() {
 		return nil, fmt.Errorf("partition: snapshot at entry %d refused: the log already reaches entry %d", index, last)
 	}
 	return &snapshotSink{s: s, meta: &raft.SnapshotMeta{
@@ -134,4 +135,30 @@ func (k *snapshotSink) Close() error {
 func (k *snapshotSink) Cancel() error {
 	k.buf.Reset()
 	return nil
+}
+
+// baseCheckpoint returns the checkpoint from which a new replica starts, and its bytes. It returns nil if a replica
+// must start at entry 1. Normally this is the checkpoint below the log's first entry. With short set, it is the newest
+// checkpoint before a segment whose predecessors are all in the object store.
+//
+// The checkpoint carries the present list of objects, because its own list may end before its offset (rule T3).
+func (s *snapshotStore) baseCheckpoint(short bool) (*checkpoint, []byte, error) {
+	p := s.p
+	first := p.log.FirstIndex()
+	list := p.tier.list.Load() // read second, so that it reaches the first segment
+	if index, offset := p.tier.shortIndex(list); short && index >= first && p.tier.maySkip(list, offset) {
+		c, body, err := p.checkpoints.readWith(index, list)
+		if err == nil {
+			return c, body, nil
+		}
+		p.logger.Warn("cannot start a replica after the tiered records", "error", err)
+	}
+	if first <= 1 {
+		return nil, nil, nil
+	}
+	c, body, err := p.checkpoints.readWith(first-1, list)
+	if err != nil && p.checkpoints.isLost(first-1, err) {
+		s.firstCheckpointLost(err)
+	}
+	return c, body, err
 }

@@ -2,12 +2,10 @@ package partition
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"sort"
 
 	"github.com/balsa-broker/balsa/protocol/record"
-	"github.com/balsa-broker/balsa/segment"
 )
 
 // maxAborted limits the index of aborted transactions, which is kept in memory and in each checkpoint (32 bytes per
@@ -107,8 +105,8 @@ func transactionsOf(producers map[int64]*producer) []openTxn {
 }
 
 // applyProducer updates the producer and transaction state for a committed batch. For a control batch, data is the
-// whole batch. mu must be held.
-func (p *Partition) applyProducer(b record.Batch, data []byte) {
+// whole batch.
+func (a *appliedState) applyProducer(b record.Batch, data []byte) {
 	id, epoch, s := headerOf(b)
 	var end record.EndTxn
 	if b.Control() {
@@ -117,17 +115,17 @@ func (p *Partition) applyProducer(b record.Batch, data []byte) {
 			return // an unknown control type, which readers skip too
 		}
 	}
-	st := p.state.producers[id]
+	st := a.producers[id]
 	if st == nil {
 		st = newProducer()
-		p.state.producers[id] = st
+		a.producers[id] = st
 	}
 	st.lastTime = b.MaxTimestamp()
 	if b.Control() {
 		st.enter(epoch)
 		st.coordinator = end.CoordinatorEpoch
 		if st.txnFirst >= 0 {
-			p.state.txns.end(id, st.txnFirst, b.BaseOffset(), !end.Commit)
+			a.txns.end(id, st.txnFirst, b.BaseOffset(), !end.Commit)
 			st.txnFirst = -1
 		}
 		return
@@ -135,7 +133,7 @@ func (p *Partition) applyProducer(b record.Batch, data []byte) {
 	st.apply(epoch, s)
 	if b.Transactional() && st.txnFirst < 0 {
 		st.txnFirst = b.BaseOffset()
-		p.state.txns.begin(id, st.txnFirst)
+		a.txns.begin(id, st.txnFirst)
 	}
 }
 
@@ -158,68 +156,12 @@ func (p *Partition) AbortedTxns(from, to int64) ([]AbortedTxn, error) {
 		return nil, ErrOffsetOutOfRange
 	}
 	// Below the compacted offset no aborted record remains, and the markers may be gone too.
-	from = max(from, p.records().Cleaned().Offset)
+	from = max(from, p.records.Cleaned().Offset)
 	if from >= p.state.txns.floor || from >= to {
 		out := p.state.txns.overlapping(from, to)
 		p.mu.Unlock()
 		return out, nil
 	}
 	p.mu.Unlock()
-	return p.walkAborted(from, to)
-}
-
-// walkAborted computes AbortedTxns from the log. It scans the batch headers until it has seen the marker of every
-// transaction with a batch in the range.
-func (p *Partition) walkAborted(from, to int64) ([]AbortedTxn, error) {
-	hw := p.HighWatermark()
-	ranges, err := p.records().ReadOffsets(from, hw, 1, true)
-	if p.evicted(from, ranges, err) {
-		return nil, fmt.Errorf("aborted transactions from offset %d: %w", from, segment.ErrNotFound)
-	}
-	if err != nil || len(ranges) == 0 {
-		return nil, err
-	}
-	first := ranges[0].First
-	for i := range ranges {
-		ranges[i].Release()
-	}
-	var out []AbortedTxn
-	var fail error
-	undecided := map[int64]int64{}
-	err = p.records().Scan(first, func(e segment.Entry) bool {
-		if e.BaseOffset >= hw {
-			return false
-		}
-		if e.Type == segment.Batch {
-			switch b := record.Batch(e.Header); {
-			case b.Control():
-				at, ok := undecided[b.ProducerID()]
-				if !ok {
-					break
-				}
-				var data record.Batch
-				if data, fail = p.readFrame(e.Index); fail != nil {
-					return false
-				}
-				if end, ok := record.ParseEndTxn(data); ok {
-					delete(undecided, b.ProducerID())
-					if !end.Commit {
-						out = append(out, AbortedTxn{b.ProducerID(), at})
-					}
-				}
-			case b.Transactional() && e.BaseOffset < to:
-				if _, ok := undecided[b.ProducerID()]; !ok {
-					undecided[b.ProducerID()] = e.BaseOffset
-				}
-			}
-		}
-		return e.NextOffset < to || len(undecided) > 0
-	})
-	if fail != nil {
-		err = fail
-	}
-	if err != nil {
-		return nil, fmt.Errorf("aborted transactions from offset %d: %w", from, p.checkReadError(err))
-	}
-	return out, nil
+	return p.search.walkAborted(from, to)
 }

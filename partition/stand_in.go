@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"sync"
-	"time"
 )
 
 // A sleeping partition has no elected leader. One of its replicas, the stand-in, serves in the epoch of the last
@@ -13,112 +12,40 @@ import (
 
 // Stand makes a sleeping replica begin or cease to serve as the stand-in. It has no effect while Raft runs or is
 // being started.
-func (p *Partition) Stand(on bool) {
-	if p.Sleeping() == nil || p.sleep.held.Load() == on || p.sleep.starting.Load() {
+func (s *Sleep) Stand(on bool) {
+	if s.phase.Load() != phaseAsleep || s.standsIn() == on {
 		return
 	}
-	p.sleep.mu.Lock()
-	defer p.sleep.mu.Unlock()
-	at := p.Sleeping()
-	if at == nil || p.isClosing() || p.sleep.held.Load() == on {
+	s.transition.Lock()
+	defer s.transition.Unlock()
+	at := s.Point()
+	if at == nil || s.life.isClosing() || s.standsIn() == on {
 		return
 	}
-	if !on || p.failed() != nil {
-		p.setLeaderTerm(0)
+	if !on || s.life.failed() != nil {
+		s.replica.setLeaderTerm(0)
 		return
 	}
-	p.sleep.presumed.Store(&presumption{at: at})
-	p.mu.Lock()
-	p.beginLeadership(at.Term)
-	p.leader.ready = true // the whole log is applied (rule L3), so no barrier is needed
-	p.sleep.held.Store(true)
-	p.mu.Unlock()
-	p.setLeaderTerm(at.Term)
-}
-
-// LeadsSince reports whether this replica is the serving leader, and has been without interruption since it had the
-// given epoch. Sleeping and waking raise the epoch, but are no interruption. A replica that stands in twice at the
-// same sleep point has the same epoch and the same log both times, and LeadsSince does not tell the two apart. It takes
-// no lock.
-func (p *Partition) LeadsSince(epoch int32) bool {
-	now, ok := p.Leading()
-	return ok && epoch >= 0 && p.continues(uint64(epoch), uint64(now))
-}
-
-// continues reports whether the leadership that is now in the given term includes the term earlier.
-func (p *Partition) continues(earlier, term uint64) bool {
-	if earlier == term {
-		return true
-	}
-	first := p.firstTerm.Load()
-	return first != 0 && first <= earlier && earlier < term
-}
-
-// CheckEpoch compares a client's leader epoch with that of the serving leader, which it returns. Epoch -1 matches any
-// epoch, and so does an older epoch since which this replica has led (see LeadsSince). A stand-in also accepts the
-// epoch of its appointment.
-func (p *Partition) CheckEpoch(asked int32) (int32, error) {
-	epoch, err := p.serving()
-	if err != nil {
-		return -1, err
-	}
-	if asked >= 0 && (p.continues(uint64(asked), uint64(epoch)) || p.appointedSince(epoch, asked)) {
-		return epoch, nil
-	}
-	return epoch, checkEpoch(asked, epoch)
-}
-
-// presumption is what a leader assumes about followers that have not answered since the group slept.
-type presumption struct {
-	at    *SleepPoint
-	until time.Time // when the sleep ended; zero while it lasts
-}
-
-// replicaLag is Options.ReplicaLag, extended to the time in which the followers of a sleeping group send nothing. A
-// follower that was in sync counts as caught up until the end of the sleep, unless it is down or has failed.
-func (p *Partition) replicaLag(r Replica) (lag time.Duration, match uint64, ok bool) {
-	lag, match, ok = p.o.ReplicaLag(r)
-	if ok {
-		return lag, match, true
-	}
-	pr := p.sleep.presumed.Load()
-	if pr == nil || !pr.at.IsInSync(r) || !p.o.Host.Alive(r) || p.o.Host.Failed(r) {
-		return lag, match, false
-	}
-	if !pr.until.IsZero() {
-		lag = time.Since(pr.until)
-	}
-	return lag, max(match, pr.at.Index), true
-}
-
-// PresumedInSync reports whether a follower that has not answered since the group slept is assumed to be in sync.
-func (p *Partition) PresumedInSync(r Replica) bool {
-	if p.sleep.presumed.Load() == nil {
-		return false
-	}
-	if _, _, answered := p.o.ReplicaLag(r); answered {
-		return false
-	}
-	lag, _, ok := p.replicaLag(r)
-	return ok && lag <= p.o.ReplicaLagMax
+	s.followers.presumed.Store(&presumption{at: at})
+	s.replica.leadAsStandIn(at.Term)
 }
 
 // verifyStandIn is VerifyLeader for a stand-in. While the replica sleeps, a majority must confirm its term (rule L2).
 // The result again is true if the replica has changed its state meanwhile, so that the caller must start over.
-func (p *Partition) verifyStandIn(ctx context.Context) (again bool, err error) {
-	changed := p.Changed()
-	if !p.sleep.held.Load() {
+func (s *Sleep) verifyStandIn(ctx context.Context) (again bool, err error) {
+	changed := s.replica.Changed()
+	if !s.standsIn() {
 		return true, nil
 	}
 	var answer <-chan error
-	at := p.Sleeping()
+	at := s.Point()
 	if at != nil {
-		answer = p.o.Host.Confirm(at)
-		p.o.Host.SendQuestions()
+		answer = s.o.Host.Confirm(at)
+		s.o.Host.SendQuestions()
 	}
 	select {
 	case err := <-answer:
-		return p.confirmed(at, err)
+		return s.confirmed(at, err)
 	case <-changed:
 		return true, nil
 	case <-ctx.Done():
@@ -127,11 +54,11 @@ func (p *Partition) verifyStandIn(ctx context.Context) (again bool, err error) {
 }
 
 // confirmed interprets the result of SleepHost.Confirm, like verifyStandIn.
-func (p *Partition) confirmed(at *SleepPoint, result error) (again bool, err error) {
+func (s *Sleep) confirmed(at *SleepPoint, result error) (again bool, err error) {
 	switch {
 	case result == nil:
 		return false, nil
-	case p.Sleeping() != at: // this replica's own election may have raised the terms
+	case s.Point() != at: // this replica's own election may have raised the terms
 		return true, nil
 	}
 	return false, fmt.Errorf("%w: %w", ErrNotLeader, result)
@@ -152,7 +79,7 @@ func VerifyLeaders(ctx context.Context, partitions []*Partition) []error {
 	verifyAlone := func(i int) { others.Go(func() { errs[i] = partitions[i].VerifyLeader(ctx) }) }
 	for i, p := range partitions {
 		epoch, leads := p.Leading()
-		if at := p.Sleeping(); leads && at != nil {
+		if at := p.sleep.Point(); leads && at != nil {
 			checks = append(checks, check{i, epoch, at, p.o.Host.Confirm(at)})
 		} else {
 			verifyAlone(i)
@@ -165,7 +92,7 @@ func VerifyLeaders(ctx context.Context, partitions []*Partition) []error {
 		p := partitions[c.i]
 		select {
 		case result := <-c.answer:
-			again, err := p.confirmed(c.at, result)
+			again, err := p.sleep.confirmed(c.at, result)
 			switch {
 			case again:
 				verifyAlone(c.i)

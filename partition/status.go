@@ -1,14 +1,12 @@
 package partition
 
 import (
-	"fmt"
-	"slices"
-	"sync"
 	"time"
 
-	"github.com/balsa-broker/balsa/config"
-
 	"github.com/hashicorp/raft"
+
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
 // Status describes a replica, for describe commands, metrics and elections.
@@ -34,60 +32,7 @@ type Status struct {
 const never = 365 * 24 * time.Hour
 
 // Status returns the replica's status. The fields are not read atomically.
-func (p *Partition) Status() Status {
-	if p.mem != nil {
-		return p.memoryStatus()
-	}
-	s := Status{
-		Term: p.currentTerm(), Epoch: -1, FirstIndex: p.log.FirstIndex(), LastIndex: p.log.LastIndex(),
-		CommitIndex: p.Committed(), LogStart: p.LogStart(), HighWatermark: p.HighWatermark(),
-		LastStable: p.LastStableOffset(), LogEnd: p.log.NextOffset(), Size: p.log.Size(),
-		LocalStart: p.LocalStart(), TieredEnd: p.tier.list.Load().end(),
-	}
-	s.LastTerm, _ = p.log.Term(s.LastIndex)
-	s.Voters, s.Learners = p.members()
-	s.Epoch, s.Serving = p.Leading()
-	r := p.Raft()
-	s.Asleep = r == nil || p.Asleep()
-	switch {
-	case s.Asleep && s.Serving:
-		s.State, s.Leader, s.InSync = "leader", p.o.Self, p.inSyncVoters(s.Voters)
-	case s.Asleep:
-		s.State = "follower"
-	default:
-		p.addRaftStatus(&s, r)
-	}
-	if err := p.failed(); err != nil {
-		s.State, s.Err = "damaged", err.Error()
-	}
-	if p.isClosing() {
-		s.State = "closed"
-	}
-	return s
-}
-
-// addRaftStatus fills in the role and the leader of a running replica.
-func (p *Partition) addRaftStatus(s *Status, r *raft.Raft) {
-	_, id := r.LeaderWithID()
-	s.Leader, _ = ParseReplica(string(id))
-	switch r.State() {
-	case raft.Leader:
-		s.State = "leader"
-		s.InSync = p.inSyncVoters(s.Voters)
-	case raft.Candidate:
-		s.State = "candidate"
-	case raft.Follower:
-		s.State = "follower"
-	default:
-		s.State = "closed"
-	}
-	if s.State != "leader" {
-		s.LastContact = never
-		if t := r.LastContact(); !t.IsZero() {
-			s.LastContact = time.Since(t)
-		}
-	}
-}
+func (p *Partition) Status() Status { return p.engine.status() }
 
 // Summary is the cheap part of Status, for callers that examine thousands of partitions.
 type Summary struct {
@@ -98,101 +43,23 @@ type Summary struct {
 }
 
 // Summary does not wait for Raft and does not allocate. The fields are not read atomically.
-func (p *Partition) Summary() Summary {
-	if p.mem != nil {
-		return Summary{Size: p.mem.Size(), Leading: p.leading.Load() >= 0}
-	}
-	b := Summary{Size: p.log.Size()}
-	_, b.Leading = p.Leading()
-	if b.Leading && !p.Asleep() {
-		committed := p.Committed() // read before LastIndex; the commit index only grows
-		b.Uncommitted = max(p.log.LastIndex(), committed) - committed
-	}
-	return b
-}
-
-// ReplicaBacklog is the amount of the leader's log that another replica does not have.
-type ReplicaBacklog struct {
-	Replica Replica
-	Bytes   int64 // measured in the leader's files; the whole log if the replica has not answered
-}
-
-// ReplicaBacklogs returns, on the serving leader, how many bytes remain to be sent to each other replica. The figure
-// stays accurate under retention and compaction.
-func (p *Partition) ReplicaBacklogs() ([]ReplicaBacklog, error) {
-	if _, err := p.serving(); err != nil {
-		return nil, err
-	}
-	voters, learners := p.members()
-	var out []ReplicaBacklog
-	for _, r := range slices.Concat(voters, learners) {
-		if r == p.o.Self {
-			continue
-		}
-		bytes, err := p.log.SizeFrom(p.matchIndex(r) + 1)
-		if err != nil {
-			return nil, fmt.Errorf("%w: %w", ErrStorage, err)
-		}
-		out = append(out, ReplicaBacklog{r, bytes})
-	}
-	return out, nil
-}
-
-// matchIndex returns the index up to which another replica's log is known to match this one.
-func (p *Partition) matchIndex(r Replica) (match uint64) {
-	if p.o.ReplicaLag != nil {
-		_, match, _ = p.replicaLag(r)
-	}
-	return match
-}
+func (p *Partition) Summary() Summary { return p.engine.summary() }
 
 // SizeFrom returns the size in bytes of this replica's entries from index on.
 func (p *Partition) SizeFrom(index uint64) (int64, error) { return p.log.SizeFrom(index) }
 
-// Raft returns the Raft instance, for membership changes and elections. It is nil while the replica sleeps. Do not keep
-// it: a restart of the group replaces it. Use only TransferLeadership to transfer the leadership.
-func (p *Partition) Raft() *raft.Raft {
-	if g := p.group.Load(); g != nil {
-		return g.raft
-	}
-	return nil
-}
-
 func (p *Partition) currentTerm() uint64 {
-	if r := p.Raft(); r != nil {
+	if r := p.group.Raft(); r != nil {
 		return r.CurrentTerm()
 	}
 	return p.sleep.point.Load().Term
 }
 
 // Configuration returns the latest Raft configuration, whether the replica runs or sleeps.
-func (p *Partition) Configuration() raft.Configuration {
-	if p.mem != nil {
-		return UnwrittenPoint([]Replica{p.o.Self}).configuration()
-	}
-	if r := p.Raft(); r != nil {
-		return r.GetConfiguration().Configuration()
-	}
-	return p.sleep.point.Load().configuration()
-}
-
-// Voters returns the voters of the latest configuration.
-func (p *Partition) Voters() []Replica {
-	voters, _ := p.members()
-	return voters
-}
+func (p *Partition) Configuration() raft.Configuration { return p.engine.configuration() }
 
 // members returns the members of the latest configuration.
-func (p *Partition) members() (voters, learners []Replica) {
-	if p.mem != nil {
-		return []Replica{p.o.Self}, nil
-	}
-	r := p.Raft()
-	if r == nil {
-		return slices.Clone(p.sleep.point.Load().Voters), nil
-	}
-	return split(r.GetConfiguration().Configuration())
-}
+func (p *Partition) members() (voters, learners []Replica) { return p.engine.members() }
 
 // split divides a configuration into voters and learners.
 func split(c raft.Configuration) (voters, learners []Replica) {
@@ -210,66 +77,40 @@ func split(c raft.Configuration) (voters, learners []Replica) {
 	return voters, learners
 }
 
-// InSync returns the leader and the voters whose lag is within replica.lag.time.max.ms. Call it only on the leader.
-func (p *Partition) InSync() []Replica {
-	voters, _ := p.members()
-	return p.inSyncVoters(voters)
-}
-
-func (p *Partition) inSyncVoters(voters []Replica) []Replica {
-	var in []Replica
-	for _, v := range voters {
-		if v == p.o.Self || p.o.ReplicaLag == nil {
-			in = append(in, v)
-			continue
-		}
-		if lag, _, ok := p.replicaLag(v); ok && lag <= p.o.ReplicaLagMax {
-			in = append(in, v)
-		}
-	}
-	return in
-}
-
-// inSyncCache saves each append from checking every follower.
-type inSyncCache struct {
-	mu    sync.Mutex
-	at    time.Time
-	count int
-}
-
-const inSyncFor = 50 * time.Millisecond
-
-func (p *Partition) inSyncCount() int {
-	c := &p.inSync
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	now := time.Now()
-	if !c.at.IsZero() && now.Sub(c.at) <= inSyncFor {
-		return c.count
-	}
-	voters, _ := p.members()
-	c.count, c.at = len(p.inSyncVoters(voters)), time.Time{}
-	if c.count == len(voters) { // only a complete ISR is cached
-		c.at = now
-	}
-	return c.count
-}
-
-// replicasWith counts the voters that have the entry, including this replica.
-func (p *Partition) replicasWith(index uint64) int {
-	voters, _ := p.members()
-	n := 0
-	for _, v := range voters {
-		if v == p.o.Self || p.o.ReplicaLag == nil {
-			n++
-			continue
-		}
-		if _, match, ok := p.replicaLag(v); ok && match >= index {
-			n++
-		}
-	}
-	return n
-}
-
 // Config returns the topic's current settings.
 func (p *Partition) Config() config.Topic { return p.o.Config() }
+
+// LogPosition returns the position of an open replica. The fields are not read atomically.
+func (p *Partition) LogPosition() LogPosition {
+	s := LogPosition{
+		Term: p.currentTerm(), LastIndex: p.log.LastIndex(), LogEnd: p.log.NextOffset(), Known: p.HighWatermark(),
+		Flushed: p.o.Now(),
+	}
+	s.LastTerm, _ = p.log.Term(s.LastIndex)
+	if s.LastIndex == 0 && p.sleep.Unwritten() {
+		s.LastTerm, s.LastIndex = UnwrittenEpoch, 1 // the initial configuration
+	}
+	s.Voters, _ = p.members()
+	return s
+}
+
+// ConfigurationIndex returns the index of the last committed configuration. To change the members, read this index
+// first, then read the configuration, and pass the index to Raft. Raft rejects the change if the configuration has
+// changed in between.
+func (p *Partition) ConfigurationIndex() uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.state.confIndex
+}
+
+// Applied returns the index of the last applied entry.
+func (p *Partition) Applied() uint64 { return p.applied.Load() }
+
+// Dir returns the replica's directory, in which other packages may keep files that are derived from the log. Such files
+// are deleted with the replica. The caller must not create the directory. The name is empty for an in-memory partition.
+func (p *Partition) Dir() (fsys vfs.FS, name string) {
+	if !p.engine.durable() {
+		return nil, ""
+	}
+	return p.o.FS, p.o.Dir
+}

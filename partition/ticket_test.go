@@ -165,7 +165,7 @@ func checkProducers(t *testing.T, p *Partition, clients []*client) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("%d entries of term %d, %d voids and fences", p.LastIndex(), p.Raft().CurrentTerm(), voids)
+	t.Logf("%d entries of term %d, %d voids and fences", p.Group().LastIndex(), p.Group().Raft().CurrentTerm(), voids)
 	for _, k := range clients {
 		if next[k.id] != k.begin+int32(2*k.total) {
 			t.Errorf("producer %d: the log ends at sequence %d of %d", k.id, next[k.id], 2*k.total)
@@ -211,10 +211,10 @@ func TestRule15TicketsUnderFailingTransfers(t *testing.T) {
 					switch []int{0, 0, 0, 0, 1, 1, 1, 1, 3, 3, 3, 2}[rnd.IntN(12)] {
 					case 0: // a transfer that fails: the target is cut off
 						c.net.setCut(l.r, to.r, true)
-						_ = l.p.Raft().LeadershipTransferToServer(to.r.ServerID(), raft.ServerAddress(to.r.String())).Error()
+						_ = l.p.Group().Raft().LeadershipTransferToServer(to.r.ServerID(), raft.ServerAddress(to.r.String())).Error()
 						c.net.setCut(l.r, to.r, false)
 					case 1: // one that Raft does without draining
-						_ = l.p.Raft().LeadershipTransferToServer(to.r.ServerID(), raft.ServerAddress(to.r.String())).Error()
+						_ = l.p.Group().Raft().LeadershipTransferToServer(to.r.ServerID(), raft.ServerAddress(to.r.String())).Error()
 					case 2: // the leader is cut off, and another elected
 						for _, m := range c.members {
 							c.net.setCut(l.r, m.r, true)
@@ -263,7 +263,7 @@ func TestRule15FenceFindsDroppedAppends(t *testing.T) {
 		p.await(o, w)
 		p.leader.takeWaiting(o.since)
 		p.mu.Unlock()
-		p.wakeLoop()
+		p.wakeup.signal()
 		start := time.Now()
 		if r := w.Result(); !errors.Is(r.Err, ErrNotLeader) {
 			t.Fatalf("%+v", r)
@@ -284,7 +284,7 @@ func TestRule15EntriesWithoutTicketAreVoid(t *testing.T) {
 		c := newTestCluster(t, 1)
 		c.startAll()
 		l := c.leader()
-		f := l.p.Raft().Apply(batch(1, -1, 0, 0, "x"), time.Second)
+		f := l.p.Group().Raft().Apply(batch(1, -1, 0, 0, "x"), time.Second)
 		if err := f.Error(); err != nil {
 			t.Fatal(err)
 		}
@@ -403,7 +403,7 @@ func TestChangeMembersEndsWithTheGroup(t *testing.T) {
 		defer close(f.end)
 		done := make(chan error, 1)
 		go func() {
-			done <- m.p.ChangeMembers(t.Context(), func(*raft.Raft) raft.IndexFuture { return f })
+			done <- m.p.Group().ChangeMembers(t.Context(), func(*raft.Raft) raft.IndexFuture { return f })
 		}()
 		synctest.Wait()
 		c.stop(m)
@@ -454,7 +454,7 @@ func TestAppendsWhileTheDiskHangs(t *testing.T) {
 		}
 		gate.Store(nil)
 		close(hung)
-		c.until("the disk answers", func() bool { return !l.p.Stalled() })
+		c.until("the disk answers", func() bool { return !l.p.Group().Stalled() })
 		if r := l.p.Append(batch(1, 1, 0, 2, "c"), -1, time.Second).Result(); r.Err != nil || r.BaseOffset != 2 {
 			t.Errorf("%+v", r)
 		}

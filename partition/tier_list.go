@@ -1,10 +1,8 @@
 package partition
 
 import (
-	"encoding/binary"
 	"fmt"
 	"slices"
-	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/internal/binfields"
 	"github.com/balsa-broker/balsa/segment"
@@ -34,25 +32,6 @@ type tierList struct {
 	term, index uint64
 	objects     []tiered.Object // their offsets are consecutive
 	bytes       int64
-}
-
-// tierState is a replica's state for tiered storage.
-type tierState struct {
-	// list is nil until the first tier command is applied. It changes with Partition.mu held.
-	list atomic.Pointer[tierList]
-	// evictBelow is the offset below which local retention wants the segments deleted.
-	evictBelow atomic.Int64
-	reader     atomic.Pointer[tiered.Reader] // created by the first read from the store
-
-	// These belong to RepairTier.
-	repairs int             // counts its calls
-	differs map[uint64]bool // the objects whose bytes this replica cannot reproduce, by Object.Random
-}
-
-// reset replaces the state along with the log. Partition.mu must be held.
-func (s *tierState) reset(l *tierList) {
-	s.evictBelow.Store(0)
-	s.list.Store(l)
 }
 
 func (l *tierList) empty() bool { return l == nil || len(l.objects) == 0 }
@@ -107,29 +86,15 @@ func isTierCommand(command []byte) bool {
 	return len(command) > 0 && (command[0] == cmdUploaded || command[0] == cmdUntiered || command[0] == cmdReplaced)
 }
 
-// applyTierCommand applies a command for which isTierCommand is true.
-func (p *Partition) applyTierCommand(e segment.Entry) error {
-	var objects []tiered.Object
-	var err error
-	if e.Payload[0] != cmdUntiered {
-		objects, err = tiered.ParseList(e.Payload[1:])
-	} else if len(e.Payload) != 9 {
-		err = fmt.Errorf("%d bytes", len(e.Payload))
-	}
-	if err != nil {
-		return fmt.Errorf("%w: command %d: %w", ErrCorrupt, e.Payload[0], err)
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if e.Payload[0] == cmdUntiered {
-		p.moveLogStart(int64(binary.BigEndian.Uint64(e.Payload[1:])))
-	}
+// apply applies a command with its decoded objects, and reports whether the list has changed. The applied
+// records end at the offset end.
+func (t *Tier) apply(e segment.Entry, objects []tiered.Object, end int64) bool {
 	next := tierList{}
-	if l := p.tier.list.Load(); l != nil {
+	if l := t.list.Load(); l != nil {
 		next = *l
 	}
 	if e.Index <= next.index {
-		return nil // the list came with a snapshot, and already includes this command
+		return false // the list came with a snapshot, and already includes this command
 	}
 	next.term, next.index = e.Term, e.Index
 	if e.Payload[0] == cmdUntiered {
@@ -137,15 +102,14 @@ func (p *Partition) applyTierCommand(e segment.Entry) error {
 	}
 	for _, o := range objects {
 		if e.Payload[0] == cmdReplaced {
-			next.replace(&o, p.logStart.Load())
-		} else if p.continuesList(&next, &o) {
+			next.replace(&o, t.replica.replicatedStart())
+		} else if t.continuesList(&next, &o, end) {
 			// Earlier versions of the list share the array, but do not see the new element.
 			next.objects, next.bytes = append(next.objects, o), next.bytes+o.Size
 		}
 	}
-	p.tier.list.Store(&next)
-	p.watches.mark()
-	return nil
+	t.list.Store(&next)
+	return true
 }
 
 // replace puts an object in the place of the entry with the same offsets, not counting those below the log start. It
@@ -161,10 +125,10 @@ func (l *tierList) replace(o *tiered.Object, start int64) {
 }
 
 // continuesList reports whether an object may be added to a list (rule T2). Another leader may have uploaded the same
-// offsets first, or the log start may have passed them. mu must be held.
-func (p *Partition) continuesList(l *tierList, o *tiered.Object) bool {
-	start := p.logStart.Load()
-	if o.To <= start || o.To > p.state.next || len(l.objects) >= maxTieredObjects {
+// offsets first, or the log start may have passed them.
+func (t *Tier) continuesList(l *tierList, o *tiered.Object, end int64) bool {
+	start := t.replica.replicatedStart()
+	if o.To <= start || o.To > end || len(l.objects) >= maxTieredObjects {
 		return false
 	}
 	if l.empty() {
@@ -173,36 +137,25 @@ func (p *Partition) continuesList(l *tierList, o *tiered.Object) bool {
 	return o.From == l.end()
 }
 
-// moveLogStart advances the replicated log start, and drops the state below it. mu must be held.
-func (p *Partition) moveLogStart(offset int64) {
-	if offset > p.logStart.Load() {
-		p.logStart.Store(min(offset, p.state.next))
-		p.state.txns.prune(p.logStart.Load())
-		p.pruneTier()
-		p.watches.mark()
-	}
-}
-
-// pruneTier drops the objects below the log start from the list. mu must be held.
-func (p *Partition) pruneTier() {
-	l := p.tier.list.Load()
+// prune drops the objects below the log start from the list.
+func (t *Tier) prune() {
+	l := t.list.Load()
 	if l.empty() {
 		return
 	}
-	if n := tiered.Search(l.objects, p.logStart.Load()); n > 0 {
-		p.tier.list.Store(newTierList(l.term, l.index, slices.Clone(l.objects[n:])))
+	if n := tiered.Search(l.objects, t.replica.replicatedStart()); n > 0 {
+		t.list.Store(newTierList(l.term, l.index, slices.Clone(l.objects[n:])))
 	}
 }
 
-// rewindTier is called with each configuration entry. If the entry takes the place of one that the list includes, a
+// rewind is called with each configuration entry. If the entry takes the place of one that the list includes, a
 // recovery or a restore has cut the log there (safety rule 13). New records will reuse the offsets after the cut, so
-// the list is cut too. mu must be held.
-func (p *Partition) rewindTier(e segment.Entry) {
-	l := p.tier.list.Load()
+// the list is cut too, at the end of the applied records.
+func (t *Tier) rewind(e segment.Entry, cut int64) (changed bool) {
+	l := t.list.Load()
 	if l == nil || e.Index > l.index || e.Term <= l.term {
-		return
+		return false
 	}
-	cut := p.state.next
 	n := tiered.Search(l.objects, cut)
 	if n < len(l.objects) && l.objects[n].From < cut {
 		n++
@@ -211,38 +164,34 @@ func (p *Partition) rewindTier(e segment.Entry) {
 	if n > 0 {
 		objects[n-1].To = min(objects[n-1].To, cut)
 	}
-	p.tier.list.Store(newTierList(e.Term, e.Index, objects))
-	p.watches.mark()
-	p.pruneTier()
+	t.list.Store(newTierList(e.Term, e.Index, objects))
+	t.prune()
+	return true
 }
 
-// TieredObjects returns the applied list of objects, which the caller must not modify. It does no I/O.
-func (p *Partition) TieredObjects() []tiered.Object {
-	if l := p.tier.list.Load(); l != nil {
+// Objects returns the applied list of objects, which the caller must not modify. It does no I/O.
+func (t *Tier) Objects() []tiered.Object {
+	if l := t.list.Load(); l != nil {
 		return slices.Clip(l.objects)
 	}
 	return nil
 }
 
-// storedStart returns the offset from which all records are in the local files or in the object store.
-func (p *Partition) storedStart() int64 {
-	// The list reaches the first file before that file's predecessors are deleted, so it must be read second.
-	local := p.fileStart.Load()
-	if l := p.tier.list.Load(); !l.empty() && l.end() >= local {
+// storedStart returns the offset from which all records are in the local files or in the object store. The files
+// begin at local. The list reaches the first file before that file's predecessors are deleted, so it is read second.
+func (t *Tier) storedStart(local int64) int64 {
+	if l := t.list.Load(); !l.empty() && l.end() >= local {
 		return min(local, l.objects[0].From)
 	}
 	return local
 }
 
-// LocalStart returns the lowest offset that may be read without the object store.
-func (p *Partition) LocalStart() int64 { return max(p.logStart.Load(), p.fileStart.Load()) }
-
 // mayTier reports whether the partition is of a kind that can be tiered. A state machine needs local records.
-func (p *Partition) mayTier() bool { return p.mem == nil && p.o.Machine == nil }
+func (t *Tier) mayTier() bool { return t.o.Machine == nil }
 
-// LastTiered returns the last offset in the object store and its leader epoch, or -1, -1.
-func (p *Partition) LastTiered() (offset int64, epoch int32) {
-	l := p.tier.list.Load()
+// Last returns the last offset in the object store and its leader epoch, or -1, -1.
+func (t *Tier) Last() (offset int64, epoch int32) {
+	l := t.list.Load()
 	if l.empty() {
 		return -1, -1
 	}

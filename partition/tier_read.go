@@ -29,20 +29,20 @@ var (
 
 // evicted reports whether a local read has missed the batch at offset because it is only in the object store. The other
 // arguments are the result of that read.
-func (p *Partition) evicted(offset int64, ranges []segment.Range, err error) bool {
-	return len(ranges) == 0 && !p.tier.list.Load().empty() && (err == nil || errors.Is(err, segment.ErrNotFound)) &&
-		offset < p.log.StartOffset() && offset >= p.LogStart()
+func (t *Tier) evicted(offset int64, ranges []segment.Range, err error) bool {
+	return len(ranges) == 0 && !t.list.Load().empty() && (err == nil || errors.Is(err, segment.ErrNotFound)) &&
+		offset < t.log.StartOffset() && offset >= t.replica.LogStart()
 }
 
-// tierReader returns the partition's reader of objects.
-func (p *Partition) tierReader() (*tiered.Reader, error) {
-	if p.o.TierCache == nil {
+// openReader returns the partition's reader of objects.
+func (t *Tier) openReader() (*tiered.Reader, error) {
+	if t.o.TierCache == nil {
 		return nil, fmt.Errorf("%w: %w", ErrRemote, remote.ErrNotConfigured)
 	}
-	if p.tier.reader.Load() == nil {
-		p.tier.reader.CompareAndSwap(nil, p.o.TierCache.NewReader(p.notifyChanged, p.logger))
+	if t.reader.Load() == nil {
+		t.reader.CompareAndSwap(nil, t.o.TierCache.NewReader(t.replica.notifyChanged, t.logger))
 	}
-	return p.tier.reader.Load(), nil
+	return t.reader.Load(), nil
 }
 
 // tierError converts the error of a read at offset.
@@ -53,16 +53,16 @@ func tierError(offset int64, err error) error {
 	return fmt.Errorf("%w at offset %d: %w", ErrRemote, offset, err)
 }
 
-// readTier reads from the list of objects. If the result has no parts and its Next is greater than q.Offset, the caller
+// read reads from the list of objects. If the result has no parts and its Next is greater than q.Offset, the caller
 // must continue there.
-func (p *Partition) readTier(q tiered.Query) (tiered.Result, error) {
-	reader, err := p.tierReader()
+func (t *Tier) read(q tiered.Query) (tiered.Result, error) {
+	reader, err := t.openReader()
 	if err != nil {
 		return tiered.Result{}, err
 	}
-	list := p.TieredObjects()
+	list := t.Objects()
 	if len(list) == 0 || q.Offset < list[0].From || q.Offset >= list[len(list)-1].To {
-		if q.Offset < p.LogStart() { // the list has changed since the caller checked
+		if q.Offset < t.replica.LogStart() { // the list has changed since the caller checked
 			return tiered.Result{}, ErrOffsetOutOfRange
 		}
 		return tiered.Result{}, tierError(q.Offset, errors.New("no object has this offset"))
@@ -71,41 +71,10 @@ func (p *Partition) readTier(q tiered.Query) (tiered.Result, error) {
 	return res, tierError(q.Offset, err)
 }
 
-// readEvicted is readRanges for an offset that is only in the object store.
-func (p *Partition) readEvicted(r ReadRequest, res ReadResult, limit int64) (ReadResult, error) {
-	if r.MaxBytes <= 0 && !r.MinOne {
-		res.More = true
-		return res, nil
-	}
-	read, err := p.readTier(tiered.Query{
-		Offset: r.Offset, Limit: limit, MaxBytes: r.MaxBytes, MinOne: r.MinOne, Aborted: r.ReadCommitted,
-		AheadUntil: p.LocalStart(),
-	})
-	switch {
-	case errors.Is(err, ErrDownloading):
-		res.Downloading = true
-		return res, nil
-	case err != nil:
-		return p.offsets(), err
-	case len(read.Parts) == 0 && read.Next > r.Offset && read.Next < limit:
-		r.Offset = read.Next
-		return p.readRanges(r, res, limit)
-	}
-	for _, part := range read.Parts {
-		res.Ranges = append(res.Ranges, segment.Range{
-			File: blockFile{bytes.NewReader(part.Data)}, Len: len(part.Data),
-			Release: part.Release, NextOffset: part.Next,
-		})
-		res.Bytes += len(part.Data)
-	}
-	res.Aborted, res.More = abortedOf(read), read.Next < limit && (res.Bytes > 0 || !r.MinOne)
-	return res, nil
-}
-
 // readEvictedBatch is ReadBatch for an offset that is only in the object store. Later blocks are downloaded in advance,
 // up to the offset aheadUntil.
-func (p *Partition) readEvictedBatch(offset, end, aheadUntil int64, buf []byte) (record.Batch, error) {
-	read, err := p.readTier(tiered.Query{Offset: offset, Limit: end, MinOne: true, AheadUntil: aheadUntil})
+func (t *Tier) readEvictedBatch(offset, end, aheadUntil int64, buf []byte) (record.Batch, error) {
+	read, err := t.read(tiered.Query{Offset: offset, Limit: end, MinOne: true, AheadUntil: aheadUntil})
 	switch {
 	case err != nil:
 		return nil, err
@@ -113,14 +82,14 @@ func (p *Partition) readEvictedBatch(offset, end, aheadUntil int64, buf []byte) 
 		defer read.Parts[0].Release()
 		return append(buf[:0], read.Parts[0].Data...), nil
 	case read.Next > offset:
-		return p.ReadBatch(read.Next, end, buf)
+		return t.replica.ReadBatch(read.Next, end, buf)
 	}
 	return nil, ErrOffsetOutOfRange
 }
 
-// abortedInTier returns the aborted transactions that may include the evicted batch at offset.
-func (p *Partition) abortedInTier(offset int64) ([]AbortedTxn, error) {
-	read, err := p.readTier(tiered.Query{Offset: offset, Limit: math.MaxInt64, MinOne: true, Aborted: true})
+// aborted returns the aborted transactions that may include the evicted batch at offset.
+func (t *Tier) aborted(offset int64) ([]AbortedTxn, error) {
+	read, err := t.read(tiered.Query{Offset: offset, Limit: math.MaxInt64, MinOne: true, Aborted: true})
 	for _, part := range read.Parts {
 		part.Release()
 	}
@@ -134,14 +103,14 @@ func abortedOf(read tiered.Result) (aborted []AbortedTxn) {
 	return aborted
 }
 
-// awaitTier calls read until it returns something other than ErrDownloading.
-func (p *Partition) awaitTier(ctx context.Context, read func() error) error {
+// await calls read until it returns something other than ErrDownloading.
+func (t *Tier) await(ctx context.Context, read func() error) error {
 	for {
-		changed := p.Changed()
+		changed := t.replica.Changed()
 		if err := read(); !errors.Is(err, ErrDownloading) {
 			return err
 		}
-		if p.isClosing() || p.failed() != nil {
+		if t.life.isClosing() || t.life.failed() != nil {
 			return ErrClosed
 		}
 		select {
@@ -153,8 +122,8 @@ func (p *Partition) awaitTier(ctx context.Context, read func() error) error {
 }
 
 // evictedEpoch returns the leader epoch of an offset that is only in the object store, or -1 if it is not known.
-func (p *Partition) evictedEpoch(offset int64) int32 {
-	list := p.TieredObjects()
+func (t *Tier) evictedEpoch(offset int64) int32 {
+	list := t.Objects()
 	if i := tiered.Search(list, offset); i < len(list) && list[i].From <= offset {
 		return list[i].EpochAt(offset)
 	}
@@ -163,8 +132,8 @@ func (p *Partition) evictedEpoch(offset int64) int32 {
 
 // mayLackObjects reports whether a follower's LogStart may be too high, because the follower has restarted and has not
 // applied the commands yet that cover its evicted segments. It must then not report an offset as out of range.
-func (p *Partition) mayLackObjects(offset int64) bool {
-	return offset >= p.logStart.Load() && (p.tier.list.Load() != nil || p.o.Config().Tier.Enabled)
+func (t *Tier) mayLackObjects(offset int64) bool {
+	return offset >= t.replica.replicatedStart() && (t.list.Load() != nil || t.o.Config().Tier.Enabled)
 }
 
 // blockFile presents downloaded batches as a read-only vfs.File.

@@ -17,18 +17,18 @@ import (
 // confirmations limits the concurrent requests of one call of confirmStored.
 const confirmations = 16
 
-// TierDamage returns the damage that this replica knows of, in the order of offsets. It does no I/O.
-func (p *Partition) TierDamage() []TierDamage {
-	if r := p.tier.reader.Load(); r != nil {
-		return r.Damaged(p.TieredObjects(), p.LogStart())
+// Damage returns the damage that this replica knows of, in the order of offsets. It does no I/O.
+func (t *Tier) Damage() []TierDamage {
+	if r := t.reader.Load(); r != nil {
+		return r.Damaged(t.Objects(), t.replica.LogStart())
 	}
 	return nil
 }
 
 // intactEnd returns the offset up to which the list covers the local records with objects that have no known damage.
-func (p *Partition) intactEnd(l *tierList) int64 {
-	for _, d := range p.TierDamage() {
-		if o := d.Object(); o.To > p.LocalStart() {
+func (t *Tier) intactEnd(l *tierList) int64 {
+	for _, d := range t.Damage() {
+		if o := d.Object(); o.To > t.replica.LocalStart() {
 			return min(o.From, l.end()) // a repair needs all records of the object
 		}
 	}
@@ -36,28 +36,28 @@ func (p *Partition) intactEnd(l *tierList) int64 {
 }
 
 // confirmStored returns nil if the store now has the objects of the local records below an offset.
-func (p *Partition) confirmStored(ctx context.Context, l *tierList, below int64) error {
-	reader, err := p.tierReader()
+func (t *Tier) confirmStored(ctx context.Context, l *tierList, below int64) error {
+	reader, err := t.openReader()
 	if err != nil || l.empty() {
 		return err
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(confirmations)
-	from := p.LocalStart()
+	from := t.replica.LocalStart()
 	for i := tiered.Search(l.objects, from); i < len(l.objects) && max(l.objects[i].From, from) < below; i++ {
 		group.Go(func() error { return reader.Confirm(ctx, &l.objects[i]) })
 	}
 	return group.Wait()
 }
 
-// CheckTier downloads the objects whose names are in suspects, and records their damage. It examines all of them
+// Check downloads the objects whose names are in suspects, and records their damage. It examines all of them
 // that have local records, and a limited number of the others.
-func (p *Partition) CheckTier(ctx context.Context, suspects map[string]bool) error {
-	objects := p.TieredObjects()
+func (t *Tier) Check(ctx context.Context, suspects map[string]bool) error {
+	objects := t.Objects()
 	if len(objects) == 0 || len(suspects) == 0 {
 		return nil
 	}
-	reader, err := p.tierReader()
+	reader, err := t.openReader()
 	if err != nil {
 		return err
 	}
@@ -70,24 +70,24 @@ func (p *Partition) CheckTier(ctx context.Context, suspects map[string]bool) err
 		case err == nil:
 		case !errors.Is(err, tiered.ErrDamaged):
 			return err
-		case o.To <= p.LocalStart():
+		case o.To <= t.replica.LocalStart():
 			left--
 		}
 	}
 	return nil
 }
 
-// RepairTier uploads the damaged objects again whose records are local, and forgets damage that others have repaired.
+// Repair uploads the damaged objects again whose records are local, and forgets damage that others have repaired.
 // An object keeps its name if this replica can reproduce its bytes, which also repairs the backups that refer to it.
 // Otherwise the leader replaces it, if mayReplace is set. Calls must not overlap.
-func (p *Partition) RepairTier(ctx context.Context, store remote.Store, cluster string, mayReplace bool) error {
-	reader, err := p.tierReader()
+func (t *Tier) Repair(ctx context.Context, store remote.Store, cluster string, mayReplace bool) error {
+	reader, err := t.openReader()
 	if err != nil {
 		return err
 	}
 	var local, evicted []TierDamage
-	for _, d := range p.TierDamage() {
-		if max(d.Object().From, p.LogStart()) >= p.LocalStart() {
+	for _, d := range t.Damage() {
+		if max(d.Object().From, t.replica.LogStart()) >= t.replica.LocalStart() {
 			local = append(local, d)
 		} else {
 			evicted = append(evicted, d)
@@ -96,7 +96,7 @@ func (p *Partition) RepairTier(ctx context.Context, store remote.Store, cluster 
 	for i := range local {
 		d := &local[i]
 		if err = reader.Recheck(ctx, d); errors.Is(err, tiered.ErrDamaged) {
-			if err = p.uploadAgain(ctx, store, cluster, d.Object(), mayReplace); err == nil {
+			if err = t.uploadAgain(ctx, store, cluster, d.Object(), mayReplace); err == nil {
 				err = reader.Recheck(ctx, d)
 			}
 		}
@@ -105,9 +105,9 @@ func (p *Partition) RepairTier(ctx context.Context, store remote.Store, cluster 
 		}
 	}
 	// A loss that lasts costs one request for each call. The calls take turns through the objects.
-	p.tier.repairs++
+	t.repairs++
 	for i := range evicted {
-		if err := reader.Recheck(ctx, &evicted[(p.tier.repairs+i)%len(evicted)]); errors.Is(err, tiered.ErrDamaged) {
+		if err := reader.Recheck(ctx, &evicted[(t.repairs+i)%len(evicted)]); errors.Is(err, tiered.ErrDamaged) {
 			break
 		} else if err != nil {
 			return err
@@ -117,28 +117,28 @@ func (p *Partition) RepairTier(ctx context.Context, store remote.Store, cluster 
 }
 
 // uploadAgain stores the local records of a lost object, unless only another replica can do so.
-func (p *Partition) uploadAgain(ctx context.Context, store remote.Store, cluster string, lost *tiered.Object,
+func (t *Tier) uploadAgain(ctx context.Context, store remote.Store, cluster string, lost *tiered.Object,
 	mayReplace bool,
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, remote.Grace/2) // as in Upload
 	defer cancel()
-	_, leads := p.Leading()
+	_, leads := t.replica.Leading()
 	mayReplace = mayReplace && leads
-	if lost.To > p.LastStableOffset() || !slices.Contains(p.TieredObjects(), *lost) ||
-		(p.tier.differs[lost.Random] && !mayReplace) {
+	if lost.To > t.replica.LastStableOffset() || !slices.Contains(t.Objects(), *lost) ||
+		(t.differs[lost.Random] && !mayReplace) {
 		return nil
 	}
-	origin := tiered.Origin{Cluster: cluster, Topic: p.o.TopicID, Partition: p.o.ID}
-	up, err := tiered.Rebuild(ctx, p.uploadSource(), origin, lost, max(lost.From, p.LogStart()))
+	origin := tiered.Origin{Cluster: cluster, Topic: t.o.TopicID, Partition: t.o.ID}
+	up, err := tiered.Rebuild(ctx, t.uploadSource(), origin, lost, max(lost.From, t.replica.LogStart()))
 	if err != nil {
 		return err
 	}
 	same := up.Object == *lost
 	if !same && !mayReplace {
-		if p.tier.differs == nil {
-			p.tier.differs = map[uint64]bool{}
+		if t.differs == nil {
+			t.differs = map[uint64]bool{}
 		}
-		p.tier.differs[lost.Random] = true
+		t.differs[lost.Random] = true
 		return nil
 	}
 	err = store.Put(ctx, up.Object.Key(), up.Body())
@@ -147,10 +147,10 @@ func (p *Partition) uploadAgain(ctx context.Context, store remote.Store, cluster
 		err = store.Put(ctx, up.Object.Key(), up.Body())
 	}
 	if err == nil && !same {
-		err = p.proposeTier(ctx, tiered.AppendList([]byte{cmdReplaced}, []tiered.Object{up.Object}))
+		err = t.propose(ctx, tiered.AppendList([]byte{cmdReplaced}, []tiered.Object{up.Object}))
 	}
 	if err == nil {
-		p.logger.Warn("Uploaded lost tiered records again", "object", up.Object.Key(), "from", up.Object.From,
+		t.logger.Warn("Uploaded lost tiered records again", "object", up.Object.Key(), "from", up.Object.From,
 			"to", up.Object.To-1)
 	}
 	return err

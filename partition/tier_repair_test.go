@@ -24,7 +24,7 @@ func TestRuleT3LostObjectKeepsItsSegments(t *testing.T) {
 			c.fill(l, 1, 0, 2)
 			c.appendTxn(l, txnBatch(1, 2, 0, 0, "aborted"))
 			c.converge()
-			testkit.Must(t, c.members[1].p.roll()) // inside the first object
+			testkit.Must(t, c.members[1].p.store.roll()) // inside the first object
 			c.mark(l, Marker{ProducerID: 2})
 			c.fill(l, 1, 2, 20)
 			s.upload(l)
@@ -36,10 +36,10 @@ func TestRuleT3LostObjectKeepsItsSegments(t *testing.T) {
 				_, err := l.p.DeleteRecords(t.Context(), 1)
 				testkit.Must(t, err)
 			}
-			want, lost := answers(t, l.p), l.p.TieredObjects()[0]
+			want, lost := answers(t, l.p), l.p.Tier().Objects()[0]
 			refused := func(cause error) {
 				t.Helper()
-				_, err := l.p.Evict(t.Context(), 1<<40)
+				_, err := l.p.Tier().Evict(t.Context(), 1<<40)
 				if synctest.Wait(); !errors.Is(err, cause) || l.p.LocalStart() != l.p.LogStart() {
 					t.Fatalf("%+v: the eviction gives %v: %+v", x, err, l.p.Status())
 				}
@@ -52,15 +52,15 @@ func TestRuleT3LostObjectKeepsItsSegments(t *testing.T) {
 			refused(nil) // the damage is known now
 
 			renamed := x.otherLeader || x.trimmed
-			testkit.Must(t, l.p.RepairTier(t.Context(), s.faulty, "cluster", false))
-			if d := l.p.TierDamage(); renamed != (len(d) == 1) || l.p.TieredObjects()[0] != lost {
+			testkit.Must(t, l.p.Tier().Repair(t.Context(), s.faulty, "cluster", false))
+			if d := l.p.Tier().Damage(); renamed != (len(d) == 1) || l.p.Tier().Objects()[0] != lost {
 				t.Fatalf("%+v: without a new name, the damage is %+v", x, d)
 			}
-			testkit.Must(t, l.p.RepairTier(t.Context(), s.faulty, "cluster", true))
+			testkit.Must(t, l.p.Tier().Repair(t.Context(), s.faulty, "cluster", true))
 			s.archive(l)
 			c.sameState()
-			if got := answers(t, l.p); !slices.Equal(got, want) || len(l.p.TierDamage()) > 0 {
-				t.Errorf("%+v: the damage is %+v, and reads give %.500s", x, l.p.TierDamage(), fmt.Sprint(got))
+			if got := answers(t, l.p); !slices.Equal(got, want) || len(l.p.Tier().Damage()) > 0 {
+				t.Errorf("%+v: the damage is %+v, and reads give %.500s", x, l.p.Tier().Damage(), fmt.Sprint(got))
 			}
 			c.stopAll()
 		})
@@ -73,7 +73,7 @@ func TestRuleT3NewReplicaCopiesWhatTheStoreLacks(t *testing.T) {
 			c, s, l := tieredCluster(t, 1)
 			c.fill(l, 1, 0, 20)
 			s.upload(l)
-			lost := l.p.TieredObjects()[1]
+			lost := l.p.Tier().Objects()[1]
 			testkit.Must(t, s.memory.Delete(t.Context(), lost.Key()))
 			s.faulty.Set(remotetest.Fault{Hang: hangs})
 			synctest.Wait() // checkpoints are written in the background
@@ -100,7 +100,7 @@ func TestFutureTimestampDoesNotKeepSegmentsLocal(t *testing.T) {
 			_, err := l.p.Retain(t.Context())
 			testkit.Must(t, err)
 			s.upload(l)
-			_, err = l.p.Evict(t.Context(), 0)
+			_, err = l.p.Tier().Evict(t.Context(), 0)
 			testkit.Must(t, err)
 		}
 		if synctest.Wait(); l.p.LocalStart() != 1 || !bytes.Equal(wholeLog(t, l.p), want) {

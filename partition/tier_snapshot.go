@@ -9,42 +9,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// baseCheckpoint returns the checkpoint from which a new replica starts, and its bytes. It returns nil if a replica
-// must start at entry 1. Normally this is the checkpoint below the log's first entry. With short set, it is the newest
-// checkpoint before a segment whose predecessors are all in the object store.
-//
-// The checkpoint carries the present list of objects, because its own list may end before its offset (rule T3).
-func (p *Partition) baseCheckpoint(short bool) (*checkpoint, []byte, error) {
-	first := p.log.FirstIndex()
-	list := p.tier.list.Load() // read second, so that it reaches the first segment
-	if index, offset := p.shortIndex(list); short && index >= first && p.maySkip(list, offset) {
-		c, body, err := p.checkpointWith(index, list)
-		if err == nil {
-			return c, body, nil
-		}
-		p.logger.Warn("cannot start a replica after the tiered records", "error", err)
-	}
-	if first <= 1 {
-		return nil, nil, nil
-	}
-	c, body, err := p.checkpointWith(first-1, list)
-	if err != nil && p.isLost(first-1, err) {
-		p.firstCheckpointLost(err)
-	}
-	return c, body, err
-}
-
 // shortIndex returns the index of the newest durable checkpoint before a segment that intact objects reach, or 0. It
 // also returns that segment's base offset.
-func (p *Partition) shortIndex(list *tierList) (index uint64, offset int64) {
-	if list.empty() || !p.o.Config().Tier.Enabled {
+func (t *Tier) shortIndex(list *tierList) (index uint64, offset int64) {
+	if list.empty() || !t.o.Config().Tier.Enabled {
 		return 0, 0
 	}
-	segments, end := p.log.Segments(), p.intactEnd(list)
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	segments, end := t.log.Segments(), t.intactEnd(list)
 	for _, s := range slices.Backward(segments) {
-		if s.BaseOffset <= end && s.FirstIndex > 1 && p.checkpoints.durable[s.FirstIndex-1] {
+		if s.BaseOffset <= end && s.FirstIndex > 1 && t.checkpoints.has(s.FirstIndex-1) {
 			return s.FirstIndex - 1, s.BaseOffset
 		}
 	}
@@ -56,20 +29,10 @@ const skipTimeout = 5 * time.Second
 
 // maySkip reports whether another replica may do without the local records below an offset. A move ends by deleting the
 // old replicas, so it needs the same evidence as an eviction (rule T3).
-func (p *Partition) maySkip(list *tierList, offset int64) bool {
+func (t *Tier) maySkip(list *tierList, offset int64) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), skipTimeout)
 	defer cancel()
-	return p.confirmStored(ctx, list, offset) == nil
-}
-
-// checkpointWith reads a checkpoint, and replaces its list of objects if the given list is newer.
-func (p *Partition) checkpointWith(index uint64, list *tierList) (*checkpoint, []byte, error) {
-	c, body, err := readCheckpoint(p.o.FS, p.o.Dir, index, checkpointSuffix)
-	if err != nil || list == nil || (c.tier != nil && c.tier.term >= list.term && c.tier.index > list.index) {
-		return c, body, err
-	}
-	c.tier, c.sections[sectionTier] = list, list.encode()
-	return c, c.encode(), nil
+	return t.confirmStored(ctx, list, offset) == nil
 }
 
 // sendShortSnapshot is called when a follower has rejected an AppendEntries. Raft sends a snapshot only for entries
@@ -85,11 +48,11 @@ func (g *guardedTransport) sendShortSnapshot(id raft.ServerID, to raft.ServerAdd
 	if list.empty() || resp.Term != q.Term || !(empty || cannotStore(q, resp)) || !p.o.ShortMoves() {
 		return nil
 	}
-	index, offset := p.shortIndex(list)
-	if index <= resp.LastLog || !p.maySkip(list, offset) {
+	index, offset := p.tier.shortIndex(list)
+	if index <= resp.LastLog || !p.tier.maySkip(list, offset) {
 		return nil
 	}
-	c, body, err := p.checkpointWith(index, list)
+	c, body, err := p.checkpoints.readWith(index, list)
 	if err != nil {
 		p.logger.Warn("cannot start a replica after the tiered records", "error", err)
 		return nil

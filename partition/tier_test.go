@@ -67,8 +67,8 @@ func (s *tierStore) configure(change func(*config.Topic)) {
 // upload uploads everything that is due.
 func (s *tierStore) upload(m *member) {
 	s.c.t.Helper()
-	for m.p.UploadDue(false) {
-		_, err := m.p.Upload(context.Background(), s.faulty, "cluster", false)
+	for m.p.Tier().UploadDue(false) {
+		_, err := m.p.Tier().Upload(context.Background(), s.faulty, "cluster", false)
 		testkit.Must(s.c.t, err)
 	}
 }
@@ -77,7 +77,7 @@ func (s *tierStore) upload(m *member) {
 func (s *tierStore) evict(members ...*member) {
 	s.c.t.Helper()
 	for _, m := range members {
-		_, err := m.p.Evict(context.Background(), 1<<40)
+		_, err := m.p.Tier().Evict(context.Background(), 1<<40)
 		testkit.Must(s.c.t, err)
 	}
 	synctest.Wait()
@@ -204,7 +204,7 @@ func TestTieredReadsEqualLocalReads(t *testing.T) {
 				switch i {
 				case 50:
 					s.upload(l)
-					testkit.Must(t, c.members[1].p.roll())
+					testkit.Must(t, c.members[1].p.store.roll())
 					l = c.members[1]
 					c.elect(l)
 				case 100:
@@ -256,19 +256,19 @@ func TestRuleT1OnlyClosedAndStableSegmentsAreUploaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s, l := tieredCluster(t, 1)
 		c.fill(l, 1, 0, 2)
-		if l.p.UploadDue(true) {
+		if l.p.Tier().UploadDue(true) {
 			t.Error("the active segment is due")
 		}
 		c.appendTxn(l, txnBatch(1, 2, 0, 0, "open"))
 		c.fill(l, 1, 2, 20)
-		if l.p.UploadDue(true) {
+		if l.p.Tier().UploadDue(true) {
 			t.Error("a segment with an open transaction is due")
 		}
 		c.mark(l, Marker{ProducerID: 2})
-		pending := l.p.TierStatus()
+		pending := l.p.Tier().Status()
 		s.upload(l)
 		segments := l.p.log.Segments()
-		if now := l.p.TierStatus(); now.End != segments[len(segments)-1].BaseOffset || now.PendingBytes != 0 ||
+		if now := l.p.Tier().Status(); now.End != segments[len(segments)-1].BaseOffset || now.PendingBytes != 0 ||
 			pending.PendingBytes < now.Bytes/2 || pending.PendingSince.IsZero() {
 			t.Errorf("before the uploads: %+v; after them: %+v", pending, now)
 		}
@@ -282,7 +282,7 @@ func TestRuleT1DamagedSegmentIsNotUploaded(t *testing.T) {
 		first := l.p.log.Segments()[0]
 		testkit.Must(t, c.disks[l].Flip(first.Path, first.Size-10, 1))
 		l.dead = true
-		_, err := l.p.Upload(t.Context(), s.faulty, "cluster", false)
+		_, err := l.p.Tier().Upload(t.Context(), s.faulty, "cluster", false)
 		if !IsDamage(err) || !IsDamage(l.p.Err()) || len(s.memory.Objects("")) > 0 {
 			t.Errorf("the upload gives %v, and the replica has the error %v", err, l.p.Err())
 		}
@@ -298,24 +298,24 @@ func TestRuleT2OnlyContinuingObjectsCount(t *testing.T) {
 		}
 		reject := func(o tiered.Object) {
 			t.Helper()
-			was := l.p.TieredObjects()
-			testkit.Must(t, l.p.proposeTier(t.Context(), encodeUploaded(o)))
-			if now := l.p.TieredObjects(); !slices.Equal(was, now) {
+			was := l.p.Tier().Objects()
+			testkit.Must(t, l.p.tier.propose(t.Context(), encodeUploaded(o)))
+			if now := l.p.Tier().Objects(); !slices.Equal(was, now) {
 				t.Fatalf("the offsets %d to %d were added to %+v", o.From, o.To, was)
 			}
 		}
 		reject(object(5, 10))
 
 		s.faulty.Set(remotetest.Fault{Err: remote.ErrDown, Applied: true})
-		if _, err := l.p.Upload(t.Context(), s.faulty, "cluster", false); !errors.Is(err, remote.ErrDown) {
+		if _, err := l.p.Tier().Upload(t.Context(), s.faulty, "cluster", false); !errors.Is(err, remote.ErrDown) {
 			t.Fatal(err)
 		}
-		if s.evict(l); l.p.TierStatus().Objects != 0 || l.p.LocalStart() != 0 {
+		if s.evict(l); l.p.Tier().Status().Objects != 0 || l.p.LocalStart() != 0 {
 			t.Fatalf("a failed upload counts: %+v", l.p.Status())
 		}
 		s.faulty.Set(remotetest.Fault{})
 		s.upload(l)
-		end := l.p.TierStatus().End
+		end := l.p.Tier().Status().End
 		for _, o := range []tiered.Object{object(0, end), object(end-1, end+1), object(end+1, end+2), object(end, 21)} {
 			reject(o)
 		}
@@ -330,20 +330,20 @@ func TestRuleT3OnlyUploadedSegmentsAreEvicted(t *testing.T) {
 		c, s, l := tieredCluster(t, 1)
 		c.fill(l, 1, 0, 40)
 		for range 3 {
-			_, err := l.p.Upload(t.Context(), s.faulty, "cluster", false)
+			_, err := l.p.Tier().Upload(t.Context(), s.faulty, "cluster", false)
 			testkit.Must(t, err)
 		}
-		objects := l.p.TieredObjects()
-		if freed, err := l.p.Evict(t.Context(), 0); freed != 0 || err != nil {
+		objects := l.p.Tier().Objects()
+		if freed, err := l.p.Tier().Evict(t.Context(), 0); freed != 0 || err != nil {
 			t.Fatalf("without local retention, %d bytes are evicted: %v", freed, err)
 		}
-		_, err := l.p.Evict(t.Context(), 1)
+		_, err := l.p.Tier().Evict(t.Context(), 1)
 		testkit.Must(t, err)
 		if synctest.Wait(); l.p.LocalStart() != objects[0].To {
 			t.Errorf("for one byte, the files now begin at offset %d", l.p.LocalStart())
 		}
 		s.configure(func(c *config.Topic) { c.Tier.LocalBytes = 0 })
-		freed, err := l.p.Evict(t.Context(), 0)
+		freed, err := l.p.Tier().Evict(t.Context(), 0)
 		testkit.Must(t, err)
 		if synctest.Wait(); l.p.LocalStart() != objects[2].To || l.p.LogStart() != 0 || freed > 2*1000 {
 			t.Errorf("the list ends at offset %d: %+v", objects[2].To, l.p.Status())
@@ -382,7 +382,7 @@ func (c *powered) join(l *member) *member {
 	c.mu.Unlock()
 	c.members = append(c.members, m)
 	c.start(m)
-	testkit.Must(c.t, l.p.Raft().AddNonvoter(m.r.ServerID(), raft.ServerAddress(m.r.String()), 0, 0).Error())
+	testkit.Must(c.t, l.p.Group().Raft().AddNonvoter(m.r.ServerID(), raft.ServerAddress(m.r.String()), 0, 0).Error())
 	return m
 }
 
@@ -406,7 +406,7 @@ func TestNewReplicaSkipsTieredRecords(t *testing.T) {
 			c.fill(l, 1, 40, 10)
 			want, begin := wholeLog(t, l.p), l.p.LocalStart()
 			if x.short {
-				begin = l.p.TierStatus().End
+				begin = l.p.Tier().Status().End
 			}
 			synctest.Wait() // checkpoints are written in the background
 			m := c.join(l)
@@ -415,7 +415,7 @@ func TestNewReplicaSkipsTieredRecords(t *testing.T) {
 			if m.p.LocalStart() != begin || m.p.LogStart() != 0 {
 				t.Errorf("%+v: the files should begin at offset %d: %+v", x, begin, m.p.Status())
 			}
-			testkit.Must(t, l.p.Raft().AddVoter(m.r.ServerID(), raft.ServerAddress(m.r.String()), 0, 0).Error())
+			testkit.Must(t, l.p.Group().Raft().AddVoter(m.r.ServerID(), raft.ServerAddress(m.r.String()), 0, 0).Error())
 			c.converge()
 			c.stop(m)
 			c.start(m)
@@ -437,7 +437,7 @@ func TestRuleT3SnapshotCarriesThePresentList(t *testing.T) {
 		old := c.members[1]
 		c.fill(l, 1, 0, 13)
 		c.converge()
-		testkit.Must(t, old.p.roll()) // inside a segment of the leader
+		testkit.Must(t, old.p.store.roll()) // inside a segment of the leader
 		want := wholeLog(t, l.p)
 		c.fill(l, 1, 13, 20)
 		s.upload(l)
@@ -445,18 +445,18 @@ func TestRuleT3SnapshotCarriesThePresentList(t *testing.T) {
 		segments := old.p.log.Segments()
 		at := segments[slices.IndexFunc(segments, func(s segment.Segment) bool { return s.BaseOffset == 13 })]
 		synctest.Wait()
-		snapshot, body, err := old.p.checkpointWith(at.FirstIndex-1, old.p.tier.list.Load())
+		snapshot, body, err := old.p.checkpoints.readWith(at.FirstIndex-1, old.p.tier.list.Load())
 		testkit.Must(t, err)
 		c.stopAll()
 
 		m := &member{r: Replica{Node: 3, ID: 300}, votes: raft.NewInmemStore()}
 		c.equip(m, 3)
 		c.members = []*member{m}
-		testkit.Must(t, c.start(m).install(snapshot, body))
+		testkit.Must(t, c.start(m).checkpoints.install(snapshot, body))
 		c.stop(m)
 		testkit.Must(t, Recover(c.options(m), snapshot.term+10, snapshot.term, snapshot.index))
 		c.start(m)
-		if got := wholeLog(t, c.leader().p); !bytes.Equal(got, want) || m.p.TierStatus().End != 13 {
+		if got := wholeLog(t, c.leader().p); !bytes.Equal(got, want) || m.p.Tier().Status().End != 13 {
 			t.Fatalf("%d of %d bytes are left: %+v", len(got), len(want), m.p.Status())
 		}
 		for range 20 {
@@ -517,7 +517,7 @@ func TestRuleT7UnreadableObjectIsNotOutOfRange(t *testing.T) {
 		c, s, l := tieredCluster(t, 1)
 		c.fill(l, 1, 0, 20)
 		s.archive(l)
-		lost := l.p.TieredObjects()[0]
+		lost := l.p.Tier().Objects()[0]
 		testkit.Must(t, s.memory.Delete(t.Context(), lost.Key()))
 		_, _, fetchErr := fetchTiered(l.p, ReadRequest{})
 		if !errors.Is(fetchErr, ErrRemote) {
@@ -530,13 +530,13 @@ func TestRuleT7UnreadableObjectIsNotOutOfRange(t *testing.T) {
 				t.Errorf("the error is %v, and the replica's is %v", err, l.p.Err())
 			}
 		}
-		d := l.p.TierStatus().Damaged
+		d := l.p.Tier().Status().Damaged
 		if len(d) != 1 || d[0].Key != lost.Key() || d[0].From != 0 || d[0].To != lost.To {
 			t.Errorf("the damage is %+v", d)
 		}
 		_, err := l.p.DeleteRecords(t.Context(), lost.To)
 		testkit.Must(t, err)
-		if wholeLog(t, l.p); len(l.p.TierStatus().Damaged) > 0 {
+		if wholeLog(t, l.p); len(l.p.Tier().Status().Damaged) > 0 {
 			t.Error("deleted records are still reported")
 		}
 	})
@@ -551,7 +551,7 @@ func TestRuleT6NothingLocalWaitsForTheStore(t *testing.T) {
 		s.faulty.Set(remotetest.Fault{Hang: true})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go func(p *Partition) { _, _ = p.Upload(ctx, s.faulty, "cluster", false) }(l.p)
+		go func(p *Partition) { _, _ = p.Tier().Upload(ctx, s.faulty, "cluster", false) }(l.p)
 		synctest.Wait()
 		began := time.Now()
 		res, err := l.p.Read(ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1, MinOne: true})
@@ -578,7 +578,7 @@ func TestRetentionDropsObjects(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		s.archive(l)
-		objects := l.p.TieredObjects()
+		objects := l.p.Tier().Objects()
 		retain := func(wantStart int64, change func(*config.Topic)) {
 			t.Helper()
 			s.configure(change)
@@ -589,12 +589,12 @@ func TestRetentionDropsObjects(t *testing.T) {
 			}
 			c.converge()
 			c.sameState()
-			left := l.p.TieredObjects()
+			left := l.p.Tier().Objects()
 			if l.p.LogStart() != wantStart || (len(left) > 0 && left[0].From != wantStart) {
 				t.Fatalf("the log should start at offset %d: %+v, %+v", wantStart, l.p.Status(), left)
 			}
 		}
-		size := l.p.tieredSize(l.p.tier.list.Load())
+		size := l.p.tier.size(l.p.tier.list.Load())
 		retain(0, func(c *config.Topic) { c.RetentionBytes = size - objects[0].Size + 1 })
 		retain(objects[0].To, func(c *config.Topic) { c.RetentionBytes-- })
 		age := time.Since(time.UnixMilli(objects[2].MaxTime - 1))
@@ -619,14 +619,14 @@ func TestDisablingTierDropsTheList(t *testing.T) {
 		s.upload(l)
 		s.configure(func(c *config.Topic) { c.Tier.Enabled = false })
 		local := l.p.LocalStart()
-		if s.evict(l); l.p.UploadDue(true) || l.p.LogStart() != 0 || l.p.LocalStart() != local {
+		if s.evict(l); l.p.Tier().UploadDue(true) || l.p.LogStart() != 0 || l.p.LocalStart() != local {
 			t.Fatalf("without a confirmation: %+v", l.p.Status())
 		}
 		s.configure(func(c *config.Topic) { c.Tier.DeleteOnDisable = true })
 		s.upload(l)
 		c.converge()
 		c.sameState()
-		if l.p.LogStart() != local || len(l.p.TieredObjects()) > 0 {
+		if l.p.LogStart() != local || len(l.p.Tier().Objects()) > 0 {
 			t.Errorf("the log should start at offset %d: %+v", local, l.p.Status())
 		}
 		want := wholeLog(t, l.p)
@@ -647,16 +647,16 @@ func TestCopyLagDelaysUploads(t *testing.T) {
 			b.SetLogAppendTime(time.Now().UnixMilli())
 			c.append(l, b)
 		}
-		if l.p.UploadDue(false) || !l.p.UploadDue(true) {
+		if l.p.Tier().UploadDue(false) || !l.p.Tier().UploadDue(true) {
 			t.Error("a new segment must be due only if the disk is short of space")
 		}
 		s.configure(func(c *config.Topic) { c.Tier.CopyLagBytes = 1000 })
-		if s.upload(l); l.p.TierStatus().Objects != 1 {
-			t.Errorf("by size: %+v", l.p.TierStatus())
+		if s.upload(l); l.p.Tier().Status().Objects != 1 {
+			t.Errorf("by size: %+v", l.p.Tier().Status())
 		}
 		time.Sleep(time.Minute)
-		if s.upload(l); l.p.TierStatus().PendingBytes != 0 {
-			t.Errorf("by time: %+v", l.p.TierStatus())
+		if s.upload(l); l.p.Tier().Status().PendingBytes != 0 {
+			t.Errorf("by time: %+v", l.p.Tier().Status())
 		}
 	})
 }
@@ -672,7 +672,7 @@ func TestOnceCompactedLogIsTiered(t *testing.T) {
 			c.append(l, b.Build())
 		}
 		synctest.Wait()
-		_, err := l.p.Clean(cleaner(1 << 20))
+		_, err := l.p.Compactor().Clean(cleaner(1 << 20))
 		testkit.Must(t, err)
 		want := wholeLog(t, l.p)
 		if !l.p.log.HasGapFrom(1) {
@@ -712,7 +712,7 @@ func TestRuleL5TieringOfASleepingPartition(t *testing.T) {
 					if due := m.p.Due(); !due.IsZero() && !due.After(time.Now()) {
 						_, retainErr := m.p.Retain(t.Context())
 						s.upload(m)
-						_, evictErr := m.p.Evict(t.Context(), 0)
+						_, evictErr := m.p.Tier().Evict(t.Context(), 0)
 						testkit.Must(t, errors.Join(retainErr, evictErr))
 					}
 				}
@@ -728,7 +728,7 @@ func TestRuleL5TieringOfASleepingPartition(t *testing.T) {
 				t.Errorf("%s is due at %v: %+v", m.r, m.p.Due(), m.p.Status())
 			}
 		}
-		if !bytes.Equal(wholeLog(t, l.p), want) || l.p.Sleeping() == nil {
+		if !bytes.Equal(wholeLog(t, l.p), want) || l.p.Sleep().Point() == nil {
 			t.Errorf("the read has woken the partition, or has another result: %+v", l.p.Status())
 		}
 		if woken := maintain(5 * time.Hour); woken != 3 || l.p.LogStart() != 1 || !l.p.Due().IsZero() {
@@ -746,13 +746,13 @@ func TestEvictionWhileFallingAsleepStaysDue(t *testing.T) {
 		c.fill(l, 1, 0, 10)
 		s.upload(l)
 		c.untilAsleep(c.members...)
-		l.p.setPhase(phaseStopping)
+		l.p.sleep.phase.Store(phaseStopping)
 		s.evict(l)
-		l.p.setPhase(phaseAsleep)
+		l.p.sleep.phase.Store(phaseAsleep)
 		if due := l.p.Due(); due.IsZero() || due.After(time.Now()) {
 			t.Errorf("the deletion is due at %v", due)
 		}
-		if s.evict(l); l.p.LocalStart() != l.p.TierStatus().End || !l.p.Due().IsZero() {
+		if s.evict(l); l.p.LocalStart() != l.p.Tier().Status().End || !l.p.Due().IsZero() {
 			t.Errorf("due at %v: %+v", l.p.Due(), l.p.Status())
 		}
 	})
@@ -765,7 +765,7 @@ func TestTieredSegmentWithSeveralBlocks(t *testing.T) {
 		s.configure(func(c *config.Topic) { c.SegmentBytes = 4 << 20 })
 		for i := range int32(50) {
 			c.appendTxn(l, txnBatch(1, 1, 0, i, strings.Repeat("x", 100<<10)))
-			testkit.Must(t, l.p.proposeTier(t.Context(), encodeLogStart(0)))
+			testkit.Must(t, l.p.tier.propose(t.Context(), encodeLogStart(0)))
 			if i%7 == 0 {
 				c.mark(l, Marker{ProducerID: 1, Commit: i%2 == 1})
 			}

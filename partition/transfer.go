@@ -1,11 +1,9 @@
 package partition
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -18,9 +16,9 @@ import (
 // and keep later ones (safety rule 15). After a failure, appends resume in a new ticket epoch.
 func (p *Partition) TransferLeadership(ctx context.Context, r Replica) error {
 	p.mu.Lock()
-	for p.sleep.held.Load() {
+	for p.sleep.standsIn() {
 		p.mu.Unlock()
-		if err := p.Wake(ctx); err != nil {
+		if err := p.sleep.Wake(ctx); err != nil {
 			return err
 		}
 		p.mu.Lock()
@@ -53,27 +51,8 @@ func (p *Partition) TransferLeadership(ctx context.Context, r Replica) error {
 	}
 	p.leader.refence = true
 	p.leader.fenceSent = p.leader.fenceSent.Add(-fenceEvery)
-	p.wakeLoop()
+	p.wakeup.signal()
 	return err
-}
-
-// ChangeMembers submits one membership change to Raft, and returns when it is committed. It also returns when the group
-// stops, because Raft may then never complete the future.
-func (p *Partition) ChangeMembers(ctx context.Context, change func(*raft.Raft) raft.IndexFuture) error {
-	g := p.group.Load()
-	if g == nil {
-		return ErrNotLeader
-	}
-	done := make(chan error, 1)
-	go func() { done <- g.await(change(g.raft)) }()
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-g.ended:
-		return ErrClosed
-	}
 }
 
 // transferLimit limits a leadership transfer, during which appends wait, regardless of the caller's context.
@@ -100,11 +79,11 @@ func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error 
 			return ErrClosed
 		}
 	}
-	g := p.group.Load()
+	g := p.group.running.Load()
 	if g == nil {
 		return nil // the leadership was lost, and the replica has since fallen asleep
 	}
-	target, err := p.transferTarget(r)
+	target, err := p.followers.transferTarget(r)
 	if err != nil {
 		return err
 	}
@@ -124,7 +103,7 @@ func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error 
 	case <-p.life.closing:
 		return ErrClosed
 	}
-	p.wakeLoop()
+	p.wakeup.signal()
 	if err != nil {
 		return fmt.Errorf("hand over leadership to %s: %w", target, err)
 	}
@@ -175,19 +154,4 @@ func (p *Partition) awaitCaughtUp(ctx context.Context, target Replica, term uint
 			return false, ErrClosed
 		}
 	}
-}
-
-// transferTarget checks that r is another voter. If r is zero, it chooses the voter with the highest match index.
-func (p *Partition) transferTarget(r Replica) (Replica, error) {
-	voters, _ := p.members()
-	voters = slices.DeleteFunc(voters, func(v Replica) bool { return v == p.o.Self })
-	switch {
-	case slices.Contains(voters, r):
-		return r, nil
-	case r != Replica{}:
-		return Replica{}, fmt.Errorf("partition: cannot transfer the leadership to %s: it is not another voter", r)
-	case len(voters) == 0:
-		return Replica{}, errors.New("partition: there is no other voter")
-	}
-	return slices.MaxFunc(voters, func(a, b Replica) int { return cmp.Compare(p.matchIndex(a), p.matchIndex(b)) }), nil
 }

@@ -99,10 +99,10 @@ func (p *Partition) guarded(g TxnGuard, st *producer, o *proposal) bool {
 		g.marks >= p.leader.droppedMarker && (st == nil || g.marks >= st.marked)
 }
 
-// voidGuards invalidates the producer's existing TxnGuards when a transaction marker is submitted. mu must be held.
-func (p *Partition) voidGuards(st *producer) {
-	p.leader.markers++
-	st.marked = p.leader.markers
+// voidGuards invalidates the producer's existing TxnGuards when a transaction marker is submitted.
+func (l *leaderState) voidGuards(st *producer) {
+	l.markers++
+	st.marked = l.markers
 }
 
 // dropProducer removes a producer's state, while keeping its invalidated guards invalid. mu must be held.
@@ -145,7 +145,7 @@ type ProducerState struct {
 
 // Producers returns the applied state of all known producers, sorted by ID. On a follower it may be stale.
 func (p *Partition) Producers() ([]ProducerState, error) {
-	if err := p.failed(); err != nil {
+	if err := p.life.failed(); err != nil {
 		return nil, err
 	}
 	p.mu.Lock()
@@ -166,4 +166,20 @@ func (p *Partition) Producers() ([]ProducerState, error) {
 	p.mu.Unlock()
 	slices.SortFunc(out, func(a, b ProducerState) int { return cmp.Compare(a.ID, b.ID) })
 	return out, nil
+}
+
+// knownProducers returns the IDs of the applied producers, and the base offsets of their remembered batches.
+func (p *Partition) knownProducers() (ids, batches map[int64]bool) {
+	ids, batches = map[int64]bool{}, map[int64]bool{}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for id, st := range p.state.producers {
+		if st.known {
+			ids[id] = true
+			for _, b := range st.batches[:st.n] {
+				batches[b.offset] = true
+			}
+		}
+	}
+	return ids, batches
 }

@@ -15,8 +15,20 @@ import (
 // during a round wait for the next round, because a check that began before a call does not prove that the replica
 // still leads.
 type verifier struct {
+	*env
+	replica  interface{ Deposed() bool }
+	instance *atomic.Pointer[instance]
+	standsIn func() bool
+	acks     ackTracker
+
 	mu            sync.Mutex
 	running, next *verifyRound
+}
+
+func (v *verifier) busy() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.running != nil
 }
 
 type verifyRound struct {
@@ -26,42 +38,17 @@ type verifyRound struct {
 
 // VerifyLeader asks a majority to confirm that this replica is still the leader. Concurrent calls share one check. It
 // does not wake a sleeping partition.
-func (p *Partition) VerifyLeader(ctx context.Context) error {
-	epoch, err := p.serving()
-	if err != nil || p.mem != nil {
-		return err
-	}
-	r := p.joinRound()
-	for ; r == nil; r = p.joinRound() {
-		again, err := p.verifyStandIn(ctx)
-		if err == nil && (p.isClosing() || !p.LeadsSince(epoch)) {
-			err = ErrNotLeader
-		}
-		if err != nil || !again {
-			return err
-		}
-	}
-	if err := p.awaitRound(ctx, r); err != nil {
-		return err
-	}
-	if r.err != nil {
-		return fmt.Errorf("%w: %w", ErrNotLeader, r.err)
-	}
-	if !p.LeadsSince(epoch) {
-		return ErrNotLeader
-	}
-	return nil
-}
+func (p *Partition) VerifyLeader(ctx context.Context) error { return p.engine.verifyLeader(ctx) }
 
 // awaitRound returns nil when the round has a result.
-func (p *Partition) awaitRound(ctx context.Context, r *verifyRound) error {
-	for !p.Deposed() {
+func (v *verifier) awaitRound(ctx context.Context, r *verifyRound) error {
+	for !v.replica.Deposed() {
 		select {
 		case <-r.done:
 			return nil
 		case <-ctx.Done():
 			return fmt.Errorf("%w: no majority confirmed the leader: %w", ErrTimedOut, ctx.Err())
-		case <-p.life.closing:
+		case <-v.life.closing:
 			return ErrClosed
 		case <-time.After(DeposedPoll):
 		}
@@ -71,11 +58,10 @@ func (p *Partition) awaitRound(ctx context.Context, r *verifyRound) error {
 
 // joinRound returns a round that begins after the call, or nil on a stand-in. A leader does not fall asleep during a
 // round.
-func (p *Partition) joinRound() *verifyRound {
-	v := &p.verify
+func (v *verifier) joinRound() *verifyRound {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if p.sleep.held.Load() {
+	if v.standsIn() {
 		return nil
 	}
 	r := v.next
@@ -83,7 +69,7 @@ func (p *Partition) joinRound() *verifyRound {
 		r = &verifyRound{done: make(chan struct{})}
 		if v.running == nil {
 			v.running = r
-			go p.verifyRounds(r)
+			go v.verifyRounds(r)
 		} else {
 			v.next = r
 		}
@@ -95,11 +81,11 @@ var errGroupEnded = errors.New("the group ended")
 
 // verifyOnce returns nil when a majority of the voters has accepted a request that was sent after the call. Raft's own
 // check is not enough: it also counts learners, and responses that were already in transit.
-func (p *Partition) verifyOnce(g *group) error {
+func (v *verifier) verifyOnce(g *instance) error {
 	if g == nil {
 		return errGroupEnded
 	}
-	w, term := &p.acks, g.raft.CurrentTerm()
+	w, term := &v.acks, g.raft.CurrentTerm()
 	since := w.asked.Load()
 	answer := make(chan error, 1)
 	go func() { answer <- g.await(g.raft.VerifyLeader()) }()
@@ -112,7 +98,7 @@ func (p *Partition) verifyOnce(g *group) error {
 		return errGroupEnded
 	}
 	for {
-		if w.majority(g.raft.GetConfiguration().Configuration(), p.o.Self.ServerID(), term, since) {
+		if w.majority(g.raft.GetConfiguration().Configuration(), v.o.Self.ServerID(), term, since) {
 			return nil
 		}
 		if g.raft.State() != raft.Leader || g.raft.CurrentTerm() != term {
@@ -181,10 +167,9 @@ func (w *ackTracker) majority(c raft.Configuration, self raft.ServerID, term, si
 
 // verifyRounds runs the leadership check r, and then the checks that were requested meanwhile. Raft may never answer
 // during its shutdown, so a check also ends when the group stops, and VerifyLeader also returns on Close.
-func (p *Partition) verifyRounds(r *verifyRound) {
-	v := &p.verify
+func (v *verifier) verifyRounds(r *verifyRound) {
 	for r != nil {
-		r.err = p.verifyOnce(p.group.Load())
+		r.err = v.verifyOnce(v.instance.Load())
 		close(r.done)
 		v.mu.Lock()
 		r, v.next = v.next, nil

@@ -108,7 +108,7 @@ func (w *Watch) Stop() {
 // less than half of its time limit, or has not begun, needs at least the other half to stall.
 func (w *Watch) Steady() bool {
 	p, watcher := w.on, w.watcher
-	if p.mem != nil {
+	if !p.engine.durable() {
 		return true
 	}
 	half := p.o.Timing.Heartbeat / 2 // the limit for creating the files is longer

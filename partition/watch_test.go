@@ -79,7 +79,7 @@ func TestWatcherMissesNoChange(t *testing.T) {
 }
 
 func TestWatcherExpiresWhileTheDiskHangs(t *testing.T) {
-	p := &Partition{o: Options{DiskHung: new(atomic.Bool), Timing: Timing{Heartbeat: time.Hour}}}
+	p := newPartition(Options{DiskHung: new(atomic.Bool), Timing: Timing{Heartbeat: time.Hour}})
 	r := newWatchingReader(p)
 	if !r.watch.Steady() || r.Expired() {
 		t.Error("a healthy replica must be read again")

@@ -48,7 +48,7 @@ func (r *Replica) Partition() *partition.Partition { return r.Running.Load() }
 // group returns nil if the replica is not open.
 func (r *Replica) group() Group {
 	if p := r.Partition(); p != nil {
-		return p
+		return p.Group()
 	}
 	return r.Controller
 }

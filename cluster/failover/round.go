@@ -55,7 +55,7 @@ func (f *Driver) round(ctx context.Context, batch []*orphan) {
 	for _, g := range groups {
 		stands := f.conclude(g)
 		if p := g.o.r.Partition(); p != nil && isElecting(g.voters, g.answers) {
-			p.ElectionContinues()
+			p.Sleep().ElectionContinues()
 		}
 		if p := g.o.r.group(); p != nil && isElecting(g.voters, g.answers) && isSaving(g.answers) {
 			p.YieldToElection()

@@ -51,7 +51,7 @@ func openReplica(t *testing.T, disk *crashfs.FS, voters ...partition.Replica) (*
 	p, err := partition.Open(partition.Options{
 		Topic: "topic", TopicID: [16]byte{1}, Self: r1, Dir: "/data/topic-0", FS: disk, Sync: segment.NewSyncer(0),
 		Votes: raft.NewInmemStore(), Bootstrap: voters, Logger: slog.New(slog.DiscardHandler),
-		NewTransport: func(*partition.Partition) (raft.Transport, error) { return trans, nil },
+		NewTransport: func(*partition.Group) (raft.Transport, error) { return trans, nil },
 		Config: func() config.Topic {
 			return config.Topic{SegmentBytes: 1 << 20, SegmentAge: time.Hour, IndexIntervalBytes: 4096, MaxMessageBytes: 1 << 20, MinInsyncReplicas: 1, Fsync: true}
 		},
@@ -128,7 +128,7 @@ func TestCandidateSkipsTheTermsOfItsVoters(t *testing.T) {
 func TestWinnerDoesNotStandAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, _ := openReplica(t, crashfs.New(1), r1)
-		for p.Raft().State() != raft.Leader {
+		for p.Group().Raft().State() != raft.Leader {
 			time.Sleep(time.Second)
 		}
 		net := &elections{answer: func() error { return nil }}
@@ -200,8 +200,8 @@ func TestReplicaThatStoresNothingIsNoCandidate(t *testing.T) {
 					}
 					return nil
 				})
-				last := p.LastIndex()
-				term, _ := p.Term(last)
+				last := p.Group().LastIndex()
+				term, _ := p.Group().Term(last)
 				q := &raft.AppendEntriesRequest{
 					RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(r2.ServerID()), Addr: []byte(r2.String())},
 					Term:      term + 1, PrevLogEntry: last, PrevLogTerm: term, Entries: []*raft.Log{{Index: last + 1, Term: term + 1, Type: raft.LogNoop}},

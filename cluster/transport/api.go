@@ -16,7 +16,7 @@ type CommitObserver interface {
 	LeaderCommitted(index uint64)
 }
 
-// Group is the transport's view of one Raft group's log. partition.Partition and the controller group implement it.
+// Group is the transport's view of one Raft group's log. partition.Group and the controller group implement it.
 // Once the group is registered, all methods may be called concurrently with Raft. They must answer from memory, except
 // for EncodeEntries and WipeForSnapshot.
 type Group interface {

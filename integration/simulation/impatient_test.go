@@ -237,7 +237,7 @@ func (o *impatientOperator) checkCopies(stopping *Broker, ends [operatorPartitio
 		for _, b := range o.c.Brokers {
 			p, ok := nodeOf(b).Partition(o.topic.ID, int32(part))
 			here := func(v partition.Replica) bool { return v.Node == b.ID }
-			if ok && b != stopping && p.Status().LogEnd >= end && slices.ContainsFunc(p.Voters(), here) {
+			if ok && b != stopping && p.Status().LogEnd >= end && slices.ContainsFunc(p.Group().Voters(), here) {
 				have = append(have, b.ID)
 			}
 		}

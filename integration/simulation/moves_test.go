@@ -108,7 +108,7 @@ func (c *Cluster) stateOfMove(topic meta.TopicID, from int32) moveState {
 	if mp.Reassign == nil {
 		return moveState{}
 	}
-	return moveState{len(p.Configuration().Servers), len(p.Voters()), len(mp.Reassign.Adding) == 0, b.ID != from}
+	return moveState{len(p.Configuration().Servers), len(p.Group().Voters()), len(mp.Reassign.Adding) == 0, b.ID != from}
 }
 
 // isMoving reports whether a running broker knows of a move of the topic.

@@ -125,7 +125,7 @@ func (r *rest) awaitSleep(topics ...*meta.Topic) error {
 				return fmt.Errorf("%s: %w", t.Name, err)
 			}
 			for _, node := range t.Partitions[0].Members() {
-				if p, err := r.c.replica(node, t.ID, 0); err != nil || p.Sleeping() == nil {
+				if p, err := r.c.replica(node, t.ID, 0); err != nil || p.Sleep().Point() == nil {
 					return cmp.Or(err, fmt.Errorf("the replica of %s on broker %d does not sleep", t.Name, node))
 				}
 			}

@@ -79,8 +79,8 @@ func checkReplica(n *cluster.Node, topic meta.TopicID, part int32, acked int64) 
 	if !ok {
 		return ""
 	}
-	at, s := p.Sleeping(), p.Status()
-	if at != nil && at == p.Sleeping() && s.Err == "" && s.HighWatermark != s.LogEnd {
+	at, s := p.Sleep().Point(), p.Status()
+	if at != nil && at == p.Sleep().Point() && s.Err == "" && s.HighWatermark != s.LogEnd {
 		return fmt.Sprintf("it sleeps with the high watermark %d and the log end %d", s.HighWatermark, s.LogEnd)
 	}
 	if _, leads := p.Leading(); !leads {

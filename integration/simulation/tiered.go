@@ -56,7 +56,7 @@ func (l *Load) checkStore() (r StoreReport, err error) {
 			if err != nil {
 				return err
 			}
-			status := p.TierStatus()
+			status := p.Tier().Status()
 			if status.PendingBytes > 0 || len(status.Damaged) > 0 {
 				return fmt.Errorf("stuck: partition %d is not tiered: %+v", part, status)
 			}

@@ -90,7 +90,7 @@ func (s *Server) addReplicas(to []kmsg.DescribeLogDirsResponseDirTopic, t *meta.
 		}
 		st := p.Status()
 		rp.Size, rp.OffsetLag = st.Size, max(0, st.HighWatermark-st.LogEnd)
-		if lacks, err := p.ReplicaBacklogs(); err == nil && len(lacks) > 0 {
+		if lacks, err := p.Followers().Backlogs(); err == nil && len(lacks) > 0 {
 			rp.UnknownTags.Set(api.ReplicaLagTag, encodeLacks(lacks))
 		}
 		rt.Partitions = append(rt.Partitions, rp)

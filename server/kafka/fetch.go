@@ -301,7 +301,7 @@ func (c *fetchCall) readOne(img *meta.Image, r *fetchResult, used int) {
 		return
 	}
 	c.watch(r, local)
-	if p.offset > local.HighWatermark() && local.Asleep() && !local.Mirrored() { // a mirror waits (rule M10)
+	if p.offset > local.HighWatermark() && local.Sleep().Asleep() && !local.Mirror().Mirrored() { // a mirror waits (rule M10)
 		c.beyond = append(c.beyond, beyondEnd{topic: t, result: r, local: local})
 		return
 	}

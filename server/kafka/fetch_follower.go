@@ -47,7 +47,7 @@ func (c *fetchCall) routeByRack(
 	case !known: // this broker may be isolated, and another replica may know the leader
 		return c.redirectToAnyReplica(img, t, r)
 	case p.currentEpoch < 0: // older clients send -1
-	case p.currentEpoch < leader.Epoch && (local == nil || !local.OnlyWokenSince(p.currentEpoch, leader.Epoch)):
+	case p.currentEpoch < leader.Epoch && (local == nil || !local.Sleep().OnlyWokenSince(p.currentEpoch, leader.Epoch)):
 		r.code = protocol.FencedLeaderEpoch
 		r.leader, r.hasHint = c.hints.add(t.ID, p.partition)
 		return true

@@ -139,10 +139,10 @@ func (s *Server) listOffset(ctx context.Context, t *meta.Topic, rp *kmsg.ListOff
 		out.Offset = p.LocalStart()
 		out.LeaderEpoch = p.EpochAt(out.Offset)
 	case latestTieredTimestamp:
-		out.Offset, out.LeaderEpoch = p.LastTiered()
+		out.Offset, out.LeaderEpoch = p.Tier().Last()
 	case earliestPendingTimestamp:
 		if p.Config().Tier.Enabled {
-			last, _ := p.LastTiered()
+			last, _ := p.Tier().Last()
 			out.Offset = max(last+1, p.LogStart())
 			out.LeaderEpoch = p.EpochAt(out.Offset)
 		}
@@ -191,7 +191,7 @@ func (e *sleepingEnds) add(
 	s *Server, t *meta.Topic, rp *kmsg.ListOffsetsRequestTopicPartition, out *kmsg.ListOffsetsResponseTopicPartition,
 ) bool {
 	p, epoch, err := s.leaderOf(t, rp.Partition, rp.CurrentLeaderEpoch)
-	if err != nil || !p.Asleep() {
+	if err != nil || !p.Sleep().Asleep() {
 		return false
 	}
 	e.partitions, e.epochs, e.answers = append(e.partitions, p), append(e.epochs, epoch), append(e.answers, out)

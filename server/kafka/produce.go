@@ -228,7 +228,7 @@ func (s *Server) startAppend(
 	}
 	// The partition checks this too, but only after a transactional batch has added it to the transaction.
 	if p.topic.Mirror != nil {
-		if err := part.ReadOnly(); err != nil {
+		if err := part.Mirror().ReadOnly(); err != nil {
 			p.code, p.message = codeOf(err), err.Error()
 			return
 		}

@@ -227,7 +227,7 @@ func (n *soloNode) open(t *meta.Topic, p int32, bootstrap bool) error {
 	o := partition.Options{
 		Topic: t.Name, TopicID: t.ID, ID: p, Self: self, FS: n.fs, Sync: n.sync, Votes: n.votes[key],
 		Dir: filepath.Join(n.dir, fmt.Sprintf("%s-%d", t.Name, p)),
-		NewTransport: func(*partition.Partition) (raft.Transport, error) {
+		NewTransport: func(*partition.Group) (raft.Transport, error) {
 			_, tr := raft.NewInmemTransport(raft.ServerAddress(self.String()))
 			return tr, nil
 		},
@@ -244,9 +244,9 @@ func (n *soloNode) open(t *meta.Topic, p int32, bootstrap bool) error {
 		return err
 	}
 	n.parts[key] = part
-	rc := part.Raft().ReloadableConfig() // it stands for election at once
+	rc := part.Group().Raft().ReloadableConfig() // it stands for election at once
 	rc.HeartbeatTimeout, rc.ElectionTimeout = 50*time.Millisecond, 50*time.Millisecond
-	return part.Raft().ReloadConfig(rc)
+	return part.Group().Raft().ReloadConfig(rc)
 }
 
 // topic creates a topic.

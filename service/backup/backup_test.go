@@ -32,7 +32,7 @@ func (c *testCluster) awaitSleep(topics ...string) {
 		for _, b := range c.running() {
 			for _, name := range topics {
 				t := c.image().Topic(name)
-				if p, ok := b.node.Partition(t.ID, 0); !ok || p.Sleeping() == nil || !b.node.Asleep(t.ID, 0) {
+				if p, ok := b.node.Partition(t.ID, 0); !ok || p.Sleep().Point() == nil || !b.node.Asleep(t.ID, 0) {
 					return false
 				}
 			}
@@ -229,8 +229,8 @@ func testHeldLogIsNotDeleted(t *testing.T) {
 		testkit.Must(t, err)
 		// Falling asleep deletes all segments that may be deleted.
 		testkit.Until(t, "the partition sleeps", func() bool {
-			p.SleepEarly()
-			return p.Sleeping() != nil && c.first().node.Asleep(c.image().Topic("orders").ID, 0)
+			p.Sleep().Early()
+			return p.Sleep().Point() != nil && c.first().node.Asleep(c.image().Topic("orders").ID, 0)
 		})
 	})
 	if job.State != api.JobDone || !job.Backup.Complete() {

@@ -104,7 +104,7 @@ func testBackupRepairsTieredObjects(t *testing.T) {
 	c := startCluster(t, store, 1)
 	c.createTopic("history", 1, "remote.storage.enable", "true", "segment.bytes", "524288")
 	c.produce("history", 0, large(0), large(1))
-	testkit.Until(t, "the segment is uploaded", func() bool { return len(c.replica("history", 0).TieredObjects()) > 0 })
+	testkit.Until(t, "the segment is uploaded", func() bool { return len(c.replica("history", 0).Tier().Objects()) > 0 })
 	first := c.backUp()
 	object := c.table(first)["history-0"].Tiered[0]
 	testkit.Must(t, store.Delete(t.Context(), object.Key()))

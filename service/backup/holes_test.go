@@ -93,7 +93,7 @@ func testLostObjectsOfATieredTopic(t *testing.T) {
 	c.produce("history", 0, large(0), large(1), large(2), large(3))
 	p := c.replica("history", 0)
 	testkit.Until(t, "the closed segments are uploaded, and have checkpoints", func() bool {
-		last, _ := p.LastTiered()
+		last, _ := p.Tier().Last()
 		return last == 2 && len(p.Checkpoints()) >= 4
 	})
 	e := c.table(c.backUp())["history-0"]

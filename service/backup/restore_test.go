@@ -308,7 +308,7 @@ func testTieredRecordsAreNotCopied(t *testing.T) {
 	c.produce("history", 0, values...)
 	p := c.replica("history", 0)
 	testkit.Until(t, "the closed segments are uploaded, and have checkpoints", func() bool {
-		last, _ := p.LastTiered()
+		last, _ := p.Tier().Last()
 		return last == 8 && len(p.Checkpoints()) >= 4
 	})
 	backup := c.backUp()

@@ -99,7 +99,7 @@ func (k *Service) serveObjects(ctx context.Context, request []partitionID) (r ob
 		return r, k.partitionError(request[i], errs[i])
 	}
 	for i, p := range replicas {
-		objects := p.TieredObjects()
+		objects := p.Tier().Objects()
 		if !p.LeadsSince(epochs[i]) {
 			return r, k.partitionError(request[i], partition.ErrNotLeader)
 		}

@@ -285,8 +285,8 @@ func testRuleT4SweepKeepsTheObjectsOfPartitions(t *testing.T) {
 			return pending.Result().Err
 		})
 	}
-	testkit.Until(t, "a segment is uploaded", func() bool { return len(p.TieredObjects()) > 0 })
-	listed := p.TieredObjects()[0].Key()
+	testkit.Until(t, "a segment is uploaded", func() bool { return len(p.Tier().Objects()) > 0 })
+	listed := p.Tier().Objects()[0].Key()
 	orphan := remote.TopicObjectName(remote.ClusterOf(listed), topics[0].ID, 0, 0, 1, 1)
 	testkit.Must(t, store.Put(t.Context(), orphan, remote.Bytes(nil)))
 	store.Age(2 * remote.Grace)

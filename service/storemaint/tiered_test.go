@@ -66,7 +66,7 @@ func testRuleT3ClusterThatWasTakenOverEvictsNothing(t *testing.T) {
 			return p.Append(batch.Build(), -1, testkit.Timeout).Result().Err
 		})
 	}
-	testkit.Until(t, "a segment is uploaded", func() bool { return len(p.TieredObjects()) > 0 })
+	testkit.Until(t, "a segment is uploaded", func() bool { return len(p.Tier().Objects()) > 0 })
 	store.Age(remote.TakeOverAfter)
 	other := remotetest.NewClient(t, store, "other")
 	testkit.Must(t, other.TakeOver(t.Context(), b.store.ClusterID()))

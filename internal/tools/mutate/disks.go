@@ -9,7 +9,7 @@ var ofDisks = []removal{
 	},
 	{
 		14, "a full follower stores a backlog that blocks its group", "cluster",
-		"l.p.Admit(l.backlog)", "",
+		"l.p.Reserve().Admit(l.backlog)", "",
 		"cluster", "TestRule14FullFollowerUnblocksCommands",
 	},
 	{
@@ -24,7 +24,7 @@ var ofDisks = []removal{
 	},
 	{
 		sl + 6, "a replica checks the sizes of its files when it wakes", "partition",
-		"err = p.log.CheckSizes()", "err = nil",
+		"err = s.log.CheckSizes()", "err = nil",
 		"cluster", "TestRuleL6WakeFindsTruncatedSegments",
 	},
 	{

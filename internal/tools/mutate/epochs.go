@@ -29,12 +29,12 @@ var ofEpochs = []removal{
 	},
 	{
 		ep + 4, "a follower accepts the epoch from before a wake", "server/kafka",
-		"&& (local == nil || !local.OnlyWokenSince(p.currentEpoch, leader.Epoch))", "",
+		"&& (local == nil || !local.Sleep().OnlyWokenSince(p.currentEpoch, leader.Epoch))", "",
 		"server/kafka", "TestFetchFromFollower",
 	},
 	{
 		ep + 4, "any other election fences the readers of a follower", "partition",
-		"|| p.unchangedUntil(at, uint64(term))", "|| true",
+		"|| s.unchangedUntil(at, uint64(term))", "|| true",
 		"cluster", "TestRuleE4OnlyWakesFenceNobody",
 	},
 	{

@@ -14,7 +14,7 @@ var ofLiveness = []removal{
 	},
 	{
 		23, "a stand-in holds its proposals during a slow election", "cluster/failover",
-		"p.ElectionContinues()", "",
+		"p.Sleep().ElectionContinues()", "",
 		"integration/simulation", "TestRule23WakesOnSlowDisks",
 	},
 	{

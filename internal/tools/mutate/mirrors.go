@@ -19,12 +19,12 @@ var ofMirrors = []removal{
 	},
 	{
 		mi + 2, "no batch is accepted while the writer changes", "partition",
-		"case p.leader.writerChange != nil:", "case false:",
+		"case m.writerChange != nil:", "case false:",
 		"partition", "TestRuleM2NoClientsBatchFollowsTheClosing",
 	},
 	{
 		mi + 2, "a mirror begins only in an empty log", "partition",
-		"case w.role == roleBegin && p.state.next > 0:", "case false:",
+		"case w.role == roleBegin && m.applied.next > 0:", "case false:",
 		"partition", "TestRuleM2MirrorNeverTakesOverClientsRecords",
 	},
 	{
@@ -59,7 +59,7 @@ var ofMirrors = []removal{
 	},
 	{
 		mi + 5, "producers are forgotten after lost offsets", "partition:applyNote",
-		"p.forgetProducers()", "",
+		"m.replica.forgetProducers()", "",
 		"partition", "TestRuleM5LostOffsetsEndTransactions",
 	},
 	{
@@ -101,7 +101,7 @@ var ofMirrors = []removal{
 	},
 	{
 		mi + 10, "a read beyond the end of a mirror waits", "partition",
-		"r.Offset > res.HighWatermark && p.Mirrored()", "false",
+		"r.Offset > res.HighWatermark && p.mirror.Mirrored()", "false",
 		"partition", "TestRuleM10ReadBeyondTheEndOfAMirrorWaits",
 	},
 	{
@@ -110,13 +110,13 @@ var ofMirrors = []removal{
 		"service/coordinator/group", "TestRuleM10OffsetFetchWaitsForFirstRound",
 	},
 	{
-		mi + 11, "a promotion forgets the source's producers", "partition:applyMirrorCommand",
-		"s.phase = mirrorOpen\np.forgetProducers()", "s.phase = mirrorOpen",
+		mi + 11, "a promotion forgets the source's producers", "partition:apply",
+		"s.phase = mirrorOpen\nm.replica.forgetProducers()", "s.phase = mirrorOpen",
 		"partition", "TestRuleM11PromotionAbortsTransactionsAndForgetsProducers",
 	},
 	{
 		mi + 11, "a promotion ends open transactions", "partition",
-		"case w.role.changesWriter() && w.role != roleEnd && p.writesPending():", "case false:",
+		"case w.role.changesWriter() && w.role != roleEnd && m.replica.writesPending():", "case false:",
 		"partition", "TestRuleM11PromotionAbortsTransactionsAndForgetsProducers",
 	},
 	{

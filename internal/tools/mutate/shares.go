@@ -4,7 +4,7 @@ package main
 var ofShares = []removal{
 	{
 		sh + 1, "the folder is marked before a frame is stored", "partition",
-		"!p.sharesEnabled.Load() && slices", "p.sharesEnabled.Load() && slices",
+		"!s.sharesEnabled.Load() && slices", "s.sharesEnabled.Load() && slices",
 		"partition", "TestRuleS1FolderIsMarkedBeforeAFrame",
 	},
 	{

@@ -79,7 +79,7 @@ var ofSleep = []removal{
 	},
 	{
 		sl + 6, "a leader stays awake for a live follower that lags", "partition",
-		"case p.o.Host.Alive(v):", "case false:",
+		"case s.o.Host.Alive(v):", "case false:",
 		"partition", "TestLaggingFollowerKeepsTheGroupAwake",
 	},
 	{

@@ -44,13 +44,13 @@ var ofStopping = []removal{
 	},
 	{
 		25, "a live voter is not in sync until it has caught up", "cluster",
-		"p.InSync(), func(x partition.Replica) bool { return n.unconfirmed(r, p, x) }",
-		"p.Voters(), func(x partition.Replica) bool { return !n.Alive(x.Node) }",
+		"p.Followers().InSync(), func(x partition.Replica) bool { return n.unconfirmed(r, p, x) }",
+		"p.Group().Voters(), func(x partition.Replica) bool { return !n.Alive(x.Node) }",
 		"integration/simulation", "TestRule25ReturningReplicaIsNotInSync",
 	},
 	{
 		25, "a wake keeps the followers in sync", "cluster",
-		"if p.PresumedInSync(x) {", "if false {",
+		"if p.Followers().PresumedInSync(x) {", "if false {",
 		"integration/simulation", "TestRule25WakeKeepsFollowersInSync",
 	},
 	{

@@ -29,7 +29,7 @@ var ofLogs = []removal{
 	},
 	{
 		1, "votes without a log are a lost replica", "partition",
-		"if last == 0 && voted && (!p.identity.emptyOK || p.o.VotesLost) {", "if false {",
+		"if last == 0 && voted && (!in.identity.emptyOK || in.o.VotesLost) {", "if false {",
 		"partition", "TestRule1LogsAndVotesThatAreLost",
 	},
 	{
@@ -198,22 +198,22 @@ var ofLogs = []removal{
 	},
 	{
 		6, "committed entries are never wiped", "partition",
-		"have != term && index > p.Committed() && index", "have != term && index",
+		"have != term && index > gr.Committed() && index", "have != term && index",
 		"partition", "TestRule6CommittedEntriesStay",
 	},
 	{
 		6, "a wiped replica does not vote before it holds again what it acknowledged", "partition",
-		"return p.failed() == nil && p.log.LastIndex() >= floor", "return p.failed() == nil && floor <= 1<<63",
+		"return in.life.failed() == nil && in.log.LastIndex() >= floor", "return in.life.failed() == nil && floor <= 1<<63",
 		"partition", "TestRule6NoVoteBelowTheFloor",
 	},
 	{
 		6, "the decision to wipe is durable first", "partition",
-		"if err := vfs.WriteFile(p.o.FS, p.o.Dir, filepath.Join(p.o.Dir, wipeName), b); err != nil {", "if err := error(nil); err != nil {",
+		"if err := vfs.WriteFile(in.o.FS, in.o.Dir, filepath.Join(in.o.Dir, wipeName), b); err != nil {", "if err := error(nil); err != nil {",
 		"partition", "TestRule6CrashDuringWipeAndInstall",
 	},
 	{
 		6, "an install is finished at the next start", "partition:openLog",
-		"return p.finishInstall()", "return nil",
+		"return in.checkpoints.finishInstall()", "return nil",
 		"partition", "TestRule6CrashDuringWipeAndInstall",
 	},
 	{
@@ -228,17 +228,17 @@ var ofLogs = []removal{
 	},
 	{
 		7, "a store that fails after a truncation restarts the group", "partition",
-		"case p.store.truncated:", "case false:",
+		"case s.truncated:", "case false:",
 		"partition", "TestRule7StoreFailureAfterTruncation",
 	},
 	{
 		7, "a damaged log stops its group", "partition",
-		"segment.ErrCorrupt) {\np.failStop(err)", "segment.ErrCorrupt) {",
+		"segment.ErrCorrupt) {\ns.life.failStop(err)", "segment.ErrCorrupt) {",
 		"partition", "TestRule7StoreFailureStopsTheGroup",
 	},
 	{
 		7, "a term that was set back restarts the group", "partition",
-		"v.p.requestRestart(restartRequest{why: \"the term was about to be set back\"})", "",
+		"v.group.requestRestart(restartRequest{why: \"the term was about to be set back\"})", "",
 		"partition", "TestRule7TermDoesNotGoBack",
 	},
 	{
@@ -465,12 +465,12 @@ var ofLogs = []removal{
 	},
 	{
 		12, "a log that ends below what was durable is damaged", "partition",
-		"if lost != \"\" && (kept.durable || !p.identity", "if lost != \"\" && false && (kept.durable || !p.identity",
+		"if lost != \"\" && (kept.durable || !in.identity", "if lost != \"\" && false && (kept.durable || !in.identity",
 		"partition", "TestRule12LossIsNotClampedAway",
 	},
 	{
 		12, "what was promised without fsync proves no damage", "partition",
-		"durable: p.log.Durable(index),", "durable: p.log.Durable(index) || true,",
+		"durable: w.log.Durable(index),", "durable: w.log.Durable(index) || true,",
 		"partition", "TestRule12SwitchToFsyncIsNoDamage",
 	},
 	{
@@ -590,7 +590,7 @@ var ofLogs = []removal{
 	},
 	{
 		14, "what room a follower has left is for commands", "partition",
-		"p.o.DiskReserved.Load() &&", "false &&",
+		"s.o.DiskReserved.Load() &&", "false &&",
 		"partition", "TestRule14FollowerKeepsRoom",
 	},
 	{
@@ -622,7 +622,7 @@ var ofLogs = []removal{
 	},
 	{
 		15, "what is refused is stored as void", "partition",
-		"if own && !p.store.gate.admit(t, l.Term) {\nk = kindVoid\n}", "if own {\np.store.gate.admit(t, l.Term)\n}",
+		"if own && !s.gate.admit(t, l.Term) {\nk = kindVoid\n}", "if own {\ns.gate.admit(t, l.Term)\n}",
 		"partition", "TestRule15OutOfTurnIsVoid",
 	},
 	{
@@ -699,7 +699,7 @@ var ofLogs = []removal{
 	},
 	{
 		16, "the end of the log by time follows a VerifyLeader", "partition:localOffsetForTime",
-		"return -1, -1, -1, p.VerifyLeader(ctx)\n}", "return -1, -1, -1, nil\n}",
+		"return -1, -1, -1, s.replica.VerifyLeader(ctx)\n}", "return -1, -1, -1, nil\n}",
 		"partition", "TestRule16StaleLeaderIsSilent",
 	},
 	{
@@ -709,7 +709,7 @@ var ofLogs = []removal{
 	},
 	{
 		16, "voters confirm the leader, not learners", "partition",
-		"p.o.Self.ServerID(), term, since) {", "p.o.Self.ServerID(), term, since) || true {",
+		"v.o.Self.ServerID(), term, since) {", "v.o.Self.ServerID(), term, since) || true {",
 		"partition", "TestRule16VotersConfirm",
 	},
 	{
@@ -851,7 +851,7 @@ var ofLogs = []removal{
 	// Retention, compaction, checkpoints.
 	{
 		19, "segments go after the checkpoint below their successor", "partition",
-		"f > 0 && p.checkpoints.durable[f-1] {", "f > 0 {",
+		"f > 0 && rt.checkpoints.has(f-1) {", "f > 0 {",
 		"partition", "TestRule19LogStartWaitsForTheCheckpoint",
 	},
 	{
@@ -871,7 +871,7 @@ var ofLogs = []removal{
 	},
 	{
 		19, "the log start moves by a replicated command", "partition",
-		"if _, err = p.propose(ctx, encodeLogStart(to)); errors", "p.logStart.Store(to)\nif err = ctx.Err(); errors",
+		"if _, err = rt.replica.propose(ctx, encodeLogStart(to)); errors", "rt.replica.logStart.Store(to)\nif err = ctx.Err(); errors",
 		"partition", "TestRetention",
 	},
 	{
@@ -881,7 +881,7 @@ var ofLogs = []removal{
 	},
 	{
 		19, "nothing goes for its age by a clock that is far from the others'", "partition",
-		"c.RetentionTime >= 0 && p.o.ClockTrusted(now) == nil", "c.RetentionTime >= 0",
+		"c.RetentionTime >= 0 && rt.o.ClockTrusted(now) == nil", "c.RetentionTime >= 0",
 		"integration/simulation", "TestRule19JumpedClockDeletesNothing",
 	},
 	{
@@ -901,7 +901,7 @@ var ofLogs = []removal{
 	},
 	{
 		20, "tombstones wait until every replica is compacted past them", "partition",
-		"all = min(all, at)", "all = min(all, max(at, p.CleanedOffset()))",
+		"all = min(all, at)", "all = min(all, max(at, co.CleanedOffset()))",
 		"partition", "TestRule20TombstoneWaitsForAllToCompact",
 	},
 	{

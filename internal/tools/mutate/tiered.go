@@ -10,7 +10,7 @@ var ofTiering = []removal{
 	},
 	{
 		ti + 1, "an open transaction is not uploaded", "partition",
-		"|| segments[0].NextOffset > p.LastStableOffset() {", "{",
+		"|| segments[0].NextOffset > t.replica.LastStableOffset() {", "{",
 		"partition", "TestRuleT1OnlyClosedAndStableSegmentsAreUploaded",
 	},
 	{
@@ -50,7 +50,7 @@ var ofTiering = []removal{
 	},
 	{
 		ti + 3, "the store confirms objects before an eviction", "partition",
-		"p.confirmStored(ctx, l, below)", "ctx.Err()",
+		"t.confirmStored(ctx, l, below)", "ctx.Err()",
 		"partition", "TestRuleT3LostObjectKeepsItsSegments",
 	},
 	{
@@ -60,12 +60,12 @@ var ofTiering = []removal{
 	},
 	{
 		ti + 3, "the store confirms objects before a short move", "partition",
-		"p.confirmStored(ctx, list, offset)", "ctx.Err()",
+		"t.confirmStored(ctx, list, offset)", "ctx.Err()",
 		"partition", "TestRuleT3NewReplicaCopiesWhatTheStoreLacks",
 	},
 	{
 		ti + 3, "the list is synced before segments are evicted", "partition:Evict",
-		"if err := p.log.Sync(); err != nil {", "if err := p.failed(); err != nil {",
+		"if err := t.log.Sync(); err != nil {", "if err := t.life.failed(); err != nil {",
 		"partition", "TestRuleT3EvictedRecordsSurviveAPowerLoss",
 	},
 	{
@@ -75,7 +75,7 @@ var ofTiering = []removal{
 	},
 	{
 		ti + 3, "a recovery cuts the list", "partition",
-		"p.rewindTier(e)", "",
+		"p.tier.rewind(e, p.state.next)", "false",
 		"partition", "TestRuleT3SnapshotCarriesThePresentList",
 	},
 	{
@@ -90,7 +90,7 @@ var ofTiering = []removal{
 	},
 	{
 		ti + 7, "a follower with an old list defers to the leader", "partition",
-		"&& p.mayLackObjects(r.Offset):", "&& false:",
+		"&& p.tier.mayLackObjects(r.Offset):", "&& false:",
 		"partition", "TestRuleT7FollowerWithAnOldListDoesNotResetReaders",
 	},
 	{

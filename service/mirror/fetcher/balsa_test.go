@@ -107,7 +107,7 @@ func TestSleepingPartitionsOnBothSides(t *testing.T) {
 	for p := range int32(partitions) {
 		local := replica(target, ours, p)
 		switch {
-		case p >= written && !(local.Unwritten() && replica(source, theirs, p).Unwritten()):
+		case p >= written && !(local.Sleep().Unwritten() && replica(source, theirs, p).Sleep().Unwritten()):
 			t.Errorf("partition %d was woken without records", p)
 		case p < written && !reflect.DeepEqual(localBatches(t, local), localBatches(t, replica(source, theirs, p))):
 			t.Errorf("partition %d differs from the source's", p)

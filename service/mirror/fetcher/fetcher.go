@@ -201,16 +201,16 @@ func (f *Fetcher) settle(m *Mirror, t *Topic, key meta.PartitionKey) {
 	if local == nil {
 		return
 	}
-	s, generation := local.MirrorStatus(), t.Link.Generation
+	s, generation := local.Mirror().Status(), t.Link.Generation
 	switch {
 	case t.Link.Phase == config.MirrorPromoted:
 		if s.Closed && s.Generation <= generation {
-			f.change(f.partFor(m, t, key, local), local.Promote)
+			f.change(f.partFor(m, t, key, local), local.Mirror().Promote)
 		}
 	// An empty partition may have been closed by an earlier link.
 	case t.Link.Phase == config.MirrorClosing, s.Closed && s.End == 0 && s.Generation < generation:
 		if s.Generation < generation {
-			f.change(f.partFor(m, t, key, local), local.Adopt)
+			f.change(f.partFor(m, t, key, local), local.Mirror().Adopt)
 		}
 	default:
 		pt := f.partFor(m, t, key, local)
@@ -352,8 +352,8 @@ func (f *Fetcher) status(t *Topic, p int32) (Status, bool) {
 		}
 	}
 	f.mu.Unlock()
-	open, stable := !local.Mirrored(), local.LastStableOffset()
-	s := local.MirrorStatus()
+	open, stable := !local.Mirror().Mirrored(), local.LastStableOffset()
+	s := local.Mirror().Status()
 	out.Start, out.Stable, out.End, out.IncompleteFrom = s.Start, stable, s.End, -1
 	linked := s.Generation == t.Link.Generation
 	if linked {

@@ -56,7 +56,7 @@ func TestCopiesBatchesAsTheyAre(t *testing.T) {
 				if s := x.status(2); s.Lost.Total != 0 {
 					x.t.Errorf("a log that begins late has lost nothing: %+v", s)
 				}
-				if s := x.node.parts[3].MirrorStatus(); s.Closed {
+				if s := x.node.parts[3].Mirror().Status(); s.Closed {
 					x.t.Errorf("an empty partition was written to: %+v", s)
 				}
 
@@ -242,7 +242,7 @@ func TestRuleM4SourceTruncates(t *testing.T) {
 				testkit.Must(x.t, x.source.MoveTopicPartition(topicName, 0, x.source.LeaderFor(topicName, 0)))
 				x.produce(0, "d")
 				x.awaitStopped(0, "the source has lost records")
-				eventually(x.t, "it is logged", func() bool { return x.node.parts[0].MirrorStatus().Stopped != "" })
+				eventually(x.t, "it is logged", func() bool { return x.node.parts[0].Mirror().Status().Stopped != "" })
 
 				x.restart() // the source's answers no longer show the loss
 				x.update()

@@ -70,7 +70,7 @@ func newFakeNode(t *testing.T, partitions int32) *fakeNode {
 		p, err := partition.Open(partition.Options{
 			Topic: topicName, TopicID: localID, ID: i, Self: self, Bootstrap: []partition.Replica{self},
 			Dir: fmt.Sprint("/data/", i), FS: disk, Sync: syncer, Votes: raft.NewInmemStore(),
-			NewTransport: func(*partition.Partition) (raft.Transport, error) {
+			NewTransport: func(*partition.Group) (raft.Transport, error) {
 				_, transport := raft.NewInmemTransport(raft.ServerAddress(self.String()))
 				return transport, nil
 			},

@@ -66,7 +66,7 @@ type stream struct {
 
 // startStream begins to copy a partition at the end of its log.
 func (s *source) startStream(pt *part) {
-	copier, status, err := pt.local.NewCopier(pt.topic.Link.Generation)
+	copier, status, err := pt.local.Mirror().NewCopier(pt.topic.Link.Generation)
 	s.f.mu.Lock()
 	defer s.f.mu.Unlock()
 	if err != nil {

@@ -112,7 +112,7 @@ func (s *Leaders) isQueue(key meta.PartitionKey) bool {
 // mayRefuse reports whether the leader may tell a publisher that the queue is full. Another broker may have woken a
 // sleeping queue and emptied it (rule L2).
 func (l *Leadership) mayRefuse(ctx context.Context) bool {
-	return !l.log.Asleep() || l.verify(ctx) == nil
+	return !l.log.Sleep().Asleep() || l.verify(ctx) == nil
 }
 
 // appendBatch appends a batch and waits for its commit. It returns the offset of the first record.

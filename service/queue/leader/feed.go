@@ -238,7 +238,7 @@ func (w *deliveryFeed) collect(b []byte, window int) []byte {
 			}
 			continue
 		}
-		if l.log.Asleep() {
+		if l.log.Sleep().Asleep() {
 			b = w.reportAsleep(b, l)
 			continue
 		}

@@ -115,7 +115,7 @@ func (l *Leadership) detachSilent(now time.Time, urgent bool) (again bool) {
 	if l.detaching.Load() {
 		return true
 	}
-	asleep, since := l.log.Asleep(), l.watchingSince()
+	asleep, since := l.log.Sleep().Asleep(), l.watchingSince()
 	urgent = urgent || !asleep
 	var commands []ledger.Command
 	l.View(func(state *ledger.Ledger) {

@@ -101,7 +101,7 @@ func (l *Leadership) unexamined(x *halves) (some bool) {
 // loadHalves lists the undecided records in the ledger.
 func (l *Leadership) loadHalves() (*halves, error) {
 	// An empty proposal waits until all earlier commands are applied. A new leader of a sleeping partition has none.
-	if first := !l.maintenance.halvesLoaded; !first || !l.log.Asleep() {
+	if first := !l.maintenance.halvesLoaded; !first || !l.log.Sleep().Asleep() {
 		if err := l.propose(&proposal{}); err != nil {
 			return nil, err
 		}

@@ -62,7 +62,7 @@ func newLeadership(m *Replica, p *partition.Partition, epoch int32) *Leadership 
 	l := &Leadership{Replica: m, log: p, epoch: epoch, began: time.Now()}
 	l.verified = l.began
 	l.quietVisits.Store(unvisited)
-	if !p.Asleep() {
+	if !p.Sleep().Asleep() {
 		l.elected.Store(epoch + 1)
 	}
 	l.messages.parser = l.parser()

@@ -105,7 +105,7 @@ func (l *Leadership) markStale() {
 // retrySoon repeats the maintenance, which has found that the clock is not trusted or the metadata lease is missing.
 // That affects all queues of the broker at once, so Leaders.Maintain paces the sleeping ones.
 func (l *Leadership) retrySoon() {
-	if l.log.Asleep() {
+	if l.log.Sleep().Asleep() {
 		l.markStale()
 	} else {
 		l.schedule(clockRetry)
@@ -162,7 +162,7 @@ func (l *Leadership) maintainOnce() {
 	if limits == nil {
 		return
 	}
-	if l.log.Asleep() {
+	if l.log.Sleep().Asleep() {
 		defer l.finishAsleep()
 	}
 	l.admitIfNeeded() // the leadership may have begun before the broker started to serve
@@ -228,7 +228,7 @@ func (l *Leadership) ledgerChanged(a ledgerSummary) {
 // has messages, so its first message may have changed.
 func (l *Leadership) stale(policies *meta.Policies) bool {
 	t := &l.maintenance
-	return t.maintained.Load() != policies || t.closed.Load() > 0 || (t.headChecked.Load() && !l.log.Asleep())
+	return t.maintained.Load() != policies || t.closed.Load() > 0 || (t.headChecked.Load() && !l.log.Sleep().Asleep())
 }
 
 // clockRetry is the pause before a leader checks again whether its clock is trusted and it has the metadata lease.

@@ -154,7 +154,7 @@ func (m *Replica) Leads(p *partition.Partition, leading bool, epoch int32) {
 		m.s.register(l)
 		var seen ledgerSummary
 		l.View(func(state *ledger.Ledger) { seen = summarize(state) })
-		if p.Asleep() {
+		if p.Sleep().Asleep() {
 			// A broker may take over thousands of sleeping queues at once, so Maintain paces their first check.
 			l.maintenance.headChecked.Store(seen.ready > 0)
 		}

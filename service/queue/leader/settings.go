@@ -37,7 +37,7 @@ func (l *Leadership) limits() *options.Queue {
 
 // initSettings logs the ledger settings of a new queue that is awake, before its first leader logs any other command.
 func (l *Leadership) initSettings() {
-	if !l.s.Serving() || l.log.Asleep() {
+	if !l.s.Serving() || l.log.Sleep().Asleep() {
 		return // before the broker serves, a queue is being reopened, so it is not new
 	}
 	limits := options.ForQueue(l.s.Node.Image(), l.key.Topic)
@@ -120,7 +120,7 @@ func (s *Leaders) applyPolicies(ctx context.Context) {
 		defer close(done)
 		var all sync.WaitGroup
 		for _, l := range leads {
-			if !l.log.Asleep() {
+			if !l.log.Sleep().Asleep() {
 				all.Go(func() { l.syncSettings() })
 			}
 		}

@@ -31,7 +31,7 @@ type sleepers struct {
 
 // asleepAndEmpty reports whether the partition sleeps and all its messages are settled.
 func (l *Leadership) asleepAndEmpty() (empty bool) {
-	if l.log.Asleep() {
+	if l.log.Sleep().Asleep() {
 		l.View(func(state *ledger.Ledger) { empty = state.Start() == state.End() })
 	}
 	return empty
@@ -42,7 +42,7 @@ func (l *Leadership) asleepAndEmpty() (empty bool) {
 // that a gateway is silent or that the queue is unused.
 func (l *Leadership) watchingSince() time.Time {
 	since := l.began
-	if !l.log.Asleep() && !l.s.Node.Leased() {
+	if !l.log.Sleep().Asleep() && !l.s.Node.Leased() {
 		return since // the partition has its majority, although the controller may not
 	}
 	if resumed := l.s.pauses.tick(); resumed.After(since) {
@@ -56,7 +56,7 @@ func (l *Leadership) watchingSince() time.Time {
 
 // readBatch reads the batch that contains an offset.
 func (l *Leadership) readBatch(offset, end int64) (record.Batch, error) {
-	if l.log.Asleep() {
+	if l.log.Sleep().Asleep() {
 		l.s.sleepers.reads <- struct{}{}
 		defer func() { <-l.s.sleepers.reads }()
 	}
@@ -66,7 +66,7 @@ func (l *Leadership) readBatch(offset, end int64) (record.Batch, error) {
 // finishAsleep ends a maintenance that began while the partition slept.
 func (l *Leadership) finishAsleep() {
 	l.Report() // caches the age of the oldest message, so that statistics read no file
-	if l.log.Asleep() {
+	if l.log.Sleep().Asleep() {
 		l.messages.evict()
 	}
 	l.touch() // Maintain checks whether delayed messages should be relocated
@@ -75,7 +75,7 @@ func (l *Leadership) finishAsleep() {
 // prepareCommands logs what was postponed while the partition slept, and must precede the commands of a gateway. It
 // returns false if the ledger does not have its settings.
 func (l *Leadership) prepareCommands() bool {
-	if l.log.Asleep() {
+	if l.log.Sleep().Asleep() {
 		l.detachSilent(time.Now(), true) // a consumer of a lost gateway may be exclusive
 	}
 	if l.maintenance.logged.Load() == nil {
@@ -102,7 +102,7 @@ func (l *Leadership) wakeToDeliver() {
 		return
 	}
 	l.s.Go(func() {
-		if l.log.Wake(l.ctx) != nil && l.Active() {
+		if l.log.Sleep().Wake(l.ctx) != nil && l.Active() {
 			_ = l.s.Sleep(wakeRetry)
 		}
 		l.waking.Store(false)

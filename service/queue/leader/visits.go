@@ -109,7 +109,7 @@ type round struct {
 func (l *Leadership) visit(r *round) {
 	// Count the visit first. A later call of l.touch then prevents the queue from becoming idle.
 	quiet := l.quietVisits.Add(1)
-	asleep := l.log.Asleep()
+	asleep := l.log.Sleep().Asleep()
 	if asleep && !r.leased {
 		return // this broker may be cut off, and could wake nothing
 	}

@@ -165,7 +165,7 @@ func (b *sharePartition) backlog() (start, records int64) {
 	if b.ledger == nil {
 		return -1, -1
 	}
-	if !b.l.log.Asleep() {
+	if !b.l.log.Sleep().Asleep() {
 		b.trim()
 	}
 	// Leave out what trim would settle, because trimming would wake a sleeping partition.

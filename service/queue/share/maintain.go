@@ -60,7 +60,7 @@ func (l *leadership) resumeDeadLetters() {
 func (l *leadership) logSnapshots() {
 	l.mu.Lock()
 	// A new leader assumes that a snapshot is due. That alone is no reason to wake the partition.
-	due := l.grown >= l.s.snapshotEvery && (l.last != nil || !l.log.Asleep())
+	due := l.grown >= l.s.snapshotEvery && (l.last != nil || !l.log.Sleep().Asleep())
 	l.mu.Unlock()
 	if !due {
 		return

@@ -122,7 +122,7 @@ func TestSegmentGoesUnderARead(t *testing.T) {
 	for _, key := range []string{"a", "a", "b"} { // a segment each
 		w.produce(strings.Repeat(key, 300<<10))
 	}
-	testkit.Until(t, "the first record is compacted away", func() bool { return w.leader().log.CleanedOffset() == 2 })
+	testkit.Until(t, "the first record is compacted away", func() bool { return w.leader().log.Compactor().CleanedOffset() == 2 })
 	c := w.session("g")
 	reads.Store(2) // the first one looks for the offset
 	got := w.acquire(c, upTo(1))

@@ -171,7 +171,7 @@ func testRuleS5CompactionTakesOutFrames(t *testing.T) {
 		w.gets(c, upTo(1), Acquired{next, next, 1})
 		testkit.Must(t, w.ack(c, Ack{next, next, Accept}))
 		next++
-		frame, err := l.log.Frame(dropped)
+		frame, err := l.log.Group().Frame(dropped)
 		testkit.Must(t, err)
 		e, _, err := segment.ParseFrame(frame)
 		testkit.Must(t, err)

@@ -70,7 +70,7 @@ func servePage(ctx context.Context, n *cluster.Node, request []byte) ([]byte, er
 	if err := p.VerifyLeader(ctx); err != nil {
 		return nil, err
 	}
-	cleaned := p.CleanedOffset()
+	cleaned := p.Compactor().CleanedOffset()
 	read, err := p.Read(partition.ReadRequest{
 		Offset: max(offset, p.LogStart()), CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: pageBytes, MinOne: true,
 	})
@@ -86,7 +86,7 @@ func servePage(ctx context.Context, n *cluster.Node, request []byte) ([]byte, er
 		next = read.Ranges[len(read.Ranges)-1].NextOffset
 	}
 	response := make([]byte, 0, 4*binary.MaxVarintLen64+read.Bytes)
-	for _, field := range []int64{read.HighWatermark, next, cleaned, p.CleanedOffset()} {
+	for _, field := range []int64{read.HighWatermark, next, cleaned, p.Compactor().CleanedOffset()} {
 		response = binary.AppendUvarint(response, uint64(field))
 	}
 	for _, part := range read.Ranges {

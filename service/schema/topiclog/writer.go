@@ -65,7 +65,7 @@ func (w *Writer) Change(ctx context.Context, decide func(*View) ([]store.Record,
 	}
 	// The epoch is older than the view, so the append fails if another leader may have written since the view.
 	epoch, leads := p.Leading()
-	if !leads || p.Mirrored() {
+	if !leads || p.Mirror().Mirrored() {
 		return partition.ErrNotLeader
 	}
 	for {

@@ -1,0 +1,125 @@
+package partition
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/balsa-broker/balsa/protocol/record"
+)
+
+// expireProducers expires the producers that have been idle for too long, and the least recently used ones if there are
+// too many. The leader decides and logs a command, so that all replicas keep the same producers.
+func (p *Partition) expireProducers(now time.Time) {
+	p.mu.Lock()
+	tooMany := len(p.state.producers) > p.o.MaxProducers && !now.Before(p.loop.evictionDue)
+	if p.leader.term == 0 || !p.leader.ready || (!tooMany && now.Before(p.loop.expiryDue)) || p.life.proposing.Load() {
+		p.mu.Unlock()
+		return
+	}
+	p.loop.expiryDue = now.Add(expiryEvery)
+	// Producers with open transactions are never evicted, so the excess may persist.
+	p.loop.evictionDue = now.Add(time.Second)
+	type candidate struct {
+		id, used int64
+		last     int64 // offset of the producer's last batch; orders producers after a leader change
+	}
+	var all []candidate
+	for id, st := range p.state.producers {
+		if len(st.inflight) == 0 && st.txnFirst < 0 {
+			c := candidate{id: id, used: max(st.used, p.leader.since)}
+			if st.n > 0 {
+				c.last = st.batches[st.n-1].offset
+			}
+			all = append(all, c)
+		}
+	}
+	excess, decided := len(p.state.producers)-p.o.MaxProducers*9/10, p.state.next
+	p.mu.Unlock()
+	slices.SortFunc(all, func(a, b candidate) int {
+		return cmp.Or(cmp.Compare(a.used, b.used), cmp.Compare(a.last, b.last), cmp.Compare(a.id, b.id))
+	})
+	wall := p.o.Now()
+	limit := wall.Add(-p.o.ProducerExpiry()).UnixMilli()
+	if p.o.ClockTrusted(wall) != nil {
+		limit = math.MinInt64 // no producer expires by age
+	}
+	var ids []int64
+	evictedUse := int64(0) // the latest use of a producer that is evicted before it is old
+	for i, c := range all {
+		old := c.used < limit && i < len(all)-p.o.MaxProducers/keptIdleShare
+		if (old || (tooMany && i < excess)) && len(ids) < expireAtOnce {
+			ids = append(ids, c.id)
+			if !old {
+				evictedUse = c.used
+			}
+		}
+	}
+	if len(ids) == 0 {
+		return
+	}
+	if idle := wall.Sub(time.UnixMilli(evictedUse)); idle < retryWindow && !now.Before(p.loop.evictionLogDue) {
+		p.loop.evictionLogDue = now.Add(expiryEvery)
+		p.logger.Warn("too many idempotent producers: recent ones are evicted, and their retries may be stored twice",
+			"limit", p.o.MaxProducers, "idle", idle.Round(time.Second))
+	}
+	p.life.background(func(ctx context.Context) error {
+		_, err := p.propose(ctx, encodeExpire(ids, decided))
+		return err
+	})
+}
+
+// producerExpiryDue returns when expireProducers will find a producer that has been idle for too long.
+func (p *Partition) producerExpiryDue() time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	idle, oldest := 0, int64(math.MaxInt64)
+	for _, st := range p.state.producers {
+		if st.txnFirst < 0 {
+			idle++
+			oldest = min(oldest, max(st.used, p.leader.since))
+		}
+	}
+	if idle <= p.o.MaxProducers/keptIdleShare {
+		return time.Time{}
+	}
+	return time.UnixMilli(oldest).Add(p.o.ProducerExpiry())
+}
+
+// expireProducer removes a producer's state, unless the producer has written since the leader decided to expire it. The
+// argument decided is the log's next offset at the time of that decision. mu must be held.
+//
+// On the leader, all of the producer's earlier transactions had ended. A transaction can still be open here if this
+// replica received its batch from one leader, and the following entries from another leader that had already compacted
+// the marker away. Compaction removes an abort marker only when no record of the transaction is left, so this
+// transaction was committed. expireProducer then appends a commit marker to the slice ended.
+func (p *Partition) expireProducer(id, decided int64, ended []record.Batch) []record.Batch {
+	s := p.state.producers[id]
+	if s == nil || s.txnFirst >= decided || decided > 0 && s.n > 0 && s.batches[s.n-1].offset >= decided {
+		return ended
+	}
+	if s.txnFirst >= 0 {
+		p.state.txns.end(id, s.txnFirst, p.state.next, false)
+		s.txnFirst = -1
+		ended = append(ended, record.BuildControl(id, s.epoch, s.lastTime, true, s.coordinator))
+	}
+	s.known, s.epoch, s.n, s.coordinator, s.lastTime = false, 0, 0, -1, -1
+	if len(s.inflight) == 0 {
+		p.dropProducer(id, s)
+	}
+	return ended
+}
+
+// forgetProducers removes the state of all producers, and invalidates all TxnGuards. No client's batch may be in
+// flight.
+//
+// On the leader, any transaction that is still open has no records left. Another replica may lack the marker of a
+// committed transaction (see expireProducer). In both cases it is correct to end the transaction without aborting it.
+// mu must be held.
+func (p *Partition) forgetProducers() {
+	p.state.producers, p.state.txns.open = map[int64]*producer{}, nil
+	p.leader.markers++
+	p.leader.droppedMarker = p.leader.markers
+}

@@ -1,0 +1,105 @@
+package partition
+
+import (
+	"errors"
+
+	"github.com/balsa-broker/balsa/segment"
+)
+
+// This file has what the core of a replica does for Sleep.
+
+// whileIdle returns false if the replica is busy, or does not have the given role in the term. Otherwise it returns the
+// result of stop, during which no proposal, leadership check or change of the role can begin.
+func (p *Partition) whileIdle(term uint64, leads bool, stop func() bool) bool {
+	p.appendMu.Lock()
+	defer p.appendMu.Unlock()
+	p.verify.mu.Lock()
+	defer p.verify.mu.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	l := &p.leader
+	switch {
+	case p.life.isClosing() || p.group.restarting() || p.verify.running != nil:
+		return false
+	case leads && (l.term != term || l.paused || l.broken || len(l.inflight)+len(l.awaitingISR) > 0):
+		return false
+	case !leads && l.term != 0, !stop():
+		return false
+	}
+	l.inflight, l.awaitingISR = nil, nil
+	return true
+}
+
+// rest applies the whole log, makes it durable, and then saves the point (rule L3). Raft must be stopped. A follower
+// that lacks entries neither applies nor saves anything, because the end of its log may not be committed.
+func (p *Partition) rest(at *SleepPoint) error {
+	complete := p.endsAt(at)
+	if complete {
+		if err := p.applyUpTo(at.Index); err != nil {
+			return err
+		}
+	}
+	if err := p.releaseFiles(); err != nil {
+		return err
+	}
+	p.marks.save(false)
+	p.marks.syncing = false
+	if complete {
+		if err := p.o.Votes.Set([]byte(keyAsleep), at.Append([]byte{asleepVersion})); err != nil {
+			return err
+		}
+	}
+	p.reserve.rejected.Store(nil)
+	p.store.stalledEntry.Store(nil)
+	p.store.mu.Lock()
+	p.store.scratch = nil
+	p.store.mu.Unlock()
+	p.verify.acks.forget()
+	p.shrink()
+	return nil
+}
+
+// applyUpTo applies the committed entries that Raft has not passed to the FSM. A follower learns of the last commit
+// only with a delay. If a restart would have much to replay, applyUpTo also writes a checkpoint.
+func (p *Partition) applyUpTo(index uint64) error {
+	p.applyMu.Lock()
+	defer p.applyMu.Unlock()
+	if p.applied.Load() < index {
+		if err := p.replay(index); err != nil {
+			return err
+		}
+	}
+	if err := p.log.Sync(); err != nil {
+		return err
+	}
+	if n, err := p.log.SizeFrom(p.captured.index + 1); err == nil && n > maxSleepReplay && p.worthCapture() {
+		p.writeCapture(index)
+	}
+	if id, changed := p.integrity.dropEmptyOK(); changed {
+		return writeIdentity(p.o.FS, p.o.Dir, id)
+	}
+	return nil
+}
+
+// releaseFiles deletes the segments below the log start, and closes the log's files.
+func (p *Partition) releaseFiles() error {
+	for start := int64(-1); start != p.fileStart.Load(); {
+		start = p.fileStart.Load()
+		p.retention.deleteSegments()
+	}
+	err := p.log.Suspend()
+	if err != nil && !errors.Is(err, segment.ErrFailed) && p.log.Durable(p.log.LastIndex()) {
+		// Only the record of a clean shutdown is missing, for example on a full disk.
+		p.logger.Warn("cannot record that the log is complete", "error", err)
+		return nil
+	}
+	return err
+}
+
+func (p *Partition) shrink() {
+	for _, rider := range []any{p.o.Machine, p.o.Shares} {
+		if s, ok := rider.(Shrinker); ok {
+			s.Shrink()
+		}
+	}
+}

@@ -1,0 +1,29 @@
+package partition
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// wakeupSignal lets any goroutine wake the loop. See signal and signalSoon.
+type wakeupSignal struct {
+	now       chan struct{}
+	timer     *time.Timer
+	scheduled atomic.Bool // timer is running
+	resume    atomic.Bool // ResumeReplication was called
+}
+
+func (w *wakeupSignal) signal() {
+	select {
+	case w.now <- struct{}{}:
+	default:
+	}
+}
+
+// signalSoon makes the loop check the in-flight proposals and the high watermark file within a second. Calls in that
+// time share one wakeup: most partitions get only an occasional batch, and a wakeup costs more than the batch.
+func (w *wakeupSignal) signalSoon() {
+	if !w.scheduled.Swap(true) {
+		w.timer.Reset(stuckAfter)
+	}
+}
