@@ -175,7 +175,8 @@ func (m *Mirror) apply(command byte, d *binfields.Reader) {
 			s.promotedAt = m.applied.next
 		}
 		s.phase = mirrorOpen
-		m.replica.forgetProducers() // the IDs are the source's, and a producer of this cluster may get one of them (rule M11)
+		// The IDs are the source's, and a producer of this cluster may get one of them (rule M11).
+		m.replica.forgetProducers()
 	}
 }
 

@@ -80,7 +80,9 @@ func (p *Partition) assemble(kind engine) {
 	p.checkpoints = checkpointSet{env: e}
 	p.marks = markWriter{env: e, replica: p}
 	p.integrity = Integrity{env: e, replica: p, checkpoints: &p.checkpoints, marks: &p.marks}
-	p.group = Group{env: e, replica: p, integrity: &p.integrity, reserve: &p.reserve, store: &p.store, verify: &p.verify}
+	p.group = Group{
+		env: e, replica: p, integrity: &p.integrity, reserve: &p.reserve, store: &p.store, verify: &p.verify,
+	}
 	p.followers = Followers{env: e, replica: p, group: &p.group}
 	p.verify = verifier{env: e, replica: p, instance: &p.group.running, standsIn: p.sleep.standsIn}
 	p.reserve = Reserve{env: e, group: &p.group}
@@ -89,7 +91,9 @@ func (p *Partition) assemble(kind engine) {
 	}
 	p.mirror = Mirror{env: e, replica: p, mu: &p.mu, applied: &p.state}
 	p.tier = Tier{env: e, replica: p, checkpoints: &p.checkpoints, store: &p.store}
-	p.compactor = Compactor{env: e, replica: p, checkpoints: &p.checkpoints, holds: &p.holds, store: &p.store, tier: &p.tier}
+	p.compactor = Compactor{
+		env: e, replica: p, checkpoints: &p.checkpoints, holds: &p.holds, store: &p.store, tier: &p.tier,
+	}
 	p.retention = retention{
 		env: e, replica: p, checkpoints: &p.checkpoints, followers: &p.followers, holds: &p.holds, mirror: &p.mirror,
 		store: &p.store, tier: &p.tier,

@@ -129,7 +129,8 @@ func (rt *retention) retain(ctx context.Context) (more bool, err error) {
 
 // request calls OnSettled if this replica leads and a segment can be deleted immediately.
 func (rt *retention) request() {
-	if _, ok := rt.replica.Leading(); ok && rt.deletesSettled() && rt.log.EndsWithin(rt.replica.LogStart(), rt.ledgerStart()) {
+	_, leads := rt.replica.Leading()
+	if leads && rt.deletesSettled() && rt.log.EndsWithin(rt.replica.LogStart(), rt.ledgerStart()) {
 		rt.o.OnSettled()
 	}
 }
