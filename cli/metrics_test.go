@@ -23,6 +23,18 @@ var updatePage = flag.Bool("update", false, "write docs/metrics.md anew")
 // metricFamily is one metric as /metrics shows it.
 type metricFamily struct{ name, kind, help, labels string }
 
+// row omits the types that the name already shows; see checkName.
+func (f metricFamily) row() string {
+	name, kind := f.name, ""
+	if f.labels != "" {
+		name += "{" + f.labels + "}"
+	}
+	if f.kind != "counter" && f.kind != "gauge" {
+		kind = " (" + f.kind + ")"
+	}
+	return fmt.Sprintf("| `%s`%s | %s |\n", name, kind, f.help)
+}
+
 var (
 	sampleLine = regexp.MustCompile(`^([a-z_0-9]+)(?:\{(.*)\})? `)
 	labelName  = regexp.MustCompile(`([a-z_]+)="`)
@@ -57,10 +69,10 @@ func scrape(t *testing.T, url string) []metricFamily {
 			var names []string
 			for _, l := range labelName.FindAllStringSubmatch(m[2], -1) {
 				if l[1] != "le" {
-					names = append(names, "`"+l[1]+"`")
+					names = append(names, l[1])
 				}
 			}
-			f.labels = strings.Join(names, ", ")
+			f.labels = strings.Join(names, ",")
 		}
 	}
 	slices.SortFunc(all, func(a, b metricFamily) int { return cmp.Compare(a.name, b.name) })
@@ -103,13 +115,13 @@ func TestMetricsPage(t *testing.T) {
 	http := exercised(t)
 	var page strings.Builder
 	table := func(title, prefix string, from []metricFamily) (rest []metricFamily) {
-		fmt.Fprintf(&page, "\n### %s\n\n| metric | type | labels | what it says |\n|---|---|---|---|\n", title)
+		fmt.Fprintf(&page, "\n### %s\n\n| Metric | Meaning |\n|---|---|\n", title)
 		for _, f := range from {
 			if !strings.HasPrefix(f.name, prefix) {
 				rest = append(rest, f)
 				continue
 			}
-			fmt.Fprintf(&page, "| `%s` | %s | %s | %s |\n", f.name, f.kind, f.labels, f.help)
+			page.WriteString(f.row())
 			checkName(t, f)
 		}
 		return rest

@@ -292,11 +292,13 @@ func openAPI(t *testing.T) string {
 ` + lines(s) + "\n}}}\n"
 }
 
+// table lists views or actions for the manual. The name of an action says what it does, so it needs no description.
 func table(header string, all []operation) string {
-	lines := []string{header, "|---|---|---|"}
+	lines := []string{header, strings.Repeat("|---", strings.Count(header, "|")-1) + "|"}
 	for _, o := range all {
 		fields := o.query
-		if strings.Contains(o.pattern, "/do/") {
+		_, action, isAction := strings.Cut(o.pattern, "/do/")
+		if isAction {
 			fields = o.body
 		}
 		var names []string
@@ -307,10 +309,11 @@ func table(header string, all []operation) string {
 				names = append(names, f.Name)
 			}
 		}
-		if o.consent != "" && o.consent != console.ChangeHeader {
-			names = append(names, "`"+o.consent+": yes`")
+		if isAction {
+			lines = append(lines, fmt.Sprintf("| `%s` | %s |", action, strings.Join(names, ", ")))
+		} else {
+			lines = append(lines, fmt.Sprintf("| `%s` | %s | %s |", o.pattern, strings.Join(names, ", "), o.about))
 		}
-		lines = append(lines, fmt.Sprintf("| `%s` | %s | %s |", o.pattern, strings.Join(names, ", "), o.about))
 	}
 	return strings.Join(lines, "\n") + "\n"
 }
@@ -321,7 +324,7 @@ func TestOpenAPIIsThatOfTheCode(t *testing.T) {
 	testkit.Must(t, err)
 	wantPage := string(page)
 	for header, all := range map[string][]operation{
-		"| View | Parameters | Response |": viewOperations(), "| Action | Fields | Effect |": actionOperations(), "| Path | Parameters and headers | Response |": brokerOperations(),
+		"| View | Parameters | Response |": viewOperations(), "| Action | Fields |": actionOperations(),
 	} {
 		old := regexp.MustCompile(regexp.QuoteMeta(header) + `\n(\|.*\n)*`)
 		if !old.MatchString(wantPage) {
@@ -333,7 +336,7 @@ func TestOpenAPIIsThatOfTheCode(t *testing.T) {
 		testkit.Must(t, os.WriteFile("../../docs/openapi.json", []byte(openAPI(t)), 0o644))
 		testkit.Must(t, os.WriteFile("../../docs/http.md", []byte(wantPage), 0o644))
 	} else if string(docs.OpenAPI) != openAPI(t) || string(page) != wantPage {
-		t.Error("docs/openapi.json or docs/http.md is out of date: go test ./console -run TestOpenAPIIsThatOfTheCode -update")
+		t.Error("docs/openapi.json or docs/http.md is out of date: go test ./server/console -run TestOpenAPIIsThatOfTheCode -update")
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 
 // The manual's table of permissions matches accessOf.
 func TestPageOfRights(t *testing.T) {
-	var rows []string
+	requests := map[string][]string{} // by the permissions that they need
 	for key, rules := range accessOf {
 		var needs []string
 		for _, r := range rules {
@@ -22,7 +22,13 @@ func TestPageOfRights(t *testing.T) {
 		if needs == nil {
 			needs = []string{"none"}
 		}
-		rows = append(rows, fmt.Sprintf("| %s (%d) | %s |\n", kmsg.NameForKey(key), key, strings.Join(needs, "; ")))
+		permissions := strings.Join(needs, "; ")
+		requests[permissions] = append(requests[permissions], kmsg.NameForKey(key))
+	}
+	var rows []string
+	for permissions, names := range requests {
+		slices.Sort(names)
+		rows = append(rows, fmt.Sprintf("| %s | %s |\n", strings.Join(names, ", "), permissions))
 	}
 	slices.Sort(rows)
 	want := "| Request | Permissions |\n|---|---|\n" + strings.Join(rows, "")
