@@ -30,7 +30,7 @@ func offline(t *testing.T, args ...string) (string, error) {
 }
 
 // Two of three brokers are destroyed under load, with their disks. The third goes on with all that it had; then two new ones take
-// their places, and everything is replicated again by itself. The commands are those of docs/operations.md.
+// their places, and everything is replicated again by itself. The commands are those of docs/disaster-recovery.md.
 func TestTwoOfThreeDestroyed(t *testing.T) {
 	t.Parallel()
 	const topic, partitions = "kept", int32(3)

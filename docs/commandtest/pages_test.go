@@ -24,6 +24,9 @@ var fixtures = map[string]fixture{
 		"balsa queue declare mails", "echo tea | balsa publish --queue mails",
 	}},
 	"commands.md": {brokers: 3, setup: []string{"balsa topic create test-1"}},
+	"disaster-recovery.md": {brokers: 3, setup: []string{
+		"balsa topic create orders --partitions 4 --replication-factor 3",
+	}},
 	"migrating.md": {
 		other: "old-1:9092",
 		setup: []string{

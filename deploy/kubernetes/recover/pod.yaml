@@ -1,4 +1,4 @@
-# Runs `balsa cluster recover` on the volume of a broker whose pod is stopped. docs/operations.md says when and how.
+# Runs `balsa cluster recover` on the volume of a broker whose pod is stopped. docs/disaster-recovery.md says when and how.
 apiVersion: v1
 kind: Pod
 metadata:
