@@ -8,10 +8,10 @@ import "embed"
 //go:embed *.md design/*.md benchmarks/*.md
 var Pages embed.FS
 
-// Benchmarks contains the generated results, including the charts that the pages show.
+// Images contains the charts and diagrams that the pages show.
 //
-//go:embed benchmarks
-var Benchmarks embed.FS
+//go:embed benchmarks/*.svg diagrams/*.svg
+var Images embed.FS
 
 // OpenAPI describes the HTTP API under /v1. A test in package console generates it.
 //

@@ -57,7 +57,7 @@ th, td { border: 1px solid #8886; padding: .2rem .5rem; text-align: left; vertic
 // manual serves a page of the manual, or its index. A client that accepts HTML gets HTML, unless the path ends in .md.
 // All other requests get the Markdown source.
 func (s *Server) manual(w http.ResponseWriter, r *http.Request) {
-	if serveChart(w, docs.Benchmarks, r.PathValue("page")) {
+	if serveChart(w, docs.Images, r.PathValue("page")) {
 		return
 	}
 	name, plain := strings.CutSuffix(strings.Trim(r.PathValue("page"), "/"), ".md")
