@@ -14,7 +14,7 @@ import (
 )
 
 // Kafka's clients expect each new leader to have a higher epoch. An elected leader has its Raft term. A stand-in is not
-// elected, so the controller appoints it with an epoch of its own when a client asks for it (docs/design/epochs.md).
+// elected, so the controller appoints it with an epoch of its own when a client asks for it (docs/design/sleep.md).
 
 const (
 	// maxAppointments keeps a command below 1 MiB.

@@ -31,7 +31,7 @@ const (
 	maxProposals        = 64              // concurrent proposals
 )
 
-// Recoverer brings back partitions whose replicas lost unsynced entries in a power loss (docs/design/recovery.md).
+// Recoverer brings back partitions whose replicas lost unsynced entries in a power loss (docs/design/repair.md).
 type Recoverer struct {
 	local
 	node      recoveryHost

@@ -8,7 +8,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 )
 
-// Safety says which brokers can stop now, and what would stop with each (safety rule 25, docs/design/stopping.md). It
+// Safety says which brokers can stop now, and what would stop with each (safety rule 25, docs/design/operate.md). It
 // relies only on positions that the replicas confirm after the call has begun. It takes seconds if a replica lags or a
 // broker does not answer. The caller must not change the result.
 func (n *Node) Safety(ctx context.Context) *api.Safety { return &n.surveys.verdict(ctx, 0).Safety }

@@ -12,7 +12,7 @@ import (
 )
 
 // CaughtUp returns nil if the other brokers can rely on this broker's replicas, so that an orchestrator may stop one of
-// them (docs/design/stopping.md). The failure of another broker does not make it fail. While all is well, it sends no
+// them (docs/design/operate.md). The failure of another broker does not make it fail. While all is well, it sends no
 // request and visits no sleeping replica.
 func (n *Node) CaughtUp(ctx context.Context) error {
 	if err := n.Fault(); err != nil {

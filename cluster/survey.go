@@ -16,7 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// survey asks the replicas of all groups for their positions (docs/design/stopping.md). One goroutine uses it, once.
+// survey asks the replicas of all groups for their positions (docs/design/operate.md). One goroutine uses it, once.
 type survey struct {
 	node    *Node
 	answers map[int32]bool // the brokers that work, and have answered every call so far

@@ -238,7 +238,7 @@ var brokerSettings = []*Setting{
 			"the mirror NAME connects to its source, and the bootstrap.servers to which they may be sent.").any(),
 	brokerRow("balsa.decommission.moves", Int, ClusterWide, "8", "How many partitions move concurrently off a broker that is being decommissioned.").with(between(1, 1000)),
 
-	// Raft timing of partitions; see docs/design/timing.md.
+	// Raft timing of partitions; see docs/design/liveness.md.
 	brokerRow("balsa.raft.heartbeat.timeout.ms", Long, ReadOnly, "10000", "How long a follower waits without contact from its leader before it starts an election. A dead broker is detected much sooner, through gossip and closed connections.").with(between(100, 600_000)),
 	brokerRow("balsa.raft.election.timeout.ms", Long, ReadOnly, "10000", "How long a candidate waits for votes.").with(between(100, 600_000)),
 	brokerRow("balsa.raft.leader.lease.ms", Long, ReadOnly, "5000", "A leader steps down if it has had no contact with a majority for this long. It must be at most half of the heartbeat timeout.").with(between(50, 300_000)),

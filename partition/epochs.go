@@ -3,7 +3,7 @@ package partition
 import "cmp"
 
 // This file has the leader epochs that clients may name although they are not the current Raft term
-// (docs/design/epochs.md).
+// (docs/design/sleep.md).
 
 // appointedSince reports whether the replica sleeps or has slept in a term, and a stand-in was then appointed with the
 // given epoch. No record has such an epoch unless an election confirms it.

@@ -97,7 +97,7 @@ type Options struct {
 	BootID           string               // overrides the system's boot ID, for crash tests
 }
 
-// Timing holds Raft's timeouts. See docs/design/timing.md.
+// Timing holds Raft's timeouts. See docs/design/liveness.md.
 type Timing struct {
 	Heartbeat, Election, Lease, Commit time.Duration
 }

@@ -107,7 +107,7 @@ type ReplicaFailure struct {
 	Damaged bool   `json:"damaged"`
 	Reason  string `json:"reason"`
 	// NeedsRecovery is true if the replica lost power under flush.policy=replicated and stays out of service until it is
-	// recovered (docs/design/recovery.md).
+	// recovered (docs/design/repair.md).
 	NeedsRecovery bool   `json:"needs_recovery,omitempty"`
 	Waits         string `json:"waits,omitempty"` // why the replica has not been rebuilt yet
 }

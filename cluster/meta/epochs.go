@@ -6,7 +6,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/persistent"
 )
 
-// Appointment gives a leader epoch to a broker that stands in for a partition's leader (docs/design/epochs.md). The zero
+// Appointment gives a leader epoch to a broker that stands in for a partition's leader (docs/design/sleep.md). The zero
 // value means that there is none.
 type Appointment struct{ Node, Epoch int32 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 // Settings holds all timeouts and intervals of the cluster layer (safety rule 18). A zero field selects its default.
-// docs/design/timing.md derives the failover times from them.
+// docs/design/liveness.md derives the failover times from them.
 type Settings struct {
 	// Raft timeouts of a partition. They are long, so that thousands of idle groups cost little. Package failover
 	// detects failed leaders sooner.

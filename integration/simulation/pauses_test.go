@@ -11,7 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// These tests check that no write waits for one of Raft's timers while a majority works (docs/design/timing.md). The
+// These tests check that no write waits for one of Raft's timers while a majority works (docs/design/liveness.md). The
 // limits are in simulated time, and the shortest of those timers takes 2 s.
 const (
 	resetPause  = 500 * time.Millisecond

@@ -10,7 +10,7 @@ import (
 )
 
 // Slower returns timing settings that make all periodic work, and therefore failure detection, x times slower than the
-// defaults (docs/design/timing.md). With the defaults, probes and pings cost seconds of CPU time per simulated hour,
+// defaults (docs/design/liveness.md). With the defaults, probes and pings cost seconds of CPU time per simulated hour,
 // even in an idle cluster.
 //
 // The Raft timers of partitions are already slow, and are at most doubled. They are the fallback when other mechanisms

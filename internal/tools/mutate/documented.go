@@ -12,7 +12,7 @@ import (
 var pages = []string{
 	"docs/design/safety.md", "docs/design/queues.md", "docs/design/share.md", "docs/design/sleep.md",
 	"docs/design/rocketmq.md", "docs/design/tiered.md", "docs/design/backup.md", "docs/design/object-store.md",
-	"docs/design/mirror.md", "docs/design/epochs.md", "docs/design/schemas.md",
+	"docs/design/mirror.md", "docs/design/schemas.md",
 }
 
 var ruleRow = regexp.MustCompile(`(?m)^\| ([QSLRMTEG]?[0-9]+) \|`)

@@ -1,6 +1,6 @@
 package main
 
-// ofEpochs holds the patches that disable the rules in docs/design/epochs.md, in the order of the rules.
+// ofEpochs holds the patches that disable the rules in docs/design/sleep.md, in the order of the rules.
 var ofEpochs = []removal{
 	{
 		ep + 1, "a new stand-in is appointed", "cluster",

@@ -1,6 +1,6 @@
 package main
 
-// ofStopping holds the patches that disable the rule of docs/design/stopping.md.
+// ofStopping holds the patches that disable the rule of docs/design/operate.md.
 var ofStopping = []removal{
 	{
 		25, "the probe waits for the broker's replicas", "server",

@@ -1,5 +1,5 @@
 // Package fetcher copies the records of mirrored partitions from their source cluster. Each broker has one Fetcher,
-// which works on the partitions that the broker leads (docs/design/mirror-fetcher.md).
+// which works on the partitions that the broker leads (docs/design/mirror.md).
 package fetcher
 
 import (

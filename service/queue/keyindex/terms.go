@@ -4,7 +4,7 @@
 // of committed offsets, and maps the hashes of the keys and IDs in that range to their offsets. The index only narrows
 // a search: Indexer.Spans returns the offsets that may match, and every range that no valid run covers. The caller
 // reads those records and compares them. A missing or damaged run therefore makes a search slower, but never
-// incomplete, and no file is synced. See docs/design/key-index.md.
+// incomplete, and no file is synced. See docs/design/tracing.md.
 package keyindex
 
 import (
