@@ -1,5 +1,5 @@
-// Package plan computes the replica moves that balance a cluster (docs/design/reassignment.md). It uses no clock, randomness or
-// I/O, so the same input gives the same plan.
+// Package plan computes the replica moves that balance a cluster (docs/design/reassignment.md). It uses no clock,
+// randomness or I/O, so the same input gives the same plan.
 package plan
 
 import (
